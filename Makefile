@@ -13,15 +13,15 @@ define NEEDS
 chromium        chromium       the dashboard in a browser (internal/admin)
 sqlite3         sqlite3        the fencing SQL in SQLite (client)
 pg_lsclusters   postgresql     the fencing SQL in PostgreSQL (client)
-nft             nftables       clusters that are cut apart (internal/chaos), and the firewall (deploy)
-ss              iproute2       connections that are reset (internal/chaos)
-mkfs.ext4       e2fsprogs      disks that fail (internal/chaos, internal/statedir)
+nft             nftables       clusters that are cut apart (internal/test/chaos), and the firewall (deploy)
+ss              iproute2       connections that are reset (internal/test/chaos)
+mkfs.ext4       e2fsprogs      disks that fail (internal/test/chaos, internal/statedir)
 redis-server    redis-server   the comparison with Redis (perf/compare)
 memcached       memcached      the comparison with memcached (perf/compare)
 etcd            etcd-server    the comparison with etcd (perf/compare)
 systemd-analyze systemd        the unit as systemd reads it (deploy)
-gnutls-cli      gnutls-bin     GnuTLS as a client (internal/e2e)
-openssl         openssl        OpenSSL as a client (internal/e2e)
+gnutls-cli      gnutls-bin     GnuTLS as a client (internal/test/e2e)
+openssl         openssl        OpenSSL as a client (internal/test/e2e)
 zsh             zsh            completions in zsh (cmd/ticketing)
 fish            fish           completions in fish (cmd/ticketing)
 man             man-db         the manual page as man shows it (cmd/ticketing)
@@ -35,7 +35,7 @@ export PATH := $(PATH):/usr/sbin:/sbin
 # Tests that run the built program, or that draw schedules on one goroutine: the
 # race detector would only slow them down. RACED are all others. The packages that take
 # longest come first.
-SYSTEM = internal/recipes internal/chaos internal/clustertest internal/e2e cmd/ticketing internal/guard internal/node deploy internal/soak cluster/sim internal/servertest internal/statedir internal/rules
+SYSTEM = internal/test/recipes internal/test/chaos internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node deploy internal/test/soak cluster/sim internal/test/servertest internal/statedir internal/test/rules
 RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM)),$(shell go list ./...))
 
 # Packages by what is in them: files for debug builds, and benchmarks. DRAWN are
@@ -44,7 +44,7 @@ RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %
 packages = $(addprefix ./,$(sort $(dir $(shell grep -rlE --include='*.go' --exclude-dir=perf '$(1)' . | sed 's|^\./||'))))
 DEBUG   = $(call packages,^//go:build debug$$)
 BENCHES = $(call packages,^func Benchmark)
-DRAWN   = $(shell grep -rlE --include='*_test.go' 'internal/seed"|onLoopsDrawn' . | grep -vE 'chaos|soak|rules')
+DRAWN   = $(shell grep -rlE --include='*_test.go' 'internal/test/seed"|onLoopsDrawn' . | grep -vE 'chaos|soak|rules')
 ALLOCS  = $(shell grep -rlE --include='*_test.go' --exclude-dir=perf 'AllocsPerRun|[mM]allocs' .)
 
 # Compilers and linkers give way to tests that run: a test that waits for 20 s on a busy
@@ -92,7 +92,7 @@ upgrade: ## upgrade a cluster from the previous release, or FROM, and back, unde
 	@mkdir -p bin && from=$${FROM:-$$(git describe --tags --abbrev=0 2>/dev/null || echo HEAD)} && echo "from $$from" && \
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && git archive "$$from" | tar -x -C "$$dir" && \
 	go -C "$$dir" build -o "$(CURDIR)/bin/previous" ./cmd/ticketing && \
-	TEST_PREVIOUS=$(CURDIR)/bin/previous go test -count=1 -v -run TestUpgradeAndBack ./internal/clustertest
+	TEST_PREVIOUS=$(CURDIR)/bin/previous go test -count=1 -v -run TestUpgradeAndBack ./internal/test/clustertest
 
 check: ## between two edits: build, vet, and the tests of the packages that changed, without the slow ones
 	go build ./...
@@ -149,18 +149,18 @@ compare-clients: build ## the clients for Python and TypeScript beside redis-py 
 	bin/compare-clients/bin/python clients/compare/run.py
 
 chaos: ## break a cluster under load for CHAOS (5m) and judge what clients saw; SEED=n repeats what is drawn
-	go run ./internal/chaos/run -for $(CHAOS) $(if $(SEED),-seed $(SEED))
+	go run ./internal/test/chaos/run -for $(CHAOS) $(if $(SEED),-seed $(SEED))
 
 chaos-broken: ## the same with known mistakes built in, one after another: each must be found
-	go run ./internal/chaos/run -broken -for $(if $(filter 5m,$(CHAOS)),25s,$(CHAOS)) $(if $(SEED),-seed $(SEED))
+	go run ./internal/test/chaos/run -broken -for $(if $(filter 5m,$(CHAOS)),25s,$(CHAOS)) $(if $(SEED),-seed $(SEED))
 
 failover: ## kill and move the leader under load, ROUNDS (10) times, and say how long nothing was granted
-	go run ./internal/chaos/run -failover $(ROUNDS)
+	go run ./internal/test/chaos/run -failover $(ROUNDS)
 
 soak: ## hostile load on a real server for SOAK (10m), each race at the clock's edges a million times, the client over a bad network
 	SOAK=$(SOAK) go test -count=1 -v -timeout 0 -run 'TestEdges|TestSocketEdges' ./shard ./loop
 	SOAK=$(SOAK) go test -count=1 -v -timeout 0 -run TestBadNetwork ./client
-	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -count=1 -v -timeout 0 ./internal/soak
+	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -count=1 -v -timeout 0 ./internal/test/soak
 
 fuzz: ## the tests that draw at random, with new seeds, and each fuzz target for FUZZTIME (30s)
 	SEED=$(or $(SEED),new) go test -vet=off -count=1 $(sort $(dir $(DRAWN))) \

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"ticketing.example/auth"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
 

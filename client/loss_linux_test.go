@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // A server that is gone without a word is found within half a minute, also by a client that

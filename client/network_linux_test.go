@@ -15,7 +15,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/codec"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // badNetwork is a proxy before a server. It cuts each connection at a random

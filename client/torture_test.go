@@ -13,7 +13,7 @@ import (
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
-	"ticketing.example/internal/seed"
+	"ticketing.example/internal/test/seed"
 )
 
 // TestTorture is a server that keeps its locks honestly and its connections

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // Files of the log are small here: tests fill and read many, and the race detector counts each byte.

@@ -10,7 +10,7 @@ import (
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // A new cluster is founded by one node, when no other node can have the data of a cluster.

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // fill takes all room in dir, and returns the file that has it.

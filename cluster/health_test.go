@@ -11,7 +11,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // Behind is what a node lacked when it answered. Of one that is silent, it is what it lacks now.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // A node that is not among the members that another knows at a later index was removed, and

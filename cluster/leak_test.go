@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // openFiles are what this process has open, by descriptor.

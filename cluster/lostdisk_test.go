@@ -13,7 +13,7 @@ import (
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // wipe empties the disk of a node that does not run.

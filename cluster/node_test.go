@@ -13,7 +13,7 @@ import (
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 func TestThreeNodesAgree(t *testing.T) {

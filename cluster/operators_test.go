@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // An answer of the leader comes whole or not at all.

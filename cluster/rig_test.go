@@ -12,7 +12,7 @@ import (
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // together is how many tests run at once. They mostly wait.

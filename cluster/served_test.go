@@ -12,7 +12,7 @@ import (
 	"ticketing.example/client"
 	"ticketing.example/cluster"
 	"ticketing.example/cluster/replica"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // Connections to the port for other nodes that send nothing, or nothing more, take at

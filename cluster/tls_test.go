@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // authority makes certificates for nodes at [servertest.Host].

@@ -18,7 +18,7 @@ import (
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // wirePair returns both ends of a wire.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // node is a running server.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // TLS works under the limits of the unit, with a key that root owns and the

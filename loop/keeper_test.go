@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/servertest"
 	"ticketing.example/internal/statedir"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )

@@ -10,7 +10,7 @@ import (
 	"ticketing.example/cluster/replica"
 	replicated "ticketing.example/cluster/state"
 	"ticketing.example/codec"
-	"ticketing.example/internal/seed"
+	"ticketing.example/internal/test/seed"
 )
 
 // stormLog is a replicated log without nodes: it agrees to what it likes, when it

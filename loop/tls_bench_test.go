@@ -18,7 +18,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/internal/procs"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // Benchmarks of TLS look at the server's processor time alone, so it is a process

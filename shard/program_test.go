@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	_ "ticketing.example/internal/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 
 // randomProgram returns a program whose bytes are as random as they come.

@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	_ "ticketing.example/internal/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 
 // checkIndex looks at every slot of an index: each is in the table that is

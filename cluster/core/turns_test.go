@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"ticketing.example/cluster/replica"
-	_ "ticketing.example/internal/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 
 // With any turns, and any node cut off for any time: turns are

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/seed"
+	"ticketing.example/internal/test/seed"
 )
 
 // schedules is how many of them a run has.

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"ticketing.example/cluster/replica"
-	_ "ticketing.example/internal/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 
 // failer is what a runner needs of a test, a fuzz target or a rapid check.

@@ -12,7 +12,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // A server that restarts or is full does not end the wait for a key.

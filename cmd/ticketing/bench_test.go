@@ -13,7 +13,7 @@ import (
 
 	"ticketing.example/bench"
 	"ticketing.example/client/scripted"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // A signal ends the run, and what was measured is printed and written; nothing

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"ticketing.example/client/scripted"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // peer is a scripted server that client commands reach.

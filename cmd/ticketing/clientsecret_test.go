@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // A client answers the greeting with the secret it has: the first one of its

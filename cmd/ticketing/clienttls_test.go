@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"ticketing.example/client/scripted"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 func TestClientTLS(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // In each shell, what the Tab key makes of unfinished commands runs.

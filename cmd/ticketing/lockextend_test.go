@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/servertest"
 	"ticketing.example/internal/setting"
+	"ticketing.example/internal/test/servertest"
 )
 
 // A command may take longer than its lease, if the server allows it. No other client

@@ -9,8 +9,8 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
-	"ticketing.example/internal/servertest"
 	"ticketing.example/internal/setting"
+	"ticketing.example/internal/test/servertest"
 )
 
 // The guard ends a command in time before the first lease ends, and can release each key by

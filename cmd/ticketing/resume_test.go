@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // After a crash the command, the log and readiness say until when no key is granted,

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // patience bounds every wait for something that is to happen; no test depends

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"ticketing.example/internal/admin/api"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // What other users chose is shown on one line, with nothing in it that a

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 func TestMisspeltVariables(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // driverVariable has the command line of a driver to test in place of the one of the

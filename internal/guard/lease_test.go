@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // shortLease is long enough for a command to get ready in half of it, however

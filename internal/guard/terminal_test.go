@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"ticketing.example/cluster"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/internal/credentials"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 func TestServeAndDrain(t *testing.T) {

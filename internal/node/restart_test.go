@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // belief is until when a client believes to hold a key, and with which token.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/auth"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 func TestMain(m *testing.M) {

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // SIGHUP: new connections see new certificates and authorities, old connections

@@ -5,7 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	_ "ticketing.example/internal/seed" // every run draws the same
+	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 
 type item struct {

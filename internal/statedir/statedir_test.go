@@ -16,7 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"ticketing.example/codec"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 func open(t *testing.T, path string) *Dir {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"ticketing.example/bench/engine"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // conn is one connection of a generator.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"ticketing.example/bench/engine"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // load drives one server for a while, again and again.

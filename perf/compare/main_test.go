@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/bench/engine"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/perf/compare/floor"
 	"ticketing.example/perf/compare/logfloor"
 )

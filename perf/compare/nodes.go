@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/bench/engine"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 // startNodes starts a cluster of three, each on a loopback address of its own and

@@ -23,7 +23,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ticketing.example/client"
-	"ticketing.example/internal/servertest"
+	"ticketing.example/internal/test/servertest"
 )
 
 func main() {

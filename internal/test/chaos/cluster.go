@@ -1,0 +1,126 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// A cluster is the nodes of a run, and the network between them.
+type cluster struct {
+	net     *network
+	nodes   []*node // all there can be; the last one, the spare, joins and leaves
+	members map[string]bool
+	binary  string
+	dir     string
+	single  bool
+	disk    diskKind
+}
+
+// voters is how many nodes a cluster begins with.
+const voters = 3
+
+// newCluster plans the nodes in a directory. Nothing runs yet.
+func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
+	c := &cluster{net: newNetwork(), members: map[string]bool{}, binary: binary, dir: dir, single: single, disk: disk}
+	count := voters + 1
+	if single {
+		count = 1
+	}
+	var first []*servertest.Member
+	for i := range count {
+		n := newNode(dir, i+1, disk)
+		n.binary = binary
+		c.nodes = append(c.nodes, n)
+		if i < voters {
+			first = append(first, &n.Member)
+			c.members[n.Name] = true
+		}
+	}
+	for i, n := range c.nodes {
+		n.settings = []string{
+			"GOTRACEBACK=all", "LOOPS=2", "DRAIN_TIMEOUT=5s", "LOG_LEVEL=debug",
+			"LISTEN_ADDR=" + n.ClientAddr(), "ADMIN_ADDR=" + n.AdminAddr(),
+		}
+		if single {
+			continue
+		}
+		known := first
+		if i >= voters {
+			known = append(slices.Clip(first), &n.Member)
+			n.settings = append(n.settings, "CLUSTER_JOIN=true")
+		}
+		n.settings = append(n.settings, "CLUSTER_NAME=chaos", "CLUSTER_ADVERTISE_CLIENT="+n.ClientAddr())
+		n.settings = append(n.settings, n.Settings(servertest.Peers(known...))...)
+	}
+	return c
+}
+
+// current returns the nodes that are members.
+func (c *cluster) current() (nodes []*node) {
+	for _, n := range c.nodes {
+		if c.single || c.members[n.Name] {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+func (c *cluster) clientAddrs() (addrs []string) {
+	for _, n := range c.nodes {
+		addrs = append(addrs, n.ClientAddr())
+	}
+	return addrs[:min(len(addrs), voters)]
+}
+
+// start makes the disks and starts every member.
+func (c *cluster) start(ctx context.Context) error {
+	for _, n := range c.nodes {
+		if err := n.prepare(); err != nil {
+			return err
+		}
+	}
+	return c.startMembers(ctx)
+}
+
+// startMembers starts every member that does not run, all at once.
+func (c *cluster) startMembers(ctx context.Context) error {
+	return each(c.current(), func(n *node) error { return n.start(ctx) })
+}
+
+// each does something with every node at once.
+func each(nodes []*node, do func(n *node) error) error {
+	errs := make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		all.Go(func() { errs[i] = do(n) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// kill ends everything.
+func (c *cluster) kill() {
+	for _, n := range c.nodes {
+		n.kill()
+	}
+}
+
+// control runs a command of the cluster against a node.
+func (c *cluster) control(ctx context.Context, at *node, args ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, c.binary, append([]string{"cluster"}, args...)...)
+	cmd.Env = servertest.Environ("ADMIN_ADDR=" + at.AdminAddr())
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("cluster %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}

@@ -1,0 +1,145 @@
+package chaos
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// A node is one server process, over all its restarts.
+type node struct {
+	servertest.Member
+	dir      string // of its log, beside its disk
+	binary   string
+	settings []string
+	disk     diskKind
+	spoiled  bool // its data is old or damaged: it may end by itself
+
+	mu      sync.Mutex
+	process *servertest.Process // nil when it does not run
+	paused  bool
+}
+
+// newNode returns node i, counted from 1, of a run in dir.
+func newNode(dir string, i int, disk diskKind) *node {
+	return &node{Member: servertest.NewMember("127.0.1", dir, i), dir: dir, disk: disk}
+}
+
+func (n *node) logFile() string { return filepath.Join(n.dir, n.Name+".log") }
+
+// start runs the node and returns when it serves.
+func (n *node) start(ctx context.Context) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.process != nil || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd := servertest.Command(n.binary, n.settings...)
+	cmd.Stderr = log
+	p, err := servertest.Launch(cmd)
+	if err != nil {
+		return fmt.Errorf("%s: %w; its log: %s", n.Name, err, n.logFile())
+	}
+	n.process = p
+	return nil
+}
+
+// signal sends a signal to the node when it runs.
+func (n *node) signal(s syscall.Signal) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.process == nil {
+		return
+	}
+	_ = n.process.Signal(s) // it may have ended
+	switch s {
+	case syscall.SIGSTOP:
+		n.paused = true
+	case syscall.SIGCONT:
+		n.paused = false
+	}
+}
+
+// kill ends the node with SIGKILL and waits until it is gone.
+func (n *node) kill() {
+	if p := n.forget(); p != nil {
+		p.Kill()
+	}
+}
+
+func (n *node) forget() *servertest.Process {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	p := n.process
+	n.process, n.paused = nil, false
+	return p
+}
+
+// stop asks the node to end, and kills it when it takes longer than patience.
+// It returns how the node ended.
+func (n *node) stop(patience time.Duration) error {
+	p := n.forget()
+	if p == nil {
+		return nil
+	}
+	_ = p.Signal(syscall.SIGTERM)
+	_ = p.Signal(syscall.SIGCONT)
+	err := p.Wait(patience)
+	if errors.Is(err, servertest.ErrHung) {
+		_ = p.Signal(syscall.SIGQUIT) // its goroutines to the log
+		_ = p.Wait(5 * time.Second)
+		p.Kill()
+	}
+	return err
+}
+
+// running reports whether the process is there.
+func (n *node) running() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.process != nil && n.process.Running()
+}
+
+// awaitEnd waits until the process ends by itself, and then does what reap does.
+func (n *node) awaitEnd(patience time.Duration) (error, bool) {
+	n.mu.Lock()
+	p := n.process
+	n.mu.Unlock()
+	if p != nil {
+		_ = p.Wait(patience)
+	}
+	return n.reap()
+}
+
+// reap forgets a process that ended by itself and returns how it ended; false
+// when it runs.
+func (n *node) reap() (error, bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.process == nil || n.process.Running() {
+		return nil, false
+	}
+	err := n.process.Wait(0)
+	n.process, n.paused = nil, false
+	return err, true
+}
+
+// removed reports whether the node has ended because the others had removed it.
+func (n *node) removed() bool {
+	log, _ := os.ReadFile(n.logFile())
+	log = bytes.TrimSpace(log)
+	return bytes.Contains(log[bytes.LastIndexByte(log, '\n')+1:], []byte("was removed from the cluster"))
+}

@@ -1,0 +1,97 @@
+package chaos
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"syscall"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// insideVariable carries the Job to the process inside the namespaces.
+const insideVariable = "CHAOS_JOB"
+
+// A Job is what the process inside does.
+type Job struct {
+	Run      *Config   `json:",omitempty"`
+	Failover *Failover `json:",omitempty"`
+}
+
+// ErrFound: a run found violations.
+var ErrFound = errors.New("violations were found")
+
+// exitFound is how the process inside tells its parent of ErrFound.
+const exitFound = 3
+
+// Enter does the job in namespaces of its own, with this program as the process
+// inside: its main must call [Inside] first. Nothing started there outlives the
+// call. What the job reports goes to out.
+func Enter(ctx context.Context, job Job, out io.Writer) error {
+	text, err := json.Marshal(job)
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "/proc/self/exe")
+	cmd.Env = append(os.Environ(), insideVariable+"="+string(text))
+	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.SysProcAttr = servertest.Isolated()
+	// The signal at the parent's death is tied to the thread that started it.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	err = cmd.Run()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitFound {
+		return ErrFound
+	}
+	return err
+}
+
+// Missing returns what this machine lacks for a run, or nil.
+func Missing() error {
+	for _, tool := range []string{"nft", "ss"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			return fmt.Errorf("%s is not installed", tool)
+		}
+	}
+	return servertest.CanIsolate()
+}
+
+// Inside does the job and ends the program when it is the one that [Enter]
+// started; otherwise it returns.
+func Inside() {
+	text, ok := os.LookupEnv(insideVariable)
+	if !ok {
+		return
+	}
+	os.Unsetenv(insideVariable)
+	switch err := inside(text); {
+	case errors.Is(err, ErrFound):
+		os.Exit(exitFound)
+	case err != nil:
+		fmt.Fprintln(os.Stderr, "chaos:", err)
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
+
+func inside(text string) error {
+	var job Job
+	if err := json.Unmarshal([]byte(text), &job); err != nil {
+		return err
+	}
+	if err := servertest.Settle(); err != nil {
+		return err
+	}
+	ctx, stop := notified()
+	defer stop()
+	if job.Failover != nil {
+		return job.Failover.measure(ctx, os.Stdout)
+	}
+	return job.Run.run(ctx, os.Stdout)
+}

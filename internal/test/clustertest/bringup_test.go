@@ -1,0 +1,102 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+// Three nodes, their environment and nothing else: one leads, the others send
+// clients there, and what is locked outlives the leader, a minority and all.
+func TestBringUp(t *testing.T) {
+	t.Parallel()
+	var leader *servertest.Node
+	c := undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
+		leader = c.Settled()
+		for _, n := range c.Nodes {
+			if code, body := n.Get("/readyz"); code != 200 {
+				return 0, fmt.Errorf("%s: /readyz is %d %s", n.Name, code, body)
+			}
+			if got := strings.Join(n.Members(), " "); got != "n1 n2 n3" {
+				return 0, fmt.Errorf("%s: members %s", n.Name, got)
+			}
+			if n != leader {
+				r := dialRaw(t, n)
+				r.acquire(0, 7, "k")
+				if got, want := r.rest(), "L"+leader.ClientAddr()+"\nM"+leader.ClientAddr()+"\n"; got != want {
+					return 0, fmt.Errorf("%s, which follows, answers %q, want %q", n.Name, got, want)
+				}
+			}
+		}
+		r := dialRaw(t, leader)
+		r.acquire(0, 7, "k")
+		if got, want := r.frame(19), "A\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07k\n"; got != want {
+			return 0, fmt.Errorf("the leader answers %q, want %q", got, want)
+		}
+		out := c.Run("status", "--admin-addr="+leader.AdminAddr())
+		if !strings.Contains(out, "cluster ticketing: "+leader.Name+" leads, term ") || strings.Count(out, "follower") != 2 {
+			return 0, fmt.Errorf("ticketing cluster status:\n%s", out)
+		}
+		return 0, nil
+	})
+
+	// Two of three are no more: the third answers nothing but that.
+	var last *servertest.Node
+	for _, n := range c.Nodes {
+		if n != leader && last == nil {
+			last = n
+			continue
+		}
+		n.Kill()
+	}
+	c.Until("/readyz is 503 on a node that is alone", func() bool {
+		code, body := last.Get("/readyz")
+		return code == 503 && strings.Contains(body, "no leader")
+	})
+	r := dialRaw(t, last)
+	r.acquire(0, 8, "k")
+	if got := r.rest(); got != "Eno_leader\n" {
+		t.Errorf("a node that is alone answers %q", got)
+	}
+
+	// All end and come back; the lock is held as before.
+	last.Signal(syscall.SIGTERM)
+	last.Exits(0)
+	c.StartAll()
+	cl := dial(t, c)
+	if !isLocked(t, cl, "k") {
+		t.Error("a lock is lost")
+	}
+	var err error
+	asked := 0
+	servertest.Until(func() bool {
+		err = cl.Release(t.Context(), "k", 1)
+		asked++
+		return !errors.Is(err, client.ErrIndeterminate)
+	})
+	var failed *client.CallError // if it was sent twice, the first one may have released the key
+	if err != nil && !(errors.Is(err, client.ErrNotHeld) && (asked > 1 || errors.As(err, &failed) && failed.Retried)) {
+		t.Errorf("its token does not release it: %v", err)
+	}
+	if token := lockAgain(t, cl, "k").Token(); token < 2 {
+		t.Errorf("token %d after 1", token)
+	}
+}
+
+// A node that another cluster's node finds is not taken for one of its own.
+func TestTwoClustersDoNotMix(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	c.Settled()
+	stray := c.Add()
+	stray.Start("CLUSTER_JOIN=true", "CLUSTER_LISTEN="+stray.PeerAddr(), "CLUSTER_NAME=other")
+	stray.Logs(0, `is of cluster \"ticketing\"`)
+	if s := stray.Status(); s.Leader != "" {
+		t.Errorf("a node of another cluster follows %s", s.Leader)
+	}
+}

@@ -1,0 +1,151 @@
+package clustertest
+
+import (
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+// started returns a cluster whose nodes all run, and follow one of them.
+func started(t *testing.T, nodes int, settings ...string) *servertest.Cluster {
+	t.Helper()
+	c := servertest.NewCluster(t, nodes, settings...)
+	c.StartAll()
+	return c
+}
+
+// undisturbed runs a scenario in a new cluster, which it returns. The scenario says how often it has moved the
+// lead. If it fails and the lead has moved more often, it runs again.
+func undisturbed(t *testing.T, scenario func(c *servertest.Cluster) (moves uint64, err error)) *servertest.Cluster {
+	t.Helper()
+	for try := 1; ; try++ {
+		c := started(t, 3)
+		seen := c.LeadersSeen()
+		moves, err := scenario(c)
+		if err == nil {
+			return c
+		}
+		t.Log(err)
+		if c.Settled(); try == 3 || c.LeadersSeen() == seen+moves*3 {
+			t.FailNow()
+		}
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+	}
+}
+
+// dial returns the official client, with the addresses of all nodes.
+func dial(t *testing.T, c *servertest.Cluster) *client.Client {
+	t.Helper()
+	cl, err := client.New(client.Config{Addrs: c.ClientAddrs()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cl.Close() })
+	return cl
+}
+
+// lock locks a key. If the leader changes meanwhile, it can be unknown whether the key is locked: then it takes
+// another one.
+func lock(t *testing.T, cl *client.Client, key string, options ...client.Option) *client.Ticket {
+	t.Helper()
+	ticket, err := outcome(t, func() (*client.Ticket, error) {
+		defer func() { key += "+" }()
+		return cl.Acquire(t.Context(), key, 0, options...)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ticket
+}
+
+// outcome repeats acquire until its outcome is known. It is unknown if the leader changes meanwhile.
+func outcome(t *testing.T, acquire func() (*client.Ticket, error)) (ticket *client.Ticket, err error) {
+	t.Helper()
+	if !servertest.Until(func() bool {
+		ticket, err = acquire()
+		return err == nil || errors.Is(err, client.ErrNotGranted)
+	}) {
+		t.Fatal(err)
+	}
+	return ticket, err
+}
+
+// lockAgain locks a key that has been released. If the leader changes meanwhile, the key can be locked by a grant
+// whose answer was lost: then it waits until that short lease has ended.
+func lockAgain(t *testing.T, cl *client.Client, key string) *client.Ticket {
+	t.Helper()
+	wait := time.Duration(0)
+	ticket, err := outcome(t, func() (*client.Ticket, error) {
+		defer func() { wait = 20 * time.Second }()
+		return cl.Acquire(t.Context(), key, 0, client.Wait(wait), client.Lease(5*time.Second))
+	})
+	if err != nil {
+		t.Fatalf("%s was released: %v", key, err)
+	}
+	return ticket
+}
+
+// release releases a key, however long there is no leader.
+func release(t *testing.T, ticket *client.Ticket) {
+	t.Helper()
+	var err error
+	servertest.Until(func() bool {
+		err = ticket.Release(t.Context())
+		return !errors.Is(err, client.ErrIndeterminate)
+	})
+	if err != nil {
+		t.Errorf("its token does not release %s: %v", ticket.Key(), err)
+	}
+}
+
+// isLocked reports whether a client holds a key.
+func isLocked(t *testing.T, cl *client.Client, key string) bool {
+	t.Helper()
+	_, err := outcome(t, func() (*client.Ticket, error) {
+		return cl.Acquire(t.Context(), key, 0, client.Wait(0), client.Lease(time.Second))
+	})
+	return err != nil
+}
+
+// raw is a connection by hand.
+type raw struct{ net.Conn }
+
+func dialRaw(t *testing.T, n *servertest.Node) *raw {
+	t.Helper()
+	conn, err := net.DialTimeout("tcp", n.ClientAddr(), servertest.Patience)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(servertest.Patience))
+	if err := auth.Login(conn, nil); err != nil {
+		t.Fatal(err)
+	}
+	return &raw{conn}
+}
+
+// acquire writes an acquire with a lease of 250 s. If the connection has ended, there is nothing to read.
+func (r *raw) acquire(wait byte, owner byte, key string) {
+	_, _ = r.Write(append([]byte{'A', wait, 250, 0, 0, 0, 0, 0, 0, 0, owner}, key+"\n"...))
+}
+
+// rest reads to the end of the stream.
+func (r *raw) rest() string {
+	all, _ := io.ReadAll(r)
+	return string(all)
+}
+
+// frame reads n bytes, or to the end of the stream.
+func (r *raw) frame(n int) string {
+	b := make([]byte, n)
+	n, _ = io.ReadFull(r, b)
+	return string(b[:n])
+}

@@ -1,0 +1,116 @@
+package clustertest
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+var writeData = flag.String("write-data", "", "write what this version keeps on disk, for later versions: testdata/earlier/NAME.tar.gz")
+
+const earlier = "testdata/earlier"
+
+// single is the directory of a single node in an archive; that of a node of a
+// cluster is n1.
+const single = "single"
+
+// Each archive has what an earlier version kept on disk, and the keys that were
+// held, with their tokens. This version takes it over: the tokens release the
+// keys, and new ones are higher.
+func TestDataOfEarlierVersions(t *testing.T) {
+	archives, err := filepath.Glob(earlier + "/*.tar.gz")
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("%d archives in %s: %v", len(archives), earlier, err)
+	}
+	for _, archive := range archives {
+		t.Run(filepath.Base(archive), func(t *testing.T) {
+			t.Parallel()
+			c := servertest.NewCluster(t, 1)
+			dir := filepath.Dir(c.Nodes[0].Data)
+			if out, err := exec.Command("tar", "-C", dir, "-xzf", archive).CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			c.StartAll()
+			takesOver(t, c.Nodes[0].ClientAddr(), c.Nodes[0].Data)
+			s := servertest.Start(t, "STATE_DIR="+filepath.Join(dir, single))
+			takesOver(t, s.Client, filepath.Join(dir, single))
+		})
+	}
+}
+
+// takesOver looks at a server that was started on a directory. Beside the
+// directory, a file lists the keys that were held.
+func takesOver(t *testing.T, addr, dir string) {
+	t.Helper()
+	held, err := os.ReadFile(dir + ".held")
+	if err != nil {
+		t.Fatal(err)
+	}
+	highest := uint64(0)
+	for line := range strings.Lines(string(held)) {
+		var key string
+		var token uint64
+		if _, err := fmt.Sscan(line, &key, &token); err != nil {
+			t.Fatal(err)
+		}
+		highest = max(highest, token)
+		servertest.Run(t, 10, "acquire", key, "--wait=0s", "--addr="+addr)
+		if out, code := servertest.Output(t, "release", key, fmt.Sprint(token), "--addr="+addr); code != 0 && code != 12 { // 12: it was sent again
+			t.Fatal(out)
+		}
+		acquire(t, addr, key)
+	}
+	if token := acquire(t, addr, "new"); token <= highest {
+		t.Errorf("%s: token %d after %d", filepath.Base(dir), token, highest)
+	}
+}
+
+func acquire(t *testing.T, addr, key string) (token uint64) {
+	t.Helper()
+	if _, err := fmt.Sscan(servertest.WithoutOutages(servertest.Run(t, 0, "acquire", key, "--lease=250s", "--addr="+addr)), &token); err != nil {
+		t.Fatal(err)
+	}
+	return token
+}
+
+// TestWriteData writes the archive of this version, as CONTRIBUTING.md says. In a
+// cluster one key is in the snapshot, and one in the log behind it.
+func TestWriteData(t *testing.T) {
+	if *writeData == "" {
+		t.Skip("it writes only with -write-data")
+	}
+	c := started(t, 1)
+	n := c.Nodes[0]
+	dir := filepath.Dir(n.Data)
+	snapshot := func() float64 { return n.Metrics()["ticketing_cluster_snapshot_index"] }
+	first := snapshot()
+	held := fmt.Sprintln("in-snapshot", acquire(t, n.ClientAddr(), "in-snapshot"))
+	for snapshot() == first {
+		servertest.Run(t, 0, "bench", "--addr="+n.ClientAddr(), "--connections=1", "--pipeline=1", "--keys=1", "--warmup=0s", "--ops=2000")
+	}
+	held += fmt.Sprintln("in-log", acquire(t, n.ClientAddr(), "in-log"))
+	s := servertest.Start(t, "STATE_DIR="+filepath.Join(dir, single))
+	alone := fmt.Sprintln("alone", acquire(t, s.Client, "alone"))
+	for server, text := range map[*servertest.Server]string{n.Server: held, s: alone} {
+		server.Signal(syscall.SIGTERM)
+		server.Exits(0)
+		name := map[bool]string{true: single, false: n.Name}[server == s]
+		if err := os.WriteFile(filepath.Join(dir, name+".held"), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.MkdirAll(earlier, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	archive := filepath.Join(earlier, *writeData+".tar.gz")
+	if out, err := exec.Command("tar", "-C", dir, "-czf", archive, n.Name, n.Name+".held", single, single+".held").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}

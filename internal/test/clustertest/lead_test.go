@@ -1,0 +1,187 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+// When the lead is handed over, no call has an unknown outcome: a client that waits is
+// sent on, and gets the key at the new leader.
+func TestTransfer(t *testing.T) {
+	t.Parallel()
+	undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
+		old := c.Settled()
+		next := c.Follower(old)
+		seen := c.LeadersSeen()
+		waiters := func(n *servertest.Node, want float64) { // unless the lead has moved by itself
+			c.Until(fmt.Sprintf("%v clients wait at %s", want, n.Name), func() bool {
+				return n.Metrics()["ticketing_waiters"] == want || c.LeadersSeen() != seen+moves*3
+			})
+		}
+		cl := dial(t, c)
+		held, err := cl.Acquire(t.Context(), "k", 0, client.Lease(200*time.Second))
+		if err != nil {
+			return 0, err
+		}
+		waits := make(chan error, 1)
+		go func() {
+			ticket, err := cl.Acquire(t.Context(), "k", 0, client.Wait(60*time.Second))
+			if err == nil && ticket.Token() <= held.Token() {
+				err = fmt.Errorf("token %d after %d", ticket.Token(), held.Token())
+			}
+			waits <- err
+		}()
+		byHand := dialRaw(t, old)
+		byHand.acquire(200, 9, "k")
+		waiters(old, 2)
+
+		start := time.Now()
+		out := c.Run("transfer", next.Name)
+		moves++
+		t.Logf("the command took %v", time.Since(start))
+		if !strings.Contains(out, next.Name+" leads") {
+			return moves, errors.New(out)
+		}
+		if got, want := byHand.rest(), "M"+next.ClientAddr()+"\n"; got != want {
+			return moves, fmt.Errorf("the client that waited by hand got %q, want %q", got, want)
+		}
+		if leader := c.Settled(); leader != next {
+			return moves, fmt.Errorf("%s leads, want %s", leader.Name, next.Name)
+		}
+		waiters(next, 1) // the official client's
+		if err := held.Release(t.Context()); err != nil {
+			return moves, fmt.Errorf("a lock of before is not released: %w", err)
+		}
+		if err := <-waits; err != nil {
+			return moves, err
+		}
+
+		// A follower passes the order on to the leader.
+		if out := servertest.Run(t, 1, "cluster", "transfer", "n9", "--admin-addr="+old.AdminAddr()); !strings.Contains(out, "n9") {
+			return moves, errors.New(out)
+		}
+		c.Run("transfer", old.Name, "--admin-addr="+old.AdminAddr())
+		moves++
+		if leader := c.Settled(); leader != old {
+			return moves, fmt.Errorf("%s leads, want %s", leader.Name, old.Name)
+		}
+		return moves, nil
+	})
+}
+
+// A follower names the leader to each client, on the same connection after each
+// change, and that connection serves when the follower leads itself.
+func TestFollowersNameTheLeader(t *testing.T) {
+	t.Parallel()
+	undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
+		old := c.Settled()
+		next := c.Follower(old)
+		clients := map[*servertest.Node]*raw{}
+		for _, n := range c.Nodes {
+			if n == old {
+				continue
+			}
+			clients[n] = dialRaw(t, n)
+			if got, want := clients[n].frame(len(old.ClientAddr())+2), "L"+old.ClientAddr()+"\n"; got != want {
+				return 0, fmt.Errorf("%s says %q, want %q", n.Name, got, want)
+			}
+		}
+		c.Run("transfer", next.Name)
+		c.Settled()
+		lock(t, dial(t, c), "served") // the node that leads answers, too
+		for n, r := range clients {
+			if n == next {
+				r.acquire(0, 9, "k")
+				if got := r.frame(19); !strings.HasPrefix(got, "A") {
+					return 1, fmt.Errorf("the new leader answers %q", got)
+				}
+			} else if got, want := r.frame(len(next.ClientAddr())+2), "L"+next.ClientAddr()+"\n"; got != want {
+				return 1, fmt.Errorf("after the change %s says %q, want %q", n.Name, got, want)
+			}
+		}
+		return 1, nil
+	})
+}
+
+// The leader is killed: clients find another within a second or so, and what
+// they held is theirs.
+func TestFailOver(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	cl := dial(t, c)
+	held := lock(t, cl, "held", client.Lease(200*time.Second))
+	waits := make(chan error, 1)
+	go func() {
+		_, err := cl.Acquire(t.Context(), held.Key(), 0, client.Wait(60*time.Second))
+		waits <- err
+	}()
+	var old *servertest.Node
+	c.Until("a client waits at the leader", func() bool {
+		old = c.Settled()
+		return old.Metrics()["ticketing_waiters"] == 1 || len(waits) > 0 // it has lost another leader already
+	})
+	old.Kill()
+	start := time.Now()
+	if err := <-waits; !errors.Is(err, client.ErrIndeterminate) {
+		t.Errorf("who waited at the old leader got %v", err)
+	}
+	learnt := time.Since(start)
+
+	released := make(chan struct{})
+	go func() { release(t, held); close(released) }() // tried again until there is a leader
+	fresh := lock(t, cl, "fresh", client.Wait(20*time.Second))
+	took := time.Since(start)
+	t.Logf("who waited learnt it after %v, the first grant came after %v", learnt, took)
+	if fresh.Token() <= held.Token() {
+		t.Errorf("token %d after %d", fresh.Token(), held.Token())
+	}
+	<-released
+	lockAgain(t, cl, held.Key()) // the clients that waited there are not in a queue any more
+	old.Start()
+	c.Settled()
+	c.Until("the old leader has caught up", func() bool { return old.Status().Applied >= c.Settled().Status().Commit })
+}
+
+// worker takes and releases keys until ctx is done, and counts what came of it.
+type worker struct {
+	granted, refused, unknown atomic.Int64
+}
+
+func (w *worker) run(ctx context.Context, cl *client.Client, key string) error {
+	before := uint64(0)
+	for ctx.Err() == nil {
+		ticket, err := cl.Acquire(ctx, key, 0, client.Wait(20*time.Second), client.Lease(30*time.Second))
+		switch client.ClassOf(err) {
+		case client.ClassNone:
+		case client.ClassIndeterminate:
+			if ctx.Err() == nil {
+				w.unknown.Add(1)
+			}
+			continue
+		default:
+			w.refused.Add(1)
+			continue
+		}
+		if ticket.Token() <= before {
+			return fmt.Errorf("%s: token %d after %d", key, ticket.Token(), before)
+		}
+		before = ticket.Token()
+		w.granted.Add(1)
+		switch err := ticket.Release(context.WithoutCancel(ctx)); client.ClassOf(err) {
+		case client.ClassNone:
+		case client.ClassIndeterminate:
+			w.unknown.Add(1)
+		default: // not held: within 30 s no other client can have released it
+			return fmt.Errorf("%s: release: %w", key, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,17 @@
+package clustertest
+
+import (
+	"os"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// together is how many tests run at once: nodes that get no processor for half a
+// second elect another leader.
+const together = 3
+
+func TestMain(m *testing.M) {
+	servertest.Together(together)
+	os.Exit(m.Run())
+}

@@ -1,0 +1,94 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// An operator asks any node for the locks, and frees one there: the leader does it, and the
+// log has it.
+func TestOperatorsAskAnyNode(t *testing.T) {
+	t.Parallel()
+	undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
+		leader := c.Settled()
+		follower := c.Follower(leader)
+		seen := c.LeadersSeen()
+		dead := dialRaw(t, leader)
+		dead.acquire(0, 7, "deploy")
+		dead.frame(24)
+		dead.acquire(0, 8, "report")
+		dead.frame(24)
+		dead.Close()
+
+		at := "--admin-addr=" + follower.AdminAddr()
+		keys := func(args ...string) string {
+			out, _ := servertest.Output(t, slices.Concat([]string{"keys"}, args, []string{at})...)
+			return out
+		}
+		c.Until("the holder is gone", func() bool {
+			return strings.Contains(keys("deploy"), "(disconnected)") || c.LeadersSeen() != seen
+		})
+		if code, body := follower.Get("/status?of=leader"); code != 200 || !strings.Contains(body, `"node": "`+leader.Name+`"`) {
+			return 0, fmt.Errorf("a follower does not tell the leader's status: %d %s", code, body)
+		}
+		if out := keys("free", "deploy"); !strings.Contains(out, "deploy is free") {
+			return 0, errors.New(out)
+		}
+		c.Run("transfer", follower.Name, at)
+		c.Settled()
+		if out := keys(); !strings.HasPrefix(out, "held keys: 1") || !strings.Contains(out, "an unknown client  unknown") {
+			return 1, fmt.Errorf("the next leader knows of:\n%s", out)
+		}
+		if out := keys("report"); !strings.HasPrefix(out, "report is held by an unknown client: the key was granted before") {
+			return 1, fmt.Errorf("the next leader says:\n%s", out)
+		}
+		return 1, nil
+	})
+}
+
+// A web page that an operator has open asks nothing at the port for other nodes, where there
+// is no TLS: not as a foreign page, and not under its own name (DNS rebinding).
+func TestWebPagesAskNoNode(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	leader := c.Settled()
+	ask := func(method, path, host string, header ...string) int {
+		t.Helper()
+		req, err := http.NewRequest(method, "http://"+leader.PeerAddr()+path, strings.NewReader("{}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Host = host
+		for i := 0; i < len(header); i += 2 {
+			req.Header.Set(header[i], header[i+1])
+		}
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		return resp.StatusCode
+	}
+	keys, transfer, hello := "/ticketing/operators/keys", "/ticketing/operators/cluster/transfer", "/ticketing/hello"
+	c.Until("a node reads the keys of the leader", func() bool {
+		leader = c.Settled()
+		return ask("GET", keys, leader.PeerAddr()) == 200
+	})
+	for what, code := range map[string]int{
+		"a page under its own name reads the keys": ask("GET", keys, "evil.example:5290"),
+		"a foreign page changes the cluster":       ask("POST", transfer, leader.PeerAddr(), "Content-Type", "text/plain", "Origin", "http://evil.example"),
+		"a foreign page reads the keys":            ask("GET", keys, leader.PeerAddr(), "Sec-Fetch-Site", "cross-site"),
+		"a page that hides its name does":          ask("POST", transfer, leader.PeerAddr(), "Content-Type", "text/plain", "Origin", "null"),
+		"a foreign page is a node":                 ask("POST", hello, leader.PeerAddr(), "Content-Type", "text/plain", "Origin", "http://evil.example"),
+	} {
+		if code != 403 {
+			t.Errorf("%s: %d", what, code)
+		}
+	}
+}

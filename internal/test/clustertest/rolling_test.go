@@ -1,0 +1,87 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// rolling restarts the nodes under load, one after the other and the leader each
+// time: the hardest order. Each gets the next of the programs. Clients get every
+// answer, unless an election that was not planned comes between.
+func rolling(t *testing.T, c *servertest.Cluster, programs ...string) {
+	t.Helper()
+	cl := dial(t, c)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	term := c.Settled().Status().Term
+	var w worker
+	var running sync.WaitGroup
+	for i := range 4 {
+		running.Go(func() {
+			if err := w.run(ctx, cl, fmt.Sprint("key", i%3)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	handed := 0
+	for _, program := range programs {
+		n := c.Settled()
+		granted := w.granted.Load()
+		c.Until("there is load", func() bool { return w.granted.Load() > granted+20 || t.Failed() })
+		n.Signal(syscall.SIGTERM)
+		if log := n.Exits(0); strings.Contains(log, "the lead was handed over") {
+			handed++
+		}
+		startAs(t, n, program)
+	}
+	granted := w.granted.Load()
+	c.Until("it goes on", func() bool { return w.granted.Load() > granted+20 || t.Failed() })
+	stop()
+	running.Wait()
+	planned := c.Settled().Status().Term == term+uint64(len(programs)) && handed == len(programs)
+	t.Logf("%d grants, %d refused, %d indeterminate; the lead was handed over %d times", w.granted.Load(), w.refused.Load(), w.unknown.Load(), handed)
+	if planned && w.unknown.Load() != 0 {
+		t.Errorf("the lead moved as planned, and %d answers did not come", w.unknown.Load())
+	}
+	if handed == 0 {
+		t.Error("no node handed the lead over")
+	}
+}
+
+func startAs(t *testing.T, n *servertest.Node, program string) {
+	t.Helper()
+	cmd := n.Command()
+	cmd.Path = program
+	n.Server = servertest.StartCommand(t, cmd)
+}
+
+func TestRollingRestart(t *testing.T) {
+	t.Parallel()
+	program := servertest.Program(t)
+	rolling(t, started(t, 3), program, program, program)
+}
+
+// previousVariable names the program of the previous release: "make upgrade".
+const previousVariable = "TEST_PREVIOUS"
+
+// A cluster of the previous release is upgraded under load, and goes back.
+func TestUpgradeAndBack(t *testing.T) {
+	previous, present := os.Getenv(previousVariable), servertest.Program(t)
+	if previous == "" {
+		t.Skip("no previous release was built; run: make upgrade")
+	}
+	c := servertest.NewCluster(t, 3)
+	for _, n := range c.Nodes {
+		startAs(t, n, previous)
+	}
+	c.Settled()
+	rolling(t, c, present, present, present)
+	rolling(t, c, previous, previous, previous)
+}

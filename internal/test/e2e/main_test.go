@@ -1,0 +1,23 @@
+package e2e
+
+import (
+	"os"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// full asks for the greatest sizes the protocol allows.
+var full = os.Getenv("E2E_FULL") != ""
+
+// sleepers is how many parallel tests run at once. They mostly wait for
+// seconds to pass; whatever needs the processor is not parallel.
+const sleepers = 64
+
+func TestMain(m *testing.M) {
+	if os.Getenv(mortalAddr) != "" {
+		os.Exit(mortalMain())
+	}
+	servertest.Together(sleepers)
+	os.Exit(m.Run())
+}

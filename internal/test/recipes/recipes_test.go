@@ -1,0 +1,432 @@
+package recipes
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// TestMain has PATH lead to the program.
+func TestMain(m *testing.M) {
+	servertest.AddToPath()
+	os.Exit(m.Run())
+}
+
+// recipe is a section of docs/recipes.md with its blocks as they are printed.
+type recipe struct {
+	shell   []string
+	program string // in Go; empty: none
+	bin     string // of the program, once it is built
+}
+
+// work is what the recipes run under a lock: it writes down when it begins and ends.
+const work = `#!/bin/sh
+echo "begin $*" >> log
+sleep "$(cat duration)"
+echo "end $*" >> log
+`
+
+// Each recipe does what it says when it is run exactly as it is printed, against the
+// server that the page starts.
+func TestRecipesInShell(t *testing.T) { testRecipes(t, "shell") }
+func TestRecipesInGo(t *testing.T)    { testRecipes(t, "go") }
+
+func testRecipes(t *testing.T, way string) {
+	if testing.Short() {
+		t.Skip("one of them waits for half a minute")
+	}
+	t.Parallel()
+	page, err := os.ReadFile("../../../docs/recipes.md") // first, or the go command would not know of it
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !servertest.Isolate(t) { // the page has the usual ports
+		return
+	}
+	sections := strings.Split(string(page), "\n## ")
+	recipes := map[string]*recipe{}
+	for _, section := range sections[1:] {
+		title, _, _ := strings.Cut(section, "\n")
+		recipes[title] = &recipe{shell: blocks(section, "sh")}
+		if programs := blocks(section, "go"); len(programs) == 1 {
+			recipes[title].program = programs[0]
+		}
+	}
+	if way == "go" {
+		buildRecipes(t, recipes)
+	}
+	server := blocks(sections[0], "sh")[0]
+
+	for title, check := range map[string]func(t *testing.T, k *kitchen){
+		"Cron on several hosts": func(t *testing.T, k *kitchen) {
+			k.together(2)
+			k.wants("begin ", 1)
+		},
+		"A migration during a deployment": func(t *testing.T, k *kitchen) {
+			k.together(3)
+			k.wants("begin ", 3)
+			k.atMost(1, "")
+		},
+		"One leader": func(t *testing.T, k *kitchen) { k.leads() },
+		"At most N at a time": func(t *testing.T, k *kitchen) {
+			k.together(12)
+			k.wants("begin ", 12)
+			k.atMost(5, "")
+		},
+		"Two accounts at once": func(t *testing.T, k *kitchen) {
+			k.together(4)
+			k.wants("begin ", 4)
+			k.atMost(1, "")
+		},
+		"In use by another user": func(t *testing.T, k *kitchen) { k.inUse() },
+		"One worker for each customer": func(t *testing.T, k *kitchen) {
+			k.together(3)
+			for _, customer := range []string{"alice", "bob", "carol"} {
+				if k.count("begin "+customer) == 0 {
+					t.Errorf("%s was left out", customer)
+				}
+				k.atMost(1, customer)
+			}
+		},
+		"A database transaction": func(t *testing.T, k *kitchen) { k.bank() },
+		"A lock in a script":     func(t *testing.T, k *kitchen) { k.scripts() },
+	} {
+		r, ok := recipes[title]
+		if !ok {
+			t.Errorf("docs/recipes.md has no recipe %q", title)
+			continue
+		}
+		delete(recipes, title)
+		if way == "go" && r.program == "" {
+			continue
+		}
+		t.Run(title, func(t *testing.T) {
+			cmd := exec.Command("sh", "-c", server)
+			cmd.Env = append(os.Environ(), "MAX_CONNECTIONS=100") // for a machine that permits few files
+			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+			serving := servertest.StartJob(t, cmd)
+			defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+			serving.Says(0, "client 127.0.0.1:5225\n")
+			check(t, newKitchen(t, r, way))
+		})
+	}
+	for title := range recipes {
+		t.Errorf("no test for the recipe %q", title)
+	}
+}
+
+func blocks(section, language string) (all []string) {
+	for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		all = append(all, block[1])
+	}
+	return all
+}
+
+// buildRecipes builds the programs in a module of their own, as a user has it.
+func buildRecipes(t *testing.T, recipes map[string]*recipe) {
+	dir := t.TempDir()
+	clone, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for title, r := range recipes {
+		if r.program == "" {
+			continue
+		}
+		name := strings.ToLower(strings.ReplaceAll(title, " ", "-"))
+		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		writeFile(t, filepath.Join(dir, name, "main.go"), r.program)
+		r.bin = filepath.Join(dir, "bin", name)
+	}
+	build := exec.Command("sh", "-c", "go mod init program.example && "+
+		"go mod edit -require=ticketing.example@v0.0.0 -replace=ticketing.example=\"$CLONE\" && go build -buildvcs=false -o bin/ ./...")
+	build.Dir, build.Env = dir, append(os.Environ(), "CLONE="+clone, "GOPROXY=off", "GOFLAGS=-trimpath")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// kitchen is a directory in which a recipe is run.
+type kitchen struct {
+	*testing.T
+	*recipe
+	way, dir string
+}
+
+func newKitchen(t *testing.T, r *recipe, way string) *kitchen {
+	dir, err := os.MkdirTemp("", "recipe-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { // again if what was killed writes a last line meanwhile
+		servertest.Until(func() bool { return os.RemoveAll(dir) == nil })
+	})
+	k := &kitchen{t, r, way, dir}
+	for _, name := range []string{"report", "migrate", "scheduler", "call-partner", "transfer", "edit", "handle", "deploy"} {
+		k.program(name, work)
+	}
+	k.program("start", "#!/bin/sh\necho started >> log\n")
+	k.program("ssh", "#!/bin/sh\nshift\nexec \"$@\"\n")
+	writeFile(t, k.dir+"/log", "")
+	k.lasts("0.3")
+	return k
+}
+
+func (k *kitchen) lasts(seconds string) { writeFile(k.T, k.dir+"/duration", seconds) }
+
+func (k *kitchen) program(name, text string) {
+	k.Helper()
+	writeFile(k.T, filepath.Join(k.dir, name), text)
+	if err := os.Chmod(filepath.Join(k.dir, name), 0o700); err != nil {
+		k.Fatal(err)
+	}
+}
+
+// command runs the recipe, or a block of it, in a process group of its own.
+func (k *kitchen) command(block int) *exec.Cmd {
+	cmd := exec.Command("sh", "-c", k.shell[block])
+	if k.way == "go" {
+		cmd = exec.Command(k.bin)
+	}
+	cmd.Dir, cmd.Env = k.dir, k.environ()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return cmd
+}
+
+// environ sets no grace time, so that a leader that stands still for some seconds keeps its lead.
+// HOME has no settings for SQLite.
+func (k *kitchen) environ() []string {
+	return append(os.Environ(), "PATH="+k.dir+":"+os.Getenv("PATH"), "TICKETING_GRACE=0s", "HOME="+k.dir)
+}
+
+// together runs the recipe on so many hosts at once.
+func (k *kitchen) together(hosts int) {
+	var wg sync.WaitGroup
+	for range hosts {
+		wg.Go(func() {
+			out, err := k.command(0).CombinedOutput()
+			// If the server's answer comes 250 ms late, the end of the wait is indeterminate.
+			if err != nil && !strings.Contains(string(out), "the wait ended") && !strings.Contains(string(out), "indeterminate") {
+				k.Errorf("%v\n%s", err, out)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+func (k *kitchen) log() string {
+	text, err := os.ReadFile(k.dir + "/log")
+	if err != nil {
+		k.Fatal(err)
+	}
+	return string(text)
+}
+
+func (k *kitchen) count(line string) int { return strings.Count(k.log(), line) }
+
+func (k *kitchen) wants(line string, n int) {
+	k.Helper()
+	if got := k.count(line); got != n {
+		k.Errorf("%d times %q, want %d:\n%s", got, line, n, k.log())
+	}
+}
+
+// atMost looks how much of the work on something was done at once.
+func (k *kitchen) atMost(n int, of string) {
+	k.Helper()
+	now := 0
+	for _, line := range strings.Split(k.log(), "\n") {
+		switch line {
+		case "begin " + of:
+			now++
+		case "end " + of:
+			now--
+		}
+		if now > n {
+			k.Errorf("more than %d at once:\n%s", n, k.log())
+			return
+		}
+	}
+}
+
+// leads runs the recipe for one leader. A machine that stands still for most of a lease can lose the lead: then
+// the recipe runs again.
+func (k *kitchen) leads() {
+	k.lasts("600")
+	for try := 1; ; try++ {
+		begun := time.Now().Round(0) // by the clock that goes on while the machine is suspended
+		if k.leadsAlone() {
+			return
+		}
+		if try == 3 || time.Since(begun) < 6*time.Second {
+			k.Fatalf("more than one leader:\n%s", k.log())
+		}
+		writeFile(k.T, k.dir+"/log", "")
+	}
+}
+
+// leadsAlone kills the leader, and waits until the other host leads. It returns false if the other
+// host led before that.
+func (k *kitchen) leadsAlone() bool {
+	leading := func() int {
+		if k.way == "shell" {
+			return k.count("begin ")
+		}
+		return k.count(" leading")
+	}
+	var hosts []*exec.Cmd
+	for range 2 {
+		cmd := k.command(0)
+		out, err := os.OpenFile(k.dir+"/log", os.O_APPEND|os.O_WRONLY, 0)
+		if err != nil {
+			k.Fatal(err)
+		}
+		defer out.Close()
+		if k.way == "go" {
+			cmd.Stderr = out
+		}
+		if err := cmd.Start(); err != nil {
+			k.Fatal(err)
+		}
+		hosts = append(hosts, cmd)
+		defer cmd.Wait()
+		defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		if !servertest.Until(func() bool { return leading() > 0 }) {
+			k.Fatal("no leader")
+		}
+	}
+	time.Sleep(2 * time.Second) // the second one must not lead
+	if leading() > 1 {
+		return false
+	}
+	syscall.Kill(-hosts[0].Process.Pid, syscall.SIGKILL)
+	if !servertest.Until(func() bool { return leading() > 1 }) {
+		k.Fatalf("no leader after the first has died:\n%s", k.log())
+	}
+	return true
+}
+
+// inUse edits a document that another user has open. The first editor ends when the file saved is
+// there, or when a second one has begun: then the lock has failed.
+func (k *kitchen) inUse() {
+	k.program("edit", "#!/bin/sh\necho begin >> log\nuntil [ -e saved ] || [ \"$(grep -c begin log)\" -gt 1 ]; do sleep 0.1; done\n")
+	save := func() { writeFile(k.T, k.dir+"/saved", "") }
+	defer save()
+	const says = "in use by another user"
+	if k.way == "shell" {
+		first := k.command(0)
+		if err := first.Start(); err != nil {
+			k.Fatal(err)
+		}
+		servertest.Until(func() bool { return k.count("begin") == 1 })
+		if out, err := k.command(0).CombinedOutput(); err != nil || !strings.Contains(string(out), says) {
+			k.Errorf("%v: %s", err, out)
+		}
+		save()
+		if err := first.Wait(); err != nil {
+			k.Error(err)
+		}
+		return
+	}
+	site := k.command(0)
+	if err := site.Start(); err != nil {
+		k.Fatal(err)
+	}
+	defer site.Wait()
+	defer site.Process.Kill()
+	edit := func() int {
+		r, err := http.Post("http://127.0.0.1:8080/document/7", "text/plain", strings.NewReader("text"))
+		if err != nil {
+			return 0
+		}
+		r.Body.Close()
+		return r.StatusCode
+	}
+	done := make(chan int, 1)
+	go func() {
+		code := 0
+		servertest.Until(func() bool { code = edit(); return code != 0 })
+		done <- code
+	}()
+	servertest.Until(func() bool { return k.count("begin") == 1 })
+	if code := edit(); code != http.StatusConflict {
+		k.Errorf("status %d", code)
+	}
+	save()
+	if code := <-done; code != http.StatusOK {
+		k.Errorf("of the first user: status %d", code)
+	}
+}
+
+// bank withdraws money until a newer holder has written.
+func (k *kitchen) bank() {
+	if _, err := exec.LookPath("sqlite3"); err != nil {
+		k.Skip(err)
+	}
+	run := func(cmd *exec.Cmd) (string, error) {
+		cmd.Dir, cmd.Env = k.dir, k.environ()
+		out, err := cmd.Output()
+		if failed, ok := errors.AsType[*exec.ExitError](err); ok {
+			err = fmt.Errorf("%w: %s", err, failed.Stderr)
+		}
+		return string(out), err
+	}
+	if out, err := run(exec.Command("sh", "-c", k.shell[0])); err != nil {
+		k.Fatalf("%v: %s", err, out)
+	}
+	balance := func() string {
+		out, _ := run(exec.Command("sqlite3", "bank.db", "SELECT balance FROM account"))
+		return out
+	}
+	if out, err := run(k.command(1)); err != nil || k.way == "shell" && out != "1\n" || balance() != "90\n" {
+		k.Errorf("%v: %q; balance %s", err, out, balance())
+	}
+	if out, err := run(exec.Command("sqlite3", "bank.db", "UPDATE account SET fence = 9000000000000000000")); err != nil {
+		k.Fatalf("%v: %s", err, out)
+	}
+	if out, err := run(k.command(1)); (err == nil) != (k.way == "shell") || k.way == "shell" && out != "0\n" || balance() != "90\n" {
+		k.Errorf("an old token: %v: %q; balance %s", err, out, balance())
+	}
+}
+
+// scripts runs each script, and looks that the key is held meanwhile and free afterwards.
+func (k *kitchen) scripts() {
+	k.program("deploy", "#!/bin/sh\nticketing acquire deployment --wait=0s\necho \"held: $?\" >> log\n")
+	for i := range k.shell {
+		cmd := k.command(i)
+		out, err := cmd.CombinedOutput()
+		if err != nil && cmd.ProcessState.ExitCode() != 12 || k.count("held: 10\n") != i+1 { // 12: see servertest.Release
+			k.Errorf("script %d: %v: %s\n%s", i, err, out, k.log())
+		}
+		token, err := exec.Command("ticketing", "acquire", "deployment", "--wait=0s").Output()
+		if err != nil {
+			k.Errorf("script %d has left the key: %v", i, err)
+			continue
+		}
+		servertest.Release(k.T, nil, nil, "deployment", string(token))
+	}
+	if !slices.ContainsFunc(k.shell, func(s string) bool { return strings.Contains(s, "trap") }) {
+		k.Error("no script releases the key when it is interrupted")
+	}
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}

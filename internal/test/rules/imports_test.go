@@ -1,0 +1,196 @@
+package rules
+
+import (
+	"go/ast"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// anything of the project may be imported by what joins it all.
+var anything = []string{"*"}
+
+// mayImport says which packages of the project a package may import. Tests may
+// import what they like.
+var mayImport = map[string][]string{
+	"internal/slab":   {"internal/invariants"},
+	"lease":           {"internal/slab", "internal/invariants"},
+	"codec":           {},
+	"auth":            {},
+	"shard":           {"lease", "cluster/replica", "internal/histogram", "internal/invariants", "internal/queue", "internal/slab"},
+	"internal/procs":  {},
+	"loop":            {"codec", "auth", "shard", "lease", "cluster/replica", "internal/slab", "internal/queue", "internal/procs", "internal/statedir"},
+	"client":          {"codec", "auth"},
+	"client/scripted": {"codec", "auth"},
+	"cluster":         {"cluster/core", "cluster/state", "cluster/replica", "internal/histogram"},
+	"cluster/core":    {"cluster/state", "cluster/replica"},
+	"cluster/state":   {"cluster/replica", "codec"},
+	"cluster/replica": {"codec", "internal/histogram"},
+	"cluster/sim":     {}, // tests alone
+	"bench":           {"client", "codec", "auth", "bench/engine", "internal/queue"},
+	"bench/engine":    {},
+	"internal/admin":  {"loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api"},
+
+	"internal/admin/api":  {"auth", "cluster/replica"},
+	"perf/goredis":        {"client", "internal/test/servertest"},
+	"deploy":              {}, // tests alone, as are the others without sources
+	"internal/test/e2e":   {"internal/test/seed", "internal/test/servertest"},
+	"internal/test/soak":  {},
+	"internal/test/chaos": {"client", "codec", "auth", "internal/test/chaos/history", "internal/test/servertest"},
+
+	"internal/test/chaos/history": {},
+	"internal/test/clustertest":   {},
+	"internal/test/chaos/run":     {"internal/test/chaos", "internal/test/servertest"},
+
+	"internal/histogram":       {},
+	"internal/invariants":      {},
+	"internal/queue":           {},
+	"internal/test/recipes":    {}, // tests alone
+	"internal/statedir":        {"codec"},
+	"internal/test/seed":       {},
+	"internal/test/servertest": {"cluster/replica", "internal/certs", "internal/signals"},
+	"internal/setting":         {},
+	"internal/credentials":     {"auth", "internal/setting"},
+	"internal/certs":           {},
+	"internal/node": {"loop", "cluster", "cluster/replica", "internal/admin", "internal/admin/api", "internal/credentials", "internal/setting",
+		"internal/statedir"},
+	"internal/signals":    {},
+	"internal/guard":      {"internal/signals"},
+	"internal/test/rules": {},
+
+	"internal/conform":          {"client/scripted", "codec", "internal/certs"},
+	"internal/conform/godriver": {"client"},
+	"cmd/ticketing":             anything,
+
+	// Modules of their own.
+	"release":               {}, // tests alone
+	"release/image":         {},
+	"perf/compare":          {"codec", "auth", "bench/engine", "internal/test/servertest", "perf/compare/floor", "perf/compare/logfloor"},
+	"perf/compare/floor":    {"codec", "auth"},
+	"perf/compare/logfloor": {},
+}
+
+// blackBox are packages whose tests, too, may import only what the table says.
+var blackBox = []string{"internal/test/e2e"}
+
+// Imports go one way.
+func TestImportDirections(t *testing.T) {
+	hold(t, importDirections, []planted{
+		{"lease/x.go", `package lease; import _ "ticketing.example/shard"`},
+		{"lease/x.go", `package lease; import _ "ticketing.example"`},
+		{"codec/x.go", "package codec; import _ `ticketing.example/lease`"},
+		{"internal/slab/x.go", `package slab; import _ "ticketing.example/lease"`},
+		{"shard/x.go", `package shard; import _ "ticketing.example/codec"`},
+		{"client/x.go", `package client; import _ "ticketing.example/client/scripted"`},
+		{"loop/x.go", `package loop; import _ "ticketing.example/internal/admin"`},
+		{"internal/test/e2e/x_test.go", `package e2e; import _ "ticketing.example/codec"`},
+		{"spool/x.go", `package spool`},
+		{"spool/x_test.go", `package spool`},
+	}, []planted{
+		{"lease/x.go", `package lease; import _ "ticketing.example/internal/slab"`},
+		{"lease/x_test.go", `package lease; import _ "ticketing.example/shard"`},
+		{"loop/x.go", `package loop; import _ "ticketing.example/shard"`},
+		{"codec/x.go", `package codec; import _ "ticketing.examplemachine/lease"`},
+		{"cmd/ticketing/x.go", `package main; import _ "ticketing.example/internal/admin"`},
+	})
+}
+
+func importDirections(tr *tree) (all []violation) {
+	for _, dir := range tr.dirs() {
+		p := tr.packages[dir]
+		files := p.sources
+		may, known := mayImport[dir]
+		if !known {
+			file := slices.Concat(p.sources, p.tests)[0]
+			all = append(all, tr.found(file, "package %s is not in the table of imports", dir))
+			continue
+		}
+		if slices.Contains(blackBox, dir) {
+			files = slices.Concat(p.sources, p.tests)
+		}
+		for spec := range imports(files) {
+			ours, ok := strings.CutPrefix(importPath(spec)+"/", module+"/")
+			ours = strings.TrimSuffix(ours, "/")
+			if ok && !slices.Contains(may, ours) && !slices.Contains(may, "*") {
+				all = append(all, tr.found(spec, "%s must not import %s", dir, importPath(spec)))
+			}
+		}
+	}
+	return all
+}
+
+// withoutDependencies are the packages that a program imports with the client.
+var withoutDependencies = []string{"client", "client/scripted", "codec", "auth"}
+
+// The client brings no other module into a program.
+func TestClientHasNoDependencies(t *testing.T) {
+	hold(t, clientHasNoDependencies, []planted{
+		{"client/x.go", `package client; import _ "golang.org/x/sys/unix"`},
+		{"client/x.go", `package client; import _ "ticketing.example/lease"`},
+		{"codec/x.go", `package codec; import _ "github.com/cespare/xxhash/v2"`},
+	}, []planted{
+		{"client/x.go", `package client; import ( _ "crypto/tls"; _ "ticketing.example/auth" )`},
+		{"client/x_test.go", `package client; import _ "go.uber.org/goleak"`},
+		{"loop/x.go", `package loop; import _ "golang.org/x/sys/unix"`},
+	})
+}
+
+func clientHasNoDependencies(tr *tree) (all []violation) {
+	for _, dir := range withoutDependencies {
+		p := tr.packages[dir]
+		if p == nil {
+			continue
+		}
+		for spec := range imports(p.sources) {
+			path := importPath(spec)
+			first, _, _ := strings.Cut(path, "/")
+			ours, ok := strings.CutPrefix(path, module+"/")
+			if strings.Contains(first, ".") && !(ok && slices.Contains(withoutDependencies, ours)) {
+				all = append(all, tr.found(spec, "%s must do with the standard library, without %s", dir, path))
+			}
+		}
+	}
+	return all
+}
+
+// knowGnet are the one package that knows the network engine, and what is measured
+// beside it.
+var knowGnet = []string{"loop", "perf/compare/floor"}
+
+// One package knows the network engine, so that it can be exchanged.
+func TestOnlyLoopKnowsGnet(t *testing.T) {
+	hold(t, onlyLoopKnowsGnet, []planted{
+		{"shard/x.go", `package shard; import _ "github.com/panjf2000/gnet/v2"`},
+		{"cmd/ticketing/x.go", `package main; import _ "github.com/panjf2000/gnet/v2/pkg/logging"`},
+	}, []planted{
+		{"loop/x.go", `package loop; import _ "github.com/panjf2000/gnet/v2"`},
+		{"shard/x.go", `package shard; import _ "fmt"`},
+	})
+}
+
+func onlyLoopKnowsGnet(tr *tree) (all []violation) {
+	for _, dir := range tr.dirs() {
+		if slices.Contains(knowGnet, dir) {
+			continue
+		}
+		for spec := range imports(tr.packages[dir].sources) {
+			if strings.HasPrefix(importPath(spec), "github.com/panjf2000/gnet/") {
+				all = append(all, tr.found(spec, "only loop may import gnet"))
+			}
+		}
+	}
+	return all
+}
+
+// imports yields every import of the files.
+func imports(files []*ast.File) func(yield func(*ast.ImportSpec) bool) {
+	return func(yield func(*ast.ImportSpec) bool) {
+		for _, file := range files {
+			for _, spec := range file.Imports {
+				if !yield(spec) {
+					return
+				}
+			}
+		}
+	}
+}
