@@ -11,7 +11,7 @@ import (
 // replaced by another while clients still use the first. They never change
 // once made and may be shared freely. A nil *Secrets accepts no digest.
 type Secrets struct {
-	all [][]byte // at least one; none is empty
+	all []Secret // at least one; none is empty
 }
 
 // NewSecrets makes Secrets of copies of the given ones, byte for byte. None at
@@ -20,7 +20,7 @@ func NewSecrets(secrets ...[]byte) (*Secrets, error) {
 	if len(secrets) == 0 {
 		return nil, errors.New("auth: no secret")
 	}
-	s := &Secrets{all: make([][]byte, 0, len(secrets))}
+	s := &Secrets{all: make([]Secret, 0, len(secrets))}
 	for i, secret := range secrets {
 		if len(secret) == 0 {
 			return nil, fmt.Errorf("auth: secret %d is empty", i+1)

@@ -41,7 +41,7 @@ type serveCmd struct {
 
 	MaxHold setting.Span `env:"MAX_HOLD" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"How long a client may hold a key in all if it extends its lease, in whole seconds. 0s: no lease is extended, and none is longer than 250 s. The same on all nodes of a cluster."`
 
-	AuthSecret     setting.Text   `env:"AUTH_SECRET" range:"not empty, one line" placeholder:"SECRET" help:"The secret that clients must know. Other users of the machine can see a flag: prefer the file."`
+	AuthSecret     setting.Secret `env:"AUTH_SECRET" range:"not empty, one line" placeholder:"SECRET" help:"The secret that clients must know. Other users of the machine can see a flag: prefer the file."`
 	AuthSecretFile setting.Text   `env:"AUTH_SECRET_FILE" range:"a file of secrets, one a line" placeholder:"FILE" help:"Secrets that clients may use, any of them; read again on SIGHUP. Not together with AUTH_SECRET."`
 	AllowInsecure  setting.Toggle `env:"ALLOW_INSECURE" default:"false" range:"true/false" help:"Permit a LISTEN_ADDR that is not loopback without a secret, and a CLUSTER_LISTEN without TLS."`
 

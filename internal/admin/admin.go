@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/procs"
 	"ticketing.example/loop"
@@ -69,7 +70,7 @@ type Config struct {
 	Build      api.Build
 	Logger     *slog.Logger
 	Hosts      []string        // names by which requests may ask for this endpoint, beside those of guard.go
-	Token      []byte          // allows changes from other machines; empty: there is none
+	Token      auth.Secret     // allows changes from other machines; empty: there is none
 	Processors *procs.Governor // told of requests: they shall not wait for an event loop's processor
 }
 
@@ -90,7 +91,7 @@ type Server struct {
 	cluster Cluster // nil: a single node
 	build   api.Build
 	log     *slog.Logger
-	token   []byte
+	token   auth.Secret
 	hosts   []string
 	procs   *procs.Governor
 	handler http.Handler

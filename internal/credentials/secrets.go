@@ -25,7 +25,8 @@ const MaxSecretFile = 64 << 10
 
 // Secrets is where secrets come from: a file, a value, or nowhere.
 type Secrets struct {
-	Value, File         setting.Text
+	Value               setting.Secret
+	File                setting.Text
 	ValueName, FileName string // how errors call them
 	WholeFile           bool   // the last line must end with a newline: without it, the file may be incomplete
 }
@@ -49,7 +50,7 @@ func (s *Secrets) Load() (*auth.Secrets, error) {
 // First returns the secret of a client: the value, or the first one of the file. While a
 // secret is being replaced, all nodes know the first one. Without either setting, First
 // returns nil and no error.
-func (s *Secrets) First() ([]byte, error) {
+func (s *Secrets) First() (auth.Secret, error) {
 	if s.Value.Given || !s.File.Given {
 		secrets, err := s.Load()
 		if secrets == nil || err != nil {
@@ -99,7 +100,7 @@ func (s *Secrets) ReadableByAll() bool {
 
 // AdminToken reads the token of ADMIN_TOKEN_FILE; nil without an error when there is no
 // file.
-func AdminToken(file setting.Text) ([]byte, error) {
+func AdminToken(file setting.Text) (auth.Secret, error) {
 	source := Secrets{File: file, FileName: "ADMIN_TOKEN_FILE (--admin-token-file)"}
 	return source.First()
 }

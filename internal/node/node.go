@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/cluster"
 	"ticketing.example/internal/admin"
 	"ticketing.example/internal/admin/api"
@@ -29,8 +30,8 @@ type Config struct {
 	Cluster *cluster.Config
 	State   string // STATE_DIR of a single node; empty: nothing is kept
 
-	AdminToken []byte   // nil: there is none
-	AdminHosts []string // names that the admin endpoint answers to
+	AdminToken auth.Secret // nil: there is none
+	AdminHosts []string    // names that the admin endpoint answers to
 
 	Secrets *credentials.Secrets   // read again on SIGHUP
 	TLS     *credentials.ServerTLS // likewise

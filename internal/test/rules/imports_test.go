@@ -29,7 +29,7 @@ var mayImport = map[string][]string{
 	"cluster/sim":     {}, // tests alone
 	"bench":           {"client", "codec", "auth", "bench/engine", "internal/queue"},
 	"bench/engine":    {},
-	"internal/admin":  {"loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api"},
+	"internal/admin":  {"auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api"},
 
 	"internal/admin/api":  {"auth", "cluster/replica"},
 	"perf/goredis":        {"client", "internal/test/servertest"},
@@ -52,7 +52,7 @@ var mayImport = map[string][]string{
 	"internal/setting":         {},
 	"internal/credentials":     {"auth", "internal/setting"},
 	"internal/certs":           {},
-	"internal/node": {"loop", "cluster", "cluster/replica", "internal/admin", "internal/admin/api", "internal/credentials", "internal/setting",
+	"internal/node": {"auth", "loop", "cluster", "cluster/replica", "internal/admin", "internal/admin/api", "internal/credentials", "internal/setting",
 		"internal/statedir"},
 	"internal/signals":    {},
 	"internal/guard":      {"internal/signals"},

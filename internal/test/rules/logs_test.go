@@ -2,6 +2,7 @@ package rules
 
 import (
 	"go/ast"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +18,9 @@ func TestLogsTellNoSecrets(t *testing.T) {
 		{"client/x.go", `package client; func f() { slog.Error("x", "id", string(secret)) }`},
 		{"client/x.go", `package client; func f() { l.log.Log(ctx, level, "x", "id", theSecret) }`},
 		{"cmd/ticketing/x.go", `package main; func f() { n.log.Debug("x", "nonce", 1) }`},
+		{"loop/x.go", `package loop; func f() { srv.logLimited(&kind, level, "x", "id", string(secret)) }`},
+		{"loop/x.go", `package loop; func f() { logRefusal(r.Token) }`},
+		{"loop/x.go", `package loop; func f() { l = log.With("id", token) }`},
 		{"internal/x.go", `package x; func f() { s.withError(err).Warn("x", "token", 5) }`},
 		{"cmd/ticketing/x.go", `package main; func f() { n.log.DebugContext(ctx, "x", slog.Any("y", s.digest[:])) }`},
 	}, []planted{
@@ -46,15 +50,23 @@ func logsTellNoSecrets(tr *tree) (all []violation) {
 	return all
 }
 
-// logs reports whether a call writes to a log: a method of slog's, of something
-// that is called log or slog, or of what a call returns.
+var logWrapper = regexp.MustCompile(`^(log|warn)(f$|[A-Z])`)
+
+// logs reports whether a call writes to a log: a wrapper such as logLimited, or a method of
+// slog's, of something that is called log or slog, or of what a call returns.
 func logs(call *ast.CallExpr) bool {
+	if function, ok := call.Fun.(*ast.Ident); ok {
+		return logWrapper.MatchString(function.Name)
+	}
 	method, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
 		return false
 	}
+	if logWrapper.MatchString(method.Sel.Name) {
+		return true
+	}
 	name := strings.TrimSuffix(method.Sel.Name, "Context")
-	if !slices.Contains([]string{"Debug", "Info", "Warn", "Error", "Log", "LogAttrs"}, name) {
+	if !slices.Contains([]string{"Debug", "Info", "Warn", "Error", "Log", "LogAttrs", "With"}, name) {
 		return false
 	}
 	switch x := method.X.(type) {

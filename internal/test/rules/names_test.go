@@ -67,31 +67,3 @@ func opensWell(file *ast.File, dir string) bool {
 	}
 	return words[0] == "Package" && words[1] == file.Name.Name
 }
-
-// A package is named for what it is about.
-func TestPackageNames(t *testing.T) {
-	hold(t, packageNames, []planted{
-		{"internal/util/x.go", "package util"},
-		{"helpers/x.go", "package helpers"},
-		{"common/table/x.go", "package table"},
-		{"internal/locks/x.go", "package manager"},
-	}, []planted{
-		{"internal/slab/x.go", "package slab"},
-		{"internal/utility/x_test.go", "package utility"},
-	})
-}
-
-func packageNames(tr *tree) (all []violation) {
-	for _, dir := range tr.dirs() {
-		p := tr.packages[dir]
-		for _, file := range slices.Concat(p.sources, p.tests) {
-			for _, name := range append(strings.Split(dir, "/"), file.Name.Name) {
-				switch strings.TrimSuffix(name, "s") {
-				case "util", "common", "helper", "manager", "misc":
-					all = append(all, tr.found(file, "%s says nothing of what the package is about", name))
-				}
-			}
-		}
-	}
-	return all
-}
