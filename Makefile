@@ -7,28 +7,6 @@ CHAOS     ?= 5m
 SEED      ?=
 ROUNDS    ?= 10
 
-# What tests need beside Go: a command, its Debian package, and the tests that
-# are skipped without it.
-define NEEDS
-chromium        chromium       the dashboard in a browser (internal/admin)
-sqlite3         sqlite3        the fencing SQL in SQLite (client)
-pg_lsclusters   postgresql     the fencing SQL in PostgreSQL (client)
-nft             nftables       clusters that are cut apart (internal/test/chaos), and the firewall (deploy)
-ss              iproute2       connections that are reset (internal/test/chaos)
-mkfs.ext4       e2fsprogs      disks that fail (internal/test/chaos, internal/statedir)
-redis-server    redis-server   the comparison with Redis (perf/compare)
-memcached       memcached      the comparison with memcached (perf/compare)
-etcd            etcd-server    the comparison with etcd (perf/compare)
-systemd-analyze systemd        the unit as systemd reads it (deploy)
-gnutls-cli      gnutls-bin     GnuTLS as a client (internal/test/e2e)
-openssl         openssl        OpenSSL as a client (internal/test/e2e)
-zsh             zsh            completions in zsh (cmd/ticketing)
-fish            fish           completions in fish (cmd/ticketing)
-man             man-db         the manual page as man shows it (cmd/ticketing)
-promtool        prometheus     the alerts, by Prometheus (deploy)
-gcc             gcc            races between goroutines: the tests run without the race detector
-endef
-export NEEDS
 # Where users other than root do not look for nft and mkfs.ext4.
 export PATH := $(PATH):/usr/sbin:/sbin
 
@@ -38,14 +16,16 @@ export PATH := $(PATH):/usr/sbin:/sbin
 SYSTEM = internal/test/recipes internal/test/chaos internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node deploy internal/test/soak cluster/sim internal/test/servertest internal/statedir internal/test/rules
 RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM)),$(shell go list ./...))
 
-# Packages by what is in them: files for debug builds, and benchmarks. DRAWN are
-# the files with tests that draw at random, and ALLOCS those with tests that count
-# allocations, which the race detector changes.
-packages = $(addprefix ./,$(sort $(dir $(shell grep -rlE --include='*.go' --exclude-dir=perf '$(1)' . | sed 's|^\./||'))))
-DEBUG   = $(call packages,^//go:build debug$$)
-BENCHES = $(call packages,^func Benchmark)
-DRAWN   = $(shell grep -rlE --include='*_test.go' 'internal/test/seed"|onLoopsDrawn' . | grep -vE 'chaos|soak|rules')
-ALLOCS  = $(shell grep -rlE --include='*_test.go' --exclude-dir=perf 'AllocsPerRun|[mM]allocs' .)
+# DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes
+# allocations, so tests whose name matches ALLOCS also run without it.
+DEBUG  = ./internal/invariants ./internal/slab ./shard
+DRAWN  = ./client ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
+ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
+
+# Each is a directory of clients/ and a case of clients/check.sh.
+CLIENTS = $(addprefix clients/,python typescript)
+
+SCRIPTS = $(wildcard .ci/* clients/*.sh deploy/*/*.sh release/*.sh release/*/*.sh)
 
 # Compilers and linkers give way to tests that run: a test that waits for 20 s on a busy
 # machine must not spend them waiting for a processor. They give way a little only, or they would
@@ -66,14 +46,14 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: compare-clients clients clients/python clients/typescript help run cluster build test check deps vet race system once bench compare-once compare profile \
+.PHONY: compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system once bench compare-once compare profile \
 	compare-client soak chaos chaos-broken failover fuzz dist upgrade module clean
 
 help: ## print this
 	@sed -nE 's/^([a-z0-9-]+):.*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
 
 run: build ## run a server on 127.0.0.1:5225, its dashboard on http://127.0.0.1:5280
-	exec bin/ticketing serve
+	MAX_HOLD=$${MAX_HOLD:-24h} exec bin/ticketing serve
 
 cluster: build ## run three nodes of a cluster on 127.0.0.1, data in cluster-data
 	exec deploy/cluster/local.sh
@@ -81,8 +61,11 @@ cluster: build ## run three nodes of a cluster on 127.0.0.1, data in cluster-dat
 build: ## build bin/ticketing
 	go build -o bin/ticketing ./cmd/ticketing
 
-test: deps ## check everything: vet, race, system, once, compare-once, clients
-	@$(MAKE) --no-print-directory --jobs=5 system race clients vet once compare-once # those that wait most begin first
+test: ## check everything that this machine has the tools for, and list what was skipped
+	@export TEST_SKIPPED=$$(mktemp) && trap 'rm -f "$$TEST_SKIPPED"' EXIT; \
+	$(MAKE) --no-print-directory --keep-going --jobs=5 system race clients vet once compare-once; status=$$?; \
+	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (make deps installs the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
+	else echo "Nothing was skipped."; fi; exit $$status
 
 dist: ## build what a release publishes into dist, and test it: packages, container image, checksums
 	release/dist.sh
@@ -103,36 +86,38 @@ check: ## between two edits: build, vet, and the tests of the packages that chan
 		case $$dir in perf/*|release*) ;; *) ls $$dir/*.go >/dev/null 2>&1 && echo ./$$dir;; esac; \
 	done | xargs -r go test -vet=off -short
 
-vet: ## gofmt, go vet and staticcheck
+vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 	@bad=$$(gofmt -l .); [ -z "$$bad" ] || { echo "not gofmt-ed: $$bad"; exit 1; }
-	$(NICE) go vet ./...
-	$(NICE) go tool staticcheck ./...
+	$(NICE) go build -o bin/staticcheck honnef.co/go/tools/cmd/staticcheck
+	for module in . perf/compare perf/goredis release; do \
+		(cd $$module && $(NICE) go vet ./... && $(NICE) "$(CURDIR)/bin/staticcheck" ./...) || exit; done
 	$(NICE) go vet -tags debug $(DEBUG)
-	$(NICE) go tool staticcheck -tags debug $(DEBUG)
+	$(NICE) bin/staticcheck -tags debug $(DEBUG)
+	$(if $(shell command -v shellcheck),shellcheck --severity=warning $(SCRIPTS),@.ci/skip "shell scripts: shellcheck is not installed")
 
 race: ## the tests within one process, and fuzz seeds, with the race detector and the checks of debug builds
+	@command -v gcc >/dev/null || .ci/skip "the race detector: gcc is not installed"
 	$(RACE) -tags debug -p 4 $(RACED)
 
 system: ## the tests that run the built program; most of them wait, so many run at once
 	go $(TEST) -p 6 $(addprefix ./,$(SYSTEM))
 
 once: ## what the race detector would change: tests that count allocations, and each benchmark once
-	@out=$$(go $(TEST) -run "^($$(grep -hoE '^func Test\w+' $(ALLOCS) | cut -c6- | paste -sd'|'))$$" \
-		-bench . -benchtime 1x $(sort $(BENCHES) $(dir $(ALLOCS))) 2>&1) || { echo "$$out"; exit 1; }; \
+	@out=$$(go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./... 2>&1) || { echo "$$out"; exit 1; }; \
 	echo "$$out" | grep '^ok'
 
 bench: ## all benchmarks, BENCHTIME (1s) each
-	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) $(BENCHES)
+	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) ./...
 
 compare-once: ## the comparison's own tests: each server and driver, for some milliseconds
-	cd perf/compare && $(NICE) go vet ./... && go $(TEST) -count=1 ./... # Go would not see that the server, another module, has changed
+	cd perf/compare && go $(TEST) -count=1 ./... # Go would not see that the server, another module, has changed
 
-clients: clients/python clients/typescript ## lint, test and pack the clients for Python and TypeScript
+clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 
-clients/python clients/typescript: build
+$(CLIENTS): build
 	@clients/check.sh $(@F)
 
-compare: deps build ## beside Redis, memcached, etcd and the bare loop; rewrites docs/performance.md. QUICK=1: prints only
+compare: build ## beside Redis, memcached, etcd and the bare loop; rewrites docs/performance.md. QUICK=1: prints only
 	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && bin/compare $(if $(QUICK),-quick)
 
 profile: build ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1
@@ -163,24 +148,17 @@ soak: ## hostile load on a real server for SOAK (10m), each race at the clock's 
 	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -count=1 -v -timeout 0 ./internal/test/soak
 
 fuzz: ## the tests that draw at random, with new seeds, and each fuzz target for FUZZTIME (30s)
-	SEED=$(or $(SEED),new) go test -vet=off -count=1 $(sort $(dir $(DRAWN))) \
-		-run "^($$(grep -hoE '^func Test\w+' $(DRAWN) | cut -c6- | paste -sd'|'))$$"
-	@grep -rnoE --include='*_test.go' '^func Fuzz\w+' . | sed -E 's|/[^/]*:[0-9]+:func | |' | \
-	while read -r package target; do \
-		echo "$$package $$target"; \
-		go test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 2s "$$package" || exit; \
+	SEED=$(or $(SEED),new) go $(TEST) -count=1 $(DRAWN)
+	@for package in $$(go list ./...); do \
+		targets=$$(go test -vet=off -list '^Fuzz' $$package) || exit; \
+		for target in $$(echo "$$targets" | grep '^Fuzz'); do \
+			echo "$$package $$target"; \
+			go test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 2s $$package || exit; \
+		done; \
 	done
 
-deps: ## install the Debian packages that tests need, or say which tests are skipped
-	@missing() { echo "$$NEEDS" | while read -r command package tests; do \
-		command -v $$command >/dev/null || echo "$$package: $$tests"; done; }; \
-	[ -n "$$(missing)" ] || exit 0; \
-	if [ "$$(id -u)" = 0 ]; then \
-		apt-get -qq update >/dev/null 2>&1; \
-		install() { missing | cut -d: -f1 | DEBIAN_FRONTEND=noninteractive xargs "$$@" apt-get -qq install -y --no-install-recommends >/dev/null 2>&1; }; \
-		install || install -n 1; \
-	fi; \
-	missing | sed 's/\([^:]*\): /\1 is not installed. Skipped: /'
+deps: ## install the Debian packages that the remaining tests need (as root)
+	@.ci/deps
 
 module: ## rename the Go module: make module MODULE=github.com/you/ticketing
 	@[ -n "$(MODULE)" ] || { echo "say which: make module MODULE=github.com/you/ticketing"; exit 2; }

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // fencingSQL are the statements of docs/client.md with the parameters filled
@@ -57,10 +59,7 @@ func TestClient_4_FencingSQL(t *testing.T) {
 	t.Parallel()
 	docs := readFencingSQL(t)
 	t.Run("sqlite", func(t *testing.T) {
-		sqlite, err := exec.LookPath("sqlite3")
-		if err != nil {
-			t.Skip("sqlite3 is not installed")
-		}
+		sqlite := need.Tool(t, "sqlite3")
 		file := filepath.Join(t.TempDir(), "db")
 		testFencing(t, docs, "SELECT changes();", func(sql string) string {
 			return runSQL(t, exec.Command(sqlite, "-init", "/dev/null", "-batch", "-bail", file), sql)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -58,7 +59,7 @@ func TestPacketLoss(t *testing.T) {
 		return
 	}
 	if out, err := exec.Command("nft", "list", "ruleset").CombinedOutput(); err != nil {
-		t.Skipf("packets cannot be filtered here: %v: %s", err, out)
+		need.Missing(t, "packets cannot be filtered here: %v: %s", err, out)
 	}
 	nft := func(rules string) {
 		t.Helper()

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/need"
 )
 
 // postgres is a PostgreSQL of the test's own, on a socket in its directory.
@@ -34,7 +36,7 @@ func startPostgres(t *testing.T) *postgres {
 		found = append(found, path)
 	}
 	if len(found) == 0 {
-		t.Skip("PostgreSQL is not installed")
+		need.Missing(t, "PostgreSQL is not installed")
 	}
 	dir, err := os.MkdirTemp("/tmp", "ticketing-pg") // a short path that every user can reach: it holds a socket
 	if err != nil {
@@ -45,7 +47,7 @@ func startPostgres(t *testing.T) *postgres {
 	if os.Getuid() == 0 {
 		owner, err := user.Lookup("postgres")
 		if err != nil {
-			t.Skip("running as root, and there is no user postgres")
+			need.Missing(t, "running as root, and there is no user postgres")
 		}
 		uid, _ := strconv.Atoi(owner.Uid)
 		gid, _ := strconv.Atoi(owner.Gid)

@@ -10,8 +10,7 @@ temporary=$(mktemp -d)
 trap 'wait; rm -rf "$temporary"' EXIT # a check that fails leaves no test running
 
 skip() {
-	echo "skipped: $1"
-	[ -z "${CI:-}" ] || exit 1
+	"$root/.ci/skip" "$1" || exit
 	exit 0
 }
 
@@ -54,6 +53,7 @@ python)
 	run format ruff format --check .
 	run mypy mypy --cache-dir "$root/bin/mypy"
 	run twine twine check --strict "$temporary"/dist/*
+	# shellcheck disable=SC2010,SC2046 # the names are plain
 	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v test_hold)
 	wait $asyncio
 	wait $threads

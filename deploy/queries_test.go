@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -153,13 +154,7 @@ func TestAlerts(t *testing.T) {
 
 // Prometheus itself takes the files, where its tool is there to ask.
 func TestAlertsByPromtool(t *testing.T) {
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("no promtool here: install prometheus")
-		}
-		t.Skip("no promtool here: Prometheus did not look at its files")
-	}
+	promtool := need.Tool(t, "promtool")
 	for _, args := range [][]string{{"check", "config", "prometheus.yml"}, {"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
 		cmd := exec.Command(promtool, args...)
 		cmd.Dir = "prometheus"

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -35,7 +36,7 @@ var families = map[string]uint32{
 func newCell(t *testing.T, u unit) *cell {
 	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("only root can make a cell: the server was not run under the unit's limits")
+		need.Missing(t, "only root can make a cell: the server was not run under the unit's limits")
 	}
 	dir := t.TempDir()
 	c := &cell{
@@ -83,7 +84,7 @@ func (c *cell) tryOut(t *testing.T) {
 	c.Args = serve
 	switch {
 	case errors.Is(err, syscall.EPERM) || strings.Contains(string(out), "cell: mounts: operation not permitted"):
-		t.Skipf("mounts are not permitted here: the server was not run under the unit's limits")
+		need.Missing(t, "mounts are not permitted here: the server was not run under the unit's limits")
 	case err != nil:
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -80,13 +81,7 @@ func exampleEnvironment(t testing.TB) (set, commented []string) {
 // analyze runs systemd-analyze, or skips the test where there is none.
 func analyze(t *testing.T, args ...string) string {
 	t.Helper()
-	path, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("no systemd-analyze here: install systemd")
-		}
-		t.Skip("no systemd-analyze here: the unit was not looked at by systemd")
-	}
+	path := need.Tool(t, "systemd-analyze")
 	out, err := exec.Command(path, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("systemd-analyze %v: %v\n%s", args, err, out)
@@ -143,7 +138,7 @@ func TestUnitFiles(t *testing.T) {
 		return string(out), err
 	}
 	if out, err := check(files); strings.Contains(out, "ulimit") {
-		t.Skipf("%d files are not permitted here: %s", files, out)
+		need.Missing(t, "%d files are not permitted here: %s", files, out)
 	} else if err != nil {
 		t.Errorf("LimitNOFILE=%d: %v: %s", files, err, out)
 	}

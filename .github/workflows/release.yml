@@ -7,7 +7,10 @@ permissions:
   contents: write
   packages: write
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
   release:
+    needs: ci
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4

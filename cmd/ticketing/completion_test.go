@@ -1,11 +1,10 @@
 package main
 
 import (
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -19,12 +18,7 @@ func TestCompletionInShells(t *testing.T) {
 		"fish": "exec fish --no-config -i",
 	} {
 		t.Run(shell, func(t *testing.T) {
-			if _, err := exec.LookPath(shell); err != nil {
-				if os.Getenv("CI") != "" {
-					t.Fatalf("no %s here: install it", shell)
-				}
-				t.Skipf("no %s here", shell)
-			}
+			need.Tool(t, shell)
 			r, keyboard := servertest.StartOnTerminal(t, s, "export TERM=dumb HOME='"+t.TempDir()+"'; export XDG_RUNTIME_DIR=$HOME/run; mkdir -m 700 $XDG_RUNTIME_DIR; "+begin)
 			at := 0
 			run := func(line, says string) {

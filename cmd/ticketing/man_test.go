@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // The manual page has every command and flag that --help has, with its text,
@@ -16,7 +18,7 @@ func TestManualPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if version, _ := exec.Command("man", "--version").Output(); !strings.HasPrefix(string(version), "man ") {
-		t.Skip("no man here") // in some containers it only says so
+		need.Missing(t, "no man here") // in some containers it only says so
 	}
 	cmd := exec.Command("man", "--warnings", "-E", "ascii", "-l", "-")
 	cmd.Stdin = strings.NewReader(string(source))

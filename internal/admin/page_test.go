@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/loop"
 )
 
@@ -44,10 +45,7 @@ func chromium(t *testing.T) string {
 			return path
 		}
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal("no chromium here: install it")
-	}
-	t.Skip("no chromium here: the page was not tried in a browser")
+	need.Missing(t, "no chromium here: the page was not tried in a browser")
 	return ""
 }
 

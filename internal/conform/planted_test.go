@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"ticketing.example/internal/conform"
+	"ticketing.example/internal/test/need"
 )
 
 // python returns the path of Python itself, and not that of a script that looks for
@@ -17,7 +18,7 @@ import (
 func python(t *testing.T) string {
 	out, err := exec.Command("python3", "-c", "import sys; print(sys.executable)").Output()
 	if err != nil {
-		t.Skipf("Python is not installed: %v", err)
+		need.Missing(t, "Python is not installed: %v", err)
 	}
 	return strings.TrimSpace(string(out))
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -167,9 +168,7 @@ func TestAStoppedGuardHoldsUpNothing(t *testing.T) {
 // command's group, is killed too.
 func TestLockEndsWhatForksAndExits(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip(err) // a shell is too slow for this
-	}
+	need.Tool(t, "perl") // a shell is too slow for this
 	s := servertest.Start(t)
 	mark := fmt.Sprintf("MARK=%d/forks", os.Getpid())
 	t.Cleanup(func() {

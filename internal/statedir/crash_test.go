@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -219,13 +220,13 @@ func TestPowerCut(t *testing.T) {
 		{"mkfs.ext4", "-q", "-F", image},
 	} {
 		if out, err := exec.Command(step[0], step[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("%v: %v: %s", step, err, out)
+			need.Missing(t, "%v: %v: %s", step, err, out)
 		}
 	}
 	mount := func() {
 		t.Helper()
 		if out, err := exec.Command("mount", "-o", "loop", image, path).CombinedOutput(); err != nil {
-			t.Skipf("a file cannot be mounted here: %v: %s", err, out)
+			need.Missing(t, "a file cannot be mounted here: %v: %s", err, out)
 		}
 	}
 	mount()

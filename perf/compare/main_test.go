@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/bench/engine"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/perf/compare/floor"
 	"ticketing.example/perf/compare/logfloor"
@@ -40,7 +41,7 @@ func shortOptions(t *testing.T) *options {
 	t.Helper()
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err == nil && files.Max < manyFiles {
-		t.Skipf("the servers need %d open files, and RLIMIT_NOFILE allows %d", manyFiles, files.Max)
+		need.Missing(t, "the servers need %d open files, and RLIMIT_NOFILE allows %d", manyFiles, files.Max)
 	}
 	runtime.LockOSThread() // the servers end with this thread at the latest
 	t.Cleanup(runtime.UnlockOSThread)
@@ -55,7 +56,12 @@ func shortOptions(t *testing.T) *options {
 func TestCompare(t *testing.T) {
 	o := shortOptions(t)
 	subjects, missing := installed(pairSubjects())
-	t.Logf("not installed: %v", missing)
+	t.Run("competitors", func(t *testing.T) {
+		if len(missing) > 0 {
+			need.Missing(t, "not installed: %v", missing)
+		}
+		need.Tool(t, "etcd")
+	})
 	r := &result{Machine: thisMachine(), Versions: versions(o)}
 	var err error
 	if r.Pairs, err = measurePairs(o, subjects, []shape{{16, 16}}); err != nil {

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // disks runs a test on each kind of disk that can be filled.
@@ -65,7 +67,7 @@ func TestPowerCut(t *testing.T) {
 	}
 	n := newNode(t.TempDir(), 1, image)
 	if bestDisk(n.dir) != image {
-		t.Skip("no disk can be made of a file here")
+		need.Missing(t, "no disk can be made of a file here")
 	}
 	if err := n.prepare(); err != nil {
 		t.Fatal(err)

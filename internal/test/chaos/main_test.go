@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -15,9 +16,7 @@ func TestMain(m *testing.M) {
 // needSpace skips a test where namespaces cannot be made.
 func needSpace(t *testing.T) {
 	t.Helper()
-	if err := Missing(); err != nil {
-		t.Skip(err)
-	}
+	need.Require(t, Missing())
 }
 
 // apart runs the test again in namespaces of its own, and reports whether this

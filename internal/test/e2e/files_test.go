@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/test/need"
 )
 
 // setFiles sets the soft limit of open files of a running server.
@@ -22,7 +24,7 @@ func (s *server) setFiles(t *testing.T, soft uint64) (before uint64) {
 		t.Fatal(err)
 	}
 	if err := unix.Prlimit(s.Pid(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: soft, Max: old.Max}, nil); err != nil {
-		t.Skip("prlimit: ", err)
+		need.Missing(t, "prlimit: %v", err)
 	}
 	return old.Cur
 }

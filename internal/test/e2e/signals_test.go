@@ -6,6 +6,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // TestHangupWithoutSecrets: SIGHUP has nothing to read again, and ends nothing.
@@ -90,7 +92,7 @@ func TestLogs(t *testing.T) {
 // TestIPv6 serves on the other loopback address.
 func TestIPv6(t *testing.T) {
 	if l, err := net.Listen("tcp6", "[::1]:0"); err != nil {
-		t.Skip(err)
+		need.Require(t, err)
 	} else {
 		l.Close()
 	}

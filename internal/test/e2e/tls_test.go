@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -44,7 +45,7 @@ func newTool(t *testing.T, name string, args ...string) *tool {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		t.Skipf("%s is not installed", name)
+		need.Missing(t, "%s is not installed", name)
 	}
 	c := &tool{t: t, cmd: exec.Command(path, args...), out: &servertest.Log{}}
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -374,9 +375,7 @@ func (k *kitchen) inUse() {
 
 // bank withdraws money until a newer holder has written.
 func (k *kitchen) bank() {
-	if _, err := exec.LookPath("sqlite3"); err != nil {
-		k.Skip(err)
-	}
+	need.Tool(k, "sqlite3")
 	run := func(cmd *exec.Cmd) (string, error) {
 		cmd.Dir, cmd.Env = k.dir, k.environ()
 		out, err := cmd.Output()

@@ -34,7 +34,7 @@ var mayImport = map[string][]string{
 	"internal/admin/api":  {"auth", "cluster/replica"},
 	"perf/goredis":        {"client", "internal/test/servertest"},
 	"deploy":              {}, // tests alone, as are the others without sources
-	"internal/test/e2e":   {"internal/test/seed", "internal/test/servertest"},
+	"internal/test/e2e":   {"internal/test/need", "internal/test/seed", "internal/test/servertest"},
 	"internal/test/soak":  {},
 	"internal/test/chaos": {"client", "codec", "auth", "internal/test/chaos/history", "internal/test/servertest"},
 
@@ -47,8 +47,11 @@ var mayImport = map[string][]string{
 	"internal/queue":           {},
 	"internal/test/recipes":    {}, // tests alone
 	"internal/statedir":        {"codec"},
+	"internal/test/need":       {},
+	"internal/test/compat":     {},
+	"internal/logbuffer":       {},
 	"internal/test/seed":       {},
-	"internal/test/servertest": {"cluster/replica", "internal/certs", "internal/signals"},
+	"internal/test/servertest": {"cluster/replica", "internal/certs", "internal/signals", "internal/test/need"},
 	"internal/setting":         {},
 	"internal/credentials":     {"auth", "internal/setting"},
 	"internal/certs":           {},

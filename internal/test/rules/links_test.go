@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 var (
@@ -60,7 +62,7 @@ func TestLinks(t *testing.T) {
 	}
 	out, err := exec.Command("git", "-C", root, "ls-files", "*.md").Output()
 	if err != nil {
-		t.Skipf("which files belong to the project only git can tell: %v", err)
+		need.Missing(t, "which files belong to the project only git can tell: %v", err)
 	}
 	for _, name := range strings.Fields(string(out)) {
 		text, err := os.ReadFile(filepath.Join(root, name))
@@ -101,7 +103,7 @@ func TestNamedFiles(t *testing.T) {
 	}
 	out, err := exec.Command("git", "-C", root, "ls-files", "*.md", "*.go").Output()
 	if err != nil {
-		t.Skipf("which files belong to the project only git can tell: %v", err)
+		need.Missing(t, "which files belong to the project only git can tell: %v", err)
 	}
 	all := strings.Fields(string(out))
 	for _, name := range all {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/test/need"
 )
 
 // manyFiles is how many open files the largest server of a test needs. Where fewer are
@@ -36,7 +38,7 @@ func StartCommand(t testing.TB, cmd *exec.Cmd) *Server {
 	switch {
 	case err == nil:
 	case strings.Contains(err.Error(), "RLIMIT_NOFILE allows") && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil && files.Max < manyFiles:
-		t.Skip(err)
+		need.Require(t, err)
 	default:
 		t.Fatal(err)
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/test/need"
 )
 
 // Isolated asks for namespaces of its own for a process: a network with nothing
@@ -73,9 +75,7 @@ func Isolate(t *testing.T) (inside bool) {
 		}
 		return true
 	}
-	if err := CanIsolate(); err != nil {
-		t.Skip(err)
-	}
+	need.Require(t, CanIsolate())
 	trackSources() // the go command does not see what the test does inside
 	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), insideVariable+"=1")

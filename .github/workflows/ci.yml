@@ -1,0 +1,23 @@
+name: ci
+on:
+  push:
+    branches: ["**"] # release.yml calls this workflow for tags
+  pull_request:
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: 1.26.x
+          check-latest: true
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20 # the oldest that the client supports
+      - run: sudo git config --system --add safe.directory "$PWD"
+      - run: sudo env "PATH=$PATH" .ci/run # root, for namespaces and loop devices
