@@ -117,7 +117,7 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 $(CLIENTS): build
 	@clients/check.sh $(@F)
 
-compare: build ## beside Redis, memcached, etcd and the bare loop; rewrites docs/performance.md. QUICK=1: prints only
+compare: build ## beside Redis, memcached, etcd and the bare loop; rewrites docs/reference/performance.md. QUICK=1: prints only
 	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && bin/compare $(if $(QUICK),-quick)
 
 profile: build ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1

@@ -10,7 +10,7 @@
 //	})
 //
 // Every error of a call is a [CallError] with one [Class]: not granted,
-// certainly not executed, or indeterminate. docs/client.md is the guide, with a
+// certainly not executed, or indeterminate. docs/guide/go.md is the guide, with a
 // page on what to do on each error and the SQL of a fencing check; its second
 // part holds the rules §1 to §6 that the comments here refer to.
 //

@@ -12,7 +12,7 @@ import (
 	"ticketing.example/client/scripted"
 )
 
-// TestClient_DocumentedProgramRuns builds the first program of docs/client.md
+// TestClient_DocumentedProgramRuns builds the first program of docs/guide/go.md
 // as it stands there, in a module outside this repository, and runs it against a
 // server. There is no other module to be had: the client depends on none.
 func TestClient_DocumentedProgramRuns(t *testing.T) {
@@ -20,13 +20,13 @@ func TestClient_DocumentedProgramRuns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds a program")
 	}
-	doc, err := os.ReadFile(filepath.Join("..", "docs", "client.md"))
+	doc, err := os.ReadFile(filepath.Join("..", "docs", "guide", "go.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	block := regexp.MustCompile("(?s)```go\n(package main\n.*?)```").FindSubmatch(doc)
 	if block == nil {
-		t.Fatal("docs/client.md has no program")
+		t.Fatal("docs/guide/go.md has no program")
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

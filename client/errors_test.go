@@ -14,7 +14,7 @@ import (
 	"ticketing.example/client/scripted"
 )
 
-// errorRows are what docs/client.md says of errors by name: how to get one, and
+// errorRows are what docs/guide/go.md says of errors by name: how to get one, and
 // its class there.
 var errorRows = []struct {
 	name  string // as in the table
@@ -71,7 +71,7 @@ var errorRows = []struct {
 }
 
 func TestClient_4_ErrorsAreAsDocumented(t *testing.T) {
-	doc, err := os.ReadFile(filepath.Join("..", "docs", "client.md"))
+	doc, err := os.ReadFile(filepath.Join("..", "docs", "guide", "go.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestClient_4_ErrorsAreAsDocumented(t *testing.T) {
 				cells[1] == row.of && strings.Contains(cells[2], class)
 		}
 		if !documented {
-			t.Errorf("docs/client.md has no row for %s of %s, %s", row.name, row.of, class)
+			t.Errorf("docs/guide/go.md has no row for %s of %s, %s", row.name, row.of, class)
 		}
 		bubble(t, nil, func(r *rig) {
 			err := row.get(r)

@@ -89,7 +89,7 @@ func ExampleTicket_Context() {
 }
 
 // The token goes along with every write; the store rejects one that is older
-// than the newest it has seen. docs/client.md has the SQL.
+// than the newest it has seen. docs/guide/fencing.md has the SQL.
 func ExampleTicket_Token() {
 	srv := scripted.New()
 	defer srv.Close()

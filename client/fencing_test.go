@@ -12,19 +12,19 @@ import (
 	"ticketing.example/internal/test/need"
 )
 
-// fencingSQL are the statements of docs/client.md with the parameters filled
+// fencingSQL are the statements of docs/guide/fencing.md with the parameters filled
 // in: what is documented is what is tested.
 type fencingSQL struct{ once, check, update string }
 
 func readFencingSQL(t *testing.T) fencingSQL {
 	t.Helper()
-	doc, err := os.ReadFile(filepath.Join("..", "docs", "client.md"))
+	doc, err := os.ReadFile(filepath.Join("..", "docs", "guide", "fencing.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllSubmatch(doc, -1)
 	if len(blocks) != 3 {
-		t.Fatalf("docs/client.md has %d blocks of SQL, want 3", len(blocks))
+		t.Fatalf("docs/guide/fencing.md has %d blocks of SQL, want 3", len(blocks))
 	}
 	return fencingSQL{once: string(blocks[0][1]), check: string(blocks[1][1]), update: string(blocks[2][1])}
 }

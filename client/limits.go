@@ -21,7 +21,7 @@ const (
 	defaultLease = 30 * time.Second
 )
 
-// Instants that client.md fixes.
+// Instants that client-rules.md fixes.
 const (
 	// immediateLimit is the transport deadline of an attempt with wait 0 (§2.4).
 	immediateLimit = 5 * time.Second

@@ -135,7 +135,7 @@ func (tx *transaction) ask(sql string) string {
 	return got
 }
 
-// TestClient_4_FencingOrdersTransactions holds what docs/client.md says of the
+// TestClient_4_FencingOrdersTransactions holds what docs/guide/fencing.md says of the
 // row's lock: of two holders the older one's transaction has either committed
 // before the newer one's goes on, or is rejected.
 func TestClient_4_FencingOrdersTransactions(t *testing.T) {

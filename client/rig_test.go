@@ -14,7 +14,7 @@ import (
 )
 
 // rig is a client and a scripted server in a bubble of virtual time. The tests
-// are named after the paragraph of client.md that they hold.
+// are named after the paragraph of client-rules.md that they hold.
 type rig struct {
 	*testing.T
 	ctx   context.Context

@@ -7,7 +7,7 @@ import (
 	"ticketing.example/auth"
 )
 
-// The other tests take these numbers from the code. Here they stand as in docs/protocol.md.
+// The other tests take these numbers from the code. Here they stand as in docs/reference/protocol.md.
 func TestNumbersOfTheProtocol(t *testing.T) {
 	for what, n := range map[string][2]any{
 		"§1.6: time for a frame":                 {frameTimeout, 5 * time.Second},

@@ -163,7 +163,7 @@ func (s *statefulSet) environment(t *testing.T, pod string) (env []string) {
 // the guide makes, give nodes whose probes succeed and that grant a lock. Each pod
 // is a service with an address of its own on one machine.
 func TestKubernetesManifestsRun(t *testing.T) {
-	guide, err := os.ReadFile("../docs/kubernetes.md")
+	guide, err := os.ReadFile("../docs/operating/kubernetes.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 
     make compare-clients
 
-A pair is an acquire and its release, or SET NX PX and DEL. The result goes into docs/performance.md.
+A pair is an acquire and its release, or SET NX PX and DEL. The result goes into docs/reference/performance.md.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
-PAGE = ROOT / "docs" / "performance.md"
+PAGE = ROOT / "docs" / "reference" / "performance.md"
 SECONDS, ROUNDS = os.environ.get("SECONDS_EACH", "1"), os.environ.get("ROUNDS", "5")
 
 # What is compared with what.

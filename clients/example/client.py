@@ -2,7 +2,7 @@
 
     ticketing conform --core -- python3 clients/example/client.py
 
-It uses a connection for each call. docs/clients.md explains it step by step, and says what it lacks.
+It uses a connection for each call. docs/guide/write-a-client.md explains it step by step, and says what it lacks.
 """
 
 import base64, hashlib, json, math, re, socket, struct, sys, threading, time

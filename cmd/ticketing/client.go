@@ -99,7 +99,7 @@ const (
 	retryMin = 50 * time.Millisecond
 	retryMax = time.Second
 	// immediateLimit is what an attempt with wait 0 has to reach the server
-	// (client.md §2.4).
+	// (client-rules.md §2.4).
 	immediateLimit = 5 * time.Second
 	// outageLimit is how long there is no connection before stderr says so.
 	outageLimit = time.Second

@@ -23,7 +23,7 @@ type conformCmd struct {
 // Help is shown by --help.
 func (*conformCmd) Help() string {
 	return "ticketing conform [flags] -- DRIVER ARG...\n\n" +
-		"Tests a client in any language against the rules of docs/client.md. DRIVER is a program that makes the client's calls; docs/clients.md describes it."
+		"Tests a client in any language against the rules of docs/reference/client-rules.md. DRIVER is a program that makes the client's calls; docs/guide/write-a-client.md describes it."
 }
 
 // Run runs the cases and prints a line for each, and more for one that fails.

@@ -3,7 +3,7 @@
 // This package owns the commands with their flags and environment variables, checked before
 // anything is started, their output, and the exit codes. Package node
 // runs the server, package client asks for the client commands.
-// docs/operations.md is its guide.
+// docs/reference/cli.md is its guide.
 //
 // Each command is a struct in a file of its own, listed in cli.go, with a
 // method Run(context.Context, *process) error. An error decides the exit code

@@ -9,7 +9,7 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// Exit codes; docs/operations.md lists them for users.
+// Exit codes; docs/reference/cli.md lists them for users.
 const (
 	exitDone        = 0
 	exitEnvironment = 1 // the settings are right and the machine says no

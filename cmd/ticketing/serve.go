@@ -28,7 +28,7 @@ import (
 )
 
 // serveCmd holds the settings of a node. The tags are all there is to know
-// about each: --help and the table in docs/operations.md are made from them.
+// about each: --help and the table in docs/reference/cli.md are made from them.
 type serveCmd struct {
 	ListenAddr setting.HostPort `env:"LISTEN_ADDR" default:"127.0.0.1:5225" range:"host:port; port 0 is any free port, printed" placeholder:"HOST:PORT" help:"Where clients connect."`
 	AdminAddr  setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Where metrics, health, profiles and the dashboard are served over HTTP."`

@@ -12,10 +12,10 @@ import (
 	"ticketing.example/internal/node"
 )
 
-var update = flag.Bool("update", false, "write the settings table into docs/operations.md")
+var update = flag.Bool("update", false, "write the settings table into docs/reference/cli.md")
 
 const (
-	guidePath  = "../../docs/operations.md"
+	guidePath  = "../../docs/reference/cli.md"
 	tableBegin = "<!-- settings:begin -->\n"
 	tableEnd   = "<!-- settings:end -->"
 )

@@ -1,4 +1,4 @@
-# A cluster of three nodes. docs/kubernetes.md says how to install it.
+# A cluster of three nodes. docs/operating/kubernetes.md says how to install it.
 #
 # Clients connect to all three: ticketing-0.ticketing-nodes:5225 and so on.
 apiVersion: v1
@@ -30,7 +30,7 @@ metadata:
   labels: {app: ticketing}
 spec:
   serviceName: ticketing-nodes
-  replicas: 3 # to change it, follow docs/cluster.md, "Changing the cluster"
+  replicas: 3 # to change it, follow docs/operating/members.md
   podManagementPolicy: Parallel # a node is ready only when there is a majority
   selector:
     matchLabels: {app: ticketing}

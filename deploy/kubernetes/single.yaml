@@ -1,4 +1,4 @@
-# One server with a volume. docs/kubernetes.md says how to install it.
+# One server with a volume. docs/operating/kubernetes.md says how to install it.
 apiVersion: v1
 kind: Service
 metadata:

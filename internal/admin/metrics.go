@@ -17,7 +17,7 @@ import (
 	"ticketing.example/loop"
 )
 
-// Every metric of a node, described once. docs/operations.md lists them for
+// Every metric of a node, described once. docs/reference/metrics.md lists them for
 // readers; a test holds the two together.
 var (
 	buildDesc = desc("build_info", "What runs: always 1.", "version", "commit", "goversion")

@@ -200,7 +200,7 @@ func descName(text string) string { return descNamePattern.FindStringSubmatch(te
 
 // The guide for operators names every metric there is, and no other.
 func TestMetricsAreDocumented(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/operations.md")
+	guide, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,11 +211,11 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for _, d := range allDescs {
 		name := descName(d.String())
 		if !documented[name] {
-			t.Errorf("%s is not in docs/operations.md: add it to the table of metrics", name)
+			t.Errorf("%s is not in docs/reference/metrics.md: add it to the table of metrics", name)
 		}
 		delete(documented, name)
 	}
 	for name := range documented {
-		t.Errorf("docs/operations.md names %s, which does not exist", name)
+		t.Errorf("docs/reference/metrics.md names %s, which does not exist", name)
 	}
 }

@@ -68,7 +68,7 @@ var clusterCases = []Case{
 	},
 	{
 		Name: "after L, new calls go to the leader, and old ones are still answered",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "The leader moves without a break for calls that are under way.",
 		run: func(r *run) {
 			old, leader := r.server(), r.server()
@@ -111,7 +111,7 @@ var clusterCases = []Case{
 	},
 	{
 		Name: "a release goes to the new leader when the old one has closed",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "The new leader knows the lock, and the token releases it there.",
 		run: func(r *run) {
 			old, leader := r.server(), r.server()
@@ -124,7 +124,7 @@ var clusterCases = []Case{
 	},
 	{
 		Name: "a leader that cannot be reached is left for the configured addresses",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "A leader that has died is still named for a while.",
 		run: func(r *run) {
 			s := r.serve()
@@ -134,7 +134,7 @@ var clusterCases = []Case{
 	},
 	{
 		Name: "servers that send a client to each other are not flooded",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "It happens while a leader is elected, to all clients at once.",
 		run: func(r *run) {
 			one, two := r.server(), r.server()

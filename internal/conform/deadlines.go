@@ -65,7 +65,7 @@ func (r *run) wantRelease(s *server, token uint64) {
 var deadlineCases = []Case{
 	{
 		Name: "an acquire ends soon after its wait, also without an answer",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "A caller that waits for ever is the failure that a bounded wait is there to prevent.",
 		Core: true,
 		run: func(r *run) {
@@ -81,7 +81,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "the server's own timeout is waited for",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "It arrives a little after the deadline. It says that nothing was granted, which the client cannot know without it.",
 		run: func(r *run) {
 			s := r.serve()
@@ -91,7 +91,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "a request that is sent late waits for less",
-		Rule: "client.md §2.1, §2.3",
+		Rule: "client-rules.md §2.1, §2.3",
 		Why:  "Otherwise each new connection begins a new wait, and a call of 3 s lasts a minute.",
 		Core: true,
 		run: func(r *run) {
@@ -105,7 +105,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "without a server, a call ends with its wait: certainly not executed",
-		Rule: "client.md §2.6",
+		Rule: "client-rules.md §2.6",
 		Why:  "The caller may try again at once.",
 		Core: true,
 		run: func(r *run) {
@@ -119,7 +119,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "wait 0 has time to connect",
-		Rule: "client.md §2.4",
+		Rule: "client-rules.md §2.4",
 		Why:  "It asks the server not to wait. It does not ask for a connection in no time.",
 		Core: true,
 		run: func(r *run) {
@@ -132,7 +132,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "a grant that comes after the call has ended is released",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "Otherwise the key is locked for a whole lease with no program at work.",
 		run: func(r *run) {
 			s, grant := r.grantLate()
@@ -144,7 +144,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "a grant that comes after the call was cancelled is released",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "Requests of a web server are cancelled all the time. Each would lock its key for a lease.",
 		run: func(r *run) {
 			s, grant := r.grantLate()
@@ -159,7 +159,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "an attempt that was cancelled leaves the server's queue",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "It would delay others, and count against the limits of the queue.",
 		run: func(r *run) {
 			s := r.serve()
@@ -173,7 +173,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "a grant that comes after its call was cancelled is released, although the client works on",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "The client has closed its sending side of that connection. If it writes there, it may lose the grant.",
 		run: func(r *run) {
 			s, grant := r.grantLate()
@@ -190,7 +190,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "close ends the calls, and releases a grant that is on its way",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "Programs end while they wait. The next one should not wait for a lease that was never used.",
 		run: func(r *run) {
 			s := r.serve(late(300 * time.Millisecond))
@@ -203,7 +203,7 @@ var deadlineCases = []Case{
 	},
 	{
 		Name: "a server that closes every connection is not flooded",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "It has reached MAX_CONNECTIONS. Thousands of clients that try again at once keep it there.",
 		run: func(r *run) {
 			var mu sync.Mutex
@@ -254,7 +254,7 @@ func (s *server) holdFirst(key string, d time.Duration) {
 var leaseCases = []Case{
 	{
 		Name: "a lease counts from before its grant, however late the grant arrives",
-		Rule: "client.md §2.11",
+		Rule: "client-rules.md §2.11",
 		Why:  "A client that counts from the arrival believes in a lock that another program has.",
 		Core: true,
 		run: func(r *run) {
@@ -265,7 +265,7 @@ var leaseCases = []Case{
 	},
 	{
 		Name: "that holds for a grant after a wait",
-		Rule: "client.md §2.11",
+		Rule: "client-rules.md §2.11",
 		Why:  "When the server granted, only the client's last question before that can tell.",
 		Core: true,
 		run: func(r *run) {
@@ -280,7 +280,7 @@ var leaseCases = []Case{
 	},
 	{
 		Name: "a grant that a stopped process finds too late is none",
-		Rule: "client.md §2.8, §2.10",
+		Rule: "client-rules.md §2.8, §2.10",
 		Why:  "Machines are suspended and containers are paused. The first statement after that must not be in the critical section.",
 		Core: true,
 		run: func(r *run) {
@@ -299,7 +299,7 @@ var leaseCases = []Case{
 	},
 	{
 		Name: "a process that was stopped over the end of its lease knows it at once",
-		Rule: "client.md §2.11",
+		Rule: "client-rules.md §2.11",
 		Why:  "Timers run late after a pause. The question must look at the clock.",
 		Core: true,
 		run: func(r *run) {
@@ -314,7 +314,7 @@ var leaseCases = []Case{
 	},
 	{
 		Name: "a grant with less than the budget left is released and not handed out",
-		Rule: "client.md §2.10",
+		Rule: "client-rules.md §2.10",
 		Why:  "The work would be cut off in the middle.",
 		Core: true,
 		run: func(r *run) {
@@ -325,7 +325,7 @@ var leaseCases = []Case{
 	},
 	{
 		Name: "a grant after a long wait has most of its lease left",
-		Rule: "client.md §2.11",
+		Rule: "client-rules.md §2.11",
 		Why:  "Counted from the request, a lease is over when a long wait ends.",
 		run: func(r *run) {
 			s := r.serve()
@@ -335,7 +335,7 @@ var leaseCases = []Case{
 	},
 	{
 		Name: "a probe that is answered after a grant says nothing about that grant",
-		Rule: "client.md §2.11",
+		Rule: "client-rules.md §2.11",
 		Why:  "The client may find both answers at once, after a pause. The lease began before the probe was sent.",
 		Core: true,
 		run: func(r *run) {

@@ -41,7 +41,7 @@ func (r *run) heldFor(s *server, key string, ticket *call, d time.Duration) {
 var extensionCases = []Case{
 	{
 		Name: "a lease is extended until the release, also when an answer is lost",
-		Rule: "client.md §5.2",
+		Rule: "client-rules.md §5.2",
 		Why:  "Work that takes ten minutes is otherwise alone for the first 250 s only.",
 		run: func(r *run) {
 			s := r.extending(scripted.Silent(), scripted.CutAfter(), scripted.Error("not_active"))
@@ -54,7 +54,7 @@ var extensionCases = []Case{
 	},
 	{
 		Name: "a lease is extended up to MAX_HOLD, also when an answer is lost",
-		Rule: "client.md §5.3",
+		Rule: "client-rules.md §5.3",
 		Why:  "The server refuses what is beyond MAX_HOLD. A client that takes this for a lost lock stops in the middle of the work.",
 		run: func(r *run) {
 			s := r.extending(scripted.Honest(), scripted.Hold(scripted.Honest()))
@@ -67,7 +67,7 @@ var extensionCases = []Case{
 	},
 	{
 		Name: "a lease that the server does not extend is lost at once",
-		Rule: "client.md §5.3",
+		Rule: "client-rules.md §5.3",
 		Why:  "Another program may have the key.",
 		run: func(r *run) {
 			s := r.extending(scripted.NotHeld())
@@ -83,7 +83,7 @@ var extensionCases = []Case{
 	},
 	{
 		Name: "a server without extensions is found out before the work, and over another connection",
-		Rule: "client.md §5.1",
+		Rule: "client-rules.md §5.1",
 		Why:  "It closes the connection on which it is asked to extend a lease. All other calls on it would be lost.",
 		run: func(r *run) {
 			s := r.serve()
@@ -97,7 +97,7 @@ var extensionCases = []Case{
 	},
 	{
 		Name: "an extension that is refused because it came too late for MAX_HOLD is followed by a shorter one",
-		Rule: "client.md §5.3",
+		Rule: "client-rules.md §5.3",
 		Why:  "The key is still held. A client that takes this for a lost lock stops in the middle of the work.",
 		run: func(r *run) {
 			s := r.extending(scripted.Honest(), scripted.After(750*time.Millisecond, scripted.Honest()))
@@ -110,7 +110,7 @@ var extensionCases = []Case{
 	},
 	{
 		Name: "a lease is extended, although its grant arrived together with the answer to another call",
-		Rule: "client.md §5.2",
+		Rule: "client-rules.md §5.2",
 		Why:  "Threads that share a connection read in turns. If each leaves it to the other, the lease ends during the work.",
 		run: func(r *run) {
 			s := r.server()

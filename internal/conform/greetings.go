@@ -12,7 +12,7 @@ import (
 var greetingCases = []Case{
 	{
 		Name: "no request is sent before the greeting",
-		Rule: "client.md §2.5",
+		Rule: "client-rules.md §2.5",
 		Why:  "The server may require a secret, or be no Ticketing server at all. Before the greeting a client may send newlines only.",
 		Core: true,
 		run: func(r *run) {
@@ -94,7 +94,7 @@ var greetingCases = []Case{
 	},
 	{
 		Name: "a wrong secret is reported before the wait ends",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "The program would wait for minutes for what only other settings change.",
 		run: func(r *run) {
 			s := r.server()
@@ -120,7 +120,7 @@ var greetingCases = []Case{
 	},
 	{
 		Name: "a connection that was closed while idle costs no call",
-		Rule: "client.md §2.5",
+		Rule: "client-rules.md §2.5",
 		Why:  "A server that restarts at night must not fail the first call of the morning.",
 		run: func(r *run) {
 			s := r.serve()

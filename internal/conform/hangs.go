@@ -14,7 +14,7 @@ import (
 var hangCases = []Case{
 	{
 		Name: "a call does not wait for a server that hangs",
-		Rule: "client.md §2.12",
+		Rule: "client-rules.md §2.12",
 		Why:  "The connection to a stopped process, or over a cut cable, stays open. Another server leads by then.",
 		run: func(r *run) {
 			hung, leader := r.server(), r.server()
@@ -28,7 +28,7 @@ var hangCases = []Case{
 	},
 	{
 		Name: "a server that is busy for some seconds keeps its clients",
-		Rule: "client.md §2.12",
+		Rule: "client-rules.md §2.12",
 		Why:  "Otherwise all of them lose their places in the queues at the same moment, and connect again.",
 		run: func(r *run) {
 			s := r.serve()
@@ -41,7 +41,7 @@ var hangCases = []Case{
 	},
 	{
 		Name: "a client that was stopped does not take the server for one that hangs",
-		Rule: "client.md §2.12",
+		Rule: "client-rules.md §2.12",
 		Why:  "The server has answered, and the client has not read it yet.",
 		run: func(r *run) {
 			s := r.server()

@@ -12,7 +12,7 @@ func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 var inputCases = []Case{
 	{
 		Name: "durations are rounded up to whole seconds",
-		Rule: "client.md §1",
+		Rule: "client-rules.md §1",
 		Why:  "Rounded down, a lease ends before the work does, and a short wait becomes none.",
 		Core: true,
 		run: func(r *run) {
@@ -37,7 +37,7 @@ var inputCases = []Case{
 	},
 	{
 		Name: "durations out of range are refused and not changed",
-		Rule: "client.md §1",
+		Rule: "client-rules.md §1",
 		Why:  "A caller that asks for an hour and gets 250 s finds out when two programs are at work.",
 		Core: true,
 		run: func(r *run) {
@@ -70,7 +70,7 @@ var inputCases = []Case{
 	},
 	{
 		Name: "keys that the protocol cannot carry are refused",
-		Rule: "client.md §1",
+		Rule: "client-rules.md §1",
 		Why:  "The server would close the connection, and with it the calls of others. A key that ends in a carriage return is another key than it seems.",
 		Core: true,
 		run: func(r *run) {

@@ -10,7 +10,7 @@ import (
 var releaseCases = []Case{
 	{
 		Name: "a release says whether the key was held",
-		Rule: "client.md §3.2",
+		Rule: "client-rules.md §3.2",
 		Why:  "When the lease has ended before the work, the work was not protected to its end.",
 		Core: true,
 		run: func(r *run) {
@@ -24,7 +24,7 @@ var releaseCases = []Case{
 	},
 	{
 		Name: "a key is released by its token alone",
-		Rule: "client.md §3.1",
+		Rule: "client-rules.md §3.1",
 		Why:  "The token may have been kept in a file, by a program that has ended.",
 		run: func(r *run) {
 			r.serve()
@@ -37,7 +37,7 @@ var releaseCases = []Case{
 	},
 	{
 		Name: "a release is sent again after a broken connection",
-		Rule: "client.md §3.1",
+		Rule: "client-rules.md §3.1",
 		Why:  "It is safe to repeat, and others wait for the key.",
 		run: func(r *run) {
 			s := r.serve()
@@ -51,7 +51,7 @@ var releaseCases = []Case{
 	},
 	{
 		Name: "not held, in answer to a repeated release, means released",
-		Rule: "client.md §3.2",
+		Rule: "client-rules.md §3.2",
 		Why:  "The first one was executed and its answer was lost. The lease has not ended, so the work was protected.",
 		run: func(r *run) {
 			s := r.serve()
@@ -62,7 +62,7 @@ var releaseCases = []Case{
 	},
 	{
 		Name: "a release without an answer is sent again over another connection",
-		Rule: "client.md §3.4",
+		Rule: "client-rules.md §3.4",
 		Why:  "A connection can fail without a word. The key would be locked until the lease ends.",
 		run: func(r *run) {
 			s := r.serve()
@@ -73,7 +73,7 @@ var releaseCases = []Case{
 	},
 	{
 		Name: "a release that is never answered ends after 5 s and is no success",
-		Rule: "client.md §3.1, §3.2",
+		Rule: "client-rules.md §3.1, §3.2",
 		Why:  "The caller must not believe that the next program can start.",
 		run: func(r *run) {
 			s := r.serve()
@@ -88,7 +88,7 @@ var releaseCases = []Case{
 	},
 	{
 		Name: "a ticket can be released twice",
-		Rule: "client.md §3",
+		Rule: "client-rules.md §3",
 		Why:  "Programs release early, and again when they clean up.",
 		run: func(r *run) {
 			s := r.serve()

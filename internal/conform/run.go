@@ -15,7 +15,7 @@ import (
 type Case struct {
 	Number int
 	Name   string // the rule
-	Rule   string // where docs/client.md or docs/protocol.md has it
+	Rule   string // where docs/reference/client-rules.md or docs/reference/protocol.md has it
 	Why    string // what goes wrong otherwise
 	Core   bool   // every client needs it: without it, two programs may hold a key, or an error is not true
 	run    func(*run)

@@ -32,7 +32,7 @@ func once(op codec.Op, order scripted.Order) scripted.Order {
 var sendingCases = []Case{
 	{
 		Name: "an acquire that may have been sent is never sent again",
-		Rule: "client.md §2.5",
+		Rule: "client-rules.md §2.5",
 		Why:  "The first one may have been granted. The second one waits behind it, or a second program gets in when the first lease ends.",
 		Core: true,
 		run: func(r *run) {
@@ -45,7 +45,7 @@ var sendingCases = []Case{
 	},
 	{
 		Name: "a connection that breaks at any byte of a request leaves it indeterminate",
-		Rule: "client.md §2.5",
+		Rule: "client-rules.md §2.5",
 		Why:  "The client cannot know how much of the request the server has read.",
 		Core: true,
 		run: func(r *run) {
@@ -63,7 +63,7 @@ var sendingCases = []Case{
 	},
 	{
 		Name: "a connection that breaks at any byte of a grant leaves it indeterminate",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "A grant that is not whole has no token that can be trusted.",
 		Core: true,
 		run: func(r *run) {
@@ -143,7 +143,7 @@ var replyCases = []Case{
 	},
 	{
 		Name: "timeout and busy are final answers",
-		Rule: "client.md §2.9",
+		Rule: "client-rules.md §2.9",
 		Why:  "The server has decided. The caller may ask again at once, which it may not after an indeterminate result.",
 		Core: true,
 		run: func(r *run) {
@@ -161,7 +161,7 @@ var replyCases = []Case{
 	},
 	{
 		Name: "a grant that matches no call is ignored",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "To release it could release the lock of another program.",
 		Core: true,
 		run: func(r *run) {
@@ -182,7 +182,7 @@ var replyCases = []Case{
 	},
 	{
 		Name: "a grant for another key is no grant",
-		Rule: "client.md §4",
+		Rule: "client-rules.md §4",
 		Why:  "Client and server have lost each other in the stream. Nothing that follows can be trusted.",
 		Core: true,
 		run: func(r *run) {

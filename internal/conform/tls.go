@@ -105,7 +105,7 @@ var tlsCases = []Case{
 	},
 	{
 		Name: "over TLS too, an acquire that may have been sent is never sent again",
-		Rule: "client.md §2.5",
+		Rule: "client-rules.md §2.5",
 		Why:  "Part of a record may be a whole request.",
 		run: func(r *run) {
 			a, ca := r.authority()
@@ -119,7 +119,7 @@ var tlsCases = []Case{
 	},
 	{
 		Name: "over TLS too, a grant that comes after the call was cancelled is released",
-		Rule: "client.md §2.7",
+		Rule: "client-rules.md §2.7",
 		Why:  "TLS libraries drop what arrives after the client has closed its side.",
 		run: func(r *run) {
 			a, ca := r.authority()

@@ -91,7 +91,7 @@ func TestVectors(t *testing.T) {
 		}
 	}
 	for _, k := range v.Keys {
-		// A client refuses a carriage return, which the protocol allows (client.md §1).
+		// A client refuses a carriage return, which the protocol allows (client-rules.md §1).
 		if codec.CheckKey(k.Key) != k.Valid && k.Key != "a\r" {
 			t.Errorf("key %q: valid is not %v", k.Key, k.Valid)
 		}

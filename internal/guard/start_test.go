@@ -14,7 +14,7 @@ import (
 // on how long anything takes.
 const patience = servertest.Patience
 
-// Exit codes of ticketing lock; docs/operations.md lists them.
+// Exit codes of ticketing lock; docs/reference/cli.md lists them.
 const (
 	exitLeaseEnded = 15
 	exitSignal     = 128

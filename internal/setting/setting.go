@@ -5,7 +5,7 @@
 // types in their structs. The package reads no file and no variable.
 //
 // Each type checks its value against the flag's range tag, the same text that --help
-// and docs/operations.md show, so that what is promised and what is checked cannot
+// and docs/reference/cli.md show, so that what is promised and what is checked cannot
 // differ.
 package setting
 

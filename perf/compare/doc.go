@@ -1,5 +1,5 @@
 // Command compare measures a Ticketing server beside its peers, in turns and in
-// one run, on the machine it runs on, and writes docs/performance.md's tables,
+// one run, on the machine it runs on, and writes docs/reference/performance.md's tables,
 // its plots and the figures behind them. It is a module of its own so that what
 // only comparisons need stays out of the server's.
 //

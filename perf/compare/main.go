@@ -32,7 +32,7 @@ func main() {
 	runtime.LockOSThread() // servers die with the thread that started them
 	binary := flag.String("ticketing", "bin/ticketing", "the server's binary")
 	quick := flag.Bool("quick", false, "a minute instead of all, and print only")
-	docs := flag.String("docs", "docs", "the directory of performance.md")
+	docs := flag.String("docs", "docs/reference", "the directory of performance.md")
 	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead")
 	loops := flag.Int("loops", usualLoops(), "LOOPS of the server whose profiles are captured")
 	only := flag.String("only", "", "one part of all: "+strings.Join(partNames(), ", ")+"; prints only")

@@ -144,7 +144,7 @@ func checkCluster(t *testing.T, s *clusterSection, withEtcd bool) {
 // checkWritten writes r into a copy of the page.
 func checkWritten(t *testing.T, r *result) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/performance.md")
+	page, err := os.ReadFile("../../docs/reference/performance.md")
 	if err != nil {
 		t.Fatal(err)
 	}

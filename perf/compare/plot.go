@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// plotsOf makes the plots of docs/performance.md, by the name of their file. They
+// plotsOf makes the plots of docs/reference/performance.md, by the name of their file. They
 // are SVG with a style of their own, for light and dark backgrounds.
 func plotsOf(r *result) map[string]string {
 	plots := map[string]string{}

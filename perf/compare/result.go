@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// result is everything a run has measured; docs/performance/compare.json.
+// result is everything a run has measured; docs/reference/performance/compare.json.
 type result struct {
 	Started   string            `json:"date"`
 	Machine   machine           `json:"machine"`

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// tablesOf makes the tables of docs/performance.md, by the name of their place.
+// tablesOf makes the tables of docs/reference/performance.md, by the name of their place.
 func tablesOf(r *result) map[string]string {
 	tables := map[string]string{
 		"machine":   machineText(r),

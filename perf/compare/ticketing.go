@@ -10,7 +10,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// ticketingProtocol is docs/protocol.md.
+// ticketingProtocol is docs/reference/protocol.md.
 type ticketingProtocol struct{}
 
 func newTicketingProtocol() protocol { return ticketingProtocol{} }

@@ -1,5 +1,5 @@
 /**
- * Frames and greetings: what goes over the wire (docs/protocol.md).
+ * Frames and greetings: what goes over the wire (docs/reference/protocol.md).
  *
  * Bytes are strings with one character for each byte ("latin1"). Node reads and writes them quickly, and they can be
  * compared and used as keys of a Map. A token or an owner is such a string of 8 characters.

@@ -14,7 +14,7 @@
  * A call is *queued* as long as certainly no byte of it was sent. It is *sent* when a link has taken it, and *settled*
  * when its outcome is known. A `Link` is one connection. One link at a time takes calls. Others only wait for answers.
  *
- * The numbers with § are those of docs/client.md, which has the rules and their reasons. The Python client has the same
+ * The numbers with § are those of docs/reference/client-rules.md, which has the rules and their reasons. The Python client has the same
  * core.
  */
 import * as codec from "./codec.js";

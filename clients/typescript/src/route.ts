@@ -1,4 +1,4 @@
-/** Where to connect next, and when (docs/client.md §4). */
+/** Where to connect next, and when (docs/reference/client-rules.md §4). */
 import { HandshakeError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
 

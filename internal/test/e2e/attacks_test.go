@@ -20,7 +20,7 @@ type attack struct {
 	tls     bool
 }
 
-// attacks are those of docs/security.md.
+// attacks are those of docs/reference/security.md.
 func attacks(b *testing.B) []attack {
 	withSecret := []string{"AUTH_SECRET=" + secret}
 	hello := clientHello(b)

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// recipe is a section of docs/recipes.md with its blocks as they are printed.
+// recipe is a section of docs/guide/recipes.md with its blocks as they are printed.
 type recipe struct {
 	shell   []string
 	program string // in Go; empty: none
@@ -49,7 +49,7 @@ func testRecipes(t *testing.T, way string) {
 		t.Skip("one of them waits for half a minute")
 	}
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/recipes.md") // first, or the go command would not know of it
+	page, err := os.ReadFile("../../../docs/guide/recipes.md") // first, or the go command would not know of it
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func testRecipes(t *testing.T, way string) {
 	} {
 		r, ok := recipes[title]
 		if !ok {
-			t.Errorf("docs/recipes.md has no recipe %q", title)
+			t.Errorf("docs/guide/recipes.md has no recipe %q", title)
 			continue
 		}
 		delete(recipes, title)

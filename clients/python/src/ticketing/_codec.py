@@ -1,4 +1,4 @@
-"""Frames and greetings: what goes over the wire (docs/protocol.md)."""
+"""Frames and greetings: what goes over the wire (docs/reference/protocol.md)."""
 
 from __future__ import annotations
 

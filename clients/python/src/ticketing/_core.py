@@ -13,7 +13,7 @@ Events come in as method calls, each with the time. What is to be done stands in
 A call is *queued* as long as certainly no byte of it was sent. It is *sent* when a link has taken it, and *settled*
 when its outcome is known. A `Link` is one connection. One link at a time takes calls. Others only wait for answers.
 
-The numbers with § are those of docs/client.md, which has the rules and their reasons.
+The numbers with § are those of docs/reference/client-rules.md, which has the rules and their reasons.
 """
 
 from __future__ import annotations

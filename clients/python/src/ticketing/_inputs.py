@@ -1,4 +1,4 @@
-"""Inputs are checked before anything is sent, and never changed silently (docs/client.md §1)."""
+"""Inputs are checked before anything is sent, and never changed silently (docs/reference/client-rules.md §1)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where to connect next, and when (docs/client.md §4)."""
+"""Where to connect next, and when (docs/reference/client-rules.md §4)."""
 
 from __future__ import annotations
 
