@@ -62,7 +62,7 @@ func testRecipes(t *testing.T, way string) {
 		title, _, _ := strings.Cut(section, "\n")
 		recipes[title] = &recipe{shell: blocks(section, "sh")}
 		if programs := blocks(section, "go"); len(programs) == 1 {
-			recipes[title].program = programs[0]
+			recipes[title].program = wholeProgram(programs[0])
 		}
 	}
 	if way == "go" {
@@ -80,8 +80,8 @@ func testRecipes(t *testing.T, way string) {
 			k.wants("begin ", 3)
 			k.atMost(1, "")
 		},
-		"One leader": func(t *testing.T, k *kitchen) { k.leads() },
-		"At most N at a time": func(t *testing.T, k *kitchen) {
+		"Leader election": func(t *testing.T, k *kitchen) { k.leads() },
+		"Semaphore": func(t *testing.T, k *kitchen) {
 			k.together(12)
 			k.wants("begin ", 12)
 			k.atMost(5, "")
@@ -133,6 +133,36 @@ func blocks(section, language string) (all []string) {
 		all = append(all, block[1])
 	}
 	return all
+}
+
+// wholeProgram wraps a Go recipe, which is the body of a function, in a main package.
+func wholeProgram(body string) string {
+	imports := ""
+	for _, pkg := range []string{"errors", "fmt", "net/http", "os/exec", "time"} {
+		if regexp.MustCompile(`\b` + filepath.Base(pkg) + `\.[A-Z]`).MatchString(body) {
+			imports += fmt.Sprintf("import %q\n", pkg)
+		}
+	}
+	return `package main
+
+import "context"
+import "log"
+import "ticketing.example/client"
+` + imports + `
+func main() {
+	locks, err := client.New(client.Config{Addrs: []string{"127.0.0.1:5225"}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = run(context.Background(), locks)
+	locks.Close()
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, locks *client.Client) error {
+` + body + "}\n"
 }
 
 // buildRecipes builds the programs in a module of their own, as a user has it.
