@@ -13,7 +13,7 @@ export PATH := $(PATH):/usr/sbin:/sbin
 # Tests that run the built program, or that draw schedules on one goroutine: the
 # race detector would only slow them down. RACED are all others. The packages that take
 # longest come first.
-SYSTEM = internal/test/recipes internal/test/chaos internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node deploy internal/test/soak cluster/sim internal/test/servertest internal/statedir internal/test/rules
+SYSTEM = internal/test/recipes internal/test/chaos internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node deploy internal/test/soak cluster/sim internal/test/servertest internal/statedir internal/test/rules internal/test/compat
 RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM)),$(shell go list ./...))
 
 # DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes
@@ -47,7 +47,7 @@ export GOFLAGS += -buildvcs=false
 endif
 
 .PHONY: compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system once bench compare-once compare profile \
-	compare-client soak chaos chaos-broken failover fuzz dist upgrade module clean
+	compare-client soak chaos chaos-broken failover fuzz dist upgrade baseline module clean
 
 help: ## print this
 	@sed -nE 's/^([a-z0-9-]+):.*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
@@ -76,6 +76,10 @@ upgrade: ## upgrade a cluster from the previous release, or FROM, and back, unde
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && git archive "$$from" | tar -x -C "$$dir" && \
 	go -C "$$dir" build -o "$(CURDIR)/bin/previous" ./cmd/ticketing && \
 	TEST_PREVIOUS=$(CURDIR)/bin/previous go test -count=1 -v -run TestUpgradeAndBack ./internal/test/clustertest
+
+baseline: ## at a release: record today's public surface as the one that must stay
+	TEST_BASELINE=1 go test -count=1 -run TestSurface ./internal/test/compat ./internal/admin ./cmd/ticketing
+	cd clients/python && TEST_BASELINE=1 PYTHONPATH=src python3 -B -m unittest tests.test_surface
 
 check: ## between two edits: build, vet, and the tests of the packages that changed, without the slow ones
 	go build ./...

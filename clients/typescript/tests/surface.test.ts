@@ -1,0 +1,60 @@
+// The released API stays. tsc checks the types, and the test checks the error classes. Additions pass.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ConnectionOptions } from "node:tls";
+import * as api from "../src/index.js";
+
+type Optional<T> = { [K in keyof T]?: T[K] | undefined };
+type ClientOptions = Optional<{ secret: string | Uint8Array; tls: boolean | ConnectionOptions }>;
+type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
+type LockOptions = LeadOptions & { budgetMs: number } & Optional<{ waitMs: number; extend: boolean; slots: number }>;
+type WorkOptions = LockOptions & Optional<{ keepMs: number }>;
+type Work<A, T> = (held: A) => T | PromiseLike<T>;
+
+interface Ticket extends AsyncDisposable {
+  readonly key: string;
+  readonly token: bigint;
+  readonly remainingMs: number;
+  readonly held: boolean;
+  readonly signal: AbortSignal;
+  release: () => Promise<void>;
+  keep: (ms: number) => Promise<void>;
+}
+
+interface Client extends AsyncDisposable {
+  acquire: (key: string, options: LockOptions) => Promise<Ticket>;
+  lock: <T>(key: string, options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
+  lockAll: <T>(keys: readonly string[], options: WorkOptions, work: Work<readonly Ticket[], T>) => Promise<T>;
+  lead: <T>(key: string, options: LeadOptions, work: Work<Ticket, T>) => Promise<T>;
+  maxHoldMs: () => Promise<number>;
+  release: (key: string, token: bigint) => Promise<void>;
+  close: () => Promise<void>;
+}
+
+api.Client satisfies new (
+  addresses: string | readonly string[],
+  options?: ClientOptions,
+) => Client;
+api.Ticket.prototype satisfies Ticket;
+
+// A value with extra properties is still assignable, so the names of options are checked separately.
+export type OptionNames = [
+  Pick<api.ClientOptions, keyof ClientOptions>,
+  Pick<api.LeadOptions, keyof LeadOptions>,
+  Pick<api.LockOptions, keyof LockOptions>,
+  Pick<api.WorkOptions, keyof WorkOptions>,
+];
+
+test("the released errors keep their base classes", () => {
+  for (const [base, ...derived] of [
+    [Error, api.TicketingError],
+    [api.TicketingError, api.NotGrantedError, api.NotExecutedError, api.IndeterminateError],
+    [api.TicketingError, api.LeaseExpiredError, api.ReleaseError],
+    [api.NotGrantedError, api.WaitTimeoutError, api.BusyError, api.NotHeldError],
+    [api.NotExecutedError, api.UnavailableError, api.ClientClosedError, api.InvalidInputError, api.NoExtensionsError],
+    [api.UnavailableError, api.HandshakeError],
+    [api.IndeterminateError, api.InsufficientLeaseError],
+  ] as const) {
+    for (const one of derived) assert.ok(one.prototype instanceof base, `${one.name} extends ${base.name}`);
+  }
+});

@@ -1,0 +1,46 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/compat"
+)
+
+func TestSurfaceOfMetrics(t *testing.T) {
+	s := newClusterServer(t, &fakeCluster{status: busyCluster()})
+	s.blocked.Store(&[]blockedKey{{key: "k"}})
+	samples, types := scrape(t, s)
+	var facts []string
+	for name, kind := range types {
+		samples[name+" "+kind] = 0
+	}
+	for series := range samples {
+		if strings.HasPrefix(series, "ticketing_") {
+			facts = append(facts, series)
+		}
+	}
+	compat.Check(t, "metrics", facts)
+}
+
+func TestSurfaceOfRoutes(t *testing.T) {
+	s := newClusterServer(t, &fakeCluster{status: busyCluster()})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // profiles return at once
+	for method, paths := range map[string]string{
+		"GET": `/ /healthz /readyz /metrics /status /history /keys /connections /cluster /debug/pprof/ /debug/pprof/cmdline
+			/debug/pprof/heap /debug/pprof/goroutine /debug/pprof/block /debug/pprof/mutex /debug/pprof/profile /debug/pprof/trace`,
+		"POST": "/resume /keys/free /connections/end /cluster/add /cluster/remove /cluster/transfer",
+	} {
+		for path := range strings.FieldsSeq(paths) {
+			w := httptest.NewRecorder()
+			s.Handler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, path, nil))
+			if w.Code == http.StatusNotFound || w.Code == http.StatusMethodNotAllowed {
+				t.Errorf("released, but now %d: %s %s", w.Code, method, path)
+			}
+		}
+	}
+}

@@ -1,0 +1,36 @@
+// Package compat compares the public surface with that of the last release, which testdata
+// holds. Removals and incompatible changes fail; additions pass. `make baseline` records the
+// additions at a release.
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func recording() bool { return os.Getenv("TEST_BASELINE") != "" }
+
+// Check fails for each line of the named baseline that is not among today's facts. The calling
+// test's package is two directories below the module root.
+func Check(t *testing.T, name string, facts []string) {
+	t.Helper()
+	path := filepath.Join("../../internal/test/compat/testdata", name+".txt")
+	released, err := os.ReadFile(path)
+	if len(released) == 0 && !recording() {
+		t.Fatalf("%s is empty or unreadable: %v", path, err)
+	}
+	for line := range strings.Lines(string(released)) {
+		if fact := strings.TrimSuffix(line, "\n"); !slices.Contains(facts, fact) {
+			t.Errorf("released, but now removed or changed: %s", fact)
+		}
+	}
+	if recording() && !t.Failed() {
+		sorted := slices.Compact(slices.Sorted(slices.Values(facts)))
+		if err := os.WriteFile(path, []byte(strings.Join(sorted, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package compat
+
+import (
+	"archive/zip"
+	"bytes"
+	"errors"
+	"go/token"
+	"go/types"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/exp/apidiff"
+	"golang.org/x/tools/go/gcexportdata"
+	"golang.org/x/tools/go/packages"
+)
+
+// goBaseline has the export data of each package. Its comment is the module path.
+const goBaseline = "testdata/go.zip"
+
+// Constants of the server's packages may change their value, as a format version or the size
+// of an enumeration does. Those of the protocol and the client may not.
+var fixedConstants = []string{"./client", "./codec", "./auth"}
+
+func TestSurfaceOfGo(t *testing.T) {
+	today := loadModule(t)
+	if recording() {
+		writeModule(t, today)
+	}
+	released := readModule(t)
+	if released.Path != today.Path {
+		t.Fatalf("the module path was %s; after make module, run make baseline", released.Path)
+	}
+	for _, change := range apidiff.ModuleChanges(released, today).Changes {
+		fixed := slices.ContainsFunc(fixedConstants, func(dir string) bool { return strings.HasPrefix(change.Message, dir) })
+		if !change.Compatible && (fixed || !strings.Contains(change.Message, ": value changed from ")) {
+			t.Errorf("incompatible with the release: %s", change.Message)
+		}
+	}
+}
+
+func importable(p *types.Package) bool {
+	return p.Name() != "main" && !strings.Contains(p.Path(), "/internal/") && slices.ContainsFunc(p.Scope().Names(), token.IsExported)
+}
+
+func loadModule(t *testing.T) *apidiff.Module {
+	const root = "../../.."
+	loaded, err := packages.Load(&packages.Config{Dir: root, Mode: packages.NeedName | packages.NeedTypes | packages.NeedModule | packages.NeedFiles}, "./...")
+	if err != nil || packages.PrintErrors(loaded) > 0 {
+		t.Fatalf("loading the module: %v", err)
+	}
+	module := &apidiff.Module{Path: loaded[0].Module.Path}
+	for _, p := range loaded {
+		if importable(p.Types) {
+			module.Packages = append(module.Packages, p.Types)
+			// Reading the directory makes go test drop its cached result when a file in it changes.
+			if _, err := os.ReadDir(filepath.Join(root, strings.TrimPrefix(p.PkgPath, module.Path))); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	return module
+}
+
+func readModule(t *testing.T) *apidiff.Module {
+	archive, err := zip.OpenReader(goBaseline)
+	if err != nil || len(archive.File) == 0 {
+		t.Fatalf("%s is empty or unreadable: %v", goBaseline, err)
+	}
+	defer archive.Close()
+	module, imports := &apidiff.Module{Path: archive.Comment}, map[string]*types.Package{}
+	for _, file := range archive.File {
+		data, err := file.Open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		p, err := gcexportdata.Read(data, token.NewFileSet(), imports, file.Name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		module.Packages = append(module.Packages, p)
+	}
+	return module
+}
+
+func writeModule(t *testing.T, module *apidiff.Module) {
+	var data bytes.Buffer
+	archive := zip.NewWriter(&data)
+	for _, p := range module.Packages {
+		file, err := archive.Create(p.Path())
+		if err == nil {
+			err = gcexportdata.Write(file, token.NewFileSet(), p) // an empty file set leaves source positions out
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(archive.SetComment(module.Path), archive.Close(), os.WriteFile(goBaseline, data.Bytes(), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+}
