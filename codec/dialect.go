@@ -12,14 +12,19 @@ const (
 	Undecided
 	// Wide: wait and lease have two bytes each.
 	Wide
+	// PreferStandard is Undecided, but a first acquire that is legal in both dialects is Standard.
+	PreferStandard
 )
 
 // ParseRequest is [ParseRequest] for the requests of one connection.
 func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
-	if *d != Undecided {
+	if *d == Standard || *d == Wide {
 		return parseRequest(b, r, *d == Wide)
 	}
-	if looksWide(b) {
+	if *d == PreferStandard {
+		_, reason = parseRequest(b, r, false)
+	}
+	if looksWide(b) && (*d == Undecided || reason != ReasonNone) {
 		switch n, reason = parseRequest(b, r, true); {
 		case n > 0 || reason == ReasonBadLease:
 			*d = Wide
@@ -37,7 +42,7 @@ func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 
 // looksWide reports whether b begins like an acquire with two bytes each for a wait
 // and a lease below 256. With one byte each that is a wait of 0 and an owner from
-// 2^48 to 2^56, which hardly any client has.
+// 2^48 to 2^56.
 func looksWide(b []byte) bool {
 	return len(b) > 4 && Op(b[0]) == OpAcquire && b[1] == 0 && b[3] == 0 && b[4] != 0
 }

@@ -12,6 +12,7 @@
 // does I/O and never measures time: that a stream ends inside a frame, or that
 // a frame takes longer than 5 s (§1.6), is for the caller to see.
 //
-// The server's loop calls [ParseRequest] and the reply appenders; the client
+// The server's loop calls [Wire], which turns the frames of each protocol into a
+// [Command] and a [Result] into a frame (extensions.go, v3.go); the client
 // and the load generator call the request appenders and [ParseReply].
 package codec

@@ -1,0 +1,162 @@
+package codec
+
+// Verb says what a Command asks for.
+type Verb uint8
+
+// The verbs of all protocols.
+const (
+	VerbNone Verb = iota // a keep-alive
+	VerbAcquire
+	VerbRelease
+	VerbExtend
+	VerbCancel  // withdraw the attempt ID of this client
+	VerbHello   // the client identifies itself: Keys has the text for ParseHello
+	VerbMaxHold // ask for MAX_HOLD
+	VerbInvalid // a well-framed request that is answered with Fault and not executed
+)
+
+// Command is a request in terms that do not depend on the protocol.
+type Command struct {
+	Keys       []byte // one key, or a key set (see JoinKeys); valid as long as the input
+	ID         uint64 // comes back in the Result
+	Token      uint64 // release, extend
+	WaitMillis uint32 // acquire: 0 never queues
+	Seconds    uint32 // acquire, extend: the lease
+	Limit      uint16 // acquire, extend: holders of the key at a time; 0: not stated (extend only)
+	FirstKey   uint8  // length of the first of Keys
+	Verb       Verb
+	Tag        uint8  // the codec's own; comes back in the Result
+	Keep       bool   // extend: the work is done, and the key stays locked
+	Fault      Status // VerbInvalid
+}
+
+// Status is the outcome of a Command.
+type Status uint8
+
+// Outcomes that every protocol can express, if need be by the nearest reply it has.
+const (
+	StatusBusy Status = iota
+	StatusGranted
+	StatusTimedOut
+	StatusReleased
+	StatusExtended
+	StatusNotHeld
+	StatusOtherKeys   // the token holds a named key, but was granted for other keys
+	StatusUnavailable // timed out in the pause after a crash
+	StatusUnsupported // not every member of the cluster can store this kind of lock
+	StatusCancelled
+	StatusWelcome // answers a hello; ID is MAX_HOLD in seconds
+
+	// Outcomes that only a protocol with errors per request has (Wire.FailsPerRequest).
+	StatusMoved
+	StatusNoLeader
+	StatusNotActive
+	StatusIndeterminate
+	StatusBadKey
+	StatusBadLease
+	StatusBadKeySet
+	StatusBadToken
+)
+
+// Result is a reply in terms that do not depend on the protocol.
+type Result struct {
+	Keys   []byte
+	ID     uint64
+	Token  uint64 // StatusGranted
+	Status Status
+	Tag    uint8
+	Slot   uint8 // StatusMoved: the leader's
+}
+
+// Protocol names what a connection speaks.
+type Protocol uint8
+
+// Only a hello changes the protocol of a connection, from Protocol1 to Protocol1Extended.
+const (
+	Protocol1 Protocol = iota
+	Protocol1Extended
+	Protocol3
+)
+
+// Wire is the server's codec for one connection.
+type Wire struct {
+	Protocol Protocol
+	Dialect  Dialect // of protocol 1
+	Extends  bool    // MAX_HOLD is set, so K is an op (§4.6)
+}
+
+// FailsPerRequest reports whether each request that fails gets a reply of its own. Otherwise
+// one last frame stands for all unanswered requests, and the connection closes.
+func (w *Wire) FailsPerRequest() bool { return w.Protocol == Protocol3 }
+
+// Parse reads the frame at the front of b, with the three outcomes of [ParseRequest].
+// c.Keys aliases b, or bytes that Parse has appended to *scratch.
+func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
+	switch {
+	case len(b) == 0:
+		return 0, ReasonNone
+	case w.Protocol == Protocol3:
+		return parseV3(b, c, scratch)
+	case Op(b[0]) == OpExtend && !w.Extends:
+		return 0, ReasonBadOp
+	}
+	var r Request
+	if w.Dialect == Standard {
+		n, reason = parseRequest(b, &r, false)
+	} else {
+		n, reason = w.Dialect.ParseRequest(b, &r)
+	}
+	if n == 0 {
+		if reason != ReasonNone && w.Protocol == Protocol1Extended {
+			return parseExtension(b, c, reason)
+		}
+		return 0, reason
+	}
+	*c = Command{}
+	c.Keys, c.FirstKey, c.ID, c.Limit = r.Key, uint8(len(r.Key)), r.ID, 1
+	switch {
+	case r.Op == OpAcquire:
+		c.Verb, c.WaitMillis, c.Seconds = VerbAcquire, uint32(r.Wait)*1000, uint32(r.Lease)
+	case r.Op == OpRelease && r.ID == HelloToken:
+		if !checkHello(r.Key) {
+			return 0, ReasonBadKey
+		}
+		c.Verb, w.Protocol, w.Dialect = VerbHello, Protocol1Extended, Standard
+	case r.Op == OpRelease:
+		c.Verb, c.Token = VerbRelease, r.ID
+	case r.Op == OpExtend && r.Seconds == 0:
+		c.Verb = VerbMaxHold
+	case r.Op == OpExtend:
+		c.Verb, c.Token, c.Seconds = VerbExtend, r.ID, r.Seconds
+	}
+	return n, ReasonNone
+}
+
+var replyOps = [...]Op{
+	StatusBusy: OpBusy, StatusTimedOut: OpTimeout, StatusReleased: OpReleased, StatusExtended: OpExtended,
+	StatusNotHeld: OpNotHeld, StatusOtherKeys: OpNotHeld, StatusUnavailable: OpUnavailable,
+	StatusUnsupported: OpUnsupported, StatusCancelled: OpCancelled,
+}
+
+// AppendResult appends the reply to a Command.
+func (w *Wire) AppendResult(dst []byte, r *Result) []byte {
+	switch {
+	case w.Protocol == Protocol3:
+		return appendV3Result(dst, r)
+	case r.Status == StatusGranted:
+		return AppendGranted(dst, r.Token, r.ID, r.Keys)
+	case r.Status == StatusWelcome:
+		return appendAnswer(dst, OpWelcome, r.ID, ExtensionLevel)
+	case r.Status == StatusUnavailable && w.Protocol == Protocol1:
+		return AppendTimeout(dst, r.ID, r.Keys)
+	}
+	return appendAnswer(dst, replyOps[r.Status], r.ID, r.Keys)
+}
+
+// AppendLeader appends the notification that names the leader, by address or by slot.
+func (w *Wire) AppendLeader(dst []byte, addr string, slot uint8) []byte {
+	if w.Protocol == Protocol3 {
+		return append(dst, byte(OpLeader), 0, 1, slot)
+	}
+	return AppendLeader(dst, addr)
+}

@@ -1,0 +1,192 @@
+package codec
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Ops of a connection that has sent a hello (docs/reference/protocol-extensions.md).
+const (
+	OpAcquireWith Op = 'Q' // an acquire with a long wait, a limit or a key set
+	OpExtendWith  Op = 'X' // an extension that describes its hold
+	OpCancel      Op = 'C'
+
+	OpWelcome     Op = 'H' // answers a hello; Reply.Token is MAX_HOLD in seconds
+	OpCancelled   Op = 'C'
+	OpUnavailable Op = 'U' // not granted: the server is in its pause after a crash
+	OpUnsupported Op = 'V' // not granted: a member of the cluster is too old for this request
+)
+
+// Constants of the extensions.
+const (
+	// HelloToken makes a release a hello. No server issues it: tokens are below 2^63.
+	HelloToken     uint64 = 0xff54434b45585431 // "\xffTCKEXT1"
+	ExtensionLevel        = "1"                // the text of OpWelcome
+
+	ClientIDSize = 16
+	MaxName      = MaxKey - 2*ClientIDSize // bytes: id and name fit where a release has its key
+	MaxLongWait  = 24 * 60 * 60            // seconds
+	MaxLimit     = 65534                   // of a semaphore
+	LimitShared  = 65535                   // the limit of a reader
+
+	// MaxExtendedFrame is the longest frame in either direction, with its '\n'.
+	MaxExtendedFrame = grantedHead + MaxKeySet + 1
+
+	acquireWithHead = 1 + 4 + 1 + 2 + 8 // op wait lease limit owner
+	extendWithHead  = 1 + 8 + 4 + 2 + 1 // op token seconds limit keep
+)
+
+// CheckName reports whether name is at most MaxName bytes of UTF-8 without control characters.
+func CheckName(name string) bool {
+	return len(name) <= MaxName && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
+}
+
+// AppendHello appends the request for the extensions. The name must pass [CheckName].
+func AppendHello(dst []byte, id [ClientIDSize]byte, name string) []byte {
+	dst = binary.BigEndian.AppendUint64(append(dst, byte(OpRelease)), HelloToken)
+	dst = hex.AppendEncode(dst, id[:])
+	return append(append(dst, strings.ReplaceAll(name, " ", "\t")...), '\n')
+}
+
+// ParseHello returns the client id and the name in the text of a hello. It allocates the name.
+func ParseHello(text []byte) (id [ClientIDSize]byte, name string, ok bool) {
+	if len(text) < 2*ClientIDSize {
+		return id, "", false
+	}
+	_, err := hex.Decode(id[:], text[:2*ClientIDSize])
+	name = strings.ReplaceAll(string(text[2*ClientIDSize:]), "\t", " ")
+	return id, name, err == nil && CheckName(name)
+}
+
+func checkHello(text []byte) bool {
+	_, _, ok := ParseHello(text)
+	return ok
+}
+
+// AppendAcquireWith appends an acquire of a key or a key set. The limit is 1 for an exclusive lock.
+func AppendAcquireWith[K ~string | ~[]byte](dst []byte, owner uint64, waitSeconds uint32, lease uint8, limit uint16, keys K) []byte {
+	dst = binary.BigEndian.AppendUint32(append(dst, byte(OpAcquireWith)), waitSeconds)
+	dst = binary.BigEndian.AppendUint16(append(dst, lease), limit)
+	dst = binary.BigEndian.AppendUint64(dst, owner)
+	return append(append(dst, keys...), '\n')
+}
+
+// AppendExtendWith appends an extension. The limit is that of the acquire, or 0 if it is not known.
+func AppendExtendWith[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, limit uint16, keep bool, keys K) []byte {
+	dst = binary.BigEndian.AppendUint64(append(dst, byte(OpExtendWith)), token)
+	dst = binary.BigEndian.AppendUint32(dst, seconds)
+	dst = append(binary.BigEndian.AppendUint16(dst, limit), 0)
+	if keep {
+		dst[len(dst)-1] = 1
+	}
+	return append(append(dst, keys...), '\n')
+}
+
+// AppendCancel appends the cancellation of an attempt.
+func AppendCancel[K ~string | ~[]byte](dst []byte, owner uint64, keys K) []byte {
+	return appendAnswer(dst, OpCancel, owner, keys)
+}
+
+// parseExtension parses a frame that protocol 1 has refused for a reason.
+func parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason) {
+	var head int
+	switch Op(b[0]) {
+	case OpAcquireWith:
+		head = acquireWithHead
+	case OpExtendWith:
+		head = extendWithHead
+	case OpRelease, OpCancel:
+		head = releaseHead
+	default:
+		return 0, refused
+	}
+	keys, n, tooLong := longText(b, head)
+	if tooLong {
+		return 0, ReasonLineTooLong
+	}
+	if n == 0 {
+		return 0, ReasonNone
+	}
+	first, rest := CutKey(keys)
+	*c = Command{Keys: keys, FirstKey: uint8(len(first)), ID: binary.BigEndian.Uint64(b[1:])}
+	switch Op(b[0]) {
+	case OpAcquireWith:
+		wait := binary.BigEndian.Uint32(b[1:])
+		c.Verb, c.WaitMillis, c.Seconds = VerbAcquire, wait*1000, uint32(b[5])
+		c.Limit, c.ID = binary.BigEndian.Uint16(b[6:]), binary.BigEndian.Uint64(b[8:])
+		if wait > MaxLongWait || c.Limit == 0 {
+			return 0, ReasonBadRequest
+		}
+		if c.Seconds < MinLease || c.Seconds > MaxLease {
+			return 0, ReasonBadLease
+		}
+	case OpExtendWith:
+		c.Verb, c.Token, c.Seconds = VerbExtend, c.ID, binary.BigEndian.Uint32(b[9:])
+		c.Limit, c.Keep = binary.BigEndian.Uint16(b[13:]), b[15] == 1
+		if b[15] > 1 {
+			return 0, ReasonBadRequest
+		}
+		if c.Seconds == 0 {
+			return 0, ReasonBadLease
+		}
+	case OpRelease:
+		c.Verb, c.Token = VerbRelease, c.ID
+	case OpCancel:
+		c.Verb = VerbCancel
+	}
+	if !CheckKeySet(keys) || c.Limit > 1 && len(rest) > 0 {
+		return 0, ReasonBadKey
+	}
+	return n, ReasonNone
+}
+
+// longText returns the text behind a header, and the length of the frame: 0 while it is not whole.
+func longText(b []byte, head int) (text []byte, n int, tooLong bool) {
+	if len(b) <= head {
+		return nil, 0, false
+	}
+	length := bytes.IndexByte(b[head:min(len(b), MaxExtendedFrame)], '\n')
+	if length < 0 {
+		return nil, 0, len(b) >= MaxExtendedFrame
+	}
+	end := head + length
+	return b[head:end:end], end + 1, false
+}
+
+// ParseExtendedReply is [ParseReply] for a connection that has sent a hello.
+func ParseExtendedReply(b []byte, r *Reply) (n int, err error) {
+	if n, err = ParseReply(b, r); err == nil || err == ErrReplyToken {
+		return n, err
+	}
+	*r = Reply{Op: Op(b[0])}
+	head, number := answerHead, &r.Token
+	switch r.Op {
+	case OpGranted:
+		head = grantedHead
+	case OpTimeout, OpBusy, OpUnavailable, OpUnsupported, OpCancelled:
+		number = &r.Owner
+	case OpReleased, OpExtended, OpNotHeld, OpWelcome:
+	default:
+		return 0, err
+	}
+	text, n, tooLong := longText(b, head)
+	switch {
+	case tooLong:
+		return 0, ErrReplyTooLong
+	case n == 0:
+		return 0, nil
+	case !CheckKeySet(text):
+		return 0, ErrReplyKey
+	}
+	*number, r.Text = binary.BigEndian.Uint64(b[1:]), text
+	if r.Op == OpGranted {
+		if r.Owner = binary.BigEndian.Uint64(b[9:]); r.Token == 0 {
+			return 0, ErrReplyToken
+		}
+	}
+	return n, nil
+}

@@ -1,0 +1,155 @@
+package codec
+
+import (
+	"bytes"
+	"encoding/binary"
+)
+
+// Ops that only protocol 3 has (docs/reference/protocol-3.md).
+const (
+	OpAcquireSet    Op = 'S'
+	OpReleaseSet    Op = 'G'
+	OpIndeterminate Op = 'I'
+)
+
+// Constants of protocol 3.
+const (
+	NoSlot     = 255 // the slot of a single node, and of a leader that is not known
+	MaxSlot    = 4
+	MaxV3Frame = v3Head + v3MaxBody
+
+	v3Head    = 1 + 2 // op length
+	v3MaxBody = 8 + 8 + 1 + MaxSetKeys*(1+MaxKey)
+
+	// v3WaitMarginMillis is how much earlier than asked a wait times out. The published client
+	// drops the whole connection if it has no reply when the wait is over.
+	v3WaitMarginMillis = 50
+)
+
+// v3Errors are the outcomes that an E carries, by their code.
+var v3Errors = [...]Status{
+	1: StatusBadKey, 2: StatusBadLease, 3: StatusNotActive, 4: StatusNoLeader, 5: StatusBadKeySet, 6: StatusOtherKeys, 7: StatusBadToken,
+}
+
+// parseV3 parses a request. Its Tag is the op, which a successful reply repeats.
+func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
+	op := Op(b[0])
+	var fixed int // bytes of the body in front of the key, or of the first length in the list
+	switch op {
+	case OpAcquire:
+		fixed = 10
+	case OpAcquireSet:
+		fixed = 11
+	case OpRelease:
+		fixed = 16
+	case OpReleaseSet:
+		fixed = 17
+	default:
+		return 0, ReasonBadOp
+	}
+	if len(b) < v3Head {
+		return 0, ReasonNone
+	}
+	length := int(binary.BigEndian.Uint16(b[1:]))
+	switch n = v3Head + length; {
+	case length > v3MaxBody:
+		return 0, ReasonLineTooLong
+	case length < fixed:
+		return 0, ReasonBadRequest
+	case len(b) < n:
+		return 0, ReasonNone
+	}
+	body := b[v3Head:n:n]
+	*c = Command{}
+	c.ID, c.Tag, c.Limit = binary.BigEndian.Uint64(body), uint8(op), 1
+	if c.ID == 0 {
+		return 0, ReasonBadRequest
+	}
+	if op == OpAcquire || op == OpAcquireSet {
+		c.Verb, c.Seconds = VerbAcquire, uint32(body[9])
+		if body[8] > 0 {
+			c.WaitMillis = uint32(body[8])*1000 - v3WaitMarginMillis
+		}
+		if c.Seconds < MinLease || c.Seconds > MaxLease {
+			c.invalidate(StatusBadLease)
+		}
+	} else if c.Verb, c.Token = VerbRelease, binary.BigEndian.Uint64(body[8:]); c.Token == 0 {
+		c.invalidate(StatusBadToken)
+	}
+	switch text := body[fixed:]; {
+	case c.Verb == VerbInvalid:
+	case op == OpAcquireSet || op == OpReleaseSet:
+		c.takeList(int(body[fixed-1]), text, scratch)
+	case checkV3Key(text):
+		c.Keys, c.FirstKey = text, uint8(len(text))
+	default:
+		c.invalidate(StatusBadKey)
+	}
+	return n, ReasonNone
+}
+
+func (c *Command) invalidate(fault Status) { c.Verb, c.Fault = VerbInvalid, fault }
+
+// takeList writes a list of keys to scratch as a key set. A wrong shape is reported
+// before a bad key, and that before a wrong order.
+func (c *Command) takeList(count int, list []byte, scratch *[]byte) {
+	start, found, legal, ascending := len(*scratch), 0, true, true
+	var last []byte
+	rest := list
+	for ; len(rest) > 0 && len(rest) > int(rest[0]); found++ {
+		key := rest[1 : 1+int(rest[0])]
+		legal = legal && checkV3Key(key)
+		ascending = ascending && bytes.Compare(last, key) < 0
+		*scratch = append(append(*scratch, ' '), key...)
+		last, rest = key, rest[1+len(key):]
+	}
+	switch {
+	case count < 1 || count > MaxSetKeys || found != count || len(rest) > 0:
+		c.invalidate(StatusBadKeySet)
+	case !legal:
+		c.invalidate(StatusBadKey)
+	case !ascending:
+		c.invalidate(StatusBadKeySet)
+	default:
+		c.Keys, c.FirstKey = (*scratch)[start+1:], list[0]
+	}
+}
+
+// checkV3Key is CheckKey, but also refuses '\r'.
+func checkV3Key(key []byte) bool {
+	if len(key) == 0 || len(key) > MaxKey {
+		return false
+	}
+	rest := key[plainPrefix(key):]
+	return len(rest) == 0 || cleanText(rest) && bytes.IndexByte(rest, '\r') < 0
+}
+
+func appendV3Result(dst []byte, r *Result) []byte {
+	switch r.Status {
+	case StatusGranted:
+		return binary.BigEndian.AppendUint64(appendV3Head(dst, Op(r.Tag), 8, r.ID), r.Token)
+	case StatusReleased:
+		return appendV3Head(dst, Op(r.Tag), 0, r.ID)
+	case StatusTimedOut, StatusUnavailable:
+		return appendV3Head(dst, OpTimeout, 0, r.ID)
+	case StatusBusy, StatusUnsupported:
+		return appendV3Head(dst, OpBusy, 0, r.ID)
+	case StatusNotHeld:
+		return appendV3Head(dst, OpNotHeld, 0, r.ID)
+	case StatusIndeterminate:
+		return appendV3Head(dst, OpIndeterminate, 0, r.ID)
+	case StatusMoved:
+		return append(appendV3Head(dst, OpMoved, 1, r.ID), r.Slot)
+	}
+	code := 1
+	for v3Errors[code] != r.Status {
+		code++
+	}
+	return append(appendV3Head(dst, OpError, 1, r.ID), uint8(code))
+}
+
+// appendV3Head begins a frame that has so many more bytes behind its id.
+func appendV3Head(dst []byte, op Op, more int, id uint64) []byte {
+	length := 8 + more
+	return binary.BigEndian.AppendUint64(append(dst, byte(op), byte(length>>8), byte(length)), id)
+}

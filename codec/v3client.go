@@ -1,0 +1,85 @@
+package codec
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+)
+
+// AppendV3Acquire appends an acquire of protocol 3, for a key or a key set.
+func AppendV3Acquire(dst []byte, id uint64, wait, lease uint8, keys []byte) []byte {
+	return appendV3Request(dst, OpAcquire, OpAcquireSet, id, []byte{wait, lease}, keys)
+}
+
+// AppendV3Release appends a release of protocol 3, for a key or a key set.
+func AppendV3Release(dst []byte, id, token uint64, keys []byte) []byte {
+	var fields [8]byte
+	binary.BigEndian.PutUint64(fields[:], token)
+	return appendV3Request(dst, OpRelease, OpReleaseSet, id, fields[:], keys)
+}
+
+func appendV3Request(dst []byte, ofKey, ofSet Op, id uint64, fields, keys []byte) []byte {
+	count := 1 + bytes.Count(keys, []byte{' '})
+	if count == 1 {
+		return append(append(appendV3Head(dst, ofKey, len(fields)+len(keys), id), fields...), keys...)
+	}
+	dst = append(append(appendV3Head(dst, ofSet, len(fields)+2+len(keys), id), fields...), uint8(count))
+	for key := []byte(nil); len(keys) > 0; {
+		key, keys = CutKey(keys)
+		dst = append(append(dst, uint8(len(key))), key...)
+	}
+	return dst
+}
+
+// V3Reply is a frame from a server of protocol 3.
+type V3Reply struct {
+	Op    Op
+	ID    uint64 // 0 in an L
+	Token uint64 // of a grant
+	Slot  uint8  // of M and L
+	Code  uint8  // of E
+}
+
+// ErrReplyLength says that a reply of protocol 3 does not have the length of its op.
+var ErrReplyLength = errors.New("codec: reply with a wrong length")
+
+// ParseV3Reply is [ParseReply] for protocol 3.
+func ParseV3Reply(b []byte, r *V3Reply) (n int, err error) {
+	if len(b) < v3Head {
+		return 0, nil
+	}
+	*r = V3Reply{Op: Op(b[0])}
+	var length int
+	switch r.Op {
+	case OpGranted, OpAcquireSet:
+		length = 16
+	case OpReleased, OpReleaseSet, OpTimeout, OpBusy, OpNotHeld, OpIndeterminate:
+		length = 8
+	case OpMoved, OpError:
+		length = 9
+	case OpLeader:
+		length = 1
+	default:
+		return 0, ErrReplyOp
+	}
+	if int(binary.BigEndian.Uint16(b[1:])) != length {
+		return 0, ErrReplyLength
+	}
+	if n = v3Head + length; len(b) < n {
+		return 0, nil
+	}
+	if r.Op != OpLeader {
+		r.ID = binary.BigEndian.Uint64(b[v3Head:])
+	}
+	switch r.Op {
+	case OpGranted, OpAcquireSet:
+		if r.Token = binary.BigEndian.Uint64(b[n-8:]); r.Token == 0 {
+			return 0, ErrReplyToken
+		}
+	case OpMoved, OpLeader:
+		r.Slot = b[n-1]
+	case OpError:
+		r.Code = b[n-1]
+	}
+	return n, nil
+}
