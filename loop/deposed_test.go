@@ -528,7 +528,7 @@ func TestLeadAgain(t *testing.T) {
 		led := make(chan error, 1)
 		var held []replica.Held
 		for i := range 100 {
-			held = append(held, replica.Held{Key: fmt.Sprint("key ", i), Token: uint64(i + 1), Lease: 250 * time.Second})
+			held = append(held, replica.Held{Key: fmt.Sprint("key-", i), Token: uint64(i + 1), Lease: 250 * time.Second})
 		}
 		go func() {
 			led <- e.srv.Lead(2, replica.State{Counter: 1000, Keys: func(yield func(replica.Held) bool) {

@@ -15,7 +15,19 @@ const (
 	RecordExtend  byte = 'k'
 	RecordRelease byte = 'r'
 	RecordExpire  byte = 'x'
+
+	// Extended records, which only a cluster whose Gate is open writes.
+	RecordGrantWith byte = 'G'
+	RecordKeep      byte = 'K'
 )
+
+// KnownRecord reports whether this version can apply records of a kind.
+func KnownRecord(kind byte) bool {
+	return kind == RecordGrant || kind == RecordExtend || kind == RecordRelease || kind == RecordExpire || ExtendedRecord(kind)
+}
+
+// ExtendedRecord reports whether a kind is unknown to cluster format 3.
+func ExtendedRecord(kind byte) bool { return kind == RecordGrantWith || kind == RecordKeep }
 
 // A Record is one change of who holds a key, as it is replicated:
 //
@@ -24,6 +36,10 @@ const (
 //	Release = 'r' token(8)          keyLen(1) key
 //	Expire  = 'x' token(8)          keyLen(1) key
 //
+//	GrantWith = 'G' token(8) lease(1) terms keysLen(2) keys
+//	Keep      = 'K' token(8) lease(4) keyLen(1) key  an Extend that marks the hold as kept
+//
+// Only a grant names all keys of a set; the other records name the first.
 // Numbers are big-endian. Tokens are at least 1, leases at least 1 s and those of grants
 // at most 250 s, keys 1 to 128 bytes.
 type Record struct {
@@ -31,19 +47,25 @@ type Record struct {
 	Token uint64
 	Lease uint32 // seconds; 0 but in a grant and an extension
 	Key   []byte // of a parsed record: aliases what was parsed
+	Terms        // of a RecordGrantWith
 }
 
 // ParseRecord takes the record at the front of b, of n bytes. It is not ok if b
 // does not begin with a whole record whose fields are in range.
-func ParseRecord(b []byte) (r Record, n int, ok bool) {
+func ParseRecord(b []byte) (r Record, n int, ok bool) { return (*Parser)(nil).Record(b) }
+
+// Record is ParseRecord.
+func (p *Parser) Record(b []byte) (r Record, n int, ok bool) {
 	if len(b) == 0 {
 		return Record{}, 0, false
 	}
 	head := 1 + 8 + 1
 	switch b[0] {
+	case RecordGrantWith:
+		return p.grantWith(b)
 	case RecordGrant:
 		head++
-	case RecordExtend:
+	case RecordExtend, RecordKeep:
 		head += 4
 	case RecordRelease, RecordExpire:
 	default:
@@ -57,7 +79,7 @@ func ParseRecord(b []byte) (r Record, n int, ok bool) {
 	case RecordGrant:
 		r.Lease = uint32(b[9])
 		ok = 1 <= r.Lease && r.Lease <= MaxLease
-	case RecordExtend:
+	case RecordExtend, RecordKeep:
 		r.Lease = binary.BigEndian.Uint32(b[9:])
 		ok = r.Lease != 0
 	default:
@@ -72,14 +94,34 @@ func ParseRecord(b []byte) (r Record, n int, ok bool) {
 	return r, n, true
 }
 
+func (p *Parser) grantWith(b []byte) (r Record, n int, ok bool) {
+	const head = 1 + 8 + 1
+	terms, rest, ok := p.Terms(b[min(head, len(b)):])
+	if !ok || len(rest) < 2 {
+		return Record{}, 0, false
+	}
+	start := len(b) - len(rest) + 2
+	if n = start + int(binary.BigEndian.Uint16(rest)); len(b) < n {
+		return Record{}, 0, false
+	}
+	r = Record{Kind: RecordGrantWith, Token: binary.BigEndian.Uint64(b[1:]), Lease: uint32(b[9]), Key: b[start:n:n], Terms: terms}
+	if r.Token == 0 || r.Lease < 1 || r.Lease > MaxLease || !terms.Allow(r.Key) {
+		return Record{}, 0, false
+	}
+	return r, n, true
+}
+
 // AppendRecord appends a record whose fields are in range.
 func AppendRecord(dst []byte, r *Record) []byte {
 	dst = append(dst, r.Kind)
 	dst = binary.BigEndian.AppendUint64(dst, r.Token)
 	switch r.Kind {
+	case RecordGrantWith:
+		dst = AppendTerms(append(dst, uint8(r.Lease)), &r.Terms)
+		return append(binary.BigEndian.AppendUint16(dst, uint16(len(r.Key))), r.Key...)
 	case RecordGrant:
 		dst = append(dst, uint8(r.Lease))
-	case RecordExtend:
+	case RecordExtend, RecordKeep:
 		dst = binary.BigEndian.AppendUint32(dst, r.Lease)
 	}
 	dst = append(dst, uint8(len(r.Key)))

@@ -11,10 +11,10 @@ func TestRecordBytes(t *testing.T) {
 		record Record
 		bytes  string
 	}{
-		{Record{RecordGrant, 0x0102030405060708, 30, []byte("hello")}, "g\x01\x02\x03\x04\x05\x06\x07\x08\x1e\x05hello"},
-		{Record{RecordExtend, 1, 0x01020304, []byte("k")}, "k\x00\x00\x00\x00\x00\x00\x00\x01\x01\x02\x03\x04\x01k"},
-		{Record{RecordRelease, 1, 0, []byte("k")}, "r\x00\x00\x00\x00\x00\x00\x00\x01\x01k"},
-		{Record{RecordExpire, 1<<64 - 1, 0, []byte("k")}, "x\xff\xff\xff\xff\xff\xff\xff\xff\x01k"},
+		{Record{RecordGrant, 0x0102030405060708, 30, []byte("hello"), Terms{}}, "g\x01\x02\x03\x04\x05\x06\x07\x08\x1e\x05hello"},
+		{Record{RecordExtend, 1, 0x01020304, []byte("k"), Terms{}}, "k\x00\x00\x00\x00\x00\x00\x00\x01\x01\x02\x03\x04\x01k"},
+		{Record{RecordRelease, 1, 0, []byte("k"), Terms{}}, "r\x00\x00\x00\x00\x00\x00\x00\x01\x01k"},
+		{Record{RecordExpire, 1<<64 - 1, 0, []byte("k"), Terms{}}, "x\xff\xff\xff\xff\xff\xff\xff\xff\x01k"},
 	} {
 		got := AppendRecord([]byte("before"), &c.record)
 		if string(got) != "before"+c.bytes {

@@ -18,6 +18,13 @@ type Log interface {
 	Submit(t Turn)
 }
 
+// Gate is a Log that may take extended records. Any other Log gets none.
+type Gate interface {
+	// ExtendedRecords reports whether every member can apply them. Loops call it for
+	// each request, so it takes no lock.
+	ExtendedRecords() bool
+}
+
 // Server serves the clients of a node. *loop.Server is one.
 type Server interface {
 	// Lead makes the server serve with the replicated state. It may take a while.
@@ -53,12 +60,13 @@ type State struct {
 	Keys    iter.Seq[Held] // every held key
 }
 
-// Held is a held key of the replicated state.
+// Held is a hold of the replicated state.
 type Held struct {
-	Key     string
+	Key     string // a key set has spaces between its keys
 	Token   uint64
 	Lease   time.Duration // in all, from the grant to the end
 	Elapsed time.Duration // of the lease; it may have ended
+	Terms
 }
 
 // Deposed says what is known of the turns of a lead that has ended.

@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"ticketing.example/cluster/replica"
@@ -21,11 +22,10 @@ func misfit(format string, args ...any) error {
 	return fmt.Errorf(format+": %w", append(args, ErrMisfit)...)
 }
 
-// undo is what a record changed: the key was held like this, or free if the
-// token is 0. The key aliases the entry.
+// undo is a hold that a record added or removed.
 type undo struct {
-	key []byte
-	was held
+	hold  Held
+	added bool
 }
 
 // Apply applies the entry at index. Entries without data only move index and
@@ -42,10 +42,10 @@ func (m *Machine) Apply(index, term uint64, data []byte) error {
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
 	}
+	termCounter := m.termCounter
 	if term > m.term {
 		m.termCounter = m.counter // tokens that an earlier leader had not proposed are lost
 	}
-	m.index, m.term = index, term
 	if err == nil && len(data) != 0 {
 		before := m.clock
 		m.clock = max(before, h.Clock)
@@ -53,6 +53,11 @@ func (m *Machine) Apply(index, term uint64, data []byte) error {
 			m.clock = before
 		}
 	}
+	if errors.Is(err, ErrVersion) {
+		m.termCounter = termCounter
+		return fmt.Errorf("entry %d: %w", index, err)
+	}
+	m.index, m.term = index, term
 	m.maybeCheckpoint()
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", index, err)
@@ -67,7 +72,7 @@ func (m *Machine) applyContent(kind byte, content []byte) error {
 	case KindMember:
 		return m.applyMember(content)
 	}
-	return misfit("an entry of kind %q", kind)
+	return fmt.Errorf("unknown kind of entry %q: %w", kind, ErrVersion)
 }
 
 func (m *Machine) applyMember(content []byte) error {
@@ -88,54 +93,60 @@ func (m *Machine) applyMember(content []byte) error {
 
 // applyBatch applies records in their order, all or none.
 func (m *Machine) applyBatch(records []byte) error {
-	counter, keysHash := m.counter, m.keysHash
+	counter, extended := m.counter, m.extended
 	m.undo = m.undo[:0]
 	var err error
 	for at := 0; at < len(records) && err == nil; {
-		r, n, ok := replica.ParseRecord(records[at:])
-		if !ok {
+		switch r, n, ok := m.parser.Record(records[at:]); {
+		case ok:
+			at += n
+			m.extended = m.extended || replica.ExtendedRecord(r.Kind)
+			err = m.applyRecord(&r)
+		case replica.KnownRecord(records[at]):
 			err = misfit("no record at byte %d", headerSize+at)
-			break
+		default:
+			err = fmt.Errorf("unknown kind of record %q at byte %d: %w", records[at], headerSize+at, ErrVersion)
 		}
-		at += n
-		err = m.applyRecord(&r)
 	}
 	if err != nil {
-		m.counter, m.keysHash = counter, keysHash
+		m.counter, m.extended = counter, extended
 		m.rollBack()
 	}
-	clear(m.undo) // keys alias the entry
+	clear(m.undo)
 	return err
 }
 
 func (m *Machine) applyRecord(r *replica.Record) error {
-	was, isHeld := m.keys[string(r.Key)]
-	if r.Kind != replica.RecordGrant {
-		if was.token != r.Token {
-			return misfit("%q of token %d on key %q, held by %d", r.Kind, r.Token, r.Key, was.token)
-		}
-		m.undo = append(m.undo, undo{r.Key, was})
-		m.keysHash ^= hashKey(r.Key, was)
-		if r.Kind == replica.RecordExtend {
-			granted := was.ends - was.lease
-			ends := m.leaseEnd(r.Lease)
-			m.hold(r.Key, held{r.Token, ends - granted, ends})
-		} else {
-			delete(m.keys, string(r.Key))
-		}
-		return nil
+	if r.Kind == replica.RecordGrant || r.Kind == replica.RecordGrantWith {
+		return m.applyGrant(r)
 	}
-	switch {
-	case isHeld:
-		return misfit("grant of key %q to token %d, held by %d", r.Key, r.Token, was.token)
-	case len(m.keys) == MaxKeys:
-		return misfit("grant of one key more than %d", MaxKeys)
-	case r.Token <= m.termCounter:
+	h, ok := m.holds.find(r.Key, r.Token)
+	if !ok {
+		return misfit("%q of token %d on key %q, held by %d", r.Kind, r.Token, r.Key, h.Token)
+	}
+	m.undo = append(m.undo, undo{hold: h})
+	m.holds.remove(&h)
+	if r.Kind == replica.RecordExtend || r.Kind == replica.RecordKeep {
+		ends := m.leaseEnd(r.Lease)
+		h.Lease, h.Ends, h.Kept = h.Lease+ends-h.Ends, ends, r.Kind == replica.RecordKeep
+		m.hold(&h)
+	}
+	return nil
+}
+
+func (m *Machine) applyGrant(r *replica.Record) error {
+	h := Held{Key: string(r.Key), Token: r.Token, Lease: seconds(r.Lease), Ends: m.leaseEnd(r.Lease), Terms: r.Terms}
+	if r.Kind == replica.RecordGrant && strings.Contains(h.Key, " ") {
+		return misfit("grant of key %q, which has a space", h.Key)
+	}
+	if err := m.holds.check(&h); err != nil {
+		return err
+	}
+	if r.Token <= m.termCounter {
 		return misfit("token %d is not greater than %d, the last of the term before", r.Token, m.termCounter)
 	}
 	m.counter = max(m.counter, r.Token)
-	m.undo = append(m.undo, undo{key: r.Key})
-	m.hold(r.Key, held{r.Token, seconds(r.Lease), m.leaseEnd(r.Lease)})
+	m.hold(&h)
 	return nil
 }
 
@@ -144,18 +155,18 @@ func (m *Machine) leaseEnd(lease uint32) time.Duration { return m.clock + AgreeW
 
 func seconds(n uint32) time.Duration { return time.Duration(n) * time.Second }
 
-func (m *Machine) hold(key []byte, h held) {
-	m.keysHash ^= hashKey(key, h)
-	m.keys[string(key)] = h
+func (m *Machine) hold(h *Held) {
+	m.undo = append(m.undo, undo{*h, true})
+	m.holds.add(h)
 }
 
 // rollBack makes the keys what they were before the entry.
 func (m *Machine) rollBack() {
 	for i := len(m.undo) - 1; i >= 0; i-- {
-		if u := &m.undo[i]; u.was.token == 0 {
-			delete(m.keys, string(u.key))
+		if u := &m.undo[i]; u.added {
+			m.holds.remove(&u.hold)
 		} else {
-			m.keys[string(u.key)] = u.was
+			m.holds.add(&u.hold)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 package state
 
 import (
-	"encoding/binary"
+	"strconv"
 	"testing"
 
 	"ticketing.example/cluster/replica"
@@ -19,7 +19,7 @@ func (p *pairs) encode(first uint64) []byte {
 	for i := range p.keys {
 		key := p.keys[i][:]
 		copy(key, "orders/customer/")
-		binary.BigEndian.PutUint64(key[16:], first+uint64(i))
+		strconv.AppendUint(key[:16], 1e7+(first+uint64(i))%1e7, 10)
 		r := replica.Record{Kind: replica.RecordGrant, Token: first + uint64(i), Lease: 30, Key: key}
 		p.turn = replica.AppendRecord(p.turn, &r)
 		r.Kind = replica.RecordRelease
@@ -33,7 +33,7 @@ func (p *pairs) encode(first uint64) []byte {
 func BenchmarkApply(b *testing.B) {
 	m := New()
 	for n := range uint64(10_000) {
-		key := binary.BigEndian.AppendUint64([]byte("held/"), n)
+		key := strconv.AppendUint([]byte("held/"), n, 10)
 		if err := m.Apply(n+1, 1, entryOf(grant(n+1, string(key)))); err != nil {
 			b.Fatal(err)
 		}
@@ -77,7 +77,7 @@ func BenchmarkHeld(b *testing.B) {
 func full(b *testing.B) *Machine {
 	m := New()
 	for n := range uint64(MaxKeys) {
-		key := binary.BigEndian.AppendUint64([]byte("orders/customer/"), n*0x9e3779b97f4a7c15)
+		key := strconv.AppendUint([]byte("orders/customer/"), n*0x9e3779b9%(1<<32), 16)
 		if err := m.Apply(n+1, 1, entryOf(grant(n+1, string(key)))); err != nil {
 			b.Fatal(err)
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"ticketing.example/cluster/replica"
 )
 
 // The kinds of an entry.
@@ -13,8 +15,12 @@ const (
 	KindMember byte = 'm' // one change of a member
 )
 
-// version is that of the entries this package writes, and reads.
-const version = 3
+// The versions of entries. Only an entry with an extended record has the later one, so that
+// members of format 3 follow as long as they can, and stop when they cannot.
+const (
+	version         = 3
+	extendedVersion = 4
+)
 
 // headerSize is the length of a Header in an entry.
 const headerSize = 1 + 1 + 8 + 8 + 8 + 8
@@ -41,11 +47,28 @@ var ErrVersion = errors.New("made by another version")
 // EncodeBatch appends an entry with the records of turns, which may be none.
 func EncodeBatch(dst []byte, h Header, turns ...[]byte) []byte {
 	h.Kind = KindBatch
+	start := len(dst)
 	dst = appendHeader(dst, &h)
 	for _, records := range turns {
 		dst = append(dst, records...)
 	}
+	Seal(dst[start:])
 	return dst
+}
+
+// Seal gives an entry the version that its records need, after more were appended to it.
+func Seal(entry []byte) {
+	for records := entry[headerSize:]; len(records) > 0; {
+		if replica.ExtendedRecord(records[0]) {
+			entry[0] = extendedVersion
+			return
+		}
+		_, n, ok := replica.ParseRecord(records)
+		if !ok {
+			return
+		}
+		records = records[n:]
+	}
 }
 
 // The changes of a member.
@@ -81,8 +104,8 @@ func DecodeHeader(data []byte) (Header, error) {
 	switch {
 	case len(data) == 0:
 		return Header{}, misfit("the entry is empty")
-	case data[0] != version:
-		return Header{}, fmt.Errorf("entry of version %d, this program knows version %d: %w", data[0], version, ErrVersion)
+	case data[0] != version && data[0] != extendedVersion:
+		return Header{}, fmt.Errorf("entry of version %d, this program knows versions %d and %d: %w", data[0], version, extendedVersion, ErrVersion)
 	case len(data) < headerSize:
 		return Header{}, misfit("%d bytes are no entry", len(data))
 	}

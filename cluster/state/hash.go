@@ -3,6 +3,8 @@ package state
 import (
 	"encoding/binary"
 	"math/bits"
+
+	"ticketing.example/cluster/replica"
 )
 
 const (
@@ -24,8 +26,8 @@ type checkpoint struct{ index, hash uint64 }
 // version or the machine's kind, and does not protect against an attacker who
 // makes two states look alike.
 func (m *Machine) Hash() uint64 {
-	h := mix(m.keysHash, m.counter)
-	h = mix(h, uint64(len(m.keys)))
+	h := mix(m.holds.hash, m.counter)
+	h = mix(h, uint64(m.Len()))
 	h = mix(mix(h, m.termCounter), uint64(m.clock))
 	var text []byte
 	for i := range m.members {
@@ -58,9 +60,15 @@ func (m *Machine) maybeCheckpoint() {
 	}
 }
 
-// hashKey is what a held key adds to keysHash.
-func hashKey[K string | []byte](key K, h held) uint64 {
-	return mixText(mix(mix(h.token, uint64(h.lease)), uint64(h.ends)), key)
+// hashHold is what a hold adds to the hash. Without terms it is that of format 3, so that
+// members of both versions agree during an upgrade.
+func hashHold(h *Held) uint64 {
+	sum := mixText(mix(mix(h.Token, uint64(h.Lease)), uint64(h.Ends)), h.Key)
+	if h.Terms == (replica.Terms{}) {
+		return sum
+	}
+	var text [128]byte
+	return mixText(sum, replica.AppendTerms(text[:0], &h.Terms))
 }
 
 // mixText mixes a text and its length into h.

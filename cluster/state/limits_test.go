@@ -59,7 +59,7 @@ func TestMostKeys(t *testing.T) {
 	l := newLog(t)
 	var entry []replica.Record
 	for n := range uint64(MaxKeys - 1) {
-		entry = append(entry, grant(n+1, fmt.Sprint("key ", n)))
+		entry = append(entry, grant(n+1, fmt.Sprint("key-", n)))
 	}
 	l.fits(entry...)
 	l.misfits("one key more than 65536", grant(MaxKeys, "last"), grant(MaxKeys+1, "one more"))
@@ -215,11 +215,11 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 	}{
 		"other version":        {append([]byte{1}, good[1:]...), ErrVersion},
 		"version 0":            {append([]byte{0}, good[1:]...), ErrVersion},
-		"other version, short": {[]byte{4}, ErrVersion},
-		"other kind":           {append([]byte{version, 'z'}, good[2:]...), ErrMisfit},
+		"other version, short": {[]byte{5}, ErrVersion},
+		"other kind":           {append([]byte{version, 'z'}, good[2:]...), ErrVersion},
 		"cut header":           {good[:headerSize-1], ErrMisfit},
 		"cut record":           {good[:len(good)-1], ErrMisfit},
-		"more behind":          {append(good[:len(good):len(good)], 0), ErrMisfit},
+		"more behind":          {append(good[:len(good):len(good)], 0), ErrVersion},
 		"cut member":           {member[:len(member)-1], ErrMisfit},
 		"more behind a member": {append(member[:len(member):len(member)], 0), ErrMisfit},
 		"cut removal":          {removal[:len(removal)-1], ErrMisfit},
@@ -237,7 +237,7 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 		if moved := m.Index() == 1 && m.Term() == 1; moved != (c.want != ErrVersion) {
 			t.Errorf("%s: at index %d of term %d", name, m.Index(), m.Term())
 		}
-		if c.want == ErrVersion && !strings.Contains(err.Error(), fmt.Sprintf("version %d, this program knows version 3", c.data[0])) {
+		if c.data[0] != version && !strings.Contains(err.Error(), fmt.Sprintf("version %d, this program knows versions 3 and 4", c.data[0])) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

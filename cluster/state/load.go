@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"strings"
 	"time"
 
 	"ticketing.example/codec"
@@ -25,8 +26,9 @@ func Load(data []byte) (*Machine, error) {
 	if len(data) < head || string(data[:len(snapshotMagic)]) != snapshotMagic {
 		return nil, bad("%d bytes do not begin like one", len(data))
 	}
-	if v := binary.BigEndian.Uint32(data[len(snapshotMagic):]); v != SnapshotVersion {
-		return nil, fmt.Errorf("snapshot of version %d, this program knows version %d: %w", v, SnapshotVersion, ErrVersion)
+	v := binary.BigEndian.Uint32(data[len(snapshotMagic):])
+	if v != SnapshotVersion && v != ExtendedSnapshotVersion {
+		return nil, fmt.Errorf("snapshot of version %d, this program knows versions %d and %d: %w", v, SnapshotVersion, ExtendedSnapshotVersion, ErrVersion)
 	}
 	if len(data) < head+tail {
 		return nil, bad("%d bytes are too few", len(data))
@@ -36,6 +38,7 @@ func Load(data []byte) (*Machine, error) {
 		return nil, bad("checksum %08x, want %08x", got, want)
 	}
 	m := New()
+	m.extended = v == ExtendedSnapshotVersion
 	r := reader{data: data[head:end]}
 	m.index, m.term, m.counter, m.termCounter = r.number(), r.number(), r.number(), r.number()
 	m.clock = time.Duration(r.number())
@@ -76,24 +79,42 @@ func (m *Machine) loadKeys(r *reader) error {
 	if count > MaxKeys {
 		return bad("%d keys, allowed are %d", count, MaxKeys)
 	}
-	m.keys = make(map[string]held, count)
-	last := ""
+	m.holds.keys = make(map[string]Held, count)
+	var last Held
 	for range count {
-		h := held{token: r.number(), ends: time.Duration(r.number()), lease: time.Duration(r.number())}
-		key := string(r.take(int(r.byte())))
+		h, ok := m.readHold(r)
 		switch {
-		case len(key) < 1 || len(key) > codec.MaxKey || h.lease < codec.MinLease*time.Second:
-			return bad("key %q with a lease of %v", key, h.lease)
-		case key <= last:
-			return bad("key %q after %q", key, last)
-		case h.token == 0 || h.token > m.counter:
-			return bad("key %q is held by token %d, the last is %d", key, h.token, m.counter)
+		case !ok || h.Lease < codec.MinLease*time.Second:
+			return bad("key %q with a lease of %v", h.Key, h.Lease)
+		case snapshotOrder(last, h) >= 0:
+			return bad("key %q after %q", h.Key, last.Key)
+		case h.Token == 0 || h.Token > m.counter:
+			return bad("key %q is held by token %d, the last is %d", h.Key, h.Token, m.counter)
 		}
-		m.keys[key] = h
-		m.keysHash ^= hashKey(key, h)
-		last = key
+		if err := m.holds.check(&h); err != nil {
+			return bad("%v", err)
+		}
+		m.holds.add(&h)
+		last = h
 	}
 	return nil
+}
+
+func (m *Machine) readHold(r *reader) (h Held, ok bool) {
+	h = Held{Token: r.number(), Ends: time.Duration(r.number()), Lease: time.Duration(r.number())}
+	length := 0
+	if m.extended {
+		if h.Terms, r.data, ok = m.parser.Terms(r.data); !ok {
+			return h, false
+		}
+		length = int(r.byte()) << 8
+	}
+	keys := r.take(length | int(r.byte()))
+	h.Key = string(keys)
+	if strings.Contains(h.Key, " ") {
+		return h, m.extended && h.Allow(keys)
+	}
+	return h, 1 <= len(keys) && len(keys) <= codec.MaxKey
 }
 
 // reader takes fields from the front of data. When there are not enough bytes

@@ -60,7 +60,7 @@ func TestSnapshotOfAnotherVersion(t *testing.T) {
 	data[7] = 1
 	for _, data := range [][]byte{data, data[:8], sealed(data[:len(data)-4])} {
 		_, err := Load(data)
-		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 1, this program knows version 3") {
+		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "snapshot of version 1, this program knows versions 3 and 4") {
 			t.Error(err)
 		}
 	}
@@ -70,15 +70,17 @@ func TestSnapshotOfAnotherVersion(t *testing.T) {
 func TestSnapshotsThatCannotBe(t *testing.T) {
 	for says, spoil := range map[string]func(m *Machine){
 		"held by token 20, the last is 19": func(m *Machine) { m.counter = 19 },
-		"held by token 0":                  func(m *Machine) { m.keys["a"] = held{token: 0, lease: time.Second} },
+		"held by token 0":                  func(m *Machine) { m.holds.keys["a"] = Held{Key: "a", Token: 0, Lease: time.Second} },
 		"began with token 21":              func(m *Machine) { m.termCounter = 21 },
-		"with a lease of 0s":               func(m *Machine) { m.keys["a"] = held{token: 9} },
-		"with a lease of 999.999999ms":     func(m *Machine) { m.keys["a"] = held{token: 9, lease: time.Second - 1} },
-		`key ""`:                           func(m *Machine) { m.keys[""] = held{token: 9, lease: time.Second} },
-		strings.Repeat("k", 129):           func(m *Machine) { m.keys[strings.Repeat("k", 129)] = held{token: 9, lease: time.Second} },
-		"members are not in order":         func(m *Machine) { m.members[0].Name = "n4" },
-		"has the disk":                     func(m *Machine) { m.members[0].ID = 12 },
-		"no member":                        func(m *Machine) { m.members[0].Name = "" },
+		"with a lease of 0s":               func(m *Machine) { m.holds.keys["a"] = Held{Key: "a", Token: 9} },
+		"with a lease of 999.999999ms":     func(m *Machine) { m.holds.keys["a"] = Held{Key: "a", Token: 9, Lease: time.Second - 1} },
+		`key ""`:                           func(m *Machine) { m.holds.keys[""] = Held{Key: "", Token: 9, Lease: time.Second} },
+		strings.Repeat("k", 129): func(m *Machine) {
+			m.holds.keys[strings.Repeat("k", 129)] = Held{Key: strings.Repeat("k", 129), Token: 9, Lease: time.Second}
+		},
+		"members are not in order": func(m *Machine) { m.members[0].Name = "n4" },
+		"has the disk":             func(m *Machine) { m.members[0].ID = 12 },
+		"no member":                func(m *Machine) { m.members[0].Name = "" },
 		"one more than the 16": func(m *Machine) {
 			for n := range byte(14) {
 				m.members = append(m.members, Member{ID: 100 + uint64(n), Name: string('o' + n)})
@@ -91,7 +93,7 @@ func TestSnapshotsThatCannotBe(t *testing.T) {
 			t.Errorf("%v, want %q", err, says)
 		}
 	}
-	for says, data := range map[string][]byte{`key "a" after "b"`: renamed(t, 'b', 'a'), `key "b" after "b"`: renamed(t, 'b', 'b')} {
+	for says, data := range map[string][]byte{`key "a" after "b"`: renamed(t, 'b', 'a'), `key "b" to token 12, held by 9`: renamed(t, 'b', 'b')} {
 		if _, err := Load(data); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v, want %q", err, says)
 		}

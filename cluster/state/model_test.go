@@ -19,6 +19,11 @@ type model struct {
 	members     map[string]Member
 }
 
+type held struct {
+	token       uint64
+	lease, ends time.Duration
+}
+
 func newModel() *model {
 	return &model{keys: map[string]held{}, members: map[string]Member{}}
 }

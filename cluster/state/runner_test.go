@@ -220,10 +220,11 @@ func (r *runner) check() {
 	}
 	sum := uint64(0)
 	for _, key := range want.sortedKeys() {
-		sum ^= hashKey(key, want.keys[key])
+		h := want.keys[key]
+		sum ^= mixText(mix(mix(h.token, uint64(h.lease)), uint64(h.ends)), key) // as members of format 3 compute it
 	}
-	if m.keysHash != sum || m.Clock() != want.clock {
-		r.Fatalf("hash of the keys %x, want %x; the clock is at %v, want %v", m.keysHash, sum, m.Clock(), want.clock)
+	if m.holds.hash != sum || m.Clock() != want.clock {
+		r.Fatalf("hash of the keys %x, want %x; the clock is at %v, want %v", m.holds.hash, sum, m.Clock(), want.clock)
 	}
 	r.checkKeys()
 	r.checkMembers()

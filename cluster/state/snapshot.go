@@ -1,10 +1,12 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
-	"maps"
 	"slices"
+
+	"ticketing.example/cluster/replica"
 )
 
 // A snapshot is, numbers big-endian:
@@ -13,22 +15,32 @@ import (
 //	members(4) × id(8) 3 × length(1) text                by rising name
 //	keys(4)    × token(8) ends(8) lease(8) length(1) key by rising key
 //	CRC-32C of all before (4)
+//
+// In the extended version a hold is token(8) ends(8) lease(8) terms length(2) keys, by rising keys and token.
 const snapshotMagic = "TKSN"
 
-// SnapshotVersion is that of the snapshots this package writes, and reads.
-const SnapshotVersion = 3
+// The versions of snapshots. The extended one is written once Machine.Extended is true.
+const (
+	SnapshotVersion         = 3
+	ExtendedSnapshotVersion = 4
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Snapshot returns the whole state. Equal states give equal bytes.
 func (m *Machine) Snapshot() []byte {
-	keys := slices.Sorted(maps.Keys(m.keys))
+	all := slices.AppendSeq(make([]Held, 0, m.Len()), m.holds.all())
+	slices.SortFunc(all, snapshotOrder)
 	size := 64 + (8+3*256)*len(m.members)
-	for _, key := range keys {
-		size += 8 + 8 + 8 + 1 + len(key)
+	for i := range all {
+		size += 40 + len(all[i].Key) + len(all[i].Client)
 	}
 	b := append(make([]byte, 0, size), snapshotMagic...)
-	b = binary.BigEndian.AppendUint32(b, SnapshotVersion)
+	if m.extended {
+		b = binary.BigEndian.AppendUint32(b, ExtendedSnapshotVersion)
+	} else {
+		b = binary.BigEndian.AppendUint32(b, SnapshotVersion)
+	}
 	b = binary.BigEndian.AppendUint64(b, m.index)
 	b = binary.BigEndian.AppendUint64(b, m.term)
 	b = binary.BigEndian.AppendUint64(b, m.counter)
@@ -38,14 +50,19 @@ func (m *Machine) Snapshot() []byte {
 	for i := range m.members {
 		b = appendMember(b, &m.members[i])
 	}
-	b = binary.BigEndian.AppendUint32(b, uint32(len(keys)))
-	for _, key := range keys {
-		h := m.keys[key]
-		b = binary.BigEndian.AppendUint64(b, h.token)
-		b = binary.BigEndian.AppendUint64(b, uint64(h.ends))
-		b = binary.BigEndian.AppendUint64(b, uint64(h.lease))
-		b = append(b, uint8(len(key)))
-		b = append(b, key...)
+	b = binary.BigEndian.AppendUint32(b, uint32(len(all)))
+	for _, h := range all {
+		b = binary.BigEndian.AppendUint64(b, h.Token)
+		b = binary.BigEndian.AppendUint64(b, uint64(h.Ends))
+		b = binary.BigEndian.AppendUint64(b, uint64(h.Lease))
+		if m.extended {
+			b = append(replica.AppendTerms(b, &h.Terms), uint8(len(h.Key)>>8))
+		}
+		b = append(append(b, uint8(len(h.Key))), h.Key...)
 	}
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+func snapshotOrder(a, b Held) int {
+	return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Token, b.Token))
 }

@@ -109,6 +109,12 @@ func (s *Slab[T]) Free(i uint32) {
 	}
 }
 
+// Has reports whether an index is handed out.
+func (s *Slab[T]) Has(i uint32) bool {
+	c := int(i >> chunkShift)
+	return i != 0 && c < len(s.heads) && s.heads[c].used[i&chunkMask>>6]&(1<<(i&63)) != 0
+}
+
 // Len returns the number of items handed out.
 func (s *Slab[T]) Len() int { return s.live }
 

@@ -45,7 +45,9 @@ func writeForEver(path string) {
 		p := Plan{Tokens: crashLocks + uint64(n), Pause: time.Duration(n) * time.Second}
 		err = d.Write(p, numbered(n, func(i int) {
 			if n == 2 && i == crashLocks-1 && os.Getenv(writerEnd) == "kill" {
-				unix.Kill(os.Getpid(), unix.SIGKILL)
+				if half, err := os.Stat(d.file(newFile)); err == nil && half.Size() > 0 {
+					unix.Kill(os.Getpid(), unix.SIGKILL)
+				}
 			}
 		}))
 		if err == nil {
@@ -60,7 +62,7 @@ func numbered(n int, before func(i int)) iter.Seq[Lock] {
 	return func(yield func(Lock) bool) {
 		for i := range crashLocks {
 			before(i)
-			if !yield(Lock{strconv.AppendInt(nil, int64(n), 10), uint64(i) + 1, 1}) {
+			if !yield(Lock{Key: strconv.AppendInt(nil, int64(n), 10), Token: uint64(i) + 1, Lease: 1}) {
 				return
 			}
 		}
@@ -233,7 +235,7 @@ func TestPowerCut(t *testing.T) {
 	t.Cleanup(func() { unix.Unmount(path, unix.MNT_DETACH) })
 	for n := uint64(1); n <= 5; n++ {
 		d := open(t, path)
-		write(t, d, Plan{Tokens: 10 * n}, Lock{[]byte("k"), n, 1})
+		write(t, d, Plan{Tokens: 10 * n}, Lock{Key: []byte("k"), Token: n, Lease: 1})
 		cutPower(t, d)
 		d.Close()
 		if err := unix.Unmount(path, 0); err != nil {

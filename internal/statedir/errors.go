@@ -20,7 +20,7 @@ var (
 type versionError struct{ version string }
 
 func (e *versionError) Error() string {
-	return fmt.Sprintf("its file \"state\" has version %.20q, and this program reads version %s", e.version, version)
+	return fmt.Sprintf("its file \"state\" has version %.20q, and this program reads versions %s and %s", e.version, version, extendedVersion)
 }
 
 // advice says what to do about an error; the first that fits.

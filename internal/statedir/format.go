@@ -3,6 +3,7 @@ package statedir
 import (
 	"bufio"
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash"
@@ -13,12 +14,16 @@ import (
 	"strconv"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 )
 
 const (
-	title   = "ticketing state "
-	version = "1"
+	title = "ticketing state "
+	// The versions. The later one is written only for a key set or a hold with terms, so that
+	// the release before can take over whenever it could understand the locks.
+	version         = "1"
+	extendedVersion = "2"
 
 	bufferSize = 1 << 20
 )
@@ -30,16 +35,14 @@ func newSum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) 
 func encode(out io.Writer, p Plan, locks iter.Seq[Lock]) error {
 	sum := newSum()
 	w := bufio.NewWriterSize(io.MultiWriter(out, sum), bufferSize)
-	line := append([]byte(title+version+"\ntokens "), strconv.FormatUint(p.Tokens, 10)...)
+	line := append([]byte(title+versionFor(locks)+"\ntokens "), strconv.FormatUint(p.Tokens, 10)...)
 	line = append(line, "\npause "...)
 	line = strconv.AppendInt(line, int64((p.Pause+time.Second-1)/time.Second), 10)
 	line = append(line, '\n')
 	_, _ = w.Write(line) // Flush returns the error
 	if locks != nil {
 		for l := range locks {
-			line = strconv.AppendUint(append(line[:0], "lock "...), l.Token, 10)
-			line = strconv.AppendUint(append(line, ' '), uint64(l.Lease), 10)
-			line = append(append(append(line, ' '), l.Key...), '\n')
+			line = appendLock(line[:0], &l)
 			if _, err := w.Write(line); err != nil {
 				return err
 			}
@@ -50,6 +53,33 @@ func encode(out io.Writer, p Plan, locks iter.Seq[Lock]) error {
 	}
 	_, err := io.WriteString(out, endOf(sum))
 	return err
+}
+
+func versionFor(locks iter.Seq[Lock]) string {
+	if locks != nil {
+		for l := range locks {
+			if l.isExtended() {
+				return extendedVersion
+			}
+		}
+	}
+	return version
+}
+
+func (l *Lock) isExtended() bool {
+	return l.Terms != replica.Terms{} || bytes.IndexByte(l.Key, ' ') >= 0
+}
+
+func appendLock(line []byte, l *Lock) []byte {
+	if l.isExtended() {
+		var terms [128]byte
+		line = hex.AppendEncode(append(line, "hold "...), replica.AppendTerms(terms[:0], &l.Terms))
+	} else {
+		line = append(line, "lock"...)
+	}
+	line = strconv.AppendUint(append(line, ' '), l.Token, 10)
+	line = strconv.AppendUint(append(line, ' '), uint64(l.Lease), 10)
+	return append(append(append(line, ' '), l.Key...), '\n')
 }
 
 func endOf(sum hash.Hash32) string {
@@ -106,7 +136,7 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 	switch written, ok := bytes.CutPrefix(first, []byte(title)); {
 	case !ok:
 		return p, errForeign
-	case string(written) != version:
+	case string(written) != version && string(written) != extendedVersion:
 		return p, &versionError{string(written)}
 	}
 	if p.Tokens, err = r.number("tokens", math.MaxInt64); err != nil {
@@ -117,6 +147,7 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 		return p, err
 	}
 	p.Pause = time.Duration(seconds) * time.Second
+	var parser replica.Parser
 	for {
 		line, err := r.next()
 		if err == io.EOF {
@@ -125,7 +156,7 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 		if err != nil {
 			return p, err
 		}
-		l, ok := parseLock(line)
+		l, ok := parseLock(&parser, line)
 		if !ok || l.Token > p.Tokens {
 			return p, errDamaged
 		}
@@ -133,13 +164,19 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 	}
 }
 
-func parseLock(line []byte) (l Lock, ok bool) {
-	rest, ok := bytes.CutPrefix(line, []byte("lock "))
-	token, rest, ok1 := bytes.Cut(rest, []byte(" "))
-	lease, key, ok2 := bytes.Cut(rest, []byte(" "))
+func parseLock(parser *replica.Parser, line []byte) (l Lock, ok bool) {
+	kind, rest := codec.CutKey(line)
+	if ok = string(kind) == "lock"; string(kind) == "hold" {
+		var digits []byte
+		digits, rest = codec.CutKey(rest)
+		terms, err := hex.AppendDecode(make([]byte, 0, 128), digits)
+		l.Terms, terms, ok = parser.Terms(terms)
+		ok = ok && err == nil && len(terms) == 0
+	}
+	token, rest := codec.CutKey(rest)
+	lease, keys := codec.CutKey(rest)
 	t, err1 := strconv.ParseUint(string(token), 10, 64)
 	s, err2 := strconv.ParseUint(string(lease), 10, 32)
-	l = Lock{Key: key, Token: t, Lease: uint32(s)}
-	return l, ok && ok1 && ok2 && err1 == nil && err2 == nil &&
-		t > 0 && s > 0 && 0 < len(key) && len(key) <= codec.MaxKey
+	l.Key, l.Token, l.Lease = keys, t, uint32(s)
+	return l, ok && err1 == nil && err2 == nil && t > 0 && s > 0 && l.Allow(keys)
 }

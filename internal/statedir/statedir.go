@@ -9,8 +9,10 @@
 //	lock 1797500000000000017 60 invoice  this token holds this key, with a lease of 60 s
 //	end 5c2a90de                         CRC-32C of all lines above
 //
+// Version 2 adds the line "hold TERMS TOKEN LEASE KEY...", with replica.Terms in hexadecimal.
+//
 // While a server runs, the file says what is right after a crash: the tokens are
-// reserved ahead, the pause is the longest lease, and no lock is known. A server that
+// reserved ahead, the pause covers the short leases, and longer ones are listed. A server that
 // ends as planned writes the last token, no pause, and every held lock. The next
 // start replaces that file before it grants a key, so that no lock is restored twice.
 //
@@ -26,6 +28,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/cluster/replica"
 )
 
 const (
@@ -42,9 +46,10 @@ type Plan struct {
 
 // Lock is a lock that the next start restores.
 type Lock struct {
-	Key   []byte // of a Lock that was read: valid until the next one is read
+	Key   []byte // or a key set. Of a Lock that was read: valid until the next one is read
 	Token uint64 // at most Plan.Tokens
 	Lease uint32 // seconds; more than 250 if it was extended
+	replica.Terms
 }
 
 // Dir is a directory that this process alone uses.
@@ -56,7 +61,7 @@ type Dir struct {
 
 // Open makes the directory if it is not there, and takes it for this process.
 func Open(path string) (*Dir, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := makeDir(path); err != nil {
 		return nil, explain(path, err)
 	}
 	if _, err := os.Stat(filepath.Join(path, "wal")); err == nil {
@@ -80,6 +85,26 @@ func Open(path string) (*Dir, error) {
 		return nil, explain(path, err)
 	}
 	return d, nil
+}
+
+// makeDir is os.MkdirAll, but syncs the parent of each new directory. Otherwise a power
+// failure could take the directory away, and the next start would not pause.
+func makeDir(path string) error {
+	parent := filepath.Dir(filepath.Clean(path))
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || parent == path {
+		return os.MkdirAll(path, 0o700)
+	}
+	if err := makeDir(parent); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	dir, err := os.Open(parent)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // Check returns the error that a start with this directory would meet, as far as it can be
@@ -130,7 +155,7 @@ func (d *Dir) Read(restore func(Lock)) (p Plan, found bool, err error) {
 }
 
 // Write replaces the plan for the next start, and returns when the disk has it. After
-// an error, the disk has the former plan or this one. locks may be nil.
+// an error, the disk has the former plan or this one. locks may be nil, and is ranged over twice.
 func (d *Dir) Write(p Plan, locks iter.Seq[Lock]) error {
 	if err := d.replace(p, locks); err != nil {
 		_ = os.Remove(d.file(newFile)) // so that a full disk is no fuller

@@ -60,11 +60,7 @@ func TestReadsWhatWasWritten(t *testing.T) {
 		var wantLocks []Lock
 		for range rapid.IntRange(0, 20).Draw(rt, "locks") {
 			if want.Tokens > 0 {
-				wantLocks = append(wantLocks, Lock{
-					Key:   []byte(keys.Draw(rt, "key")),
-					Token: rapid.Uint64Range(1, want.Tokens).Draw(rt, "token"),
-					Lease: rapid.Uint32Range(1, math.MaxUint32).Draw(rt, "lease"),
-				})
+				wantLocks = append(wantLocks, Lock{Key: []byte(keys.Draw(rt, "key")), Token: rapid.Uint64Range(1, want.Tokens).Draw(rt, "token"), Lease: rapid.Uint32Range(1, math.MaxUint32).Draw(rt, "lease")})
 			}
 		}
 		write(t, d, want, wantLocks...)
@@ -95,7 +91,7 @@ func TestFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := open(t, t.TempDir())
-	write(t, d, Plan{Tokens: 100, Pause: 30 * time.Second}, Lock{[]byte("invoice"), 17, 60}, Lock{[]byte("a\rb"), 100, 250})
+	write(t, d, Plan{Tokens: 100, Pause: 30 * time.Second}, Lock{Key: []byte("invoice"), Token: 17, Lease: 60}, Lock{Key: []byte("a\rb"), Token: 100, Lease: 250})
 	if got, err := os.ReadFile(d.file(stateFile)); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("%q, error %v", got, err)
 	}
@@ -104,7 +100,7 @@ func TestFormat(t *testing.T) {
 // Any changed, lost or added byte is an error, and the error says what to do.
 func TestDamage(t *testing.T) {
 	d := open(t, servertest.StateDir(t))
-	write(t, d, Plan{Tokens: 100, Pause: 30 * time.Second}, Lock{[]byte("invoice"), 17, 60}, Lock{[]byte("report"), 18, 5})
+	write(t, d, Plan{Tokens: 100, Pause: 30 * time.Second}, Lock{Key: []byte("invoice"), Token: 17, Lease: 60}, Lock{Key: []byte("report"), Token: 18, Lease: 5})
 	good, err := os.ReadFile(d.file(stateFile))
 	if err != nil {
 		t.Fatal(err)
@@ -195,7 +191,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for first, want := range map[string]string{
-		"ticketing state 2\nwhatever": "has version \"2\", and this program reads version 1: start the version that wrote it",
+		"ticketing state 3\nwhatever": "has version \"3\", and this program reads versions 1 and 2: start the version that wrote it",
 		"[Unit]\n":                    "is not one of this program",
 	} {
 		d := open(t, servertest.StateDir(t))
@@ -231,7 +227,7 @@ func many(n int) iter.Seq[Lock] {
 		key := make([]byte, 0, 24)
 		for i := range n {
 			key = fmt.Appendf(key[:0], "key-%020d", i)
-			if !yield(Lock{key, uint64(i) + 1, 60}) {
+			if !yield(Lock{Key: key, Token: uint64(i) + 1, Lease: 60}) {
 				return
 			}
 		}

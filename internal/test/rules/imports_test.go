@@ -46,7 +46,7 @@ var mayImport = map[string][]string{
 	"internal/invariants":      {},
 	"internal/queue":           {},
 	"internal/test/recipes":    {}, // tests alone
-	"internal/statedir":        {"codec"},
+	"internal/statedir":        {"codec", "cluster/replica"},
 	"internal/test/need":       {},
 	"internal/test/compat":     {},
 	"internal/logbuffer":       {},

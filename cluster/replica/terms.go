@@ -1,0 +1,81 @@
+package replica
+
+import (
+	"encoding/binary"
+
+	"ticketing.example/codec"
+)
+
+// Client identifies a client across its connections: a secret random id, then its name.
+// Empty: the client has not identified itself.
+type Client string
+
+// NewClient joins an id and a name.
+func NewClient(id [codec.ClientIDSize]byte, name string) Client { return Client(string(id[:]) + name) }
+
+// Name returns what operators see of the client.
+func (c Client) Name() string { return string(c[min(len(c), codec.ClientIDSize):]) }
+
+// String returns the name, so that formatting never shows the id.
+func (c Client) String() string { return c.Name() }
+
+// Is reports whether both have identified themselves with the same id.
+func (c Client) Is(other Client) bool {
+	return c != "" && other != "" && c[:codec.ClientIDSize] == other[:codec.ClientIDSize]
+}
+
+// Terms are what is stored of a hold beside its keys, token and lease. The zero value is an
+// anonymous exclusive lock, the only kind that the earlier formats have.
+type Terms struct {
+	Client Client
+	Owner  uint64 // of the attempt, for a cancellation; 0 without a Client
+	Limit  uint16 // holders that may share the key, at least 2; 0: exclusive
+	Kept   bool   // the work is done, and the key stays locked until the lease expires
+}
+
+const termsHead = 8 + 2 + 1 + 1
+
+// AppendTerms appends owner(8) limit(2) kept(1) clientLen(1) client.
+func AppendTerms(dst []byte, t *Terms) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, t.Owner)
+	dst = binary.BigEndian.AppendUint16(dst, t.Limit)
+	var kept byte
+	if t.Kept {
+		kept = 1
+	}
+	return append(append(dst, kept, uint8(len(t.Client))), t.Client...)
+}
+
+// A Parser parses terms and records. It remembers recent clients, so that their records
+// allocate nothing. The zero value is ready, and a nil Parser remembers nothing.
+type Parser struct {
+	clients [256]Client // by the first byte of the id
+}
+
+// Terms takes what AppendTerms wrote from the front of b.
+func (p *Parser) Terms(b []byte) (t Terms, rest []byte, ok bool) {
+	if len(b) < termsHead || len(b) < termsHead+int(b[termsHead-1]) {
+		return Terms{}, nil, false
+	}
+	t = Terms{Owner: binary.BigEndian.Uint64(b), Limit: binary.BigEndian.Uint16(b[8:]), Kept: b[10] == 1}
+	client := b[termsHead:][:b[termsHead-1]]
+	switch {
+	case len(client) == 0:
+	case len(client) < codec.ClientIDSize || len(client) > codec.ClientIDSize+codec.MaxName:
+		return Terms{}, nil, false
+	case p == nil:
+		t.Client = Client(client)
+	default:
+		known := &p.clients[client[0]]
+		if string(*known) != string(client) {
+			*known = Client(client)
+		}
+		t.Client = *known
+	}
+	return t, b[termsHead+len(client):], t.Limit != 1 && b[10] <= 1
+}
+
+// Allow reports whether a hold with these terms can have these keys: only a single key is shared.
+func (t *Terms) Allow(keys []byte) bool {
+	return codec.CheckKey(keys) || t.Limit == 0 && codec.CheckKeySet(keys)
+}

@@ -1,0 +1,116 @@
+package state
+
+import (
+	"iter"
+	"strings"
+	"time"
+
+	"ticketing.example/cluster/replica"
+)
+
+// holds are the locks of a Machine.
+type holds struct {
+	keys    map[string]Held            // exclusive holds, by their first key
+	covered map[string]struct{}        // the other keys of sets
+	shared  map[string]map[uint64]Held // by key and token; no inner map is empty
+	count   int                        // keys of exclusive holds, plus shared holds
+	hash    uint64                     // XOR of the hash of each hold
+}
+
+func newHolds() holds {
+	return holds{keys: map[string]Held{}, covered: map[string]struct{}{}, shared: map[string]map[uint64]Held{}}
+}
+
+// Held is a hold on a key or a key set.
+type Held struct {
+	Key   string // a key set has spaces between its keys
+	Token uint64
+	Lease time.Duration // in all, from the grant to the end
+	Ends  time.Duration // the time of the cluster's clock until which the lease lasts
+	replica.Terms
+}
+
+// find returns the hold of a token by its first key.
+func (s *holds) find(key []byte, token uint64) (Held, bool) {
+	if h, ok := s.keys[string(key)]; ok {
+		return h, h.Token == token
+	}
+	h, ok := s.shared[string(key)][token]
+	return h, ok
+}
+
+// check returns why h cannot be added.
+func (s *holds) check(h *Held) error {
+	count := s.count
+	for key := range strings.SplitSeq(h.Key, " ") {
+		if other, ok := s.keys[key]; ok {
+			return misfit("grant of key %q to token %d, held by %d", key, h.Token, other.Token)
+		}
+		if _, ok := s.covered[key]; ok {
+			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
+		}
+		holders := s.shared[key]
+		for _, other := range holders { // all have the same limit
+			if _, twice := holders[h.Token]; twice || other.Limit != h.Limit || len(holders) >= int(h.Limit) {
+				return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
+			}
+			break
+		}
+		count++
+	}
+	if count > MaxKeys {
+		return misfit("grant of one key more than %d", MaxKeys)
+	}
+	return nil
+}
+
+func (s *holds) add(h *Held) {
+	s.hash ^= hashHold(h)
+	s.count++
+	if h.Limit != 0 {
+		if s.shared[h.Key] == nil {
+			s.shared[h.Key] = map[uint64]Held{}
+		}
+		s.shared[h.Key][h.Token] = *h
+		return
+	}
+	key, rest, more := strings.Cut(h.Key, " ")
+	for s.keys[key] = *h; more; s.count++ {
+		key, rest, more = strings.Cut(rest, " ")
+		s.covered[key] = struct{}{}
+	}
+}
+
+func (s *holds) remove(h *Held) {
+	s.hash ^= hashHold(h)
+	s.count--
+	if h.Limit != 0 {
+		if delete(s.shared[h.Key], h.Token); len(s.shared[h.Key]) == 0 {
+			delete(s.shared, h.Key)
+		}
+		return
+	}
+	key, rest, more := strings.Cut(h.Key, " ")
+	for delete(s.keys, key); more; s.count-- {
+		key, rest, more = strings.Cut(rest, " ")
+		delete(s.covered, key)
+	}
+}
+
+// all yields each hold once, in no order.
+func (s *holds) all() iter.Seq[Held] {
+	return func(yield func(Held) bool) {
+		for _, h := range s.keys {
+			if !yield(h) {
+				return
+			}
+		}
+		for _, holders := range s.shared {
+			for _, h := range holders {
+				if !yield(h) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package state
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+
+	"ticketing.example/cluster/replica"
+)
+
+func grantWith(token uint64, keys string, limit uint16) replica.Record {
+	terms := replica.Terms{Client: replica.NewClient([16]byte{1}, "worker 7"), Owner: token, Limit: limit}
+	return replica.Record{Kind: replica.RecordGrantWith, Token: token, Lease: 5, Key: []byte(keys), Terms: terms}
+}
+
+func TestSetsAndSharedHolds(t *testing.T) {
+	of := func(kind byte, token uint64, key string) replica.Record {
+		return replica.Record{Kind: kind, Token: token, Lease: 9, Key: []byte(key)}
+	}
+	m := New()
+	for i, step := range []struct {
+		record replica.Record
+		fits   bool
+		held   int
+	}{
+		{grantWith(1, "b c", 0), true, 2},
+		{grantWith(2, "a c", 0), false, 2},
+		{of(replica.RecordGrant, 2, "c"), false, 2},
+		{grantWith(2, "b", 2), false, 2},
+		{of(replica.RecordRelease, 1, "c"), false, 2},
+		{of(replica.RecordKeep, 1, "b"), true, 2},
+		{grantWith(2, "s", 2), true, 3},
+		{grantWith(2, "s", 2), false, 3},
+		{grantWith(3, "s", 3), false, 3},
+		{grantWith(3, "s", 0), false, 3},
+		{grantWith(3, "s", 2), true, 4},
+		{grantWith(4, "s", 2), false, 4},
+		{grantWith(4, "x y", 2), false, 4},
+		{of(replica.RecordExtend, 2, "s"), true, 4},
+		{of(replica.RecordExpire, 2, "s"), true, 3},
+		{of(replica.RecordRelease, 3, "s"), true, 2},
+		{of(replica.RecordRelease, 1, "b"), true, 0},
+		{grantWith(4, "c s", 0), true, 2},
+	} {
+		before := m.Hash()
+		if err := m.Apply(m.Index()+1, 0, entryOf(step.record, of(replica.RecordRelease, 99, "none"))); !errors.Is(err, ErrMisfit) || m.Hash() != before {
+			t.Fatalf("step %d in front of a misfit is not rolled back: %v", i, err)
+		}
+		if err := m.Apply(m.Index()+1, 0, entryOf(step.record)); (err == nil) != step.fits || m.Len() != step.held {
+			t.Fatalf("step %d: %v, %d held", i, err, m.Len())
+		}
+		loaded, err := Load(m.Snapshot())
+		if err != nil || loaded.Hash() != m.Hash() || !loaded.Extended() || !slices.Equal(slices.Collect(loaded.Held), slices.Collect(m.Held)) {
+			t.Fatalf("step %d: the snapshot differs: %v", i, err)
+		}
+	}
+}
+
+// A member of format 3 stops at a version that it does not know, but would skip an unknown record.
+func TestOnlyExtendedRecordsRaiseTheVersion(t *testing.T) {
+	plain := replica.Record{Kind: replica.RecordGrant, Token: 1, Lease: 1, Key: []byte("G")}
+	if old, mixed := entryOf(plain)[0], entryOf(plain, grantWith(2, "a", 0))[0]; old != 3 || mixed != 4 {
+		t.Errorf("versions %d and %d, want 3 and 4", old, mixed)
+	}
+	m := New()
+	if err := m.Apply(1, 1, entryOf(plain)); err != nil || m.Extended() || m.Snapshot()[7] != 3 {
+		t.Errorf("a plain grant changes the format: %v", err)
+	}
+}
+
+func TestUnknownRecordStopsTheMachine(t *testing.T) {
+	m := sample(t)
+	before := m.Snapshot()
+	err := m.Apply(m.Index()+1, m.Term()+1, append(entryOf(grantWith(99, "new", 0)), "?future"...))
+	if !errors.Is(err, ErrVersion) || errors.Is(err, ErrMisfit) || !bytes.Equal(m.Snapshot(), before) {
+		t.Errorf("%v, want ErrVersion and no change", err)
+	}
+}
