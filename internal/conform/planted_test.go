@@ -89,7 +89,7 @@ var planted = []struct{ mistake, file, right, wrong, found string }{
 		"if wait:", "if False:",
 		"a grant after a long wait has most of its lease left"},
 	{"a probe that is answered after a grant renews its lease", library + "/_link.py",
-		"if call.link is not self:", "if False:",
+		"if call.id not in self.acquires:", "if False:",
 		"a probe that is answered after a grant says nothing about that grant"},
 }
 

@@ -46,7 +46,7 @@ def settings(request: Request) -> dict[str, Any]:
 
 
 def terms(request: Request) -> dict[str, Any]:
-    return {name: request[name] for name in ("wait", "lease", "budget", "extend") if name in request}
+    return {name: request[name] for name in ("wait", "lease", "budget", "extend", "keep") if name in request}
 
 
 def write(request: Request, report: Report) -> None:
@@ -90,6 +90,9 @@ class AsyncDriver:
 
     async def result(self, request: Request) -> Report:
         ticket = self.tickets.get(request.get("ticket", 0))
+        if request["do"] == "run":
+            async with self.client.lock_all(request["keys"], **terms(request)):
+                return {"result": "ok"}
         if request["do"] == "acquire":
             ticket = self.tickets[request["id"]] = await self.client.acquire(request["key"], **terms(request))
             return {"result": "granted", "token": str(ticket.token)}
@@ -97,7 +100,7 @@ class AsyncDriver:
             return {"result": "held" if ticket.held else "not_held"}
         if request["do"] == "release":
             await (ticket.release() if ticket else self.client.release(request["key"], int(request["token"])))
-            return {"result": "released"}
+            return {"result": "released", "confirmed": ticket is None or ticket.release_confirmed}
         return {"result": "unsupported"}
 
 
@@ -133,6 +136,9 @@ class ThreadDriver:
 
     def result(self, request: Request) -> Report:
         ticket = self.tickets.get(request.get("ticket", 0))
+        if request["do"] == "run":
+            with self.client.lock_all(request["keys"], **terms(request)):
+                return {"result": "ok"}
         if request["do"] == "acquire":
             ticket = self.tickets[request["id"]] = self.client.acquire(request["key"], **terms(request))
             return {"result": "granted", "token": str(ticket.token)}
@@ -143,7 +149,7 @@ class ThreadDriver:
                 ticket.release()
             else:
                 self.client.release(request["key"], int(request["token"]))
-            return {"result": "released"}
+            return {"result": "released", "confirmed": ticket is None or ticket.release_confirmed}
         return {"result": "unsupported"}
 
 

@@ -42,9 +42,11 @@ from ticketing._clock import clock
 from ticketing._core import Core
 from ticketing._inputs import SECOND
 from ticketing._link import Link
+from ticketing._net import tune
+from ticketing._settings import Settings
+from ticketing._sockets import Connection
 from ticketing._state import Call, Lease
-from ticketing._threads import _Connection
-from ticketing._ticket import BaseTicket, make_core, tune
+from ticketing._ticket import BaseTicket
 
 from .server import PROGRAM, ROOT, Server
 
@@ -187,12 +189,12 @@ class ThreadsTest(unittest.TestCase):
         """The request does not leave twice: its second grant would lock the key for 100 s."""
         self.client.acquire("sending", budget=0).release()
 
-        def interrupted(connection: _Connection) -> None:
+        def interrupted(connection: Connection) -> None:
             patch.stop()
             connection.send()
             raise KeyboardInterrupt
 
-        patch = mock.patch.object(_Connection, "send", interrupted)
+        patch = mock.patch.object(Connection, "send", interrupted)
         patch.start()
         with self.assertRaises(KeyboardInterrupt):
             self.client.acquire("sending", budget=0, lease=100)
@@ -203,7 +205,7 @@ class ThreadsTest(unittest.TestCase):
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: self.client.close()))
 
         def interrupt() -> None:
-            while self.client._reader != main:
+            while self.client._runner._reader != main:
                 time.sleep(0.01)
             time.sleep(0.2)
             signal.pthread_kill(main, signal.SIGUSR1)
@@ -238,17 +240,17 @@ class ThreadsTest(unittest.TestCase):
 
     def test_close_between_two_keys(self) -> None:
         """The first key is released."""
-        run, closing = self.client._run, threading.Thread(target=self.client.close)
+        run, closing = self.client._runner.run, threading.Thread(target=self.client.close)
 
         def run_and_close(begin: Callable[[], Call]) -> Call:
             call = run(begin)
             if closing.ident is None:
                 closing.start()
-                while not self.client._core.closing:
+                while not self.client._runner.core.closing:
                     time.sleep(0.001)
             return call
 
-        with mock.patch.object(self.client, "_run", run_and_close), self.assertRaises(ClientClosedError):
+        with mock.patch.object(self.client._runner, "run", run_and_close), self.assertRaises(ClientClosedError):
             self.client.lock_all(["between-a", "between-b"], budget=0, lease=100).__enter__()
         closing.join()
         with Client(server.address) as other:
@@ -268,9 +270,9 @@ class ThreadsTest(unittest.TestCase):
         gc.disable()
         self.addCleanup(gc.enable)
         places: list[tuple[object, str]] = [
-            (client._core, "acquire"),
-            (client._selector, "select"),
-            (_Connection, "send"),
+            (client._runner.core, "acquire"),
+            (client._runner, "_poll"),
+            (Connection, "send"),
         ]
         for owner, name in places:
             holder = hold(name)
@@ -315,7 +317,7 @@ class ThreadsTest(unittest.TestCase):
         if child == 0:
             try:
                 self.client.acquire("in-child", budget=0).release()
-                before.release()
+                self.client.release(before.key, before.token)
                 os._exit(0)
             except BaseException:
                 os._exit(1)
@@ -410,7 +412,7 @@ class DeadAddressTest(unittest.IsolatedAsyncioTestCase):
         async with AsyncClient(f"127.0.0.1:{self.dead[1]}", "127.0.0.1:1") as client:
             acquiring = asyncio.create_task(client.acquire("dead", budget=0))
             await asyncio.sleep(0.1)
-            _, pending = await asyncio.wait(client._dials, timeout=20)
+            _, pending = await asyncio.wait(client._runner._dials, timeout=20)
         with self.assertRaises(TicketingError):
             await acquiring
         self.assertFalse(pending)
@@ -510,7 +512,7 @@ class SeveralTest(unittest.TestCase):
         self.assertGreaterEqual(len(leads), 2)  # the first lead lasted for one lease
 
     def test_a_lead_that_is_extended_ends_before_the_lease(self) -> None:
-        core, lease = make_core(("a:1",), None, None), Lease(b"k", 7, 10, 0)
+        core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 10, 0)
         core.end_early(lease)
         self.assertEqual(lease.ends, 9.5 * SECOND)
         core.keep_extending(lease, 3600)
@@ -521,7 +523,7 @@ class SeveralTest(unittest.TestCase):
         self.assertEqual(lease.ends, now + 9.5 * SECOND)
 
     def test_a_closed_client_extends_nothing(self) -> None:
-        core, lease = make_core(("a:1",), None, None), Lease(b"k", 7, 30, 0)
+        core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, 0)
         core.keep_extending(lease, 3600)
         core.close(0)
         self.assertFalse(core.unattended)
@@ -531,7 +533,7 @@ class SeveralTest(unittest.TestCase):
 
     def test_a_refused_extension_is_the_last(self) -> None:
         """Each would break the connection."""
-        core = make_core(("a:1",), None, None)
+        core = Settings(("a:1",), None, None).core()
         core.max_hold = 3600
         for key, seconds in ((b"a", 30), (b"b", 60)):
             core.keep_extending(Lease(key, 7, seconds, 0), 3600)
@@ -541,7 +543,7 @@ class SeveralTest(unittest.TestCase):
         self.assertFalse(core.busy or core.unattended)
 
     def test_the_next_server_may_have_another_max_hold(self) -> None:
-        core = make_core(("a:1",), None, None)
+        core = Settings(("a:1",), None, None).core()
         core.release(b"k", 7, 30 * SECOND, False, 0)
         link = connect(core, 0)
         core.max_hold = 3600
@@ -549,7 +551,7 @@ class SeveralTest(unittest.TestCase):
         self.assertTrue(core.hold_stale)
 
     def test_a_late_extension_is_no_release(self) -> None:
-        core, lease = make_core(("a:1",), None, None), Lease(b"k", 7, 30, 0)
+        core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, 0)
         core.keep_extending(lease, 3600)
         link = connect(core, 10 * SECOND)
         link.take()
@@ -562,7 +564,7 @@ class SeveralTest(unittest.TestCase):
         self.assertFalse(release.settled)
 
     def test_an_old_extension_does_not_undo_keep(self) -> None:
-        core, lease = make_core(("a:1",), None, None), Lease(b"k", 7, 30, 0)
+        core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, 0)
         core.keep_extending(lease, 3600)
         self.assertEqual(connect(core, 10 * SECOND).take(), _codec.extend_frame(7, 30, b"k"))
         core.forget(lease)
@@ -572,12 +574,12 @@ class SeveralTest(unittest.TestCase):
 
     def test_keep_for_less_than_a_second(self) -> None:
         """The client itself releases the key: the server would refuse a whole second beyond MAX_HOLD."""
-        core, lease = make_core(("a:1",), None, None), Lease(b"k", 7, 30, clock() - 9 * SECOND - SECOND // 2)
+        core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, clock() - 9 * SECOND - SECOND // 2)
         self.assertIsNone(BaseTicket(lease)._keep(core, 10, max_hold=10))
         self.assertFalse(core.busy)
 
     def test_an_attempt_with_wait_0_has_5_s_for_its_answer(self) -> None:
-        core = make_core(("a:1",), None, None)
+        core = Settings(("a:1",), None, None).core()
         call = core.acquire(b"k/1", True, 30, 200 * SECOND)  # the deadline of a long wait for slots
         connect(core, 0)
         core.advance(5 * SECOND)
@@ -662,7 +664,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_close_between_two_keys(self) -> None:
         """The first key is released."""
-        core, closes = self.client._core, []
+        core, closes = self.client._runner.core, []
         collect = core.collect
 
         def close(call: Call, budget: int, now: int) -> Lease:

@@ -20,9 +20,10 @@ from ticketing._codec import extend_frame
 from ticketing._core import Core
 from ticketing._inputs import SECOND
 from ticketing._link import Link
-from ticketing._state import Call, Lease
+from ticketing._settings import Settings
+from ticketing._state import Call, Kind, Lease
 from ticketing._steps import acquire
-from ticketing._ticket import BaseTicket, learn_max_hold, make_core, make_terms
+from ticketing._ticket import BaseTicket, learn_max_hold, make_terms
 
 from .test_client import connect
 
@@ -40,7 +41,7 @@ def keep(core: Core, lease: Lease, seconds: int, max_hold: int, now: int) -> Cal
 
 class KeepTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.core = make_core(("a:1",), None, None)
+        self.core = Settings(("a:1",), None, None).core()
 
     def test_a_late_host_finds_the_key_locked(self) -> None:
         """The grant is from any time between the request and its answer."""
@@ -80,7 +81,7 @@ class KeepTest(unittest.TestCase):
 
 class ReleaseTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.core = make_core(("a:1",), None, None)
+        self.core = Settings(("a:1",), None, None).core()
 
     def test_an_earlier_copy_may_have_released_the_key(self) -> None:
         """Also if a later one was certainly not executed."""
@@ -110,7 +111,7 @@ class ReleaseTest(unittest.TestCase):
 
 class AcquireTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.core = make_core(("a:1",), None, None)
+        self.core = Settings(("a:1",), None, None).core()
 
     def test_a_slot_that_may_be_granted(self) -> None:
         """The error says so, whatever the answers for the other slots were."""
@@ -147,7 +148,7 @@ class AcquireTest(unittest.TestCase):
 class UnreachableServerTest(unittest.IsolatedAsyncioTestCase):
     def test_the_last_max_hold_counts(self) -> None:
         """Each acquire would wait for the answer otherwise."""
-        core, question = make_core(("a:1",), None, None), Call(0, b"max-hold", 0, 0)
+        core, question = Settings(("a:1",), None, None).core(), Call(Kind.MAX_HOLD, 0, b"max-hold", 0)
         core.max_hold, core.hold_stale = 3600, True
         question.error = UnavailableError("away")
         self.assertTrue(learn_max_hold(core, question, 0))
@@ -157,10 +158,10 @@ class UnreachableServerTest(unittest.IsolatedAsyncioTestCase):
         """The connection fails at once, with a reason."""
         address = "a..b:1"
         with Client(address) as client:
-            link = Link(client._core, address, clock() + SECOND)
-            client._dial(link)
+            link = Link(client._runner.core, address, clock() + SECOND)
+            client._runner._dial(link)
             self.assertTrue(link.ended)
         async with AsyncClient(address) as async_client:
-            link = Link(async_client._core, address, clock() + SECOND)
-            await async_client._dial(link, async_client._running())
+            link = Link(async_client._runner.core, address, clock() + SECOND)
+            await async_client._runner._dial(link, async_client._runner.running())
             self.assertTrue(link.ended)

@@ -11,9 +11,9 @@
 After a failed call, the class of the error says what is known: `NotGrantedError`, `NotExecutedError` or
 `IndeterminateError`. The README lists the others.
 
-For readers: `_core` is the client without I/O, a state machine, and `_link` is its part for one connection. `_aio` and
-`_threads` connect it to sockets and callers. `_codec` has the frames, `_route` chooses the server, and `_ticket` is
-what a caller gets.
+For readers: `_core` is the client without I/O, a state machine, and `_link` is its part for one connection. `_runner`
+and `_aio_runner` connect it to sockets, and `_threads` and `_aio` have the calls. `_codec` has the frames, `_route`
+chooses the server, and `_ticket` is what a caller gets.
 """
 
 from ._aio import AsyncClient, AsyncTicket
@@ -35,6 +35,7 @@ from ._errors import (
     WaitTimeoutError,
 )
 from ._threads import Client, Ticket
+from ._ticket import Tickets
 
 __all__ = [
     "AsyncClient",
@@ -54,6 +55,7 @@ __all__ = [
     "ReleaseError",
     "Ticket",
     "TicketingError",
+    "Tickets",
     "UnavailableError",
     "WaitTimeoutError",
 ]

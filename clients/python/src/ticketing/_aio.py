@@ -5,25 +5,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-import socket
-import ssl
 import sys
 from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
-from typing import Any, TypeVar, cast
+from typing import TypeVar
 
+from ._aio_runner import AsyncRunner
 from ._clock import clock
 from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingError
-from ._inputs import MAX_LEASE, SECOND, check_address, check_keep, check_key, check_token
-from ._link import Link
-from ._state import NEVER, Call, Lease
+from ._inputs import MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
+from ._process import BaseClient
+from ._state import Lease
 from ._steps import Terms, acquire
-from ._ticket import BaseTicket, check_hold, check_keys, learn_max_hold, leave, log, make_core, make_terms, passes, tune
+from ._ticket import BaseTicket, Tickets, check_hold, check_keys, learn_max_hold, leave, log, make_terms, passes
 
 _Result = TypeVar("_Result")
 
 
-class AsyncClient:
+class AsyncClient(BaseClient[AsyncRunner]):
     """A client for one Ticketing server or cluster, to be shared by all tasks of an event loop.
 
     It connects when it is first used::
@@ -32,31 +31,21 @@ class AsyncClient:
             async with client.lock("invoice-4711", budget=2) as ticket:
                 await charge(ticket.token)
 
-    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's. `tls` is True, or an
-    `ssl.SSLContext` for an authority of your own.
+    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's. `tls` is True, the
+    path of a CA file, or an `ssl.SSLContext`.
     """
 
-    def __init__(
-        self, *addresses: str, secret: str | bytes | None = None, tls: ssl.SSLContext | bool | None = None
-    ) -> None:
-        self._settings = addresses, secret, tls
-        self._core = make_core(addresses, secret, tls)
-        self._loop: asyncio.AbstractEventLoop | None = None  # set when it is first used
-        self._turn_planned = False
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = NEVER
-        self._dials: set[asyncio.Task[None]] = set()
-        self._drained: asyncio.Future[None] | None = None  # close waits for it
+    _runner_type = AsyncRunner
 
     def lock(
         self,
         key: str,
         *,
-        budget: float,
-        wait: float = 30,
-        lease: float = 30,
+        budget: Duration,
+        wait: Duration | None = None,
+        lease: Duration = 30,
         extend: bool = False,
-        keep: float = 0,
+        keep: Duration = 0,
         slots: int = 0,
     ) -> AsyncLock:
         """Hold a key for the time of an ``async with`` block.
@@ -65,7 +54,8 @@ class AsyncClient:
         block raises `LeaseExpiredError`. When the block has run and its release fails, it raises `ReleaseError`.
 
         With `keep`, work is done once in total although clocks differ: when the block has succeeded, the key stays
-        locked until so many seconds after its grant. When the block fails, the key is released at once.
+        locked until so many seconds after its grant. When the block fails, the key is released at once. The
+        default wait is a third of `keep` then, 30 s at most.
         """
         return AsyncLock(self, check_keys([key], slots), make_terms(budget, wait, lease, extend, keep, slots))
 
@@ -73,16 +63,16 @@ class AsyncClient:
         self,
         keys: Iterable[str],
         *,
-        budget: float,
-        wait: float = 30,
-        lease: float = 30,
+        budget: Duration,
+        wait: Duration | None = None,
+        lease: Duration = 30,
         extend: bool = False,
-        keep: float = 0,
+        keep: Duration = 0,
     ) -> AsyncLocks:
-        """Hold several keys, all or none. The block gets a list of tickets, by key.
+        """Hold several keys, all or none. The block gets their tickets: use ``tickets[key]``.
 
         `wait` and `budget` are for all keys together. The lease of the first key runs while the others are waited for:
-        choose a lease that is longer than the wait.
+        choose a lease that is longer than the wait, or `extend`.
         """
         return AsyncLocks(self, check_keys(keys), make_terms(budget, wait, lease, extend, keep))
 
@@ -90,15 +80,15 @@ class AsyncClient:
         self,
         key: str,
         *,
-        budget: float,
-        wait: float = 30,
-        lease: float = 30,
+        budget: Duration,
+        wait: Duration | None = None,
+        lease: Duration = 30,
         extend: bool = False,
         slots: int = 0,
     ) -> AsyncTicket:
         """Wait for a key, and return a ticket that must be released.
 
-        All times are in seconds. `wait` is how long to wait for the key: 0 to 255, and 0 means now or not at all.
+        Times are seconds or timedeltas. `wait` is how long to wait for the key: 0 to 255, 30 by default.
         `lease` is when the server frees the key if it is not released: 1 to 250. `budget` is how much of the lease the
         work needs: a grant with less left is released and not handed out. Wait and lease are rounded up to whole
         seconds.
@@ -113,7 +103,9 @@ class AsyncClient:
         terms = make_terms(budget, wait, lease, extend, slots=slots)
         return (await self._acquire(check_keys([key], slots), terms))[0]
 
-    async def lead(self, key: str, work: Callable[[AsyncTicket], Awaitable[_Result]], *, lease: float = 30) -> _Result:
+    async def lead(
+        self, key: str, work: Callable[[AsyncTicket], Awaitable[_Result]], *, lease: Duration = 30
+    ) -> _Result:
         """Run `work` while this program leads: of all that call this with the same key, one does.
 
         When the lead is lost, `work` is cancelled, up to half a second before another program can lead, and this one
@@ -146,209 +138,50 @@ class AsyncClient:
                 return result
 
     async def _acquire(self, keys: list[bytes], terms: Terms) -> list[AsyncTicket]:
-        loop, deadline, max_hold = self._running(), terms.deadline(clock()), 0
+        deadline, max_hold = terms.deadline(clock()), 0
         if terms.extend or terms.keep > MAX_LEASE:
             max_hold = await self._ask_max_hold(deadline)
             check_hold(max_hold, terms)
-        steps = acquire(self._core, keys, terms, deadline, max_hold)
-        try:
-            while True:
-                await self._settled(next(steps), loop)
-        except StopIteration as done:
-            return [AsyncTicket(self, lease) for lease in done.value]
-        finally:
-            steps.close()
-            if self._core.wants_turn:
-                self._plan_turn(loop)
+        runner = self._runner
+        steps = acquire(runner.core, keys, terms, deadline, max_hold)
+        return [AsyncTicket(self, lease) for lease in await runner.drive(steps)]
 
     async def release(self, key: str, token: int) -> None:
         """Release a key by a token that was kept elsewhere. Raises `NotHeldError` if it does not hold the key."""
+        runner = self._runner
         data = check_key(key)
-        loop = self._running()
-        await self._finish(self._core.release(data, check_token(token), 0, False, clock()), loop)
+        loop = runner.running()
+        await runner.finish(runner.core.release(data, check_token(token), 0, False, clock()), loop)
 
     async def max_hold(self) -> int:
         """Return for how many seconds in all a key can be held by extending its lease. 0: no lease is extended."""
         return await self._ask_max_hold(clock() + 5 * SECOND)
 
     async def _ask_max_hold(self, deadline: int) -> int:
-        known, addresses = self._core.max_hold > 0 and not self._core.hold_stale, self._core.addresses
+        runner = self._runner
+        known, addresses = runner.core.max_hold > 0 and not runner.core.hold_stale, runner.core.addresses
         while not known:
-            self._core.check_open()
+            runner.core.check_open()
             # A server without extensions closes the connection, so the question has its own.
-            async with AsyncClient(*addresses, secret=self._settings[1], tls=self._settings[2]) as other:
-                call = other._core.ask_max_hold(deadline, clock())
-                await other._settled(call, other._running())
-            known, addresses = learn_max_hold(self._core, call, deadline), other._core.addresses
-        return self._core.max_hold
+            other = AsyncRunner(self._settings.core(addresses), runner.resolver)
+            try:
+                call = other.core.ask_max_hold(deadline, clock())
+                await other.settled(call, other.running())
+            finally:
+                await other.close()
+            known, addresses = learn_max_hold(runner.core, call, deadline), other.core.addresses
+        return runner.core.max_hold
 
     async def close(self) -> None:
         """End the client. Calls that wait end at once. Releases have one second to be answered."""
-        if self._core.closed:
-            return
-        loop = self._running()
-        self._core.close(clock())
-        self._turn()
-        try:
-            await asyncio.sleep(0)  # an acquire of several keys that has ended gives back those that it has
-            self._drained = loop.create_future()
-            self._turn()
-            await asyncio.wait([self._drained], timeout=1)
-        finally:
-            self._core.abort(clock())
-            self._turn()
+        for runner in self._own_runners():
+            await runner.close()
 
     async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
-
-    # Calls
-
-    def _running(self) -> asyncio.AbstractEventLoop:
-        loop = asyncio.get_running_loop()
-        if self._loop is not loop:
-            if self._loop is not None:
-                raise RuntimeError("this AsyncClient was used in another event loop: make one for each")
-            self._loop = loop
-        return loop
-
-    async def _settled(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
-        """Wait for the outcome. Several tasks may wait for one call."""
-        if call.settled:
-            return
-        future = call.waiter
-        if not isinstance(future, asyncio.Future):
-            future = call.waiter = loop.create_future()
-            self._plan_turn(loop)
-        if call.lease:
-            await future
-        else:
-            await asyncio.shield(future)
-
-    async def _finish(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
-        """Wait for a release. When the task is cancelled, the release goes on."""
-        await self._settled(call, loop)
-        if call.error is not None:
-            raise call.error
-
-    # Events of the core
-
-    def _plan_turn(self, loop: asyncio.AbstractEventLoop) -> None:
-        """All calls that tasks make before the loop's next turn leave in one packet."""
-        if not self._turn_planned:
-            self._turn_planned = True
-            loop.call_soon(self._turn)
-
-    def _turn(self) -> None:
-        """Let the core go on, and carry out what it wants."""
-        self._turn_planned = False
-        core, loop = self._core, self._loop
-        assert loop is not None
-        now = clock()
-        core.advance(now)
-        while core.changed:
-            self._apply(core.changed.pop(), loop)
-        if core.settled:
-            for call in core.settled:
-                if isinstance(call.waiter, asyncio.Future) and not call.waiter.done():
-                    call.waiter.set_result(None)
-            core.settled.clear()
-        if core.next < self._timer_at:
-            if self._timer is not None:
-                self._timer.cancel()
-            self._timer_at = core.next
-            # The loop's clock may stand still while the machine is suspended.
-            self._timer = loop.call_later(min((core.next - now) / SECOND, 1), self._wake)
-        if self._drained is not None and not self._drained.done() and not core.busy:
-            self._drained.set_result(None)
-
-    def _wake(self) -> None:
-        self._timer, self._timer_at = None, NEVER
-        self._turn()
-
-    def _apply(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
-        connection = link.transport
-        if isinstance(connection, _Connection):
-            transport = connection.transport
-            if link.ended:
-                transport.abort()
-            elif not transport.is_closing():
-                if data := link.take():
-                    transport.write(data)
-                if link.shut:
-                    link.shut = False
-                    with contextlib.suppress(OSError):  # the server has reset the connection
-                        transport.write_eof()
-        elif connection is None and not link.ended:
-            link.transport = dial = loop.create_task(self._dial(link, loop))
-            self._dials.add(dial)
-            dial.add_done_callback(self._dials.discard)
-        elif isinstance(connection, asyncio.Task) and link.ended:
-            connection.cancel()
-
-    async def _dial(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
-        try:
-            sock = await _connect(link, loop)
-            await loop.create_connection(lambda: _Connection(self, link), sock=sock)
-        except (OSError, UnicodeError) as error:  # UnicodeError: no host can have this name
-            link.lost(error, clock())
-            self._turn()
-
-
-async def _connect(link: Link, loop: asyncio.AbstractEventLoop) -> socket.socket:
-    """Try the addresses of the host in turn. One that does not answer leaves time for the others."""
-    host, port = check_address(link.address)
-    found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    for i, (*kind, _, address) in enumerate(found):
-        last = i == len(found) - 1  # it is tried until the link ends
-        limit = None if last else link.time_share(len(found) - i, clock())
-        try:
-            return await asyncio.wait_for(_connect_to(kind, address, loop), limit)
-        except (OSError, asyncio.TimeoutError):
-            if last:
-                raise
-    raise OSError("the host has no address")
-
-
-async def _connect_to(kind: list[Any], address: Any, loop: asyncio.AbstractEventLoop) -> socket.socket:
-    sock = socket.socket(*kind)
-    try:
-        sock.setblocking(False)
-        await loop.sock_connect(sock, address)
-    except BaseException:
-        sock.close()
-        raise
-    return sock
-
-
-class _Connection(asyncio.Protocol):
-    """Hands the events of a connection to the core."""
-
-    def __init__(self, client: AsyncClient, link: Link) -> None:
-        self._client = client
-        self._link = link
-        self.transport: asyncio.Transport
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
-        self._link.transport = self
-        if self._link.ended:
-            self.transport.abort()
-            return
-        if sock := transport.get_extra_info("socket"):
-            tune(sock)
-        self._link.begin(clock())
-        self._client._turn()
-
-    def data_received(self, data: bytes) -> None:
-        self._link.received(data, clock())
-        self._client._turn()
-
-    def connection_lost(self, error: Exception | None) -> None:
-        self._link.lost(error, clock())
-        self._client._turn()
 
 
 class AsyncTicket(BaseTicket):
@@ -357,28 +190,34 @@ class AsyncTicket(BaseTicket):
     def __init__(self, client: AsyncClient, lease: Lease) -> None:
         super().__init__(lease)
         self._client = client
+        self._runner = client._runner
 
     async def release(self) -> None:
         """Release the key. It is sent for up to 5 s, also when the task is cancelled. Calling it again is safe.
 
         Raises `NotHeldError` if the lease had ended, and `IndeterminateError` if no answer came.
         """
-        loop = self._client._running()
-        await self._client._finish(self._next_release(self._client._core), loop)
+        if self._inherited():
+            return
+        loop = self._runner.running()
+        await self._runner.finish(self._next_release(self._runner.core), loop)
+        self._warn_if_unconfirmed()
 
-    async def keep(self, seconds: float) -> None:
+    async def keep(self, seconds: Duration) -> None:
         """Leave the key locked until so many seconds after its grant, and then free."""
-        check_keep(seconds, 0)
-        loop = self._client._running()
+        seconds = check_keep(seconds)
+        if self._inherited():
+            return
+        loop = self._runner.running()
         try:
             max_hold = await self._client.max_hold()
         except BaseException:
-            self._client._core.forget(self._lease)  # else it would be extended up to MAX_HOLD
+            self._runner.core.forget(self._lease)  # else it would be extended up to MAX_HOLD
             raise
-        call = self._keep(self._client._core, seconds, max_hold)
-        self._client._plan_turn(loop)
+        call = self._keep(self._runner.core, seconds, max_hold)
+        self._runner.plan_turn(loop)
         if call is not None:
-            await self._client._finish(call, loop)
+            await self._runner.finish(call, loop)
 
 
 class _AsyncHold:
@@ -443,8 +282,9 @@ class _AsyncHold:
             raise ReleaseError(f"the block has run, and the release of {names} failed: {failure}") from failure
 
     def _leave(self, keeps: bool) -> None:
-        leave(self._client._core, self._tickets, keeps)
-        self._client._plan_turn(self._client._running())
+        runner = self._tickets[0]._runner
+        leave(runner.core, self._tickets, keeps)
+        runner.plan_turn(runner.running())
 
     def _was_cancelled(self, kind: type[BaseException] | None) -> bool:
         """Take back the cancellation at the end of the lease. Return whether it is all that ended the block."""
@@ -465,5 +305,5 @@ class AsyncLock(_AsyncHold):
 class AsyncLocks(_AsyncHold):
     """What `AsyncClient.lock_all` returns."""
 
-    async def __aenter__(self) -> list[AsyncTicket]:
-        return await self._enter()
+    async def __aenter__(self) -> Tickets[AsyncTicket]:
+        return Tickets(await self._enter())

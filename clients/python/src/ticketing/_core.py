@@ -33,7 +33,7 @@ from ._errors import (
 from ._inputs import SECOND
 from ._link import Link
 from ._route import Route
-from ._state import NEVER, Call, Lease
+from ._state import NEVER, Call, Kind, Lease
 
 _RELEASE_LIMIT = 5 * SECOND  # §3.1
 _LEAD_MARGIN = SECOND // 2
@@ -47,7 +47,7 @@ _MAX_ABANDONED = 1024  # a link with so many gets no more calls: each may be in 
 class Core:
     """All that a client knows. See the module for how it is used."""
 
-    def __init__(self, addresses: list[str], secret: bytes, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, addresses: list[str], secrets: list[bytes], tls: ssl.SSLContext | None) -> None:
         self.settled: list[Call] = []
         self.changed: list[Link] = []
         self.next = NEVER
@@ -58,7 +58,7 @@ class Core:
         self.max_hold = 0  # seconds; 0: not known, or there are no extensions
         self.hold_stale = False  # a link has ended since max_hold was learnt
 
-        self.secret = secret
+        self.secrets = secrets  # spellings of one secret; the first is used
         self.tls = tls
         self._route = Route(addresses)
         self._queue: dict[Call, None] = {}  # in order
@@ -66,6 +66,7 @@ class Core:
         self._links: set[Link] = set()  # all that have not ended
         self._connect_at = 0
         self._leases: set[Lease] = set()  # to be extended, or released later
+        self._withdrawals: dict[Call, list[Call]] = {}  # see withdrawn
         self._owner = 0
         self._compensations = 0  # on their way
 
@@ -73,21 +74,37 @@ class Core:
 
     def acquire(self, key: bytes, immediate: bool, lease: int, deadline: int) -> Call:
         self._owner += 1
-        call = Call(self._owner, key, lease, deadline)
-        call.immediate = immediate
+        call = Call(Kind.ACQUIRE, self._owner, key, deadline)
+        call.lease, call.immediate = lease, immediate
         self._submit(call)
         return call
 
     def first_of(self, calls: list[Call]) -> Call:
         """Return a call that is settled by the first grant, or when all have failed."""
-        group = Call(0, b"", 0, 0)
+        group = Call(Kind.GROUP, 0, b"", 0)
         group.open_calls = len(calls)
         for call in calls:
             call.group = group
         return group
 
+    def withdrawn(self, calls: list[Call], deadline: int) -> Call:
+        """Return a call that is settled when these acquires, which were left, need the client no more."""
+        group = Call(Kind.GROUP, 0, b"", deadline)
+        self._withdrawals[group] = calls
+        return group
+
+    def _check_withdrawals(self, now: int) -> None:
+        unsent = any(call.kind is Kind.COMPENSATION for call in self._queue)
+        for group, calls in list(self._withdrawals.items()):
+            undecided = any(call.id in link.abandoned for link in self._links if link.left for call in calls)
+            if (unsent or undecided) and now < group.deadline:
+                self.watch(group.deadline)
+            else:
+                del self._withdrawals[group]
+                self.settle(group)
+
     def release(self, key: bytes, token: int, ends: int, resent: bool, now: int) -> Call:
-        call = Call(token, key, 0, now + _RELEASE_LIMIT)
+        call = Call(Kind.RELEASE, token, key, now + _RELEASE_LIMIT)
         call.ends, call.resent = ends, resent
         if token == 0:  # no grant has it, and its answer would be taken for that of a probe
             call.settled, call.error = True, NotHeldError("no grant has token 0")
@@ -98,21 +115,23 @@ class Core:
 
     def extend(self, key: bytes, token: int, seconds: int, limit: int, now: int) -> Call:
         """Have the lease end so many seconds from now."""
-        call = Call(token, key, 0, now + min(limit, _RELEASE_LIMIT))
+        call = Call(Kind.EXTEND, token, key, now + min(limit, _RELEASE_LIMIT))
         call.seconds = seconds
         self._submit(call)
         return call
 
     def ask_max_hold(self, deadline: int, now: int) -> Call:
         """Ask for MAX_HOLD, which will be the token of the call. It ends after 5 s: the client may be closed then."""
-        return self.extend(b"max-hold", 0, 0, deadline - now, now)
+        call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + _RELEASE_LIMIT))
+        self._submit(call)
+        return call
 
     def check_open(self) -> None:
         if self.closing:
             raise ClientClosedError("the client is closed")
 
     def _submit(self, call: Call) -> None:
-        if not call.compensates:
+        if call.kind is not Kind.COMPENSATION:
             self.check_open()
         self._queue[call] = None
         self.watch(call.deadline)
@@ -148,15 +167,15 @@ class Core:
     def leave(self, call: Call, now: int) -> None:
         """The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7)."""
         call.waiter = None
-        if not call.lease:
+        if call.kind is not Kind.ACQUIRE:
             return
         if call.settled:
             if call.error is None:
                 self.compensate(call.key, call.token, now)
-        elif call.link is None:
+        elif call in self._queue:
             del self._queue[call]
         else:
-            link = call.link
+            link = next(link for link in self._links if call.id in link.acquires)
             link.abandon(call)
             if link is self._link and len(link.abandoned) >= _MAX_ABANDONED:
                 self._vacate(now)
@@ -166,7 +185,7 @@ class Core:
         """End the acquires, and release what is still granted. When busy is false, or after a second, abort."""
         self.closing = True
         self._leases.clear()
-        for call in [call for call in self._queue if call.lease or call.extends]:
+        for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.extends]:
             del self._queue[call]
             self.settle(call, ClientClosedError("the client was closed"))
         for link in list(self._links):
@@ -200,10 +219,10 @@ class Core:
         return bool(self._leases or self._compensations) or any(link.left for link in self._links)
 
     def settle(self, call: Call, error: TicketingError | None = None, cause: Exception | None = None) -> None:
-        call.settled, call.error, call.link = True, error, None
+        call.settled, call.error = True, error
         if error is not None:
             error.__cause__ = cause
-        if call.compensates:
+        if call.kind is Kind.COMPENSATION:
             self._compensations -= 1
         if call.extends is not None:
             self._extended(call, call.extends)
@@ -221,8 +240,7 @@ class Core:
             self.dropped += 1
             return
         self._compensations += 1
-        call = Call(token, key, 0, now + _RELEASE_LIMIT)
-        call.compensates = True
+        call = Call(Kind.COMPENSATION, token, key, now + _RELEASE_LIMIT)
         self._submit(call)
 
     # Leases that are extended, or released later (§5)
@@ -273,7 +291,7 @@ class Core:
 
     def _extended(self, call: Call, lease: Lease) -> None:
         if call.error is None:
-            lease.ends = call.since + (call.seconds or 0) * SECOND - lease.margin
+            lease.ends = call.since + call.seconds * SECOND - lease.margin
             lease.due = call.since + lease.seconds * SECOND // 3
         elif isinstance(call.error, NotHeldError):
             lease.ends = 0  # lost before its end
@@ -297,6 +315,8 @@ class Core:
             elif link.open:
                 link.send(list(self._queue), now)
                 self._queue.clear()
+        if self._withdrawals:
+            self._check_withdrawals(now)
 
     def watch(self, time: int) -> None:
         """Have advance called at this time, or earlier."""
@@ -318,7 +338,9 @@ class Core:
 
     def settle_unsent(self, call: Call) -> None:
         reason = self._route.error
-        if call.lease or call.asks_max_hold:
+        if reason is None and self._link is not None and not self._link.open:
+            reason = self._link.timeout()
+        if call.kind in (Kind.ACQUIRE, Kind.MAX_HOLD):
             why = f": {reason}" if reason else ""
             kind = HandshakeError if isinstance(reason, HandshakeError) else UnavailableError
             self.settle(call, kind("no server could be reached in time" + why), reason)
@@ -329,7 +351,6 @@ class Core:
     def again(self, calls: list[Call], now: int, resent: bool) -> None:
         """Put releases back into the queue, or end them when their time is up."""
         for call in calls:
-            call.link = None
             call.resent |= resent
             stopped = call.extends is not None and call.extends not in self._leases  # it would undo keep (§5.4)
             if call.deadline > now and not self.closed and not stopped:
@@ -431,7 +452,6 @@ class Core:
         acquires = list(link.acquires.values())
         if unexecuted and not self.closing:
             for call in acquires:
-                call.link = None
                 self.watch(call.deadline)
             self._queue = {**dict.fromkeys(acquires), **self._queue}  # in front: they came first
         else:
@@ -445,7 +465,7 @@ class Core:
     def _refuse(self, error: Exception) -> None:
         """Every server refuses this client: waiting would change nothing (§4)."""
         for call in self._queue:
-            if call.lease or call.asks_max_hold:
+            if call.kind in (Kind.ACQUIRE, Kind.MAX_HOLD):
                 self.settle(call, HandshakeError(str(error)), error)
             else:
                 self.settle_unsent(call)

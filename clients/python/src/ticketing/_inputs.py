@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import math
+import re
+from datetime import timedelta
 
 from ._codec import MAX_KEY
 from ._errors import InvalidInputError
@@ -11,6 +12,8 @@ MAX_WAIT = 255
 MAX_LEASE = 250
 MAX_SLOTS = 64
 MAX_KEEP = 87600 * 3600  # the longest MAX_HOLD
+
+Duration = float | timedelta  # a number is in seconds
 
 SECOND = 1_000_000_000  # times are in nanoseconds: rounding up must be exact
 
@@ -31,8 +34,10 @@ def check_key(key: str) -> bytes:
     return data
 
 
-def check_duration(name: str, value: float, low: int, high: int) -> float:
+def check_duration(name: str, value: Duration, low: int, high: int) -> float:
     """Return the value, which is in seconds and within low and high."""
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not low <= value <= high:
         raise InvalidInputError(f"{name} is {value!r}, allowed are {low} to {high} seconds")
     return value
@@ -43,23 +48,14 @@ def check_slots(slots: int) -> None:
         raise InvalidInputError(f"slots is {slots!r}, allowed are 1 to {MAX_SLOTS}, or 0 for the key itself")
 
 
-def check_terms(budget: float, wait: float, lease: float) -> tuple[int, int, int]:
-    """Return the budget in nanoseconds, and wait and lease in whole seconds, rounded up."""
-    check_duration("wait", wait, 0, MAX_WAIT)
-    check_duration("lease", lease, 0, MAX_LEASE)
-    check_duration("budget", budget, 0, MAX_LEASE)
-    whole = math.ceil(lease)
-    if whole == 0:
-        raise InvalidInputError("lease is 0, allowed are 1 to 250 seconds")
-    if budget > whole:
-        raise InvalidInputError(f"budget is {budget!r}, which is more than the lease of {whole} seconds")
-    return math.ceil(budget * SECOND), math.ceil(wait), whole
+def check_keep(keep: Duration) -> float:
+    return check_duration("keep", keep, 0, MAX_KEEP)
 
 
-def check_keep(keep: float, lease: float) -> float:
-    """Return the lease of a key that is to stay locked for keep seconds, as far as a lease can be that long."""
-    check_duration("keep", keep, 0, MAX_KEEP)
-    return max(lease, min(keep, MAX_LEASE))
+def check_flag(name: str, value: bool) -> bool:
+    if isinstance(value, (str, bytes)):  # "false" would be true
+        raise InvalidInputError(f"{name} is {value!r}, must be True or False")
+    return bool(value)
 
 
 def check_token(token: int) -> int:
@@ -75,6 +71,8 @@ def check_address(address: str) -> tuple[str, int]:
         host = host[1:-1]
     elif ":" in host:
         host = ""  # an IPv6 address without brackets
+    if re.search(r"""[\s"'/,;]""", host):
+        host = ""
     if not (colon and host and port.isascii() and port.isdigit() and 1 <= int(port) <= 65535):
         raise ValueError(f"address {address!r} is not host:port")
     return host, int(port)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from . import _codec as codec
 from ._errors import (
@@ -16,11 +16,8 @@ from ._errors import (
     WaitTimeoutError,
 )
 from ._inputs import SECOND, check_address
-from ._state import IMMEDIATE_LIMIT, NEVER, Call
+from ._state import IMMEDIATE_LIMIT, NEVER, Call, Kind
 from ._tls import Tls
-
-if TYPE_CHECKING:
-    from ._core import Core
 
 _MILLISECOND = SECOND // 1000
 _GRACE = 250 * _MILLISECOND  # an answer of the server may come this late (§2.7)
@@ -32,11 +29,34 @@ _NUDGE_AFTER = 250 * _MILLISECOND
 _PROBE_SPACING = _MILLISECOND  # between probes when many calls wait (§2.11)
 _LOOK_INTERVAL = SECOND  # between looks whether a server hangs, while calls wait (§2.12)
 _SILENT_LOOKS = 5  # without a byte: then a probe is sent. After as many more, the server hangs
+_EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)  # sent as K
+
+
+class LinkOwner(Protocol):
+    """What a link reports to."""
+
+    changed: list[Link]
+    secrets: list[bytes]
+    tls: ssl.SSLContext | None
+
+    def watch(self, time: int) -> None: ...
+    def settle(self, call: Call, error: TicketingError | None = None) -> None: ...
+    def again(self, calls: list[Call], now: int, resent: bool) -> None: ...
+    def compensate(self, key: bytes, token: int, now: int) -> None: ...
+    def stop_extending(self) -> None: ...
+    def proved(self, link: Link) -> None: ...
+    def steer(self, link: Link, leader: str, now: int) -> None: ...
+    def silent(self, link: Link, now: int) -> None: ...
+    def answered(self, link: Link, now: int) -> None: ...
+    def end(
+        self, link: Link, error: Exception, now: int, *, unexecuted: bool = ..., leader: str = ..., electing: bool = ...
+    ) -> None: ...
 
 
 class Link:
     """One connection. The front end calls begin, received and lost, and sends what take returns."""
 
+    resolving = False  # the front end looks up its host
     connected = False
     open = False  # it was greeted: requests may be sent
     left = False  # it is only read until the server closes
@@ -51,7 +71,7 @@ class Link:
     _tls: Tls | None = None
     _rest = b""  # a reply that is not whole yet
 
-    def __init__(self, core: Core, address: str, deadline: int) -> None:
+    def __init__(self, core: LinkOwner, address: str, deadline: int) -> None:
         self.address = address
         self.deadline = deadline  # of connecting, of the greeting, or of lingering
         self.acquires: dict[int, Call] = {}  # unanswered, by owner
@@ -76,7 +96,7 @@ class Link:
             self.deadline = now + _TLS_LIMIT
             self._tls = Tls(self._core.tls, check_address(self.address)[0])
             self._core.changed.append(self)
-        elif not self._core.secret:
+        elif not self._core.secrets:
             self._nudge_at = now + _NUDGE_AFTER
             self._core.watch(self._nudge_at)
 
@@ -87,6 +107,15 @@ class Link:
         elif not isinstance(error, TicketingError):
             error = ConnectionError(f"{self.address}: {error}")
         self._core.end(self, error, now)
+
+    def timeout(self) -> TimeoutError:
+        """Return what keeps the link from opening."""
+        why = "the connection was not established in time"
+        if self.resolving:
+            why = "the DNS look-up has not finished in time"
+        elif self.connected:
+            why = "the server sends no greeting: it is stuck, requires TLS, or is no Ticketing server"
+        return TimeoutError(f"{self.address}: {why}")
 
     def take(self) -> bytes:
         """Return what is to be sent now."""
@@ -103,8 +132,7 @@ class Link:
     def send(self, calls: list[Call], now: int) -> None:
         """Take these calls. From here on, a byte of them may have left (§2.5)."""
         for call in calls:
-            call.link = self
-            if call.lease:
+            if call.kind is Kind.ACQUIRE:
                 # The wait is rounded up at the last moment (§2.3).
                 wait = 0 if call.immediate else -((now - call.deadline) // SECOND)
                 call.since = now
@@ -122,7 +150,7 @@ class Link:
             else:
                 call.overdue = min(call.deadline, now + (_REPEAT_AFTER << call.repeats))
                 self.releases.setdefault((call.id, call.key), []).append(call)
-                if call.seconds is None:
+                if call.kind not in _EXTENSIONS:
                     self._out.append(codec.release_frame(call.id, call.key))
                 else:
                     call.since = now
@@ -142,9 +170,7 @@ class Link:
             self._sweep(now)
             return
         if self.deadline <= now:
-            silent = "the server sends no greeting: it is stuck, requires TLS, or is no Ticketing server"
-            why = silent if self.connected else "the connection was not established in time"
-            self._core.end(self, TimeoutError(f"{self.address}: {why}"), now)
+            self._core.end(self, self.timeout(), now)
             return
         if self._nudge_at <= now:
             # A server that speaks TLS waits for the client to begin. Empty frames make it refuse the client.
@@ -223,7 +249,7 @@ class Link:
     def _probed(self, key: bytes) -> None:
         sent, calls = self._probes.pop(key, (0, []))
         for call in calls:
-            if call.link is not self:  # its grant came before this answer
+            if call.id not in self.acquires:  # its grant came before this answer
                 continue
             call.since = sent
             call.probe_at = sent + self._probe_interval(call.lease)
@@ -279,7 +305,7 @@ class Link:
         if end < 0 and len(data) < 256:
             return 0
         required, nonce = codec.parse_greeting(data[:end])
-        secret = self._core.secret
+        secret = self._core.secrets[0] if self._core.secrets else b""
         if required and not secret:
             raise codec.MalformedError("the server requires a secret and the client has none")
         if secret and not required:
@@ -294,12 +320,13 @@ class Link:
         """The server ends the connection with a reason, which says what became of the calls (protocol.md §6)."""
         text = f"{self.address}: the server says {reason!r}"
         if reason == "auth_failed":
+            self._core.secrets.reverse()
             self._core.end(self, HandshakeError(text + ": the secret is wrong"), now, unexecuted=True)
             return
         if reason == "bad_op":  # it has no extensions
             self._core.stop_extending()
             for calls in self.releases.values():
-                for call in [call for call in calls if call.seconds is not None]:
+                for call in [call for call in calls if call.kind in _EXTENSIONS]:
                     calls.remove(call)
                     self._core.settle(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
         unexecuted = reason in ("no_leader", "not_active")
@@ -332,17 +359,17 @@ class Link:
             return
         calls = self.releases.get((token, key)) or self.releases.get((0, key)) or []  # the question for MAX_HOLD
         extended = op == codec.EXTENDED  # K answers only extensions, and R only releases
-        call = next((c for c in calls if op == codec.NOT_HELD or extended == (c.seconds is not None)), None)
+        call = next((c for c in calls if op == codec.NOT_HELD or extended == (c.kind in _EXTENSIONS)), None)
         if call is None:
             return
         calls.remove(call)
         if not calls:
             del self.releases[call.id, key]
         self._prove()
-        call.token = token
-        if op != codec.NOT_HELD or (call.resent and now < call.ends):  # an earlier one has released it (§3.2)
+        call.token, call.confirmed = token, op != codec.NOT_HELD
+        if call.confirmed or (call.resent and now < call.ends):  # an earlier one has probably released it (§3.2)
             self._core.settle(call)
-        elif call.seconds is not None and now + call.seconds * SECOND > call.limit:  # the key may be held (§5.3)
+        elif call.kind is Kind.EXTEND and now + call.seconds * SECOND > call.limit:  # the key may be held (§5.3)
             shorter = call.seconds - 1 - (now - call.since) // SECOND
             if call.extends is None and shorter > 0:  # keep takes what MAX_HOLD still allows
                 call.seconds = shorter

@@ -44,19 +44,19 @@ def acquire(core: Core, keys: Sequence[bytes], terms: Terms, deadline: int, max_
     try:
         for key in keys:
             one = _one_of(core, key, terms, deadline) if terms.slots else _one(core, key, terms, terms.wait, deadline)
-            leases.append((yield from one))
-        if len(leases) > 1:
+            lease = yield from one
+            leases.append(lease)
+            if terms.leads:
+                core.end_early(lease)
+            if terms.extend and max_hold:  # also while the other keys are waited for
+                core.keep_extending(lease, max_hold)
+        if len(leases) > 1 or terms.slots:
             for lease in leases:
                 core.check_budget(lease, terms.budget, clock())
     except BaseException:
         for lease in reversed(leases):
             core.give_back(lease, clock())
         raise
-    for lease in leases:
-        if terms.leads:
-            core.end_early(lease)
-        if terms.extend and max_hold:
-            core.keep_extending(lease, max_hold)
     return leases
 
 
@@ -90,4 +90,11 @@ def _one_of(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[Lease]
             if call is not granted:
                 core.leave(call, clock())
     failed = next((call for call in calls if isinstance(call.error, IndeterminateError)), calls[0])
-    return core.collect(granted or failed, terms.budget, clock())
+    lease = core.collect(granted or failed, terms.budget, clock())
+    try:
+        # The work may block the event loop. Then nothing would release the other slots.
+        yield core.withdrawn(calls, clock() + min(SECOND, terms.lease * SECOND // 10))
+    except BaseException:
+        core.give_back(lease, clock())
+        raise
+    return lease

@@ -1,11 +1,12 @@
-"""What asyncio and threads have in common: settings, arguments, and what a ticket knows without asking the server."""
+"""What asyncio and threads have in common: arguments, and what a ticket knows without asking the server."""
 
 from __future__ import annotations
 
 import logging
-import socket
-import ssl
+import math
+import os
 from collections.abc import Iterable, Sequence
+from typing import SupportsIndex, TypeVar, overload
 
 from ._clock import clock
 from ._core import Core
@@ -18,31 +19,21 @@ from ._errors import (
     NotHeldError,
     TicketingError,
 )
-from ._inputs import MAX_LEASE, SECOND, check_address, check_keep, check_key, check_slots, check_terms
+from ._inputs import (
+    MAX_LEASE,
+    MAX_WAIT,
+    SECOND,
+    Duration,
+    check_duration,
+    check_flag,
+    check_keep,
+    check_key,
+    check_slots,
+)
 from ._state import Call, Lease
 from ._steps import Terms
 
 log = logging.getLogger("ticketing")
-
-
-def make_core(addresses: tuple[str, ...], secret: str | bytes | None, tls: ssl.SSLContext | bool | None) -> Core:
-    if not addresses:
-        raise ValueError("no address: give at least one host:port")
-    for address in addresses:
-        check_address(address)
-    if len(set(addresses)) < len(addresses):
-        raise ValueError("an address is there twice")
-    context = ssl.create_default_context() if tls is True else tls or None
-    return Core(list(addresses), secret.encode() if isinstance(secret, str) else secret or b"", context)
-
-
-def tune(sock: socket.socket) -> None:
-    """Send at once, and find a dead peer within half a minute."""
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (("TCP_KEEPIDLE", 15), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
-        if hasattr(socket, name):
-            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 class BaseTicket:
@@ -56,6 +47,7 @@ class BaseTicket:
         self._lease = lease
         self._release: Call | None = None  # the last one
         self._kept = False
+        self._pid = os.getpid()
 
     @property
     def remaining(self) -> float:
@@ -64,8 +56,27 @@ class BaseTicket:
 
     @property
     def given_back(self) -> bool:
-        """Whether it was released, or left to stay locked."""
-        return self._release is not None or self._kept
+        """Whether it was released, or left to stay locked. In a forked child it is true: the key is the parent's."""
+        return self._release is not None or self._kept or self._pid != os.getpid()
+
+    @property
+    def release_confirmed(self) -> bool:
+        """Whether the server has said that the ticket held the key until its release.
+
+        It is false after a successful release that had to be sent again and found the key gone: either the first
+        one was executed, or the server lost the lock in a restart.
+        """
+        return self._release is not None and self._release.confirmed
+
+    def _warn_if_unconfirmed(self) -> None:
+        if self._release is not None and self._release.settled and not self._release.confirmed:
+            log.warning("the release of %r is not confirmed: a reply was lost, or the server lost the lock", self.key)
+
+    def _inherited(self) -> bool:
+        if self._pid == os.getpid():
+            return False
+        log.warning("%r stays locked: only process %d, which acquired it, releases this ticket", self.key, self._pid)
+        return True
 
     @property
     def held(self) -> bool:
@@ -113,6 +124,22 @@ class BaseTicket:
         return f"<{type(self).__name__} {self.key!r} token={self.token} remaining={self.remaining:.1f}>"
 
 
+_Ticket = TypeVar("_Ticket", bound=BaseTicket)
+
+
+class Tickets(list[_Ticket]):
+    """The tickets of several keys, sorted by key. ``tickets["account-1"]`` is the ticket of that key."""
+
+    @overload
+    def __getitem__(self, at: SupportsIndex | str) -> _Ticket: ...
+    @overload
+    def __getitem__(self, at: slice) -> list[_Ticket]: ...
+    def __getitem__(self, at: SupportsIndex | str | slice) -> _Ticket | list[_Ticket]:
+        if isinstance(at, str):
+            return {ticket.key: ticket for ticket in self}[at]
+        return super().__getitem__(at)
+
+
 def leave(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> None:
     """Release the remaining keys without waiting. Those that are to stay locked are so until their leases end."""
     for ticket in tickets:
@@ -152,11 +179,29 @@ def passes(error: TicketingError) -> bool:
 
 
 def make_terms(
-    budget: float, wait: float, lease: float, extend: bool = False, keep: float = 0, slots: int = 0, leads: bool = False
+    budget: Duration,
+    wait: Duration | None,
+    lease: Duration,
+    extend: bool = False,
+    keep: Duration = 0,
+    slots: int = 0,
+    leads: bool = False,
 ) -> Terms:
     """Check the arguments of an acquire."""
     check_slots(slots)
-    return Terms(*check_terms(budget, wait, check_keep(keep, lease)), extend, keep, slots, leads)
+    keep = check_keep(keep)
+    if wait is None:  # a caller that outwaits keep would do the work again
+        wait = min(30, keep // 3) if keep else 30
+    wait = math.ceil(check_duration("wait", wait, 0, MAX_WAIT))
+    if 0 < keep <= wait:
+        log.warning("wait (%d s) is not less than keep (%g s): a waiting caller will do the work again", wait, keep)
+    lease = math.ceil(max(check_duration("lease", lease, 0, MAX_LEASE), min(keep, MAX_LEASE)))
+    if lease == 0:
+        raise InvalidInputError("lease is 0, allowed are 1 to 250 seconds")
+    budget = check_duration("budget", budget, 0, MAX_LEASE)
+    if budget > lease:
+        raise InvalidInputError(f"budget is {budget!r}, which is more than the lease of {lease} seconds")
+    return Terms(math.ceil(budget * SECOND), wait, lease, check_flag("extend", extend), keep, slots, leads)
 
 
 def check_keys(keys: Iterable[str], slots: int = 0) -> list[bytes]:

@@ -1,0 +1,211 @@
+"""Connects the core to an asyncio event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from typing import Any, cast
+
+from ._clock import clock
+from ._core import Core
+from ._inputs import SECOND
+from ._link import Link
+from ._net import STALE_AFTER, Resolver, tune
+from ._process import BaseRunner
+from ._state import NEVER, Call, Kind, Lease
+from ._steps import Steps
+
+
+class AsyncRunner(BaseRunner):
+    def __init__(self, core: Core, resolver: Resolver) -> None:
+        super().__init__(core, resolver)
+        self._loop: asyncio.AbstractEventLoop | None = None  # set when it is first used
+        self._turn_planned = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = NEVER
+        self._dials: set[asyncio.Task[None]] = set()
+        self._drained: asyncio.Future[None] | None = None  # close waits for it
+
+    async def drive(self, steps: Steps[list[Lease]]) -> list[Lease]:
+        """Run the steps of an acquire."""
+        loop = self.running()
+        try:
+            while True:
+                await self.settled(next(steps), loop)
+        except StopIteration as done:
+            return list(done.value)
+        finally:
+            steps.close()
+            if self.core.wants_turn:
+                self.plan_turn(loop)
+
+    async def close(self) -> None:
+        if self.core.closed:
+            return
+        if self._loop is None:
+            self.core.abort(clock())
+            return
+        loop = self.running()
+        self.core.close(clock())
+        self._turn()
+        try:
+            await asyncio.sleep(0)  # an acquire of several keys that has ended gives back those that it has
+            self._drained = loop.create_future()
+            self._turn()
+            await asyncio.wait([self._drained], timeout=1)
+        finally:
+            self.core.abort(clock())
+            self._turn()
+
+    # Calls
+
+    def running(self) -> asyncio.AbstractEventLoop:
+        loop = asyncio.get_running_loop()
+        if self._loop is not loop:
+            if self._loop is not None:
+                raise RuntimeError("this AsyncClient was used in another event loop: make one for each")
+            self._loop = loop
+        return loop
+
+    async def settled(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
+        """Wait for the outcome. Several tasks may wait for one call."""
+        if call.settled:
+            return
+        future = call.waiter
+        if not isinstance(future, asyncio.Future):
+            future = call.waiter = loop.create_future()
+            self.plan_turn(loop)
+        if call.kind is Kind.ACQUIRE:
+            await future
+        else:
+            await asyncio.shield(future)
+
+    async def finish(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
+        """Wait for a release. When the task is cancelled, the release goes on."""
+        await self.settled(call, loop)
+        if call.error is not None:
+            raise call.error
+
+    # Events of the core
+
+    def plan_turn(self, loop: asyncio.AbstractEventLoop) -> None:
+        """All calls that tasks make before the loop's next turn leave in one packet."""
+        if not self._turn_planned:
+            self._turn_planned = True
+            loop.call_soon(self._turn)
+
+    def _turn(self) -> None:
+        """Let the core go on, and carry out what it wants."""
+        self._turn_planned = False
+        if self.pid != os.getpid():  # the loop runs on in a forked child
+            return
+        core, loop = self.core, self._loop
+        assert loop is not None
+        now = clock()
+        core.advance(now)
+        while core.changed:
+            self._apply(core.changed.pop(), loop)
+        if core.settled:
+            for call in core.settled:
+                if isinstance(call.waiter, asyncio.Future) and not call.waiter.done():
+                    call.waiter.set_result(None)
+            core.settled.clear()
+        if core.next < self._timer_at:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer_at = core.next
+            # The loop's clock may stand still while the machine is suspended.
+            self._timer = loop.call_later(min((core.next - now) / SECOND, 1), self._wake)
+        if self._drained is not None and not self._drained.done() and not core.busy:
+            self._drained.set_result(None)
+
+    def _wake(self) -> None:
+        self._timer, self._timer_at = None, NEVER
+        self._turn()
+
+    def _apply(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
+        connection = link.transport
+        if isinstance(connection, _Connection):
+            transport = connection.transport
+            if link.ended:
+                transport.abort()
+            elif not transport.is_closing():
+                if data := link.take():
+                    transport.write(data)
+                if link.shut:
+                    link.shut = False
+                    with contextlib.suppress(OSError):  # the server has reset the connection
+                        transport.write_eof()
+        elif connection is None and not link.ended:
+            link.transport = dial = loop.create_task(self._dial(link, loop))
+            self._dials.add(dial)
+            dial.add_done_callback(self._dials.discard)
+        elif isinstance(connection, asyncio.Task) and link.ended:
+            connection.cancel()
+
+    async def _dial(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
+        try:
+            sock = self.own(await _connect(link, self.resolver, loop))
+            await loop.create_connection(lambda: _Connection(self, link), sock=sock)
+        except OSError as error:
+            link.lost(error, clock())
+            self._turn()
+
+
+async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLoop) -> socket.socket:
+    """Try the addresses of the host in turn. One that does not answer leaves time for the others."""
+    link.resolving = True
+    look_up, found = resolver.look_up(link.address)  # loop.getaddrinfo would queue behind the program's own work
+    with contextlib.suppress(asyncio.TimeoutError):
+        found = await asyncio.wait_for(asyncio.wrap_future(look_up), STALE_AFTER if found else None)
+    link.resolving = False
+    for i, (*kind, _, address) in enumerate(found):
+        last = i == len(found) - 1  # it is tried until the link ends
+        limit = None if last else link.time_share(len(found) - i, clock())
+        try:
+            return await asyncio.wait_for(_connect_to(kind, address, loop), limit)
+        except (OSError, asyncio.TimeoutError):
+            if last:
+                raise
+    raise OSError("the host has no address")
+
+
+async def _connect_to(kind: list[Any], address: Any, loop: asyncio.AbstractEventLoop) -> socket.socket:
+    sock = socket.socket(*kind)
+    try:
+        sock.setblocking(False)
+        await loop.sock_connect(sock, address)
+    except BaseException:
+        sock.close()
+        raise
+    return sock
+
+
+class _Connection(asyncio.Protocol):
+    """Hands the events of a connection to the core."""
+
+    def __init__(self, runner: AsyncRunner, link: Link) -> None:
+        self._runner = runner
+        self._link = link
+        self.transport: asyncio.Transport
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        self._link.transport = self
+        if self._link.ended:
+            self.transport.abort()
+            return
+        if sock := transport.get_extra_info("socket"):
+            tune(sock)
+        self._link.begin(clock())
+        self._runner._turn()
+
+    def data_received(self, data: bytes) -> None:
+        self._link.received(data, clock())
+        self._runner._turn()
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._link.lost(error, clock())
+        self._runner._turn()

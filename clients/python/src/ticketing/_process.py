@@ -1,0 +1,88 @@
+"""Keeps a client usable when its process forks, daemonizes or is monkey-patched.
+
+A client is only its settings. Sockets, locks and threads belong to a runner, made on first use in each process.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import weakref
+from typing import Generic, TypeVar
+
+from ._core import Core
+from ._net import Resolver
+from ._settings import Addresses, Settings, TlsSetting
+
+
+class BaseRunner:
+    """Connects a core to the network, in one process."""
+
+    def __init__(self, core: Core, resolver: Resolver) -> None:
+        self.core = core
+        self.resolver = resolver
+        self.pid = os.getpid()
+        self._inodes: dict[socket.socket, int] = {}
+        _runners.add(self)
+
+    def own(self, sock: socket.socket) -> socket.socket:
+        """Note a socket that a forked child must not keep."""
+        self._inodes = {one: inode for one, inode in self._inodes.items() if one.fileno() >= 0} | {sock: _inode(sock)}
+        return sock
+
+    def disown(self) -> None:
+        """Drop the parent's sockets. A daemon may have closed their descriptors, and reused the numbers."""
+        inodes, self._inodes = self._inodes, {}
+        for sock, inode in inodes.items():
+            if _inode(sock) == inode:
+                sock.close()
+            elif sock.fileno() >= 0:
+                sock.detach()
+
+
+def _inode(sock: socket.socket) -> int:
+    try:
+        return os.fstat(sock.fileno()).st_ino
+    except OSError:
+        return -1
+
+
+_runners: weakref.WeakSet[BaseRunner] = weakref.WeakSet()
+
+
+def _after_fork() -> None:
+    for runner in list(_runners):
+        runner.disown()
+
+
+if hasattr(os, "register_at_fork"):  # it does not run after a fork in C, so clients also compare the pid
+    os.register_at_fork(after_in_child=_after_fork)
+
+_Runner = TypeVar("_Runner", bound=BaseRunner)
+
+
+class BaseClient(Generic[_Runner]):
+    _runner_type: type[_Runner]
+
+    def __init__(self, *addresses: Addresses, secret: str | bytes | None = None, tls: TlsSetting = None) -> None:
+        self._settings = Settings(addresses, secret, tls)
+        self._runners: dict[tuple[int, type], _Runner] = {}
+
+    @property
+    def _runner(self) -> _Runner:
+        here = os.getpid(), socket.socket  # monkey-patching replaces the class
+        runner = self._runners.get(here)
+        if runner is None:
+            for there, old in list(self._runners.items()):
+                if old.pid != here[0]:
+                    old.disown()
+                    self._runners.pop(there, None)
+            # There is no lock: it could be inherited locked. A runner that is never used holds no resource.
+            runner = self._runners.setdefault(here, self._runner_type(self._settings.core(), Resolver()))
+        return runner
+
+    def _own_runners(self) -> set[_Runner]:
+        return {self._runner, *self._runners.values()}
+
+    def __getstate__(self) -> dict[str, object]:
+        return {**self.__dict__, "_runners": {}}

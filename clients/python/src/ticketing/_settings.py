@@ -1,0 +1,88 @@
+"""Addresses, secret and TLS of a client, in the forms in which people save them."""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import ssl
+from collections.abc import Iterable
+from pathlib import Path
+
+from ._core import Core
+from ._inputs import check_address
+
+Addresses = str | Iterable[str]
+TlsSetting = ssl.SSLContext | bool | str | os.PathLike[str] | None
+
+
+class Settings:
+    def __init__(self, addresses: Iterable[Addresses], secret: str | bytes | None, tls: TlsSetting) -> None:
+        self.addresses = _read_addresses(addresses)
+        self._secrets = read_secret(secret)
+        self._context = _read_tls(tls)
+        self._given = secret, tls
+
+    def core(self, addresses: list[str] | None = None) -> Core:
+        return Core(addresses or self.addresses, list(self._secrets), self._context)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        if isinstance(self._given[1], ssl.SSLContext):
+            raise TypeError("a client with an SSLContext cannot be pickled: give tls=True or the path of a CA file")
+        return Settings, (self.addresses, *self._given)
+
+
+def _read_addresses(given: Iterable[Addresses]) -> list[str]:
+    addresses: list[str] = []
+    for item in given:
+        for text in item if isinstance(item, Iterable) and not isinstance(item, str) else [item]:
+            if not isinstance(text, str):
+                raise TypeError(f"address {item!r} must be host:port, or a list of them")
+            addresses += (address.strip() for address in text.split(","))
+    if not addresses:
+        raise ValueError("no address: give at least one host:port")
+    for address in addresses:
+        check_address(address)
+        if addresses.count(address) > 1:
+            raise ValueError(f"duplicate address {address!r}")
+    return addresses
+
+
+def _decode(data: bytes) -> bytes:
+    """Return a text file as UTF-8 without a byte order mark."""
+    if data[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) and len(data) % 2 == 0 and 0 in data:
+        return data.decode("utf-16", "replace").encode()
+    if re.fullmatch(rb"([^\0]\0){2,}|(\0[^\0]){2,}", data):
+        return data.decode("utf-16-le" if data[0] else "utf-16-be").encode()
+    return data.removeprefix(codecs.BOM_UTF8)
+
+
+def read_secret(secret: str | bytes | None) -> list[bytes]:
+    """Return the spellings of a secret, or of the first one in the contents of a secret file."""
+    if not secret:
+        return []
+    if not isinstance(secret, (str, bytes, bytearray)):
+        raise TypeError(f"secret is a {type(secret).__name__}, must be str or bytes")
+    data = secret.encode(errors="surrogateescape") if isinstance(secret, str) else bytes(secret)
+    lines = [line.rstrip(b"\r") for line in _decode(data).split(b"\n") if line.strip(b" \t\r")]
+    if len(lines) > 1:
+        lines = [line for line in lines if not line.lstrip(b" \t").startswith(b"#")]
+    if not lines:
+        raise ValueError("secret has only blank lines and comments")
+    marked = codecs.BOM_UTF8 + lines[0]  # an older server takes the mark for a part of the secret
+    return [lines[0], marked] if data.startswith(marked) else [lines[0]]
+
+
+def _read_tls(tls: TlsSetting) -> ssl.SSLContext | None:
+    if not tls:
+        return None
+    if tls is True:
+        return ssl.create_default_context()
+    if isinstance(tls, (str, os.PathLike)):
+        pem = _decode(Path(tls).read_bytes()).decode("ascii", "ignore")
+        if "-----BEGIN" not in pem:  # without any, the CAs of the system would be trusted
+            raise ValueError(f"tls: {os.fspath(tls)!r} has no certificate in PEM")
+        return ssl.create_default_context(cadata=pem)
+    if not hasattr(tls, "wrap_bio"):
+        raise TypeError(f"tls is a {type(tls).__name__}, must be True, the path of a CA file or an SSLContext")
+    return tls

@@ -1,0 +1,77 @@
+"""Connects, polls and writes the sockets of the client for threads."""
+
+from __future__ import annotations
+
+import socket
+from concurrent import futures
+from types import ModuleType
+from typing import Any
+
+from ._clock import clock
+from ._link import Link
+from ._net import STALE_AFTER, Resolver
+
+
+class Connection:
+    """The socket of a link, and what it has not taken yet."""
+
+    __slots__ = ("blocked", "ended", "sending", "socket", "unsent")
+
+    def __init__(self, sock: socket.socket) -> None:
+        self.socket = sock
+        self.unsent = b""
+        self.blocked = False  # the socket takes no more for now
+        self.sending = False  # a thread is within send
+        self.ended = False
+
+    def send(self) -> tuple[int, bool]:
+        """Send what the socket takes. Return how much that was, and whether the socket is full."""
+        data = self.unsent  # other threads append to it
+        try:
+            sent = self.socket.send(data) if data else 0
+        except BlockingIOError:
+            sent = 0
+        except OSError:
+            sent = len(data)  # what the server said before may still be read, and then the error
+        return sent, sent < len(data)
+
+
+def poll(select: ModuleType, reads: list[int], writes: list[int], seconds: float) -> list[int]:
+    """Return the descriptors that are ready. Unlike epoll, this has no state that a forked child would share."""
+    if not hasattr(select, "poll"):
+        readable, writable, _ = select.select(reads, writes, [], seconds)
+        return [*readable, *writable]
+    poller = select.poll()
+    for fd in reads:
+        poller.register(fd, select.POLLIN | select.POLLOUT if fd in writes else select.POLLIN)
+    return [fd for fd, _ in poller.poll(seconds * 1000)]
+
+
+def connect(link: Link, resolver: Resolver) -> socket.socket:
+    """Try the addresses of the host in turn. One that does not answer leaves time for the others."""
+    link.resolving = True
+    look_up, found = resolver.look_up(link.address)
+    try:
+        found = look_up.result(STALE_AFTER if found else link.time_share(1, clock()))
+    except futures.TimeoutError:
+        if not found:
+            raise OSError("the DNS look-up has not finished in time") from None
+    link.resolving = False
+    for i, (*kind, _, address) in enumerate(found):
+        try:
+            return _connect_to(kind, address, link.time_share(len(found) - i, clock()))
+        except OSError:
+            if i == len(found) - 1:
+                raise
+    raise OSError("the host has no address")
+
+
+def _connect_to(kind: list[Any], address: Any, timeout: float) -> socket.socket:
+    sock = socket.socket(*kind)
+    try:
+        sock.settimeout(timeout)
+        sock.connect(address)
+    except BaseException:
+        sock.close()
+        raise
+    return sock

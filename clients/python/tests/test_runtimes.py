@@ -1,0 +1,166 @@
+"""Forks, daemons, monkey-patching, busy executors, slow name servers, and settings as people write them."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib.util
+import pickle
+import socket
+import subprocess
+import sys
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from typing import Any
+from unittest import mock
+
+from ticketing import AsyncClient, Client, InvalidInputError, UnavailableError
+from ticketing._inputs import SECOND
+from ticketing._settings import read_secret
+
+from .server import Server
+from .test_client import refused
+
+server: Server
+
+
+def setUpModule() -> None:
+    global server
+    server = Server(MAX_HOLD="1h")
+
+
+def tearDownModule() -> None:
+    server.stop()
+
+
+PRELUDE = """
+import asyncio, ctypes, os, sys, time
+from ticketing import *
+client, async_client, key = Client(sys.argv[1]), AsyncClient(sys.argv[1]), str(os.getpid())
+"""
+FORKS = ("os.fork", "ctypes.PyDLL(None).fork")  # the second runs no hooks
+
+
+class ProcessTest(unittest.TestCase):
+    def succeeds(self, program: str) -> None:
+        command = [sys.executable, "-c", PRELUDE + program, server.address]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        self.assertEqual(result.returncode, 0, program + result.stderr)
+        self.assertNotIn("Traceback", result.stderr)
+
+    def test_a_child_does_not_release(self) -> None:
+        for fork in FORKS:
+            self.succeeds(f"""
+with client, client.lock(key, budget=0) as ticket:
+    if {fork}() == 0:
+        ticket.release()
+        sys.exit(ticket.held)
+    assert os.wait()[1] == 0
+assert ticket.release_confirmed
+async def main():
+    async with async_client, async_client.lock(key, budget=0) as ticket:
+        if {fork}() == 0:
+            sys.exit(ticket.held)
+        assert os.wait()[1] == 0
+    assert ticket.release_confirmed
+asyncio.run(main())
+""")
+
+    def test_a_daemon_reuses_the_descriptors(self) -> None:
+        for fork in FORKS:
+            self.succeeds(f"""
+async def use():
+    client.acquire(key, budget=0).release()
+    await (await async_client.acquire(key, budget=0)).release()
+asyncio.run(use())
+if {fork}() == 0:
+    os.closerange(3, 100)
+    files = [os.open(os.devnull, os.O_RDONLY) for _ in range(20)]
+    asyncio.run(use())
+    sys.exit(not all(os.path.samestat(os.fstat(fd), os.stat(os.devnull)) for fd in files))
+assert os.wait()[1] == 0
+client.acquire(key, budget=0).release()
+""")
+
+    @unittest.skipUnless(importlib.util.find_spec("gevent"), "gevent is not installed")
+    def test_monkey_patching_after_use(self) -> None:
+        for options in ("", "thread=False", "thread=False, select=False"):
+            self.succeeds(f"""
+client.acquire(key, budget=0).release()
+import gevent.monkey
+gevent.monkey.patch_all({options})
+def work():
+    with client.lock(key, budget=0, extend=True):
+        time.sleep(0.01)
+gevent.joinall([gevent.spawn(work) for _ in range(8)], raise_error=True)
+client.close()
+""")
+
+    def test_pickle(self) -> None:
+        with (
+            Client(server.address) as client,
+            client.lock("pickled", budget=0),
+            pickle.loads(pickle.dumps(client)) as copy,
+        ):
+            self.assertTrue(refused(copy, "pickled"))
+
+
+class EventLoopTest(unittest.IsolatedAsyncioTestCase):
+    async def test_a_busy_executor(self) -> None:
+        loop, done = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        loop.run_in_executor(None, done.wait)
+        self.addCleanup(done.set)
+        async with (
+            AsyncClient(server.address.replace("127.0.0.1", "localhost")) as client,
+            client.lock("executor", budget=0) as ticket,
+        ):
+            self.assertTrue(ticket.held)
+
+    async def test_blocking_work_has_one_slot(self) -> None:
+        with Client(server.address) as other:
+            held = [other.acquire(f"pool/{i + 1}", budget=0) for i in range(4)]
+            asyncio.get_running_loop().call_later(0.3, lambda: list(map(type(held[0]).release, held)))
+            async with AsyncClient(server.address) as client, client.lock("pool", budget=0, slots=4):
+                self.assertEqual(len({other.acquire("pool", budget=0, slots=4, wait=10).key for _ in range(3)}), 3)
+
+    async def test_a_slow_name_server(self) -> None:
+        real = socket.getaddrinfo
+
+        def slow(host: str, port: int, **more: Any) -> object:
+            time.sleep(60 if host == "silent.test" else 1.2)
+            return real("127.0.0.1", port, **more)
+
+        address = server.address.replace("127.0.0.1", "slow.test")
+        with mock.patch("socket.getaddrinfo", slow), mock.patch("ticketing._core._CONNECT_LIMIT", SECOND):
+            with Client(address) as client, client.lock("dns", budget=0, extend=True):
+                pass
+            async with AsyncClient(address) as async_client, async_client.lock("dns", budget=0, extend=True):
+                pass
+            with Client("silent.test:1") as client, self.assertRaisesRegex(UnavailableError, "DNS"):
+                client.acquire("dns", budget=0, wait=1)
+
+
+class InputTest(unittest.TestCase):
+    def test_timedeltas_lists_and_tickets_by_key(self) -> None:
+        minute = timedelta(minutes=1)
+        with (
+            Client([server.address]) as client,
+            client.lock_all(["to", "from"], budget=minute, wait=minute, lease=2 * minute) as tickets,
+        ):
+            self.assertGreater(tickets["to"].remaining, 60)
+            self.assertEqual(tickets, [tickets["from"], tickets["to"]])
+
+    def test_wrong_types_are_named(self) -> None:
+        wrong: Any
+        for wrong in ({"lease": "30"}, {"extend": "false"}, {"keep": None}, {"slots": "2"}):
+            with self.assertRaisesRegex(InvalidInputError, next(iter(wrong))):
+                Client(server.address).lock("k", budget=0, **wrong)
+
+    def test_secrets(self) -> None:
+        for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"):
+            self.assertEqual(read_secret("#\r\n# production\r\nhush\r\nold".encode(encoding)), [b"hush"])
+        with self.assertRaisesRegex(ValueError, "comments"):
+            read_secret("#\n# production\n")
