@@ -1,8 +1,7 @@
 import { setMaxListeners } from "node:events";
-import { type ConnectionOptions, createSecureContext } from "node:tls";
 
 import { now } from "./clock.js";
-import { decodeToken, encodeToken, NO_TOKEN } from "./codec.js";
+import { decodeToken, encodeToken } from "./codec.js";
 import { Core } from "./core.js";
 import {
   ClientClosedError,
@@ -13,11 +12,12 @@ import {
   NotGrantedError,
   NotHeldError,
 } from "./errors.js";
-import { checkKey, checkKeys, checkTerms, MAX_LEASE, parseAddress, type Terms } from "./inputs.js";
+import { checkKey, checkKeys, checkNames, checkTerms, MAX_LEASE, type Terms } from "./inputs.js";
 import type { ClientOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
+import { readAddresses, readSecret, readTls } from "./settings.js";
 import { IMMEDIATE_LIMIT, type Lease } from "./state.js";
-import { holdLimit, releaseAfterWork, Ticket } from "./ticket.js";
+import { byKey, holdLimit, releaseAfterWork, Ticket, type Tickets } from "./ticket.js";
 
 /**
  * A client for one Ticketing server or cluster, to be shared by the whole program. It connects when it is first used.
@@ -32,25 +32,15 @@ import { holdLimit, releaseAfterWork, Ticket } from "./ticket.js";
 export class Client implements AsyncDisposable {
   readonly #core: Core;
   readonly #runner: Runner;
-  readonly #options: ClientOptions;
   /** They ask for MAX_HOLD. */
   readonly #questions = new Set<Runner>();
   private closing: Promise<void> | undefined;
 
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
-    const all = typeof addresses === "string" ? [addresses] : [...addresses];
-    if (all.length === 0) throw new TypeError("no address: give at least one host:port");
-    for (const address of all) {
-      if (!parseAddress(address)) throw new TypeError(`address ${JSON.stringify(address)} is not host:port`);
-    }
-    if (new Set(all).size < all.length) throw new TypeError("an address is there twice");
-    const { secret = "", tls } = options;
-    let secure: ConnectionOptions | undefined = typeof tls === "object" ? tls : tls ? {} : undefined;
-    // This throws if a certificate or a key is wrong. Later, no caller could catch it.
-    if (secure) secure = { ...secure, secureContext: secure.secureContext ?? createSecureContext(secure) };
-    this.#options = { ...options, tls: secure };
-    this.#core = new Core(all, typeof secret === "string" ? Buffer.from(secret) : secret, secure !== undefined);
-    this.#runner = new Runner(this.#core, secure);
+    checkNames(options, ["secret", "tls"]);
+    const tls = readTls(options.tls);
+    this.#core = new Core(readAddresses(addresses), readSecret(options.secret), tls !== undefined);
+    this.#runner = new Runner(this.#core, tls);
   }
 
   /**
@@ -79,17 +69,17 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Hold several keys, all or none, while `work` runs. It gets the tickets by key.
+   * Hold several keys, all or none, while `work` runs. It gets their tickets: use `tickets.get(key)`.
    *
    * `waitMs` and `budgetMs` are for all keys together. The lease of the first key runs while the others are waited for:
-   * choose a lease that is longer than the wait.
+   * choose a lease that is longer than the wait, or `extend`.
    */
   lockAll<T>(
     keys: readonly string[],
     options: WorkOptions,
-    work: (tickets: readonly Ticket[]) => T | PromiseLike<T>,
+    work: (tickets: Tickets) => T | PromiseLike<T>,
   ): Promise<T> {
-    return this.hold(keys, options, work);
+    return this.hold(keys, options, (tickets) => work(byKey(tickets)));
   }
 
   /**
@@ -99,8 +89,9 @@ export class Client implements AsyncDisposable {
    * end then, and this program is a candidate again. `lead` returns what `work` returns while it leads.
    */
   async lead<T>(key: string, options: LeadOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
+    checkNames(options, ["leaseMs", "signal"]);
     const { leaseMs, signal } = options;
-    const terms = { ...checkTerms({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true }), leads: true };
+    const terms = { ...checkTerms({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }), leads: true };
     const keys = checkKeys([key]);
     for (;;) {
       let ticket: Ticket;
@@ -112,12 +103,16 @@ export class Client implements AsyncDisposable {
         await new Promise((resolve) => setTimeout(resolve, 500 + Math.random() * 500));
         continue;
       }
+      const resign = () => ticket.resign(signal?.reason);
+      signal?.addEventListener("abort", resign);
       try {
+        signal?.throwIfAborted();
         const result = await work(ticket);
-        if (ticket.held) return result;
+        if (ticket.held || signal?.aborted) return result;
       } catch (error) {
-        if (ticket.held) throw error;
+        if (ticket.held || signal?.aborted) throw error;
       } finally {
+        signal?.removeEventListener("abort", resign);
         await ticket.release().catch(() => {}); // the lease ends it
       }
     }
@@ -153,19 +148,20 @@ export class Client implements AsyncDisposable {
     signal?.throwIfAborted();
     if (core.maxHold > 0) deadline = Math.min(deadline, now() + 5000); // after that, the last answer counts
     // A server without extensions closes the connection, so the question has its own.
-    const other = new Client(core.addresses, this.#options);
-    this.#questions.add(other.#runner);
+    const asking = new Core(core.addresses, [...core.secrets], core.tls);
+    const other = new Runner(asking, this.#runner.tls, this.#runner.resolver);
+    this.#questions.add(other);
     try {
-      const call = other.#core.extend("max-hold", NO_TOKEN, 0, deadline - now(), now());
-      await other.#runner.settled(call, signal);
+      const call = asking.askMaxHold(deadline);
+      await other.settled(call, signal);
       core.maxHold = Number(decodeToken(call.token)) * 1000;
     } catch (error) {
       if (error instanceof NoExtensionsError) core.maxHold = 0;
       else if (this.closing) throw new ClientClosedError("the client was closed");
       else if (core.maxHold === 0 || signal?.aborted) throw error;
     } finally {
-      this.#questions.delete(other.#runner);
-      other.#runner.abort();
+      this.#questions.delete(other);
+      other.abort();
     }
     core.holdStale = false;
     return core.maxHold;
@@ -210,20 +206,21 @@ export class Client implements AsyncDisposable {
     try {
       for (const key of keys) {
         const one = terms.slots > 0 ? this.oneOf(key, terms, deadline, signal) : undefined;
-        leases.push(await (one ?? this.attempt(key, terms.wait === 0, terms, deadline, signal)));
+        const lease = await (one ?? this.attempt(key, terms.wait === 0, terms, deadline, signal));
+        leases.push(lease);
+        if (terms.leads) this.#core.endEarly(lease);
+        if (maxHold > 0 && terms.extend) {
+          this.#core.keepExtending(lease, maxHold / 1000); // also while the other keys are waited for
+          this.#runner.planTurn();
+        }
       }
-      if (leases.length > 1) for (const lease of leases) this.#core.checkBudget(lease, terms.budget, now());
+      signal?.throwIfAborted();
+      if (leases.length > 1 || terms.slots > 0)
+        for (const lease of leases) this.#core.checkBudget(lease, terms.budget, now());
     } catch (error) {
       for (const lease of leases.reverse()) this.#core.giveBack(lease, now());
       this.#runner.planTurn();
       throw error;
-    }
-    for (const lease of leases) {
-      if (terms.leads) this.#core.endEarly(lease);
-      if (maxHold > 0 && terms.extend) {
-        this.#core.keepExtending(lease, maxHold / 1000);
-        this.#runner.planTurn();
-      }
     }
     return leases.map((lease) => new Ticket(this, lease));
   }
@@ -270,16 +267,12 @@ export class Client implements AsyncDisposable {
     const attempts = slots.map((slot) => this.attempt(slot, false, terms, deadline, stop.signal));
     try {
       const taken = await Promise.any(attempts);
-      for (const attempt of attempts) {
-        attempt.then(
-          (lease) => {
-            if (lease === taken) return;
-            this.#core.giveBack(lease, now());
-            this.#runner.planTurn();
-          },
-          () => {},
-        );
+      stop.abort();
+      for (const other of await Promise.allSettled(attempts)) {
+        if (other.status === "fulfilled" && other.value !== taken) this.#core.giveBack(other.value, now());
       }
+      // The work may block the event loop. Then nothing would release the other slots.
+      await this.#runner.settled(this.#core.withdrawn(slots, now() + Math.min(1000, terms.lease * 100)));
       return taken;
     } catch (error) {
       signal?.throwIfAborted();
@@ -293,9 +286,11 @@ export class Client implements AsyncDisposable {
 
   // For tickets
 
-  /** @internal */
-  sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<void> {
-    return this.#runner.settled(this.#core.release(key, token, ends, resent, now()));
+  /** @internal Return whether the server has confirmed it. */
+  async sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<boolean> {
+    const call = this.#core.release(key, token, ends, resent, now());
+    await this.#runner.settled(call);
+    return call.confirmed;
   }
 
   /** @internal */

@@ -28,7 +28,7 @@ import {
   type TicketingError,
   UnavailableError,
 } from "./errors.js";
-import { Link } from "./link.js";
+import { type End, Link, type LinkOwner } from "./link.js";
 import { Route } from "./route.js";
 import { Call, Lease, SECOND } from "./state.js";
 
@@ -44,17 +44,8 @@ const MAX_COMPENSATIONS = 1024; // §3.3
 /** A link with so many gets no more calls: each may be in the way of others. */
 const MAX_ABANDONED = 1024;
 
-interface End {
-  /** The server says that no unanswered request was executed. */
-  unexecuted?: boolean;
-  /** It has named this leader. */
-  leader?: string;
-  /** It knows no leader. */
-  electing?: boolean;
-}
-
 /** All that a client knows. See the top of the file for how it is used. */
-export class Core {
+export class Core implements LinkOwner {
   settled: Call[] = [];
   readonly changed: Link[] = [];
   next = Infinity;
@@ -79,13 +70,15 @@ export class Core {
   private connectAt = 0;
   /** To be extended, or released later. */
   private readonly leases = new Set<Lease>();
+  private readonly withdrawals = new Map<Call, readonly string[]>();
   private owner = 0;
   /** On their way. */
   private compensations = 0;
 
   constructor(
     addresses: readonly string[],
-    readonly secret: Uint8Array,
+    /** Spellings of one secret. The first is used. */
+    readonly secrets: Uint8Array[],
     readonly tls: boolean,
   ) {
     this.route = new Route(addresses);
@@ -94,14 +87,15 @@ export class Core {
   // Calls
 
   acquire(key: string, immediate: boolean, lease: number, deadline: number): Call {
-    const call = new Call(codec.encodeOwner(++this.owner), key, lease, deadline);
+    const call = new Call("acquire", codec.encodeOwner(++this.owner), key, deadline);
+    call.lease = lease;
     call.immediate = immediate;
     this.submit(call);
     return call;
   }
 
   release(key: string, token: string, ends: number, resent: boolean, now: number): Call {
-    const call = new Call(token, key, 0, now + RELEASE_LIMIT);
+    const call = new Call("release", token, key, now + RELEASE_LIMIT);
     call.ends = ends;
     call.resent = resent;
     if (token === codec.NO_TOKEN) {
@@ -113,16 +107,43 @@ export class Core {
     return call;
   }
 
-  /** Have the lease end so many seconds from now. With token 0 and 0 s, the call's token will be MAX_HOLD. */
+  /** Have the lease end so many seconds from now. */
   extend(key: string, token: string, seconds: number, limit: number, now: number): Call {
-    const call = new Call(token, key, 0, now + limit);
+    const call = new Call("extend", token, key, now + limit);
     call.seconds = seconds;
     this.submit(call);
     return call;
   }
 
+  /** Ask for MAX_HOLD, which will be the token of the call. */
+  askMaxHold(deadline: number): Call {
+    const call = new Call("maxHold", codec.NO_TOKEN, "max-hold", deadline);
+    this.submit(call);
+    return call;
+  }
+
+  /** Return a call that is settled when the abandoned acquires of these keys need the client no more. */
+  withdrawn(keys: readonly string[], deadline: number): Call {
+    const group = new Call("group", "", "", deadline);
+    this.withdrawals.set(group, keys);
+    return group;
+  }
+
+  private checkWithdrawals(now: number): void {
+    const unsent = [...this.queue].some((call) => call.kind === "compensation");
+    const undecided = new Set([...this.links].flatMap((link) => (link.left ? [...link.abandoned.values()] : [])));
+    for (const [group, keys] of this.withdrawals) {
+      if ((unsent || keys.some((key) => undecided.has(key))) && now < group.deadline) {
+        this.watch(group.deadline);
+      } else {
+        this.withdrawals.delete(group);
+        this.settle(group);
+      }
+    }
+  }
+
   private submit(call: Call): void {
-    if (this.closing && !call.compensates) throw new ClientClosedError("the client is closed");
+    if (this.closing && call.kind !== "compensation") throw new ClientClosedError("the client is closed");
     this.queue.add(call);
     this.watch(call.deadline);
   }
@@ -162,8 +183,8 @@ export class Core {
   /** The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7). */
   leave(call: Call, now: number): void {
     call.waiter = undefined;
-    if (!call.lease) return;
-    const link = call.link;
+    if (call.kind !== "acquire") return;
+    const link = [...this.links].find((one) => one.acquires.has(call.id));
     if (call.settled) {
       if (!call.error) this.compensate(call.key, call.token, now);
     } else if (!link) {
@@ -180,7 +201,7 @@ export class Core {
     this.closing = true;
     this.leases.clear();
     for (const call of this.queue) {
-      if (!call.lease && !call.extends) continue;
+      if (call.kind !== "acquire" && !call.extends) continue;
       this.queue.delete(call);
       this.settle(call, new ClientClosedError("the client was closed"));
     }
@@ -211,9 +232,8 @@ export class Core {
   settle(call: Call, error?: TicketingError, cause?: Error): void {
     call.settled = true;
     call.error = error;
-    call.link = undefined;
     if (error && cause) error.cause = cause;
-    if (call.compensates) this.compensations--;
+    if (call.kind === "compensation") this.compensations--;
     if (call.extends) this.extended(call, call.extends);
     this.settled.push(call);
   }
@@ -225,8 +245,7 @@ export class Core {
       return;
     }
     this.compensations++;
-    const call = new Call(token, key, 0, now + RELEASE_LIMIT);
-    call.compensates = true;
+    const call = new Call("compensation", token, key, now + RELEASE_LIMIT);
     this.submit(call);
   }
 
@@ -289,7 +308,7 @@ export class Core {
 
   private extended(call: Call, lease: Lease): void {
     if (!call.error) {
-      lease.ends = call.since + (call.seconds ?? 0) * SECOND - lease.margin;
+      lease.ends = call.since + call.seconds * SECOND - lease.margin;
       lease.due = call.since + Math.floor((lease.seconds * SECOND) / 3);
     } else if (call.error instanceof NotHeldError) {
       lease.ends = 0; // lost before its end
@@ -307,7 +326,11 @@ export class Core {
   /** End what is overdue, and send what is queued. */
   advance(now: number): void {
     if (now >= this.next) this.tick(now);
-    if (this.queue.size === 0) return;
+    if (this.queue.size > 0) this.flush(now);
+    if (this.withdrawals.size > 0) this.checkWithdrawals(now);
+  }
+
+  private flush(now: number): void {
     if (!this.link) this.connect(now);
     else if (this.link.open) {
       this.link.send(this.queue, now);
@@ -338,8 +361,8 @@ export class Core {
   }
 
   settleUnsent(call: Call): void {
-    const reason = this.route.error;
-    if (call.lease || call.asksMaxHold) {
+    const reason = this.route.error ?? (this.link?.open ? undefined : this.link?.timeout());
+    if (call.kind === "acquire" || call.kind === "maxHold") {
       const why = reason ? `: ${reason.message}` : "";
       const kind = reason instanceof HandshakeError ? HandshakeError : UnavailableError;
       this.settle(call, new kind(`no server could be reached in time${why}`), reason);
@@ -353,7 +376,6 @@ export class Core {
   /** Put releases back into the queue, or end them when their time is up. */
   again(calls: Call[], now: number, resent: boolean): void {
     for (const call of calls) {
-      call.link = undefined;
       call.resent ||= resent;
       const stopped = call.extends && !this.leases.has(call.extends); // it would undo keep (§5.4)
       if (call.deadline > now && !this.closed && !stopped) {
@@ -452,7 +474,6 @@ export class Core {
     }
     if (how.unexecuted && !this.closing) {
       for (const call of link.acquires.values()) {
-        call.link = undefined;
         this.watch(call.deadline);
       }
       this.queue = new Set([...link.acquires.values(), ...this.queue]); // in front: they came first
@@ -468,7 +489,8 @@ export class Core {
   /** Every server refuses this client: waiting would change nothing (§4). */
   private refuse(error: Error): void {
     for (const call of this.queue) {
-      if (call.lease || call.asksMaxHold) this.settle(call, new HandshakeError(error.message), error);
+      if (call.kind === "acquire" || call.kind === "maxHold")
+        this.settle(call, new HandshakeError(error.message), error);
       else this.settleUnsent(call);
     }
     this.queue.clear();

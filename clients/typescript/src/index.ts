@@ -8,4 +8,4 @@
 export { Client } from "./client.js";
 export * from "./errors.js";
 export type { ClientOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
-export { Ticket } from "./ticket.js";
+export { Ticket, type Tickets } from "./ticket.js";

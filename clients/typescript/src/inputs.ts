@@ -1,4 +1,6 @@
 /** Inputs are checked before anything is sent, and never changed silently (docs/reference/client-rules.md §1). */
+import { inspect } from "node:util";
+
 import { encodeText, MAX_KEY } from "./codec.js";
 import { InvalidInputError } from "./errors.js";
 import type { WorkOptions } from "./options.js";
@@ -28,13 +30,42 @@ export function checkKey(key: string): string {
 
 function checkDuration(name: string, value: number, high: number): void {
   if (typeof value !== "number" || !(value >= 0 && value <= high)) {
-    throw new InvalidInputError(`${name} is ${value}, allowed are 0 to ${high} milliseconds`);
+    throw new InvalidInputError(`${name} is ${inspect(value)}, allowed are 0 to ${high} milliseconds`);
   }
 }
 
 export function checkKeep(ms: number): void {
   checkDuration("keepMs", ms, MAX_KEEP);
 }
+
+const warned = new Set<string>();
+
+function warnOnce(text: string): void {
+  if (!warned.has(text)) process.emitWarning(text, "TicketingWarning");
+  warned.add(text);
+}
+
+/** Refuse another spelling of an option. Other properties may be the caller's own, and get a warning. */
+export function checkNames(options: object, known: readonly string[]): void {
+  for (const name in options) {
+    if (known.includes(name)) continue;
+    const meant = known.find((one) => letters(one) === letters(name) && !(one in options));
+    if (meant) throw new InvalidInputError(`unknown option ${name}: did you mean ${meant}?`);
+    warnOnce(`unknown option ${name} is ignored; the options are ${known.join(", ")}`);
+  }
+}
+
+/** Return what remains of a name without case, unit, plural and the order of its letters. */
+function letters(name: string): string {
+  return [...name.toLowerCase().replace(/_|(ms|millis|sec|secs|seconds|s)$/g, "")].sort().join("");
+}
+
+function checkFlag(name: string, value: boolean): void {
+  // "false" would be true.
+  if (typeof value === "string") throw new InvalidInputError(`${name} is ${inspect(value)}, must be true or false`);
+}
+
+const OPTIONS = ["budgetMs", "waitMs", "leaseMs", "keepMs", "extend", "slots", "signal"];
 
 export interface Terms {
   /** Milliseconds. */
@@ -53,13 +84,21 @@ export interface Terms {
 /** Check the options of an acquire. */
 export function checkTerms(options: WorkOptions): Terms {
   if (!options) throw new InvalidInputError("no options are given: budgetMs is required");
-  const { budgetMs, waitMs = 30_000, leaseMs = 30_000, keepMs = 0, extend = false, slots = 0 } = options;
+  checkNames(options, OPTIONS);
+  const { budgetMs, leaseMs = 30_000, keepMs = 0, extend = false, slots = 0, signal } = options;
+  if (signal && !signal.addEventListener) throw new InvalidInputError("signal must be an AbortSignal");
+  checkFlag("extend", extend);
+  checkKeep(keepMs);
+  // A caller that outwaits keepMs would do the work again.
+  const { waitMs = keepMs > 0 ? Math.min(30, Math.floor(keepMs / 3000)) * 1000 : 30_000 } = options;
   checkDuration("waitMs", waitMs, MAX_WAIT);
+  const wait = Math.ceil(waitMs / 1000);
+  if (keepMs > 0 && wait * 1000 >= keepMs)
+    warnOnce("waitMs is not less than keepMs: a waiting caller will do the work again");
   checkDuration("leaseMs", leaseMs, MAX_LEASE);
   checkDuration("budgetMs", budgetMs, MAX_LEASE);
-  checkKeep(keepMs);
   if (!Number.isInteger(slots) || slots < 0 || slots > MAX_SLOTS) {
-    throw new InvalidInputError(`slots is ${slots}, allowed are 1 to ${MAX_SLOTS}, or 0 for the key itself`);
+    throw new InvalidInputError(`slots is ${inspect(slots)}, allowed are 1 to ${MAX_SLOTS}, or 0 for the key itself`);
   }
   if (leaseMs === 0) throw new InvalidInputError("leaseMs is 0, allowed is more than 0, up to 250000 milliseconds");
   // A key that is to stay locked has a lease of that length, as far as there is one.
@@ -67,7 +106,7 @@ export function checkTerms(options: WorkOptions): Terms {
   if (budgetMs > lease * 1000) {
     throw new InvalidInputError(`budgetMs is ${budgetMs}, which is more than the lease of ${lease} seconds`);
   }
-  return { budget: budgetMs, wait: Math.ceil(waitMs / 1000), lease, extend, keep: keepMs, slots, leads: false };
+  return { budget: budgetMs, wait, lease, extend, keep: keepMs, slots, leads: false };
 }
 
 /** Return the keys in the order in which all clients acquire them: so they never wait for each other in a circle. */
@@ -82,7 +121,7 @@ export function checkKeys(keys: readonly string[], slots = 0): string[] {
 
 /** Return host and port of "host:port" or "[IPv6]:port". */
 export function parseAddress(address: string): { host: string; port: number } | undefined {
-  const match = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(address);
+  const match = /^(?:\[([^\]]+)\]|([^:[\]\s"'/,;]+)):(\d{1,5})$/.exec(address);
   const port = Number(match?.[3]);
   return match && port >= 1 && port <= 65535 ? { host: (match[1] ?? match[2])!, port } : undefined;
 }

@@ -1,6 +1,5 @@
 /** One connection without I/O: the greeting, what was sent, and the answers. */
 import * as codec from "./codec.js";
-import type { Core } from "./core.js";
 import {
   BusyError,
   HandshakeError,
@@ -27,8 +26,39 @@ const LOOK_INTERVAL = SECOND;
 /** Without a byte: then a probe is sent. After as many more, the server hangs. */
 const SILENT_LOOKS = 5;
 
+/** Whether the call is sent as K. */
+const isExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
+
+export interface End {
+  /** The server says that no unanswered request was executed. */
+  unexecuted?: boolean;
+  /** It has named this leader. */
+  leader?: string;
+  /** It knows no leader. */
+  electing?: boolean;
+}
+
+/** What a link reports to. */
+export interface LinkOwner {
+  readonly changed: Link[];
+  readonly secrets: Uint8Array[];
+  readonly tls: boolean;
+  watch(time: number): void;
+  settle(call: Call, error?: TicketingError): void;
+  again(calls: Call[], now: number, resent: boolean): void;
+  compensate(key: string, token: string, now: number): void;
+  stopExtending(): void;
+  proved(link: Link): void;
+  steer(link: Link, leader: string, now: number): void;
+  silent(link: Link, now: number): void;
+  answered(link: Link, now: number): void;
+  end(link: Link, error: Error, now: number, how?: End): void;
+}
+
 /** One connection. The front end calls begin, received and lost, and sends what take returns. */
 export class Link {
+  /** The front end looks up its host. */
+  resolving = false;
   connected = false;
   /** It was greeted: requests may be sent. */
   open = false;
@@ -61,7 +91,7 @@ export class Link {
   private readonly probes = new Map<string, { sent: number; calls: Call[] }>();
 
   constructor(
-    private readonly core: Core,
+    private readonly core: LinkOwner,
     readonly address: string,
     /** Of connecting, of the greeting, or of lingering. */
     public deadline: number,
@@ -73,7 +103,7 @@ export class Link {
   begin(now: number): void {
     this.connected = true;
     this.deadline = now + GREETING_LIMIT;
-    if (!this.core.tls && this.core.secret.length === 0) {
+    if (!this.core.tls && this.core.secrets.length === 0) {
       this.nudgeAt = now + NUDGE_AFTER;
       this.core.watch(this.nudgeAt);
     }
@@ -87,6 +117,14 @@ export class Link {
       error = new Error(`${this.address}: ${why}`, { cause: error });
     }
     this.core.end(this, error, now);
+  }
+
+  /** Return what keeps the link from opening. */
+  timeout(): Error {
+    let why = "the connection was not established in time";
+    if (this.resolving) why = "the DNS look-up has not finished in time";
+    if (this.connected) why = "the server sends no greeting: it is stuck, requires TLS, or is no Ticketing server";
+    return new Error(`${this.address}: ${why}`);
   }
 
   /** Return what is to be sent now. */
@@ -106,8 +144,7 @@ export class Link {
   /** Take these calls. From here on, a byte of them may have left (§2.5). */
   send(calls: Iterable<Call>, now: number): void {
     for (const call of calls) {
-      call.link = this;
-      if (call.lease) {
+      if (call.kind === "acquire") {
         // The wait is rounded up at the last moment (§2.3).
         const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / SECOND);
         call.since = now;
@@ -130,7 +167,7 @@ export class Link {
         const calls = this.releases.get(call.id + call.key);
         if (calls) calls.push(call);
         else this.releases.set(call.id + call.key, [call]);
-        if (call.seconds === undefined) {
+        if (!isExtension(call)) {
           this.out += codec.releaseFrame(call.id, call.key);
         } else {
           call.since = now;
@@ -156,9 +193,7 @@ export class Link {
       return;
     }
     if (this.deadline <= now) {
-      const silent = "the server sends no greeting: it is stuck, requires TLS, or is no Ticketing server";
-      const why = this.connected ? silent : "the connection was not established in time";
-      this.core.end(this, new Error(`${this.address}: ${why}`), now);
+      this.core.end(this, this.timeout(), now);
       return;
     }
     if (this.nudgeAt <= now) {
@@ -253,7 +288,7 @@ export class Link {
     if (!probe) return;
     this.probes.delete(key);
     for (const call of probe.calls) {
-      if (call.link !== this) continue; // it was granted before
+      if (!this.acquires.has(call.id)) continue; // it was granted before
       call.since = probe.sent;
       call.probeAt = probe.sent + this.probeInterval(call.lease);
       this.core.watch(call.probeAt);
@@ -293,14 +328,14 @@ export class Link {
     const end = data.indexOf("\n");
     if (end < 0 && data.length < 256) return 0;
     const { required, nonce } = codec.parseGreeting(data.slice(0, Math.max(end, 0)));
-    const { secret } = this.core;
-    if (required && secret.length === 0) {
+    const [secret] = this.core.secrets;
+    if (required && !secret) {
       throw new codec.MalformedError("the server requires a secret and the client has none");
     }
-    if (secret.length > 0 && !required) {
+    if (secret && !required) {
       throw new codec.MalformedError("the client has a secret and the server has none");
     }
-    if (required) this.write(`${codec.digest(secret, nonce)}\n`);
+    if (secret) this.write(`${codec.digest(secret, nonce)}\n`);
     this.open = true;
     this.nudgeAt = Infinity;
     return end + 1;
@@ -336,13 +371,14 @@ export class Link {
   private refused(reason: string, now: number): void {
     const text = `${this.address}: the server says ${JSON.stringify(reason)}`;
     if (reason === "auth_failed") {
+      this.core.secrets.reverse();
       this.core.end(this, new HandshakeError(`${text}: the secret is wrong`), now, { unexecuted: true });
       return;
     }
     if (reason === "bad_op") {
       for (const [id, calls] of this.releases) {
-        const extensions = calls.filter((call) => call.seconds !== undefined);
-        const others = calls.filter((call) => call.seconds === undefined);
+        const extensions = calls.filter((call) => isExtension(call));
+        const others = calls.filter((call) => !isExtension(call));
         this.releases.set(id, others);
         if (extensions.length > 0) this.core.stopExtending();
         for (const call of extensions) {
@@ -385,16 +421,17 @@ export class Link {
     const question = codec.NO_TOKEN + reply.text; // for MAX_HOLD
     const calls = this.releases.get(reply.token + reply.text) ?? this.releases.get(question) ?? [];
     // K answers only extensions, and R only releases.
-    const at = calls.findIndex((call) => reply.op === "N" || (reply.op === "K") === (call.seconds !== undefined));
+    const at = calls.findIndex((call) => reply.op === "N" || (reply.op === "K") === isExtension(call));
     const call = calls[at];
     if (!call) return;
     calls.splice(at, 1);
     if (calls.length === 0) this.releases.delete(call.id + call.key);
     this.prove();
     call.token = reply.token;
-    if (reply.op !== "N" || (call.resent && now < call.ends)) {
-      this.core.settle(call); // with N, an earlier one has released it (§3.2)
-    } else if (call.seconds !== undefined && now + call.seconds * SECOND > call.limit) {
+    call.confirmed = reply.op !== "N";
+    if (call.confirmed || (call.resent && now < call.ends)) {
+      this.core.settle(call); // with N, an earlier one has probably released it (§3.2)
+    } else if (call.kind === "extend" && now + call.seconds * SECOND > call.limit) {
       // The key may be held (§5.3).
       const shorter = call.seconds - 1 - Math.floor((now - call.since) / SECOND);
       if (!call.extends && shorter > 0) {

@@ -1,7 +1,7 @@
 import type { ConnectionOptions } from "node:tls";
 
 export interface ClientOptions {
-  /** The server's secret. */
+  /** The server's secret, or the contents of its secret file. */
   secret?: string | Uint8Array | undefined;
   /**
    * True, or options of `node:tls` such as `ca` for an authority of your own. If a certificate or a key cannot be read,
@@ -34,7 +34,8 @@ export interface LockOptions {
 export interface WorkOptions extends LockOptions {
   /**
    * For work that is to be done once in total although clocks differ: when the work has succeeded, the key stays locked
-   * until so long after its grant. When the work fails, the key is released at once.
+   * until so long after its grant. When the work fails, the key is released at once. The default wait is a
+   * third of it then, 30 s at most.
    */
   keepMs?: number | undefined;
 }
@@ -42,6 +43,6 @@ export interface WorkOptions extends LockOptions {
 export interface LeadOptions {
   /** How long there may be no leader after one has died. Without the server's MAX_HOLD, also how long each lead lasts. */
   leaseMs?: number | undefined;
-  /** Ends the candidacy. */
+  /** Ends the candidacy. A leader resigns: its ticket ends, and the key is released when the work returns. */
   signal?: AbortSignal | undefined;
 }

@@ -1,5 +1,5 @@
 /** Connects the core to sockets, timers and promises. */
-import { connect as connectTcp, type Socket } from "node:net";
+import { connect as connectTcp, isIP, type LookupFunction, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
 
 import { now } from "./clock.js";
@@ -7,6 +7,7 @@ import type { Core } from "./core.js";
 import { HandshakeError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
 import type { Link } from "./link.js";
+import { Resolver } from "./resolver.js";
 import type { Call } from "./state.js";
 
 export class Runner {
@@ -25,7 +26,8 @@ export class Runner {
 
   constructor(
     private readonly core: Core,
-    private readonly tls: ConnectionOptions | undefined,
+    readonly tls: ConnectionOptions | undefined,
+    readonly resolver = new Resolver(),
   ) {}
 
   /** Wait for the outcome of a call, and reject with its error. An aborted signal ends the waiting. */
@@ -143,11 +145,17 @@ export class Runner {
 
   private dial(link: Link): void {
     const { tls } = this;
-    const options = {
-      ...parseAddress(link.address)!,
-      noDelay: true,
-      keepAlive: true, // finds a dead peer
-      keepAliveInitialDelay: 15_000,
+    const { host, port } = parseAddress(link.address)!;
+    const lookup: LookupFunction = (name, options, done) => {
+      link.resolving = true;
+      this.resolver.lookUp(name, options).then(
+        (found) => {
+          link.resolving = false;
+          if (options.all) done(null, found);
+          else done(null, found[0]!.address, found[0]!.family);
+        },
+        (error: Error) => done(error, []),
+      );
     };
     const connected = () => {
       link.begin(now());
@@ -157,7 +165,12 @@ export class Runner {
       link.lost(tls && error ? tlsError(link.address, error) : error, now());
       this.turn();
     };
-    const socket = tls ? connectTls({ ...tls, ...options }, connected) : connectTcp(options, connected);
+    const servername = tls?.servername ?? (isIP(host) ? undefined : host);
+    const socket = tls
+      ? connectTls({ lookup, ...tls, servername, host, port }, connected)
+      : connectTcp({ lookup, host, port }, connected);
+    // As options, tls.connect ignores these. Keep-alive finds a dead peer.
+    socket.once("connect", () => socket.setNoDelay(true).setKeepAlive(true, 15_000));
     this.sockets.set(link, socket);
     socket.on("data", (data: Buffer) => {
       link.received(data.toString("latin1"), now());
@@ -174,7 +187,7 @@ export class Runner {
 
 /** Tell what TLS objects to, which only other settings cure, from a network that fails. */
 function tlsError(address: string, error: NodeJS.ErrnoException): Error {
-  if (error.syscall || error.code === "ECONNRESET" || error instanceof AggregateError) return error;
+  if (error.syscall || error.code === "ECONNRESET" || error.name === "AggregateError") return error;
   const plain = error.code === "ERR_SSL_WRONG_VERSION_NUMBER";
   return new HandshakeError(`${address}: ${plain ? "the server does not speak TLS" : `TLS: ${error.message}`}`);
 }

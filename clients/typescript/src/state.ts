@@ -1,17 +1,22 @@
 /** What the core knows of calls and grants. */
 import type { TicketingError } from "./errors.js";
-import type { Link } from "./link.js";
 
 export const SECOND = 1000;
 /** An acquire with wait 0 has this to reach a server, and for its answer (§2.4). */
 export const IMMEDIATE_LIMIT = 5 * SECOND;
 
+export type Kind =
+  | "acquire"
+  | "release"
+  | "compensation" // releases a grant that no caller got
+  | "extend"
+  | "maxHold" // asks for that setting, and changes nothing at the server
+  | "group"; // is never sent: it waits for other calls
+
 /** An acquire, a release or an extension on its way. */
 export class Call {
   /** Tells the caller the outcome. Undefined: no caller waits. */
   waiter: (() => void) | undefined;
-  /** Set while it is sent. */
-  link: Link | undefined;
   /** Sent: when to stop waiting for the answer, or to send it again. */
   overdue = 0;
   settled = false;
@@ -19,6 +24,8 @@ export class Call {
   error: TicketingError | undefined;
 
   // Of an acquire:
+  /** Seconds. */
+  lease = 0;
   /** Wait 0. */
   immediate = false;
   /** Overdue was put off once. */
@@ -36,28 +43,22 @@ export class Call {
   /** An earlier one may have been executed. */
   resent = false;
   repeats = 0;
-  /** It releases a grant that no caller got. */
-  compensates = false;
+  /** The server has said that this request succeeded. */
+  confirmed = false;
   /** Of an extension. Its since is when it was sent. */
-  seconds: number | undefined;
+  seconds = 0;
   /** Of an extension: the server refuses a lease that ends later, because of MAX_HOLD. */
   limit = 0;
   /** In the background. */
   extends: Lease | undefined;
 
   constructor(
+    readonly kind: Kind,
     /** Owner of an acquire, token of the others. */
     readonly id: string,
     readonly key: string,
-    /** Seconds; 0: not an acquire. */
-    readonly lease: number,
     readonly deadline: number,
   ) {}
-
-  /** Whether it is the question for MAX_HOLD, which changes nothing at the server. */
-  get asksMaxHold(): boolean {
-    return this.seconds === 0;
-  }
 }
 
 /** A grant that a caller has. */

@@ -8,7 +8,7 @@ import type { Lease } from "./state.js";
 /** What a ticket needs of its client. */
 export interface Releaser {
   maxHoldMs(): Promise<number>;
-  sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<void>;
+  sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<boolean>;
   forget(lease: Lease): void;
   keepLocked(lease: Lease, ms: number, maxHoldMs: number): Promise<void>;
 }
@@ -35,6 +35,7 @@ export class Ticket implements AsyncDisposable {
   private released: Promise<void> | undefined;
   private resent = false;
   private kept = false;
+  private confirmed = false;
   private expiry: AbortController | undefined;
 
   // Not shown when the ticket is printed: the client knows the secret.
@@ -67,7 +68,7 @@ export class Ticket implements AsyncDisposable {
    * It is right in the first statement after a pause, also when the process was stopped or the machine suspended.
    */
   get held(): boolean {
-    return !this.released && !this.resent && !this.kept && now() < this.#lease.ends;
+    return !this.released && !this.resent && !this.kept && !this.expiry?.signal.aborted && now() < this.#lease.ends;
   }
 
   /** Is aborted when the lease ends, with a `LeaseExpiredError` as the reason. Pass it on to what you call. */
@@ -104,7 +105,11 @@ export class Ticket implements AsyncDisposable {
     const { key, token, ends } = this.#lease;
     this.#client.forget(this.#lease);
     try {
-      await this.#client.sendRelease(key, token, ends, this.resent);
+      this.confirmed = await this.#client.sendRelease(key, token, ends, this.resent);
+      if (!this.confirmed) {
+        const why = "a reply was lost, or the server lost the lock";
+        process.emitWarning(`the release of ${JSON.stringify(this.key)} is not confirmed: ${why}`, "TicketingWarning");
+      }
     } catch (error) {
       if (error instanceof IndeterminateError) {
         this.resent = true; // and the next call sends another one
@@ -112,6 +117,23 @@ export class Ticket implements AsyncDisposable {
       }
       throw error;
     }
+  }
+
+  /**
+   * Whether the server has said that the ticket held the key until its release.
+   *
+   * It is false after a successful release that had to be sent again and found the key gone: either the first one was
+   * executed, or the server lost the lock in a restart.
+   */
+  get releaseConfirmed(): boolean {
+    return this.confirmed;
+  }
+
+  /** @internal Tell the work to stop, and extend the lease no more. */
+  resign(reason: unknown): void {
+    this.#client.forget(this.#lease);
+    this.expiry ??= new AbortController();
+    this.expiry.abort(reason);
   }
 
   /** @internal Whether the key was released, or left locked by `keep`. */
@@ -140,4 +162,19 @@ export class Ticket implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return releaseAfterWork(this.key, this.kept ? Promise.resolve() : this.release());
   }
+}
+
+/** The tickets of several keys, sorted by key. */
+export interface Tickets extends ReadonlyArray<Ticket> {
+  /** Return the ticket of a key. It throws a `RangeError` if there is none. */
+  get(key: string): Ticket;
+}
+
+export function byKey(tickets: readonly Ticket[]): Tickets {
+  const get = (key: string): Ticket => {
+    const ticket = tickets.find((one) => one.key === key);
+    if (!ticket) throw new RangeError(`no ticket has the key ${JSON.stringify(key)}`);
+    return ticket;
+  };
+  return Object.defineProperty(tickets, "get", { value: get }) as Tickets;
 }

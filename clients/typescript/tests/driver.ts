@@ -15,6 +15,7 @@ import {
   NotHeldError,
   type Ticket,
   WaitTimeoutError,
+  type WorkOptions,
 } from "../src/index.js";
 
 interface Request {
@@ -24,7 +25,9 @@ interface Request {
   secret?: string;
   ca?: string;
   key: string;
-  wait: number;
+  keys: string[];
+  keep?: number;
+  wait?: number;
   lease: number;
   budget: number;
   extend?: boolean;
@@ -36,6 +39,7 @@ interface Request {
 interface Report {
   result: string;
   reason?: string;
+  confirmed?: boolean;
   token?: string;
   message?: string;
 }
@@ -77,25 +81,31 @@ async function control(request: Request): Promise<Report> {
   return { result: "ok" };
 }
 
+function terms(request: Request): WorkOptions {
+  return {
+    waitMs: request.wait && request.wait * 1000,
+    leaseMs: request.lease * 1000,
+    budgetMs: request.budget * 1000,
+    keepMs: request.keep && request.keep * 1000,
+    extend: request.extend,
+  };
+}
+
 async function call(request: Request): Promise<Report> {
   const ticket = tickets.get(request.ticket ?? 0);
   switch (request.do) {
     case "acquire": {
       const cancel = new AbortController();
       cancels.set(request.id, cancel);
-      const granted = await client.acquire(request.key, {
-        waitMs: request.wait * 1000,
-        leaseMs: request.lease * 1000,
-        budgetMs: request.budget * 1000,
-        extend: request.extend,
-        signal: cancel.signal,
-      });
+      const granted = await client.acquire(request.key, { ...terms(request), signal: cancel.signal });
       tickets.set(request.id, granted);
       return { result: "granted", token: String(granted.token) };
     }
+    case "run":
+      return client.lockAll(request.keys, terms(request), () => ({ result: "ok" }));
     case "release":
       await (ticket ? ticket.release() : client.release(request.key, BigInt(request.token)));
-      return { result: "released" };
+      return { result: "released", confirmed: ticket?.releaseConfirmed ?? true };
     case "held":
       return { result: ticket?.held ? "held" : "not_held" };
   }

@@ -1,0 +1,62 @@
+/** Addresses, secret and TLS of a client, in the forms in which people save them. */
+import { type ConnectionOptions, createSecureContext } from "node:tls";
+
+import { parseAddress } from "./inputs.js";
+import type { ClientOptions } from "./options.js";
+
+const BOM = "\xef\xbb\xbf";
+
+export function readAddresses(given: string | readonly string[]): string[] {
+  const all = (typeof given === "string" ? [given] : [...(given ?? [])])
+    .flatMap((text) => String(text).split(","))
+    .map((address) => address.trim());
+  if (all.length === 0) throw new TypeError("no address: give at least one host:port");
+  for (const [i, address] of all.entries()) {
+    if (!parseAddress(address)) throw new TypeError(`address ${JSON.stringify(address)} is not host:port`);
+    if (all.indexOf(address) < i) throw new TypeError(`duplicate address ${JSON.stringify(address)}`);
+  }
+  return all;
+}
+
+/** Return the bytes of a text file as UTF-8 without a byte order mark, one character for each. */
+function decode(file: string | Uint8Array): string {
+  const data = Buffer.from(file);
+  let bytes = data.toString("latin1");
+  const marked = /^(\xff\xfe|\xfe\xff)/.test(bytes) && data.length % 2 === 0 && data.includes(0);
+  if (marked || /^(([^\0]\0){2,}|(\0[^\0]){2,})$/.test(bytes)) {
+    if (data[0] === (marked ? 0xfe : 0)) data.swap16();
+    bytes = Buffer.from(data.toString("utf16le")).toString("latin1");
+  }
+  return bytes.startsWith(BOM) ? bytes.slice(BOM.length) : bytes;
+}
+
+const isFile = (value: unknown): value is string | Uint8Array => typeof value === "string" || ArrayBuffer.isView(value);
+
+/** Return the spellings of a secret, or of the first one in the contents of a secret file. */
+export function readSecret(secret: ClientOptions["secret"]): Uint8Array[] {
+  if (!secret || secret.length === 0) return [];
+  if (!isFile(secret)) throw new TypeError(`secret is a ${typeof secret}, must be a string or a Uint8Array`);
+  const lines = decode(secret)
+    .split("\n")
+    .filter((line) => /[^ \t\r]/.test(line));
+  const first = lines.find((line) => lines.length === 1 || !/^[ \t]*#/.test(line))?.replace(/\r+$/, "");
+  if (!first) throw new TypeError("secret has only blank lines and comments");
+  // An older server takes the mark for a part of the secret.
+  const marked = Buffer.from(secret)
+    .toString("latin1")
+    .startsWith(BOM + first);
+  return (marked ? [first, BOM + first] : [first]).map((one) => Buffer.from(one, "latin1"));
+}
+
+function readPem<T>(value: T): T {
+  if (Array.isArray(value)) return value.map(readPem) as T;
+  return isFile(value) && value.length > 0 ? (`${decode(value).replaceAll(BOM, "")}\n` as T) : value;
+}
+
+/** It throws if a certificate or a key is wrong. Later, no caller could catch that. */
+export function readTls(tls: ClientOptions["tls"]): ConnectionOptions | undefined {
+  if (!tls) return undefined;
+  const options = typeof tls === "object" ? tls : {};
+  const files = { ca: readPem(options.ca), cert: readPem(options.cert), key: readPem(options.key) };
+  return { ...options, secureContext: options.secureContext ?? createSecureContext({ ...options, ...files }) };
+}

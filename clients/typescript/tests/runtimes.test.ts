@@ -1,0 +1,113 @@
+/** Blocked event loops, slow name servers, CommonJS, and settings as people write them. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import dns from "node:dns";
+import { once } from "node:events";
+import { type AddressInfo, Socket } from "node:net";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { createServer, TLSSocket } from "node:tls";
+
+import { Client } from "../src/index.js";
+import { readSecret } from "../src/settings.js";
+import { program, root, startServer } from "./server.js";
+
+const server = await startServer({ MAX_HOLD: "1h" });
+const client = new Client(server.address);
+
+after(async () => {
+  await client.close();
+  await server.stop();
+});
+
+test("work that blocks the event loop has one slot", async () => {
+  const other = new Client(server.address);
+  const held = await Promise.all([1, 2, 3, 4].map((i) => other.acquire(`pool/${i}`, { budgetMs: 0 })));
+  const working = client.lock("pool", { budgetMs: 0, slots: 4 }, (ticket) => {
+    const free = held.filter(({ key }) => key !== ticket.key);
+    for (const { key } of free) execFileSync(program, ["acquire", key, "--wait=10s", `--addr=${server.address}`]);
+    return free.length;
+  });
+  await sleep(300);
+  await Promise.allSettled(held.map((ticket) => ticket.release()));
+  assert.equal(await working, 3);
+  await other.close();
+});
+
+test("a leader resigns when its signal is aborted", async () => {
+  const stop = new AbortController();
+  const leading = client.lead("resigns", { signal: stop.signal }, (ticket) => {
+    stop.abort(new Error("shutdown"));
+    assert.equal(ticket.held, false);
+    ticket.signal.throwIfAborted();
+  });
+  await assert.rejects(leading, /shutdown/);
+  await client.lock("resigns", { budgetMs: 0, waitMs: 0 }, () => {});
+});
+
+test("a look-up may take longer than a connection", async (t) => {
+  t.mock.method(dns, "lookup", (host: string, _: unknown, done: (...args: unknown[]) => void) => {
+    if (host === "slow.test") setTimeout(done, 2200, null, [{ address: "127.0.0.1", family: 4 }]).unref();
+  });
+  const slow = new Client([server.address.replace("127.0.0.1", "slow.test"), "silent.test:1"]);
+  await assert.rejects(slow.acquire("dns", { budgetMs: 0, waitMs: 1000 }), /DNS/);
+  await slow.lock("dns", { budgetMs: 0 }, () => {});
+  await slow.close();
+});
+
+test("TLS names the server and sends without delay", async (t) => {
+  const noDelay = t.mock.method(Socket.prototype, "setNoDelay");
+  const names: string[] = [];
+  const listener = createServer({
+    SNICallback(name, done) {
+      names.push(name);
+      done(new Error("no certificate"));
+    },
+  });
+  await once(listener.listen(0, "127.0.0.1"), "listening");
+  const secure = new Client(`localhost:${(listener.address() as AddressInfo).port}`, { tls: true });
+  const refused = assert.rejects(secure.acquire("k", { budgetMs: 0 }));
+  await once(listener, "tlsClientError");
+  await Promise.all([secure.close(), refused, listener.close()]);
+  assert.equal(names[0], "localhost");
+  assert.ok(noDelay.mock.calls.some((call) => call.this instanceof TLSSocket && call.arguments[0]));
+});
+
+test("the package loads from CommonJS", () => {
+  const flags = ["--no-experimental-require-module"].filter((flag) => process.allowedNodeEnvironmentFlags.has(flag));
+  const script = `new (require("ticketing-client").Client)("${server.address}").lock("cjs", { budgetMs: 0 }, (t) => console.log(t.key))`;
+  const cwd = new URL("clients/typescript", root);
+  assert.equal(execFileSync(process.execPath, [...flags, "-e", script], { cwd, encoding: "utf8" }), "cjs\n");
+});
+
+test("wrong options are named", async () => {
+  for (const wrong of [
+    { keep: 10 },
+    { wait_ms: 0 },
+    { laeseMs: 1 },
+    { slot: 2 },
+    { extend: "no" },
+    { signal: {} },
+  ] as object[]) {
+    await assert.rejects(client.acquire("k", { budgetMs: 0, ...wrong }), new RegExp(Object.keys(wrong)[0]!));
+  }
+  const warning = once(process, "warning");
+  await client.lock("k", { budgetMs: 0, ...{ ttl: 5 } }, () => {});
+  assert.match(String(await warning), /unknown option ttl/);
+});
+
+test("tickets by key", () =>
+  client.lockAll(["to", "from"], { budgetMs: 0 }, (tickets) => {
+    assert.deepEqual(tickets, [tickets.get("from"), tickets.get("to")]);
+    assert.throws(() => tickets.get("other"), RangeError);
+  }));
+
+test("a secret file in any encoding", () => {
+  for (const mark of ["", "\ufeff"]) {
+    const text = `${mark}#\r\n# production\r\nhush\r\nold`;
+    for (const file of [text, Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]) {
+      assert.deepEqual(readSecret(file), [Buffer.from("hush")]);
+    }
+  }
+  assert.throws(() => readSecret("#\n# production\n"), /comments/);
+});
