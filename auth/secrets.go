@@ -11,7 +11,8 @@ import (
 // replaced by another while clients still use the first. They never change
 // once made and may be shared freely. A nil *Secrets accepts no digest.
 type Secrets struct {
-	all []Secret // at least one; none is empty
+	all    []Secret // at least one; none is empty
+	marked Secret   // accepted too, see First
 }
 
 // NewSecrets makes Secrets of copies of the given ones, byte for byte. None at
@@ -28,27 +29,6 @@ func NewSecrets(secrets ...[]byte) (*Secrets, error) {
 		s.all = append(s.all, bytes.Clone(secret))
 	}
 	return s, nil
-}
-
-// ParseSecrets reads the contents of a secret file: one secret a line, ended by
-// '\n' or the end of the file. Blank lines (nothing, or only spaces and tabs)
-// are ignored; otherwise every byte counts, spaces at either end too. A line
-// that ends in '\r' is an error, since a secret that ends in an invisible byte
-// is nearly always a file written on another system. So is a file without a
-// secret. Errors name a line by its number and never quote it.
-func ParseSecrets(file []byte) (*Secrets, error) {
-	var secrets [][]byte
-	number := 0
-	for line := range bytes.SplitSeq(file, []byte{'\n'}) {
-		number++
-		if bytes.HasSuffix(line, []byte{'\r'}) {
-			return nil, fmt.Errorf("auth: line %d of the secrets ends in a carriage return", number)
-		}
-		if len(bytes.Trim(line, " \t")) > 0 {
-			secrets = append(secrets, line)
-		}
-	}
-	return NewSecrets(secrets...)
 }
 
 // Len returns how many secrets there are.
@@ -75,6 +55,10 @@ func (s *Secrets) accept(text []byte, nonce [NonceSize]byte) bool {
 	right := 0
 	for _, secret := range s.all {
 		want := digest(secret, nonce)
+		right |= subtle.ConstantTimeCompare(text, want[:])
+	}
+	if s.marked != nil {
+		want := digest(s.marked, nonce)
 		right |= subtle.ConstantTimeCompare(text, want[:])
 	}
 	return right == 1

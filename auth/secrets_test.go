@@ -56,17 +56,21 @@ func TestParseSecrets(t *testing.T) {
 		{"blank lines", "\n\nhush\n\n \t \nquiet\n\n\n", []string{"hush", "quiet"}, ""},
 		{"spaces count", " hush\t\n", []string{" hush\t"}, ""},
 		{"any byte but newline", "a\x00b\xff\rc\u2028d\v\f\n", []string{"a\x00b\xff\rc\u2028d\v\f"}, ""},
-		{"no comments", "# hush\n", []string{"# hush"}, ""},
+		{"the only line is no comment", "# hush\n", []string{"# hush"}, ""},
+		{"comments", "#\n # production\nhush\n#quiet\n", []string{"hush"}, ""},
+		{"CRLF", "hush\r\n\r\nquiet\r", []string{"hush", "quiet"}, ""},
+		{"byte order mark", "\ufeffhush\n", []string{"hush"}, ""},
+		{"byte order mark, older client", "\ufeffhush\n", []string{"\ufeffhush"}, ""},
+		{"byte order mark and comment", "\ufeff#\nhush\n", []string{"hush"}, ""},
+		{"UTF-16LE", "\xff\xfeh\x00i\x00\r\x00\n\x00", []string{"hi"}, ""},
+		{"UTF-16BE", "\xfe\xff\x00h\x00i", []string{"hi"}, ""},
+		{"UTF-16 without a mark", "h\x00i\x00\n\x00", []string{"hi"}, ""},
 		{"the same twice", "hush\nhush\n", []string{"hush", "hush"}, ""},
 
 		{"nothing", "", nil, "no secret"},
 		{"only newlines", "\n\n", nil, "no secret"},
 		{"only blanks", " \n\t\n", nil, "no secret"},
-		{"carriage return", "hush\r\n", nil, "line 1"},
-		{"carriage return at the end of the file", "quiet\nhush\r", nil, "line 2"},
-		{"two carriage returns", "hush\r\r\n", nil, "line 1"},
-		{"carriage return on a blank line", "quiet\n\n\r\nhush\n", nil, "line 3"},
-		{"carriage return on the third line", "quiet\n\nhush\r\n", nil, "line 3"},
+		{"only comments", "#\n# hush\n", nil, "comment"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s, err := ParseSecrets([]byte(c.file))
@@ -87,7 +91,7 @@ func TestParseSecrets(t *testing.T) {
 					t.Errorf("%q is not accepted", secret)
 				}
 			}
-			if accepts(s, "") || accepts(s, c.file) && len(c.secrets) > 1 {
+			if accepts(s, "") || accepts(s, "#") || accepts(s, "\ufeff#") || accepts(s, c.file) && len(c.secrets) > 1 {
 				t.Error("something else is accepted")
 			}
 		})
@@ -121,41 +125,23 @@ func TestSecretsArePrintedNowhere(t *testing.T) {
 	}
 }
 
-// FuzzParseSecrets holds the parser against one that goes byte by byte.
+// FuzzParseSecrets checks that no line end, blank line or comment becomes a secret.
 func FuzzParseSecrets(f *testing.F) {
 	for _, file := range []string{"", "hush", "hush\nquiet\n", "\n \t\nhush\n", "hush\r\n", "\r", "a\rb\n"} {
 		f.Add([]byte(file))
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {
-		var want []string
-		line, blank, refused := "", true, false
-		for _, c := range append([]byte(nil), append(file, '\n')...) {
-			if c != '\n' {
-				line += string([]byte{c})
-				blank = blank && (c == ' ' || c == '\t')
-				continue
-			}
-			if line != "" && line[len(line)-1] == '\r' {
-				refused = true
-			}
-			if !blank {
-				want = append(want, line)
-			}
-			line, blank = "", true
-		}
 		s, err := ParseSecrets(file)
-		if (err != nil) != (refused || len(want) == 0) {
-			t.Fatalf("%q: %v", file, err)
-		}
 		if err != nil {
 			return
 		}
-		if s.Len() != len(want) {
-			t.Fatalf("%q: %d secrets, want %d", file, s.Len(), len(want))
-		}
-		for i, secret := range s.all {
-			if string(secret) != want[i] {
-				t.Fatalf("%q: secret %d is %q, want %q", file, i, secret, want[i])
+		text := string(DecodeText(file))
+		several := strings.Contains(strings.Trim(text, " \t\r\n"), "\n")
+		for _, one := range s.all {
+			secret := string(one)
+			if !strings.Contains("\n"+text, "\n"+secret) || strings.Contains(secret, "\n") || strings.HasSuffix(secret, "\r") ||
+				strings.Trim(secret, " \t") == "" || several && secret[0] == '#' {
+				t.Fatalf("%q has the secret %q", file, secret)
 			}
 		}
 	})

@@ -56,7 +56,7 @@ type namedHosts struct {
 func (n *namedHosts) Decode(ctx *kong.DecodeContext) error {
 	return setting.Decode(ctx, func(given, _ string) bool {
 		name, hosts, ok := strings.Cut(given, "=")
-		n.name, n.hosts = name, strings.Split(hosts, ",")
+		n.name, n.hosts = name, setting.List(hosts)
 		return ok && setting.NodeName(name).Valid() && !slices.ContainsFunc(n.hosts, func(host string) bool { return !validHost(host) })
 	})
 }

@@ -27,7 +27,8 @@ func TestSettingsThatAreReported(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir() + "/secrets"
 	writeFile(t, path, "one\ntw")
-	failsToStart(t, command(nil, "--auth-secret-file="+path), exitSetting)
+	unterminated := start(t, nil, "--auth-secret-file="+path)
+	servertest.StartJob(t, servertest.ClientCommand(unterminated, []string{"AUTH_SECRET=# old\r\ntw\r\n"}, "acquire", "k")).Exits(exitDone)
 	writeFile(t, path, "one\ntwo\n")
 	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)

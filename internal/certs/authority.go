@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"os"
 	"time"
 )
 
@@ -35,7 +36,15 @@ func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, 
 
 // loadAuthority reads an authority that was made before.
 func loadAuthority(crt, key string) (*Authority, error) {
-	pair, err := tls.LoadX509KeyPair(crt, key)
+	var files [2][]byte
+	for i, path := range []string{crt, key} {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
+		}
+		files[i] = CleanPEM(data)
+	}
+	pair, err := tls.X509KeyPair(files[0], files[1])
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
 	}

@@ -2,12 +2,11 @@
 // admin tokens, and the certificates and keys of TLS.
 //
 // It owns the limits of their files. Its errors name the setting and never contain a
-// secret. It keeps nothing: when a server reloads, the files are read again.
+// secret. It keeps no secret: when a server reloads, the files are read again.
 // Commands and package internal/node call it.
 package credentials
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -28,7 +27,8 @@ type Secrets struct {
 	Value               setting.Secret
 	File                setting.Text
 	ValueName, FileName string // how errors call them
-	WholeFile           bool   // the last line must end with a newline: without it, the file may be incomplete
+
+	terminated bool // the file ended with a newline when it was last read
 }
 
 // Load returns the secrets there are now, or nil without an error when none are
@@ -41,8 +41,7 @@ func (s *Secrets) Load() (*auth.Secrets, error) {
 	case s.Value.Given:
 		return s.fromValue()
 	case s.File.Given:
-		secrets, _, err := s.fromFile()
-		return secrets, err
+		return s.fromFile()
 	}
 	return nil, nil
 }
@@ -51,45 +50,37 @@ func (s *Secrets) Load() (*auth.Secrets, error) {
 // secret is being replaced, all nodes know the first one. Without either setting, First
 // returns nil and no error.
 func (s *Secrets) First() (auth.Secret, error) {
-	if s.Value.Given || !s.File.Given {
-		secrets, err := s.Load()
-		if secrets == nil || err != nil {
-			return nil, err
-		}
-		return []byte(s.Value.Value), nil
-	}
-	_, data, err := s.fromFile()
-	for line := range bytes.SplitSeq(data, []byte{'\n'}) {
-		if len(bytes.Trim(line, " \t")) > 0 { // not blank, as auth.ParseSecrets sees it
-			return line, nil
-		}
-	}
-	return nil, err
+	secrets, err := s.Load()
+	first, _ := secrets.First()
+	return first, err
 }
 
+// fromValue reads the value like a file, so that one Kubernetes Secret serves as either.
 func (s *Secrets) fromValue() (*auth.Secrets, error) {
-	switch {
-	case strings.Trim(s.Value.Value, " \t") == "": // blank, as a line of a file
+	if strings.Trim(s.Value.Value, " \t\r\n") == "" {
 		return nil, &setting.Error{Name: s.ValueName, Problem: "is empty: allowed is a secret, or leave it unset"}
-	case strings.ContainsAny(s.Value.Value, "\r\n"):
-		return nil, &setting.Error{Name: s.ValueName, Problem: "has a line end in it: allowed is one secret; for several, use AUTH_SECRET_FILE"}
 	}
-	return auth.NewSecrets([]byte(s.Value.Value))
+	secrets, err := auth.ParseSecrets([]byte(s.Value.Value))
+	if err != nil {
+		return nil, &setting.Error{Name: s.ValueName, Problem: "is invalid: " + err.Error()}
+	}
+	return secrets, nil
 }
 
-// fromFile returns the secrets of the file, and its text.
-func (s *Secrets) fromFile() (*auth.Secrets, []byte, error) {
+func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 	data, err := readSmall(s.File.Value, MaxSecretFile)
-	if err == nil && s.WholeFile && len(data) > 0 && !bytes.HasSuffix(data, []byte{'\n'}) {
-		err = errors.New("the last line does not end with a newline, so the file may be incomplete")
+	terminated := strings.HasSuffix(string(auth.DecodeText(data)), "\n")
+	if err == nil && s.terminated && !terminated {
+		err = errors.New("it no longer ends with a newline, so it may be incomplete")
 	}
 	if err == nil {
-		var secrets *auth.Secrets
-		if secrets, err = auth.ParseSecrets(data); err == nil {
-			return secrets, data, nil
-		}
+		secrets, err = auth.ParseSecrets(data)
 	}
-	return nil, nil, setting.Refuse(s.FileName, s.File.Value, err.Error()+"; allowed is a file of secrets, one a line")
+	if err != nil {
+		return nil, setting.Refuse(s.FileName, s.File.Value, err.Error()+"; allowed is a file of secrets, one a line")
+	}
+	s.terminated = terminated
+	return secrets, nil
 }
 
 // ReadableByAll reports whether every user of the machine can read the file of secrets.

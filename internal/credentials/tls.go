@@ -3,8 +3,10 @@ package credentials
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 
+	"ticketing.example/internal/certs"
 	"ticketing.example/internal/setting"
 )
 
@@ -97,6 +99,11 @@ func (n *NodeTLS) Check() error {
 		return nil
 	}
 	cert := pemFile{nodeCert, n.Cert.Value}
+	for _, file := range []pemFile{cert, {nodeKey, n.Key.Value}, {nodeCA, n.CA.Value}} { // the Raft transport reads them itself
+		if data, err := readSmall(file.path, maxPEM); err == nil && countBlocks(data) != countBlocks(certs.CleanPEM(data)) {
+			return file.bad(errors.New("it has a byte order mark, is UTF-16, or lacks a newline between two blocks"), "plain PEM")
+		}
+	}
 	pair, err := loadPair(cert, pemFile{nodeKey, n.Key.Value})
 	if err != nil {
 		return err
@@ -124,6 +131,13 @@ func (n *NodeTLS) Check() error {
 	return nil
 }
 
+func countBlocks(data []byte) (n int) {
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		n++
+	}
+	return n
+}
+
 // apart is the error for one of two settings that need each other.
 func apart(one, other string) error {
 	return &setting.Error{Name: one + " and " + other, Problem: "belong together: one of them is missing"}
@@ -141,7 +155,7 @@ func (f pemFile) read() ([]byte, error) {
 	if err != nil {
 		return nil, f.bad(err, "a file in PEM")
 	}
-	return data, nil
+	return certs.CleanPEM(data), nil
 }
 
 func (f pemFile) bad(err error, allowed string) error {

@@ -11,6 +11,7 @@ package setting
 
 import (
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -67,12 +68,22 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	}
 	token, err := ctx.Scan.PopValue(ctx.Value.Name)
 	given := fmt.Sprint(token.Value)
-	if err == nil && parse(given, allowed) {
+	text := clean(given)
+	if ctx.Value.Target.Type() == reflect.TypeFor[Secret]() {
+		text = given
+	}
+	// A directory of the literal name may hold data from an earlier start.
+	if ctx.Value.Tag.PlaceHolder == "DIR" && (text != given || strings.HasPrefix(text, "~/")) {
+		return Refuse(nameOf(ctx.Value), given, "the quotes, white space or ~ would be part of the directory's name: remove them, or write ./NAME/ if they are meant")
+	}
+	if err == nil && parse(text, allowed) {
 		return nil
 	}
 	problem := "allowed is " + allowed
 	if _, isNumber := strconv.ParseFloat(given, 64); isNumber == nil && isDurations(allowed) {
 		problem = "the unit is missing, as in " + given + "s; " + problem
+	} else if _, err := parseDuration(text); err != nil && isDurations(allowed) {
+		problem += "; the units are ms, s, m, h, d and w"
 	}
 	return Refuse(nameOf(ctx.Value), given, problem)
 }

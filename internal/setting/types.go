@@ -30,7 +30,7 @@ type Span time.Duration
 func (s *Span) Decode(ctx *kong.DecodeContext) error {
 	return Decode(ctx, func(given, allowed string) bool {
 		low, high := Bounds(allowed, time.ParseDuration)
-		d, err := time.ParseDuration(given)
+		d, err := parseDuration(given)
 		*s = Span(d)
 		return err == nil && low <= d && d <= high
 	})
@@ -44,7 +44,7 @@ type Seconds time.Duration
 func (s *Seconds) Decode(ctx *kong.DecodeContext) error {
 	return Decode(ctx, func(given, allowed string) bool {
 		low, high := Bounds(allowed, time.ParseDuration)
-		d, err := time.ParseDuration(given)
+		d, err := parseDuration(given)
 		if err != nil || d < 0 || d > high {
 			return false
 		}
@@ -149,7 +149,7 @@ func (h HostPort) Connectable() bool {
 type Servers string
 
 // List returns the addresses.
-func (s Servers) List() []string { return strings.Split(string(s), ",") }
+func (s Servers) List() []string { return List(string(s)) }
 
 // Decode implements kong.MapperValue.
 func (s *Servers) Decode(ctx *kong.DecodeContext) error {
@@ -159,7 +159,7 @@ func (s *Servers) Decode(ctx *kong.DecodeContext) error {
 		for i, addr := range all {
 			host, port, err := net.SplitHostPort(addr)
 			n, err2 := strconv.ParseUint(port, 10, 16)
-			if err != nil || err2 != nil || n == 0 || host == "" || slices.Contains(all[:i], addr) {
+			if err != nil || err2 != nil || n == 0 || host == "" || strings.ContainsAny(host, " \t\"'/;") || slices.Contains(all[:i], addr) {
 				return false
 			}
 		}

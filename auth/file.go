@@ -1,0 +1,66 @@
+package auth
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"unicode/utf16"
+)
+
+const byteOrderMark = "\ufeff"
+
+// DecodeText returns the contents of a credential file as UTF-8 without a byte order
+// mark. It converts UTF-16, and leaves all other bytes as they are.
+func DecodeText(file []byte) []byte {
+	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
+		if len(file) < 4 || len(file)%2 != 0 || !slices.Contains(file, 0) {
+			break
+		}
+		units := make([]uint16, len(file)/2)
+		for i := range units {
+			units[i] = order.Uint16(file[2*i:])
+		}
+		if units[0] == 0xfeff || slices.Min(units) > 0 && slices.Max(units) < 0x100 {
+			file = []byte(string(utf16.Decode(units)))
+			break
+		}
+	}
+	return bytes.TrimPrefix(file, []byte(byteOrderMark))
+}
+
+// ParseSecrets reads the contents of a secret file: one secret per line. It ignores blank
+// lines, and comments, which start with '#'. The only line of a file is never a comment.
+// Spaces are part of a secret; CRLF and a byte order mark are not. A file without a secret
+// is an error. Errors never quote the file.
+func ParseSecrets(file []byte) (*Secrets, error) {
+	var lines [][]byte
+	for line := range bytes.SplitSeq(DecodeText(file), []byte{'\n'}) {
+		if len(bytes.Trim(line, " \t\r")) > 0 {
+			lines = append(lines, bytes.TrimRight(line, "\r"))
+		}
+	}
+	if len(lines) > 1 {
+		lines = slices.DeleteFunc(lines, func(line []byte) bool { return bytes.TrimLeft(line, " \t")[0] == '#' })
+		if len(lines) == 0 {
+			return nil, errors.New("auth: no secret: every line starts with # and is a comment")
+		}
+	}
+	s, err := NewSecrets(lines...)
+	if err != nil {
+		return nil, err
+	}
+	if marked := append([]byte(byteOrderMark), lines[0]...); bytes.HasPrefix(file, marked) {
+		s.marked = marked
+	}
+	return s, nil
+}
+
+// First returns the secret that a client uses. If it follows a byte order mark, marked is
+// the two together, which older releases take for the secret; otherwise nil.
+func (s *Secrets) First() (secret, marked Secret) {
+	if s.Len() == 0 {
+		return nil, nil
+	}
+	return bytes.Clone(s.all[0]), bytes.Clone(s.marked)
+}

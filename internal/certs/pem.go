@@ -1,0 +1,15 @@
+package certs
+
+import (
+	"strings"
+
+	"ticketing.example/auth"
+)
+
+// joints repairs files that were concatenated with byte order marks, or without final newlines.
+var joints = strings.NewReplacer("\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
+
+// CleanPEM returns a PEM file in the form that encoding/pem reads, which skips other blocks silently.
+func CleanPEM(file []byte) []byte {
+	return []byte(joints.Replace(string(auth.DecodeText(file))) + "\n")
+}
