@@ -38,6 +38,9 @@ func (c *Client) deadline(t terms) instant {
 func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
 	c.pending.Add(1) // Close waits: a grant that is not handed out has to be released
 	defer c.endPending()
+	if t.keep > 0 && t.wait >= t.keep {
+		c.log.Warn("ticketing: Wait is not less than Keep: a waiting caller will do the work again", "key", key)
+	}
 	if t.slots > 0 {
 		return c.acquireSlot(ctx, key, t, minWorkBudget, deadline)
 	}

@@ -51,6 +51,7 @@ const (
 	verdictBusy                  // B
 	verdictReleased              // R
 	verdictNotHeld               // N
+	verdictUnconfirmed           // N to a repeated release, within the lease
 	verdictExtended              // K
 	verdictUnsent                // the deadline came first: certainly unsent; cause when there was no session
 	verdictUnavailable           // every server refuses this client: certainly not executed; cause is set

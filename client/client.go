@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"ticketing.example/auth"
 )
 
 // Client is a connection to one Ticketing server or cluster, to be shared by
@@ -20,6 +22,9 @@ type Client struct {
 	suspensionSeen atomic.Int64 // suspendedTime when that was noticed
 	suspensionMu   sync.Mutex   // held to change the two
 	wallAhead      atomic.Int64 // by how much the wall clock was ahead of the monotonic one when that was looked at
+
+	secrets  []auth.Secret // see readSecret
+	spelling atomic.Int32  // which of them the next session uses
 
 	owner atomic.Uint64 // the last owner given out (§2.2)
 	calls sync.Pool     // of *call; per client, so that a synctest bubble keeps its own
@@ -81,6 +86,12 @@ func New(cfg Config) (*Client, error) {
 		all:      make(map[*session]struct{}),
 		dial:     make(chan struct{}, 1),
 		isClosed: make(chan struct{}),
+	}
+	if c.secrets, err = readSecret(cfg.Secret); err != nil {
+		return nil, err
+	}
+	if cfg.DialContext == nil {
+		c.cfg.DialContext = newDialer(c).dial
 	}
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)

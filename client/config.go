@@ -10,7 +10,9 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"time"
+	"strings"
+
+	"ticketing.example/auth"
 )
 
 // Config says how to reach a server. Only Addrs is required. New copies it.
@@ -18,7 +20,8 @@ type Config struct {
 	// Addrs are the servers, each host:port; at least one. Of several (a
 	// cluster) the client uses the one that leads.
 	Addrs []string
-	// Secret is the server's secret (protocol §8). Empty: the server has none.
+	// Secret is the server's secret (protocol §8), or the contents of its secret file.
+	// Empty: the server has none.
 	Secret []byte
 	// TLS wraps the connections. Nil: plaintext. An empty ServerName is filled
 	// in from the address.
@@ -42,8 +45,10 @@ func (cfg Config) validate() (Config, error) {
 	if len(cfg.Addrs) == 0 {
 		return cfg, errors.New("ticketing: Config.Addrs is empty")
 	}
-	cfg.Addrs = slices.Clone(cfg.Addrs)
+	cfg.Addrs = strings.Split(strings.Join(cfg.Addrs, ","), ",")
 	for i, addr := range cfg.Addrs {
+		addr = strings.TrimSpace(addr)
+		cfg.Addrs[i] = addr
 		if err := checkAddr(addr); err != nil {
 			return cfg, fmt.Errorf("ticketing: Config.Addrs: %w", err)
 		}
@@ -62,19 +67,32 @@ func (cfg Config) validate() (Config, error) {
 		cfg.TLS = cfg.TLS.Clone()
 		cfg.TLS.DynamicRecordSizingDisabled = true // one record, one system call for a batch
 	}
-	if cfg.DialContext == nil {
-		cfg.DialContext = (&net.Dialer{
-			// Under 30 s for a peer that is gone without a word.
-			KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3},
-		}).DialContext
-	}
 	return cfg, nil
+}
+
+// readSecret returns the spellings of Config.Secret that a server may know: one or two.
+func readSecret(given []byte) ([]auth.Secret, error) {
+	if len(given) == 0 {
+		return []auth.Secret{given}, nil
+	}
+	secrets, err := auth.ParseSecrets(given)
+	if err != nil {
+		return nil, fmt.Errorf("ticketing: Config.Secret: %w", err)
+	}
+	first, other := secrets.First()
+	if other == nil && !bytes.Equal(first, given) {
+		other = given // an embedded server takes any bytes for a secret
+	}
+	if other == nil {
+		return []auth.Secret{first}, nil
+	}
+	return []auth.Secret{first, other}, nil
 }
 
 // checkAddr accepts host:port with a numeric port.
 func checkAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
+	if err != nil || strings.ContainsAny(host, " \t\"'/;") {
 		return fmt.Errorf("%q is not host:port", addr)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {

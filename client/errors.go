@@ -55,6 +55,9 @@ var (
 	// server said so (T); certainly not executed when the attempt was never
 	// sent.
 	ErrTimeout = errors.New("the wait ended without a grant")
+	// ErrHeld: the server says that another client held the key for the whole wait (T).
+	// It is an ErrTimeout too, but unlike that never matches an outage. Class: not granted.
+	ErrHeld = errors.New("another client holds the key")
 	// ErrBusy: a queue or a capacity of the server is full (B). Class: not
 	// granted.
 	ErrBusy = errors.New("a limit of the server is reached")
@@ -138,11 +141,11 @@ func (e *CallError) Unwrap() []error {
 	return []error{e.Err, e.Cause}
 }
 
-// Is matches the class: ErrNotGranted, ErrNotExecuted or ErrIndeterminate.
+// Is matches ErrHeld, and the class: ErrNotGranted, ErrNotExecuted or ErrIndeterminate.
 func (e *CallError) Is(target error) bool {
 	switch e.Class {
 	case ClassNotGranted:
-		return target == ErrNotGranted
+		return target == ErrNotGranted || target == ErrHeld && e.Err == ErrTimeout
 	case ClassNotExecuted:
 		return target == ErrNotExecuted
 	case ClassIndeterminate:

@@ -132,3 +132,18 @@ func TestClient_4_ErrorsSayTheirClass(t *testing.T) {
 		}
 	}
 }
+
+func TestErrHeldIsNoOutage(t *testing.T) {
+	bubble(t, nil, func(r *rig) {
+		all, err := r.c.AcquireAll(r.ctx, []string{"to", "from"}, 0)
+		if err != nil || all.Get("to") != all[1] || all.Get("other") != nil {
+			r.Fatal(all, err)
+		}
+		wantError(r, r.acquire(r.ctx, "to", client.Wait(0)).err, client.ErrHeld, client.ClassNotGranted)
+		r.srv.Close()
+		r.at(sec)
+		if err := r.acquire(r.ctx, "to").err; errors.Is(err, client.ErrHeld) || !errors.Is(err, client.ErrTimeout) {
+			r.Error(err)
+		}
+	})
+}

@@ -11,11 +11,7 @@ var contextBackground = context.Background()
 
 // Dial opens a connection as a client does without Config.DialContext.
 func Dial(ctx context.Context, addr string) (net.Conn, error) {
-	cfg, err := Config{Addrs: []string{addr}}.validate()
-	if err != nil {
-		return nil, err
-	}
-	return cfg.DialContext(ctx, "tcp", addr)
+	return newDialer(nil).dial(ctx, "tcp", addr)
 }
 
 // SetLastOwner makes last the last owner given out.

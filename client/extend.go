@@ -117,7 +117,7 @@ func (c *Client) askMaxHold(ctx context.Context, addr string) (most time.Duratio
 		case r.Op == codec.OpError && string(r.Text) == codec.ReasonBadOp.String():
 			return 0, "", nil
 		case r.Op == codec.OpError:
-			return 0, next, &ServerError{Reason: string(r.Text)}
+			return 0, next, s.errorReply(string(r.Text)).err
 		}
 		have = copy(buf, buf[n:have])
 	}

@@ -26,7 +26,7 @@ func (c *Client) open(ctx context.Context, addr string) (*session, error) {
 	c.progress(fmt.Errorf("%s: %w", addr, errConnecting))
 	transport, err := c.cfg.DialContext(dialing, "tcp", addr)
 	if err != nil {
-		if dialing.Err() != nil {
+		if dialing.Err() != nil && !errors.Is(err, errResolving) {
 			err = fmt.Errorf("%s: %w", addr, errConnecting) // not the context's error: the caller's has not ended
 		}
 		return nil, dialError{err}
@@ -76,7 +76,8 @@ func (s *session) login(ctx context.Context) error {
 	}
 	silent := fmt.Errorf("%s: %w", s.addr, errNoGreeting)
 	s.c.progress(silent)
-	err := auth.Login(s.conn, s.c.cfg.Secret)
+	s.spelling = s.c.spelling.Load()
+	err := auth.Login(s.conn, s.c.secrets[s.spelling])
 	switch mismatch, ok := errors.AsType[auth.MismatchError](err); {
 	case err == nil:
 		return nil

@@ -32,8 +32,8 @@ func TestClient_1_WaitAndLeaseAreRoundedUpAndNeverClamped(t *testing.T) {
 		{"lease 250 s and 1 ns", []client.Option{client.Lease(250*sec + 1)}, 0, 0, "lease"},
 		{"lease 0", []client.Option{client.Lease(0)}, 0, 0, "lease"},
 		{"lease -1 s", []client.Option{client.Lease(-sec)}, 0, 0, "lease"},
-		{"keep 59.1 s", []client.Option{client.Keep(59100 * ms)}, 30, 60, ""}, // the lease keeps the key
-		{"keep 10 s", []client.Option{client.Keep(10 * sec)}, 30, 30, ""},
+		{"keep 59.1 s", []client.Option{client.Keep(59100 * ms)}, 19, 60, ""}, // the lease keeps the key
+		{"keep 10 s", []client.Option{client.Keep(10 * sec)}, 3, 30, ""},
 		{"keep -1 ns", []client.Option{client.Keep(-1)}, 0, 0, "keep"},
 		{"keep 10 years and 1 ns", []client.Option{client.Keep(87600*time.Hour + 1)}, 0, 0, "keep"},
 		{"the last option counts", []client.Option{client.Wait(999 * sec), client.Wait(sec), {}}, 1, 30, ""},

@@ -43,6 +43,9 @@ func AutoExtend() Option { return Option{field: optionExtend} }
 // released at once, so that another client can try. The lease is at least d, up to
 // 250 s; more needs the server's MAX_HOLD. With Acquire, the option only makes the
 // lease that long: call [Ticket.Keep] after the work.
+//
+// A caller that waits for d or longer does the work again. So the default wait is a third
+// of d, 30 s at most.
 func Keep(d time.Duration) Option { return Option{optionKeep, d} }
 
 // Slots lets up to n clients have the key at a time: the ticket is for one of the keys
@@ -64,10 +67,11 @@ func (t terms) needsMaxHold() bool { return t.extend || t.keep > maxLease }
 // settleTerms carries out §1.
 func settleTerms(key string, budget time.Duration, opts []Option) (terms, error) {
 	t := terms{wait: defaultWait, lease: defaultLease}
+	waitGiven := false
 	for _, o := range opts {
 		switch o.field {
 		case optionWait:
-			t.wait = o.value
+			t.wait, waitGiven = o.value, true
 		case optionLease:
 			t.lease = o.value
 		case optionExtend:
@@ -80,6 +84,9 @@ func settleTerms(key string, budget time.Duration, opts []Option) (terms, error)
 				return t, err
 			}
 		}
+	}
+	if !waitGiven && t.keep > 0 {
+		t.wait = min(t.wait, (t.keep / 3).Truncate(time.Second))
 	}
 	if t.wait < 0 || ceilSeconds(t.wait) > codec.MaxWait {
 		return t, &UnsupportedDurationError{Field: "wait", Value: t.wait, Min: 0, Max: maxWait}

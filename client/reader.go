@@ -163,7 +163,7 @@ func (s *session) matchAcquire(reply *codec.Reply, at instant, in *inbox) ending
 }
 
 // matchRelease settles a release. N in answer to one that was sent before says
-// that the earlier one released the key, unless the lease may have ended (§3.4).
+// that the earlier one probably released the key, unless the lease may have ended (§3.4).
 // Extensions are matched like releases.
 func (s *session) matchRelease(reply *codec.Reply, at instant, in *inbox) {
 	k := s.takeRelease(reply)
@@ -178,6 +178,8 @@ func (s *session) matchRelease(reply *codec.Reply, at instant, in *inbox) {
 		v = verdictExtended
 	case reply.Op == codec.OpNotHeld && !(k.resent && k.ticket != nil && at < k.ticket.end()):
 		v = verdictNotHeld
+	case reply.Op == codec.OpNotHeld:
+		v = verdictUnconfirmed
 	}
 	k.settle(v, nil)
 	in.settled = append(in.settled, k)
@@ -195,6 +197,7 @@ func (s *session) errorReply(reason string) ending {
 	switch word, _ := codec.ParseReason(reason); word {
 	case codec.ReasonAuthFailed:
 		end.kind = endRefused
+		s.c.spelling.Store((s.spelling + 1) % int32(len(s.c.secrets)))
 	case codec.ReasonNoLeader, codec.ReasonNotActive:
 		end.kind = endUnexecuted
 	}

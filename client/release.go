@@ -44,6 +44,9 @@ func (c *Client) release(ctx context.Context, key string, token uint64, t *Ticke
 		}
 		<-k.done // the answer was quicker
 	}
+	if k.verdict == verdictUnconfirmed {
+		c.log.Warn("ticketing: the release is not confirmed: a reply was lost, or the server lost the lock", "key", key)
+	}
 	err := k.releaseResult()
 	c.free(k)
 	return err
@@ -52,7 +55,7 @@ func (c *Client) release(ctx context.Context, key string, token uint64, t *Ticke
 // releaseResult is what a settled release returns (§3.2).
 func (k *call) releaseResult() error {
 	switch k.verdict {
-	case verdictReleased:
+	case verdictReleased, verdictUnconfirmed:
 		return nil
 	case verdictNotHeld:
 		return &CallError{Op: "release", Key: k.key, Class: ClassNotGranted, Err: ErrNotHeld, Retried: k.resent}

@@ -15,11 +15,12 @@ import (
 // connection is ready for requests, and is over when both goroutines are and
 // everything unanswered has been handed back.
 type session struct {
-	c    *Client
-	conn net.Conn     // what frames are written to: raw, or TLS over it
-	raw  *countedConn // the transport
-	addr string
-	turn int // of the route, when it was opened
+	c        *Client
+	conn     net.Conn     // what frames are written to: raw, or TLS over it
+	raw      *countedConn // the transport
+	addr     string
+	turn     int   // of the route, when it was opened
+	spelling int32 // of the secret that it has used
 
 	wake chan struct{} // capacity 1: there are calls to take
 	stop chan struct{} // closed when the session ends

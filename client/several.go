@@ -10,8 +10,18 @@ import (
 	"time"
 )
 
-// Tickets are grants of several keys, in the order of the keys.
+// Tickets are grants of several keys, sorted by key.
 type Tickets []*Ticket
+
+// Get returns the ticket of a key, or nil.
+func (all Tickets) Get(key string) *Ticket {
+	for _, t := range all {
+		if t.key == key {
+			return t
+		}
+	}
+	return nil
+}
 
 // AcquireAll asks for several keys and returns all of them or none. It asks for one after
 // the other in the order of their bytes, so that clients which need the same keys never

@@ -94,6 +94,15 @@ func (t *Ticket) Release(ctx context.Context) error {
 	return t.c.release(ctx, t.key, t.token, t, resent)
 }
 
+// ReleaseConfirmed reports whether the server has said that the ticket held the key until
+// its release. It is false after a successful release that had to be sent again and found
+// the key gone: either the first one was executed, or the server lost the lock in a restart.
+func (t *Ticket) ReleaseConfirmed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.state == ticketReleased
+}
+
 // released returns the result of the last release, and waits for it if that is under way.
 func (t *Ticket) released(ctx context.Context) error {
 	t.mu.Lock()
@@ -125,7 +134,7 @@ func (t *Ticket) settle(k *call) {
 	switch k.verdict {
 	case verdictReleased:
 		t.state = ticketReleased
-	case verdictNotHeld:
+	case verdictNotHeld, verdictUnconfirmed:
 		t.state = ticketNotHeld
 	default:
 		t.state = ticketHeld

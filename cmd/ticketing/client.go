@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/client"
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/setting"
@@ -41,9 +42,13 @@ type attemptFlags struct {
 
 // connect makes the client. It connects when it is used.
 func (f *connectFlags) connect(environ []string) (*client.Client, error) {
-	secret, encryption, err := f.read(environ)
+	secrets, encryption, err := f.load(environ)
 	if err != nil {
 		return nil, err
+	}
+	secret, marked := secrets.First()
+	if marked != nil {
+		secret = marked // the client tries both spellings
 	}
 	c, err := client.New(client.Config{Addrs: f.Addr.List(), Secret: secret, TLS: encryption, Sessions: 1})
 	if err != nil {
@@ -57,14 +62,20 @@ const secretVariable = "AUTH_SECRET"
 
 // read loads the secret and the certificates; nil for those that are not given.
 func (f *credentialFlags) read(environ []string) (secret []byte, encryption *tls.Config, err error) {
+	secrets, encryption, err := f.load(environ)
+	secret, _ = secrets.First()
+	return secret, encryption, err
+}
+
+func (f *credentialFlags) load(environ []string) (all *auth.Secrets, encryption *tls.Config, err error) {
 	secrets := credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
 	secrets.Value.Value, secrets.Value.Given = lookup(environ, secretVariable)
-	if secret, err = secrets.First(); err != nil {
+	if all, err = secrets.Load(); err != nil {
 		return nil, nil, err
 	}
 	files := credentials.ClientTLS{CA: f.TLSCA, Cert: f.TLSCert, Key: f.TLSKey}
 	encryption, err = files.Load()
-	return secret, encryption, err
+	return all, encryption, err
 }
 
 // given returns the flags as a command line has them. With the same environment
@@ -135,6 +146,7 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 		connected = ends.Add(immediateLimit)
 	}
 	defer p.reportOutages(cl, strings.Join(keys, " "), connected)()
+	var unknown error // of an attempt that may hold the key, unseen
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		all := opts
 		if len(keys) > 1 && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(ends)/10) {
@@ -142,7 +154,13 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 		}
 		all = append(all, client.Wait(max(0, time.Until(ends))))
 		t, err := cl.AcquireAll(ctx, keys, time.Duration(f.MinWorkBudget), all...)
+		if err != nil && callCode(err, true) == exitIndeterminate {
+			unknown = err
+		}
 		if err == nil || !mayRetry(err) || time.Until(ends) <= pause {
+			if err != nil && unknown != nil && unknown != err {
+				err = fmt.Errorf("%w; that attempt may hold the key, and the next one failed: %v", unknown, callText(err))
+			}
 			return t, err
 		}
 		select {
@@ -231,8 +249,10 @@ func callCode(err error, connected bool) int {
 		return exitNotHeld
 	case errors.Is(err, client.ErrBusy):
 		return exitBusy
-	case errors.Is(err, client.ErrTimeout):
+	case errors.Is(err, client.ErrHeld):
 		return exitTimeout
+	case errors.Is(err, client.ErrTimeout):
+		return exitNoSession // it was never sent
 	}
 	return exitSetting // an input that the client does not send
 }

@@ -78,7 +78,7 @@ func (c *clusterStatusCmd) Run(ctx context.Context, p *process) error {
 		}
 		var err error
 		if c.JSON {
-			_, err = p.stdout.Write(answer.body)
+			err = writeJSON(p.stdout, answer.body)
 		} else {
 			if i > 0 {
 				fmt.Fprintln(p.stdout)

@@ -55,7 +55,7 @@ func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 	}
 	switch {
 	case c.JSON:
-		_, err = p.stdout.Write(body)
+		err = writeJSON(p.stdout, body)
 	case len(one.Keys) > 0:
 		err = writeKey(p.stdout, &one.Keys[0], keys.Matching-1)
 	default:

@@ -59,6 +59,11 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return settingFailed(err)
 	}
+	for _, key := range c.Also {
+		if strings.Contains(key, ",") {
+			p.complain(fmt.Errorf("warning: --also=%q is one key with a comma in it; repeat --also for several keys", key))
+		}
+	}
 	// With SIGPIPE caught, a message to a closed stderr is the error of a write and
 	// does not end this process. If it were ignored, the command would inherit that.
 	_, stopPipe := signals.Catch([]syscall.Signal{syscall.SIGPIPE})
@@ -281,13 +286,14 @@ func startFailure(name string, err error) error {
 	return settingFailed(commandError(name, err))
 }
 
-// commandEnviron is the environment as it is, without the secret, and with the
+// commandEnviron is the environment as it is, without the secret and the options of this lock, and with the
 // key and token in place of those of a lock around this one.
 func commandEnviron(environ []string, key, token string) []string {
 	var all []string
 	for _, entry := range environ {
 		switch name, _, _ := strings.Cut(entry, "="); name {
 		case keyVariable, tokenVariable, secretVariable:
+		case "TICKETING_SLOTS", "TICKETING_KEEP", "TICKETING_WAIT", "TICKETING_LEASE", "TICKETING_MIN_WORK_BUDGET", "TICKETING_GRACE":
 		default:
 			all = append(all, entry)
 		}
@@ -300,6 +306,12 @@ func commandEnviron(environ []string, key, token string) []string {
 func releaseKey(ctx context.Context, p *process, t client.Tickets) {
 	if err := t.Release(ctx); err != nil {
 		p.complain(callText(err))
+		return
+	}
+	for _, one := range t {
+		if !one.ReleaseConfirmed() {
+			p.complain(fmt.Errorf("the release of %q is not confirmed: a reply was lost, or the server lost the lock", one.Key()))
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"text/tabwriter"
 	"unicode"
+	"unicode/utf16"
 )
 
 // oneLine escapes what would break a message's line or the terminal it goes to:
@@ -22,6 +23,22 @@ func oneLine(text string) string {
 		}
 	}
 	return b.String()
+}
+
+// writeJSON writes a JSON document, and escapes the characters in it that a terminal could act on.
+func writeJSON(out io.Writer, document []byte) error {
+	var b strings.Builder
+	for _, r := range string(document) {
+		if unicode.IsPrint(r) || r == '\n' || r == '\t' || r == '\r' {
+			b.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		}
+	}
+	_, err := io.WriteString(out, b.String())
+	return err
 }
 
 // table writes a blank line and rows in columns. Cells are shown on one line,

@@ -29,7 +29,7 @@ func (c *statusCmd) Run(ctx context.Context, p *process) error {
 		return &exitError{exitNoSession, fmt.Errorf("status of %s: %w", c.AdminAddr, err)}
 	}
 	if c.JSON {
-		_, err = p.stdout.Write(body)
+		err = writeJSON(p.stdout, body)
 		return err
 	}
 	return writeStatus(p.stdout, &status)

@@ -29,6 +29,10 @@ type request struct {
 	Budget *seconds `json:"budget,omitempty"`
 	Extend bool     `json:"extend,omitempty"`
 
+	// run, beside those of acquire
+	Keys []string `json:"keys,omitempty"`
+	Keep seconds  `json:"keep,omitempty"`
+
 	Ticket int    `json:"ticket,omitempty"` // release, held: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
 	Call   int    `json:"call,omitempty"`   // cancel: the id of the call
@@ -43,6 +47,8 @@ type report struct {
 	Reason  string `json:"reason"`  // of not_granted: timeout, busy or not_held
 	Token   string `json:"token"`   // of granted, in decimal digits
 	Message string `json:"message"` // for people
+
+	Confirmed *bool `json:"confirmed"` // of released
 }
 
 // Results of a report.

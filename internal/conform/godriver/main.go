@@ -26,7 +26,9 @@ type request struct {
 	Secret    string   `json:"secret"`
 	CA        string   `json:"ca"`
 	Key       string   `json:"key"`
-	Wait      float64  `json:"wait"`
+	Keys      []string `json:"keys"`
+	Keep      float64  `json:"keep"`
+	Wait      *float64 `json:"wait"`
 	Lease     float64  `json:"lease"`
 	Budget    float64  `json:"budget"`
 	Extend    bool     `json:"extend"`
@@ -36,11 +38,12 @@ type request struct {
 }
 
 type report struct {
-	ID      int    `json:"id"`
-	Result  string `json:"result"`
-	Reason  string `json:"reason,omitempty"`
-	Token   string `json:"token,omitempty"`
-	Message string `json:"message,omitempty"`
+	ID        int    `json:"id"`
+	Result    string `json:"result"`
+	Reason    string `json:"reason,omitempty"`
+	Token     string `json:"token,omitempty"`
+	Message   string `json:"message,omitempty"`
+	Confirmed bool   `json:"confirmed"`
 }
 
 // driver has one client at a time.
@@ -120,12 +123,13 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 	ticket := d.tickets[q.Ticket]
 	d.mu.Unlock()
 	switch {
-	case q.Do == "acquire":
-		options := []client.Option{client.Wait(duration(q.Wait)), client.Lease(duration(q.Lease))}
-		if q.Extend {
-			options = append(options, client.AutoExtend())
+	case q.Do == "run":
+		if err := c.DoAll(ctx, q.Keys, duration(q.Budget), func(context.Context, client.Tickets) error { return nil }, q.options()...); err != nil {
+			return failed(err)
 		}
-		t, err := c.Acquire(ctx, q.Key, duration(q.Budget), options...)
+		return report{Result: "ok"}
+	case q.Do == "acquire":
+		t, err := c.Acquire(ctx, q.Key, duration(q.Budget), q.options()...)
 		if err != nil {
 			return failed(err)
 		}
@@ -137,7 +141,7 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 		if err := ticket.Release(ctx); err != nil {
 			return failed(err)
 		}
-		return report{Result: "released"}
+		return report{Result: "released", Confirmed: ticket.ReleaseConfirmed()}
 	case q.Do == "release":
 		token, err := strconv.ParseUint(q.Token, 10, 64)
 		if err == nil {
@@ -146,13 +150,24 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 		if err != nil {
 			return failed(err)
 		}
-		return report{Result: "released"}
+		return report{Result: "released", Confirmed: true}
 	case q.Do == "held" && ticket.Held():
 		return report{Result: "held"}
 	case q.Do == "held":
 		return report{Result: "not_held"}
 	}
 	return report{Result: "unsupported"}
+}
+
+func (q *request) options() []client.Option {
+	options := []client.Option{client.Lease(duration(q.Lease)), client.Keep(duration(q.Keep))}
+	if q.Wait != nil {
+		options = append(options, client.Wait(duration(*q.Wait)))
+	}
+	if q.Extend {
+		options = append(options, client.AutoExtend())
+	}
+	return options
 }
 
 func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
@@ -169,7 +184,7 @@ func failed(err error) report {
 		r.Result = "indeterminate"
 	}
 	switch {
-	case errors.Is(err, client.ErrTimeout):
+	case errors.Is(err, client.ErrHeld):
 		r.Reason = "timeout"
 	case errors.Is(err, client.ErrBusy):
 		r.Reason = "busy"

@@ -69,6 +69,11 @@ func testRecipes(t *testing.T, way string) {
 		buildRecipes(t, recipes)
 	}
 	server := blocks(sections[0], "sh")[0]
+	t.Run("server down", func(t *testing.T) { outage(t, recipes, way) })
+	t.Run("secret missing", func(t *testing.T) {
+		servertest.StartJob(t, exec.Command("ticketing", "serve", "--auth-secret=hush", "--max-connections=100")).Says(0, "client 127.0.0.1:5225\n")
+		outage(t, recipes, way)
+	})
 
 	for title, check := range map[string]func(t *testing.T, k *kitchen){
 		"Cron on several hosts": func(t *testing.T, k *kitchen) {

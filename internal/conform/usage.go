@@ -1,0 +1,85 @@
+package conform
+
+import (
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+// work has the client run an empty function under a lock.
+func (r *run) work(q request, lease seconds) *call {
+	q.Do, q.Lease, q.Budget = "run", &lease, new(seconds)
+	return r.ask(q, "run")
+}
+
+var usageCases = []Case{
+	{
+		Name: "with keep, the default wait is shorter than keep",
+		Rule: "client-rules.md §5.4",
+		Why:  "A caller that outwaits the kept key runs the job again.",
+		run: func(r *run) {
+			s := r.serve()
+			r.work(request{Keys: []string{"k"}, Keep: 10}, 30).want(done)
+			if wait := r.first(s, codec.OpAcquire, "k").Wait; wait > 3 {
+				r.fail("the wait is %d s with a keep of 10 s, want 3 s at most", wait)
+			}
+		},
+	},
+	{
+		Name: "the first key is extended while the second is waited for",
+		Rule: "client-rules.md §6",
+		Why:  "Otherwise a wait that is longer than the lease always fails.",
+		run: func(r *run) {
+			s := r.extending()
+			r.open(s.addr)
+			s.Hold("b", 4*time.Second)
+			r.work(request{Keys: []string{"a", "b"}, Extend: true}, 3).want(done)
+		},
+	},
+	{
+		Name: "the caller can tell a confirmed release from a presumed one",
+		Rule: "client-rules.md §3.2",
+		Why:  "A server that has lost the lock in a restart also answers a repeated release with N.",
+		run: func(r *run) {
+			s := r.serve()
+			s.Otherwise(once(codec.OpRelease, scripted.CutReply(0, scripted.Honest())))
+			for _, want := range []bool{false, true} {
+				got := r.release(r.lock("k", usual)).want(released).Confirmed
+				if got == nil {
+					panic(failure{unsupportedError("confirmed")})
+				}
+				if *got != want {
+					r.fail("confirmed is %v, want %v", *got, want)
+				}
+			}
+		},
+	},
+	{
+		Name: "spaces around an address are ignored",
+		Rule: "client-rules.md §4",
+		Why:  "A list that was split at its commas would lose failover, and nobody would notice before an outage.",
+		run: func(r *run) {
+			r.open(unreachable, " "+r.server().addr+" ")
+			r.lock("k", usual)
+		},
+	},
+	{
+		Name: "the contents of a secret file serve as the secret",
+		Rule: "client-rules.md §4",
+		Why:  "One Kubernetes Secret is the server's file and the client's variable.",
+		run: func(r *run) {
+			for file, secret := range map[string]string{
+				"hush\n": "hush", "#\r\n# production\r\nhush\r\nold": "hush", "#hush\n": "#hush", " hush ": " hush ",
+				"\ufeffhush\r\n": "hush", "\ufeffhush": "\ufeffhush",
+			} {
+				s := r.server()
+				if err := s.Secret([]byte(secret)); err != nil {
+					r.fail("%w", err)
+				}
+				r.openWith(request{Addresses: []string{s.addr}, Secret: file})
+				r.lock("k", usual)
+			}
+		},
+	},
+}
