@@ -491,6 +491,7 @@ test("the README has the examples as they are", async () => {
   const want = {
     first: /^working under token \d+n\n$/,
     using: /^true \d+\n$/,
+    mocking: /^$/,
     errors: /^this host writes the report\n$/,
   };
   for (const [name, output] of Object.entries(want)) {
