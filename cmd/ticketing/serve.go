@@ -123,7 +123,7 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 	cfg := &node.Config{
 		Secrets: &credentials.Secrets{
 			Value: c.AuthSecret, ValueName: "AUTH_SECRET (--auth-secret)",
-			File: c.AuthSecretFile, FileName: "AUTH_SECRET_FILE (--auth-secret-file)",
+			File: c.AuthSecretFile, FileName: "AUTH_SECRET_FILE (--auth-secret-file)", WholeFile: true,
 		},
 		TLS:    &credentials.ServerTLS{Cert: c.TLSCertFile, Key: c.TLSKeyFile, ClientCA: c.TLSClientCAFile},
 		State:  c.StateDir.Value,
@@ -228,7 +228,7 @@ func hostNames(given setting.Text) ([]string, error) {
 	if !given.Given {
 		return nil, nil
 	}
-	names := setting.List(given.Value)
+	names := strings.Split(given.Value, ",")
 	for _, name := range names {
 		if !hostName.MatchString(name) {
 			return nil, setting.Refuse("ADMIN_HOSTS (--admin-hosts)", given.Value, "allowed are names of hosts without a port, several with commas")

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"math/big"
 	"net"
-	"os"
 	"time"
 )
 
@@ -36,15 +35,7 @@ func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, 
 
 // loadAuthority reads an authority that was made before.
 func loadAuthority(crt, key string) (*Authority, error) {
-	var files [2][]byte
-	for i, path := range []string{crt, key} {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
-		}
-		files[i] = CleanPEM(data)
-	}
-	pair, err := tls.X509KeyPair(files[0], files[1])
+	pair, err := tls.LoadX509KeyPair(crt, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/pem"
 	"errors"
 
-	"ticketing.example/internal/certs"
 	"ticketing.example/internal/setting"
 )
 
@@ -100,7 +99,7 @@ func (n *NodeTLS) Check() error {
 	}
 	cert := pemFile{nodeCert, n.Cert.Value}
 	for _, file := range []pemFile{cert, {nodeKey, n.Key.Value}, {nodeCA, n.CA.Value}} { // the Raft transport reads them itself
-		if data, err := readSmall(file.path, maxPEM); err == nil && countBlocks(data) != countBlocks(certs.CleanPEM(data)) {
+		if data, err := readSmall(file.path, maxPEM); err == nil && countBlocks(data) != countBlocks(cleanPEM(data)) {
 			return file.bad(errors.New("it has a byte order mark, is UTF-16, or lacks a newline between two blocks"), "plain PEM")
 		}
 	}
@@ -155,7 +154,7 @@ func (f pemFile) read() ([]byte, error) {
 	if err != nil {
 		return nil, f.bad(err, "a file in PEM")
 	}
-	return certs.CleanPEM(data), nil
+	return cleanPEM(data), nil
 }
 
 func (f pemFile) bad(err error, allowed string) error {

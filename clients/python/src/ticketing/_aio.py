@@ -13,7 +13,7 @@ from typing import TypeVar
 from ._aio_runner import AsyncRunner
 from ._clock import clock
 from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingError
-from ._inputs import MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
+from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
 from ._process import BaseClient
 from ._state import Lease
 from ._steps import Terms, acquire
@@ -42,7 +42,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         key: str,
         *,
         budget: Duration,
-        wait: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         lease: Duration = 30,
         extend: bool = False,
         keep: Duration = 0,
@@ -64,7 +64,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         keys: Iterable[str],
         *,
         budget: Duration,
-        wait: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         lease: Duration = 30,
         extend: bool = False,
         keep: Duration = 0,
@@ -81,7 +81,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         key: str,
         *,
         budget: Duration,
-        wait: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         lease: Duration = 30,
         extend: bool = False,
         slots: int = 0,

@@ -18,6 +18,13 @@ Duration = float | timedelta  # a number is in seconds
 SECOND = 1_000_000_000  # times are in nanoseconds: rounding up must be exact
 
 
+class _Default(int):
+    """A default that `is` tells from the same number as an argument."""
+
+
+DEFAULT_WAIT = _Default(30)
+
+
 def check_key(key: str) -> bytes:
     """Return the key as it is sent."""
     if not isinstance(key, str):

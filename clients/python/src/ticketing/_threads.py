@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from ._clock import clock
 from ._errors import ReleaseError, TicketingError
-from ._inputs import MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
+from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
 from ._process import BaseClient
 from ._runner import Runner
 from ._state import Lease
@@ -42,7 +42,7 @@ class Client(BaseClient[Runner]):
         key: str,
         *,
         budget: Duration,
-        wait: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         lease: Duration = 30,
         extend: bool = False,
         keep: Duration = 0,
@@ -64,7 +64,7 @@ class Client(BaseClient[Runner]):
         keys: Iterable[str],
         *,
         budget: Duration,
-        wait: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         lease: Duration = 30,
         extend: bool = False,
         keep: Duration = 0,
@@ -81,7 +81,7 @@ class Client(BaseClient[Runner]):
         key: str,
         *,
         budget: Duration,
-        wait: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         lease: Duration = 30,
         extend: bool = False,
         slots: int = 0,

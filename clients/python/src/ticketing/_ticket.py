@@ -20,6 +20,7 @@ from ._errors import (
     TicketingError,
 )
 from ._inputs import (
+    DEFAULT_WAIT,
     MAX_LEASE,
     MAX_WAIT,
     SECOND,
@@ -180,7 +181,7 @@ def passes(error: TicketingError) -> bool:
 
 def make_terms(
     budget: Duration,
-    wait: Duration | None,
+    wait: Duration,
     lease: Duration,
     extend: bool = False,
     keep: Duration = 0,
@@ -190,8 +191,8 @@ def make_terms(
     """Check the arguments of an acquire."""
     check_slots(slots)
     keep = check_keep(keep)
-    if wait is None:  # a caller that outwaits keep would do the work again
-        wait = min(30, keep // 3) if keep else 30
+    if wait is DEFAULT_WAIT and keep:  # a caller that outwaits keep would do the work again
+        wait = min(DEFAULT_WAIT, keep // 3)
     wait = math.ceil(check_duration("wait", wait, 0, MAX_WAIT))
     if 0 < keep <= wait:
         log.warning("wait (%d s) is not less than keep (%g s): a waiting caller will do the work again", wait, keep)

@@ -1,4 +1,4 @@
-package certs
+package credentials
 
 import (
 	"strings"
@@ -9,7 +9,7 @@ import (
 // joints repairs files that were concatenated with byte order marks, or without final newlines.
 var joints = strings.NewReplacer("\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
 
-// CleanPEM returns a PEM file in the form that encoding/pem reads, which skips other blocks silently.
-func CleanPEM(file []byte) []byte {
+// cleanPEM returns a PEM file in the form that encoding/pem reads, which skips other blocks silently.
+func cleanPEM(file []byte) []byte {
 	return []byte(joints.Replace(string(auth.DecodeText(file))) + "\n")
 }
