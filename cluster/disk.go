@@ -143,6 +143,9 @@ func (d *disk) read() (k *kept, err error) {
 	at := &walpb.Snapshot{Index: new(m.GetIndex()), Term: new(m.GetTerm()), ConfState: m.GetConfState()}
 	if d.wal, err = wal.Open(d.lg, d.walDir(), at); err == nil {
 		k.metadata, k.hard, k.entries, err = d.wal.ReadAll()
+		if err == nil {
+			err = k.upgradeFormat1()
+		}
 		if err != nil {
 			d.wal.Close()
 		}

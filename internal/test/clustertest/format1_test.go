@@ -1,0 +1,61 @@
+package clustertest
+
+import (
+	"fmt"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// format1Cluster has the data that commit c961b37 wrote, with a snapshot every 100 entries, until
+// SIGKILL. n3 is a snapshot behind. The logs of the others add, promote and remove a member n4.
+func format1Cluster(t *testing.T) *servertest.Cluster {
+	const network = "127.251.1." // the data has the peers' addresses, so tests take turns there
+	c := servertest.NewCluster(t, 3, fmt.Sprintf("CLUSTER_PEERS=n1=%s1:5290,n2=%[1]s2:5290,n3=%[1]s3:5290", network))
+	c.Until("no other test uses the addresses", func() bool {
+		turn, err := net.Listen("tcp", network+"1:5299")
+		if err == nil {
+			t.Cleanup(func() { turn.Close() })
+		}
+		return err == nil
+	})
+	for i, n := range c.Nodes {
+		n.Host = fmt.Sprint(network, i+1)
+	}
+	if out, err := exec.Command("tar", "-C", filepath.Dir(c.Nodes[0].Data), "-xzf", "testdata/format1.tar.gz", "--transform=s/^held/n1.held/").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return c
+}
+
+func TestFormat1OpensWhole(t *testing.T) {
+	t.Parallel()
+	c := format1Cluster(t)
+	addrs := strings.Join(c.ClientAddrs(), ",")
+	for _, n := range c.Nodes {
+		n.Start().Kill() // before anything new is committed
+	}
+	c.StartAll()
+	acquire(t, addrs, "after-upgrade")
+	for _, n := range c.Nodes {
+		n.Kill() // with both formats in the WAL
+	}
+	leader := c.StartAll()
+	servertest.Run(t, 10, "acquire", "after-upgrade", "--wait=0s", "--addr="+addrs)
+	takesOver(t, addrs, c.Nodes[0].Data)
+	acquire(t, addrs, "released")
+	for _, n := range c.Nodes {
+		c.Until(n.Name+" has the leader's state", func() bool {
+			got, want := n.Status().Hashes, leader.Status().Hashes
+			return len(got) > 0 && slices.Equal(got, want)
+		})
+		if members, misfits := n.Members(), n.Status().Counts.Misfits; !slices.Equal(members, []string{"n1", "n2", "n3"}) || misfits != 0 {
+			t.Errorf("%s has the members %v and rejected %d entries", n.Name, members, misfits)
+		}
+	}
+}
