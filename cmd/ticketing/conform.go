@@ -75,6 +75,9 @@ func (c *conformCmd) Run(ctx context.Context, p *process) error {
 }
 
 func printOutcome(w io.Writer, o conform.Outcome) {
+	for _, err := range o.Retried {
+		fmt.Fprintf(w, "retry %2d  %s: %v\n", o.Number, o.Name, err)
+	}
 	switch {
 	case o.Err != nil:
 		fmt.Fprintf(w, "FAIL %3d  %s (%s)\n          %s\n          %s\n", o.Number, o.Name, o.Rule, o.Why, o.Err)

@@ -32,8 +32,10 @@ func (r *run) extending(orders ...scripted.Order) *server {
 // heldFor demands that driver and server agree for so long that the key is held.
 func (r *run) heldFor(s *server, key string, ticket *call, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if !r.held(ticket) || s.Held(key) == 0 {
-			r.fail("the lease has ended, and the client was to extend it")
+		if expired, says := s.Held(key) == 0, r.held(ticket); expired && says {
+			r.fail("the driver says that it holds the key when the server has ended the lease")
+		} else if !says {
+			r.late("the lease has ended, and the client was to extend it")
 		}
 	}
 }
@@ -77,7 +79,7 @@ var extensionCases = []Case{
 			r.first(s, codec.OpExtend, "k")
 			r.until("the ticket ends", func() bool { return !r.held(c) })
 			if s.Held("k") == 0 {
-				r.fail("the ticket ended with its lease, and not with the answer")
+				r.late("the ticket ended with its lease, and not with the answer")
 			}
 		},
 	},

@@ -3,6 +3,7 @@ package conform
 import (
 	"strconv"
 	"strings"
+	"time"
 
 	"ticketing.example/codec"
 )
@@ -27,9 +28,14 @@ var inputCases = []Case{
 				{terms{wait: 254.5, lease: 250}, 255, 250},
 			} {
 				key := "rounding-" + strconv.Itoa(i)
-				r.acquireFor(key, c.terms).want(granted)
+				attempt := r.acquireFor(key, c.terms)
+				attempt.want(granted)
 				if f := r.first(s, codec.OpAcquire, key); f.Wait != c.wait || f.Lease != c.lease {
-					r.fail("a wait of %v s and a lease of %v s were sent as %d and %d, want %d and %d",
+					end := r.fail
+					if f.Lease == c.lease && time.Since(attempt.begun) >= shortestDeadline { // a part of the wait had passed
+						end = r.late
+					}
+					end("a wait of %v s and a lease of %v s were sent as %d and %d, want %d and %d",
 						c.terms.wait, c.terms.lease, f.Wait, f.Lease, c.wait, c.lease)
 				}
 			}

@@ -17,6 +17,9 @@ import (
 // that hangs, or a machine that does, needs it all.
 const patience = 10 * time.Second
 
+// shortestDeadline is less than any time that a case gives a client.
+const shortestDeadline = 500 * time.Millisecond
+
 // run is one case at work: its driver and its servers. The methods end the case
 // when something is not as the rule says.
 type run struct {
@@ -104,10 +107,17 @@ type call struct {
 	ch    <-chan report
 	rep   report
 	done  bool
+
+	key    *string // of an acquire
+	before int     // acquires of key that had arrived when the call began
+	unsure bool    // the case expects an indeterminate result, so the request must not be resent
 }
 
 func (r *run) ask(q request, what string) *call {
 	c := &call{r: r, what: what, begun: time.Now()}
+	if q.Do == "acquire" && q.Key != nil {
+		c.key, c.before = q.Key, r.acquires(*q.Key)
+	}
 	c.id, c.ch = r.send(q)
 	return c
 }
@@ -128,7 +138,10 @@ func (c *call) report(limit time.Duration) report {
 			c.r.fail("%s: the driver has ended without a report", c.what)
 		}
 	case <-timer.C:
-		c.r.fail("%s: no report after %v", c.what, limit)
+		if n := c.arrived(); c.unsure && n > 1 { // the second request waits behind the first
+			c.r.fail("%s: the request arrived %d times, want once", c.what, n)
+		}
+		c.r.late("%s: no report after %v", c.what, limit)
 	}
 	c.done = true
 	if c.rep.Result == unsupported {
@@ -142,11 +155,47 @@ func (c *call) want(results ...string) report { return c.within(patience, result
 
 // within is want with another limit.
 func (c *call) within(limit time.Duration, results ...string) report {
+	c.unsure = slices.Contains(results, indeterminate) && !slices.Contains(results, granted)
 	rep := c.report(limit)
 	if !slices.Contains(results, rep.Result) {
-		c.r.fail("%s: the driver reports %q (%s), want %s", c.what, rep.Result, rep.Message, strings.Join(results, " or "))
+		end := c.r.fail
+		if c.timedOut(results) {
+			end = c.r.late
+		}
+		end("%s: the driver reports %q (%s), want %s", c.what, rep.Result, rep.Message, strings.Join(results, " or "))
 	}
 	return rep
+}
+
+// timedOut reports whether an unwanted result is a truthful one of a client that ran out of time.
+func (c *call) timedOut(wanted []string) bool {
+	if time.Since(c.begun) < shortestDeadline {
+		return false
+	}
+	switch c.rep.Result {
+	case indeterminate:
+		return true
+	case notExecuted:
+		return c.key != nil && c.arrived() == 0
+	case notGranted:
+		return slices.Contains(wanted, granted)
+	}
+	return false
+}
+
+// arrived returns how many acquires of the call's key the servers have seen since it began.
+func (c *call) arrived() int {
+	if c.key == nil {
+		return 0
+	}
+	return c.r.acquires(*c.key) - c.before
+}
+
+func (r *run) acquires(key string) (n int) {
+	for _, s := range r.servers {
+		n += s.count(codec.OpAcquire, key)
+	}
+	return n
 }
 
 // because demands not_granted with this reason.
@@ -228,7 +277,7 @@ func (r *run) first(s *server, op codec.Op, key string) (found scripted.Frame) {
 func (r *run) until(what string, ok func() bool) {
 	for end := time.Now().Add(patience); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			r.fail("not after %v: %s", patience, what)
+			r.late("not after %v: %s", patience, what)
 		}
 	}
 }

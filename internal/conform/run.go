@@ -36,14 +36,15 @@ type Outcome struct {
 	Err     error    // nil: passed
 	Skipped string   // what the driver does not support; empty: the case ran
 	Talk    []string // of a failure: what kit and driver said, and which requests arrived
+	Retried []error  // the missed deadlines of earlier tries
 	Took    time.Duration
 }
 
 // Options say how cases are run.
 type Options struct {
 	AtOnce int // drivers, each for one case at a time
-	// Retry repeats a case that fails, twice at most, with no other case beside it: on
-	// a busy machine any deadline can be missed.
+	// Retry repeats a case that has missed a deadline, as any can on a busy machine: twice at
+	// most, with no other case beside it. Every other failure is final.
 	Retry bool
 }
 
@@ -70,11 +71,14 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 				alone.RLock()
 				outcome := l.try(cases[i])
 				alone.RUnlock()
-				for again := 0; outcome.Err != nil && o.Retry && again < 2; again++ {
+				var retried []error
+				for o.Retry && errors.Is(outcome.Err, errDeadline) && len(retried) < 2 {
+					retried = append(retried, outcome.Err)
 					alone.Lock()
 					outcome = l.try(cases[i])
 					alone.Unlock()
 				}
+				outcome.Retried = retried
 				outcomes[i] <- outcome
 			}
 		})
@@ -165,6 +169,13 @@ func (r *run) do(f func(*run)) (err error) {
 
 // fail ends the case.
 func (r *run) fail(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
+
+var errDeadline = errors.New("missed deadline")
+
+// late ends the case with a failure that a slow machine can cause and that is no safety violation.
+func (r *run) late(format string, args ...any) {
+	r.fail("%w: %s", errDeadline, fmt.Sprintf(format, args...))
+}
 
 // ParseNumbers reads the numbers of cases.
 func ParseNumbers(words []string, among []Case) ([]Case, error) {
