@@ -7,8 +7,10 @@ import (
 	"io"
 	"os"
 	"syscall"
+	"time"
 
 	"ticketing.example/internal/guard"
+	"ticketing.example/internal/logbuffer"
 	"ticketing.example/internal/signals"
 )
 
@@ -25,7 +27,21 @@ func main() {
 type process struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	environ        []string // "NAME=value"
+	environ        []string            // "NAME=value"
+	buffers        []*logbuffer.Writer // flushed before the process exits
+}
+
+const (
+	logBufferBytes  = 1 << 20
+	logFlushTimeout = 2 * time.Second
+)
+
+// unblockOutput keeps a stalled reader of stdout or stderr from stalling the process. It returns
+// the counter of lines dropped from stderr.
+func (p *process) unblockOutput() (dropped func() uint64) {
+	stdout, stderr := logbuffer.New(p.stdout, logBufferBytes), logbuffer.New(p.stderr, logBufferBytes)
+	p.stdout, p.stderr, p.buffers = stdout, stderr, []*logbuffer.Writer{stdout, stderr}
+	return stderr.Dropped
 }
 
 // main runs the command that args name, reports its error as one line on
@@ -40,6 +56,10 @@ func (p *process) main(ctx context.Context, args []string) int {
 	var status statusError
 	if err != nil && !errors.As(err, &status) {
 		p.complain(err)
+	}
+	deadline := time.Now().Add(logFlushTimeout)
+	for _, buffer := range p.buffers {
+		buffer.Close(time.Until(deadline))
 	}
 	return exitCode(err)
 }

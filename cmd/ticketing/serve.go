@@ -89,6 +89,7 @@ const gcPercent = 50
 // Run checks the settings against each other, then starts a node and returns
 // when it has ended. Every check is done before a port is bound.
 func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) error {
+	dropped := p.unblockOutput()
 	log := c.logger(p.stderr)
 	cfg, err := c.config(ctx, log)
 	if err != nil {
@@ -110,7 +111,7 @@ func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) e
 		log.Warn("unknown variable, which changes nothing", "variable", m.given, "similar", m.meant)
 	}
 	c.warn(log, cfg)
-	cfg.Stdout = p.stdout
+	cfg.Stdout, cfg.DroppedLogLines = p.stdout, dropped
 	return node.Run(ctx, *cfg)
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,6 +73,9 @@ type Config struct {
 	Hosts      []string        // names by which requests may ask for this endpoint, beside those of guard.go
 	Token      auth.Secret     // allows changes from other machines; empty: there is none
 	Processors *procs.Governor // told of requests: they shall not wait for an event loop's processor
+
+	Hung            func() bool   // whether an event loop does not respond; nil: never
+	DroppedLogLines func() uint64 // nil: none are dropped
 }
 
 // Validate reports the first missing field.
@@ -94,6 +98,8 @@ type Server struct {
 	token   auth.Secret
 	hosts   []string
 	procs   *procs.Governor
+	hung    func() bool
+	dropped func() uint64
 	handler http.Handler
 	places  *places
 	listing chan struct{} // has an item while the list of keys is read
@@ -114,9 +120,16 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		source: cfg.Source, cluster: cfg.Cluster, build: cfg.Build, log: cfg.Logger, token: cfg.Token, procs: cfg.Processors,
+		hung: cfg.Hung, dropped: cfg.DroppedLogLines,
 		hosts:   ownHosts(cfg.Hosts),
 		listing: make(chan struct{}, 1),
 		places:  newPlaces(MaxConnections), patience: patience{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},
+	}
+	if s.hung == nil {
+		s.hung = func() bool { return false }
+	}
+	if s.dropped == nil {
+		s.dropped = func() uint64 { return 0 }
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", s.handleHealth)
@@ -202,8 +215,12 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		if r.URL.Path != "/healthz" && !isFromNode(r) && !s.answersTo(r.Host) { // probes may use any name
+		if !slices.Contains(anyHostPaths, r.URL.Path) && !isFromNode(r) && !s.answersTo(r.Host) {
 			refuseHost(w, r)
+			return
+		}
+		if isCrossSite(r) {
+			http.Error(w, "requests from other sites are refused: enter this address directly, or use curl", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -212,12 +229,18 @@ func (s *Server) guard(next http.Handler) http.Handler {
 
 func (s *Server) handleHealth(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	if s.hung() {
+		http.Error(w, "an event loop is hung", http.StatusServiceUnavailable)
+		return
+	}
 	w.Write([]byte("alive\n"))
 }
 
 func (s *Server) handleReady(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	switch {
+	case s.hung():
+		http.Error(w, "not ready: an event loop is hung", http.StatusServiceUnavailable)
 	case !s.source.Ready():
 		w.WriteHeader(http.StatusServiceUnavailable)
 		w.Write([]byte("not ready\n"))
@@ -244,7 +267,7 @@ func (s *Server) snapshot(ctx context.Context, queues int) loop.Snapshot {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
 	snap := s.source.Snapshot(ctx, queues)
-	snap.Ready = snap.Ready && s.leaderKnown()
+	snap.Ready = snap.Ready && !s.hung() && s.leaderKnown()
 	return snap
 }
 

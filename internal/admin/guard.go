@@ -1,12 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"crypto/subtle"
 	"fmt"
 	"mime"
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -19,6 +21,33 @@ import (
 
 // privateSuffixes are of names that cannot be registered.
 var privateSuffixes = []string{".localhost", ".local", ".internal", ".svc", ".cluster.local", ".home.arpa"}
+
+// anyHostPaths are served under any name, because probes and scrapers use whichever they have.
+var anyHostPaths = []string{"/healthz", "/readyz", "/metrics"}
+
+// isCrossSite reports whether a page of another origin has caused a read. Such a page may only
+// link to this endpoint, and not to a profile, which costs CPU time. refuseChange judges writes.
+func isCrossSite(r *http.Request) bool {
+	if r.Method == http.MethodPost {
+		return false
+	}
+	profile := strings.HasPrefix(r.URL.Path, "/debug/")
+	switch r.Header.Get("Sec-Fetch-Site") {
+	case "same-origin", "none":
+		return false
+	case "":
+		// Over plain HTTP, browsers send Sec-Fetch-Site only to loopback, and a page can
+		// suppress Referer. So elsewhere no browser gets a profile.
+		if profile {
+			return strings.HasPrefix(r.UserAgent(), "Mozilla/")
+		}
+		accept := r.Header.Get("Accept")
+		from, err := url.Parse(cmp.Or(r.Header.Get("Origin"), r.Referer()))
+		foreign := err != nil || from.String() != "" && from.Host != r.Host
+		return strings.HasPrefix(accept, "image/") || foreign && !strings.HasPrefix(accept, "text/html")
+	}
+	return profile || r.Header.Get("Sec-Fetch-Dest") != "document"
+}
 
 // answersTo reports whether a Host header names this endpoint.
 func (s *Server) answersTo(header string) bool {

@@ -27,11 +27,52 @@ func TestForeignHosts(t *testing.T) {
 			}
 		}
 	}
-	r := httptest.NewRequest("GET", "/healthz", nil)
-	r.Host = "any.example"
-	w := httptest.NewRecorder()
-	if s.Handler().ServeHTTP(w, r); w.Code != 200 {
-		t.Errorf("a probe by another name: %d", w.Code)
+}
+
+func TestProbesUnderAnyHost(t *testing.T) {
+	s := newServer(t, newFake())
+	s.blocked.Store(&[]blockedKey{{key: "payroll"}})
+	for path, want := range map[string]string{"/healthz": "alive", "/readyz": "ready", "/metrics": "ticketing_keys 7"} {
+		code, body, _ := request(t, s, "GET", "http://node1.example.com"+path)
+		if code != 200 || !strings.Contains(body, want) || strings.Contains(body, "payroll") {
+			t.Errorf("%s: %d %.200s", path, code, body)
+		}
+	}
+	if _, body, _ := request(t, s, "GET", "/metrics"); !strings.Contains(body, "payroll") {
+		t.Error("a known Host gets no series that name keys")
+	}
+}
+
+func TestCrossSiteRequests(t *testing.T) {
+	s := newServer(t, newFake())
+	const profile = "/debug/pprof/cmdline"
+	for _, c := range []struct {
+		path, headers string
+		code          int
+	}{
+		{profile, "Sec-Fetch-Site=cross-site Sec-Fetch-Dest=image", 403},
+		{profile, "Sec-Fetch-Site=cross-site Sec-Fetch-Dest=document", 403},
+		{profile, "User-Agent=Mozilla/5.0", 403},
+		{profile, "User-Agent=Mozilla/5.0 Sec-Fetch-Site=none", 200},
+		{profile, "User-Agent=curl/8", 200},
+		{"/keys", "Sec-Fetch-Site=same-site Sec-Fetch-Dest=script", 403},
+		{"/keys", "Sec-Fetch-Site=same-origin Sec-Fetch-Dest=empty", 200},
+		{"/keys", "Accept=image/avif,*/*", 403},
+		{"/keys", "Referer=http://other.example/", 403},
+		{"/keys", "Origin=null", 403},
+		{"/keys", "Referer=http://example.com/ User-Agent=Mozilla/5.0", 200},
+		{"/", "Sec-Fetch-Site=cross-site Sec-Fetch-Dest=iframe", 403},
+		{"/", "Sec-Fetch-Site=cross-site Sec-Fetch-Dest=document", 200},
+		{"/", "Referer=http://wiki.example/ Accept=text/html", 200},
+	} {
+		r, w := httptest.NewRequest("GET", c.path, nil), httptest.NewRecorder()
+		for header := range strings.FieldsSeq(c.headers) {
+			name, value, _ := strings.Cut(header, "=")
+			r.Header.Set(name, value)
+		}
+		if s.Handler().ServeHTTP(w, r); w.Code != c.code {
+			t.Errorf("%+v: got %d", c, w.Code)
+		}
 	}
 }
 

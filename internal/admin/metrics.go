@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/histogram"
@@ -60,6 +62,7 @@ var (
 	tlsNotAfterDesc  = desc("tls_certificate_not_after_timestamp_seconds", "When the server's certificate ends; only with TLS.")
 
 	panicsDesc      = desc("panics_total", "Defects of the server that cost one connection each.")
+	droppedLogDesc  = desc("log_dropped_lines_total", "Log lines dropped because stderr was not read.")
 	adminPanicsDesc = desc("admin_panics_total", "Panics of the admin endpoint that were recovered from.")
 )
 
@@ -104,6 +107,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	out.counter(adminPanicsDesc, c.server.panics.Load())
+	out.counter(droppedLogDesc, c.server.dropped())
 	out.state(&snap)
 	out.work(&snap, &total)
 	out.connections(&snap, &total)
@@ -214,11 +218,31 @@ func (s *Server) registry() *prometheus.Registry {
 	return reg
 }
 
+// metricsHandler leaves out the series that name keys if the Host is unknown, because a web page
+// may be reading (DNS rebinding).
 func (s *Server) metricsHandler() http.Handler {
-	return promhttp.HandlerFor(s.registry(), promhttp.HandlerOpts{
+	registry := s.registry()
+	options := promhttp.HandlerOpts{
 		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelError),
 		MaxRequestsInFlight: maxScrapes,
+	}
+	all := promhttp.HandlerFor(registry, options)
+	withoutKeys := promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+		families, err := registry.Gather()
+		return slices.DeleteFunc(families, namesKeys), err
+	}), options)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.answersTo(r.Host) {
+			all.ServeHTTP(w, r)
+		} else {
+			withoutKeys.ServeHTTP(w, r)
+		}
 	})
+}
+
+// namesKeys looks at the first series: a gathered family has at least one, all with the same labels.
+func namesKeys(family *dto.MetricFamily) bool {
+	return slices.ContainsFunc(family.GetMetric()[0].GetLabel(), func(l *dto.LabelPair) bool { return l.GetName() == "key" })
 }
 
 // Metrics of cluster mode; a single node has none of them.

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -38,6 +39,8 @@ type Config struct {
 	Build   api.Build
 	Stdout  io.Writer // is told the addresses
 	Logger  *slog.Logger
+
+	DroppedLogLines func() uint64 // nil: none are dropped
 }
 
 // node is a running server with its admin endpoint, from binding the ports to
@@ -48,6 +51,7 @@ type node struct {
 	systemd notifier
 	server  *loop.Server
 	member  *cluster.Node // nil: a single node
+	hung    atomic.Bool   // an event loop does not respond
 }
 
 // readyPoll is how often a server that starts is asked whether it serves.
@@ -124,6 +128,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener) (end func(), err
 		return func() {}, nil
 	}
 	cfg := admin.Config{Source: n.server, Build: n.Build, Logger: n.log, Token: n.AdminToken, Hosts: n.AdminHosts, Processors: n.Server.Processors}
+	cfg.Hung, cfg.DroppedLogLines = n.hung.Load, n.DroppedLogLines
 	if n.member != nil {
 		cfg.Cluster = n.member
 	}
@@ -162,6 +167,7 @@ func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListene
 	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopWatching()
 	go n.systemd.watch(watching, n.server.Snapshot)
+	go n.watchLoops(watching)
 	return n.await(ctx, drain, signals, ended, failed)
 }
 

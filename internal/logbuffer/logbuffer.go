@@ -1,0 +1,92 @@
+// Package logbuffer decouples logging from a destination that may stall, such as a full pipe.
+// It owns a bounded buffer and never makes a caller wait for I/O: a line that does not fit is
+// dropped whole and counted.
+package logbuffer
+
+import (
+	"bytes"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// atomicWrite is PIPE_BUF: other writers of a pipe cannot split a write up to this size.
+const atomicWrite = 4096
+
+// Writer forwards lines in order from a goroutine of its own. It is safe for concurrent use.
+type Writer struct {
+	limit   int
+	dropped atomic.Uint64
+	done    chan struct{} // closed when everything is written after Close
+
+	mu      sync.Mutex // never held during I/O
+	changed sync.Cond
+	pending []byte
+	closed  bool
+}
+
+// New returns a Writer that queues up to limit bytes, beside the batch that is being written.
+func New(dst io.Writer, limit int) *Writer {
+	w := &Writer{limit: limit, done: make(chan struct{})}
+	w.changed.L = &w.mu
+	go w.forward(dst)
+	return w
+}
+
+// Write queues a copy of one or more whole lines, or drops them. It never fails.
+func (w *Writer) Write(lines []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed || len(w.pending)+len(lines) > w.limit {
+		w.drop(lines)
+	} else {
+		w.pending = append(w.pending, lines...)
+		w.changed.Signal()
+	}
+	return len(lines), nil
+}
+
+// Dropped returns how many lines did not fit or were refused by the destination.
+func (w *Writer) Dropped() uint64 { return w.dropped.Load() }
+
+// Close waits up to timeout for the queued lines to be written. It does not close the destination.
+func (w *Writer) Close(timeout time.Duration) {
+	w.mu.Lock()
+	w.closed = true
+	w.changed.Signal()
+	w.mu.Unlock()
+	select {
+	case <-w.done:
+	case <-time.After(timeout):
+	}
+}
+
+func (w *Writer) drop(lines []byte) { w.dropped.Add(uint64(bytes.Count(lines, []byte{'\n'}))) }
+
+func (w *Writer) forward(dst io.Writer) {
+	defer close(w.done)
+	for batch := w.swap(nil); len(batch) > 0; batch = w.swap(batch) {
+		for rest := batch; len(rest) > 0; {
+			chunk := rest[:min(len(rest), atomicWrite)]
+			if end := bytes.LastIndexByte(chunk, '\n'); end >= 0 {
+				chunk = chunk[:end+1]
+			}
+			if n, err := dst.Write(chunk); err != nil {
+				w.drop(chunk[n:])
+			}
+			rest = rest[len(chunk):]
+		}
+	}
+}
+
+// swap waits for lines and takes them in exchange for a spent buffer. It returns none after Close.
+func (w *Writer) swap(spent []byte) (batch []byte) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for len(w.pending) == 0 && !w.closed {
+		w.changed.Wait()
+	}
+	batch, w.pending = w.pending, spent[:0]
+	return batch
+}

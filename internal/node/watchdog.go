@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"time"
+)
+
+// A loop is hung when it has missed hungAfter probes in a row. Probes are counted instead of
+// time, so that a pause of the whole process is not taken for a hung loop.
+const (
+	probeEvery = time.Second
+	hungAfter  = 5
+)
+
+// watchLoops maintains n.hung until ctx is done. While a loop is hung, the node transfers
+// leadership each time it has it: Raft's heartbeats do not depend on the loops.
+func (n *node) watchLoops(ctx context.Context) {
+	published, missed := map[int]time.Time{}, map[int]int{} // by loop
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(probeEvery):
+		}
+		snap := n.server.Snapshot(ctx, 0)
+		if snap.Stopped {
+			return
+		}
+		var hung []int
+		for i := range snap.Loops {
+			if at := snap.Loops[i].At; !at.Equal(published[i]) {
+				published[i], missed[i] = at, 0
+			} else if missed[i]++; missed[i] >= hungAfter {
+				hung = append(hung, i)
+			}
+		}
+		if len(hung) == 0 {
+			if n.hung.Swap(false) {
+				n.log.Info("all event loops respond again")
+			}
+			continue
+		}
+		if !n.hung.Swap(true) {
+			n.log.Error("an event loop is hung: save /debug/pprof/goroutine?debug=2 for a report, and restart this node", "loops", hung)
+		}
+		n.handOver()
+	}
+}
