@@ -13,6 +13,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/codec"
+	"ticketing.example/internal/test/servertest"
 )
 
 // dialRaw connects and sends nothing.
@@ -33,6 +34,10 @@ func (hs *handshakes) endedAs(reason EndReason) uint64 { return hs.snapshot().En
 // Clients that send nothing, or stop in the middle, hold no other client up: they take
 // no slot for a handshake that computes.
 func TestSilentHandshakes(t *testing.T) {
+	servertest.Conclusive(t, func() bool { return silentHandshakes(t) })
+}
+
+func silentHandshakes(t *testing.T) (conclusive bool) {
 	const silent = 300
 	srv := startTLS(t)
 	served := dial(t, srv)
@@ -72,6 +77,7 @@ func TestSilentHandshakes(t *testing.T) {
 	if n := hs.endedAs(EndClient) + hs.endedAs(EndReset); n != silent && !late() {
 		t.Errorf("%d are counted as gone, want %d", n, silent)
 	}
+	return !late()
 }
 
 // recorder keeps what a client says first.

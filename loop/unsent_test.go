@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/shard"
 )
 
@@ -108,31 +109,34 @@ func notRead(srv *Server) {
 // is not.
 func TestReadTimeout(t *testing.T) {
 	for _, reads := range []bool{false, true} {
-		srv := startServer(t, func(c *Config) { c.Loops = 1 })
-		l := srv.loops[0]
-		p, _ := slowClient(t, srv, maxDue)
-		gone := func() bool { return ask(l, func() bool { return l.ended[EndSlowReader] == 1 }) }
-		begun := srv.clock()
-		letPass(srv, readerLook) // the server looks for the first time
-		settle(srv)
-		letPass(srv, readTimeout/2)
-		if settle(srv); gone() {
-			if srv.clock().Sub(begun) < readTimeout {
-				t.Fatal("disconnected after half the time")
+		servertest.Conclusive(t, func() bool {
+			srv := startServer(t, func(c *Config) { c.Loops = 1 })
+			l := srv.loops[0]
+			p, _ := slowClient(t, srv, maxDue)
+			gone := func() bool { return ask(l, func() bool { return l.ended[EndSlowReader] == 1 }) }
+			begun := srv.clock()
+			letPass(srv, readerLook) // the server looks for the first time
+			settle(srv)
+			letPass(srv, readTimeout/2)
+			if settle(srv); gone() {
+				if srv.clock().Sub(begun) < readTimeout {
+					t.Fatal("disconnected after half the time")
+				}
+				return false
 			}
-			t.Skip("the machine stood still for some seconds")
-		}
-		if !reads {
-			eventually(t, "it is disconnected", func() bool { letPass(srv, readTimeout/2); return gone() })
-			continue
-		}
-		for unsentOf(l) > 0 {
-			p.want(codec.OpTimeout)
-		}
-		letPass(srv, 2*readTimeout)
-		if settle(srv); gone() {
-			t.Fatal("disconnected though it reads")
-		}
+			if !reads {
+				eventually(t, "it is disconnected", func() bool { letPass(srv, readTimeout/2); return gone() })
+				return true
+			}
+			for unsentOf(l) > 0 {
+				p.want(codec.OpTimeout)
+			}
+			letPass(srv, 2*readTimeout)
+			if settle(srv); gone() {
+				t.Fatal("disconnected though it reads")
+			}
+			return true
+		})
 	}
 }
 

@@ -135,35 +135,38 @@ func TestLockSaysHowLongACommandMayTake(t *testing.T) {
 func TestLockKeep(t *testing.T) {
 	t.Parallel()
 	for _, setting := range []string{"MAX_HOLD=0s", "MAX_HOLD=1h"} {
-		s := start(t, []string{setting})
-		path := t.TempDir() + "/runs"
-		host := func(key, script string, environ ...string) *servertest.Job {
-			return servertest.StartJob(t, servertest.ClientCommand(s, environ, "lock", key, "--lease=250s", "--keep=9s", "--", "sh", "-c", "echo ready; "+script, path))
-		}
-		begun := time.Now()
-		first := host("ok", `echo ran >> "$0"`)
-		first.Says(0, "ready\n")
-		late := host("ok", `echo ran again >> "$0"`)
-		<-late.Ended // with any error: a busy server answers too late
-		if time.Since(begun) >= 9*time.Second {
-			t.Skip("the machine stood still until --keep had ended")
-		}
-		first.Exits(0)
-		if err := servertest.ClientCommand(s, nil, "acquire", "ok", "--wait=60s").Run(); err != nil {
-			t.Fatal(err)
-		}
-		if kept := time.Since(begun); kept < 9*time.Second {
-			t.Errorf("%s: the key was free after %v", setting, kept)
-		}
+		servertest.Conclusive(t, func() bool {
+			s := start(t, []string{setting})
+			path := t.TempDir() + "/runs"
+			host := func(key, script string, environ ...string) *servertest.Job {
+				return servertest.StartJob(t, servertest.ClientCommand(s, environ, "lock", key, "--lease=250s", "--keep=9s", "--", "sh", "-c", "echo ready; "+script, path))
+			}
+			begun := time.Now()
+			first := host("ok", `echo ran >> "$0"`)
+			first.Says(0, "ready\n")
+			late := host("ok", `echo ran again >> "$0"`)
+			<-late.Ended // with any error: a busy server answers too late
+			if time.Since(begun) >= 9*time.Second {
+				return false
+			}
+			first.Exits(0)
+			if err := servertest.ClientCommand(s, nil, "acquire", "ok", "--wait=60s").Run(); err != nil {
+				t.Fatal(err)
+			}
+			if kept := time.Since(begun); kept < 9*time.Second {
+				t.Errorf("%s: the key was free after %v", setting, kept)
+			}
 
-		failing := host("fails", "exit 3")
-		failing.Says(0, "ready\n")
-		second := host("fails", `echo tried >> "$0"`, "TICKETING_WAIT=8s")
-		failing.Exits(3)
-		second.Exits(0)
-		if out, err := os.ReadFile(path); string(out) != "ran\ntried\n" {
-			t.Errorf("%s: %q, %v", setting, out, err)
-		}
+			failing := host("fails", "exit 3")
+			failing.Says(0, "ready\n")
+			second := host("fails", `echo tried >> "$0"`, "TICKETING_WAIT=8s")
+			failing.Exits(3)
+			second.Exits(0)
+			if out, err := os.ReadFile(path); string(out) != "ran\ntried\n" {
+				t.Errorf("%s: %q, %v", setting, out, err)
+			}
+			return true
+		})
 	}
 }
 

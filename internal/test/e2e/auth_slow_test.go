@@ -3,6 +3,8 @@ package e2e
 import (
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/servertest"
 )
 
 // handshakeTime is how long a handshake may take from accept (§8.5).
@@ -41,35 +43,41 @@ func TestHandshakeTimeout(t *testing.T) {
 		}
 		t.Run("just_in_time", func(t *testing.T) {
 			t.Parallel()
-			dialled := time.Now()
-			p, nonce := s.challenged(t)
-			time.Sleep(handshakeTime - 4*time.Second)
-			err := p.write([]byte(digest(secret, nonce) + "\n"))
-			if time.Since(dialled) >= handshakeTime {
-				t.Skip("the machine stood still")
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			p.quiet()
-			time.Sleep(6 * time.Second) // no clock of the handshake runs on
-			p.quiet()
+			servertest.Conclusive(t, func() bool {
+				dialled := time.Now()
+				p, nonce := s.challenged(t)
+				time.Sleep(handshakeTime - 4*time.Second)
+				err := p.write([]byte(digest(secret, nonce) + "\n"))
+				if time.Since(dialled) >= handshakeTime {
+					return false
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				p.quiet()
+				time.Sleep(6 * time.Second) // no clock of the handshake runs on
+				p.quiet()
+				return true
+			})
 		})
 		t.Run("progress_timeout_begins_behind_it", func(t *testing.T) {
 			t.Parallel()
-			dialled := time.Now()
-			p, nonce := s.challenged(t)
-			time.Sleep(3 * time.Second)
-			sent, err := p.timedWrite([]byte(digest(secret, nonce) + "\nA"))
-			if time.Since(dialled) >= handshakeTime {
-				t.Skip("the machine stood still")
-			}
-			if err == nil {
-				err = p.timesOut(sent)
-			}
-			if err != nil {
-				t.Error(err)
-			}
+			servertest.Conclusive(t, func() bool {
+				dialled := time.Now()
+				p, nonce := s.challenged(t)
+				time.Sleep(3 * time.Second)
+				sent, err := p.timedWrite([]byte(digest(secret, nonce) + "\nA"))
+				if time.Since(dialled) >= handshakeTime {
+					return false
+				}
+				if err == nil {
+					err = p.timesOut(sent)
+				}
+				if err != nil {
+					t.Error(err)
+				}
+				return true
+			})
 		})
 	}, "AUTH_SECRET="+secret)
 }

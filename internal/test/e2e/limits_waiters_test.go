@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/servertest"
 )
 
 // closesAt and opensAt are the use at which an admission with hysteresis
@@ -78,70 +80,87 @@ func TestMaxTotalWaiters(t *testing.T) {
 	for _, limit := range []int{1, 2, 3, 4, 10, 100} {
 		t.Run(fmt.Sprint(limit), func(t *testing.T) {
 			onLoopsParallel(t, func(t *testing.T, s *server) {
-				closes, opens := closesAt(limit), opensAt(limit)
-				p := s.dial(t)
-				tokens, owners := map[string]uint64{}, map[string]uint64{}
-				var queued []string
-				var parked time.Time // the last of them
-				enqueue := func() {
-					key := fmt.Sprint("k", len(tokens))
-					tokens[key] = p.lock(key, 250) // a free key needs no place
-					parked = time.Now()
-					owners[key] = p.queue(250, 250, key)
-					queued = append(queued, key)
-				}
-				busy := func(wait byte, key string) {
-					t.Helper()
-					o := newOwner()
-					p.send(acquire(o, wait, 250, key), release(0, key))
-					r, err := p.next()
-					if r.is('N', 0, key) && r.at.Sub(parked) > 2*time.Second {
-						t.Skip("the machine stood still, and waiters are admitted again")
+				servertest.Conclusive(t, func() bool {
+					if admissionCycles(t, s, limit) {
+						return true
 					}
-					if err != nil || !r.is('B', o, key) {
-						t.Fatalf("got %v, %v, want B", r, err)
-					}
-					p.expect('N', 0, key)
-				}
-				full := func() {
-					t.Helper()
-					if time.Since(parked) > time.Second {
-						return // on a busy machine: after 2 s waiters are admitted below 90 %
-					}
-					busy(250, queued[0])
-					busy(1, queued[len(queued)-1])
-					p.refused('T', 0, queued[0]) // an attempt that never queues is no waiter
-					p.unlock(p.lock("free", 250), "free")
-					if got := int(s.Metrics()["ticketing_waiters"]); got > limit {
-						t.Fatalf("%d waiters, and %d are the limit", got, limit)
-					}
-				}
-				for range 3 { // and once more all around
-					for len(queued) < closes {
-						enqueue()
-					}
-					full()
-					for len(queued) > opens {
-						full()
-						key := queued[0]
-						queued = queued[1:]
-						p.send(release(tokens[key], key))
-						rs := p.collect(2)
-						if rs[0].op != 'R' {
-							rs[0], rs[1] = rs[1], rs[0]
-						}
-						if !rs[0].is('R', tokens[key], key) || !rs[1].is('A', owners[key], key) {
-							t.Fatalf("got %v", rs)
-						}
-						if len(queued) == 0 {
-							break
-						}
-					}
-					enqueue() // open again
-				}
+					s = startLoops(t, s.loops, fmt.Sprint("MAX_TOTAL_WAITERS=", limit))
+					return false
+				})
 			}, fmt.Sprint("MAX_TOTAL_WAITERS=", limit))
 		})
 	}
+}
+
+// admissionCycles closes and reopens the admission. It returns false if the test stalled for the
+// 2 s after which the admission reopens by itself.
+func admissionCycles(t *testing.T, s *server, limit int) bool {
+	closes, opens := closesAt(limit), opensAt(limit)
+	p := s.dial(t)
+	tokens, owners := map[string]uint64{}, map[string]uint64{}
+	var queued []string
+	var parked time.Time // the last of them
+	enqueue := func() {
+		key := fmt.Sprint("k", len(tokens))
+		tokens[key] = p.lock(key, 250) // a free key needs no place
+		parked = time.Now()
+		owners[key] = p.queue(250, 250, key)
+		queued = append(queued, key)
+	}
+	busy := func(wait byte, key string) bool {
+		t.Helper()
+		o := newOwner()
+		p.send(acquire(o, wait, 250, key), release(0, key))
+		r, err := p.next()
+		if r.is('N', 0, key) && r.at.Sub(parked) > 2*time.Second {
+			return false
+		}
+		if err != nil || !r.is('B', o, key) {
+			t.Fatalf("got %v, %v, want B", r, err)
+		}
+		p.expect('N', 0, key)
+		return true
+	}
+	full := func() bool {
+		t.Helper()
+		if !busy(250, queued[0]) || !busy(1, queued[len(queued)-1]) {
+			return false
+		}
+		p.refused('T', 0, queued[0]) // an attempt that never queues is no waiter
+		p.unlock(p.lock("free", 250), "free")
+		if got := int(s.Metrics()["ticketing_waiters"]); got > limit {
+			t.Fatalf("%d waiters, and %d are the limit", got, limit)
+		}
+		return true
+	}
+	for range 3 { // and once more all around
+		for len(queued) < closes {
+			enqueue()
+		}
+		if !full() {
+			return false
+		}
+		for len(queued) > opens {
+			if !full() {
+				return false
+			}
+			key := queued[0]
+			queued = queued[1:]
+			p.send(release(tokens[key], key))
+			rs := p.collect(2)
+			if rs[0].op != 'R' {
+				rs[0], rs[1] = rs[1], rs[0]
+			}
+			if !rs[0].is('R', tokens[key], key) || !rs[1].is('A', owners[key], key) {
+				t.Fatalf("got %v", rs)
+			}
+			if len(queued) == 0 {
+				break
+			}
+		}
+		enqueue() // open again
+	}
+	return true
 }
 
 // TestTotalWaitersComeBack: waiters that time out and waiters whose connection

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"testing"
@@ -23,10 +24,12 @@ func (p *peer) timesOut(sent time.Time) error {
 	return err
 }
 
-// unlessLate drops the error of a frame that took too long: the machine stood still.
+var errStalled = errors.New("the test stalled within a frame")
+
+// unlessLate replaces the error of a frame that took too long by errStalled.
 func unlessLate(begun time.Time, err error) error {
 	if time.Since(begun) >= progress {
-		return nil
+		return errStalled
 	}
 	return err
 }
@@ -189,9 +192,19 @@ func TestProgressTimeout(t *testing.T) {
 		for name, f := range cases {
 			t.Run(tight(name), func(t *testing.T) {
 				t.Parallel()
-				if err := f(s, s.dial(t)); err != nil {
-					t.Error(err)
-				}
+				s := s
+				servertest.Conclusive(t, func() bool {
+					err := f(s, s.dial(t))
+					if errors.Is(err, errStalled) {
+						s = startLoops(t, s.loops) // without the keys of this try
+						s.dial(t).lock("held", 250)
+						return false
+					}
+					if err != nil {
+						t.Error(err)
+					}
+					return true
+				})
 			})
 		}
 	})

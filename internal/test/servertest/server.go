@@ -174,3 +174,17 @@ const Linger = time.Second
 func CutOff(err error, ended time.Time) bool {
 	return (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) && time.Since(ended) > Linger
 }
+
+// Conclusive repeats a scenario until it reports that it has made its assertions. A scenario
+// returns false when the machine stalled past a deadline that it depends on.
+func Conclusive(t testing.TB, scenario func() bool) {
+	t.Helper()
+	const tries = 5
+	for range tries {
+		if scenario() {
+			return
+		}
+		t.Log("the machine stalled; repeating the scenario")
+	}
+	t.Fatalf("the machine stalled in each of %d tries", tries)
+}
