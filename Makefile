@@ -71,11 +71,8 @@ dist: ## build what a release publishes into dist, and test it: packages, contai
 	release/dist.sh
 	cd release && go vet ./... && go test -count=1 -timeout=30m ./...
 
-upgrade: ## upgrade a cluster from the previous release, or FROM, and back, under load
-	@mkdir -p bin && from=$${FROM:-$$(git describe --tags --abbrev=0 2>/dev/null || echo HEAD)} && echo "from $$from" && \
-	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && git archive "$$from" | tar -x -C "$$dir" && \
-	go -C "$$dir" build -o "$(CURDIR)/bin/previous" ./cmd/ticketing && \
-	TEST_PREVIOUS=$(CURDIR)/bin/previous go test -count=1 -v -run TestUpgradeAndBack ./internal/test/clustertest
+upgrade: ## against the last release, or FROM: a rolling upgrade and back, and each version's clients with the other's server
+	release/upgrade.sh
 
 baseline: ## at a release: record today's public surface as the one that must stay
 	TEST_BASELINE=1 go test -count=1 -run TestSurface ./internal/test/compat ./internal/admin ./cmd/ticketing

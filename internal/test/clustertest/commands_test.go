@@ -1,0 +1,41 @@
+package clustertest
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// The commands of the previous release work with today's server, and the other way round.
+func TestUpgradeOfCommands(t *testing.T) {
+	previous, present := os.Getenv(previousVariable), servertest.Program(t)
+	if previous == "" {
+		t.Skip("no previous release was built; run: make upgrade")
+	}
+	for client, server := range map[string]string{previous: present, present: previous} {
+		c := servertest.NewCluster(t, 1, "MAX_HOLD=1h", "AUTH_SECRET=s3cret")
+		startAs(t, c.Nodes[0], server)
+		n := c.Settled()
+		run := func(code int, args, want string) string {
+			cmd := exec.Command(client, strings.Fields(args)...)
+			cmd.Env = servertest.Environ("TICKETING_ADDR="+n.ClientAddr(), "ADMIN_ADDR="+n.AdminAddr(), "AUTH_SECRET=s3cret")
+			out, err := cmd.CombinedOutput()
+			if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) {
+				t.Errorf("%s %s: %v, want exit code %d and %q:\n%s", client, args, err, code, want, out)
+			}
+			return string(out)
+		}
+		run(0, "lock nightly --keep=10m -- echo ran", "ran")
+		run(10, "acquire nightly --wait=0s", "")
+		run(0, "keys", "nightly")
+		run(0, "keys free nightly", "")
+		run(0, "release nightly "+run(0, "acquire nightly", ""), "")
+		run(0, "lock pool --slots=2 -- echo ran", "ran")
+		run(0, "lock a --also=b -- echo ran", "ran")
+		run(0, "status", "")
+		run(0, "cluster status", "n1")
+	}
+}
