@@ -50,6 +50,8 @@ python)
 	run hold python -W error -m unittest tests.test_hold & # it waits most of the time
 	hold=$!
 	run ruff ruff check .
+	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example
+	run example mypy --config-file= --disable-error-code var-annotated --cache-dir "$root/bin/mypy-example" ../example
 	run format ruff format --check .
 	run mypy mypy --cache-dir "$root/bin/mypy"
 	run twine twine check --strict "$temporary"/dist/*
@@ -75,6 +77,8 @@ typescript)
 	failover node "$PWD/build/tests/driver.js" &
 	failover=$!
 	run lint npm run lint
+	run scripts npx biome lint --diagnostic-level=error --skip=suspicious/noAssignInExpressions \
+		--skip=suspicious/useIterableCallbackReturn ../compare/*.mjs "$root"/internal/admin/page/*.js
 	run tests node --test build/tests/*.test.js
 	wait $conform
 	wait $failover
