@@ -147,6 +147,8 @@ func (s *statefulSet) environment(t *testing.T, pod string) (env []string) {
 		switch e.ValueFrom.FieldRef.FieldPath {
 		case "metadata.name":
 			e.Value = pod
+		case "metadata.namespace":
+			e.Value = "locks"
 		case "":
 		default:
 			t.Fatalf("%s comes from %s", e.Name, e.ValueFrom.FieldRef.FieldPath)
@@ -194,7 +196,7 @@ func TestKubernetesManifestsRun(t *testing.T) {
 				pod, address := fmt.Sprintf("%s-%d", set.Metadata.Name, i), fmt.Sprintf("127.0.1.%d", i+1)
 				name := pod + ".ticketing-nodes"
 				clients = append(clients, name+":5225")
-				m.run("sh", "-c", fmt.Sprintf("echo %s %s >>/etc/hosts; mkdir -m 770 /data%d; chgrp %d /data%d", address, name, i, user.RunAsGroup, i))
+				m.run("sh", "-c", fmt.Sprintf("echo %s %s >>/etc/hosts; mkdir -m 770 /data%d; chgrp %d /data%d", address, name+" "+name+".locks.svc", i, user.RunAsGroup, i))
 				args := []string{"systemd-run", "--quiet", "--unit=" + pod,
 					fmt.Sprintf("--uid=%d", user.RunAsUser), fmt.Sprintf("--gid=%d", user.RunAsGroup), "--property=BindPaths=" + fmt.Sprintf("/data%d:/data", i)}
 				for _, e := range set.environment(t, pod) {
@@ -207,7 +209,12 @@ func TestKubernetesManifestsRun(t *testing.T) {
 					m.run("curl", "--silent", "--show-error", "--fail", "--retry", "30", "--retry-delay", "1", "--retry-all-errors", fmt.Sprintf("http://127.0.1.%d:5280%s", i+1, path))
 				}
 			}
-			m.run("env", "AUTH_SECRET_FILE=/secrets/secrets", "TICKETING_ADDR="+strings.Join(clients, ","), "ticketing", "lock", "hello", "--", "true")
+			m.run("env", "AUTH_SECRET_FILE=/secrets/secrets", "TICKETING_ADDR="+strings.Join(clients, ","), "ticketing", "lock", "hello", "--keep=1h", "--", "true")
+			if count > 1 {
+				if status := m.run("curl", "--silent", "http://127.0.1.1:5280/cluster"); !strings.Contains(status, ".ticketing-nodes.locks.svc:5225") {
+					t.Errorf("clients in other namespaces cannot resolve the leader: %s", status)
+				}
+			}
 		})
 	}
 }

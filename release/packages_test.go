@@ -127,6 +127,14 @@ func (m *machine) put(from, to string) {
 	}
 }
 
+// enable starts the server, which a new install must not have done.
+func (m *machine) enable() {
+	m.t.Helper()
+	m.fails("systemctl", "is-enabled", "ticketing")
+	m.fails("systemctl", "is-active", "ticketing")
+	m.run("systemctl", "enable", "--now", "ticketing")
+}
+
 // works is the first thing that a new user tries.
 func (m *machine) works() {
 	m.t.Helper()
@@ -157,8 +165,9 @@ func TestDebianPackage(t *testing.T) {
 	m.run("rm", "-f", "/var/lib/man-db/auto-update") // which takes half a minute, each time
 
 	m.run("dpkg", "-i", "/tmp/ticketing.deb")
-	m.run("systemctl", "is-enabled", "ticketing")
+	m.enable()
 	m.works()
+	m.run("ticketing", "lock", "nightly", "--keep=23h", "--", "true")
 	m.run("id", "ticketing")
 	if out := m.run("stat", "-c", "%U %a", "/var/lib/ticketing", "/etc/ticketing/ticketing.env"); out != "ticketing 700\nroot 640" {
 		t.Errorf("directories: %s", out)
@@ -185,6 +194,7 @@ func TestDebianPackage(t *testing.T) {
 	m.run("test", "-e", "/etc/ticketing/ticketing.env")
 
 	m.run("dpkg", "-i", "/tmp/ticketing.deb")
+	m.run("systemctl", "start", "ticketing")
 	m.works()
 	m.run("dpkg", "-P", "ticketing")
 	m.fails("test", "-e", "/etc/ticketing")
@@ -225,9 +235,13 @@ func TestPackageScriptsWithSystemd(t *testing.T) {
 	}
 
 	m.run("systemctl", "unmask", "ticketing")
+	m.run("sh", "/tmp/postinstall.sh", "configure", "")
+	m.run("sh", "/tmp/postinstall.sh", "1")
+	m.enable()
+	m.run("systemctl", "stop", "ticketing")
 	m.run("sh", "/tmp/postinstall.sh", "configure", "1.0")
 	if now := pid(); now != "0" {
-		t.Errorf("the server that was disabled is process %s", now)
+		t.Errorf("the server that was stopped is process %s", now)
 	}
 	m.run("systemctl", "start", "ticketing")
 	before := pid()
@@ -246,6 +260,7 @@ func TestRPMPackage(t *testing.T) {
 	architecture := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[debianArchitecture(t)]
 	m.put(built(t, "*."+architecture+".rpm"), "/tmp/ticketing.rpm")
 	m.run("rpm", "--force-debian", "--nodeps", "-i", "/tmp/ticketing.rpm")
+	m.enable()
 	m.works()
 	m.run("rpm", "--force-debian", "--nodeps", "-U", "--replacepkgs", "/tmp/ticketing.rpm")
 	m.works()

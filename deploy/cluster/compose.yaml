@@ -8,10 +8,12 @@
 #   make -C ../.. dist && docker load -i ../../dist/ticketing_*_image.tar
 #   docker run --rm -u $(id -u) -v .:/here -w /here ticketing certs n1=n1 n2=n2 n3=n3
 #   head -c 32 /dev/urandom | base64 > secrets
-#   sudo chown 65532 certs/n?.key secrets && sudo chmod 400 certs/n?.key secrets
-#   sudo chmod 711 certs
+#   for n in n1 n2 n3; do mkdir -p $n; cp secrets certs/nodes-ca.crt $n; cp certs/$n.crt $n/node.crt; cp certs/$n.key $n/node.key; done
+#   chmod 600 secrets && sudo chown -R 65532 n? && sudo chmod -R go= n?
 #
 # certs/nodes-ca.key can make certificates for new members: keep it somewhere else.
+# To renew a certificate, replace node.crt and node.key in the node's directory, with the same
+# owner. Directories are mounted because a mounted file would keep its old content.
 # Then:
 #
 #   docker compose up -d
@@ -31,14 +33,15 @@ x-node: &node
 
 x-settings: &settings
   LISTEN_ADDR: 0.0.0.0:5225
-  AUTH_SECRET_FILE: /secrets
+  AUTH_SECRET_FILE: /config/secrets
+  MAX_HOLD: 24h
   CLUSTER_NAME: example
   CLUSTER_PEERS: n1=n1:5290,n2=n2:5290,n3=n3:5290
   CLUSTER_LISTEN: 0.0.0.0:5290
   CLUSTER_DATA_DIR: /data
-  CLUSTER_TLS_CERT_FILE: /node.crt
-  CLUSTER_TLS_KEY_FILE: /node.key
-  CLUSTER_TLS_CA_FILE: /nodes-ca.crt
+  CLUSTER_TLS_CERT_FILE: /config/node.crt
+  CLUSTER_TLS_KEY_FILE: /config/node.key
+  CLUSTER_TLS_CA_FILE: /config/nodes-ca.crt
 
 services:
   n1:
@@ -50,10 +53,7 @@ services:
       CLUSTER_ADVERTISE_CLIENT: n1:5225
     volumes:
       - data1:/data
-      - ./secrets:/secrets:ro
-      - ./certs/nodes-ca.crt:/nodes-ca.crt:ro
-      - ./certs/n1.crt:/node.crt:ro
-      - ./certs/n1.key:/node.key:ro
+      - ./n1:/config:ro
   n2:
     <<: *node
     hostname: n2
@@ -63,10 +63,7 @@ services:
       CLUSTER_ADVERTISE_CLIENT: n2:5225
     volumes:
       - data2:/data
-      - ./secrets:/secrets:ro
-      - ./certs/nodes-ca.crt:/nodes-ca.crt:ro
-      - ./certs/n2.crt:/node.crt:ro
-      - ./certs/n2.key:/node.key:ro
+      - ./n2:/config:ro
   n3:
     <<: *node
     hostname: n3
@@ -76,10 +73,7 @@ services:
       CLUSTER_ADVERTISE_CLIENT: n3:5225
     volumes:
       - data3:/data
-      - ./secrets:/secrets:ro
-      - ./certs/nodes-ca.crt:/nodes-ca.crt:ro
-      - ./certs/n3.crt:/node.crt:ro
-      - ./certs/n3.key:/node.key:ro
+      - ./n3:/config:ro
 
 volumes:
   data1:

@@ -26,6 +26,7 @@ settings() {
 	cat <<-END
 		LISTEN_ADDR=$(client "$1")
 		ADMIN_ADDR=$(admin "$1")
+		MAX_HOLD=${MAX_HOLD:-24h}
 		CLUSTER_NODE_ID=$1
 		CLUSTER_NAME=local
 		CLUSTER_PEERS=n1=$host:5290,n2=$host:5291,n3=$host:5292
@@ -39,6 +40,7 @@ if [ $# = 1 ]; then
 	# Settings have no spaces but where DIR has, which IFS keeps together.
 	IFS='
 '
+	# shellcheck disable=SC2046 # one argument a line
 	exec env $(settings "$1") "$bin" serve
 fi
 [ $# = 0 ] || { echo "usage: $0 [NODE]" >&2; exit 2; }
@@ -54,7 +56,7 @@ stop() {
 }
 trap 'stop; exit 0' INT TERM
 
-admins= clients=
+admins='' clients=''
 for node in $nodes; do
 	BIN=$bin DIR=$dir HOST=$host "$0" "$node" >>"$dir/$node.log" 2>&1 &
 	pids="$pids $!"

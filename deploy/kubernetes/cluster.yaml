@@ -1,6 +1,6 @@
 # A cluster of three nodes. docs/operating/kubernetes.md says how to install it.
 #
-# Clients connect to all three: ticketing-0.ticketing-nodes:5225 and so on.
+# Clients connect to all three: ticketing-0.ticketing-nodes.NAMESPACE.svc:5225 and so on.
 apiVersion: v1
 kind: Service
 metadata:
@@ -59,13 +59,17 @@ spec:
             - name: CLUSTER_NODE_ID
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
             - {name: LISTEN_ADDR, value: "0.0.0.0:5225"}
             - {name: ADMIN_ADDR, value: "0.0.0.0:5280"}
+            - {name: MAX_HOLD, value: 24h}
             - {name: AUTH_SECRET_FILE, value: /secrets/secrets}
             - name: CLUSTER_PEERS
               value: ticketing-0=ticketing-0.ticketing-nodes:5290,ticketing-1=ticketing-1.ticketing-nodes:5290,ticketing-2=ticketing-2.ticketing-nodes:5290
             - {name: CLUSTER_LISTEN, value: "0.0.0.0:5290"}
-            - {name: CLUSTER_ADVERTISE_CLIENT, value: "$(CLUSTER_NODE_ID).ticketing-nodes:5225"}
+            - {name: CLUSTER_ADVERTISE_CLIENT, value: "$(CLUSTER_NODE_ID).ticketing-nodes.$(POD_NAMESPACE).svc:5225"}
             - {name: CLUSTER_DATA_DIR, value: /data/node}
             - {name: CLUSTER_TLS_CERT_FILE, value: /certs/$(CLUSTER_NODE_ID).crt}
             - {name: CLUSTER_TLS_KEY_FILE, value: /certs/$(CLUSTER_NODE_ID).key}

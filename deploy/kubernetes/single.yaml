@@ -37,6 +37,7 @@ spec:
           env:
             - {name: LISTEN_ADDR, value: "0.0.0.0:5225"}
             - {name: ADMIN_ADDR, value: "0.0.0.0:5280"}
+            - {name: MAX_HOLD, value: 24h}
             - {name: AUTH_SECRET_FILE, value: /secrets/secrets}
             - {name: STATE_DIR, value: /data/state} # a restart keeps all locks
             - {name: GOMEMLIMIT, value: 450MiB} # nine tenths of the limit

@@ -42,7 +42,7 @@ var config = v1.Config{
 	// The admin endpoint stays on the container's loopback, where the health check
 	// asks; give it another address only where the monitoring alone reaches it.
 	// Held locks outlive the container if a volume is mounted at /data.
-	Env:          []string{"LISTEN_ADDR=0.0.0.0:5225", "ADMIN_ADDR=127.0.0.1:5280", "LOG_FORMAT=json", "STATE_DIR=/data"},
+	Env:          []string{"LISTEN_ADDR=0.0.0.0:5225", "ADMIN_ADDR=127.0.0.1:5280", "LOG_FORMAT=json", "STATE_DIR=/data", "MAX_HOLD=24h"},
 	ExposedPorts: map[string]struct{}{"5225/tcp": {}, "5290/tcp": {}},
 	Healthcheck: &v1.HealthConfig{
 		Test:     []string{"CMD", "/ticketing", "status", "--json"},
@@ -178,7 +178,8 @@ func archive(binary, licences string, modified time.Time) ([]byte, error) {
 	if err := add(tar.Header{Name: "data/", Typeflag: tar.TypeDir, Mode: 0o700, Uid: user, Gid: user}, nil); err != nil {
 		return nil, err
 	}
-	return archive.Bytes(), w.Close()
+	err := w.Close() // writes the end marker
+	return archive.Bytes(), err
 }
 
 // writeDockerManifest makes the layout one that "docker load" takes, too, with

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -44,5 +46,18 @@ func TestNames(t *testing.T) {
 		if _, err := name.NewTag(tag); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestLayerHasEndMarker(t *testing.T) {
+	dir := t.TempDir()
+	for _, file := range []string{"ticketing", "LICENSE", "THIRD-PARTY-LICENSES"} {
+		if err := os.WriteFile(filepath.Join(dir, file), nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	layer, err := archive(filepath.Join(dir, "ticketing"), dir, time.Unix(0, 0))
+	if err != nil || !bytes.HasSuffix(layer, make([]byte, 1024)) {
+		t.Errorf("the layer does not end with two zero blocks: %v", err)
 	}
 }

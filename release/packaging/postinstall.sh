@@ -12,14 +12,13 @@ if ! command -v systemctl >/dev/null; then
 	exit 0
 fi
 systemd-sysusers /usr/lib/sysusers.d/ticketing.conf
+# A host may need only the client commands. With a server of its own, it would lock against itself.
 if [ "$1" = 1 ] || { [ "$1" = configure ] && [ -z "$2" ]; }; then
-	systemctl --quiet enable ticketing.service || : # the operator may have masked it
+	echo 'To run the server on this host: systemctl enable --now ticketing'
 fi
 [ -d /run/systemd/system ] || exit 0 # as in a container that is being built
 systemctl daemon-reload
-if systemctl --quiet is-enabled ticketing.service; then
-	systemctl restart ticketing.service ||
+if systemctl --quiet is-active ticketing.service; then
+	systemctl try-restart ticketing.service ||
 		echo "ticketing does not start; the reason: journalctl -u ticketing" >&2
-else
-	systemctl --quiet try-restart ticketing.service || : # the operator may have started it
 fi

@@ -68,7 +68,7 @@ func TestQuickStart(t *testing.T) {
 	}
 	for i, want := range []string{" leads, term ", "token [1-9]", "handed over", "granted"} {
 		for try := 1; ; try++ { // again, with another key, if the leader has changed meanwhile
-			command := strings.NewReplacer("sleep 5", "true", "--duration=5s", "--ops=200 --warmup=0s", "hello", fmt.Sprint("hello", try)).Replace(commands[i])
+			command := strings.NewReplacer("sleep 5", "true", " -- ", " --keep=1h -- ", "--duration=5s", "--ops=200 --warmup=0s", "hello", fmt.Sprint("hello", try)).Replace(commands[i])
 			got, err := exec.Command("sh", "-c", command).CombinedOutput()
 			if err == nil && regexp.MustCompile(want).Match(got) {
 				break
@@ -139,8 +139,13 @@ func TestCompose(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "secrets"), []byte("secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	distribute := exec.Command("sh", "-ec", regexp.MustCompile(`for n in .*`).FindString(string(text)))
+	distribute.Dir = dir
+	if out, err := distribute.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 	shared, services := map[string]string{}, map[string]map[string]string{}
-	files := map[string]map[string]string{} // by service: path in the container → file here
+	files := map[string]map[string]string{} // by service: path in the container → directory here
 	service := ""
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSuffix(line, "\n")
@@ -163,8 +168,10 @@ func TestCompose(t *testing.T) {
 		cmd.Env = servertest.Environ("MAX_CONNECTIONS=100")
 		for _, settings := range []map[string]string{shared, own} {
 			for key, value := range settings {
-				if file, ok := files[name][value]; ok {
-					value = file
+				if mounted, ok := files[name][filepath.Dir(value)]; ok { // a mounted file would miss its renewal
+					value = filepath.Join(mounted, filepath.Base(value))
+				} else if key == "CLUSTER_DATA_DIR" {
+					value = t.TempDir()
 				}
 				cmd.Env = append(cmd.Env, key+"="+value)
 			}
