@@ -20,11 +20,15 @@ const startAnew = "check the disk, then " + replaceNode
 const replaceNode = "while the other nodes run, take the node out with `ticketing cluster remove`, move CLUSTER_DATA_DIR away, " +
 	"take the node in again with `ticketing cluster add` and start it with CLUSTER_JOIN=true"
 
+// errPanic is a defect of the program. It says nothing about the data.
+var errPanic = errors.New("internal error")
+
 // advices say what to do about an error of the disk; the first that fits.
 var advices = []struct {
 	about  error
 	advice string
 }{
+	{errPanic, "keep the data, start the node again, and report this with the stack from the log"},
 	{syscall.ENOSPC, "make room on that file system and start the node again; nothing is lost"},
 	{syscall.EDQUOT, "raise the quota of that file system and start the node again; nothing is lost"},
 	{fileutil.ErrLocked, "another process uses that directory: stop it, or set another CLUSTER_DATA_DIR"},

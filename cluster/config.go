@@ -25,6 +25,10 @@ type Config struct {
 	CertFile, KeyFile, CAFile string // CLUSTER_TLS_*: all or none
 	AllowInsecure             bool   // ALLOW_INSECURE: no TLS between nodes on other than loopback addresses
 
+	Slot    *uint8        // V3_SLOT; nil: a founder's position in Peers
+	Auth    bool          // clients need a secret; members compare this and MaxHold
+	MaxHold time.Duration // MAX_HOLD
+
 	Loops         int          // loops that submit turns
 	SnapshotEvery uint64       // entries between two snapshots; 0: 20,000
 	Logger        *slog.Logger // nil: nothing is logged
@@ -85,6 +89,8 @@ func (c *Config) Validate() error {
 	case c.CertFile == "" && !c.AllowInsecure && !isLoopback(c.listen()):
 		return fmt.Errorf("CLUSTER_LISTEN=%q is not a loopback address: set CLUSTER_TLS_CERT_FILE, _KEY_FILE and _CA_FILE"+
 			" (`ticketing certs` makes a start), or ALLOW_INSECURE=true", c.listen())
+	case c.Slot != nil && *c.Slot > MaxSlot:
+		return fmt.Errorf("V3_SLOT=%d: must be 0..%d", *c.Slot, MaxSlot)
 	case c.Loops < 1:
 		return fmt.Errorf("%d loops; want at least 1", c.Loops)
 	}

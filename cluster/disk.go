@@ -8,8 +8,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/snap"
@@ -40,6 +42,8 @@ type disk struct {
 
 	wal   *wal.WAL
 	snaps *snap.Snapshotter
+
+	syncing sync.Mutex // keeps keepSnapshot out of WAL.Sync, the one method that takes no lock
 }
 
 // kept is what was found on the disk.
@@ -83,7 +87,7 @@ func createDisk(dir string, metadata []byte, log *slog.Logger) (*disk, error) {
 	if left, _ := fileutil.ReadDir(d.snapDir()); len(left) != 0 {
 		return nil, d.fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
 	}
-	err := os.MkdirAll(d.snapDir(), privateDirs)
+	err := makeDirs(d.snapDir())
 	if err == nil {
 		d.wal, err = wal.Create(d.lg, d.walDir(), metadata)
 	}
@@ -98,7 +102,7 @@ func createDisk(dir string, metadata []byte, log *slog.Logger) (*disk, error) {
 func openDisk(dir string, log *slog.Logger) (*disk, *kept, error) {
 	d := &disk{dir: dir, log: log, lg: newZap(log)}
 	d.snaps = snap.New(d.lg, d.snapDir())
-	if err := d.atTail((*tail).check); err != nil {
+	if err := d.atTail(d.beginReopen); err != nil {
 		return nil, nil, d.fault("read the log", err)
 	}
 	k, err := d.read()
@@ -113,6 +117,10 @@ func openDisk(dir string, log *slog.Logger) (*disk, *kept, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, d.atTail((*tail).lengthen))
 	}
+	if err := d.endReopen(); err != nil {
+		d.close()
+		return nil, nil, d.fault("open the log", err)
+	}
 	return d, k, nil
 }
 
@@ -126,9 +134,10 @@ func (d *disk) atTail(do func(*tail) error) error {
 }
 
 func (d *disk) read() (k *kept, err error) {
-	defer func() { // a record with a good checksum and bad content panics
+	defer func() {
 		if p := recover(); p != nil {
-			k, err = nil, d.fault("read the log", fmt.Errorf("%v", p))
+			d.log.Error("panic while reading the log", "reason", p, "stack", string(debug.Stack()))
+			k, err = nil, d.fault("read the log", fmt.Errorf("%w: %v", errPanic, p))
 		}
 	}()
 	known, err := wal.ValidSnapshotEntries(d.lg, d.walDir())
@@ -189,6 +198,8 @@ func (d *disk) save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 
 // sync waits until what was saved is on the disk.
 func (d *disk) sync() error {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
 	if err := d.wal.Sync(); err != nil {
 		return d.fault("write the log", err)
 	}
@@ -198,6 +209,9 @@ func (d *disk) sync() error {
 // saveSnapshot writes a snapshot, and then to the log that there is one.
 func (d *disk) saveSnapshot(s *raftpb.Snapshot) error {
 	err := d.snaps.SaveSnap(s)
+	if err == nil {
+		err = syncDir(d.snapDir())
+	}
 	if err == nil {
 		err = d.noteSnapshot(s)
 	}
@@ -217,6 +231,8 @@ func (d *disk) keepSnapshot(s *raftpb.Snapshot) error {
 }
 
 func (d *disk) noteSnapshot(s *raftpb.Snapshot) error {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
 	m := s.GetMetadata()
 	return d.wal.SaveSnapshot(&walpb.Snapshot{
 		Index: new(m.GetIndex()), Term: new(m.GetTerm()), ConfState: m.GetConfState(),
@@ -226,7 +242,10 @@ func (d *disk) noteSnapshot(s *raftpb.Snapshot) error {
 // drop removes what no restart needs: log files that end before index, and old
 // snapshots.
 func (d *disk) drop(index uint64) error {
-	if err := d.wal.ReleaseLockTo(index); err != nil {
+	d.syncing.Lock()
+	err := d.wal.ReleaseLockTo(index)
+	d.syncing.Unlock()
+	if err != nil {
 		return d.fault("release the log", err)
 	}
 	names, err := fileutil.ReadDir(d.walDir())
@@ -274,6 +293,30 @@ func (d *disk) dropUnlocked(names []string) error {
 }
 
 func (d *disk) close() error { return d.wal.Close() }
+
+// makeDirs creates a directory and its parents, durably.
+func makeDirs(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDirs(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, privateDirs); err != nil {
+		return err
+	}
+	return syncDir(filepath.Dir(dir))
+}
+
+// syncDir makes the names in a directory durable.
+func syncDir(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return f.Sync()
+}
 
 // Fault is an error of a node's disk. The node has stopped, and the others go
 // on without it.

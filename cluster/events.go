@@ -51,6 +51,15 @@ func (e *events) watch(fd int, kinds uint32) error {
 	return unix.EpollCtl(e.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: kinds, Fd: int32(fd)})
 }
 
+// watchOutput sets whether a connection is also reported when it can be written to.
+func (e *events) watchOutput(fd int, on bool) error {
+	event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}
+	if on {
+		event.Events |= unix.EPOLLOUT
+	}
+	return unix.EpollCtl(e.epoll, unix.EPOLL_CTL_MOD, fd, &event)
+}
+
 // wait returns the descriptors that are ready. It waits for the first of them for so many
 // milliseconds at most, and without end if they are negative.
 func (e *events) wait(millis int) ([]unix.EpollEvent, error) {

@@ -45,12 +45,27 @@ type heard struct {
 	applied uint64
 	behind  uint64 // then
 	said    hello
+
+	members    view // only At and Members
+	wired      []uint64
+	unresolved bool
+
+	// goal is an index that it had applied at goalSet. The next one is set when this node has reached it.
+	goal    uint64
+	goalSet time.Time
+	reached bool // an earlier goal
 }
 
 // note keeps an answer for operators.
 func (n *Node) note(name string, a *helloAnswer) {
 	all := maps.Clone(*n.heard.Load())
-	all[name] = heard{at: time.Now(), applied: a.Applied, behind: n.behind(a.Applied), said: a.hello}
+	h, known := all[name]
+	if same := known && h.said.ID == a.ID; !same || n.meter.applied.Load() >= h.goal {
+		h.goal, h.goalSet, h.reached = a.Applied, time.Now(), same
+	}
+	h.at, h.applied, h.behind, h.said = time.Now(), a.Applied, n.behind(a.Applied), a.hello
+	h.members, h.wired, h.unresolved = view{At: a.MembersAt, Members: a.Members}, a.Wired, a.Unresolved
+	all[name] = h
 	n.heard.Store(&all)
 }
 

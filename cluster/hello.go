@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 )
 
@@ -35,9 +37,16 @@ type hello struct {
 	Term    uint64 `json:"term"`  // that its disk was in when it started
 	Wire    bool   `json:"wire"`  // it understands wires (wire.go)
 
+	Format   int               `json:"format,omitempty"` // the highest record format that it can apply
+	Settings *replica.Settings `json:"settings,omitempty"`
+	Slot     *uint8            `json:"slot,omitempty"`
+	Started  int64             `json:"started,string"` // tells its processes apart
+
 	Sync time.Duration `json:"sync"` // how long its disk takes for a write, as a rule
 	Disk diskSpace     `json:"disk"`
 }
+
+func (h *hello) isLegacy() bool { return h.Format == 0 }
 
 // helloAnswer is what the other says to that.
 type helloAnswer struct {
@@ -48,6 +57,10 @@ type helloAnswer struct {
 	Members   []state.Member `json:"members"`
 	MembersAt uint64         `json:"members_at"` // the entry that they are of: Applied may be later
 	Seen      core.Position  `json:"seen"`       // how far the disk of the node that asks is at least
+
+	Wired      []uint64              `json:"wired,omitempty"`      // members that it has a wire to
+	Reaches    map[string]netip.Addr `json:"reaches,omitempty"`    // where it reaches peers that have a DNS name
+	Unresolved bool                  `json:"unresolved,omitempty"` // its DNS does not lead to the node that asks
 }
 
 func (n *Node) hello() hello {
@@ -55,6 +68,7 @@ func (n *Node) hello() hello {
 		Cluster: n.cfg.Cluster, Node: n.cfg.Node, ID: n.id, Peer: n.cfg.peerAddr(), Client: n.cfg.Client,
 		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
+		Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
 	}
 }
 
@@ -67,6 +81,12 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 	}
 	v := n.view.Load()
 	a := helloAnswer{hello: n.hello(), Applied: n.meter.applied.Load(), Members: v.Members, MembersAt: v.At}
+	if n.mayConnect(h.ID) {
+		n.noteTraits(&h)
+	}
+	if m, ok := v.member(h.ID); ok {
+		n.exchangeAddresses(v, m, &h, r.RemoteAddr, &a)
+	}
 	switch {
 	case h.Cluster != n.cfg.Cluster:
 		a.Refused = fmt.Sprintf("CLUSTER_NAME=%q, but node %s is of cluster %q", h.Cluster, n.cfg.Node, n.cfg.Cluster)
@@ -81,6 +101,22 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(a) // the other asks again
+}
+
+// exchangeAddresses notes where a member asks from, and tells it where the others are. So nodes
+// with new addresses find each other while DNS still has the old ones.
+func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string, a *helloAnswer) {
+	book := n.links.book
+	if source, err := netip.ParseAddrPort(from); err == nil {
+		book.with(m.Peer, func(known *addresses) { known.source = source.Addr().Unmap() })
+	}
+	a.Reaches = book.working()
+	a.Unresolved = !isLiteral(m.Peer) && ((*n.heard.Load())[m.Name].said.Started != h.Started || !book.inDNS(m.Peer))
+	for _, id := range v.Voters {
+		if n.isWired(id) {
+			a.Wired = append(a.Wired, id)
+		}
+	}
 }
 
 // ask asks one node.

@@ -19,6 +19,8 @@ type identity struct {
 	// vote belongs to a disk and not to a name: what a node promised before it lost
 	// its disk is never taken for a promise of the node that comes back.
 	ID uint64 `json:"id,string"`
+	// Slot is kept, because CLUSTER_PEERS may change. Nil in data of earlier releases.
+	Slot *uint8 `json:"slot,omitempty"`
 }
 
 const identityVersion = 2
@@ -26,7 +28,7 @@ const identityVersion = 2
 func newIdentity(cfg *Config) identity {
 	var random [8]byte
 	rand.Read(random[:])
-	return identity{identityVersion, cfg.Cluster, cfg.Node, usable(binary.BigEndian.Uint64(random[:]))}
+	return identity{identityVersion, cfg.Cluster, cfg.Node, usable(binary.BigEndian.Uint64(random[:])), new(cfg.foundingSlot())}
 }
 
 // usable avoids the few IDs that mean something to raft.

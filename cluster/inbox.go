@@ -80,6 +80,14 @@ func (b *inbox) wire(w *wire) {
 	b.signal()
 }
 
+// takeWires returns the new connections alone.
+func (b *inbox) takeWires() (wires []*wire) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	wires, b.in.wires = b.in.wires, nil
+	return wires
+}
+
 // take returns what came in and leaves the memory of old for what comes.
 func (b *inbox) take(old arrivals) arrivals {
 	clear(old.turns)

@@ -36,7 +36,7 @@ func (l *leadCalls) add(n core.Notice, c *core.Core) {
 		keys := make([]replica.Held, 0, c.Machine().Len())
 		for held := range c.Machine().Held {
 			left := min(max(0, held.Ends-c.Clock()), held.Lease)
-			keys = append(keys, replica.Held{Key: held.Key, Token: held.Token, Lease: held.Lease, Elapsed: held.Lease - left})
+			keys = append(keys, replica.Held{Key: held.Key, Token: held.Token, Lease: held.Lease, Elapsed: held.Lease - left, Terms: held.Terms})
 		}
 		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys)}
 		f = func() error { l.epoch = n.Epoch; return l.server.Lead(n.Epoch, s) }

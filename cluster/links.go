@@ -10,14 +10,8 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
-
-	"go.etcd.io/etcd/client/pkg/v3/types"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/snap"
-	stats "go.etcd.io/etcd/server/v3/etcdserver/api/v2stats"
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/state"
@@ -27,28 +21,27 @@ const (
 	helloEvery = 500 * time.Millisecond // between two questions to another node
 	startEvery = 100 * time.Millisecond // the same, while this node has no data or waits
 
+	dialSecond = 300 * time.Millisecond // without a wire, until the node with the higher ID dials too
+
 	silentFor = 2 * time.Second // until a node that does not answer is reported
 
 	requestTimeout = time.Minute      // for a handshake, and for a request; a snapshot of the most keys comes at 1.5 Mbit/s
 	answerTimeout  = 20 * time.Second // for an answer to operators
 	maxBody        = 32 << 20         // bytes of a request; a snapshot of the most keys is a third of it
-	maxBatches     = 64               // of messages that wait for etcd's connections
 )
 
-// links are the connections to the other nodes: etcd's rafthttp carries raft's
-// messages, and questions of our own (hello.go) find out which nodes can be reached. Between
-// start and stop the goroutine of run owns the fields from known on.
+// links keep a wire to each other node. Questions (hello.go) find out which nodes can be reached.
+// Between start and stop the goroutine of run owns the fields from known on.
 type links struct {
 	node   *Node
-	client *http.Client
-	rt     *rafthttp.Transport
+	ctx    context.Context // ends with stop
+	cancel context.CancelFunc
+	client *http.Client // uses no proxy, and a new connection for each request
 	server *http.Server
-	dialer *net.Dialer
+	book   *addressBook
 	tls    *tls.Config   // for connections to other nodes; nil: they are not encrypted
 	change chan struct{} // holds one: the members may have changed, or a wire has ended
-
-	out  chan []*raftpb.Message // for rt
-	sent chan struct{}          // closed when out is closed and all of it was given to rt
+	legacy sync.Map      // by ID: *legacyPeer
 
 	known     map[string]*peer // by name
 	slower    int              // looks in a row at which another node's disk was clearly faster
@@ -57,16 +50,16 @@ type links struct {
 
 // peer is another node, as this one's links see it.
 type peer struct {
-	member state.Member
-	said   helloAnswer // last
-	heard  time.Time   // when that was; at first, when the node was asked first
-	silent int         // questions in a row without an answer
-	lost   bool        // that was reported
-	warned string      // the refusal that was logged last
-	asking bool        // a question is under way
-	wire   *wire       // that this node has made last; nil: none
-	wiring bool        // one is being made
-	wired  time.Time   // when that was begun last
+	member  state.Member
+	said    helloAnswer // last
+	heard   time.Time   // when that was; at first, when the node was asked first
+	silent  int         // questions in a row without an answer
+	lost    bool        // that was reported
+	warned  string      // the refusal that was logged last
+	asking  bool        // a question is under way
+	unwired time.Time   // since when it answers and has no wire; zero: it has one
+	wiring  bool        // a wire is being made
+	wired   time.Time   // when that was begun last
 }
 
 // answer is what came of a question to a node.
@@ -76,56 +69,27 @@ type answer struct {
 	err  error
 }
 
-// made is what came of an attempt to make a wire.
-type made struct {
-	peer *peer
-	wire *wire // nil: it failed
-}
-
-func newLinks(n *Node) *links {
-	return &links{node: n, change: make(chan struct{}, 1), out: make(chan []*raftpb.Message, maxBatches), sent: make(chan struct{}), known: map[string]*peer{}}
+func newLinks(n *Node) (*links, error) {
+	encryption, err := n.cfg.clientTLS()
+	if err != nil {
+		return nil, err
+	}
+	l := &links{node: n, tls: encryption, change: make(chan struct{}, 1), known: map[string]*peer{}}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.book = &addressBook{ctx: l.ctx, dialer: n.cfg.dialer(), lookup: net.DefaultResolver.LookupNetIP, names: map[string]*addresses{}}
+	l.client = &http.Client{
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: encryption, TLSHandshakeTimeout: wireTimeout, DialContext: l.book.dial},
+		Timeout:   2 * dialTimeout,
+	}
+	return l, nil
 }
 
 // start begins to take what other nodes send.
-func (l *links) start() error {
+func (l *links) start() {
 	n := l.node
-	var err error
-	if l.client, err = newClient(&n.cfg); err != nil {
-		return err
-	}
-	if l.tls, err = n.cfg.clientTLS(); err != nil {
-		return err
-	}
-	l.dialer = n.cfg.dialer()
-	self, err := types.NewURLs([]string{n.cfg.scheme() + "://" + n.cfg.peerAddr()})
-	if err != nil {
-		return err
-	}
-	l.rt = &rafthttp.Transport{
-		Logger:      newZap(slog.New(debugOnly{n.log.Handler()})),
-		DialTimeout: dialTimeout,
-		TLSInfo:     n.cfg.tls(),
-		ID:          types.ID(n.id),
-		URLs:        self,
-		ClusterID:   types.ID(clusterID(n.cfg.Cluster)),
-		Raft:        (*receiver)(n),
-		Snapshotter: snap.New(n.disk.lg, n.disk.snapDir()),
-		ServerStats: stats.NewServerStats(n.cfg.Node, types.ID(n.id).String()),
-		LeaderStats: stats.NewLeaderStats(n.disk.lg, types.ID(n.id).String()),
-		ErrorC:      make(chan error, 1),
-	}
-	if err := l.rt.Start(); err != nil {
-		return fmt.Errorf("CLUSTER_TLS_CERT_FILE, _KEY_FILE, _CA_FILE: %w", err)
-	}
-	fromRaft := l.rt.Handler()
-	raft := func(w http.ResponseWriter, r *http.Request) {
-		r.Header.Del("X-PeerURLs") // the members say where nodes are, not requests
-		fromRaft.ServeHTTP(w, r)
-	}
 	mux := http.NewServeMux()
-	for _, path := range []string{"/raft", "/raft/stream/", "/raft/probing"} { // not /raft/snapshot, which writes files
-		mux.HandleFunc(path, raft)
-	}
+	mux.HandleFunc("POST "+legacyPath, n.handleLegacyMessage)
+	mux.HandleFunc("GET "+legacyPath+"/stream/", refuseLegacyStream)
 	mux.HandleFunc("POST "+helloPath, n.handleHello)
 	mux.HandleFunc("GET "+wirePath, n.handleWire)
 	mux.HandleFunc(operatorsPath+"/", n.handleOperators)
@@ -139,32 +103,6 @@ func (l *links) start() error {
 		ErrorLog:          slog.NewLogLogger(n.log.Handler(), slog.LevelDebug),
 	}
 	go l.server.Serve(n.ln) // ends with stop
-	go func() {
-		defer close(l.sent)
-		for messages := range l.out {
-			l.rt.Send(messages)
-		}
-	}()
-	return nil
-}
-
-// send queues messages for rafthttp, which can block while it closes a connection that hangs. If the queue
-// is full, send drops them and tells raft.
-func (l *links) send(messages []*raftpb.Message) {
-	if len(messages) == 0 {
-		return
-	}
-	select {
-	case l.out <- messages:
-	default:
-		r := (*receiver)(l.node)
-		for _, m := range messages {
-			r.ReportUnreachable(m.GetTo())
-			if m.GetType() == raftpb.MsgSnap {
-				r.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
-			}
-		}
-	}
 }
 
 func (l *links) membersChanged() {
@@ -178,9 +116,8 @@ func (l *links) membersChanged() {
 func (l *links) run(stop <-chan struct{}) {
 	next := time.NewTimer(0)
 	defer next.Stop()
-	answers, wires := make(chan answer, 16), make(chan made, 16)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	answers, wires := make(chan answer, 16), make(chan *peer, 16)
+	ctx := l.ctx
 	l.update()
 	for {
 		select {
@@ -197,7 +134,9 @@ func (l *links) run(stop <-chan struct{}) {
 			l.maybeFound()
 			l.maybeTakePart()
 			l.maybeHandOver()
-			if len(l.node.view.Load().Members) == 0 || l.node.waits.Load() {
+			l.node.compareTraits()
+			joining := l.node.whyNotReady() != "" && time.Since(l.node.began) < silentFor
+			if len(l.node.view.Load().Members) == 0 || l.node.waits.Load() || joining {
 				next.Reset(startEvery)
 			} else {
 				next.Reset(helloEvery)
@@ -206,10 +145,8 @@ func (l *links) run(stop <-chan struct{}) {
 			l.hear(&a)
 			l.wireAll(ctx, wires)
 			l.maybeTakePart()
-		case m := <-wires:
-			m.peer.wire, m.peer.wiring = m.wire, false
-		case err := <-l.rt.ErrorC:
-			l.node.log.Debug("a connection between nodes", "error", err) // hello says more
+		case p := <-wires:
+			p.wiring = false
 		}
 	}
 }
@@ -246,38 +183,19 @@ func (l *links) link(m state.Member) {
 		p = &peer{heard: time.Now()}
 		l.known[m.Name] = p
 	}
-	if p.member.ID != m.ID || p.member.Peer != m.Peer {
+	if p.member.ID != m.ID {
 		l.unlink(p)
-		p.member = m
-		l.dial(p)
+	} else if p.member.Peer != m.Peer {
+		l.setLegacy(m.ID, "", false) // until it answers at the new address
 	}
 	p.member = m
 }
 
 func (l *links) unlink(p *peer) {
 	if id := p.member.ID; id != 0 {
-		l.rt.RemovePeer(types.ID(id))
+		l.setLegacy(id, "", false)
 		l.node.inbox.call(func(*core.Core) { l.node.cutWire(id) })
 	}
-}
-
-// dial begins the connections to a node. What was to go to it before is lost, and
-// rafthttp reports neither what had no connection to go by, nor what still waited
-// for one that was removed. So dial reports it to raft; a snapshot that it believes to
-// be under way would keep it from sending anything else for ever.
-func (l *links) dial(p *peer) {
-	target := l.node.cfg.scheme() + "://" + p.member.Peer
-	if p.member.ID == 0 {
-		return
-	}
-	if _, err := types.NewURLs([]string{target}); err != nil { // rafthttp would panic
-		l.node.log.Error("a member's address cannot be used", "node", p.member.Name, "peer", p.member.Peer, "error", err)
-		return
-	}
-	l.rt.AddPeer(types.ID(p.member.ID), []string{target})
-	r := (*receiver)(l.node)
-	r.ReportUnreachable(p.member.ID)
-	r.ReportSnapshot(p.member.ID, raft.SnapshotFailure)
 }
 
 // askAll asks every other node that is not being asked.
@@ -301,11 +219,17 @@ func (l *links) askAll(ctx context.Context, answers chan<- answer) {
 }
 
 // wireAll makes the wires that this node is to make and that are not there.
-func (l *links) wireAll(ctx context.Context, wires chan<- made) {
+func (l *links) wireAll(ctx context.Context, wires chan<- *peer) {
 	for name, p := range l.known {
 		id := p.member.ID
-		if p.wiring || p.silent > 0 || !p.said.Wire || p.said.ID != id || id <= l.node.id || p.wire != nil && !p.wire.closed.Load() ||
-			time.Since(p.wired) < startEvery {
+		if p.silent > 0 || !p.said.Wire || p.said.ID != id || l.node.isWired(id) {
+			p.unwired = time.Time{}
+			continue
+		}
+		if p.unwired.IsZero() {
+			p.unwired = time.Now()
+		}
+		if p.wiring || time.Since(p.wired) < startEvery/2 || id <= l.node.id && (p.said.isLegacy() || time.Since(p.unwired) < dialSecond) {
 			continue
 		}
 		p.wiring, p.wired = true, time.Now()
@@ -315,10 +239,10 @@ func (l *links) wireAll(ctx context.Context, wires chan<- made) {
 			if err != nil {
 				l.node.log.Debug("a connection between nodes could not be made", "node", name, "error", err)
 			} else {
-				l.node.inbox.wire(w)
+				l.node.adopt(w)
 			}
 			select {
-			case wires <- made{p, w}:
+			case wires <- p:
 			case <-ctx.Done():
 			}
 		}()
@@ -332,6 +256,9 @@ func (l *links) hear(a *answer) {
 		return
 	}
 	p.asking = false
+	if a.err != nil || a.said.Node != p.member.Name || a.said.Cluster != l.node.cfg.Cluster {
+		l.book.failed(p.member.Peer)
+	}
 	if a.err != nil {
 		p.silent++
 		if !p.lost && time.Since(p.heard) >= silentFor {
@@ -345,13 +272,24 @@ func (l *links) hear(a *answer) {
 			l.node.log.Info("a node can be reached again", "node", p.member.Name)
 		}
 		p.silent, p.lost = 0, false
-		l.unlink(p) // the old connections may hang
-		l.dial(p)
+		id := p.member.ID
+		l.node.inbox.call(func(*core.Core) {
+			if w := l.node.wireTo(id); w != nil && w.stalled() {
+				l.node.cutWire(id)
+			}
+		})
 	}
 	p.said, p.heard = a.said, time.Now()
 	l.node.note(p.member.Name, &a.said)
 	if !l.refused(p) {
 		l.learn(p)
+	}
+	l.node.noteTraits(&p.said.hello)
+	if p.said.ID == p.member.ID {
+		l.setLegacy(p.member.ID, p.member.Peer, p.said.isLegacy())
+		for addr, ip := range p.said.Reaches {
+			l.book.with(addr, func(a *addresses) { a.reported = ip })
+		}
 	}
 }
 
@@ -405,38 +343,5 @@ func (l *links) explain(format string, args ...any) {
 
 func (l *links) stop() {
 	l.server.Close()
-	close(l.out)
-	<-l.sent
-	l.rt.Stop()
-}
-
-// receiver is what rafthttp hands messages to.
-type receiver Node
-
-// errFull is for a message that came while too many waited.
-var errFull = errors.New("too many messages wait")
-
-// Process takes a message in, if it is for the disk that this node has.
-func (r *receiver) Process(_ context.Context, m *raftpb.Message) error {
-	if m.GetTo() != r.id {
-		return nil
-	}
-	if !r.inbox.message(m) {
-		return errFull
-	}
-	return nil
-}
-
-// IsIDRemoved is asked about nodes that connect. A node that is no member gets no
-// answer, which is enough: hello says why.
-func (r *receiver) IsIDRemoved(uint64) bool { return false }
-
-// ReportUnreachable is called when a message was probably lost.
-func (r *receiver) ReportUnreachable(id uint64) {
-	r.inbox.call(func(c *core.Core) { c.Unreachable(id) })
-}
-
-// ReportSnapshot is called when a snapshot has arrived, or has not.
-func (r *receiver) ReportSnapshot(id uint64, status raft.SnapshotStatus) {
-	r.inbox.call(func(c *core.Core) { c.SnapshotSent(id, status == raft.SnapshotFinish) })
+	l.cancel()
 }

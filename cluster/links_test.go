@@ -1,59 +1,45 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"ticketing.example/cluster/state"
 )
 
-// Whenever connections to a node are made anew, raft is told that what was under
-// way to it may be lost: rafthttp says nothing of it.
-func TestNewConnectionsAreTold(t *testing.T) {
+// Raft sends a node nothing until it learns what became of a snapshot.
+func TestEverySnapshotIsReported(t *testing.T) {
 	n := byHand(t)
-	l := n.links
-	other := state.Member{ID: 2, Name: "n2", Peer: n.cfg.Peers[1].Addr}
-	told := func() int { return len(n.inbox.take(arrivals{}).calls) }
-	l.link(other)
-	if told() < 2 { // that it was out of reach, and that a snapshot was lost
-		t.Error("raft is not told of a new link")
-	}
-	other.Peer = n.cfg.Peers[2].Addr
-	l.link(other)
-	if told() < 2 {
-		t.Error("no connection is made to the new address of a node")
-	}
-	l.known["n2"].silent = 1
-	l.hear(&answer{peer: l.known["n2"], said: helloAnswer{hello: hello{Node: "n2", ID: 2}}})
-	if told() < 2 {
-		t.Error("raft is not told of a renewed link")
-	}
-	n.view.Store(&view{Members: []state.Member{{ID: n.id, Name: "n1"}}})
-	l.update()
-	if l.rt.Get(2) != nil {
-		t.Error("there are connections to a node that was removed")
+	w, _ := wirePair(t, false)
+	for _, wires := range [][]*wire{nil, {w}} {
+		n.wires = wires
+		n.send([]*raftpb.Message{{To: new(w.to), Type: raftpb.MsgSnap.Enum()}})
+		if told := len(n.inbox.take(arrivals{}).calls); told != 1 {
+			t.Errorf("with %d wires: %d reports", len(wires), told)
+		}
 	}
 }
 
-// The node goes on while rafthttp closes a connection that hangs. The node tells raft which messages it drops.
-func TestSendingNeverBlocks(t *testing.T) {
+// A question that failed, for instance in DNS, says nothing about the wire.
+func TestHealthyWireStays(t *testing.T) {
 	n := byHand(t)
-	l := newLinks(n) // nothing is taken from out
-	told := func() int { return len(n.inbox.take(arrivals{}).calls) }
-	for range maxBatches {
-		l.send([]*raftpb.Message{{To: new(uint64(2))}})
-	}
-	if told() != 0 {
-		t.Error("a message is reported as lost although there was room")
-	}
-	l.send([]*raftpb.Message{{To: new(uint64(2)), Type: raftpb.MsgSnap.Enum()}})
-	if told() != 2 {
-		t.Error("raft is not told of a snapshot that is dropped")
+	w, _ := wirePair(t, false)
+	n.addWire(w)
+	n.links.link(state.Member{ID: w.to, Name: "n2", Peer: n.cfg.Peers[1].Addr})
+	p := n.links.known["n2"]
+	n.links.hear(&answer{peer: p, err: errors.New("timeout")})
+	n.links.hear(&answer{peer: p, said: helloAnswer{hello: hello{Node: "n2", ID: w.to}}})
+	if err := n.takeIn(); err != nil || w.closed.Load() {
+		t.Errorf("closed: %v, error: %v", w.closed.Load(), err)
 	}
 }
 
@@ -97,7 +83,13 @@ func TestWhichMessagesAreTaken(t *testing.T) {
 	n := byHand(t)
 	take := func(m *raftpb.Message) error {
 		n.receive(m)
-		return (*receiver)(n).Process(t.Context(), m)
+		body, _ := proto.Marshal(m)
+		req, answer := httptest.NewRequest(http.MethodPost, legacyPath, bytes.NewReader(body)), httptest.NewRecorder()
+		req.Header.Set("X-Etcd-Cluster-ID", n.legacyClusterID())
+		if n.handleLegacyMessage(answer, req); answer.Code != http.StatusNoContent {
+			return errors.New(answer.Body.String())
+		}
+		return nil
 	}
 	waiting := func() [2]int { return [2]int{len(n.received), len(n.inbox.in.messages)} }
 	if err := take(&raftpb.Message{To: new(n.id + 1)}); err != nil || waiting() != [2]int{} {
@@ -109,7 +101,7 @@ func TestWhichMessagesAreTaken(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := take(m); !errors.Is(err, errFull) || waiting() != [2]int{maxMessages, maxMessages} {
+	if err := take(m); err == nil || waiting() != [2]int{maxMessages, maxMessages} {
 		t.Errorf("one too many: %v, %d wait", err, waiting())
 	}
 }
@@ -121,7 +113,7 @@ func TestSnapshotOfAnotherVersionEndsTheNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Data[7]++
+	s.Data[7] = ownFormat + 1
 	n.receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: new(n.id), From: new(uint64(2)), Term: new(uint64(1)), Snapshot: s})
 	if err := n.takeIn(); err == nil || !strings.Contains(err.Error(), "update this node") {
 		t.Errorf("it goes on: %v", err)

@@ -3,10 +3,13 @@ package cluster
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
+	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -69,15 +72,24 @@ func (c *Config) scheme() string {
 	return "https"
 }
 
-// newClient makes a client for questions to other nodes: each on a connection of
-// its own, so that the answer says whether one can be made now.
-func newClient(cfg *Config) (*http.Client, error) {
-	client, err := cfg.clientTLS()
-	if err != nil {
-		return nil, err
+// certificatesExpire returns when the first certificate of this node's chain expires, or the last
+// of its CAs if that is earlier; zero without TLS. Like each handshake, it reads the files anew.
+func (c *Config) certificatesExpire() time.Time {
+	own, authorities := expiries(c.CertFile), expiries(c.CAFile)
+	if len(own) == 0 || len(authorities) == 0 {
+		return time.Time{}
 	}
-	t := &http.Transport{DisableKeepAlives: true, TLSClientConfig: client, DialContext: cfg.dialer().DialContext}
-	return &http.Client{Transport: t, Timeout: 2 * dialTimeout}, nil
+	return slices.MinFunc(append(own, slices.MaxFunc(authorities, time.Time.Compare)), time.Time.Compare)
+}
+
+func expiries(file string) (all []time.Time) {
+	data, _ := os.ReadFile(file) // handshakes report a file that cannot be read
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, cert.NotAfter)
+		}
+	}
+	return all
 }
 
 // clientTLS returns the TLS settings for connections to other nodes; nil without certificates.

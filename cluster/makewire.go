@@ -16,13 +16,13 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/state"
 )
 
 // A wire begins as an HTTP request to the port for other nodes, which becomes a connection
-// of another protocol. Of two nodes the one with the lower ID asks, if hello has said that the
-// other understands it. Until there is a wire, and when it breaks, messages go by etcd's
-// connections.
+// of another protocol. Of two nodes the one with the lower ID asks. If that does not happen soon,
+// the other one asks: it may have a new address.
 
 const (
 	wirePath     = "/ticketing/wire"
@@ -39,9 +39,8 @@ func (n *Node) handleWire(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "this is node "+to+" of cluster "+n.cfg.Cluster, http.StatusPreconditionFailed)
 		return
 	}
-	// A node without data knows no members yet: etcd's connections bring its data.
-	if _, member := n.view.Load().member(from); !member || from >= n.id {
-		http.Error(w, "only a member with an ID below "+to+" asks for this connection", http.StatusForbidden)
+	if !n.mayConnect(from) {
+		http.Error(w, "only another member asks for this connection", http.StatusForbidden)
 		return
 	}
 	conn, _, err := http.NewResponseController(w).Hijack()
@@ -66,8 +65,48 @@ func (n *Node) join(to uint64, conn net.Conn) error {
 	if err != nil {
 		return err
 	}
-	n.inbox.wire(w)
+	n.adopt(w)
 	return nil
+}
+
+func (n *Node) adopt(w *wire) {
+	n.newest.Store(w.to, w)
+	n.inbox.wire(w)
+}
+
+// isWired reports whether there is a wire to a node. Any goroutine may ask.
+func (n *Node) isWired(id uint64) bool {
+	w, ok := n.newest.Load(id)
+	return ok && !w.(*wire).closed.Load()
+}
+
+// mayConnect reports whether id is another member, by this node's log or by the newer one of a
+// peer: a node that is behind may not know its leader yet.
+func (n *Node) mayConnect(id uint64) bool {
+	v := n.view.Load()
+	_, member := v.member(id)
+	for name, h := range *n.heard.Load() {
+		m, _ := v.named(name)
+		if _, listed := h.members.member(id); listed && h.members.At > v.At && (m.ID == h.said.ID || len(v.Members) == 0) {
+			member = true
+		}
+	}
+	return member && id != n.id
+}
+
+// reportLost tells raft that messages to a node were dropped. Raft sends a node nothing while it
+// believes a snapshot to be in flight.
+func (n *Node) reportLost(id uint64, snapshot bool) {
+	n.inbox.call(func(c *core.Core) {
+		c.Unreachable(id)
+		if snapshot {
+			c.SnapshotSent(id, false)
+		}
+	})
+}
+
+func (n *Node) reportSnapshotSent(id uint64) {
+	n.inbox.call(func(c *core.Core) { c.SnapshotSent(id, true) })
 }
 
 // dialWire asks another node for a wire.
@@ -75,7 +114,7 @@ func (l *links) dialWire(ctx context.Context, to uint64, addr string) (*wire, er
 	ctx, cancel := context.WithTimeout(ctx, wireTimeout)
 	defer cancel()
 	cfg := &l.node.cfg
-	below, err := l.dialer.DialContext(ctx, "tcp", addr)
+	below, err := l.book.dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -140,8 +179,8 @@ func (n *Node) cutWire(to uint64) {
 		n.wires = slices.DeleteFunc(n.wires, func(o *wire) bool { return o == w })
 		w.close()
 		n.core.Disconnected(to)
-		(*receiver)(n).ReportUnreachable(to) // what was on its way may be lost
-		n.links.membersChanged()             // a new one is made at once
+		n.reportLost(to, false)  // what was on its way may be lost
+		n.links.membersChanged() // a new one is made at once
 	}
 }
 
@@ -166,19 +205,32 @@ func (n *Node) receive(m *raftpb.Message) {
 	switch {
 	case m.GetTo() != n.id:
 	case len(n.received) >= maxMessages: // raft sends again what matters
+	case n.receivedBytes >= maxQueued && len(m.GetEntries()) > 0:
 	default:
 		n.received = append(n.received, m)
+		for _, e := range m.GetEntries() {
+			n.receivedBytes += len(e.GetData())
+		}
 	}
 }
 
 // send sends messages. It never blocks; what cannot be sent is dropped.
 func (n *Node) send(messages []*raftpb.Message) {
-	var others []*raftpb.Message
 	for _, m := range messages {
-		w := n.wireTo(m.GetTo())
+		w, snapshot := n.wireTo(m.GetTo()), m.GetType() == raftpb.MsgSnap
+		if w == nil || snapshot {
+			if p := n.links.legacyPeer(m.GetTo()); p != nil && p.add(m) {
+				continue
+			}
+		}
 		if w == nil || !w.add(m) {
-			others = append(others, m)
+			if w != nil || snapshot { // else cutWire has told raft
+				n.reportLost(m.GetTo(), snapshot)
+			}
 			continue
+		}
+		if snapshot { // raft's next probe follows it on the wire, and fails if it was lost
+			n.reportSnapshotSent(m.GetTo())
 		}
 		if !n.mayHold(m, w) {
 			w.urgent = true
@@ -187,7 +239,6 @@ func (n *Node) send(messages []*raftpb.Message) {
 		}
 	}
 	n.flush(false)
-	n.links.send(others)
 }
 
 // mayHold reports whether a message may wait for the next ones: it has entries for a late
@@ -207,7 +258,12 @@ func (n *Node) flush(all bool) {
 		if !all && !w.urgent {
 			continue
 		}
-		if err := w.flush(); err != nil {
+		err := w.flush()
+		if err == nil && w.polled != w.backlog {
+			w.polled = w.backlog
+			err = n.events.watchOutput(w.fd, w.polled)
+		}
+		if err != nil {
 			n.log.Debug("a connection between nodes has ended", "error", err)
 			n.cutWire(w.to)
 		}

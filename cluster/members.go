@@ -164,6 +164,8 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 			return fmt.Errorf("node %s is no member: %w", name, ErrRefused)
 		case !slices.Contains(v.Voters, m.ID): // its ID is 0 until it comes
 			return fmt.Errorf("node %s has no vote yet: start it, and wait until the status shows it as follower: %w", name, ErrRefused)
+		case n.whyUnfit(m.ID) != "":
+			return fmt.Errorf("node %s cannot lead: %s: %w", name, n.whyUnfit(m.ID), ErrRefused)
 		case m.ID == v.Lead:
 			return nil
 		}

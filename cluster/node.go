@@ -23,6 +23,7 @@ import (
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/replica"
+	"ticketing.example/cluster/state"
 )
 
 // Node is one node of a cluster.
@@ -36,8 +37,13 @@ type Node struct {
 	inbox    *inbox
 	ln       net.Listener
 	view     atomic.Pointer[view]
-	waits    atomic.Bool // for the other nodes to confirm that its disk is not an old copy
+	waits    atomic.Bool   // for the other nodes to confirm that its disk is not an old copy
+	redirect atomic.Uint64 // core.Redirect, as of the last pass
+	wasReady atomic.Bool
 	meter    meter
+	traits   traits
+	writing  diskWrite
+	newest   sync.Map // by peer ID: the *wire that was made last
 
 	lastCounts atomic.Pointer[replica.Counts] // of the last Status that the core answered; nil: none
 	space      atomic.Pointer[diskSpace]
@@ -58,16 +64,17 @@ type Node struct {
 	saving   sync.WaitGroup
 
 	// Of the goroutine that drives the node.
-	core      *core.Core
-	events    *events
-	wires     []*wire // to other nodes, at most one to each
-	received  []*raftpb.Message
-	arrivals  arrivals
-	heldSince time.Time         // when the first entry was held back; zero: none is
-	hard      *raftpb.HardState // not on the disk yet, because it only moves the commit index; nil: none
-	snapshot  uint64            // index of the last one on the disk
-	making    bool              // a snapshot is being written
-	since     growth            // the last snapshot was begun
+	core          *core.Core
+	events        *events
+	wires         []*wire // to other nodes, at most one to each
+	received      []*raftpb.Message
+	receivedBytes int // of the entries in received
+	arrivals      arrivals
+	heldSince     time.Time         // when the first entry was held back; zero: none is
+	hard          *raftpb.HardState // not on the disk yet, because it only moves the commit index; nil: none
+	snapshot      uint64            // index of the last one on the disk
+	making        bool              // a snapshot is being written
+	since         growth            // the last snapshot was begun
 }
 
 // Open checks the settings, takes the node's address and reads its disk. The
@@ -83,6 +90,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, began: time.Now(), log: cfg.Logger, stopped: make(chan struct{})}
+	n.traits.said = map[uint64]trait{}
 	n.space.Store(&diskSpace{})
 	n.heard.Store(&map[string]heard{})
 	var err error
@@ -94,7 +102,10 @@ func Open(cfg Config) (*Node, error) {
 		n.events.close()
 		return nil, err
 	}
-	if n.ln, err = listen(&n.cfg); err != nil {
+	if n.links, err = newLinks(n); err == nil {
+		n.ln, err = listen(&n.cfg)
+	}
+	if err != nil {
 		n.events.close()
 		n.disk.close()
 		return nil, err
@@ -159,16 +170,14 @@ func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	n.server = server
 	n.calls = newLeadCalls(server, func(err error) { n.stop(fmt.Errorf("the server does not take the lead: %w", err)) })
 	defer n.close()
-	n.links = newLinks(n)
-	if err := n.links.start(); err != nil {
-		return err
-	}
+	n.links.start()
 	n.publish()
 	n.measureSpace()
 	var running sync.WaitGroup
 	running.Go(func() { n.calls.run(n.stopped) })
 	running.Go(func() { n.links.run(n.stopped) })
 	running.Go(n.watchSpace)
+	running.Go(n.standIn)
 	running.Go(func() {
 		select {
 		case <-ctx.Done():
@@ -220,12 +229,7 @@ const holdMillis = 2
 // drive is the loop that everything happens in: what came in since the last
 // pass is taken in at once, so that one entry and one fsync carry it.
 func (n *Node) drive() {
-	defer func() {
-		if p := recover(); p != nil { // raft found its log in contradiction to what others say
-			n.log.Error("the consensus cannot go on", "reason", p, "stack", string(debug.Stack()))
-			n.stop(fmt.Errorf("the consensus cannot go on: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, startAnew))
-		}
-	}()
+	defer n.stopOnPanic()
 	yielded := time.Now()
 	for {
 		ready, err := n.events.wait(n.waitMillis())
@@ -257,10 +261,24 @@ func (n *Node) drive() {
 	}
 }
 
+// stopOnPanic is deferred by the goroutines that use the core.
+func (n *Node) stopOnPanic() {
+	p := recover()
+	if p == nil {
+		return
+	}
+	n.log.Error("the consensus cannot go on", "reason", p, "stack", string(debug.Stack()))
+	if _, ofLog := p.(raftPanic); ofLog {
+		n.stop(fmt.Errorf("the consensus cannot go on: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, startAnew))
+	} else {
+		n.stop(fmt.Errorf("the consensus cannot go on: %w: %v: %s", errPanic, p, advice(errPanic)))
+	}
+}
+
 // waitMillis is for how many milliseconds the node may wait for events; -1: without end.
 func (n *Node) waitMillis() int {
 	switch {
-	case n.core.HasReady():
+	case n.core.HasReady() || len(n.received) > 0:
 		return 0
 	case !n.heldSince.IsZero():
 		return max(0, holdMillis-int(time.Since(n.heldSince).Milliseconds()))
@@ -281,6 +299,9 @@ func (n *Node) handleEvents(ready []unix.EpollEvent) {
 			if i := slices.IndexFunc(n.wires, func(w *wire) bool { return w.fd == fd }); i >= 0 {
 				n.readWire(n.wires[i])
 			}
+			if e.Events&unix.EPOLLOUT != 0 {
+				n.flush(false)
+			}
 		}
 	}
 }
@@ -299,7 +320,7 @@ func (n *Node) takeIn() error {
 		}
 	}
 	clear(n.received)
-	n.received = n.received[:0]
+	n.received, n.receivedBytes = n.received[:0], 0
 	for _, call := range n.arrivals.calls {
 		call(n.core)
 	}
@@ -315,10 +336,14 @@ func (n *Node) pass() error {
 	if errors.Is(err, core.ErrDefect) {
 		return fmt.Errorf("%w: start the node again, and report this", err)
 	}
+	if errors.Is(err, state.ErrVersion) {
+		return fmt.Errorf("%w: update this node to the release that the others run; its data is intact", err)
+	}
 	if err != nil {
-		return fmt.Errorf("%w: if the others run a newer program, update this one; else: %s", err, startAnew)
+		return fmt.Errorf("%w: %s", err, startAnew)
 	}
 	n.send(r.Messages)
+	n.redirect.Store(n.core.Redirect())
 	news, members := false, false
 	for i := range r.Notices {
 		switch notice := &r.Notices[i]; notice.Kind {
@@ -331,7 +356,7 @@ func (n *Node) pass() error {
 		}
 	}
 	if !raft.IsEmptySnap(r.Snapshot) {
-		if err := n.disk.saveSnapshot(r.Snapshot); err != nil {
+		if err := n.write(func() error { return n.disk.saveSnapshot(r.Snapshot) }); err != nil {
 			return err
 		}
 		n.snapshot = r.Snapshot.GetMetadata().GetIndex()
@@ -358,10 +383,12 @@ func (n *Node) save(r *core.Ready, members bool) error {
 		return nil
 	}
 	start := time.Now()
-	err := n.disk.save(n.hard, r.Entries)
-	if err == nil && !r.MustSync {
-		err = n.disk.sync()
-	}
+	err := n.write(func() error {
+		if err := n.disk.save(n.hard, r.Entries); err != nil || r.MustSync {
+			return err
+		}
+		return n.disk.sync()
+	})
 	n.meter.synced(time.Since(start))
 	n.hard = nil
 	return err
@@ -380,7 +407,7 @@ func (n *Node) maybeSnapshot() error {
 		return err
 	}
 	if n.hard != nil { // a log must not know a snapshot of an entry that it does not know to be agreed on
-		if err := n.disk.save(n.hard, nil); err != nil {
+		if err := n.write(func() error { return n.disk.save(n.hard, nil) }); err != nil {
 			return err
 		}
 		n.hard = nil

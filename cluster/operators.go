@@ -78,11 +78,7 @@ func (n *Node) AskLeader(ctx context.Context, method, path string, body []byte) 
 	if !known || v.Role != core.Follower {
 		return 0, nil, replica.ErrNotLeader
 	}
-	client, err := newClient(&n.cfg)
-	if err != nil {
-		return 0, nil, err
-	}
-	client.Timeout = 0 // ctx has one
+	client := &http.Client{Transport: n.links.client.Transport} // ctx has the timeout
 	req, err := http.NewRequestWithContext(ctx, method, n.cfg.scheme()+"://"+leader.Peer+operatorsPath+path, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, err

@@ -160,10 +160,7 @@ func byHand(t *testing.T) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.close)
-	n.links = newLinks(n)
-	if err := n.links.start(); err != nil {
-		t.Fatal(err)
-	}
+	n.links.start()
 	t.Cleanup(n.links.stop)
 	n.server = newServer()
 	n.calls = newLeadCalls(n.server, func(err error) { t.Error(err) })

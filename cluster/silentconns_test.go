@@ -29,10 +29,7 @@ func TestSilentPeersAreFew(t *testing.T) {
 				change = append(change, newAuthority(t).give)
 			}
 			n := newRig(t, 1, change...).leader()
-			client, err := newClient(&n.cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			client := &http.Client{Transport: n.links.client.Transport}
 			client.Timeout = 20 * time.Second
 			conns := silence(t, n.cfg.listen(), with)
 			if _, err := ask(t.Context(), client, n.cfg.scheme()+"://"+n.cfg.listen(), n.hello()); err != nil {

@@ -28,7 +28,7 @@ func (l *links) maybeHandOver() {
 	for _, p := range l.known {
 		sync := p.said.Sync
 		if p.silent == 0 && sync > 0 && sync*3 < own && sync+fasterBy < own && slices.Contains(v.Voters, p.member.ID) &&
-			(best == nil || sync < best.said.Sync) {
+			n.whyUnfit(p.member.ID) == "" && (best == nil || sync < best.said.Sync) {
 			best = p
 		}
 	}

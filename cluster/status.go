@@ -41,6 +41,8 @@ func (n *Node) Status() replica.Status {
 	for i := range s.Members {
 		s.Members[i].Health = n.healthOf(s.Members[i].Name)
 	}
+	n.describeTraits(&s)
+	s.NotReady, s.QuorumLost, s.CertificateExpires = n.whyNotReady(), n.quorumLost(), n.cfg.certificatesExpire()
 	s.Cluster, s.Node = n.cfg.Cluster, n.cfg.Node
 	s.Counts.Leaders, s.Counts.Snapshots, s.Fsync = n.meter.leaders.Load(), n.meter.snapshots.Load(), n.meter.histogram()
 	return s

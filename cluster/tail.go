@@ -28,6 +28,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // tail is the log's last file, locked.
 type tail struct {
 	*fileutil.LockedFile
+	size int64
 	end  int64  // of the records that can be read one after another
 	rest []byte // what lies behind them
 }
@@ -56,7 +57,7 @@ func openTail(dir string) (*tail, error) {
 		return nil, err
 	}
 	end := whole(data)
-	return &tail{f, int64(end), data[end:]}, nil
+	return &tail{f, int64(len(data)), int64(end), data[end:]}, nil
 }
 
 // readAll takes no more memory than the file has bytes, which are many.
@@ -73,9 +74,9 @@ func readAll(f *os.File) ([]byte, error) {
 // check returns an error if something is missing that was synced. It comes
 // before etcd's reader, which overwrites what is behind the end it has found.
 func (t *tail) check() error {
-	if size := t.end + int64(len(t.rest)); size < wal.SegmentSizeBytes { // room is made before the first write
+	if t.size < wal.SegmentSizeBytes { // room is made before the first write
 		return fmt.Errorf("%w: %s was truncated to %d bytes; a file of the log never has less than %d",
-			errDamaged, filepath.Base(t.Name()), size, wal.SegmentSizeBytes)
+			errDamaged, filepath.Base(t.Name()), t.size, wal.SegmentSizeBytes)
 	}
 	if !synced(t.rest) {
 		return nil
@@ -86,7 +87,8 @@ func (t *tail) check() error {
 // lengthen gives the file its size back. etcd's reader cuts off the part without records and
 // appends it anew, for which a full disk has no room.
 func (t *tail) lengthen() error {
-	return t.Truncate(max(t.end+int64(len(t.rest)), wal.SegmentSizeBytes))
+	t.size = max(t.size, wal.SegmentSizeBytes)
+	return t.Truncate(t.size)
 }
 
 // cut removes what a crash left of the last write.

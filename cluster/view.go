@@ -17,6 +17,7 @@ type view struct {
 	Members  []state.Member
 	Voters   []uint64
 	Learners []uint64
+	Extended bool // the log has had an extended record
 }
 
 func (v *view) member(id uint64) (state.Member, bool) {
@@ -40,7 +41,7 @@ func (n *Node) publishIf(news bool) {
 	n.meter.commit.Store(n.core.Commit())
 	n.meter.applied.Store(n.core.Machine().Index())
 	lead := n.core.Leader()
-	if v := n.view.Load(); news || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() {
+	if v := n.view.Load(); news || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() || v.Extended != n.core.Machine().Extended() {
 		n.publish()
 	}
 }
@@ -49,6 +50,7 @@ func (n *Node) publishIf(news bool) {
 func (n *Node) look() *view {
 	return &view{
 		Role: n.core.Role(), Term: n.core.Term(), Lead: n.core.Leader(), At: n.core.Machine().Index(),
+		Extended: n.core.Machine().Extended(),
 		Members:  n.core.Machine().Members(),
 		Voters:   slices.Clone(n.core.Conf().GetVoters()),
 		Learners: slices.Clone(n.core.Conf().GetLearners()),
@@ -63,6 +65,7 @@ func (n *Node) publish() {
 		n.meter.leaders.Add(1)
 		n.log.Info("a leader is known", "leader", leader.Name, "term", v.Term)
 	}
+	n.compareTraits()
 	n.links.membersChanged()
 	if _, was := old.member(n.id); was {
 		if _, is := v.member(n.id); !is {

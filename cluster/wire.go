@@ -16,27 +16,32 @@ import (
 
 // A wire is a connection to another node that carries raft's messages both ways, each behind
 // its length. The goroutine that drives the node reads it and writes to it, so that no other
-// goroutine has to run for a message. What a wire does not take, such as snapshots, goes by
-// etcd's connections.
+// goroutine has to run for a message.
 type wire struct {
 	to  uint64
 	fd  int       // -1 when it is closed
 	tls *tls.Conn // nil: not encrypted
 
-	frames []byte // messages to be sent
-	urgent bool   // one of frames must not wait, or out is not empty
-	out    []byte // bytes for the socket
-	in     []byte // received, and not parsed yet
-	left   int    // bytes that receive may still read
+	frames  []byte // messages to be sent
+	urgent  bool   // one of frames must not wait, or out is not empty
+	out     []byte // bytes for the socket
+	backlog bool   // the socket did not take all of out
+	polled  bool   // epoll reports when the socket takes more
+	in      []byte // received, and not parsed yet
+	left    int    // bytes that receive may still read
 
 	closed atomic.Bool // any goroutine may read it
 }
 
 const (
-	frameHead = 4       // bytes: the length of the message
-	maxFrame  = 4 << 20 // bytes of a message
+	frameHead = 4        // bytes: the length of the message
+	maxFrame  = 64 << 20 // bytes of a message: room for the largest snapshot
 	readAhead = 16 << 10
 	keptWire  = 64 << 10 // bytes of a buffer that are kept while there is nothing in it
+
+	// maxQueued is at how many unsent bytes a wire drops further messages, which raft repeats. It is
+	// twice what raft keeps in flight to a follower.
+	maxQueued = 8 << 20
 
 	// maxReceive is how many bytes of a wire are read in one turn, so that a node that sends
 	// without a pause does not keep this one from its ticks and from the others.
@@ -45,7 +50,7 @@ const (
 
 // add takes a message to be sent, and reports whether it did.
 func (w *wire) add(m *raftpb.Message) bool {
-	if m.GetType() == raftpb.MsgSnap || len(w.out) > 0 {
+	if len(w.frames)+len(w.out) >= maxQueued {
 		return false
 	}
 	at := len(w.frames)
@@ -59,8 +64,7 @@ func (w *wire) add(m *raftpb.Message) bool {
 	return true
 }
 
-// flush writes what the socket takes. The rest waits for the next flush, and until then the
-// wire takes no message.
+// flush writes what the socket takes. The rest waits for the next flush.
 func (w *wire) flush() error {
 	if len(w.frames) > 0 {
 		if w.tls != nil {
@@ -79,15 +83,23 @@ func (w *wire) flush() error {
 	if errno != 0 && errno != unix.EAGAIN && errno != unix.EINTR {
 		return errno
 	}
-	switch n {
-	case 0:
-	case len(w.out):
-		w.out = empty(w.out)
+	switch {
+	case n < len(w.out):
+		w.out = w.out[n:]
+	case w.backlog: // out is the end of a larger buffer
+		w.out = nil
 	default:
-		w.out = append(w.out[:0], w.out[n:]...)
+		w.out = empty(w.out)
 	}
-	w.urgent = len(w.out) > 0
+	w.backlog = len(w.out) > 0
+	w.urgent = w.backlog
 	return nil
+}
+
+// stalled reports whether TCP is retransmitting, after pauses that double each time.
+func (w *wire) stalled() bool {
+	info, err := unix.GetsockoptTCPInfo(w.fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	return err != nil || info.Retransmits > 0
 }
 
 // empty returns an empty buffer; the memory of a burst is not kept.

@@ -96,7 +96,7 @@ func TestWireCarriesMessages(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
 			a, b := wirePair(t, encrypted)
-			sizes := []int{0, 1, 100, 16 << 10, 3 << 20, 5, maxFrame - 64}
+			sizes := []int{0, 1, 100, 16 << 10, 3 << 20, 5, maxQueued, 7}
 			var messages []*raftpb.Message
 			for i, size := range sizes {
 				messages = append(messages, appendOf(uint64(i), size))
@@ -106,7 +106,7 @@ func TestWireCarriesMessages(t *testing.T) {
 			for end := time.Now().Add(servertest.Patience); len(got) < len(sizes) && time.Now().Before(end); {
 				for next < len(sizes) {
 					if !a.add(messages[next]) {
-						refused++ // the socket is full
+						refused++ // the buffer is full
 						break
 					}
 					next++
@@ -133,8 +133,8 @@ func TestWireCarriesMessages(t *testing.T) {
 			if len(a.out) != 0 || cap(b.in) > keptWire {
 				t.Errorf("%d bytes wait, %d bytes are kept", len(a.out), cap(b.in))
 			}
-			if a.add(appendOf(0, maxFrame)) || a.add(&raftpb.Message{Type: raftpb.MsgSnap.Enum()}) {
-				t.Error("a message that is too long, or a snapshot, is taken")
+			if a.add(appendOf(0, maxFrame)) {
+				t.Error("a message that is too long is taken")
 			}
 			a.close()
 			if err := b.receive(func(*raftpb.Message) {}); !errors.Is(err, io.EOF) {
@@ -172,7 +172,7 @@ func TestWireIsReadInPieces(t *testing.T) {
 			const size, most = 10_000, 20 * maxReceive
 			sent, got := 0, 0
 			send := func() { // as much as the socket takes
-				for got < most && a.add(appendOf(0, size)) {
+				for got < most && !a.backlog && a.add(appendOf(0, size)) {
 					sent += size
 					if err := a.flush(); err != nil {
 						t.Fatal(err)
@@ -345,7 +345,7 @@ func TestNodesHaveWires(t *testing.T) {
 	}
 }
 
-// Only a member that is to ask for a wire gets one: another host can neither take the places of
+// Only a member gets a wire: another host can neither take the places of
 // members, nor end the wires that this node has made.
 func TestWiresAreForMembers(t *testing.T) {
 	t.Parallel()
@@ -370,7 +370,7 @@ func TestWiresAreForMembers(t *testing.T) {
 			}
 			resp.Body.Close()
 			want := http.StatusForbidden
-			if slices.Contains(n.view.Load().Voters, from) && from < n.id {
+			if slices.Contains(n.view.Load().Voters, from) && from != n.id {
 				want = http.StatusSwitchingProtocols
 			}
 			if resp.StatusCode != want {

@@ -19,29 +19,6 @@ type bridge struct {
 // info is of interest to those who look into a fault only, so it becomes debug.
 func newZap(to *slog.Logger) *zap.Logger { return zap.New(&bridge{to}) }
 
-// debugOnly makes everything debug. The connections between nodes warn several
-// times a second of a node that is down; links says it once.
-type debugOnly struct{ slog.Handler }
-
-// Enabled is part of slog.Handler.
-func (h debugOnly) Enabled(ctx context.Context, _ slog.Level) bool {
-	return h.Handler.Enabled(ctx, slog.LevelDebug)
-}
-
-// Handle is part of slog.Handler.
-func (h debugOnly) Handle(ctx context.Context, r slog.Record) error {
-	r.Level = slog.LevelDebug
-	return h.Handler.Handle(ctx, r)
-}
-
-// WithAttrs is part of slog.Handler.
-func (h debugOnly) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return debugOnly{h.Handler.WithAttrs(attrs)}
-}
-
-// WithGroup is part of slog.Handler.
-func (h debugOnly) WithGroup(name string) slog.Handler { return debugOnly{h.Handler.WithGroup(name)} }
-
 var levels = map[zapcore.Level]slog.Level{
 	zapcore.DebugLevel: slog.LevelDebug,
 	zapcore.InfoLevel:  slog.LevelDebug,
@@ -122,9 +99,12 @@ func (l raftLog) Warningf(format string, v ...any) { l.printf(slog.LevelInfo, fo
 func (l raftLog) Error(v ...any)                   { l.print(slog.LevelError, v) }
 func (l raftLog) Errorf(format string, v ...any)   { l.printf(slog.LevelError, format, v) }
 
+// raftPanic tells raft's findings about the log from other panics.
+type raftPanic string
+
 // Fatal and Panic are about a log that contradicts itself. The node's goroutine
 // recovers the panic and stops the node.
 func (l raftLog) Fatal(v ...any)                 { l.Panic(v...) }
 func (l raftLog) Fatalf(format string, v ...any) { l.Panicf(format, v...) }
-func (l raftLog) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
-func (l raftLog) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
+func (l raftLog) Panic(v ...any)                 { panic(raftPanic(fmt.Sprint(v...))) }
+func (l raftLog) Panicf(format string, v ...any) { panic(raftPanic(fmt.Sprintf(format, v...))) }

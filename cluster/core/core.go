@@ -59,6 +59,7 @@ type Core struct {
 	leadTerm  uint64 // in which role is not Follower
 	following string // what the last Follow said
 	lost      uint64 // the leader, when the connection to it has ended; 0: it has not
+	handedTo  uint64 // the presumed next leader
 	presumed  int    // ticks until a Depose's word for the next leader is taken back
 
 	ticks uint64            // since the start
@@ -67,6 +68,9 @@ type Core struct {
 	late  map[uint64]bool // followers that IsLate is about
 	beats []uint64        // nodes that have answered a heartbeat since the last pass
 	waits bool            // as in Config
+
+	voteDue uint64   // the tick until which a candidate waits for a slow voter
+	unfit   []uint64 // see SetUnfit
 
 	clock    clock
 	doubt    uint64        // of the read index that will prove that this node still leads; 0: it is sure
@@ -109,8 +113,11 @@ func (c *Core) Tick() {
 	}
 	c.ticks++
 	clear(c.late)
-	c.tickRaft()
+	if !c.awaitsVote() {
+		c.tickRaft()
+	}
 	c.tickTransfer()
+	c.tickUnfit()
 	c.tickPresumed()
 	if c.promote++; c.promote >= promoteTicks && c.isLeader {
 		c.promote = 0
@@ -146,6 +153,7 @@ func (c *Core) Step(m *raftpb.Message) error {
 	}
 	if m.GetType() == raftpb.MsgHeartbeatResp {
 		c.beats = append(c.beats, m.GetFrom())
+		c.noteSlowVoter(m)
 	}
 	c.witness(m)
 	c.maybeStand(m)

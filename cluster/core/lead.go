@@ -33,6 +33,7 @@ func (c *Core) changeRole() {
 		c.counts.Elections++
 	}
 	switch {
+	case c.isUnfit(c.id):
 	case c.role == Elected && c.machine.Term() == c.term:
 		c.serve() // all that any earlier leader confirmed is applied
 	case c.role == Deposed && c.turns.settled == c.turns.seq:
@@ -62,7 +63,7 @@ func (c *Core) depose() {
 		// Nearly certain, and known in a moment: a client that asks before that gets
 		// the right address, and not that there is no leader.
 		next, _ := c.machine.Member(handed.to)
-		client, c.presumed = next.Client, electionTicks
+		client, c.presumed, c.handedTo = next.Client, electionTicks, handed.to
 	}
 	c.notice(Notice{Kind: NoticeDepose, Epoch: c.epoch, Leader: client, Proposed: slices.Clone(c.turns.proposed)})
 }
@@ -82,6 +83,17 @@ func (c *Core) otherLeader() string {
 	}
 	m, _ := c.machine.Member(c.lead)
 	return m.Client
+}
+
+// Redirect returns the ID of the other node that clients are sent to; 0 if there is none.
+func (c *Core) Redirect() uint64 {
+	switch {
+	case c.lead == c.id:
+		return 0
+	case c.lead == 0 && c.presumed > 0:
+		return c.handedTo
+	}
+	return c.lead
 }
 
 // tickPresumed takes back that the node the lead was handed to leads, if no
@@ -112,21 +124,26 @@ func (c *Core) Transfer(to uint64) error {
 	if c.role != Leading {
 		return fmt.Errorf("this node does not lead: %w", ErrIgnored)
 	}
+	if to = c.successor(to); to == 0 {
+		return fmt.Errorf("no other node could take the lead now: %w", ErrIgnored)
+	}
+	c.transfer = transfer{to: to}
+	c.maybeHandOver()
+	return nil
+}
+
+// successor returns wanted, or the best voter if that is 0, provided that it can lead now; else 0.
+func (c *Core) successor(wanted uint64) uint64 {
 	var best Progress
 	for f := range c.Others() {
-		if f.Learner || !f.Active || to != 0 && f.ID != to {
+		if f.Learner || !f.Active || c.isUnfit(f.ID) || wanted != 0 && f.ID != wanted {
 			continue
 		}
 		if best.ID == 0 || f.Match > best.Match {
 			best = f
 		}
 	}
-	if best.ID == 0 {
-		return fmt.Errorf("no other node could take the lead now: %w", ErrIgnored)
-	}
-	c.transfer = transfer{to: best.ID}
-	c.maybeHandOver()
-	return nil
+	return best.ID
 }
 
 // Transferring reports whether the lead is being handed over.

@@ -121,6 +121,7 @@ func (c *Core) header(seq uint64) state.Header {
 // raft dropped it.
 func (c *Core) proposeEntry() *batch {
 	q := &c.turns
+	state.Seal(q.entry)
 	if c.raft.Propose(q.entry) != nil {
 		return nil
 	}

@@ -1,6 +1,10 @@
 package replica
 
-import "ticketing.example/internal/histogram"
+import (
+	"time"
+
+	"ticketing.example/internal/histogram"
+)
 
 // Status is what a node knows of its cluster, as JSON.
 type Status struct {
@@ -17,6 +21,14 @@ type Status struct {
 	SnapshotIndex uint64 `json:"snapshot_index"` // of the last snapshot; the log begins behind it
 	Keys          int    `json:"keys"`           // held, in the replicated state
 	Token         uint64 `json:"token"`          // the last that was granted
+
+	NotReady   string   `json:"not_ready,omitempty"`   // why the node cannot take part in a quorum
+	QuorumLost bool     `json:"quorum_lost,omitempty"` // too few voters answer to elect a leader
+	Mismatches []string `json:"mismatches,omitempty"`  // settings that differ between members, with their values
+	// ExtendedRecords: every member supports key sets, limits and holder names.
+	ExtendedRecords bool `json:"extended_records"`
+	// CertificateExpires is when other nodes stop accepting this one's certificate; zero without TLS.
+	CertificateExpires time.Time `json:"certificate_expires,omitzero"`
 
 	Members []Member `json:"members"`
 	Counts  Counts   `json:"counts"`
@@ -40,6 +52,16 @@ type Member struct {
 	Match  *uint64 `json:"match,omitempty"`
 	// Health is what the member has told the node that is asked. Nil: nothing yet.
 	Health *Health `json:"health,omitempty"`
+
+	Slot     *uint8    `json:"slot,omitempty"`     // for protocol 3; nil: none, or not known
+	Settings *Settings `json:"settings,omitempty"` // nil: not known
+	Unfit    string    `json:"unfit,omitempty"`    // why its settings keep it from serving clients
+}
+
+// Settings are those that should be equal on all members.
+type Settings struct {
+	Auth           bool  `json:"auth"` // clients need a secret
+	MaxHoldSeconds int64 `json:"max_hold_seconds"`
 }
 
 // Health is how a member does. Nodes ask each other for it all the time.

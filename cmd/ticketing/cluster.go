@@ -256,6 +256,28 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 			row(m.Name, role, m.Peer, m.Client, answer, h.Behind, write, free)
 		}
 	})
+	for _, line := range clusterWarnings(s) {
+		fmt.Fprintf(&text, "\n%s\n", oneLine(line))
+	}
 	_, err := out.Write(text.Bytes())
 	return err
+}
+
+// clusterWarnings lists what an operator should act on.
+func clusterWarnings(s *replica.Status) (lines []string) {
+	switch {
+	case s.QuorumLost:
+		lines = append(lines, "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`")
+	case s.NotReady != "" && s.Leader != "":
+		lines = append(lines, "not ready: "+s.NotReady)
+	}
+	for _, mismatch := range s.Mismatches {
+		lines = append(lines, "settings mismatch: "+mismatch)
+	}
+	for _, m := range s.Members {
+		if m.Unfit != "" {
+			lines = append(lines, m.Name+" does not serve clients: "+m.Unfit)
+		}
+	}
+	return lines
 }

@@ -73,6 +73,8 @@ type clusterFlags struct {
 	ClusterJoin            setting.Toggle   `name:"cluster-join" env:"CLUSTER_JOIN" default:"false" range:"true/false" help:"A node without data waits to be added to a running cluster, instead of founding one. With data it changes nothing."`
 	ClusterFound           setting.Toggle   `name:"cluster-found" env:"CLUSTER_FOUND" default:"false" range:"true/false" help:"Nodes without data found a new cluster though some of CLUSTER_PEERS are missing. Only for nodes whose data is lost for good: locks that the missing ones know are forgotten."`
 
+	V3Slot *setting.Count `name:"v3-slot" env:"V3_SLOT" shown:"a founding node's position in CLUSTER_PEERS" range:"0..4" placeholder:"N" help:"Position of this node in the address list of protocol 3 clients."`
+
 	ClusterTLSCertFile setting.Text `name:"cluster-tls-cert-file" env:"CLUSTER_TLS_CERT_FILE" range:"a file of certificates in PEM" placeholder:"FILE" help:"Mutual TLS between the nodes: what this one shows, both where it listens and where it connects. Together with the two below; a must where CLUSTER_LISTEN is not loopback."`
 	ClusterTLSKeyFile  setting.Text `name:"cluster-tls-key-file" env:"CLUSTER_TLS_KEY_FILE" range:"a file with a private key in PEM" placeholder:"FILE" help:"The private key of that certificate."`
 	ClusterTLSCAFile   setting.Text `name:"cluster-tls-ca-file" env:"CLUSTER_TLS_CA_FILE" range:"a file of certificates in PEM" placeholder:"FILE" help:"The authorities that vouch for nodes, and for nodes alone: a program with a certificate of theirs can be one."`
@@ -166,6 +168,7 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 		if cfg.Cluster, err = c.clusterConfig(log); err != nil {
 			return nil, err
 		}
+		cfg.Cluster.Auth, cfg.Cluster.MaxHold = cfg.Server.Secrets != nil, cfg.Server.MaxHold
 		cfg.Server.MaxKeys, moreFiles = loop.ClusterMaxKeys, node.ClusterFiles
 	} else if err := c.refuseClusterSettings(); err != nil {
 		return nil, err
@@ -263,6 +266,9 @@ func (c *serveCmd) clusterConfig(log *slog.Logger) (*cluster.Config, error) {
 		AllowInsecure: bool(c.AllowInsecure),
 		Loops:         int(c.Loops),
 		Logger:        log,
+	}
+	if c.V3Slot != nil {
+		cfg.Slot = new(uint8(*c.V3Slot))
 	}
 	if c.ClusterPeers.Given {
 		var err error

@@ -163,6 +163,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader: it is cut off, or no majority of the nodes is up, and then no lock can be had"
 
+      # A rolling change of a setting is a mismatch for a few minutes.
+      - alert: TicketingSettingsMismatch
+        expr: ticketing_cluster_settings_mismatches > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees members with different AUTH_SECRET or MAX_HOLD: run ticketing cluster status"
+
+      - alert: TicketingPeerCertificateExpires
+        expr: ticketing_cluster_certificate_not_after_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: "The peer certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+
       # A rolling restart moves the lead once or twice.
       - alert: TicketingElections
         expr: increase(ticketing_cluster_leader_changes_total[1h]) > 4

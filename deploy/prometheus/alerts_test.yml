@@ -244,3 +244,21 @@ tests:
             exp_annotations: {summary: "The disk of a is nearly full; when it is, the node stops: make room in CLUSTER_DATA_DIR's file system"}
           - exp_labels: {severity: critical, instance: c}
             exp_annotations: {summary: "The disk of c is nearly full; when it is, the node stops: make room in CLUSTER_DATA_DIR's file system"}
+
+  - interval: 1m
+    input_series:
+      - {series: 'ticketing_cluster_settings_mismatches{instance="a"}', values: 1x80}
+      - {series: 'ticketing_cluster_settings_mismatches{instance="b"}', values: 0x10 1x70}
+      - {series: 'ticketing_cluster_certificate_not_after_timestamp_seconds{instance="a"}', values: 90000x80}
+      - {series: 'ticketing_cluster_certificate_not_after_timestamp_seconds{instance="b"}', values: 9000000x80}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: TicketingSettingsMismatch
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "a sees members with different AUTH_SECRET or MAX_HOLD: run ticketing cluster status"}
+      - eval_time: 70m
+        alertname: TicketingPeerCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "The peer certificate of a expires in 23h 50m 0s"}

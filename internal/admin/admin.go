@@ -238,15 +238,15 @@ func (s *Server) handleHealth(w http.ResponseWriter, _ *http.Request) {
 
 func (s *Server) handleReady(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	switch {
+	switch why := s.clusterNotReady(); {
 	case s.hung():
 		http.Error(w, "not ready: an event loop is hung", http.StatusServiceUnavailable)
 	case !s.source.Ready():
 		w.WriteHeader(http.StatusServiceUnavailable)
 		w.Write([]byte("not ready\n"))
-	case !s.leaderKnown():
+	case why != "":
 		w.WriteHeader(http.StatusServiceUnavailable)
-		w.Write([]byte("not ready: no leader is known\n"))
+		fmt.Fprintln(w, "not ready:", why)
 	default: // during a pause too: clients shall connect, and queue
 		answer := "ready"
 		if pause := api.DescribePause(s.source.PausedUntil(), time.Now()); pause != "" {
@@ -267,10 +267,6 @@ func (s *Server) snapshot(ctx context.Context, queues int) loop.Snapshot {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
 	snap := s.source.Snapshot(ctx, queues)
-	snap.Ready = snap.Ready && !s.hung() && s.leaderKnown()
+	snap.Ready = snap.Ready && !s.hung() && s.clusterNotReady() == ""
 	return snap
 }
-
-// leaderKnown reports whether a client that comes to this node gets somewhere:
-// a node without a leader answers nothing but E no_leader.
-func (s *Server) leaderKnown() bool { return s.cluster == nil || s.cluster.Status().Leader != "" }

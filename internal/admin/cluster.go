@@ -52,6 +52,18 @@ func (s *Server) addCluster(mux *http.ServeMux) {
 	}
 }
 
+// clusterNotReady says why this node cannot take part in a quorum; empty if it can, or is a single node.
+func (s *Server) clusterNotReady() string {
+	if s.cluster == nil {
+		return ""
+	}
+	status := s.cluster.Status()
+	if status.NotReady == "" && status.Leader == "" {
+		return "no leader is known"
+	}
+	return status.NotReady
+}
+
 func (s *Server) handleCluster(w http.ResponseWriter, _ *http.Request) {
 	if s.cluster == nil {
 		writeJSON(w, http.StatusNotFound, api.ClusterAnswer{Error: "this node is not in a cluster"})

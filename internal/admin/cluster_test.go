@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
@@ -53,6 +54,7 @@ func (f *fakeCluster) Transfer(_ context.Context, name string) error {
 // busyCluster is the status of a leader with a different number in every field.
 func busyCluster() replica.Status {
 	s := replica.Status{
+		Mismatches: []string{"MAX_HOLD: n1 0s, n2 1h0m0s"}, CertificateExpires: time.Unix(1800000000, 0),
 		Cluster: "ticketing", Node: "n1", Role: "leader", Serving: true, Term: 7, Leader: "n1", LeaderClient: "10.0.0.1:5225",
 		Commit: 1005, Applied: 1004, SnapshotIndex: 900, Keys: 17, Token: 4711,
 		Members: []replica.Member{

@@ -256,6 +256,9 @@ var (
 	stateKeysDesc     = desc("cluster_keys", "Keys that are held in the replicated state.")
 	lastTokenDesc     = desc("cluster_last_token", "The last token that was granted.")
 
+	mismatchesDesc = desc("cluster_settings_mismatches", "Settings that differ between members: AUTH_SECRET (set or not) and MAX_HOLD.")
+	peerCertDesc   = desc("cluster_certificate_not_after_timestamp_seconds", "When this node's peer certificate, or its CA, expires.")
+
 	membersDesc      = desc("cluster_members", "Members by their vote: voter, or learner while they catch up.", "vote")
 	memberActiveDesc = desc("cluster_member_active", "1 if the leader, which alone has this metric, heard of the member lately.", "member")
 	memberMatchDesc  = desc("cluster_member_match_index", "Last entry the leader, which alone has this metric, knows the member to have on its disk.", "member")
@@ -276,6 +279,10 @@ var (
 func (s sink) cluster(c *replica.Status) {
 	s.gauge(leadsDesc, oneIf(c.Serving))
 	s.gauge(leaderKnownDesc, oneIf(c.Leader != ""))
+	s.gauge(mismatchesDesc, float64(len(c.Mismatches)))
+	if !c.CertificateExpires.IsZero() {
+		s.gauge(peerCertDesc, float64(c.CertificateExpires.Unix()))
+	}
 	s.gauge(termDesc, float64(c.Term))
 	s.gauge(commitDesc, float64(c.Commit))
 	s.gauge(appliedDesc, float64(c.Applied))

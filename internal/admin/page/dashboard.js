@@ -393,10 +393,13 @@
     const voters = c.members.filter((m) => m.voter), there = voters.filter((m) => m.health && m.health.silent_seconds < 2);
     const needed = Math.floor(voters.length / 2) + 1;
     byId("leaderless").hidden = Boolean(c.leader);
-    setText(byId("leaderless"), `${c.node} knows no leader, so no key can be granted or released here. ` + (!voters.length
+    setText(byId("leaderless"), `${c.node} knows no leader, so no key can be granted or released here. ` + (c.quorum_lost
+      ? `Quorum lost: ${needed} of ${voters.length} nodes are needed. Start the others or repair the network. If their data is gone for good, run "ticketing cluster recover".` : !voters.length
       ? "It has not found its cluster yet: its log says why." : there.length < needed
       ? `${there.length} of ${voters.length} nodes can be reached, and ${needed} are needed: start the others, or mend the network.`
       : "An election takes a second or two."));
+    byId("mismatch").hidden = !c.mismatches;
+    setText(byId("mismatch"), c.mismatches ? `Settings differ between members. ${c.mismatches.join("; ")}` : "");
     byId("members").replaceChildren(...c.members.map((m) => {
       const [state, ill] = stateOf(m), h = m.health || {};
       return make("tr", "", make("td", "key", m.name), ...cells([
@@ -429,7 +432,7 @@
       setState("paused", `no key is granted until ${until.toLocaleTimeString()} (${duration(left)} left), after a crash`);
     } else {
       setState(status.ready ? "ready" : status.draining ? "draining" : leaderless ? "leaderless" : "starting",
-        !status.draining && leaderless ? "no leader" : "");
+        !status.draining && leaderless ? (status.cluster.quorum_lost ? "quorum lost" : "no leader") : "");
     }
     showCluster(status.cluster, work.cluster);
     setText(byId("about"), `${status.version} · up ${duration(status.uptime_seconds)}`);

@@ -1,0 +1,55 @@
+package core
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// Raft hands out no messages between Ready and Persisted. These methods make the ones that say
+// nothing about the disk, so that a slow write does not look like a dead node.
+
+// voteTicks is for how long a candidate's timeout pauses when a voter says that it is still writing.
+const voteTicks = 3
+
+// AnswerHeartbeat steps a heartbeat of the current leader and returns the response. For any
+// other message it does nothing and returns nil.
+func (c *Core) AnswerHeartbeat(m *raftpb.Message) *raftpb.Message {
+	if m.GetType() != raftpb.MsgHeartbeat || m.GetTerm() != c.raft.BasicStatus().GetTerm() || c.isLeader {
+		return nil
+	}
+	if c.Step(m) != nil { // restarts the election timeout, which the response promises
+		return nil
+	}
+	answer := c.message(raftpb.MsgHeartbeatResp, m.GetFrom())
+	answer.Context = m.GetContext()
+	return answer
+}
+
+// KeepAlive returns what to send at each tick of a slow write: a leader's heartbeats, or a
+// voter's sign to the candidate that its vote is being written.
+func (c *Core) KeepAlive() (out []*raftpb.Message) {
+	for p := range c.Others() {
+		out = append(out, c.message(raftpb.MsgHeartbeat, p.ID))
+	}
+	for _, m := range c.rd.Messages {
+		if m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == c.term {
+			out = append(out, c.message(raftpb.MsgHeartbeatResp, m.GetTo()))
+		}
+	}
+	return out
+}
+
+func (c *Core) message(kind raftpb.MessageType, to uint64) *raftpb.Message {
+	return &raftpb.Message{Type: kind.Enum(), From: new(c.id), To: new(to), Term: new(c.term)}
+}
+
+// noteSlowVoter takes the sign that KeepAlive sends to a candidate.
+func (c *Core) noteSlowVoter(m *raftpb.Message) {
+	if !c.isLeader && m.GetTerm() == c.term && c.raft.BasicStatus().RaftState == raft.StateCandidate {
+		c.voteDue = c.ticks + voteTicks
+	}
+}
+
+func (c *Core) awaitsVote() bool {
+	return c.ticks <= c.voteDue && c.raft.BasicStatus().RaftState == raft.StateCandidate
+}

@@ -1,0 +1,24 @@
+package core
+
+import "slices"
+
+// SetUnfit names the nodes that must not serve clients. Such a node still votes and may win an
+// election, because it may have the only complete log; it then transfers leadership.
+func (c *Core) SetUnfit(ids []uint64) { c.unfit = ids }
+
+func (c *Core) isUnfit(id uint64) bool { return slices.Contains(c.unfit, id) }
+
+// tickUnfit gets rid of a leadership that this node must not use.
+func (c *Core) tickUnfit() {
+	switch {
+	case !c.isLeader || !c.isUnfit(c.id) || c.Transferring():
+	case c.role == Leading:
+		if c.Transfer(0) != nil {
+			c.depose()
+		}
+	case c.raft.BasicStatus().LeadTransferee == 0:
+		if to := c.successor(0); to != 0 {
+			c.raft.TransferLeader(to)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package cluster
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/cluster/state"
+	"ticketing.example/internal/test/servertest"
+)
+
+func TestGateNeedsEveryMember(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3", ID: 3}, state.Member{Name: "awaited"})
+	for i, step := range []struct {
+		id     uint64
+		format int
+		open   bool
+	}{{2, ownFormat, false}, {3, 0, false}, {3, ownFormat, true}, {2, 0, false}} {
+		if n.noteTraits(&hello{ID: step.id, Format: step.format}); n.ExtendedRecords() != step.open {
+			t.Errorf("step %d: open is %v", i, !step.open)
+		}
+	}
+}
+
+func TestExtendedRecordsKeepOldNodesOut(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	if err := n.core.SetMember(state.Member{Name: "n2"}); err != nil {
+		t.Fatal(err)
+	}
+	n.passes(t)
+	joiner := &hello{Node: "n2", ID: 2, Empty: true}
+	if why, _ := n.admit(n.view.Load(), joiner); why != "" {
+		t.Errorf("before the first extended record: %s", why)
+	}
+	n.core.Submit(replica.Turn{Seq: 1, Epoch: 1, Records: replica.AppendRecord(nil,
+		&replica.Record{Kind: replica.RecordGrantWith, Token: 1, Lease: 10, Key: []byte("a b")})})
+	r, err := n.core.Ready(0)
+	if err != nil || r.Entries[0].GetData()[0] != extendedFormat {
+		t.Fatalf("an old node would skip the entry: %v", err)
+	}
+	n.core.Persisted()
+	n.passes(t)
+	if why, final := n.admit(n.view.Load(), joiner); !final || !strings.Contains(why, "upgrade") {
+		t.Errorf("an old node: %q, final %v", why, final)
+	}
+	joiner.Format = ownFormat
+	if why, _ := n.admit(n.view.Load(), joiner); why != "" {
+		t.Errorf("a new node: %s", why)
+	}
+}
+
+func TestUnknownRecordStopsTheNode(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2})
+	last, term := n.core.Commit(), n.core.Term()
+	err := n.core.Step(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: &n.id, Term: &term, Index: &last, LogTerm: &term,
+		Commit: new(last + 1), Entries: []*raftpb.Entry{{Index: new(last + 1), Term: &term, Data: state.EncodeBatch(nil, state.Header{}, []byte("~future"))}}})
+	for err == nil && n.core.HasReady() {
+		err = n.pass()
+	}
+	if !errors.Is(err, state.ErrVersion) || !strings.Contains(err.Error(), "update this node") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestSlots(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 3, func(c *Config) {
+		if c.Node == "n2" {
+			c.Slot = new(uint8(MaxSlot))
+		}
+	})
+	if !servertest.Until(func() bool { l := r.leader(); return l.ExtendedRecords() && r.other(l).LeaderSlot() == l.Slot() }) {
+		t.Error("the gate is closed, or a follower does not know the leader's slot")
+	}
+	if err := r.stop("n1"); err != nil {
+		t.Fatal(err)
+	}
+	cfg := r.cfgs["n1"]
+	cfg.Peers = slices.Concat(cfg.Peers[1:], cfg.Peers[:1])
+	r.cfgs["n1"] = cfg
+	r.start("n1")
+	for name, want := range map[string]uint8{"n1": 0, "n2": MaxSlot, "n3": 2} {
+		if got := r.nodes[name].Slot(); got != want {
+			t.Errorf("%s has slot %d, want %d", name, got, want)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	// maxLag is how long a ready node may lack an entry that another member has applied.
+	maxLag = 5 * time.Second
+
+	// dnsPatience is how long a starting node stays unready for DNS caches that have its old address.
+	dnsPatience = time.Minute
+
+	// quorumLostAfter is how long voters must be silent until the status reports a lost quorum.
+	quorumLostAfter = 5 * time.Second
+)
+
+// whyNotReady says why this node cannot take part in a quorum; empty: it can.
+func (n *Node) whyNotReady() string {
+	v := n.view.Load()
+	switch {
+	case v.Lead == 0:
+		return "no leader is known"
+	case !slices.Contains(v.Voters, n.id):
+		return "this node has no vote yet"
+	}
+	starting, applied := !n.wasReady.Load(), n.meter.applied.Load()
+	for _, m := range v.Members {
+		h, known := (*n.heard.Load())[m.Name]
+		if !known || h.said.ID != m.ID || time.Since(h.at) > silentFor {
+			if starting && m.ID == v.Lead && m.ID != n.id {
+				return fmt.Sprintf("the leader %s has not answered yet", m.Name)
+			}
+			continue
+		}
+		if applied < h.goal && (!h.reached && starting || time.Since(h.goalSet) > maxLag) {
+			return fmt.Sprintf("this node is %d entries behind %s", max(h.applied, h.goal)-applied, m.Name)
+		}
+		if starting {
+			if why := n.whyNotJoined(v, m.Name, &h); why != "" {
+				return why
+			}
+		}
+	}
+	n.wasReady.Store(true)
+	return ""
+}
+
+// whyNotJoined holds a rolling update back until the next node can stop without an outage: this
+// one is connected to every running voter, and can be found by its name.
+func (n *Node) whyNotJoined(v *view, name string, h *heard) string {
+	for _, id := range h.wired {
+		if other, _ := v.member(id); id != n.id && slices.Contains(v.Voters, id) && !n.isWired(id) {
+			return fmt.Sprintf("no connection to %s yet", other.Name)
+		}
+	}
+	if h.unresolved && time.Since(n.began) < dnsPatience {
+		return fmt.Sprintf("%s does not find this node in DNS yet", name)
+	}
+	return ""
+}
+
+// quorumLost reports whether too few voters have answered lately to elect a leader. A node that
+// came back with an empty disk is no voter.
+func (n *Node) quorumLost() bool {
+	v := n.view.Load()
+	if v.Lead != 0 || len(v.Voters) == 0 || time.Since(n.began) < quorumLostAfter {
+		return false
+	}
+	there := 0
+	for _, id := range v.Voters {
+		m, _ := v.member(id)
+		if h := (*n.heard.Load())[m.Name]; id == n.id || h.said.ID == id && time.Since(h.at) < quorumLostAfter {
+			there++
+		}
+	}
+	return there <= len(v.Voters)/2
+}

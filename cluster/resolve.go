@@ -1,0 +1,199 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	lookupTimeout = 30 * time.Second       // outlasts silent name servers, at 5 s each
+	lookupEvery   = time.Second            // minimum time between two lookups of a name
+	dialStagger   = 100 * time.Millisecond // head start of an address over the next one
+)
+
+// addressBook connects to peers by name without depending on DNS. It keeps using the address that
+// worked last, and looks a name up, in the background, only when that address fails.
+type addressBook struct {
+	ctx    context.Context // ends lookups
+	dialer *net.Dialer
+	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
+
+	mu    sync.Mutex
+	names map[string]*addresses // by host:port
+}
+
+// addresses is what is known of one name. A zero address is none.
+type addresses struct {
+	good     netip.Addr   // accepted the last connection
+	wrong    netip.Addr   // accepted one, but the peer did not answer there
+	source   netip.Addr   // the peer last connected from here
+	reported netip.Addr   // another member reaches the peer here
+	resolved []netip.Addr // by the last successful lookup
+
+	err      error         // of the last lookup
+	lookedUp time.Time     // when that returned
+	pending  chan struct{} // closed when the running lookup returns; nil: none runs
+}
+
+// candidates returns the addresses to try, the most promising first.
+func (a *addresses) candidates() (all []netip.Addr) {
+	for _, ip := range slices.Concat([]netip.Addr{a.good}, a.resolved, []netip.Addr{a.source, a.reported}) {
+		if ip.IsValid() && !slices.Contains(all, ip) {
+			all = append(all, ip)
+		}
+	}
+	if i := slices.Index(all, a.wrong); i >= 0 && a.wrong != a.good {
+		return slices.Concat(all[i+1:], all[:i+1]) // each gets its turn at the front
+	}
+	return all
+}
+
+// dial is a DialContext.
+func (b *addressBook) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if isLiteral(addr) {
+		return b.dialer.DialContext(ctx, network, addr)
+	}
+	ips, err := b.await(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	_, port, _ := net.SplitHostPort(addr)
+	conn, ip, err := b.race(ctx, ips, port)
+	if err == nil {
+		b.with(addr, func(a *addresses) { a.good = ip })
+	}
+	return conn, err
+}
+
+// await returns the candidates for a name. It waits for DNS only if there are none.
+func (b *addressBook) await(ctx context.Context, addr string) (ips []netip.Addr, err error) {
+	b.mu.Lock()
+	a := b.names[addr]
+	if a == nil {
+		a = &addresses{}
+		b.names[addr] = a
+	}
+	if !slices.Contains(a.resolved, a.good) {
+		b.maybeLookUp(addr, a)
+	}
+	ips, pending := a.candidates(), a.pending
+	b.mu.Unlock()
+	if len(ips) == 0 && pending != nil {
+		select {
+		case <-pending:
+		case <-ctx.Done():
+			return nil, errors.New("no answer from DNS yet")
+		}
+	}
+	b.with(addr, func(a *addresses) {
+		if ips = a.candidates(); len(ips) == 0 {
+			err = a.err
+		}
+	})
+	return ips, err
+}
+
+// maybeLookUp starts a lookup. The caller holds mu.
+func (b *addressBook) maybeLookUp(addr string, a *addresses) {
+	if a.pending != nil || time.Since(a.lookedUp) < lookupEvery {
+		return
+	}
+	a.pending = make(chan struct{})
+	go func() {
+		ctx, cancel := context.WithTimeout(b.ctx, lookupTimeout)
+		defer cancel()
+		host, _, _ := net.SplitHostPort(addr)
+		ips, err := b.lookup(ctx, "ip", host)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if err == nil {
+			a.resolved = nil
+			for _, ip := range ips {
+				a.resolved = append(a.resolved, ip.Unmap())
+			}
+		}
+		close(a.pending)
+		a.err, a.lookedUp, a.pending = err, time.Now(), nil
+	}()
+}
+
+// race returns the first connection that one of ips accepts.
+func (b *addressBook) race(ctx context.Context, ips []netip.Addr, port string) (conn net.Conn, ip netip.Addr, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conns, errs := make([]net.Conn, len(ips)), make([]error, len(ips))
+	var attempts sync.WaitGroup
+	for i := 0; i < len(ips) && ctx.Err() == nil; i++ {
+		done := make(chan struct{})
+		attempts.Go(func() {
+			defer close(done)
+			if conns[i], errs[i] = b.dialer.DialContext(ctx, "tcp", net.JoinHostPort(ips[i].String(), port)); errs[i] == nil {
+				cancel()
+			}
+		})
+		select {
+		case <-done:
+		case <-time.After(dialStagger):
+		}
+	}
+	attempts.Wait()
+	for i, c := range conns {
+		if conn == nil {
+			conn, ip = c, ips[i]
+		} else if c != nil {
+			c.Close()
+		}
+	}
+	if conn == nil {
+		return nil, ip, cmp.Or(errors.Join(errs...), ctx.Err(), errors.New("the name has no address"))
+	}
+	return conn, ip, nil
+}
+
+// with calls f on a name that has been dialed before.
+func (b *addressBook) with(addr string, f func(*addresses)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if a := b.names[addr]; a != nil {
+		f(a)
+	}
+}
+
+// failed says that the peer did not answer. Its address may belong to another host by now.
+func (b *addressBook) failed(addr string) {
+	b.with(addr, func(a *addresses) {
+		if a.good.IsValid() {
+			a.good, a.wrong = netip.Addr{}, a.good
+		}
+	})
+}
+
+// working returns the address at which each name was reached last.
+func (b *addressBook) working() map[string]netip.Addr {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := map[string]netip.Addr{}
+	for addr, a := range b.names {
+		if a.good.IsValid() {
+			all[addr] = a.good
+		}
+	}
+	return all
+}
+
+// inDNS reports whether DNS has the address at which a name was reached last.
+func (b *addressBook) inDNS(addr string) (ok bool) {
+	b.with(addr, func(a *addresses) { ok = slices.Contains(a.resolved, a.good) })
+	return ok
+}
+
+func isLiteral(addr string) bool {
+	_, err := netip.ParseAddrPort(addr)
+	return err == nil
+}

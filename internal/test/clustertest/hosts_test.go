@@ -1,0 +1,206 @@
+package clustertest
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+func awaitReadiness(c *servertest.Cluster, n *servertest.Node, code int, text string) {
+	c.Until(n.Name+" says "+text, func() bool {
+		got, body := n.Get("/readyz")
+		return got == code && strings.Contains(body, text)
+	})
+}
+
+func slowDisk(t *testing.T, n *servertest.Node, by time.Duration) (end func()) {
+	t.Helper()
+	end, err := n.SlowDisk(by)
+	need.Require(t, err)
+	t.Cleanup(end)
+	return end
+}
+
+// A sync takes longer than any election timeout.
+func TestSlowDisks(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	leader, cl := c.Settled(), dial(t, c)
+	for _, n := range c.Nodes {
+		if n != leader {
+			slowDisk(t, n, 1100*time.Millisecond)
+		}
+	}
+	round := 0
+	c.Until("three grants without an election", func() bool {
+		term := leader.Status().Term
+		for range 3 {
+			round++
+			lock(t, cl, fmt.Sprint("key", round))
+		}
+		return leader.Status().Term == term
+	})
+	t.Logf("%d grants", round)
+	leader.Kill()
+	lock(t, cl, "only-slow-disks")
+}
+
+func TestLaggingFollowerIsNotReady(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	n := c.Follower(c.Settled())
+	awaitReadiness(c, n, http.StatusOK, "ready")
+	end := slowDisk(t, n, time.Hour)
+	lock(t, dial(t, c), "key")
+	awaitReadiness(c, n, http.StatusServiceUnavailable, "entries behind")
+	end()
+	awaitReadiness(c, n, http.StatusOK, "ready")
+}
+
+func TestKillWhileTheLogIsReopened(t *testing.T) {
+	need.Tool(t, "strace")
+	t.Parallel()
+	c := started(t, 1)
+	n := c.Nodes[0]
+	acquire(t, n.ClientAddr(), "key")
+	n.Kill()
+	files, _ := filepath.Glob(n.Data + "/wal/*.wal")
+	for range 2 {
+		if err := servertest.KillWhileReopening(n.Command(), files[0]); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(files[0]); err != nil || info.Size() > 1<<20 {
+			t.Fatalf("the kill did not leave a short file: %v", err)
+		}
+	}
+	c.StartAll()
+	servertest.Run(t, 10, "acquire", "key", "--wait=0s", "--addr="+n.ClientAddr())
+}
+
+// named starts nodes that know each other by DNS names, with a proxy set that does not exist.
+func named(t *testing.T, delay time.Duration) (*servertest.Cluster, *servertest.DNS) {
+	dns, err := servertest.StartDNS(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(dns.Close)
+	dns.Delay(delay)
+	c := servertest.NewCluster(t, 3, "HTTP_PROXY=http://127.0.0.1:9", "HTTPS_PROXY=http://127.0.0.1:9")
+	var members []*servertest.Member
+	for _, n := range c.Nodes {
+		members = append(members, &n.Member)
+		dns.Publish(&n.Member)
+	}
+	c.Settings = append(c.Settings, "CLUSTER_PEERS="+servertest.NamedPeers(members...))
+	for _, n := range c.Nodes {
+		n.Start("CLUSTER_LISTEN=" + n.PeerAddr())
+	}
+	for _, n := range c.Nodes {
+		awaitReadiness(c, n, http.StatusOK, "ready")
+	}
+	return c, dns
+}
+
+func TestSlowDNSAndProxy(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	c, dns := named(t, 2200*time.Millisecond) // longer than a question to a peer may take
+	c.Until("a second without a query", func() bool {
+		before := dns.Queries.Load()
+		time.Sleep(time.Second)
+		return dns.Queries.Load() == before
+	})
+	dns.Delay(time.Hour)
+	leader := c.Settled()
+	n := c.Follower(leader)
+	n.Kill()
+	n.Start("CLUSTER_LISTEN=" + n.PeerAddr())
+	c.Settled()
+	leader.Kill()
+	lock(t, dial(t, c), "without-dns")
+}
+
+// Two nodes move while DNS keeps their old addresses, and then they are the quorum.
+func TestNewAddresses(t *testing.T) {
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	c, dns := named(t, 0)
+	for _, n := range c.Nodes[:2] {
+		n.Signal(syscall.SIGTERM)
+		n.Exits(0)
+		n.Host += "0"
+		n.Start("CLUSTER_LISTEN=" + n.PeerAddr())
+		awaitReadiness(c, n, http.StatusServiceUnavailable, "in DNS")
+	}
+	c.Until("they find each other", func() bool { return c.Nodes[1].Status().Members[0].Health != nil })
+	stopped := time.Now()
+	c.Nodes[2].Signal(syscall.SIGTERM)
+	c.Nodes[2].Exits(0)
+	lock(t, dial(t, c), "key")
+	t.Logf("granted %v after the third node was stopped", time.Since(stopped))
+	for _, n := range c.Nodes[:2] {
+		dns.Publish(&n.Member)
+		awaitReadiness(c, n, http.StatusOK, "ready")
+	}
+}
+
+// A setting is dropped on one node after the other, and then brought back.
+func TestSettingsMismatch(t *testing.T) {
+	t.Parallel()
+	for name, value := range map[string]string{"AUTH_SECRET": "a-long-enough-secret", "MAX_HOLD": "1h"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, setting := servertest.NewCluster(t, 3), name+"="+value
+			restart := func(n *servertest.Node, settings ...string) {
+				n.Kill()
+				awaitReadiness(c, n.Start(settings...), http.StatusOK, "ready")
+			}
+			for _, n := range c.Nodes {
+				n.Start(setting)
+			}
+			c.Settled()
+			odd := c.Nodes[0]
+			restart(odd)
+			for _, n := range c.Nodes {
+				n.Logs(0, "settings differ between members")
+				n.AwaitMetric("ticketing_cluster_settings_mismatches", 1)
+			}
+			if out := c.Run("status"); !strings.Contains(out, name+": n1 ") || !strings.Contains(out, "n1 does not serve clients") {
+				t.Errorf("status:\n%s", out)
+			}
+			c.Settled()
+			servertest.Run(t, 1, "cluster", "transfer", odd.Name, "--admin-addr="+c.AdminAddrs())
+
+			// It gets the longer log, so only it can win the next election.
+			c.Nodes[1].Kill()
+			c.Settled()
+			c.Run("add", "n9", "--peer="+servertest.FreeAddr(), "--client="+servertest.FreeAddr())
+			c.Nodes[2].Kill()
+			c.Nodes[1].Start(setting)
+			if leader := c.Settled(); leader == odd || odd.Status().Counts.Elections == 0 {
+				t.Fatalf("%s serves; n1: %+v", leader.Name, odd.Status())
+			}
+
+			restart(c.Nodes[2])
+			c.Until("the majority is without it", func() bool { return c.Settled().Status().Members[0].Unfit == "" && odd.Status().Members[0].Unfit == "" })
+			c.Run("transfer", odd.Name)
+			acquire(t, odd.ClientAddr(), "key")
+			restart(c.Nodes[2], setting)
+			c.Until("it gives up leadership", func() bool { return c.Settled() != odd })
+			restart(odd, setting)
+			c.Nodes[1].AwaitMetric("ticketing_cluster_settings_mismatches", 0)
+		})
+	}
+}
