@@ -219,3 +219,12 @@ func TestChecksums(t *testing.T) {
 		t.Errorf("%d checksums of %d files", lines, len(files)-1)
 	}
 }
+
+// missing is need.Missing for this module, which does not depend on the server's.
+func missing(t *testing.T, reason string) {
+	t.Helper()
+	if os.Getenv("CI") != "" {
+		t.Fatal(reason)
+	}
+	t.Skip(reason)
+}

@@ -67,7 +67,7 @@ func TestImageRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	if os.Getuid() != 0 {
-		t.Skip("only root can change the root directory")
+		missing(t, "only root can change the root directory")
 	}
 	root := t.TempDir()
 	if err := os.Chmod(root, 0o755); err != nil {

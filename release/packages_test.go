@@ -21,10 +21,10 @@ type machine struct {
 func boot(t *testing.T) *machine {
 	t.Helper()
 	if os.Getuid() != 0 {
-		t.Skip("only root can start a machine")
+		missing(t, "only root can start a machine")
 	}
 	if _, err := os.Stat("/lib/systemd/systemd"); err != nil {
-		t.Skip("no systemd here")
+		missing(t, "no systemd here")
 	}
 	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--uts", "--ipc", "--net", "--cgroup",
 		"testdata/boot.sh", t.TempDir())
@@ -67,7 +67,7 @@ func newCgroup(t *testing.T) int {
 	t.Helper()
 	mounted, err := exec.Command("findmnt", "--noheadings", "--first-only", "--types", "cgroup2", "--output", "TARGET").Output()
 	if err != nil {
-		t.Skip("no cgroup2 here")
+		missing(t, "no cgroup2 here")
 	}
 	dir, err := os.MkdirTemp(strings.TrimSpace(string(mounted)), "ticketing-test-")
 	if err != nil {
@@ -254,7 +254,7 @@ func TestPackageScriptsWithSystemd(t *testing.T) {
 // The same with an .rpm, which rpm installs on Debian too if it is forced to.
 func TestRPMPackage(t *testing.T) {
 	if _, err := exec.LookPath("rpm"); err != nil {
-		t.Skip("no rpm here")
+		missing(t, "no rpm here")
 	}
 	m := boot(t)
 	architecture := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[debianArchitecture(t)]
@@ -274,7 +274,7 @@ func debianArchitecture(t *testing.T) string {
 	t.Helper()
 	out, err := exec.Command("dpkg", "--print-architecture").Output()
 	if err != nil {
-		t.Skip("no dpkg here")
+		missing(t, "no dpkg here")
 	}
 	return strings.TrimSpace(string(out))
 }

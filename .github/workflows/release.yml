@@ -21,7 +21,7 @@ jobs:
           go-version: 1.26.x # not that of go.mod, which is the oldest that works
           check-latest: true
       - run: sudo apt-get update && sudo apt-get install -y rpm
-      - run: sudo env "PATH=$PATH" make dist
+      - run: sudo env "PATH=$PATH" CI=true make dist
       - run: gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --generate-notes
         env:
           GH_TOKEN: ${{ github.token }}

@@ -83,10 +83,10 @@ func TestQuickStart(t *testing.T) {
 	if pid == nil {
 		t.Fatalf("no process of n2: %q", told)
 	}
-	if err := exec.Command("kill", "-9", pid[1]).Run(); err != nil {
+	if err := exec.Command("sh", "-c", "kill -9 "+pid[1]).Run(); err != nil {
 		t.Fatal(err)
 	}
-	gone := func() bool { return exec.Command("kill", "-0", pid[1]).Run() != nil }
+	gone := func() bool { return exec.Command("sh", "-c", "kill -0 "+pid[1]).Run() != nil }
 	if !servertest.Until(gone) { // it has its ports until then
 		t.Fatal("n2 lives after SIGKILL")
 	}
