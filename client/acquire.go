@@ -53,8 +53,10 @@ func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget
 	}
 	k := c.newCall(kindAcquire, owner, key, deadline)
 	k.lease, k.immediate, k.until = uint8(t.lease/time.Second), t.wait == 0, never
+	k.limit, k.name = t.limit, t.name
+	k.needsExtensions = k.needsExtensions || t.limit > 1 || t.wait > maxWait || t.name != "" || c.cfg.Name != ""
 	if end, ok := ctx.Deadline(); ok {
-		k.until = c.now().add(min(time.Until(end), maxWait))
+		k.until = c.now().add(min(time.Until(end), maxLongWait))
 	}
 	if !c.submit(k) {
 		c.free(k)
@@ -129,7 +131,7 @@ func (c *Client) nextOwner() (uint64, bool) {
 // gate is where a Ticket is handed out, or not (§2.8, §2.10). It frees k.
 func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	verdict, cause, key, token, deadline := k.verdict, k.cause, k.key, k.token, k.deadline
-	ends := k.since.add(lease)
+	ends, limit := k.since.add(lease), k.limit
 	c.free(k)
 	switch verdict {
 	case verdictGranted:
@@ -144,6 +146,8 @@ func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration)
 		return nil, acquireError(key, ClassNotExecuted, ErrTimeout, errNeverSent)
 	case verdictUnavailable:
 		return nil, acquireError(key, ClassNotExecuted, ErrUnavailable, cause)
+	case verdictRefused:
+		return nil, acquireError(key, ClassNotExecuted, cause, nil)
 	case verdictClosed:
 		return nil, acquireError(key, ClassNotExecuted, ErrClosed, nil)
 	default:
@@ -163,7 +167,7 @@ func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration)
 		return nil, acquireError(key, ClassIndeterminate,
 			&InsufficientLeaseError{Lease: lease, Budget: budget, Left: max(0, left)}, nil)
 	}
-	t := &Ticket{c: c, key: key, token: token, lease: lease, granted: ends.add(-lease), received: now}
+	t := &Ticket{c: c, key: key, token: token, limit: limit, lease: lease, granted: ends.add(-lease), received: now}
 	t.ends.Store(int64(ends))
 	return t, nil
 }
@@ -231,7 +235,9 @@ func (s *session) abandon(k *call) bool {
 	s.live--
 	s.abandoned++
 	s.load.Store(int32(s.live))
-	left := s.live == 0 && s.endLocked(ending{kind: endNotNeeded, err: errAbandoned})
+	s.cancelLocked(k)
+	stays := s.level.Load() == levelExtended && !s.retired.Load() // the cancellation removes the waiter
+	left := s.live == 0 && !stays && s.endLocked(ending{kind: endNotNeeded, err: errAbandoned})
 	crowded := s.abandoned == maxAbandoned
 	s.mu.Unlock()
 	switch {
@@ -240,6 +246,7 @@ func (s *session) abandon(k *call) bool {
 	case crowded:
 		s.c.withdraw(s, nil)
 	}
+	s.submitCancels()
 	return true
 }
 

@@ -15,7 +15,11 @@ const (
 	// §2.10). No caller waits for it.
 	kindCompensation
 	kindExtend // answered, repeated and counted like a release
+	kindCancel // withdraws an acquire (§7.3); repeated like a release
 )
+
+// unattended reports whether no caller waits for such a call.
+func (kind callKind) unattended() bool { return kind == kindCompensation || kind == kindCancel }
 
 // callState says who owns a call and what may happen to it. The package
 // comment draws the diagram.
@@ -55,6 +59,7 @@ const (
 	verdictExtended              // K
 	verdictUnsent                // the deadline came first: certainly unsent; cause when there was no session
 	verdictUnavailable           // every server refuses this client: certainly not executed; cause is set
+	verdictRefused               // the server cannot do it: certainly not executed; cause is the error
 	verdictClosed                // Client.Close: certainly unsent
 	verdictIndeterminate         // cause says why
 )
@@ -96,6 +101,11 @@ type request struct {
 	start     int     // where in that Write its frame begins
 	next      *call   // in the session's table: another release of the same token
 
+	needsExtensions bool   // only a server that has answered H can execute it
+	keep            bool   // an extension by Keep
+	limit           uint16 // holders at a time; 0: not known
+	name            string // of the holder; empty: the client's
+
 	// Written by the settler before done.
 	verdict verdict
 	token   uint64
@@ -110,7 +120,8 @@ func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant)
 	}
 	k.kind, k.id, k.key, k.deadline = kind, id, key, deadline
 	k.state.Store(callQueued)
-	k.present.Store(kind != kindCompensation)
+	k.present.Store(!kind.unattended())
+	k.needsExtensions = isSet(key)
 	return k
 }
 
@@ -151,6 +162,8 @@ func (c *Client) deliver(k *call) {
 	}
 	if k.kind == kindCompensation {
 		c.compensationEnded(k)
+	} else if k.kind == kindCancel {
+		c.cancels.Add(-1)
 	} else if k.ticket != nil {
 		k.ticket.settle(k)
 	}

@@ -1,13 +1,16 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"ticketing.example/auth"
+	"ticketing.example/codec"
 )
 
 // Client is a connection to one Ticketing server or cluster, to be shared by
@@ -17,6 +20,10 @@ type Client struct {
 	cfg   Config
 	log   *slog.Logger
 	epoch time.Time // instant 0
+
+	id      [codec.ClientIDSize]byte // lets this client, and no other, cancel its attempts
+	name    string                   // never empty
+	cancels atomic.Int64             // queued or unanswered
 
 	suspended      atomic.Int64 // how long the machine was suspended since epoch, as far as noticed; only grows
 	suspensionSeen atomic.Int64 // suspendedTime when that was noticed
@@ -93,6 +100,8 @@ func New(cfg Config) (*Client, error) {
 	if cfg.DialContext == nil {
 		c.cfg.DialContext = newDialer(c).dial
 	}
+	c.name = cmp.Or(cfg.Name, defaultName())
+	rand.Read(c.id[:])
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)
 	}
@@ -112,7 +121,7 @@ func New(cfg Config) (*Client, error) {
 func (c *Client) submit(k *call) bool {
 	deadline := k.deadline // k is gone once it is queued
 	c.mu.Lock()
-	if c.phase != phaseOpen && (k.kind != kindCompensation || c.phase == phaseClosed) {
+	if c.phase != phaseOpen && (!k.kind.unattended() || c.phase == phaseClosed) {
 		c.mu.Unlock()
 		return false
 	}
@@ -250,7 +259,7 @@ func (c *Client) take(s *session, batch []*call) []*call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.awakeLocked(s)
-	if !s.retired.Load() {
+	if !s.retired.Load() && !c.awaitsHelloLocked(s) {
 		batch = c.queue.take(batch, batchFrames)
 		s.load.Add(int32(len(batch))) // until encode counts them: in between they are unanswered, too
 	}

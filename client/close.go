@@ -46,6 +46,7 @@ func (c *Client) endAcquires() {
 			c.withdraw(s, nil)
 			s.killIfIdle(ErrClosed) // or when its releases are answered
 		}
+		s.submitCancels()
 	}
 	c.deliverAll(settled)
 }

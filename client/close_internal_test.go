@@ -33,6 +33,7 @@ func TestClient_4_CloseEndsWhatTheWriterHasTaken(t *testing.T) {
 		c.mu.Unlock()
 		batch := c.take(s, nil)
 		c.endAcquires()
+		s.encode(nil, nil) // the hello
 		frames, _ := s.encode(batch, nil)
 		if len(batch) != 1 || len(frames) > 0 {
 			t.Errorf("of %d calls, this was sent after Close: %q", len(batch), frames)

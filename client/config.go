@@ -38,6 +38,9 @@ type Config struct {
 	// Logger gets a line for sessions that open and end, for steering, and for what a
 	// server does wrong. Nil: silent.
 	Logger *slog.Logger
+	// Name shows operators who holds a lock: up to 96 bytes without control characters.
+	// Empty: host, program and pid. With a name, acquires need protocol extensions.
+	Name string
 }
 
 // validate returns a copy with the defaults filled in.
@@ -61,6 +64,9 @@ func (cfg Config) validate() (Config, error) {
 		cfg.Sessions = defaultSessions
 	case cfg.Sessions < 0 || cfg.Sessions > maxSessions:
 		return cfg, fmt.Errorf("ticketing: Config.Sessions is %d, want 0 to %d", cfg.Sessions, maxSessions)
+	}
+	if err := checkName(cfg.Name); err != nil {
+		return cfg, fmt.Errorf("ticketing: Config.Name: %w", err)
 	}
 	cfg.Secret = bytes.Clone(cfg.Secret)
 	if cfg.TLS != nil {

@@ -49,6 +49,7 @@
 // waking), writer.go, reader.go, probe.go, session.go (what becomes of the
 // unanswered), keeper.go, connector.go and route.go (where to connect),
 // release.go, ticket.go, leasecontext.go, do.go, extend.go, keep.go, several.go,
+// hello.go, cancel.go and set.go (protocol extensions), token.go,
 // lead.go, close.go. instant.go is the clock; clock_linux.go and clock_other.go know
 // when the machine was suspended.
 //

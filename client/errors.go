@@ -61,7 +61,8 @@ var (
 	// ErrBusy: a queue or a capacity of the server is full (B). Class: not
 	// granted.
 	ErrBusy = errors.New("a limit of the server is reached")
-	// ErrUnavailable: the client could not connect to any server in time. It
+	// ErrUnavailable: the client could not connect to any server in time, or the
+	// server grants nothing yet after a crash. It
 	// wraps the last reason. An ErrUnavailable is an ErrTimeout too. Class: certainly not
 	// executed, for an acquire.
 	ErrUnavailable error = unavailable{}
@@ -77,6 +78,10 @@ var (
 	// ErrOwnersExhausted: all 2^64-1 attempt numbers of this client are used.
 	// Class: certainly not executed. A new client starts over.
 	ErrOwnersExhausted = errors.New("the client has no attempt number left")
+
+	// ErrUnsupported: the server, or a member of its cluster, is too old for Limit, Shared,
+	// LongWait, a name or a key set. Class: certainly not executed.
+	ErrUnsupported = errors.New("the server does not support this")
 
 	// ErrNoExtensions: the server extends no lease: its MAX_HOLD is 0.
 	ErrNoExtensions = errors.New("the server's MAX_HOLD is 0: it extends no lease")
@@ -97,6 +102,13 @@ type unavailable struct{}
 func (unavailable) Error() string { return "could not connect to any server" }
 
 func (unavailable) Is(target error) bool { return target == ErrTimeout }
+
+// paused is the ErrUnavailable of the reply U.
+type paused struct{}
+
+func (paused) Error() string { return "the server is unavailable: it grants nothing yet after a crash" }
+
+func (paused) Unwrap() error { return ErrUnavailable }
 
 // CallError is the error of every call that did not do what it was asked.
 // errors.Is sees its class, its Err and its Cause; errors.As finds the types
@@ -254,6 +266,7 @@ var (
 	errHangs         = errors.New("the server hangs: it has sent nothing for 10 s")
 	errNoAnswer      = errors.New("no answer in time")
 	errBeyondMaxHold = errors.New("the server refuses the extension: it may exceed MAX_HOLD")
+	errOldMember     = fmt.Errorf("%w until every member of the cluster is upgraded", ErrUnsupported)
 	errNeverSent     = errors.New("it was never sent")
 	errAbandoned     = errors.New("the session was closed with the last attempt on it abandoned")
 	errSilent        = errors.New("the session was closed because the server did not answer in time")

@@ -13,7 +13,8 @@ import (
 
 // MaxHold returns how long the server lets a client hold a key in all by extending
 // its lease: its setting MAX_HOLD. 0: it extends no lease, and none is longer than
-// 250 s. The client asks over a connection of its own (§5.1), for 5 s at most, and
+// 250 s. Unless a hello has told it, the client asks over a connection of its own
+// (§5.1), for 5 s at most, and
 // again after the server may have been restarted.
 func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 	if most, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
@@ -195,7 +196,7 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 		if now >= end || now.add(lease) <= end {
 			return // too late; or nothing is left of MAX_HOLD
 		}
-		since, err := t.extend(c.ctx, lease, min(releaseLimit, end.sub(now)), limit)
+		since, err := t.extend(c.ctx, lease, min(releaseLimit, end.sub(now)), limit, false)
 		next = since.add(t.lease / 3)
 		if err == nil { // unless Keep has set another end by now
 			t.ends.CompareAndSwap(int64(end), int64(since.add(lease-t.margin)))
@@ -209,7 +210,7 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 			t.ends.Store(int64(now))
 			e.stop(ErrLeaseExpired)
 			return
-		case server != nil && server.Reason == codec.ReasonBadOp.String(): // it was restarted without MAX_HOLD
+		case errors.Is(err, ErrNoExtensions), server != nil && server.Reason == codec.ReasonBadOp.String(): // it was restarted without MAX_HOLD
 			return
 		default:
 			c.log.Warn("ticketing: the lease is not extended yet", "key", t.key, "reason", err)
@@ -223,23 +224,15 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 //
 // ErrNotHeld means that the key is lost. The server also says N to a lease that would end after
 // the limit of MAX_HOLD: if that is possible, the error is errBeyondMaxHold.
-func (t *Ticket) extend(ctx context.Context, lease, patience time.Duration, limit instant) (instant, error) {
+func (t *Ticket) extend(ctx context.Context, lease, patience time.Duration, limit instant, keep bool) (instant, error) {
 	c := t.c
 	k := c.newCall(kindExtend, t.token, t.key, c.now().add(patience))
-	k.seconds, k.extends = uint32(lease/time.Second), t
-	if !c.submit(k) {
-		c.free(k)
-		return 0, ErrClosed
-	}
-	if !k.await(ctx) {
-		if k.present.CompareAndSwap(true, false) {
-			return 0, causeOf(ctx)
-		}
-		<-k.done // the answer was quicker
-	}
-	since, verdict, cause := k.since, k.verdict, k.cause
-	c.free(k)
+	k.seconds, k.extends, k.limit, k.keep = uint32(lease/time.Second), t, t.limit, keep
+	k.needsExtensions = k.needsExtensions || t.limit > 1
+	since, verdict, cause := c.sendExtension(ctx, k)
 	switch {
+	case verdict == verdictClosed, verdict == verdictRefused:
+		return 0, cause
 	case verdict == verdictExtended:
 		return since, nil
 	case verdict == verdictNotHeld && c.now().add(lease) <= limit:
@@ -247,7 +240,31 @@ func (t *Ticket) extend(ctx context.Context, lease, patience time.Duration, limi
 	case verdict == verdictNotHeld:
 		cause = errBeyondMaxHold
 	}
-	return 0, errors.Join(ErrIndeterminate, cause)
+	return 0, fmt.Errorf("%w: %w", ErrIndeterminate, cause)
+}
+
+// sendExtension submits k, waits for its verdict and frees it.
+func (c *Client) sendExtension(ctx context.Context, k *call) (since instant, v verdict, cause error) {
+	if !c.submit(k) {
+		c.free(k)
+		return 0, verdictClosed, ErrClosed
+	}
+	if !k.await(ctx) {
+		if k.present.CompareAndSwap(true, false) {
+			return 0, verdictIndeterminate, causeOf(ctx)
+		}
+		<-k.done // the answer was quicker
+	}
+	defer c.free(k)
+	return k.since, k.verdict, k.cause
+}
+
+// extendLimit is how long an extension to this lease may take, retries included.
+func extendLimit(lease time.Duration) time.Duration {
+	if lease > maxLease {
+		return 3 * storeLimit
+	}
+	return releaseLimit
 }
 
 // spawn runs f on a goroutine that Close waits for. f ends when the client's context

@@ -584,7 +584,7 @@ func TestClient_5_4_KeepWithoutALeader(t *testing.T) {
 		err := r.c.Do(r.ctx, "k", 0, func(context.Context, *client.Ticket) error {
 			r.at(16 * sec)
 			return nil
-		}, client.AutoExtend(), client.Keep(600*sec))
+		}, client.AutoExtend(), client.Keep(200*sec))
 		if _, failed := errors.AsType[*client.ReleaseError](err); !failed {
 			t.Errorf("Do returned %v", err)
 		}

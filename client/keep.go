@@ -75,7 +75,7 @@ func (t *Ticket) extendTo(ctx context.Context, until, end instant, most time.Dur
 	for ; lease > 0; lease -= time.Second {
 		now = t.c.now()
 		t.ends.Store(int64(min(end, now.add(lease)))) // the ticket ends no later than the key is free
-		_, err = t.extend(ctx, lease, min(releaseLimit, end.sub(now)), t.granted.add(most))
+		_, err = t.extend(ctx, lease, min(extendLimit(lease), end.sub(now)), t.granted.add(most), true)
 		if err == nil {
 			return true, nil
 		}

@@ -13,6 +13,8 @@ const (
 	minLease = codec.MinLease * time.Second
 	maxLease = codec.MaxLease * time.Second
 
+	maxLongWait = codec.MaxLongWait * time.Second
+
 	maxKeep = 10 * 365 * 24 * time.Hour // the longest MAX_HOLD
 
 	noMaxHold time.Duration = -1 // MAX_HOLD is 0, and that is known
@@ -46,6 +48,8 @@ const (
 	// repeatAfter is how long a release waits for its answer before it is sent
 	// again over another connection (§3.4); then twice that.
 	repeatAfter = time.Second
+	// storeLimit replaces repeatAfter for a lease above maxLease, which the server writes to disk first.
+	storeLimit = 5 * time.Second
 	// closeGrace is how long Close waits for grants that are on their way and for
 	// the answers to releases: some round trips, also over a slow line.
 	closeGrace = time.Second
@@ -74,6 +78,8 @@ const (
 	// maxCompensations bounds the compensating releases that are queued or
 	// unanswered (§3.3). Beyond it the lease returns the key.
 	maxCompensations = 1024
+	// maxCancels bounds the cancellations that are queued or unanswered (§7.3).
+	maxCancels = 1 << 16
 	// maxAbandoned is how many abandoned attempts a session has when it gets no
 	// more calls: each may still be granted, and is in the way of others then. They
 	// go when the session ends.
@@ -106,6 +112,8 @@ const (
 	// greetingLimit bounds the wait for the server's greeting. A server sends it
 	// as soon as it has accepted.
 	greetingLimit = 3 * time.Second
+	// helloLimit bounds the wait for the answer to a hello, if a call depends on it.
+	helloLimit = 3 * time.Second
 	// greetingPause is how long a client without TLS waits for the greeting before
 	// it finds out whether the server speaks TLS.
 	greetingPause = 250 * time.Millisecond

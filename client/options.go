@@ -1,6 +1,8 @@
 package client
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 type Option struct {
 	field optionField
 	value time.Duration
+	text  string
 }
 
 type optionField uint8
@@ -22,16 +25,20 @@ const (
 	optionExtend
 	optionKeep
 	optionSlots
+	optionLongWait
+	optionLimit
+	optionShared
+	optionName
 )
 
 // Wait is how long the attempt may wait for its turn: 0 to 255 s, rounded up
 // to whole seconds; 30 s unless given. 0 is one immediate attempt that never
 // queues at the server; reaching the server has 5 s then (§2.4).
-func Wait(d time.Duration) Option { return Option{optionWait, d} }
+func Wait(d time.Duration) Option { return Option{field: optionWait, value: d} }
 
 // Lease is how long the grant lasts unless it is released: 1 to 250 s, rounded
 // up to whole seconds; 30 s unless given. See AutoExtend for longer work.
-func Lease(d time.Duration) Option { return Option{optionLease, d} }
+func Lease(d time.Duration) Option { return Option{field: optionLease, value: d} }
 
 // AutoExtend has the client extend the lease until the ticket is released: the work may
 // take as long as the server's MAX_HOLD allows. See [Ticket.AutoExtend]. If the server
@@ -46,32 +53,63 @@ func AutoExtend() Option { return Option{field: optionExtend} }
 //
 // A caller that waits for d or longer does the work again. So the default wait is a third
 // of d, 30 s at most.
-func Keep(d time.Duration) Option { return Option{optionKeep, d} }
+func Keep(d time.Duration) Option { return Option{field: optionKeep, value: d} }
 
 // Slots lets up to n clients have the key at a time: the ticket is for one of the keys
 // key/1 to key/n (§6). All clients must give the same n, 1 to 64. While they do not, up to
-// the greatest n have the key.
-func Slots(n int) Option { return Option{optionSlots, time.Duration(n)} }
+// the greatest n have the key. Prefer Limit, unless the server is too old for it.
+func Slots(n int) Option { return Option{field: optionSlots, value: time.Duration(n)} }
+
+// LongWait is Wait for up to 24 h. The attempt keeps its place in the queue for as long as
+// its connection lives.
+func LongWait(d time.Duration) Option { return Option{field: optionLongWait, value: d} }
+
+// Limit makes the key a semaphore with up to n holders, 1 to 65534. Each has its own token
+// and lease. Callers with different limits exclude each other, and a plain lock excludes all.
+func Limit(n int) Option { return Option{field: optionLimit, value: time.Duration(n)} }
+
+// Shared takes the key as a reader. A plain lock is the writer; readers that arrive while it
+// waits queue behind it.
+func Shared() Option { return Option{field: optionShared} }
+
+// Name replaces Config.Name for one acquire. Empty changes nothing.
+func Name(name string) Option { return Option{field: optionName, text: name} }
 
 // terms are the inputs of one acquire after §1.
 type terms struct {
-	wait   time.Duration // whole seconds, 0..255
+	wait   time.Duration // whole seconds
 	lease  time.Duration // whole seconds, 1..250
 	keep   time.Duration // 0: the key is released after the work
 	extend bool
-	slots  int // 0: the key itself
+	slots  int    // 0: the key itself
+	limit  uint16 // holders at a time
+	name   string
 }
 
 func (t terms) needsMaxHold() bool { return t.extend || t.keep > maxLease }
 
 // settleTerms carries out §1.
 func settleTerms(key string, budget time.Duration, opts []Option) (terms, error) {
-	t := terms{wait: defaultWait, lease: defaultLease}
-	waitGiven := false
+	t := terms{wait: defaultWait, lease: defaultLease, limit: 1}
+	waitGiven, longest, limited, shared := false, maxWait, false, false
 	for _, o := range opts {
 		switch o.field {
 		case optionWait:
-			t.wait, waitGiven = o.value, true
+			t.wait, waitGiven, longest = o.value, true, maxWait
+		case optionLongWait:
+			t.wait, waitGiven, longest = o.value, true, maxLongWait
+		case optionLimit:
+			if o.value < 1 || o.value > codec.MaxLimit {
+				return t, fmt.Errorf("limit is %d, must be 1..%d", o.value, codec.MaxLimit)
+			}
+			t.limit, limited = uint16(o.value), true
+		case optionShared:
+			t.limit, shared = codec.LimitShared, true
+		case optionName:
+			t.name = o.text
+			if err := checkName(t.name); err != nil {
+				return t, err
+			}
 		case optionLease:
 			t.lease = o.value
 		case optionExtend:
@@ -85,11 +123,19 @@ func settleTerms(key string, budget time.Duration, opts []Option) (terms, error)
 			}
 		}
 	}
+	if limited && shared || t.slots > 0 && (limited || shared) {
+		return t, errors.New("only one of Limit, Shared and Slots can be given")
+	}
 	if !waitGiven && t.keep > 0 {
 		t.wait = min(t.wait, (t.keep / 3).Truncate(time.Second))
 	}
-	if t.wait < 0 || ceilSeconds(t.wait) > codec.MaxWait {
-		return t, &UnsupportedDurationError{Field: "wait", Value: t.wait, Min: 0, Max: maxWait}
+	return t.checked(key, budget, longest)
+}
+
+// checked returns the terms with their durations in range and rounded.
+func (t terms) checked(key string, budget, longestWait time.Duration) (terms, error) {
+	if t.wait < 0 || t.wait > longestWait {
+		return t, &UnsupportedDurationError{Field: "wait", Value: t.wait, Min: 0, Max: longestWait}
 	}
 	if t.lease <= 0 || ceilSeconds(t.lease) > codec.MaxLease {
 		return t, &UnsupportedDurationError{Field: "lease", Value: t.lease, Min: minLease, Max: maxLease}

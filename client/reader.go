@@ -40,7 +40,7 @@ func (s *session) read() ending {
 		}
 		if r == w {
 			r, w = 0, 0
-		} else if len(buf)-w <= codec.MaxFrame {
+		} else if len(buf)-w <= codec.MaxExtendedFrame {
 			r, w = 0, copy(buf, buf[r:w])
 		}
 		var n int
@@ -62,6 +62,9 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 	s.silence.looks = 0
 	for end.kind == endNone {
 		n, err := codec.ParseReply(data[used:], &reply)
+		if err != nil && s.level.Load() != levelBasic {
+			n, err = codec.ParseExtendedReply(data[used:], &reply)
+		}
 		if err != nil {
 			end = ending{kind: endProtocol, err: fmt.Errorf("%s: %w", s.addr, err)}
 			break
@@ -105,11 +108,17 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 // client's, and must not be released.
 func (s *session) match(reply *codec.Reply, at instant, in *inbox) ending {
 	switch reply.Op {
-	case codec.OpGranted, codec.OpTimeout, codec.OpBusy:
+	case codec.OpGranted, codec.OpTimeout, codec.OpBusy, codec.OpUnavailable, codec.OpUnsupported:
 		return s.matchAcquire(reply, at, in)
-	case codec.OpReleased, codec.OpExtended:
+	case codec.OpWelcome:
+		s.matchHello(reply)
+	case codec.OpReleased, codec.OpExtended, codec.OpCancelled:
 		s.matchRelease(reply, at, in)
 	case codec.OpNotHeld:
+		if reply.Token == codec.HelloToken {
+			s.matchHello(reply)
+			break
+		}
 		if reply.Token == 0 {
 			next, ok := s.matchProbe(reply.Text)
 			if !ok {
@@ -157,6 +166,10 @@ func (s *session) matchAcquire(reply *codec.Reply, at instant, in *inbox) ending
 		k.settle(verdictTimeout, nil)
 	case codec.OpBusy:
 		k.settle(verdictBusy, nil)
+	case codec.OpUnavailable:
+		k.settle(verdictRefused, paused{})
+	case codec.OpUnsupported:
+		k.settle(verdictRefused, errOldMember)
 	}
 	in.settled = append(in.settled, k)
 	return ending{}

@@ -15,13 +15,7 @@ import (
 // does not hold the key. Without an answer the result is ErrIndeterminate: the
 // key is free at the end of its lease at the latest.
 func (c *Client) Release(ctx context.Context, key string, token uint64) error {
-	if err := checkKey(key); err != nil {
-		return releaseError(key, ClassNotExecuted, err, nil)
-	}
-	if token == 0 { // no grant has it
-		return releaseError(key, ClassNotGranted, ErrNotHeld, nil)
-	}
-	return c.release(ctx, key, token, nil, false)
+	return c.ReleaseSet(ctx, []string{key}, token)
 }
 
 // release sends one release and waits for its answer or the end of ctx. The
@@ -57,6 +51,8 @@ func (k *call) releaseResult() error {
 	switch k.verdict {
 	case verdictReleased, verdictUnconfirmed:
 		return nil
+	case verdictRefused:
+		return releaseError(k.key, ClassNotExecuted, k.cause, nil)
 	case verdictNotHeld:
 		return &CallError{Op: "release", Key: k.key, Class: ClassNotGranted, Err: ErrNotHeld, Retried: k.resent}
 	}

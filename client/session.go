@@ -30,9 +30,12 @@ type session struct {
 	retired atomic.Bool  // set under Client.mu: takes no more calls, ends when no caller waits on it
 	load    atomic.Int32 // about live, for those without the lock
 
+	level        atomic.Int32 // set under mu
+	helloWatched bool         // under Client.mu: helloLimit runs
+
 	mu        sync.Mutex
 	acquires  map[uint64]*call  // unanswered, by owner
-	releases  map[uint64]*call  // unanswered, by token; several of one token are chained; extensions too
+	releases  map[uint64]*call  // unanswered, by token; several of one token are chained; extensions too, and cancellations by owner
 	probes    map[string]*probe // by key; to be sent, or unanswered
 	toProbe   []string          // keys whose probe is to be sent
 	live      int               // unanswered calls whose caller waits, and releases
@@ -48,6 +51,10 @@ type session struct {
 	lingers   bool   // it was left, and is read until the server closes
 	awaited   bool   // Close waits for its end: a grant may come that is to be released
 	closing   bool   // Close was called: no more acquires are sent
+
+	name    string  // of the last hello; empty: none was sent
+	extends bool    // H says that the server has a MAX_HOLD
+	cancels []*call // to be submitted
 }
 
 // endKind decides what becomes of a session's unanswered calls.
@@ -95,6 +102,7 @@ func (s *session) run() {
 	s.c.maxHoldStale.Store(true)
 	writer.Wait() // how far its last Write came decides what was sent
 	requeue, settled := s.finish()
+	s.submitCancels() // in front of the attempts that the callers make next
 	s.c.deliverAll(settled)
 	s.c.sessionEnded(s, requeue)
 	if s.awaited {
@@ -203,6 +211,7 @@ func (s *session) finish() (requeue, settled []*call) {
 			s.unfly(k)
 			requeue = append(requeue, k)
 		default:
+			s.cancelLocked(k)
 			k.settle(verdictIndeterminate, s.end.err)
 			settled = append(settled, k)
 		}
@@ -260,9 +269,13 @@ func (s *session) addRelease(k *call) {
 // answers both, in their order.
 func (s *session) takeRelease(reply *codec.Reply) *call {
 	token := reply.Token
+	if reply.Op == codec.OpCancelled {
+		token = reply.Owner
+	}
 	var before *call
 	for k := s.releases[token]; k != nil; before, k = k, k.next {
-		if k.key != string(reply.Text) || reply.Op != codec.OpNotHeld && (reply.Op == codec.OpExtended) != (k.kind == kindExtend) {
+		if k.key != string(reply.Text) || (reply.Op == codec.OpCancelled) != (k.kind == kindCancel) ||
+			reply.Op != codec.OpNotHeld && (reply.Op == codec.OpExtended) != (k.kind == kindExtend) {
 			continue
 		}
 		switch {
@@ -346,6 +359,7 @@ func (s *session) sweep(now instant) instant {
 	if probes {
 		s.wakeWriter()
 	}
+	s.submitCancels()
 	s.c.requeue(requeue)
 	s.c.deliverAll(settled)
 	return next
@@ -354,6 +368,7 @@ func (s *session) sweep(now instant) instant {
 // giveUp settles a flying acquire for its caller and keeps its owner as
 // abandoned, so that a grant which still comes is released.
 func (s *session) giveUp(k *call, cause error) {
+	s.cancelLocked(k)
 	left := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
 	left.overdue = k.overdue
 	left.state.Store(callAbandoned)

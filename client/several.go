@@ -135,7 +135,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t terms, budget ti
 	for i, first := 0, rand.N(n); i < n; i++ {
 		var ticket *Ticket
 		ticket, err = c.acquire(ctx, slot((first+i)%n), t, budget, deadline)
-		if err == nil || ClassOf(err) != ClassNotGranted {
+		if err == nil || ClassOf(err) != ClassNotGranted && !errors.Is(err, paused{}) {
 			return ticket, err
 		}
 	}

@@ -13,6 +13,7 @@ type Ticket struct {
 	c        *Client
 	key      string
 	token    uint64
+	limit    uint16 // of the acquire
 	lease    time.Duration
 	margin   time.Duration // the ticket ends so much earlier than the lease (Lead)
 	granted  instant       // not later than the grant
@@ -37,7 +38,7 @@ const (
 	ticketNotHeld                      // the server said N. Final.
 )
 
-// Key returns the key.
+// Key returns the key; of a set, its keys with spaces between them.
 func (t *Ticket) Key() string { return t.key }
 
 // Token returns the fencing token: at least 1, and greater than that of every

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -36,6 +37,14 @@ func (f *faultyConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
+// helloSize is the length of the hello in front of p, if there is one.
+func helloSize(p []byte) int {
+	if !bytes.HasPrefix(p, []byte("R\xff")) {
+		return 0
+	}
+	return bytes.IndexByte(p, '\n') + 1
+}
+
 var errFault = errors.New("the test broke this Write")
 
 // once makes the first connection's Write fail after pass bytes; later
@@ -48,7 +57,7 @@ func once(pass int, dial func(context.Context, string, string) (net.Conn, error)
 			return conn, err
 		}
 		used = true
-		return &faultyConn{Conn: conn, fault: func([]byte) (int, error) { return pass, errFault }}, nil
+		return &faultyConn{Conn: conn, fault: func(p []byte) (int, error) { return helloSize(p) + pass, errFault }}, nil
 	}
 }
 

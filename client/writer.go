@@ -12,7 +12,7 @@ import (
 func (s *session) write() {
 	var batch []*call
 	var out []byte
-	for woken := false; ; {
+	for woken := true; ; { // for the hello
 		batch = s.c.take(s, batch[:0])
 		if len(batch) == 0 && !woken {
 			select {
@@ -51,6 +51,9 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 		return out, false
 	}
 	s.batch++
+	if s.name == "" {
+		out = s.appendHello(out, "")
+	}
 	now, earliest, sent := s.c.now(), never, uint64(0)
 	for _, k := range batch {
 		if s.closing && k.kind == kindAcquire {
@@ -66,6 +69,16 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 			}
 			continue
 		}
+		if err := s.unsupported(k); err != nil {
+			v := verdictRefused
+			if k.resent {
+				v = verdictIndeterminate
+			}
+			if s.c.endQueued(k, v, err) {
+				ended = append(ended, k)
+			}
+			continue
+		}
 		k.session.Store(s) // before the state: a caller that sees callFlying locks this session
 		if !k.state.CompareAndSwap(callQueued, callFlying) {
 			s.c.free(k) // its caller has left
@@ -76,17 +89,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 			out = s.encodeAcquire(k, now, left, out)
 			earliest = min(earliest, k.probeAt)
 		} else {
-			k.overdue = min(k.deadline, now.add(repeatAfter<<k.repeats))
-			s.addRelease(k)
-			if k.kind == kindExtend {
-				k.since = now
-				out = codec.AppendExtend(out, k.id, k.seconds, k.key)
-			} else {
-				out = codec.AppendRelease(out, k.id, k.key)
-			}
-			if k.kind == kindCompensation {
-				s.c.comp.sending(k)
-			}
+			out = s.encodeRelease(k, now, out)
 		}
 		s.live++
 		sent++
@@ -122,7 +125,32 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 		k.overdue = min(k.overdue, now.add(immediateLimit))
 	}
 	s.acquires[k.id] = k
+	out = s.appendHello(out, k.name)
+	if k.needsExtensions {
+		return codec.AppendAcquireWith(out, k.id, uint32(wait), k.lease, k.limit, k.key)
+	}
 	return codec.AppendAcquire(out, k.id, uint8(wait), k.lease, k.key)
+}
+
+// encodeRelease encodes a call that may be repeated: a release, an extension or a cancellation.
+func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
+	patience := repeatAfter
+	if k.seconds > codec.MaxLease {
+		patience = storeLimit
+	}
+	k.since, k.overdue = now, min(k.deadline, now.add(patience<<k.repeats))
+	s.addRelease(k)
+	switch {
+	case k.kind == kindCancel:
+		return codec.AppendCancel(out, k.id, k.key)
+	case k.kind == kindExtend && s.level.Load() == levelExtended:
+		return codec.AppendExtendWith(out, k.id, k.seconds, k.limit, k.keep, k.key)
+	case k.kind == kindExtend:
+		return codec.AppendExtend(out, k.id, k.seconds, k.key)
+	case k.kind == kindCompensation:
+		s.c.comp.sending(k)
+	}
+	return codec.AppendRelease(out, k.id, k.key)
 }
 
 // send writes one batch. When that fails it notes from where on not one byte

@@ -24,7 +24,12 @@ type Conn struct {
 	greeting  []byte
 	exact     bool // an order reads part of a frame: never read ahead
 
-	in []byte // read and not consumed; the reader's
+	in   []byte     // read and not consumed; the reader's
+	wire codec.Wire // the reader's
+	name string     // of the last hello; the reader's
+
+	extended bool
+	client   [codec.ClientIDSize]byte // of the hello; under the table's lock
 
 	mu    sync.Mutex
 	out   []output
@@ -174,9 +179,9 @@ func (c *Conn) read() {
 		return
 	}
 	greeted := c.secrets == nil // and nothing has come yet
-	dialect := codec.Undecided
+	c.wire.Dialect = codec.Undecided
 	if greeted {
-		dialect = codec.Standard
+		c.wire.Dialect = codec.Standard
 	}
 	for {
 		if c.hasEnded() { // after its last reply a server ignores what comes (protocol §6)
@@ -187,18 +192,16 @@ func (c *Conn) read() {
 		if len(c.script) > 0 {
 			o = c.script[0]
 		}
-		if o.read >= 0 {
-			if c.more(o.read) {
+		if o.read == 0 || o.read > 0 && !c.atHello() {
+			if c.more(max(0, o.read-len(c.in))) {
 				o.act(c, Frame{Conn: c.id}, c.Send)
 			}
 			c.discard()
 			return
 		}
-		var r codec.Request
-		n, reason := dialect.ParseRequest(c.in, &r)
-		if len(c.in) > 0 && codec.Op(c.in[0]) == codec.OpExtend && !c.srv.table.extends() {
-			reason = codec.ReasonBadOp
-		}
+		var r codec.Command
+		c.wire.Extends = c.srv.table.maxHoldSeconds() > 0
+		n, reason := c.wire.Parse(c.in, &r, nil)
 		switch {
 		case reason != codec.ReasonNone:
 			c.Send(codec.AppendError(nil, reason))
@@ -210,15 +213,19 @@ func (c *Conn) read() {
 				return
 			}
 			continue
+		case r.Verb == codec.VerbHello:
+			c.hello(r.Keys)
+			c.in, greeted = c.in[n:], false
+			continue
 		case greeted && auth.HasOpenResponse(c.in):
-			dialect = codec.Undecided
+			c.wire.Dialect = codec.Undecided
 			fallthrough
-		case r.Op == codec.OpKeepAlive:
+		case r.Verb == codec.VerbNone:
 			c.in, greeted = c.in[n:], false
 			continue
 		}
 		greeted = false
-		f := Frame{Conn: c.id, At: time.Now(), Op: r.Op, Wait: r.Wait, Lease: r.Lease, Seconds: r.Seconds, ID: r.ID, Key: string(r.Key)}
+		f := c.frame(codec.Op(c.in[0]), &r)
 		c.in = c.in[n:]
 		if len(c.script) > 0 {
 			c.script = c.script[1:]
@@ -226,6 +233,42 @@ func (c *Conn) read() {
 		c.srv.record(f)
 		o.act(c, f, c.Send)
 	}
+}
+
+func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
+	f := Frame{Conn: c.id, At: time.Now(), Op: op, ID: r.ID, Key: string(r.Keys), Keep: r.Keep, Name: c.name}
+	switch r.Verb {
+	case codec.VerbAcquire:
+		f.Op, f.Wait, f.Lease = codec.OpAcquire, uint8(min(r.WaitMillis/1000, codec.MaxWait)), uint8(r.Seconds)
+	case codec.VerbExtend:
+		f.Op, f.Seconds = codec.OpExtend, r.Seconds
+	}
+	if f.Op != op {
+		f.LongWait, f.Limit = r.WaitMillis/1000, r.Limit
+	}
+	return f
+}
+
+// atHello reads no more of the next frame than it takes to tell whether it is a hello.
+func (c *Conn) atHello() bool {
+	for i, b := range []byte{byte(codec.OpRelease), byte(codec.HelloToken >> 56)} {
+		if len(c.in) <= i && !c.more(1) || c.in[i] != b {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *Conn) hello(text []byte) {
+	if !c.extended {
+		c.wire.Protocol = codec.Protocol1
+		c.Send(codec.AppendNotHeld(nil, codec.HelloToken, text))
+		return
+	}
+	c.srv.table.mu.Lock()
+	c.client, c.name, _ = codec.ParseHello(text)
+	c.srv.table.mu.Unlock()
+	c.Send(answer(codec.StatusWelcome, Frame{ID: c.srv.table.maxHoldSeconds()}))
 }
 
 // more reads at least n further bytes, and exactly n when an order reads part

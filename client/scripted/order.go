@@ -34,6 +34,8 @@ func Honest() Order {
 			c.srv.table.acquire(c, f, send)
 		case codec.OpExtend:
 			c.srv.table.extend(f, send)
+		case codec.OpCancel:
+			c.srv.table.cancel(c, f, send)
 		default:
 			c.srv.table.release(f, send)
 		}
@@ -53,6 +55,21 @@ func Timeout() Order {
 // Busy answers B.
 func Busy() Order {
 	return reply(func(f Frame) []byte { return codec.AppendBusy(nil, f.ID, f.Key) })
+}
+
+// Unavailable answers U, as a server with extensions does in the pause after a crash.
+func Unavailable() Order {
+	return reply(func(f Frame) []byte { return answer(codec.StatusUnavailable, f) })
+}
+
+// Unsupported answers V, as a cluster with an older member does.
+func Unsupported() Order {
+	return reply(func(f Frame) []byte { return answer(codec.StatusUnsupported, f) })
+}
+
+func answer(status codec.Status, f Frame) []byte {
+	wire := codec.Wire{Protocol: codec.Protocol1Extended}
+	return wire.AppendResult(nil, &codec.Result{Status: status, ID: f.ID, Keys: []byte(f.Key)})
 }
 
 // Released answers R.

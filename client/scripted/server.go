@@ -21,7 +21,13 @@ type Frame struct {
 	Lease   uint8  // seconds; acquire only
 	Seconds uint32 // extension only
 	ID      uint64 // owner of an acquire, token of a release or an extension
-	Key     string
+	Key     string // of a set, its keys with spaces between them
+
+	// With Server.Extensions. Q and X arrive as OpAcquire and OpExtend.
+	LongWait uint32 // the seconds of Q; its Wait is 255 at most
+	Limit    uint16 // of Q and X
+	Keep     bool   // of X
+	Name     string // of the last hello
 }
 
 // Server is a scripted server. Make one with New.
@@ -34,6 +40,7 @@ type Server struct {
 	otherwise Order
 	secrets   *auth.Secrets
 	greeting  []byte
+	extended  bool
 	dials     []dialOrder
 	frames    []Frame
 	conns     []*Conn
@@ -87,6 +94,15 @@ func (s *Server) Greeting(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.greeting = []byte(line)
+}
+
+// Extensions gives connections made from now on the protocol extensions: shared holds, key
+// sets, long waits, names and cancellation. A cancellation is a frame and takes an order. A
+// hello never does, and is not recorded; without this call it is answered as by an older server.
+func (s *Server) Extensions() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.extended = true
 }
 
 // dialOrder is what one call of DialContext gets.
@@ -173,7 +189,7 @@ func (s *Server) Accept(conn net.Conn) bool {
 	}
 	c := &Conn{
 		srv: s, conn: conn, id: len(s.conns) + 1,
-		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting,
+		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended,
 		wake: make(chan struct{}, 1),
 		gone: make(chan struct{}), done: make(chan struct{}),
 	}

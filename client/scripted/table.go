@@ -1,39 +1,41 @@
 package scripted
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"ticketing.example/codec"
 )
 
-// table is the honest server's state: who holds which key, and who waits.
-// It is as simple as it can be: one mutex, one timer per lease and per waiter.
+// table is the honest server's state: who holds which key, and who waits. It is as simple
+// as it can be: one mutex, one timer per attempt. A key set joins all its queues at once.
 type table struct {
 	mu     sync.Mutex
 	token  uint64
-	keys   map[string]*lock
-	grants map[string]int // so far, by key
+	queues map[string][]*attempt // by key: the holders, then the waiters
+	grants map[string]int        // so far, by key
 	closed bool
 
 	maxHold time.Duration // 0: K is no op
 }
 
-type lock struct {
-	token   uint64 // 0: it is free
-	granted time.Time
-	expiry  *time.Timer
-	waiters []*waiter
-}
-
-type waiter struct {
-	conn    *Conn
+// attempt is an acquire that waits or holds.
+type attempt struct {
+	Frame
+	conn    *Conn // nil: made by Hold
 	send    func([]byte)
-	frame   Frame
-	timeout *time.Timer
+	token   uint64 // 0: it waits
+	granted time.Time
+	timer   *time.Timer // ends the wait, then the lease
 }
 
-func newTable() *table { return &table{keys: make(map[string]*lock), grants: make(map[string]int)} }
+func (f Frame) keys() []string { return strings.Split(f.Key, " ") }
+
+func newTable() *table {
+	return &table{queues: make(map[string][]*attempt), grants: make(map[string]int)}
+}
 
 // acquire is protocol §3.
 func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
@@ -42,163 +44,215 @@ func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
 	if t.closed {
 		return
 	}
-	l := t.keys[f.Key]
+	a := &attempt{Frame: f, conn: c, send: send}
+	for _, key := range a.keys() {
+		t.queues[key] = append(t.queues[key], a)
+	}
 	switch {
-	case l == nil:
-		l = &lock{}
-		t.keys[f.Key] = l
-		t.grant(l, &waiter{conn: c, send: send, frame: f})
+	case t.maybeGrant(a):
 	case f.Wait == 0:
-		send(codec.AppendTimeout(nil, f.ID, f.Key))
+		t.end(a)
 	default:
-		w := &waiter{conn: c, send: send, frame: f}
-		w.timeout = time.AfterFunc(time.Duration(f.Wait)*time.Second, func() { t.giveUp(l, w) })
-		l.waiters = append(l.waiters, w)
+		t.endAfter(a, time.Duration(max(uint32(f.Wait), f.LongWait))*time.Second)
 	}
 }
 
-// grant makes w the holder. The lease starts now (§3.5).
-func (t *table) grant(l *lock, w *waiter) {
+// maybeGrant makes a waiter a holder if its turn has come. The lease starts now (§3.5).
+func (t *table) maybeGrant(a *attempt) bool {
+	for _, key := range a.keys() {
+		for i, ahead := range t.queues[key] {
+			if ahead == a {
+				break
+			}
+			if ahead.token == 0 || ahead.Limit != a.Limit || i+1 >= int(a.Limit) {
+				return false
+			}
+		}
+	}
+	for _, key := range a.keys() {
+		t.grants[key]++
+	}
 	t.token++
-	t.grants[w.frame.Key]++
-	token := t.token
-	l.token, l.granted = token, time.Now()
-	l.expiry = time.AfterFunc(time.Duration(w.frame.Lease)*time.Second, func() {
+	a.token, a.granted = t.token, time.Now()
+	t.endAfter(a, time.Duration(a.Lease)*time.Second)
+	a.send(codec.AppendGranted(nil, a.token, a.ID, a.Key))
+	return true
+}
+
+func (t *table) endAfter(a *attempt, d time.Duration) {
+	a.stop()
+	var timer *time.Timer
+	timer = time.AfterFunc(d, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.free(w.frame.Key, token)
+		if a.timer == timer {
+			t.end(a)
+		}
 	})
-	w.send(codec.AppendGranted(nil, token, w.frame.ID, w.frame.Key))
+	a.timer = timer
+}
+
+func (a *attempt) stop() {
+	if a.timer != nil {
+		a.timer.Stop()
+		a.timer = nil
+	}
+}
+
+// end times a waiter out, or ends a hold.
+func (t *table) end(a *attempt) {
+	if a.token == 0 {
+		a.send(codec.AppendTimeout(nil, a.ID, a.Key))
+	}
+	t.remove(a)
+}
+
+// remove takes attempts out of their queues, and hands their keys over.
+func (t *table) remove(all ...*attempt) {
+	var keys []string
+	for _, a := range all {
+		a.stop()
+		for _, key := range a.keys() {
+			t.queues[key] = slices.DeleteFunc(t.queues[key], func(other *attempt) bool { return other == a })
+			keys = append(keys, key)
+		}
+	}
+	for _, key := range keys {
+		for _, a := range t.queues[key] {
+			if a.token == 0 && !t.maybeGrant(a) {
+				break
+			}
+		}
+		if len(t.queues[key]) == 0 {
+			delete(t.queues, key)
+		}
+	}
+}
+
+// find returns a matching attempt with the keys of f, or nil.
+func (t *table) find(f Frame, match func(*attempt) bool) *attempt {
+	for _, a := range t.queues[f.keys()[0]] {
+		if a.Key == f.Key && match(a) {
+			return a
+		}
+	}
+	return nil
+}
+
+func (t *table) holder(f Frame) *attempt {
+	return t.find(f, func(a *attempt) bool { return a.token != 0 && a.token == f.ID })
 }
 
 // release is protocol §4.
 func (t *table) release(f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := t.keys[f.Key]
-	if t.closed || l == nil || l.token != f.ID {
+	a := t.holder(f)
+	if a == nil {
 		send(codec.AppendNotHeld(nil, f.ID, f.Key))
 		return
 	}
 	send(codec.AppendReleased(nil, f.ID, f.Key))
-	t.free(f.Key, f.ID)
+	t.end(a)
 }
 
 // extend is protocol §4.6.
 func (t *table) extend(f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l, lease := t.keys[f.Key], time.Duration(f.Seconds)*time.Second
+	a, lease := t.holder(f), time.Duration(f.Seconds)*time.Second
 	switch {
 	case f.ID == 0 && f.Seconds == 0:
 		send(codec.AppendExtended(nil, uint64(t.maxHold/time.Second), f.Key))
-	case t.closed || l == nil || l.token != f.ID || time.Since(l.granted)+lease > t.maxHold:
+	case a == nil || time.Since(a.granted) > t.maxHold-lease:
 		send(codec.AppendNotHeld(nil, f.ID, f.Key))
 	default:
-		l.expiry.Reset(lease)
+		t.endAfter(a, lease)
 		send(codec.AppendExtended(nil, f.ID, f.Key))
 	}
 }
 
+// cancel is E6 of the protocol extensions.
+func (t *table) cancel(c *Conn, f Frame, send func([]byte)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if a := t.find(f, func(a *attempt) bool { return a.ID == f.ID && a.conn != nil && a.conn.client == c.client }); a != nil {
+		t.end(a)
+	}
+	send(answer(codec.StatusCancelled, f))
+}
+
 // MaxHold is the setting MAX_HOLD of the honest server; 0, as at first: K is no op.
 func (s *Server) MaxHold(d time.Duration) {
-	s.table.mu.Lock()
-	defer s.table.mu.Unlock()
-	s.table.maxHold = d
-}
-
-func (t *table) extends() bool {
+	t := s.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.maxHold > 0
+	t.maxHold = d
 }
 
-// free ends the hold of token and hands the key over.
-func (t *table) free(key string, token uint64) {
-	l := t.keys[key]
-	if l == nil || l.token != token {
-		return
-	}
-	l.expiry.Stop()
-	if len(l.waiters) == 0 || t.closed {
-		delete(t.keys, key)
-		return
-	}
-	next := l.waiters[0]
-	l.waiters = l.waiters[1:]
-	next.timeout.Stop()
-	t.grant(l, next)
-}
-
-// giveUp ends a wait (§3.3).
-func (t *table) giveUp(l *lock, w *waiter) {
+func (t *table) maxHoldSeconds() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i, other := range l.waiters {
-		if other == w {
-			l.waiters = append(l.waiters[:i], l.waiters[i+1:]...)
-			w.send(codec.AppendTimeout(nil, w.frame.ID, w.frame.Key))
-			return
-		}
-	}
+	return uint64(t.maxHold / time.Second)
 }
 
 // leave removes a connection's waiters, and nothing that it holds (§3.7).
 func (t *table) leave(c *Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, l := range t.keys {
-		kept := l.waiters[:0]
-		for _, w := range l.waiters {
-			if w.conn == c {
-				w.timeout.Stop()
-			} else {
-				kept = append(kept, w)
+	var waiters []*attempt
+	for _, queue := range t.queues {
+		for _, a := range queue {
+			if a.conn == c && a.token == 0 {
+				waiters = append(waiters, a)
 			}
 		}
-		clear(l.waiters[len(kept):])
-		l.waiters = kept
 	}
+	t.remove(waiters...)
 }
 
 func (t *table) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.closed = true
-	for _, l := range t.keys {
-		l.expiry.Stop()
-		for _, w := range l.waiters {
-			w.timeout.Stop()
+	for _, queue := range t.queues {
+		for _, a := range queue {
+			a.stop()
 		}
 	}
-	clear(t.keys)
+	clear(t.queues)
 }
 
-// Held returns the token that holds key at the honest server; 0: none.
+// Held returns the token that holds key at the honest server, the oldest of several; 0: none.
 func (s *Server) Held(key string) uint64 {
-	s.table.mu.Lock()
-	defer s.table.mu.Unlock()
-	if l := s.table.keys[key]; l != nil {
-		return l.token
+	t := s.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if queue := t.queues[key]; len(queue) > 0 {
+		return queue[0].token
 	}
 	return 0
 }
 
 // Waiting returns how many attempts wait for key at the honest server.
-func (s *Server) Waiting(key string) int {
-	s.table.mu.Lock()
-	defer s.table.mu.Unlock()
-	if l := s.table.keys[key]; l != nil {
-		return len(l.waiters)
+func (s *Server) Waiting(key string) (n int) {
+	t := s.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, a := range t.queues[key] {
+		if a.token == 0 {
+			n++
+		}
 	}
-	return 0
+	return n
 }
 
 // Granted returns how often the honest server has granted key.
 func (s *Server) Granted(key string) int {
-	s.table.mu.Lock()
-	defer s.table.mu.Unlock()
-	return s.table.grants[key]
+	t := s.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.grants[key]
 }
 
 // Hold has another client hold a free key at the honest server for that long.
@@ -207,10 +261,7 @@ func (s *Server) Hold(key string, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.token++
-	token := t.token
-	t.keys[key] = &lock{token: token, expiry: time.AfterFunc(d, func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.free(key, token)
-	})}
+	a := &attempt{Frame: Frame{Key: key}, token: t.token, granted: time.Now()}
+	t.queues[key] = []*attempt{a}
+	t.endAfter(a, d)
 }

@@ -29,6 +29,12 @@ type request struct {
 	Budget *seconds `json:"budget,omitempty"`
 	Extend bool     `json:"extend,omitempty"`
 
+	// With the protocol extensions. An acquire with keys is one of a set.
+	Name     string  `json:"name,omitempty"` // open
+	Limit    *int    `json:"limit,omitempty"`
+	Shared   bool    `json:"shared,omitempty"`
+	LongWait seconds `json:"long_wait,omitempty"`
+
 	// run, beside those of acquire
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"`
@@ -48,7 +54,8 @@ type report struct {
 	Token   string `json:"token"`   // of granted, in decimal digits
 	Message string `json:"message"` // for people
 
-	Confirmed *bool `json:"confirmed"` // of released
+	Confirmed  *bool `json:"confirmed"`  // of released
+	Extensions bool  `json:"extensions"` // of open: the client has the protocol extensions
 }
 
 // Results of a report.

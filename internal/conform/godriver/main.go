@@ -35,15 +35,20 @@ type request struct {
 	Ticket    int      `json:"ticket"`
 	Token     string   `json:"token"`
 	Call      int      `json:"call"`
+	Name      string   `json:"name"`
+	Limit     *int     `json:"limit"`
+	Shared    bool     `json:"shared"`
+	LongWait  float64  `json:"long_wait"`
 }
 
 type report struct {
-	ID        int    `json:"id"`
-	Result    string `json:"result"`
-	Reason    string `json:"reason,omitempty"`
-	Token     string `json:"token,omitempty"`
-	Message   string `json:"message,omitempty"`
-	Confirmed bool   `json:"confirmed"`
+	ID         int    `json:"id"`
+	Result     string `json:"result"`
+	Reason     string `json:"reason,omitempty"`
+	Token      string `json:"token,omitempty"`
+	Message    string `json:"message,omitempty"`
+	Confirmed  bool   `json:"confirmed"`
+	Extensions bool   `json:"extensions,omitempty"`
 }
 
 // driver has one client at a time.
@@ -94,7 +99,7 @@ func (d *driver) control(q *request) report {
 		if d.client != nil {
 			d.client.Close()
 		}
-		cfg := client.Config{Addrs: q.Addresses, Secret: []byte(q.Secret)}
+		cfg := client.Config{Addrs: q.Addresses, Secret: []byte(q.Secret), Name: q.Name}
 		if q.CA != "" {
 			pem, err := os.ReadFile(q.CA)
 			if err != nil {
@@ -108,6 +113,7 @@ func (d *driver) control(q *request) report {
 			return failed(err)
 		}
 		d.client = c
+		return report{Result: "ok", Extensions: true}
 	case "close":
 		d.client.Close()
 	case "cancel":
@@ -129,7 +135,7 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 		}
 		return report{Result: "ok"}
 	case q.Do == "acquire":
-		t, err := c.Acquire(ctx, q.Key, duration(q.Budget), q.options()...)
+		t, err := q.acquire(ctx, c)
 		if err != nil {
 			return failed(err)
 		}
@@ -159,6 +165,13 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 	return report{Result: "unsupported"}
 }
 
+func (q *request) acquire(ctx context.Context, c *client.Client) (*client.Ticket, error) {
+	if q.Keys != nil {
+		return c.AcquireSet(ctx, q.Keys, duration(q.Budget), q.options()...)
+	}
+	return c.Acquire(ctx, q.Key, duration(q.Budget), q.options()...)
+}
+
 func (q *request) options() []client.Option {
 	options := []client.Option{client.Lease(duration(q.Lease)), client.Keep(duration(q.Keep))}
 	if q.Wait != nil {
@@ -166,6 +179,15 @@ func (q *request) options() []client.Option {
 	}
 	if q.Extend {
 		options = append(options, client.AutoExtend())
+	}
+	if q.Limit != nil {
+		options = append(options, client.Limit(*q.Limit))
+	}
+	if q.Shared {
+		options = append(options, client.Shared())
+	}
+	if q.LongWait != 0 {
+		options = append(options, client.LongWait(duration(q.LongWait)))
 	}
 	return options
 }

@@ -1,0 +1,29 @@
+package client
+
+import "time"
+
+// cancelLocked notes that the outcome of a sent acquire will reach no caller (§7.3).
+// submitCancels follows without the session's lock.
+func (s *session) cancelLocked(k *call) {
+	if s.level.Load() == levelBasic {
+		return
+	}
+	// It is of use for as long as an unseen grant would block the key.
+	limit := max(releaseLimit, time.Duration(k.lease)*time.Second)
+	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(limit))
+	cancel.needsExtensions = true
+	s.cancels = append(s.cancels, cancel)
+}
+
+func (s *session) submitCancels() {
+	s.mu.Lock()
+	cancels := s.cancels
+	s.cancels = nil
+	s.mu.Unlock()
+	for _, k := range cancels {
+		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // the lease frees the key
+			s.c.cancels.Add(-1)
+			s.c.free(k)
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+// AcquireSet acquires 1 to 16 keys atomically, with one token and one lease that starts when
+// all are granted. It cannot be combined with Limit, Shared or Slots. A server without protocol
+// extensions gives ErrUnsupported.
+func (c *Client) AcquireSet(ctx context.Context, keys []string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
+	var t terms
+	set, err := joinSet(keys)
+	if err == nil {
+		t, err = settleTerms(keys[0], minWorkBudget, opts)
+	}
+	if err == nil && (t.limit > 1 || t.slots > 0) {
+		err = errors.New("a key set is exclusive: it cannot have Limit, Shared or Slots")
+	}
+	if err != nil {
+		return nil, acquireError(set, ClassNotExecuted, err, nil)
+	}
+	return c.acquire(ctx, set, t, minWorkBudget, c.deadline(t))
+}
+
+// DoSet is Do for a key set.
+func (c *Client) DoSet(ctx context.Context, keys []string, minWorkBudget time.Duration, fn func(context.Context, *Ticket) error, opts ...Option) error {
+	t, err := c.AcquireSet(ctx, keys, minWorkBudget, opts...)
+	if err != nil {
+		return err
+	}
+	return c.do(ctx, Tickets{t}, func(ctx context.Context) error { return fn(ctx, t) }, opts)
+}
+
+// ReleaseSet is Release for a key set. The keys must be those of the grant, in any order.
+func (c *Client) ReleaseSet(ctx context.Context, keys []string, token uint64) error {
+	set, err := joinSet(keys)
+	if err != nil {
+		return releaseError(set, ClassNotExecuted, err, nil)
+	}
+	if reservedToken(token) {
+		return releaseError(set, ClassNotGranted, ErrNotHeld, nil)
+	}
+	return c.release(ctx, set, token, nil, false)
+}
+
+// Keys returns the sorted keys of a set, or the one key of any other ticket.
+func (t *Ticket) Keys() []string { return strings.Split(t.key, " ") }
+
+// joinSet returns the keys as the protocol carries them.
+func joinSet(keys []string) (string, error) {
+	if len(keys) == 0 || len(keys) > codec.MaxSetKeys {
+		return "", fmt.Errorf("a set has %d keys, must be 1..%d", len(keys), codec.MaxSetKeys)
+	}
+	for i, key := range keys {
+		if err := checkKey(key); err != nil {
+			return key, err
+		}
+		if slices.Contains(keys[:i], key) {
+			return key, &InvalidKeyError{Key: key, Reason: "is given twice"}
+		}
+	}
+	if len(keys) == 1 {
+		return keys[0], nil
+	}
+	return codec.JoinKeys(keys...), nil
+}
+
+func isSet(key string) bool { return strings.IndexByte(key, ' ') >= 0 }
