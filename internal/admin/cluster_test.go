@@ -90,6 +90,7 @@ func TestClusterMetrics(t *testing.T) {
 	want := map[string]float64{
 		"ticketing_cluster_leads": 1, "ticketing_cluster_leader_known": 1, "ticketing_cluster_term": 7,
 		"ticketing_cluster_commit_index": 1005, "ticketing_cluster_applied_index": 1004, "ticketing_cluster_snapshot_index": 900,
+		"ticketing_cluster_settings_mismatches": 1, "ticketing_cluster_certificate_not_after_timestamp_seconds": 1800000000,
 		"ticketing_cluster_keys": 17, "ticketing_cluster_last_token": 4711,
 		"ticketing_cluster_members{vote=voter}": 2, "ticketing_cluster_members{vote=learner}": 1,
 		"ticketing_cluster_member_active{member=n2}": 1, "ticketing_cluster_member_active{member=n3}": 0,
