@@ -2,7 +2,6 @@ package main
 
 import (
 	"os/exec"
-	"strings"
 	"testing"
 
 	"ticketing.example/internal/test/servertest"
@@ -23,15 +22,4 @@ func command(environ []string, args ...string) *exec.Cmd {
 	cmd := servertest.Command("ticketing", environ...)
 	cmd.Args = append(cmd.Args, args...)
 	return cmd
-}
-
-// failsToStart runs cmd, which must end with code before it serves, and with one
-// line on stderr.
-func failsToStart(t *testing.T, cmd *exec.Cmd, code int) string {
-	t.Helper()
-	stderr := servertest.Fails(t, code, cmd)
-	if strings.Count(stderr, "\n") != 1 {
-		t.Fatalf("stderr %q: want one line of error", stderr)
-	}
-	return stderr
 }

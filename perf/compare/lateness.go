@@ -137,7 +137,7 @@ func lateBy(p *process, n int) (leases, waits []time.Duration, err error) {
 			owner, key := uint64(i)<<2, fmt.Sprint("lease-", i)
 			sent[i] = time.Now()
 			var b []byte
-			b = codec.AppendAcquire(b, owner|holds, 0, second, key)
+			b = codec.AppendAcquire(b, owner+holds, 0, second, key)
 			b = codec.AppendAcquire(b, owner|next, 10, second, key)
 			b = codec.AppendAcquire(b, owner|tries, second, 30, "kept")
 			_, err = conn.Write(b)
