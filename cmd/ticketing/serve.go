@@ -98,6 +98,11 @@ func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) e
 		return err
 	}
 	if c.Check {
+		if cfg.Cluster != nil {
+			if err := cluster.CheckData(cfg.Cluster); err != nil {
+				return err
+			}
+		}
 		if c.StateDir.Value != "" && cfg.Cluster == nil {
 			if err := statedir.Check(c.StateDir.Value); err != nil {
 				return err

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -57,5 +58,54 @@ func TestFormat1OpensWhole(t *testing.T) {
 		if members, misfits := n.Members(), n.Status().Counts.Misfits; !slices.Equal(members, []string{"n1", "n2", "n3"}) || misfits != 0 {
 			t.Errorf("%s has the members %v and rejected %d entries", n.Name, members, misfits)
 		}
+	}
+}
+
+func TestCheckAgreesWithServe(t *testing.T) {
+	t.Parallel()
+	overwrite := func(path string) error {
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		if err == nil {
+			defer f.Close()
+			_, err = f.WriteAt(make([]byte, 64), 200)
+		}
+		return err
+	}
+	for _, c := range []struct {
+		name, files string
+		damage      func(path string) error
+		settings    []string
+	}{
+		{name: "intact"},
+		{name: "another cluster", settings: []string{"CLUSTER_NAME=other"}},
+		{name: "no snapshot", files: "snap/*", damage: os.Remove},
+		{name: "no log", files: "wal", damage: os.RemoveAll},
+		{name: "corrupt snapshot", files: "snap/*", damage: overwrite},
+		{name: "corrupt log", files: "wal/*", damage: overwrite},
+		{name: "truncated log", files: "wal/*", damage: func(path string) error { return os.Truncate(path, 1<<20) }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			n := format1Cluster(t).Nodes[0]
+			if paths, _ := filepath.Glob(filepath.Join(n.Data, c.files)); c.damage != nil {
+				if err := c.damage(paths[len(paths)-1]); err != nil {
+					t.Fatal(err)
+				}
+			}
+			check := func(want int) {
+				cmd := n.Command(c.settings...)
+				cmd.Args = append(cmd.Args, "--check")
+				if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want || want != 0 && !strings.Contains(string(out), n.Data) {
+					t.Errorf("%v, want %d: %s", cmd.ProcessState, want, out)
+				}
+			}
+			if c.name == "intact" {
+				check(0)
+				n.Start()
+				check(0)
+			} else {
+				check(1)
+				servertest.Fails(t, 1, n.Command(c.settings...))
+			}
+		})
 	}
 }
