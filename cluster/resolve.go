@@ -71,32 +71,33 @@ func (b *addressBook) dial(ctx context.Context, network, addr string) (net.Conn,
 	return conn, err
 }
 
-// await returns the candidates for a name. It waits for DNS only if there are none.
-func (b *addressBook) await(ctx context.Context, addr string) (ips []netip.Addr, err error) {
-	b.mu.Lock()
-	a := b.names[addr]
-	if a == nil {
-		a = &addresses{}
-		b.names[addr] = a
-	}
-	if !slices.Contains(a.resolved, a.good) {
-		b.maybeLookUp(addr, a)
-	}
-	ips, pending := a.candidates(), a.pending
-	b.mu.Unlock()
-	if len(ips) == 0 && pending != nil {
+// await returns the candidates for a name. It waits for DNS only while there are none.
+func (b *addressBook) await(ctx context.Context, addr string) ([]netip.Addr, error) {
+	for {
+		b.mu.Lock()
+		a := b.names[addr]
+		if a == nil {
+			a = &addresses{}
+			b.names[addr] = a
+		}
+		if !slices.Contains(a.resolved, a.good) {
+			b.maybeLookUp(addr, a)
+		}
+		ips, pending, err := a.candidates(), a.pending, a.err
+		b.mu.Unlock()
+		switch {
+		case len(ips) > 0:
+			return ips, nil
+		case pending == nil:
+			return nil, err
+		}
 		select {
 		case <-pending:
+		case <-time.After(dialStagger): // the peer may have connected meanwhile
 		case <-ctx.Done():
-			return nil, errors.New("no answer from DNS yet")
+			return nil, ctx.Err()
 		}
 	}
-	b.with(addr, func(a *addresses) {
-		if ips = a.candidates(); len(ips) == 0 {
-			err = a.err
-		}
-	})
-	return ips, err
 }
 
 // maybeLookUp starts a lookup. The caller holds mu.

@@ -138,3 +138,18 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 		}
 	}
 }
+
+func TestCertificateExpiry(t *testing.T) {
+	var cfg Config
+	if got := cfg.certificatesExpire(); !got.IsZero() {
+		t.Errorf("without TLS: %v", got)
+	}
+	newAuthority(t).give(&cfg)
+	pair, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := cfg.certificatesExpire(); got.Before(time.Now()) || got.After(pair.Leaf.NotAfter) {
+		t.Errorf("%v, but the certificate expires at %v", got, pair.Leaf.NotAfter)
+	}
+}

@@ -16,7 +16,8 @@ import (
 // A cluster is the nodes of a run, and the network between them.
 type cluster struct {
 	net     *network
-	nodes   []*node // all there can be; the last one, the spare, joins and leaves
+	dns     *servertest.DNS // nil: nodes know each other by IP addresses
+	nodes   []*node         // all there can be; the last one, the spare, joins and leaves
 	members map[string]bool
 	binary  string
 	dir     string
@@ -57,7 +58,7 @@ func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
 			known = append(slices.Clip(first), &n.Member)
 			n.settings = append(n.settings, "CLUSTER_JOIN=true")
 		}
-		n.settings = append(n.settings, "CLUSTER_NAME=chaos", "CLUSTER_ADVERTISE_CLIENT="+n.ClientAddr())
+		n.settings = append(n.settings, "CLUSTER_NAME=chaos", "MAX_HOLD=1h", "CLUSTER_ADVERTISE_CLIENT="+n.ClientAddr())
 		n.settings = append(n.settings, n.Settings(servertest.Peers(known...))...)
 	}
 	return c

@@ -33,6 +33,12 @@ var faults = []fault{
 	{name: "transfer", inject: transfer},
 	{name: "two leaders", inject: twoLeaders},
 	{name: "members", inject: changeMembers},
+	{name: "slow disks", inject: slowDisks},
+	{name: "slow dns", inject: slowDNS},
+	{name: "new address", inject: newAddress},
+	{name: "other settings", inject: otherSettings},
+	{name: "kill at start", inject: killAtStart},
+	{name: "full stderr", inject: fullStderr},
 }
 
 // cutOneWay drops what one node sends to another.

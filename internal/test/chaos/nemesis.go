@@ -21,6 +21,7 @@ type nemesis struct {
 	busy    bool    // see Config
 	deck    []fault // of these each is drawn once before any is drawn again
 	drawn   int
+	grants  func(context.Context) bool // asks for a free key once
 	say     func(format string, args ...any)
 
 	lost     []*node        // they lost their data, and are to be replaced

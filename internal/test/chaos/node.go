@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,8 @@ type node struct {
 	binary   string
 	settings []string
 	disk     diskKind
-	spoiled  bool // its data is old or damaged: it may end by itself
+	stderr   *os.File // of the next process; nil: the log file
+	spoiled  bool     // its data is old or damaged: it may end by itself
 
 	mu      sync.Mutex
 	process *servertest.Process // nil when it does not run
@@ -48,7 +50,7 @@ func (n *node) start(ctx context.Context) error {
 	}
 	defer log.Close()
 	cmd := servertest.Command(n.binary, n.settings...)
-	cmd.Stderr = log
+	cmd.Stderr = cmp.Or(n.stderr, log)
 	p, err := servertest.Launch(cmd)
 	if err != nil {
 		return fmt.Errorf("%s: %w; its log: %s", n.Name, err, n.logFile())

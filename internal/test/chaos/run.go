@@ -116,6 +116,11 @@ func (r *run) prepare(ctx context.Context) error {
 	if err := r.cluster.net.load(); err != nil {
 		return err
 	}
+	if !r.cfg.Single {
+		if err := r.cluster.useDNS(); err != nil {
+			return err
+		}
+	}
 	if err := r.cluster.start(ctx); err != nil {
 		return err
 	}
@@ -129,7 +134,7 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	r.nemesis = newNemesis(r.cluster, r.watch, r.cfg.Seed, r.cfg.Clients, r.cfg.Only, r.say)
-	r.nemesis.busy = r.cfg.Busy
+	r.nemesis.busy, r.nemesis.grants = r.cfg.Busy, r.grants
 	if r.probe, err = r.load.newProbe(r.cluster.clientAddrs()); err != nil {
 		return err
 	}
@@ -195,15 +200,22 @@ func (r *run) whole(ctx context.Context) error {
 	return r.nemesis.reconcile(ctx)
 }
 
+func (r *run) grants(ctx context.Context) bool {
+	r.probe.probes++
+	t := r.probe.acquire(ctx, fmt.Sprint("probe", r.probe.probes), 0, 1)
+	if t != nil {
+		r.probe.give(ctx, t)
+	}
+	return t != nil
+}
+
 // served waits until the cluster, with nothing broken, serves again, and notes
 // when that takes too long. It starts servers that end by themselves meanwhile.
 func (r *run) served(ctx context.Context) error {
 	from := time.Now()
 	most := r.nemesis.within(recovery)
 	for time.Since(from) < 3*most {
-		r.probe.probes++
-		if t := r.probe.acquire(ctx, fmt.Sprint("probe", r.probe.probes), 0, 1); t != nil {
-			r.probe.give(ctx, t)
+		if r.grants(ctx) {
 			break
 		}
 		if err := r.nemesis.revive(ctx); err != nil {

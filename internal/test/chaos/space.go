@@ -54,7 +54,7 @@ func Enter(ctx context.Context, job Job, out io.Writer) error {
 
 // Missing returns what this machine lacks for a run, or nil.
 func Missing() error {
-	for _, tool := range []string{"nft", "ss"} {
+	for _, tool := range []string{"nft", "ss", "strace"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return fmt.Errorf("%s is not installed", tool)
 		}
@@ -87,6 +87,9 @@ func inside(text string) error {
 	}
 	if err := servertest.Settle(); err != nil {
 		return err
+	}
+	if err := syscall.Mount("proc", "/proc", "proc", 0, ""); err != nil { // strace finds threads there
+		return fmt.Errorf("mounting /proc: %w", err)
 	}
 	ctx, stop := notified()
 	defer stop()

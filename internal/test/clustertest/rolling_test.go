@@ -85,3 +85,22 @@ func TestUpgradeAndBack(t *testing.T) {
 	rolling(t, c, present, present, present)
 	rolling(t, c, previous, previous, previous)
 }
+
+// A node of either release gets its first snapshot from a leader of the other.
+func TestUpgradeAndBackByReplacement(t *testing.T) {
+	previous, present := os.Getenv(previousVariable), servertest.Program(t)
+	if previous == "" {
+		t.Skip("no previous release was built; run: make upgrade")
+	}
+	for _, programs := range [][2]string{{previous, present}, {present, previous}} {
+		c := servertest.NewCluster(t, 1)
+		first, second := c.Nodes[0], c.Add()
+		startAs(t, first, programs[0])
+		c.Settled()
+		c.Run("add", second.Name, "--peer="+second.PeerAddr(), "--client="+second.ClientAddr())
+		c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&first.Member, &second.Member)}
+		startAs(t, second, programs[1])
+		c.Until("it votes", func() bool { return strings.Join(second.Members(), " ") == "n1 n2" })
+		lock(t, dial(t, c), "key")
+	}
+}

@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// The old address of a peer may accept connections, because another pod has it now.
+func TestAddressBookLeavesAReusedAddress(t *testing.T) {
+	old := netip.MustParseAddrPort(servertest.FreeAddr())
+	moved := netip.AddrPortFrom(old.Addr().Next(), old.Port())
+	for _, addr := range []netip.AddrPort{old, moved} {
+		ln, err := net.Listen("tcp", addr.String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ln.Close()
+	}
+	var lookups atomic.Int32
+	b := &addressBook{ctx: t.Context(), dialer: &net.Dialer{}, names: map[string]*addresses{},
+		lookup: func(context.Context, string, string) ([]netip.Addr, error) {
+			if lookups.Add(1) > 1 {
+				return nil, errors.New("no answer")
+			}
+			return []netip.Addr{old.Addr()}, nil
+		}}
+	_, port, _ := net.SplitHostPort(old.String())
+	name := "peer:" + port
+	reaches := func(want netip.AddrPort) {
+		t.Helper()
+		conn, err := b.dial(t.Context(), "tcp", name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if conn.RemoteAddr().String() != want.String() || b.inDNS(name) != (want == old) {
+			t.Errorf("reached %v, want %v; in DNS: %v", conn.RemoteAddr(), want, b.inDNS(name))
+		}
+	}
+	reaches(old)
+	b.failed(name)
+	reaches(old) // there is no other
+	b.with(name, func(a *addresses) { a.source = moved.Addr() })
+	b.failed(name)
+	reaches(moved)
+	reaches(moved)
+}

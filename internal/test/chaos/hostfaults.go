@@ -1,0 +1,147 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// These faults are ordinary conditions of a host. The cluster must keep granting during each.
+
+// useDNS makes the nodes know each other by names, with a proxy set that does not exist.
+func (c *cluster) useDNS() (err error) {
+	if c.dns, err = servertest.StartDNS(c.dir); err != nil {
+		return err
+	}
+	var members []*servertest.Member
+	for _, n := range c.nodes {
+		members = append(members, &n.Member)
+		c.dns.Publish(&n.Member)
+	}
+	for i, n := range c.nodes {
+		n.settings = append(n.settings, "CLUSTER_LISTEN="+n.PeerAddr(), "CLUSTER_PEERS="+servertest.NamedPeers(members[:max(voters, i+1)]...),
+			"HTTP_PROXY=http://127.0.0.1:9", "HTTPS_PROXY=http://127.0.0.1:9")
+	}
+	return nil
+}
+
+// mustGrant reports a problem if no key can be had while a fault lasts.
+func (n *nemesis) mustGrant(ctx context.Context, during string) {
+	for end := time.Now().Add(n.within(recovery)); ctx.Err() == nil && !n.grants(ctx); n.sleep(ctx, 5*time.Millisecond) {
+		if time.Now().After(end) {
+			n.problem("no grant for %v with %s", n.within(recovery), during)
+			return
+		}
+	}
+}
+
+// restartWith restarts a node with more settings, for one process. The returned function stops that.
+func (n *nemesis) restartWith(ctx context.Context, one *node, settings ...string) (stop func() error, err error) {
+	stop = func() error {
+		if err := one.stop(n.within(stopping)); err != nil {
+			n.problem("%s was asked to end: %v", one.Name, err)
+		}
+		return nil
+	}
+	stop()
+	defer func(usual []string) { one.settings = usual }(one.settings)
+	one.settings = append(one.settings, settings...)
+	return stop, one.start(context.WithoutCancel(ctx))
+}
+
+// slowDisks delays each sync on all nodes but one.
+func slowDisks(ctx context.Context, n *nemesis) (string, func() error, error) {
+	fast, by := n.victim(), n.between(300*time.Millisecond, 900*time.Millisecond).Round(time.Millisecond)
+	var ends []func()
+	for _, m := range n.others(fast) {
+		if !m.running() {
+			continue
+		}
+		end, err := m.process.SlowDisk(by)
+		if err != nil {
+			return "", nil, err
+		}
+		ends = append(ends, end)
+	}
+	n.mustGrant(ctx, "slow disks")
+	return fmt.Sprintf("%v per sync, except on %s", by, fast.Name), func() error {
+		for _, end := range ends {
+			end()
+		}
+		return nil
+	}, nil
+}
+
+// slowDNS restarts a node while DNS answers late, or too late.
+func slowDNS(ctx context.Context, n *nemesis) (string, func() error, error) {
+	one, by := n.victim(), n.between(time.Second, 8*time.Second).Round(time.Millisecond)
+	n.cluster.dns.Delay(by)
+	_, err := n.restartWith(ctx, one)
+	n.mustGrant(ctx, "slow DNS")
+	return fmt.Sprintf("%v, and %s restarts", by, one.Name), func() error { n.cluster.dns.Delay(0); return nil }, err
+}
+
+// newAddress restarts a node at an address that DNS does not have, and then needs it for the quorum.
+func newAddress(ctx context.Context, n *nemesis) (string, func() error, error) {
+	one := n.victim()
+	stop, err := n.restartWith(ctx, one, "CLUSTER_LISTEN="+strings.Replace(one.PeerAddr(), "127.0.1.", "127.0.4.", 1))
+	if len(n.cluster.current()) >= voters {
+		n.but(one).kill()
+	}
+	n.mustGrant(ctx, "a new address")
+	return one.Name, stop, err
+}
+
+// otherSettings restarts a node without MAX_HOLD.
+func otherSettings(ctx context.Context, n *nemesis) (string, func() error, error) {
+	one := n.victim()
+	stop, err := n.restartWith(ctx, one, "MAX_HOLD=0s")
+	if len(n.cluster.current()) >= voters {
+		n.but(one).kill()
+	}
+	n.mustGrant(ctx, "different settings")
+	return one.Name, stop, err
+}
+
+func killAtStart(_ context.Context, n *nemesis) (string, func() error, error) {
+	one := n.victim()
+	one.kill()
+	file, _, err := one.lastLog()
+	if err == nil {
+		err = servertest.KillWhileReopening(servertest.Command(one.binary, one.settings...), file)
+	}
+	return one.Name, nil, err
+}
+
+// fullStderr restarts every node with a stderr that takes nothing.
+func fullStderr(ctx context.Context, n *nemesis) (string, func() error, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return "", nil, err
+	}
+	defer w.Close()
+	size, err := unix.FcntlInt(w.Fd(), unix.F_GETPIPE_SZ, 0)
+	if err == nil {
+		_, err = w.Write(make([]byte, size))
+	}
+	var stops []func() error
+	for _, m := range n.cluster.current() {
+		m.stderr = w
+		stop, failed := n.restartWith(ctx, m)
+		m.stderr, stops, err = nil, append(stops, stop), errors.Join(err, failed)
+	}
+	n.mustGrant(ctx, "a full stderr pipe")
+	return "every node", func() error {
+		for _, stop := range stops {
+			stop()
+		}
+		return r.Close()
+	}, err
+}
