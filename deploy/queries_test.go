@@ -29,7 +29,11 @@ func scrape(t *testing.T) scraped {
 	t.Helper()
 	own := servertest.NewAuthority(t).Issue("server")
 	single := start(t, servertest.Command(servertest.Program(t), "TLS_CERT_FILE="+own.CertFile, "TLS_KEY_FILE="+own.KeyFile))
-	leader := start(t, servertest.Command(servertest.Program(t), clusterOfOne(t.TempDir())...))
+	certs := t.TempDir()
+	peer := servertest.FreeAddr()
+	servertest.Run(t, 0, "certs", "--dir="+certs, "n1="+servertest.Host)
+	leader := start(t, servertest.Command(servertest.Program(t), append(clusterOfOne(t.TempDir()), "CLUSTER_PEERS=n1="+peer,
+		"CLUSTER_TLS_CERT_FILE="+certs+"/n1.crt", "CLUSTER_TLS_KEY_FILE="+certs+"/n1.key", "CLUSTER_TLS_CA_FILE="+certs+"/nodes-ca.crt")...))
 	s := scraped{}
 	_, text := single.Get("/metrics")
 	for line := range strings.Lines(text + leader.leads()) {
