@@ -17,17 +17,18 @@ const (
 
 // Command is a request in terms that do not depend on the protocol.
 type Command struct {
-	Keys       []byte // one key, or a key set (see JoinKeys); valid as long as the input
-	ID         uint64 // comes back in the Result
-	Token      uint64 // release, extend
-	WaitMillis uint32 // acquire: 0 never queues
-	Seconds    uint32 // acquire, extend: the lease
-	Limit      uint16 // acquire, extend: holders of the key at a time; 0: not stated (extend only)
-	FirstKey   uint8  // length of the first of Keys
-	Verb       Verb
-	Tag        uint8  // the codec's own; comes back in the Result
-	Keep       bool   // extend: the work is done, and the key stays locked
-	Fault      Status // VerbInvalid
+	Keys          []byte // one key, or a key set (see JoinKeys); valid as long as the input
+	ID            uint64 // comes back in the Result
+	Token         uint64 // release, extend
+	WaitMillis    uint32 // acquire: 0 never queues
+	Seconds       uint32 // acquire, extend: the lease
+	Limit         uint16 // acquire, extend: holders of the key at a time; 0: not stated (extend only)
+	FirstKey      uint8  // length of the first of Keys
+	Verb          Verb
+	Tag           uint8  // the codec's own; comes back in the Result
+	Keep          bool   // extend: the work is done, and the key stays locked
+	TellOtherKeys bool   // release: the protocol tells StatusOtherKeys from StatusNotHeld; neither reply has keys
+	Fault         Status // VerbInvalid
 }
 
 // Status is the outcome of a Command.
@@ -134,7 +135,7 @@ func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reaso
 
 var replyOps = [...]Op{
 	StatusBusy: OpBusy, StatusTimedOut: OpTimeout, StatusReleased: OpReleased, StatusExtended: OpExtended,
-	StatusNotHeld: OpNotHeld, StatusOtherKeys: OpNotHeld, StatusUnavailable: OpUnavailable,
+	StatusNotHeld: OpNotHeld, StatusUnavailable: OpUnavailable,
 	StatusUnsupported: OpUnsupported, StatusCancelled: OpCancelled,
 }
 

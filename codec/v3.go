@@ -61,7 +61,7 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	}
 	body := b[v3Head:n:n]
 	*c = Command{}
-	c.ID, c.Tag, c.Limit = binary.BigEndian.Uint64(body), uint8(op), 1
+	c.ID, c.Tag, c.Limit, c.TellOtherKeys = binary.BigEndian.Uint64(body), uint8(op), 1, true
 	if c.ID == 0 {
 		return 0, ReasonBadRequest
 	}

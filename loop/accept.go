@@ -2,7 +2,6 @@ package loop
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,8 +14,42 @@ import (
 	"github.com/panjf2000/gnet/v2/pkg/netpoll"
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/auth"
+	"ticketing.example/codec"
 )
+
+// listener is a port for clients of one protocol.
+type listener struct {
+	file     *os.File
+	addr     net.Addr
+	protocol codec.Protocol
+}
+
+// ErrV3Addr is wrapped by the error of New if it is Config.V3Addr that cannot be bound.
+var ErrV3Addr = errors.New("V3_ADDR")
+
+// openListeners binds the port of protocol 1, and then that of protocol 3 if there is one.
+func (srv *Server) openListeners() error {
+	file, addr, err := listen(srv.cfg.ListenAddr)
+	if err != nil {
+		return fmt.Errorf("LISTEN_ADDR %s: %w", srv.cfg.ListenAddr, err)
+	}
+	srv.listeners = []listener{{file, addr, codec.Protocol1}}
+	if srv.cfg.V3Addr == "" {
+		return nil
+	}
+	if file, addr, err = listen(srv.cfg.V3Addr); err != nil {
+		srv.closeListeners()
+		return fmt.Errorf("%w %s: %w", ErrV3Addr, srv.cfg.V3Addr, err)
+	}
+	srv.listeners = append(srv.listeners, listener{file, addr, codec.Protocol3})
+	return nil
+}
+
+func (srv *Server) closeListeners() {
+	for _, ln := range srv.listeners {
+		ln.file.Close()
+	}
+}
 
 // listen binds addr. Options that every client's socket needs are set on the
 // listening one: Linux hands them down, so they cost no call for each connection.
@@ -37,12 +70,12 @@ func listen(addr string) (*os.File, net.Addr, error) {
 	lc.SetMultipathTCP(false)
 	ln, err := lc.Listen(context.Background(), "tcp", addr)
 	if err != nil {
-		return nil, nil, fmt.Errorf("LISTEN_ADDR %s: %w", addr, err)
+		return nil, nil, err
 	}
 	defer ln.Close()
 	file, err := ln.(*net.TCPListener).File()
 	if err != nil {
-		return nil, nil, fmt.Errorf("LISTEN_ADDR %s: %w", addr, err)
+		return nil, nil, err
 	}
 	// The queue of connections that are not yet accepted shall be as long as the
 	// kernel allows. Go makes it 128 where a sandbox hides the file that says so.
@@ -53,7 +86,7 @@ func listen(addr string) (*os.File, net.Addr, error) {
 	}
 	if err != nil {
 		file.Close()
-		return nil, nil, fmt.Errorf("LISTEN_ADDR %s: %w", addr, err)
+		return nil, nil, err
 	}
 	return file, ln.Addr(), nil
 }
@@ -79,8 +112,8 @@ func setOptions(fd int) error {
 
 // accept takes connections until the listener is closed. No other error ends it: out
 // of descriptors or memory, it waits a little and tries again.
-func (srv *Server) accept() error {
-	raw, err := srv.listener.SyscallConn()
+func (srv *Server) accept(ln listener) error {
+	raw, err := ln.file.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -101,14 +134,24 @@ func (srv *Server) accept() error {
 			continue
 		}
 		pause = acceptRetryMin
-		if srv.live.Load() >= int64(srv.cfg.MaxConnections) {
+		if !srv.takeConnection() {
 			srv.refused.Add(1)
 			srv.logLimited(&full, slog.LevelWarn, "connection refused: MAX_CONNECTIONS reached", "limit", srv.cfg.MaxConnections, "client", addr.String())
 			_ = unix.Close(fd)
 			continue
 		}
-		srv.admit(fd, addr)
+		srv.admit(fd, addr, ln.protocol)
 	}
+}
+
+// takeConnection counts a connection, unless MAX_CONNECTIONS is reached.
+func (srv *Server) takeConnection() bool {
+	for live := srv.live.Load(); live < int64(srv.cfg.MaxConnections); live = srv.live.Load() {
+		if srv.live.CompareAndSwap(live, live+1) {
+			return true
+		}
+	}
+	return false
 }
 
 // acceptOne waits for a connection.
@@ -130,15 +173,14 @@ func acceptOne(raw syscall.RawConn) (fd int, addr netip.AddrPort, err error) {
 	return fd, addr, os.NewSyscallError("accept4", err)
 }
 
-// admit counts a connection and gives it to a loop, after its TLS handshake if there
+// admit gives a connection to a loop, after its TLS handshake if there
 // is one.
-func (srv *Server) admit(fd int, addr netip.AddrPort) {
+func (srv *Server) admit(fd int, addr netip.AddrPort, protocol codec.Protocol) {
 	srv.cfg.Processors.Enter()
 	defer srv.cfg.Processors.Leave()
-	srv.live.Add(1)
 	srv.accepted.Add(1)
 	srv.countChurn()
-	s := &session{fd: fd, addr: addr, accepted: srv.clock()}
+	s := &session{fd: fd, addr: addr, accepted: srv.clock(), wire: codec.Wire{Protocol: protocol, Extends: srv.cfg.MaxHold > 0}}
 	if cfg := srv.tls.Load(); cfg != nil {
 		srv.startHandshake(s, cfg)
 	} else {
@@ -167,9 +209,6 @@ func (srv *Server) giveToLoop(s *session) {
 // (§8.1).
 func (l *loop) open(s *session) {
 	err := l.poller.AddRead(&netpoll.PollAttachment{FD: s.fd}, false)
-	if err == nil && l.srv.secrets.Load() != nil {
-		s.nonce, err = auth.NewNonce(rand.Reader)
-	}
 	if err != nil {
 		l.srv.failed.Add(1)
 		l.srv.logLimited(&l.srv.dropped, slog.LevelError, "connection dropped: a loop cannot serve it", "client", s.addr.String(), "error", err)
@@ -183,17 +222,7 @@ func (l *loop) open(s *session) {
 	if s.tls != nil {
 		s.tls.pipe.spare = &l.spare
 	}
-	b := l.frameBuffer(s)
-	s.out.replies = 0 // the greeting is no reply
-	if l.srv.secrets.Load() != nil {
-		b.B = auth.AppendGreeting(b.B, s.nonce)
-		l.enter(s, authenticating)
-		l.setDeadline(s, s.accepted.Add(auth.Timeout))
-	} else {
-		b.B = append(b.B, auth.OpenGreeting...)
-		l.enter(s, fresh)
-		l.member.nameLeader(s)
-	}
+	l.greet(s)
 	if l.draining {
 		l.endSession(s, EndNotActive)
 	}

@@ -10,6 +10,7 @@ import (
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/procs"
 	"ticketing.example/internal/statedir"
+	"ticketing.example/shard"
 )
 
 // Config is the configuration of a Server. New checks it with Validate.
@@ -28,6 +29,18 @@ type Config struct {
 	Processors      *procs.Governor // has more processors while there is work outside the loops; may be nil
 	Replica         replica.Log     // the replicated log of a cluster; nil: a single node
 	State           *statedir.Dir   // of a single node, for its next start; nil: nothing is kept
+	V3Addr          string          // host:port of protocol 3; empty: it is not served
+	ClusterName     string          // for the fingerprint of protocol 3
+	LegacyClients   bool            // read a first acquire that is legal in both formats as a 0.3 client's (§1.11)
+	FirstToken      uint64          // of a single node, unless its state has issued it; 0: the nanoseconds since 1970
+	Observer        Observer        // may be nil
+}
+
+// Observer takes the notable holds and waits of a server.
+type Observer interface {
+	// Observe is called by a loop, never twice at a time for the same one, and must not block.
+	// at is n.At as a time of day.
+	Observe(loop int, at time.Time, n shard.Note)
 }
 
 // Defaults returns the settings of a server that is given none, with one loop and any free
@@ -64,6 +77,9 @@ func (c *Config) Validate() error {
 	}
 	if c.MaxHold < 0 || c.MaxHold > MaxHoldCap || c.MaxHold%time.Second != 0 {
 		return fmt.Errorf("MAX_HOLD is %v: allowed is 0s..%v in whole seconds", c.MaxHold, MaxHoldCap)
+	}
+	if c.FirstToken > MaxFirstToken {
+		return fmt.Errorf("FIRST_TOKEN is %d: must be 1..%d", c.FirstToken, uint64(MaxFirstToken))
 	}
 	if c.DrainTimeout < 0 || c.DrainTimeout > MaxDrainTimeout {
 		return fmt.Errorf("DRAIN_TIMEOUT is %v: allowed is 0s..%v", c.DrainTimeout, MaxDrainTimeout)

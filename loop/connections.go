@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -17,19 +18,21 @@ import (
 type Connection struct {
 	Number  uint32 // of this life of the server; never 0
 	Addr    netip.AddrPort
-	Name    string // in the client's certificate; empty without one
+	Name    string         // in the client's certificate; empty without one
+	Client  replica.Client // of its first hello; empty without one
 	Started time.Time
 	Ended   time.Time // zero while it lives
 }
 
 // connections names the connections that may hold a lock: those that live, and those that
 // ended while a lease of theirs could still last. So a shard keeps a number alone. Its
-// methods are for any goroutine; no request calls them.
+// methods are for any goroutine; of requests, only a connection's first hello calls one.
 type connections struct {
 	mu       sync.Mutex
 	last     uint32
 	byNumber map[uint32]Connection
-	ended    []uint32 // in this order
+	byClient map[string]uint32 // by client id: its last connection that byNumber has
+	ended    []uint32          // in this order
 }
 
 // maxEnded is how many ended connections are known. Of a holder beyond them, operators see
@@ -47,7 +50,7 @@ func (c *connections) add(s *session, started time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byNumber == nil {
-		c.byNumber = make(map[uint32]Connection)
+		c.byNumber, c.byClient = map[uint32]Connection{}, map[string]uint32{}
 	}
 	if c.last++; c.last == 0 {
 		c.last = 1
@@ -66,12 +69,40 @@ func (c *connections) end(s *session, now time.Time, longestHold time.Duration) 
 		c.byNumber[s.number] = one
 		c.ended = append(c.ended, s.number)
 	} else {
-		delete(c.byNumber, s.number)
+		c.forget(s.number)
 	}
 	for len(c.ended) > 0 && (len(c.ended) > maxEnded || now.Sub(c.byNumber[c.ended[0]].Ended) > longestHold) {
-		delete(c.byNumber, c.ended[0])
+		c.forget(c.ended[0])
 		c.ended = c.ended[1:]
 	}
+}
+
+func (c *connections) forget(number uint32) {
+	if id := c.byNumber[number].Client.ID(); c.byClient[id] == number {
+		delete(c.byClient, id)
+	}
+	delete(c.byNumber, number)
+}
+
+func (c *connections) identify(s *session) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	one := c.byNumber[s.number]
+	one.Client = s.client
+	c.byNumber[s.number], c.byClient[s.client.ID()] = one, s.number
+}
+
+// current returns the connection that stands for a holder now: its client may have reconnected.
+func (c *connections) current(granted uint32, client replica.Client) uint32 {
+	if client == "" {
+		return granted
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if one, known := c.byNumber[granted]; known && one.Ended.IsZero() {
+		return granted
+	}
+	return cmp.Or(c.byClient[client.ID()], granted)
 }
 
 // find returns the connection with a number, if it is still known.

@@ -485,7 +485,7 @@ func TestLeadAgainWhileSessionsEnd(t *testing.T) {
 		each(func(s *session) { s.asked++ }) // as if another loop still had to answer one request
 		e.srv.Depose(1, e.log.proposed(""))
 		lead(t, e.srv, 2, 2)
-		each(func(s *session) { home.answer(&message{task: release, session: s.id, outcome: shard.Undone}, nil) })
+		each(func(s *session) { home.answer(&message{session: s.id, outcome: shard.Undone}) })
 		lost.wantEnd()
 		moved.wantError("no_leader")
 		e.finish()
@@ -528,7 +528,7 @@ func TestLeadAgain(t *testing.T) {
 		led := make(chan error, 1)
 		var held []replica.Held
 		for i := range 100 {
-			held = append(held, replica.Held{Key: fmt.Sprint("key-", i), Token: uint64(i + 1), Lease: 250 * time.Second})
+			held = append(held, replica.Held{Key: fmt.Sprint("held-", i), Token: uint64(i + 1), Lease: 250 * time.Second})
 		}
 		go func() {
 			led <- e.srv.Lead(2, replica.State{Counter: 1000, Keys: func(yield func(replica.Held) bool) {

@@ -10,7 +10,8 @@
 //
 //	loop.go      an event wakes the loop: handleEvent
 //	input.go     the input of a client is read and parsed: handleInput, takeFrames
-//	requests.go  ask, serve, answer: the one path of every request
+//	requests.go  ask and answer: the one path of every request, in any protocol
+//	serve.go     between them, the loop of the key has its shard decide
 //	mailbox.go   takes the request to another loop, and its answer back
 //	settle.go    the end of the turn for each session that it changed
 //	output.go    the reply is appended to the output of the session, and written
@@ -20,12 +21,12 @@
 // the waiters and the unsent grants of a session that ends.
 //
 // session.go has the states of a session, and ends.go the table of all ways in which
-// one ends. accept.go and tlshandshake.go make sessions of connections, tls.go stands
+// one ends. accept.go, tlshandshake.go and greeting.go make sessions of connections, tls.go stands
 // between the socket and the frames. lane.go bounds releases, limits.go has all
 // constants with their reasons, socket.go the system calls.
 //
 // Cluster mode is the type member (member.go, leadership.go). On a single node it is
-// nil and does nothing. In the same way the type keeper (keeper.go) is nil on a server
+// nil and does nothing. In the same way the type keeper (keeper.go, storing.go, restart.go) is nil on a server
 // without STATE_DIR.
 //
 // The package never decides who holds a key (package shard), never reads the bytes of

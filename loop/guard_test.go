@@ -45,6 +45,7 @@ func TestPanicAtTheEndOfATurn(t *testing.T) {
 	eventually(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
 	ask(l, func() bool {
 		l.slots[0].session.out.frames = &bytebufferpool.ByteBuffer{}
+		l.slots[0].session.out.ledger = &bytebufferpool.ByteBuffer{}
 		l.slots[0].session.out.sent = 100
 		return true
 	})

@@ -62,7 +62,8 @@ type peer struct {
 	r   *bufio.Reader
 	fin bool // half-closes with a FIN behind close_notify
 
-	since time.Time // of the connection
+	extended bool      // has sent a hello
+	since    time.Time // of the connection
 }
 
 const patience = time.Minute
@@ -144,7 +145,11 @@ func (p *peer) read() (codec.Reply, error) {
 			return r, err
 		}
 		b, _ = p.r.Peek(p.r.Buffered())
-		n, err := codec.ParseReply(b, &r)
+		parse := codec.ParseReply
+		if p.extended {
+			parse = codec.ParseExtendedReply
+		}
+		n, err := parse(b, &r)
 		if err != nil {
 			return r, err
 		}

@@ -1,11 +1,8 @@
 package loop
 
 import (
-	"strings"
-
 	"golang.org/x/sys/unix"
 
-	"ticketing.example/auth"
 	"ticketing.example/codec"
 )
 
@@ -17,7 +14,7 @@ type input struct {
 }
 
 func newInput(encrypted bool) input {
-	rest := max(codec.MaxFrame+1, auth.MaxLine) // what is kept is shorter than either
+	rest := maxFrame
 	if encrypted {
 		rest = recordHeader + recordSealed
 	}
@@ -39,6 +36,7 @@ func (l *loop) handleInput(s *session) {
 		}
 	default:
 		l.now = l.srv.clock() // as in receive: a request may have been sent after this turn began
+		l.receive()           // the client may have seen the end of a key set whose mail is still here
 		begin := l.in.read - s.rest.Buffered()
 		_, _ = s.rest.Read(l.in.buf[begin:l.in.read])
 		l.takeInput(s, l.in.buf[begin:l.in.read+n])
@@ -85,17 +83,19 @@ func (l *loop) takeInput(s *session, b []byte) {
 // when a request has to wait, or when the session ends.
 func (l *loop) takeFrames(s *session, b []byte) int {
 	used := 0
-	switch s.state {
-	case authenticating:
+	switch {
+	case s.state == authenticating && s.wire.Protocol == codec.Protocol3:
+		used = l.takeProof(s, b)
+	case s.state == authenticating:
 		used = l.takeDigest(s, b)
-	case fresh:
+	case s.state == fresh:
 		used = l.skipDigest(s, b)
 	}
 	for s.state == open && used < len(b) {
 		some, reason := l.parse(s, b[used:])
 		for i := range some {
 			r := &some[i]
-			if r.Op != codec.OpKeepAlive && !l.ask(s, r) {
+			if r.Verb != codec.VerbNone && !l.ask(s, r) {
 				l.touch(s)
 				return used
 			}
@@ -106,7 +106,7 @@ func (l *loop) takeFrames(s *session, b []byte) int {
 		}
 		if reason != codec.ReasonNone {
 			end := endFor(reason)
-			if end == EndBadOp && codec.Op(b[used]) == codec.OpExtend {
+			if end == EndBadOp && !s.wire.Extends && codec.Op(b[used]) == codec.OpExtend {
 				end = EndNoExtensions
 			}
 			l.hintTLS(s, b[used:])
@@ -119,40 +119,6 @@ func (l *loop) takeFrames(s *session, b []byte) int {
 	return used
 }
 
-// takeDigest judges the client's line (§8.2) and returns its length.
-func (l *loop) takeDigest(s *session, b []byte) int {
-	h := auth.Handshake{Nonce: s.nonce}
-	switch n, verdict := h.Step(b, l.srv.secrets.Load()); {
-	case verdict == auth.Accepted:
-		s.dialect = codec.Undecided
-		l.enter(s, open)
-		l.member.nameLeader(s)
-		return n
-	case verdict == auth.Denied || speaksTLS(s, b): // a line of TLS may never end
-		l.endSession(s, EndAuthFailed)
-	case verdict == auth.TooLong:
-		l.endSession(s, EndLineTooLong)
-	default:
-		return 0
-	}
-	l.hintTLS(s, b)
-	return 0
-}
-
-// skipDigest returns the length of the digest of the empty secret, if b begins with
-// it (§8.6). While b may become that digest, nothing is taken.
-func (l *loop) skipDigest(s *session, b []byte) int {
-	if len(b) < len(auth.OpenResponse) && strings.HasPrefix(auth.OpenResponse, string(b)) {
-		return 0
-	}
-	l.enter(s, open)
-	if auth.HasOpenResponse(b) {
-		s.dialect = codec.Undecided
-		return len(auth.OpenResponse)
-	}
-	return 0
-}
-
 // parsedTogether is how many frames are parsed before the first is served. With very
 // many keys the entries that they need are far away in memory: asked for together,
 // all come in the time of one.
@@ -163,24 +129,22 @@ const parsedTogether = 12
 func (l *loop) parse(s *session, b []byte) ([]request, codec.Reason) {
 	l.parsing = true
 	some, off, reason := l.parsed[:0], 0, codec.ReasonNone
+	l.keySets = l.keySets[:0]
 	for off < len(b) && len(some) < parsedTogether {
-		if codec.Op(b[off]) == codec.OpExtend && l.srv.cfg.MaxHold == 0 {
-			reason = codec.ReasonBadOp
+		r, dialect := &l.parsed[len(some)], s.wire.Dialect
+		if r.size, reason = s.wire.Parse(b[off:], &r.Command, &l.keySets); r.size == 0 {
 			break
 		}
-		r := &l.parsed[len(some)]
-		if r.size, reason = s.dialect.ParseRequest(b[off:], &r.Request); r.size == 0 {
-			break
+		if dialect == codec.PreferStandard && r.Verb == codec.VerbAcquire {
+			l.hintLegacy(s, &r.Command)
 		}
-		if r.Key != nil {
-			r.dst, r.hash = l.srv.shardOf(r.Key)
-		}
+		r.dst, r.hash = l.srv.shardOf(r.key())
 		some = l.parsed[:len(some)+1]
 		off += r.size
 	}
 	if len(some) > 1 {
 		for i := range some {
-			if r := &some[i]; r.dst == l.idx && r.Key != nil {
+			if r := &some[i]; r.dst == l.idx {
 				l.fetched ^= l.shard.Fetch(r.hash)
 			}
 		}

@@ -2,32 +2,48 @@ package loop
 
 import (
 	"context"
-	"errors"
-	"iter"
-	"math"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"ticketing.example/codec"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
 
 // keeper keeps a single node's state directory right for a crash at any moment: no
-// token and no lease is granted that the next start would not know of. Both are on the
-// disk ahead of time, so that requests do not wait for it. One kind may, for an instant:
-// an acquire whose lease is longer than any before.
+// token and no lease is granted that the next start would not know of. Tokens and the
+// longest short lease are on the disk ahead of time, so that requests do not wait for it. Only
+// an acquire with a longer lease than any of the last minutes does, and a request about a hold
+// that is stored with its key (storing.go).
 //
 // Without STATE_DIR the keeper is nil, and its methods do nothing.
 type keeper struct {
 	srv *Server
 	dir *statedir.Dir
 
-	longest atomic.Uint32 // lease in seconds; the disk knows of it
+	longest atomic.Uint32 // lease in seconds that acquires may ask for; while granting, the disk knows of it
 	wanted  atomic.Uint32 // the longest lease that was asked for; at least longest
 	failing atomic.Bool   // the disk does not take the state, or is slow
 	work    chan struct{} // has an item when there is something to write
+
+	// granting is false for most of the pause after a crash. No token is reserved then, so the disk
+	// need not cover the leases of waiters, and another crash only has the rest of the pause.
+	granting atomic.Bool
+
+	inbox struct {
+		sync.Mutex // never held for I/O
+		changes    []shard.Change
+		counts     [MaxLoops]uint64 // by loop: changes in all
+	}
+
+	writing   sync.Mutex // for a write, and the fields below
+	holds     map[holdID]shard.Change
+	mustGrant bool               // the pause is nearly over, or an operator cuts it short
+	took      time.Duration      // the last write
+	recent    [leaseLooks]uint32 // the longest lease at each of the last looks, the newest first
+	former    uint32             // wanted before the last look: acquires that it admitted may still be in flight
 }
 
 const (
@@ -35,79 +51,23 @@ const (
 	// they last for more than an hour.
 	tokenBlock = 1 << 32
 
-	// tokenLook is how often the keeper looks whether half of the block is used.
+	// tokenLook is how often the keeper looks whether half of the block is used, and
+	// whether the pause can be shorter.
 	tokenLook = time.Minute
 
-	// diskPatience is how long an acquire waits for the disk, and how long the keeper
-	// waits after a failure before it writes again.
-	diskPatience = time.Second
+	// leaseLooks is how many of those looks outlast every short lease.
+	leaseLooks = 5
+
+	// diskPatience is how long a request waits for one write. Clients allow a request 5 s.
+	diskPatience = 4 * time.Second
+
+	// rewriteEvery is the time between writes after a failure, and while the pause counts down.
+	rewriteEvery = time.Second
 )
 
-// restore takes over what the server before this one has left: its locks, each with
-// its whole lease from firstInstant, its tokens, and after a crash the pause. The loops
-// do not run yet.
-func (srv *Server) restore(dir *statedir.Dir) error {
-	// No earlier life is known. Its tokens must not release locks of this one, so this
-	// one begins at the nanoseconds since 1970. No server grants a billion keys a second.
-	tokens := uint64(min(max(0, time.Now().UnixNano()), math.MaxInt64/2))
-	if dir != nil {
-		srv.keeper = &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1)}
-		locks, longest := 0, uint32(0)
-		plan, found, err := dir.Read(func(l statedir.Lock) {
-			dst, hash := srv.shardOf(l.Key)
-			srv.loops[dst].shard.Load(firstInstant, l.Key, hash, l.Token, lease.Seconds(l.Lease), 0)
-			locks, longest = locks+1, max(longest, l.Lease)
-		})
-		if err != nil {
-			return err
-		}
-		if found {
-			tokens = max(tokens, plan.Tokens+1) // one that is not the token of any client (Shard.Pause)
-			if srv.cfg.MaxHold > 0 {
-				// The first extensions need not wait for the disk. Of a lease that is extended, a third can have passed.
-				longest = max(longest, min(longest*3/2+1, codec.MaxLease), min(uint32(plan.Pause/time.Second), codec.MaxLease))
-			}
-		}
-		if locks > 0 {
-			srv.log.Info("the locks of the last server are restored", "locks", locks)
-		}
-		srv.keeper.longest.Store(longest)
-		srv.keeper.wanted.Store(longest)
-		if plan.Pause > 0 {
-			until := firstInstant.Add(plan.Pause)
-			srv.pausedUntil.Store(int64(until))
-			for _, l := range srv.loops {
-				l.shard.Pause(until, tokens)
-			}
-		}
-	}
-	srv.budgets.Tokens.Reset(tokens)
-	return nil
-}
-
-// pauseLeft is how long no key is granted from now on.
-func (srv *Server) pauseLeft() time.Duration {
-	return max(0, lease.Instant(srv.pausedUntil.Load()).Sub(srv.clock()))
-}
-
-// PausedUntil returns when the pause after a crash ends; zero: there is none.
-func (srv *Server) PausedUntil() time.Time {
-	if srv.pauseLeft() == 0 {
-		return time.Time{}
-	}
-	return srv.start.Add(time.Duration(srv.pausedUntil.Load()))
-}
-
-// Resume ends the pause after a crash, although clients may still hold locks of the
-// time before. It reports whether there was a pause.
-func (srv *Server) Resume() (bool, error) {
-	if srv.pauseLeft() == 0 {
-		return false, nil
-	}
-	srv.pausedUntil.Store(0)
-	err := srv.onEveryLoop(func(l *loop) { l.shard.Resume(l.now) })
-	srv.keeper.wake()
-	return true, err
+func newKeeper(srv *Server, dir *statedir.Dir) *keeper {
+	srv.budgets.Tokens.Reserve(0)
+	return &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1), holds: map[holdID]shard.Change{}}
 }
 
 // begin replaces the state of the last server, before the first key is granted.
@@ -129,55 +89,141 @@ func (k *keeper) run(ctx context.Context) {
 	}
 	look := time.NewTicker(tokenLook)
 	defer look.Stop()
-	var pauseEnds <-chan time.Time
-	if left := k.srv.pauseLeft(); left > 0 {
-		pauseEnds = time.After(left)
-	}
-	for {
+	for paused := k.srv.pausedUntil.Load() != 0; ; {
+		var countdown <-chan time.Time
+		if paused {
+			countdown = time.After((k.srv.pauseLeft()-1)%rewriteEvery + 1) // the disk has whole seconds
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-k.work:
-		case <-pauseEnds: // the disk can forget the pause
+		case <-countdown:
 		case <-look.C:
-			if k.srv.budgets.Tokens.Left() > tokenBlock/2 {
+			if !k.forgetLeases(ctx) && k.srv.budgets.Tokens.Left() > tokenBlock/2 {
 				continue
 			}
 		}
+		paused = k.srv.pauseLeft() > 0
 		if err := k.write(); err != nil {
 			k.srv.log.Error("the state cannot be written: longer leases than before are refused, and in the end all", "error", err)
 			select {
 			case <-ctx.Done():
-			case <-time.After(diskPatience):
+			case <-time.After(rewriteEvery):
 				k.wake() // until it works, longer leases are refused
 			}
 		}
 	}
 }
 
+// forgetLeases lowers the longest lease to that of the last minutes. It reports whether the
+// state is out of date: by that, or because the leases of stored holds have run on.
+func (k *keeper) forgetLeases(ctx context.Context) bool {
+	wanted := k.wanted.Load()
+	var newest uint32
+	for _, l := range k.srv.loops {
+		if k.srv.runOn(ctx, l, func() { newest = max(newest, uint32(l.shard.TakeLongestLease())) }) != nil {
+			return false
+		}
+	}
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	copy(k.recent[1:], k.recent[:])
+	k.recent[0] = newest
+	needed, former := slices.Max(k.recent[:]), k.former
+	if !k.wanted.CompareAndSwap(wanted, needed) { // a client has just asked for more
+		return len(k.holds) > 0
+	}
+	k.former = wanted
+	k.longest.Store(min(needed, k.longest.Load()))
+	return former > wanted || len(k.holds) > 0
+}
+
+// allowGrants prepares the disk for grants before the pause is over.
+func (k *keeper) allowGrants() error {
+	if k == nil || k.granting.Load() {
+		return nil
+	}
+	k.writing.Lock()
+	k.mustGrant = true
+	k.writing.Unlock()
+	return k.write()
+}
+
 // write saves what the next start has to know if this server crashes from now on. Then the
 // loops may grant the tokens and leases in it.
 func (k *keeper) write() error {
-	longest := k.wanted.Load()
-	tokens := k.srv.budgets.Tokens.Last() + tokenBlock
-	plan := statedir.Plan{Tokens: tokens, Pause: max(time.Duration(longest)*time.Second, k.srv.pauseLeft())}
-	written := make(chan error, 1)
-	go func() { written <- k.dir.Write(plan, nil) }()
-	var err error
-	select {
-	case err = <-written:
-	case <-time.After(diskPatience):
-		k.failing.Store(true)
-		k.resumeSessions()
-		err = <-written
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	if k.srv.isStopped() {
+		return ErrStopped // the saved locks must stay
 	}
-	if err == nil {
-		k.srv.budgets.Tokens.Reserve(tokens)
+	counts, longest, begun := k.takeChanges(), k.wanted.Load(), time.Now()
+	plan := statedir.Plan{Tokens: k.srv.budgets.Tokens.Last() + tokenBlock, Pause: k.srv.pauseLeft()}
+	if k.mustGrant = k.mustGrant || plan.Pause <= 2*(rewriteEvery+k.took); k.mustGrant {
+		plan.Pause = max(plan.Pause, lease.Seconds(max(longest, k.former)))
+	}
+	written := make(chan error, 1)
+	go func() { written <- k.dir.Write(plan, k.storedLocks) }()
+	var err error
+	for waiting := true; waiting; {
+		select {
+		case err = <-written:
+			waiting = false
+		case <-time.After(diskPatience):
+			k.report(&counts, true)
+		}
+	}
+	if k.took = time.Since(begun); err == nil {
+		if k.mustGrant {
+			k.srv.budgets.Tokens.Reserve(plan.Tokens)
+			k.granting.Store(true)
+		}
 		k.longest.Store(longest)
 	}
-	k.failing.Store(err != nil)
-	k.resumeSessions()
+	k.report(&counts, err != nil)
 	return err
+}
+
+// submit takes the changes of a loop's stored holds.
+func (k *keeper) submit(loop int, changes []shard.Change) {
+	k.inbox.Lock()
+	defer k.inbox.Unlock()
+	k.inbox.changes = append(k.inbox.changes, changes...)
+	k.inbox.counts[loop] += uint64(len(changes))
+	k.wake()
+}
+
+// takeChanges brings holds up to date, and returns how many changes of each loop are in it.
+func (k *keeper) takeChanges() [MaxLoops]uint64 {
+	k.inbox.Lock()
+	changes, counts := k.inbox.changes, k.inbox.counts
+	k.inbox.changes = nil
+	k.inbox.Unlock()
+	for _, c := range changes {
+		if id := (holdID{c.Token, string(c.Keys)}); c.Deadline == 0 {
+			delete(k.holds, id)
+		} else {
+			k.holds[id] = c
+		}
+	}
+	return counts
+}
+
+// holdID names a stored hold. The token is not enough: after a crash a client can claim any key with it.
+type holdID struct {
+	token uint64
+	keys  string
+}
+
+func (k *keeper) storedLocks(yield func(statedir.Lock) bool) {
+	now := k.srv.clock()
+	for _, c := range k.holds {
+		left := (c.Deadline.Sub(now) + time.Second - 1) / time.Second
+		if left > 0 && !yield(statedir.Lock{Key: c.Keys, Token: c.Token, Lease: uint32(left), Terms: c.Terms}) {
+			return
+		}
+	}
 }
 
 // covers reports whether the disk knows of leases of that length.
@@ -204,92 +250,10 @@ func (k *keeper) wake() {
 	}
 }
 
-// resumeSessions goes on with the sessions that wait for the disk.
-func (k *keeper) resumeSessions() {
+// report tells the loops how a write went.
+func (k *keeper) report(counts *[MaxLoops]uint64, failed bool) {
+	k.failing.Store(failed)
 	for _, l := range k.srv.loops {
-		l.do(func() {
-			for i := range l.slots {
-				if s := l.slots[i].session; s != nil && s.pause == untilWritten && s.state == open {
-					l.resume(s)
-					l.touch(s)
-				}
-			}
-		})
-	}
-}
-
-// end writes all locks for the next start. The loops have stopped.
-func (k *keeper) end() error {
-	if k == nil {
-		return nil
-	}
-	srv, begun := k.srv, time.Now()
-	for _, l := range srv.loops {
-		select {
-		case <-l.stopped:
-		default:
-			return errors.New("the locks are not saved, because a loop still runs: the next start pauses as after a crash")
-		}
-	}
-	if srv.panics.Load() > 0 {
-		return errors.New("the locks are not saved, because a panic may have damaged them: the next start pauses as after a crash")
-	}
-	srv.releaseUnsent()
-	locks := 0
-	err := k.dir.Write(statedir.Plan{Tokens: srv.budgets.Tokens.Last(), Pause: srv.pauseLeft()}, srv.locks(&locks))
-	if err == nil {
-		srv.log.Info("the locks are saved for the next start", "locks", locks, "took", time.Since(begun))
-	}
-	return err
-}
-
-// releaseUnsent releases the grants of clients that the end of the drain has cut off before they
-// got them (§3.10), and does the releases that are still on their way. The loops have stopped.
-func (srv *Server) releaseUnsent() {
-	free := func(key []byte, token uint64) {
-		dst, hash := srv.shardOf(key)
-		srv.loops[dst].shard.Release(srv.clock(), key, hash, token)
-	}
-	for _, l := range srv.loops {
-		for _, s := range l.sockets {
-			if s == nil || s.out.frames == nil {
-				continue
-			}
-			for key, token := range grantsIn(s.out.frames.B) {
-				free(key, token)
-			}
-		}
-		for b := l.mail.takeAll(); b != nil; b = b.next {
-			for i := range b.msgs {
-				switch m := &b.msgs[i]; {
-				case m.outcome == shard.Granted:
-					free(b.keyOf(m), m.token)
-				case m.outcome == 0 && (m.task == release || m.task == grantUnsent):
-					free(b.keyOf(m), m.id)
-				}
-			}
-		}
-	}
-	for _, l := range srv.loops { // a release may have given the key to a client that waited
-		for i := 0; i < len(l.shard.Events()); i++ {
-			if e := &l.shard.Events()[i]; e.Kind == shard.Granted {
-				free(l.shard.EventKey(e), e.Token)
-			}
-		}
-	}
-}
-
-// locks yields every held lock, and counts them.
-func (srv *Server) locks(n *int) iter.Seq[statedir.Lock] {
-	return func(yield func(statedir.Lock) bool) {
-		now, more := srv.clock(), true
-		for _, l := range srv.loops {
-			l.shard.Locks(now, func(key []byte, token uint64, leaseSeconds uint32) {
-				if more {
-					*n++
-					more = yield(statedir.Lock{Key: key, Token: token, Lease: leaseSeconds})
-				}
-			})
-		}
+		l.do(func() { l.handleWritten(counts[l.idx], failed) })
 	}
 }

@@ -143,7 +143,10 @@ func TestCrash(t *testing.T) {
 			p.acquire(2, 0, 5, "a")
 			p.want(codec.OpTimeout)
 			left = crashed(t, left)
-			letPass(srv, 60*time.Second)
+			letPass(srv, srv.pauseLeft()-2*rewriteEvery)
+			srv.keeper.wake()
+			eventually(t, "tokens are reserved", srv.keeper.granting.Load)
+			letPass(srv, 2*rewriteEvery)
 			if r := p.next(); r.Op != codec.OpGranted || r.Owner != 1 || r.Token <= old+tokenBlock/2 {
 				t.Errorf("after the pause: %c for owner %d, token %d after %d", r.Op, r.Owner, r.Token, old)
 			}
@@ -225,8 +228,9 @@ func TestLeaseAskedForDuringAWrite(t *testing.T) {
 }
 
 // A disk that hangs delays only leases that are longer than all before, and for at most
-// a second. When it works again, all is as before.
+// diskPatience. When it works again, all is as before.
 func TestDiskHangs(t *testing.T) {
+	t.Parallel()
 	for range 3 { // the machine may stand still, too
 		if !diskHangs(t) {
 			return
@@ -485,10 +489,10 @@ func TestReleasesBetweenLoopsAreDone(t *testing.T) {
 	srv.seed = maphash.MakeSeed()
 	key := []byte(keysOf(there, 1)[0])
 	_, hash := srv.shardOf(key)
-	for what, left := range map[string]func(token uint64) (*loop, message){
-		"a release":          func(token uint64) (*loop, message) { return there, message{task: release, id: token} },
-		"an unsent grant":    func(token uint64) (*loop, message) { return there, message{task: grantUnsent, id: token} },
-		"a grant on its way": func(token uint64) (*loop, message) { return here, message{outcome: shard.Granted, token: token} },
+	for what, left := range map[string]func() (*loop, message){
+		"a release":          func() (*loop, message) { return there, message{Command: codec.Command{Verb: codec.VerbRelease}} },
+		"an unsent grant":    func() (*loop, message) { return there, message{task: grantUnsent} },
+		"a grant on its way": func() (*loop, message) { return here, message{outcome: shard.Granted} },
 	} {
 		a := shard.Attempt{Key: key, Hash: hash, WaitSeconds: 250, LeaseSeconds: 250}
 		_, token := there.shard.Acquire(srv.clock(), &a)
@@ -496,8 +500,9 @@ func TestReleasesBetweenLoopsAreDone(t *testing.T) {
 			there.shard.Acquire(srv.clock(), &a)
 		}
 		b := newBatch()
-		to, m := left(token)
-		b.add(&m, key)
+		to, m := left()
+		m.Keys, m.Token = key, token
+		b.add(&m)
 		to.mail.push(b)
 		srv.releaseUnsent()
 		if there.shard.Keys() != 0 {

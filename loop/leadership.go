@@ -2,11 +2,13 @@ package loop
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/codec"
 	"ticketing.example/shard"
 )
 
@@ -24,6 +26,9 @@ const (
 	// E no_leader. When the lead is handed over, the new leader is known within
 	// milliseconds.
 	movedPatience = 150 * time.Millisecond
+
+	// loadPiece is how many holds a new leader's loop loads in one turn: below a millisecond.
+	loadPiece = 2048
 )
 
 // leadership is shared by the loops of a node.
@@ -51,12 +56,6 @@ func doubtOf(o shard.Outcome) doubt {
 	return undone
 }
 
-// heldKey is a key that a loop takes over, and its hash.
-type heldKey struct {
-	replica.Held
-	hash uint64
-}
-
 // Lead makes this node serve: each loop takes over the keys of its shard, with
 // leases from now, and then all of them take requests. It returns when they do.
 // Turns of the epoch may be submitted before it returns. It waits until the loops
@@ -72,26 +71,41 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 			return ErrStopped
 		}
 	}
-	parts := make([][]heldKey, len(srv.loops))
+	parts := make([][]shard.Restored, len(srv.loops))
 	for h := range state.Keys {
-		dst, hash := srv.shardOf([]byte(h.Key))
-		parts[dst] = append(parts[dst], heldKey{h, hash})
+		r := shard.Restored{Keys: []byte(h.Key), Token: h.Token, Lease: h.Lease, Elapsed: h.Elapsed, Terms: h.Terms}
+		dst := srv.address(&message{}, r.Keys)
+		parts[dst] = append(parts[dst], r)
 	}
 	srv.budgets.Tokens.Reset(state.Counter)
 	defer srv.lead.epoch.Store(epoch)
-	// Every shard decides before any loop asks one.
-	if err := srv.onEveryLoop(func(l *loop) { l.member.load(epoch, parts[l.idx]) }); err != nil {
+	// Every shard decides before another sends it mail, and has all its keys before any loop asks it.
+	err := srv.onEveryLoop(func(l *loop) { l.member.begin(epoch) })
+	for from := 0; err == nil && slices.ContainsFunc(parts, func(p []shard.Restored) bool { return len(p) > from }); from += loadPiece {
+		err = srv.onEveryLoop(func(l *loop) {
+			holds := parts[l.idx]
+			l.member.load(holds[min(from, len(holds)):min(from+loadPiece, len(holds))])
+		})
+	}
+	if err != nil {
 		return err
 	}
 	return srv.onEveryLoop(func(l *loop) { l.member.epoch = epoch })
 }
 
-// load takes keys over into our shard, which is empty.
-func (m *member) load(epoch uint64, keys []heldKey) {
+// load takes holds over into our shard. Their leases go on from the beginning of this leadership.
+func (m *member) load(holds []shard.Restored) {
 	l := m.loop
-	for _, k := range keys {
-		l.shard.Load(l.now, []byte(k.Key), k.hash, k.Token, k.Lease, k.Elapsed)
+	for i := range holds {
+		l.shard.Restore(m.decidesSince, &holds[i])
+		l.shard.Deliver(l.now)
 	}
+	m.submit()
+}
+
+// begin makes our shard, which is empty, decide.
+func (m *member) begin(epoch uint64) {
+	l := m.loop
 	m.deciding, m.decidesSince, m.leader = epoch, l.now, ""
 	for i := range l.slots { // sessions of the lead before: this node cannot name itself as the leader
 		if s := l.slots[i].session; s != nil && s.state == ending {
@@ -169,7 +183,10 @@ func (srv *Server) onEveryLoop(f func(*loop)) error {
 func (m *member) giveUp(d replica.Deposed) {
 	m.postConfirmed()
 	l := m.loop
-	m.epoch, m.deciding, m.leader, m.givingUp = 0, 0, d.Leader, true
+	l.answerWaiters()
+	l.shard.DismissAll()
+	l.answerWaiters()
+	m.epoch, m.deciding, m.leader, m.leaderSlot, m.givingUp = 0, 0, d.Leader, l.srv.leaderSlot(), true
 	var proposed uint64
 	if l.idx < len(d.Proposed) {
 		proposed = d.Proposed[l.idx]
@@ -184,7 +201,7 @@ func (m *member) giveUp(d replica.Deposed) {
 	for _, to := range l.srv.loops {
 		b := newBatch()
 		b.to = to
-		b.add(&message{task: shardGivenUp}, nil)
+		b.add(&message{task: shardGivenUp})
 		m.post(b)
 	}
 }
@@ -194,11 +211,12 @@ func (m *member) giveUp(d replica.Deposed) {
 func (m *member) postUnconfirmed(answers *batch, maybe bool) {
 	for b := answers; b != nil; b = b.next {
 		for i := range b.msgs {
-			answer := &b.msgs[i]
-			o := answer.outcome
-			answer.outcome = shard.Undone
-			if maybe && (o == shard.Granted || o == shard.Released || o == shard.Extended) {
+			switch answer := &b.msgs[i]; {
+			case answer.outcome == shard.Parked: // the end of the wait follows
+			case maybe && slices.Contains([]shard.Outcome{shard.Granted, shard.Released, shard.Extended, shard.Cancelled}, answer.outcome):
 				answer.outcome = shard.MaybeDone
+			default:
+				answer.outcome = shard.Undone
 			}
 		}
 	}
@@ -207,7 +225,7 @@ func (m *member) postUnconfirmed(answers *batch, maybe bool) {
 
 // handleGivenUp is the second half: another loop, or this one, has given up its
 // shard. When all have, it is known of each session whether a request of it may have
-// been executed, and all sessions end.
+// been executed, and those end whose protocol has no errors per request.
 func (m *member) handleGivenUp() {
 	l := m.loop
 	if m.givenUp++; m.givenUp < len(l.srv.loops) {
@@ -216,7 +234,11 @@ func (m *member) handleGivenUp() {
 	m.givenUp, m.givingUp = 0, false
 	m.lostUntil = l.now.Add(m.waits.lost)
 	for i := range l.slots {
-		if s := l.slots[i].session; s != nil && (s.isOpen() || s.state == halfClosed) {
+		switch s := l.slots[i].session; {
+		case s == nil:
+		case s.wire.FailsPerRequest():
+			m.nameLeader(s)
+		case s.isOpen() || s.state == halfClosed:
 			l.endSession(s, EndMoved)
 		}
 	}
@@ -228,8 +250,8 @@ func (m *member) handleGivenUp() {
 
 // follow stores the address of the leader, and names the leader to every client.
 func (m *member) follow(leader string) {
-	if leader != m.leader {
-		m.leader = leader
+	if slot := m.loop.srv.leaderSlot(); leader != m.leader || slot != m.leaderSlot {
+		m.leader, m.leaderSlot = leader, slot
 		for i := range m.loop.slots {
 			if s := m.loop.slots[i].session; s != nil {
 				m.nameLeader(s)
@@ -237,6 +259,13 @@ func (m *member) follow(leader string) {
 		}
 	}
 	m.touchEnding()
+}
+
+func (srv *Server) leaderSlot() uint8 {
+	if slots, ok := srv.cfg.Replica.(replica.Slots); ok {
+		return slots.LeaderSlot()
+	}
+	return codec.NoSlot
 }
 
 // touchEnding has the sessions looked at that may wait for news of the lead.

@@ -2,6 +2,9 @@ package loop
 
 import (
 	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/codec"
 )
 
 // The constants of the protocol (§1, §6, §7, §8) and of this package, each with
@@ -9,6 +12,9 @@ import (
 const (
 	// readBuffer is how many bytes one read takes from a socket at most (§7).
 	readBuffer = 4096
+
+	// maxFrame is the longest frame or line of any protocol.
+	maxFrame = max(codec.MaxExtendedFrame, codec.MaxV3Frame, auth.MaxLine)
 
 	// maxDue is how many replies may be due to a client (§7): those that shards
 	// decide, and those that are not sent. With as many its next request has to wait,
@@ -27,7 +33,7 @@ const (
 
 	// keptOutputs is how many such buffers a loop keeps for itself: more than a turn
 	// usually needs.
-	keptOutputs = 16
+	keptOutputs = 32
 
 	// frameTimeout is how long a begun frame may take (§1.6).
 	frameTimeout = 5 * time.Second
@@ -81,7 +87,8 @@ const (
 	MaxWaitersCap      = 16384
 	MaxTotalWaitersCap = 65536
 	MaxKeysCap         = 16777216
-	ClusterMaxKeys     = 65536 // keys of a cluster; a constant, for all nodes must agree on it
+	ClusterMaxKeys     = 65536                     // keys of a cluster; a constant, for all nodes must agree on it
+	MaxFirstToken      = 9_000_000_000_000_000_000 // leaves 7000 years at a million grants per second
 	MaxDrainTimeout    = 5 * time.Minute
 	MaxHoldCap         = 10 * 365 * 24 * time.Hour // for ever, as far as a lock is concerned; an instant holds 292 years
 

@@ -1,12 +1,15 @@
 package loop
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/codec"
 	"ticketing.example/shard"
 )
 
@@ -20,7 +23,14 @@ type Lock struct {
 	Ends         time.Time
 	Waiters      int
 	WaitingSince time.Time // the first of the queue; zero if there is none
-	GaveUp       time.Time // without a queue: when a client last gave up, to the second; zero: none has
+	GaveUp       time.Time // without a queue: when a client last gave up; zero: none has
+
+	Name     string   // that the holder gave itself
+	Set      []string // all keys, if the key belongs to a set
+	Limit    int      // of a shared key, where codec.LimitShared stands for readers; else 0
+	Holders  int      // of a shared key; else 0
+	Kept     bool     // the holder has finished, and lets the lease run out
+	Reserved bool     // by a set that waits for another key: there is no token, and the times are those of its wait
 }
 
 // Waiting is an attempt in a queue as operators see it.
@@ -29,9 +39,11 @@ type Waiting struct {
 	Connection uint32
 	Since      time.Time
 	Ends       time.Time
+	Name       string
+	Limit      int // above 1 for a shared hold
 }
 
-// Locks calls f for every held key, on the goroutine of the caller. Each loop is asked for
+// Locks calls f for every held key, once for each holder, on the goroutine of the caller. Each loop is asked for
 // one piece at a time and serves requests between the pieces.
 func (srv *Server) Locks(ctx context.Context, f func(*Lock)) error {
 	var piece []shard.Hold
@@ -45,6 +57,7 @@ func (srv *Server) Locks(ctx context.Context, f func(*Lock)) error {
 					keys = append(keys, h.Key...)
 					piece = append(piece, *h)
 					piece[len(piece)-1].Key = keys[at:len(keys):len(keys)]
+					piece[len(piece)-1].Set = bytes.Clone(h.Set)
 				})
 			})
 			if err != nil {
@@ -70,8 +83,9 @@ func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock
 	}
 	if err := srv.runOnLeader(ctx, l, func() {
 		seen.hold, seen.held = l.shard.Look(l.now, []byte(key), hash, waiters, func(w *shard.Waiting) {
-			seen.queue = append(seen.queue, Waiting{w.Owner, w.Connection, srv.at(w.Since), srv.at(w.Deadline)})
+			seen.queue = append(seen.queue, Waiting{w.Owner, w.Connection, srv.at(w.Since), srv.at(w.Deadline), w.Name, w.Limit})
 		})
+		seen.hold.Set = bytes.Clone(seen.hold.Set)
 	}); err != nil || !seen.held {
 		return Lock{}, nil, false, err
 	}
@@ -79,11 +93,37 @@ func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock
 	return srv.lockOf(&seen.hold), seen.queue, true, nil
 }
 
-func (srv *Server) lockOf(h *shard.Hold) Lock {
-	return Lock{
-		Key: h.Key, Token: h.Token, Owner: h.Owner, Connection: h.Connection, Granted: srv.at(h.Granted), Ends: srv.at(h.Deadline),
-		Waiters: h.Waiters, WaitingSince: srv.at(h.WaitingSince), GaveUp: srv.at(h.GaveUp),
+// Holders returns the oldest holders of a key, up to a number of them.
+func (srv *Server) Holders(ctx context.Context, key string, most int) ([]Lock, error) {
+	dst, hash := srv.shardOf([]byte(key))
+	l := srv.loops[dst]
+	var holds []shard.Hold
+	if err := srv.runOnLeader(ctx, l, func() {
+		l.shard.Holders(l.now, []byte(key), hash, most, func(h *shard.Hold) {
+			h.Key, h.Set = bytes.Clone(h.Key), bytes.Clone(h.Set)
+			holds = append(holds, *h)
+		})
+	}); err != nil {
+		return nil, err
 	}
+	locks := make([]Lock, len(holds))
+	for i := range holds {
+		locks[i] = srv.lockOf(&holds[i])
+	}
+	return locks, nil
+}
+
+func (srv *Server) lockOf(h *shard.Hold) Lock {
+	lock := Lock{
+		Key: h.Key, Token: h.Token, Owner: h.Owner, Connection: srv.connections.current(h.Connection, h.Client),
+		Granted: srv.at(h.Granted), Ends: srv.at(h.Deadline),
+		Waiters: h.Waiters, WaitingSince: srv.at(h.WaitingSince), GaveUp: srv.at(h.GaveUp),
+		Name: h.Client.Name(), Limit: h.Limit, Holders: h.Holders, Kept: h.Kept, Reserved: h.Reserved,
+	}
+	if h.Set != nil {
+		lock.Set = strings.Split(string(h.Set), " ")
+	}
+	return lock
 }
 
 // runOnLeader is runOn, but fails if this node does not lead: only the leader knows the locks.
@@ -128,17 +168,27 @@ type operatorReleases struct {
 	waiting map[uint64]chan shard.Outcome
 }
 
-// Free releases a key for an operator, if the token holds it. It reports false when the
+// Free releases a key for an operator, with all other keys of its set, if the token holds it. It reports false when the
 // token does not; then nothing has changed. The next waiter gets the key. In a cluster it
 // returns when the log has committed the release. After the error of ctx, and after
 // ErrUnknown, the release may still happen, or have happened.
 func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bool, err error) {
-	dst, hash := srv.shardOf([]byte(key))
-	l := srv.loops[dst]
+	lock, _, _, err := srv.Lock(ctx, key, 0)
+	if err != nil || !codec.CheckKey(key) {
+		return false, err
+	}
+	if lock.Set != nil {
+		key = codec.JoinKeys(lock.Set...)
+	}
+	if err := srv.keeper.allowGrants(); err != nil {
+		return false, err
+	}
 	number, answer := srv.operatorReleases.begin()
 	defer srv.operatorReleases.end(number)
-	m := message{task: operatorRelease, session: shard.Session{Loop: uint16(dst)}, id: token, token: number, hash: hash}
-	if !l.do(func() { l.serve(&m, []byte(key)) }) {
+	m := message{task: operatorRelease, Command: codec.Command{ID: number, Token: token}}
+	l := srv.loops[srv.address(&m, []byte(key))]
+	m.session.Loop = uint16(l.idx)
+	if !l.do(func() { l.serve(&m) }) {
 		return false, ErrStopped
 	}
 	select {
@@ -182,7 +232,7 @@ func (f *operatorReleases) end(number uint64) {
 func (f *operatorReleases) answer(m *message) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if c := f.waiting[m.token]; c != nil {
+	if c := f.waiting[m.ID]; c != nil {
 		c <- m.outcome
 	}
 }

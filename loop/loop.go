@@ -36,8 +36,14 @@ type loop struct {
 	in      input
 	clear   []byte // TLS: where records are decrypted
 	parsed  [parsedTogether]request
+	keySets []byte // of parsed, where a protocol writes them in another way
 	fetched uint64 // without meaning: it keeps the compiler from leaving out Shard.Fetch
 	parsing bool   // looks at bytes of a client: a panic now is about that client alone
+
+	// Answers.
+	answering bool        // answerWaiters is running
+	vacated   [places]int // by answers since returnPlaces
+	storing   storing
 
 	// Other loops.
 	outboxes     []*batch // by loop; nil when there is nothing to send
@@ -143,9 +149,11 @@ func (l *loop) finish() {
 		s := l.touched[last]
 		l.touched, s.touched = l.touched[:last], false
 		l.current = s
+		l.returnPlaces()
 		l.settle(s)
 		l.current = nil
 	}
+	l.returnPlaces()
 	l.member.submit()
 	if len(l.outgoing) > 0 {
 		l.postOutboxes()
@@ -214,7 +222,7 @@ func (l *loop) survive() {
 	if !l.parsing && l.member.breakDown(p, stack) {
 		return
 	}
-	l.parsing = false
+	l.parsing, l.answering = false, false
 	l.srv.log.Error("panic while serving; closing the session", "loop", l.idx, "panic", p, "stack", stack)
 	if s := l.current; s != nil {
 		l.current = nil

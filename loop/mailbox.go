@@ -4,47 +4,66 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"ticketing.example/cluster/replica"
+	"ticketing.example/codec"
 	"ticketing.example/shard"
 )
 
-// task says what a message is about. The order matters: requests of clients come first, up to
-// extend, and a shard answers all tasks up to operatorRelease. An acquire takes a place among
-// the acquires in flight, all others take one among the releases.
+// task says what a message is about. A shard answers the tasks up to operatorRelease.
 type task uint8
 
 const (
-	acquire         task = iota // a request
-	release                     // a request
-	extend                      // a request
+	fromClient      task = iota // a request, as its Verb says
+	findToken                   // a release that has failed: does its token hold one of the keys?
 	operatorRelease             // a release for an operator (locks.go)
-	endOfWait                   // the outcome of an attempt that was parked; not asked for
+	endOfWait                   // the outcome of an attempt that was parked
+	endOfStoring                // the outcome of a request that waited for the disk (storing.go)
 	removeWaiters               // to a shard: the session has ended, remove its waiters (§3.7)
+	dismissWaiters              // the same, and answer each with Undone
 	grantUnsent                 // to a shard: release this grant, whose client never got it (§3.10)
 	shardGivenUp                // to a loop: the shard of another loop is empty, because the lead was lost
 )
 
-// message is a request on its way to the shard of its key, and the answer on its
-// way back. The key is in the arena of the batch.
+// place is what a request in flight has taken of the budgets (§7). Its first answer returns it.
+type place uint8
+
+const (
+	noPlace place = iota
+	acquirePlace
+	releasePlace
+	places
+)
+
+// message is a request on its way to the shard of its first key, and the answer on its
+// way back. A grant fills in the Token. In a batch, Keys are in its arena.
 type message struct {
-	session shard.Session
-	id      uint64 // acquire: the owner; release, extend: the token
-	token   uint64 // granted: the token; acquire that is not decided: the number of the connection; operatorRelease: its number
-	hash    uint64 // of the key
-	seconds uint32 // extend: how much later than now the lease ends
-	key     uint32 // offset in the arena
-	keyLen  uint8
-	task    task
-	outcome shard.Outcome // 0: a request that is not decided
-	wait    uint8         // seconds
-	lease   uint8         // seconds
+	codec.Command
+	client     replica.Client
+	session    shard.Session
+	hash       uint64 // of the first key
+	connection uint32 // its number
+	task       task
+	place      place
+	outcome    shard.Outcome // 0: a request that is not decided
+}
+
+func (m *message) key() []byte { return m.Keys[:m.FirstKey] }
+
+// set returns the keys of a request if there are several, and else nil.
+func (m *message) set() []byte {
+	if len(m.Keys) == int(m.FirstKey) {
+		return nil
+	}
+	return m.Keys
 }
 
 // batch is the messages that one loop sends another loop at a time.
 type batch struct {
-	next  *batch // in a mailbox, or in a turn that is withheld
-	to    *loop  // withheld: the loop that gets it
-	msgs  []message
-	arena []byte
+	next      *batch // in a mailbox, or in a turn that is withheld
+	to        *loop  // withheld: the loop that gets it
+	msgs      []message
+	arena     []byte
+	shardMail []shard.Mail
 }
 
 // batches are used again, so that messages allocate nothing in steady state.
@@ -61,20 +80,16 @@ func (b *batch) free() {
 	if cap(b.msgs) > keptMessages {
 		return
 	}
-	*b = batch{msgs: b.msgs[:0], arena: b.arena[:0]}
+	*b = batch{msgs: b.msgs[:0], arena: b.arena[:0], shardMail: b.shardMail[:0]}
 	batches.Put(b)
 }
 
-// add appends m with its key.
-func (b *batch) add(m *message, key []byte) {
-	b.msgs = append(b.msgs, *m)
-	last := &b.msgs[len(b.msgs)-1]
-	last.key, last.keyLen = uint32(len(b.arena)), uint8(len(key))
-	b.arena = append(b.arena, key...)
+// add appends m with a copy of its keys.
+func (b *batch) add(m *message) {
+	at := len(b.arena)
+	b.msgs, b.arena = append(b.msgs, *m), append(b.arena, m.Keys...)
+	b.msgs[len(b.msgs)-1].Keys = b.arena[at:]
 }
-
-// keyOf returns the key of m. It is valid until the batch is freed.
-func (b *batch) keyOf(m *message) []byte { return b.arena[m.key : m.key+uint32(m.keyLen)] }
 
 // mailbox is where a loop receives batches. Any goroutine may push.
 type mailbox struct{ head atomic.Pointer[batch] }
@@ -128,4 +143,20 @@ func (l *loop) postOutboxes() {
 		l.outboxes[dst] = nil
 	}
 	l.outgoing = l.outgoing[:0]
+}
+
+// postShardMail sends the mail of our shard now, ahead of the outboxes and of all replies (shard.Mail).
+func (l *loop) postShardMail() {
+	for mail := l.shard.TakeMail(); len(mail) > 0; {
+		b, to, others := newBatch(), mail[0].To, mail[:0]
+		for _, m := range mail {
+			if m.To == to {
+				b.shardMail = append(b.shardMail, m)
+			} else {
+				others = append(others, m)
+			}
+		}
+		l.srv.loops[to].post(b)
+		mail = others
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/codec"
 	"ticketing.example/internal/invariants"
 	"ticketing.example/shard"
 )
@@ -27,13 +28,15 @@ func twoLoops(t testing.TB) (here, there *loop) {
 	return srv.loops[0], srv.loops[1]
 }
 
+var aRelease = message{place: releasePlace, Command: codec.Command{Verb: codec.VerbRelease, Token: 1, Keys: []byte("a-key-of-24-bytes-length"), FirstKey: 24}}
+
 // roundTrip sends so many requests to the other loop by mail and takes their answers.
 func roundTrip(t testing.TB, here, there *loop, requests int) {
 	for range requests {
 		if !here.srv.budgets.Releases.TryTake() {
 			t.Fatal("the lane is full")
 		}
-		here.outbox(there.idx).add(&message{task: release, id: 1}, []byte("a-key-of-24-bytes-length"))
+		here.outbox(there.idx).add(&aRelease)
 	}
 	here.postOutboxes()
 	there.receive()
@@ -83,7 +86,7 @@ func TestMailbox(t *testing.T) {
 	for from := range senders {
 		wg.Go(func() {
 			for i := range each {
-				if m.push(&batch{msgs: []message{{id: uint64(i), token: uint64(from)}}}) {
+				if m.push(&batch{msgs: []message{{Command: codec.Command{ID: uint64(i), Token: uint64(from)}}}}) {
 					firsts <- struct{}{}
 				}
 			}
@@ -97,10 +100,10 @@ func TestMailbox(t *testing.T) {
 			t.Fatal("woken for nothing")
 		}
 		for b := list; b != nil; b = b.next {
-			if mail := b.msgs[0]; mail.id != next[mail.token] {
-				t.Fatalf("batch %d of sender %d, want %d", mail.id, mail.token, next[mail.token])
+			if mail := b.msgs[0]; mail.ID != next[mail.Token] {
+				t.Fatalf("batch %d of sender %d, want %d", mail.ID, mail.Token, next[mail.Token])
 			} else {
-				next[mail.token]++
+				next[mail.Token]++
 			}
 			got++
 		}

@@ -23,9 +23,11 @@ import (
 type member struct {
 	loop *loop
 
-	epoch    uint64 // of the lead under which requests are taken; 0: this node does not lead
-	deciding uint64 // of the lead under which the shard decides; set before epoch, on every loop first
-	leader   string // client address of the leader, when that is another node; empty: not known
+	epoch      uint64       // of the lead under which requests are taken; 0: this node does not lead
+	deciding   uint64       // of the lead under which the shard decides; set before epoch, on every loop first
+	leader     string       // client address of the leader, when that is another node; empty: not known
+	leaderSlot uint8        // the same for protocol 3
+	gate       replica.Gate // nil: the log takes no extended records
 
 	decidesSince lease.Instant // when deciding was set
 
@@ -67,7 +69,8 @@ func newMember(l *loop) *member {
 	if l.srv.cfg.Replica == nil {
 		return nil
 	}
-	return &member{loop: l, answers: make([]*batch, l.srv.cfg.Loops), lostUntil: lease.Never, waits: waits{movedPatience, lostPatience}}
+	gate, _ := l.srv.cfg.Replica.(replica.Gate)
+	return &member{loop: l, gate: gate, leaderSlot: codec.NoSlot, answers: make([]*batch, l.srv.cfg.Loops), lostUntil: lease.Never, waits: waits{movedPatience, lostPatience}}
 }
 
 // leads reports whether requests are taken.
@@ -79,9 +82,14 @@ func (m *member) decides() bool { return m == nil || m.deciding != 0 }
 // withholds reports whether answers wait for the log.
 func (m *member) withholds() bool { return m != nil }
 
+// hasExtendedRecords reports whether key sets and shared holds can be recorded.
+func (m *member) hasExtendedRecords() bool {
+	return m == nil || m.gate != nil && m.gate.ExtendedRecords()
+}
+
 // withhold keeps an answer of our shard until the log confirms it, and reports
 // whether it did.
-func (m *member) withhold(answer *message, key []byte) bool {
+func (m *member) withhold(answer *message) bool {
 	if m == nil || m.deciding == 0 {
 		return false
 	}
@@ -90,8 +98,11 @@ func (m *member) withhold(answer *message, key []byte) bool {
 		m.answers[home] = newBatch()
 		m.answers[home].to = m.loop.srv.loops[home]
 	}
-	m.answers[home].add(answer, key)
-	m.proof = m.proof || answer.outcome == shard.TimedOut || answer.outcome == shard.NotHeld
+	m.answers[home].add(answer)
+	switch answer.outcome {
+	case shard.TimedOut, shard.NotHeld, shard.OtherKeys, shard.Cancelled:
+		m.proof = true
+	}
 	return true
 }
 
@@ -106,11 +117,16 @@ func (m *member) takeAnswers() (all *batch) {
 	return all
 }
 
-// submit gives the decisions of this turn to the log.
+// submit gives the decisions of this turn to the log. Only then do other shards hear of
+// them, so that their records come later in the log.
 func (m *member) submit() {
-	if m == nil {
-		return
+	if m != nil {
+		m.submitTurn()
+		m.loop.postShardMail()
 	}
+}
+
+func (m *member) submitTurn() {
 	l := m.loop
 	answers := m.takeAnswers()
 	if answers == nil && len(l.shard.Records()) == 0 {
@@ -200,8 +216,8 @@ func (m *member) nameLeader(s *session) {
 	if m == nil || m.epoch != 0 || m.givingUp || m.leader == "" || !s.isOpen() {
 		return
 	}
-	b := m.loop.frameBuffer(s)
-	b.B = codec.AppendLeader(b.B, m.leader)
+	var frame [codec.MaxFrame + 1]byte
+	m.loop.sendNotice(s, s.wire.AppendLeader(frame[:0], m.leader, m.leaderSlot))
 }
 
 // breakDown ends the node after a panic, and reports whether this is a node of a

@@ -6,15 +6,15 @@ import (
 
 	"ticketing.example/codec"
 	"ticketing.example/lease"
-	"ticketing.example/shard"
 )
 
 // output is the frames that a client still has to be sent. It has memory only
 // while there are some.
 type output struct {
 	frames  *bytebufferpool.ByteBuffer // from the first that was not sent whole; nil when there are none
+	ledger  *bytebufferpool.ByteBuffer // an item for each of frames (ledger.go); nil when frames is
 	sent    int                        // bytes of frames that were sent
-	replies int                        // how many frames there are
+	replies int                        // how many frames there are, apart from the handshake
 	cut     bool                       // frames begins behind the beginning of its memory, which is not used again
 	blocked bool                       // the kernel takes no more until the client reads
 
@@ -24,34 +24,44 @@ type output struct {
 	unread lease.Instant // since when that number is the same and nothing was written
 }
 
-// frameBuffer returns where the next frame of s is appended, and counts the frame.
+// frameBuffer returns where the next frame of s is appended.
 func (l *loop) frameBuffer(s *session) *bytebufferpool.ByteBuffer {
 	if s.out.frames == nil {
-		s.out.frames = l.spare.get()
+		s.out.ledger, s.out.frames = l.spare.get(), l.spare.get()
 	}
-	s.out.replies++
 	l.touch(s)
 	return s.out.frames
 }
 
-// reply appends the reply that m says.
-func (l *loop) reply(s *session, m *message, key []byte) {
-	b := l.frameBuffer(s)
-	switch m.outcome {
-	case shard.Granted:
-		s.granted = true
-		b.B = codec.AppendGranted(b.B, m.token, m.id, key)
-	case shard.TimedOut:
-		b.B = codec.AppendTimeout(b.B, m.id, key)
-	case shard.Released:
-		b.B = codec.AppendReleased(b.B, m.id, key)
-	case shard.Extended:
-		b.B = codec.AppendExtended(b.B, m.id, key)
-	case shard.NotHeld:
-		b.B = codec.AppendNotHeld(b.B, m.id, key)
-	default:
-		b.B = codec.AppendBusy(b.B, m.id, key)
+// reply appends the reply to m.
+func (l *loop) reply(s *session, m *message, status codec.Status) {
+	r := codec.Result{Keys: m.Keys, ID: m.ID, Token: m.Token, Status: status, Tag: m.Tag}
+	if status == codec.StatusMoved {
+		r.Slot = l.member.leaderSlot
 	}
+	b := l.frameBuffer(s)
+	before := len(b.B)
+	b.B = s.wire.AppendResult(b.B, &r)
+	s.out.replies++
+	if status == codec.StatusGranted {
+		s.granted = true
+		s.out.ledger.B = appendGrantItem(s.out.ledger.B, len(b.B)-before, m.Token, m.Keys)
+	} else {
+		s.out.ledger.B = appendItem(s.out.ledger.B, len(b.B)-before, replyItem)
+	}
+}
+
+// sendNotice appends a frame that answers no request.
+func (l *loop) sendNotice(s *session, frame []byte) {
+	_, _ = l.frameBuffer(s).Write(frame)
+	s.out.replies++
+	s.out.ledger.B = appendItem(s.out.ledger.B, len(frame), replyItem)
+}
+
+// sendHandshake appends bytes that do not count as a reply.
+func (l *loop) sendHandshake(s *session, text []byte) {
+	_, _ = l.frameBuffer(s).Write(text)
+	s.out.ledger.B = appendItem(s.out.ledger.B, len(text), handshakeItem)
 }
 
 // flush writes the output of s. If the kernel does not take all, the rest is written
@@ -104,18 +114,20 @@ func (l *loop) sentFrames(o *output, n int) {
 		l.freeOutput(o)
 		return
 	}
-	whole := 0
-	for r := (codec.Reply{}); ; o.replies-- {
-		size, err := codec.ParseReply(o.frames.B[whole:], &r)
-		if err != nil || whole+size > o.sent { // an error: the greeting, which is no frame
+	whole, ledger := 0, o.ledger.B
+	for {
+		it, rest := cutItem(ledger)
+		if whole+it.size > o.sent {
 			break
 		}
-		whole += size
+		if whole, ledger = whole+it.size, rest; it.kind != handshakeItem {
+			o.replies--
+		}
 	}
-	if rest := o.frames.B[whole:]; o.cut || len(rest) > keptOutput {
-		o.frames.B, o.cut = rest, true // to move so much after each write would cost too much
+	if rest := o.frames.B[whole:]; o.cut || len(rest)+len(ledger) > keptOutput {
+		o.frames.B, o.ledger.B, o.cut = rest, ledger, true // to move so much after each write would cost too much
 	} else {
-		o.frames.B = append(o.frames.B[:0], rest...)
+		o.frames.B, o.ledger.B = append(o.frames.B[:0], rest...), append(o.ledger.B[:0], ledger...)
 	}
 	o.sent -= whole
 }
@@ -123,8 +135,9 @@ func (l *loop) sentFrames(o *output, n int) {
 func (l *loop) freeOutput(o *output) {
 	if !o.cut {
 		l.spare.put(o.frames)
+		l.spare.put(o.ledger)
 	}
-	o.frames, o.sent, o.replies, o.cut = nil, 0, 0, false
+	o.frames, o.ledger, o.sent, o.replies, o.cut = nil, nil, 0, 0, false
 }
 
 // buffers are the buffers that a loop used last. bytebufferpool drops a buffer that is larger

@@ -3,9 +3,10 @@ package loop
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -25,7 +26,13 @@ type heldLog struct {
 	keys  [][]string       // by loop and turn: what its records say, as text
 	done  []uint64         // by loop, the last confirmed
 	auto  bool             // confirm at once
+
+	outdated atomic.Bool // a member knows no extended records
 }
+
+func (r *heldLog) ExtendedRecords() bool { return !r.outdated.Load() }
+func (r *heldLog) Slot() uint8           { return 1 }
+func (r *heldLog) LeaderSlot() uint8     { return 2 }
 
 func (r *heldLog) Submit(t replica.Turn) {
 	r.mu.Lock()
@@ -75,11 +82,7 @@ func startLeader(t testing.TB, loops int, change func(*Config)) (*Server, *heldL
 
 func lead(t testing.TB, srv *Server, epoch, counter uint64, held ...replica.Held) {
 	t.Helper()
-	keys := map[string]replica.Held{}
-	for _, h := range held {
-		keys[h.Key] = h
-	}
-	if err := srv.Lead(epoch, replica.State{Counter: counter, Keys: maps.Values(keys)}); err != nil {
+	if err := srv.Lead(epoch, replica.State{Counter: counter, Keys: slices.Values(held)}); err != nil {
 		t.Fatalf("Lead: %v", err)
 	}
 }

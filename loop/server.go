@@ -8,7 +8,6 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"net"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,17 +24,16 @@ import (
 
 // Server is a node: a listener, N loops, and the state that they share.
 type Server struct {
-	cfg      Config
-	log      *slog.Logger
-	listener *os.File
-	addr     net.Addr
-	loops    []*loop
-	budgets  *shard.Budgets
-	secrets  atomic.Pointer[auth.Secrets] // nil: no authentication
-	tls      atomic.Pointer[tls.Config]   // nil: no TLS
-	seed     maphash.Seed                 // of the hashes in the shards' tables
-	lead     leadership                   // of a cluster
-	keeper   *keeper                      // nil: nothing is kept for the next start
+	cfg       Config
+	log       *slog.Logger
+	listeners []listener
+	loops     []*loop
+	budgets   *shard.Budgets
+	secrets   atomic.Pointer[auth.Secrets] // nil: no authentication
+	tls       atomic.Pointer[tls.Config]   // nil: no TLS
+	seed      maphash.Seed                 // of the hashes in the shards' tables
+	lead      leadership                   // of a cluster
+	keeper    *keeper                      // nil: nothing is kept for the next start
 
 	start         time.Time    // Instant 0
 	ahead         atomic.Int64 // ns that tests let pass beside the real ones; otherwise 0
@@ -56,6 +54,7 @@ type Server struct {
 	handshakes *handshakes // of TLS
 	placing    sync.Mutex  // one connection at a time is given its loop
 	dropped    logLimit    // of connections that a loop cannot serve
+	legacy     logLimit    // of 0.3 clients
 	noTLS      logLimit    // of clients that speak TLS when the server does not
 
 	serving     atomic.Bool
@@ -97,13 +96,13 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	srv.tls.Store(encryption)
-	if srv.listener, srv.addr, err = listen(cfg.ListenAddr); err != nil {
+	if err = srv.openListeners(); err != nil {
 		return nil, err
 	}
 	srv.loops = make([]*loop, cfg.Loops)
 	for i := range srv.loops {
 		if srv.loops[i], err = srv.newLoop(i); err != nil {
-			srv.listener.Close()
+			srv.closeListeners()
 			srv.closeLoops()
 			return nil, fmt.Errorf("event loop %d: %w", i, err)
 		}
@@ -112,11 +111,12 @@ func New(cfg Config) (*Server, error) {
 		err = srv.startClock()
 	}
 	if err != nil {
-		srv.listener.Close()
+		srv.closeListeners()
 		srv.closeLoops()
 		return nil, err
 	}
 	for _, l := range srv.loops {
+		l.mailSignal.send() // a first turn sets the alarm for restored leases
 		go func() {
 			defer close(l.stopped)
 			if err := l.poller.Polling(l.handleEvent); !errors.Is(err, errorx.ErrEngineShutdown) {
@@ -139,12 +139,17 @@ func (srv *Server) newLoop(i int) (*loop, error) {
 		alarm:      -1,
 		armed:      lease.Never,
 		stopped:    make(chan struct{}),
-		shard: shard.New(shard.Config{
-			MaxHold:    srv.cfg.MaxHold,
-			MaxWaiters: srv.cfg.MaxWaiters, Budgets: srv.budgets, Loops: srv.cfg.Loops, Journal: srv.cfg.Replica != nil,
-		}, firstInstant),
 	}
-	l.member = newMember(l)
+	cfg := shard.Config{
+		MaxHold: srv.cfg.MaxHold, MaxWaiters: srv.cfg.MaxWaiters, Budgets: srv.budgets, Loops: srv.cfg.Loops, Index: i, Locator: locator{srv},
+	}
+	if l.member = newMember(l); l.member != nil {
+		cfg.Journal, cfg.Gate = true, l.member.gate
+	}
+	if srv.cfg.Observer != nil {
+		cfg.Observer = l
+	}
+	l.shard = shard.New(cfg, firstInstant)
 	if srv.tls.Load() != nil {
 		l.clear = make([]byte, 0, clearBuffer)
 	}
@@ -176,7 +181,21 @@ func (srv *Server) clock() lease.Instant {
 }
 
 // Addr is where clients connect.
-func (srv *Server) Addr() net.Addr { return srv.addr }
+func (srv *Server) Addr() net.Addr { return srv.listeners[0].addr }
+
+// V3 is what a client of protocol 3 needs to connect to a node.
+type V3 struct {
+	Addr net.Addr
+	auth.V3Node
+}
+
+// V3 returns nil if protocol 3 is not served.
+func (srv *Server) V3() *V3 {
+	if len(srv.listeners) < 2 {
+		return nil
+	}
+	return &V3{srv.listeners[1].addr, *srv.v3Node()}
+}
 
 // Ready reports whether the server accepts and serves: not before Serve, not while
 // it drains.
@@ -199,7 +218,7 @@ func (srv *Server) SetSecrets(s *auth.Secrets) error {
 // and is no error.
 func (srv *Server) Serve(ctx context.Context) error {
 	if err := srv.keeper.begin(); err != nil {
-		srv.listener.Close()
+		srv.closeListeners()
 		srv.stopLoops()
 		return err
 	}
@@ -208,24 +227,24 @@ func (srv *Server) Serve(ctx context.Context) error {
 	inBackground.Go(func() { srv.tidyMemory(background) })
 	inBackground.Go(func() { srv.keeper.run(background) })
 
-	accepted := make(chan error, 1)
-	go func() { accepted <- srv.accept() }()
+	var accepting sync.WaitGroup
+	failed := make(chan error, len(srv.listeners))
+	for _, ln := range srv.listeners {
+		accepting.Go(func() { failed <- srv.accept(ln) })
+	}
 	srv.serving.Store(true)
 
 	var err error
 	select {
 	case <-ctx.Done():
-		srv.draining.Store(true)
-		srv.listener.Close()
-		<-accepted
-		err = srv.drain()
-	case err = <-accepted:
-		srv.draining.Store(true)
-		srv.listener.Close()
+	case err = <-failed:
 	case err = <-srv.defect:
-		srv.draining.Store(true)
-		srv.listener.Close()
-		<-accepted
+	}
+	srv.draining.Store(true)
+	srv.closeListeners()
+	accepting.Wait()
+	if err == nil {
+		err = srv.drain()
 	}
 	stopBackground()
 	inBackground.Wait()

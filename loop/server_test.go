@@ -162,7 +162,7 @@ func TestSnapshotOfAServerThatHasEnded(t *testing.T) {
 // Operators see that the server cannot accept connections.
 func TestAcceptErrorsAreCounted(t *testing.T) {
 	srv := startServer(t, nil)
-	listener, err := srv.listener.SyscallConn()
+	listener, err := srv.listeners[0].file.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,8 @@ func TestAcceptErrorsAreCounted(t *testing.T) {
 // A connection that a loop cannot serve does not count for MAX_CONNECTIONS any more.
 func TestConnectionThatCannotBeServed(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.TLS = nil })
-	srv.admit(-1, netip.AddrPort{})
+	srv.takeConnection()
+	srv.admit(-1, netip.AddrPort{}, codec.Protocol1)
 	if settle(srv); srv.live.Load() != 0 || srv.failed.Load() != 1 {
 		t.Errorf("%d connections count, %d have failed", srv.live.Load(), srv.failed.Load())
 	}

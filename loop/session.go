@@ -6,6 +6,7 @@ import (
 	"github.com/panjf2000/gnet/v2/pkg/buffer/elastic"
 
 	"ticketing.example/auth"
+	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
@@ -47,23 +48,27 @@ type session struct {
 	fd     int           // -1 once it is closed
 	number uint32        // for operators (connections.go)
 	addr   netip.AddrPort
+	client replica.Client // of its last hello
 
-	state   state
-	dialect codec.Dialect
-	end     EndReason // why the session ends; the first reason counts
-	pause   pause
-	watched watched
-	doubt   doubt // only in a cluster
-	waits   bool  // has asked to wait, and may stand in queues
-	granted bool  // was granted a key, and may hold one
-	touched bool  // on the loop's list of sessions to look at
+	state     state
+	wire      codec.Wire
+	end       EndReason // why the session ends; the first reason counts
+	pause     pause
+	watched   watched
+	doubt     doubt // only in a cluster
+	waits     bool  // has asked to wait, and may stand in queues
+	dismissed bool  // its waiters are being answered, because the server shuts down
+	granted   bool  // was granted a key, and may hold one
+	touched   bool  // on the loop's list of sessions to look at
 
 	asked     int32         // requests that a shard has and that are not answered
+	storing   int32         // of them, those that wait for the disk
+	parked    int32         // attempts that have joined a queue and have no outcome
 	discarded int32         // lingering: bytes
 	timer     lease.Timer   // of the state, or of a begun frame
 	since     lease.Instant // when the state began; flushing: when the end did
 	accepted  lease.Instant
-	nonce     [auth.NonceSize]byte // of the greeting
+	nonce     [max(auth.NonceSize, auth.V3NonceSize)]byte // of the greeting
 
 	rest elastic.RingBuffer // input that is not a whole frame, or that has to wait
 	out  output

@@ -16,7 +16,7 @@ func (l *loop) settle(s *session) {
 	switch {
 	case s.state == halfClosed && s.asked == 0 && s.doubt == noDoubt: // in doubt: an end with a last frame follows
 		l.enter(s, flushing)
-	case s.state == ending && s.asked == 0:
+	case s.state == ending && s.asked == 0 && (!s.dismissed || s.parked == 0):
 		l.appendLastFrame(s)
 	}
 	if !l.holdsOutput(s) {
@@ -36,9 +36,9 @@ func (l *loop) settle(s *session) {
 
 // holdsOutput reports whether the replies of s wait for answers from other loops,
 // which come within microseconds, so that all leave in one write. The log of a
-// cluster takes longer: nothing waits for it.
+// cluster and the disk take longer: nothing waits for them.
 func (l *loop) holdsOutput(s *session) bool {
-	return s.asked > 0 && s.state < flushing && !s.isFull() && !l.member.withholds()
+	return s.asked > s.storing && s.state < flushing && !s.isFull() && !l.member.withholds()
 }
 
 // isFlushed reports whether the kernel has all that s is to be sent.
@@ -51,19 +51,17 @@ func (s *session) isFlushed() bool {
 
 // appendLastFrame completes the output with the last frame that the end has.
 func (l *loop) appendLastFrame(s *session) {
-	if !l.member.knowsEnd(s) {
+	var frame [codec.MaxFrame + 1]byte
+	switch {
+	case s.wire.FailsPerRequest(): // it has none
+	case !l.member.knowsEnd(s):
 		return
-	}
-	switch end := endings[s.end]; end.last {
-	case codec.OpError:
-		b := l.frameBuffer(s)
-		b.B = codec.AppendError(b.B, end.reason)
-	case codec.OpMoved:
-		b := l.frameBuffer(s)
-		b.B = codec.AppendMoved(b.B, l.member.leader)
-	case codec.OpLeader:
-		b := l.frameBuffer(s)
-		b.B = codec.AppendLeader(b.B, l.member.leader)
+	case endings[s.end].last == codec.OpError:
+		l.sendNotice(s, codec.AppendError(frame[:0], endings[s.end].reason))
+	case endings[s.end].last == codec.OpMoved:
+		l.sendNotice(s, codec.AppendMoved(frame[:0], l.member.leader))
+	case endings[s.end].last == codec.OpLeader:
+		l.sendNotice(s, codec.AppendLeader(frame[:0], l.member.leader))
 	}
 	l.enter(s, flushing)
 }
@@ -93,9 +91,7 @@ func (l *loop) remove(s *session) {
 	}
 	s.rest.Done()
 	if s.out.frames != nil {
-		for key, token := range grantsIn(s.out.frames.B) {
-			l.releaseGrant(key, token)
-		}
+		s.out.unsentGrants(l.releaseGrant)
 		l.freeOutput(&s.out)
 	}
 	l.ended[s.end]++

@@ -53,6 +53,7 @@ type Snapshot struct {
 	Refused      uint64       // connections closed at once, because MAX_CONNECTIONS was reached
 	AcceptErrors uint64       // accept(2) failures: out of file descriptors and the like
 	TLS          *TLSSnapshot // nil without TLS
+	V3           *V3          // nil without protocol 3
 	Panics       uint64       // defects of the server that cost one session each
 }
 
@@ -116,6 +117,7 @@ wait:
 		Accepted:     srv.accepted.Load(),
 		Refused:      srv.refused.Load(),
 		AcceptErrors: srv.failed.Load(),
+		V3:           srv.V3(),
 		Panics:       srv.panics.Load(),
 	}
 	live, now := int(srv.live.Load()), srv.clock()
@@ -139,3 +141,6 @@ wait:
 	}
 	return snap
 }
+
+// Observe implements shard.Observer.
+func (l *loop) Observe(n shard.Note) { l.srv.cfg.Observer.Observe(l.idx, l.srv.at(n.At), n) }

@@ -9,7 +9,6 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	"ticketing.example/codec"
-	"ticketing.example/shard"
 )
 
 // A grant whose reply was not sent to a slow client when its connection ends is released,
@@ -76,7 +75,7 @@ func TestUnsentGrantGoesToTheNext(t *testing.T) {
 	eventually(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
 	if n := ask(l, func() int {
 		s := l.slots[0].session
-		l.reply(s, &message{outcome: shard.Granted, token: token}, []byte("k")) // as if it had not been sent yet
+		l.reply(s, &message{Command: codec.Command{Token: token, Keys: []byte("k")}}, codec.StatusGranted) // as if it had not been sent yet
 		l.endSession(s, EndReset)
 		l.finish()
 		return len(l.shard.Events())
@@ -149,20 +148,26 @@ func TestHandOverToResetClient(t *testing.T) {
 
 // Frames that were sent whole are forgotten, and no others, wherever a write ends.
 func TestOutputAdvances(t *testing.T) {
-	var frames []byte
+	var frames, ledger []byte
 	var starts []int
 	for i := range 5 {
 		starts = append(starts, len(frames))
 		frames = codec.AppendGranted(frames, uint64(i+1), uint64(i), "key")
+		ledger = appendGrantItem(ledger, len(frames)-starts[i], uint64(i+1), []byte("key"))
 	}
 	for sent := range frames {
-		o := output{frames: &bytebufferpool.ByteBuffer{B: slices.Clone(frames)}, replies: 5}
+		o := output{frames: &bytebufferpool.ByteBuffer{B: slices.Clone(frames)}, ledger: &bytebufferpool.ByteBuffer{B: slices.Clone(ledger)}, replies: 5}
 		for _, n := range []int{sent / 2, sent - sent/2} {
 			new(loop).sentFrames(&o, n)
 		}
 		first := 0
 		for first+1 < len(starts) && starts[first+1] <= sent {
 			first++
+		}
+		var unsent []uint64
+		o.unsentGrants(func(_ []byte, token uint64) { unsent = append(unsent, token) })
+		if !slices.Equal(unsent, []uint64{1, 2, 3, 4, 5}[first:]) {
+			t.Fatalf("%d sent: grants %v count as unsent", sent, unsent)
 		}
 		if want := string(frames[starts[first]:]); string(o.frames.B) != want || o.sent != sent-starts[first] || o.replies != 5-first {
 			t.Fatalf("%d sent: %d bytes kept, %d of them sent, %d replies; want %d, %d, %d", sent,

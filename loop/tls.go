@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/valyala/bytebufferpool"
-
-	"ticketing.example/codec"
 )
 
 // With a certificate every connection speaks TLS (§8.7). The handshake runs on a
@@ -20,11 +18,11 @@ import (
 
 // Constants of the record layer (RFC 8446 5.1, RFC 5246 6.2).
 const (
-	recordHeader    = 5                // bytes: type, version, length
-	recordHandshake = 22               // the type of the first record of every TLS connection
-	recordData      = 16 << 10         // bytes of data in a record at most
-	recordSealed    = 18 << 10         // bytes behind the header at most, in the version that allows most
-	clearBuffer     = recordData + 512 // a record's data, behind a frame or a line that is not whole
+	recordHeader    = 5                     // bytes: type, version, length
+	recordHandshake = 22                    // the type of the first record of every TLS connection
+	recordData      = 16 << 10              // bytes of data in a record at most
+	recordSealed    = 18 << 10              // bytes behind the header at most, in the version that allows most
+	clearBuffer     = recordData + maxFrame // a record's data, behind a frame or a line that is not whole
 )
 
 // encryption is the TLS of a session.
@@ -155,7 +153,7 @@ func (l *loop) breakTLS(s *session, err error) {
 func (l *loop) takeClear(s *session, clear []byte) (whole bool) {
 	n := l.takeFrames(s, clear)
 	t := s.tls
-	if n == len(clear) && cap(t.clear) > codec.MaxFrame+1 {
+	if n == len(clear) && cap(t.clear) > maxFrame {
 		t.clear = nil // the memory of a burst is not kept
 	} else {
 		t.clear = append(t.clear[:0], clear[n:]...)

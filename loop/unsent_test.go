@@ -203,7 +203,7 @@ func TestErrorToSlowClient(t *testing.T) {
 	l := srv.loops[0]
 	eventually(t, "the error waits behind them", func() bool { return ask(l, func() bool { return l.slots[0].session.state == flushing }) })
 	ask(l, func() bool { // a wait has ended on another loop, which does not know yet
-		l.answer(&message{task: endOfWait, session: l.slots[0].session.id, outcome: shard.TimedOut}, []byte("k"))
+		l.answer(&message{task: endOfWait, session: l.slots[0].session.id, outcome: shard.TimedOut, Command: codec.Command{Keys: []byte("k")}})
 		return true
 	})
 	got := 0

@@ -3,87 +3,103 @@ package shard
 import "ticketing.example/lease"
 
 // Acquire carries out §3. It returns the outcome of the attempt, and the token if it
-// was granted. If it was parked, an event of a later command has its outcome.
+// was granted. If it was parked, an event of a later command has its outcome. A key set
+// is always Pending.
 //
-// Limits are checked in this order: for a new key, the admission of keys, then the
+// Limits are checked in this order: for a new key or share, the admission of keys, then the
 // tokens; for a held key, the limit of its queue, then the admission of waiters.
 // A refused attempt changes nothing.
 func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
-	if now >= s.wheel.Next() {
-		s.fire(now)
+	s.catchUp(now)
+	if a.Set != nil {
+		s.beginSet(now, a)
+		return Pending, 0
 	}
-	fragment := fragmentOf(a.Hash)
-	t, pos, i, e := s.find(fragment, a.Key)
-	if i != 0 {
-		if now < e.deadline || s.expire(now, i, e) {
-			return s.acquireHeld(now, a, i, e)
-		}
-		t, pos, _, _ = s.find(fragment, a.Key)
+	o, token := s.admit(now, a, 0)
+	if o == Granted {
+		s.counters.WaitNanos.Observe(0)
 	}
-	return s.acquireFree(now, a, t, pos)
+	return s.count(o, a.Client != ""), token
 }
 
-// acquireFree grants a key that has no entry; pos of t is the slot for it.
-func (s *Shard) acquireFree(now lease.Instant, a *Attempt, t *table, pos uint32) (Outcome, uint64) {
-	if now < s.pausedUntil {
-		return s.acquirePaused(now, a, t, pos)
+// admit grants, parks or refuses an attempt on one key. With a part it reserves the key for a set.
+func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint64) {
+	fragment := fragmentOf(a.Hash)
+	t, pos, i, e := s.lookup(now, fragment, a.Key)
+	if i == 0 {
+		switch paused := now < s.pausedUntil; {
+		case paused && a.wait() <= 0:
+			return Unavailable, 0
+		case paused && !s.budgets.Waiters.Open(now):
+			return BusyWaiters, 0
+		case !s.budgets.Keys.Take(now):
+			return BusyKeys, 0
+		}
+		if i, e = s.add(now, t, pos, fragment, a.Key); now < s.pausedUntil {
+			s.makeUnknown(i, e)
+		}
 	}
-	if !s.budgets.Keys.Take(now) {
-		s.counters.BusyKeys++
+	if e.kind != vacant && (s.peek(e).waiters != 0 || !s.hasRoom(now, e, a.Limit)) {
+		return s.park(now, a, part, i, e), 0
+	}
+	o, token := s.grant(now, a, part, i, e, 0)
+	if o != Granted {
+		s.promote(now, i, e) // gives back what was taken
+	}
+	return o, token
+}
+
+// lookup is find, after the key's state has expired if that was due.
+func (s *Shard) lookup(now lease.Instant, fragment uint32, key []byte) (t *table, pos, i uint32, e *entry) {
+	if t, pos, i, e = s.find(fragment, key); i != 0 && now >= e.deadline {
+		s.expire(now, i, e)
+		return s.find(fragment, key)
+	}
+	return t, pos, i, e
+}
+
+// grant makes an attempt a holder of a key that has room for it. since is when it was parked, or 0.
+func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, since lease.Instant) (Outcome, uint64) {
+	if part != 0 {
+		s.reserve(part, i, e)
+		return Granted, 0
+	}
+	if e.kind == shared && !s.chargeShare(now, e) {
 		return BusyKeys, 0
 	}
 	token, ok := s.budgets.Tokens.Next()
-	if !ok {
-		s.budgets.Keys.Give(1)
-		s.counters.BusyTokens++
+	if !ok { // fail closed (§5)
 		return BusyTokens, 0
 	}
-	i, e := s.add(now, t, pos, a.Key, a.Hash, token, a.LeaseSeconds)
-	s.entries.setHolder(i, a.Owner, a.Connection)
-	if s.journal != nil {
-		s.recordGrant(i, e)
+	i, e = s.hold(now, a, i, e, token)
+	if since != 0 {
+		s.extraOf(e).waited = now.Sub(since)
 	}
-	s.counters.Granted++
-	s.counters.WaitNanos.Observe(0)
+	s.longestLease = max(s.longestLease, a.LeaseSeconds)
+	switch {
+	case s.journal != nil:
+		s.recordGrant(i, e)
+	case e.kind == exclusive && s.peek(e).part == 0: // promote watches it, if others wait
+		e.deadline = now.Add(lease.Seconds(a.LeaseSeconds))
+	default:
+		s.setDeadline(i, e, now.Add(lease.Seconds(a.LeaseSeconds)))
+	}
 	return Granted, token
 }
 
-// add makes an entry for a key, and a token its holder; pos of t is the slot for it.
-func (s *Shard) add(now lease.Instant, t *table, pos uint32, key []byte, hash, token uint64, leaseSeconds uint8) (uint32, *entry) {
-	if s.index.count == 0 {
-		s.sweepFrom, s.sweepAt = 0, now.Add(sweepEvery)
+// hold makes a token a holder of the key of e, with a lease that has not started. It returns
+// the entry of the hold: e, or a new share.
+func (s *Shard) hold(now lease.Instant, a *Attempt, i uint32, e *entry, token uint64) (uint32, *entry) {
+	if a.Limit > 1 {
+		i, e = s.addShare(now, i, e, a.Limit, token)
+	} else {
+		e.kind = exclusive
 	}
-	i, e := s.entries.take()
-	e.fragment = fragmentOf(hash)
-	e.tail = 0
-	s.keys.setKey(e, key)
-	e.hold(now, token, leaseSeconds)
-	s.index.insert(t, pos, uint64(e.fragment)<<32|uint64(i))
+	e.token, e.granted, e.deadline, e.flags, e.leaseSeconds = token, now, lease.Never, 0, a.LeaseSeconds
+	*s.entries.holders.At(i) = s.newHolder(a)
 	return i, e
 }
 
-// acquireHeld parks an attempt on a held key, if it may wait.
-func (s *Shard) acquireHeld(now lease.Instant, a *Attempt, i uint32, e *entry) (Outcome, uint64) {
-	switch {
-	case a.WaitSeconds == 0:
-		e.noteGaveUp(now)
-		s.counters.TimedOut++
-		return TimedOut, 0
-	case e.waiters >= s.maxWaiters:
-		s.counters.BusyQueue++
-		return BusyQueue, 0
-	case !s.budgets.Waiters.Take(now):
-		s.counters.BusyWaiters++
-		return BusyWaiters, 0
-	}
-	s.park(now, a, i, e)
-	s.counters.Parked++
-	return Parked, 0
-}
-
-// hold makes a token the holder from now on.
-func (e *entry) hold(now lease.Instant, token uint64, leaseSeconds uint8) {
-	e.token = token
-	e.leaseSeconds = leaseSeconds
-	e.deadline = now.Add(lease.Seconds(leaseSeconds))
+func (s *Shard) newHolder(a *Attempt) holder {
+	return holder{a.Owner, a.Connection, s.clients.retain(a.Client)}
 }

@@ -24,14 +24,14 @@ type Counters struct {
 	BusyTokens  uint64 // attempts refused: tokens have run out
 
 	Released    uint64 // releases by the token that held
-	NotHeld     uint64 // releases by any other
+	NotHeld     uint64 // releases by any other but 0, which is a probe
 	Extended    uint64 // leases extended by the token that held
 	NotExtended uint64 // extensions refused
 	Handovers   uint64 // grants to a waiter (part of Granted)
 	Expiries    uint64 // leases that ended without release, counted when noticed
 	Loaded      uint64 // holds of an earlier life or lead, known or not (Pause); not in Granted
 	Abandoned   uint64 // holds forgotten with a lost lead, neither released nor expired here
-	Unknown     uint64 // holds of unknown clients that ended with the pause (Pause)
+	Unknown     uint64 // holds of unknown clients that ended with the pause, or whose holder came back (Pause)
 
 	WaitNanos histogram.Durations // grants by the time from Acquire to grant, 0 when at once
 	HoldNanos histogram.Durations // ended holds by their length; an expiry counts its full lease
@@ -51,4 +51,27 @@ func (c *Counters) Add(other *Counters) {
 			panic("shard: a counter of another type")
 		}
 	}
+}
+
+// count counts the outcome of an attempt, and returns it as its client gets it.
+func (s *Shard) count(o Outcome, identified bool) Outcome {
+	switch c := &s.counters; o {
+	case Granted:
+		c.Granted++
+	case Parked:
+		c.Parked++
+	case TimedOut, Unavailable:
+		if c.TimedOut++; !identified {
+			return TimedOut
+		}
+	case BusyQueue:
+		c.BusyQueue++
+	case BusyWaiters:
+		c.BusyWaiters++
+	case BusyKeys:
+		c.BusyKeys++
+	case BusyTokens:
+		c.BusyTokens++
+	}
+	return o
 }

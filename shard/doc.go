@@ -6,7 +6,7 @@
 // instant at which it happens as an argument. Outcomes for other clients than the
 // caller's are events. A shard never reads a clock, starts no goroutine, takes
 // no lock, logs nothing and knows no socket and no frame. It belongs to one
-// goroutine; only the Budgets are shared between shards, by atomics. Package
+// goroutine; shards share only the Budgets and the key sets that span them. Package
 // loop calls it, one shard a loop.
 //
 // The life of a key (§3, §4, §10). A key has an entry while a token holds it, and
@@ -23,8 +23,8 @@
 //	          Acquire with wait ≥ 1: parked              └──┘ Acquire with wait ≥ 1: parked
 //
 // A hold ends by Release with its token, or by expiry: its lease's deadline is
-// reached. With a queue a timer notices the expiry, without one the next
-// command on the key does, or the sweep.
+// reached. With a queue, and in a cluster, a heap notices the expiry (expiries.go).
+// Otherwise the next command on the key does, or the sweep.
 //
 // Timers may fire a tick late, so each command compares deadlines with its own
 // instant: a lease whose deadline is not after now has ended, and a waiter
@@ -37,5 +37,6 @@
 //
 // Where to read on: acquire.go and release.go are the two main commands, queue.go
 // parks, hands over and removes waiters, table.go finds entries by key, sweep.go does
-// the work of Advance.
+// the work of Advance. shares.go adds several holders of one key, and set.go one
+// holder of several keys.
 package shard

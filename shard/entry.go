@@ -1,70 +1,137 @@
 package shard
 
 import (
-	"encoding/binary"
+	"time"
 
 	"ticketing.example/internal/slab"
 	"ticketing.example/lease"
 )
 
-// inlineKey is how long a key may be to live in its entry. Longer ones live in
-// a block of 64 or 128 bytes.
-const inlineKey = 28
+// kind says what an entry stands for.
+type kind uint8
 
-// entry is one key: who holds it, and its queue. 64 bytes, one cache line.
+const (
+	// vacant: no holder. Outside a command, only the entry kept aside is vacant.
+	vacant kind = iota
+	// exclusive: one token holds the key, alone or as the first of a set.
+	exclusive
+	// share: one holder of a shared key. It is found by key and token, and has no queue.
+	share
+	// shared: a key that shares hold. Left with the last of them.
+	shared
+	// reserved: a set has the key. Left when the shard of the set says so (set.go).
+	reserved
+	// unknown: a client may hold the key from before a crash. Left when the pause is over,
+	// or when that client extends its lease (pause.go).
+	unknown
+)
+
+// flags describe the present hold of an entry.
+type flags uint8
+
+const (
+	watched  flags = 1 << iota // the heap of expiries has the deadline
+	extended                   // the deadline does not follow from leaseSeconds
+	kept                       // the holder has finished, and lets the lease run out
+	stored                     // the state directory lists the hold (stored.go)
+	barred                     // unknown: a hold has ended in this pause, so no old token gets the key back
+)
+
+// entry is a key and its hold. 64 bytes, one cache line.
 type entry struct {
-	token        uint64        // the holder's; 0 in no entry of a key
-	deadline     lease.Instant // when the holder's lease ends; from unconfirmed on: it has not started
-	fragment     uint32        // of the key's hash; finds the entry's slot in the table
-	head         uint32        // first waiter; 0 if there is no queue
-	tail         uint32        // last waiter; without a queue, see gaveUp
-	timer        lease.Timer   // set while there is a queue and a deadline, for it or earlier; else 0
-	waiters      uint16        // length of the queue
-	keyLen       uint8         // 1..128
-	leaseSeconds uint8         // of the holder's lease; 0: the holder is unknown (Pause); 255: see extended
+	token        uint64        // releases the hold; 0 if shared or reserved
+	granted      lease.Instant // when the lease began; MAX_HOLD counts from it
+	deadline     lease.Instant // when time ends this state; Never while it does not, as before a grant is confirmed
+	fragment     uint32        // of the hash; finds the entry's slot in the table
+	extra        uint32        // 0 as long as the entry has needed none
+	kind         kind
+	flags        flags
+	keyLen       uint8 // 1..128
+	leaseSeconds uint8 // as granted
 	key          [inlineKey]byte
 }
 
-// gaveUpUnit is how exactly an entry remembers when a client gave up.
-const gaveUpUnit = 30 // bits of an instant: about a second
+// isHold reports whether a known client holds the entry with its token.
+func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == share }
 
-// noteGaveUp notes when a client last gave up. An entry with a queue has no room for it; its
-// waiters show that the key is wanted.
-func (e *entry) noteGaveUp(now lease.Instant) {
-	if e.head == 0 {
-		e.tail = uint32(now >> gaveUpUnit)
-	}
+// extra is what an uncontended exclusive lock does without.
+type extra struct {
+	gaveUp     lease.Instant // when a client last gave up on this hold; 0: none has
+	waited     time.Duration // by the present holder
+	shortWaits time.Duration // summed, and not yet reported (notes.go)
+
+	head, tail uint32 // of the queue; 0 if it is empty
+	part       uint32 // in Shard.parts, of the set that has the key; 0: none
+	group      uint32 // share: the entry of its key
+	next, prev uint32 // share, shared: neighbours in the ring of a key and its shares
+	waiters    uint16 // length of the queue
+	limit      uint16 // shared: holders at most
+	holders    uint16 // shared
+	surcharge  uint16 // places of Budgets.Keys that shares take beyond the key's own
 }
 
-// gaveUp returns when noteGaveUp was called last for a key without a queue; 0: not during this hold.
-func (e *entry) gaveUp() lease.Instant {
-	if e.head != 0 {
-		return 0
+// noExtra stands for the extra of an entry that has none. It is never written.
+var noExtra extra
+
+// peek returns the extra of an entry for reading.
+func (s *Shard) peek(e *entry) *extra {
+	if e.extra == 0 {
+		return &noExtra
 	}
-	return lease.Instant(e.tail) << gaveUpUnit
+	return s.extras.At(e.extra)
+}
+
+// extraOf returns the extra of an entry for writing.
+func (s *Shard) extraOf(e *entry) *extra {
+	if e.extra == 0 {
+		e.extra = s.extras.Alloc()
+	}
+	return s.extras.At(e.extra)
+}
+
+// add makes a vacant entry; pos of t is the slot for it.
+func (s *Shard) add(now lease.Instant, t *table, pos, fragment uint32, key []byte) (uint32, *entry) {
+	if s.index.count == 0 {
+		s.sweepFrom, s.sweepAt = 0, now.Add(sweepEvery)
+	}
+	i, e := s.entries.take()
+	e.fragment, e.token = fragment, 0
+	s.keys.setKey(e, key)
+	s.index.insert(t, pos, uint64(fragment)<<32|uint64(i))
+	return i, e
+}
+
+// remove forgets an entry without holder and waiters; pos of t is its slot.
+func (s *Shard) remove(t *table, pos, i uint32, e *entry) {
+	if e.extra != 0 {
+		s.extras.Free(e.extra)
+		e.extra = 0
+	}
+	s.index.remove(t, pos)
+	s.keys.dropKey(e)
+	s.entries.put(i, e)
+	if s.index.count == 0 {
+		s.expiries.reset()
+	}
 }
 
 // entries is the slab of entries, but keeps the entry that was freed last aside
 // for the next key: a lock taken and released costs the slab nothing.
 type entries struct {
 	slab.Slab[entry]
-	aside   uint32 // 0 if there is none; its token is 0
+	aside   uint32 // 0 if there is none; it is vacant
 	holders slab.Beside[holder]
 }
 
-// holder is who holds a key, for operators. It stands beside the entry, because no
-// request needs it. 12 bytes.
+// holder is who made an attempt. That of a hold stands beside the entry, because few
+// requests need it. 16 bytes.
 type holder struct {
-	ownerHigh, ownerLow uint32
-	connection          uint32 // its number; 0: not known
+	owner      uint64
+	connection uint32 // its number; 0: not known
+	client     uint32 // in Shard.clients
 }
 
-// setHolder notes who holds the key of an entry.
-func (s *entries) setHolder(i uint32, owner uint64, connection uint32) {
-	*s.holders.At(i) = holder{uint32(owner >> 32), uint32(owner), connection}
-}
-
-// take returns an entry without queue; its other fields are the caller's to set.
+// take returns a vacant entry without extra; its other fields are the caller's to set.
 func (s *entries) take() (uint32, *entry) {
 	i := s.aside
 	if i == 0 {
@@ -80,7 +147,7 @@ func (s *entries) put(i uint32, e *entry) {
 		s.free(i)
 	} else {
 		s.aside = i
-		e.token = 0
+		e.kind = vacant
 	}
 	if s.Len() == 1 && s.Cap() > slab.ChunkItems { // back to the memory of the start
 		s.free(s.aside)
@@ -92,56 +159,5 @@ func (s *entries) free(i uint32) {
 	before := s.Cap()
 	if s.Free(i); s.Cap() < before {
 		slab.Fit(&s.holders, &s.Slab)
-	}
-}
-
-// blocks keeps the keys that are too long for their entry. Such an entry has
-// its block's index in the first 4 bytes of its key field.
-type blocks struct {
-	middle slab.Slab[[64]byte]
-	long   slab.Slab[[128]byte]
-}
-
-// keyOf returns the key of an entry, valid while the entry lives.
-func (b *blocks) keyOf(e *entry) []byte {
-	if e.keyLen <= inlineKey {
-		return e.key[:e.keyLen]
-	}
-	return b.blockOf(e)
-}
-
-func (b *blocks) blockOf(e *entry) []byte {
-	i := binary.LittleEndian.Uint32(e.key[:])
-	if e.keyLen <= 64 {
-		return b.middle.At(i)[:e.keyLen]
-	}
-	return b.long.At(i)[:e.keyLen]
-}
-
-// setKey gives a new entry its key.
-func (b *blocks) setKey(e *entry, key []byte) {
-	e.keyLen = uint8(len(key))
-	if len(key) <= inlineKey {
-		copy(e.key[:], key)
-		return
-	}
-	var i uint32
-	if len(key) <= 64 {
-		i = b.middle.Alloc()
-	} else {
-		i = b.long.Alloc()
-	}
-	binary.LittleEndian.PutUint32(e.key[:], i)
-	copy(b.blockOf(e), key)
-}
-
-// dropKey gives back what setKey took.
-func (b *blocks) dropKey(e *entry) {
-	switch i := binary.LittleEndian.Uint32(e.key[:]); {
-	case e.keyLen <= inlineKey:
-	case e.keyLen <= 64:
-		b.middle.Free(i)
-	default:
-		b.long.Free(i)
 	}
 }

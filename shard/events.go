@@ -1,15 +1,26 @@
 package shard
 
-// Event is the outcome of an attempt that was parked before: Granted, TimedOut
-// or, once tokens have run out (§5), BusyTokens.
+// Event is the outcome of a request that was Parked or Pending. That of a pending
+// acquire may be Parked; then another event follows.
 type Event struct {
 	Owner   uint64
-	Token   uint64 // 0 unless granted
+	Token   uint64 // of a grant or an extension; else 0
 	Session Session
-	keyAt   uint32 // where the key starts in the shard's arena
-	keyLen  uint8
+	keyAt   uint32 // where the key or the key set starts in the shard's arena
+	keyLen  uint16
 	Kind    Outcome
+	Answers Answers
+	Tag     uint8
 }
+
+// Answers says what an Event answers.
+type Answers uint8
+
+const (
+	AWait       Answers = iota // that was Parked
+	AnAcquire                  // that was Pending
+	AnExtension                // that was Pending
+)
 
 // A burst of more events than this gives their memory back when they are
 // cleared.
@@ -35,15 +46,8 @@ func (s *Shard) ClearEvents() {
 	s.arena = s.arena[:0]
 }
 
-// emit appends the outcome of a waiter.
-func (s *Shard) emit(kind Outcome, w *waiter, e *entry, token uint64) {
-	s.events = append(s.events, Event{
-		Owner:   w.owner,
-		Token:   token,
-		Session: w.session,
-		keyAt:   uint32(len(s.arena)),
-		keyLen:  e.keyLen,
-		Kind:    kind,
-	})
-	s.arena = append(s.arena, s.keys.keyOf(e)...)
+func (s *Shard) emit(e Event, keys []byte) {
+	e.keyAt, e.keyLen = uint32(len(s.arena)), uint16(len(keys))
+	s.events = append(s.events, e)
+	s.arena = append(s.arena, keys...)
 }

@@ -7,83 +7,71 @@ import (
 	"ticketing.example/lease"
 )
 
-// extended stands for the lease of an entry whose lease was extended, where no client
-// can ask for as many seconds. Such an entry has no room for when its key was granted,
-// which Config.MaxHold counts from; Shard.grantedAt has it.
-const extended = 255
+// Extension asks for a new end of a lease (§4.6). Its Attempt describes the hold: Key, Hash
+// and Set find it, and the rest matters only after a crash, where a Limit of 0 adopts nothing.
+type Extension struct {
+	Attempt
+	Token   uint64
+	Seconds uint32 // the lease expires so much later than now
+	Keep    bool   // show the key as kept
+	Store   bool   // the pause after a crash would not cover this lease (stored.go)
+}
 
 // Extend makes the lease of a token end so many seconds from now, whether that is later
 // or earlier than before. It is false for 0 seconds, if the token does not hold the key,
 // and if the key would be held for longer than Config.MaxHold in all. Then only the events
 // that were due by time have happened.
 func (s *Shard) Extend(now lease.Instant, key []byte, hash, token uint64, seconds uint32) bool {
-	if now >= s.wheel.Next() {
-		s.fire(now)
+	return s.ExtendWith(now, &Extension{Attempt: Attempt{Key: key, Hash: hash, Limit: 1}, Token: token, Seconds: seconds}) == Extended
+}
+
+// ExtendWith is Extend for any kind of hold. It returns Extended or NotHeld, or Pending for a
+// key set that comes back after a crash.
+func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
+	s.catchUp(now)
+	_, _, i, e := s.findHold(now, x.Key, x.Hash, x.Set, x.Token)
+	if i == 0 && s.mayAdopt(now, x) {
+		if x.Set != nil {
+			s.beginAdoption(now, x)
+			return Pending
+		}
+		i, e = s.adopt(now, x)
 	}
-	if now < s.pausedUntil && 0 < token && token < s.formerTokens && 0 < seconds && lease.Seconds(seconds) <= s.maxHold {
-		s.adopt(now, key, hash, token)
-	}
-	_, _, i, e := s.find(fragmentOf(hash), key)
-	if i != 0 && now >= e.deadline {
-		s.expire(now, i, e)
-		i = 0
-	}
-	if i == 0 || seconds == 0 || e.token != token || e.deadline >= unconfirmed { // no client knows the token of an unconfirmed grant
+	// No client knows the token of an unconfirmed grant.
+	if i == 0 || !e.isHold() || e.deadline == lease.Never || x.Seconds == 0 || now.Add(lease.Seconds(x.Seconds)) > e.granted.Add(s.maxHold) {
 		s.counters.NotExtended++
-		return false
+		return NotHeld
 	}
-	granted := s.grantOf(i, e)
-	deadline := now.Add(lease.Seconds(seconds))
-	if deadline > granted.Add(s.maxHold) {
-		s.counters.NotExtended++
-		return false
-	}
+	s.extend(now, i, e, x)
+	return Extended
+}
+
+func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
-	former := e.deadline
-	s.setHold(i, e, granted, deadline)
-	if e.waiters != 0 && deadline < former {
-		s.disarm(e)
-		s.arm(i, e)
+	former, record := e.deadline, replica.RecordExtend
+	e.flags = e.flags&^kept | extended
+	if x.Keep {
+		e.flags |= kept
+	}
+	s.setDeadline(i, e, now.Add(lease.Seconds(x.Seconds)))
+	if x.Store {
+		s.store(i, e, former)
+	} else {
+		s.longestLease = max(s.longestLease, uint8(min(x.Seconds, replica.MaxLease)))
+		s.unstore(e)
 	}
 	if s.journal != nil {
-		s.record(&replica.Record{Kind: replica.RecordExtend, Token: token, Lease: seconds, Key: s.keys.keyOf(e)})
-	}
-	return true
-}
-
-// setHold notes from when until when the key of an entry is held, which need not be
-// whole seconds.
-func (s *Shard) setHold(i uint32, e *entry, granted, deadline lease.Instant) {
-	if s.grantedAt == nil {
-		s.grantedAt = map[uint32]lease.Instant{}
-	}
-	s.grantedAt[i] = granted
-	e.leaseSeconds, e.deadline = extended, deadline
-}
-
-// grantOf returns when the key of an entry was granted.
-func (s *Shard) grantOf(i uint32, e *entry) lease.Instant {
-	if e.leaseSeconds == extended {
-		return s.grantedAt[i]
-	}
-	return e.deadline.Add(-lease.Seconds(e.leaseSeconds))
-}
-
-// endHold counts a hold that has ended. The caller frees the entry or gives it to a waiter.
-func (s *Shard) endHold(i uint32, e *entry, end lease.Instant) {
-	s.counters.HoldNanos.Observe(int64(end.Sub(s.grantOf(i, e))))
-	if e.leaseSeconds != extended {
-		return
-	}
-	if delete(s.grantedAt, i); len(s.grantedAt) == 0 {
-		s.grantedAt = nil // the memory of a burst is not kept
+		if x.Keep && s.journal.isExtended() {
+			record = replica.RecordKeep
+		}
+		s.record(&replica.Record{Kind: record, Token: e.token, Lease: x.Seconds, Key: s.keys.keyOf(e)})
 	}
 }
 
 // secondsLeft returns the lease that an entry needs after a restart: the whole lease or,
 // after an extension, the rest of it.
 func secondsLeft(now lease.Instant, e *entry) uint32 {
-	if e.leaseSeconds != extended {
+	if e.flags&extended == 0 {
 		return uint32(e.leaseSeconds)
 	}
 	return uint32((e.deadline.Sub(now) + time.Second - 1) / time.Second)

@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"math"
+
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/queue"
 	"ticketing.example/lease"
@@ -10,17 +12,16 @@ import (
 // that are not known to be committed. On a single node a shard has none.
 //
 // The lease of a grant starts when the grant commits. Until then the entry has
-// no deadline and no timer, so that nothing ends a hold which no other node
-// knows of: its deadline is the grant's number, beyond every instant.
+// no deadline, so that time does not end a hold which no other node knows of.
 type journal struct {
 	records []byte              // since TakeRecords
 	grants  uint64              // recorded in all; a grant's number is this when it was recorded
 	started uint64              // grants numbered up to this are confirmed or abandoned
-	pending queue.Queue[uint32] // the entries of the others, in order; 0 where the hold has ended
+	pending queue.Queue[expiry] // the others, in order; stale where the hold has ended
+	gate    replica.Gate
 }
 
-// unconfirmed is the first deadline that is none: 146 years after the start.
-const unconfirmed lease.Instant = 1 << 62
+func (j *journal) isExtended() bool { return j.gate != nil && j.gate.ExtendedRecords() }
 
 // keptRecords is how many bytes of records a burst may leave memory for.
 const keptRecords = 1 << 20
@@ -47,19 +48,12 @@ func (s *Shard) Grants() uint64 { return s.journal.grants }
 // leases of those that still hold start now. What is confirmed stays confirmed;
 // to confirm what was not granted yet is a defect of the caller and panics.
 func (s *Shard) Confirm(now lease.Instant, upTo uint64) {
-	if now >= s.wheel.Next() {
-		s.fire(now)
-	}
-	j := s.journal
-	for ; j.started < upTo; j.started++ {
-		i := j.pending.Pop()
-		if i == 0 {
-			continue
-		}
-		e := s.entries.At(i)
-		e.deadline = now.Add(lease.Seconds(e.leaseSeconds))
-		if e.waiters != 0 {
-			s.arm(i, e)
+	s.catchUp(now)
+	for j := s.journal; j.started < upTo; j.started++ {
+		grant := j.pending.Pop()
+		if e := s.entryOf(grant); e != nil {
+			e.granted = now
+			s.setDeadline(grant.entry, e, now.Add(lease.Seconds(e.leaseSeconds)))
 		}
 	}
 }
@@ -69,14 +63,19 @@ func (s *Shard) Confirm(now lease.Instant, upTo uint64) {
 // counters and the numbers of grants go on.
 func (s *Shard) Abandon(now lease.Instant) {
 	keys, waiters := s.Keys(), s.Waiters()
+	surcharge := 0
+	s.extras.Live(0, math.MaxInt, func(i uint32) { surcharge += int(s.extras.At(i).surcharge) })
 	c, j := s.counters, *s.journal
-	*s = *New(Config{MaxWaiters: int(s.maxWaiters), Budgets: s.budgets, Loops: len(s.sessions), MaxHold: s.maxHold, Journal: true}, now)
+	*s = *New(Config{
+		MaxWaiters: int(s.maxWaiters), Budgets: s.budgets, Loops: len(s.sessions), MaxHold: s.maxHold,
+		Journal: true, Gate: j.gate, Index: s.self, Locator: s.locator, Observer: s.observer,
+	}, now)
 	s.sweepOne = s.sweepEntry // New has bound it to the shard that was copied from
 	s.counters = c
-	s.counters.Abandoned += uint64(keys)
+	s.counters.Abandoned = c.Granted + c.Loaded - c.Released - c.Expiries - c.Unknown
 	s.counters.Left += uint64(waiters)
 	s.journal.grants, s.journal.started = j.grants, j.grants
-	s.budgets.Keys.Give(keys)
+	s.budgets.Keys.Give(keys + surcharge)
 	s.budgets.Waiters.Give(waiters)
 }
 
@@ -85,19 +84,13 @@ func (s *Shard) Abandon(now lease.Instant) {
 func (s *Shard) recordGrant(i uint32, e *entry) {
 	j := s.journal
 	j.grants++
-	j.pending.Push(i)
-	e.deadline = unconfirmed + lease.Instant(j.grants)
-	s.record(&replica.Record{Kind: replica.RecordGrant, Token: e.token, Lease: uint32(e.leaseSeconds), Key: s.keys.keyOf(e)})
-}
-
-// recordEnd records that the hold of an entry has ended, by release or expiry.
-func (s *Shard) recordEnd(kind byte, e *entry) {
-	j := s.journal
-	if e.deadline >= unconfirmed {
-		number := uint64(e.deadline - unconfirmed)
-		*j.pending.At(int(number - j.started - 1)) = 0
+	j.pending.Push(expiry{lease.Never, e.token, i})
+	r := replica.Record{Kind: replica.RecordGrant, Token: e.token, Lease: uint32(e.leaseSeconds), Key: s.keysOf(e), Terms: s.termsOf(i, e)}
+	// The loop refuses sets and shares while the gate is closed. A name is just left out.
+	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.isExtended() {
+		r.Kind = replica.RecordGrantWith
 	}
-	s.record(&replica.Record{Kind: kind, Token: e.token, Key: s.keys.keyOf(e)})
+	s.record(&r)
 }
 
 func (s *Shard) record(r *replica.Record) {

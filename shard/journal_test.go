@@ -83,7 +83,7 @@ func (r *runner) replayRecords() {
 		if e := s.entries.At(i); i != s.entries.aside {
 			key := string(s.keys.keyOf(e))
 			h := replica.Held{Key: key, Token: e.token, Lease: lease.Seconds(e.leaseSeconds)}
-			if e.leaseSeconds == extended {
+			if e.flags&extended != 0 {
 				h.Lease = r.log.decided.keys[key].Lease // from now on; the entry counts from the grant
 			}
 			entries[key] = h

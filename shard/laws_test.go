@@ -125,16 +125,18 @@ func (m *model) same(what string, got, want uint64) {
 // and nothing else is there, and whether each hold that began has ended or lasts.
 func checkState(f failer, s *Shard) {
 	f.Helper()
-	c := s.Counters()
-	if ended, began := c.Released+c.Expiries+c.Abandoned+c.Unknown, c.Granted+c.Loaded; ended+uint64(s.Keys()) != began {
-		f.Fatalf("%d holds began, %d ended, %d last", began, ended, s.Keys())
-	}
 	checkIndex(f, &s.index)
-	entries, aside, waiters, timers, long := 0, 0, 0, 0, 0
+	entries, aside, waiters, inSessions, extras, holds := 0, 0, 0, 0, 0, 0
+	inHeap := map[expiry]bool{}
+	for n, item := range s.expiries.heap {
+		if inHeap[item] = true; item.at < s.expiries.heap[max(n-1, 0)/2].at {
+			f.Fatalf("item %d of the heap is earlier than its parent", n)
+		}
+	}
 	s.entries.Live(0, 1<<30, func(i uint32) {
 		e := s.entries.At(i)
 		if i == s.entries.aside {
-			if e.token != 0 || e.timer != 0 {
+			if e.kind != vacant || e.extra != 0 {
 				f.Fatalf("entry %d kept aside: %+v", i, *e)
 			}
 			aside = 1
@@ -143,36 +145,41 @@ func checkState(f failer, s *Shard) {
 		entries++
 		_, pos := s.index.locate(e.fragment, i)
 		key := s.keys.keyOf(e)
-		if _, at, found, _ := s.find(e.fragment, key); found != i || at != pos {
+		if _, at, found, _ := s.find(e.fragment, key); e.kind != share && (found != i || at != pos) {
 			f.Fatalf("entry %d of key %.4s: found %d", i, key, found)
 		}
-		if e.token == 0 || e.leaseSeconds == 0 && e.deadline != s.pausedUntil || (e.timer != 0) != (e.waiters != 0 && e.deadline < unconfirmed) {
+		x := s.peek(e)
+		onTime := e.deadline != lease.Never && (x.waiters != 0 || s.journal != nil || e.kind == share || x.part != 0)
+		if e.kind == vacant || (e.token == 0) != (e.kind == shared || e.kind == reserved) || e.kind == unknown && e.deadline != s.pausedUntil ||
+			onTime && !inHeap[expiry{e.deadline, e.token, i}] {
 			f.Fatalf("entry %d: %+v", i, *e)
 		}
-		if e.timer != 0 {
-			timers++
+		if e.token != 0 {
+			holds++
 		}
-		if e.leaseSeconds == extended {
-			long++
+		if e.extra != 0 {
+			extras++
 		}
 		n, prev := uint16(0), uint32(0)
-		for j := e.head; j != 0; j = s.waiters.At(j).next {
+		for j := x.head; j != 0; j = s.waiters.At(j).next {
 			w := s.waiters.At(j)
 			if w.entry != i || w.prev != prev || w.timer == 0 {
 				f.Fatalf("waiter %d of entry %d behind %d: %+v", j, i, prev, *w)
 			}
 			n, prev = n+1, j
+			if w.part != 0 {
+				inSessions++ // by its set
+			}
 		}
-		if n != e.waiters || n != 0 && e.tail != prev {
+		if n != x.waiters || x.tail != prev {
 			f.Fatalf("entry %d: %+v, queue of %d up to %d", i, *e, n, prev)
 		}
 		waiters += int(n)
 	})
-	inSessions := 0
 	for loop, firsts := range s.sessions {
 		for slot, first := range firsts {
 			prev := uint32(0)
-			for j := first; j != 0; j = s.waiters.At(j).sessNext {
+			for j := first.waiters; j != 0; j = s.waiters.At(j).sessNext {
 				w := s.waiters.At(j)
 				if int(w.session.Loop) != loop || int(w.session.Slot) != slot || w.sessPrev != prev {
 					f.Fatalf("waiter %d of session %d/%d behind %d: %+v", j, loop, slot, prev, *w)
@@ -182,15 +189,16 @@ func checkState(f failer, s *Shard) {
 			}
 		}
 	}
-	if long != len(s.grantedAt) {
-		f.Fatalf("%d leases are extended, %d grants are remembered", long, len(s.grantedAt))
+	c := s.Counters()
+	if ended, began := c.Released+c.Expiries+c.Abandoned+c.Unknown, c.Granted+c.Loaded; ended+uint64(holds) != began {
+		f.Fatalf("%d holds began, %d ended, %d last", began, ended, holds)
 	}
-	if entries != s.Keys() || entries+aside != s.entries.Len() {
+	if entries != s.Keys()+s.shares || extras != s.extras.Len() || entries+aside != s.entries.Len() {
 		f.Fatalf("%d entries, %d in use, %d in the index", entries, s.entries.Len(), s.Keys())
 	}
-	if waiters != s.Waiters() || waiters != inSessions || waiters+timers != s.wheel.Len() {
-		f.Fatalf("%d waiters in queues, %d in sessions, %d in use, %d leases with a timer, %d timers",
-			waiters, inSessions, s.Waiters(), timers, s.wheel.Len())
+	if waiters != s.Waiters() || waiters != inSessions || waiters != s.wheel.Len() {
+		f.Fatalf("%d waiters in queues, %d in sessions, %d in use, %d timers",
+			waiters, inSessions, s.Waiters(), s.wheel.Len())
 	}
 }
 
@@ -209,8 +217,8 @@ func checkEmpty(f failer, s *Shard) {
 	if s.wheel.Len() != 0 || s.wheel.Cap() != fresh.wheel.Cap() {
 		f.Fatalf("emptied: %d timers, memory for %d", s.wheel.Len(), s.wheel.Cap())
 	}
-	if s.grantedAt != nil {
-		f.Fatalf("emptied: %d grants are remembered", len(s.grantedAt))
+	if s.extras.Len()+s.clients.len()+s.parts.len()+len(s.expiries.heap) != 0 || s.awaitedLeases != fresh.awaitedLeases {
+		f.Fatalf("emptied: %d extras, %d clients, %d parts, %d expiries", s.extras.Len(), s.clients.len(), s.parts.len(), len(s.expiries.heap))
 	}
 	if s.index.moving() || len(s.index.main.segments) != len(fresh.index.main.segments) {
 		f.Fatalf("emptied: %d segments, moving %v", len(s.index.main.segments), s.index.moving())

@@ -166,8 +166,6 @@ func TestTokensRunOut(t *testing.T) {
 		t.Fatalf("token %d", token)
 	}
 	expect(t, s, start, attempt("b"), BusyTokens)
-	s.Pause(start+1, 0)
-	expect(t, s, start, attempt("b"), BusyTokens)
 	if s.Keys() != 1 || s.budgets.Keys.Used() != 1 {
 		t.Fatalf("a refused attempt left %d keys, %d used", s.Keys(), s.budgets.Keys.Used())
 	}

@@ -6,23 +6,31 @@ import (
 	"slices"
 	"strings"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/lease"
 )
 
 // ListPiece is how many steps of List take a loop some 100 µs.
 const ListPiece = 2048
 
-// Hold is a held key as operators see it.
+// Hold is a key and one of its holders, as operators see them.
 type Hold struct {
 	Key          []byte // the shard's, valid during the call
 	Token        uint64
-	Owner        uint64        // 0 if Connection is
+	Owner        uint64        // 0: not known
 	Connection   uint32        // the number of the holder's; 0: not known, because the hold is older than the server's life or lead
 	Granted      lease.Instant // for a hold of an unknown client (Pause): 0
 	Deadline     lease.Instant
 	Waiters      int
 	WaitingSince lease.Instant // the first of the queue; 0 if there is none
-	GaveUp       lease.Instant // without a queue: when a client last gave up, to the second; 0: none has
+	GaveUp       lease.Instant // without a queue: when a client last gave up; 0: none has
+
+	Client   replica.Client
+	Set      []byte // all keys, if the key belongs to a set; valid as Key is
+	Limit    int    // of a shared key; else 0
+	Holders  int    // of a shared key; else 0
+	Kept     bool
+	Reserved bool // by a set that waits for another key: there is no token, and the times are those of its wait
 }
 
 // Waiting is an attempt in a queue as operators see it.
@@ -31,53 +39,83 @@ type Waiting struct {
 	Connection uint32
 	Since      lease.Instant
 	Deadline   lease.Instant
+	Name       string
+	Limit      int // above 1 for a shared hold
 }
 
 // List calls f for the held keys among the next entries, up to steps of them, and returns
 // where to go on: 0 when the end is reached. So a shard of a million keys is read in pieces,
 // with other work between them. A key that is released and taken again meanwhile may come
-// twice, or not at all. A grant that is not committed is left out.
+// twice, or not at all. A grant that is not committed is left out. A shared key comes once for each holder.
 func (s *Shard) List(now lease.Instant, from uint32, steps int, f func(*Hold)) (next uint32) {
+	var h Hold
 	return s.entries.Live(from, steps, func(i uint32) {
-		if e := s.entries.At(i); e.token != 0 && now < e.deadline && e.deadline < unconfirmed {
-			h := s.holdOf(i, e)
+		var ok bool
+		if h, ok = s.holdOf(now, i, s.entries.At(i)); ok {
 			f(&h)
 		}
 	})
 }
 
-// Look returns the hold of a key, if it is held, and calls f for the first of its waiters,
+// Look returns the oldest hold of a key, if it is held, and calls f for the first of its waiters,
 // up to a number of them.
 func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f func(*Waiting)) (h Hold, held bool) {
-	_, _, i, e := s.find(fragmentOf(hash), key)
-	if i == 0 || now >= e.deadline || e.deadline >= unconfirmed {
+	if s.Holders(now, key, hash, 1, func(first *Hold) { h, held = *first, true }); !held {
 		return Hold{}, false
 	}
-	for j := e.head; j != 0 && waiters > 0; waiters-- {
+	_, _, _, e := s.find(fragmentOf(hash), key)
+	for j := s.peek(e).head; j != 0 && waiters > 0; waiters-- {
 		w := s.waiters.At(j)
-		f(&Waiting{Owner: w.owner, Connection: w.connection, Since: w.since(), Deadline: w.deadline})
+		f(&Waiting{w.owner, w.connection, w.since, w.deadline, s.clients.get(w.client).Name(), int(w.limit)})
 		j = w.next
 	}
-	return s.holdOf(i, e), true
+	return h, true
 }
 
-func (s *Shard) holdOf(i uint32, e *entry) Hold {
-	by := s.entries.holders.At(i)
-	h := Hold{
-		Key: s.keys.keyOf(e), Token: e.token, Owner: uint64(by.ownerHigh)<<32 | uint64(by.ownerLow), Connection: by.connection,
-		Deadline: e.deadline, Waiters: int(e.waiters), GaveUp: e.gaveUp(),
+// Holders calls f for the oldest holds of a key, up to a number of them.
+func (s *Shard) Holders(now lease.Instant, key []byte, hash uint64, most int, f func(*Hold)) {
+	_, _, g, group := s.find(fragmentOf(hash), key)
+	if g == 0 {
+		return
 	}
-	if e.leaseSeconds != 0 {
-		h.Granted = s.grantOf(i, e)
+	for i, e := range s.holdsOf(g, group) {
+		if most <= 0 {
+			return
+		}
+		if h, ok := s.holdOf(now, i, e); ok {
+			f(&h)
+			most--
+		}
 	}
-	if e.head != 0 {
-		h.WaitingSince = s.waiters.At(e.head).since()
-	}
-	return h
 }
 
-// since is when the attempt was parked.
-func (w *waiter) since() lease.Instant { return w.deadline.Add(-lease.Seconds(w.waitSeconds)) }
+// holdOf describes an entry, if it is one that operators see.
+func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) {
+	if e.kind == vacant || e.kind == shared {
+		return Hold{}, false
+	}
+	x, st := s.peek(s.keyEntry(e)), s.setOf(e)
+	h = Hold{
+		Key: s.keys.keyOf(e), Token: e.token, Deadline: e.deadline, Waiters: int(x.waiters), GaveUp: x.gaveUp,
+		Set: st.list(), Limit: int(x.limit), Holders: int(x.holders), Kept: e.flags&kept != 0,
+	}
+	if x.head != 0 {
+		h.WaitingSince, h.GaveUp = s.waiters.At(x.head).since, 0
+	}
+	switch {
+	case e.isHold():
+		by := s.entries.holders.At(i)
+		h.Owner, h.Connection, h.Client, h.Granted = by.owner, by.connection, s.clients.get(by.client), e.granted
+	case e.kind == reserved:
+		h.Owner, h.Connection, h.Client = st.Owner, st.Connection, st.Client
+		if h.Token = st.token.Load(); h.Token != 0 {
+			h.Granted, h.Deadline, h.Kept = lease.Instant(st.granted.Load()), lease.Instant(st.deadline.Load()), st.kept.Load()
+		} else {
+			h.Granted, h.Deadline, h.Reserved = st.since, st.since.Add(st.Wait), true
+		}
+	}
+	return h, now < h.Deadline && h.Deadline != lease.Never
+}
 
 // Awaited calls f for the next waiters, with the number of their connection and their key, as
 // List does for held keys.
@@ -104,7 +142,7 @@ func (s *Shard) Longest(n int) []Queue {
 			return
 		}
 		e := s.entries.At(w.entry)
-		queues = append(queues, Queue{string(s.keys.keyOf(e)), int(e.waiters)})
+		queues = append(queues, Queue{string(s.keys.keyOf(e)), int(s.peek(e).waiters)})
 	})
 	slices.SortFunc(queues, func(a, b Queue) int {
 		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), strings.Compare(a.Key, b.Key))

@@ -48,7 +48,7 @@ func (r *runner) compareList() {
 		})
 	}
 	for key, k := range r.model.keys {
-		if k.ends > r.now && k.ends < unconfirmed && !listed[key] {
+		if k.ends > r.now && k.ends < lease.Never && !listed[key] {
 			r.Fatalf("%.4s is not listed: %+v", key, *k)
 		}
 	}
@@ -74,7 +74,7 @@ func TestLook(t *testing.T) {
 		}
 		for n, w := range queue {
 			since := start.Add(time.Duration(n+1) * time.Second)
-			if want := (Waiting{1<<40 + uint64(n+1), uint32(n + 2), since, since.Add(10 * time.Second)}); w != want {
+			if want := (Waiting{1<<40 + uint64(n+1), uint32(n + 2), since, since.Add(10 * time.Second), "", 0}); w != want {
 				t.Errorf("waiter %d: %+v, want %+v", n, w, want)
 			}
 		}

@@ -18,8 +18,8 @@ func TestSizes(t *testing.T) {
 	if n := unsafe.Sizeof(entry{}); n != 64 {
 		t.Errorf("an entry is %d B, not 64", n)
 	}
-	if n := unsafe.Sizeof(waiter{}); n != 56 {
-		t.Errorf("a waiter is %d B, not 56", n)
+	if n := unsafe.Sizeof(waiter{}); n != 72 {
+		t.Errorf("a waiter is %d B, not 72", n)
 	}
 	for name, n := range map[string]uintptr{
 		"Admission": unsafe.Sizeof(Admission{}), "Lane": unsafe.Sizeof(Lane{}), "Tokens": unsafe.Sizeof(Tokens{}),
@@ -122,7 +122,7 @@ func TestMemory(t *testing.T) {
 	}
 	parked := heap()
 	t.Logf("%.1f B a waiter", float64(parked-held)/waiters)
-	if each := (parked - held) / waiters; each > 90 {
+	if each := (parked - held) / waiters; each > 110 {
 		t.Errorf("%d B a waiter", each)
 	}
 	end := start.Add(10*time.Second + tick)

@@ -90,7 +90,7 @@ func (m *model) acquire(now lease.Instant, a *Attempt, got Outcome, token uint64
 		want = BusyWaiters
 	case !held && m.keysGate.shut(now, m.keysUsed, m.maxKeys):
 		want = BusyKeys
-	case !held && m.last >= lastToken:
+	case !held && m.last >= lastToken && now >= m.pausedUntil:
 		want = BusyTokens
 	case !held && now < m.pausedUntil:
 		want = Parked
@@ -141,11 +141,10 @@ func (m *model) holdUnknown(now lease.Instant, key string, former *modelKey) *mo
 	if former != nil {
 		m.fullNanos += uint64(former.lease)
 	}
-	m.last++ // a token that no client has
 	m.loaded++
 	m.keysUsed++
 	m.keysGate.taken(now, m.keysUsed, m.maxKeys)
-	m.keys[key] = &modelKey{token: m.last, ends: m.pausedUntil}
+	m.keys[key] = &modelKey{token: 1<<63 - 1, ends: m.pausedUntil}
 	return m.keys[key]
 }
 
@@ -178,7 +177,7 @@ func (m *model) release(now lease.Instant, key string, token uint64, got bool, e
 		k.ends = now // the holder is gone
 		k.lease = 0
 	} else {
-		m.notHeld++
+		m.notHeld += min(token, 1) // 0 is a probe
 	}
 	m.time(now, events, key)
 	if k := m.keys[key]; k != nil && k.ends <= now {

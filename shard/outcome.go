@@ -1,5 +1,12 @@
 package shard
 
+import (
+	"time"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/lease"
+)
+
 // Session names a client's connection: a dense slot on its home loop, and a
 // generation that tells the slot's successive users apart. A shard only
 // compares it and uses loop and slot to find the session's waiters.
@@ -18,7 +25,15 @@ type Attempt struct {
 	Connection   uint32 // the number of its connection, for operators
 	WaitSeconds  uint8  // 0: at once or not at all
 	LeaseSeconds uint8  // 1..250, checked by the caller
+
+	Limit  uint16        // holders that may share the key; 0 and 1: exclusive
+	Wait   time.Duration // in addition to WaitSeconds
+	Set    []byte        // nil, or 2 to 16 ascending keys with spaces between them; Key is the first
+	Client replica.Client
+	Tag    uint8 // opaque, comes back in events
 }
+
+func (a *Attempt) wait() time.Duration { return lease.Seconds(a.WaitSeconds) + a.Wait }
 
 // Outcome is the outcome of a request. Its zero value is none.
 type Outcome uint8
@@ -40,12 +55,21 @@ const (
 	NotHeld      // the token does not hold the key, or its lease is not extended
 	Undone       // not executed, because the node lost the lead
 	MaybeDone    // executed by a leader that lost the lead, and perhaps never committed
+
+	Pending     // other shards have a say; the first answer follows as an event
+	Unavailable // TimedOut because of the pause after a crash; only for attempts with a Client
+
+	// More outcomes that a loop gives.
+	Cancelled   // the attempt, if there was one, is withdrawn
+	OtherKeys   // the token holds a named key, but was granted for other keys
+	Unsupported // refused: a member of the cluster could not apply the record
 )
 
 var outcomeNames = [...]string{
 	Granted: "granted", TimedOut: "timed_out", Parked: "parked", BusyQueue: "busy_queue",
 	BusyWaiters: "busy_waiters", BusyKeys: "busy_keys", BusyTokens: "busy_tokens", BusyInFlight: "busy_in_flight", BusyState: "busy_state",
 	Released: "released", Extended: "extended", NotHeld: "not_held", Undone: "undone", MaybeDone: "maybe_done",
+	Pending: "pending", Unavailable: "unavailable", Cancelled: "cancelled", OtherKeys: "other_keys", Unsupported: "unsupported",
 }
 
 // String returns the outcome's name as metrics and logs spell it.

@@ -2,157 +2,202 @@ package shard
 
 import (
 	"fmt"
+	"math"
 
 	"ticketing.example/internal/invariants"
 	"ticketing.example/lease"
 )
 
-// waiter is a parked attempt. It is on two lists: its key's queue, and the
-// waiters of its session. 56 bytes.
+// waiter is a parked attempt. It is in its key's queue and, unless it waits for a set, in
+// the list of its session. 72 bytes.
 type waiter struct {
-	owner              uint64
+	holder
 	session            Session
-	deadline           lease.Instant // when its wait ends
+	since              lease.Instant // when it was parked
+	deadline           lease.Instant // when its wait times out
 	entry              uint32        // the key it waits for
+	part               uint32        // in Shard.parts, of the set that it reserves the key for; 0: none
 	next, prev         uint32        // neighbours in the queue; 0 at its ends
 	sessNext, sessPrev uint32        // neighbours in the list of its session; 0 at its ends
 	timer              lease.Timer   // for deadline
-	connection         uint32        // number of the session's connection
-	waitSeconds        uint8         // with deadline, when it was parked
-	leaseSeconds       uint8         // of the lease it will get
+	limit              uint16
+	leaseSeconds       uint8 // of the lease it will get
+	tag                uint8
 }
 
-// The value of a timer is the index of an entry or a waiter; the lowest bit says
-// which of the two.
-const (
-	timerOfWaiter = 0
-	timerOfLease  = 1
-)
+// attempts are what a session waits for in this shard.
+type attempts struct {
+	waiters uint32 // the first of a list; 0: none
+	sets    *set   // likewise
+}
 
-// park puts an attempt at the end of the queue of a held key.
-func (s *Shard) park(now lease.Instant, a *Attempt, i uint32, e *entry) {
+// park puts an attempt at the end of the queue of a held key, if it may wait.
+func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Outcome {
+	x := s.extraOf(e)
+	switch {
+	case a.wait() <= 0:
+		x.gaveUp = now
+		return s.timeoutOf(now, e, a.Limit)
+	case x.waiters >= s.maxWaiters:
+		return BusyQueue
+	case !s.budgets.Waiters.Take(now):
+		return BusyWaiters
+	}
 	j := s.waiters.Alloc()
 	w := s.waiters.At(j)
-	w.owner = a.Owner
-	w.session = a.Session
-	w.connection = a.Connection
-	w.waitSeconds = a.WaitSeconds
-	w.leaseSeconds = a.LeaseSeconds
-	w.deadline = now.Add(lease.Seconds(a.WaitSeconds))
-	w.timer = s.wheel.Add(w.deadline, j<<1|timerOfWaiter)
-	w.entry = i
-	if e.head == 0 {
-		e.head = j
-		s.arm(i, e)
-	} else {
-		w.prev = e.tail
-		s.waiters.At(e.tail).next = j
+	*w = waiter{
+		holder: s.newHolder(a), session: a.Session, since: now, deadline: now.Add(a.wait()),
+		entry: i, part: part, prev: x.tail, limit: a.Limit, leaseSeconds: a.LeaseSeconds, tag: a.Tag,
 	}
-	e.tail = j
-	e.waiters++
-	s.joinSession(j, w)
+	w.timer = s.wheel.Add(w.deadline, j)
+	if x.head == 0 {
+		x.head = j
+	} else {
+		s.waiters.At(x.tail).next = j
+	}
+	x.tail = j
+	x.waiters++
+	s.awaitedLeases[w.leaseSeconds]++
+	s.watch(i, e)
+	if part != 0 {
+		(*s.parts.at(part)).waiter = j
+	} else {
+		s.joinSession(j, w)
+	}
+	return Parked
 }
 
-// removeWaiter takes a waiter out of its queue and its session's list. Its outcome
-// is already an event, and the caller gives the budget its place back.
+// removeWaiter takes a waiter out of its lists. The waiter behind it may be able to
+// share the key, so the caller promotes.
 func (s *Shard) removeWaiter(j uint32, w *waiter, e *entry) {
-	if w.timer != 0 {
-		s.wheel.Cancel(w.timer)
-	}
+	s.wheel.Cancel(w.timer)
+	x := s.extraOf(e)
 	if w.prev == 0 {
-		e.head = w.next
+		x.head = w.next
 	} else {
 		s.waiters.At(w.prev).next = w.next
 	}
 	if w.next == 0 {
-		e.tail = w.prev
+		x.tail = w.prev
 	} else {
 		s.waiters.At(w.next).prev = w.prev
 	}
-	e.waiters--
-	if e.waiters == 0 {
-		s.disarm(e)
+	x.waiters--
+	if w.part != 0 {
+		(*s.parts.at(w.part)).waiter = 0
+	} else {
+		s.leaveSession(w)
 	}
-	s.leaveSession(w)
+	s.awaitedLeases[w.leaseSeconds]--
+	s.clients.release(w.client)
 	s.waiters.Free(j)
+	s.budgets.Waiters.Give(1)
 }
 
-// timeOut ends a waiter whose wait has ended, and removes it.
-func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
-	ended := w.deadline
-	s.counters.TimedOut++
-	s.emit(TimedOut, w, e, 0)
+// endWait reports the outcome of a waiter to its session or its set, and removes it.
+func (s *Shard) endWait(j uint32, w *waiter, e *entry, o Outcome, token uint64) {
+	if w.part != 0 {
+		s.report(*s.parts.at(w.part), o)
+	} else {
+		s.emit(w.event(s.count(o, w.client != 0), token), s.keys.keyOf(e))
+	}
 	s.removeWaiter(j, w, e)
-	e.noteGaveUp(ended)
 }
 
-// arm sets the timer of the lease of a holder with a queue. When the holder changes,
-// the timer stays as it is unless it would be late: a timer that goes off before the
-// lease ends is set again. So a busy queue, whose leases seldom come near their end,
-// costs the wheel nothing.
-//
-// A lease that has not started yet (journal.go) gets its timer when it does.
-func (s *Shard) arm(i uint32, e *entry) {
-	if e.deadline >= unconfirmed {
-		return
-	}
-	e.timer = s.wheel.Add(e.deadline, i<<1|timerOfLease)
+func (w *waiter) event(o Outcome, token uint64) Event {
+	return Event{Owner: w.owner, Token: token, Session: w.session, Kind: o, Tag: w.tag}
 }
 
-// disarm stops the timer of the holder's lease, if it is set.
-func (s *Shard) disarm(e *entry) {
-	if e.timer != 0 {
-		s.wheel.Cancel(e.timer)
-		e.timer = 0
-	}
+func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
+	s.extraOf(e).gaveUp = w.deadline
+	s.noteTimeout(w, e)
+	s.endWait(j, w, e, s.timeoutOf(w.deadline, e, w.limit), 0)
 }
 
 // RemoveWaiters removes all waiters of a session that ended (§3.7). It makes no
 // events for them and does not change the order of other waiters. Grants of the
-// session stay.
-func (s *Shard) RemoveWaiters(now lease.Instant, ended Session) {
-	if now >= s.wheel.Next() {
-		s.fire(now)
-	}
-	firsts := s.sessions[ended.Loop]
-	if int(ended.Slot) >= len(firsts) {
+// session stay. A set that is Pending still gets its first answer.
+func (s *Shard) RemoveWaiters(now lease.Instant, ended Session) { s.leave(now, ended, leftSilently) }
+
+// Dismiss is RemoveWaiters, with the event Undone for each waiter.
+func (s *Shard) Dismiss(now lease.Instant, ended Session) { s.leave(now, ended, dismissed) }
+
+// departure says whether, and how, the session of an attempt has ended.
+type departure uint8
+
+const (
+	present departure = iota
+	leftSilently
+	dismissed
+)
+
+func (s *Shard) leave(now lease.Instant, ended Session, how departure) {
+	s.catchUp(now)
+	if int(ended.Slot) >= len(s.sessions[ended.Loop]) {
 		return
 	}
-	gone := 0
-	for ; firsts[ended.Slot] != 0; gone++ {
-		j := firsts[ended.Slot]
-		w := s.waiters.At(j)
+	of := s.attemptsOf(ended)
+	for of.sets != nil {
+		s.leaveSet(of.sets, how)
+	}
+	var sharedKeys []uint32 // promoted last, or the session's next waiter would be granted
+	for of.waiters != 0 {
+		w := s.waiters.At(of.waiters)
 		checkSession(w, ended)
 		e := s.entries.At(w.entry)
-		s.removeWaiter(j, w, e)
-		e.noteGaveUp(now)
+		if e.kind == shared && w.prev == 0 {
+			sharedKeys = append(sharedKeys, w.entry)
+		}
+		if how == dismissed {
+			s.emit(w.event(Undone, 0), s.keys.keyOf(e))
+		}
+		s.removeWaiter(of.waiters, w, e)
+		s.extraOf(e).gaveUp = now
+		s.counters.Left++
 	}
-	if gone != 0 {
-		s.counters.Left += uint64(gone)
-		s.budgets.Waiters.Give(gone)
+	for _, i := range sharedKeys {
+		s.promote(now, i, s.entries.At(i))
 	}
+}
+
+// DismissAll makes the event Undone for every attempt without an outcome. Abandon must follow.
+func (s *Shard) DismissAll() {
+	s.waiters.Live(0, math.MaxInt, func(j uint32) {
+		if w := s.waiters.At(j); w.part == 0 {
+			s.emit(w.event(Undone, 0), s.keys.keyOf(s.entries.At(w.entry)))
+		}
+	})
+	for _, p := range s.parts.items {
+		if p != nil && p == &p.set.parts[0] && p.set.state == reserving {
+			s.answerSet(p.set, Undone, 0)
+		}
+	}
+}
+
+func (s *Shard) attemptsOf(who Session) *attempts {
+	slots := &s.sessions[who.Loop]
+	for int(who.Slot) >= len(*slots) {
+		*slots = append(*slots, attempts{})
+	}
+	return &(*slots)[who.Slot]
 }
 
 // joinSession puts a waiter at the front of its session's list. The order of
 // that list means nothing.
 func (s *Shard) joinSession(j uint32, w *waiter) {
-	firsts := &s.sessions[w.session.Loop]
-	for int(w.session.Slot) >= len(*firsts) {
-		*firsts = append(*firsts, 0)
-	}
-	first := &(*firsts)[w.session.Slot]
-	w.sessNext = *first
+	of := s.attemptsOf(w.session)
+	w.sessNext = of.waiters
 	if w.sessNext != 0 {
 		second := s.waiters.At(w.sessNext)
 		checkSession(second, w.session)
 		second.sessPrev = j
 	}
-	*first = j
+	of.waiters = j
 }
 
 func (s *Shard) leaveSession(w *waiter) {
 	if w.sessPrev == 0 {
-		s.sessions[w.session.Loop][w.session.Slot] = w.sessNext
+		s.attemptsOf(w.session).waiters = w.sessNext
 	} else {
 		s.waiters.At(w.sessPrev).sessNext = w.sessNext
 	}

@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"bytes"
+
 	"ticketing.example/cluster/replica"
 	"ticketing.example/lease"
 )
@@ -9,112 +11,159 @@ import (
 // not ended (R); the first waiter is granted in the same step. Otherwise it returns
 // false (N), and only the events that were due by time have happened.
 func (s *Shard) Release(now lease.Instant, key []byte, hash, token uint64) bool {
-	if now >= s.wheel.Next() {
-		s.fire(now)
-	}
-	t, pos, i, e := s.find(fragmentOf(hash), key)
+	return s.ReleaseSet(now, key, hash, nil, token, ByRelease)
+}
+
+// ReleaseSet is Release for a hold on exactly the keys of set, whose first is key. A nil set
+// is that key alone.
+func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byte, token uint64, how Ending) bool {
+	s.catchUp(now)
+	t, pos, i, e := s.findHold(now, key, hash, set, token)
 	if i == 0 {
-		s.counters.NotHeld++
+		if token != 0 { // else a probe (§4.5)
+			s.counters.NotHeld++
+		}
 		return false
 	}
-	if now >= e.deadline {
-		s.expire(now, i, e)
-		s.counters.NotHeld++
-		return false
-	}
-	if e.token != token {
-		s.counters.NotHeld++
-		return false
-	}
-	s.counters.Released++
-	s.endHold(i, e, now)
-	if s.journal != nil {
-		s.recordEnd(replica.RecordRelease, e)
-	}
-	if e.waiters == 0 && now >= s.pausedUntil {
-		s.free(t, pos, i, e)
+	s.endHold(now, i, e, how)
+	if e.extra == 0 && now >= s.pausedUntil {
+		s.remove(t, pos, i, e)
+		s.budgets.Keys.Give(1)
 	} else {
-		s.handOver(now, i, e)
+		s.vacate(now, i, e)
 	}
 	return true
 }
 
-// expire ends the hold of an entry whose lease has ended. It reports whether the
-// entry stays: for a waiter or, during a pause, for an unknown client.
-func (s *Shard) expire(now lease.Instant, i uint32, e *entry) bool {
-	if e.leaseSeconds == 0 {
+// findHold is find for the running hold of a token on exactly these keys.
+func (s *Shard) findHold(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) (t *table, pos, i uint32, e *entry) {
+	if t, pos, i, e = s.find(fragmentOf(hash), key); i != 0 && e.kind == shared {
+		t, pos, i, e = s.findShare(i, e, token)
+	}
+	switch {
+	case i == 0:
+	case now >= e.deadline:
+		s.expire(now, i, e)
+	case e.token == token && token != 0 && (e.extra == 0 && set == nil || bytes.Equal(s.setOf(e).list(), set)):
+		return t, pos, i, e
+	}
+	return nil, 0, 0, nil
+}
+
+// Holds reports whether a token holds a key, alone or with others.
+func (s *Shard) Holds(now lease.Instant, key []byte, hash, token uint64) bool {
+	_, _, i, e := s.find(fragmentOf(hash), key)
+	if i != 0 && e.kind == shared {
+		_, _, i, e = s.findShare(i, e, token)
+	}
+	if i == 0 || token == 0 {
+		return false
+	}
+	h, ok := s.holdOf(now, i, e)
+	return ok && h.Token == token
+}
+
+// expire acts on the deadline of an entry.
+func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
+	if e.kind == shared { // the pause is over
+		s.setDeadline(i, e, lease.Never)
+		s.promote(now, i, e)
+		return
+	}
+	s.endHold(e.deadline, i, e, ByExpiry)
+	s.vacate(now, i, e)
+}
+
+// endHold counts, records and reports the end of a hold. The caller vacates the entry.
+func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
+	if e.kind == unknown {
 		s.counters.Unknown++
-	} else {
+		return
+	}
+	record := replica.RecordRelease
+	if how == ByExpiry {
+		record = replica.RecordExpire
 		s.counters.Expiries++
-		s.endHold(i, e, e.deadline)
+	} else {
+		s.counters.Released++
+	}
+	if e.deadline == lease.Never { // its lease never began
+		e.granted = at
+	}
+	s.counters.HoldNanos.Observe(int64(at.Sub(e.granted)))
+	if how != ByRelease || max(at.Sub(e.granted), s.peek(e).waited) >= notable {
+		s.noteHold(at, i, e, how)
 	}
 	if s.journal != nil {
-		s.recordEnd(replica.RecordExpire, e)
+		s.record(&replica.Record{Kind: record, Token: e.token, Key: s.keys.keyOf(e)})
 	}
-	return s.handOver(now, i, e)
+	if e.flags&stored != 0 {
+		s.unstore(e)
+	}
+	if s.clients.len() != 0 { // else the holder's cache line is not needed
+		s.clients.release(s.entries.holders.At(i).client)
+	}
+	if st := s.setOf(e); st != nil {
+		st.parts[0].entry = 0
+		s.dropSet(st)
+	}
 }
 
-// handOver gives the key, whose hold has ended, to the first waiter whose wait
-// has not. It reports whether the entry stays: for a waiter or, during a pause, for an
-// unknown client.
-func (s *Shard) handOver(now lease.Instant, i uint32, e *entry) bool {
-	if now < s.pausedUntil && e.token < s.formerTokens {
-		s.forgetHolder(i, e)
-		return true
+// vacate hands over a key, or a share of one, whose hold has ended.
+func (s *Shard) vacate(now lease.Instant, i uint32, e *entry) {
+	if e.kind == share {
+		s.removeShare(now, i, e)
+		return
 	}
-	gone, held := 0, false
-	for e.head != 0 && !held {
-		first := e.head
-		w := s.waiters.At(first)
-		if now >= w.deadline {
-			s.timeOut(first, w, e)
-		} else if token, ok := s.budgets.Tokens.Next(); ok {
-			s.grantWaiter(now, token, w, i, e)
-			s.removeWaiter(first, w, e)
-			held = true
-		} else { // fail closed (§5): no token, no grant
-			s.counters.BusyTokens++
-			s.emit(BusyTokens, w, e, 0)
-			s.removeWaiter(first, w, e)
+	e.kind = vacant
+	if e.extra != 0 {
+		x := s.extraOf(e)
+		x.part, x.limit, x.gaveUp, x.waited = 0, 0, 0, 0
+	}
+	if now < s.pausedUntil && e.token < s.formerTokens { // another client may have a later token
+		s.makeUnknown(i, e)
+	}
+	s.promote(now, i, e)
+}
+
+// promote grants a key to the head of its queue for as long as it has room, and forgets
+// the key if it stays vacant.
+func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
+	x := s.peek(e)
+	for x.head != 0 {
+		j, w := x.head, s.waiters.At(x.head)
+		if !s.hasRoom(now, e, w.limit) {
+			break
 		}
-		gone++
+		if now >= w.deadline {
+			s.timeOut(j, w, e)
+			continue
+		}
+		a := Attempt{Owner: w.owner, Connection: w.connection, Client: s.clients.get(w.client), Limit: w.limit, LeaseSeconds: w.leaseSeconds}
+		o, token := s.grant(now, &a, w.part, i, e, w.since)
+		if o == BusyKeys { // it gets the place of the next holder that leaves
+			break
+		}
+		if o == Granted && w.part == 0 {
+			s.counters.Handovers++
+			s.counters.WaitNanos.Observe(int64(now.Sub(w.since)))
+			s.noteWait(now, e, now.Sub(w.since))
+		}
+		s.endWait(j, w, e, o, token)
 	}
-	if gone != 0 {
-		s.budgets.Waiters.Give(gone)
+	if needed := max(x.holders, 1) - 1; x.surcharge > needed {
+		s.budgets.Keys.Give(int(x.surcharge - needed))
+		x.surcharge = needed
 	}
-	if !held && now < s.pausedUntil && s.formerTokens != 0 { // an operator has freed it before: no old token gets it back
-		s.forgetHolder(i, e)
-		return true
-	}
-	if !held {
+	switch {
+	case x.waiters != 0:
+		s.watch(i, e)
+	case e.kind != vacant:
+	case now < s.pausedUntil && s.formerTokens != 0: // an operator has freed it: no old token gets it back
+		s.makeUnknown(i, e)
+	default:
 		t, pos := s.index.locate(e.fragment, i)
-		s.free(t, pos, i, e)
+		s.remove(t, pos, i, e)
+		s.budgets.Keys.Give(1)
 	}
-	return held
-}
-
-// grantWaiter makes the first waiter of a key its holder.
-func (s *Shard) grantWaiter(now lease.Instant, token uint64, w *waiter, i uint32, e *entry) {
-	s.counters.Granted++
-	s.counters.Handovers++
-	s.counters.WaitNanos.Observe(int64(now.Sub(w.deadline) + lease.Seconds(w.waitSeconds)))
-	former := e.deadline
-	e.hold(now, token, w.leaseSeconds)
-	s.entries.setHolder(i, w.owner, w.connection)
-	if s.journal != nil {
-		s.disarm(e)
-		s.recordGrant(i, e)
-	} else if e.timer == 0 || e.deadline < former {
-		s.disarm(e)
-		s.arm(i, e)
-	}
-	s.emit(Granted, w, e, token)
-}
-
-// free forgets an entry without holder and waiters; pos of t is its slot.
-func (s *Shard) free(t *table, pos, i uint32, e *entry) {
-	s.index.remove(t, pos)
-	s.keys.dropKey(e)
-	s.entries.put(i, e)
-	s.budgets.Keys.Give(1)
 }

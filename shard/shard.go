@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/slab"
 	"ticketing.example/lease"
 )
@@ -18,21 +19,41 @@ type Config struct {
 	Loops      int           // home loops there are; Session.Loop is below it
 	MaxHold    time.Duration // how long a key is held in all, at most, by extensions; 0: there are none
 	Journal    bool          // decisions are replicated: record them, and start leases with Confirm
+	Gate       replica.Gate  // says whether the journal may record names; nil: never
+	Index      int           // of this shard, as Locator and Mail name it
+	Locator    Locator       // needed for key sets, Restore and Revert
+	Observer   Observer      // may be nil
 }
 
 // Shard is one shard. It belongs to one goroutine.
 type Shard struct {
-	wheel      *lease.Wheel // a timer a waiter, and one a lease with a queue
+	wheel      *lease.Wheel // one timer per waiter
+	expiries   expiries
 	index      index
 	entries    entries
 	budgets    *Budgets
 	maxWaiters uint16
 	maxHold    time.Duration
-	grantedAt  map[uint32]lease.Instant // by entry, of those with the lease extended; nil if there are none
+	observer   Observer
 
 	keys     blocks
+	extras   slab.Slab[extra]
+	shares   int // entries of that kind
 	waiters  slab.Slab[waiter]
-	sessions [][]uint32 // by loop and slot: the first waiter of the session; 0 if it has none
+	sessions [][]attempts // by loop and slot
+	clients  clients
+
+	// Key sets.
+	self          int
+	locator       Locator
+	parts         refs[*part] // those with a key of this shard, from the first mail to the drop
+	spareSets     []*set
+	ownMail, mail []Mail
+
+	// For the state directory (stored.go).
+	changes       []Change
+	longestLease  uint8
+	awaitedLeases [256]uint32 // waiters, by the seconds of their lease
 
 	pausedUntil  lease.Instant // no free key is granted before
 	formerTokens uint64        // greater than every token issued before the crash that the pause is for
@@ -59,11 +80,14 @@ func New(cfg Config, now lease.Instant) *Shard {
 		budgets:    cfg.Budgets,
 		maxWaiters: uint16(cfg.MaxWaiters),
 		maxHold:    cfg.MaxHold,
-		sessions:   make([][]uint32, cfg.Loops),
+		sessions:   make([][]attempts, cfg.Loops),
+		self:       cfg.Index,
+		locator:    cfg.Locator,
+		observer:   cfg.Observer,
 	}
 	s.index.init()
 	if cfg.Journal {
-		s.journal = &journal{}
+		s.journal = &journal{gate: cfg.Gate}
 	}
 	s.sweepOne = s.sweepEntry
 	return s
@@ -73,7 +97,7 @@ func New(cfg Config, now lease.Instant) *Shard {
 func (s *Shard) Counters() *Counters { return &s.counters }
 
 // Keys returns how many keys have an entry.
-func (s *Shard) Keys() int { return s.index.count }
+func (s *Shard) Keys() int { return s.index.count - s.shares }
 
 // Waiters returns how many attempts are parked.
 func (s *Shard) Waiters() int { return s.waiters.Len() }
@@ -97,7 +121,7 @@ func (s *Shard) find(fragment uint32, key []byte) (t *table, pos, i uint32, e *e
 		}
 		if uint32(slot>>32) == fragment {
 			e = s.entries.At(uint32(slot))
-			if string(s.keys.keyOf(e)) == string(key) {
+			if e.kind != share && string(s.keys.keyOf(e)) == string(key) {
 				return t, pos, uint32(slot), e
 			}
 		}

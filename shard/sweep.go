@@ -19,9 +19,7 @@ const (
 // Advance does what is due at now: timeouts, hand-overs after expiry, and a
 // piece of the sweep.
 func (s *Shard) Advance(now lease.Instant) {
-	if now >= s.wheel.Next() {
-		s.fire(now)
-	}
+	s.catchUp(now)
 	if s.index.count != 0 && now >= s.sweepAt {
 		s.sweep(now)
 	}
@@ -34,41 +32,26 @@ func (s *Shard) Next() lease.Instant {
 	if s.index.count == 0 {
 		return lease.Never
 	}
-	return min(s.sweepAt, s.wheel.Next())
+	return min(s.sweepAt, s.wheel.Next(), s.expiries.next()|(expiryTick-1))
 }
 
-// fire lets every timer go off that is due.
+// catchUp begins each command: it lets the waits time out and the leases expire that are due.
+func (s *Shard) catchUp(now lease.Instant) {
+	if now >= min(s.wheel.Next(), s.expiries.next()) {
+		s.fire(now)
+	}
+}
+
 func (s *Shard) fire(now lease.Instant) {
-	gone := 0
-	for {
-		value, ok := s.wheel.Expire(now)
-		if !ok {
-			break
-		}
-		i := value >> 1
-		if value&1 == timerOfLease {
-			s.fireLease(now, i, s.entries.At(i))
-		} else {
-			w := s.waiters.At(i)
-			w.timer = 0
-			s.timeOut(i, w, s.entries.At(w.entry))
-			gone++
-		}
+	for j, ok := s.wheel.Expire(now); ok; j, ok = s.wheel.Expire(now) {
+		w := s.waiters.At(j)
+		i, e := w.entry, s.entries.At(w.entry)
+		w.timer = 0
+		s.timeOut(j, w, e)
+		s.promote(now, i, e)
 	}
-	if gone != 0 {
-		s.budgets.Waiters.Give(gone)
-	}
-}
-
-// fireLease ends the hold of an entry whose lease has ended; if it has not, the
-// timer was a former holder's.
-func (s *Shard) fireLease(now lease.Instant, i uint32, e *entry) {
-	e.timer = 0
-	if now < e.deadline {
-		s.arm(i, e)
-		return
-	}
-	s.expire(now, i, e)
+	s.expireDue(now)
+	s.Deliver(now)
 }
 
 // sweep does a piece of a pass over all entries.
@@ -88,10 +71,10 @@ func (s *Shard) sweep(now lease.Instant) {
 	s.sweepAt = now.Add(sweepPause)
 }
 
-// sweepEntry frees an entry whose lease has ended and that has no waiter, unless it is
+// sweepEntry frees an entry whose lease has ended and that is not watched, unless it is
 // the one kept aside.
 func (s *Shard) sweepEntry(i uint32) {
-	if e := s.entries.At(i); e.token != 0 && e.waiters == 0 && s.sweepNow >= e.deadline {
+	if e := s.entries.At(i); e.kind != vacant && e.flags&watched == 0 && s.sweepNow >= e.deadline {
 		s.expire(s.sweepNow, i, e)
 	}
 }

@@ -16,13 +16,14 @@ func NewClient(id [codec.ClientIDSize]byte, name string) Client { return Client(
 // Name returns what operators see of the client.
 func (c Client) Name() string { return string(c[min(len(c), codec.ClientIDSize):]) }
 
+// ID returns the secret part.
+func (c Client) ID() string { return string(c[:min(len(c), codec.ClientIDSize)]) }
+
 // String returns the name, so that formatting never shows the id.
 func (c Client) String() string { return c.Name() }
 
 // Is reports whether both have identified themselves with the same id.
-func (c Client) Is(other Client) bool {
-	return c != "" && other != "" && c[:codec.ClientIDSize] == other[:codec.ClientIDSize]
-}
+func (c Client) Is(other Client) bool { return c != "" && c.ID() == other.ID() }
 
 // Terms are what is stored of a hold beside its keys, token and lease. The zero value is an
 // anonymous exclusive lock, the only kind that the earlier formats have.

@@ -32,6 +32,9 @@ import (
 type serveCmd struct {
 	ListenAddr setting.HostPort `env:"LISTEN_ADDR" default:"127.0.0.1:5225" range:"host:port; port 0 is any free port, printed" placeholder:"HOST:PORT" help:"Where clients connect."`
 	AdminAddr  setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Where metrics, health, profiles and the dashboard are served over HTTP."`
+	V3Addr     setting.HostPort `name:"v3-addr" env:"V3_ADDR" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Address for clients of protocol 3, such as the Rust crate. Shares keys, secrets and TLS with LISTEN_ADDR."`
+
+	LegacyClients setting.Toggle `env:"LEGACY_CLIENTS" default:"false" range:"true/false" help:"Read a first acquire that is legal in both formats as that of a 0.3 client."`
 
 	Loops           setting.Count `env:"LOOPS" default:"${loops}" shown:"half the usable CPUs, at least 1" range:"1..256" placeholder:"N" help:"Event loops; each has a share of the keys."`
 	MaxConnections  setting.Count `env:"MAX_CONNECTIONS" default:"1024" range:"1..8192" placeholder:"N" help:"Client connections at once; one more is closed unanswered."`
@@ -82,7 +85,7 @@ type clusterFlags struct {
 
 // defaultLoops is half the CPUs this process may use: the other half is left
 // to the kernel's network work and to what else runs there.
-func defaultLoops() int { return max(1, runtime.GOMAXPROCS(0)/2) }
+func defaultLoops() int { return min(max(1, runtime.GOMAXPROCS(0)/2), loop.MaxLoops) }
 
 // gcPercent trades a little CPU for half the garbage: a busy server allocates
 // next to nothing, so the collector rarely runs at all.
@@ -144,6 +147,8 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 			MaxTotalWaiters: int(c.MaxTotalWaiters),
 			MaxKeys:         int(c.MaxKeys),
 			MaxHold:         time.Duration(c.MaxHold),
+			ClusterName:     c.ClusterName.Value,
+			LegacyClients:   bool(c.LegacyClients),
 			DrainTimeout:    time.Duration(c.DrainTimeout),
 			Logger:          log,
 			Processors:      procs.New(processors),
@@ -184,12 +189,19 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 // resolve looks the addresses up, and checks who may reach them.
 func (c *serveCmd) resolve(ctx context.Context, cfg *node.Config) (err error) {
 	const listen, admin = "LISTEN_ADDR (--listen-addr)", "ADMIN_ADDR (--admin-addr)"
-	if cfg.Client, err = node.Resolve(ctx, listen, string(c.ListenAddr)); err != nil {
+	if cfg.Client, err = c.resolveClientPort(ctx, cfg, listen, c.ListenAddr); err != nil {
 		return err
 	}
 	cfg.Server.ListenAddr = cfg.Client.Bind
-	if !cfg.Client.Loopback && cfg.Server.Secrets == nil && !bool(c.AllowInsecure) {
-		return cfg.Client.Refuse("not loopback; allowed only with AUTH_SECRET_FILE, AUTH_SECRET or ALLOW_INSECURE=true")
+	if c.V3Addr != "" {
+		const v3 = "V3_ADDR (--v3-addr)"
+		if (c.V3Addr == c.ListenAddr || c.V3Addr == c.AdminAddr) && !strings.HasSuffix(string(c.V3Addr), ":0") {
+			return setting.Refuse(v3, string(c.V3Addr), "duplicate address; protocol 3 needs a port of its own")
+		}
+		if cfg.V3, err = c.resolveClientPort(ctx, cfg, v3, c.V3Addr); err != nil {
+			return err
+		}
+		cfg.Server.V3Addr = cfg.V3.Bind
 	}
 	if c.AdminAddr == "" {
 		return nil
@@ -201,6 +213,15 @@ func (c *serveCmd) resolve(ctx context.Context, cfg *node.Config) (err error) {
 	return err
 }
 
+// resolveClientPort refuses a port where any host could take locks, unless the operator allows that.
+func (c *serveCmd) resolveClientPort(ctx context.Context, cfg *node.Config, name string, given setting.HostPort) (*node.Address, error) {
+	addr, err := node.Resolve(ctx, name, string(given))
+	if err == nil && !addr.Loopback && cfg.Server.Secrets == nil && !bool(c.AllowInsecure) {
+		return nil, addr.Refuse("not loopback; allowed only with AUTH_SECRET_FILE, AUTH_SECRET or ALLOW_INSECURE=true")
+	}
+	return addr, err
+}
+
 // warn logs settings that are allowed and may be a mistake.
 func (c *serveCmd) warn(log *slog.Logger, cfg *node.Config) {
 	if cfg.Secrets.ReadableByAll() {
@@ -209,12 +230,15 @@ func (c *serveCmd) warn(log *slog.Logger, cfg *node.Config) {
 	if cfg.Cluster != nil && insecurePeers(cfg.Cluster) {
 		log.Warn("ALLOW_INSECURE: every host that reaches this node's port for the others can take part in the cluster", "cluster_peers", c.ClusterPeers.Value)
 	}
-	if !cfg.Client.Loopback && cfg.Server.Secrets == nil {
+	for _, port := range []*node.Address{cfg.Client, cfg.V3} {
+		if port == nil || port.Loopback || cfg.Server.Secrets != nil {
+			continue
+		}
 		who := "every host that reaches this address"
 		if c.TLSClientCAFile.Given {
 			who += " and has a certificate of TLS_CLIENT_CA_FILE"
 		}
-		log.Warn("ALLOW_INSECURE: "+who+" can take and release locks", "addr", cfg.Client.Bind)
+		log.Warn("ALLOW_INSECURE: "+who+" can take and release locks", "addr", port.Bind)
 	}
 }
 

@@ -45,6 +45,9 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	if pause := api.DescribePause(s.PausedUntil, now); pause != "" {
 		fmt.Fprintln(&text, pause)
 	}
+	if s.V3 != nil {
+		fmt.Fprintln(&text, oneLine(fmt.Sprintf("protocol 3 on %s: slot %d, fingerprint %s", s.V3.Addr, s.V3.Slot, s.V3.Fingerprint)))
+	}
 	table(&text, func(row func(cells ...any)) {
 		row("LIMIT", "USED", "OF", "ADMISSION")
 		for _, g := range s.Gauges {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"encoding/hex"
 	"net/http"
 	"slices"
 	"strconv"
@@ -50,6 +51,9 @@ func makeStatus(snap *loop.Snapshot, build api.Build, queues int, now time.Time)
 		Totals: makeTotals(snap, &total),
 		Loops:  make([]api.LoopStatus, 0, len(snap.Loops)),
 		Queues: make([]api.QueueStatus, 0, len(longest)),
+	}
+	if v3 := snap.V3; v3 != nil {
+		status.V3 = &api.V3{Addr: v3.Addr.String(), Fingerprint: hex.EncodeToString(v3.Fingerprint[:]), Slot: v3.Slot}
 	}
 	for _, g := range snap.Gauges {
 		status.Gauges = append(status.Gauges, api.Gauge(g))

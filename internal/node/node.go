@@ -27,6 +27,7 @@ import (
 type Config struct {
 	Server  loop.Config // its Replica and State are made here
 	Client  *Address    // where clients connect
+	V3      *Address    // of protocol 3; nil: off
 	Admin   *Address    // of the admin endpoint; nil: off
 	Cluster *cluster.Config
 	State   string // STATE_DIR of a single node; empty: nothing is kept
@@ -97,6 +98,9 @@ func Run(ctx context.Context, cfg Config) error {
 		defer server.State.Close()
 	}
 	if n.server, err = loop.New(server); err != nil {
+		if errors.Is(err, loop.ErrV3Addr) {
+			return cfg.V3.unbound(err)
+		}
 		return cfg.Client.unbound(err)
 	}
 	endAdmin, err := n.startAdmin(ctx, adminListener)
@@ -233,6 +237,10 @@ func (n *node) announce(adminListener net.Listener) {
 	n.log.Info("serving", "version", n.Build.Version, "commit", n.Build.Commit, "pid", os.Getpid())
 	if adminListener != nil {
 		n.listening("admin", adminListener.Addr())
+	}
+	if v3 := n.server.V3(); v3 != nil {
+		n.listening("v3", v3.Addr)
+		n.log.Info("protocol 3", "fingerprint", fmt.Sprintf("%x", v3.Fingerprint), "slot", v3.Slot)
 	}
 	n.listening("client", n.server.Addr())
 	if n.member != nil {

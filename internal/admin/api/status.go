@@ -37,6 +37,15 @@ type Status struct {
 	Queues []QueueStatus `json:"queues"`
 	// Cluster is there in cluster mode only.
 	Cluster *replica.Status `json:"cluster,omitempty"`
+	// V3 is there if protocol 3 is served.
+	V3 *V3 `json:"v3,omitempty"`
+}
+
+// V3 is what a client of protocol 3 needs to connect to a node.
+type V3 struct {
+	Addr        string `json:"addr"`
+	Fingerprint string `json:"fingerprint"` // 64 hex digits
+	Slot        uint8  `json:"slot"`        // 255: none
 }
 
 // Gauge is the use of one limit.

@@ -1,0 +1,52 @@
+package loop
+
+import "encoding/binary"
+
+// The ledger of an output says where its frames end and which of them are grants, in any
+// protocol. It is bytes, so that it shares the pool of the frames. An item is size(2) kind(1),
+// and for a grant also token(8) keysLen(2) keys.
+
+type itemKind uint8
+
+const (
+	handshakeItem itemKind = iota
+	replyItem
+	grantItem
+)
+
+type item struct {
+	size  int // of the frame
+	kind  itemKind
+	token uint64
+	keys  []byte
+}
+
+func appendItem(ledger []byte, size int, kind itemKind) []byte {
+	return append(ledger, byte(size), byte(size>>8), byte(kind))
+}
+
+func appendGrantItem(ledger []byte, size int, token uint64, keys []byte) []byte {
+	ledger = binary.LittleEndian.AppendUint64(appendItem(ledger, size, grantItem), token)
+	return append(binary.LittleEndian.AppendUint16(ledger, uint16(len(keys))), keys...)
+}
+
+func cutItem(ledger []byte) (it item, rest []byte) {
+	it, rest = item{size: int(binary.LittleEndian.Uint16(ledger)), kind: itemKind(ledger[2])}, ledger[3:]
+	if it.kind == grantItem {
+		end := 10 + int(binary.LittleEndian.Uint16(rest[8:]))
+		it.token, it.keys, rest = binary.LittleEndian.Uint64(rest), rest[10:end], rest[end:]
+	}
+	return it, rest
+}
+
+// unsentGrants calls f for each grant that the client cannot have read whole.
+func (o *output) unsentGrants(f func(keys []byte, token uint64)) {
+	if o.ledger == nil {
+		return
+	}
+	for it, rest := (item{}), o.ledger.B; len(rest) > 0; {
+		if it, rest = cutItem(rest); it.kind == grantItem {
+			f(it.keys, it.token)
+		}
+	}
+}

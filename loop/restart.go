@@ -1,0 +1,166 @@
+package loop
+
+import (
+	"errors"
+	"iter"
+	"math"
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/internal/statedir"
+	"ticketing.example/lease"
+	"ticketing.example/shard"
+)
+
+// restore takes over what the server before this one has left: its locks, each with
+// its whole lease from firstInstant, its tokens, and after a crash the pause. The loops
+// do not run yet.
+func (srv *Server) restore(dir *statedir.Dir) error {
+	// Tokens of an earlier life that is not known must not release locks of this one, so this
+	// one begins at the nanoseconds since 1970. No server grants a billion keys a second.
+	tokens := uint64(min(max(0, time.Now().UnixNano()), math.MaxInt64/2))
+	if srv.cfg.FirstToken != 0 {
+		tokens = srv.cfg.FirstToken - 1
+	}
+	srv.budgets.Tokens.Reset(tokens)
+	if dir == nil {
+		return nil
+	}
+	srv.keeper = newKeeper(srv, dir)
+	plan, found, err := dir.Read(func(statedir.Lock) {}) // no lock of a damaged file is loaded
+	if err != nil || !found {
+		return err
+	}
+	tokens = max(tokens, plan.Tokens+1) // one that is not the token of any client (Shard.Pause)
+	srv.budgets.Tokens.Reset(tokens)
+	if plan.Pause > 0 {
+		until := firstInstant.Add(plan.Pause)
+		srv.pausedUntil.Store(int64(until))
+		for _, l := range srv.loops {
+			l.shard.Pause(until, tokens)
+		}
+	}
+	locks := 0
+	_, _, err = dir.Read(func(lock statedir.Lock) {
+		store := lock.Lease > codec.MaxLease || lock.Kept || plan.Pause > 0
+		if !store && lock.Lease > srv.keeper.wanted.Load() {
+			srv.keeper.wanted.Store(lock.Lease)
+		}
+		l := srv.loops[srv.address(&message{}, lock.Key)]
+		l.shard.Restore(firstInstant, &shard.Restored{Keys: lock.Key, Token: lock.Token, Lease: lease.Seconds(lock.Lease), Terms: lock.Terms, Store: store})
+		l.shard.Deliver(firstInstant)
+		l.submitChanges()
+		for _, mail := range l.shard.TakeMail() {
+			srv.loops[mail.To].shard.Receive(firstInstant, mail)
+		}
+		locks++
+	})
+	if locks > 0 {
+		srv.log.Info("the locks of the last server are restored", "locks", locks)
+	}
+	return err
+}
+
+// pauseLeft is how long no key is granted from now on.
+func (srv *Server) pauseLeft() time.Duration {
+	return max(0, lease.Instant(srv.pausedUntil.Load()).Sub(srv.clock()))
+}
+
+// PausedUntil returns when the pause after a crash ends; zero: there is none.
+func (srv *Server) PausedUntil() time.Time {
+	if srv.pauseLeft() == 0 {
+		return time.Time{}
+	}
+	return srv.start.Add(time.Duration(srv.pausedUntil.Load()))
+}
+
+// Resume ends the pause after a crash, although clients may still hold locks of the
+// time before. It reports whether there was a pause.
+func (srv *Server) Resume() (bool, error) {
+	if srv.pauseLeft() == 0 {
+		return false, nil
+	}
+	if err := srv.keeper.allowGrants(); err != nil {
+		return true, err
+	}
+	srv.pausedUntil.Store(0)
+	err := srv.onEveryLoop(func(l *loop) { l.shard.Resume(l.now) })
+	srv.keeper.wake()
+	return true, err
+}
+
+// end writes all locks for the next start. The loops have stopped.
+func (k *keeper) end() error {
+	if k == nil {
+		return nil
+	}
+	srv, begun := k.srv, time.Now()
+	for _, l := range srv.loops {
+		select {
+		case <-l.stopped:
+		default:
+			return errors.New("the locks are not saved, because a loop still runs: the next start pauses as after a crash")
+		}
+	}
+	if srv.panics.Load() > 0 {
+		return errors.New("the locks are not saved, because a panic may have damaged them: the next start pauses as after a crash")
+	}
+	srv.releaseUnsent()
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	locks := 0
+	err := k.dir.Write(statedir.Plan{Tokens: srv.budgets.Tokens.Last(), Pause: srv.pauseLeft()}, srv.locks(&locks))
+	if err == nil {
+		srv.log.Info("the locks are saved for the next start", "locks", locks, "took", time.Since(begun))
+	}
+	return err
+}
+
+// releaseUnsent releases the grants of clients that the end of the drain has cut off before they
+// got them (§3.10), and does the releases that are still on their way. The loops have stopped.
+func (srv *Server) releaseUnsent() {
+	free := func(keys []byte, token uint64) {
+		m := message{Command: codec.Command{Token: token}}
+		l := srv.loops[srv.address(&m, keys)]
+		l.now = srv.clock()
+		l.release(&m, shard.ByCancel)
+		l.shard.Deliver(l.now)
+	}
+	for _, l := range srv.loops {
+		for _, s := range l.sockets {
+			if s != nil {
+				s.out.unsentGrants(free)
+			}
+		}
+		for b := l.mail.takeAll(); b != nil; b = b.next {
+			for _, m := range b.msgs {
+				if m.outcome == shard.Granted || m.outcome == 0 && (m.task == fromClient && m.Verb == codec.VerbRelease || m.task == grantUnsent) {
+					free(m.Keys, m.Token)
+				}
+			}
+		}
+	}
+	for _, l := range srv.loops { // a release may have given the key to a client that waited
+		for i := 0; i < len(l.shard.Events()); i++ {
+			if e := &l.shard.Events()[i]; e.Kind == shard.Granted {
+				free(l.shard.EventKey(e), e.Token)
+			}
+		}
+	}
+}
+
+// locks yields every held lock, and counts them.
+func (srv *Server) locks(n *int) iter.Seq[statedir.Lock] {
+	return func(yield func(statedir.Lock) bool) {
+		now, more := srv.clock(), true
+		*n = 0
+		for _, l := range srv.loops {
+			l.shard.Save(now, func(r shard.Restored) {
+				if more {
+					*n++
+					more = yield(statedir.Lock{Key: r.Keys, Token: r.Token, Lease: uint32(r.Lease / time.Second), Terms: r.Terms})
+				}
+			})
+		}
+	}
+}

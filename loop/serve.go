@@ -1,0 +1,160 @@
+package loop
+
+import (
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/shard"
+)
+
+// serve has our shard carry out m, and sends the answer on its way.
+func (l *loop) serve(m *message) {
+	switch {
+	case !l.member.decides():
+		if m.task <= operatorRelease {
+			m.outcome = shard.Undone
+		}
+	case m.task == fromClient:
+		l.execute(m)
+	case m.task == findToken:
+		l.findToken(m)
+	case m.task == operatorRelease:
+		if m.outcome = shard.NotHeld; l.release(m, shard.ByOperator) {
+			m.outcome = shard.Released
+			l.shard.ResumeKey(l.now, m.key(), m.hash)
+		}
+	case m.task == grantUnsent:
+		l.release(m, shard.ByCancel)
+	case m.task == removeWaiters:
+		l.shard.RemoveWaiters(l.now, m.session)
+	case m.task == dismissWaiters:
+		l.shard.Dismiss(l.now, m.session)
+	}
+	if m.outcome == shard.NotHeld || m.outcome == shard.Cancelled {
+		l.answerWaiters() // what was decided before leaves first (§4.5)
+	}
+	if m.outcome != 0 && m.outcome != shard.Pending {
+		l.toSession(m)
+	}
+	if l.shard.HasWork() {
+		l.answerWaiters()
+	}
+}
+
+// execute sets the outcome of a client's request.
+func (l *loop) execute(m *message) {
+	if m.Verb == codec.VerbRelease {
+		switch {
+		case l.release(m, shard.ByRelease):
+			m.outcome = shard.Released
+		case m.TellOtherKeys:
+			l.findToken(m)
+		default:
+			m.outcome = shard.NotHeld
+		}
+		return
+	}
+	a := shard.Attempt{
+		Key: m.key(), Set: m.set(), Hash: m.hash, Owner: m.ID, Tag: m.Tag, Limit: m.Limit,
+		Session: m.session, Connection: m.connection, Client: m.client,
+	}
+	switch {
+	case m.Verb == codec.VerbCancel:
+		l.shard.Cancel(l.now, &a)
+		m.outcome = shard.Cancelled
+	case m.Verb == codec.VerbExtend:
+		m.outcome = l.extend(&shard.Extension{Attempt: a, Token: m.Token, Seconds: m.Seconds, Keep: m.Keep})
+	case (a.Set != nil || a.Limit > 1) && !l.member.hasExtendedRecords():
+		m.outcome = shard.Unsupported
+	default:
+		a.Wait, a.LeaseSeconds = time.Duration(m.WaitMillis)*time.Millisecond, uint8(m.Seconds)
+		m.outcome, m.Token = l.shard.Acquire(l.now, &a)
+	}
+}
+
+func (l *loop) release(m *message, how shard.Ending) bool {
+	return l.shard.ReleaseSet(l.now, m.key(), m.hash, m.set(), m.Token, how)
+}
+
+// findToken asks the shards of a failed release, one after the other, whether its token holds
+// one of the keys. Each takes its key off the message.
+func (l *loop) findToken(m *message) {
+	for !l.shard.Holds(l.now, m.key(), m.hash, m.Token) {
+		if m.set() == nil {
+			m.outcome = shard.NotHeld
+			return
+		}
+		if dst := l.srv.address(m, m.Keys[int(m.FirstKey)+1:]); dst != l.idx {
+			m.task = findToken
+			l.outbox(dst).add(m)
+			return
+		}
+	}
+	m.outcome = shard.OtherKeys
+}
+
+// toSession takes an outcome to the loop of its session. The log of a cluster, or the state
+// directory, may have to confirm it first.
+func (l *loop) toSession(m *message) {
+	if len(l.shard.Changes()) != 0 {
+		l.awaitDisk(m)
+	}
+	switch home := int(m.session.Loop); {
+	case l.member.withhold(m):
+	case home == l.idx:
+		l.answer(m)
+	default:
+		l.outbox(home).add(m)
+	}
+}
+
+// answerWaiters passes on what the last commands of the shard have caused: answers to other
+// requests than their own, changes for the disk, and mail for other shards.
+func (l *loop) answerWaiters() {
+	l.shard.Deliver(l.now)
+	if l.answering { // an answer below has released a grant
+		return
+	}
+	l.answering = true
+	for i := 0; i < len(l.shard.Events()); i++ { // an answer may add events
+		e := &l.shard.Events()[i]
+		m := message{task: endOfWait, session: e.Session, outcome: e.Kind}
+		m.Keys, m.ID, m.Token, m.Tag = l.shard.EventKey(e), e.Owner, e.Token, e.Tag
+		switch e.Answers {
+		case shard.AnAcquire:
+			m.task, m.place = fromClient, acquirePlace
+		case shard.AnExtension:
+			m.task, m.place = fromClient, releasePlace
+		}
+		l.toSession(&m)
+	}
+	l.shard.ClearEvents()
+	l.answering = false
+	if l.shard.HasWork() && !l.member.withholds() { // in a cluster the records go first: member.submit
+		l.submitChanges()
+		l.postShardMail()
+	}
+}
+
+// handleMail serves the requests of other loops, and answers those of our sessions
+// that other loops have served.
+func (l *loop) handleMail(b *batch) {
+	for _, mail := range b.shardMail {
+		if l.member.decides() {
+			l.shard.Receive(l.now, mail)
+			l.shard.Deliver(l.now)
+		}
+	}
+	for i := range b.msgs {
+		switch m := &b.msgs[i]; {
+		case m.task == shardGivenUp:
+			l.member.handleGivenUp()
+		case m.outcome == 0:
+			l.serve(m)
+		default:
+			l.answer(m)
+		}
+	}
+	b.free()
+	l.returnPlaces()
+}

@@ -1,0 +1,87 @@
+package loop
+
+import (
+	"bytes"
+	"slices"
+
+	"ticketing.example/codec"
+	"ticketing.example/shard"
+)
+
+// storing is a loop's side of the holds that the state directory lists by key. The shard
+// changes such a hold at once, and the answer waits until the keeper has written it.
+type storing struct {
+	submitted uint64 // changes given to the keeper, in all
+	answers   []unwritten
+}
+
+// unwritten is an answer that waits for the disk.
+type unwritten struct {
+	message
+	change shard.Change
+	number uint64 // of the change, as submitted counts
+}
+
+// extend has the shard extend a lease. One that the pause after a crash would not cover is stored.
+func (l *loop) extend(x *shard.Extension) shard.Outcome {
+	k := l.srv.keeper
+	if x.Store = k != nil && !(k.granting.Load() && k.covers(x.Seconds)); x.Store && k.failing.Load() {
+		x.Seconds = 0 // refused
+	}
+	o := l.shard.ExtendWith(l.now, x)
+	if o == shard.Extended && x.Store && x.Seconds <= codec.MaxLease && !x.Keep {
+		k.want(x.Seconds) // so that the next one need not wait
+	}
+	return o
+}
+
+// awaitDisk keeps a copy of m if its request has changed a stored hold, and makes m the
+// interim answer Pending. That returns its place, so a slow disk holds up no other request.
+func (l *loop) awaitDisk(m *message) {
+	if m.task != fromClient || m.outcome != shard.Extended && (m.outcome != shard.Released || l.srv.keeper.failing.Load()) {
+		return
+	}
+	for i, c := range slices.Backward(l.shard.Changes()) {
+		if c.Token == m.Token {
+			u := unwritten{*m, c, l.storing.submitted + uint64(i) + 1}
+			u.Keys, u.task, u.place = bytes.Clone(m.Keys), endOfStoring, noPlace
+			l.storing.answers = append(l.storing.answers, u)
+			m.outcome = shard.Pending
+			return
+		}
+	}
+}
+
+func (l *loop) submitChanges() {
+	if changes := l.shard.TakeChanges(); len(changes) != 0 {
+		l.storing.submitted += uint64(len(changes))
+		l.srv.keeper.submit(l.idx, changes)
+	}
+}
+
+// handleWritten goes on with what waited for the disk: the answers to the changes up to a
+// number, and sessions with a longer lease than any before. After a failure no answer
+// waits any longer, and extensions are taken back.
+func (l *loop) handleWritten(upTo uint64, failed bool) {
+	all, n := l.storing.answers, 0
+	for n < len(all) && (failed || all[n].number <= upTo) {
+		n++
+	}
+	l.storing.answers = append([]unwritten(nil), all[n:]...)
+	for i := n - 1; failed && i >= 0; i-- {
+		if u := &all[i]; u.change.Deadline != 0 {
+			l.shard.Revert(l.now, &u.change)
+			u.outcome = shard.NotHeld
+		}
+	}
+	for i := range n {
+		l.toSession(&all[i].message)
+	}
+	l.answerWaiters()
+	for i := range l.slots {
+		if s := l.slots[i].session; s != nil && s.pause == untilWritten && s.state == open {
+			l.resume(s)
+			l.touch(s)
+		}
+	}
+}

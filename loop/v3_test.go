@@ -1,0 +1,189 @@
+package loop
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/codec"
+)
+
+// peer3 is a client of protocol 3.
+type peer3 struct {
+	t testing.TB
+	net.Conn
+}
+
+func servingV3(c *Config) { c.V3Addr = "127.0.0.1:0" }
+
+func login3(t testing.TB, srv *Server, secret string) (peer3, error) {
+	t.Helper()
+	c, err := net.Dial("tcp", srv.V3().Addr.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	_ = c.SetDeadline(time.Now().Add(patience))
+	_, err = auth.LoginV3(c, []byte(secret), "")
+	return peer3{t, c}, err
+}
+
+func dial3(t testing.TB, srv *Server) peer3 {
+	t.Helper()
+	p, err := login3(t, srv, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// do sends a frame and wants these replies in any order, each as op, id and slot or code. It
+// returns the token of the last.
+func (p peer3) do(frame []byte, replies ...string) uint64 {
+	p.t.Helper()
+	if _, err := p.Write(frame); err != nil {
+		p.t.Fatal(err)
+	}
+	var r codec.V3Reply
+	got := map[string]bool{}
+	for range replies {
+		b := make([]byte, 19)
+		_, err := io.ReadFull(p, b[:3])
+		if err == nil {
+			_, err = io.ReadFull(p, b[3:3+b[2]])
+		}
+		if _, bad := codec.ParseV3Reply(b, &r); err != nil || bad != nil {
+			p.t.Fatalf("after %v: %v, %v; want %q", got, err, bad, replies)
+		}
+		got[fmt.Sprintf("%c %d %d", r.Op, r.ID, r.Slot+r.Code)] = true
+	}
+	for _, want := range replies {
+		if !got[want] {
+			p.t.Fatalf("got %v, want %q", got, replies)
+		}
+	}
+	return r.Token
+}
+
+func (p peer3) wantClose() {
+	p.t.Helper()
+	if rest, err := io.ReadAll(p); len(rest) != 0 || err != nil {
+		p.t.Fatalf("%q, %v; want the end of the stream", rest, err)
+	}
+}
+
+func acquire3(id uint64, wait uint8, keys string) []byte {
+	return codec.AppendV3Acquire(nil, id, wait, 200, []byte(keys))
+}
+
+func release3(id, token uint64, keys ...string) []byte {
+	return codec.AppendV3Release(nil, id, token, []byte(codec.JoinKeys(keys...)))
+}
+
+func TestV3ErrorsKeepTheConnection(t *testing.T) {
+	eachMode(t, func(t *testing.T, srv *Server) {
+		set, keys := setOf(srv)
+		p := dial3(t, srv)
+		token := p.do(acquire3(1, 0, set), "S 1 0")
+		p.do(acquire3(2, 0, "b a"), "E 2 5")
+		p.do(release3(3, 0, "a"), "E 3 7")
+		p.do(release3(4, token, keys[0]), "E 4 6")
+		p.do(release3(5, token, keys[2]), "E 5 6")
+		p.do(release3(6, token, "a", "b", keys[1]), "E 6 6")
+		p.do(release3(7, token+1, keys...), "N 7 0")
+		p.do(acquire3(8, 0, keys[1]), "T 8 0")
+		p.do(release3(9, token, keys...), "G 9 0")
+		one := p.do([]byte("S\x00\x0d\x00\x00\x00\x00\x00\x00\x00\x0a\x00\xc8\x01\x01k"), "S 10 0")
+		dial(t, srv).do(codec.AppendRelease(nil, one, "k"), codec.OpReleased)
+		wantNoKeys(t, srv)
+	})
+}
+
+func TestV3BadFrameLeavesNothingReserved(t *testing.T) {
+	eachMode(t, func(t *testing.T, srv *Server) {
+		set, keys := setOf(srv)
+		holder := dial3(t, srv)
+		token := holder.do(acquire3(1, 0, keys[2]), "A 1 0")
+		for _, bad := range []string{"\n", "K", "G\x08\x22", "A\x00\x09", string(acquire3(0, 0, "k"))} {
+			p := dial3(t, srv)
+			p.do(append(acquire3(1, 200, set), bad...))
+			p.wantClose()
+			p.Close()
+			eventually(t, "the set is gone", func() bool { return srv.budgets.Keys.Used() == 1 && srv.budgets.Waiters.Used() == 0 })
+		}
+		holder.do(release3(2, token, keys[2]), "R 2 0")
+		wantNoKeys(t, srv)
+	})
+}
+
+func TestV3LongestFramesInPieces(t *testing.T) {
+	srv := startServer(t, servingV3)
+	var keys []string
+	for i := range codec.MaxSetKeys {
+		keys = append(keys, fmt.Sprintf("%0128d", i))
+	}
+	p := dial3(t, srv)
+	frame := release3(2, p.do(acquire3(1, 0, codec.JoinKeys(keys...)), "S 1 0"), keys...)
+	p.do(frame[:len(frame)-1])
+	settle(srv)
+	p.do(frame[len(frame)-1:], "G 2 0")
+}
+
+func TestV3SecretRotation(t *testing.T) {
+	first, _ := auth.NewSecrets([]byte("the first secret"))
+	next, _ := auth.NewSecrets([]byte("the second secret"))
+	srv := startServer(t, func(c *Config) { servingV3(c); c.Secrets = first })
+	p, err := login3(t, srv, "the first secret")
+	if err = errors.Join(err, srv.SetSecrets(next)); err != nil {
+		t.Fatal(err)
+	}
+	refused, err := login3(t, srv, "the first secret")
+	if !errors.Is(err, auth.ErrV3Refused) {
+		t.Fatalf("the former secret: %v", err)
+	}
+	refused.do(acquire3(1, 0, "k"))
+	refused.wantClose()
+	p.do(acquire3(1, 0, "k"), "A 1 0")
+}
+
+func TestV3ShutdownAnswersEachWaiter(t *testing.T) {
+	eachMode(t, func(t *testing.T, srv *Server) {
+		set, keys := setOf(srv)
+		p := dial3(t, srv)
+		p.do(acquire3(1, 0, keys[2]), "A 1 0")
+		p.do(append(acquire3(2, 200, set), acquire3(3, 200, keys[2])...))
+		wantWaiters(t, srv, 2)
+		for _, l := range srv.loops {
+			l.do(l.drain)
+		}
+		p.do(nil, "E 2 3", "E 3 3")
+		p.wantClose()
+	})
+}
+
+func TestV3LossOfLeadership(t *testing.T) {
+	eachSize(t, func(t *testing.T, loops int) {
+		srv, log := startLeader(t, loops, servingV3)
+		set, keys := setOf(srv)
+		p := dial3(t, srv)
+		p.do(acquire3(1, 0, keys[2]))
+		eventually(t, "it is decided", func() bool { return srv.budgets.Keys.Used() == 1 })
+		p.do(append(acquire3(2, 200, set), acquire3(3, 200, keys[2])...))
+		wantWaiters(t, srv, 2)
+		settle(srv)
+		srv.Depose(1, log.proposed(""))
+		p.do(nil, "I 1 0", "E 2 4", "E 3 4")
+		srv.Follow("127.0.0.1:1")
+		p.do(nil, "L 0 2")
+		p.do(acquire3(4, 0, "k"), "M 4 2")
+		dial3(t, srv).do(nil, "L 0 2")
+		wantNoKeys(t, srv)
+		log.confirmAll()
+		lead(t, srv, 2, 1)
+		p.do(acquire3(5, 0, set), "S 5 0")
+	})
+}

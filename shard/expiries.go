@@ -1,0 +1,120 @@
+package shard
+
+import "ticketing.example/lease"
+
+// expiries is a min-heap of the leases that must expire on time: in a cluster all, on a single
+// node those with waiters, shares, sets and stored holds. The others are left to the next
+// command on their key and to the sweep.
+//
+// A release or an extension leaves its item behind. An item counts only while its entry has
+// the same token and deadline, so it never expires a later hold.
+type expiries struct {
+	heap []expiry
+	live int // items that the last compaction left
+}
+
+type expiry struct {
+	at    lease.Instant
+	token uint64
+	entry uint32
+}
+
+const (
+	staleExpiries = 1024    // items beyond twice the live ones that start a compaction
+	expiryPiece   = 512     // items handled in one command: some 100 µs
+	expiryTick    = 1 << 18 // ns; leases that expire within one tick wake the loop once
+)
+
+func (x *expiries) next() lease.Instant {
+	if len(x.heap) == 0 {
+		return lease.Never
+	}
+	return x.heap[0].at
+}
+
+func (x *expiries) reset() {
+	if x.heap, x.live = x.heap[:0], 0; cap(x.heap) > 16*staleExpiries {
+		x.heap = nil
+	}
+}
+
+func (x *expiries) push(item expiry) {
+	i := len(x.heap)
+	x.heap = append(x.heap, item)
+	for ; i > 0 && item.at < x.heap[(i-1)/2].at; i = (i - 1) / 2 {
+		x.heap[i] = x.heap[(i-1)/2]
+	}
+	x.heap[i] = item
+}
+
+func (x *expiries) pop() {
+	n := len(x.heap) - 1
+	last, i := x.heap[n], 0
+	for child := 1; child < n; i, child = child, 2*child+1 {
+		if child+1 < n && x.heap[child+1].at < x.heap[child].at {
+			child++
+		}
+		if last.at <= x.heap[child].at {
+			break
+		}
+		x.heap[i] = x.heap[child]
+	}
+	x.heap[i] = last
+	x.heap = x.heap[:n]
+}
+
+// entryOf returns the entry of an item, or nil if the item is stale.
+func (s *Shard) entryOf(item expiry) *entry {
+	if !s.entries.Has(item.entry) {
+		return nil
+	}
+	if e := s.entries.At(item.entry); e.kind != vacant && e.token == item.token && e.deadline == item.at {
+		return e
+	}
+	return nil
+}
+
+// setDeadline changes the deadline of an entry, and watches it if it must be met on time.
+func (s *Shard) setDeadline(i uint32, e *entry, at lease.Instant) {
+	e.deadline = at
+	e.flags &^= watched
+	x := s.peek(e)
+	if x.part != 0 && e.kind == exclusive {
+		s.setOf(e).publish(e)
+	}
+	if s.journal != nil || x.waiters != 0 || x.part != 0 || e.kind == share || e.flags&stored != 0 {
+		s.watch(i, e)
+	}
+}
+
+func (s *Shard) watch(i uint32, e *entry) {
+	if e.flags&watched != 0 || e.deadline == lease.Never {
+		return
+	}
+	e.flags |= watched
+	x := &s.expiries
+	if all := x.heap; len(all) >= 2*x.live+staleExpiries {
+		x.heap = all[:0]
+		for _, item := range all {
+			if s.entryOf(item) != nil {
+				x.push(item)
+			}
+		}
+		x.live = len(x.heap)
+	}
+	x.push(expiry{e.deadline, e.token, i})
+}
+
+// expireDue expires a piece of the leases that are due, and drops stale items up to the next live one.
+func (s *Shard) expireDue(now lease.Instant) {
+	for n := 0; n < expiryPiece && len(s.expiries.heap) > 0; n++ {
+		item := s.expiries.heap[0]
+		e := s.entryOf(item)
+		if e != nil && now < item.at {
+			return
+		}
+		if s.expiries.pop(); e != nil {
+			s.expire(now, item.entry, e)
+		}
+	}
+}

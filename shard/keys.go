@@ -1,0 +1,62 @@
+package shard
+
+import (
+	"encoding/binary"
+
+	"ticketing.example/internal/slab"
+)
+
+// inlineKey is how long a key may be to live in its entry. Longer ones live in
+// a block of 64 or 128 bytes.
+const inlineKey = 28
+
+// blocks keeps the keys that are too long for their entry. Such an entry has
+// its block's index in the first 4 bytes of its key field.
+type blocks struct {
+	middle slab.Slab[[64]byte]
+	long   slab.Slab[[128]byte]
+}
+
+// keyOf returns the key of an entry, valid while the entry lives.
+func (b *blocks) keyOf(e *entry) []byte {
+	if e.keyLen <= inlineKey {
+		return e.key[:e.keyLen]
+	}
+	return b.blockOf(e)
+}
+
+func (b *blocks) blockOf(e *entry) []byte {
+	i := binary.LittleEndian.Uint32(e.key[:])
+	if e.keyLen <= 64 {
+		return b.middle.At(i)[:e.keyLen]
+	}
+	return b.long.At(i)[:e.keyLen]
+}
+
+// setKey gives a new entry its key.
+func (b *blocks) setKey(e *entry, key []byte) {
+	e.keyLen = uint8(len(key))
+	if len(key) <= inlineKey {
+		copy(e.key[:], key)
+		return
+	}
+	var i uint32
+	if len(key) <= 64 {
+		i = b.middle.Alloc()
+	} else {
+		i = b.long.Alloc()
+	}
+	binary.LittleEndian.PutUint32(e.key[:], i)
+	copy(b.blockOf(e), key)
+}
+
+// dropKey gives back what setKey took.
+func (b *blocks) dropKey(e *entry) {
+	switch i := binary.LittleEndian.Uint32(e.key[:]); {
+	case e.keyLen <= inlineKey:
+	case e.keyLen <= 64:
+		b.middle.Free(i)
+	default:
+		b.long.Free(i)
+	}
+}

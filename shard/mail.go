@@ -1,0 +1,129 @@
+package shard
+
+import "ticketing.example/lease"
+
+// Locator says where keys live. Every shard calls it on its own goroutine.
+type Locator interface {
+	// Locate returns the Config.Index of a key's shard, and the key's hash there.
+	Locate(key []byte) (shard int, hash uint64)
+}
+
+// Mail is a message between shards about a key set. The caller carries it, by three rules:
+//
+//   - Mail from one shard to another keeps its order.
+//   - It leaves after the records and changes that the sender made before it. Otherwise
+//     the log could grant a key ahead of its release.
+//   - It leaves before the sender's answers, and is received before later requests.
+//     So a client never finds a key reserved by a set whose end it has seen.
+type Mail struct {
+	To      int // the Config.Index of the receiver
+	part    *part
+	op      mailOp
+	outcome Outcome // mailOutcome: Granted means reserved
+}
+
+type mailOp uint8
+
+const (
+	// From the home of a set to the shard of a key.
+	mailReserve mailOp = iota
+	mailAdopt          // reserve a key that only the pause locks
+	mailLoad           // reserve a key of a restored hold; not answered
+	mailDrop
+	// Back.
+	mailOutcome
+	mailDropped
+)
+
+// HasWork reports whether the last commands have left something for Deliver, TakeMail or TakeChanges.
+func (s *Shard) HasWork() bool { return len(s.ownMail)+len(s.mail)+len(s.changes) != 0 }
+
+// Deliver handles the mail that the shard has sent to itself. It must follow each command
+// after which HasWork is true, before the next one.
+func (s *Shard) Deliver(now lease.Instant) {
+	for i := 0; i < len(s.ownMail); i++ { // handle may add more
+		s.handle(now, s.ownMail[i])
+	}
+	clear(s.ownMail)
+	s.ownMail = s.ownMail[:0]
+}
+
+// TakeMail returns the mail for other shards. It is valid until the next command.
+func (s *Shard) TakeMail() []Mail {
+	mail := s.mail
+	s.mail = mail[:0]
+	return mail
+}
+
+// Receive is the command that handles mail of another shard.
+func (s *Shard) Receive(now lease.Instant, m Mail) {
+	s.catchUp(now)
+	s.handle(now, m)
+}
+
+func (s *Shard) send(m Mail) {
+	if m.To == s.self {
+		s.ownMail = append(s.ownMail, m)
+	} else {
+		s.mail = append(s.mail, m)
+	}
+}
+
+func (s *Shard) report(p *part, o Outcome) {
+	s.send(Mail{To: p.set.parts[0].shard, part: p, op: mailOutcome, outcome: o})
+}
+
+func (s *Shard) handle(now lease.Instant, m Mail) {
+	p, st := m.part, m.part.set
+	if m.op < mailDrop {
+		p.ref = s.parts.add(p)
+	}
+	switch m.op {
+	case mailReserve:
+		a := st.Attempt
+		a.Key, a.Hash, a.Wait = p.key, p.hash, st.Wait-now.Sub(st.since)
+		if st.Wait == 0 {
+			a.Wait = 0 // even if the clock of this shard's turn is behind the home's
+		}
+		s.longestLease = max(s.longestLease, a.LeaseSeconds)
+		o, _ := s.admit(now, &a, p.ref)
+		s.report(p, o)
+	case mailAdopt:
+		o := NotHeld
+		if i, e := s.claimUnknown(now, p.key, p.hash); i != 0 {
+			s.reserve(p.ref, i, e)
+			o = Granted
+		}
+		s.report(p, o)
+	case mailLoad:
+		i, e := s.loadKey(now, p.key, p.hash, 0)
+		s.reserve(p.ref, i, e)
+	case mailDrop:
+		s.dropPart(now, p)
+		s.send(Mail{To: st.parts[0].shard, part: p, op: mailDropped})
+	case mailOutcome:
+		s.advanceSet(now, st, m.outcome)
+	case mailDropped:
+		s.retirePart(st)
+	}
+}
+
+// reserve gives a vacant key to a part.
+func (s *Shard) reserve(ref, i uint32, e *entry) {
+	e.kind, e.token, e.flags, e.deadline = reserved, 0, 0, lease.Never
+	s.extraOf(e).part = ref
+	(*s.parts.at(ref)).entry = i
+}
+
+func (s *Shard) dropPart(now lease.Instant, p *part) {
+	switch {
+	case p.waiter != 0:
+		w := s.waiters.At(p.waiter)
+		i := w.entry
+		s.removeWaiter(p.waiter, w, s.entries.At(i))
+		s.promote(now, i, s.entries.At(i))
+	case p.entry != 0:
+		s.vacate(now, p.entry, s.entries.At(p.entry))
+	}
+	s.parts.remove(p.ref)
+}

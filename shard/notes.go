@@ -1,0 +1,72 @@
+package shard
+
+import (
+	"time"
+
+	"ticketing.example/lease"
+)
+
+// Ending says how a hold or a wait ended.
+type Ending uint8
+
+// The first four end holds.
+const (
+	ByRelease Ending = iota
+	ByExpiry
+	ByOperator
+	ByCancel  // by its client, or because the grant never reached it
+	ByTimeout // of a wait
+	// ShortWaits is no single ending: the note sums waits for a key that were each too short for one.
+	ShortWaits
+)
+
+// notable is how long a wait or a hold must last to get a Note however it ends.
+const notable = time.Second
+
+// Note describes a hold or a wait that an operator may ask about later. It has no token.
+type Note struct {
+	Keys       []byte // a key or a key set; valid during the call
+	Name       string // of the client; empty if it gave none
+	Connection uint32 // 0: not known
+	At         lease.Instant
+	Waited     time.Duration
+	Held       time.Duration // until At
+	Limit      uint16        // above 1 for a shared hold
+	Kept       bool
+	Ending     Ending
+}
+
+// Observer takes notes on the shard's goroutine. It must not block or call the shard.
+type Observer interface{ Observe(Note) }
+
+func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Ending) {
+	if s.observer == nil {
+		return
+	}
+	t := s.termsOf(i, e)
+	s.observer.Observe(Note{
+		Keys: s.keysOf(e), Name: t.Client.Name(), Connection: s.entries.holders.At(i).connection,
+		At: at, Waited: s.peek(e).waited, Held: at.Sub(e.granted), Limit: t.Limit, Kept: t.Kept, Ending: how,
+	})
+}
+
+func (s *Shard) noteTimeout(w *waiter, e *entry) {
+	if s.observer != nil {
+		s.observer.Observe(Note{
+			Keys: s.keys.keyOf(e), Name: s.clients.get(w.client).Name(), Connection: w.connection,
+			At: w.deadline, Waited: w.deadline.Sub(w.since), Limit: w.limit, Ending: ByTimeout,
+		})
+	}
+}
+
+// noteWait makes a key show whose many waits are all short.
+func (s *Shard) noteWait(now lease.Instant, e *entry, waited time.Duration) {
+	if s.observer == nil || waited >= notable {
+		return
+	}
+	x := s.extraOf(e)
+	if x.shortWaits += waited; x.shortWaits >= notable {
+		s.observer.Observe(Note{Keys: s.keys.keyOf(e), At: now, Waited: x.shortWaits, Ending: ShortWaits})
+		x.shortWaits = 0
+	}
+}

@@ -1,0 +1,128 @@
+package shard
+
+import (
+	"cmp"
+	"math"
+
+	"ticketing.example/lease"
+)
+
+// Pause makes the shard grant no key before until. It is for the time after a crash:
+// clients may hold locks that the server has forgotten. So each key that is free here
+// counts as held by an unknown client until then: attempts with a wait queue for it. A client
+// with a token below formerTokens is taken for the holder when it extends its lease. formerTokens is not the token of any client.
+func (s *Shard) Pause(until lease.Instant, formerTokens uint64) {
+	s.pausedUntil, s.formerTokens = until, formerTokens
+	s.entries.Live(0, math.MaxInt, func(i uint32) {
+		if e := s.entries.At(i); e.kind == shared {
+			s.setDeadline(i, e, until)
+		}
+	})
+}
+
+// Resume ends a pause early, and grants the keys that are waited for.
+func (s *Shard) Resume(now lease.Instant) {
+	s.pausedUntil = now
+	s.entries.Live(0, math.MaxInt, func(i uint32) {
+		if e := s.entries.At(i); e.kind == unknown || e.kind == shared {
+			s.expire(now, i, e)
+		}
+	})
+}
+
+// ResumeKey gives a key that only the pause keeps locked to its first waiter. Without one, it stays locked.
+func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
+	if _, _, i, e := s.find(fragmentOf(hash), key); i != 0 && e.kind == unknown && s.peek(e).waiters != 0 {
+		s.expire(now, i, e)
+	}
+}
+
+// makeUnknown locks a vacant key until the pause is over, under a token that no client has
+// and that an operator can free it with. An exclusive hold that has just ended does not come
+// back, because an extension of it may be an old copy.
+func (s *Shard) makeUnknown(i uint32, e *entry) {
+	s.counters.Loaded++
+	if e.flags = 0; e.token != 0 {
+		e.flags = barred
+	}
+	e.kind, e.token = unknown, cmp.Or(s.formerTokens, math.MaxInt64)
+	s.setDeadline(i, e, s.pausedUntil)
+}
+
+// timeoutOf tells a wait that timed out behind a holder from one that only the pause blocked.
+func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16) Outcome {
+	if at < s.pausedUntil && (e.kind == unknown || e.kind == vacant || s.isBelowLimit(e, limit)) {
+		return Unavailable
+	}
+	return TimedOut
+}
+
+func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
+	return now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && x.Limit != 0 &&
+		0 < x.Seconds && lease.Seconds(x.Seconds) <= s.maxHold
+}
+
+// adopt makes a token of before the crash a holder of its key, and returns its entry or 0.
+// Of exclusive holders the greatest token wins. Shared ones come back up to their limit. To
+// refuse one is safe, because the pause covers the lease that it has.
+func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry) {
+	_, _, i, e := s.lookup(now, fragmentOf(x.Hash), x.Key)
+	switch {
+	case i != 0 && s.isBelowLimit(e, x.Limit) && s.mayLoadKey():
+		s.loadKey(now, x.Key, x.Hash, x.Limit)
+	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil:
+		s.counters.Unknown++
+		s.unstore(e)
+		s.clients.release(s.entries.holders.At(i).client)
+	default:
+		if i, e = s.claimUnknown(now, x.Key, x.Hash); i == 0 {
+			return 0, nil
+		}
+	}
+	return s.holdAdopted(now, &x.Attempt, i, e, x.Token)
+}
+
+func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, token uint64) (uint32, *entry) {
+	s.counters.Loaded++
+	i, e = s.hold(now, a, i, e, token)
+	e.deadline = s.pausedUntil
+	s.entries.holders.At(i).owner = 0 // that of the acquire is lost
+	return i, e
+}
+
+// mayLoadKey bounds the keys that clients bring back. Waiters may have used up one limit.
+func (s *Shard) mayLoadKey() bool { return s.budgets.Keys.Used() < 2*s.budgets.Keys.Limit() }
+
+// claimUnknown returns the entry of a key that only the pause locks, for a new holder, or 0.
+func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry) {
+	switch _, _, i, e := s.lookup(now, fragmentOf(hash), key); {
+	case now >= s.pausedUntil:
+	case i == 0 && s.mayLoadKey():
+		return s.loadKey(now, key, hash, 0)
+	case i != 0 && e.kind == unknown && e.flags&barred == 0:
+		s.counters.Unknown++
+		return i, e
+	}
+	return 0, nil
+}
+
+func (s *Shard) beginAdoption(now lease.Instant, x *Extension) {
+	st := s.newSet(now, &x.Attempt)
+	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store}
+	s.enlist(st)
+	s.askNext(now, st, mailAdopt)
+}
+
+// adoptSet goes on after a key of a returning set was reserved.
+func (s *Shard) adoptSet(now lease.Instant, st *set) {
+	if st.asked < len(st.parts) {
+		s.askNext(now, st, mailAdopt)
+		return
+	}
+	s.delist(st)
+	st.state = holding
+	i := st.parts[0].entry
+	i, e := s.holdAdopted(now, &st.Attempt, i, s.entries.At(i), st.adoption.Token)
+	s.extend(now, i, e, st.adoption)
+	s.answerSet(st, Extended, 0)
+}

@@ -1,0 +1,81 @@
+package shard
+
+import "ticketing.example/cluster/replica"
+
+// refs numbers values that contain pointers, so that items of slabs can refer to them.
+// Numbers start at 1. The zero value is ready.
+type refs[T any] struct {
+	items []T
+	free  []uint32
+}
+
+// keptRefs is how many values an empty table keeps memory for.
+const keptRefs = 4096
+
+func (r *refs[T]) add(item T) uint32 {
+	last := len(r.free) - 1
+	if last < 0 {
+		r.items = append(r.items, item)
+		return uint32(len(r.items))
+	}
+	n := r.free[last]
+	r.free, r.items[n-1] = r.free[:last], item
+	return n
+}
+
+func (r *refs[T]) at(n uint32) *T { return &r.items[n-1] }
+
+func (r *refs[T]) len() int { return len(r.items) - len(r.free) }
+
+func (r *refs[T]) remove(n uint32) {
+	var none T
+	r.items[n-1], r.free = none, append(r.free, n)
+	if len(r.items) > keptRefs && r.len() == 0 {
+		*r = refs[T]{}
+	}
+}
+
+// clients are the identities that holders and waiters refer to. 0 is the anonymous client.
+type clients struct {
+	refs[clientRef]
+	// recent has, by the first byte of an id, where that client may be already. A miss only
+	// costs a second item, so no map is needed.
+	recent [256]uint32
+}
+
+type clientRef struct {
+	client replica.Client
+	users  uint32
+}
+
+func (c *clients) retain(client replica.Client) uint32 {
+	if client == "" {
+		return 0
+	}
+	return c.intern(client)
+}
+
+func (c *clients) intern(client replica.Client) uint32 {
+	n := &c.recent[client[0]]
+	if *n == 0 || int(*n) > len(c.items) || c.at(*n).client != client {
+		*n = c.add(clientRef{client: client})
+	}
+	c.at(*n).users++
+	return *n
+}
+
+func (c *clients) release(n uint32) {
+	if n == 0 {
+		return
+	}
+	if c.at(n).users--; c.at(n).users == 0 {
+		c.remove(n)
+	}
+}
+
+func (c *clients) get(n uint32) replica.Client {
+	if n == 0 {
+		return ""
+	}
+	return c.at(n).client
+}

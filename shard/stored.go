@@ -1,0 +1,66 @@
+package shard
+
+import (
+	"bytes"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/lease"
+)
+
+// After a crash, a single node pauses until its short leases must have expired. A longer
+// lease is stored with its key instead. The shard reports each change of such a hold.
+
+// Change is the new state of a stored hold. It owns its memory.
+type Change struct {
+	Token    uint64
+	Keys     []byte
+	Terms    replica.Terms
+	Deadline lease.Instant // 0: the hold is not stored any more
+	former   lease.Instant // the deadline before
+}
+
+// Changes returns the changes since the last TakeChanges, in order.
+func (s *Shard) Changes() []Change { return s.changes }
+
+// TakeChanges hands the changes over.
+func (s *Shard) TakeChanges() []Change {
+	changes := s.changes
+	s.changes = nil
+	return changes
+}
+
+// Revert takes back an extension that could not be stored, unless the hold has changed since.
+func (s *Shard) Revert(now lease.Instant, c *Change) {
+	a := s.attemptOn(c.Keys)
+	if _, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token); i != 0 && e.deadline == c.Deadline {
+		e.flags &^= kept
+		s.setDeadline(i, e, c.former)
+		s.store(i, e, c.former)
+	}
+}
+
+func (s *Shard) store(i uint32, e *entry, former lease.Instant) {
+	e.flags |= stored
+	s.watch(i, e)
+	s.changes = append(s.changes, Change{e.token, bytes.Clone(s.keysOf(e)), s.termsOf(i, e), e.deadline, former})
+}
+
+func (s *Shard) unstore(e *entry) {
+	if e.flags&stored != 0 {
+		e.flags &^= stored
+		s.changes = append(s.changes, Change{Token: e.token, Keys: bytes.Clone(s.keysOf(e))})
+	}
+}
+
+// TakeLongestLease returns, in seconds, the longest lease that a waiter asks for, or that has
+// begun since the last call and is not stored.
+func (s *Shard) TakeLongestLease() uint8 {
+	longest := s.longestLease
+	s.longestLease = 0
+	for seconds, waiters := range s.awaitedLeases {
+		if waiters != 0 {
+			longest = max(longest, uint8(seconds))
+		}
+	}
+	return longest
+}
