@@ -35,9 +35,14 @@ type credentialFlags struct {
 
 // attemptFlags are the inputs of one acquire (§1 of the client's rules).
 type attemptFlags struct {
-	Wait          setting.OptionalSeconds `env:"TICKETING_WAIT" shown:"30s; with --keep, a third of it at most" range:"0s..255s" placeholder:"DURATION" help:"How long to wait for the key, connecting included; 0s is one attempt. Rounded up to whole seconds."`
+	Wait          setting.OptionalSeconds `env:"TICKETING_WAIT" shown:"30s; with --keep, a third of it at most" range:"0s..24h" placeholder:"DURATION" help:"How long to wait for the key, connecting included; 0s is one attempt. Rounded up to whole seconds."`
 	Lease         setting.OptionalSeconds `env:"TICKETING_LEASE" shown:"250s with lock, 30s with acquire" range:"1s..250s" placeholder:"DURATION" help:"When the key returns by itself after the grant, or, with lock, after this host has died. Rounded up to whole seconds."`
 	MinWorkBudget setting.Seconds         `env:"TICKETING_MIN_WORK_BUDGET" default:"0s" range:"0s..250s" placeholder:"DURATION" help:"How much of the lease must be left when the grant arrives; with less it is given back."`
+	Limit         setting.Count           `range:"1..65534" placeholder:"N" help:"Semaphore: up to N holders, which all give the same N."`
+	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
+	Name          string                  `env:"TICKETING_NAME" shown:"host, program and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
+
+	atomic bool // the keys are one set
 }
 
 // connect makes the client. It connects when it is used.
@@ -139,7 +144,13 @@ func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Clien
 // ask asks for the keys again while time is left, when the answer says nothing
 // about the key: a connection was lost, or the server is full.
 func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, keys []string, opts []client.Option) (client.Tickets, error) {
-	opts = append(opts, client.Lease(time.Duration(f.Lease.Value)))
+	opts = append(opts, client.Lease(time.Duration(f.Lease.Value)), client.Name(f.Name))
+	if f.Limit > 0 {
+		opts = append(opts, client.Limit(int(f.Limit)))
+	}
+	if f.Shared {
+		opts = append(opts, client.Shared())
+	}
 	ends := time.Now().Add(time.Duration(f.Wait.Value))
 	connected := ends // by then
 	if f.Wait.Value == 0 {
@@ -149,11 +160,11 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 	var unknown error // of an attempt that may hold the key, unseen
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		all := opts
-		if len(keys) > 1 && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(ends)/10) {
+		if len(keys) > 1 && !f.atomic && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(ends)/10) {
 			all = append(all, client.AutoExtend()) // waiting for the other keys could use up half of the first lease
 		}
-		all = append(all, client.Wait(max(0, time.Until(ends))))
-		t, err := cl.AcquireAll(ctx, keys, time.Duration(f.MinWorkBudget), all...)
+		all = append(all, client.LongWait(max(0, time.Until(ends))))
+		t, err := f.acquire(ctx, cl, keys, all)
 		if err != nil && callCode(err, true) == exitIndeterminate {
 			unknown = err
 		}
@@ -169,6 +180,17 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 			return nil, err
 		}
 	}
+}
+
+func (f *attemptFlags) acquire(ctx context.Context, cl *client.Client, keys []string, opts []client.Option) (client.Tickets, error) {
+	if !f.atomic {
+		return cl.AcquireAll(ctx, keys, time.Duration(f.MinWorkBudget), opts...)
+	}
+	set, err := cl.AcquireSet(ctx, keys, time.Duration(f.MinWorkBudget), opts...)
+	if err != nil {
+		return nil, err
+	}
+	return client.Tickets{set}, nil
 }
 
 // serverExtends asks for so long whether the server extends leases.
@@ -193,7 +215,8 @@ func mayRetry(err error) bool {
 }
 
 // reportOutages says on stderr, once for each time without a connection, what is
-// in the way and until when it is tried, until stop is called.
+// in the way and until when it is tried, until stop is called. On a terminal it also
+// says once that the key is waited for.
 func (p *process) reportOutages(cl *client.Client, key string, ends time.Time) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -202,12 +225,17 @@ func (p *process) reportOutages(cl *client.Client, key string, ends time.Time) (
 		defer poll.Stop()
 		var since time.Time // when there was no connection first; zero: there is one
 		said := false
+		begun, announce := time.Now(), isTerminal(p.stderr)
 		for {
 			select {
 			case now := <-poll.C:
 				switch reason := cl.Unavailable(); {
 				case reason == nil:
 					since, said = time.Time{}, false
+					if announce && now.Sub(begun) >= outageLimit {
+						announce = false
+						p.complain(fmt.Errorf("waiting for %q until %s", key, ends.Format(time.TimeOnly)))
+					}
 				case since.IsZero():
 					since = now
 				case !said && now.Sub(since) >= outageLimit:

@@ -55,9 +55,9 @@ func TestClientValues(t *testing.T) {
 	for args, allowed := range map[string]bool{
 		"--wait=0":                       true,
 		"--wait=-1ns":                    false,
-		"--wait=255s":                    true,
+		"--wait=24h":                     true,
 		"--wait=254s1ns":                 true,
-		"--wait=255.000000001s":          false,
+		"--wait=24h1ns":                  false,
 		"--wait=9223372036854775807ns":   false,
 		"--wait=30":                      false,
 		"--wait=":                        false,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -34,10 +33,11 @@ type lockCmd struct {
 	Command []string `arg:"" passthrough:"partial" help:"Two dashes, the command to run, its arguments: -- CMD ARG..."`
 	connectFlags
 	attemptFlags
-	Also  []string      `sep:"none" placeholder:"KEY" help:"Another key that CMD needs: all of them or none. May be repeated."`
-	Slots setting.Count `env:"TICKETING_SLOTS" default:"0" shown:"one client at a time" range:"0..64" placeholder:"N" help:"Up to N clients have the key at a time; all must give the same N."`
-	Keep  setting.Span  `env:"TICKETING_KEEP" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"If CMD succeeds, the key stays locked until this long after its grant, so that a host whose clock is late does not run CMD again. More than 250s needs the server's MAX_HOLD."`
-	Grace setting.Span  `env:"TICKETING_GRACE" default:"5s" range:"0s..5m" placeholder:"DURATION" help:"How long before the end of the lease CMD gets SIGTERM if it still runs; a quarter of the lease at most. Half a second before the end, or a tenth of a short lease, it gets SIGKILL."`
+	Also   []string       `sep:"none" placeholder:"KEY" help:"Another key that CMD needs: all of them or none. May be repeated."`
+	Atomic setting.Toggle `range:"true/false" help:"Grant KEY and those of --also, 16 at most, in one step and with one token."`
+	Slots  setting.Count  `env:"TICKETING_SLOTS" default:"0" shown:"one client at a time" range:"0..64" placeholder:"N" help:"Semaphore of the keys KEY/1..KEY/N, for servers without --limit."`
+	Keep   setting.Span   `env:"TICKETING_KEEP" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"If CMD succeeds, the key stays locked until this long after its grant, so that a host whose clock is late does not run CMD again. More than 250s needs the server's MAX_HOLD."`
+	Grace  setting.Span   `env:"TICKETING_GRACE" default:"5s" range:"0s..5m" placeholder:"DURATION" help:"How long before the end of the lease CMD gets SIGTERM if it still runs; a quarter of the lease at most. Half a second before the end, or a tenth of a short lease, it gets SIGKILL."`
 }
 
 // Help is shown by --help.
@@ -49,6 +49,7 @@ func (*lockCmd) Help() string {
 
 // Run acquires the key, runs the command, and releases the key.
 func (c *lockCmd) Run(ctx context.Context, p *process) error {
+	c.atomic = bool(c.Atomic)
 	path, argv, err := c.program()
 	if err == nil && c.Slots > 0 && len(c.Also) > 0 {
 		err = errors.New("--slots (TICKETING_SLOTS) and --also cannot be used together: run one `ticketing lock` inside another")
@@ -114,11 +115,20 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	status := commandStatus(report.Status)
 	if status != nil || c.Keep == 0 {
 		releaseKey(releasing, p, t)
-	} else {
-		for _, one := range t {
-			if err := one.Keep(releasing, time.Duration(c.Keep)); err != nil {
-				p.complain(callText(err))
-			}
+		return status
+	}
+	return c.keep(releasing, p, t)
+}
+
+// keep leaves the keys locked. If that fails, another host may run the command again.
+func (c *lockCmd) keep(ctx context.Context, p *process, all client.Tickets) (status error) {
+	for _, t := range all {
+		err := t.Keep(ctx, time.Duration(c.Keep))
+		if call, ok := errors.AsType[*client.CallError](err); ok && call.Op == "keep" {
+			p.complain(fmt.Errorf("CMD has succeeded, but its key may not stay locked: %w", callText(err)))
+			status = statusError(exitIndeterminate)
+		} else if err != nil {
+			p.complain(callText(err))
 		}
 	}
 	return status
@@ -230,7 +240,11 @@ func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) g
 	for _, t := range all {
 		key, token := t.Key(), strconv.FormatUint(t.Token(), 10)
 		keys, tokens = append(keys, key), append(tokens, token)
-		job.Release = append(job.Release, slices.Concat([]string{"release"}, c.connectFlags.given(), []string{"--", key, token}))
+		release := append([]string{"release"}, c.connectFlags.given()...)
+		for _, also := range t.Keys()[1:] {
+			release = append(release, "--also="+also)
+		}
+		job.Release = append(job.Release, append(release, "--", t.Keys()[0], token))
 	}
 	job.Key = strings.Join(keys, " ") // no key has a space in it
 	job.Environ = commandEnviron(environ, job.Key, strings.Join(tokens, " "))

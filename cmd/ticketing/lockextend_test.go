@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/client/scripted"
 	"ticketing.example/internal/setting"
 	"ticketing.example/internal/test/servertest"
 )
@@ -191,10 +192,24 @@ func TestLockKeepDefaults(t *testing.T) {
 // If the server does not say its MAX_HOLD, --keep is not to blame.
 func TestLockKeepWithoutAnAnswer(t *testing.T) {
 	t.Parallel()
-	s := start(t, []string{"MAX_HOLD=1h", "MAX_CONNECTIONS=1"})
-	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--keep=10m", "--", "echo", "was run"))
+	s := newPeer(t, nil, scripted.Silent())
+	s.MaxHold(time.Hour)
+	s.Script(scripted.Honest(), scripted.Honest())
+	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "echo", "was run"))
 	if stdout, stderr := r.Exits(exitNoSession); stdout != "" || !strings.HasPrefix(stderr, "ticketing: the server did not say its MAX_HOLD") {
 		t.Errorf("stdout %q, stderr %q", stdout, stderr)
+	}
+}
+
+func TestLockFailsIfTheKeyIsNotKept(t *testing.T) {
+	t.Parallel()
+	s := newPeer(t, nil, scripted.NotHeld())
+	s.Extensions()
+	s.MaxHold(time.Hour)
+	s.Script(scripted.Honest())
+	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))
+	if _, stderr := r.Exits(exitIndeterminate); !strings.Contains(stderr, "may not stay locked") {
+		t.Errorf("stderr %q", stderr)
 	}
 }
 

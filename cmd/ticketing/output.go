@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -56,4 +57,14 @@ func table(out io.Writer, fill func(row func(cells ...any))) {
 		fmt.Fprintln(w)
 	})
 	w.Flush()
+}
+
+// isTerminal reports whether out is a character device: a terminal, or one that nobody reads.
+func isTerminal(out io.Writer) bool {
+	file, ok := out.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }

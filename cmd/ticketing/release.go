@@ -13,6 +13,7 @@ type releaseCmd struct {
 	Key   string `arg:"" help:"What to release."`
 	Token string `arg:"" help:"The token that its acquire printed."`
 	connectFlags
+	Also []string `sep:"none" placeholder:"KEY" help:"Another key of the same atomic set. May be repeated."`
 }
 
 // Run releases a key.
@@ -29,7 +30,7 @@ func (c *releaseCmd) Run(ctx context.Context, p *process) error {
 	caught, stop := signals.Catch(signals.Ending)
 	defer stop()
 	releasing, done := signals.Until(ctx, caught)
-	err = cl.Release(releasing, c.Key, token)
+	err = cl.ReleaseSet(releasing, append(c.Also, c.Key), token)
 	done()
 	if err == nil {
 		return nil
