@@ -1,7 +1,6 @@
 package main
 
 import (
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -36,18 +35,15 @@ func TestLockForAsLongAsTheCommandTakes(t *testing.T) {
 	}
 }
 
-// The server has no connection to spare when the command begins. The lease is extended nevertheless.
+// An older server does not say its MAX_HOLD when the command begins. The lease is extended nevertheless.
 func TestLockExtendsLater(t *testing.T) {
 	t.Parallel()
-	s := start(t, []string{"MAX_HOLD=1h", "MAX_CONNECTIONS=2"})
-	other, err := net.Dial("tcp", s.Client)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close()
-	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=25s", "--grace=0s", "--", "sh", "-c", "echo ready; sleep 30"))
+	s := newPeer(t, nil, scripted.CutAfter())
+	s.MaxHold(time.Hour)
+	s.Script(scripted.Honest())
+	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=25s", "--grace=0s", "--", "sh", "-c", "echo ready; sleep 30"))
 	job.Reports("if this goes on, this command will be ended after 25 s\n")
-	other.Close()
+	s.Otherwise(scripted.Honest())
 	job.Exits(0)
 }
 

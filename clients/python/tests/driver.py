@@ -42,11 +42,15 @@ def failed(error: TicketingError) -> Report:
 
 def settings(request: Request) -> dict[str, Any]:
     tls = ssl.create_default_context(cafile=request["ca"]) if "ca" in request else None
-    return {"secret": request.get("secret"), "tls": tls}
+    return {"secret": request.get("secret"), "tls": tls, "name": request.get("name")}
 
 
 def terms(request: Request) -> dict[str, Any]:
-    return {name: request[name] for name in ("wait", "lease", "budget", "extend", "keep") if name in request}
+    return {
+        name: request[name]
+        for name in ("wait", "lease", "budget", "extend", "keep", "limit", "shared", "long_wait")
+        if name in request
+    }
 
 
 def write(request: Request, report: Report) -> None:
@@ -78,7 +82,7 @@ class AsyncDriver:
             await self.client.close()
         if request["do"] == "open":
             self.client = AsyncClient(*request["addresses"], **settings(request))
-        write(request, {"result": "ok"})
+        write(request, {"result": "ok", "extensions": True})
 
     async def call(self, request: Request) -> None:
         try:
@@ -94,7 +98,10 @@ class AsyncDriver:
             async with self.client.lock_all(request["keys"], **terms(request)):
                 return {"result": "ok"}
         if request["do"] == "acquire":
-            ticket = self.tickets[request["id"]] = await self.client.acquire(request["key"], **terms(request))
+            acquire = self.client.acquire_set if "keys" in request else self.client.acquire
+            ticket = self.tickets[request["id"]] = await acquire(
+                request.get("keys") or request["key"], **terms(request)
+            )
             return {"result": "granted", "token": str(ticket.token)}
         if request["do"] == "held" and ticket:
             return {"result": "held" if ticket.held else "not_held"}
@@ -132,7 +139,7 @@ class ThreadDriver:
         self.client.close()
         if request["do"] == "open":
             self.client = Client(*request["addresses"], **settings(request))
-        return {"result": "ok"}
+        return {"result": "ok", "extensions": True}
 
     def result(self, request: Request) -> Report:
         ticket = self.tickets.get(request.get("ticket", 0))
@@ -140,7 +147,8 @@ class ThreadDriver:
             with self.client.lock_all(request["keys"], **terms(request)):
                 return {"result": "ok"}
         if request["do"] == "acquire":
-            ticket = self.tickets[request["id"]] = self.client.acquire(request["key"], **terms(request))
+            acquire = self.client.acquire_set if "keys" in request else self.client.acquire
+            ticket = self.tickets[request["id"]] = acquire(request.get("keys") or request["key"], **terms(request))
             return {"result": "granted", "token": str(ticket.token)}
         if request["do"] == "held" and ticket:
             return {"result": "held" if ticket.held else "not_held"}

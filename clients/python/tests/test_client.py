@@ -82,6 +82,7 @@ def connect(core: Core, now: int) -> Link:
     link = core.changed.pop()
     link.begin(now)
     link.received(b"none 12345678\n", now)
+    link.received(b"N" + link.take()[1:], now)  # the hello
     core.advance(now)
     return link
 
@@ -568,7 +569,7 @@ class SeveralTest(unittest.TestCase):
         core.keep_extending(lease, 3600)
         self.assertEqual(connect(core, 10 * SECOND).take(), _codec.extend_frame(7, 30, b"k"))
         core.forget(lease)
-        core.extend(b"k", 7, 600, 5 * SECOND, 11 * SECOND)
+        core.extend(lease, 600, 11 * SECOND)
         core.advance(11 * SECOND)  # the first connection does not answer
         self.assertEqual(connect(core, 12 * SECOND).take(), _codec.extend_frame(7, 600, b"k"))
 

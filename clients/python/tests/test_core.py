@@ -23,7 +23,8 @@ from ticketing._link import Link
 from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
 from ticketing._steps import acquire
-from ticketing._ticket import BaseTicket, learn_max_hold, make_terms
+from ticketing._terms import make_terms
+from ticketing._ticket import BaseTicket, learn_max_hold
 
 from .test_client import connect
 

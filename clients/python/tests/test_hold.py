@@ -93,9 +93,8 @@ class LongHoldTest(unittest.TestCase):
     def test_a_server_that_has_lost_max_hold(self) -> None:
         """The client asks again: otherwise each later lock would break the connection."""
         with Client(server.address) as client:
-            client._runner.core.max_hold = 3600  # known from before a restart of the server
             with self.assertRaises(ReleaseError), client.lock("lost-hold", budget=0, keep=100):
-                pass
+                client._runner.core.max_hold = 3600  # known from before a restart of the server
             with self.assertRaises(NoExtensionsError):
                 client.acquire("another", budget=0, extend=True)
 

@@ -11,11 +11,13 @@ import {
   NoExtensionsError,
   NotGrantedError,
   NotHeldError,
+  PausedError,
+  UnsupportedError,
 } from "./errors.js";
-import { checkKey, checkKeys, checkNames, checkTerms, MAX_LEASE, type Terms } from "./inputs.js";
+import { checkKey, checkKeys, checkNames, checkSet, checkTerms, MAX_LEASE, MAX_WAIT, type Terms } from "./inputs.js";
 import type { ClientOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
-import { readAddresses, readSecret, readTls } from "./settings.js";
+import { newHello, readAddresses, readSecret, readTls } from "./settings.js";
 import { IMMEDIATE_LIMIT, type Lease } from "./state.js";
 import { byKey, holdLimit, releaseAfterWork, Ticket, type Tickets } from "./ticket.js";
 
@@ -37,9 +39,15 @@ export class Client implements AsyncDisposable {
   private closing: Promise<void> | undefined;
 
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
-    checkNames(options, ["secret", "tls"]);
+    checkNames(options, ["secret", "tls", "name"]);
     const tls = readTls(options.tls);
-    this.#core = new Core(readAddresses(addresses), readSecret(options.secret), tls !== undefined);
+    this.#core = new Core(
+      readAddresses(addresses),
+      readSecret(options.secret),
+      tls !== undefined,
+      newHello(options.name),
+      Boolean(options.name),
+    );
     this.#runner = new Runner(this.#core, tls);
   }
 
@@ -82,6 +90,18 @@ export class Client implements AsyncDisposable {
     return this.hold(keys, options, (tickets) => work(byKey(tickets)));
   }
 
+  /** Hold 1 to 16 keys atomically, with one token and one lease that starts when all are granted. */
+  lockSet<T>(keys: readonly string[], options: WorkOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
+    return this.hold(keys, options, ([ticket]) => work(ticket!), true);
+  }
+
+  /** Like `lockSet`, but return a ticket that must be released. */
+  async acquireSet(keys: readonly string[], options: LockOptions): Promise<Ticket> {
+    const terms = checkTerms(options);
+    const [ticket] = await this.acquireAll([checkSet(keys, terms)], terms, options.signal);
+    return ticket!;
+  }
+
   /**
    * Run `work` while this program leads: of all that call this with the same key, one does.
    *
@@ -98,7 +118,9 @@ export class Client implements AsyncDisposable {
       try {
         [ticket] = (await this.acquireAll(keys, terms, signal)) as [Ticket];
       } catch (error) {
-        const final = [HandshakeError, InvalidInputError, ClientClosedError].some((kind) => error instanceof kind);
+        const final = [HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError].some(
+          (kind) => error instanceof kind,
+        );
         if (final || signal?.aborted) throw error;
         await new Promise((resolve) => setTimeout(resolve, 500 + Math.random() * 500));
         continue;
@@ -123,12 +145,12 @@ export class Client implements AsyncDisposable {
     return this.askMaxHold(now() + 5000);
   }
 
-  /** Release a key by a token that was kept elsewhere. The error is a `NotHeldError` if it does not hold the key. */
-  async release(key: string, token: bigint): Promise<void> {
+  /** Release a key or a set by a stored token. The error is a `NotHeldError` if it does not hold the key. */
+  async release(key: string | readonly string[], token: bigint): Promise<void> {
     if (typeof token !== "bigint" || token < 0n || token >= 1n << 64n) {
       throw new InvalidInputError(`token is ${String(token)}, want a bigint from 0 to 2n**64n - 1n`);
     }
-    await this.sendRelease(checkKey(key), encodeToken(token), 0, false);
+    await this.sendRelease(checkSet([key].flat()), encodeToken(token), 0, false);
   }
 
   /** End the client. Calls that wait end at once. Releases have one second to be answered. */
@@ -148,7 +170,7 @@ export class Client implements AsyncDisposable {
     signal?.throwIfAborted();
     if (core.maxHold > 0) deadline = Math.min(deadline, now() + 5000); // after that, the last answer counts
     // A server without extensions closes the connection, so the question has its own.
-    const asking = new Core(core.addresses, [...core.secrets], core.tls);
+    const asking = new Core(core.addresses, [...core.secrets], core.tls, core.hello);
     const other = new Runner(asking, this.#runner.tls, this.#runner.resolver);
     this.#questions.add(other);
     try {
@@ -171,9 +193,11 @@ export class Client implements AsyncDisposable {
     keys: readonly string[],
     options: WorkOptions,
     work: (tickets: readonly Ticket[]) => T | PromiseLike<T>,
+    atomic = false,
   ): Promise<T> {
     const terms = checkTerms(options);
-    const tickets = await this.acquireAll(checkKeys(keys, terms.slots), terms, options.signal);
+    const checked = atomic ? [checkSet(keys, terms)] : checkKeys(keys, terms.slots);
+    const tickets = await this.acquireAll(checked, terms, options.signal);
     const name = keys.join(", ");
     const held = () => tickets.toReversed().filter((ticket) => !ticket.givenBack); // the work may have done it
     let result: T;
@@ -233,7 +257,7 @@ export class Client implements AsyncDisposable {
     signal: AbortSignal | undefined,
   ): Promise<Lease> {
     signal?.throwIfAborted();
-    const call = this.#core.acquire(key, immediate, terms.lease, deadline);
+    const call = this.#core.acquire(key, immediate, terms.lease, deadline, terms.holders, terms.wait * 1000 > MAX_WAIT);
     await this.#runner.settled(call, signal);
     try {
       if (signal?.aborted) {
@@ -256,7 +280,7 @@ export class Client implements AsyncDisposable {
         return await this.attempt(slot, true, terms, deadline, signal);
       } catch (error) {
         const last = terms.wait === 0 && i === slots.length - 1;
-        if (last || !(error instanceof NotGrantedError)) throw error;
+        if (last || !(error instanceof NotGrantedError || error instanceof PausedError)) throw error;
       }
     }
     signal?.throwIfAborted();
@@ -309,7 +333,7 @@ export class Client implements AsyncDisposable {
       this.#runner.planTurn();
       return;
     }
-    const call = this.#core.extend(lease.key, lease.token, seconds, Math.min(5000, lease.ends - time), time);
+    const call = this.#core.extend(lease, seconds, time);
     call.limit = lease.granted + maxHoldMs;
     await this.#runner.settled(call);
   }

@@ -8,6 +8,12 @@ import { createHash } from "node:crypto";
 
 export const MAX_KEY = 128;
 const MAX_FRAME = 192;
+/** With the protocol extensions. */
+const MAX_SET_FRAME = 2080;
+/** The token that makes a release a hello. */
+export const HELLO = "\xffTCKEXT1";
+/** The limit of a reader. */
+export const SHARED = 65535;
 
 /** The bytes are no reply. Nothing behind them can be trusted. */
 export class MalformedError extends Error {}
@@ -15,12 +21,12 @@ export class MalformedError extends Error {}
 export interface Reply {
   /**
    * A: granted, T: timeout, B: busy, R: released, N: not held, K: extended, M: moved, L: leader, E: error, newline:
-   * keep-alive.
+   * keep-alive. H: welcome, C: cancelled, U: unavailable, V: unsupported.
    */
   op: string;
-  /** Of A, R, N and K. */
+  /** Of A, R, N and K. MAX_HOLD in H. */
   token: string;
-  /** Of A, T and B. */
+  /** Of A, T, B, C, U and V. */
   owner: string;
   /** The key, the address or the reason. */
   text: string;
@@ -42,16 +48,33 @@ export function extendFrame(token: string, seconds: number, key: string): string
   return `K${token}${encodeWord(seconds)}${key}\n`;
 }
 
+export function helloFrame(clientId: Buffer, name: string): string {
+  return releaseFrame(HELLO, clientId.toString("hex") + encodeText(name.replaceAll(" ", "\t")));
+}
+
+export function acquireWithFrame(owner: string, wait: number, lease: number, holders: number, keys: string): string {
+  return `Q${encodeWord(wait)}${String.fromCharCode(lease, holders >> 8, holders & 255)}${owner}${keys}\n`;
+}
+
+export function extendWithFrame(token: string, seconds: number, holders: number, keep: boolean, keys: string): string {
+  return `X${token}${encodeWord(seconds)}${String.fromCharCode(holders >> 8, holders & 255, Number(keep))}${keys}\n`;
+}
+
+export function cancelFrame(owner: string, keys: string): string {
+  return `C${owner}${keys}\n`;
+}
+
 /** Return the reply at `start`, or undefined if it is not whole yet. */
-export function parseReply(data: string, start: number): Reply | undefined {
+export function parseReply(data: string, start: number, extended = false): Reply | undefined {
   const op = data[start]!;
   if (op === "\n") return { op, token: "", owner: "", text: "", end: start + 1 };
-  const head = op === "A" ? 17 : "TBRNK".includes(op) ? 9 : "MLE".includes(op) ? 1 : 0;
+  const head = op === "A" ? 17 : (extended ? "TBRNKHCUV" : "TBRNK").includes(op) ? 9 : "MLE".includes(op) ? 1 : 0;
   if (head === 0) throw new MalformedError(`a reply begins with ${JSON.stringify(op)}`);
+  const longest = extended ? MAX_SET_FRAME : MAX_FRAME;
   const at = start + head;
   const end = data.indexOf("\n", at);
-  if (end < 0 ? data.length - start > MAX_FRAME : end - start > MAX_FRAME) {
-    throw new MalformedError("a reply is longer than 192 bytes");
+  if (end < 0 ? data.length - start > longest : end - start > longest) {
+    throw new MalformedError(`a reply is longer than ${longest} bytes`);
   }
   if (end < 0) return undefined;
   if (head > 1 && end === at) throw new MalformedError("a reply has no key");
@@ -60,7 +83,7 @@ export function parseReply(data: string, start: number): Reply | undefined {
     reply.token = data.slice(start + 1, start + 9);
     reply.owner = data.slice(start + 9, at);
     if (reply.token === NO_TOKEN) throw new MalformedError("a grant has token 0");
-  } else if (op === "T" || op === "B") {
+  } else if ("TBCUV".includes(op)) {
     reply.owner = data.slice(start + 1, at);
   } else if (head > 1) {
     reply.token = data.slice(start + 1, at);

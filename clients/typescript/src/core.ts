@@ -28,9 +28,10 @@ import {
   type TicketingError,
   UnavailableError,
 } from "./errors.js";
+import { MAX_LEASE } from "./inputs.js";
 import { type End, Link, type LinkOwner } from "./link.js";
 import { Route } from "./route.js";
-import { Call, Lease, SECOND } from "./state.js";
+import { Call, Lease, SECOND, STORE_LIMIT } from "./state.js";
 
 const RELEASE_LIMIT = 5 * SECOND; // §3.1
 /** A link that was left is read for so long at least (§2.7). */
@@ -41,6 +42,7 @@ const CONNECT_LIMIT_MANY = 2 * SECOND;
 /** A leader stops so long before another one can begin, or a tenth of the lease before (§6). */
 const LEAD_MARGIN = 500;
 const MAX_COMPENSATIONS = 1024; // §3.3
+const MAX_CANCELS = 1 << 16;
 /** A link with so many gets no more calls: each may be in the way of others. */
 const MAX_ABANDONED = 1024;
 
@@ -74,21 +76,30 @@ export class Core implements LinkOwner {
   private owner = 0;
   /** On their way. */
   private compensations = 0;
+  private cancels = 0;
+  /** Of the last tick. */
+  private time = 0;
 
   constructor(
     addresses: readonly string[],
     /** Spellings of one secret. The first is used. */
     readonly secrets: Uint8Array[],
     readonly tls: boolean,
+    /** The frame. */
+    readonly hello: string,
+    /** By the caller, so the server must support names. */
+    private readonly named = false,
   ) {
     this.route = new Route(addresses);
   }
 
   // Calls
 
-  acquire(key: string, immediate: boolean, lease: number, deadline: number): Call {
+  acquire(key: string, immediate: boolean, lease: number, deadline: number, holders = 1, long = false): Call {
     const call = new Call("acquire", codec.encodeOwner(++this.owner), key, deadline);
     call.lease = lease;
+    call.holders = holders;
+    call.needsExtensions ||= holders > 1 || long || this.named;
     call.immediate = immediate;
     this.submit(call);
     return call;
@@ -98,9 +109,9 @@ export class Core implements LinkOwner {
     const call = new Call("release", token, key, now + RELEASE_LIMIT);
     call.ends = ends;
     call.resent = resent;
-    if (token === codec.NO_TOKEN) {
-      // No grant has it, and its answer would be taken for that of a probe.
-      this.settle(call, new NotHeldError("no grant has token 0"));
+    if (token === codec.NO_TOKEN || token === codec.HELLO) {
+      // It would be a probe or a hello.
+      this.settle(call, new NotHeldError(`no grant has token ${codec.decodeToken(token)}`));
     } else {
       this.submit(call);
     }
@@ -108,8 +119,11 @@ export class Core implements LinkOwner {
   }
 
   /** Have the lease end so many seconds from now. */
-  extend(key: string, token: string, seconds: number, limit: number, now: number): Call {
-    const call = new Call("extend", token, key, now + limit);
+  extend(lease: Lease, seconds: number, now: number): Call {
+    const limit = seconds * SECOND > MAX_LEASE ? 3 * STORE_LIMIT : RELEASE_LIMIT;
+    const call = new Call("extend", lease.token, lease.key, Math.min(lease.ends, now + limit));
+    call.holders = lease.holders;
+    call.needsExtensions ||= lease.holders > 1;
     call.seconds = seconds;
     this.submit(call);
     return call;
@@ -131,7 +145,9 @@ export class Core implements LinkOwner {
 
   private checkWithdrawals(now: number): void {
     const unsent = [...this.queue].some((call) => call.kind === "compensation");
-    const undecided = new Set([...this.links].flatMap((link) => (link.left ? [...link.abandoned.values()] : [])));
+    const undecided = new Set(
+      [...this.links].flatMap((link) => (link.left || link.hasExtensions ? [...link.abandoned.values()] : [])),
+    );
     for (const [group, keys] of this.withdrawals) {
       if ((unsent || keys.some((key) => undecided.has(key))) && now < group.deadline) {
         this.watch(group.deadline);
@@ -143,7 +159,8 @@ export class Core implements LinkOwner {
   }
 
   private submit(call: Call): void {
-    if (this.closing && call.kind !== "compensation") throw new ClientClosedError("the client is closed");
+    if (this.closing && call.kind !== "compensation" && call.kind !== "cancel")
+      throw new ClientClosedError("the client is closed");
     this.queue.add(call);
     this.watch(call.deadline);
   }
@@ -153,6 +170,7 @@ export class Core implements LinkOwner {
     if (call.error) throw call.error;
     const lease = new Lease(call.key, call.token, call.lease, call.since);
     lease.received = now;
+    lease.holders = call.holders;
     try {
       if (now >= call.deadline) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
@@ -190,7 +208,7 @@ export class Core implements LinkOwner {
     } else if (!link) {
       this.queue.delete(call);
     } else {
-      link.abandon(call);
+      link.abandon(call, now);
       if (link === this.link && link.abandoned.size >= MAX_ABANDONED) this.vacate(now);
       this.leaveIfIdle(link, now);
     }
@@ -207,7 +225,7 @@ export class Core implements LinkOwner {
     }
     for (const link of this.links) {
       for (const call of link.acquires.values()) {
-        link.abandon(call);
+        link.abandon(call, now);
         this.settle(call, new IndeterminateError("the client was closed"));
       }
       this.leaveIfIdle(link, now);
@@ -224,7 +242,7 @@ export class Core implements LinkOwner {
 
   /** Whether calls are under way, or grants may come that are to be released. */
   get busy(): boolean {
-    if (this.queue.size > 0) return true;
+    for (const call of this.queue) if (this.time < call.urgentUntil) return true;
     for (const link of this.links) if (link.acquires.size > 0 || link.releases.size > 0 || link.left) return true;
     return false;
   }
@@ -234,6 +252,7 @@ export class Core implements LinkOwner {
     call.error = error;
     if (error && cause) error.cause = cause;
     if (call.kind === "compensation") this.compensations--;
+    if (call.kind === "cancel") this.cancels--;
     if (call.extends) this.extended(call, call.extends);
     this.settled.push(call);
   }
@@ -247,6 +266,16 @@ export class Core implements LinkOwner {
     this.compensations++;
     const call = new Call("compensation", token, key, now + RELEASE_LIMIT);
     this.submit(call);
+  }
+
+  /** Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3). */
+  cancel(call: Call, now: number): void {
+    if (this.cancels === MAX_CANCELS) return;
+    this.cancels++;
+    const cancel = new Call("cancel", call.id, call.key, now + Math.max(RELEASE_LIMIT, call.lease * SECOND));
+    cancel.needsExtensions = true;
+    cancel.urgentUntil = now + RELEASE_LIMIT;
+    this.submit(cancel);
   }
 
   // Leases that are extended, or released later (§5)
@@ -301,7 +330,7 @@ export class Core implements LinkOwner {
       return;
     }
     lease.due = Infinity; // until this one is answered
-    const call = this.extend(lease.key, lease.token, seconds, Math.min(lease.ends - now, RELEASE_LIMIT), now);
+    const call = this.extend(lease, seconds, now);
     call.extends = lease;
     call.limit = lease.limit;
   }
@@ -332,7 +361,7 @@ export class Core implements LinkOwner {
 
   private flush(now: number): void {
     if (!this.link) this.connect(now);
-    else if (this.link.open) {
+    else if (this.link.open && this.link.ready(this.queue, now)) {
       this.link.send(this.queue, now);
       this.queue.clear();
     }
@@ -344,6 +373,7 @@ export class Core implements LinkOwner {
   }
 
   private tick(now: number): void {
+    this.time = now;
     this.next = Infinity;
     for (const call of this.queue) {
       if (call.deadline <= now) {
@@ -442,6 +472,7 @@ export class Core implements LinkOwner {
   /** Leave a link that owes no caller an answer. It is read on if a grant may be on its way. */
   private leaveIfIdle(link: Link, now: number): void {
     if (link.acquires.size > 0 || link.releases.size > 0 || link.left || link.ended || !link.open) return;
+    if (link === this.link && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
     if (link === this.link) this.vacate(now);
     if (link.abandoned.size === 0) {
       this.discard(link);
@@ -479,6 +510,7 @@ export class Core implements LinkOwner {
       this.queue = new Set([...link.acquires.values(), ...this.queue]); // in front: they came first
     } else {
       for (const call of link.acquires.values()) {
+        if (link.hasExtensions !== false) this.cancel(call, now);
         this.settle(call, new IndeterminateError(`the connection ended without an answer: ${error.message}`), error);
       }
     }

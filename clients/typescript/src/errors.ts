@@ -33,6 +33,12 @@ export class UnavailableError extends NotExecutedError {}
 /** Client and server do not agree on secret or TLS. Only other settings help. */
 export class HandshakeError extends UnavailableError {}
 
+/** The server grants nothing yet after a crash. */
+export class PausedError extends UnavailableError {}
+
+/** The server, or a member of its cluster, is too old for a limit, a reader, a long wait, a name or a key set. */
+export class UnsupportedError extends NotExecutedError {}
+
 /** The client was closed. */
 export class ClientClosedError extends NotExecutedError {}
 

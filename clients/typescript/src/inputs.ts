@@ -1,11 +1,13 @@
 /** Inputs are checked before anything is sent, and never changed silently (docs/reference/client-rules.md §1). */
 import { inspect } from "node:util";
 
-import { encodeText, MAX_KEY } from "./codec.js";
+import { encodeText, MAX_KEY, SHARED } from "./codec.js";
 import { InvalidInputError } from "./errors.js";
 import type { WorkOptions } from "./options.js";
 
-const MAX_WAIT = 255_000;
+export const MAX_WAIT = 255_000;
+const MAX_LONG_WAIT = 86_400_000;
+const MAX_SET = 16;
 export const MAX_LEASE = 250_000;
 const MAX_SLOTS = 64;
 /** The longest MAX_HOLD. */
@@ -65,7 +67,18 @@ function checkFlag(name: string, value: boolean): void {
   if (typeof value === "string") throw new InvalidInputError(`${name} is ${inspect(value)}, must be true or false`);
 }
 
-const OPTIONS = ["budgetMs", "waitMs", "leaseMs", "keepMs", "extend", "slots", "signal"];
+const OPTIONS = [
+  "budgetMs",
+  "waitMs",
+  "leaseMs",
+  "keepMs",
+  "extend",
+  "slots",
+  "signal",
+  "longWaitMs",
+  "limit",
+  "shared",
+];
 
 export interface Terms {
   /** Milliseconds. */
@@ -79,6 +92,8 @@ export interface Terms {
   /** 0: the key itself. */
   slots: number;
   leads: boolean;
+  /** The limit as it is sent. */
+  holders: number;
 }
 
 /** Check the options of an acquire. */
@@ -92,7 +107,11 @@ export function checkTerms(options: WorkOptions): Terms {
   // A caller that outwaits keepMs would do the work again.
   const { waitMs = keepMs > 0 ? Math.min(30, Math.floor(keepMs / 3000)) * 1000 : 30_000 } = options;
   checkDuration("waitMs", waitMs, MAX_WAIT);
-  const wait = Math.ceil(waitMs / 1000);
+  if (options.longWaitMs !== undefined) {
+    if (options.waitMs !== undefined) throw new InvalidInputError("only one of waitMs and longWaitMs can be given");
+    checkDuration("longWaitMs", options.longWaitMs, MAX_LONG_WAIT);
+  }
+  const wait = Math.ceil((options.longWaitMs ?? waitMs) / 1000);
   if (keepMs > 0 && wait * 1000 >= keepMs)
     warnOnce("waitMs is not less than keepMs: a waiting caller will do the work again");
   checkDuration("leaseMs", leaseMs, MAX_LEASE);
@@ -106,7 +125,26 @@ export function checkTerms(options: WorkOptions): Terms {
   if (budgetMs > lease * 1000) {
     throw new InvalidInputError(`budgetMs is ${budgetMs}, which is more than the lease of ${lease} seconds`);
   }
-  return { budget: budgetMs, wait, lease, extend, keep: keepMs, slots, leads: false };
+  return { budget: budgetMs, wait, lease, extend, keep: keepMs, slots, leads: false, holders: checkHolders(options) };
+}
+
+function checkHolders({ limit, shared = false, slots }: WorkOptions): number {
+  checkFlag("shared", shared);
+  if (limit === undefined && !shared) return 1;
+  if (slots || (shared && limit !== undefined))
+    throw new InvalidInputError("only one of limit, shared and slots can be given");
+  if (limit === undefined) return SHARED;
+  if (Number.isInteger(limit) && limit >= 1 && limit < SHARED) return limit;
+  throw new InvalidInputError(`limit is ${inspect(limit)}, must be 1..${SHARED - 1}`);
+}
+
+/** Return the set as the one key that the protocol carries. */
+export function checkSet(keys: readonly string[], terms?: Terms): string {
+  if (!Array.isArray(keys)) throw new InvalidInputError(`keys is ${inspect(keys)}, must be an array`);
+  if (keys.length > MAX_SET) throw new InvalidInputError(`a set has ${keys.length} keys, must be 1..${MAX_SET}`);
+  if (terms && (terms.holders > 1 || terms.slots > 0))
+    throw new InvalidInputError("a key set is exclusive: it cannot have limit, shared or slots");
+  return checkKeys(keys).join(" ");
 }
 
 /** Return the keys in the order in which all clients acquire them: so they never wait for each other in a circle. */

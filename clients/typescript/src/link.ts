@@ -6,10 +6,13 @@ import {
   IndeterminateError,
   NoExtensionsError,
   NotHeldError,
+  PausedError,
   TicketingError,
+  UnsupportedError,
   WaitTimeoutError,
 } from "./errors.js";
-import { type Call, IMMEDIATE_LIMIT, SECOND } from "./state.js";
+import { MAX_LEASE } from "./inputs.js";
+import { type Call, IMMEDIATE_LIMIT, type Kind, SECOND, STORE_LIMIT } from "./state.js";
 
 /** An answer of the server may come this late (§2.7). */
 const GRACE = 250;
@@ -18,6 +21,8 @@ const STALL = 50;
 /** A release without an answer is sent again, then after twice that (§3.4). */
 const REPEAT_AFTER = SECOND;
 const GREETING_LIMIT = 3 * SECOND;
+/** For the answer to a hello, if a call depends on that. */
+const HELLO_LIMIT = 3 * SECOND;
 const NUDGE_AFTER = 250;
 /** Between probes when many calls wait (§2.11). */
 const PROBE_SPACING = 1;
@@ -26,7 +31,16 @@ const LOOK_INTERVAL = SECOND;
 /** Without a byte: then a probe is sent. After as many more, the server hangs. */
 const SILENT_LOOKS = 5;
 
-/** Whether the call is sent as K. */
+/** The ops that answer a call. */
+const ANSWERS: Partial<Record<Kind, string>> = {
+  release: "RN",
+  compensation: "RN",
+  extend: "KN",
+  maxHold: "KN",
+  cancel: "C",
+};
+
+/** Whether the call is answered with K. */
 const isExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
 
 export interface End {
@@ -43,10 +57,14 @@ export interface LinkOwner {
   readonly changed: Link[];
   readonly secrets: Uint8Array[];
   readonly tls: boolean;
+  readonly hello: string;
+  maxHold: number;
+  holdStale: boolean;
   watch(time: number): void;
   settle(call: Call, error?: TicketingError): void;
   again(calls: Call[], now: number, resent: boolean): void;
   compensate(key: string, token: string, now: number): void;
+  cancel(call: Call, now: number): void;
   stopExtending(): void;
   proved(link: Link): void;
   steer(link: Link, leader: string, now: number): void;
@@ -69,6 +87,8 @@ export class Link {
   shut = false;
   /** It has answered a request. */
   proven = false;
+  /** Undefined: its hello is not answered yet. */
+  hasExtensions: boolean | undefined;
 
   /** Unanswered, by owner. */
   readonly acquires = new Map<string, Call>();
@@ -83,6 +103,9 @@ export class Link {
   private lookAt = Infinity;
   /** Since something was received. Late ones do not count. */
   private silentLooks = 0;
+  /** As H has said. */
+  private maxHold = 0;
+  private helloBy = Infinity;
   private nudgeAt = Infinity;
   /** A reply that is not whole yet. */
   private rest = "";
@@ -141,49 +164,73 @@ export class Link {
 
   // Calls
 
+  /** Return whether these calls can be sent, or depend on the answer to the hello (§7.1). */
+  ready(calls: Iterable<Call>, now: number): boolean {
+    if (this.hasExtensions !== undefined) return true;
+    if (![...calls].some((call) => call.needsExtensions || isExtension(call))) return true;
+    this.helloBy = Math.min(this.helloBy, now + HELLO_LIMIT);
+    this.core.watch(this.helloBy);
+    return false;
+  }
+
   /** Take these calls. From here on, a byte of them may have left (§2.5). */
   send(calls: Iterable<Call>, now: number): void {
     for (const call of calls) {
-      if (call.kind === "acquire") {
-        // The wait is rounded up at the last moment (§2.3).
-        const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / SECOND);
-        call.since = now;
-        call.overdue = Math.max(call.deadline, now + wait * SECOND + GRACE);
-        // With slots, the deadline is that of the whole wait.
-        if (call.immediate) call.overdue = Math.min(call.overdue, now + IMMEDIATE_LIMIT);
-        if (wait > 0) {
-          call.probeAt = now + this.probeInterval(call.lease);
-          this.core.watch(call.probeAt);
-          if (this.lookAt === Infinity) {
-            this.lookAt = now + LOOK_INTERVAL;
-            this.silentLooks = 0;
-            this.core.watch(this.lookAt);
-          }
-        }
-        this.acquires.set(call.id, call);
-        this.out += codec.acquireFrame(call.id, wait, call.lease, call.key);
+      if (call.needsExtensions && !this.hasExtensions) {
+        const kind = call.resent ? IndeterminateError : UnsupportedError;
+        this.core.settle(call, new kind("the server does not support this"));
+      } else if (this.hasExtensions && this.maxHold === 0 && isExtension(call)) {
+        // Its N would read as a lost key.
+        this.core.settle(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
       } else {
-        call.overdue = Math.min(call.deadline, now + REPEAT_AFTER * 2 ** call.repeats);
-        const calls = this.releases.get(call.id + call.key);
-        if (calls) calls.push(call);
-        else this.releases.set(call.id + call.key, [call]);
-        if (!isExtension(call)) {
-          this.out += codec.releaseFrame(call.id, call.key);
-        } else {
-          call.since = now;
-          this.out += codec.extendFrame(call.id, call.seconds, call.key);
-        }
+        this.out += call.kind === "acquire" ? this.takeAcquire(call, now) : this.takeRepeatable(call, now);
+        this.core.watch(call.overdue);
       }
-      this.core.watch(call.overdue);
     }
     this.core.changed.push(this);
   }
 
+  /** Note the call as sent, and return its frame. */
+  private takeAcquire(call: Call, now: number): string {
+    // The wait is rounded up at the last moment (§2.3).
+    const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / SECOND);
+    call.since = now;
+    call.overdue = Math.max(call.deadline, now + wait * SECOND + GRACE);
+    // With slots, the deadline is that of the whole wait.
+    if (call.immediate) call.overdue = Math.min(call.overdue, now + IMMEDIATE_LIMIT);
+    if (wait > 0) {
+      call.probeAt = now + this.probeInterval(call.lease);
+      this.core.watch(call.probeAt);
+      if (this.lookAt === Infinity) {
+        this.lookAt = now + LOOK_INTERVAL;
+        this.silentLooks = 0;
+        this.core.watch(this.lookAt);
+      }
+    }
+    this.acquires.set(call.id, call);
+    if (call.needsExtensions) return codec.acquireWithFrame(call.id, wait, call.lease, call.holders, call.key);
+    return codec.acquireFrame(call.id, wait, call.lease, call.key);
+  }
+
+  private takeRepeatable(call: Call, now: number): string {
+    const patience = call.seconds * SECOND > MAX_LEASE ? STORE_LIMIT : REPEAT_AFTER;
+    call.since = now;
+    call.overdue = Math.min(call.deadline, now + patience * 2 ** call.repeats);
+    const calls = this.releases.get(call.id + call.key);
+    if (calls) calls.push(call);
+    else this.releases.set(call.id + call.key, [call]);
+    if (call.kind === "cancel") return codec.cancelFrame(call.id, call.key);
+    if (!isExtension(call)) return codec.releaseFrame(call.id, call.key);
+    if (call.kind === "maxHold" || !this.hasExtensions) return codec.extendFrame(call.id, call.seconds, call.key);
+    return codec.extendWithFrame(call.id, call.seconds, call.holders, !call.extends, call.key);
+  }
+
   /** The caller has left. A grant that still comes is released (§2.7). */
-  abandon(call: Call): void {
+  abandon(call: Call, now: number): void {
     this.acquires.delete(call.id);
     this.abandoned.set(call.id, call.key);
     this.waitsUntil = Math.max(this.waitsUntil, call.overdue);
+    if (this.hasExtensions !== false) this.core.cancel(call, now);
   }
 
   /** End what is overdue, and send probes. */
@@ -206,11 +253,11 @@ export class Link {
 
   private sweep(now: number): void {
     const hangs = this.hangs(now);
-    let silent = hangs;
+    let silent = hangs || (this.hasExtensions === undefined && this.helloBy <= now);
     this.core.watch(this.lookAt);
     for (const call of this.acquires.values()) {
       if (hangs) {
-        this.abandon(call);
+        this.abandon(call, now);
         this.core.settle(call, new IndeterminateError("the server hangs: it has sent nothing for 10 s"));
         continue;
       }
@@ -220,7 +267,7 @@ export class Link {
       }
       if (call.overdue <= now) {
         silent = true;
-        this.abandon(call);
+        this.abandon(call, now);
         this.core.settle(call, new IndeterminateError("the server has not answered in time"));
         continue;
       }
@@ -314,7 +361,7 @@ export class Link {
   private read(data: string, now: number): void {
     let at = this.open ? 0 : this.greeted(data);
     while (this.open && at < data.length && !this.ended) {
-      const reply = codec.parseReply(data, at);
+      const reply = codec.parseReply(data, at, this.hasExtensions !== false);
       if (!reply) break;
       at = reply.end;
       this.match(reply, now);
@@ -336,6 +383,7 @@ export class Link {
       throw new codec.MalformedError("the client has a secret and the server has none");
     }
     if (secret) this.write(`${codec.digest(secret, nonce)}\n`);
+    this.write(this.core.hello);
     this.open = true;
     this.nudgeAt = Infinity;
     return end + 1;
@@ -346,12 +394,21 @@ export class Link {
       case "A":
       case "T":
       case "B":
+      case "U":
+      case "V":
         this.matchAcquire(reply, now);
         break;
       case "R":
       case "N":
       case "K":
-        this.matchRelease(reply, now);
+      case "C":
+        if (reply.op === "N" && reply.token === codec.HELLO) this.hasExtensions = false;
+        else this.matchRelease(reply, now);
+        break;
+      case "H":
+        this.hasExtensions = true;
+        this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
+        this.core.holdStale = false;
         break;
       case "L": // says nothing about calls (protocol.md §9)
         this.core.steer(this, codec.decodeText(reply.text), now);
@@ -408,6 +465,10 @@ export class Link {
       this.core.settle(call);
     } else if (reply.op === "T") {
       this.core.settle(call, new WaitTimeoutError("the wait ended: another program has the key"));
+    } else if (reply.op === "U") {
+      this.core.settle(call, new PausedError("the server is unavailable: it grants nothing yet after a crash"));
+    } else if (reply.op === "V") {
+      this.core.settle(call, new UnsupportedError("the server does not support this until every member is upgraded"));
     } else {
       this.core.settle(call, new BusyError("a limit of the server is reached"));
     }
@@ -419,9 +480,8 @@ export class Link {
       return;
     }
     const question = codec.NO_TOKEN + reply.text; // for MAX_HOLD
-    const calls = this.releases.get(reply.token + reply.text) ?? this.releases.get(question) ?? [];
-    // K answers only extensions, and R only releases.
-    const at = calls.findIndex((call) => reply.op === "N" || (reply.op === "K") === isExtension(call));
+    const calls = this.releases.get((reply.token || reply.owner) + reply.text) ?? this.releases.get(question) ?? [];
+    const at = calls.findIndex((call) => ANSWERS[call.kind]?.includes(reply.op));
     const call = calls[at];
     if (!call) return;
     calls.splice(at, 1);

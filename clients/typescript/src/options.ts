@@ -8,6 +8,8 @@ export interface ClientOptions {
    * `new Client` throws.
    */
   tls?: boolean | ConnectionOptions | undefined;
+  /** Shows operators who holds a lock: up to 96 bytes. Default: host, program and pid. */
+  name?: string | undefined;
 }
 
 export interface LockOptions {
@@ -25,7 +27,13 @@ export interface LockOptions {
    * 0, the error is a `NoExtensionsError`, and nothing was locked.
    */
   extend?: boolean | undefined;
-  /** Let up to so many clients have the key at a time. All of them must give the same number. */
+  /** Replaces `waitMs`, up to 24 h. */
+  longWaitMs?: number | undefined;
+  /** Make the key a semaphore of 1 to 65534 holders. Different limits exclude each other. */
+  limit?: number | undefined;
+  /** Take the key as a reader. A plain lock is the writer. */
+  shared?: boolean | undefined;
+  /** A semaphore of the keys key/1 to key/n, for servers that are too old for `limit`. */
   slots?: number | undefined;
   /** Ends the waiting. The promise is rejected with the signal's reason, and a grant that still comes is released. */
   signal?: AbortSignal | undefined;

@@ -172,6 +172,7 @@ export class Runner {
     // As options, tls.connect ignores these. Keep-alive finds a dead peer.
     socket.once("connect", () => socket.setNoDelay(true).setKeepAlive(true, 15_000));
     this.sockets.set(link, socket);
+    if (!this.busy) socket.unref();
     socket.on("data", (data: Buffer) => {
       link.received(data.toString("latin1"), now());
       this.turn();

@@ -1,10 +1,16 @@
 /** Addresses, secret and TLS of a client, in the forms in which people save them. */
+import { randomBytes } from "node:crypto";
+import { hostname } from "node:os";
+import { basename } from "node:path";
 import { type ConnectionOptions, createSecureContext } from "node:tls";
 
+import { helloFrame } from "./codec.js";
+import { InvalidInputError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
 import type { ClientOptions } from "./options.js";
 
 const BOM = "\xef\xbb\xbf";
+const MAX_NAME = 96;
 
 export function readAddresses(given: string | readonly string[]): string[] {
   const all = (typeof given === "string" ? [given] : [...(given ?? [])])
@@ -59,4 +65,19 @@ export function readTls(tls: ClientOptions["tls"]): ConnectionOptions | undefine
   const options = typeof tls === "object" ? tls : {};
   const files = { ca: readPem(options.ca), cert: readPem(options.cert), key: readPem(options.key) };
   return { ...options, secureContext: options.secureContext ?? createSecureContext({ ...options, ...files }) };
+}
+
+/** Return the hello of a new client. */
+export function newHello(name = ""): string {
+  if (typeof name !== "string" || /[\p{Cc}\p{Cs}]/u.test(name) || Buffer.byteLength(name) > MAX_NAME) {
+    throw new InvalidInputError(
+      `name is ${JSON.stringify(name)}, must be 0..${MAX_NAME} bytes of UTF-8 without control characters`,
+    );
+  }
+  const clip = (text: string) =>
+    Buffer.from(text)
+      .toString("utf8", 0, 40)
+      .replace(/[\p{Cc}\ufffd]/gu, "");
+  const program = basename(process.argv[1] ?? "node");
+  return helloFrame(randomBytes(16), name || `${clip(hostname())} ${clip(program)}[${process.pid}]`);
 }

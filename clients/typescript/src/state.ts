@@ -4,12 +4,15 @@ import type { TicketingError } from "./errors.js";
 export const SECOND = 1000;
 /** An acquire with wait 0 has this to reach a server, and for its answer (§2.4). */
 export const IMMEDIATE_LIMIT = 5 * SECOND;
+/** For the answer to an extension above 250 s, which the server writes to disk first. */
+export const STORE_LIMIT = 5 * SECOND;
 
 export type Kind =
   | "acquire"
   | "release"
   | "compensation" // releases a grant that no caller got
   | "extend"
+  | "cancel" // withdraws an acquire whose outcome reaches no caller
   | "maxHold" // asks for that setting, and changes nothing at the server
   | "group"; // is never sent: it waits for other calls
 
@@ -22,6 +25,12 @@ export class Call {
   settled = false;
   /** Settled without success. */
   error: TicketingError | undefined;
+  /** The limit of an acquire, also in its extensions. */
+  holders = 1;
+  /** Only a server that has answered H can execute it. */
+  needsExtensions: boolean;
+  /** While it is queued, it keeps the process alive until then. */
+  urgentUntil = Infinity;
 
   // Of an acquire:
   /** Seconds. */
@@ -54,15 +63,19 @@ export class Call {
 
   constructor(
     readonly kind: Kind,
-    /** Owner of an acquire, token of the others. */
+    /** Owner of an acquire or a cancellation, token of the others. */
     readonly id: string,
     readonly key: string,
     readonly deadline: number,
-  ) {}
+  ) {
+    this.needsExtensions = key.includes(" ");
+  }
 }
 
 /** A grant that a caller has. */
 export class Lease {
+  /** The limit of its acquire. */
+  holders = 1;
   /** It ends then at the earliest. */
   ends: number;
   /** It is extended up to this time. */

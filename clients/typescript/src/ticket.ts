@@ -57,6 +57,11 @@ export class Ticket implements AsyncDisposable {
     return decodeToken(this.#lease.token);
   }
 
+  /** The sorted keys of a set, or the one key of any other ticket. */
+  get keys(): string[] {
+    return this.key.split(" ");
+  }
+
   /** Milliseconds until the lease ends; 0 afterwards. It never promises more than the server's lease has. */
   get remainingMs(): number {
     return Math.max(0, this.#lease.ends - now());

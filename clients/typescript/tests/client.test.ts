@@ -29,6 +29,7 @@ import {
 } from "../src/index.js";
 import { checkKeys, checkTerms } from "../src/inputs.js";
 import type { Link } from "../src/link.js";
+import { newHello } from "../src/settings.js";
 import { Lease } from "../src/state.js";
 import { program, root, startServer } from "./server.js";
 
@@ -320,12 +321,13 @@ function connect(core: Core, now: number): Link {
   const link = core.changed.pop()!;
   link.begin(now);
   link.received("none 12345678\n", now);
+  link.received(`N${link.take().slice(1)}`, now); // the hello
   core.advance(now);
   return link;
 }
 
 test("a lead that is extended ends before the lease", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   const lease = new Lease("k", encodeToken(7n), 10, 0);
   core.endEarly(lease);
   assert.equal(lease.ends, 9500);
@@ -337,19 +339,19 @@ test("a lead that is extended ends before the lease", () => {
 });
 
 test("an old extension does not undo keep", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
   core.keepExtending(lease, 3600);
   assert.equal(connect(core, 10_000).take(), extendFrame(token, 30, "k"));
   core.forget(lease);
-  core.extend("k", token, 600, 5000, 11_000);
+  core.extend(lease, 600, 11_000);
   core.advance(11_000); // the first connection does not answer
   assert.equal(connect(core, 12_000).take(), extendFrame(token, 600, "k"));
 });
 
 test("the late answer to an extension is not taken for that to the release", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
   core.keepExtending(lease, 3600);
@@ -371,6 +373,7 @@ test("keep: a late host finds the key locked, up to MAX_HOLD", async (t) => {
     socket.on("data", (bytes) => {
       const data = bytes.subarray(bytes.findIndex((byte) => byte !== 10)); // a slow greeting is asked for with newlines
       if (bytes.every((byte) => byte === 10)) return;
+      if (data[1] === 0xff) return void socket.write(`N${data.toString("latin1", 1)}`, "latin1"); // the hello
       const [token, seconds, key] = [data.toString("latin1", 1, 9), data.readUInt32BE(9), data.toString("latin1", 13)];
       if (seconds > 0 && !asked.includes(seconds)) asked.push(seconds);
       const op = seconds === asked[0] ? "N" : "K"; // the first one has come too late
@@ -419,7 +422,7 @@ test("a slot may be granted: the error says so, whatever the answers for the oth
 });
 
 test("an earlier copy may have released the key, also if a later one was not executed", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   const release = core.release("k", encodeToken(7n), 30_000, false, 0);
   connect(core, 0).lost(undefined, 0);
   connect(core, 1000).received("Enot_active\n", 1000);
@@ -428,7 +431,7 @@ test("an earlier copy may have released the key, also if a later one was not exe
 });
 
 test("late grants are released for ever: the limit is for those that are on their way", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   let link: Link | undefined;
   for (let i = 1n; i < 1100n; i++) {
     core.compensate("k", encodeToken(i), 0);
@@ -440,7 +443,7 @@ test("late grants are released for ever: the limit is for those that are on thei
 });
 
 test("an attempt with wait 0 has 5 s for its answer", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   const call = core.acquire("k/1", true, 30, 200_000); // the deadline of a long wait for slots
   connect(core, 0);
   core.advance(5000);
@@ -448,7 +451,7 @@ test("an attempt with wait 0 has 5 s for its answer", () => {
 });
 
 test("a lease counts from before the grant, also when the answer to a later probe is read with it", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   const call = core.acquire("k", false, 10, 60_000);
   const link = connect(core, 0);
   core.advance(1000);
@@ -458,7 +461,7 @@ test("a lease counts from before the grant, also when the answer to a later prob
 });
 
 test("an abandoned attempt is taken back when the last caller on its connection has its answer", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   const abandoned = core.acquire("a", false, 10, 60_000);
   const other = core.acquire("b", false, 10, 60_000);
   const link = connect(core, 0);
@@ -469,7 +472,7 @@ test("an abandoned attempt is taken back when the last caller on its connection 
 });
 
 test("a client that is being closed extends no lease", () => {
-  const core = new Core(["a:1"], [], false);
+  const core = new Core(["a:1"], [], false, newHello());
   core.close(0);
   core.keepExtending(new Lease("k", encodeToken(7n), 30, 0), 3600);
   core.advance(10_000);

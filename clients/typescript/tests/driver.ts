@@ -25,7 +25,11 @@ interface Request {
   secret?: string;
   ca?: string;
   key: string;
-  keys: string[];
+  keys?: string[];
+  name?: string;
+  limit?: number;
+  shared?: boolean;
+  long_wait?: number;
   keep?: number;
   wait?: number;
   lease: number;
@@ -40,6 +44,7 @@ interface Report {
   result: string;
   reason?: string;
   confirmed?: boolean;
+  extensions?: boolean;
   token?: string;
   message?: string;
 }
@@ -76,9 +81,9 @@ async function control(request: Request): Promise<Report> {
   await client.close();
   if (request.do === "open") {
     const tls = request.ca ? { ca: readFileSync(request.ca) } : undefined;
-    client = new Client(request.addresses, { secret: request.secret, tls });
+    client = new Client(request.addresses, { secret: request.secret, tls, name: request.name });
   }
-  return { result: "ok" };
+  return { result: "ok", extensions: true };
 }
 
 function terms(request: Request): WorkOptions {
@@ -88,6 +93,9 @@ function terms(request: Request): WorkOptions {
     budgetMs: request.budget * 1000,
     keepMs: request.keep && request.keep * 1000,
     extend: request.extend,
+    limit: request.limit,
+    shared: request.shared,
+    longWaitMs: request.long_wait && request.long_wait * 1000,
   };
 }
 
@@ -97,12 +105,15 @@ async function call(request: Request): Promise<Report> {
     case "acquire": {
       const cancel = new AbortController();
       cancels.set(request.id, cancel);
-      const granted = await client.acquire(request.key, { ...terms(request), signal: cancel.signal });
+      const options = { ...terms(request), signal: cancel.signal };
+      const granted = await (request.keys
+        ? client.acquireSet(request.keys, options)
+        : client.acquire(request.key, options));
       tickets.set(request.id, granted);
       return { result: "granted", token: String(granted.token) };
     }
     case "run":
-      return client.lockAll(request.keys, terms(request), () => ({ result: "ok" }));
+      return client.lockAll(request.keys!, terms(request), () => ({ result: "ok" }));
     case "release":
       await (ticket ? ticket.release() : client.release(request.key, BigInt(request.token)));
       return { result: "released", confirmed: ticket?.releaseConfirmed ?? true };

@@ -29,9 +29,11 @@ from ._errors import (
     NotExecutedError,
     NotGrantedError,
     NotHeldError,
+    PausedError,
     ReleaseError,
     TicketingError,
     UnavailableError,
+    UnsupportedError,
     WaitTimeoutError,
 )
 from ._threads import Client, Ticket
@@ -52,10 +54,12 @@ __all__ = [
     "NotExecutedError",
     "NotGrantedError",
     "NotHeldError",
+    "PausedError",
     "ReleaseError",
     "Ticket",
     "TicketingError",
     "Tickets",
     "UnavailableError",
+    "UnsupportedError",
     "WaitTimeoutError",
 ]

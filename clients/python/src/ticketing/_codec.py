@@ -9,16 +9,23 @@ from struct import Struct
 
 MAX_KEY = 128
 MAX_FRAME = 192
+MAX_SET_FRAME = 2080  # with the protocol extensions
+HELLO = 0xFF54434B45585431  # the token that makes a release a hello
+SHARED = 65535  # the limit of a reader
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
+WELCOME, CANCELLED, UNAVAILABLE, UNSUPPORTED = b"HCUV"
 NEWLINE = 10
 
 # Bytes in front of the text, by op.
 _HEADS = {GRANTED: 17, TIMEOUT: 9, BUSY: 9, RELEASED: 9, NOT_HELD: 9, EXTENDED: 9, MOVED: 1, LEADER: 1, ERROR: 1}
+_EXTENDED_HEADS = _HEADS | dict.fromkeys(b"HCUV", 9)
 
 _acquire = Struct(">cBBQ").pack
 _release = Struct(">cQ").pack
 _extend = Struct(">cQI").pack
+_acquire_with = Struct(">cIBHQ").pack
+_extend_with = Struct(">cQIH?").pack
 _number = Struct(">Q").unpack_from
 _grant = Struct(">QQ").unpack_from
 
@@ -41,7 +48,23 @@ def extend_frame(token: int, seconds: int, key: bytes) -> bytes:
     return _extend(b"K", token, seconds) + key + b"\n"
 
 
-def parse_reply(data: bytes, start: int) -> tuple[int, int, int, bytes, int] | None:
+def hello_frame(client_id: bytes, name: str) -> bytes:
+    return release_frame(HELLO, (client_id.hex() + name.replace(" ", "\t")).encode())
+
+
+def acquire_with_frame(owner: int, wait: int, lease: int, holders: int, keys: bytes) -> bytes:
+    return _acquire_with(b"Q", wait, lease, holders, owner) + keys + b"\n"
+
+
+def extend_with_frame(token: int, seconds: int, holders: int, keep: bool, keys: bytes) -> bytes:
+    return _extend_with(b"X", token, seconds, holders, keep) + keys + b"\n"
+
+
+def cancel_frame(owner: int, keys: bytes) -> bytes:
+    return _release(b"C", owner) + keys + b"\n"
+
+
+def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, int, int, bytes, int] | None:
     """Return (op, token, owner, text, end) of the reply at start, or None if it is not whole yet.
 
     The text is a key, an address or a reason. A token or owner that a reply does not have is 0.
@@ -49,21 +72,22 @@ def parse_reply(data: bytes, start: int) -> tuple[int, int, int, bytes, int] | N
     op = data[start]
     if op == NEWLINE:
         return NEWLINE, 0, 0, b"", start + 1
-    head = _HEADS.get(op)
+    heads, longest = (_EXTENDED_HEADS, MAX_SET_FRAME) if extended else (_HEADS, MAX_FRAME)
+    head = heads.get(op)
     if head is None:
         raise MalformedError(f"a reply begins with {data[start : start + 1]!r}")
     text = start + head
-    end = data.find(b"\n", text, start + MAX_FRAME + 1)
+    end = data.find(b"\n", text, start + longest + 1)
     if end < 0:
-        if len(data) - start > MAX_FRAME:
-            raise MalformedError("a reply is longer than 192 bytes")
+        if len(data) - start > longest:
+            raise MalformedError(f"a reply is longer than {longest} bytes")
         return None
     token = owner = 0
     if op == GRANTED:
         token, owner = _grant(data, start + 1)
         if token == 0:
             raise MalformedError("a grant has token 0")
-    elif op in (TIMEOUT, BUSY):
+    elif op in (TIMEOUT, BUSY, CANCELLED, UNAVAILABLE, UNSUPPORTED):
         (owner,) = _number(data, start + 1)
     elif head == 9:
         (token,) = _number(data, start + 1)

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import ssl
 
+from ._codec import HELLO
 from ._errors import (
     ClientClosedError,
     HandshakeError,
@@ -30,10 +31,10 @@ from ._errors import (
     TicketingError,
     UnavailableError,
 )
-from ._inputs import SECOND
+from ._inputs import MAX_LEASE, SECOND
 from ._link import Link
 from ._route import Route
-from ._state import NEVER, Call, Kind, Lease
+from ._state import NEVER, STORE_LIMIT, Call, Kind, Lease
 
 _RELEASE_LIMIT = 5 * SECOND  # §3.1
 _LEAD_MARGIN = SECOND // 2
@@ -41,13 +42,16 @@ _LINGER_LIMIT = 30 * SECOND  # a link that was left is read for so long at least
 _CONNECT_LIMIT = 5 * SECOND
 _CONNECT_LIMIT_MANY = 2 * SECOND  # when there are other addresses to try
 _MAX_COMPENSATIONS = 1024  # §3.3
+_MAX_CANCELS = 1 << 16
 _MAX_ABANDONED = 1024  # a link with so many gets no more calls: each may be in the way of others
 
 
 class Core:
     """All that a client knows. See the module for how it is used."""
 
-    def __init__(self, addresses: list[str], secrets: list[bytes], tls: ssl.SSLContext | None) -> None:
+    def __init__(
+        self, addresses: list[str], secrets: list[bytes], tls: ssl.SSLContext | None, hello: bytes, named: bool
+    ) -> None:
         self.settled: list[Call] = []
         self.changed: list[Link] = []
         self.next = NEVER
@@ -60,6 +64,8 @@ class Core:
 
         self.secrets = secrets  # spellings of one secret; the first is used
         self.tls = tls
+        self.hello = hello  # the frame
+        self._named = named  # by the caller, so the server must support names
         self._route = Route(addresses)
         self._queue: dict[Call, None] = {}  # in order
         self._link: Link | None = None  # takes calls, or is being connected for them
@@ -69,13 +75,17 @@ class Core:
         self._withdrawals: dict[Call, list[Call]] = {}  # see withdrawn
         self._owner = 0
         self._compensations = 0  # on their way
+        self._cancels = 0  # likewise
 
     # Calls
 
-    def acquire(self, key: bytes, immediate: bool, lease: int, deadline: int) -> Call:
+    def acquire(
+        self, key: bytes, immediate: bool, lease: int, deadline: int, holders: int = 1, long: bool = False
+    ) -> Call:
         self._owner += 1
         call = Call(Kind.ACQUIRE, self._owner, key, deadline)
-        call.lease, call.immediate = lease, immediate
+        call.lease, call.immediate, call.holders = lease, immediate, holders
+        call.needs_extensions |= holders > 1 or long or self._named
         self._submit(call)
         return call
 
@@ -96,7 +106,9 @@ class Core:
     def _check_withdrawals(self, now: int) -> None:
         unsent = any(call.kind is Kind.COMPENSATION for call in self._queue)
         for group, calls in list(self._withdrawals.items()):
-            undecided = any(call.id in link.abandoned for link in self._links if link.left for call in calls)
+            undecided = any(
+                call.id in link.abandoned for link in self._links if link.left or link.has_extensions for call in calls
+            )
             if (unsent or undecided) and now < group.deadline:
                 self.watch(group.deadline)
             else:
@@ -106,17 +118,19 @@ class Core:
     def release(self, key: bytes, token: int, ends: int, resent: bool, now: int) -> Call:
         call = Call(Kind.RELEASE, token, key, now + _RELEASE_LIMIT)
         call.ends, call.resent = ends, resent
-        if token == 0:  # no grant has it, and its answer would be taken for that of a probe
-            call.settled, call.error = True, NotHeldError("no grant has token 0")
+        if token in (0, HELLO):  # it would be a probe or a hello
+            call.settled, call.error = True, NotHeldError(f"no grant has token {token}")
             self.settled.append(call)
         else:
             self._submit(call)
         return call
 
-    def extend(self, key: bytes, token: int, seconds: int, limit: int, now: int) -> Call:
+    def extend(self, lease: Lease, seconds: int, now: int) -> Call:
         """Have the lease end so many seconds from now."""
-        call = Call(Kind.EXTEND, token, key, now + min(limit, _RELEASE_LIMIT))
-        call.seconds = seconds
+        limit = 3 * STORE_LIMIT if seconds > MAX_LEASE else _RELEASE_LIMIT
+        call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.ends, now + limit))
+        call.seconds, call.holders = seconds, lease.holders
+        call.needs_extensions |= lease.holders > 1
         self._submit(call)
         return call
 
@@ -131,7 +145,7 @@ class Core:
             raise ClientClosedError("the client is closed")
 
     def _submit(self, call: Call) -> None:
-        if call.kind is not Kind.COMPENSATION:
+        if self.closing and call.kind not in (Kind.COMPENSATION, Kind.CANCEL):
             self.check_open()
         self._queue[call] = None
         self.watch(call.deadline)
@@ -141,7 +155,7 @@ class Core:
         if call.error is not None:
             raise call.error
         lease = Lease(call.key, call.token, call.lease, call.since)
-        lease.received = now
+        lease.received, lease.holders = now, call.holders
         try:
             if now >= call.deadline:
                 raise IndeterminateError("the grant came after the deadline and is being released")
@@ -176,7 +190,7 @@ class Core:
             del self._queue[call]
         else:
             link = next(link for link in self._links if call.id in link.acquires)
-            link.abandon(call)
+            link.abandon(call, now)
             if link is self._link and len(link.abandoned) >= _MAX_ABANDONED:
                 self._vacate(now)
             self._leave_if_idle(link, now)
@@ -190,7 +204,7 @@ class Core:
             self.settle(call, ClientClosedError("the client was closed"))
         for link in list(self._links):
             for call in list(link.acquires.values()):
-                link.abandon(call)
+                link.abandon(call, now)
                 self.settle(call, IndeterminateError("the client was closed"))
             self._leave_if_idle(link, now)
 
@@ -216,7 +230,7 @@ class Core:
     @property
     def unattended(self) -> bool:
         """Whether something has to be done for which no caller waits."""
-        return bool(self._leases or self._compensations) or any(link.left for link in self._links)
+        return bool(self._leases or self._compensations or self._cancels) or any(link.left for link in self._links)
 
     def settle(self, call: Call, error: TicketingError | None = None, cause: Exception | None = None) -> None:
         call.settled, call.error = True, error
@@ -224,6 +238,8 @@ class Core:
             error.__cause__ = cause
         if call.kind is Kind.COMPENSATION:
             self._compensations -= 1
+        elif call.kind is Kind.CANCEL:
+            self._cancels -= 1
         if call.extends is not None:
             self._extended(call, call.extends)
         self.settled.append(call)
@@ -242,6 +258,14 @@ class Core:
         self._compensations += 1
         call = Call(Kind.COMPENSATION, token, key, now + _RELEASE_LIMIT)
         self._submit(call)
+
+    def cancel(self, call: Call, now: int) -> None:
+        """Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3)."""
+        if self._cancels < _MAX_CANCELS:
+            self._cancels += 1
+            cancel = Call(Kind.CANCEL, call.id, call.key, now + max(_RELEASE_LIMIT, call.lease * SECOND))
+            cancel.needs_extensions = True
+            self._submit(cancel)
 
     # Leases that are extended, or released later (§5)
 
@@ -286,7 +310,7 @@ class Core:
             self._leases.remove(lease)
             return
         lease.due = NEVER  # until this one is answered
-        call = self.extend(lease.key, lease.token, seconds, lease.ends - now, now)
+        call = self.extend(lease, seconds, now)
         call.extends, call.limit = lease, lease.limit
 
     def _extended(self, call: Call, lease: Lease) -> None:
@@ -312,7 +336,7 @@ class Core:
             link = self._link
             if link is None:
                 self._connect(now)
-            elif link.open:
+            elif link.open and link.ready(self._queue, now):
                 link.send(list(self._queue), now)
                 self._queue.clear()
         if self._withdrawals:
@@ -414,6 +438,8 @@ class Core:
         if link.acquires or link.releases or link.left or link.ended or not link.open:
             return
         if link is self._link:
+            if link.has_extensions and self._queue:  # it sends the cancellations itself
+                return
             self._vacate(now)
         if not link.abandoned:
             self._close(link)
@@ -456,6 +482,8 @@ class Core:
             self._queue = {**dict.fromkeys(acquires), **self._queue}  # in front: they came first
         else:
             for call in acquires:
+                if link.has_extensions is not False:
+                    self.cancel(call, now)
                 self.settle(call, IndeterminateError(f"the connection ended without an answer: {error}"), error)
         for calls in link.releases.values():
             self.again(calls, now, resent=not unexecuted)

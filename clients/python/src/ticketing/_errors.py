@@ -42,6 +42,14 @@ class HandshakeError(UnavailableError):
     """Client and server do not agree on secret or TLS. Only other settings help."""
 
 
+class PausedError(UnavailableError):
+    """The server grants nothing yet after a crash."""
+
+
+class UnsupportedError(NotExecutedError):
+    """The server, or a member of its cluster, is too old for a limit, a reader, a long wait, a name or a key set."""
+
+
 class ClientClosedError(NotExecutedError):
     """The client was closed."""
 

@@ -5,10 +5,13 @@ from __future__ import annotations
 import re
 from datetime import timedelta
 
-from ._codec import MAX_KEY
+from ._codec import MAX_KEY, SHARED
 from ._errors import InvalidInputError
 
 MAX_WAIT = 255
+MAX_LONG_WAIT = 24 * 3600
+MAX_SET = 16
+MAX_NAME = 96
 MAX_LEASE = 250
 MAX_SLOTS = 64
 MAX_KEEP = 87600 * 3600  # the longest MAX_HOLD
@@ -63,6 +66,23 @@ def check_flag(name: str, value: bool) -> bool:
     if isinstance(value, (str, bytes)):  # "false" would be true
         raise InvalidInputError(f"{name} is {value!r}, must be True or False")
     return bool(value)
+
+
+def check_holders(limit: int | None, shared: bool, slots: int) -> int:
+    """Return the limit as it is sent."""
+    if (limit is not None) + check_flag("shared", shared) + bool(slots) > 1:
+        raise InvalidInputError("only one of limit, shared and slots can be given")
+    if limit is None:
+        return SHARED if shared else 1
+    if isinstance(limit, bool) or not isinstance(limit, int) or not 1 <= limit < SHARED:
+        raise InvalidInputError(f"limit is {limit!r}, must be 1..{SHARED - 1}")
+    return limit
+
+
+def check_name(name: str) -> str:
+    if not isinstance(name, str) or re.search("[\0-\x1f\x7f-\x9f\ud800-\udfff]", name) or len(name.encode()) > MAX_NAME:
+        raise InvalidInputError(f"name is {name!r}, must be 0..{MAX_NAME} bytes of UTF-8 without control characters")
+    return name
 
 
 def check_token(token: int) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Iterable
 from typing import Protocol
 
 from . import _codec as codec
@@ -12,11 +13,13 @@ from ._errors import (
     IndeterminateError,
     NoExtensionsError,
     NotHeldError,
+    PausedError,
     TicketingError,
+    UnsupportedError,
     WaitTimeoutError,
 )
-from ._inputs import SECOND, check_address
-from ._state import IMMEDIATE_LIMIT, NEVER, Call, Kind
+from ._inputs import MAX_LEASE, SECOND, check_address
+from ._state import IMMEDIATE_LIMIT, NEVER, STORE_LIMIT, Call, Kind
 from ._tls import Tls
 
 _MILLISECOND = SECOND // 1000
@@ -25,11 +28,18 @@ _STALL = 50 * _MILLISECOND  # when the client notices so late that time is up, t
 _REPEAT_AFTER = SECOND  # a release without an answer is sent again, then after twice that (§3.4)
 _TLS_LIMIT = 5 * SECOND
 _GREETING_LIMIT = 3 * SECOND
+_HELLO_LIMIT = 3 * SECOND  # for its answer, if a call depends on that
 _NUDGE_AFTER = 250 * _MILLISECOND
 _PROBE_SPACING = _MILLISECOND  # between probes when many calls wait (§2.11)
 _LOOK_INTERVAL = SECOND  # between looks whether a server hangs, while calls wait (§2.12)
 _SILENT_LOOKS = 5  # without a byte: then a probe is sent. After as many more, the server hangs
-_EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)  # sent as K
+_EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)  # answered with K
+_ANSWERS = {
+    codec.RELEASED: (Kind.RELEASE, Kind.COMPENSATION),
+    codec.EXTENDED: _EXTENSIONS,
+    codec.NOT_HELD: (Kind.RELEASE, Kind.COMPENSATION, *_EXTENSIONS),
+    codec.CANCELLED: (Kind.CANCEL,),
+}
 
 
 class LinkOwner(Protocol):
@@ -37,12 +47,16 @@ class LinkOwner(Protocol):
 
     changed: list[Link]
     secrets: list[bytes]
+    hello: bytes
+    max_hold: int
+    hold_stale: bool
     tls: ssl.SSLContext | None
 
     def watch(self, time: int) -> None: ...
     def settle(self, call: Call, error: TicketingError | None = None) -> None: ...
     def again(self, calls: list[Call], now: int, resent: bool) -> None: ...
     def compensate(self, key: bytes, token: int, now: int) -> None: ...
+    def cancel(self, call: Call, now: int) -> None: ...
     def stop_extending(self) -> None: ...
     def proved(self, link: Link) -> None: ...
     def steer(self, link: Link, leader: str, now: int) -> None: ...
@@ -63,10 +77,13 @@ class Link:
     ended = False
     shut = False  # close the sending side when everything is sent
     proven = False  # it has answered a request
+    has_extensions: bool | None = None  # None: its hello is not answered yet
     transport: object = None  # the front end's
 
     _look_at = NEVER  # NEVER: no call waits
     _silent_looks = 0  # since something was received; late ones do not count
+    _max_hold = 0  # as H has said
+    _hello_by = NEVER
     _nudge_at = NEVER
     _tls: Tls | None = None
     _rest = b""  # a reply that is not whole yet
@@ -129,40 +146,71 @@ class Link:
 
     # Calls
 
+    def ready(self, calls: Iterable[Call], now: int) -> bool:
+        """Tell whether these calls can be sent, or depend on the answer to the hello (§7.1)."""
+        if self.has_extensions is None and any(call.needs_extensions or call.kind in _EXTENSIONS for call in calls):
+            self._hello_by = min(self._hello_by, now + _HELLO_LIMIT)
+            self._core.watch(self._hello_by)
+            return False
+        return True
+
     def send(self, calls: list[Call], now: int) -> None:
         """Take these calls. From here on, a byte of them may have left (§2.5)."""
         for call in calls:
-            if call.kind is Kind.ACQUIRE:
-                # The wait is rounded up at the last moment (§2.3).
-                wait = 0 if call.immediate else -((now - call.deadline) // SECOND)
-                call.since = now
-                call.overdue = max(call.deadline, now + wait * SECOND + _GRACE)
-                if call.immediate:  # with slots, the deadline is that of the whole wait
-                    call.overdue = min(call.overdue, now + IMMEDIATE_LIMIT)
-                if wait:
-                    call.probe_at = now + self._probe_interval(call.lease)
-                    self._core.watch(call.probe_at)
-                    if self._look_at == NEVER:
-                        self._look_at, self._silent_looks = now + _LOOK_INTERVAL, 0
-                        self._core.watch(self._look_at)
-                self.acquires[call.id] = call
-                self._out.append(codec.acquire_frame(call.id, wait, call.lease, call.key))
+            if call.needs_extensions and not self.has_extensions:
+                kind = IndeterminateError if call.resent else UnsupportedError
+                self._core.settle(call, kind("the server does not support this"))
+            elif call.kind is Kind.ACQUIRE:
+                self._send_acquire(call, now)
+            elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:  # N would read as a lost key
+                self._core.stop_extending()
+                self._core.settle(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
             else:
-                call.overdue = min(call.deadline, now + (_REPEAT_AFTER << call.repeats))
-                self.releases.setdefault((call.id, call.key), []).append(call)
-                if call.kind not in _EXTENSIONS:
-                    self._out.append(codec.release_frame(call.id, call.key))
-                else:
-                    call.since = now
-                    self._out.append(codec.extend_frame(call.id, call.seconds, call.key))
-            self._core.watch(call.overdue)
+                self._send_repeatable(call, now)
         self._core.changed.append(self)
 
-    def abandon(self, call: Call) -> None:
+    def _send_acquire(self, call: Call, now: int) -> None:
+        # The wait is rounded up at the last moment (§2.3).
+        wait = 0 if call.immediate else -((now - call.deadline) // SECOND)
+        call.since = now
+        call.overdue = max(call.deadline, now + wait * SECOND + _GRACE)
+        if call.immediate:  # with slots, the deadline is that of the whole wait
+            call.overdue = min(call.overdue, now + IMMEDIATE_LIMIT)
+        if wait:
+            call.probe_at = now + self._probe_interval(call.lease)
+            self._core.watch(call.probe_at)
+            if self._look_at == NEVER:
+                self._look_at, self._silent_looks = now + _LOOK_INTERVAL, 0
+                self._core.watch(self._look_at)
+        self.acquires[call.id] = call
+        self._core.watch(call.overdue)
+        if call.needs_extensions:
+            self._out.append(codec.acquire_with_frame(call.id, wait, call.lease, call.holders, call.key))
+        else:
+            self._out.append(codec.acquire_frame(call.id, wait, call.lease, call.key))
+
+    def _send_repeatable(self, call: Call, now: int) -> None:
+        patience = STORE_LIMIT if call.seconds > MAX_LEASE else _REPEAT_AFTER
+        call.since, call.overdue = now, min(call.deadline, now + (patience << call.repeats))
+        self._core.watch(call.overdue)
+        self.releases.setdefault((call.id, call.key), []).append(call)
+        if call.kind is Kind.CANCEL:
+            frame = codec.cancel_frame(call.id, call.key)
+        elif call.kind not in _EXTENSIONS:
+            frame = codec.release_frame(call.id, call.key)
+        elif call.kind is Kind.EXTEND and self.has_extensions:
+            frame = codec.extend_with_frame(call.id, call.seconds, call.holders, call.extends is None, call.key)
+        else:
+            frame = codec.extend_frame(call.id, call.seconds, call.key)
+        self._out.append(frame)
+
+    def abandon(self, call: Call, now: int) -> None:
         """The caller has left. A grant that still comes is released (§2.7)."""
         del self.acquires[call.id]
         self.abandoned[call.id] = call.key
         self.waits_until = max(self.waits_until, call.overdue)
+        if self.has_extensions is not False:
+            self._core.cancel(call, now)
 
     def tick(self, now: int) -> None:
         """End what is overdue, and send probes."""
@@ -179,18 +227,19 @@ class Link:
         self._core.watch(min(self._nudge_at, self.deadline))
 
     def _sweep(self, now: int) -> None:
-        silent = hangs = self._hangs(now)
+        hangs = self._hangs(now)
+        silent = hangs or (self.has_extensions is None and self._hello_by <= now)
         self._core.watch(self._look_at)
         for call in list(self.acquires.values()):
             if hangs:
-                self.abandon(call)
+                self.abandon(call, now)
                 self._core.settle(call, IndeterminateError("the server hangs: it has sent nothing for 10 s"))
                 continue
             if call.overdue <= now and not call.extended and now - call.overdue >= _STALL:
                 call.extended, call.overdue = True, now + _GRACE  # the answer may lie unread in the socket
             if call.overdue <= now:
                 silent = True
-                self.abandon(call)
+                self.abandon(call, now)
                 self._core.settle(call, IndeterminateError("the server has not answered in time"))
                 continue
             if call.probe_at <= now + self._probe_interval(call.lease) // 4:
@@ -279,14 +328,19 @@ class Link:
     def _read(self, data: bytes, now: int) -> None:
         at = 0 if self.open else self._greeted(data)
         while self.open and at < len(data) and not self.ended:
-            reply = codec.parse_reply(data, at)
+            reply = codec.parse_reply(data, at, self.has_extensions is not False)
             if reply is None:
                 break
             op, token, owner, text, at = reply
-            if op in b"ATB":
+            if op in b"ATBUV":
                 self._match_acquire(op, token, owner, text, now)
-            elif op in b"RNK":
-                self._match_release(op, token, text, now)
+            elif op == codec.WELCOME:
+                self.has_extensions, self._max_hold = True, token
+                self._core.max_hold, self._core.hold_stale = token, False
+            elif op == codec.NOT_HELD and token == codec.HELLO:
+                self.has_extensions = False
+            elif op in _ANSWERS:
+                self._match_release(op, token or owner, text, now)
             elif op == codec.LEADER:  # says nothing about calls (protocol.md §9)
                 self._core.steer(self, text.decode(errors="replace"), now)
             elif op == codec.MOVED:
@@ -312,6 +366,7 @@ class Link:
             raise codec.MalformedError("the client has a secret and the server has none")
         if required:
             self._write(codec.digest(secret, nonce) + b"\n")
+        self._write(self._core.hello)
         self.open = True
         self._nudge_at = NEVER
         return end + 1
@@ -350,6 +405,10 @@ class Link:
             self._core.settle(call)
         elif op == codec.TIMEOUT:
             self._core.settle(call, WaitTimeoutError("the wait ended: another program has the key"))
+        elif op == codec.UNAVAILABLE:
+            self._core.settle(call, PausedError("the server is unavailable: it grants nothing yet after a crash"))
+        elif op == codec.UNSUPPORTED:
+            self._core.settle(call, UnsupportedError("the server does not support this until every member is upgraded"))
         else:
             self._core.settle(call, BusyError("a limit of the server is reached"))
 
@@ -358,8 +417,7 @@ class Link:
             self._probed(key)
             return
         calls = self.releases.get((token, key)) or self.releases.get((0, key)) or []  # the question for MAX_HOLD
-        extended = op == codec.EXTENDED  # K answers only extensions, and R only releases
-        call = next((c for c in calls if op == codec.NOT_HELD or extended == (c.kind in _EXTENSIONS)), None)
+        call = next((one for one in calls if one.kind in _ANSWERS[op]), None)
         if call is None:
             return
         calls.remove(call)

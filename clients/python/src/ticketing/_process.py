@@ -64,8 +64,10 @@ _Runner = TypeVar("_Runner", bound=BaseRunner)
 class BaseClient(Generic[_Runner]):
     _runner_type: type[_Runner]
 
-    def __init__(self, *addresses: Addresses, secret: str | bytes | None = None, tls: TlsSetting = None) -> None:
-        self._settings = Settings(addresses, secret, tls)
+    def __init__(
+        self, *addresses: Addresses, secret: str | bytes | None = None, tls: TlsSetting = None, name: str | None = None
+    ) -> None:
+        self._settings = Settings(addresses, secret, tls, name)
         self._runners: dict[tuple[int, type], _Runner] = {}
 
     @property

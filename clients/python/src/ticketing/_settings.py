@@ -5,31 +5,47 @@ from __future__ import annotations
 import codecs
 import os
 import re
+import socket
 import ssl
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 
+from ._codec import hello_frame
 from ._core import Core
-from ._inputs import check_address
+from ._inputs import check_address, check_name
 
 Addresses = str | Iterable[str]
 TlsSetting = ssl.SSLContext | bool | str | os.PathLike[str] | None
 
 
 class Settings:
-    def __init__(self, addresses: Iterable[Addresses], secret: str | bytes | None, tls: TlsSetting) -> None:
+    def __init__(
+        self, addresses: Iterable[Addresses], secret: str | bytes | None, tls: TlsSetting, name: str | None = None
+    ) -> None:
         self.addresses = _read_addresses(addresses)
         self._secrets = read_secret(secret)
         self._context = _read_tls(tls)
-        self._given = secret, tls
+        self._name = "" if name is None else check_name(name)
+        self._given = secret, tls, name
 
     def core(self, addresses: list[str] | None = None) -> Core:
-        return Core(addresses or self.addresses, list(self._secrets), self._context)
+        hello = hello_frame(os.urandom(16), self._name or _default_name())
+        return Core(addresses or self.addresses, list(self._secrets), self._context, hello, named=bool(self._name))
 
     def __reduce__(self) -> tuple[object, ...]:
         if isinstance(self._given[1], ssl.SSLContext):
             raise TypeError("a client with an SSLContext cannot be pickled: give tls=True or the path of a CA file")
         return Settings, (self.addresses, *self._given)
+
+
+def _default_name() -> str:
+    def clip(text: str) -> str:
+        return "".join(filter(str.isprintable, text)).encode()[:40].decode(errors="ignore")
+
+    script = os.path.basename(sys.argv[0]) if sys.argv else ""
+    program = "python" if script in ("", "-", "-c") else script
+    return f"{clip(socket.gethostname())} {clip(program)}[{os.getpid()}]"
 
 
 def _read_addresses(given: Iterable[Addresses]) -> list[str]:

@@ -8,6 +8,7 @@ from ._errors import TicketingError
 from ._inputs import SECOND
 
 NEVER = 1 << 63
+STORE_LIMIT = 5 * SECOND  # for the answer to an extension above 250 s, which the server writes to disk first
 IMMEDIATE_LIMIT = 5 * SECOND  # an acquire with wait 0 has this to reach a server, and for its answer (§2.4)
 
 
@@ -16,6 +17,7 @@ class Kind(Enum):
     RELEASE = auto()
     COMPENSATION = auto()  # releases a grant that no caller got
     EXTEND = auto()
+    CANCEL = auto()  # withdraws an acquire whose outcome reaches no caller
     MAX_HOLD = auto()  # asks for that setting, and changes nothing at the server
     GROUP = auto()  # is never sent: it waits for other calls
 
@@ -27,6 +29,7 @@ class Call:
     overdue = 0  # sent: when to stop waiting for the answer, or to send it again
     settled = False
     error: TicketingError | None = None  # settled without success
+    holders = 1  # the limit of an acquire, also in its extensions
 
     # Of an acquire:
     lease = 0  # seconds
@@ -49,15 +52,17 @@ class Call:
 
     def __init__(self, kind: Kind, id: int, key: bytes, deadline: int) -> None:
         self.kind = kind
-        self.id = id  # owner of an acquire, token of the others
+        self.id = id  # owner of an acquire or a cancellation, token of the others
         self.key = key
         self.deadline = deadline
+        self.needs_extensions = b" " in key  # only a server that has answered H can execute it
 
 
 class Lease:
     """A grant that a caller has."""
 
     limit = 0  # it is extended up to this time
+    holders = 1  # the limit of its acquire
     margin = 0  # ends is so much earlier than the server's lease
     due = NEVER  # when it is to be extended, or released
     releases = False  # it is released then

@@ -13,8 +13,8 @@ from typing import TypeVar
 
 from ._clock import clock
 from ._core import Core
-from ._errors import IndeterminateError, NotGrantedError
-from ._inputs import SECOND
+from ._errors import IndeterminateError, NotGrantedError, PausedError
+from ._inputs import MAX_WAIT, SECOND
 from ._state import IMMEDIATE_LIMIT, Call, Lease
 
 _Result = TypeVar("_Result")
@@ -32,6 +32,7 @@ class Terms:
     keep: float = 0  # seconds
     slots: int = 0  # 0: the key itself
     leads: bool = False
+    holders: int = 1
 
     def deadline(self, now: int) -> int:
         """Return when a call that begins now ends. It is one for all that the call does (§2.1)."""
@@ -61,7 +62,7 @@ def acquire(core: Core, keys: Sequence[bytes], terms: Terms, deadline: int, max_
 
 
 def _one(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Steps[Lease]:
-    call = core.acquire(key, wait == 0, terms.lease, deadline)
+    call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, terms.wait > MAX_WAIT)
     try:
         yield call
     except BaseException:
@@ -77,10 +78,10 @@ def _one_of(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[Lease]
     for one in keys[first:] + keys[:first]:
         try:
             return (yield from _one(core, one, terms, 0, deadline))
-        except NotGrantedError:
+        except (NotGrantedError, PausedError):
             if terms.wait == 0 and one == keys[first - 1]:
                 raise
-    calls = [core.acquire(one, False, terms.lease, deadline) for one in keys]
+    calls = [core.acquire(one, False, terms.lease, deadline, terms.holders, terms.wait > MAX_WAIT) for one in keys]
     granted: Call | None = None
     try:
         yield core.first_of(calls)

@@ -12,12 +12,13 @@ from typing import TypeVar
 
 from ._clock import clock
 from ._errors import ReleaseError, TicketingError
-from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
+from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_token
 from ._process import BaseClient
 from ._runner import Runner
 from ._state import Lease
 from ._steps import Terms, acquire
-from ._ticket import BaseTicket, Tickets, check_hold, check_keys, learn_max_hold, leave, log, make_terms, passes
+from ._terms import check_keys, check_set, make_terms
+from ._ticket import BaseTicket, Tickets, check_hold, learn_max_hold, leave, log, passes
 
 _Result = TypeVar("_Result")
 
@@ -33,6 +34,7 @@ class Client(BaseClient[Runner]):
 
     Of several addresses (a cluster) it uses the one that leads. `secret` is the server's. `tls` is True, the
     path of a CA file, or an `ssl.SSLContext`. After a fork, parent and child can both go on using it.
+    `name` shows operators who holds a lock; the default is host, program and pid.
     """
 
     _runner_type = Runner
@@ -47,6 +49,9 @@ class Client(BaseClient[Runner]):
         extend: bool = False,
         keep: Duration = 0,
         slots: int = 0,
+        limit: int | None = None,
+        shared: bool = False,
+        long_wait: Duration | None = None,
     ) -> Lock:
         """Hold a key for the time of a ``with`` block.
 
@@ -57,7 +62,8 @@ class Client(BaseClient[Runner]):
         locked until so many seconds after its grant. When the block fails, the key is released at once. The
         default wait is a third of `keep` then, 30 s at most.
         """
-        return Lock(self, check_keys([key], slots), make_terms(budget, wait, lease, extend, keep, slots))
+        terms = make_terms(budget, wait, lease, extend, keep, slots, limit=limit, shared=shared, long_wait=long_wait)
+        return Lock(self, check_keys([key], slots), terms)
 
     def lock_all(
         self,
@@ -68,13 +74,41 @@ class Client(BaseClient[Runner]):
         lease: Duration = 30,
         extend: bool = False,
         keep: Duration = 0,
+        long_wait: Duration | None = None,
     ) -> Locks:
         """Hold several keys, all or none. The block gets their tickets: use ``tickets[key]``.
 
         `wait` and `budget` are for all keys together. The lease of the first key runs while the others are waited for:
         choose a lease that is longer than the wait, or `extend`.
         """
-        return Locks(self, check_keys(keys), make_terms(budget, wait, lease, extend, keep))
+        return Locks(self, check_keys(keys), make_terms(budget, wait, lease, extend, keep, long_wait=long_wait))
+
+    def lock_set(
+        self,
+        keys: Iterable[str],
+        *,
+        budget: Duration,
+        wait: Duration = DEFAULT_WAIT,
+        lease: Duration = 30,
+        extend: bool = False,
+        keep: Duration = 0,
+        long_wait: Duration | None = None,
+    ) -> Lock:
+        """Hold 1 to 16 keys atomically, with one token and one lease that starts when all are granted."""
+        return Lock(self, check_set(keys), make_terms(budget, wait, lease, extend, keep, long_wait=long_wait))
+
+    def acquire_set(
+        self,
+        keys: Iterable[str],
+        *,
+        budget: Duration,
+        wait: Duration = DEFAULT_WAIT,
+        lease: Duration = 30,
+        extend: bool = False,
+        long_wait: Duration | None = None,
+    ) -> Ticket:
+        """Like `lock_set`, but return a ticket that must be released."""
+        return (self._acquire(check_set(keys), make_terms(budget, wait, lease, extend, long_wait=long_wait)))[0]
 
     def acquire(
         self,
@@ -85,6 +119,9 @@ class Client(BaseClient[Runner]):
         lease: Duration = 30,
         extend: bool = False,
         slots: int = 0,
+        limit: int | None = None,
+        shared: bool = False,
+        long_wait: Duration | None = None,
     ) -> Ticket:
         """Wait for a key, and return a ticket that must be released.
 
@@ -96,11 +133,13 @@ class Client(BaseClient[Runner]):
         With `extend`, the lease is extended until the ticket is released: the work may take as long as the server's
         MAX_HOLD allows. If that is 0, the error is a `NoExtensionsError`, and nothing was locked.
 
-        With `slots=n`, up to n clients have the key at a time. All of them must give the same n.
+        `limit=n` makes the key a semaphore of n holders, and `shared` takes it as a reader; a plain lock excludes both.
+        `long_wait` replaces `wait`, up to 24 h. An older server raises `UnsupportedError` for these, and has only
+        `slots=n`: a semaphore of the keys key/1 to key/n.
 
         An error is a `NotGrantedError`, a `NotExecutedError` or an `IndeterminateError`.
         """
-        terms = make_terms(budget, wait, lease, extend, slots=slots)
+        terms = make_terms(budget, wait, lease, extend, slots=slots, limit=limit, shared=shared, long_wait=long_wait)
         return (self._acquire(check_keys([key], slots), terms))[0]
 
     def lead(self, key: str, work: Callable[[Ticket], _Result], *, lease: Duration = 30) -> _Result:
@@ -140,10 +179,10 @@ class Client(BaseClient[Runner]):
         steps = acquire(runner.core, keys, terms, deadline, max_hold)
         return [Ticket(self, lease) for lease in runner.drive(steps)]
 
-    def release(self, key: str, token: int) -> None:
-        """Release a key by a token that was kept elsewhere. Raises `NotHeldError` if it does not hold the key."""
+    def release(self, key: str | list[str], token: int) -> None:
+        """Release a key or a set by a stored token. Raises `NotHeldError` if it does not hold the key."""
         runner = self._runner
-        data = check_key(key)
+        data = check_set(key if isinstance(key, list) else [key])[0]
         check_token(token)
         runner.release(lambda: runner.core.release(data, token, 0, False, clock()))
 

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import logging
-import math
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import SupportsIndex, TypeVar, overload
 
 from ._clock import clock
@@ -18,18 +17,11 @@ from ._errors import (
     NoExtensionsError,
     NotHeldError,
     TicketingError,
+    UnsupportedError,
 )
 from ._inputs import (
-    DEFAULT_WAIT,
     MAX_LEASE,
-    MAX_WAIT,
     SECOND,
-    Duration,
-    check_duration,
-    check_flag,
-    check_keep,
-    check_key,
-    check_slots,
 )
 from ._state import Call, Lease
 from ._steps import Terms
@@ -49,6 +41,11 @@ class BaseTicket:
         self._release: Call | None = None  # the last one
         self._kept = False
         self._pid = os.getpid()
+
+    @property
+    def keys(self) -> list[str]:
+        """The sorted keys of a set, or the one key of any other ticket."""
+        return self.key.split(" ")
 
     @property
     def remaining(self) -> float:
@@ -117,7 +114,7 @@ class BaseTicket:
         if seconds > max_hold or whole == 0:
             core.release_later(lease, until)
             return None
-        call = core.extend(lease.key, lease.token, whole, lease.ends - now, now)
+        call = core.extend(lease, whole, now)
         call.limit = lease.granted + max_hold * SECOND
         return call
 
@@ -176,42 +173,4 @@ def learn_max_hold(core: Core, question: Call, deadline: int) -> bool:
 
 def passes(error: TicketingError) -> bool:
     """Tell whether an acquire may end otherwise later."""
-    return not isinstance(error, (HandshakeError, InvalidInputError, ClientClosedError))
-
-
-def make_terms(
-    budget: Duration,
-    wait: Duration,
-    lease: Duration,
-    extend: bool = False,
-    keep: Duration = 0,
-    slots: int = 0,
-    leads: bool = False,
-) -> Terms:
-    """Check the arguments of an acquire."""
-    check_slots(slots)
-    keep = check_keep(keep)
-    if wait is DEFAULT_WAIT and keep:  # a caller that outwaits keep would do the work again
-        wait = min(DEFAULT_WAIT, keep // 3)
-    wait = math.ceil(check_duration("wait", wait, 0, MAX_WAIT))
-    if 0 < keep <= wait:
-        log.warning("wait (%d s) is not less than keep (%g s): a waiting caller will do the work again", wait, keep)
-    lease = math.ceil(max(check_duration("lease", lease, 0, MAX_LEASE), min(keep, MAX_LEASE)))
-    if lease == 0:
-        raise InvalidInputError("lease is 0, allowed are 1 to 250 seconds")
-    budget = check_duration("budget", budget, 0, MAX_LEASE)
-    if budget > lease:
-        raise InvalidInputError(f"budget is {budget!r}, which is more than the lease of {lease} seconds")
-    return Terms(math.ceil(budget * SECOND), wait, lease, check_flag("extend", extend), keep, slots, leads)
-
-
-def check_keys(keys: Iterable[str], slots: int = 0) -> list[bytes]:
-    """Return the keys in the order in which all clients acquire them: so they never wait for each other in a circle."""
-    if isinstance(keys, str):
-        raise InvalidInputError("keys is a str: give a list")
-    data = sorted(check_key(key) for key in keys)
-    if not data or len(set(data)) < len(data):
-        raise InvalidInputError(f"keys is {data!r}: give at least one, and each once")
-    if slots:
-        check_key(f"{data[0].decode()}/{slots}")
-    return data
+    return not isinstance(error, (HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError))
