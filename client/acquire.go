@@ -169,6 +169,7 @@ func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration)
 	}
 	t := &Ticket{c: c, key: key, token: token, limit: limit, lease: lease, granted: ends.add(-lease), received: now}
 	t.ends.Store(int64(ends))
+	c.noteLease(ends)
 	return t, nil
 }
 

@@ -27,3 +27,21 @@ func (s *session) submitCancels() {
 		}
 	}
 }
+
+// noteLease records that a ticket may be held until end.
+func (c *Client) noteLease(end instant) {
+	for old := c.heldUntil.Load(); old < int64(end) && !c.heldUntil.CompareAndSwap(old, int64(end)); {
+		old = c.heldUntil.Load()
+	}
+}
+
+// maybeReturnLocked has the client reconnect although no caller needs it, so that operators see
+// a live holder as connected (§7.6). It cancels owner 0, which no attempt has.
+func (s *session) maybeReturnLocked() {
+	until := instant(s.c.heldUntil.Load())
+	if s.proven && !s.closing && s.level.Load() == levelExtended && s.c.now() < until {
+		k := s.c.newCall(kindCancel, 0, "hello", until)
+		k.needsExtensions = true
+		s.cancels = append(s.cancels, k)
+	}
+}

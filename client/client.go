@@ -21,9 +21,10 @@ type Client struct {
 	log   *slog.Logger
 	epoch time.Time // instant 0
 
-	id      [codec.ClientIDSize]byte // lets this client, and no other, cancel its attempts
-	name    string                   // never empty
-	cancels atomic.Int64             // queued or unanswered
+	id        [codec.ClientIDSize]byte // lets this client, and no other, cancel its attempts
+	name      string                   // never empty
+	heldUntil atomic.Int64             // an instant: no ticket outlasts it
+	cancels   atomic.Int64             // queued or unanswered
 
 	suspended      atomic.Int64 // how long the machine was suspended since epoch, as far as noticed; only grows
 	suspensionSeen atomic.Int64 // suspendedTime when that was noticed

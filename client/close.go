@@ -28,7 +28,7 @@ func (c *Client) endAcquires() {
 	c.mu.Lock()
 	c.phase = phaseDraining
 	c.queue.filter(func(k *call) bool {
-		if k.kind != kindAcquire {
+		if k.kind != kindAcquire && k.id != 0 { // 0: see maybeReturnLocked
 			return true
 		}
 		if c.endClosed(k) {

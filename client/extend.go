@@ -199,6 +199,7 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 		since, err := t.extend(c.ctx, lease, min(releaseLimit, end.sub(now)), limit, false)
 		next = since.add(t.lease / 3)
 		if err == nil { // unless Keep has set another end by now
+			c.noteLease(since.add(lease))
 			t.ends.CompareAndSwap(int64(end), int64(since.add(lease-t.margin)))
 		}
 		switch server, _ := errors.AsType[*ServerError](err); {

@@ -231,6 +231,7 @@ func (s *session) finish() (requeue, settled []*call) {
 			k = next
 		}
 	}
+	s.maybeReturnLocked()
 	clear(s.acquires)
 	clear(s.releases)
 	clear(s.probes)

@@ -75,6 +75,9 @@ func torture(t *testing.T, seed uint64) {
 		cfg.Sessions = 1 + rng.IntN(3)
 		cfg.Addrs = []string{"a:1", "b:1"}[:1+rng.IntN(2)]
 	}, func(r *rig) {
+		if seed%2 == 1 {
+			r.srv.Extensions()
+		}
 		for range 200 {
 			r.srv.Script(badScript(rng)...)
 		}

@@ -211,4 +211,18 @@ var optionalCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a holder reconnects before its next request",
+		Rule: "client-rules.md §7.6",
+		Why:  "A holder that shows as disconnected invites an operator to free its key.",
+		run: func(r *run) {
+			s := r.serveOptional()
+			r.acquireWith(request{Extend: true}).want(granted)
+			before := s.Conns()
+			for _, conn := range before {
+				conn.Cut()
+			}
+			r.until("the client is back", func() bool { return len(s.Conns()) > len(before) })
+		},
+	},
 }

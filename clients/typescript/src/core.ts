@@ -77,6 +77,8 @@ export class Core implements LinkOwner {
   /** On their way. */
   private compensations = 0;
   private cancels = 0;
+  /** No ticket outlasts it. */
+  private heldUntil = 0;
   /** Of the last tick. */
   private time = 0;
 
@@ -171,6 +173,7 @@ export class Core implements LinkOwner {
     const lease = new Lease(call.key, call.token, call.lease, call.since);
     lease.received = now;
     lease.holders = call.holders;
+    this.heldUntil = Math.max(this.heldUntil, lease.ends);
     try {
       if (now >= call.deadline) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
@@ -219,7 +222,7 @@ export class Core implements LinkOwner {
     this.closing = true;
     this.leases.clear();
     for (const call of this.queue) {
-      if (call.kind !== "acquire" && !call.extends) continue;
+      if (call.kind !== "acquire" && !call.extends && call.urgentUntil > 0) continue;
       this.queue.delete(call);
       this.settle(call, new ClientClosedError("the client was closed"));
     }
@@ -270,11 +273,15 @@ export class Core implements LinkOwner {
 
   /** Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3). */
   cancel(call: Call, now: number): void {
+    this.submitCancel(call.id, call.key, now + Math.max(RELEASE_LIMIT, call.lease * SECOND), now + RELEASE_LIMIT);
+  }
+
+  private submitCancel(owner: string, key: string, deadline: number, urgentUntil: number): void {
     if (this.cancels === MAX_CANCELS) return;
     this.cancels++;
-    const cancel = new Call("cancel", call.id, call.key, now + Math.max(RELEASE_LIMIT, call.lease * SECOND));
+    const cancel = new Call("cancel", owner, key, deadline);
     cancel.needsExtensions = true;
-    cancel.urgentUntil = now + RELEASE_LIMIT;
+    cancel.urgentUntil = urgentUntil;
     this.submit(cancel);
   }
 
@@ -338,6 +345,7 @@ export class Core implements LinkOwner {
   private extended(call: Call, lease: Lease): void {
     if (!call.error) {
       lease.ends = call.since + call.seconds * SECOND - lease.margin;
+      this.heldUntil = Math.max(this.heldUntil, lease.ends);
       lease.due = call.since + Math.floor((lease.seconds * SECOND) / 3);
     } else if (call.error instanceof NotHeldError) {
       lease.ends = 0; // lost before its end
@@ -465,6 +473,10 @@ export class Core implements LinkOwner {
 
   /** The link that takes calls takes no more. Another one is connected when there are calls. */
   private vacate(now: number): void {
+    if (this.link?.proven && this.link.hasExtensions && now < this.heldUntil && !this.closing) {
+      // Only to reconnect: operators see that the holder lives (§7.6).
+      this.submitCancel(codec.encodeOwner(0), "hello", this.heldUntil, 0);
+    }
     this.link = undefined;
     this.connectAt = now + this.route.pause();
   }

@@ -76,6 +76,7 @@ class Core:
         self._owner = 0
         self._compensations = 0  # on their way
         self._cancels = 0  # likewise
+        self._held_until = 0  # no ticket outlasts it
 
     # Calls
 
@@ -156,6 +157,7 @@ class Core:
             raise call.error
         lease = Lease(call.key, call.token, call.lease, call.since)
         lease.received, lease.holders = now, call.holders
+        self._held_until = max(self._held_until, lease.ends)
         try:
             if now >= call.deadline:
                 raise IndeterminateError("the grant came after the deadline and is being released")
@@ -199,7 +201,7 @@ class Core:
         """End the acquires, and release what is still granted. When busy is false, or after a second, abort."""
         self.closing = True
         self._leases.clear()
-        for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.extends]:
+        for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.extends or not call.id]:
             del self._queue[call]
             self.settle(call, ClientClosedError("the client was closed"))
         for link in list(self._links):
@@ -261,9 +263,12 @@ class Core:
 
     def cancel(self, call: Call, now: int) -> None:
         """Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3)."""
+        self._cancel(call.id, call.key, now + max(_RELEASE_LIMIT, call.lease * SECOND))
+
+    def _cancel(self, owner: int, key: bytes, deadline: int) -> None:
         if self._cancels < _MAX_CANCELS:
             self._cancels += 1
-            cancel = Call(Kind.CANCEL, call.id, call.key, now + max(_RELEASE_LIMIT, call.lease * SECOND))
+            cancel = Call(Kind.CANCEL, owner, key, deadline)
             cancel.needs_extensions = True
             self._submit(cancel)
 
@@ -316,6 +321,7 @@ class Core:
     def _extended(self, call: Call, lease: Lease) -> None:
         if call.error is None:
             lease.ends = call.since + call.seconds * SECOND - lease.margin
+            self._held_until = max(self._held_until, lease.ends)
             lease.due = call.since + lease.seconds * SECOND // 3
         elif isinstance(call.error, NotHeldError):
             lease.ends = 0  # lost before its end
@@ -430,7 +436,9 @@ class Core:
 
     def _vacate(self, now: int) -> None:
         """The link that takes calls takes no more. Another one is connected when there are calls."""
-        self._link = None
+        link, self._link = self._link, None
+        if link and link.proven and link.has_extensions and now < self._held_until and not self.closing:
+            self._cancel(0, b"hello", self._held_until)  # only to reconnect: operators see that the holder lives (§7.6)
         self._connect_at = now + self._route.pause()
 
     def _leave_if_idle(self, link: Link, now: int) -> None:
