@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import importlib.util
 import pickle
 import socket
@@ -123,7 +124,11 @@ class EventLoopTest(unittest.IsolatedAsyncioTestCase):
         with Client(server.address) as other:
             held = [other.acquire(f"pool/{i + 1}", budget=0) for i in range(4)]
             asyncio.get_running_loop().call_later(0.3, lambda: list(map(type(held[0]).release, held)))
-            async with AsyncClient(server.address) as client, client.lock("pool", budget=0, slots=4):
+            async with AsyncClient(server.address) as client, contextlib.AsyncExitStack() as stack:
+                # Another call waits, so the connection cannot be closed to withdraw the spare attempts.
+                other.acquire("taken", budget=0)
+                stack.callback(asyncio.create_task(client.acquire("taken", budget=0)).cancel)
+                await stack.enter_async_context(client.lock("pool", budget=0, slots=4))
                 self.assertEqual(len({other.acquire("pool", budget=0, slots=4, wait=10).key for _ in range(3)}), 3)
 
     async def test_a_slow_name_server(self) -> None:

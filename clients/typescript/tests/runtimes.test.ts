@@ -23,6 +23,9 @@ after(async () => {
 test("work that blocks the event loop has one slot", async () => {
   const other = new Client(server.address);
   const held = await Promise.all([1, 2, 3, 4].map((i) => other.acquire(`pool/${i}`, { budgetMs: 0 })));
+  // Another call waits, so the connection cannot be closed to withdraw the spare attempts.
+  const taken = await other.acquire("taken", { budgetMs: 0 });
+  const waiting = client.acquire("taken", { budgetMs: 0 });
   const working = client.lock("pool", { budgetMs: 0, slots: 4 }, (ticket) => {
     const free = held.filter(({ key }) => key !== ticket.key);
     for (const { key } of free) execFileSync(program, ["acquire", key, "--wait=10s", `--addr=${server.address}`]);
@@ -31,6 +34,7 @@ test("work that blocks the event loop has one slot", async () => {
   await sleep(300);
   await Promise.allSettled(held.map((ticket) => ticket.release()));
   assert.equal(await working, 3);
+  await Promise.all([taken.release(), waiting]);
   await other.close();
 });
 
@@ -94,6 +98,12 @@ test("wrong options are named", async () => {
   const warning = once(process, "warning");
   await client.lock("k", { budgetMs: 0, ...{ ttl: 5 } }, () => {});
   assert.match(String(await warning), /unknown option ttl/);
+});
+
+test("a set has one ticket", async () => {
+  assert.deepEqual(await client.lockSet(["to", "from"], { budgetMs: 0 }, (ticket) => ticket.keys), ["from", "to"]);
+  const set = await client.acquireSet(["to", "from"], { budgetMs: 0, waitMs: 0 });
+  await client.release(["to", "from"], set.token);
 });
 
 test("tickets by key", () =>

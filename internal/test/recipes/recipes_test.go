@@ -91,6 +91,12 @@ func testRecipes(t *testing.T, way string) {
 			k.wants("begin ", 12)
 			k.atMost(5, "")
 		},
+		"Read-write lock": func(t *testing.T, k *kitchen) {
+			k.program("report", "#!/bin/sh\necho begin >> log\nuntil [ $(grep -c begin log) = 3 ]; do sleep 0.1; done\n"+
+				"ticketing lock catalog --wait=0s -- true\necho \"writer: $?\" >> log\n")
+			k.together(3)
+			k.wants("writer: 10", 3)
+		},
 		"Two accounts at once": func(t *testing.T, k *kitchen) {
 			k.together(4)
 			k.wants("begin ", 4)
