@@ -25,9 +25,10 @@ type Config struct {
 	CertFile, KeyFile, CAFile string // CLUSTER_TLS_*: all or none
 	AllowInsecure             bool   // ALLOW_INSECURE: no TLS between nodes on other than loopback addresses
 
-	Slot    *uint8        // V3_SLOT; nil: a founder's position in Peers
-	Auth    bool          // clients need a secret; members compare this and MaxHold
-	MaxHold time.Duration // MAX_HOLD
+	FirstToken uint64        // FIRST_TOKEN: of a new cluster, which takes the highest of its nodes; 0: 1
+	Slot       *uint8        // V3_SLOT; nil: a founder's position in Peers
+	Auth       bool          // clients need a secret; members compare this and MaxHold
+	MaxHold    time.Duration // MAX_HOLD
 
 	Loops         int          // loops that submit turns
 	SnapshotEvery uint64       // entries between two snapshots; 0: 20,000

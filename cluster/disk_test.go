@@ -378,7 +378,7 @@ func TestDropKeepsWhatARestartNeeds(t *testing.T) {
 // are on the disk before the node acknowledges it.
 func TestSnapshotIsAcknowledgedWhenARestartFindsIt(t *testing.T) {
 	n := byHand(t)
-	s, err := genesis([]state.Member{{Name: "n1", ID: n.id}, {Name: "n2", ID: 2}, {Name: "n3", ID: 3}})
+	s, err := genesis(state.Seed{}, []state.Member{{Name: "n1", ID: n.id}, {Name: "n2", ID: 2}, {Name: "n3", ID: 3}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,6 +24,7 @@ func (l *links) maybeFound() {
 	if n.cfg.Join || len(n.view.Load().Members) != 0 {
 		return
 	}
+	first := max(n.cfg.FirstToken, 1)
 	var members []state.Member
 	var missing, founders []string // names
 	otherFounds := false           // CLUSTER_FOUND is set there
@@ -57,6 +58,7 @@ func (l *links) maybeFound() {
 			return
 		default:
 			members = append(members, state.Member{Name: p.Name, ID: said.ID, Peer: p.Addr, Client: said.Client})
+			first = max(first, said.FirstToken)
 			otherFounds = otherFounds || said.Found
 			if said.Found || !n.cfg.Found {
 				founders = append(founders, p.Name)
@@ -76,7 +78,7 @@ func (l *links) maybeFound() {
 	case founders[0] != n.cfg.Node:
 		return
 	}
-	start, err := genesis(members)
+	start, err := genesis(state.Seed{Counter: first - 1}, members)
 	if err != nil {
 		n.stop(fmt.Errorf("CLUSTER_PEERS: %w", err))
 		return
@@ -87,8 +89,11 @@ func (l *links) maybeFound() {
 
 // genesis is the snapshot that a cluster begins with. Members whose disk is not
 // known have no vote until they come.
-func genesis(members []state.Member) (*raftpb.Snapshot, error) {
-	m := state.New()
+func genesis(seed state.Seed, members []state.Member) (*raftpb.Snapshot, error) {
+	m, err := state.NewFrom(seed)
+	if err != nil {
+		return nil, err
+	}
 	conf := &raftpb.ConfState{}
 	for _, member := range members {
 		if err := m.Apply(m.Index()+1, 1, state.EncodeMember(nil, state.Header{}, member)); err != nil {

@@ -94,7 +94,7 @@ func TestStatusOfMembers(t *testing.T) {
 // A node that gets the log and has no vote yet says so.
 func TestStatusOfLearner(t *testing.T) {
 	n := byHand(t)
-	s, err := genesis([]state.Member{{Name: "n1", ID: n.id}, {Name: "n2", ID: 2}})
+	s, err := genesis(state.Seed{}, []state.Member{{Name: "n1", ID: n.id}, {Name: "n2", ID: 2}})
 	if err != nil {
 		t.Fatal(err)
 	}

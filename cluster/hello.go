@@ -37,10 +37,11 @@ type hello struct {
 	Term    uint64 `json:"term"`  // that its disk was in when it started
 	Wire    bool   `json:"wire"`  // it understands wires (wire.go)
 
-	Format   int               `json:"format,omitempty"` // the highest record format that it can apply
-	Settings *replica.Settings `json:"settings,omitempty"`
-	Slot     *uint8            `json:"slot,omitempty"`
-	Started  int64             `json:"started,string"` // tells its processes apart
+	Format     int               `json:"format,omitempty"` // the highest record format that it can apply
+	Settings   *replica.Settings `json:"settings,omitempty"`
+	Slot       *uint8            `json:"slot,omitempty"`
+	FirstToken uint64            `json:"first_token,string"`
+	Started    int64             `json:"started,string"` // tells its processes apart
 
 	Sync time.Duration `json:"sync"` // how long its disk takes for a write, as a rule
 	Disk diskSpace     `json:"disk"`
@@ -68,7 +69,7 @@ func (n *Node) hello() hello {
 		Cluster: n.cfg.Cluster, Node: n.cfg.Node, ID: n.id, Peer: n.cfg.peerAddr(), Client: n.cfg.Client,
 		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
-		Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
+		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
 	}
 }
 

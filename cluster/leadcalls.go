@@ -4,9 +4,11 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/replica"
+	"ticketing.example/cluster/state"
 )
 
 // leadCalls are the calls that tell the server about the lead, in order and on a
@@ -34,11 +36,16 @@ func (l *leadCalls) add(n core.Notice, c *core.Core) {
 	switch n.Kind {
 	case core.NoticeLead:
 		keys := make([]replica.Held, 0, c.Machine().Len())
+		var pause time.Duration
 		for held := range c.Machine().Held {
 			left := min(max(0, held.Ends-c.Clock()), held.Lease)
+			if held.Key == state.PauseKey {
+				pause = left
+				continue
+			}
 			keys = append(keys, replica.Held{Key: held.Key, Token: held.Token, Lease: held.Lease, Elapsed: held.Lease - left, Terms: held.Terms})
 		}
-		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys)}
+		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys), Pause: pause}
 		f = func() error { l.epoch = n.Epoch; return l.server.Lead(n.Epoch, s) }
 	case core.NoticeDepose:
 		f = func() error {

@@ -109,7 +109,7 @@ func TestWhichMessagesAreTaken(t *testing.T) {
 // A node that gets a snapshot of another version stops, and says why.
 func TestSnapshotOfAnotherVersionEndsTheNode(t *testing.T) {
 	n := byHand(t)
-	s, err := genesis([]state.Member{{Name: "n2", ID: 2}})
+	s, err := genesis(state.Seed{}, []state.Member{{Name: "n2", ID: 2}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -135,6 +135,11 @@ func (n *Node) openDisk() error {
 		n.id = n.identity.ID
 		err = n.boot(k)
 	}
+	if err == nil {
+		if err = recordMaxHold(n.cfg.Dir, n.cfg.MaxHold); err != nil {
+			err = n.disk.fault("record MAX_HOLD", err)
+		}
+	}
 	if err != nil {
 		n.disk.close()
 	}

@@ -170,7 +170,7 @@ func byHand(t *testing.T) *Node {
 // found makes the node one of a new cluster.
 func (n *Node) found(t *testing.T, others ...state.Member) {
 	t.Helper()
-	s, err := genesis(append([]state.Member{{Name: "n1", ID: n.id}}, others...))
+	s, err := genesis(state.Seed{}, append([]state.Member{{Name: "n1", ID: n.id}}, others...))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,6 +57,9 @@ func (n *Node) ask(c *core.Core) replica.Status {
 		Role: "follower", Serving: c.Role() == core.Leading, Term: c.Term(), Leader: leader.Name, LeaderClient: leader.Client,
 		Commit: c.Commit(), Applied: m.Index(), SnapshotIndex: n.snapshot, Keys: m.Len(), Token: m.Counter(), Counts: *c.Counts(),
 	}
+	if until, ok := m.Pause(); ok {
+		s.Keys, s.PauseSeconds = s.Keys-1, max(0, until-c.Clock()).Seconds()
+	}
 	at := map[uint64]*replica.Member{}
 	members := m.Members()
 	s.Members = make([]replica.Member, len(members))

@@ -18,6 +18,7 @@ type view struct {
 	Voters   []uint64
 	Learners []uint64
 	Extended bool // the log has had an extended record
+	Paused   bool // the state has a pause
 }
 
 func (v *view) member(id uint64) (state.Member, bool) {
@@ -41,16 +42,21 @@ func (n *Node) publishIf(news bool) {
 	n.meter.commit.Store(n.core.Commit())
 	n.meter.applied.Store(n.core.Machine().Index())
 	lead := n.core.Leader()
-	if v := n.view.Load(); news || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() || v.Extended != n.core.Machine().Extended() {
+	if v := n.view.Load(); news || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() || v.Extended != n.core.Machine().Extended() || v.Paused && !n.paused() {
 		n.publish()
 	}
+}
+
+func (n *Node) paused() bool {
+	_, ok := n.core.Machine().Pause()
+	return ok
 }
 
 // look returns the view of the core as it is.
 func (n *Node) look() *view {
 	return &view{
 		Role: n.core.Role(), Term: n.core.Term(), Lead: n.core.Leader(), At: n.core.Machine().Index(),
-		Extended: n.core.Machine().Extended(),
+		Extended: n.core.Machine().Extended(), Paused: n.paused(),
 		Members:  n.core.Machine().Members(),
 		Voters:   slices.Clone(n.core.Conf().GetVoters()),
 		Learners: slices.Clone(n.core.Conf().GetLearners()),

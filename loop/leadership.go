@@ -2,6 +2,7 @@ package loop
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
 
@@ -79,8 +81,16 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 	}
 	srv.budgets.Tokens.Reset(state.Counter)
 	defer srv.lead.epoch.Store(epoch)
+	var pausedUntil lease.Instant
+	if state.Pause > 0 {
+		pausedUntil = srv.clock().Add(state.Pause)
+	}
+	srv.pausedUntil.Store(int64(pausedUntil))
 	// Every shard decides before another sends it mail, and has all its keys before any loop asks it.
-	err := srv.onEveryLoop(func(l *loop) { l.member.begin(epoch) })
+	err := srv.onEveryLoop(func(l *loop) {
+		l.member.begin(epoch)
+		l.shard.Pause(pausedUntil, math.MaxInt64) // any known hold may have had an unknown successor
+	})
 	for from := 0; err == nil && slices.ContainsFunc(parts, func(p []shard.Restored) bool { return len(p) > from }); from += loadPiece {
 		err = srv.onEveryLoop(func(l *loop) {
 			holds := parts[l.idx]
@@ -129,6 +139,7 @@ func (srv *Server) Depose(epoch uint64, d replica.Deposed) {
 		return
 	}
 	srv.lead.epoch.Store(0)
+	srv.pausedUntil.Store(0)
 	srv.lead.deposed = make(chan struct{})
 	srv.lead.givingUp.Store(int32(len(srv.loops)))
 	for _, l := range srv.loops {

@@ -85,7 +85,9 @@ func (srv *Server) Resume() (bool, error) {
 	}
 	srv.pausedUntil.Store(0)
 	err := srv.onEveryLoop(func(l *loop) { l.shard.Resume(l.now) })
-	srv.keeper.wake()
+	if srv.keeper != nil {
+		srv.keeper.wake()
+	}
 	return true, err
 }
 

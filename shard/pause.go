@@ -57,8 +57,9 @@ func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16) Outcome {
 	return TimedOut
 }
 
+// mayAdopt is false in a cluster, whose log takes no grant with an old token.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
-	return now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && x.Limit != 0 &&
+	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && x.Limit != 0 &&
 		0 < x.Seconds && lease.Seconds(x.Seconds) <= s.maxHold
 }
 

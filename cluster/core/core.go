@@ -118,6 +118,7 @@ func (c *Core) Tick() {
 	}
 	c.tickTransfer()
 	c.tickUnfit()
+	c.tickPause()
 	c.tickPresumed()
 	if c.promote++; c.promote >= promoteTicks && c.isLeader {
 		c.promote = 0

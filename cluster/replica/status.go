@@ -25,6 +25,8 @@ type Status struct {
 	NotReady   string   `json:"not_ready,omitempty"`   // why the node cannot take part in a quorum
 	QuorumLost bool     `json:"quorum_lost,omitempty"` // too few voters answer to elect a leader
 	Mismatches []string `json:"mismatches,omitempty"`  // settings that differ between members, with their values
+	// PauseSeconds is for how long no key is granted, after a recovery.
+	PauseSeconds float64 `json:"pause_seconds,omitempty"`
 	// ExtendedRecords: every member supports key sets, limits and holder names.
 	ExtendedRecords bool `json:"extended_records"`
 	// CertificateExpires is when other nodes stop accepting this one's certificate; zero without TLS.

@@ -58,6 +58,7 @@ type Turn struct {
 type State struct {
 	Counter uint64         // the last token issued
 	Keys    iter.Seq[Held] // every held key
+	Pause   time.Duration  // no key may be granted for this long, after a recovery
 }
 
 // Held is a hold of the replicated state.

@@ -71,6 +71,9 @@ func (m *Machine) applyContent(kind byte, content []byte) error {
 		return m.applyBatch(content)
 	case KindMember:
 		return m.applyMember(content)
+	case KindResume:
+		m.resume()
+		return nil
 	}
 	return fmt.Errorf("unknown kind of entry %q: %w", kind, ErrVersion)
 }

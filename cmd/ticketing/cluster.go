@@ -23,6 +23,7 @@ type clusterCmd struct {
 	Add      clusterAddCmd      `cmd:"" help:"Take a node in; start it with CLUSTER_JOIN=true afterwards."`
 	Remove   clusterRemoveCmd   `cmd:"" help:"Take a node out for good."`
 	Transfer clusterTransferCmd `cmd:"" help:"Hand the lead over to another node."`
+	clusterDataCommands
 }
 
 // nodesFlags say which nodes are asked. Each node passes a request on to the leader if only
@@ -270,6 +271,9 @@ func clusterWarnings(s *replica.Status) (lines []string) {
 		lines = append(lines, "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`")
 	case s.NotReady != "" && s.Leader != "":
 		lines = append(lines, "not ready: "+s.NotReady)
+	}
+	if s.PauseSeconds > 0 {
+		lines = append(lines, "no key is granted for "+seconds(s.PauseSeconds)+", because clients may hold locks from before the recovery; `ticketing resume` cancels the pause")
 	}
 	for _, mismatch := range s.Mismatches {
 		lines = append(lines, "settings mismatch: "+mismatch)

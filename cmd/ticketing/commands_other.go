@@ -6,4 +6,6 @@ import "github.com/alecthomas/kong"
 
 type linuxCommands struct{}
 
+type clusterDataCommands struct{}
+
 var machineDefaults = kong.Vars{}

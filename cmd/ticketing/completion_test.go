@@ -46,7 +46,7 @@ func TestSuggestions(t *testing.T) {
 	for words, want := range map[string]string{
 		"rel":                       "release",
 		"comp":                      "completion",
-		"cluster ":                  "status add remove transfer",
+		"cluster ":                  "status add remove transfer import recover",
 		"cluster a":                 "add",
 		"release KEY ":              "",
 		"completion ":               "bash zsh fish",

@@ -42,6 +42,8 @@ type serveCmd struct {
 	MaxTotalWaiters setting.Count `env:"MAX_TOTAL_WAITERS" default:"16384" range:"1..65536" placeholder:"N" help:"Waiters in all queues together."`
 	MaxKeys         setting.Count `env:"MAX_KEYS" default:"1048576" range:"1..16777216" placeholder:"N" help:"Keys held at once."`
 
+	FirstToken setting.Count `env:"FIRST_TOKEN" shown:"1 in a cluster, else nanoseconds since 1970" range:"1..9000000000000000000" placeholder:"N" help:"First token of a new node or cluster. Never lowers a stored counter."`
+
 	MaxHold setting.Span `env:"MAX_HOLD" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"How long a client may hold a key in all if it extends its lease, in whole seconds. 0s: no lease is extended, and none is longer than 250 s. The same on all nodes of a cluster."`
 
 	AuthSecret     setting.Secret `env:"AUTH_SECRET" range:"not empty, one line" placeholder:"SECRET" help:"The secret that clients must know. Other users of the machine can see a flag: prefer the file."`
@@ -149,6 +151,7 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 			MaxHold:         time.Duration(c.MaxHold),
 			ClusterName:     c.ClusterName.Value,
 			LegacyClients:   bool(c.LegacyClients),
+			FirstToken:      uint64(c.FirstToken),
 			DrainTimeout:    time.Duration(c.DrainTimeout),
 			Logger:          log,
 			Processors:      procs.New(processors),
@@ -227,6 +230,9 @@ func (c *serveCmd) warn(log *slog.Logger, cfg *node.Config) {
 	if cfg.Secrets.ReadableByAll() {
 		log.Warn("every user of this machine can read AUTH_SECRET_FILE: chmod o-r", "file", c.AuthSecretFile.Value)
 	}
+	if c.FirstToken != 0 && cfg.Cluster == nil && cfg.State == "" {
+		log.Warn("FIRST_TOKEN without STATE_DIR: every restart issues the same tokens again, which breaks fencing")
+	}
 	if cfg.Cluster != nil && insecurePeers(cfg.Cluster) {
 		log.Warn("ALLOW_INSECURE: every host that reaches this node's port for the others can take part in the cluster", "cluster_peers", c.ClusterPeers.Value)
 	}
@@ -292,6 +298,7 @@ func (c *serveCmd) clusterConfig(log *slog.Logger) (*cluster.Config, error) {
 		Listen: string(c.ClusterListen), Client: string(client),
 		Dir: c.ClusterDataDir.Value, Join: bool(c.ClusterJoin), Found: bool(c.ClusterFound),
 		CertFile: c.ClusterTLSCertFile.Value, KeyFile: c.ClusterTLSKeyFile.Value, CAFile: c.ClusterTLSCAFile.Value,
+		FirstToken:    uint64(c.FirstToken),
 		AllowInsecure: bool(c.AllowInsecure),
 		Loops:         int(c.Loops),
 		Logger:        log,

@@ -61,7 +61,7 @@ func TestDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := loop.Defaults()
-	want.ListenAddr, want.Loops = "127.0.0.1:5225", defaultLoops()
+	want.ListenAddr, want.Loops, want.ClusterName = "127.0.0.1:5225", defaultLoops(), "ticketing"
 	want.Logger, want.Processors = cfg.Server.Logger, cfg.Server.Processors
 	for i, f := range reflect.VisibleFields(reflect.TypeOf(want)) {
 		if got, want := reflect.ValueOf(cfg.Server).Field(i).Interface(), reflect.ValueOf(want).Field(i).Interface(); got != want {
@@ -88,8 +88,10 @@ func TestRanges(t *testing.T) {
 			_, flagErr := parse(t, nil, fmt.Sprintf("%s=%d", flag, n))
 			_, variableErr := parse(t, []string{fmt.Sprintf("%s=%d", name, n)})
 			server := loop.Defaults()
-			reflect.ValueOf(&server).Elem().FieldByName(f.Name).SetInt(int64(n))
-			if flagErr == nil != allowed || variableErr == nil != allowed || server.Validate() == nil != allowed {
+			field := reflect.ValueOf(&server).Elem().FieldByName(f.Name)
+			field.Set(reflect.ValueOf(n).Convert(field.Type()))
+			unset := n == 0 && f.Tag.Get("default") == ""
+			if flagErr == nil != allowed || variableErr == nil != allowed || server.Validate() == nil != (allowed || unset) {
 				t.Errorf("%s=%d: allowed by its range in serve.go: %v; errors of the flag: %v, of the variable: %v, of loop.Config.Validate: %v",
 					name, n, allowed, flagErr, variableErr, server.Validate())
 			}

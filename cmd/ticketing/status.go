@@ -42,8 +42,13 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	headline := fmt.Sprintf("ticketing %s (commit %s, %s), %s, up %v", s.Version, s.Commit, s.GoVersion, statusWord(s), uptime)
 	fmt.Fprintln(&text, oneLine(headline))
 	now := s.Started.Add(time.Duration(s.UptimeSeconds * float64(time.Second))) // by the server's clock
-	if pause := api.DescribePause(s.PausedUntil, now); pause != "" {
+	if pause := api.DescribePause(s.PausedUntil, now); pause != "" && s.Cluster == nil {
 		fmt.Fprintln(&text, pause)
+	}
+	if s.Cluster != nil {
+		for _, line := range clusterWarnings(s.Cluster) {
+			fmt.Fprintln(&text, oneLine(line))
+		}
 	}
 	if s.V3 != nil {
 		fmt.Fprintln(&text, oneLine(fmt.Sprintf("protocol 3 on %s: slot %d, fingerprint %s", s.V3.Addr, s.V3.Slot, s.V3.Fingerprint)))

@@ -136,7 +136,7 @@ func New(cfg Config) (*Server, error) {
 	mux.HandleFunc("GET /readyz", s.handleReady)
 	mux.HandleFunc("GET /status", s.ofLeader(s.handleStatus))
 	mux.HandleFunc("GET /{$}", handlePage)
-	mux.HandleFunc("POST /resume", s.handleResume)
+	mux.HandleFunc("POST /resume", s.onLeader(s.handleResume))
 	mux.HandleFunc("GET /history", s.ofLeader(s.history.handle))
 	mux.HandleFunc("GET /keys", s.onLeader(s.handleKeys))
 	mux.HandleFunc("POST /keys/free", s.onLeader(s.handleFree))

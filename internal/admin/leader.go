@@ -20,7 +20,7 @@ func isFromNode(r *http.Request) bool { return r.Context().Value(fromNodeKey{}) 
 // passedOn are the requests that nodes pass on to the leader.
 var passedOn = map[string]bool{
 	"/status": true, "/history": true, "/keys": true, "/keys/free": true, "/connections": true, "/connections/end": true,
-	"/cluster/add": true, "/cluster/remove": true, "/cluster/transfer": true,
+	"/cluster/add": true, "/cluster/remove": true, "/cluster/transfer": true, "/resume": true,
 }
 
 // ForNodes returns the handler for requests that other nodes of the cluster pass on.

@@ -56,7 +56,7 @@ func TestFollowerAsksLeader(t *testing.T) {
 			t.Errorf("%s from its machine: %d, freed %v", c[0], code, source.freed)
 		}
 	}
-	for _, path := range []string{"/resume", "/debug/pprof/cmdline"} {
+	for _, path := range []string{"/metrics", "/debug/pprof/cmdline"} {
 		if code, _, _ := f.AskLeader(t.Context(), "POST", path, []byte("{}")); code != 403 {
 			t.Errorf("%s is passed on: %d", path, code)
 		}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"net/http"
 
 	"ticketing.example/internal/admin/api"
@@ -11,6 +12,15 @@ func (s *Server) handleResume(w http.ResponseWriter, r *http.Request) {
 	if code, why := s.refuseChange(r); code != 0 {
 		writeJSON(w, code, api.ResumeAnswer{Error: why})
 		return
+	}
+	if log, ok := s.cluster.(interface{ Resume(context.Context) error }); ok {
+		ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
+		defer cancel()
+		if err := log.Resume(ctx); err != nil {
+			code, answer := s.outcome(err)
+			writeJSON(w, code, answer)
+			return
+		}
 	}
 	paused, err := s.source.Resume()
 	s.log.Warn("an operator ended the pause after the crash", "paused", paused, "from", r.RemoteAddr, "error", err)

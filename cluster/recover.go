@@ -1,0 +1,163 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+
+	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/state"
+)
+
+// The age of a surviving disk is unknown. So a recovery skips all tokens that could have been issued
+// since before the first release, at several times the fastest rate. The gap grows with time, so that
+// a second recovery from the same copy also passes the tokens of the first.
+var tokenEpoch = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+
+const maxTokensPerMicrosecond = 4
+
+// Recovery is the result of Recover.
+type Recovery struct {
+	Node    string
+	Others  []string // members that have to join again
+	Holds   int
+	Counter uint64 // tokens continue above it
+	Pause   time.Duration
+	Backup  string // directory with the old data
+}
+
+// Recover turns the data of a stopped member into the start of a new cluster, after the old one has
+// lost its quorum for good. Of cfg it uses Dir, MaxHold and FirstToken. Grants pause for as long as
+// a lease that this data does not know may last, or for pause if that is not nil.
+func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
+	if !hasDisk(cfg.Dir) {
+		return nil, fmt.Errorf("%s has no cluster data: name the CLUSTER_DATA_DIR of a surviving node, or a copy of it", cfg.Dir)
+	}
+	d, k, err := openDisk(cfg.Dir, slog.New(slog.DiscardHandler))
+	if fault, ok := errors.AsType[*Fault](err); ok { // its advice is for a cluster that still runs
+		return nil, fmt.Errorf("could not %s in %s: %w: recovery needs the intact data of a stopped node", fault.Doing, cfg.Dir, fault.Err)
+	} else if err != nil {
+		return nil, err
+	}
+	if err := d.close(); err != nil {
+		return nil, err
+	}
+	old, machine, err := k.replay()
+	if err != nil {
+		return nil, fmt.Errorf("reading %s: %w", cfg.Dir, err)
+	}
+	if _, ok := machine.Named(old.Node); !ok {
+		return nil, fmt.Errorf("by the data in %s, node %s never joined or was removed: use the data of a member", cfg.Dir, old.Node)
+	}
+	if err := refuseRunning(ctx, machine.Members()); err != nil {
+		return nil, err
+	}
+	seed := machine.Seed()
+	if seed.Counter, err = skipTokens(seed.Counter, time.Now()); err != nil {
+		return nil, err
+	}
+	seed.Counter = max(seed.Counter, max(cfg.FirstToken, 1)-1)
+	seed.Pause = max(seed.Pause, state.MaxPlainLease, cfg.MaxHold, recordedMaxHold(cfg.Dir))
+	for _, h := range seed.Holds {
+		seed.Pause = max(seed.Pause, h.Ends.Truncate(time.Second))
+	}
+	if pause != nil {
+		seed.Pause = *pause
+	}
+	r := &Recovery{Node: old.Node, Holds: len(seed.Holds), Counter: seed.Counter, Pause: seed.Pause}
+	for _, m := range machine.Members() {
+		if m.Name != old.Node {
+			r.Others = append(r.Others, m.Name)
+		}
+	}
+	id := newIdentity(&Config{Cluster: old.Cluster, Node: old.Node})
+	id.Slot = old.Slot
+	r.Backup, err = plant(cfg.Dir, id, machine.Members(), seed)
+	return r, err
+}
+
+func skipTokens(counter uint64, now time.Time) (uint64, error) {
+	if now.Before(tokenEpoch.AddDate(1, 0, 0)) {
+		return 0, fmt.Errorf("the system clock says %s: set it, because the next token depends on it", now.Format(time.DateOnly))
+	}
+	next := counter + uint64(now.Sub(tokenEpoch).Microseconds())*maxTokensPerMicrosecond
+	if next >= math.MaxInt64 {
+		return 0, fmt.Errorf("too few tokens are left above %d", counter)
+	}
+	return next, nil
+}
+
+// replay applies the whole log: entries that this node did not know to be committed may have been.
+func (k *kept) replay() (id identity, _ *state.Machine, _ error) {
+	if err := json.Unmarshal(k.metadata, &id); err != nil {
+		return id, nil, err
+	}
+	if id.Version != identityVersion {
+		return id, nil, fmt.Errorf("data of version %d: %w", id.Version, state.ErrVersion)
+	}
+	if len(k.entries) > 0 {
+		k.hard.Commit = k.entries[len(k.entries)-1].Index
+	}
+	storage, machine, err := k.load()
+	if err != nil {
+		return id, nil, err
+	}
+	c, err := core.New(core.Config{ID: id.ID, Loops: 1, Storage: storage, Machine: machine, Logger: raftLog{slog.New(slog.DiscardHandler)}, Waits: true})
+	for err == nil && c.HasReady() {
+		if _, err = c.Ready(0); err == nil {
+			c.Persisted()
+		}
+	}
+	return id, machine, err
+}
+
+// refuseRunning guards against two clusters that grant the same keys, as far as this host can see.
+func refuseRunning(ctx context.Context, members []state.Member) error {
+	for _, m := range members {
+		if conn, err := (&net.Dialer{Timeout: 2 * dialTimeout}).DialContext(ctx, "tcp", m.Peer); err == nil {
+			conn.Close()
+			return fmt.Errorf("node %s accepts connections at %s: stop all nodes first; nothing was changed", m.Name, m.Peer)
+		}
+	}
+	return ctx.Err()
+}
+
+// An empty file in the data directory names each new maximum of MAX_HOLD, so that a recovery knows
+// how long leases may last without the node's settings.
+const maxHoldMarker = "max-hold-"
+
+func recordMaxHold(dir string, hold time.Duration) error {
+	if hold <= recordedMaxHold(dir) {
+		return nil
+	}
+	if err := os.WriteFile(filepath.Join(dir, maxHoldMarker+hold.String()), nil, fileutil.PrivateFileMode); err != nil {
+		return err
+	}
+	return syncDir(dir)
+}
+
+func recordedMaxHold(dir string) (longest time.Duration) {
+	names, _ := fileutil.ReadDir(dir) // the log in it has just been read
+	for _, name := range names {
+		if text, ok := strings.CutPrefix(name, maxHoldMarker); ok {
+			hold, _ := time.ParseDuration(text)
+			longest = max(longest, hold)
+		}
+	}
+	return longest
+}
+
+// Resume ends the pause after a recovery for all later leaders. Only the leader can do so.
+func (n *Node) Resume(ctx context.Context) error {
+	return n.until(ctx, func(v *view) bool { return !v.Paused }, (*core.Core).Resume)
+}

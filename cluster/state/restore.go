@@ -1,0 +1,76 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/codec"
+)
+
+// PauseKey is held while no key may be granted, because clients may hold locks that the state does
+// not know. No client can name it. As a hold, the pause is replicated and timed like any lease.
+const PauseKey = "\npause"
+
+// MaxPlainLease is the longest lease that needs no extension.
+const MaxPlainLease = codec.MaxLease * time.Second
+
+// KindResume is the kind of an entry that ends the pause, if there is one.
+const KindResume byte = 'r'
+
+// EncodeResume appends such an entry.
+func EncodeResume(dst []byte, clock time.Duration) []byte {
+	return appendHeader(dst, &Header{Kind: KindResume, Clock: clock})
+}
+
+// Pause returns the time of the cluster's clock until which no key may be granted, if there is one.
+func (m *Machine) Pause() (until time.Duration, ok bool) {
+	h, ok := m.holds.keys[PauseKey]
+	return h.Ends, ok
+}
+
+func (m *Machine) resume() {
+	if h, ok := m.holds.keys[PauseKey]; ok {
+		m.holds.remove(&h)
+	}
+}
+
+// Seed is what a new cluster takes over from an earlier installation.
+type Seed struct {
+	Counter uint64        // tokens continue above it
+	Holds   []Held        // Ends counts from the start of the cluster
+	Pause   time.Duration // likewise
+}
+
+// Seed returns the machine's counter, holds and pause.
+func (m *Machine) Seed() Seed {
+	s := Seed{Counter: m.counter}
+	for h := range m.Held {
+		if h.Ends = max(0, h.Ends-m.clock); h.Key == PauseKey {
+			s.Pause = h.Ends
+		} else {
+			s.Holds = append(s.Holds, h)
+		}
+	}
+	return s
+}
+
+// NewFrom returns the state before the first entry of a log that continues a seed.
+func NewFrom(s Seed) (*Machine, error) {
+	m := New()
+	m.counter = s.Counter
+	if s.Pause > 0 {
+		m.counter++
+		m.holds.add(&Held{Key: PauseKey, Token: m.counter, Lease: max(s.Pause, time.Second), Ends: s.Pause})
+		m.extended = true // an older release would ignore the pause
+	}
+	for _, h := range s.Holds {
+		if err := m.holds.check(&h); err != nil {
+			return nil, fmt.Errorf("a cluster cannot take over these %d locks: %w", len(s.Holds), err)
+		}
+		m.holds.add(&h)
+		m.extended = m.extended || h.Terms != replica.Terms{} || strings.Contains(h.Key, " ")
+	}
+	return Load(m.Snapshot()) // checks the rest
+}

@@ -1,0 +1,176 @@
+package clustertest
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+func addrs(c *servertest.Cluster) string { return strings.Join(c.ClientAddrs(), ",") }
+
+func contains(t *testing.T, out, want string) {
+	t.Helper()
+	if !strings.Contains(out, want) {
+		t.Errorf("want %q in:\n%s", want, out)
+	}
+}
+
+func notGranted(t *testing.T, c *servertest.Cluster, key string) {
+	t.Helper()
+	c.Settled()
+	if out, code := servertest.Output(t, "acquire", key, "--wait=0s", "--addr="+addrs(c)); code == 0 {
+		t.Fatalf("%s is granted: %s", key, out)
+	}
+}
+
+// failOver restarts the leader, once all nodes vote, so that another one leads.
+func failOver(c *servertest.Cluster) {
+	for _, n := range c.Nodes {
+		c.Until("all vote", func() bool { return slices.Equal(n.Members(), []string{"n1", "n2", "n3"}) })
+	}
+	leader := c.Settled()
+	leader.Kill()
+	c.Settled()
+	leader.Start()
+	c.Settled()
+}
+
+func loseAll(t *testing.T, c *servertest.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		n.Kill()
+		if err := os.RemoveAll(n.Data); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestImportFromASingleNode(t *testing.T) {
+	t.Parallel()
+	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+		c := servertest.NewCluster(t, 3)
+		dir := c.Nodes[1].Data // as in the package, one directory is both
+		s := servertest.Start(t, "STATE_DIR="+dir)
+		token := acquire(t, s.Client, "held")
+		args := []string{"cluster", "import", "--state-dir=" + dir, "--cluster-data-dir=" + dir, "--cluster-node-id=n2",
+			"--cluster-peers=" + servertest.Peers(&c.Nodes[0].Member, &c.Nodes[1].Member, &c.Nodes[2].Member)}
+		servertest.Run(t, 1, args...) // it still runs
+		s.Signal(signal)
+		<-s.Ended()
+		servertest.Run(t, 0, args...)
+		servertest.Run(t, 1, args...)
+		c.StartAll()
+		failOver(c)
+		notGranted(t, c, "held")
+		if signal == syscall.SIGKILL {
+			servertest.Run(t, 0, "resume", "--admin-addr="+c.Settled().AdminAddr())
+		} else {
+			servertest.Run(t, 0, "release", "held", fmt.Sprint(token), "--addr="+addrs(c))
+		}
+		if next := acquire(t, addrs(c), "held"); next <= token {
+			t.Errorf("%v: token %d after %d", signal, next, token)
+		}
+		loseAll(t, c)
+	}
+}
+
+// The survivor has missed the last release and grant.
+func TestRecover(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3, "MAX_HOLD=1h")
+	survivor, copied := c.Nodes[2], t.TempDir()
+	recoverArgs := []string{"cluster", "recover", "--cluster-data-dir=" + survivor.Data}
+	known := acquire(t, addrs(c), "known")
+	stale := acquire(t, addrs(c), "missed")
+	c.Until("it has the grants", func() bool { return survivor.Status().Keys == 2 })
+	contains(t, servertest.Run(t, 1, recoverArgs...), "stopped node")
+	survivor.Kill()
+	contains(t, servertest.Run(t, 1, recoverArgs...), "stop all nodes")
+	if err := os.CopyFS(copied, os.DirFS(survivor.Data)); err != nil {
+		t.Fatal(err)
+	}
+	restore := func() {
+		loseAll(t, c)
+		if err := os.CopyFS(survivor.Data, os.DirFS(copied)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.Settled()
+	servertest.Run(t, 0, "release", "missed", fmt.Sprint(stale), "--addr="+addrs(c))
+	missed := acquire(t, addrs(c), "missed")
+	restore()
+	survivor.Start()
+	c.Nodes[0].Start() // an empty node is no help
+	c.Until("quorum lost", func() bool { return survivor.Status().QuorumLost })
+	contains(t, c.Run("status", "--admin-addr="+survivor.AdminAddr()), "ticketing cluster recover")
+	contains(t, servertest.Run(t, 0, "status", "--admin-addr="+survivor.AdminAddr()), "quorum lost")
+	c.Nodes[0].Kill()
+	survivor.Kill()
+
+	contains(t, servertest.Run(t, 0, recoverArgs...), "No key is granted for 1h0m0s")
+	c.StartAll()
+	notGranted(t, c, "unknown")
+	failOver(c)
+	waiter := make(chan error, 1)
+	cl := dial(t, c)
+	go func() {
+		_, err := cl.Acquire(t.Context(), "missed", 0, client.Wait(2*time.Second))
+		waiter <- err
+	}()
+	c.Until("a client waits", func() bool { return len(waiter) > 0 || c.Settled().Metrics().Sum("ticketing_waiters") > 0 })
+	servertest.Run(t, 0, "release", "missed", fmt.Sprint(stale), "--addr="+addrs(c))
+	if <-waiter == nil {
+		t.Fatal("an outdated hold was handed over during the pause")
+	}
+	notGranted(t, c, "missed")
+	contains(t, c.Run("status"), "ticketing resume")
+	servertest.Run(t, 0, "resume", "--admin-addr="+c.Follower(c.Settled()).AdminAddr())
+	first := acquire(t, addrs(c), "missed")
+	failOver(c)
+	notGranted(t, c, "known")
+	servertest.Run(t, 0, "release", "known", fmt.Sprint(known), "--addr="+addrs(c))
+	last := acquire(t, addrs(c), "known")
+
+	restore()
+	servertest.Run(t, 0, append(recoverArgs, "--pause=5s")...)
+	begun := time.Now()
+	c.StartAll()
+	second := acquire(t, addrs(c), "unknown")
+	if took := time.Since(begun); took < 5*time.Second {
+		t.Errorf("granted after %v", took)
+	}
+	if first <= missed || second <= last || second >= 1<<53 {
+		t.Errorf("tokens %d; after one recovery %d and %d; after another from the same copy %d", missed, first, last, second)
+	}
+	c.Until("the pause leaves the state", func() bool { s := survivor.Status(); return s.PauseSeconds == 0 && s.Keys == 3 })
+}
+
+func TestFirstToken(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3)
+	dir := servertest.DataDir(t)
+	for round, first := range []string{"FIRST_TOKEN=5000", "FIRST_TOKEN=7"} {
+		c.Nodes[0].Start()
+		c.Nodes[1].Start()
+		c.Nodes[2].Start(first) // not the node that bootstraps
+		c.Settled()
+		s := servertest.Start(t, "STATE_DIR="+dir, first)
+		for _, addr := range []string{addrs(c), s.Client} {
+			if token := acquire(t, addr, first); round == 0 && token != 5000 || round == 1 && (token <= 5000 || token >= 1<<53) {
+				t.Errorf("%s at %s: token %d", first, addr, token)
+			}
+		}
+		s.Signal(syscall.SIGTERM)
+		s.Exits(0)
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+	}
+}
