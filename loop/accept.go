@@ -180,12 +180,36 @@ func (srv *Server) admit(fd int, addr netip.AddrPort, protocol codec.Protocol) {
 	defer srv.cfg.Processors.Leave()
 	srv.accepted.Add(1)
 	srv.countChurn()
-	s := &session{fd: fd, addr: addr, accepted: srv.clock(), wire: codec.Wire{Protocol: protocol, Extends: srv.cfg.MaxHold > 0}}
+	s := srv.newSession(fd, addr, protocol)
 	if cfg := srv.tls.Load(); cfg != nil {
 		srv.startHandshake(s, cfg)
 	} else {
 		srv.giveToLoop(s)
 	}
+}
+
+// Dial connects a client in this process, which needs neither TLS nor a secret. The connection
+// counts against MAX_CONNECTIONS, but is not refused for it.
+func (srv *Server) Dial() (net.Conn, error) {
+	if srv.draining.Load() {
+		return nil, ErrStopped
+	}
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, os.NewSyscallError("socketpair", err)
+	}
+	theirs := os.NewFile(uintptr(fds[1]), "server")
+	defer theirs.Close()
+	srv.live.Add(1)
+	srv.accepted.Add(1)
+	s := srv.newSession(fds[0], netip.MustParseAddrPort("127.0.0.1:0"), codec.Protocol1)
+	s.trusted = true
+	srv.giveToLoop(s)
+	return net.FileConn(theirs)
+}
+
+func (srv *Server) newSession(fd int, addr netip.AddrPort, protocol codec.Protocol) *session {
+	return &session{fd: fd, addr: addr, accepted: srv.clock(), wire: codec.Wire{Protocol: protocol, Extends: srv.cfg.MaxHold > 0}}
 }
 
 // giveToLoop gives s to the loop with the fewest connections.

@@ -222,3 +222,19 @@ func TestAcquireThatIsLegalInBothFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestDialNeedsNoSecretAndNoFreeConnection(t *testing.T) {
+	secrets, _ := auth.NewSecrets([]byte("secret"))
+	srv := startServer(t, func(c *Config) { c.Secrets, c.MaxConnections = secrets, 1 })
+	for _, key := range []string{"a", "b"} {
+		c, err := srv.Dial()
+		if err == nil {
+			defer c.Close()
+			err = auth.Login(c, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		(&peer{t: t, Conn: c, r: newPeerReader(c)}).token(0, 5, key)
+	}
+}

@@ -17,7 +17,7 @@ func (l *loop) greet(s *session) {
 	case s.wire.Protocol == codec.Protocol3:
 		_, _ = rand.Read(s.nonce[:]) // it never fails
 		l.sendHandshake(s, l.srv.v3Node().AppendHello(text[:0], s.nonce))
-	case l.srv.secrets.Load() != nil:
+	case l.srv.secrets.Load() != nil && !s.trusted:
 		nonce, _ := auth.NewNonce(rand.Reader)
 		copy(s.nonce[:], nonce[:])
 		l.sendHandshake(s, auth.AppendGreeting(text[:0], nonce))

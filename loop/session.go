@@ -58,6 +58,7 @@ type session struct {
 	doubt     doubt // only in a cluster
 	waits     bool  // has asked to wait, and may stand in queues
 	dismissed bool  // its waiters are being answered, because the server shuts down
+	trusted   bool  // of this process: it needs no secret
 	granted   bool  // was granted a key, and may hold one
 	touched   bool  // on the loop's list of sessions to look at
 

@@ -14,7 +14,7 @@ func TestMetricsCountExactly(t *testing.T) {
 		for i := range tokens { // 9 grants; the 10th new key is refused
 			tokens[i] = p.lock(fmt.Sprint("k", i), 250)
 		}
-		a, b := r.queue(15, 1, "k6"), r.queue(16, 1, "k6") // 2 waiters, 2 not held
+		a, b := r.queue(15, 1, "k6"), r.queue(16, 1, "k6") // 2 waiters, 2 probes
 		for range 3 {
 			p.refused('B', 0, "new") // 3 refusals for keys
 		}
@@ -23,13 +23,13 @@ func TestMetricsCountExactly(t *testing.T) {
 		}
 		var waiting []uint64
 		for range 3 {
-			waiting = append(waiting, q.queue(250, 250, "k0")) // 3 waiters, 3 not held
+			waiting = append(waiting, q.queue(250, 250, "k0")) // 3 waiters, 3 probes
 		}
 		for range 4 {
 			q.refused('B', 9, "k0") // 4 refusals for a full queue
 		}
 		for i := range 13 {
-			q.queue(250, 250, fmt.Sprint("k", 1+i%5)) // 13 waiters, 13 not held
+			q.queue(250, 250, fmt.Sprint("k", 1+i%5)) // 13 waiters, 13 probes
 		}
 		for range 2 {
 			q.refused('B', 9, "k8") // 2 refusals for waiters in all: 18 of 20
@@ -57,7 +57,7 @@ func TestMetricsCountExactly(t *testing.T) {
 			`ticketing_acquires_total{result="timeout"}`:    5 + 2,
 			`ticketing_acquires_total{result="busy"}`:       3 + 4 + 2,
 			`ticketing_releases_total{result="released"}`:   2 + 2,
-			`ticketing_releases_total{result="not_held"}`:   2 + 3 + 13 + 6 + 1,
+			`ticketing_releases_total{result="not_held"}`:   6 + 1, // probes do not count
 			"ticketing_handovers_total":                     2,
 			"ticketing_expiries_total":                      1,
 			`ticketing_refusals_total{reason="keys"}`:       3,

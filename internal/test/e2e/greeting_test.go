@@ -103,7 +103,7 @@ func TestPublishedClients(t *testing.T) {
 		b = binary.BigEndian.AppendUint64(b, owner)
 		return append(append(b, key...), '\n')
 	}
-	for name, settings := range map[string][]string{"no secret": nil, "secret": {"AUTH_SECRET=" + secret}} {
+	for name, settings := range map[string][]string{"no secret": nil, "secret": {"AUTH_SECRET=" + secret, "LEGACY_CLIENTS=true"}} {
 		t.Run(name, func(t *testing.T) {
 			onLoops(t, func(t *testing.T, s *server) {
 				connect := func() *peer {
@@ -118,6 +118,9 @@ func TestPublishedClients(t *testing.T) {
 				for i := range 100 {
 					key := fmt.Sprint("k", i)
 					first, second := newOwner()|1<<63, newOwner()|0x2020<<48
+					if first = first<<16 | 0x6162; settings == nil { // without LEGACY_CLIENTS the frame must not be legal in both formats
+						first |= 0xff
+					}
 					p.send(wide(first, 30, 30, key))
 					token := p.expect('A', first, key).token
 					q.send(wide(second, 0, 250, key), release(0, key))
@@ -127,6 +130,9 @@ func TestPublishedClients(t *testing.T) {
 				}
 				q.send(wide(1, 1, 0, "k"))
 				q.ends("Ebad_lease\n")
+				if settings == nil {
+					s.Logs(0, "LEGACY_CLIENTS=true")
+				}
 			}, settings...)
 		})
 	}
