@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/panjf2000/gnet/v2/pkg/netpoll"
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
@@ -232,7 +231,7 @@ func (srv *Server) giveToLoop(s *session) {
 // open begins a session: its loop polls the socket, and the server speaks first
 // (§8.1).
 func (l *loop) open(s *session) {
-	err := l.poller.AddRead(&netpoll.PollAttachment{FD: s.fd}, false)
+	err := l.thread.Load().poll(l, s.fd, forInput)
 	if err != nil {
 		l.srv.failed.Add(1)
 		l.srv.logLimited(&l.srv.dropped, slog.LevelError, "connection dropped: a loop cannot serve it", "client", s.addr.String(), "error", err)

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -34,6 +35,10 @@ type Config struct {
 	LegacyClients   bool            // read a first acquire that is legal in both formats as a 0.3 client's (§1.11)
 	FirstToken      uint64          // of a single node, unless its state has issued it; 0: the nanoseconds since 1970
 	Observer        Observer        // may be nil
+
+	MaxThreads int           // that run the loops, 1..Loops; 0: Loops
+	MinThreads int           // 1..MaxThreads; 0: MaxThreads. Between the two, the number follows the load
+	MoveEvery  time.Duration // for tests: change the number at random so often; 0: never
 }
 
 // Observer takes the notable holds and waits of a server.
@@ -63,6 +68,8 @@ func (c *Config) Validate() error {
 		value, min, max int
 	}{
 		{"LOOPS", c.Loops, 1, MaxLoops},
+		{"LOOP_THREADS", c.MaxThreads, 0, c.Loops},
+		{"LOOP_THREADS", c.MinThreads, 0, cmp.Or(c.MaxThreads, c.Loops)},
 		{"MAX_CONNECTIONS", c.MaxConnections, 1, MaxConnectionsCap},
 		{"MAX_WAITERS", c.MaxWaiters, 1, MaxWaitersCap},
 		{"MAX_TOTAL_WAITERS", c.MaxTotalWaiters, 1, MaxTotalWaitersCap},

@@ -1,14 +1,15 @@
 // Package loop is the server: it accepts connections, speaks the protocol with
 // clients and drives the shards. It is the only package that knows gnet.
 //
-// A Server has N loops. Loop i is one goroutine on one epoll, with shard i. Only this
-// goroutine touches the loop's sessions, timers and shard, so they need no lock.
-// Loops send each other messages through mailboxes.
+// A Server has N loops, and loop i has shard i. A thread, one goroutine on one epoll, runs one
+// or more loops. Only it touches their sessions, timers and shards, so they need no lock.
+// Loops of different threads send each other messages through mailboxes.
 //
 // A loop works in turns: it reads the clock, handles one event, and sends the
 // results. The path of a request, in reading order:
 //
-//	loop.go      an event wakes the loop: handleEvent
+//	thread.go    an event wakes the thread: handleEvent
+//	loop.go      its loop handles it, and finishes the turn
 //	input.go     the input of a client is read and parsed: handleInput, takeFrames
 //	requests.go  ask and answer: the one path of every request, in any protocol
 //	serve.go     between them, the loop of the key has its shard decide

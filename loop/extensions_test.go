@@ -67,6 +67,7 @@ func eachMode(t *testing.T, f func(t *testing.T, srv *Server)) {
 	eachSize(t, func(t *testing.T, loops int) {
 		change := func(c *Config) { c.Loops, c.V3Addr = loops, "127.0.0.1:0"; extending(c) }
 		t.Run("single", func(t *testing.T) { f(t, startServer(t, change)) })
+		t.Run("one thread", func(t *testing.T) { f(t, startServer(t, func(c *Config) { change(c); c.MaxThreads = 1 })) })
 		t.Run("leader", func(t *testing.T) {
 			srv, log := startLeader(t, loops, change)
 			log.confirmAll()

@@ -143,9 +143,10 @@ func (l *loop) parse(s *session, b []byte) ([]request, codec.Reason) {
 		off += r.size
 	}
 	if len(some) > 1 {
+		t := l.thread.Load()
 		for i := range some {
-			if r := &some[i]; r.dst == l.idx {
-				l.fetched ^= l.shard.Fetch(r.hash)
+			if r := &some[i]; t.runs[r.dst] {
+				l.fetched ^= l.srv.loops[r.dst].shard.Fetch(r.hash)
 			}
 		}
 	}

@@ -465,7 +465,7 @@ func TestGrantBetweenLoopsIsNotSaved(t *testing.T) {
 	p.acquire(1, 0, 250, keysOf(there, 1)[0])
 	eventually(t, "it is on its way", func() bool { return srv.budgets.Acquires.Used() == 1 })
 	stop()
-	<-here.stopped
+	<-here.thread.Load().stopped
 	goOn()
 	if err := <-served; err != nil {
 		t.Error(err)

@@ -34,7 +34,7 @@ func (srv *Server) freeReleasePlaces(n int) {
 	srv.laneAwaited.Store(false)
 	for _, l := range srv.loops {
 		if l.waitsForLane.Swap(false) {
-			l.mailSignal.send()
+			l.wake()
 		}
 	}
 }

@@ -35,6 +35,10 @@ const (
 	// usually needs.
 	keptOutputs = 32
 
+	// maxSettles is how many sessions the loops of a thread settle in one turn, at some 10 µs of
+	// system calls each, and minSettles how many each loop may in any case.
+	maxSettles, minSettles = 96, 8
+
 	// frameTimeout is how long a begun frame may take (§1.6).
 	frameTimeout = 5 * time.Second
 
@@ -92,6 +96,6 @@ const (
 	MaxDrainTimeout    = 5 * time.Minute
 	MaxHoldCap         = 10 * 365 * 24 * time.Hour // for ever, as far as a lock is concerned; an instant holds 292 years
 
-	DescriptorsPerLoop   = 4  // epoll, two eventfds, timerfd
+	DescriptorsPerLoop   = 4  // timerfd, and at most one thread's epoll and two eventfds
 	DescriptorsForItself = 64 // listeners, logs, files read, duplicates after TLS handshakes; not admin connections
 )

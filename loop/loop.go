@@ -5,15 +5,15 @@ import (
 	"sync/atomic"
 
 	"github.com/panjf2000/gnet/v2/pkg/netpoll"
-	"github.com/panjf2000/gnet/v2/pkg/queue"
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/internal/queue"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
 
 // loop is one event loop with its shard. Unless a field says otherwise, only the
-// loop's goroutine touches it.
+// thread that runs the loop touches it.
 type loop struct {
 	srv    *Server
 	idx    int // shard i belongs to loop i
@@ -25,10 +25,11 @@ type loop struct {
 	sockets   []*session // by descriptor
 	slots     []slot     // by shard.Session.Slot
 	freeSlots []uint32
-	sessions  int          // live ones
-	touched   []*session   // to be looked at at the end of the turn
-	deadlines *lease.Wheel // of sessions; the values are slots, some with ofReader
-	current   *session     // that the loop works for now: a panic ends it
+	sessions  int                   // live ones
+	touched   []*session            // to be looked at at the end of the turn
+	backlog   queue.Queue[*session] // touched in a turn that had too many
+	deadlines *lease.Wheel          // of sessions; the values are slots, some with ofReader
+	current   *session              // that the loop works for now: a panic ends it
 	draining  bool
 	spare     buffers // for output
 
@@ -49,16 +50,18 @@ type loop struct {
 	outboxes     []*batch // by loop; nil when there is nothing to send
 	outgoing     []int    // loops with an outbox
 	mail         mailbox  // any goroutine
+	receiving    bool     // mail is out of the mailbox, and not all of it is handled
 	lane         []*session
 	waitsForLane atomic.Bool // any goroutine: lane may not be empty
 
-	// The poller. Its thread-safe methods are Trigger and those about descriptors.
-	poller     *netpoll.Poller
-	mailSignal signal // any goroutine
-	alarm      signal
-	alarmSpec  unix.ItimerSpec
-	armed      lease.Instant // what the alarm is set to; Never when it is not set
-	stopped    chan struct{} // closed when the goroutine has ended
+	// Its thread.
+	thread    atomic.Pointer[thread] // any goroutine
+	called    atomic.Bool            // any goroutine: there may be mail, tasks or confirmations
+	tasks     mailbox                // any goroutine
+	due       bool                   // on the thread's list for this turn
+	alarm     signal
+	alarmSpec unix.ItimerSpec
+	armed     lease.Instant // what the alarm is set to; Never when it is not set
 
 	// Numbers that are published on request.
 	ended        [EndReasons]uint64
@@ -71,15 +74,10 @@ type loop struct {
 	placed atomic.Int64 // any goroutine: connections of this loop
 }
 
-// A turn is the work of a loop for one event: it reads the clock, handles the event,
-// and finish sends the results.
-
-// handleEvent is the turn for an event of a descriptor.
-func (l *loop) handleEvent(fd int, events netpoll.IOEvent, _ netpoll.IOFlags) error {
-	l.now = l.srv.clock()
-	l.dispatch(fd, events)
-	l.finish()
-	return l.member.failure()
+// wake gets l a turn. Any goroutine may call it while the threads have not stopped.
+func (l *loop) wake() {
+	l.called.Store(true)
+	l.thread.Load().wake()
 }
 
 // do has l run f in a turn of its own, after those given before. It returns false
@@ -90,12 +88,9 @@ func (l *loop) do(f func()) bool {
 	if l.srv.isStopped() {
 		return false
 	}
-	return l.poller.Trigger(queue.HighPriority, func(any) error {
-		l.now = l.srv.clock()
-		l.run(f)
-		l.finish()
-		return l.member.failure()
-	}, nil) == nil
+	l.tasks.push(&batch{task: f})
+	l.wake()
+	return true
 }
 
 func (l *loop) run(f func()) {
@@ -103,18 +98,15 @@ func (l *loop) run(f func()) {
 	f()
 }
 
-// dispatch handles an event. One of a descriptor without a session belongs to a
-// session that an earlier event of the same pass has closed. No new session can have
-// the descriptor yet, because the poller runs functions of do after the events.
+// dispatch handles an event. It may be that of a session that was closed earlier in the same
+// pass. A new session with the same descriptor takes no harm: it finds nothing to read, and no error.
 func (l *loop) dispatch(fd int, events netpoll.IOEvent) {
 	defer l.survive()
 	switch {
-	case fd == int(l.mailSignal): // finish takes the mail
-		l.resumeReleases()
 	case fd == int(l.alarm):
 		l.armed = lease.Never
 		l.expire()
-	case l.sockets[fd] != nil:
+	default:
 		l.current = l.sockets[fd]
 		l.handleSocket(l.current, events)
 	}
@@ -126,6 +118,7 @@ func (l *loop) handleSocket(s *session, events netpoll.IOEvent) {
 		l.touch(s)
 	}
 	switch {
+	case netpoll.IsReadEvent(events) && s.watched != forChange && s.backlogged && s.interest() == forChange: // until it is settled
 	case netpoll.IsReadEvent(events) && s.watched != forChange:
 		l.handleInput(s)
 	case netpoll.IsErrorEvent(events, 0) && isBroken(s.fd):
@@ -137,17 +130,19 @@ func (l *loop) handleSocket(s *session, events netpoll.IOEvent) {
 // and sets the alarm.
 func (l *loop) finish() {
 	defer l.survive()
-	if l.member.failure() != nil {
-		return
-	}
 	l.member.postConfirmed()
 	l.receive()
+	settled := 0
 	for l.answerWaiters(); len(l.touched) > 0; l.answerWaiters() {
 		// The last first: a client that was granted a key is to go on before the client
 		// that has released it.
 		last := len(l.touched) - 1
 		s := l.touched[last]
 		l.touched, s.touched = l.touched[:last], false
+		if settled++; settled > minSettles && settled > l.thread.Load().settlesPerTurn() {
+			l.postpone(s)
+			continue
+		}
 		l.current = s
 		l.returnPlaces()
 		l.settle(s)
@@ -156,11 +151,21 @@ func (l *loop) finish() {
 	l.returnPlaces()
 	l.member.submit()
 	if len(l.outgoing) > 0 {
-		l.postOutboxes()
+		l.postOutboxes(false)
 	}
 	l.arm()
 	l.watchMemory()
 	l.current = nil
+}
+
+// postpone has s settled in a later turn, so that an event for thousands of sessions, such as
+// a change of the leader, does not stall the thread.
+func (l *loop) postpone(s *session) {
+	if !s.backlogged {
+		s.backlogged = true
+		l.backlog.Push(s)
+		l.wake()
+	}
 }
 
 // receive takes the mail of other loops. The clock is read again: a request may have
@@ -170,12 +175,13 @@ func (l *loop) receive() {
 		return
 	}
 	b := l.mail.takeAll()
-	l.now = l.srv.clock()
+	l.now, l.receiving = l.srv.clock(), true
 	for b != nil {
 		next := b.next
 		l.handleMail(b)
 		b = next
 	}
+	l.receiving = false
 }
 
 // resumeReleases goes on with the sessions that wait for the release lane, first
@@ -222,12 +228,14 @@ func (l *loop) survive() {
 	if !l.parsing && l.member.breakDown(p, stack) {
 		return
 	}
-	l.parsing, l.answering = false, false
+	for _, l := range l.thread.Load().loops { // it may have come from a call of another
+		l.parsing, l.answering, l.receiving = false, false, false
+	}
 	l.srv.log.Error("panic while serving; closing the session", "loop", l.idx, "panic", p, "stack", stack)
 	if s := l.current; s != nil {
 		l.current = nil
 		l.endSession(s, EndPanic)
 		l.enter(s, closed)
 	}
-	l.mailSignal.send() // the next turn finishes the work of this one
+	l.wake() // the next turn finishes the work of this one
 }

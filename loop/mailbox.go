@@ -64,6 +64,7 @@ type batch struct {
 	msgs      []message
 	arena     []byte
 	shardMail []shard.Mail
+	task      func() // in a mailbox of tasks: all there is
 }
 
 // batches are used again, so that messages allocate nothing in steady state.
@@ -118,14 +119,35 @@ func (m *mailbox) takeAll() *batch {
 	return list
 }
 
-// post gives b to the loop l and wakes the loop if nothing else waited there.
-func (l *loop) post(b *batch) {
-	if l.mail.push(b) {
-		l.mailSignal.send()
+// send gives b to a loop. One of our thread takes it in this turn.
+func (l *loop) send(to *loop, b *batch) {
+	first := to.mail.push(b)
+	if t := l.thread.Load(); t.runs[to.idx] {
+		t.enlist(to, l.now)
+	} else if first {
+		to.wake()
 	}
 }
 
-// outbox returns the batch that gathers messages for another loop in this turn.
+// neighbour returns a loop if l may call it instead of sending it a message, and else nil. That
+// needs the same thread, and no earlier message that the call would overtake.
+func (l *loop) neighbour(dst int) *loop {
+	if dst == l.idx {
+		return l
+	}
+	return l.otherNeighbour(dst)
+}
+
+func (l *loop) otherNeighbour(dst int) *loop {
+	t, to := l.thread.Load(), l.srv.loops[dst]
+	if !t.runs[dst] || l.outboxes[dst] != nil || to.receiving || !to.mail.empty() {
+		return nil
+	}
+	t.enlist(to, l.now)
+	return to
+}
+
+// outbox returns the batch that gathers messages for another loop.
 func (l *loop) outbox(dst int) *batch {
 	b := l.outboxes[dst]
 	if b == nil {
@@ -136,13 +158,18 @@ func (l *loop) outbox(dst int) *batch {
 	return b
 }
 
-// postOutboxes sends the messages that gathered in this turn.
-func (l *loop) postOutboxes() {
+// postOutboxes sends the messages that have gathered: all, or those for loops of our thread.
+func (l *loop) postOutboxes(all bool) {
+	left := l.outgoing[:0]
 	for _, dst := range l.outgoing {
-		l.srv.loops[dst].post(l.outboxes[dst])
-		l.outboxes[dst] = nil
+		if all || l.thread.Load().runs[dst] {
+			l.send(l.srv.loops[dst], l.outboxes[dst])
+			l.outboxes[dst] = nil
+		} else {
+			left = append(left, dst)
+		}
 	}
-	l.outgoing = l.outgoing[:0]
+	l.outgoing = left
 }
 
 // postShardMail sends the mail of our shard now, ahead of the outboxes and of all replies (shard.Mail).
@@ -156,7 +183,7 @@ func (l *loop) postShardMail() {
 				others = append(others, m)
 			}
 		}
-		l.srv.loops[to].post(b)
+		l.send(l.srv.loops[to], b)
 		mail = others
 	}
 }

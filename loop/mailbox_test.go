@@ -15,14 +15,11 @@ import (
 func twoLoops(t testing.TB) (here, there *loop) {
 	t.Helper()
 	srv := &Server{cfg: Config{Loops: 2, MaxWaiters: 16}, budgets: shard.NewBudgets(1024, 1024), start: time.Now()}
-	srv.loops = make([]*loop, 2)
-	for i := range srv.loops {
-		l, err := srv.newLoop(i)
-		if err != nil {
-			t.Fatal(err)
-		}
+	if err := srv.openLoops(); err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range srv.loops {
 		l.slots = []slot{{}} // the session that asks has ended
-		srv.loops[i] = l
 	}
 	t.Cleanup(srv.closeLoops)
 	return srv.loops[0], srv.loops[1]
@@ -38,9 +35,9 @@ func roundTrip(t testing.TB, here, there *loop, requests int) {
 		}
 		here.outbox(there.idx).add(&aRelease)
 	}
-	here.postOutboxes()
+	here.postOutboxes(true)
 	there.receive()
-	there.postOutboxes()
+	there.postOutboxes(true)
 	here.receive()
 	if n := here.srv.budgets.Releases.Used(); n != 0 {
 		t.Fatalf("%d requests are not answered", n)

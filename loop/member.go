@@ -5,8 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	errorx "github.com/panjf2000/gnet/v2/pkg/errors"
-
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/internal/queue"
@@ -47,8 +45,6 @@ type member struct {
 	// Any goroutine.
 	confirmed atomic.Uint64 // turns up to this one are confirmed
 	news      atomic.Bool   // confirmed has changed since the loop looked at it
-
-	broken bool // a panic has left the shard in doubt
 }
 
 // waits says how long an M and an L wait for the address of the leader.
@@ -163,7 +159,7 @@ func (srv *Server) Confirm(loop int, seq uint64) {
 		srv.stopping.RLock()
 		defer srv.stopping.RUnlock()
 		if !srv.isStopped() {
-			l.mailSignal.send()
+			l.wake()
 		}
 	}
 }
@@ -196,16 +192,11 @@ func (m *member) postConfirmed() {
 	}
 }
 
-// post sends withheld answers to the loops of their sessions. Our own mail is taken
-// in this turn, so no signal is needed.
+// post sends withheld answers to the loops of their sessions.
 func (m *member) post(answers *batch) {
 	for b := answers; b != nil; {
 		next := b.next
-		if b.to == m.loop {
-			m.loop.mail.push(b)
-		} else {
-			b.to.post(b)
-		}
+		m.loop.send(b.to, b)
 		b = next
 	}
 }
@@ -229,22 +220,10 @@ func (m *member) breakDown(panicked any, stack string) bool {
 		return false
 	}
 	l := m.loop
-	m.broken = true
+	l.thread.Load().broken = true
 	l.srv.log.Error("panic while deciding; the node stops", "loop", l.idx, "panic", panicked, "stack", stack)
 	err := fmt.Errorf("a defect of this program: loop %d panicked while it decided: %v; this node ends as in a crash, because it "+
 		"does not know which locks it holds, and the other nodes go on: start it again, and report the stack in the log", l.idx, panicked)
-	select {
-	case l.srv.defect <- err:
-	default: // another loop was first
-	}
+	l.srv.fail(err)
 	return true
-}
-
-// failure is the error with which the poller ends the loop; nil while the shard is
-// sound.
-func (m *member) failure() error {
-	if m != nil && m.broken {
-		return errorx.ErrEngineShutdown
-	}
-	return nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // A request has one path, whatever its protocol: its session's loop asks, the loop of its
-// first key serves (serve.go), and the session's loop answers. When both are the same loop,
+// first key serves (serve.go), and the session's loop answers. When both share a thread,
 // the three steps follow one another at once; otherwise messages carry the request and the
 // answer (mailbox.go).
 
@@ -56,7 +56,8 @@ func (l *loop) ask(s *session, r *request) bool {
 	}
 	m := &r.message
 	m.task, m.outcome, m.place, m.session, m.connection, m.client = fromClient, 0, noPlace, s.id, s.number, s.client
-	atOnce := r.dst == l.idx && !l.member.withholds() && m.set() == nil // answered before anything else happens: never in flight
+	server := l.neighbour(r.dst)
+	atOnce := server != nil && !l.member.withholds() && m.set() == nil // answered before anything else happens: never in flight
 	switch {
 	case m.Verb == codec.VerbInvalid:
 		return l.answerNow(s, m, m.Fault)
@@ -96,7 +97,11 @@ func (l *loop) ask(s *session, r *request) bool {
 	}
 	s.asked++
 	s.waits = s.waits || m.WaitMillis > 0 || m.set() != nil
-	l.toShard(r.dst, m)
+	if server != nil {
+		server.serve(m)
+	} else {
+		l.outbox(r.dst).add(m)
+	}
 	return true
 }
 
@@ -115,10 +120,10 @@ func (l *loop) answerNow(s *session, m *message, status codec.Status) bool {
 	return true
 }
 
-// toShard takes m to a shard: our own serves it now, another at the end of the turn.
+// toShard takes m to a shard: a neighbour serves it now, another loop gets a message.
 func (l *loop) toShard(dst int, m *message) {
-	if dst == l.idx {
-		l.serve(m)
+	if server := l.neighbour(dst); server != nil {
+		server.serve(m)
 	} else {
 		l.outbox(dst).add(m)
 	}

@@ -97,9 +97,9 @@ func (k *keeper) end() error {
 		return nil
 	}
 	srv, begun := k.srv, time.Now()
-	for _, l := range srv.loops {
+	for _, t := range srv.threads {
 		select {
-		case <-l.stopped:
+		case <-t.stopped:
 		default:
 			return errors.New("the locks are not saved, because a loop still runs: the next start pauses as after a crash")
 		}

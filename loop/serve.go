@@ -99,12 +99,13 @@ func (l *loop) toSession(m *message) {
 	if len(l.shard.Changes()) != 0 {
 		l.awaitDisk(m)
 	}
-	switch home := int(m.session.Loop); {
-	case l.member.withhold(m):
-	case home == l.idx:
-		l.answer(m)
-	default:
-		l.outbox(home).add(m)
+	if l.member.withhold(m) {
+		return
+	}
+	if home := l.neighbour(int(m.session.Loop)); home != nil {
+		home.answer(m)
+	} else {
+		l.outbox(int(m.session.Loop)).add(m)
 	}
 }
 

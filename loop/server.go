@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,7 +14,6 @@ import (
 	"time"
 
 	errorx "github.com/panjf2000/gnet/v2/pkg/errors"
-	"github.com/panjf2000/gnet/v2/pkg/netpoll"
 	"github.com/panjf2000/gnet/v2/pkg/queue"
 	"golang.org/x/sys/unix"
 
@@ -28,6 +28,8 @@ type Server struct {
 	log       *slog.Logger
 	listeners []listener
 	loops     []*loop
+	threads   []*thread // as many as there can be; those without loops sleep
+	balance   balance
 	budgets   *shard.Budgets
 	secrets   atomic.Pointer[auth.Secrets] // nil: no authentication
 	tls       atomic.Pointer[tls.Config]   // nil: no TLS
@@ -81,7 +83,7 @@ func New(cfg Config) (*Server, error) {
 		log:         cfg.Logger,
 		budgets:     shard.NewBudgets(cfg.MaxKeys, cfg.MaxTotalWaiters),
 		seed:        maphash.MakeSeed(),
-		handshakes:  newHandshakes(cfg.Loops),
+		handshakes:  newHandshakes(cmp.Or(cfg.MaxThreads, cfg.Loops)),
 		goneInDrain: make(chan struct{}, 1),
 		tidy:        make(chan struct{}, 1),
 		stopped:     make(chan struct{}),
@@ -99,15 +101,10 @@ func New(cfg Config) (*Server, error) {
 	if err = srv.openListeners(); err != nil {
 		return nil, err
 	}
-	srv.loops = make([]*loop, cfg.Loops)
-	for i := range srv.loops {
-		if srv.loops[i], err = srv.newLoop(i); err != nil {
-			srv.closeListeners()
-			srv.closeLoops()
-			return nil, fmt.Errorf("event loop %d: %w", i, err)
-		}
+	if err = srv.openLoops(); err == nil {
+		err = srv.restore(cfg.State)
 	}
-	if err = srv.restore(cfg.State); err == nil {
+	if err == nil {
 		err = srv.startClock()
 	}
 	if err != nil {
@@ -115,30 +112,56 @@ func New(cfg Config) (*Server, error) {
 		srv.closeLoops()
 		return nil, err
 	}
-	for _, l := range srv.loops {
-		l.mailSignal.send() // a first turn sets the alarm for restored leases
-		go func() {
-			defer close(l.stopped)
-			if err := l.poller.Polling(l.handleEvent); !errors.Is(err, errorx.ErrEngineShutdown) {
-				srv.log.Error("an event loop has ended", "loop", l.idx, "error", err)
-			}
-		}()
+	for _, t := range srv.threads {
+		go t.run()
 	}
 	return srv, nil
 }
 
+// openLoops makes the threads and the loops. After an error closeLoops closes what was made.
+func (srv *Server) openLoops() error {
+	most := cmp.Or(srv.cfg.MaxThreads, srv.cfg.Loops)
+	least := cmp.Or(srv.cfg.MinThreads, most)
+	srv.balance.threads.Store(int32(least))
+	for i := range most {
+		t, err := srv.newThread()
+		if t != nil {
+			srv.threads = append(srv.threads, t)
+		}
+		if err != nil {
+			return fmt.Errorf("event loop %d: %w", i, err)
+		}
+	}
+	for i := range srv.cfg.Loops {
+		l, err := srv.newLoop(i)
+		if err == nil {
+			srv.loops = append(srv.loops, l)
+			err = srv.threads[i%least].attach(l)
+		}
+		if err != nil {
+			return fmt.Errorf("event loop %d: %w", i, err)
+		}
+	}
+	return nil
+}
+
+// fail makes Serve return the first such error.
+func (srv *Server) fail(err error) {
+	select {
+	case srv.defect <- err:
+	default:
+	}
+}
+
 func (srv *Server) newLoop(i int) (*loop, error) {
 	l := &loop{
-		srv:        srv,
-		idx:        i,
-		now:        firstInstant,
-		deadlines:  lease.NewWheel(firstInstant),
-		outboxes:   make([]*batch, srv.cfg.Loops),
-		in:         newInput(srv.tls.Load() != nil),
-		mailSignal: -1,
-		alarm:      -1,
-		armed:      lease.Never,
-		stopped:    make(chan struct{}),
+		srv:       srv,
+		idx:       i,
+		now:       firstInstant,
+		deadlines: lease.NewWheel(firstInstant),
+		outboxes:  make([]*batch, srv.cfg.Loops),
+		in:        newInput(srv.tls.Load() != nil),
+		armed:     lease.Never,
 	}
 	cfg := shard.Config{
 		MaxHold: srv.cfg.MaxHold, MaxWaiters: srv.cfg.MaxWaiters, Budgets: srv.budgets, Loops: srv.cfg.Loops, Index: i, Locator: locator{srv},
@@ -154,10 +177,8 @@ func (srv *Server) newLoop(i int) (*loop, error) {
 		l.clear = make([]byte, 0, clearBuffer)
 	}
 	var err error
-	if l.poller, err = netpoll.OpenPoller(); err != nil {
-		return nil, err
-	}
-	return l, l.openSignals()
+	l.alarm, err = newAlarm()
+	return l, err
 }
 
 // firstInstant is when the clock starts.
@@ -225,6 +246,7 @@ func (srv *Server) Serve(ctx context.Context) error {
 	background, stopBackground := context.WithCancel(context.Background())
 	var inBackground sync.WaitGroup
 	inBackground.Go(func() { srv.tidyMemory(background) })
+	inBackground.Go(func() { srv.balanceThreads(background) })
 	inBackground.Go(func() { srv.keeper.run(background) })
 
 	var accepting sync.WaitGroup
@@ -308,15 +330,18 @@ func (srv *Server) stopLoops() {
 	srv.stopping.Lock()
 	close(srv.stopped)
 	srv.stopping.Unlock()
-	for _, l := range srv.loops {
-		_ = l.poller.Trigger(queue.HighPriority, func(any) error { return errorx.ErrEngineShutdown }, nil)
+	for _, t := range srv.threads {
+		_ = t.poller.Trigger(queue.HighPriority, func(any) error {
+			t.handleSignal() // tasks that were accepted, and messages that have gathered
+			return errorx.ErrEngineShutdown
+		}, nil)
 	}
 	patience := time.After(stopTimeout)
-	for _, l := range srv.loops {
+	for i, t := range srv.threads {
 		select {
-		case <-l.stopped:
+		case <-t.stopped:
 		case <-patience:
-			srv.log.Error("an event loop does not end; left behind", "loop", l.idx, "waited", stopTimeout)
+			srv.log.Error("an event loop does not end; left behind", "thread", i, "waited", stopTimeout)
 			return
 		}
 	}
@@ -326,17 +351,16 @@ func (srv *Server) stopLoops() {
 // closeLoops closes the descriptors of loops that do not run.
 func (srv *Server) closeLoops() {
 	for _, l := range srv.loops {
-		if l == nil {
-			continue
-		}
 		for _, s := range l.sockets {
 			if s != nil {
 				_ = unix.Close(s.fd)
 			}
 		}
-		l.mailSignal.close()
 		l.alarm.close()
-		_ = l.poller.Close()
+	}
+	for _, t := range srv.threads {
+		t.signal.close()
+		_ = t.poller.Close()
 	}
 }
 

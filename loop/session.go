@@ -42,7 +42,7 @@ const (
 )
 
 // session is one connection of a client. It belongs to one loop, and only the
-// goroutine of that loop touches it after admit.
+// thread of that loop touches it after admit.
 type session struct {
 	id     shard.Session // slot on its loop, and generation of the slot
 	fd     int           // -1 once it is closed
@@ -50,17 +50,18 @@ type session struct {
 	addr   netip.AddrPort
 	client replica.Client // of its last hello
 
-	state     state
-	wire      codec.Wire
-	end       EndReason // why the session ends; the first reason counts
-	pause     pause
-	watched   watched
-	doubt     doubt // only in a cluster
-	waits     bool  // has asked to wait, and may stand in queues
-	dismissed bool  // its waiters are being answered, because the server shuts down
-	trusted   bool  // of this process: it needs no secret
-	granted   bool  // was granted a key, and may hold one
-	touched   bool  // on the loop's list of sessions to look at
+	state      state
+	wire       codec.Wire
+	end        EndReason // why the session ends; the first reason counts
+	pause      pause
+	watched    watched
+	doubt      doubt // only in a cluster
+	waits      bool  // has asked to wait, and may stand in queues
+	dismissed  bool  // its waiters are being answered, because the server shuts down
+	trusted    bool  // of this process: it needs no secret
+	granted    bool  // was granted a key, and may hold one
+	touched    bool  // on the loop's list of sessions to look at
+	backlogged bool  // in the loop's backlog
 
 	asked     int32         // requests that a shard has and that are not answered
 	storing   int32         // of them, those that wait for the disk
@@ -175,7 +176,7 @@ func (l *loop) attach(s *session) {
 func (l *loop) detach(s *session) {
 	l.slots[s.id.Slot].session = nil
 	l.freeSlots = append(l.freeSlots, s.id.Slot)
-	l.sockets[s.fd] = nil
+	l.sockets[s.fd], l.thread.Load().byFD[s.fd] = nil, nil
 	l.sessions--
 }
 

@@ -100,30 +100,33 @@ func (l *loop) remove(s *session) {
 	l.srv.connectionGone()
 }
 
-// watch sets the events that the poller reports for the socket of s. A socket is readable
+// interest returns the events that the poller is to report for the socket of s. A socket is readable
 // while input waits in it, and for ever after the client's last byte. So while s
 // takes no input the poller reports changes only (edge-triggered).
-func (l *loop) watch(s *session) {
-	next := forInput
+func (s *session) interest() watched {
 	switch {
-	case s.state == closed:
-		return
 	case s.state == lingering:
 	case s.pause != running || s.state > open:
-		next = forChange
+		return forChange
 	case s.out.blocked:
-		next = forBoth
+		return forBoth
 	}
-	if next == s.watched {
+	return forInput
+}
+
+// watch tells the poller the interest of s.
+func (l *loop) watch(s *session) {
+	next := s.interest()
+	if next == s.watched || s.state == closed {
 		return
 	}
 	s.watched = next
 	socket := netpoll.PollAttachment{FD: s.fd}
 	var err error
 	if next == forInput {
-		err = l.poller.ModRead(&socket, false)
+		err = l.thread.Load().poller.ModRead(&socket, false)
 	} else {
-		err = l.poller.ModReadWrite(&socket, next == forChange)
+		err = l.thread.Load().poller.ModReadWrite(&socket, next == forChange)
 	}
 	if err != nil {
 		l.endSession(s, EndReset)

@@ -2,6 +2,7 @@ package loop
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"ticketing.example/shard"
@@ -53,6 +54,9 @@ type Snapshot struct {
 	Refused      uint64       // connections closed at once, because MAX_CONNECTIONS was reached
 	AcceptErrors uint64       // accept(2) failures: out of file descriptors and the like
 	TLS          *TLSSnapshot // nil without TLS
+	Threads      int          // that run loops now
+	Busy         float64      // fraction of the last second, or less, that the busiest of them worked
+	Moves        uint64       // of loops between threads
 	V3           *V3          // nil without protocol 3
 	Panics       uint64       // defects of the server that cost one session each
 }
@@ -117,6 +121,9 @@ wait:
 		Accepted:     srv.accepted.Load(),
 		Refused:      srv.refused.Load(),
 		AcceptErrors: srv.failed.Load(),
+		Threads:      int(srv.balance.threads.Load()),
+		Busy:         math.Float64frombits(srv.balance.busy.Load()),
+		Moves:        srv.balance.moves.Load(),
 		V3:           srv.V3(),
 		Panics:       srv.panics.Load(),
 	}

@@ -4,7 +4,6 @@ import (
 	"os"
 	"unsafe"
 
-	"github.com/panjf2000/gnet/v2/pkg/netpoll"
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/lease"
@@ -54,28 +53,14 @@ func unacknowledged(fd int) int {
 	return n
 }
 
-// signal is a descriptor that wakes a loop: an eventfd or a timerfd. The poller
+// signal is a descriptor that wakes a thread: an eventfd or a timerfd. The poller
 // reports each change of it once, so it is never read. The poller's own Trigger allocates at
-// each call, so it is only for what is rare (loop.do).
+// each call, so it is only for what is rare (moves and the stop).
 type signal int
 
-func (l *loop) openSignals() error {
-	event, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
-	if err != nil {
-		return os.NewSyscallError("eventfd", err)
-	}
-	l.mailSignal = signal(event)
+func newAlarm() (signal, error) {
 	timer, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
-	if err != nil {
-		return os.NewSyscallError("timerfd_create", err)
-	}
-	l.alarm = signal(timer)
-	for _, s := range []signal{l.mailSignal, l.alarm} {
-		if err := l.poller.AddRead(&netpoll.PollAttachment{FD: int(s)}, true); err != nil {
-			return err
-		}
-	}
-	return nil
+	return signal(timer), os.NewSyscallError("timerfd_create", err)
 }
 
 func (s signal) close() {
@@ -86,7 +71,6 @@ func (s signal) close() {
 
 var one = [8]byte{1}
 
-// send wakes the loop. Any goroutine may call it while the loop has not stopped.
 func (s signal) send() { write(int(s), one[:]) }
 
 // setAlarm sets the timerfd to an instant. One in the past fires at once; 0 would switch

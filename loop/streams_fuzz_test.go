@@ -15,9 +15,11 @@ var programServers = []struct {
 	secret string
 	full   bool
 	tls    bool
+	moving bool
 }{
 	{loops: 1}, {loops: 2}, {loops: 3}, {loops: 2, secret: "secret"}, {loops: 2, full: true},
 	{loops: 2, tls: true}, {loops: 1, secret: "secret", tls: true},
+	{loops: 4, moving: true}, {loops: 4, moving: true, tls: true},
 }
 
 // startProgramServers runs one server of each kind until f ends.
@@ -31,6 +33,9 @@ func startProgramServers(f *testing.F) (servers []*Server) {
 				f.Fatal(err)
 			}
 			cfg.Secrets = secrets
+		}
+		if kind.moving {
+			moving(&cfg)
 		}
 		if kind.full {
 			cfg.MaxWaiters, cfg.MaxTotalWaiters, cfg.MaxKeys = 2, 5, 5

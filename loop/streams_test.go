@@ -144,7 +144,7 @@ func (p *program) step() {
 		p.leave(i, op, end)
 	case op == 14:
 		p.jump(programJumps[p.next()%8])
-	default:
+	case p.j.srv.cfg.MoveEvery == 0: // else loops share threads, and would stop together
 		p.stall(int(p.next()) % len(p.stalled))
 	}
 }

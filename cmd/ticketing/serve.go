@@ -37,6 +37,7 @@ type serveCmd struct {
 	LegacyClients setting.Toggle `env:"LEGACY_CLIENTS" default:"false" range:"true/false" help:"Read a first acquire that is legal in both formats as that of a 0.3 client."`
 
 	Loops           setting.Count `env:"LOOPS" default:"${loops}" shown:"half the usable CPUs, at least 1" range:"1..256" placeholder:"N" help:"Event loops; each has a share of the keys."`
+	LoopThreads     setting.Count `env:"LOOP_THREADS" default:"0" range:"0..256" placeholder:"N" help:"Fixed number of threads for the event loops, at most LOOPS. 0: as many as the load needs, up to half the CPUs."`
 	MaxConnections  setting.Count `env:"MAX_CONNECTIONS" default:"1024" range:"1..8192" placeholder:"N" help:"Client connections at once; one more is closed unanswered."`
 	MaxWaiters      setting.Count `env:"MAX_WAITERS" default:"2048" range:"1..16384" placeholder:"N" help:"Waiters in the queue of one key; one more is answered busy."`
 	MaxTotalWaiters setting.Count `env:"MAX_TOTAL_WAITERS" default:"16384" range:"1..65536" placeholder:"N" help:"Waiters in all queues together."`
@@ -89,6 +90,9 @@ type clusterFlags struct {
 // to the kernel's network work and to what else runs there.
 func defaultLoops() int { return min(max(1, runtime.GOMAXPROCS(0)/2), loop.MaxLoops) }
 
+// moveLoopsVariable makes loops change threads at this interval. It is for tests, and no setting.
+const moveLoopsVariable = "TICKETING_TEST_MOVE_LOOPS"
+
 // gcPercent trades a little CPU for half the garbage: a busy server allocates
 // next to nothing, so the collector rarely runs at all.
 const gcPercent = 50
@@ -119,6 +123,12 @@ func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) e
 	if _, given := lookup(p.environ, "GOGC"); !given {
 		debug.SetGCPercent(gcPercent)
 	}
+	if every, given := lookup(p.environ, moveLoopsVariable); given {
+		if cfg.Server.MoveEvery, err = time.ParseDuration(every); err != nil {
+			return setting.Refuse(moveLoopsVariable, every, "must be a duration, such as 20ms")
+		}
+		cfg.Server.MaxThreads = cfg.Server.Loops
+	}
 	for _, m := range misspelt(command.Selected(), p.environ) {
 		log.Warn("unknown variable, which changes nothing", "variable", m.given, "similar", m.meant)
 	}
@@ -129,7 +139,12 @@ func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) e
 
 // config makes the configuration of the node.
 func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, error) {
-	processors := int(c.Loops)
+	minThreads, maxThreads := 1, min(int(c.Loops), defaultLoops())
+	if c.LoopThreads != 0 {
+		minThreads = int(min(c.LoopThreads, c.Loops))
+		maxThreads = minThreads
+	}
+	processors := minThreads
 	if c.ClusterNodeID.Given {
 		processors += cluster.Processors
 	}
@@ -144,6 +159,8 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 		Logger: log,
 		Server: loop.Config{
 			Loops:           int(c.Loops),
+			MinThreads:      minThreads,
+			MaxThreads:      maxThreads,
 			MaxConnections:  int(c.MaxConnections),
 			MaxWaiters:      int(c.MaxWaiters),
 			MaxTotalWaiters: int(c.MaxTotalWaiters),

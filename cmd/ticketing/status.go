@@ -81,6 +81,9 @@ func writeStatus(out io.Writer, s *api.Status) error {
 			row(i, l.Connections, l.Keys, l.Waiters, fmt.Sprintf("%.1fs", l.AgeSeconds))
 		}
 	})
+	if s.Threads > 0 {
+		fmt.Fprintf(&text, "threads: %d, the busiest at %.0f %%\n", s.Threads, 100*s.Busy)
+	}
 	if len(s.Queues) > 0 {
 		table(&text, func(row func(cells ...any)) {
 			row("WAITERS", "LONGEST QUEUES")

@@ -110,7 +110,7 @@ func busySnapshot(queues int) loop.Snapshot {
 			{Name: "acquires_in_flight", Used: 1024, Limit: 4096, Open: true},
 			{Name: "releases_in_flight", Used: 0, Limit: 512, Open: true},
 		},
-		MaxWaiters: 2048, Accepted: 99, Refused: 3, AcceptErrors: 5, Panics: 6,
+		MaxWaiters: 2048, Accepted: 99, Refused: 3, AcceptErrors: 5, Panics: 6, Threads: 2, Busy: 0.25, Moves: 3,
 		TLS: &loop.TLSSnapshot{Handshakes: 8, Full: 70, Resumed: 71, NotAfter: time.Unix(1e9, 0)},
 	}
 	snap.TLS.Ended[loop.EndTLS], snap.TLS.Ended[loop.EndPlaintext] = 1000, 2000

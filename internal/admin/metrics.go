@@ -52,6 +52,9 @@ var (
 	closedDesc       = desc("connections_closed_total", "Client connections ended, by reason.", "reason")
 	acceptErrorsDesc = desc("accept_errors_total", "Failed accepts: out of file descriptors and the like.")
 
+	threadsDesc         = desc("loop_threads", "Threads that run event loops now.")
+	busyDesc            = desc("loop_busy_ratio", "Busy fraction of the busiest of those threads, over at most the last second.")
+	movesDesc           = desc("loop_moves_total", "Moves of an event loop to another thread.")
 	loopConnectionsDesc = desc("loop_connections", "Client connections of one loop now.", "loop")
 	loopKeysDesc        = desc("loop_keys", "Entries in the key table of one loop now.", "loop")
 	loopWaitersDesc     = desc("loop_waiters", "Attempts that wait at one loop now.", "loop")
@@ -185,6 +188,9 @@ func (s sink) connections(snap *loop.Snapshot, total *totals) {
 }
 
 func (s sink) loops(snap *loop.Snapshot, now time.Time) {
+	s.gauge(threadsDesc, float64(snap.Threads))
+	s.gauge(busyDesc, snap.Busy)
+	s.counter(movesDesc, snap.Moves)
 	for i := range snap.Loops {
 		l, label := &snap.Loops[i], strconv.Itoa(i)
 		s.gauge(loopConnectionsDesc, float64(l.Connections), label)

@@ -114,6 +114,9 @@ func TestMetricsTellTheSnapshot(t *testing.T) {
 		"ticketing_connections_accepted_total": 99,
 		"ticketing_accept_errors_total":        5,
 		"ticketing_panics_total":               6,
+		"ticketing_loop_threads":               2,
+		"ticketing_loop_busy_ratio":            0.25,
+		"ticketing_loop_moves_total":           3,
 		"ticketing_log_dropped_lines_total":    0,
 		"ticketing_admin_panics_total":         0,
 

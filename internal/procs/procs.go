@@ -32,12 +32,12 @@ const quiet = 200 * time.Millisecond
 // Governor decides how many processors there are. A nil Governor leaves the
 // number alone. Its methods may be called from any goroutine but an event loop's.
 type Governor struct {
+	mu        sync.Mutex
+	threads   int // that run event loops
 	few, many int // GOMAXPROCS with only the loops at work, and otherwise
-
-	mu     sync.Mutex
-	active int // callers between Enter and Leave
-	raised bool
-	lower  *time.Timer
+	active    int // callers between Enter and Leave
+	raised    bool
+	lower     *time.Timer
 }
 
 // New returns a Governor for a process with that many event loops, the driver of a node
@@ -47,14 +47,28 @@ func New(loops int) *Governor {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return nil
 	}
-	few := loops
-	if loops > 1 {
-		few++
-	}
-	g := &Governor{few: few, many: max(runtime.GOMAXPROCS(0), loops+1), raised: true}
-	runtime.GOMAXPROCS(g.many)
+	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true}
+	g.AddThreads(loops)
 	g.lower = time.AfterFunc(quiet, g.settle)
 	return g
+}
+
+// AddThreads says that event loops run on so many more threads from now on, or fewer.
+func (g *Governor) AddThreads(n int) {
+	if g == nil {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.threads += n
+	if g.few, g.many = g.threads, max(g.many, g.threads+1); g.threads > 1 {
+		g.few++
+	}
+	if g.raised {
+		runtime.GOMAXPROCS(g.many)
+	} else {
+		runtime.GOMAXPROCS(g.few)
+	}
 }
 
 // Enter announces work that is not a loop's. Leave must follow.

@@ -37,8 +37,10 @@ const (
 
 // pairSubjects are the ways to take and release a lock that no other client wants.
 func pairSubjects() []subject {
-	all := []subject{ticketing(1), ticketing(2)}
-	if usual := usualLoops(); usual > 2 {
+	two := ticketing(2, "LOOP_THREADS=2")
+	two.title += ", fixed on 2 threads"
+	all := []subject{ticketing(1), two, ticketing(8)}
+	if usual := usualLoops(); usual > 2 && usual != 8 {
 		all = append(all, ticketing(usual))
 	}
 	return append(all,

@@ -33,6 +33,9 @@ type Status struct {
 	Gauges []Gauge      `json:"gauges"`
 	Totals Totals       `json:"totals"`
 	Loops  []LoopStatus `json:"loops"`
+	// Threads run the loops now; Busy is the busy fraction of the busiest.
+	Threads int     `json:"threads"`
+	Busy    float64 `json:"busy_ratio"`
 	// Queues are the longest queues, longest first.
 	Queues []QueueStatus `json:"queues"`
 	// Cluster is there in cluster mode only.

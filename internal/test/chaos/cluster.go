@@ -47,7 +47,7 @@ func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
 	}
 	for i, n := range c.nodes {
 		n.settings = []string{
-			"GOTRACEBACK=all", "LOOPS=2", "DRAIN_TIMEOUT=5s", "LOG_LEVEL=debug",
+			"GOTRACEBACK=all", "LOOPS=3", servertest.MoveLoops, "DRAIN_TIMEOUT=5s", "LOG_LEVEL=debug",
 			"LISTEN_ADDR=" + n.ClientAddr(), "ADMIN_ADDR=" + n.AdminAddr(),
 		}
 		if single {

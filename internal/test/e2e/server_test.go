@@ -59,6 +59,9 @@ func slow(t *testing.T) {
 
 func startLoops(t testing.TB, loops int, env ...string) *server {
 	t.Helper()
+	if loops > 1 {
+		env = append([]string{servertest.MoveLoops}, env...)
+	}
 	s := start(t, append([]string{fmt.Sprintf("LOOPS=%d", loops)}, env...)...)
 	s.loops = loops
 	return s

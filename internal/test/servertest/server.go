@@ -188,3 +188,7 @@ func Conclusive(t testing.TB, scenario func() bool) {
 	}
 	t.Fatalf("the machine stalled in each of %d tries", tries)
 }
+
+// MoveLoops is the setting that makes loops change threads often, so that a test meets loops on one
+// thread, on several, and on their way.
+const MoveLoops = "TICKETING_TEST_MOVE_LOOPS=50ms"

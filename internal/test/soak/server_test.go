@@ -48,7 +48,7 @@ func start(t *testing.T, connections int, encrypted bool) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	settings := []string{"LOOPS=2", fmt.Sprint("MAX_CONNECTIONS=", connections), "AUTH_SECRET_FILE=" + s.file("secrets")}
+	settings := []string{"LOOPS=2", servertest.MoveLoops, fmt.Sprint("MAX_CONNECTIONS=", connections), "AUTH_SECRET_FILE=" + s.file("secrets")}
 	if encrypted {
 		settings = append(settings, "TLS_CERT_FILE="+s.file("cert"), "TLS_KEY_FILE="+s.file("key"))
 	}

@@ -1,0 +1,95 @@
+package loop
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+func TestThreadsFollowTheLoad(t *testing.T) {
+	for _, c := range []struct {
+		what              string
+		least, most, want int
+		busy              []float64
+		looks             int
+	}{
+		{"one busy look", 1, 8, 1, []float64{1}, 1},
+		{"saturated", 1, 8, 2, []float64{0.86}, 2},
+		{"not quite", 1, 8, 1, []float64{0.85}, 100},
+		{"one hot key", 1, 8, 2, []float64{1, 0.2}, 100},
+		{"towards an odd limit", 1, 5, 3, []float64{1, 0.9}, 2},
+		{"at the limit", 1, 2, 2, []float64{1, 1}, 100},
+		{"a short lull", 1, 8, 2, []float64{0, 0}, 7},
+		{"one would do", 1, 8, 1, []float64{0.3, 0.29}, 8},
+		{"one would be too busy", 1, 8, 2, []float64{0.3, 0.31}, 100},
+		{"fixed", 2, 2, 2, []float64{0, 0}, 100},
+	} {
+		s, got := scaler{least: c.least, most: c.most}, len(c.busy)
+		for look := 0; look < c.looks && got == len(c.busy); look++ {
+			got = s.next(c.busy)
+		}
+		if got != c.want {
+			t.Errorf("%s: %d threads, want %d", c.what, got, c.want)
+		}
+	}
+}
+
+func moving(c *Config) { c.Loops, c.MinThreads, c.MoveEvery = 4, 1, time.Millisecond }
+
+// While loops move, each request gets its reply, and those about one key are decided in order.
+func TestMovesLoseNothing(t *testing.T) {
+	leader, log := startLeader(t, 4, moving)
+	log.confirmAll()
+	for _, srv := range []*Server{startServer(t, moving), leader} {
+		var clients sync.WaitGroup
+		until := srv.balance.moves.Load() + 300
+		for c := range 6 {
+			p, keys := dialAs(t, srv, fmt.Sprint(c)), []string{"a", "b", "c", "d", "a b c", "c d"}[c]
+			clients.Go(func() {
+				for round := 0; round < 10 || srv.balance.moves.Load() < until; round++ {
+					var order []uint64
+					for owner := range uint64(4) {
+						p.send(acquireWith(owner, 600, 1, keys))
+					}
+					for range 8 {
+						if r := p.next(); r.Op == codec.OpGranted {
+							order = append(order, r.Owner)
+							p.release(r.Token, keys)
+						} else if r.Op != codec.OpReleased {
+							t.Errorf("%s: reply %c", keys, r.Op)
+						}
+					}
+					if !slices.Equal(order, []uint64{0, 1, 2, 3}) {
+						t.Errorf("%s: granted in the order %v", keys, order)
+					}
+				}
+			})
+		}
+		clients.Wait()
+		wantNoKeys(t, srv)
+	}
+}
+
+// An event for many sessions is spread over turns, and reaches them all.
+func TestBacklog(t *testing.T) {
+	srv := startServer(t, func(c *Config) { c.Loops = 1 })
+	var peers []*peer
+	for range 2 * maxSettles {
+		peers = append(peers, dial(t, srv))
+	}
+	l := srv.loops[0]
+	if left := ask(l, func() int { l.drain(); l.finish(); return l.backlog.Len() }); left < maxSettles {
+		t.Errorf("only %d sessions are left for later turns", left)
+	}
+	for _, p := range peers {
+		p.acquire(1, 0, 5, "k")
+		p.halfClose()
+	}
+	for _, p := range peers {
+		p.wantError("not_active")
+	}
+}

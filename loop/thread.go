@@ -1,0 +1,175 @@
+package loop
+
+import (
+	"errors"
+	"os"
+	"sync/atomic"
+
+	errorx "github.com/panjf2000/gnet/v2/pkg/errors"
+	"github.com/panjf2000/gnet/v2/pkg/netpoll"
+	"golang.org/x/sys/unix"
+
+	"ticketing.example/lease"
+)
+
+// thread is one goroutine on one poller, and runs any number of loops. To wake a thread costs
+// more than many requests do, so loops share one until the load needs more (balance.go).
+// Unless a field says otherwise, only this goroutine touches it and its loops.
+type thread struct {
+	srv    *Server
+	poller *netpoll.Poller // its thread-safe methods are Trigger and those about descriptors
+	loops  []*loop
+	runs   [MaxLoops]bool // by loop: it is among loops
+	byFD   []*loop        // of sockets and alarms
+	due    []*loop        // that have yet to finish this turn
+	broken bool           // a panic has left a shard of a cluster in doubt
+
+	// Any goroutine.
+	signal    signal
+	signalled atomic.Bool   // the thread will look at its loops' mail, so it need not be woken
+	busy      atomic.Int64  // ns in turns
+	stopped   chan struct{} // closed when the goroutine has ended
+}
+
+func (srv *Server) newThread() (*thread, error) {
+	poller, err := netpoll.OpenPoller()
+	if err != nil {
+		return nil, err
+	}
+	event, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
+	t := &thread{srv: srv, poller: poller, signal: signal(event), stopped: make(chan struct{})}
+	if err != nil {
+		return t, os.NewSyscallError("eventfd", err)
+	}
+	return t, poller.AddRead(&netpoll.PollAttachment{FD: event}, true)
+}
+
+func (t *thread) run() {
+	defer close(t.stopped)
+	if err := t.poller.Polling(t.handleEvent); !errors.Is(err, errorx.ErrEngineShutdown) {
+		t.srv.log.Error("a thread of the event loops has exited", "error", err)
+	}
+}
+
+// handleEvent is one turn: it reads the clock, handles the event of a descriptor, and has
+// each loop that this has affected send its results.
+func (t *thread) handleEvent(fd int, events netpoll.IOEvent, _ netpoll.IOFlags) error {
+	now := t.srv.clock()
+	if fd == int(t.signal) {
+		t.handleSignal()
+	} else if l := t.byFD[fd]; l != nil {
+		t.enlist(l, now)
+		l.dispatch(fd, events)
+		t.finish()
+	}
+	t.busy.Add(int64(t.srv.clock() - now))
+	if t.broken {
+		return errorx.ErrEngineShutdown
+	}
+	return nil
+}
+
+// handleSignal does what others have left for our loops, and sends other threads the messages
+// that have gathered since the last time: so once for each pass of the poller.
+func (t *thread) handleSignal() {
+	t.signalled.Store(false)
+	for _, l := range t.loops { // all first, so that a client gets the answers of all shards in one write
+		if l.called.Load() {
+			t.enlist(l, t.srv.clock())
+			l.run(l.member.postConfirmed)
+		}
+	}
+	t.finishAndPost()
+	for _, l := range t.loops {
+		if l.called.Swap(false) {
+			t.answerCall(l)
+		}
+	}
+}
+
+// answerCall gives a loop its turns for tasks, for releases that waited, and for a piece of its backlog.
+func (t *thread) answerCall(l *loop) {
+	for b := l.tasks.takeAll(); b != nil && !t.broken; b = b.next {
+		t.enlist(l, t.srv.clock())
+		l.run(b.task)
+		t.finishAndPost()
+	}
+	t.enlist(l, t.srv.clock())
+	l.run(l.resumeReleases)
+	for n := min(l.backlog.Len(), t.settlesPerTurn()); n > 0; n-- {
+		s := l.backlog.Pop()
+		s.backlogged = false
+		l.touch(s)
+		t.enlist(l, l.now)
+		t.finishLoops()
+	}
+	if t.finishAndPost(); l.backlog.Len() > 0 {
+		l.wake()
+	}
+}
+
+// settlesPerTurn is how many sessions each loop settles in one turn.
+func (t *thread) settlesPerTurn() int { return max(minSettles, maxSettles/len(t.loops)) }
+
+// enlist has one of our loops take part in this turn.
+func (t *thread) enlist(l *loop, now lease.Instant) {
+	l.now = max(l.now, now)
+	if !l.due {
+		l.due = true
+		t.due = append(t.due, l)
+	}
+}
+
+// finishLoops finishes the enlisted loops, the last first: so the loop of a request has the
+// answers of the others when it writes. It reports whether messages for other threads are left.
+func (t *thread) finishLoops() (outgoing bool) {
+	for len(t.due) > 0 && !t.broken {
+		last := len(t.due) - 1
+		l := t.due[last]
+		t.due, l.due = t.due[:last], false
+		l.finish()
+		outgoing = outgoing || len(l.outgoing) > 0
+	}
+	return outgoing
+}
+
+// finish ends a turn. Messages for other threads wait for our own signal, which the poller
+// reports behind the events that are ready now.
+func (t *thread) finish() {
+	if t.finishLoops() {
+		t.wake()
+	}
+}
+
+func (t *thread) finishAndPost() {
+	t.finishLoops()
+	for _, l := range t.loops {
+		if len(l.outgoing) > 0 && !t.broken {
+			l.postOutboxes(true)
+		}
+	}
+}
+
+// wake may be called by any goroutine while the threads have not stopped.
+func (t *thread) wake() {
+	if !t.signalled.Load() && !t.signalled.Swap(true) {
+		t.signal.send()
+	}
+}
+
+// poll makes a descriptor one of l.
+func (t *thread) poll(l *loop, fd int, w watched) error {
+	var err error
+	if w == forInput {
+		err = t.poller.AddRead(&netpoll.PollAttachment{FD: fd}, false)
+	} else {
+		err = t.poller.AddReadWrite(&netpoll.PollAttachment{FD: fd}, w == forChange)
+	}
+	for fd >= len(t.byFD) {
+		t.byFD = append(t.byFD, nil)
+	}
+	if err == nil {
+		t.byFD[fd] = l
+	}
+	return err
+}
