@@ -202,7 +202,7 @@ func (r *run) whole(ctx context.Context) error {
 
 func (r *run) grants(ctx context.Context) bool {
 	r.probe.probes++
-	t := r.probe.acquire(ctx, fmt.Sprint("probe", r.probe.probes), 0, 1)
+	t := r.probe.acquire(ctx, fmt.Sprint("probe", r.probe.probes), 0, 5) // the lease outlasts a commit on slow disks
 	if t != nil {
 		r.probe.give(ctx, t)
 	}

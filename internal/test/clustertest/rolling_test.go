@@ -71,7 +71,8 @@ func TestRollingRestart(t *testing.T) {
 // previousVariable names the program of the previous release: "make upgrade".
 const previousVariable = "TEST_PREVIOUS"
 
-// A cluster of the previous release is upgraded under load, and goes back.
+// A cluster of the previous release is upgraded under load. It can go back while one old member
+// keeps holder names out of the log; after that, it refuses old nodes.
 func TestUpgradeAndBack(t *testing.T) {
 	previous, present := os.Getenv(previousVariable), servertest.Program(t)
 	if previous == "" {
@@ -82,8 +83,27 @@ func TestUpgradeAndBack(t *testing.T) {
 		startAs(t, n, previous)
 	}
 	c.Settled()
-	rolling(t, c, present, present, present)
-	rolling(t, c, previous, previous, previous)
+	change := func(program string, nodes ...*servertest.Node) {
+		for _, n := range nodes {
+			if c.Settled().Status().ExtendedRecords {
+				t.Fatal("extended records are allowed beside an old member")
+			}
+			for n.Cmd.Path != program {
+				c.Run("transfer", n.Name)
+				rolling(t, c, program)
+			}
+		}
+	}
+	change(present, c.Nodes[:2]...)
+	change(previous, c.Nodes[:2]...)
+	change(present, c.Nodes...)
+	c.Until("extended records are allowed", func() bool { return c.Settled().Status().ExtendedRecords })
+	lock(t, dial(t, c), "named")
+	old := c.Add()
+	c.Run("add", old.Name, "--peer="+old.PeerAddr(), "--client="+old.ClientAddr())
+	c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&c.Settled().Member, &old.Member)}
+	startAs(t, old, previous)
+	contains(t, old.Exits(1), "runs an older release")
 }
 
 // A node of either release gets its first snapshot from a leader of the other.
