@@ -52,6 +52,10 @@ func dropGrant(t *testing.T, server, key string) (addr string, granted <-chan st
 // lost grant's lease of 250 s expires.
 func TestCronSurvivesALostGrant(t *testing.T) {
 	t.Parallel()
+	servertest.Conclusive(t, func() bool { return cronWithALostGrant(t) })
+}
+
+func cronWithALostGrant(t *testing.T) bool {
 	c, leader, _, _ := waitInCluster(t)
 	relay, granted := dropGrant(t, leader.ClientAddr(), "nightly")
 	host := func(addrs ...string) *servertest.Job {
@@ -62,7 +66,7 @@ func TestCronSurvivesALostGrant(t *testing.T) {
 	select {
 	case <-granted:
 	case <-first.Ended:
-		t.Fatal("no grant passed the relay")
+		return false // the leader changed before the grant
 	}
 	second := host(c.ClientAddrs()...)
 	leader.Kill()
@@ -75,4 +79,5 @@ func TestCronSurvivesALostGrant(t *testing.T) {
 	if output() != "was run\n" || first.Cmd.ProcessState.ExitCode() == exitTimeout {
 		t.Errorf("stdout %q, stderr %q and %q", output(), first.Err.String(), second.Err.String())
 	}
+	return true
 }

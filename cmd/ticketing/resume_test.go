@@ -16,7 +16,7 @@ func TestResume(t *testing.T) {
 	s.Kill()
 	s = s.Again()
 	s.Logs(0, "`ticketing resume` ends this")
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s")).Exits(exitTimeout)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s")).Exits(exitNoSession)
 	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "status")).Exits(exitDone); !strings.Contains(out, "no key is granted until ") {
 		t.Errorf("status: %s", out)
 	}

@@ -203,7 +203,7 @@ func TestReload(t *testing.T) {
 	expect("rotation", "old", true)
 	expect("rotation", "new", true)
 
-	for _, bad := range []string{"", "\n\n", "new\r\n", strings.Repeat("x", credentials.MaxSecretFile+1)} {
+	for _, bad := range []string{"", "\n\n", "#\n#new\n", "ne", strings.Repeat("x", credentials.MaxSecretFile+1)} {
 		writeFile(t, path, bad)
 		s.Signal(syscall.SIGHUP)
 		at = s.Logs(at, `level=ERROR msg="reload failed: the former secrets stay"`)
