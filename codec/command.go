@@ -1,5 +1,7 @@
 package codec
 
+import "encoding/binary"
+
 // Verb says what a Command asks for.
 type Verb uint8
 
@@ -93,20 +95,39 @@ func (w *Wire) FailsPerRequest() bool { return w.Protocol == Protocol3 }
 // Parse reads the frame at the front of b, with the three outcomes of [ParseRequest].
 // c.Keys aliases b, or bytes that Parse has appended to *scratch.
 func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
-	switch {
-	case len(b) == 0:
-		return 0, ReasonNone
-	case w.Protocol == Protocol3:
+	if w.Protocol == Protocol3 && len(b) > 0 {
 		return parseV3(b, c, scratch)
-	case Op(b[0]) == OpExtend && !w.Extends:
+	}
+	// Nearly every frame is a legal acquire or release of an ASCII key: one pass, and no copy.
+	if w.Dialect != Standard || len(b) <= acquireHead {
+		return w.parseAny(b, c)
+	}
+	*c = Command{}
+	var text []byte
+	switch {
+	case Op(b[0]) == OpAcquire && MinLease <= b[2] && b[2] <= MaxLease:
+		c.Verb, c.WaitMillis, c.Seconds, c.ID = VerbAcquire, uint32(b[1])*1000, uint32(b[2]), binary.BigEndian.Uint64(b[3:])
+		text = b[acquireHead:]
+	case Op(b[0]) == OpRelease && binary.BigEndian.Uint64(b[1:]) != HelloToken:
+		token := binary.BigEndian.Uint64(b[1:])
+		c.Verb, c.ID, c.Token = VerbRelease, token, token
+		text = b[releaseHead:]
+	}
+	length := plainPrefix(text)
+	if length == 0 || length > MaxKey || length == len(text) || text[length] != '\n' {
+		return w.parseAny(b, c)
+	}
+	c.Keys, c.FirstKey, c.Limit = text[:length:length], uint8(length), 1
+	return len(b) - len(text) + length + 1, ReasonNone
+}
+
+// parseAny parses every frame of protocol 1 and its extensions.
+func (w *Wire) parseAny(b []byte, c *Command) (n int, reason Reason) {
+	if len(b) > 0 && Op(b[0]) == OpExtend && !w.Extends {
 		return 0, ReasonBadOp
 	}
 	var r Request
-	if w.Dialect == Standard {
-		n, reason = parseRequest(b, &r, false)
-	} else {
-		n, reason = w.Dialect.ParseRequest(b, &r)
-	}
+	n, reason = w.Dialect.ParseRequest(b, &r)
 	if n == 0 {
 		if reason != ReasonNone && w.Protocol == Protocol1Extended {
 			return parseExtension(b, c, reason)

@@ -177,7 +177,16 @@ func FuzzWire(f *testing.F) {
 	f.Add(AppendAcquireWith(nil, 1, 600, 30, 1, longestKeys(3)))
 	f.Add(AppendExtendWith(nil, 1, 600, 3, true, "k"))
 	f.Add(AppendHello(nil, [16]byte{}, "a b"))
+	for _, length := range []int{0, 5, MaxKey, MaxKey + 1} {
+		f.Add(AppendAcquire(nil, 1, 5, MaxLease, strings.Repeat("k", length)))
+		f.Add(AppendRelease(nil, 1, strings.Repeat("k", length)))
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
+		var slow Command
+		wantN, wantReason := (&Wire{Extends: true}).parseAny(b, &slow)
+		if c, n, reason := parseAs(Protocol1, b); n != wantN || reason != wantReason || n > 0 && !reflect.DeepEqual(c, slow) {
+			t.Fatalf("the fast path reads %+v (%d, %v), the other %+v (%d, %v)", c, n, reason, slow, wantN, wantReason)
+		}
 		for _, p := range []Protocol{Protocol1Extended, Protocol3} {
 			c, n, reason := parseAs(p, b)
 			if n == 0 {

@@ -124,6 +124,9 @@ func (l *loop) takeFrames(s *session, b []byte) int {
 // all come in the time of one.
 const parsedTogether = 12
 
+// cachedKeys is how many keys are near in any case.
+const cachedKeys = 8192
+
 // parse parses whole frames at the front of b, at most parsedTogether, and returns
 // them with the error behind them.
 func (l *loop) parse(s *session, b []byte) ([]request, codec.Reason) {
@@ -142,7 +145,7 @@ func (l *loop) parse(s *session, b []byte) ([]request, codec.Reason) {
 		some = l.parsed[:len(some)+1]
 		off += r.size
 	}
-	if len(some) > 1 {
+	if len(some) > 1 && l.shard.Keys()*len(l.srv.loops) > cachedKeys {
 		t := l.thread.Load()
 		for i := range some {
 			if r := &some[i]; t.runs[r.dst] {

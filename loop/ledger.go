@@ -1,6 +1,10 @@
 package loop
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/valyala/bytebufferpool"
+)
 
 // The ledger of an output says where its frames end and which of them are grants, in any
 // protocol. It is bytes, so that it shares the pool of the frames. An item is size(2) kind(1),
@@ -21,13 +25,14 @@ type item struct {
 	keys  []byte
 }
 
-func appendItem(ledger []byte, size int, kind itemKind) []byte {
-	return append(ledger, byte(size), byte(size>>8), byte(kind))
+func addItem(ledger *bytebufferpool.ByteBuffer, size int, kind itemKind) {
+	ledger.B = append(ledger.B, byte(size), byte(size>>8), byte(kind))
 }
 
-func appendGrantItem(ledger []byte, size int, token uint64, keys []byte) []byte {
-	ledger = binary.LittleEndian.AppendUint64(appendItem(ledger, size, grantItem), token)
-	return append(binary.LittleEndian.AppendUint16(ledger, uint16(len(keys))), keys...)
+func addGrantItem(ledger *bytebufferpool.ByteBuffer, size int, token uint64, keys []byte) {
+	ledger.B = append(ledger.B, byte(size), byte(size>>8), byte(grantItem), 0, 0, 0, 0, 0, 0, 0, 0, byte(len(keys)), byte(len(keys)>>8))
+	binary.LittleEndian.PutUint64(ledger.B[len(ledger.B)-10:], token)
+	ledger.B = append(ledger.B, keys...)
 }
 
 func cutItem(ledger []byte) (it item, rest []byte) {

@@ -35,19 +35,23 @@ func (l *loop) frameBuffer(s *session) *bytebufferpool.ByteBuffer {
 
 // reply appends the reply to m.
 func (l *loop) reply(s *session, m *message, status codec.Status) {
-	r := codec.Result{Keys: m.Keys, ID: m.ID, Token: m.Token, Status: status, Tag: m.Tag}
+	var r codec.Result // a literal would be built and then copied
+	r.Keys, r.ID, r.Token, r.Status, r.Tag = m.Keys, m.ID, m.Token, status, m.Tag
 	if status == codec.StatusMoved {
 		r.Slot = l.member.leaderSlot
 	}
-	b := l.frameBuffer(s)
+	b := s.out.frames
+	if b == nil || !s.touched {
+		b = l.frameBuffer(s)
+	}
 	before := len(b.B)
 	b.B = s.wire.AppendResult(b.B, &r)
 	s.out.replies++
 	if status == codec.StatusGranted {
 		s.granted = true
-		s.out.ledger.B = appendGrantItem(s.out.ledger.B, len(b.B)-before, m.Token, m.Keys)
+		addGrantItem(s.out.ledger, len(b.B)-before, m.Token, m.Keys)
 	} else {
-		s.out.ledger.B = appendItem(s.out.ledger.B, len(b.B)-before, replyItem)
+		addItem(s.out.ledger, len(b.B)-before, replyItem)
 	}
 }
 
@@ -55,13 +59,13 @@ func (l *loop) reply(s *session, m *message, status codec.Status) {
 func (l *loop) sendNotice(s *session, frame []byte) {
 	_, _ = l.frameBuffer(s).Write(frame)
 	s.out.replies++
-	s.out.ledger.B = appendItem(s.out.ledger.B, len(frame), replyItem)
+	addItem(s.out.ledger, len(frame), replyItem)
 }
 
 // sendHandshake appends bytes that do not count as a reply.
 func (l *loop) sendHandshake(s *session, text []byte) {
 	_, _ = l.frameBuffer(s).Write(text)
-	s.out.ledger.B = appendItem(s.out.ledger.B, len(text), handshakeItem)
+	addItem(s.out.ledger, len(text), handshakeItem)
 }
 
 // flush writes the output of s. If the kernel does not take all, the rest is written

@@ -95,12 +95,17 @@ func (l *loop) ask(s *session, r *request) bool {
 	default:
 		return false
 	}
+	if atOnce { // the usual outcomes are replied to here: no other answer has to go first
+		if server.execute(m); (m.outcome == shard.Granted || m.outcome == shard.Released) && !server.shard.HasWork() {
+			return l.answerNow(s, m, statuses[m.outcome])
+		}
+	}
 	s.asked++
 	s.waits = s.waits || m.WaitMillis > 0 || m.set() != nil
-	if server != nil {
-		server.serve(m)
+	if atOnce {
+		server.conclude(m)
 	} else {
-		l.outbox(r.dst).add(m)
+		l.toShard(r.dst, m)
 	}
 	return true
 }

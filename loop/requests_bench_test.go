@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"testing"
 
@@ -13,16 +12,11 @@ import (
 	"ticketing.example/codec"
 )
 
-// BenchmarkTurn is what a loop does for a client between its read and the end of
-// its write: 1, 16 or 64 requests, acquires and releases in turns. The write goes
-// to /dev/null. The floor beside it parses the same bytes, appends the same replies
-// and writes them, and does nothing else.
+// BenchmarkTurn is what a loop does for a client between its read and
+// its write: 1, 16 or 64 requests, acquires and releases in turns.
+// The floor beside it parses the same bytes, appends the same replies and
+// does nothing else.
 func BenchmarkTurn(b *testing.B) {
-	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer null.Close()
 	for _, depth := range []int{1, 16, 64} {
 		b.Run(fmt.Sprintf("loop/%d", depth), func(b *testing.B) {
 			srv := startServer(b, func(c *Config) { c.Loops = 1 })
@@ -31,14 +25,12 @@ func BenchmarkTurn(b *testing.B) {
 			l.do(func() {
 				defer close(done)
 				s := l.slots[0].session
-				socket := s.fd
-				s.fd = int(null.Fd())
 				runTurns(b, depth, srv.budgets.Tokens.Last(), l.in.buf[l.in.read:], func(n int) {
 					l.now = srv.clock()
 					l.takeInput(s, l.in.buf[l.in.read:l.in.read+n])
+					l.freeOutput(&s.out)
 					l.finish()
 				})
-				s.fd = socket
 				if got := l.shard.Counters().Released; got < uint64(b.N*depth) || l.shard.Counters().NotHeld > 0 {
 					b.Errorf("%d keys were released in %d turns", got, b.N)
 				}
@@ -62,7 +54,6 @@ func BenchmarkTurn(b *testing.B) {
 					}
 					frames = frames[size:]
 				}
-				write(int(null.Fd()), out)
 			})
 		})
 	}

@@ -30,6 +30,11 @@ func (l *loop) serve(m *message) {
 	case m.task == dismissWaiters:
 		l.shard.Dismiss(l.now, m.session)
 	}
+	l.conclude(m)
+}
+
+// conclude sends the answer to m, if it has one, and whatever else it has caused.
+func (l *loop) conclude(m *message) {
 	if m.outcome == shard.NotHeld || m.outcome == shard.Cancelled {
 		l.answerWaiters() // what was decided before leaves first (§4.5)
 	}
@@ -45,7 +50,7 @@ func (l *loop) serve(m *message) {
 func (l *loop) execute(m *message) {
 	if m.Verb == codec.VerbRelease {
 		switch {
-		case l.release(m, shard.ByRelease):
+		case l.shard.ReleaseSet(l.now, m.key(), m.hash, m.set(), m.Token, shard.ByRelease):
 			m.outcome = shard.Released
 		case m.TellOtherKeys:
 			l.findToken(m)
@@ -54,10 +59,9 @@ func (l *loop) execute(m *message) {
 		}
 		return
 	}
-	a := shard.Attempt{
-		Key: m.key(), Set: m.set(), Hash: m.hash, Owner: m.ID, Tag: m.Tag, Limit: m.Limit,
-		Session: m.session, Connection: m.connection, Client: m.client,
-	}
+	var a shard.Attempt // a literal would be built and then copied
+	a.Key, a.Set, a.Hash, a.Owner, a.Tag, a.Limit = m.key(), m.set(), m.hash, m.ID, m.Tag, m.Limit
+	a.Session, a.Connection, a.Client = m.session, m.connection, m.client
 	switch {
 	case m.Verb == codec.VerbCancel:
 		l.shard.Cancel(l.now, &a)

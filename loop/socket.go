@@ -2,6 +2,7 @@ package loop
 
 import (
 	"os"
+	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -11,21 +12,21 @@ import (
 
 // The system calls of the loops. Sockets do not block, so reads and writes are
 // raw: Go's scheduler would use the microseconds that they take to give the
-// processor away.
+// processor away. recvfrom and sendto skip the file layer that read and write go through.
 
 // read reads into b. It returns 0 bytes and no error when the client has sent its
 // last byte.
 func read(fd int, b []byte) (int, unix.Errno) {
-	return transfer(unix.SYS_READ, fd, b)
+	return transfer(unix.SYS_RECVFROM, fd, b)
 }
 
 // write writes as much of b as the socket takes at once.
 func write(fd int, b []byte) (int, unix.Errno) {
-	return transfer(unix.SYS_WRITE, fd, b)
+	return transfer(unix.SYS_SENDTO, fd, b)
 }
 
 func transfer(call uintptr, fd int, b []byte) (int, unix.Errno) {
-	n, _, errno := unix.RawSyscall(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+	n, _, errno := syscall.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
 	switch errno {
 	case 0:
 		return int(n), 0
@@ -71,7 +72,7 @@ func (s signal) close() {
 
 var one = [8]byte{1}
 
-func (s signal) send() { write(int(s), one[:]) }
+func (s signal) send() { transfer(unix.SYS_WRITE, int(s), one[:]) }
 
 // setAlarm sets the timerfd to an instant. One in the past fires at once; 0 would switch
 // the timer off.

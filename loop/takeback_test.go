@@ -148,15 +148,16 @@ func TestHandOverToResetClient(t *testing.T) {
 
 // Frames that were sent whole are forgotten, and no others, wherever a write ends.
 func TestOutputAdvances(t *testing.T) {
-	var frames, ledger []byte
+	var frames []byte
+	var ledger bytebufferpool.ByteBuffer
 	var starts []int
 	for i := range 5 {
 		starts = append(starts, len(frames))
 		frames = codec.AppendGranted(frames, uint64(i+1), uint64(i), "key")
-		ledger = appendGrantItem(ledger, len(frames)-starts[i], uint64(i+1), []byte("key"))
+		addGrantItem(&ledger, len(frames)-starts[i], uint64(i+1), []byte("key"))
 	}
 	for sent := range frames {
-		o := output{frames: &bytebufferpool.ByteBuffer{B: slices.Clone(frames)}, ledger: &bytebufferpool.ByteBuffer{B: slices.Clone(ledger)}, replies: 5}
+		o := output{frames: &bytebufferpool.ByteBuffer{B: slices.Clone(frames)}, ledger: &bytebufferpool.ByteBuffer{B: slices.Clone(ledger.B)}, replies: 5}
 		for _, n := range []int{sent / 2, sent - sent/2} {
 			new(loop).sentFrames(&o, n)
 		}

@@ -16,16 +16,21 @@ func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
 		return Pending, 0
 	}
 	o, token := s.admit(now, a, 0)
-	if o == Granted {
-		s.counters.WaitNanos.Observe(0)
+	if o != Granted {
+		return s.count(o, a.Client != ""), 0
 	}
-	return s.count(o, a.Client != ""), token
+	s.counters.Granted++
+	s.counters.WaitNanos.Observe(0)
+	return Granted, token
 }
 
 // admit grants, parks or refuses an attempt on one key. With a part it reserves the key for a set.
 func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint64) {
 	fragment := fragmentOf(a.Hash)
-	t, pos, i, e := s.lookup(now, fragment, a.Key)
+	t, pos, i, e := s.find(fragment, a.Key)
+	if i != 0 && now >= e.deadline {
+		t, pos, i, e = s.lookup(now, fragment, a.Key)
+	}
 	if i == 0 {
 		switch paused := now < s.pausedUntil; {
 		case paused && a.wait() <= 0:
@@ -96,10 +101,6 @@ func (s *Shard) hold(now lease.Instant, a *Attempt, i uint32, e *entry, token ui
 		e.kind = exclusive
 	}
 	e.token, e.granted, e.deadline, e.flags, e.leaseSeconds = token, now, lease.Never, 0, a.LeaseSeconds
-	*s.entries.holders.At(i) = s.newHolder(a)
+	*s.entries.holders.At(i) = holder{a.Owner, a.Connection, s.clients.retain(a.Client)}
 	return i, e
-}
-
-func (s *Shard) newHolder(a *Attempt) holder {
-	return holder{a.Owner, a.Connection, s.clients.retain(a.Client)}
 }

@@ -11,7 +11,7 @@ import (
 type kind uint8
 
 const (
-	// vacant: no holder. Outside a command, only the entry kept aside is vacant.
+	// vacant: no holder. Outside a command, only the entries kept aside are vacant.
 	vacant kind = iota
 	// exclusive: one token holds the key, alone or as the first of a set.
 	exclusive
@@ -115,11 +115,11 @@ func (s *Shard) remove(t *table, pos, i uint32, e *entry) {
 	}
 }
 
-// entries is the slab of entries, but keeps the entry that was freed last aside
-// for the next key: a lock taken and released costs the slab nothing.
+// entries is the slab of entries, but keeps the entries that were freed last aside
+// for the next keys: a lock taken and released costs the slab nothing.
 type entries struct {
 	slab.Slab[entry]
-	aside   uint32 // 0 if there is none; it is vacant
+	aside   []uint32
 	holders slab.Beside[holder]
 }
 
@@ -133,25 +133,31 @@ type holder struct {
 
 // take returns a vacant entry without extra; its other fields are the caller's to set.
 func (s *entries) take() (uint32, *entry) {
-	i := s.aside
-	if i == 0 {
+	var i uint32
+	if last := len(s.aside) - 1; last >= 0 {
+		i, s.aside = s.aside[last], s.aside[:last]
+	} else {
 		i = s.Alloc()
 	}
-	s.aside = 0
 	return i, s.At(i)
 }
 
+// keptAside is as many entries as a read can release, and few enough to pin little memory.
+const keptAside = 256
+
 // put takes back an entry whose queue is empty.
 func (s *entries) put(i uint32, e *entry) {
-	if s.aside != 0 {
-		s.free(i)
-	} else {
-		s.aside = i
+	if len(s.aside) < keptAside {
+		s.aside = append(s.aside, i)
 		e.kind = vacant
+	} else {
+		s.free(i)
 	}
-	if s.Len() == 1 && s.Cap() > slab.ChunkItems { // back to the memory of the start
-		s.free(s.aside)
-		s.aside = 0
+	if s.Len() == len(s.aside) && s.Cap() > slab.ChunkItems { // back to the memory of the start
+		for _, i := range s.aside {
+			s.free(i)
+		}
+		s.aside = s.aside[:0]
 	}
 }
 

@@ -10,7 +10,8 @@ import "ticketing.example/lease"
 // the same token and deadline, so it never expires a later hold.
 type expiries struct {
 	heap []expiry
-	live int // items that the last compaction left
+	next lease.Instant // of the first item; Never if there is none
+	live int           // items that the last compaction left
 }
 
 type expiry struct {
@@ -25,15 +26,8 @@ const (
 	expiryTick    = 1 << 18 // ns; leases that expire within one tick wake the loop once
 )
 
-func (x *expiries) next() lease.Instant {
-	if len(x.heap) == 0 {
-		return lease.Never
-	}
-	return x.heap[0].at
-}
-
 func (x *expiries) reset() {
-	if x.heap, x.live = x.heap[:0], 0; cap(x.heap) > 16*staleExpiries {
+	if x.heap, x.next, x.live = x.heap[:0], lease.Never, 0; cap(x.heap) > 16*staleExpiries {
 		x.heap = nil
 	}
 }
@@ -45,6 +39,7 @@ func (x *expiries) push(item expiry) {
 		x.heap[i] = x.heap[(i-1)/2]
 	}
 	x.heap[i] = item
+	x.next = x.heap[0].at
 }
 
 func (x *expiries) pop() {
@@ -60,7 +55,9 @@ func (x *expiries) pop() {
 		x.heap[i] = x.heap[child]
 	}
 	x.heap[i] = last
-	x.heap = x.heap[:n]
+	if x.heap, x.next = x.heap[:n], lease.Never; n > 0 {
+		x.next = x.heap[0].at
+	}
 }
 
 // entryOf returns the entry of an item, or nil if the item is stale.

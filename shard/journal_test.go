@@ -80,7 +80,7 @@ func (r *runner) replayRecords() {
 	entries := map[string]replica.Held{}
 	s := r.shard
 	s.entries.Live(0, 1<<30, func(i uint32) {
-		if e := s.entries.At(i); i != s.entries.aside {
+		if e := s.entries.At(i); e.kind != vacant {
 			key := string(s.keys.keyOf(e))
 			h := replica.Held{Key: key, Token: e.token, Lease: lease.Seconds(e.leaseSeconds)}
 			if e.flags&extended != 0 {

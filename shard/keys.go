@@ -52,8 +52,13 @@ func (b *blocks) setKey(e *entry, key []byte) {
 
 // dropKey gives back what setKey took.
 func (b *blocks) dropKey(e *entry) {
+	if e.keyLen > inlineKey {
+		b.dropBlock(e)
+	}
+}
+
+func (b *blocks) dropBlock(e *entry) {
 	switch i := binary.LittleEndian.Uint32(e.key[:]); {
-	case e.keyLen <= inlineKey:
 	case e.keyLen <= 64:
 		b.middle.Free(i)
 	default:

@@ -135,11 +135,11 @@ func checkState(f failer, s *Shard) {
 	}
 	s.entries.Live(0, 1<<30, func(i uint32) {
 		e := s.entries.At(i)
-		if i == s.entries.aside {
+		if slices.Contains(s.entries.aside, i) {
 			if e.kind != vacant || e.extra != 0 {
 				f.Fatalf("entry %d kept aside: %+v", i, *e)
 			}
-			aside = 1
+			aside++
 			return
 		}
 		entries++

@@ -46,7 +46,7 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	j := s.waiters.Alloc()
 	w := s.waiters.At(j)
 	*w = waiter{
-		holder: s.newHolder(a), session: a.Session, since: now, deadline: now.Add(a.wait()),
+		holder: holder{a.Owner, a.Connection, s.clients.retain(a.Client)}, session: a.Session, since: now, deadline: now.Add(a.wait()),
 		entry: i, part: part, prev: x.tail, limit: a.Limit, leaseSeconds: a.LeaseSeconds, tag: a.Tag,
 	}
 	w.timer = s.wheel.Add(w.deadline, j)

@@ -86,6 +86,7 @@ func New(cfg Config, now lease.Instant) *Shard {
 		observer:   cfg.Observer,
 	}
 	s.index.init()
+	s.expiries.reset()
 	if cfg.Journal {
 		s.journal = &journal{gate: cfg.Gate}
 	}

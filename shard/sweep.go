@@ -32,12 +32,12 @@ func (s *Shard) Next() lease.Instant {
 	if s.index.count == 0 {
 		return lease.Never
 	}
-	return min(s.sweepAt, s.wheel.Next(), s.expiries.next()|(expiryTick-1))
+	return min(s.sweepAt, s.wheel.Next(), s.expiries.next|(expiryTick-1))
 }
 
 // catchUp begins each command: it lets the waits time out and the leases expire that are due.
 func (s *Shard) catchUp(now lease.Instant) {
-	if now >= min(s.wheel.Next(), s.expiries.next()) {
+	if now >= s.wheel.Next() || now >= s.expiries.next {
 		s.fire(now)
 	}
 }
@@ -72,7 +72,7 @@ func (s *Shard) sweep(now lease.Instant) {
 }
 
 // sweepEntry frees an entry whose lease has ended and that is not watched, unless it is
-// the one kept aside.
+// kept aside.
 func (s *Shard) sweepEntry(i uint32) {
 	if e := s.entries.At(i); e.kind != vacant && e.flags&watched == 0 && s.sweepNow >= e.deadline {
 		s.expire(s.sweepNow, i, e)
