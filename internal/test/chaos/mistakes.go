@@ -12,18 +12,14 @@ var mistakes = []mistake{
 	{
 		Name: "a new leader takes the leases that it finds to have ended",
 		Edits: []edit{{"shard/restart.go",
-			"granted := now.Add(-elapsed)",
-			"granted := now.Add(-whole)"}},
+			"now.Add(-r.Elapsed)",
+			"now.Add(-r.Lease)"}},
 		Only: []string{"kill", "transfer", "restart", "pause"},
 	},
 	{
-		Name: "the end of a lease ends whatever hold there is",
-		Edits: []edit{
-			{"shard/sweep.go", "if now < e.deadline {\n\t\ts.arm(i, e)", "if false {\n\t\ts.arm(i, e)"},
-			{"shard/release.go", "if s.journal != nil {\n\t\ts.disarm(e)", "if s.journal != nil {"},
-			{"shard/queue.go", "if e.deadline >= unconfirmed {", "if e.deadline >= unconfirmed || e.timer != 0 {"},
-		},
-		Only: []string{"transfer", "reset"},
+		Name:  "the end of a lease ends whatever hold there is",
+		Edits: []edit{{"shard/expiries.go", " && e.token == item.token && e.deadline == item.at {", " {"}},
+		Only:  []string{"transfer", "reset"},
 	},
 	{
 		Name: "reads without proof of the lead",
@@ -43,7 +39,7 @@ var mistakes = []mistake{
 		Name: "a new leader begins with tokens of before",
 		Edits: []edit{
 			{"loop/leadership.go", "Tokens.Reset(state.Counter)", "Tokens.Reset(state.Counter / 2)"},
-			{"cluster/state/apply.go", "case r.Token <= m.termCounter:", "case false:"},
+			{"cluster/state/apply.go", "if r.Token <= m.termCounter {", "if false {"},
 		},
 		Only: []string{"transfer", "kill"},
 	},
@@ -64,10 +60,10 @@ var mistakes = []mistake{
 
 	{
 		Name: "one server: any token releases", Single: true,
-		Edits: []edit{{"shard/release.go", "if e.token != token {", "if false {"}},
+		Edits: []edit{{"shard/release.go", "case e.token == token && ", "case "}},
 	},
 	{
 		Name: "one server: leases end early", Single: true,
-		Edits: []edit{{"shard/acquire.go", "if now < e.deadline ||", "if now < e.deadline-900e6 ||"}},
+		Edits: []edit{{"shard/acquire.go", "now >= e.deadline {", "now >= e.deadline-900e6 {"}},
 	},
 }
