@@ -33,7 +33,7 @@ func checkVariables(app *kong.Node, environ []string) error {
 	known = slices.Compact(known)
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
-		if strings.HasPrefix(name, "TICKETING_") && !slices.Contains(known, name) && !injected.MatchString(name) {
+		if strings.HasPrefix(name, "TICKETING_") && !slices.Contains(known, name) && !injected.MatchString(name) && !strings.HasPrefix(name, "TICKETING_TEST_") {
 			return settingFailed(fmt.Errorf("unknown variable %s: settings have no prefix, as in MAX_KEYS; with one there are only %s", name, strings.Join(known, ", ")))
 		}
 	}
