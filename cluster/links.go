@@ -92,6 +92,7 @@ func (l *links) start() {
 	mux.HandleFunc("GET "+legacyPath+"/stream/", refuseLegacyStream)
 	mux.HandleFunc("POST "+helloPath, n.handleHello)
 	mux.HandleFunc("GET "+wirePath, n.handleWire)
+	mux.HandleFunc("GET "+tunnelPath, n.handleTunnel)
 	mux.HandleFunc(operatorsPath+"/", n.handleOperators)
 	silent := &silentConns{timeout: cmp.Or(n.cfg.requestTimeout, requestTimeout)}
 	l.server = &http.Server{

@@ -33,30 +33,38 @@ const (
 
 // handleWire makes the connection of a request a wire.
 func (n *Node) handleWire(w http.ResponseWriter, r *http.Request) {
+	from, conn := n.acceptUpgrade(w, r)
+	if conn == nil {
+		return
+	}
+	if err := n.join(from, conn); err != nil {
+		n.log.Debug("a connection between nodes was not taken", "from", from, "error", err)
+	}
+}
+
+// acceptUpgrade takes over the connection of another member's request. It is nil after a refusal.
+func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, net.Conn) {
 	from, err := strconv.ParseUint(r.Header.Get("Ticketing-From"), 16, 64)
 	to := fmt.Sprintf("%x", n.id)
 	if err != nil || r.Header.Get("Upgrade") != wireProtocol || r.Header.Get("Ticketing-To") != to || r.Header.Get("Ticketing-Cluster") != n.cfg.Cluster {
 		http.Error(w, "this is node "+to+" of cluster "+n.cfg.Cluster, http.StatusPreconditionFailed)
-		return
+		return 0, nil
 	}
 	if !n.mayConnect(from) {
 		http.Error(w, "only another member asks for this connection", http.StatusForbidden)
-		return
+		return 0, nil
 	}
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
+		return 0, nil
 	}
 	_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", wireProtocol)
-	if err == nil {
-		err = n.join(from, conn)
-	} else {
-		conn.Close()
-	}
 	if err != nil {
-		n.log.Debug("a connection between nodes was not taken", "from", from, "error", err)
+		conn.Close()
+		return 0, nil
 	}
+	return from, conn
 }
 
 // join makes conn a wire and gives it to the node.
@@ -111,6 +119,15 @@ func (n *Node) reportSnapshotSent(id uint64) {
 
 // dialWire asks another node for a wire.
 func (l *links) dialWire(ctx context.Context, to uint64, addr string) (*wire, error) {
+	conn, err := l.upgrade(ctx, wirePath, to, addr)
+	if err != nil {
+		return nil, err
+	}
+	return newWire(to, conn)
+}
+
+// upgrade opens a connection that another member takes with acceptUpgrade.
+func (l *links) upgrade(ctx context.Context, path string, to uint64, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, wireTimeout)
 	defer cancel()
 	cfg := &l.node.cfg
@@ -127,7 +144,7 @@ func (l *links) dialWire(ctx context.Context, to uint64, addr string) (*wire, er
 		conn = tls.Client(&socket{Conn: below}, encryption)
 	}
 	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: Upgrade\r\nUpgrade: %s\r\nTicketing-Cluster: %s\r\nTicketing-From: %x\r\nTicketing-To: %x\r\n\r\n",
-		wirePath, addr, wireProtocol, cfg.Cluster, l.node.id, to)
+		path, addr, wireProtocol, cfg.Cluster, l.node.id, to)
 	if err == nil {
 		err = readSwitch(conn)
 	}
@@ -135,7 +152,7 @@ func (l *links) dialWire(ctx context.Context, to uint64, addr string) (*wire, er
 		conn.Close()
 		return nil, err
 	}
-	return newWire(to, conn)
+	return conn, nil
 }
 
 // readSwitch reads the answer to the request, and nothing behind it.

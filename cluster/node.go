@@ -49,6 +49,7 @@ type Node struct {
 	space      atomic.Pointer[diskSpace]
 	heard      atomic.Pointer[map[string]heard] // by the name of the other node
 
+	tunnels   tunnels
 	operators atomic.Pointer[http.Handler] // nil: there is no admin endpoint
 	questions atomic.Int32                 // to it, that are being answered
 

@@ -78,20 +78,33 @@ func (n *Node) AskLeader(ctx context.Context, method, path string, body []byte) 
 	if !known || v.Role != core.Follower {
 		return 0, nil, replica.ErrNotLeader
 	}
+	return n.askOperators(ctx, leader, method, path, body)
+}
+
+// AskMember gets a page of another member's admin endpoint.
+func (n *Node) AskMember(ctx context.Context, name, path string) (code int, answer []byte, err error) {
+	m, known := n.view.Load().named(name)
+	if !known {
+		return 0, nil, fmt.Errorf("%s is no member", name)
+	}
+	return n.askOperators(ctx, m, http.MethodGet, path, nil)
+}
+
+func (n *Node) askOperators(ctx context.Context, m state.Member, method, path string, body []byte) (code int, answer []byte, err error) {
 	client := &http.Client{Transport: n.links.client.Transport} // ctx has the timeout
-	req, err := http.NewRequestWithContext(ctx, method, n.cfg.scheme()+"://"+leader.Peer+operatorsPath+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, n.cfg.scheme()+"://"+m.Peer+operatorsPath+path, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := client.Do(req)
 	if err != nil {
-		return 0, nil, fmt.Errorf("asking %s, which leads: %w", leader.Name, err)
+		return 0, nil, fmt.Errorf("asking %s: %w", m.Name, err)
 	}
 	defer resp.Body.Close()
 	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxOperatorsSay+1))
 	if len(answer) > maxOperatorsSay {
-		return 0, nil, fmt.Errorf("the answer of %s, which leads, has more than %d MiB: ask for less", leader.Name, maxOperatorsSay>>20)
+		return 0, nil, fmt.Errorf("the answer of %s has more than %d MiB: ask for less", m.Name, maxOperatorsSay>>20)
 	}
 	return resp.StatusCode, answer, err
 }

@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+)
+
+// A tunnel carries the client protocol from a member's HTTP gateway to the leader, over the
+// peer port. So the gateway needs no secret, client certificate or advertised address.
+
+const (
+	tunnelPath = "/ticketing/tunnel"
+	maxTunnels = 32 // served at once; a gateway usually has two
+
+	// tunnelGrace is how long a tunnel outlives its leader's term at least, for the last replies.
+	tunnelGrace = 500 * time.Millisecond
+)
+
+type tunnels struct {
+	dial func() (net.Conn, error) // of the local server; nil: tunnels are refused
+	open atomic.Int32
+}
+
+// AcceptTunnels sets how to connect to this node's server. Call it before Run and DialLeader.
+func (n *Node) AcceptTunnels(dial func() (net.Conn, error)) { n.tunnels.dial = dial }
+
+// Ready reports whether this node can take part in a quorum.
+func (n *Node) Ready() bool { return n.whyNotReady() == "" }
+
+// DialLeader connects to the leader's server, which may be the local one.
+func (n *Node) DialLeader(ctx context.Context) (net.Conn, error) {
+	v := n.view.Load()
+	leader, known := v.member(v.Lead)
+	switch {
+	case !known || v.Lead == 0:
+		return nil, errors.New("no leader is known")
+	case leader.ID == n.id:
+		return n.tunnels.dial()
+	}
+	// A leader that hangs closes nothing, and would be waited for.
+	term, cancel := context.WithCancel(context.Background())
+	go n.watchLeader(term, leader.ID, cancel)
+	defer context.AfterFunc(ctx, cancel)()
+	conn, err := n.links.upgrade(term, tunnelPath, leader.ID, leader.Peer)
+	if err != nil {
+		cancel()
+		return nil, fmt.Errorf("connecting to the leader %s: %w", leader.Name, err)
+	}
+	context.AfterFunc(term, func() { conn.Close() })
+	return &tunnel{conn, cancel}, nil
+}
+
+// watchLeader calls replaced when another leader has been known for tunnelGrace.
+func (n *Node) watchLeader(ctx context.Context, id uint64, replaced func()) {
+	for {
+		lead := n.view.Load().Lead
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(tunnelGrace):
+		}
+		if lead != id && lead != 0 {
+			replaced()
+		}
+	}
+}
+
+type tunnel struct {
+	net.Conn
+	cancel func()
+}
+
+// Close implements net.Conn. It does not wait, as closing TLS may.
+func (t *tunnel) Close() error {
+	t.cancel()
+	return nil
+}
+
+// CloseWrite half-closes the tunnel.
+func (t *tunnel) CloseWrite() error { return closeWrite(t.Conn) }
+
+func closeWrite(c net.Conn) error {
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return c.Close()
+}
+
+func (n *Node) handleTunnel(w http.ResponseWriter, r *http.Request) {
+	defer n.tunnels.open.Add(-1)
+	if n.tunnels.open.Add(1) > maxTunnels || n.tunnels.dial == nil {
+		http.Error(w, "no tunnel is available", http.StatusServiceUnavailable)
+		return
+	}
+	_, member := n.acceptUpgrade(w, r)
+	if member == nil {
+		return
+	}
+	defer member.Close()
+	server, err := n.tunnels.dial()
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		io.Copy(server, member)
+		closeWrite(server)
+		io.Copy(io.Discard, member) // closing with unread input would reset the last replies
+	}()
+	io.Copy(member, server)
+	closeWrite(member)
+	select {
+	case <-sent:
+	case <-time.After(tunnelGrace):
+	}
+}
