@@ -52,8 +52,8 @@ endif
 help: ## print this
 	@sed -nE 's/^([a-z0-9-]+):.*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
 
-run: build ## run a server on 127.0.0.1:5225, its dashboard on http://127.0.0.1:5280
-	MAX_HOLD=$${MAX_HOLD:-24h} exec bin/ticketing serve
+run: build ## run a server on 127.0.0.1:5225, its HTTP API on port 5270, its dashboard on http://127.0.0.1:5280
+	MAX_HOLD=$${MAX_HOLD:-24h} HTTP_ADDR=$${HTTP_ADDR-127.0.0.1:5270} exec bin/ticketing serve
 
 cluster: build ## run three nodes of a cluster on 127.0.0.1, data in cluster-data
 	exec deploy/cluster/local.sh

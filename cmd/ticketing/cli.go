@@ -19,6 +19,8 @@ type cli struct {
 	linuxCommands
 	Status  statusCmd  `cmd:"" help:"Show what a node says of itself."`
 	Keys    keysCmd    `cmd:"" help:"Show the held keys with their holders and queues, and free one."`
+	History historyCmd `cmd:"" help:"Show who held a key, and which waits timed out."`
+	Top     topCmd     `cmd:"" help:"Show the most contended keys of the last hour."`
 	Resume  resumeCmd  `cmd:"" help:"Grant keys at once after a crash, although clients may still hold locks."`
 	Cluster clusterCmd `cmd:"" help:"Show and change a cluster."`
 	Certs   certsCmd   `cmd:"" help:"Make certificates for the nodes of a cluster, their clients and their client ports."`

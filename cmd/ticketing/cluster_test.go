@@ -41,6 +41,10 @@ func (m *member) RemoveMember(_ context.Context, name string) error {
 	return m.err
 }
 
+func (m *member) AskMember(context.Context, string, string) (int, []byte, error) {
+	return 0, nil, context.DeadlineExceeded
+}
+
 func (m *member) Transfer(_ context.Context, name string) error {
 	m.changes = append(m.changes, "transfer "+name)
 	return m.err

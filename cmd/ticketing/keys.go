@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,7 +21,7 @@ import (
 // keysCmd shows held keys, and frees one.
 type keysCmd struct {
 	List listKeysCmd `cmd:"" default:"withargs" help:"Show the held keys, or one with its holder and its queue."`
-	Free freeKeyCmd  `cmd:"" help:"Free a key that a client holds: the next waiter gets it."`
+	Free freeKeyCmd  `cmd:"" help:"Free a key, its whole set, or one share of it: the next waiter gets it."`
 }
 
 type listKeysCmd struct {
@@ -33,7 +35,7 @@ type listKeysCmd struct {
 type freeKeyCmd struct {
 	changeFlags
 	Key   string `arg:"" help:"The key."`
-	Token uint64 `arg:"" optional:"" help:"Free the key only if this token holds it; left out: the token that holds it now."`
+	Token uint64 `arg:"" optional:"" help:"Free the key only if this token holds it; required if the key has several holders."`
 }
 
 // Run shows the keys.
@@ -57,7 +59,7 @@ func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 	case c.JSON:
 		err = writeJSON(p.stdout, body)
 	case len(one.Keys) > 0:
-		err = writeKey(p.stdout, &one.Keys[0], keys.Matching-1)
+		err = writeKey(p.stdout, &one.Keys[0], one.Shares, keys.Matching-1)
 	default:
 		err = writeKeys(p.stdout, &keys)
 	}
@@ -86,14 +88,11 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	if len(now.Keys) == 0 {
 		return fmt.Errorf("keys: nothing is freed: no client holds %s", oneLine(c.Key))
 	}
-	held := &now.Keys[0]
-	if c.Token == 0 {
-		c.Token = held.Token
+	held, err := holdToFree(&now.Keys[0], now.Shares, c.Token)
+	if err != nil {
+		return fmt.Errorf("keys: nothing is freed: %w", err)
 	}
-	if c.Token != held.Token {
-		return fmt.Errorf("keys: nothing is freed: the token %d holds %s, not %d", held.Token, held.Label, c.Token)
-	}
-	change, err := json.Marshal(api.FreeKey{Key: c.Key, Token: c.Token})
+	change, err := json.Marshal(api.FreeKey{Key: c.Key, Token: held.Token})
 	if err != nil {
 		return err
 	}
@@ -104,9 +103,34 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	if held.Waiters > 0 {
 		next = "the next waiter gets it"
 	}
+	what := held.Label
+	if held.Holders > 1 {
+		what, next = "one share of "+what, fmt.Sprintf("%d still held", held.Holders-1)
+	} else if held.Set != nil {
+		what, next = "the set "+oneLine(strings.Join(held.Set, " ")), "each key goes to its next waiter"
+	}
 	_, err = fmt.Fprintf(p.stdout, "%s is free: %s; it was held by %s, token %d, for %s\n",
-		held.Label, next, holderName(held.Holder), held.Token, seconds(held.HeldSeconds))
+		what, next, holderName(held.Name, held.Holder), held.Token, seconds(held.HeldSeconds))
 	return err
+}
+
+// holdToFree returns the hold of a token, or with token 0 the only hold.
+func holdToFree(k *api.Key, shares []api.Key, token uint64) (*api.Key, error) {
+	share := slices.IndexFunc(shares, func(s api.Key) bool { return s.Token == token })
+	switch {
+	case k.Reserved:
+		return nil, fmt.Errorf("%s is reserved by %s, which waits for another key of the set %s; free that one",
+			k.Label, holderName(k.Name, k.Holder), oneLine(strings.Join(k.Set, " ")))
+	case token == 0 && k.Holders > 1:
+		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists", k.Label, k.Holders)
+	case token == 0 || token == k.Token:
+		return k, nil
+	case share >= 0:
+		return &shares[share], nil
+	case k.Holders > 1: // not all may be listed: the server decides
+		return &api.Key{Label: k.Label, Token: token, Holders: k.Holders}, nil
+	}
+	return nil, fmt.Errorf("the token %d holds %s, not %d", k.Token, k.Label, token)
 }
 
 // writeKeys writes held keys as a table.
@@ -126,7 +150,7 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 			for i := range keys.Keys {
 				k := &keys.Keys[i]
 				row(k.Label, seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds),
-					holderName(k.Holder), owner(k), k.Token)
+					holders(k), owner(k), k.Token)
 			}
 		})
 	}
@@ -135,14 +159,28 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 }
 
 // writeKey writes a key with its holder and its queue. Other keys contain its name.
-func writeKey(out io.Writer, k *api.Key, others int) error {
+func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%s is held by %s", k.Label, holderName(k.Holder))
+	fmt.Fprintf(&text, "%s is held by %s", k.Label, holders(k))
 	if k.HolderUnknown != "" {
 		fmt.Fprintf(&text, ": %s", oneLine(k.HolderUnknown))
 	}
 	fmt.Fprintln(&text)
+	if k.Set != nil {
+		fmt.Fprintln(&text, "set:", oneLine(strings.Join(k.Set, " ")))
+	}
+	if k.Reserved {
+		fmt.Fprintln(&text, "The set waits for another of its keys. HELD and LEFT are those of its wait.")
+	}
 	table(&text, func(row func(cells ...any)) {
+		if len(shares) > 0 {
+			row("TOKEN", "OWNER", "HELD", "LEFT", "HOLDER")
+			for _, s := range shares {
+				s.Mode, s.Holders = api.Mode{}, 0
+				row(s.Token, owner(&s), seconds(s.HeldSeconds), seconds(s.LeftSeconds), holders(&s))
+			}
+			return
+		}
 		row("TOKEN", "OWNER", "HELD", "LEFT", "WAITERS", "LONGEST WAIT")
 		row(k.Token, owner(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds))
 	})
@@ -151,7 +189,7 @@ func writeKey(out io.Writer, k *api.Key, others int) error {
 			row("QUEUE", "CLIENT", "OWNER", "WAITED", "LEFT")
 			for i := range k.Queue {
 				w := &k.Queue[i]
-				row(i+1, holderName(w.Client), w.Owner, seconds(w.WaitedSeconds), seconds(w.LeftSeconds))
+				row(i+1, holderName(w.Name, w.Client)+tags(&api.Key{Mode: w.Mode}), w.Owner, seconds(w.WaitedSeconds), seconds(w.LeftSeconds))
 			}
 		})
 	}
@@ -181,19 +219,61 @@ func owner(k *api.Key) string {
 	return strconv.FormatUint(*k.Owner, 10)
 }
 
-// holderName names a client in a few words.
-func holderName(c *api.Client) string {
-	if c == nil {
-		return "an unknown client"
+// holders names the oldest holder of a key, and says how the key is held.
+func holders(k *api.Key) string {
+	text := holderName(k.Name, k.Holder)
+	if k.Holders > 1 {
+		text += fmt.Sprintf(" and %d more", k.Holders-1)
 	}
-	name := c.Address
-	if c.Name != "" {
-		name = c.Name + " at " + name
+	return text + tags(k)
+}
+
+// tags is empty for a plain lock.
+func tags(k *api.Key) (text string) {
+	if k.Mode != (api.Mode{}) || k.Set != nil {
+		text = " [" + modeName(k.Mode, len(k.Set)) + "]"
+	}
+	if k.Reserved {
+		text += " [reserved]"
+	}
+	if k.Kept {
+		text += " [kept]"
+	}
+	return text
+}
+
+func modeName(m api.Mode, setSize int) string {
+	switch {
+	case m.Shared:
+		return "shared"
+	case m.Limit > 0:
+		return fmt.Sprint("limit ", m.Limit)
+	case setSize > 0:
+		return fmt.Sprint("set of ", setSize)
+	}
+	return "exclusive"
+}
+
+// holderName names a client by the name that it gave, and its connection. A named client is never
+// called disconnected: a live one reconnects only for its next request.
+func holderName(name string, c *api.Client) string {
+	switch {
+	case c == nil:
+		return oneLine(cmp.Or(name, "an unknown client"))
+	case strings.HasSuffix(c.Address, ":0"):
+		return oneLine(name) + " via HTTP"
+	case name != "" && c.Name != "":
+		name += " as " + c.Name
+	case name == "" && !c.Ended.IsZero():
+		return holderName(c.Name, &api.Client{Address: c.Address}) + " (disconnected)"
+	}
+	if name = cmp.Or(name, c.Name); name == "" {
+		return oneLine(c.Address)
 	}
 	if !c.Ended.IsZero() {
-		name += " (disconnected)"
+		name += ", last"
 	}
-	return oneLine(name)
+	return oneLine(name + " at " + c.Address)
 }
 
 // seconds shows a duration as people read it.

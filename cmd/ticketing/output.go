@@ -8,7 +8,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"unicode"
-	"unicode/utf16"
+
+	"ticketing.example/internal/printable"
 )
 
 // oneLine escapes what would break a message's line or the terminal it goes to:
@@ -28,17 +29,7 @@ func oneLine(text string) string {
 
 // writeJSON writes a JSON document, and escapes the characters in it that a terminal could act on.
 func writeJSON(out io.Writer, document []byte) error {
-	var b strings.Builder
-	for _, r := range string(document) {
-		if unicode.IsPrint(r) || r == '\n' || r == '\t' || r == '\r' {
-			b.WriteRune(r)
-			continue
-		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			fmt.Fprintf(&b, `\u%04x`, unit)
-		}
-	}
-	_, err := io.WriteString(out, b.String())
+	_, err := out.Write(printable.JSON(document))
 	return err
 }
 

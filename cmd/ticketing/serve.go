@@ -33,6 +33,7 @@ type serveCmd struct {
 	ListenAddr setting.HostPort `env:"LISTEN_ADDR" default:"127.0.0.1:5225" range:"host:port; port 0 is any free port, printed" placeholder:"HOST:PORT" help:"Where clients connect."`
 	AdminAddr  setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Where metrics, health, profiles and the dashboard are served over HTTP."`
 	V3Addr     setting.HostPort `name:"v3-addr" env:"V3_ADDR" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Address for clients of protocol 3, such as the Rust crate. Shares keys, secrets and TLS with LISTEN_ADDR."`
+	HTTPAddr   setting.HostPort `name:"http-addr" env:"HTTP_ADDR" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Address of the HTTP API for locks. Shares keys, secrets and TLS with LISTEN_ADDR."`
 
 	LegacyClients setting.Toggle `env:"LEGACY_CLIENTS" default:"false" range:"true/false" help:"Read a first acquire that is legal in both formats as that of a 0.3 client."`
 
@@ -49,7 +50,7 @@ type serveCmd struct {
 
 	AuthSecret     setting.Secret `env:"AUTH_SECRET" range:"not empty, one line" placeholder:"SECRET" help:"The secret that clients must know. Other users of the machine can see a flag: prefer the file."`
 	AuthSecretFile setting.Text   `env:"AUTH_SECRET_FILE" range:"a file of secrets, one a line" placeholder:"FILE" help:"Secrets that clients may use, any of them; read again on SIGHUP. Not together with AUTH_SECRET."`
-	AllowInsecure  setting.Toggle `env:"ALLOW_INSECURE" default:"false" range:"true/false" help:"Permit a LISTEN_ADDR that is not loopback without a secret, and a CLUSTER_LISTEN without TLS."`
+	AllowInsecure  setting.Toggle `env:"ALLOW_INSECURE" default:"false" range:"true/false" help:"Permit a LISTEN_ADDR that is not loopback without a secret, and an HTTP_ADDR or CLUSTER_LISTEN without TLS."`
 
 	TLSCertFile     setting.Text `name:"tls-cert-file" env:"TLS_CERT_FILE" range:"a file of certificates in PEM" placeholder:"FILE" help:"Turns TLS on where clients connect: the certificate that they are shown, and those between it and its authority. Together with its key; read again on SIGHUP."`
 	TLSKeyFile      setting.Text `name:"tls-key-file" env:"TLS_KEY_FILE" range:"a file with a private key in PEM" placeholder:"FILE" help:"The private key of that certificate; read again on SIGHUP."`
@@ -62,6 +63,9 @@ type serveCmd struct {
 	DrainTimeout setting.Span `env:"DRAIN_TIMEOUT" default:"10s" range:"0s..5m" placeholder:"DURATION" help:"How long the server waits for clients after SIGTERM, at most."`
 	LogLevel     setting.Word `env:"LOG_LEVEL" default:"info" range:"debug/info/warn/error" placeholder:"LEVEL" help:"The least important log messages to write."`
 	LogFormat    setting.Word `env:"LOG_FORMAT" default:"text" range:"text/json" placeholder:"FORMAT" help:"How log messages are written to stderr."`
+
+	History    setting.Toggle `env:"HISTORY" default:"true" range:"true/false" help:"Record notable holds and waits in memory."`
+	HistoryLog setting.Text   `env:"HISTORY_LOG" range:"a file, or - for stdout" placeholder:"FILE" help:"Also append them here as JSON lines."`
 
 	Check bool `help:"Check settings, files and limits, and end: exit code 0, or 2 or 1 and what is wrong. Nothing is bound or started."`
 
@@ -193,6 +197,15 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 	if err := c.resolve(ctx, cfg); err != nil {
 		return nil, err
 	}
+	if err := c.resolveHTTP(ctx, cfg); err != nil {
+		return nil, err
+	}
+	if cfg.History, cfg.HistoryLog = bool(c.History), c.HistoryLog.Value; !cfg.History && cfg.HistoryLog != "" {
+		return nil, setting.Refuse("HISTORY_LOG (--history-log)", cfg.HistoryLog, "needs HISTORY=true")
+	}
+	if err := node.CheckHistoryLog(cfg.HistoryLog); err != nil {
+		return nil, err
+	}
 	moreFiles := 0
 	if c.ClusterNodeID.Given {
 		if cfg.Cluster, err = c.clusterConfig(log); err != nil {
@@ -202,6 +215,9 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 		cfg.Server.MaxKeys, moreFiles = loop.ClusterMaxKeys, node.ClusterFiles
 	} else if err := c.refuseClusterSettings(); err != nil {
 		return nil, err
+	}
+	if cfg.HTTP != nil {
+		moreFiles += node.GatewayFiles
 	}
 	return cfg, node.FitFiles(int(c.MaxConnections), int(c.Loops), moreFiles)
 }
@@ -233,6 +249,25 @@ func (c *serveCmd) resolve(ctx context.Context, cfg *node.Config) (err error) {
 	return err
 }
 
+func (c *serveCmd) resolveHTTP(ctx context.Context, cfg *node.Config) (err error) {
+	const name = "HTTP_ADDR (--http-addr)"
+	if c.HTTPAddr == "" {
+		return nil
+	}
+	if (c.HTTPAddr == c.ListenAddr || c.HTTPAddr == c.AdminAddr || c.HTTPAddr == c.V3Addr) && !strings.HasSuffix(string(c.HTTPAddr), ":0") {
+		return setting.Refuse(name, string(c.HTTPAddr), "duplicate address; the HTTP API needs a port of its own")
+	}
+	cfg.HTTP, err = c.resolveClientPort(ctx, cfg, name, c.HTTPAddr)
+	if err == nil && exposesSecret(cfg) && !bool(c.AllowInsecure) {
+		return cfg.HTTP.Refuse("not loopback, and callers send the secret as a bearer token; set TLS_CERT_FILE or ALLOW_INSECURE=true")
+	}
+	return err
+}
+
+func exposesSecret(cfg *node.Config) bool {
+	return cfg.HTTP != nil && !cfg.HTTP.Loopback && cfg.Server.TLS == nil && cfg.Server.Secrets != nil
+}
+
 // resolveClientPort refuses a port where any host could take locks, unless the operator allows that.
 func (c *serveCmd) resolveClientPort(ctx context.Context, cfg *node.Config, name string, given setting.HostPort) (*node.Address, error) {
 	addr, err := node.Resolve(ctx, name, string(given))
@@ -253,7 +288,10 @@ func (c *serveCmd) warn(log *slog.Logger, cfg *node.Config) {
 	if cfg.Cluster != nil && insecurePeers(cfg.Cluster) {
 		log.Warn("ALLOW_INSECURE: every host that reaches this node's port for the others can take part in the cluster", "cluster_peers", c.ClusterPeers.Value)
 	}
-	for _, port := range []*node.Address{cfg.Client, cfg.V3} {
+	if exposesSecret(cfg) {
+		log.Warn("ALLOW_INSECURE: HTTP callers send the secret unencrypted", "addr", cfg.HTTP.Bind)
+	}
+	for _, port := range []*node.Address{cfg.Client, cfg.V3, cfg.HTTP} {
 		if port == nil || port.Loopback || cfg.Server.Secrets != nil {
 			continue
 		}

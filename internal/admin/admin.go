@@ -15,6 +15,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/history"
 	"ticketing.example/internal/procs"
 	"ticketing.example/loop"
 )
@@ -50,10 +51,12 @@ type Source interface {
 	PausedUntil() time.Time
 	// Resume ends the pause after a crash, and reports whether there was one.
 	Resume() (paused bool, err error)
-	// Locks calls f for every held key. It never makes a loop wait for long.
+	// Locks calls f for every holder of every key. It never makes a loop wait for long.
 	Locks(ctx context.Context, f func(*loop.Lock)) error
 	// Lock returns a held key and the first of its waiters.
 	Lock(ctx context.Context, key string, waiters int) (lock loop.Lock, queue []loop.Waiting, held bool, err error)
+	// Holders returns the oldest holders of a key.
+	Holders(ctx context.Context, key string, most int) ([]loop.Lock, error)
 	// Free releases a key for an operator, if the token holds it.
 	Free(ctx context.Context, key string, token uint64) (freed bool, err error)
 	// Connections returns the connections that are served.
@@ -74,8 +77,9 @@ type Config struct {
 	Token      auth.Secret     // allows changes from other machines; empty: there is none
 	Processors *procs.Governor // told of requests: they shall not wait for an event loop's processor
 
-	Hung            func() bool   // whether an event loop does not respond; nil: never
-	DroppedLogLines func() uint64 // nil: none are dropped
+	History         *history.Recorder // nil: none is recorded
+	Hung            func() bool       // whether an event loop does not respond; nil: never
+	DroppedLogLines func() uint64     // nil: none are dropped
 }
 
 // Validate reports the first missing field.
@@ -104,7 +108,8 @@ type Server struct {
 	places  *places
 	listing chan struct{} // has an item while the list of keys is read
 	patience
-	history history
+	sampler sampler
+	history *history.Recorder            // may be nil
 	blocked atomic.Pointer[[]blockedKey] // of watchBlocked; nil: it has not looked yet
 	gaveUp  uint64                       // attempts, at the last look of watchBlocked, which alone uses it
 	panics  atomic.Uint64                // of handlers, each a defect
@@ -120,7 +125,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		source: cfg.Source, cluster: cfg.Cluster, build: cfg.Build, log: cfg.Logger, token: cfg.Token, procs: cfg.Processors,
-		hung: cfg.Hung, dropped: cfg.DroppedLogLines,
+		history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines,
 		hosts:   ownHosts(cfg.Hosts),
 		listing: make(chan struct{}, 1),
 		places:  newPlaces(MaxConnections), patience: patience{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},
@@ -137,7 +142,9 @@ func New(cfg Config) (*Server, error) {
 	mux.HandleFunc("GET /status", s.ofLeader(s.handleStatus))
 	mux.HandleFunc("GET /{$}", handlePage)
 	mux.HandleFunc("POST /resume", s.onLeader(s.handleResume))
-	mux.HandleFunc("GET /history", s.ofLeader(s.history.handle))
+	mux.HandleFunc("GET /history", s.ofLeader(s.handleSamples))
+	mux.HandleFunc("GET /history/events", s.handleEvents)
+	mux.HandleFunc("GET /history/top", s.handleTop)
 	mux.HandleFunc("GET /keys", s.onLeader(s.handleKeys))
 	mux.HandleFunc("POST /keys/free", s.onLeader(s.handleFree))
 	mux.HandleFunc("GET /connections", s.onLeader(s.handleConnections))
@@ -174,7 +181,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer cancel()
-	background.Go(func() { s.history.run(requests, s.snapshot) })
+	background.Go(func() { s.sampler.run(requests, s.snapshot) })
 	background.Go(func() { s.watchBlocked(requests) })
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(ln) }()

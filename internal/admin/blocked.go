@@ -53,9 +53,16 @@ func (s *Server) findBlocked(ctx context.Context, now time.Time) (all []blockedK
 		return nil
 	}
 	lately := now.Add(-blockedStep - time.Second) // GaveUp is to the second
-	err := s.source.Locks(ctx, func(one *loop.Lock) {
+	err := s.eachKey(ctx, func(one *loop.Lock) {
+		if one.Reserved || one.Kept && one.Waiters == 0 { // another key is the cause, or nothing is wrong
+			return
+		}
 		held := now.Sub(one.Granted)
 		if one.Granted.IsZero() || held < blockedAfter || one.Waiters == 0 && !one.GaveUp.After(lately) {
+			return
+		}
+		// A listing is not atomic, and a duplicate series would fail the whole scrape.
+		if slices.ContainsFunc(all, func(b blockedKey) bool { return b.key == string(one.Key) }) {
 			return
 		}
 		all = append(all, blockedKey{string(one.Key), held})

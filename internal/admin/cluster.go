@@ -13,6 +13,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/printable"
 	"ticketing.example/loop"
 )
 
@@ -31,6 +32,8 @@ type Cluster interface {
 	// AskLeader passes a request on to the leader. The error wraps replica.ErrNotLeader when
 	// there is no other node that leads.
 	AskLeader(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error)
+	// AskMember gets a page of another member.
+	AskMember(ctx context.Context, name, path string) (code int, answer []byte, err error)
 }
 
 // changeTimeout is how long an answer waits for a change, within writeTimeout.
@@ -153,5 +156,5 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	}
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.WriteHeader(code)
-	w.Write(append(body, '\n'))
+	w.Write(append(printable.JSON(body), '\n'))
 }

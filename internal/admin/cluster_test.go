@@ -46,6 +46,10 @@ func (f *fakeCluster) AskLeader(context.Context, string, string, []byte) (int, [
 	return 0, nil, replica.ErrNotLeader
 }
 
+func (f *fakeCluster) AskMember(context.Context, string, string) (int, []byte, error) {
+	return 0, nil, context.DeadlineExceeded
+}
+
 func (f *fakeCluster) Transfer(_ context.Context, name string) error {
 	f.changes <- "transfer " + name
 	return f.err

@@ -33,7 +33,7 @@ func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 	answer := api.Connections{Open: len(all), Connections: []api.Connection{}}
 	text := strings.ToLower(query.Get("text"))
 	all = slices.DeleteFunc(all, func(c loop.LiveConnection) bool {
-		return !strings.Contains(strings.ToLower(c.Name+" "+c.Addr.String()), text)
+		return !strings.Contains(strings.ToLower(c.Client.Name()+" "+c.Name+" "+c.Addr.String()), text)
 	})
 	answer.Matching = len(all)
 	slices.SortFunc(all, func(a, b loop.LiveConnection) int {
@@ -42,7 +42,7 @@ func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 	now := time.Now()
 	for _, c := range all[:min(limit, len(all))] {
 		one := api.Connection{
-			Client: *client(&c.Connection), Started: c.Started, AgeSeconds: now.Sub(c.Started).Seconds(),
+			Client: *client(&c.Connection), ClientName: c.Client.Name(), Started: c.Started, AgeSeconds: now.Sub(c.Started).Seconds(),
 			Awaits: c.Awaits, Awaited: []string{}, UnreadBytes: c.Unread,
 		}
 		for _, key := range c.Awaited {

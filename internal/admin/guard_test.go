@@ -124,7 +124,7 @@ func TestChangeByHTTP10(t *testing.T) {
 
 // The history goes back an hour and no further.
 func TestHistory(t *testing.T) {
-	var h history
+	var h sampler
 	snap := busySnapshot(0)
 	for i := range historyLength + 5 {
 		h.add(&snap, started.Add(historyStep*time.Duration(i)))

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"sort"
 	"sync"
 	"time"
 
@@ -16,13 +17,13 @@ const (
 	historyLength = int(time.Hour/historyStep) + 1
 )
 
-type history struct {
+type sampler struct {
 	mu      sync.Mutex
 	samples []api.Sample // oldest first
 }
 
 // run takes a sample every historyStep until ctx is done.
-func (h *history) run(ctx context.Context, look func(context.Context, int) loop.Snapshot) {
+func (h *sampler) run(ctx context.Context, look func(context.Context, int) loop.Snapshot) {
 	next := time.NewTicker(historyStep)
 	defer next.Stop()
 	for {
@@ -36,7 +37,7 @@ func (h *history) run(ctx context.Context, look func(context.Context, int) loop.
 	}
 }
 
-func (h *history) add(snap *loop.Snapshot, now time.Time) {
+func (h *sampler) add(snap *loop.Snapshot, now time.Time) {
 	total := addUp(snap)
 	totals := makeTotals(snap, &total)
 	one := api.Sample{
@@ -52,9 +53,54 @@ func (h *history) add(snap *loop.Snapshot, now time.Time) {
 	h.samples = append(h.samples, one)
 }
 
-func (h *history) handle(w http.ResponseWriter, _ *http.Request) {
+func (h *sampler) read() api.History {
 	h.mu.Lock()
-	answer := api.History{StepSeconds: int(historyStep / time.Second), Samples: append([]api.Sample{}, h.samples...)}
-	h.mu.Unlock()
+	defer h.mu.Unlock()
+	return api.History{StepSeconds: int(historyStep / time.Second), Samples: append([]api.Sample{}, h.samples...)}
+}
+
+// handleSamples answers with this node's samples, or with ?of=cluster the sum of all reachable nodes.
+func (s *Server) handleSamples(w http.ResponseWriter, r *http.Request) {
+	answer := s.sampler.read()
+	if s.cluster != nil && r.URL.Query().Get("of") == "cluster" {
+		parts, coverage := gather[api.History](s, r, "/history")
+		parts[s.cluster.Status().Node] = answer
+		var all [][]api.Sample
+		for node, part := range parts {
+			if len(part.Samples) > 0 {
+				all = append(all, part.Samples)
+				coverage = append(coverage, api.Coverage{Node: node, Since: time.UnixMilli(part.Samples[0].At).UTC()})
+			}
+		}
+		answer.Samples, answer.Coverage = sumSamples(all, time.Now()), byNode(coverage)
+	}
 	writeJSON(w, http.StatusOK, answer)
+}
+
+// sumSamples adds up the latest sample of each node at each step. Before its first sample, a
+// node counts with that sample's counters, so that its appearance is not a burst.
+func sumSamples(nodes [][]api.Sample, now time.Time) []api.Sample {
+	sums := []api.Sample{}
+	for at := now.Add(-time.Hour); !at.After(now); at = at.Add(historyStep) {
+		sum, covered := api.Sample{At: at.UnixMilli()}, false
+		for _, samples := range nodes {
+			taken := sort.Search(len(samples), func(i int) bool { return samples[i].At > sum.At })
+			one := &samples[max(0, taken-1)]
+			sum.Granted += one.Granted
+			sum.Released += one.Released
+			sum.Expiries += one.Expiries
+			sum.Timeout += one.Timeout
+			sum.Busy += one.Busy
+			if taken > 0 {
+				covered = true
+				sum.Connections += one.Connections
+				// Around a failover, two nodes' samples count the same locks.
+				sum.Keys, sum.Waiters = max(sum.Keys, one.Keys), max(sum.Waiters, one.Waiters)
+			}
+		}
+		if covered {
+			sums = append(sums, sum)
+		}
+	}
+	return sums
 }

@@ -21,7 +21,7 @@ const (
 	defaultKeys = 100     // on a page unless asked otherwise
 	maxPage     = 1000    // keys on a page
 	maxOffset   = 100_000 // of a page: to see more, search
-	maxQueue    = 1000    // waiters that are shown of a key
+	maxQueue    = 1000    // waiters, and holders, that are shown of a key
 	listTimeout = 8 * time.Second
 )
 
@@ -110,6 +110,24 @@ func number(query url.Values, name string, otherwise, least, most int) (int, err
 	return n, nil
 }
 
+// eachKey calls f once for each held key, with its oldest holder.
+func (s *Server) eachKey(ctx context.Context, f func(*loop.Lock)) error {
+	shared := map[string]*loop.Lock{}
+	err := s.source.Locks(ctx, func(one *loop.Lock) {
+		switch oldest := shared[string(one.Key)]; {
+		case oldest == nil && one.Holders <= 1:
+			f(one)
+		case oldest == nil || one.Token < oldest.Token:
+			shared[string(one.Key)] = new(*one)
+		}
+	})
+	for key, oldest := range shared {
+		oldest.Key = []byte(key)
+		f(oldest)
+	}
+	return err
+}
+
 // searchKeys looks at every held key and keeps the first ones in the order asked for.
 func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error) {
 	most := k.offset + k.limit
@@ -121,7 +139,7 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 		first = first[:min(most, len(first))]
 		full = len(first) == most
 	}
-	err := s.source.Locks(ctx, func(one *loop.Lock) {
+	err := s.eachKey(ctx, func(one *loop.Lock) {
 		answer.Held++
 		if k.text != "" && !strings.Contains(strings.ToLower(string(one.Key)), k.text) {
 			return
@@ -157,9 +175,19 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	}
 	now := time.Now()
 	one := s.describe(&lock, now)
+	if lock.Holders > 0 {
+		shares, err := s.source.Holders(ctx, key, maxQueue)
+		if err != nil {
+			return nil, err
+		}
+		for i := range shares {
+			answer.Shares = append(answer.Shares, s.describe(&shares[i], now))
+		}
+	}
 	for _, w := range queue {
 		one.Queue = append(one.Queue, api.Waiter{
 			Owner: w.Owner, Client: s.client(w.Connection), WaitedSeconds: now.Sub(w.Since).Seconds(), LeftSeconds: w.Ends.Sub(now).Seconds(),
+			Name: w.Name, Mode: api.ModeOf(w.Limit),
 		})
 	}
 	answer.Held, answer.Matching, answer.Keys = 1, 1, append(answer.Keys, one)
@@ -171,12 +199,13 @@ func (s *Server) describe(lock *loop.Lock, now time.Time) api.Key {
 	k := api.Key{
 		Key: key, Label: keyLabel(key), Token: lock.Token, Holder: s.client(lock.Connection),
 		Granted: lock.Granted, GaveUp: lock.GaveUp, LeftSeconds: max(0, lock.Ends.Sub(now).Seconds()), Waiters: lock.Waiters,
+		Name: lock.Name, Mode: api.ModeOf(lock.Limit), Holders: lock.Holders, Set: lock.Set, Kept: lock.Kept, Reserved: lock.Reserved,
 	}
-	if lock.Connection != 0 {
+	if lock.Connection != 0 || lock.Name != "" {
 		k.Owner = &lock.Owner
 	}
 	switch {
-	case k.Holder != nil:
+	case k.Holder != nil || k.Name != "":
 	case lock.Connection == 0:
 		k.HolderUnknown = "the key was granted before this server started or took the lead"
 	default:
@@ -216,15 +245,21 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
-	lock, _, _, _ := s.source.Lock(ctx, body.Key, 0)
+	var lock loop.Lock
+	holders, _ := s.source.Holders(ctx, body.Key, maxQueue) // for the log; Free fails likewise
+	if i := slices.IndexFunc(holders, func(h loop.Lock) bool { return h.Token == body.Token }); i >= 0 {
+		lock = holders[i]
+	}
 	freed, err := s.source.Free(ctx, body.Key, body.Token)
 	holder := "unknown"
 	if c := s.client(lock.Connection); c != nil {
 		holder = c.Address
 	}
 	s.withError(err).Warn("an operator frees a key", "key", keyLabel(body.Key), "holder", holder, "freed", freed,
-		"from", r.RemoteAddr)
-	if err == nil && !freed {
+		"from", r.RemoteAddr, "name", keyLabel(lock.Name), "set", keyLabel(strings.Join(lock.Set, " ")))
+	if err == nil && !freed && lock.Reserved {
+		err = errors.New("nothing is freed: the key is reserved by a set that waits for another of its keys; free that one")
+	} else if err == nil && !freed {
 		err = errors.New("nothing is freed: that token does not hold the key any more")
 	}
 	code, answer := s.outcome(err)

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -206,9 +207,9 @@ func TestBlockedKeys(t *testing.T) {
 		t.Errorf("the metrics do not have the blocked keys: %v", got)
 	}
 	for range blockedShown {
-		source.locks = append(source.locks, loop.Lock{Key: []byte("more"), Granted: now.Add(-210 * time.Minute), Waiters: 1})
+		source.locks = append(source.locks, loop.Lock{Key: fmt.Append(nil, "more", len(source.locks)), Granted: now.Add(-210 * time.Minute), Waiters: 1})
 	}
-	if blocked = s.findBlocked(t.Context(), now); len(blocked) != blockedShown || blocked[0].key != "a" || blocked[9].key != "more" {
+	if blocked = s.findBlocked(t.Context(), now); len(blocked) != blockedShown || blocked[0].key != "a" || blocked[9].held != 210*time.Minute {
 		t.Errorf("of many: %v", blocked)
 	}
 	left := uint64(0)
@@ -226,5 +227,23 @@ func TestBlockedKeys(t *testing.T) {
 	source.err = replica.ErrNotLeader
 	if blocked = s.findBlocked(t.Context(), now); len(blocked) != 0 {
 		t.Errorf("a follower has blocked keys: %v", blocked)
+	}
+}
+
+func (f *fakeSource) Holders(_ context.Context, key string, _ int) ([]loop.Lock, error) {
+	return slices.DeleteFunc(slices.Clone(f.locks), func(l loop.Lock) bool { return string(l.Key) != key }), nil
+}
+
+func TestSharedKeyIsOneSeries(t *testing.T) {
+	source, now := newFake(), time.Now()
+	for _, token := range []uint64{2, 1, 3} {
+		granted := now.Add(-time.Hour / time.Duration(token))
+		source.locks = append(source.locks, loop.Lock{Key: []byte("pool"), Token: token, Granted: granted, Limit: 3, Holders: 3, Waiters: 1})
+	}
+	source.locks = append(source.locks,
+		loop.Lock{Key: []byte("done"), Granted: now.Add(-time.Hour), GaveUp: now, Kept: true},
+		loop.Lock{Key: []byte("part"), Granted: now.Add(-time.Hour), Waiters: 1, Reserved: true})
+	if got := newServer(t, source).findBlocked(t.Context(), now); !slices.Equal(got, []blockedKey{{"pool", time.Hour}}) {
+		t.Errorf("blocked: %v", got)
 	}
 }

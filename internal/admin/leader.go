@@ -17,10 +17,11 @@ type fromNodeKey struct{}
 
 func isFromNode(r *http.Request) bool { return r.Context().Value(fromNodeKey{}) != nil }
 
-// passedOn are the requests that nodes pass on to the leader.
+// passedOn are the requests that nodes pass on to each other.
 var passedOn = map[string]bool{
 	"/status": true, "/history": true, "/keys": true, "/keys/free": true, "/connections": true, "/connections/end": true,
 	"/cluster/add": true, "/cluster/remove": true, "/cluster/transfer": true, "/resume": true,
+	"/history/events": true, "/history/top": true,
 }
 
 // ForNodes returns the handler for requests that other nodes of the cluster pass on.

@@ -65,6 +65,7 @@ var (
 	tlsNotAfterDesc  = desc("tls_certificate_not_after_timestamp_seconds", "When the server's certificate ends; only with TLS.")
 
 	panicsDesc      = desc("panics_total", "Defects of the server that cost one connection each.")
+	lostEventsDesc  = desc("history_dropped_events_total", "History events that came too fast to be recorded, or that HISTORY_LOG did not take.")
 	droppedLogDesc  = desc("log_dropped_lines_total", "Log lines dropped because stderr was not read.")
 	adminPanicsDesc = desc("admin_panics_total", "Panics of the admin endpoint that were recovered from.")
 )
@@ -110,6 +111,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	out.counter(adminPanicsDesc, c.server.panics.Load())
+	var lostEvents uint64
+	if h := c.server.history; h != nil {
+		lostEvents = h.Dropped() + h.DroppedLines()
+	}
+	out.counter(lostEventsDesc, lostEvents)
 	out.counter(droppedLogDesc, c.server.dropped())
 	out.state(&snap)
 	out.work(&snap, &total)

@@ -19,6 +19,8 @@ import (
 	"ticketing.example/internal/admin"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/gateway"
+	"ticketing.example/internal/history"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/loop"
 )
@@ -29,8 +31,12 @@ type Config struct {
 	Client  *Address    // where clients connect
 	V3      *Address    // of protocol 3; nil: off
 	Admin   *Address    // of the admin endpoint; nil: off
+	HTTP    *Address    // of the HTTP API; nil: off
 	Cluster *cluster.Config
 	State   string // STATE_DIR of a single node; empty: nothing is kept
+
+	History    bool
+	HistoryLog string // a file, or - for Stdout; empty: none
 
 	AdminToken auth.Secret // nil: there is none
 	AdminHosts []string    // names that the admin endpoint answers to
@@ -53,6 +59,10 @@ type node struct {
 	server  *loop.Server
 	member  *cluster.Node // nil: a single node
 	hung    atomic.Bool   // an event loop does not respond
+
+	history      *history.Recorder // nil: off
+	gateway      *gateway.Gateway  // nil: off
+	httpListener net.Listener      // of the gateway
 }
 
 // readyPoll is how often a server that starts is asked whether it serves.
@@ -85,7 +95,14 @@ func Run(ctx context.Context, cfg Config) error {
 	if adminListener != nil {
 		defer adminListener.Close()
 	}
-	server := cfg.Server
+	if err := n.bindGateway(); err != nil {
+		return err
+	}
+	if n.httpListener != nil {
+		defer n.httpListener.Close()
+	}
+	defer n.startHistory()()
+	server := n.Server
 	if cfg.Cluster != nil {
 		if n.member, err = cluster.Open(*cfg.Cluster); err != nil {
 			return err
@@ -102,6 +119,9 @@ func Run(ctx context.Context, cfg Config) error {
 			return cfg.V3.unbound(err)
 		}
 		return cfg.Client.unbound(err)
+	}
+	if n.member != nil {
+		n.member.AcceptTunnels(n.server.Dial)
 	}
 	endAdmin, err := n.startAdmin(ctx, adminListener)
 	if err != nil {
@@ -132,7 +152,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener) (end func(), err
 		return func() {}, nil
 	}
 	cfg := admin.Config{Source: n.server, Build: n.Build, Logger: n.log, Token: n.AdminToken, Hosts: n.AdminHosts, Processors: n.Server.Processors}
-	cfg.Hung, cfg.DroppedLogLines = n.hung.Load, n.DroppedLogLines
+	cfg.Hung, cfg.DroppedLogLines, cfg.History = n.hung.Load, n.DroppedLogLines, n.history
 	if n.member != nil {
 		cfg.Cluster = n.member
 	}
@@ -166,6 +186,7 @@ func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListene
 	}
 	failed, leave := n.takePart(ctx)
 	defer leave()
+	defer n.startGateway()()
 	n.announce(adminListener)
 	n.systemd.ready()
 	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
@@ -242,6 +263,9 @@ func (n *node) announce(adminListener net.Listener) {
 		n.listening("v3", v3.Addr)
 		n.log.Info("protocol 3", "fingerprint", fmt.Sprintf("%x", v3.Fingerprint), "slot", v3.Slot)
 	}
+	if n.httpListener != nil {
+		n.listening("http", n.httpListener.Addr())
+	}
 	n.listening("client", n.server.Addr())
 	if n.member != nil {
 		n.log.Info("taking part in a cluster", "cluster", n.Cluster.Cluster, "node", n.Cluster.Node,
@@ -293,6 +317,9 @@ func (n *node) reloadTLS() {
 		n.log.Error("reload failed: the former certificates stay", "error", err)
 		return
 	}
+	if n.gateway != nil {
+		n.gateway.SetTLS(encryption)
+	}
 	n.logCertificate("reload: certificates were read again", encryption)
 }
 
@@ -304,6 +331,9 @@ func (n *node) reloadSecrets() {
 	if err != nil {
 		n.log.Error("reload failed: the former secrets stay", "error", err)
 		return
+	}
+	if n.gateway != nil {
+		n.gateway.SetSecrets(secrets)
 	}
 	n.log.Info("reload: secrets were read again", "secrets", secrets.Len())
 }

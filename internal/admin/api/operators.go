@@ -3,6 +3,8 @@ package api
 import (
 	"fmt"
 	"time"
+
+	"ticketing.example/codec"
 )
 
 // ClusterChange is the body of a change: which fields it has depends on the
@@ -28,6 +30,7 @@ type Keys struct {
 	Matching int   `json:"matching"` // of them, those that contain the text that was asked for
 	Offset   int   `json:"offset"`   // of the first of Keys among the matching ones
 	Keys     []Key `json:"keys"`
+	Shares   []Key `json:"shares,omitempty"` // if one shared key was asked for: its oldest holders
 }
 
 // Key is a held key. Tokens and owner numbers are strings, because JavaScript rounds large
@@ -46,6 +49,27 @@ type Key struct {
 	LongestWaitSeconds float64   `json:"longest_wait_seconds"`
 	GaveUp             time.Time `json:"gave_up,omitzero"` // without waiters: when a client last gave up; zero: none has
 	Queue              []Waiter  `json:"queue,omitempty"`  // the first waiters, if a single key was asked for
+
+	Name string `json:"name,omitempty"` // that the holder gave itself
+	Mode
+	Holders  int      `json:"holders,omitempty"`  // of a shared key; the other fields describe the oldest
+	Set      []string `json:"set,omitempty"`      // all keys, if it belongs to a set
+	Kept     bool     `json:"kept,omitempty"`     // the work is done, and the lease runs out on purpose
+	Reserved bool     `json:"reserved,omitempty"` // by a set that waits for another key: Token is 0, and the times are of that wait
+}
+
+// Mode says how a key is shared. Zero means exclusive.
+type Mode struct {
+	Limit  int  `json:"limit,omitempty"`  // of a semaphore
+	Shared bool `json:"shared,omitempty"` // a read lock
+}
+
+// ModeOf translates a limit of the protocol.
+func ModeOf(limit int) Mode {
+	if limit > 1 && limit != codec.LimitShared {
+		return Mode{Limit: limit}
+	}
+	return Mode{Shared: limit == codec.LimitShared}
 }
 
 // GaveUpAgo returns how long ago GaveUp was, by the server's clock; false: no client
@@ -71,6 +95,8 @@ type Waiter struct {
 	Client        *Client `json:"client,omitempty"`
 	WaitedSeconds float64 `json:"waited_seconds"`
 	LeftSeconds   float64 `json:"left_seconds"` // until its wait ends
+	Name          string  `json:"name,omitempty"`
+	Mode
 }
 
 // FreeKey is the body of POST /keys/free.
@@ -89,6 +115,7 @@ type Connections struct {
 // Connection is a client that is connected.
 type Connection struct {
 	Client
+	ClientName  string    `json:"client_name,omitempty"` // that the client gave itself
 	Started     time.Time `json:"started"`
 	AgeSeconds  float64   `json:"age_seconds"`
 	Awaits      int       `json:"awaits"`       // attempts that wait
@@ -121,8 +148,9 @@ func DescribePause(until, now time.Time) string {
 
 // History is what /history says, as JSON: the last hour.
 type History struct {
-	StepSeconds int      `json:"step_seconds"`
-	Samples     []Sample `json:"samples"` // oldest first
+	StepSeconds int        `json:"step_seconds"`
+	Samples     []Sample   `json:"samples"`            // oldest first
+	Coverage    []Coverage `json:"coverage,omitempty"` // only with ?of=cluster
 }
 
 // Sample is a moment of the history. Counts are from the start of the process.

@@ -29,9 +29,12 @@ var mayImport = map[string][]string{
 	"cluster/sim":     {}, // tests alone
 	"bench":           {"client", "codec", "auth", "bench/engine", "internal/queue"},
 	"bench/engine":    {},
-	"internal/admin":  {"auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api"},
+	"internal/admin":  {"auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api", "internal/history", "internal/printable"},
 
-	"internal/admin/api":  {"auth", "cluster/replica"},
+	"internal/gateway":    {"auth", "client", "codec", "internal/printable", "internal/procs"},
+	"internal/history":    {"codec", "shard", "internal/admin/api", "internal/printable"},
+	"internal/printable":  {},
+	"internal/admin/api":  {"auth", "codec", "cluster/replica"},
 	"perf/goredis":        {"client", "internal/test/servertest"},
 	"deploy":              {}, // tests alone, as are the others without sources
 	"internal/test/e2e":   {"internal/test/need", "internal/test/seed", "internal/test/servertest"},
@@ -56,7 +59,7 @@ var mayImport = map[string][]string{
 	"internal/credentials":     {"auth", "internal/setting"},
 	"internal/certs":           {},
 	"internal/node": {"auth", "loop", "cluster", "cluster/replica", "internal/admin", "internal/admin/api", "internal/credentials", "internal/setting",
-		"internal/statedir"},
+		"internal/statedir", "internal/gateway", "internal/history", "internal/logbuffer"},
 	"internal/signals":    {},
 	"internal/guard":      {"internal/signals"},
 	"internal/test/rules": {},

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/setting"
+)
+
+type historyCmd struct {
+	nodesFlags
+	Key   string        `arg:"" optional:"" help:"Only this key."`
+	At    string        `placeholder:"TIME" help:"Only holds and waits in progress at this time: 03:00, '2026-01-31 03:00', RFC 3339, or 2h for two hours ago."`
+	Since string        `placeholder:"TIME" help:"Only those that ended at or after this time."`
+	Until string        `placeholder:"TIME" help:"Only those that began at or before this time."`
+	Limit setting.Count `default:"100" range:"1..1000" placeholder:"N" help:"Events to show, newest first."`
+	JSON  bool          `name:"json" help:"Print JSON."`
+}
+
+type topCmd struct {
+	nodesFlags
+	Limit setting.Count `default:"20" range:"1..1000" placeholder:"N" help:"Keys to show."`
+	JSON  bool          `name:"json" help:"Print JSON."`
+}
+
+// Run shows past holds and timeouts.
+func (c *historyCmd) Run(ctx context.Context, p *process) error {
+	query, err := c.query(time.Now())
+	if err != nil {
+		return err
+	}
+	return showAnswer(ctx, p, &c.nodesFlags, "history", "/history/events?"+query.Encode(), c.JSON, writeEvents)
+}
+
+func (c *historyCmd) query(now time.Time) (url.Values, error) {
+	if c.At != "" && c.Since+c.Until != "" {
+		return nil, setting.Refuse("--at", c.At, "cannot be combined with --since or --until")
+	}
+	query := url.Values{"key": {c.Key}, "limit": {strconv.Itoa(int(c.Limit))}}
+	for _, f := range []struct{ flag, text, parameter string }{
+		{"--at", c.At, "since"}, {"--at", c.At, "until"}, {"--since", c.Since, "since"}, {"--until", c.Until, "until"},
+	} {
+		if f.text == "" {
+			continue
+		}
+		t, ok := parsePastTime(f.text, now)
+		if !ok {
+			return nil, setting.Refuse(f.flag, f.text, "must be like 03:00, '2026-01-31 03:00', 2026-01-31T03:00:00Z or 2h")
+		}
+		query.Set(f.parameter, t.Format(time.RFC3339Nano))
+	}
+	return query, nil
+}
+
+// parsePastTime reads a time in the zone of now. A time of day is its latest occurrence.
+func parsePastTime(text string, now time.Time) (time.Time, bool) {
+	if ago, err := time.ParseDuration(text); err == nil {
+		return now.Add(-ago), ago >= 0
+	}
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return t, true
+		}
+		if t, err := time.ParseInLocation(layout, now.Format(time.DateOnly)+" "+text, now.Location()); err == nil {
+			if t.After(now) {
+				t = t.AddDate(0, 0, -1)
+			}
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// Run shows the most contended keys.
+func (c *topCmd) Run(ctx context.Context, p *process) error {
+	return showAnswer(ctx, p, &c.nodesFlags, "top", "/history/top?limit="+strconv.Itoa(int(c.Limit)), c.JSON, writeTop)
+}
+
+func showAnswer[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
+	var answer T
+	body, err := api.AskLeader(ctx, nodes.AdminAddr.List(), nil, http.MethodGet, path, nil)
+	if err == nil {
+		err = json.Unmarshal(body, &answer)
+	}
+	if err != nil {
+		return adminFailed(command, err)
+	}
+	if asJSON {
+		return writeJSON(p.stdout, body)
+	}
+	var text strings.Builder
+	write(&text, &answer)
+	_, err = io.WriteString(p.stdout, text.String())
+	return err
+}
+
+func writeEvents(out io.Writer, all *api.Events) {
+	fmt.Fprintf(out, "events: %d", all.Matching)
+	if len(all.Events) < all.Matching {
+		fmt.Fprintf(out, ", shown: %d (see --limit and --until)", len(all.Events))
+	}
+	fmt.Fprintln(out)
+	writeCoverage(out, all.Coverage)
+	if len(all.Events) == 0 {
+		return
+	}
+	table(out, func(row func(cells ...any)) {
+		row("GRANTED", "ENDED", "KEY", "WAITED", "HELD", "HOW", "MODE", "CLIENT")
+		for _, e := range all.Events {
+			granted, held := "-", "-"
+			if !e.Granted.IsZero() {
+				granted, held = e.Granted.Local().Format(time.DateTime), seconds(e.HeldSeconds)
+			}
+			row(granted, e.Time.Local().Format(time.DateTime), e.Key, seconds(e.WaitedSeconds), held, e.Ended,
+				modeName(e.Mode, e.SetSize), cmp.Or(e.Name, "unknown"))
+		}
+	})
+}
+
+func writeTop(out io.Writer, top *api.Top) {
+	writeCoverage(out, top.Coverage)
+	if len(top.Keys) == 0 {
+		fmt.Fprintln(out, "no contended keys")
+		return
+	}
+	table(out, func(row func(cells ...any)) {
+		row("KEY", "TOTAL WAIT", "TIMEOUTS")
+		for _, k := range top.Keys {
+			row(k.Key, seconds(k.WaitedSeconds), k.Timeouts)
+		}
+	})
+}
+
+func writeCoverage(out io.Writer, nodes []api.Coverage) {
+	for _, c := range nodes {
+		line := "covered since " + c.Since.Local().Format(time.DateTime+" MST")
+		if c.Error != "" {
+			line = c.Error + "; its time as leader is missing"
+		}
+		if c.Dropped > 0 {
+			line += fmt.Sprintf(", %d events dropped", c.Dropped)
+		}
+		if c.Node != "" {
+			line = c.Node + ": " + line
+		}
+		fmt.Fprintln(out, oneLine(line))
+	}
+}

@@ -1,0 +1,124 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/history"
+)
+
+// memberTimeout is how long an answer waits for another member's part.
+const memberTimeout = 3 * time.Second
+
+var errNoHistory = errors.New("no history is recorded: HISTORY is false")
+
+// gather asks the other members for their part of an answer, unless a member is asking. The
+// parts are by member name.
+func gather[T any](s *Server, r *http.Request, path string) (parts map[string]T, missing []api.Coverage) {
+	parts = map[string]T{}
+	if s.cluster == nil || isFromNode(r) {
+		return parts, nil
+	}
+	status := s.cluster.Status()
+	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, m := range status.Members {
+		if m.Name == status.Node {
+			continue
+		}
+		asking.Go(func() {
+			var part T
+			code, body, err := s.cluster.AskMember(ctx, m.Name, path)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err != nil:
+				missing = append(missing, api.Coverage{Node: m.Name, Error: "unreachable"})
+			case code != http.StatusOK || json.Unmarshal(body, &part) != nil:
+				missing = append(missing, api.Coverage{Node: m.Name, Error: fmt.Sprintf("serves no history (status %d)", code)})
+			default:
+				parts[m.Name] = part
+			}
+		})
+	}
+	asking.Wait()
+	return parts, missing
+}
+
+func byNode(coverage ...[]api.Coverage) []api.Coverage {
+	all := slices.Concat(coverage...)
+	slices.SortFunc(all, func(a, b api.Coverage) int { return cmp.Compare(a.Node, b.Node) })
+	return all
+}
+
+// historyQuery reads the parameters of a request, or answers it with an error.
+func (s *Server) historyQuery(w http.ResponseWriter, r *http.Request, allowed ...string) (q history.Query, ok bool) {
+	if s.history == nil {
+		writeJSON(w, http.StatusNotFound, api.ClusterAnswer{Error: errNoHistory.Error()})
+		return q, false
+	}
+	q, err := parseHistoryQuery(r.URL.Query(), allowed)
+	if err != nil {
+		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
+	}
+	return q, err == nil
+}
+
+func parseHistoryQuery(query url.Values, allowed []string) (q history.Query, err error) {
+	times := map[string]*time.Time{"since": &q.Since, "until": &q.Until}
+	for name := range query {
+		if !slices.Contains(allowed, name) {
+			return q, fmt.Errorf("unknown parameter %q: must be one of %v", name, allowed)
+		}
+		if t := times[name]; t != nil && t.UnmarshalText([]byte(query.Get(name))) != nil {
+			return q, fmt.Errorf("%s is %q: must be a time like 2026-01-31T03:00:00Z", name, query.Get(name))
+		}
+	}
+	if !q.Until.IsZero() && q.Since.After(q.Until) {
+		return q, errors.New("since must not be after until")
+	}
+	q.Key = query.Get("key")
+	q.Limit, err = number(query, "limit", defaultKeys, 1, maxPage)
+	return q, err
+}
+
+func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
+	q, ok := s.historyQuery(w, r, "key", "since", "until", "limit")
+	if !ok {
+		return
+	}
+	parts, missing := gather[api.Events](s, r, r.URL.RequestURI())
+	all := s.history.Events(q)
+	for _, part := range parts {
+		all.Matching += part.Matching
+		all.Events, all.Coverage = append(all.Events, part.Events...), append(all.Coverage, part.Coverage...)
+	}
+	slices.SortStableFunc(all.Events, func(a, b api.Event) int { return b.Time.Compare(a.Time) })
+	all.Events, all.Coverage = all.Events[:min(q.Limit, len(all.Events))], byNode(all.Coverage, missing)
+	writeJSON(w, http.StatusOK, all)
+}
+
+func (s *Server) handleTop(w http.ResponseWriter, r *http.Request) {
+	q, ok := s.historyQuery(w, r, "limit")
+	if !ok {
+		return
+	}
+	// A key may lead the sum without leading on any node.
+	parts, missing := gather[api.Top](s, r, fmt.Sprint("/history/top?limit=", maxPage))
+	all := s.history.Top(time.Now(), maxPage)
+	for _, part := range parts {
+		all.Keys, all.Coverage = append(all.Keys, part.Keys...), append(all.Coverage, part.Coverage...)
+	}
+	writeJSON(w, http.StatusOK, api.Top{Keys: api.Rank(all.Keys, q.Limit), Coverage: byNode(all.Coverage, missing)})
+}

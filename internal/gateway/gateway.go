@@ -1,0 +1,199 @@
+// Package gateway serves locks as a JSON API over HTTP.
+//
+// It translates requests into calls of the Go client and keeps no lock state, so any node can
+// answer any request. It never runs on an event loop. Package node starts it.
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	_ "embed" // the OpenAPI document
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/client"
+	"ticketing.example/internal/procs"
+)
+
+// The range of Config.Connections.
+const (
+	MinConnections = 256
+	MaxConnections = 8192
+)
+
+const (
+	maxHeaderBytes = 8 << 10
+	maxBodyBytes   = 64 << 10
+	smallBodyBytes = 4 << 10 // enough for the largest key set
+	maxLargeBodies = 64      // read at once, which bounds the memory of slow senders
+
+	headerTimeout = 5 * time.Second  // also for the TLS handshake
+	readTimeout   = 10 * time.Second // for the whole request
+	writeTimeout  = 10 * time.Second
+	idleTimeout   = 2 * time.Minute // above the minute for which proxies usually keep a connection
+	shutdownGrace = 500 * time.Millisecond
+	redialPause   = 25 * time.Millisecond
+)
+
+//go:embed openapi.json
+var openAPI []byte
+
+// Config configures a Gateway.
+type Config struct {
+	Dial        func(context.Context) (net.Conn, error) // to the server that grants locks, without TLS or secret
+	Ready       func() bool
+	Name        string        // of its connections, for operators
+	Secrets     *auth.Secrets // nil: no authentication
+	TLS         *tls.Config   // nil: plain HTTP
+	Connections int
+	Waiters     int // acquires that may wait at once; lowered to leave an eighth of the connections to other requests
+	Processors  *procs.Governor
+	Logger      *slog.Logger
+}
+
+// Gateway answers HTTP requests for locks.
+type Gateway struct {
+	cfg         Config
+	locks       *client.Client
+	secrets     atomic.Pointer[auth.Secrets]
+	tls         atomic.Pointer[tls.Config]
+	connections connections
+	waiters     atomic.Int64
+	largeBodies atomic.Int64
+}
+
+// New returns a Gateway; Serve starts it.
+func New(cfg Config) *Gateway {
+	cfg.Waiters = min(cfg.Waiters, cfg.Connections-cfg.Connections/8)
+	g := &Gateway{cfg: cfg, connections: connections{limit: cfg.Connections}}
+	g.SetSecrets(cfg.Secrets)
+	if cfg.TLS != nil {
+		g.SetTLS(cfg.TLS)
+	}
+	return g
+}
+
+// SetSecrets replaces the secrets from the next request on.
+func (g *Gateway) SetSecrets(secrets *auth.Secrets) { g.secrets.Store(secrets) }
+
+// SetTLS replaces the certificates from the next connection on.
+func (g *Gateway) SetTLS(cfg *tls.Config) {
+	cfg = cfg.Clone()
+	cfg.NextProtos = []string{"http/1.1"} // one request per connection, so one limit bounds both
+	cfg.SessionTicketsDisabled = true     // a resumed session would outlive a replaced CA
+	g.tls.Store(cfg)
+}
+
+// Serve answers requests until ctx is done, then cancels those that still wait. It closes ln.
+func (g *Gateway) Serve(ctx context.Context, ln net.Listener) (err error) {
+	defer ln.Close()
+	if g.locks, err = client.New(client.Config{Addrs: []string{"leader:1"}, DialContext: g.dial, Name: g.cfg.Name}); err != nil {
+		return err
+	}
+	defer g.locks.Close()
+	if g.cfg.TLS != nil {
+		ln = tls.NewListener(ln, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return g.tls.Load(), nil }})
+	}
+	requests, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	server := &http.Server{
+		Handler: http.HandlerFunc(g.handle), MaxHeaderBytes: maxHeaderBytes,
+		ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
+		ErrorLog:    slog.NewLogLogger(g.cfg.Logger.Handler(), slog.LevelDebug),
+		BaseContext: func(net.Listener) context.Context { return requests },
+		ConnContext: withConn, ConnState: g.connections.follow,
+	}
+	defer server.Close()
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(ln) }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+	}
+	defer time.AfterFunc(shutdownGrace, func() { cancel(errStopping) }).Stop()
+	grace, done := context.WithTimeout(context.Background(), 3*shutdownGrace)
+	defer done()
+	_ = server.Shutdown(grace) // Close cuts off the rest
+	return nil
+}
+
+// dial ignores the address, as the node knows its leader. It retries by itself, because the
+// client's backoff would prolong a failover.
+func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	for {
+		conn, err := g.cfg.Dial(ctx)
+		if err == nil {
+			return conn, nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(redialPause):
+		}
+	}
+}
+
+func (g *Gateway) handle(w http.ResponseWriter, r *http.Request) {
+	g.cfg.Processors.Enter()
+	defer g.cfg.Processors.Leave()
+	if err := g.route(w, r); err != nil {
+		problemOf(err).write(w)
+	}
+}
+
+func (g *Gateway) route(w http.ResponseWriter, r *http.Request) error {
+	op, isOperation := operations[r.URL.Path]
+	switch {
+	case isOperation && r.Method == http.MethodPost:
+		return g.execute(w, r, op)
+	case isOperation:
+		w.Header().Set("Allow", "POST")
+		return badMethod.because("the method must be POST")
+	case r.URL.Path != "/v1/openapi.json" && r.URL.Path != "/readyz":
+		return notFound.because("no such route; see /v1/openapi.json")
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		w.Header().Set("Allow", "GET, HEAD")
+		return badMethod.because("the method must be GET")
+	case r.URL.Path != "/readyz":
+		send(w, http.StatusOK, "application/json", openAPI)
+	case !g.cfg.Ready():
+		return unavailable.because("this node is draining, hung or without a quorum")
+	default:
+		reply(w, result{})
+	}
+	return nil
+}
+
+func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) error {
+	req := request{arrived: time.Now()}
+	// Browsers send Origin with every POST, so this also stops DNS rebinding.
+	if r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil {
+		return forbidden.because("requests from web pages are refused")
+	}
+	if secrets := g.secrets.Load(); secrets != nil {
+		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+		if !strings.EqualFold(scheme, "Bearer") || !secrets.AcceptsBearer(strings.TrimLeft(token, " \t")) {
+			w.Header().Set("WWW-Authenticate", "Bearer")
+			return unauthorized.because("missing or wrong secret: send the header Authorization: Bearer SECRET")
+		}
+	}
+	if r.URL.RawQuery != "" {
+		return badRequest.because("query parameters are not read: put the fields in the JSON body")
+	}
+	body, err := g.readBody(w, r)
+	if err == nil {
+		err = req.parse(body, op)
+	}
+	if err != nil {
+		return err
+	}
+	g.connections.protect(r)
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // send sets it after the wait
+	return op.run(g, w, r, &req)
+}

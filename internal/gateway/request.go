@@ -1,0 +1,148 @@
+package gateway
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"ticketing.example/codec"
+)
+
+// request is the body of any operation. A field that is absent or null is zero.
+type request struct {
+	arrived                          time.Time
+	keys                             []string
+	token                            uint64
+	waitSeconds, leaseSeconds, limit int
+	shared                           bool
+	name                             string
+}
+
+// readBody reads to the end, from where on net/http notices a caller that disconnects.
+func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	all := http.MaxBytesReader(w, r.Body, maxBodyBytes)
+	body, err := io.ReadAll(io.LimitReader(all, smallBodyBytes))
+	if err == nil && len(body) == smallBodyBytes {
+		defer g.largeBodies.Add(-1)
+		if g.largeBodies.Add(1) > maxLargeBodies {
+			return nil, busy.because("too many bodies above %d bytes are being read", smallBodyBytes)
+		}
+		body, err = io.ReadAll(io.MultiReader(bytes.NewReader(body), all))
+	}
+	if _, exceeded := errors.AsType[*http.MaxBytesError](err); exceeded {
+		return nil, tooLarge.because("the body must be at most %d bytes", maxBodyBytes)
+	} else if err != nil {
+		return nil, badRequest.because("the body is incomplete, or took more than %v", readTimeout)
+	}
+	return body, nil
+}
+
+// parse is stricter than json.Unmarshal, which ignores case, lets the last duplicate win and
+// replaces bad Unicode: each could lock another key than the caller meant.
+func (req *request) parse(body []byte, op operation) error {
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	if !json.Valid(body) {
+		return badRequest.because("the body must be a JSON object: %v", json.Unmarshal(body, new(any)))
+	}
+	in := json.NewDecoder(bytes.NewReader(body))
+	if first, _ := in.Token(); first != json.Delim('{') {
+		return badRequest.because("the body must be a JSON object")
+	}
+	var given []string
+	for in.More() {
+		var value json.RawMessage
+		token, _ := in.Token() // the body is valid
+		_ = in.Decode(&value)
+		switch field := token.(string); {
+		case !slices.Contains(op.fields, field):
+			return badField(field, "is unknown: must be one of "+strings.Join(op.fields, ", "))
+		case slices.Contains(given, field):
+			return badField(field, "is given twice")
+		case !isUnicode(value):
+			return badField(field, "must be valid UTF-8")
+		case string(value) != "null":
+			if ok, rule := req.set(field, value, op); !ok {
+				return badField(field, fmt.Sprintf("is %.140s: must be %s", value, rule))
+			}
+			given = append(given, field)
+		}
+	}
+	return req.check(given, op)
+}
+
+var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
+
+// isUnicode reports whether a JSON value is UTF-8 and has no unpaired surrogate.
+func isUnicode(value []byte) bool {
+	return utf8.Valid(value) && !slices.ContainsFunc(escapes.FindAllSubmatch(value, -1), func(m [][]byte) bool { return m[1] != nil })
+}
+
+func badKey(key string) bool { return !codec.CheckKey(key) || strings.Contains(key, "\r") }
+
+// set stores a field, or returns the rule that its value breaks.
+func (req *request) set(field string, value []byte, op operation) (ok bool, rule string) {
+	const keyRule = "1..128 bytes without spaces or line breaks"
+	decode := func(into any) bool { return json.Unmarshal(value, into) == nil }
+	switch field {
+	case "key":
+		req.keys = []string{""}
+		return decode(&req.keys[0]) && !badKey(req.keys[0]), "a string of " + keyRule
+	case "keys":
+		ok = decode(&req.keys) && len(req.keys) > 0 && len(req.keys) <= codec.MaxSetKeys && !slices.ContainsFunc(req.keys, badKey)
+		slices.Sort(req.keys)
+		return ok && len(slices.Compact(req.keys)) == len(req.keys), "an array of 1..16 different strings, each " + keyRule
+	case "token":
+		var text string
+		var err error
+		ok = decode(&text)
+		req.token, err = strconv.ParseUint(text, 10, 64)
+		return ok && err == nil, "the decimal string that acquire returned, in quotes"
+	case "wait_seconds":
+		return setInteger(&req.waitSeconds, value, 0, codec.MaxLongWait)
+	case "lease_seconds":
+		return setInteger(&req.leaseSeconds, value, codec.MinLease, op.maxLeaseSeconds)
+	case "limit":
+		return setInteger(&req.limit, value, 1, codec.MaxLimit)
+	case "shared":
+		return decode(&req.shared), "true or false"
+	default:
+		return decode(&req.name) && codec.CheckName(req.name), "a string of 0..96 bytes without control characters"
+	}
+}
+
+// setInteger also accepts 30.0, as JSON Schema does.
+func setInteger(into *int, value []byte, least, most int) (ok bool, rule string) {
+	n, err := strconv.ParseFloat(string(value), 64)
+	if err != nil || n != math.Trunc(n) || n < float64(least) || n > float64(most) {
+		return false, fmt.Sprintf("an integer, %d..%d", least, most)
+	}
+	*into = int(n)
+	return true, ""
+}
+
+func (req *request) check(given []string, op operation) error {
+	switch {
+	case slices.Contains(given, "key") == slices.Contains(given, "keys"):
+		return badField("key", `or "keys" is required, but not both`)
+	case req.shared && (req.limit > 0 || len(req.keys) > 1):
+		return badField("shared", "cannot be combined with a limit or several keys")
+	case req.limit > 1 && len(req.keys) > 1:
+		return badField("limit", "cannot be combined with several keys")
+	}
+	for _, field := range op.required {
+		if !slices.Contains(given, field) {
+			return badField(field, "is required")
+		}
+	}
+	return nil
+}

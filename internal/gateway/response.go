@@ -1,0 +1,119 @@
+package gateway
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/printable"
+)
+
+// result is the body of a 200.
+type result struct {
+	Token       uint64 `json:"token,string,omitempty"`
+	ValidMillis int64  `json:"valid_ms,omitempty"`
+}
+
+// problem is an error as in RFC 9457.
+type problem struct {
+	Type   string `json:"type"`
+	Title  string `json:"title"`
+	Status int    `json:"status"`
+	Code   string `json:"code"`
+	Detail string `json:"detail"`
+	Field  string `json:"field,omitempty"`
+}
+
+var (
+	badRequest    = problem{Status: 400, Code: "bad_request"}
+	unsupported   = problem{Status: 400, Code: "unsupported"}
+	unauthorized  = problem{Status: 401, Code: "unauthorized"}
+	forbidden     = problem{Status: 403, Code: "forbidden"}
+	notFound      = problem{Status: 404, Code: "not_found"}
+	badMethod     = problem{Status: 405, Code: "method_not_allowed"}
+	timeout       = problem{Status: 409, Code: "timeout"}
+	notHeld       = problem{Status: 409, Code: "not_held"}
+	tooLarge      = problem{Status: 413, Code: "too_large"}
+	busy          = problem{Status: 429, Code: "busy"}
+	unavailable   = problem{Status: 503, Code: "unavailable"}
+	indeterminate = problem{Status: 504, Code: "indeterminate"}
+
+	errStopping = errors.New("this node is shutting down")
+)
+
+func (p *problem) Error() string { return p.Detail }
+
+func (p problem) because(format string, args ...any) *problem {
+	p.Type, p.Title, p.Detail = "about:blank", http.StatusText(p.Status), fmt.Sprintf(format, args...)
+	return &p
+}
+
+func badField(field, fault string) *problem {
+	field = fmt.Sprintf("%.64s", field)
+	p := badRequest.because("field %q %s", field, fault)
+	p.Field = field
+	return p
+}
+
+// problemOf translates the errors of the client. What is not certain is indeterminate.
+func problemOf(err error) *problem {
+	if p, ok := errors.AsType[*problem](err); ok {
+		return p
+	}
+	call, ok := errors.AsType[*client.CallError](err)
+	switch {
+	case !ok || call.Class == client.ClassIndeterminate || call.Retried:
+		return indeterminate.because("the request may have been executed: %s", reasonOf(err))
+	case errors.Is(err, client.ErrHeld):
+		return timeout.because("timed out waiting for the lock")
+	case errors.Is(err, client.ErrNotHeld) && call.Op == "extend":
+		return notHeld.because("the token does not hold exactly these keys, or the hold would exceed MAX_HOLD")
+	case errors.Is(err, client.ErrNotHeld):
+		return notHeld.because("the token does not hold exactly these keys")
+	case errors.Is(err, client.ErrBusy):
+		return busy.because("the queue or another limit of the server is full")
+	case errors.Is(err, client.ErrNoExtensions):
+		return unsupported.because("leases cannot be extended: set MAX_HOLD on the server")
+	case call.Cause == nil:
+		return unavailable.because("%v", call.Err)
+	}
+	return unavailable.because("the request was not executed: %s", reasonOf(err))
+}
+
+// reasonOf leaves out the client's own words, which are about connections that the caller does not know.
+func reasonOf(err error) string {
+	if errors.Is(err, errStopping) {
+		return errStopping.Error()
+	}
+	return "the leader did not answer in time"
+}
+
+func (p *problem) write(w http.ResponseWriter) {
+	if p.Status == busy.Status || p.Status == unavailable.Status {
+		w.Header().Set("Retry-After", "1")
+	}
+	body, _ := json.Marshal(p)
+	send(w, p.Status, "application/problem+json", append(printable.JSON(body), '\n'))
+}
+
+func reply(w http.ResponseWriter, r result) error {
+	body, _ := json.Marshal(r)
+	return send(w, http.StatusOK, "application/json", append(body, '\n'))
+}
+
+// send returns an error unless the kernel has taken the whole response.
+func send(w http.ResponseWriter, status int, contentType string, body []byte) error {
+	conn := http.NewResponseController(w)
+	_ = conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // if this fails, so does the write
+	w.Header().Set("Content-Type", contentType)
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	w.WriteHeader(status)
+	if _, err := w.Write(body); err != nil {
+		return err
+	}
+	return conn.Flush()
+}

@@ -1,0 +1,184 @@
+// Package history remembers notable holds and contended keys in bounded memory.
+//
+// Event loops put notes into rings of their own, and a goroutine moves them to the store that
+// package admin reads. It never sees a token, and never makes a loop wait or allocate.
+package history
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/printable"
+	"ticketing.example/shard"
+)
+
+// With the longest keys and names, these limits add up to about 8 MB.
+const (
+	ringSlots       = 8192 // of all loops together
+	collectInterval = 100 * time.Millisecond
+	maxEvents       = 12_000
+	maxPerSeries    = 1000 // holds of one key, and likewise its timeouts
+	topMinutes      = 60
+	topPerMinute    = 128  // keys kept of a past minute
+	topRows         = 2048 // of the current minute; when full, they are summed and cut to half
+)
+
+// Config configures a Recorder.
+type Config struct {
+	Loops   int
+	Node    string                         // empty: a single node
+	Address func(connection uint32) string // names a client that gave no name
+	Log     io.Writer                      // gets each event as a JSON line and must not block; may be nil
+}
+
+// Recorder is a loop.Observer. Its other methods are for any goroutine but a loop's.
+type Recorder struct {
+	cfg     Config
+	started time.Time
+	rings   []ring
+	dropped atomic.Uint64
+
+	mu    sync.Mutex // its holder is the one reader of the rings
+	store store
+	top   top
+}
+
+// ring is a queue with one writer and one reader. The slots from read to written are the reader's.
+type ring struct {
+	slots         []slot
+	written, read atomic.Uint64
+}
+
+type slot struct {
+	record
+	connection uint32
+	keyLen     uint8
+	key        [codec.MaxKey]byte
+}
+
+// New returns an empty Recorder whose coverage starts at now.
+func New(cfg Config, now time.Time) *Recorder {
+	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{series: map[seriesID]*series{}}}
+	for i := range r.rings {
+		r.rings[i].slots = make([]slot, ringSlots/cfg.Loops)
+	}
+	return r
+}
+
+// Observe implements loop.Observer.
+func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
+	q, space := &r.rings[loop], []byte{' '}
+	rec := record{
+		name: n.Name, at: at.UnixNano(), waited: n.Waited, held: n.Held, limit: n.Limit, kept: n.Kept, ending: n.Ending,
+		keys: uint8(bytes.Count(n.Keys, space) + 1),
+	}
+	next, size := q.written.Load(), uint64(len(q.slots))
+	if next+uint64(rec.keys)-q.read.Load() > size {
+		r.dropped.Add(uint64(rec.keys))
+		return
+	}
+	for rest := n.Keys; len(rest) > 0; next++ {
+		var key []byte
+		key, rest, _ = bytes.Cut(rest, space)
+		s := &q.slots[next%size]
+		s.record, s.connection, s.keyLen = rec, n.Connection, uint8(copy(s.key[:], key))
+	}
+	q.written.Store(next)
+}
+
+// Dropped returns how many events found their ring full.
+func (r *Recorder) Dropped() uint64 { return r.dropped.Load() }
+
+// DroppedLines returns how many events the log has lost, if its writer counts them.
+func (r *Recorder) DroppedLines() uint64 {
+	if log, ok := r.cfg.Log.(interface{ Dropped() uint64 }); ok {
+		return log.Dropped()
+	}
+	return 0
+}
+
+// Run empties the rings until ctx is done, and once more then. It polls, because waking it
+// would cost a loop a mutex.
+func (r *Recorder) Run(ctx context.Context) {
+	tick := time.NewTicker(collectInterval)
+	defer tick.Stop()
+	for done := false; !done; {
+		select {
+		case <-ctx.Done():
+			done = true
+		case <-tick.C:
+		}
+		r.mu.Lock()
+		r.collectLocked()
+		r.mu.Unlock()
+	}
+}
+
+func (r *Recorder) collectLocked() {
+	for i := range r.rings {
+		q := &r.rings[i]
+		for end := q.written.Load(); q.read.Load() < end; q.read.Add(1) {
+			r.add(&q.slots[q.read.Load()%uint64(len(q.slots))])
+		}
+	}
+}
+
+func (r *Recorder) add(s *slot) {
+	key := string(s.key[:s.keyLen])
+	r.top.add(key, &s.record)
+	if s.ending == shard.ShortWaits {
+		return
+	}
+	if s.name == "" {
+		s.name = r.cfg.Address(s.connection)
+	}
+	r.store.add(key, s.record)
+	if r.cfg.Log != nil {
+		line, _ := json.Marshal(s.event(key, r.cfg.Node)) // every field can be encoded
+		r.cfg.Log.Write(append(printable.JSON(line), '\n'))
+	}
+}
+
+// Query selects the events of a key whose wait or hold overlaps a period. A zero Key, Since or
+// Until does not restrict.
+type Query struct {
+	Key          string
+	Since, Until time.Time
+	Limit        int
+}
+
+// Events returns the newest events that match.
+func (r *Recorder) Events(q Query) api.Events {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.collectLocked()
+	found, lost := r.store.find(q)
+	answer := api.Events{Matching: len(found), Events: []api.Event{}, Coverage: r.coverage(time.Unix(0, lost))}
+	for _, e := range found[:min(len(found), q.Limit)] {
+		answer.Events = append(answer.Events, e.event(e.series.key, r.cfg.Node))
+	}
+	return answer
+}
+
+// Top returns the keys that were waited for longest in the hour before now.
+func (r *Recorder) Top(now time.Time, limit int) api.Top {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.collectLocked()
+	since := now.Truncate(time.Minute).Add(-topMinutes * time.Minute)
+	return api.Top{Keys: api.Rank(r.top.rowsSince(since), limit), Coverage: r.coverage(since)}
+}
+
+func (r *Recorder) coverage(since time.Time) []api.Coverage {
+	if since.Before(r.started) {
+		since = r.started
+	}
+	return []api.Coverage{{Node: r.cfg.Node, Since: since.UTC(), Dropped: r.Dropped()}}
+}

@@ -1,0 +1,120 @@
+package history
+
+import (
+	"cmp"
+	"container/list"
+	"slices"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/shard"
+)
+
+// record is an event without its key.
+type record struct {
+	name         string
+	at           int64 // its end, in nanoseconds since 1970
+	waited, held time.Duration
+	limit        uint16
+	keys         uint8 // above 1 for a set
+	kept         bool
+	ending       shard.Ending
+}
+
+var endings = [...]string{
+	shard.ByRelease: "released", shard.ByExpiry: "expired", shard.ByOperator: "freed", shard.ByCancel: "canceled", shard.ByTimeout: "timeout",
+}
+
+func (r *record) event(key, node string) api.Event {
+	e := api.Event{
+		Time: time.Unix(0, r.at).UTC(), Key: key, Name: r.name, Ended: endings[r.ending], Node: node,
+		WaitedSeconds: r.waited.Seconds(), HeldSeconds: r.held.Seconds(), Mode: api.ModeOf(int(r.limit)),
+	}
+	if r.ending != shard.ByTimeout {
+		e.Granted = e.Time.Add(-r.held)
+	}
+	if r.kept && r.ending == shard.ByExpiry {
+		e.Ended = "kept"
+	}
+	if r.keys > 1 {
+		e.SetSize = int(r.keys)
+	}
+	return e
+}
+
+// store keeps the newest events. A full series replaces its own oldest event, so a hot key does
+// not evict other keys, and a key's timeouts do not evict its holds.
+type store struct {
+	all    list.List // of *entry, oldest first
+	series map[seriesID]*series
+	lost   int64 // time of the newest event evicted because the store was full
+}
+
+type seriesID struct {
+	key      string
+	timeouts bool
+}
+
+type series struct {
+	seriesID
+	oldest, newest *list.Element
+	length         int
+	lost           int64 // time of its newest evicted event
+}
+
+type entry struct {
+	record
+	series *series
+	next   *list.Element // in the series
+}
+
+func entryOf(e *list.Element) *entry { return e.Value.(*entry) }
+
+func (s *store) add(key string, r record) {
+	id := seriesID{key, r.ending == shard.ByTimeout}
+	own := s.series[id]
+	if own == nil {
+		own = &series{seriesID: id}
+		s.series[id] = own
+	}
+	e := s.all.PushBack(&entry{record: r, series: own})
+	if own.length++; own.length == 1 {
+		own.oldest = e
+	} else {
+		entryOf(own.newest).next = e
+	}
+	own.newest = e
+	switch first := entryOf(s.all.Front()); {
+	case own.length > maxPerSeries:
+		s.evictOldest(own)
+	case s.all.Len() > maxEvents:
+		s.lost = max(s.lost, first.at)
+		s.evictOldest(first.series)
+	}
+}
+
+func (s *store) evictOldest(of *series) {
+	e := s.all.Remove(of.oldest).(*entry)
+	of.oldest, of.lost = e.next, max(of.lost, e.at)
+	if of.length--; of.length == 0 {
+		delete(s.series, of.seriesID)
+	}
+}
+
+// find returns all matches, newest first, and the time up to which some may have been evicted.
+func (s *store) find(q Query) (found []*entry, lost int64) {
+	lost = s.lost
+	for at := s.all.Back(); at != nil; at = at.Prev() {
+		e := entryOf(at)
+		if q.Key != "" && q.Key != e.series.key {
+			continue
+		}
+		lost = max(lost, e.series.lost)
+		end := time.Unix(0, e.at)
+		if !end.Before(q.Since) && (q.Until.IsZero() || !end.Add(-e.held-e.waited).After(q.Until)) {
+			found = append(found, e)
+		}
+	}
+	slices.SortStableFunc(found, func(a, b *entry) int { return cmp.Compare(b.at, a.at) })
+	return found, lost
+}

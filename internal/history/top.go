@@ -1,0 +1,48 @@
+package history
+
+import (
+	"slices"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/shard"
+)
+
+// top sums waits by minute and key. It forgets the least contended keys, so sums are lower bounds.
+type top struct {
+	past    []minute // oldest first
+	current minute
+}
+
+type minute struct {
+	start time.Time
+	rows  []api.TopKey
+}
+
+func (t *top) add(key string, r *record) {
+	row := api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
+	if r.ending == shard.ByTimeout {
+		row.Timeouts = 1
+	} else if r.waited < time.Second { // part of a ShortWaits note
+		return
+	}
+	now := &t.current
+	if start := time.Unix(0, r.at).Truncate(time.Minute); start.After(now.start) {
+		t.past = append(t.past, minute{now.start, slices.Clone(api.Rank(now.rows, topPerMinute))})
+		t.past = slices.Delete(t.past, 0, max(0, len(t.past)-topMinutes))
+		*now = minute{start, now.rows[:0]}
+	}
+	if now.rows = append(now.rows, row); len(now.rows) == topRows {
+		now.rows = api.Rank(now.rows, topRows/2)
+	}
+}
+
+func (t *top) rowsSince(since time.Time) []api.TopKey {
+	rows := []api.TopKey{}
+	for _, m := range append(slices.Clip(t.past), t.current) {
+		if !m.start.Before(since) {
+			rows = append(rows, m.rows...)
+		}
+	}
+	return rows
+}

@@ -1,0 +1,78 @@
+package node
+
+import (
+	"context"
+	"net"
+
+	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/gateway"
+)
+
+// gatewayOwnFiles covers the gateway's listener and its connections to the server.
+const gatewayOwnFiles = 32
+
+// GatewayFiles is how many file descriptors the HTTP API needs at least.
+const GatewayFiles = gateway.MinConnections + gatewayOwnFiles
+
+// bindGateway binds the HTTP API, if it is on.
+func (n *node) bindGateway() (err error) {
+	if n.HTTP == nil {
+		return nil
+	}
+	if n.httpListener, err = net.Listen("tcp", n.HTTP.Bind); err != nil {
+		return n.HTTP.unbound(err)
+	}
+	return nil
+}
+
+// startGateway serves the HTTP API until stop is called.
+func (n *node) startGateway() (stop func()) {
+	if n.httpListener == nil {
+		return func() {}
+	}
+	cfg := gateway.Config{
+		Dial:  func(context.Context) (net.Conn, error) { return n.server.Dial() },
+		Ready: func() bool { return n.server.Ready() && !n.hung.Load() && (n.member == nil || n.member.Ready()) },
+		Name:  "HTTP gateway", Secrets: n.Server.Secrets, TLS: n.Server.TLS, Processors: n.Server.Processors, Logger: n.log,
+
+		Connections: n.gatewayConnections(),
+		Waiters:     max(1, n.Server.MaxTotalWaiters/2), // the rest is for the binary ports
+	}
+	if n.member != nil {
+		cfg.Dial, cfg.Name = n.member.DialLeader, cfg.Name+" of "+n.Cluster.Node
+	}
+	if cfg.Connections < gateway.MaxConnections {
+		n.log.Warn("RLIMIT_NOFILE limits the HTTP API", "connections", cfg.Connections)
+	}
+	n.gateway = gateway.New(cfg)
+	return inBackground(func(ctx context.Context) {
+		if err := n.gateway.Serve(ctx, n.httpListener); err != nil {
+			n.log.Error("the HTTP API failed; other ports are still served", "error", err)
+		}
+	})
+}
+
+// gatewayConnections gives the gateway only descriptors that nothing else may need.
+func (n *node) gatewayConnections() int {
+	taken := FilesNeeded(n.Server.MaxConnections, n.Server.Loops, gatewayOwnFiles)
+	if n.member != nil {
+		taken += ClusterFiles
+	}
+	var limit unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil || limit.Cur < taken+gateway.MinConnections {
+		return gateway.MinConnections
+	}
+	return int(min(limit.Cur-taken, gateway.MaxConnections))
+}
+
+// inBackground runs f until stop is called, which waits for it.
+func inBackground(f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f(ctx)
+	}()
+	return func() { cancel(); <-done }
+}

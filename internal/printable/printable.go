@@ -1,0 +1,25 @@
+// Package printable escapes text that clients chose, such as keys and names, so that it cannot
+// act on a terminal or reorder a line. It never drops a character.
+package printable
+
+import (
+	"fmt"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// JSON returns an equivalent document in which characters that do not print are escaped.
+func JSON(document []byte) []byte {
+	out := make([]byte, 0, len(document)+1)
+	for _, r := range string(document) {
+		if unicode.IsPrint(r) || r == '\n' || r == '\t' || r == '\r' {
+			out = utf8.AppendRune(out, r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			out = fmt.Appendf(out, `\u%04x`, unit)
+		}
+	}
+	return out
+}
