@@ -39,6 +39,9 @@ const (
 	// system calls each, and minSettles how many each loop may in any case.
 	maxSettles, minSettles = 96, 8
 
+	// callTime is after how long a thread leaves the tasks of its other loops for the next pass.
+	callTime = 500 * time.Microsecond
+
 	// frameTimeout is how long a begun frame may take (§1.6).
 	frameTimeout = 5 * time.Second
 

@@ -332,7 +332,7 @@ func (srv *Server) stopLoops() {
 	srv.stopping.Unlock()
 	for _, t := range srv.threads {
 		_ = t.poller.Trigger(queue.HighPriority, func(any) error {
-			t.handleSignal() // tasks that were accepted, and messages that have gathered
+			t.handleSignal(lease.Never) // tasks that were accepted, and messages that have gathered
 			return errorx.ErrEngineShutdown
 		}, nil)
 	}

@@ -16,13 +16,14 @@ import (
 // more than many requests do, so loops share one until the load needs more (balance.go).
 // Unless a field says otherwise, only this goroutine touches it and its loops.
 type thread struct {
-	srv    *Server
-	poller *netpoll.Poller // its thread-safe methods are Trigger and those about descriptors
-	loops  []*loop
-	runs   [MaxLoops]bool // by loop: it is among loops
-	byFD   []*loop        // of sockets and alarms
-	due    []*loop        // that have yet to finish this turn
-	broken bool           // a panic has left a shard of a cluster in doubt
+	srv        *Server
+	poller     *netpoll.Poller // its thread-safe methods are Trigger and those about descriptors
+	loops      []*loop
+	runs       [MaxLoops]bool // by loop: it is among loops
+	byFD       []*loop        // of sockets and alarms
+	due        []*loop        // that have yet to finish this turn
+	lastCalled int            // in loops
+	broken     bool           // a panic has left a shard of a cluster in doubt
 
 	// Any goroutine.
 	signal    signal
@@ -56,7 +57,7 @@ func (t *thread) run() {
 func (t *thread) handleEvent(fd int, events netpoll.IOEvent, _ netpoll.IOFlags) error {
 	now := t.srv.clock()
 	if fd == int(t.signal) {
-		t.handleSignal()
+		t.handleSignal(now.Add(callTime))
 	} else if l := t.byFD[fd]; l != nil {
 		t.enlist(l, now)
 		l.dispatch(fd, events)
@@ -70,8 +71,9 @@ func (t *thread) handleEvent(fd int, events netpoll.IOEvent, _ netpoll.IOFlags) 
 }
 
 // handleSignal does what others have left for our loops, and sends other threads the messages
-// that have gathered since the last time: so once for each pass of the poller.
-func (t *thread) handleSignal() {
+// that have gathered since the last time: so once for each pass of the poller. Calls that it
+// has not reached by the deadline wait for the next pass.
+func (t *thread) handleSignal(deadline lease.Instant) {
 	t.signalled.Store(false)
 	for _, l := range t.loops { // all first, so that a client gets the answers of all shards in one write
 		if l.called.Load() {
@@ -80,9 +82,14 @@ func (t *thread) handleSignal() {
 		}
 	}
 	t.finishAndPost()
-	for _, l := range t.loops {
-		if l.called.Swap(false) {
-			t.answerCall(l)
+	for range t.loops {
+		t.lastCalled = (t.lastCalled + 1) % len(t.loops)
+		if l := t.loops[t.lastCalled]; l.called.Load() {
+			l.called.Store(false)
+			if t.answerCall(l); l.now >= deadline {
+				t.wake()
+				return
+			}
 		}
 	}
 }

@@ -32,6 +32,8 @@ const quiet = 200 * time.Millisecond
 // Governor decides how many processors there are. A nil Governor leaves the
 // number alone. Its methods may be called from any goroutine but an event loop's.
 type Governor struct {
+	capped bool // many is the operator's
+
 	mu        sync.Mutex
 	threads   int // that run event loops
 	few, many int // GOMAXPROCS with only the loops at work, and otherwise
@@ -41,13 +43,10 @@ type Governor struct {
 }
 
 // New returns a Governor for a process with that many event loops, the driver of a node
-// of a cluster included, and nil when the operator has chosen GOMAXPROCS. It starts with
+// of a cluster included. An operator's GOMAXPROCS is the most it uses. It starts with
 // the spare processors there: the process that starts up is at work.
 func New(loops int) *Governor {
-	if os.Getenv("GOMAXPROCS") != "" {
-		return nil
-	}
-	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true}
+	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true, capped: os.Getenv("GOMAXPROCS") != ""}
 	g.AddThreads(loops)
 	g.lower = time.AfterFunc(quiet, g.settle)
 	return g
@@ -61,8 +60,11 @@ func (g *Governor) AddThreads(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.threads += n
-	if g.few, g.many = g.threads, max(g.many, g.threads+1); g.threads > 1 {
-		g.few++
+	if !g.capped {
+		g.many = max(g.many, g.threads+1)
+	}
+	if g.few = 1; g.threads > 1 {
+		g.few = min(g.threads+1, g.many)
 	}
 	if g.raised {
 		runtime.GOMAXPROCS(g.many)

@@ -75,14 +75,14 @@ func TestGovernorOfSeveralLoops(t *testing.T) {
 	g.Close()
 }
 
-func TestGovernorYieldsToTheOperator(t *testing.T) {
+func TestOperatorSetsTheMost(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "3")
-	before := runtime.GOMAXPROCS(0)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(3))
 	g := New(1)
-	g.Enter()
-	g.Leave()
-	g.Close()
-	if g != nil || runtime.GOMAXPROCS(0) != before {
-		t.Fatalf("GOMAXPROCS was set by the operator and changed from %d to %d", before, runtime.GOMAXPROCS(0))
-	}
+	defer g.Close()
+	eventually(t, 1)
+	g.AddThreads(7)
+	eventually(t, 3)
+	g.AddThreads(-7)
+	eventually(t, 1)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"time"
 
 	"ticketing.example/bench/engine"
@@ -44,6 +45,7 @@ type workload struct {
 	wait, lease        uint8 // seconds
 	contended          int   // all slots want so many keys; 0: no two want the same
 	fill               int   // filling: how many keys
+	halfLoad           bool  // pause so that the server uses half of a core
 }
 
 // setSize is how many keys there are to draw from, at least one for each slot.
@@ -153,6 +155,7 @@ func (g *generator) run(settle, d time.Duration) (slice, error) {
 	g.now = nanotime()
 	g.since, g.recording = g.now, false
 	start, end := g.now+int64(settle), int64(0)
+	cpu := g.server.CPU()
 	g.begin()
 	var m slice
 	var acquires uint64
@@ -165,6 +168,9 @@ func (g *generator) run(settle, d time.Duration) (slice, error) {
 		// that answers what was asked before the turn has measured no acquire yet.
 		if g.recording && g.now >= end && g.done()+m.pairs > 0 && m.cpu+g.server.CPU() > 0 && (g.latency.n > acquires || g.contended > 0) {
 			break
+		}
+		for g.halfLoad && 2*int64(g.server.CPU()-cpu) > nanotime()-g.since { // a sleep would be too coarse
+			runtime.Gosched()
 		}
 		if err := g.round(int(max(start, end)-g.now)/int(time.Millisecond) + 1); err != nil {
 			return slice{}, fmt.Errorf("%s: %w", g.server.name, err)

@@ -106,6 +106,8 @@ var parts = []struct {
 		r.Pairs, err = measurePairs(o, subjects, chosen)
 		return err
 	}},
+	{"threads", findings("threads", measureThreads)},
+	{"crowd", findings("crowd", measureCrowd)},
 	{"hand-overs", func(o *options, r *result) (err error) {
 		if _, err := exec.LookPath("redis-server"); err != nil {
 			return nil // they are compared with Redis alone

@@ -82,6 +82,16 @@ func TestCompare(t *testing.T) {
 			}
 		}
 	}
+	for name, measure := range map[string]func(*options) ([]finding, error){"threads": measureThreads, "crowd": measureCrowd} {
+		if err := findings(name, measure)(o, r); err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range r.Findings[name] {
+			if !(f.Value.Median > 0) {
+				t.Errorf("%+v", f)
+			}
+		}
+	}
 	if r.Cluster, err = measureCluster(o); err != nil {
 		t.Fatal(err)
 	}

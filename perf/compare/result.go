@@ -27,6 +27,8 @@ type result struct {
 	Attacks   []attackSection   `json:"attacks"`
 	Memory    []weight          `json:"memory"`
 	Cluster   *clusterSection   `json:"cluster,omitempty"`
+
+	Findings map[string][]finding `json:"findings"` // by part
 }
 
 // machine is where it ran.

@@ -25,6 +25,9 @@ func tablesOf(r *result) map[string]string {
 			tables[name] = figuresTable(r.HandOvers[i].Figures, "hand-over", "BLPOP")
 		}
 	}
+	for name, all := range r.Findings {
+		tables[name] = findingTable(all)
+	}
 	if r.Cluster != nil {
 		tables["cluster"] = clusterText(r.Cluster)
 		tables["cluster-floor"] = byFloorTable(r.Cluster)

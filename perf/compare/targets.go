@@ -55,17 +55,9 @@ func targetsOf(r *result) (all []target) {
 	add := func(what string, bound, have float64, unit string) {
 		all = append(all, target{what: what, bound: bound, have: have, unit: unit})
 	}
-	for _, loops := range []struct {
-		id, name string
-		bounds   [4]float64 // of shapes, in their order
-	}{{loops1, "", [4]float64{.25, .43, .88, .88}}, {loops2, ", LOOPS=2", [4]float64{.45, .65, 1.25, 1.35}}} {
-		for _, p := range r.Pairs {
-			i := slices.Index(shapes, p.Shape)
-			if i < 0 {
-				continue
-			}
-			add(fmt.Sprintf("server CPU of a pair, %v%s, by Redis SET and DEL", p.Shape, loops.name),
-				loops.bounds[i], of(p.Figures, loops.id, byRedis), "")
+	for _, p := range r.Pairs {
+		if i := slices.Index(shapes, p.Shape); i >= 0 {
+			add(fmt.Sprintf("server CPU per pair, %v, relative to Redis", p.Shape), []float64{.23, .41, .88, .88}[i], of(p.Figures, loops1, byRedis), "")
 		}
 	}
 	for _, p := range r.Pairs {

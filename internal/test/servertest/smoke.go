@@ -1,0 +1,6 @@
+package servertest
+
+import "flag"
+
+// SmokeRun reports whether benchmarks run only to show that they work, as in make test.
+func SmokeRun() bool { return flag.Lookup("test.benchtime").Value.String() == "1x" }
