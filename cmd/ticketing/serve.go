@@ -322,7 +322,7 @@ func hostNames(given setting.Text) ([]string, error) {
 	if !given.Given {
 		return nil, nil
 	}
-	names := strings.Split(given.Value, ",")
+	names := setting.List(given.Value)
 	for _, name := range names {
 		if !hostName.MatchString(name) {
 			return nil, setting.Refuse("ADMIN_HOSTS (--admin-hosts)", given.Value, "allowed are names of hosts without a port, several with commas")
