@@ -64,6 +64,9 @@ var mistakes = []mistake{
 	},
 	{
 		Name: "one server: leases end early", Single: true,
-		Edits: []edit{{"shard/acquire.go", "now >= e.deadline {", "now >= e.deadline-900e6 {"}},
+		Edits: []edit{
+			{"shard/acquire.go", "if i != 0 && now >= e.deadline {", "if i != 0 {"},
+			{"shard/acquire.go", "; i != 0 && now >= e.deadline {", "; i != 0 && now >= e.deadline-900e6 {"},
+		},
 	},
 }
