@@ -1,0 +1,115 @@
+package gateway
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"os/exec"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// insist repeats an acquire that an election has disturbed.
+func (c *caller) insist(body string) (a answer) {
+	c.t.Helper()
+	if !servertest.Until(func() bool { a = c.post(c.t.Context(), "acquire", body); return a.Code == "ok" }) {
+		c.t.Fatalf("%s: %+v", body, a)
+	}
+	return a
+}
+
+func TestFailoverBehindHAProxy(t *testing.T) {
+	haproxy, front := need.Tool(t, "haproxy"), servertest.FreeAddr()
+	cluster, addresses := servertest.NewCluster(t, 3), []string{"10.0.0.9:5270", front}
+	for i, n := range cluster.Nodes {
+		n.Start("HTTP_ADDR=" + n.Host + ":5270")
+		addresses = append(addresses, fmt.Sprint("10.0.0.", i+1), n.Host)
+	}
+	leader := cluster.Settled()
+	proxy, err := servertest.LaunchAt(front, exec.Command(haproxy, "-db", "-n", "100", "-f", example(t, "haproxy", addresses...)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Kill()
+	c := newCaller(t, front)
+	held := c.insist(`{"key":"held","lease_seconds":250}`)
+	for range cluster.Nodes {
+		_, disconnect := c.queue(`{"key":"held","wait_seconds":600}`)
+		awaitWaiters(t, leader.Server, "held", 1)
+		disconnect()
+		awaitWaiters(t, leader.Server, "held", 0)
+	}
+
+	var grants, lastToken atomic.Uint64
+	var workers sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
+	defer workers.Wait()
+	defer stop()
+	for range 6 {
+		workers.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+				sent := time.Now()
+				a := c.post(ctx, "acquire", `{"key":"k","wait_seconds":20,"lease_seconds":2}`)
+				valid := func() bool { return time.Since(sent).Milliseconds() < a.ValidMillis }
+				if !valid() {
+					continue
+				}
+				before := lastToken.Swap(a.Token)
+				time.Sleep(time.Millisecond)
+				if after := lastToken.Load(); (before >= a.Token || after > a.Token) && valid() {
+					t.Errorf("token %d was held between %d and %d", a.Token, before, after)
+				}
+				grants.Add(1)
+				c.post(ctx, "release", fmt.Sprintf(`{"key":"k","token":"%d"}`, a.Token))
+			}
+		})
+	}
+	cluster.Until("grants", func() bool { return grants.Load() > 50 })
+	cluster.Settled().Kill()
+	before := grants.Load()
+	cluster.Until("grants after the failover", func() bool { return grants.Load() > before+50 })
+	c.want("timeout", "acquire", `{"key":"held"}`)
+	c.want("ok", "release", `{"key":"held","token":"%d"}`, held.Token)
+}
+
+// No gateway could connect as a client here: the secrets differ, and nothing listens at the advertised address.
+func TestEveryNodeAnswersInASecuredCluster(t *testing.T) {
+	t.Parallel()
+	ca, peers := servertest.NewAuthority(t), servertest.NewAuthority(t)
+	cert := ca.Issue("server")
+	cluster := servertest.NewCluster(t, 3, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile, "TLS_CLIENT_CA_FILE="+ca.File,
+		"CLUSTER_TLS_CA_FILE="+peers.File, "CLUSTER_ADVERTISE_CLIENT="+servertest.FreeAddr(), "MAX_CONNECTIONS=1")
+	callers := map[*servertest.Node]*caller{}
+	for _, n := range cluster.Nodes {
+		template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.ParseIP(n.Host)}}
+		template.Subject.CommonName = n.Name
+		own, addr := peers.Sign(template), servertest.FreeAddr()
+		n.Start("HTTP_ADDR="+addr, "AUTH_SECRET="+n.Name, "CLUSTER_TLS_CERT_FILE="+own.CertFile, "CLUSTER_TLS_KEY_FILE="+own.KeyFile)
+		callers[n] = newCaller(t, addr)
+		callers[n].useTLS(ca, ca.Issue("app").Certificate)
+		callers[n].header.Set("Authorization", "Bearer "+n.Name)
+	}
+	for range 2 {
+		leader := cluster.Settled()
+		for _, c := range callers {
+			c.insist(`{"key":"k","shared":true}`)
+		}
+		cluster.Run("transfer", cluster.Follower(leader).Name)
+	}
+	leader := cluster.Settled()
+	follower := cluster.Follower(leader)
+	callers[follower].insist(`{"key":"before"}`)
+	leader.Signal(syscall.SIGSTOP)
+	callers[follower].insist(`{"key":"after"}`)
+	leader.Kill()
+	cluster.Follower(follower).Kill()
+	cluster.Until("no leader", func() bool { return follower.Status().Leader == "" })
+	callers[follower].want("unavailable", "acquire", `{"key":"alone","wait_seconds":1}`)
+}

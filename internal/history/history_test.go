@@ -1,0 +1,126 @@
+package history
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/shard"
+)
+
+var start = time.Date(2026, 1, 31, 3, 0, 0, 0, time.UTC)
+
+func at(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
+
+func newRecorder(loops int) *Recorder {
+	return New(Config{Loops: loops, Address: func(uint32) string { return "address" }}, start)
+}
+
+func (r *Recorder) note(seconds int, keys string, n shard.Note) {
+	n.Keys = []byte(keys)
+	r.Observe(0, at(seconds), n)
+	r.collectLocked()
+}
+
+func TestEvictionAndCoverage(t *testing.T) {
+	r := newRecorder(1)
+	check := func(key string, matching, since int) {
+		t.Helper()
+		if got := r.Events(Query{Key: key}); got.Matching != matching || !got.Coverage[0].Since.Equal(at(since)) {
+			t.Errorf("%q: %+v, want %d since %v", key, got, matching, at(since))
+		}
+	}
+	r.note(1, "hot quiet", shard.Note{})
+	for i := range 2 * maxEvents {
+		r.note(1+i, "hot", shard.Note{Ending: shard.ByTimeout})
+	}
+	check("quiet", 1, 0)
+	check("hot", 1+maxPerSeries, 2*maxEvents-maxPerSeries)
+	for i := range maxEvents {
+		r.note(3*maxEvents, fmt.Sprint(i), shard.Note{})
+	}
+	check("quiet", 0, 2*maxEvents)
+	check("", maxEvents, 2*maxEvents)
+}
+
+func TestPeriodOverlapsWaitOrHold(t *testing.T) {
+	r := newRecorder(1)
+	r.note(100, "k", shard.Note{Waited: 10 * time.Second, Held: 30 * time.Second})
+	for second, want := range map[int]int{59: 0, 60: 1, 100: 1, 101: 0} {
+		if got := r.Events(Query{Since: at(second), Until: at(second)}).Matching; got != want {
+			t.Errorf("at %d: %d events", second, got)
+		}
+	}
+}
+
+func TestTop(t *testing.T) {
+	r := newRecorder(1)
+	r.note(0, "old", shard.Note{Waited: time.Hour})
+	r.note(100, "a", shard.Note{Waited: time.Second / 2, Held: time.Minute})
+	r.note(100, "a", shard.Note{Waited: 2 * time.Second, Ending: shard.ShortWaits})
+	r.note(200, "b", shard.Note{Waited: 3 * time.Second, Ending: shard.ByTimeout})
+	for i := range 2 * topRows {
+		r.note(200, fmt.Sprint(i), shard.Note{Waited: time.Second})
+	}
+	r.note(300, "b", shard.Note{Waited: time.Second})
+	want := []api.TopKey{{Key: "b", WaitedSeconds: 4, Timeouts: 1}, {Key: "a", WaitedSeconds: 2}}
+	if got := r.Top(at(3670), 2); !slices.Equal(got.Keys, want) || !got.Coverage[0].Since.Equal(at(60)) {
+		t.Errorf("%+v", got)
+	}
+	if got := r.Events(Query{Key: "a"}).Matching; got != 1 {
+		t.Errorf("short waits are no event, but there are %d", got)
+	}
+}
+
+func TestFullRingDropsWithoutAllocating(t *testing.T) {
+	r, n := newRecorder(1), shard.Note{Keys: []byte("a b"), Name: "name"}
+	if allocs := testing.AllocsPerRun(ringSlots/2-1, func() { r.Observe(0, start, n) }); allocs != 0 || r.Dropped() != 0 {
+		t.Errorf("%v allocations, %d dropped", allocs, r.Dropped())
+	}
+	if r.Observe(0, start, n); r.Dropped() != 2 {
+		t.Errorf("%d dropped", r.Dropped())
+	}
+}
+
+func TestEveryEventIsRecordedOrCounted(t *testing.T) {
+	r := newRecorder(256)
+	var loops sync.WaitGroup
+	for loop := range 4 {
+		loops.Go(func() {
+			for i := range 250 {
+				name := fmt.Sprint(loop, "/", i)
+				if r.Observe(loop, start, shard.Note{Keys: []byte(name), Name: name}); i%50 == 0 {
+					r.Top(start, 1)
+				}
+			}
+		})
+	}
+	loops.Wait()
+	got := r.Events(Query{Limit: 1000})
+	if got.Matching+int(r.Dropped()) != 1000 || slices.ContainsFunc(got.Events, func(e api.Event) bool { return e.Key != e.Name }) {
+		t.Errorf("%+v", got)
+	}
+}
+
+// BenchmarkFull reports the live memory with every limit reached by the longest keys and names.
+func BenchmarkFull(b *testing.B) {
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc) / 1e6
+	}
+	for b.Loop() {
+		before, r := heap(), newRecorder(1)
+		for i := range 200_000 {
+			r.note(i/40, fmt.Sprintf("%0128d", i), shard.Note{Name: strings.Repeat("n", 128), Waited: time.Second})
+		}
+		b.ReportMetric(heap()-before, "MB")
+		runtime.KeepAlive(r)
+	}
+}
