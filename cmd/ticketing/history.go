@@ -129,7 +129,7 @@ func writeEvents(out io.Writer, all *api.Events) {
 func writeTop(out io.Writer, top *api.Top) {
 	writeCoverage(out, top.Coverage)
 	if len(top.Keys) == 0 {
-		fmt.Fprintln(out, "no contended keys")
+		fmt.Fprintln(out, "no contention was recorded; `ticketing keys` shows current waiters")
 		return
 	}
 	table(out, func(row func(cells ...any)) {

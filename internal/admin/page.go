@@ -2,7 +2,7 @@ package admin
 
 import (
 	"crypto/sha256"
-	_ "embed" // the dashboard's three parts
+	_ "embed" // the dashboard's parts
 	"encoding/base64"
 	"net/http"
 	"strings"
@@ -15,9 +15,17 @@ var pageHTML string
 var pageCSS string
 
 //go:embed page/dashboard.js
-var pageJS string
+var dashboardJS string
+
+//go:embed page/text.js
+var textJS string
+
+//go:embed page/history.js
+var historyJS string
 
 var (
+	pageJS = textJS + historyJS + dashboardJS
+
 	// page is the dashboard as one document: nothing is loaded from elsewhere,
 	// so it works on a host without a way out.
 	page = []byte(strings.NewReplacer("/*css*/", pageCSS, "/*js*/", pageJS).Replace(pageHTML))

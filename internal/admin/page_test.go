@@ -12,8 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/history"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/loop"
+	"ticketing.example/shard"
 )
 
 func TestPageLoadsNothingFromElsewhere(t *testing.T) {
@@ -93,8 +95,8 @@ func TestPageInABrowser(t *testing.T) {
 		"the linked key":    `<p id="one-holder">Held by reports at 10\.0\.0\.7:1 for `,
 		"state":             `<p id="state" class="state ready" role="status">ready</p>`,
 		"uptime":            `v1\.2\.3 · up 1 h 3[0-9] min`,
-		"a rate":            `data-rate="granted">.*?<div class="value">[0-9.,]+</div><div class="total">[2-9],[0-9]+ in all`,
-		"a resting rate":    `data-rate="expiries">.*?<div class="value">0</div><div class="total">120 in all`,
+		"a rate":            `data-rate="granted">.*?<div class="value">[0-9.,]+</div><div class="total">[2-9],[0-9]+ total`,
+		"a resting rate":    `data-rate="expiries">.*?<div class="value">0</div><div class="total">120 total`,
 		"a bar":             `data-gauge="acquires_in_flight">.*?aria-valuemax="4096" aria-valuenow="1024" .*?style="width: 25%;"`,
 		"a closed limit":    `data-gauge="waiters" class="closed">.*?aria-valuetext="14,800 of 16,384 \(90\.3 %\), refusing"`,
 		"the longest queue": `data-gauge="waiters_per_key">.*?2,000 of 2,048`,
@@ -114,6 +116,29 @@ func TestPageInABrowser(t *testing.T) {
 	}
 	if t.Failed() {
 		t.Log(dom)
+	}
+}
+
+func TestSharesAndHistoryInABrowser(t *testing.T) {
+	path, source, now := chromium(t), newFake(), time.Now()
+	const name, shown = "<b>\u202e", `&lt;b&gt;\\u202e`
+	for token := range uint64(2) {
+		source.locks = append(source.locks, loop.Lock{Key: []byte("pool"), Token: token + 1, Name: name, Limit: 3, Holders: 2, Granted: now})
+	}
+	s := newServer(t, source)
+	s.history = history.New(history.Config{Loops: 1}, now)
+	s.history.Observe(0, now, shard.Note{Keys: []byte("pool"), Name: name, Waited: 3 * time.Second, Held: 7 * time.Second, Ending: shard.ByExpiry})
+	url, _ := listen(t, s)
+	dom := browse(t, path, url+"/#pool", "--dump-dom")
+	for _, pattern := range []string{
+		`data-label="by">` + shown + ` and 1 more \[limit 3\]<`,
+		`<tbody id="shares">.*value="1">Free….*value="2">Free…`,
+		`<tbody id="timeline">.*still held.*<td>` + shown + `</td>.*>3 s<.*>7 s<.*>expired `,
+		`<tbody id="top">.*>pool<.*>3 s<`,
+	} {
+		if !regexp.MustCompile(pattern).MatchString(dom) {
+			t.Errorf("the page lacks %s", pattern)
+		}
 	}
 }
 

@@ -76,7 +76,7 @@ func callerName(r *http.Request) string {
 			return name
 		}
 	}
-	return "HTTP client " + host
+	return "client " + host
 }
 
 func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) error {

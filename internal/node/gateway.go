@@ -34,7 +34,7 @@ func (n *node) startGateway() (stop func()) {
 	cfg := gateway.Config{
 		Dial:  func(context.Context) (net.Conn, error) { return n.server.Dial() },
 		Ready: func() bool { return n.server.Ready() && !n.hung.Load() && (n.member == nil || n.member.Ready()) },
-		Name:  "HTTP gateway", Secrets: n.Server.Secrets, TLS: n.Server.TLS, Processors: n.Server.Processors, Logger: n.log,
+		Name:  "all callers", Secrets: n.Server.Secrets, TLS: n.Server.TLS, Processors: n.Server.Processors, Logger: n.log,
 
 		Connections: n.gatewayConnections(),
 		Waiters:     max(1, n.Server.MaxTotalWaiters/2), // the rest is for the binary ports

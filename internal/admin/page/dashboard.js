@@ -1,40 +1,18 @@
-
-"use strict";
-// Asks /status every two seconds while the page is seen, and shows it. What a
-// client chose (keys) is only ever set as text, and arrives escaped.
+// Polls the server every two seconds while the page is visible.
 (() => {
   const pollMillis = 2000, rateSpanMillis = 10000, hourMillis = 3600000, stepMillis = 10000;
   // Charts: counts are shown as rates, levels as they are.
   const charts = [
-    ["waiters", "Waiting", "level"], ["keys", "Keys held", "level"], ["connections", "Connections", "level"],
-    ["granted", "Grants a second", "count"], ["released", "Releases a second", "count"],
-    ["expiries", "Expired leases a second", "count"], ["timeout", "Timeouts a second", "count"], ["busy", "Refused a second", "count"],
+    ["waiters", "Waiters", "level"], ["keys", "Active keys", "level"], ["connections", "Connections", "level"],
+    ["granted", "Grants per second", "count"], ["released", "Releases per second", "count"],
+    ["expiries", "Expiries per second", "count"], ["timeout", "Timeouts per second", "count"], ["busy", "Busy replies per second", "count"],
   ];
   const gaugeNames = {
-    connections: "Connections", waiters: "Waiters in all", waiters_per_key: "Waiters of the longest queue",
-    keys: "Keys held", acquires_in_flight: "Acquires in flight", releases_in_flight: "Releases in flight",
+    connections: "Connections", waiters: "Total waiters", waiters_per_key: "Longest queue",
+    keys: "Active keys", acquires_in_flight: "Acquires in flight", releases_in_flight: "Releases in flight",
   };
-  const byId = (id) => document.getElementById(id);
-  const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
-  const few = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
-  const number = (n) => (Math.abs(n) < 100 ? few : whole).format(n);
-
-  const make = (tag, className, ...children) => {
-    const e = document.createElement(tag);
-    if (className) e.className = className;
-    e.append(...children);
-    return e;
-  };
-  // cells makes the cells of a row. Each has the name that a phone shows before its text.
-  const cells = (all) => all.map(([label, text, className]) => {
-    const cell = make("td", className, text);
-    cell.dataset.label = label;
-    return cell;
-  });
-  const setText = (e, text) => { if (e.textContent !== text) e.textContent = text; };
-
   // The last samples, of some seconds: {at, started, granted, ...}, oldest first; and the
-  // history of an hour, which the server has when the page opens.
+  // history of an hour, merged from all reachable nodes.
   let samples = [], history = [];
 
   function sampleOf(status) {
@@ -51,19 +29,24 @@
     return ((last[name] - first[name]) * 1000) / (last.at - first.at);
   }
 
-  async function remember(status) {
+  function remember(status) {
     const sample = sampleOf(status), before = samples[samples.length - 1];
-    // The first look, one after a gap (the page was hidden), or another process answers.
-    if (!before || before.started !== sample.started || sample.at - before.at > stepMillis) {
-      samples = [];
-      const answer = await ask("/history?of=leader");
-      if (answer.ok) history = (await answer.json()).samples;
-    }
-    samples.push(sample);
-    while (samples.length > 10) samples.shift();
-    const last = history[history.length - 1];
-    if (!last || sample.at - last.at >= stepMillis) history.push(sample);
-    while (history.length && sample.at - history[0].at > hourMillis) history.shift();
+    // After a gap (the page was hidden), or when another process answers.
+    if (before && (before.started !== sample.started || sample.at - before.at > stepMillis)) samples = [];
+    samples = [...samples.slice(-9), sample];
+  }
+
+  // An unreachable node delays these answers, so polling does not wait for them.
+  let historyAsked = -Infinity;
+  function maybeRefreshHistory() {
+    if (performance.now() - historyAsked < stepMillis) return;
+    historyAsked = performance.now();
+    showTop(openKey).catch(() => {});
+    ask("/history?of=cluster").then((answer) => answer.json()).then((all) => {
+      history = all.samples ?? history;
+      setText(byId("rates-about"), coverageText(all.coverage ?? []));
+      showCharts(samples[samples.length - 1]);
+    }).catch(() => {});
   }
 
   const svg = (tag, attributes) => {
@@ -98,13 +81,13 @@
   // Charts begin where the history does, so that those of a young server can be read.
   function showCharts(totals) {
     const now = samples[samples.length - 1];
-    const span = Math.min(hourMillis, Math.max(5 * 60000, now.at - history[0].at));
+    const span = Math.min(hourMillis, Math.max(5 * 60000, now.at - (history[0] ?? now).at));
     const since = span === hourMillis ? "1 h ago" : `${Math.round(span / 60000)} min ago`;
     setText(byId("rates-span"), span === hourMillis ? "The last hour" : `The last ${Math.round(span / 60000)} minutes`);
     for (const [name] of charts) {
       const t = tiles[name], shown = t.kind === "level" ? now[name] : rateOf(name);
       setText(t.value, shown === null || shown === undefined ? "–" : number(shown));
-      setText(t.total, t.kind === "level" ? "\u00a0" : whole.format(totals[name]) + " in all");
+      setText(t.total, t.kind === "level" ? "\u00a0" : whole.format(totals[name]) + " total");
       t.points = [];
       history.forEach((s, i) => {
         const before = history[i - 1], x = 1000 - ((now.at - s.at) / span) * 1000;
@@ -113,9 +96,9 @@
       });
       if (shown !== null && shown !== undefined) t.points.push({ at: now.at, x: 1000, v: shown });
       const top = t.points.reduce((a, p) => Math.max(a, p.v), 0);
-      setText(t.top, `${number(top)} at most`);
+      setText(t.top, `peak ${number(top)}`);
       setText(t.from, since);
-      t.picture.setAttribute("aria-label", `${t.label}: ${number(top)} at most since ${since}`);
+      t.picture.setAttribute("aria-label", `${t.label}: peak ${number(top)} since ${since}`);
       t.line.setAttribute("points", t.points.map((p) => `${p.x.toFixed(1)},${(98 - (95 * p.v) / (top || 1)).toFixed(1)}`).join(" "));
     }
   }
@@ -162,8 +145,6 @@
     byId(id + "-table").hidden = rows.length === 0;
     fillTable(id, rows, firstClass);
   }
-
-  const ask = (path, options) => fetch(path, { cache: "no-store", signal: AbortSignal.timeout(10000), ...options });
 
   // A change is made after a question. The server says when it needs the admin token,
   // which this page keeps until it is closed.
@@ -213,11 +194,12 @@
   // Held keys.
   const pageSize = 15;
   let opened = null, seen = null, limit = pageSize; // the key that is shown with its queue, and what is shown of it
-  const clientName = (c) => !c ? "an unknown client" : (c.name ? c.name + " at " : "") + c.address + (c.ended ? " (disconnected)" : "");
+  const holders = (k) => clientName(k.name, k.holder) + (k.holders > 1 ? ` and ${whole.format(k.holders - 1)} more` : "") + tags(k);
 
   function openKey(key) {
     opened = key;
     seen = null;
+    byId("timeline-table").hidden = true;
     window.history.replaceState(null, "", key === null ? "/" : "#" + encodeURIComponent(key)); // the address can be passed on
     byId("one").hidden = key === null;
     notify("");
@@ -237,9 +219,9 @@
   function showKeys(answer, polled) {
     const some = answer.matching === answer.held ? whole.format(answer.held) : `${whole.format(answer.matching)} of ${whole.format(answer.held)}`;
     const waits = polled && pointed();
-    setText(byId("keys-about"), some + of + (waits ? " · the list waits while you point at it" : ""));
+    setText(byId("keys-about"), some + of + (waits ? " · paused while you point at it" : ""));
     if (waits) return;
-    setText(byId("no-keys"), answer.held ? "No held key contains this text." : "No key is held.");
+    setText(byId("no-keys"), answer.held ? "No held key contains this text. Enter shows its timeline." : "No key is held.");
     byId("no-keys").hidden = answer.keys.length > 0;
     byId("keys-table").hidden = answer.keys.length === 0;
     byId("more").hidden = answer.keys.length >= Math.min(1000, answer.matching);
@@ -252,7 +234,7 @@
       const line = make("tr", k.waiters || k.gave_up ? "waits" : "", make("td", "", open));
       line.append(...cells([
         ["waiters", whole.format(k.waiters), "number"], lateCell(k),
-        ["held", k.granted ? duration(k.held_seconds) : "–", "number"], ["left", duration(k.left_seconds), "number"], ["by", clientName(k.holder), "soft"],
+        ["held", k.granted ? duration(k.held_seconds) : "–", "number"], ["left", duration(k.left_seconds), "number"], ["by", holders(k), "soft"],
       ]));
       return line;
     }));
@@ -267,20 +249,32 @@
     if (key === null) return;
     const answer = await ask("/keys?key=" + encodeURIComponent(key));
     if (!answer.ok || key !== opened) return;
-    const k = (await answer.json()).keys[0];
+    const { keys: [k], shares = [] } = await answer.json();
     seen = k || null;
-    byId("one-free").hidden = !k;
+    showTimeline(key, k && !shares.length ? [k] : shares, () => key === opened).catch(() => {});
+    byId("one-free").hidden = !k || k.reserved || shares.length > 0;
+    setText(byId("one-free"), k?.set ? "Free this set…" : "Free this key…");
+    byId("shares-part").hidden = shares.length === 0;
+    replaceRows("shares", shares.map((s) => make("tr", "", make("td", "", clientName(s.name, s.holder) + tags({ kept: s.kept })),
+      ...[s.token, duration(s.held_seconds), duration(s.left_seconds), button("danger", "Free…", s.token, () => proposeFree(s))].map((c) => make("td", "number", c)))));
     byId("queue-table").hidden = !k || !k.queue;
     if (!k) {
-      setText(byId("one-key"), key);
+      setText(byId("one-key"), printable(key));
       setText(byId("one-holder"), "This key is free now.");
       setText(byId("one-numbers"), "");
       return;
     }
     setText(byId("one-key"), k.label);
-    setText(byId("one-holder"), `Held by ${clientName(k.holder)}${k.granted ? ` for ${duration(k.held_seconds)}` : ""}${k.holder_unknown ? `: ${k.holder_unknown}` : ""}. The lease ends in ${duration(k.left_seconds)}.`);
-    setText(byId("one-numbers"), `Token ${k.token} · owner ${k.owner || "unknown"} · ${k.waiters ? `${whole.format(k.waiters)} waiting` : "no client waits"}`);
-    fillTable("queue", (k.queue || []).slice(0, 100).map((w, i) => [String(i + 1), clientName(w.client), w.owner, duration(w.waited_seconds), duration(w.left_seconds)]), "");
+    setText(byId("one-holder"), k.reserved
+      ? `Reserved by ${clientName(k.name, k.holder)}, which waits for another key of its set. The wait times out in ${duration(k.left_seconds)}.`
+      : shares.length ? `Held by ${holders(k)}.`
+      : `Held by ${holders(k)}${k.granted ? ` for ${duration(k.held_seconds)}` : ""}${k.holder_unknown ? `: ${k.holder_unknown}` : ""}. ` +
+        `${k.kept ? "The work is done, and the key is kept on purpose. " : ""}The lease expires in ${duration(k.left_seconds)}.`);
+    setText(byId("one-numbers"), [
+      k.set && `Set: ${printable(k.set.join(" "))}`, !k.reserved && !shares.length && `Token ${k.token} · owner ${k.owner || "unknown"}`,
+      k.waiters ? `${whole.format(k.waiters)} waiting` : "no waiters",
+    ].filter(Boolean).join(" · "));
+    fillTable("queue", (k.queue || []).slice(0, 100).map((w, i) => [String(i + 1), clientName(w.name, w.client) + tags(w), w.owner, duration(w.waited_seconds), duration(w.left_seconds)]), "");
   }
 
   async function showConnections() {
@@ -294,11 +288,11 @@
       const end = make("button", "", "Close…"), more = c.awaits - c.awaited.length;
       end.type = "button";
       end.dataset.connection = c.number;
-      end.setAttribute("aria-label", `Close the connection of ${clientName(c)}`);
+      end.setAttribute("aria-label", `Close the connection of ${clientName(c.client_name, c)}`);
       end.addEventListener("click", () => propose(
-        `Close the connection of ${clientName(c)}? It leaves all queues. The locks that it holds stay until their leases end.`,
-        "Close it", "/connections/end", { number: c.number, address: c.address }, `The connection of ${clientName(c)} is closed.`));
-      return make("tr", "", make("td", "", clientName(c)), make("td", "number", duration(c.age_seconds)), make("td", "number", whole.format(c.unread_bytes)),
+        `Close the connection of ${clientName(c.client_name, c)}? It leaves all queues. The locks that it holds stay until their leases expire.`,
+        "Close it", "/connections/end", { number: c.number, address: c.address }, `The connection of ${clientName(c.client_name, c)} is closed.`));
+      return make("tr", "", make("td", "", clientName(c.client_name, c)), make("td", "number", duration(c.age_seconds)), make("td", "number", whole.format(c.unread_bytes)),
         make("td", "key", c.awaited.join(", ") + (more > 0 ? ` and ${whole.format(more)} more` : "")), make("td", "number", end));
     }));
     if (focused) byId("connections").querySelector(`[data-connection="${focused}"]`)?.focus();
@@ -327,8 +321,8 @@
   byId("sort").addEventListener("change", search);
   byId("more").addEventListener("click", () => { limit = Math.min(1000, limit * 4); searchKeys().catch(() => {}); });
   byId("search").addEventListener("keydown", (e) => {
-    const first = byId("keys").querySelector("button");
-    if (e.key === "Enter" && first) searchKeys().then(() => byId("keys").querySelector("button")?.click());
+    if (e.key !== "Enter") return;
+    searchKeys().then(() => openKey(byId("keys").querySelector("button")?.dataset.key ?? (byId("search").value || null)));
   });
   byId("one-close").addEventListener("click", () => { openKey(null); byId("search").focus(); });
   document.addEventListener("keydown", (e) => {
@@ -346,25 +340,15 @@
       stops[stops.indexOf(document.activeElement) + (down ? 1 : -1)]?.focus();
     }
   });
-  byId("one-free").addEventListener("click", () => {
-    if (!seen) return;
-    const next = seen.waiters ? "The next waiter gets the key" : "The key is free";
-    propose(`Free ${seen.label}, held by ${clientName(seen.holder)} with the token ${seen.token}? ${next}, even if the holder is still at work.`,
-      "Free the key", "/keys/free", { key: seen.key, token: seen.token }, `${seen.label} was taken from ${clientName(seen.holder)}.`);
-  });
+  byId("one-free").addEventListener("click", () => { if (seen) proposeFree(seen); });
+  function proposeFree(k) {
+    const what = k.set ? `the set ${printable(k.set.join(" "))}` : k.holders ? `one share of ${k.label}` : k.label, who = clientName(k.name, k.holder);
+    propose(`Free ${what}, held by ${who} with the token ${k.token}? ` +
+      (k.kept ? "It is kept so that finished work does not run again." : "Another client can then acquire it, even if the holder is still working."),
+    "Free", "/keys/free", { key: k.key, token: k.token }, `Freed ${what}, held by ${who}.`);
+  }
 
   let of = ""; // whose numbers these are, if not this node's
-
-  function duration(seconds) {
-    const units = [["d", 86400], ["h", 3600], ["min", 60], ["s", 1]];
-    const from = Math.max(0, units.findIndex(([, size]) => seconds >= size));
-    if (seconds < 1) return "0 s";
-    return units.slice(from, from + 2).map(([unit, size]) => {
-      const n = Math.floor(seconds / size);
-      seconds -= n * size;
-      return `${n} ${unit}`;
-    }).join(" ");
-  }
 
   function setState(name, text) {
     setText(byId("state"), text || name);
@@ -377,18 +361,17 @@
   // other twice a second; the state that a node has not applied after some seconds is late.
   function stateOf(m) {
     const h = m.health;
-    if (!h) return [m.id ? "has not answered yet" : "awaited: start it with CLUSTER_JOIN=true", true];
-    if (h.silent_seconds >= 2) return [`silent for ${duration(h.silent_seconds)}`, true];
-    if (h.disk_size && (h.disk_free < 200e6 || h.disk_free < h.disk_size / 50)) return ["its disk is nearly full", true];
-    if (h.write_seconds > 0.1) return ["its disk is slow", true];
-    return [m.voter ? "runs" : "runs, catches up", false];
+    if (!h) return [m.id ? "has not answered yet" : "not joined: start it with CLUSTER_JOIN=true", true];
+    if (h.silent_seconds >= 2) return [`unreachable for ${duration(h.silent_seconds)}`, true];
+    if (h.disk_size && (h.disk_free < 200e6 || h.disk_free < h.disk_size / 50)) return ["disk nearly full", true];
+    if (h.write_seconds > 0.1) return ["slow disk", true];
+    return [m.voter ? "healthy" : "catching up", false];
   }
 
   function showCluster(c, leads) {
     byId("cluster").hidden = !c;
     if (!c) return;
-    of = leads.node === c.node ? "" : ` at ${leads.node}, which leads`;
-    setText(byId("rates-about"), of);
+    of = leads.node === c.node ? "" : ` on the leader ${leads.node}`;
     setText(byId("cluster-about"), `${c.cluster} · this is ${c.node}`);
     const voters = c.members.filter((m) => m.voter), there = voters.filter((m) => m.health && m.health.silent_seconds < 2);
     const needed = Math.floor(voters.length / 2) + 1;
@@ -396,7 +379,7 @@
     setText(byId("leaderless"), `${c.node} knows no leader, so no key can be granted or released here. ` + (c.quorum_lost
       ? `Quorum lost: ${needed} of ${voters.length} nodes are needed. Start the others or repair the network. If their data is gone for good, run "ticketing cluster recover".` : !voters.length
       ? "It has not found its cluster yet: its log says why." : there.length < needed
-      ? `${there.length} of ${voters.length} nodes can be reached, and ${needed} are needed: start the others, or mend the network.`
+      ? `${there.length} of ${voters.length} nodes can be reached, and ${needed} are needed: start the others, or repair the network.`
       : "An election takes a second or two."));
     byId("mismatch").hidden = !c.mismatches;
     setText(byId("mismatch"), c.mismatches ? `Settings differ between members. ${c.mismatches.join("; ")}` : "");
@@ -419,7 +402,7 @@
   }
   byId("transfer-do").addEventListener("click", () => {
     const name = byId("transfer-to").value;
-    propose(`Hand the lead over to ${name}? Clients connect there; all locks are kept.`, "Hand over", "/cluster/transfer", { name }, `${name} gets the lead.`);
+    propose(`Transfer leadership to ${name}? Clients connect there; all locks are kept.`, "Transfer", "/cluster/transfer", { name }, `Leadership was transferred to ${name}.`);
   });
 
   // status is what this node says, and work what the node says that has the locks: of a
@@ -436,7 +419,8 @@
     }
     showCluster(status.cluster, work.cluster);
     setText(byId("about"), `${status.version} · up ${duration(status.uptime_seconds)}`);
-    await remember(work);
+    remember(work);
+    maybeRefreshHistory();
     showCharts(work.totals);
     showGauges(work.gauges);
     byId("loops-part").hidden = work.loops.length < 2;

@@ -1,0 +1,65 @@
+"use strict";
+// Elements and wording that the parts of the page share. What a client chose is only ever set as text.
+const byId = (id) => document.getElementById(id);
+const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+const few = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
+const number = (n) => (Math.abs(n) < 100 ? few : whole).format(n);
+
+const make = (tag, className, ...children) => {
+  const e = document.createElement(tag);
+  if (className) e.className = className;
+  e.append(...children);
+  return e;
+};
+// cells makes the cells of a row. Each has the name that a phone shows before its text.
+const cells = (all) => all.map(([label, text, className]) => {
+  const cell = make("td", className, text);
+  cell.dataset.label = label;
+  return cell;
+});
+const setText = (e, text) => { if (e.textContent !== text) e.textContent = text; };
+
+function duration(seconds) {
+  const units = [["d", 86400], ["h", 3600], ["min", 60], ["s", 1]];
+  const from = Math.max(0, units.findIndex(([, size]) => seconds >= size));
+  if (seconds < 1) return "0 s";
+  return units.slice(from, from + 2).map(([unit, size]) => {
+    const n = Math.floor(seconds / size);
+    seconds -= n * size;
+    return `${n} ${unit}`;
+  }).join(" ");
+}
+
+const ask = (path, options) => fetch(path, { cache: "no-store", signal: AbortSignal.timeout(10000), ...options });
+
+/** Escapes what is invisible or would reorder a line. @param {string} text */
+const printable = (text) => text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => `\\u${c.codePointAt(0).toString(16).padStart(4, "0")}`);
+
+/**
+ * A named client is never called disconnected: a live one reconnects only for its next request.
+ * @param {string | undefined} name @param {{address: string, name?: string, ended?: string} | undefined} c
+ */
+function clientName(name, c) {
+  const who = printable([name, c?.name].filter(Boolean).join(" as "));
+  if (!c) return who || "an unknown client";
+  if (c.address.endsWith(":0")) return `${who} via HTTP`;
+  if (name && c.ended) return `${who}, last at ${c.address}`;
+  return (who && `${who} at `) + c.address + (c.ended ? " (disconnected)" : "");
+}
+
+/** @param {{shared?: boolean, limit?: number, set?: string[], set_size?: number, reserved?: boolean, kept?: boolean}} k */
+function tags(k) {
+  const size = k.set?.length ?? k.set_size;
+  return [k.shared && "shared", k.limit && `limit ${k.limit}`, size && `set of ${size}`, k.reserved && "reserved", k.kept && "kept"]
+    .filter(Boolean).map((tag) => ` [${tag}]`).join("");
+}
+
+/** Replaces rows, and keeps the focus on the button with the same value. @param {string} id @param {HTMLElement[]} rows */
+function replaceRows(id, rows) {
+  const focused = byId(id).contains(document.activeElement) ? document.activeElement.value : null;
+  byId(id).replaceChildren(...rows);
+  [...byId(id).querySelectorAll("button")].find((b) => b.value === focused)?.focus({ preventScroll: true });
+}
+
+/** @param {string} className @param {string} label @param {string} value @param {() => void} onclick */
+const button = (className, label, value, onclick) => Object.assign(make("button", className, label), { type: "button", value, onclick });
