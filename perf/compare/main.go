@@ -106,6 +106,8 @@ var parts = []struct {
 		r.Pairs, err = measurePairs(o, subjects, chosen)
 		return err
 	}},
+	{"http", findings("http", measureHTTP)},
+	{"history", findings("history", measureHistory)},
 	{"threads", findings("threads", measureThreads)},
 	{"crowd", findings("crowd", measureCrowd)},
 	{"hand-overs", func(o *options, r *result) (err error) {

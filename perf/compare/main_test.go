@@ -82,7 +82,7 @@ func TestCompare(t *testing.T) {
 			}
 		}
 	}
-	for name, measure := range map[string]func(*options) ([]finding, error){"threads": measureThreads, "crowd": measureCrowd} {
+	for name, measure := range map[string]func(*options) ([]finding, error){"threads": measureThreads, "crowd": measureCrowd, "http": measureHTTP, "history": measureHistory} {
 		if err := findings(name, measure)(o, r); err != nil {
 			t.Fatal(err)
 		}
