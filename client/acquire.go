@@ -131,7 +131,7 @@ func (c *Client) nextOwner() (uint64, bool) {
 // gate is where a Ticket is handed out, or not (§2.8, §2.10). It frees k.
 func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	verdict, cause, key, token, deadline := k.verdict, k.cause, k.key, k.token, k.deadline
-	ends, limit := k.since.add(lease), k.limit
+	ends, limit, name := k.since.add(lease), k.limit, k.name
 	c.free(k)
 	switch verdict {
 	case verdictGranted:
@@ -167,7 +167,7 @@ func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration)
 		return nil, acquireError(key, ClassIndeterminate,
 			&InsufficientLeaseError{Lease: lease, Budget: budget, Left: max(0, left)}, nil)
 	}
-	t := &Ticket{c: c, key: key, token: token, limit: limit, lease: lease, granted: ends.add(-lease), received: now}
+	t := &Ticket{c: c, key: key, token: token, limit: limit, name: name, lease: lease, granted: ends.add(-lease), received: now}
 	t.ends.Store(int64(ends))
 	c.noteLease(ends)
 	return t, nil

@@ -55,6 +55,25 @@ func TestClient_7_EachAcquireHasItsName(t *testing.T) {
 	})
 }
 
+// After a crash, the server learns a holder's name from its extension.
+func TestClient_7_AnExtensionHasTheNameOfItsAcquire(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		for _, name := range []string{"a", "b", "", "c", "d"} {
+			r.must("key"+name, client.Name(name), client.Lease(3*time.Second), client.AutoExtend())
+		}
+		time.Sleep(1500 * time.Millisecond)
+		extended := map[string]string{}
+		for _, f := range r.frames(codec.OpExtend) {
+			extended[f.Key] = f.Name
+		}
+		for _, f := range r.frames(codec.OpAcquire) {
+			if extended[f.Key] != f.Name {
+				r.Errorf("%s: acquired as %q, extended as %q", f.Key, f.Name, extended[f.Key])
+			}
+		}
+	})
+}
+
 func TestClient_7_ASetByItsToken(t *testing.T) {
 	withExtensions(t, func(r *rig) {
 		keys := []string{"b", "a"}

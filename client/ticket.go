@@ -14,6 +14,7 @@ type Ticket struct {
 	key      string
 	token    uint64
 	limit    uint16 // of the acquire
+	name     string // of the acquire; empty: the client's
 	lease    time.Duration
 	margin   time.Duration // the ticket ends so much earlier than the lease (Lead)
 	granted  instant       // not later than the grant

@@ -144,6 +144,11 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	case k.kind == kindCancel:
 		return codec.AppendCancel(out, k.id, k.key)
 	case k.kind == kindExtend && s.level.Load() == levelExtended:
+		name := ""
+		if k.extends != nil {
+			name = k.extends.name
+		}
+		out = s.appendHello(out, name) // a server that has crashed learns the holder from it
 		return codec.AppendExtendWith(out, k.id, k.seconds, k.limit, k.keep, k.key)
 	case k.kind == kindExtend:
 		return codec.AppendExtend(out, k.id, k.seconds, k.key)
