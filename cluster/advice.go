@@ -36,6 +36,8 @@ var advices = []struct {
 	{syscall.EROFS, "mount that file system for writing and start the node again"},
 	{state.ErrVersion, "start the program that wrote it; or, to stay with this one, " + replaceNode},
 	{syscall.ENOTDIR, "set CLUSTER_DATA_DIR to a directory"},
+	{errMaybeIntact, "if release 0.1.0 was killed during its last start here, nothing is lost: " +
+		"run `truncate -s 32M` on that file in wal/ and start the node again; otherwise " + startAnew},
 	{errDamaged, "data on the disk has changed: " + startAnew},
 	{wal.ErrCRCMismatch, "data on the disk has changed: " + startAnew},
 	{snap.ErrCRCMismatch, "data on the disk has changed: " + startAnew},

@@ -23,6 +23,10 @@ import (
 // would be to forget all that is behind it.
 var errDamaged = errors.New("damaged")
 
+// errMaybeIntact is a short file that ends with a whole record. Records may be lost, or release
+// 0.1.0, which sets no reopenMarker, was killed while it opened the log.
+var errMaybeIntact = fmt.Errorf("possibly %w", errDamaged)
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // tail is the log's last file, locked.
@@ -75,8 +79,12 @@ func readAll(f *os.File) ([]byte, error) {
 // before etcd's reader, which overwrites what is behind the end it has found.
 func (t *tail) check() error {
 	if t.size < wal.SegmentSizeBytes { // room is made before the first write
+		cause := errDamaged
+		if t.end > 0 && t.end == t.size {
+			cause = errMaybeIntact
+		}
 		return fmt.Errorf("%w: %s was truncated to %d bytes; a file of the log never has less than %d",
-			errDamaged, filepath.Base(t.Name()), t.size, wal.SegmentSizeBytes)
+			cause, filepath.Base(t.Name()), t.size, wal.SegmentSizeBytes)
 	}
 	if !synced(t.rest) {
 		return nil
