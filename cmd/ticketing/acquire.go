@@ -18,6 +18,9 @@ type acquireCmd struct {
 
 // Run makes one attempt and prints the token of its grant.
 func (c *acquireCmd) Run(ctx context.Context, p *process) error {
+	if err := c.checkKind(false); err != nil {
+		return settingFailed(err)
+	}
 	c.settle(defaultWait, 30*time.Second)
 	signal.Ignore(syscall.SIGPIPE) // a broken pipe is the error of a write: the key must not be left behind
 	cl, err := c.connect(p.environ)

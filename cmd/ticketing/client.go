@@ -97,6 +97,23 @@ func (f *connectFlags) given() []string {
 	return all
 }
 
+// checkKind refuses flags that ask for different kinds of lock.
+func (f *attemptFlags) checkKind(slots bool) error {
+	var given []string
+	for _, flag := range []struct {
+		name string
+		set  bool
+	}{{"--limit", f.Limit > 1}, {"--shared", bool(f.Shared)}, {"--slots (TICKETING_SLOTS)", slots}, {"--atomic", f.atomic}} {
+		if flag.set {
+			given = append(given, flag.name)
+		}
+	}
+	if len(given) > 1 {
+		return fmt.Errorf("%s cannot be used together", strings.Join(given, " and "))
+	}
+	return nil
+}
+
 // settle fills in the defaults.
 func (f *attemptFlags) settle(wait, lease time.Duration) {
 	if !f.Wait.Given {
@@ -134,6 +151,9 @@ func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Clien
 			t.Release(waiting) // sent; Close waits for its answer
 		}
 		return nil, ended
+	}
+	if errors.Is(err, client.ErrUnsupported) {
+		err = fmt.Errorf("%w; --limit, --shared, --atomic, --name (TICKETING_NAME) and a --wait above 255s need a newer server", err)
 	}
 	if err != nil {
 		return nil, callFailed(cl, err)

@@ -55,6 +55,9 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		err = errors.New("--slots (TICKETING_SLOTS) and --also cannot be used together: run one `ticketing lock` inside another")
 	}
 	if err == nil {
+		err = c.checkKind(c.Slots > 0)
+	}
+	if err == nil {
 		err = c.settleKeep()
 	}
 	if err != nil {

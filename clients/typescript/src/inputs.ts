@@ -149,6 +149,7 @@ export function checkSet(keys: readonly string[], terms?: Terms): string {
 
 /** Return the keys in the order in which all clients acquire them: so they never wait for each other in a circle. */
 export function checkKeys(keys: readonly string[], slots = 0): string[] {
+  if (!Array.isArray(keys)) throw new InvalidInputError(`keys is ${inspect(keys)}, must be an array`);
   const sorted = keys.map(checkKey).sort((a, b) => (a < b ? -1 : 1)); // characters are bytes here
   if (sorted.length === 0 || new Set(sorted).size < sorted.length) {
     throw new InvalidInputError(`keys are ${JSON.stringify(keys)}: give at least one, and each once`);

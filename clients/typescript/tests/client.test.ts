@@ -256,6 +256,7 @@ test("several keys, all or none", async () => {
   await assert.rejects(client.lockAll(["a", "b"], { budgetMs: 0, waitMs: 0 }, begun), WaitTimeoutError);
   await (await client.acquire("a", { budgetMs: 0, waitMs: 20_000 })).release(); // it was given back
   await holder.release();
+  await assert.rejects(client.lockAll("ab" as never, { budgetMs: 0 }, begun), /must be an array/);
   await assert.rejects(client.lockAll(["a", "a"], { budgetMs: 0 }, begun), InvalidInputError);
 });
 
