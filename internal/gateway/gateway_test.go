@@ -200,6 +200,7 @@ func TestRestartAndCrash(t *testing.T) {
 		t.Errorf("a waiter got %+v", a)
 	}
 	s = s.Again()
+	c.want("ok", "extend", `{"key":"k","token":"%d","lease_seconds":200}`, held.Token)
 	c.want("ok", "release", `{"key":"k","token":"%d"}`, held.Token)
 	c.want("ok", "acquire", `{"key":"k","lease_seconds":250}`)
 	s.Kill()

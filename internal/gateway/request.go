@@ -8,12 +8,10 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"ticketing.example/codec"
 )
@@ -54,16 +52,12 @@ func (req *request) parse(body []byte, op operation) error {
 	if !json.Valid(body) {
 		return badRequest.because("the body must be a JSON object: %v", json.Unmarshal(body, new(any)))
 	}
-	in := json.NewDecoder(bytes.NewReader(body))
-	if first, _ := in.Token(); first != json.Delim('{') {
+	if body = bytes.TrimSpace(body); body[0] != '{' {
 		return badRequest.because("the body must be a JSON object")
 	}
 	var given []string
-	for in.More() {
-		var value json.RawMessage
-		token, _ := in.Token() // the body is valid
-		_ = in.Decode(&value)
-		switch field := token.(string); {
+	for field, value := range members(body) {
+		switch {
 		case !slices.Contains(op.fields, field):
 			return badField(field, "is unknown: must be one of "+strings.Join(op.fields, ", "))
 		case slices.Contains(given, field):
@@ -80,13 +74,6 @@ func (req *request) parse(body []byte, op operation) error {
 	return req.check(given, op)
 }
 
-var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
-
-// isUnicode reports whether a JSON value is UTF-8 and has no unpaired surrogate.
-func isUnicode(value []byte) bool {
-	return utf8.Valid(value) && !slices.ContainsFunc(escapes.FindAllSubmatch(value, -1), func(m [][]byte) bool { return m[1] != nil })
-}
-
 func badKey(key string) bool { return !codec.CheckKey(key) || strings.Contains(key, "\r") }
 
 // set stores a field, or returns the rule that its value breaks.
@@ -96,7 +83,7 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 	switch field {
 	case "key":
 		req.keys = []string{""}
-		return decode(&req.keys[0]) && !badKey(req.keys[0]), "a string of " + keyRule
+		return setString(&req.keys[0], value) && !badKey(req.keys[0]), "a string of " + keyRule
 	case "keys":
 		ok = decode(&req.keys) && len(req.keys) > 0 && len(req.keys) <= codec.MaxSetKeys && !slices.ContainsFunc(req.keys, badKey)
 		slices.Sort(req.keys)
@@ -104,7 +91,7 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 	case "token":
 		var text string
 		var err error
-		ok = decode(&text)
+		ok = setString(&text, value)
 		req.token, err = strconv.ParseUint(text, 10, 64)
 		return ok && err == nil, "the decimal string that acquire returned, in quotes"
 	case "wait_seconds":
@@ -116,7 +103,7 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 	case "shared":
 		return decode(&req.shared), "true or false"
 	default:
-		return decode(&req.name) && codec.CheckName(req.name), "a string of 0..96 bytes without control characters"
+		return setString(&req.name, value) && codec.CheckName(req.name), "a string of 0..96 bytes without control characters"
 	}
 }
 

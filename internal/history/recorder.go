@@ -19,7 +19,7 @@ import (
 	"ticketing.example/shard"
 )
 
-// With the longest keys and names, these limits add up to about 8 MB.
+// With the longest keys and names, these limits add up to about 9 MB.
 const (
 	ringSlots       = 8192 // of all loops together
 	collectInterval = 100 * time.Millisecond

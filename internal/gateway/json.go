@@ -1,0 +1,59 @@
+package gateway
+
+import (
+	"bytes"
+	"encoding/json"
+	"iter"
+	"regexp"
+	"slices"
+	"unicode/utf8"
+)
+
+// members yields the names and raw values of a valid JSON object, duplicates included. A
+// json.Decoder would do the same for a tenth of the whole request's CPU time.
+func members(object []byte) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		from, colon, depth, quoted := 1, 0, 0, false
+		for i := 1; i < len(object); i++ {
+			switch c := object[i]; {
+			case c == '\\':
+				i++
+			case c == '"':
+				quoted = !quoted
+			case quoted:
+			case c == '{' || c == '[':
+				depth++
+			case depth > 0 && (c == '}' || c == ']'):
+				depth--
+			case depth > 0:
+			case c == ':':
+				colon = i
+			case colon > from && (c == ',' || c == '}'):
+				var name string
+				setString(&name, bytes.TrimSpace(object[from:colon]))
+				if from = i + 1; !yield(name, bytes.TrimSpace(object[colon+1:i])) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func hasEscapes(value []byte) bool { return bytes.IndexByte(value, '\\') >= 0 }
+
+// setString decodes a valid JSON value, if it is a string.
+func setString(into *string, value []byte) bool {
+	if value[0] != '"' || hasEscapes(value) {
+		return json.Unmarshal(value, into) == nil
+	}
+	*into = string(value[1 : len(value)-1])
+	return true
+}
+
+var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
+
+// isUnicode reports whether a JSON value is UTF-8 and has no unpaired surrogate.
+func isUnicode(value []byte) bool {
+	unpaired := func(match [][]byte) bool { return match[1] != nil }
+	return utf8.Valid(value) && !(hasEscapes(value) && slices.ContainsFunc(escapes.FindAllSubmatch(value, -1), unpaired))
+}
