@@ -13,7 +13,7 @@ export PATH := $(PATH):/usr/sbin:/sbin
 # Tests that run the built program, or that draw schedules on one goroutine: the
 # race detector would only slow them down. RACED are all others. The packages that take
 # longest come first.
-SYSTEM = internal/test/recipes internal/test/chaos internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node deploy internal/test/soak cluster/sim internal/test/servertest internal/statedir internal/test/rules internal/test/compat
+SYSTEM = internal/test/recipes internal/test/chaos internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node internal/gateway deploy internal/test/soak cluster/sim internal/test/servertest internal/statedir internal/test/rules internal/test/compat
 RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM)),$(shell go list ./...))
 
 # DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes
