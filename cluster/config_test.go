@@ -89,7 +89,7 @@ func TestIDs(t *testing.T) {
 
 func TestAddressThatNodesConnectFrom(t *testing.T) {
 	for listen, want := range map[string]string{"127.0.0.1:1": "", "127.0.1.2:1": "127.0.1.2", "[::1]:1": "", "10.0.0.1:1": ""} {
-		if got := (&Config{Listen: listen}).tls().LocalAddr; got != want {
+		if got := (&Config{Listen: listen}).localAddr(); got != want {
 			t.Errorf("a node that listens on %s connects from %q, want %q", listen, got, want)
 		}
 	}

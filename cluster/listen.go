@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"syscall"
 	"time"
 
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/credentials"
 )
 
 const (
@@ -41,28 +41,25 @@ func listen(cfg *Config) (net.Listener, error) {
 	if cfg.CertFile == "" {
 		return ln, nil
 	}
-	info := cfg.tls()
-	server, err := info.ServerConfig()
+	server, err := credentials.LoadNodeTLS(cfg.CertFile, cfg.KeyFile, cfg.CAFile)
 	if err != nil {
 		ln.Close()
-		return nil, fmt.Errorf("CLUSTER_TLS_CERT_FILE, _KEY_FILE, _CA_FILE: %w", err)
+		return nil, err
 	}
 	server.NextProtos = []string{"http/1.1"}
 	return tls.NewListener(sockets{ln}, server), nil
 }
 
-// tls describes the certificates that this node shows and asks for, if any, and the
-// address that it connects from. A node that listens on a loopback address connects
+// localAddr is the address that this node connects from. A node that listens on a loopback address connects
 // from there too, so that nodes on one machine have different addresses. A node on 127.0.0.1
 // leaves the choice of address and port to the kernel, which can use one port for several
 // connections. A port that the node binds itself stays in use for a minute after its connection.
-func (c *Config) tls() transport.TLSInfo {
-	info := transport.TLSInfo{CertFile: c.CertFile, KeyFile: c.KeyFile, TrustedCAFile: c.CAFile, ClientCertAuth: c.CAFile != ""}
+func (c *Config) localAddr() string {
 	host, _, _ := net.SplitHostPort(c.listen())
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsLoopback() && ip.Is4() && host != "127.0.0.1" {
-		info.LocalAddr = host
+		return host
 	}
-	return info
+	return ""
 }
 
 func (c *Config) scheme() string {
@@ -83,7 +80,7 @@ func (c *Config) certificatesExpire() time.Time {
 }
 
 func expiries(file string) (all []time.Time) {
-	data, _ := os.ReadFile(file) // handshakes report a file that cannot be read
+	data, _ := credentials.ReadPEM(file) // handshakes report a file that cannot be read
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, cert.NotAfter)
@@ -97,17 +94,12 @@ func (c *Config) clientTLS() (*tls.Config, error) {
 	if c.CertFile == "" {
 		return nil, nil
 	}
-	info := c.tls()
-	client, err := info.ClientConfig()
-	if err != nil {
-		return nil, fmt.Errorf("CLUSTER_TLS_CERT_FILE, _KEY_FILE, _CA_FILE: %w", err)
-	}
-	return client, nil
+	return credentials.LoadNodeTLS(c.CertFile, c.KeyFile, c.CAFile)
 }
 
 func (c *Config) dialer() *net.Dialer {
 	d := &net.Dialer{Timeout: dialTimeout, KeepAliveConfig: keepAlive, Control: limitSilence}
-	if from := c.tls().LocalAddr; from != "" {
+	if from := c.localAddr(); from != "" {
 		d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(from)}
 	}
 	return d

@@ -139,6 +139,37 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 	}
 }
 
+func TestCertificatesAsWindowsSavesThem(t *testing.T) {
+	t.Parallel()
+	for name, encode := range map[string]func([]byte) []byte{
+		"byte order mark": func(text []byte) []byte { return append([]byte("\ufeff"), text...) },
+		"UTF-16": func(text []byte) []byte {
+			out := []byte{0xff, 0xfe}
+			for _, c := range text {
+				out = append(out, c, 0)
+			}
+			return out
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ca := newAuthority(t)
+			r := newRig(t, 3, func(c *Config) {
+				ca.give(c)
+				for _, file := range []*string{&c.CertFile, &c.KeyFile, &c.CAFile} {
+					text, err := os.ReadFile(*file)
+					*file = filepath.Join(t.TempDir(), "saved.pem")
+					if err := errors.Join(err, os.WriteFile(*file, encode(text), 0o600)); err != nil {
+						t.Fatal(err)
+					}
+				}
+			})
+			if r.grant("a").cfg.certificatesExpire().IsZero() {
+				t.Error("the expiry is unknown")
+			}
+		})
+	}
+}
+
 func TestCertificateExpiry(t *testing.T) {
 	var cfg Config
 	if got := cfg.certificatesExpire(); !got.IsZero() {

@@ -28,14 +28,11 @@ func wirePair(t *testing.T, encrypted bool) (a, b *wire) {
 	if encrypted {
 		var cfg Config
 		newAuthority(t).give(&cfg)
-		info := cfg.tls()
 		var err error
-		if server, err = info.ServerConfig(); err != nil {
+		if client, err = cfg.clientTLS(); err != nil {
 			t.Fatal(err)
 		}
-		if client, err = info.ClientConfig(); err != nil {
-			t.Fatal(err)
-		}
+		server = client.Clone()
 		client.ServerName = servertest.Host
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

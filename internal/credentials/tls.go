@@ -3,7 +3,6 @@ package credentials
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 
 	"ticketing.example/internal/setting"
@@ -98,11 +97,6 @@ func (n *NodeTLS) Check() error {
 		return nil
 	}
 	cert := pemFile{nodeCert, n.Cert.Value}
-	for _, file := range []pemFile{cert, {nodeKey, n.Key.Value}, {nodeCA, n.CA.Value}} { // the Raft transport reads them itself
-		if data, err := readSmall(file.path, maxPEM); err == nil && countBlocks(data) != countBlocks(cleanPEM(data)) {
-			return file.bad(errors.New("it has a byte order mark, is UTF-16, or lacks a newline between two blocks"), "plain PEM")
-		}
-	}
 	pair, err := loadPair(cert, pemFile{nodeKey, n.Key.Value})
 	if err != nil {
 		return err
@@ -130,11 +124,25 @@ func (n *NodeTLS) Check() error {
 	return nil
 }
 
-func countBlocks(data []byte) (n int) {
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		n++
+// LoadNodeTLS returns the configuration for both ends of a connection between nodes. Each
+// handshake reads certificate and key anew, so renewing them needs no restart.
+func LoadNodeTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
+	current := func() (*tls.Certificate, error) {
+		pair, err := loadPair(pemFile{nodeCert, certFile}, pemFile{nodeKey, keyFile})
+		return &pair, err
 	}
-	return n
+	if _, err := current(); err != nil {
+		return nil, err
+	}
+	pool, err := loadAuthorities(pemFile{nodeCA, caFile})
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return current() },
+	}, nil
 }
 
 // apart is the error for one of two settings that need each other.
@@ -150,9 +158,18 @@ const maxPEM = 1 << 20
 type pemFile struct{ name, path string }
 
 func (f pemFile) read() ([]byte, error) {
-	data, err := readSmall(f.path, maxPEM)
+	data, err := ReadPEM(f.path)
 	if err != nil {
 		return nil, f.bad(err, "a file in PEM")
+	}
+	return data, nil
+}
+
+// ReadPEM returns a file as plain PEM, however an editor has saved it.
+func ReadPEM(path string) ([]byte, error) {
+	data, err := readSmall(path, maxPEM)
+	if err != nil {
+		return nil, err
 	}
 	return cleanPEM(data), nil
 }

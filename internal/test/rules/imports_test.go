@@ -22,7 +22,7 @@ var mayImport = map[string][]string{
 	"loop":            {"codec", "auth", "shard", "lease", "cluster/replica", "internal/slab", "internal/queue", "internal/procs", "internal/statedir"},
 	"client":          {"codec", "auth"},
 	"client/scripted": {"codec", "auth"},
-	"cluster":         {"cluster/core", "cluster/state", "cluster/replica", "internal/histogram"},
+	"cluster":         {"cluster/core", "cluster/state", "cluster/replica", "internal/credentials", "internal/histogram"},
 	"cluster/core":    {"cluster/state", "cluster/replica"},
 	"cluster/state":   {"cluster/replica", "codec"},
 	"cluster/replica": {"codec", "internal/histogram"},
