@@ -40,9 +40,20 @@ type lookup struct {
 
 func newDialer(c *Client) *dialer {
 	return &dialer{
-		c: c, lookupHost: net.DefaultResolver.LookupHost, lookups: make(map[string]*lookup),
+		c: c, lookupHost: lookupWith(net.DefaultResolver), lookups: make(map[string]*lookup),
 		// Under 30 s for a peer that is gone without a word.
 		tcp: net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}},
+	}
+}
+
+// lookupWith avoids r.LookupHost, which waits for a silent name server even when it is canceled.
+func lookupWith(r *net.Resolver) func(context.Context, string) ([]string, error) {
+	return func(ctx context.Context, host string) (ips []string, err error) {
+		found, err := r.LookupIPAddr(ctx, host)
+		for _, ip := range found {
+			ips = append(ips, ip.String())
+		}
+		return ips, err
 	}
 }
 
