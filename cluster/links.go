@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 )
 
@@ -33,6 +34,8 @@ const (
 // links keep a wire to each other node. Questions (hello.go) find out which nodes can be reached.
 // Between start and stop the goroutine of run owns the fields from known on.
 type links struct {
+	maxHold time.Duration // the longest of any other member that our disk records
+
 	node   *Node
 	ctx    context.Context // ends with stop
 	cancel context.CancelFunc
@@ -287,10 +290,21 @@ func (l *links) hear(a *answer) {
 	}
 	l.node.noteTraits(&p.said.hello)
 	if p.said.ID == p.member.ID {
+		l.noteMaxHold(p.said.Settings)
 		l.setLegacy(p.member.ID, p.member.Peer, p.said.isLegacy())
 		for addr, ip := range p.said.Reaches {
 			l.book.with(addr, func(a *addresses) { a.reported = ip })
 		}
+	}
+}
+
+// noteMaxHold records the MAX_HOLD of another member: a recovery from our disk must outwait its leases too.
+func (l *links) noteMaxHold(theirs *replica.Settings) {
+	if theirs == nil {
+		return
+	}
+	if hold := time.Duration(theirs.MaxHoldSeconds) * time.Second; hold > l.maxHold && recordMaxHold(l.node.cfg.Dir, hold) == nil {
+		l.maxHold = hold
 	}
 }
 

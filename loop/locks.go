@@ -199,6 +199,9 @@ func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bo
 		case shard.MaybeDone:
 			return false, ErrUnknown
 		}
+		if outcome == shard.Released && srv.keeper != nil && srv.runOn(ctx, l, func() {}) == nil {
+			_ = srv.keeper.write() // or a crash would bring a stored hold back; the keeper's own attempt logs a failure
+		}
 		return outcome == shard.Released, nil
 	case <-srv.stopped:
 		return false, ErrUnknown

@@ -2,9 +2,11 @@ package loop
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"ticketing.example/codec"
+	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
 
@@ -59,6 +61,24 @@ func (l *loop) submitChanges() {
 	}
 }
 
+// takeBack refuses the extensions that the disk does not cover. One that shortens a lease stands,
+// because a write that seems to have failed may yet store it.
+func (l *loop) takeBack(all []unwritten) {
+	covered := map[uint64]lease.Instant{} // by token
+	for i := range all {
+		c := &all[i].change
+		until := cmp.Or(covered[c.Token], c.Former)
+		if covered[c.Token] = min(until, c.Deadline); c.Deadline > until {
+			all[i].outcome = shard.NotHeld
+		}
+	}
+	for _, u := range slices.Backward(all) {
+		if u.outcome == shard.NotHeld {
+			l.shard.Revert(l.now, &u.change)
+		}
+	}
+}
+
 // handleWritten goes on with what waited for the disk: the answers to the changes up to a
 // number, and sessions with a longer lease than any before. After a failure no answer
 // waits any longer, and extensions are taken back.
@@ -68,11 +88,8 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 		n++
 	}
 	l.storing.answers = append([]unwritten(nil), all[n:]...)
-	for i := n - 1; failed && i >= 0; i-- {
-		if u := &all[i]; u.change.Deadline != 0 {
-			l.shard.Revert(l.now, &u.change)
-			u.outcome = shard.NotHeld
-		}
+	if failed {
+		l.takeBack(all)
 	}
 	for i := range n {
 		l.toSession(&all[i].message)

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"bytes"
 	"os"
 	"testing"
 	"time"
@@ -173,5 +174,30 @@ func TestFirstTokenNeverLowersTheCounter(t *testing.T) {
 				t.Errorf("FIRST_TOKEN=%d: token %d, want %d", c.first, got, c.want)
 			}
 		})
+	}
+}
+
+// A write that seems to have failed may still reach the disk, so N would be false.
+func TestShorterLeaseIsNotTakenBack(t *testing.T) {
+	path := stateDir(t)
+	p := dial(t, startOn(t, path))
+	token := p.token(0, 200, "k")
+	p.do(codec.AppendExtend(nil, token, 6000, "k"), codec.OpExtended)
+	eventually(t, "no state can be written", func() bool { return os.MkdirAll(path+"/state.new/x", 0o700) == nil })
+	defer os.RemoveAll(path + "/state.new")
+	p.do(codec.AppendExtend(nil, token, 300, "k"), codec.OpExtended)
+}
+
+func TestFreedHoldIsOffTheDisk(t *testing.T) {
+	path := stateDir(t)
+	srv := startOn(t, path)
+	p := dial(t, srv)
+	for range 20 {
+		token := p.token(0, 200, "k")
+		p.do(codec.AppendExtend(nil, token, 6000, "k"), codec.OpExtended)
+		freed, err := srv.Free(t.Context(), "k", token)
+		if state, _ := os.ReadFile(path + "/state"); !freed || bytes.Contains(state, []byte("lock")) {
+			t.Fatalf("freed: %v, %v; a crash would restore %q", freed, err, state)
+		}
 	}
 }

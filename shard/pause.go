@@ -98,11 +98,8 @@ func (s *Shard) mayLoadKey() bool { return s.budgets.Keys.Used() < 2*s.budgets.K
 func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry) {
 	switch _, _, i, e := s.lookup(now, fragmentOf(hash), key); {
 	case now >= s.pausedUntil:
-	case i == 0 && s.mayLoadKey():
+	case i == 0 && s.mayLoadKey(), i != 0 && e.kind == unknown && e.flags&barred == 0:
 		return s.loadKey(now, key, hash, 0)
-	case i != 0 && e.kind == unknown && e.flags&barred == 0:
-		s.counters.Unknown++
-		return i, e
 	}
 	return 0, nil
 }
@@ -112,6 +109,15 @@ func (s *Shard) beginAdoption(now lease.Instant, x *Extension) {
 	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store}
 	s.enlist(st)
 	s.askNext(now, st, mailAdopt)
+}
+
+// stopAdoption refuses a returning set that its client has released meanwhile.
+func (s *Shard) stopAdoption(key []byte, hash, token uint64) {
+	if _, _, i, e := s.find(fragmentOf(hash), key); i != 0 && e.kind == reserved {
+		if p := *s.parts.at(s.peek(e).part); p == &p.set.parts[0] && p.set.adoption != nil && p.set.adoption.Token == token {
+			s.refuseSet(p.set, NotHeld)
+		}
+	}
 }
 
 // adoptSet goes on after a key of a returning set was reserved.

@@ -19,7 +19,10 @@ func (s *Shard) Release(now lease.Instant, key []byte, hash, token uint64) bool 
 func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byte, token uint64, how Ending) bool {
 	s.catchUp(now)
 	t, pos, i, e := s.findHold(now, key, hash, set, token)
-	if i == 0 {
+	if i == 0 || e.kind == unknown && how != ByOperator {
+		if set != nil {
+			s.stopAdoption(key, hash, token)
+		}
 		if token != 0 { // else a probe (§4.5)
 			s.counters.NotHeld++
 		}
@@ -56,7 +59,7 @@ func (s *Shard) Holds(now lease.Instant, key []byte, hash, token uint64) bool {
 	if i != 0 && e.kind == shared {
 		_, _, i, e = s.findShare(i, e, token)
 	}
-	if i == 0 || token == 0 {
+	if i == 0 || token == 0 || e.kind == unknown {
 		return false
 	}
 	h, ok := s.holdOf(now, i, e)
@@ -141,7 +144,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		}
 		a := Attempt{Owner: w.owner, Connection: w.connection, Client: s.clients.get(w.client), Limit: w.limit, LeaseSeconds: w.leaseSeconds}
 		o, token := s.grant(now, &a, w.part, i, e, w.since)
-		if o == BusyKeys { // it gets the place of the next holder that leaves
+		if o == BusyKeys { // it gets the place of the next holder that leaves, or the sweep tries again
 			break
 		}
 		if o == Granted && w.part == 0 {

@@ -82,6 +82,9 @@ func (s *Shard) loadKey(now lease.Instant, key []byte, hash uint64, limit uint16
 		i, e = s.add(now, t, pos, fragmentOf(hash), key)
 	case s.isBelowLimit(e, limit):
 		s.extraOf(e).surcharge++
+	case e.kind == unknown: // it has its place in the budget
+		s.counters.Unknown++
+		return i, e
 	default:
 		panic("shard: a key is loaded twice")
 	}

@@ -216,7 +216,7 @@ func TestUnknownHolderIsReleased(t *testing.T) {
 			releases(t, s, start, "k", 50, true)
 		}
 		h, _ := s.Look(start, k.Key, k.Hash, 0, nil)
-		releases(t, s, start, "k", h.Token, true)
+		s.ReleaseSet(start, k.Key, k.Hash, nil, h.Token, ByOperator)
 		if got := outcomes(s); got != "granted k 0;" {
 			t.Errorf("the former holder has released it %v: %s", ended, got)
 		}

@@ -16,7 +16,7 @@ type Change struct {
 	Keys     []byte
 	Terms    replica.Terms
 	Deadline lease.Instant // 0: the hold is not stored any more
-	former   lease.Instant // the deadline before
+	Former   lease.Instant // the deadline before
 }
 
 // Changes returns the changes since the last TakeChanges, in order.
@@ -34,8 +34,8 @@ func (s *Shard) Revert(now lease.Instant, c *Change) {
 	a := s.attemptOn(c.Keys)
 	if _, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token); i != 0 && e.deadline == c.Deadline {
 		e.flags &^= kept
-		s.setDeadline(i, e, c.former)
-		s.store(i, e, c.former)
+		s.setDeadline(i, e, c.Former)
+		s.store(i, e, c.Former)
 	}
 }
 

@@ -71,10 +71,13 @@ func (s *Shard) sweep(now lease.Instant) {
 	s.sweepAt = now.Add(sweepPause)
 }
 
-// sweepEntry frees an entry whose lease has ended and that is not watched, unless it is
-// kept aside.
+// sweepEntry frees an entry whose lease has expired unwatched, and grants shares that the
+// admission of keys has held back.
 func (s *Shard) sweepEntry(i uint32) {
-	if e := s.entries.At(i); e.kind != vacant && e.flags&watched == 0 && s.sweepNow >= e.deadline {
+	switch e := s.entries.At(i); {
+	case e.kind != vacant && e.flags&watched == 0 && s.sweepNow >= e.deadline:
 		s.expire(s.sweepNow, i, e)
+	case e.kind == shared:
+		s.promote(s.sweepNow, i, e)
 	}
 }

@@ -62,6 +62,7 @@ func TestDefaults(t *testing.T) {
 	}
 	want := loop.Defaults()
 	want.ListenAddr, want.Loops, want.ClusterName = "127.0.0.1:5225", defaultLoops(), "ticketing"
+	want.MinThreads, want.MaxThreads = 1, want.Loops
 	want.Logger, want.Processors = cfg.Server.Logger, cfg.Server.Processors
 	for i, f := range reflect.VisibleFields(reflect.TypeOf(want)) {
 		if got, want := reflect.ValueOf(cfg.Server).Field(i).Interface(), reflect.ValueOf(want).Field(i).Interface(); got != want {
