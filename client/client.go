@@ -37,9 +37,11 @@ type Client struct {
 	owner atomic.Uint64 // the last owner given out (§2.2)
 	calls sync.Pool     // of *call; per client, so that a synctest bubble keeps its own
 
-	maxHold      atomic.Int64  // the server's MAX_HOLD, or noMaxHold; 0: not known
-	maxHoldStale atomic.Bool   // a session has begun or ended since the last answer: MAX_HOLD may have changed
-	asking       chan struct{} // capacity 1: a caller asks for MAX_HOLD
+	maxHold      atomic.Int64          // the server's MAX_HOLD, or noMaxHold; 0: not known
+	crowd        atomic.Pointer[crowd] // nil: no server was lost yet
+	welcomed     atomic.Bool           // the last hello was answered with MAX_HOLD
+	maxHoldStale atomic.Bool           // a session has begun or ended since the last answer: MAX_HOLD may have changed
+	asking       chan struct{}         // capacity 1: a caller asks for MAX_HOLD
 
 	next atomic.Int64  // instant at which the keeper looks next
 	kick chan struct{} // capacity 1: next was lowered
@@ -236,6 +238,9 @@ func (c *Client) wantDialLocked() bool {
 	calls := c.queue.len()
 	for _, s := range c.live {
 		calls += int(s.load.Load())
+	}
+	if calls > len(c.live) && c.inCrowd() {
+		return calls > crowdCalls*len(c.live)
 	}
 	return calls > len(c.live)
 }

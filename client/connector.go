@@ -250,6 +250,9 @@ func (c *Client) follow(s *session, leader string) {
 // learnLocked draws the conclusions of a session's end for the route.
 func (c *Client) learnLocked(s *session, end ending, proven bool) {
 	r := &c.route
+	if proven && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {
+		c.crowd.Store(&crowd{s.addr, c.now().add(crowdTime)})
+	}
 	switch end.kind {
 	case endMoved:
 		if !r.steer(s.addr, end.addr) {

@@ -168,6 +168,9 @@ func (t *Ticket) startExtending(ctx context.Context) error {
 // maxHoldEnd returns when the client may hold the key no longer. Usually MAX_HOLD is known. After
 // a restart of the server, the question may take half of what is left of the lease.
 func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
+	if most, _ := t.c.knownMaxHold(); t.c.welcomed.Load() { // the next session's hello corrects it
+		return t.granted.add(most)
+	}
 	ctx, cancel := context.WithTimeout(ctx, t.end().sub(t.c.now())/2)
 	defer cancel()
 	most, err := t.c.MaxHold(ctx)
@@ -231,6 +234,9 @@ func (t *Ticket) extend(ctx context.Context, lease, patience time.Duration, limi
 	k.seconds, k.extends, k.limit, k.keep = uint32(lease/time.Second), t, t.limit, keep
 	k.needsExtensions = k.needsExtensions || t.limit > 1
 	since, verdict, cause := c.sendExtension(ctx, k)
+	if most, known := c.knownMaxHold(); known {
+		limit = min(limit, t.granted.add(most))
+	}
 	switch {
 	case verdict == verdictClosed, verdict == verdictRefused:
 		return 0, cause

@@ -18,7 +18,7 @@ import (
 // if ctx ends first. The session it returns is ready for requests; run has not been called.
 func (c *Client) open(ctx context.Context, addr string) (*session, error) {
 	limit := connectLimit
-	if len(c.cfg.Addrs) > 1 {
+	if len(c.cfg.Addrs) > 1 && !c.expectsDelay(addr) {
 		limit = connectLimitMany
 	}
 	dialing, cancel := context.WithTimeout(ctx, limit)
@@ -32,6 +32,10 @@ func (c *Client) open(ctx context.Context, addr string) (*session, error) {
 		return nil, dialError{err}
 	}
 	raw := &countedConn{Conn: transport}
+	if c.expectsDelay(addr) {
+		dialing, cancel = context.WithTimeout(ctx, auth.Timeout)
+		defer cancel()
+	}
 	s, err := c.handshake(dialing, addr, raw)
 	if err == nil {
 		err = s.login(ctx)
@@ -64,7 +68,7 @@ func (c *Client) handshake(ctx context.Context, addr string, raw *countedConn) (
 
 // login reads the server's greeting and answers it (protocol §8).
 func (s *session) login(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, greetingLimit)
+	ctx, cancel := context.WithTimeout(ctx, s.c.patience(s.addr, greetingLimit))
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { s.raw.Close() })
 	defer stop()

@@ -61,6 +61,7 @@ func (s *session) matchHello(reply *codec.Reply) {
 		s.c.maxHold.Store(int64(cmp.Or(time.Duration(reply.Token)*time.Second, noMaxHold)))
 		s.c.maxHoldStale.Store(false)
 	}
+	s.c.welcomed.Store(level == levelExtended)
 	s.level.Store(level)
 	s.wakeWriter()
 }
@@ -80,7 +81,7 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 		c.wg.Go(func() {
 			select {
 			case <-s.stop:
-			case <-time.After(helloLimit):
+			case <-time.After(c.patience(s.addr, helloLimit)):
 				if s.level.Load() == levelUnknown {
 					c.withdraw(s, errSilent)
 					s.killIfIdle(errSilent)

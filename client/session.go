@@ -335,7 +335,7 @@ func (s *session) sweep(now instant) instant {
 				s.unfly(k)
 				requeue = append(requeue, k)
 			default:
-				silent = true
+				silent = silent || now.sub(k.since) >= repeatAfter // it may have been sent at the last moment
 				s.cutRelease(k)
 				k.settle(verdictIndeterminate, errNoAnswer)
 				settled = append(settled, k)

@@ -137,6 +137,8 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	patience := repeatAfter
 	if k.seconds > codec.MaxLease {
 		patience = storeLimit
+	} else if time.Duration(k.seconds)*time.Second >= crowdLease && s.c.expectsDelay(s.addr) {
+		patience = crowdRepeat
 	}
 	k.since, k.overdue = now, min(k.deadline, now.add(patience<<k.repeats))
 	s.addRelease(k)

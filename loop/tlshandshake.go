@@ -21,7 +21,7 @@ import (
 // that compute. A handshake gives its slot up for each wait, so a silent client slows
 // no other.
 type handshakes struct {
-	slots chan struct{}
+	slots turnstile
 
 	mu      sync.Mutex
 	running map[*handshake]struct{}
@@ -38,6 +38,7 @@ type handshake struct {
 	until     time.Time
 	begun     bool // the first byte is there, and it is TLS
 	body      int  // bytes left of the record whose header was read last
+	answered  bool // we have written
 	computing bool // holds a slot
 }
 
@@ -51,7 +52,7 @@ var alertNotTLS = []byte{21, 3, 3, 0, 2, 2, 70}
 // newHandshakes leaves the processors of the loops to the loops.
 func newHandshakes(loops int) *handshakes {
 	n := max(1, runtime.NumCPU()-loops)
-	return &handshakes{slots: make(chan struct{}, n), running: make(map[*handshake]struct{})}
+	return &handshakes{slots: turnstile{free: n}, running: make(map[*handshake]struct{})}
 }
 
 // startHandshake makes the handshake of s, which then goes to a loop. When it returns,
@@ -116,18 +117,17 @@ func (h *handshake) read(b []byte) (int, error) {
 	case h.body > 0:
 		h.body -= n
 	default:
-		h.body = max(0, recordSize(b[:n])-recordHeader)
+		if h.body = max(0, recordSize(b[:n])-recordHeader); h.body > 0 {
+			return n, nil // a header leaves nothing to compute
+		}
 	}
 	return n, h.resume()
 }
 
 func (h *handshake) write(b []byte) (int, error) {
 	h.pause()
-	n, err := h.socket.Write(b)
-	if err != nil {
-		return n, err
-	}
-	return n, h.resume()
+	h.answered = true
+	return h.socket.Write(b) // a read or the end follows
 }
 
 // pause gives the slot up while the handshake waits.
@@ -135,26 +135,26 @@ func (h *handshake) pause() {
 	if h.computing {
 		h.computing = false
 		h.srv.cfg.Processors.Leave()
-		<-h.srv.handshakes.slots
+		h.srv.handshakes.slots.leave()
 	}
 }
 
 // resume waits for a slot, at most until the handshake's time is up.
 func (h *handshake) resume() error {
-	slots := h.srv.handshakes.slots
-	select {
-	case slots <- struct{}{}:
-	default:
-		patience := time.NewTimer(time.Until(h.until))
-		defer patience.Stop()
-		select {
-		case slots <- struct{}{}:
-		case <-patience.C:
-			return os.ErrDeadlineExceeded
-		}
+	if err := h.srv.handshakes.slots.enter(h.until, h.abandoned); err != nil {
+		return err
 	}
 	h.computing = true
 	h.srv.cfg.Processors.Enter()
+	return nil
+}
+
+// abandoned returns io.EOF if the client has closed before it got our first answer.
+func (h *handshake) abandoned() error {
+	socket := []unix.PollFd{{Fd: int32(h.session.fd), Events: unix.POLLRDHUP}}
+	if n, _ := unix.Poll(socket, 0); n > 0 && !h.answered {
+		return io.EOF
+	}
 	return nil
 }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"sync"
+"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,7 +38,7 @@ func BenchmarkFailoverOfACrowd(b *testing.B) {
 	b.ResetTimer()
 	c.Settled().Kill()
 	killed := time.Now()
-	ctx, cancel := context.WithTimeout(b.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
 	var served sync.WaitGroup
 	var retries atomic.Int64
@@ -57,6 +57,13 @@ func BenchmarkFailoverOfACrowd(b *testing.B) {
 	}
 	b.ReportMetric(time.Since(killed).Seconds(), "served-after-s")
 	b.ReportMetric(float64(retries.Load()), "retries")
+	accepted := 0.0
+	for _, n := range c.Nodes {
+		if n.Running() {
+			accepted += n.Metrics()["ticketing_connections_accepted_total"]
+		}
+	}
+	b.ReportMetric(accepted, "connections")
 	time.Sleep(time.Until(killed.Add(lease)))
 	lost := 0.0
 	for _, ticket := range tickets {

@@ -1,0 +1,33 @@
+package client_test
+
+import (
+	"crypto/tls"
+	"net"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestClient_4_ASlowHandshakeIsAwaitedAfterALoss(t *testing.T) {
+	for after, wantDials := range map[time.Duration]int{29 * sec: 1, 31 * sec: 2} {
+		tlsBubble(t, serverTLS(), &tls.Config{RootCAs: roots()}, func(r *rig, d *tlsDials) {
+			var conns []net.Conn
+			d.wrap = func(conn net.Conn) net.Conn {
+				if conns = append(conns, conn); len(conns) != 2 {
+					return conn
+				}
+				delay := sync.OnceFunc(func() { time.Sleep(7 * sec) })
+				return &faultyConn{Conn: conn, fault: func([]byte) (int, error) { delay(); return 0, nil }}
+			}
+			if err := r.must("first").Release(r.ctx); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Hour) // no lease runs that it would reconnect for
+			conns[0].Close()
+			time.Sleep(after)
+			if r.must("k"); len(conns)-1 != wantDials {
+				t.Errorf("%v after the loss: %d connections, want %d", after, len(conns)-1, wantDials)
+			}
+		})
+	}
+}

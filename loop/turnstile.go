@@ -1,0 +1,65 @@
+package loop
+
+import (
+	"container/list"
+	"os"
+	"sync"
+	"time"
+)
+
+// turnstile bounds the handshakes that compute, and admits the newest waiter first. When
+// thousands reconnect at once, a fair queue would reach each client after it has given up, and
+// a handshake that is nearly done would queue behind all that have not begun.
+type turnstile struct {
+	mu      sync.Mutex
+	free    int
+	waiting list.List // of chan struct{}, closed to admit
+}
+
+// abandonLook is how often a waiter checks its client. One that has left counts against
+// MAX_CONNECTIONS until then.
+const abandonLook = 500 * time.Millisecond
+
+// enter waits for a slot until a deadline, or until abandoned returns an error.
+func (t *turnstile) enter(until time.Time, abandoned func() error) (err error) {
+	t.mu.Lock()
+	if t.free > 0 {
+		t.free--
+		t.mu.Unlock()
+		return nil
+	}
+	admitted := make(chan struct{})
+	place := t.waiting.PushBack(admitted)
+	t.mu.Unlock()
+	for err == nil {
+		select {
+		case <-admitted:
+			if err = abandoned(); err == nil {
+				return nil
+			}
+		case <-time.After(min(abandonLook, time.Until(until))):
+			if err = abandoned(); !time.Now().Before(until) {
+				err = os.ErrDeadlineExceeded
+			}
+		}
+	}
+	t.mu.Lock()
+	t.waiting.Remove(place)
+	t.mu.Unlock()
+	select {
+	case <-admitted:
+		t.leave()
+	default:
+	}
+	return err
+}
+
+func (t *turnstile) leave() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if newest := t.waiting.Back(); newest != nil {
+		close(t.waiting.Remove(newest).(chan struct{}))
+	} else {
+		t.free++
+	}
+}
