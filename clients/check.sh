@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # check.sh python|typescript: lints, tests and packs a client, and runs the conformance kit against it.
+# check.sh rust: lints the program that internal/test/clustertest runs.
 # What cannot be done here is skipped, with one line. With CI set, nothing is skipped.
 set -euo pipefail
 cd "$(dirname "$0")/$1"
@@ -82,6 +83,12 @@ typescript)
 	run tests node --test build/tests/*.test.js
 	wait $conform
 	wait $failover
+	;;
+rust)
+	[ "$(cargo --version 2>/dev/null | cut -d. -f2)" -ge 90 ] 2>/dev/null && cargo clippy --version >/dev/null && cargo fmt --version >/dev/null ||
+		skip "the Rust program: Rust 1.90 or newer, with clippy and rustfmt, is not installed"
+	run format cargo fmt --check
+	run clippy nice cargo clippy --locked --all-targets -- -D warnings
 	;;
 esac
 echo "ok  	clients/$client"

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -257,6 +258,15 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 			row(m.Name, role, m.Peer, m.Client, answer, h.Behind, write, free)
 		}
 	})
+	var slots []string
+	for _, m := range s.Members {
+		if m.Slot != nil {
+			slots = append(slots, fmt.Sprintf("%s=%d", m.Name, *m.Slot))
+		}
+	}
+	if slots != nil {
+		fmt.Fprintf(&text, "\nprotocol 3 slots: %s\n", oneLine(strings.Join(slots, " ")))
+	}
 	for _, line := range clusterWarnings(s) {
 		fmt.Fprintf(&text, "\n%s\n", oneLine(line))
 	}

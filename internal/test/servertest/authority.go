@@ -47,6 +47,7 @@ func (a *Authority) Issue(name string) *Certificate {
 	a.t.Helper()
 	return a.Sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.ParseIP(Host)},
+		NotBefore:   a.made.Leaf.NotBefore, // rustls refuses the zero time
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
 }

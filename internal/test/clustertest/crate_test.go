@@ -1,0 +1,192 @@
+package clustertest
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+const (
+	crateDir    = "../../../clients/rust/"
+	crateSecret = "sixteen-bytes-ok"
+	accounts    = 24 // as in main.rs
+)
+
+// TestCrate runs the program in clients/rust, which uses the published Rust client.
+func TestCrate(t *testing.T) {
+	t.Parallel()
+	version, _ := exec.Command(need.Tool(t, "cargo"), "--version").Output()
+	var minor int
+	if _, err := fmt.Sscanf(string(version), "cargo 1.%d", &minor); err != nil || minor < 90 {
+		need.Missing(t, "Rust 1.90 or newer is not installed")
+	}
+	readFile(t, crateDir+"src/main.rs") // a change invalidates the cached result
+	build := exec.Command("nice", "cargo", "build", "--locked", "--bins", "--examples", "--target-dir=target")
+	build.Dir = crateDir
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	t.Run("one node", crateOnOneNode)
+	t.Run("TLS and secret", crateWithCredentials)
+	t.Run("timeout and shutdown", crateWaits)
+	t.Run("leader killed", crateInFailover)
+}
+
+func crateOnOneNode(t *testing.T) {
+	addr := servertest.FreeAddr()
+	s := servertest.Start(t, "LOOPS=3", servertest.MoveLoops, "V3_ADDR="+addr)
+	if !strings.Contains(readFile(t, "../../../docs/reference/protocol-3.md"), readFile(t, crateDir+"examples/quickstart.rs")) {
+		t.Error("the quick start in protocol-3.md differs from examples/quickstart.rs")
+	}
+	if out, _ := servertest.StartJob(t, exec.Command(crateDir+"target/debug/examples/quickstart", addr)).Exits(0); !strings.HasPrefix(out, "locked both") {
+		t.Errorf("the quick start printed %q", out)
+	}
+	transfersBalance(t, []string{"ADDRS=" + addr}, client.Config{Addrs: []string{s.Client}}, func() {})
+}
+
+func crateWithCredentials(t *testing.T) {
+	addr, ca, secret := servertest.FreeAddr(), servertest.NewAuthority(t), filepath.Join(t.TempDir(), "secret")
+	writeFile(t, secret, crateSecret)
+	cert := ca.Issue("server")
+	s := servertest.Start(t, "LOOPS=3", "V3_ADDR="+addr, "AUTH_SECRET_FILE="+secret, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
+	env := []string{"ADDRS=" + addr, "CA=" + ca.File}
+	crate(t, append(env, "SECRET=not-"+crateSecret), "acquire", "30", "key").Reports("Error: Auth")
+	transfersBalance(t, append(env, "SECRET="+crateSecret),
+		client.Config{Addrs: []string{s.Client}, Secret: []byte(crateSecret), TLS: &tls.Config{RootCAs: ca.Pool}}, func() {})
+}
+
+func crateWaits(t *testing.T) {
+	addr := servertest.FreeAddr()
+	s, env := servertest.Start(t, "LOOPS=3", "V3_ADDR="+addr), []string{"ADDRS=" + addr}
+	acquire(t, s.Client, "b")
+	for _, wait := range []string{"0", "1"} {
+		servertest.Conclusive(t, func() bool { // a stall of 50 ms makes it indeterminate
+			_, said := crate(t, env, "acquire", wait, "a", "b").Exits(1)
+			t.Log(said)
+			return strings.Contains(said, "Error: Timeout")
+		})
+	}
+	crate(t, env, "acquire", "0", "a").Exits(0)
+
+	// The crate resends only what the server has declared not executed.
+	waiter := crate(t, env, "acquire", "60", "a", "b")
+	s.AwaitMetric("ticketing_waiters", 1)
+	s.Signal(syscall.SIGTERM)
+	s.Exits(0)
+	s.Again()
+	waiter.Exits(0)
+}
+
+func crateInFailover(t *testing.T) {
+	c := servertest.NewCluster(t, 3)
+	var addrs []string
+	for i, n := range c.Nodes {
+		addrs = append(addrs, n.Host+":5226")
+		n.Start("V3_ADDR=" + addrs[i])
+	}
+	leader := c.Settled()
+	c.Until("all members support sets", func() bool { return leader.Status().ExtendedRecords })
+	fingerprint := regexp.MustCompile(`[0-9a-f]{64}`).FindString(servertest.Run(t, 0, "status", "--admin-addr="+leader.AdminAddr()))
+	c.Until("the status shows the slots", func() bool { return strings.Contains(c.Run("status"), "slots: n1=0 n2=1 n3=2") })
+	transfersBalance(t, []string{"ADDRS=" + strings.Join(addrs, ","), "FINGERPRINT=" + fingerprint},
+		client.Config{Addrs: c.ClientAddrs()}, func() { c.Settled().Kill() })
+}
+
+func crate(t *testing.T, env []string, args ...string) *servertest.Job {
+	cmd := exec.Command(crateDir+"target/debug/ticketing-check", args...)
+	cmd.Env = env
+	return servertest.StartJob(t, cmd)
+}
+
+// transfersBalance has the crate move money between files while the Go client makes deposits
+// under single keys. Both must make progress before and after the disturbance.
+func transfersBalance(t *testing.T, env []string, cfg client.Config, disturb func()) {
+	bank := servertest.StateDir(t)
+	account := func(i int) string { return filepath.Join(bank, fmt.Sprint("account-", i)) }
+	read := func(path string) (balance int64, token uint64) {
+		if _, err := fmt.Sscan(readFile(t, path), &balance, &token); err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+		return balance, token
+	}
+	for i := range accounts {
+		writeFile(t, account(i), "0 0")
+	}
+	locks, err := client.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locks.Close()
+	var deposits atomic.Int64
+	deposit := func(_ context.Context, ticket *client.Ticket) error {
+		path := filepath.Join(bank, ticket.Key())
+		balance, last := read(path)
+		if last >= ticket.Token() {
+			t.Errorf("%s: token %d after %d", ticket.Key(), ticket.Token(), last)
+		}
+		time.Sleep(time.Millisecond)
+		writeFile(t, path, fmt.Sprint(balance+1, ticket.Token()))
+		deposits.Add(1)
+		return nil
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for !errors.Is(locks.Do(t.Context(), filepath.Base(account(rand.IntN(accounts))), 0, deposit), client.ErrClosed) {
+		}
+	}()
+	job := crate(t, env, "transfers", bank)
+	progress := func() {
+		transfers := func() int { return strings.Count(job.Out.String(), "Ok(Released)") }
+		wantTransfers, wantDeposits := transfers()+200, deposits.Load()+20
+		if !servertest.Until(func() bool {
+			return job.Err.String() != "" || transfers() >= wantTransfers && deposits.Load() >= wantDeposits
+		}) {
+			t.Errorf("stalled after %d transfers and %d deposits", transfers(), deposits.Load())
+		}
+	}
+	progress()
+	disturb()
+	progress()
+	writeFile(t, filepath.Join(bank, "closed"), "")
+	job.Exits(0)
+	locks.Close()
+	<-done
+	total := int64(0)
+	for i := range accounts {
+		balance, _ := read(account(i))
+		total += balance
+	}
+	if total != deposits.Load() {
+		t.Errorf("the accounts hold %d after %d deposits", total, deposits.Load())
+	}
+}
+
+func readFile(t *testing.T, path string) string {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Error(err)
+	}
+	return string(text)
+}
+
+func writeFile(t *testing.T, path, text string) {
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Error(err)
+	}
+}
