@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/codec"
 )
 
 // client asks one thing after another, of the node it takes for the leader, and
@@ -45,10 +46,12 @@ func (c *client) act() {
 	r := &request{id: uint64(c.index+1)<<32 | c.ids, client: c, sent: w.now, boundary: w.judge.greatest}
 	if b := c.hold; b != nil && !b.over && w.chance(0.8) {
 		r.key, r.token = b.key, b.token
-		w.judge.releasing(b)
+		if r.extend = w.wrong.mixed && b.releases == 0 && w.chance(0.3); !r.extend {
+			w.judge.releasing(b)
+		}
 	} else {
-		r.key = keyName(w.rng.IntN(among))
-		r.wait, r.lease = uint8(w.rng.IntN(3)), uint8(1+w.rng.IntN(3))
+		r.key, r.limit = c.draw(among)
+		r.wait, r.lease = uint8(w.rng.IntN(3)), uint8(1+w.rng.IntN(longestLease))
 		if b != nil && !b.over && w.now >= b.end {
 			c.hold = nil
 		}
@@ -70,6 +73,19 @@ func (c *client) act() {
 	})
 }
 
+// draw returns the keys and the limit of an acquire.
+func (c *client) draw(among int) (string, uint16) {
+	w := c.w
+	key := func() string { return keyName(w.rng.IntN(among)) }
+	switch {
+	case !w.wrong.mixed:
+		return key(), 1
+	case w.chance(0.3):
+		return codec.JoinKeys(key(), key(), key()), 1
+	}
+	return key(), []uint16{1, 2, 2, 2, codec.LimitShared, codec.LimitShared}[w.rng.IntN(6)]
+}
+
 // reply lets an answer go to its client. Connections are cut now and then.
 func (w *world) reply(_ *node, a *answer) {
 	if a.request == nil || !w.calm && w.chance(0.02) {
@@ -88,6 +104,7 @@ func (c *client) hear(a *answer) {
 	switch {
 	case a.outcome == granted:
 		c.hold = c.w.judge.believe(c, a)
+	case a.outcome == extended:
 	case a.request.token != 0 && a.outcome != notDone && a.outcome != unknown:
 		c.hold = nil
 	case a.request.token != 0: // it tries again, or lets the lease run out

@@ -10,6 +10,7 @@ import (
 // moment its grant was confirmed until its lease ends or it sends a release.
 type belief struct {
 	key        string
+	limit      uint16
 	token      uint64
 	start, end moment
 	full       moment // the end of its lease
@@ -55,13 +56,36 @@ func (j *judge) applied(n *node) {
 		j.wrong("node %d and node %d differ after entry %d", n.id, s.node, index)
 	}
 	j.states[index] = stateAt{hash, n.id}
+	for held := range m.Held {
+		if set := held.Client.Name(); set != "" && set != held.Key { // a set has its keys as its name
+			j.wrong("node %d has %q, a part of the set %q", n.id, held.Key, set)
+		}
+	}
+}
+
+// holders judges who holds a key during a belief: all have its limit, and never exceed it.
+func (j *judge) holders(key string, b *belief) {
+	for _, other := range j.beliefs[key] {
+		at, count := max(b.start, other.start), 0
+		if at >= min(b.end, other.end) {
+			continue
+		}
+		for _, h := range j.beliefs[key] {
+			if h.start <= at && at < h.end {
+				count++
+			}
+		}
+		if other.limit != b.limit || count > int(b.limit) {
+			j.wrong("%s has %d holders at %v, among them %+v and %+v", key, count, at, *b, *other)
+		}
+	}
 }
 
 // believe takes note of a grant that a client was told of.
 func (j *judge) believe(c *client, a *answer) *belief {
 	r := a.request
 	full := a.at.add(lease.Seconds(r.lease))
-	b := &belief{key: r.key, token: a.token, start: a.at, end: full, full: full}
+	b := &belief{key: r.key, limit: r.limit, token: a.token, start: a.at, end: full, full: full}
 	j.grants++
 	if other := j.tokens[a.token]; other != nil {
 		j.wrong("token %d was granted twice, for %s and %s", a.token, other.key, r.key)
@@ -69,13 +93,10 @@ func (j *judge) believe(c *client, a *answer) *belief {
 	if a.token <= r.boundary {
 		j.wrong("token %d was granted to a request sent when %d was known", a.token, r.boundary)
 	}
-	for _, other := range j.beliefs[r.key] {
-		if b.start < other.end && other.start < b.end {
-			j.wrong("%s is held with token %d from %v to %v, and with %d from %v to %v",
-				r.key, other.token, other.start, other.end, b.token, b.start, b.end)
-		}
+	for _, key := range r.keys() {
+		j.beliefs[key] = append(j.beliefs[key], b)
+		j.holders(key, b)
 	}
-	j.beliefs[r.key] = append(j.beliefs[r.key], b)
 	j.tokens[a.token] = b
 	j.greatest = max(j.greatest, a.token)
 	return b
@@ -101,10 +122,16 @@ func (j *judge) answered(a *answer) {
 			j.wrong("token %d was released twice", r.token)
 		}
 		b.released, b.over = true, true
+	case extended:
+		b.full = r.sent.add(lease.Seconds(uint8(longestLease)))
+		b.end = b.full
+		for _, key := range r.keys() {
+			j.holders(key, b)
+		}
 	case notHeld:
 		// It held until the lease's end at least; only an earlier release whose
 		// fate is not known could have ended it.
-		if b.releases == 1 && j.w.now < b.full {
+		if b.releases <= 1 && j.w.now < b.full {
 			j.wrong("token %d is said not to hold %s, which it held until %v at least", r.token, r.key, b.full)
 		}
 		b.over = true

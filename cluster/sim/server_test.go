@@ -1,11 +1,15 @@
 package sim
 
 import (
+	"cmp"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/replica"
+	"ticketing.example/cluster/state"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
@@ -18,6 +22,7 @@ const (
 	timedOut
 	busy
 	released
+	extended
 	notHeld
 	notDone // M or E no_leader: it was and will not be executed
 	unknown // L, or the end of the connection
@@ -27,13 +32,18 @@ const (
 type request struct {
 	id       uint64
 	client   *client
-	key      string
+	key      string // or the keys of a set
+	limit    uint16
+	extend   bool   // the token is extended, not released
+	arrival  uint64 // its number at the leader
 	token    uint64 // of a release; 0: an acquire
 	wait     uint8
 	lease    uint8
 	sent     moment
 	boundary uint64 // the greatest token known to be granted when it was sent
 }
+
+func (r *request) keys() []string { return strings.Fields(r.key) }
 
 // answer is what a node says to a request.
 type answer struct {
@@ -60,14 +70,17 @@ type server struct {
 	seqs    [loopsPerNode]uint64
 	turns   [loopsPerNode][]turn
 	parked  map[uint64]*request // by id
+	arrived uint64
+	mail    [loopsPerNode][]shard.Mail // by receiver
 	alarm   [loopsPerNode]moment
 	holds   map[string]uint64 // for mistakes.expireAnyToken: who holds what
 }
 
 func newServer(n *node) *server {
 	s := &server{n: n, began: n.w.now, budgets: shard.NewBudgets(1000, 100), parked: map[uint64]*request{}, holds: map[string]uint64{}}
-	for range loopsPerNode {
-		s.shards = append(s.shards, shard.New(shard.Config{MaxWaiters: 5, Budgets: s.budgets, Loops: 1, Journal: true}, s.now()))
+	for i := range loopsPerNode {
+		s.shards = append(s.shards, shard.New(shard.Config{MaxWaiters: 5, Budgets: s.budgets, Loops: 1, Journal: true,
+			MaxHold: time.Hour, Gate: s, Index: i, Locator: s}, s.now()))
 	}
 	return s
 }
@@ -90,13 +103,14 @@ func (s *server) lead(epoch uint64) {
 	m := s.n.core.Machine()
 	s.epoch = epoch
 	s.budgets.Tokens.Reset(m.Counter())
-	for held := range m.Held {
-		loop, hash := place(held.Key)
+	for _, held := range slices.SortedFunc(m.Held, func(a, b state.Held) int { return cmp.Compare(a.Token, b.Token) }) {
+		loop, _ := place(strings.Fields(held.Key)[0])
 		elapsed := max(0, held.Lease-(held.Ends-s.n.core.Clock()))
 		if s.n.w.wrong.leasesEnd {
 			elapsed = held.Lease
 		}
-		s.shards[loop].Load(s.now(), []byte(held.Key), hash, held.Token, held.Lease, elapsed)
+		s.shards[loop].Restore(s.now(), &shard.Restored{Keys: []byte(held.Key), Token: held.Token, Lease: held.Lease, Elapsed: elapsed, Terms: held.Terms})
+		s.shards[loop].Deliver(s.now())
 		s.holds[held.Key] = held.Token
 	}
 	for loop := range s.shards {
@@ -110,20 +124,30 @@ func (s *server) handle(r *request) {
 		s.n.w.reply(s.n, &answer{request: r, outcome: notDone})
 		return
 	}
-	loop, hash := place(r.key)
+	loop, hash := place(r.keys()[0])
+	s.receive(loop)
 	sh := s.shards[loop]
+	a := shard.Attempt{Key: []byte(r.keys()[0]), Hash: hash, Owner: r.id, Limit: r.limit,
+		Session: shard.Session{Slot: uint32(r.client.index)}, WaitSeconds: r.wait, LeaseSeconds: r.lease}
+	if len(a.Key) < len(r.key) {
+		a.Set, a.Client = []byte(r.key), replica.NewClient([16]byte{}, r.key) // for judge.applied
+	}
 	if r.token != 0 {
 		o := notHeld
-		if sh.Release(s.now(), []byte(r.key), hash, r.token) {
+		switch {
+		case r.extend && sh.ExtendWith(s.now(), &shard.Extension{Attempt: a, Token: r.token, Seconds: longestLease}) == shard.Extended:
+			o = extended
+		case !r.extend && sh.ReleaseSet(s.now(), a.Key, hash, a.Set, r.token, shard.ByRelease):
 			o = released
 		}
 		s.finish(loop, []*answer{{request: r, outcome: o}})
 		return
 	}
-	o, token := sh.Acquire(s.now(), &shard.Attempt{Key: []byte(r.key), Hash: hash, Owner: r.id,
-		Session: shard.Session{Slot: uint32(r.client.index)}, WaitSeconds: r.wait, LeaseSeconds: r.lease})
+	s.arrived++
+	r.arrival = s.arrived
+	o, token := sh.Acquire(s.now(), &a)
 	switch {
-	case o == shard.Parked:
+	case o == shard.Parked || o == shard.Pending:
 		s.parked[r.id] = r
 		s.finish(loop, nil)
 	case o == shard.Granted:
@@ -141,6 +165,7 @@ func (s *server) leave(c *client) {
 	if s.epoch == 0 {
 		return
 	}
+	maps.DeleteFunc(s.parked, func(_ uint64, r *request) bool { return r.client == c })
 	for loop, sh := range s.shards {
 		sh.RemoveWaiters(s.now(), shard.Session{Slot: uint32(c.index)})
 		s.finish(loop, nil)
@@ -150,10 +175,15 @@ func (s *server) leave(c *client) {
 // finish ends a turn: what was decided is withheld and submitted.
 func (s *server) finish(loop int, answers []*answer) {
 	sh := s.shards[loop]
+	sh.Deliver(s.now())
+	defer s.post(loop)
 	var events []*answer
 	for i := range sh.Events() {
 		e := &sh.Events()[i]
 		r := s.parked[e.Owner]
+		if r == nil || e.Kind == shard.Parked { // its client has left, or it goes on waiting
+			continue
+		}
 		delete(s.parked, e.Owner)
 		a := &answer{request: r, outcome: timedOut, token: e.Token}
 		switch {
@@ -167,7 +197,18 @@ func (s *server) finish(loop int, answers []*answer) {
 	}
 	sh.ClearEvents()
 	answers = append(events, answers...)
+	for _, a := range answers {
+		if a.outcome == granted {
+			s.n.w.judge.inTurn(s, a.request)
+		}
+	}
 	records := slices.Clone(sh.TakeRecords(nil))
+	if s.n.w.wrong.mailBeforeRecords {
+		s.postEarly(loop)
+	}
+	if s.n.w.wrong.recordPerKey {
+		records = perKey(records)
+	}
 	s.arm(loop)
 	if len(records) == 0 && len(answers) == 0 {
 		return
@@ -213,6 +254,7 @@ func (s *server) confirm(loop int, seq uint64) {
 	}
 	s.turns[loop] = s.turns[loop][i:]
 	s.arm(loop)
+	s.n.w.judge.atRest(s)
 }
 
 // say sends answers to their clients.
@@ -252,24 +294,14 @@ func (s *server) depose(proposed []uint64) {
 				s.n.w.reply(s.n, a)
 			}
 		}
-		s.turns[loop] = nil
+		s.turns[loop], s.mail[loop] = nil, nil
 		s.shards[loop].Abandon(s.now())
 		s.shards[loop].ClearEvents()
 	}
-	for _, id := range slices.Sorted(keysOf(s.parked)) {
+	for _, id := range slices.Sorted(maps.Keys(s.parked)) {
 		s.n.w.reply(s.n, &answer{request: s.parked[id], outcome: notDone})
 	}
 	clear(s.parked)
-}
-
-func keysOf(m map[uint64]*request) func(func(uint64) bool) {
-	return func(yield func(uint64) bool) {
-		for id := range m {
-			if !yield(id) {
-				return
-			}
-		}
-	}
 }
 
 // crashed ends all connections.

@@ -29,12 +29,16 @@ func runSeed(seed uint64, wrong mistakes) (w *world, err error) {
 }
 
 // Whatever fails, no client is told what is or becomes untrue.
-func TestSchedules(t *testing.T) {
-	seeds := seed.All(t, schedules())
+func TestSchedules(t *testing.T) { runSchedules(t, mistakes{}) }
+
+func TestMixedSchedules(t *testing.T) { runSchedules(t, mistakes{mixed: true}) }
+
+func runSchedules(t *testing.T, load mistakes) {
+	seeds := seed.All(t, schedules()/2)
 	grants, answers := 0, 0
 	began := time.Now()
 	for _, n := range seeds {
-		w, err := runSeed(n, mistakes{})
+		w, err := runSeed(n, load)
 		if err != nil {
 			t.Errorf("seed %d: %v\n%s", n, err, seed.Advice(t, n))
 		}
@@ -51,11 +55,11 @@ func TestSchedules(t *testing.T) {
 
 // A run depends on nothing but its seed.
 func TestScheduleIsRepeatable(t *testing.T) {
-	one, err := runSeed(7, mistakes{})
+	one, err := runSeed(7, mistakes{mixed: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	two, err := runSeed(7, mistakes{})
+	two, err := runSeed(7, mistakes{mixed: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,6 +76,8 @@ func TestMistakesAreNoticed(t *testing.T) {
 		from  uint64 // the seed to begin with: not far before one that shows it
 	}{
 		"answers before commit":              {mistakes{answerBeforeCommit: true}, 1},
+		"mail posted before records":         {mistakes{mailBeforeRecords: true, mixed: true}, 1},
+		"one record per key":                 {mistakes{recordPerKey: true, mixed: true}, 1},
 		"a new leader ends every lease":      {mistakes{leasesEnd: true}, 1},
 		"a vote after the loss of a disk":    {mistakes{voteAfterLoss: true}, 1},
 		"expiry without a look at the token": {mistakes{expireAnyToken: true}, 1},

@@ -48,6 +48,10 @@ type mistakes struct {
 
 	voteAfterLoss bool // a node that lost its disk comes back under its old ID
 
+	mailBeforeRecords bool // other shards hear of a decision before the log does
+	recordPerKey      bool // a set is logged key by key
+
+	mixed    bool // no mistake: clients also use sets, semaphores, readers and extensions
 	cutsOnly bool // no mistake: the only faults are leaders cut off, for it shows in nothing else
 }
 
@@ -74,6 +78,7 @@ const (
 	loopsPerNode = 2
 	clients      = 6
 	keys         = 4
+	longestLease = 3 // seconds; also of each extension, so that none shortens a lease
 	faultsUntil  = moment(12 * time.Second)
 	endsAt       = moment(20 * time.Second)
 )

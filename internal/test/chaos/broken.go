@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ type mistake struct {
 	Only   []string // the faults that bring it to light
 	Single bool     // it needs no cluster
 	Quiet  bool     // it shows when there is no load
+	Misfit bool     // the replicated state refuses it before any client is told
 }
 
 // An edit changes one file. What it replaces must be there once, or building
@@ -75,7 +77,7 @@ func (m *mistake) find(ctx context.Context, cfg Config, out io.Writer) (bool, er
 		return false, err
 	}
 	for i := range report.Violations {
-		if report.Violations[i].Check != "run" {
+		if v := &report.Violations[i]; v.Check != "run" || m.Misfit && strings.Contains(v.What, misfit) {
 			return true, nil
 		}
 	}
@@ -91,7 +93,7 @@ func (m *mistake) build(ctx context.Context, binary, dir string) error {
 	replace := map[string]string{}
 	for i, e := range m.Edits {
 		path := filepath.Join(root, filepath.FromSlash(e.File))
-		text, err := e.spoiled(path)
+		text, err := e.spoiled(cmp.Or(replace[path], path))
 		if err != nil {
 			return err
 		}

@@ -47,7 +47,7 @@ func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
 	}
 	for i, n := range c.nodes {
 		n.settings = []string{
-			"GOTRACEBACK=all", "LOOPS=3", servertest.MoveLoops, "DRAIN_TIMEOUT=5s", "LOG_LEVEL=debug",
+			"GOTRACEBACK=all", "LOOPS=3", servertest.MoveLoops, "DRAIN_TIMEOUT=5s", "LOG_LEVEL=debug", "MAX_HOLD=1h",
 			"LISTEN_ADDR=" + n.ClientAddr(), "ADMIN_ADDR=" + n.AdminAddr(),
 		}
 		if single {
@@ -58,7 +58,7 @@ func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
 			known = append(slices.Clip(first), &n.Member)
 			n.settings = append(n.settings, "CLUSTER_JOIN=true")
 		}
-		n.settings = append(n.settings, "CLUSTER_NAME=chaos", "MAX_HOLD=1h", "CLUSTER_ADVERTISE_CLIENT="+n.ClientAddr())
+		n.settings = append(n.settings, "CLUSTER_NAME=chaos", "CLUSTER_ADVERTISE_CLIENT="+n.ClientAddr())
 		n.settings = append(n.settings, n.Settings(servertest.Peers(known...))...)
 	}
 	return c

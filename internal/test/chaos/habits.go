@@ -43,6 +43,7 @@ func (w *worker) habit() func(context.Context) {
 		do    func(context.Context)
 	}{
 		{40, w.quick}, {15, w.queue}, {20, w.twice}, {2, w.hoard}, {4, w.forget}, {3, w.late}, {8, w.foreign}, {3, w.leave}, {2, w.forge}, {2, w.strange},
+		{40, w.mixed}, {6, w.inLine},
 	}
 	draw := 0
 	for _, h := range habits {

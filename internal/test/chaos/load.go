@@ -34,7 +34,7 @@ type load struct {
 	workers []*worker
 	others  []*worker // those that do as they are told
 	cold    atomic.Uint64
-	counts  [8]atomic.Uint64 // by outcome
+	counts  [history.Extended + 1]atomic.Uint64 // by outcome
 
 	ended sync.WaitGroup
 }
@@ -137,9 +137,12 @@ func (w *worker) record(op history.Op) {
 
 // acquire makes one acquire and records it. It returns nil unless granted.
 func (w *worker) acquire(ctx context.Context, key string, wait, lease int) *client.Ticket {
-	op := history.Op{Worker: w.id, Kind: history.Acquire, Key: key, Wait: uint8(wait), Lease: uint8(lease)}
+	return w.attempt(ctx, history.Op{Worker: w.id, Kind: history.Acquire, Key: key, Wait: uint8(wait), Lease: uint8(lease)})
+}
+
+func (w *worker) attempt(ctx context.Context, op history.Op) *client.Ticket {
 	op.Call = w.load.clock.now()
-	t, err := w.client.Acquire(ctx, key, 0, client.Wait(time.Duration(wait)*time.Second), client.Lease(time.Duration(lease)*time.Second))
+	t, err := w.call(ctx, &op)
 	op.Return = w.load.clock.now()
 	if err == nil {
 		op.Outcome, op.Token, op.Ends = history.Granted, t.Token(), w.load.clock.at(t.Deadline())
@@ -236,9 +239,11 @@ func (l *load) lastKeys() (keys []string) {
 	seen := map[string]bool{}
 	for _, w := range l.workers {
 		for i := len(w.ops) - 1; i >= 0 && last.Sub(w.ops[i].Return) < epoch; i-- {
-			if key := w.ops[i].Key; !seen[key] && !strings.HasPrefix(key, "cold") {
-				seen[key] = true
-				keys = append(keys, key)
+			for key := range strings.FieldsSeq(w.ops[i].Key) {
+				if !seen[key] && !strings.HasPrefix(key, "cold") {
+					seen[key] = true
+					keys = append(keys, key)
+				}
 			}
 		}
 	}

@@ -57,6 +57,26 @@ var mistakes = []mistake{
 			"d.wal.SetUnsafeNoFsync()\n\tif err := d.wal.Save(hard, entries); err != nil {"}},
 		Only: []string{"power cut"},
 	},
+	{
+		Name: "key sets: mail posted before records", Misfit: true,
+		Edits: []edit{{"loop/member.go", "m.submitTurn()\n",
+			"if m.loop.shard.HasWork() { m.loop.postShardMail(); time.Sleep(time.Millisecond) }\nm.submitTurn()\n"}},
+		Only: []string{"transfer"},
+	},
+	{
+		Name: "key sets: one record per key",
+		Edits: []edit{
+			{"shard/journal.go", `"math"`, `"bytes"; "math"; "sync"`},
+			{"shard/journal.go", "func (s *Shard) record(r *replica.Record) {", `var granted sync.Map
+				func (s *Shard) record(r *replica.Record) {
+					keys, _ := granted.LoadOrStore([2]any{s.journal, r.Token}, bytes.Clone(r.Key))
+					if !bytes.Contains(keys.([]byte), []byte(" ")) { keys = r.Key }
+					for _, r.Key = range bytes.Fields(keys.([]byte)) { s.recordOne(r) }
+				}
+				func (s *Shard) recordOne(r *replica.Record) {`},
+		},
+		Only: []string{"transfer"},
+	},
 
 	{
 		Name: "one server: any token releases", Single: true,

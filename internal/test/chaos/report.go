@@ -112,6 +112,9 @@ func longestGap(ops []history.Op) (most time.Duration) {
 	return most
 }
 
+// misfit is in the last words of a leader whose records the replicated state has refused.
+const misfit = "decided what the state of the cluster does not allow"
+
 // crashes returns the lines of a log that tell of a mistake of the program.
 func crashes(path string) (lines []string) {
 	f, err := os.Open(path)
@@ -122,7 +125,7 @@ func crashes(path string) (lines []string) {
 	scan := bufio.NewScanner(f)
 	for scan.Scan() {
 		line := scan.Text()
-		for _, bad := range []string{"panic:", "panic while", "panicked", "fatal error:", "DATA RACE"} {
+		for _, bad := range []string{"panic:", "panic while", "panicked", "fatal error:", "DATA RACE", misfit} {
 			if strings.Contains(line, bad) {
 				lines = append(lines, line)
 			}

@@ -71,7 +71,7 @@ func (s *sentinel) told(most time.Duration) (what string, took time.Duration, er
 func (s *sentinel) read() (r codec.Reply, err error) {
 	part := make([]byte, 256)
 	for {
-		n, err := codec.ParseReply(s.buf, &r)
+		n, err := codec.ParseExtendedReply(s.buf, &r)
 		if n > 0 || err != nil {
 			r.Text = append([]byte(nil), r.Text...)
 			s.buf = s.buf[n:]

@@ -17,7 +17,8 @@ import (
 // length after it. There is no bound for the latest end: a lease begins when
 // the grant is durable, and begins anew under a new leader.
 type Bounds struct {
-	grants map[uint64]span // by token
+	grants   map[uint64]span    // by token
+	extended map[uint64]Instant // by token: the earliest expiry after its extensions
 }
 
 // A span is when a grant was decided: not before first, not after last.
@@ -26,7 +27,12 @@ type span struct{ first, last Instant }
 // NewBounds looks at every grant of the history.
 func NewBounds(ops []Op) Bounds {
 	grants := grantsByToken(ops)
-	b := Bounds{grants: make(map[uint64]span, len(grants))}
+	b := Bounds{grants: make(map[uint64]span, len(grants)), extended: map[uint64]Instant{}}
+	for i := range ops {
+		if o := &ops[i]; o.Outcome == Extended {
+			b.extended[o.Token] = max(b.extended[o.Token], o.Call.Add(o.lease()))
+		}
+	}
 	asked := Instant(0)
 	for _, o := range grants {
 		asked = max(asked, o.Call)
@@ -48,7 +54,9 @@ func NewBounds(ops []Op) Bounds {
 func (b Bounds) decided(o *Op) span { return b.grants[o.Token] }
 
 // earliestEnd returns the earliest instant at which the lease can have ended.
-func (b Bounds) earliestEnd(o *Op) Instant { return b.grants[o.Token].first.Add(o.lease()) }
+func (b Bounds) earliestEnd(o *Op) Instant {
+	return max(b.grants[o.Token].first.Add(o.lease()), b.extended[o.Token])
+}
 
 // grantsByToken returns the grants in order of tokens.
 func grantsByToken(ops []Op) []*Op {

@@ -5,6 +5,7 @@
 //	Intervals  does no client hold a key while another certainly holds it?
 //	Tokens     do tokens rise in the order of the grants, over all keys?
 //	Answers    does no single answer contradict itself: early ends of waits, two releases of one token?
+//	Order      are pipelined acquires of a key granted first in, first out?
 //	Hashes     did replicas that applied the same entries come to the same state?
 //	Patience   did every call end when it had to?
 //

@@ -4,7 +4,7 @@ import "slices"
 
 // Intervals checks the hold that clients believed in: from the answer until the
 // release was asked for, or until the lease may have ended. No two of one key
-// share an instant.
+// share an instant, unless they have the same limit and stay within it.
 //
 // A client counts the lease from the reading of the answer, so what it believes
 // in lasts longer than the lease by what the answer took. That much, which
@@ -30,7 +30,7 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 		if o.Outcome != Granted {
 			continue
 		}
-		h := hold{grant: o, from: o.Return, to: min(o.Ends, b.earliestEnd(o))}
+		h := hold{grant: o, from: o.Return, to: min(max(o.Ends, b.extended[o.Token]), b.earliestEnd(o))}
 		if r := releases[o.Token]; r != nil && r.Call < h.to {
 			h.release, h.to = r, r.Call
 		}
@@ -39,9 +39,11 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 		}
 	}
 	slices.SortStableFunc(holds, func(a, b hold) int { return int(min(1, max(-1, a.from-b.from))) })
-	for i := 1; i < len(holds); i++ {
-		a, c := holds[i-1], holds[i]
-		if c.from >= a.to {
+	var open []hold
+	for _, c := range holds {
+		open = append(slices.DeleteFunc(open, func(h hold) bool { return h.to <= c.from }), c)
+		a := open[0]
+		if len(open) == 1 || a.grant.Limit == c.grant.Limit && len(open) <= int(c.grant.Limit) {
 			continue
 		}
 		window := []*Op{a.grant, c.grant}
@@ -52,9 +54,6 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 		}
 		all = append(all, found("intervals", window, "%q was held under tokens %d and %d at once, from %.6f to %.6f",
 			c.grant.Key, a.grant.Token, c.grant.Token, seconds(c.from), seconds(min(a.to, c.to))))
-		if a.to > c.to {
-			holds[i] = a // the longer one goes on
-		}
 	}
 	return all
 }

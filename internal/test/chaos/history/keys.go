@@ -31,6 +31,10 @@ func Keys(ops []Op, b Bounds) (all []Violation) {
 	keys, parts := ByKey(ops)
 	for _, key := range keys {
 		part := parts[key]
+		if slices.ContainsFunc(part, func(o *Op) bool { return !o.isPlain() }) {
+			all = append(all, lostHolds(part, b)...)
+			continue
+		}
 		switch explain(part, b, 0, Never, free) {
 		case porcupine.Illegal:
 			if len(all) >= narrowed {

@@ -23,10 +23,11 @@ func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 // Kind is what was asked.
 type Kind uint8
 
-// The two requests there are.
+// The requests there are.
 const (
 	Acquire Kind = iota + 1
 	Release
+	Extend // by Op.Lease, which must not shorten the lease
 )
 
 // Outcome is what a client was told.
@@ -44,11 +45,13 @@ const (
 
 	NotExecuted   // certainly nothing was done
 	Indeterminate // it may have happened, at any time since the call
+
+	Extended
 )
 
 var outcomes = [...]string{
 	Granted: "granted", TimedOut: "timeout", Busy: "busy", Released: "released", NotHeld: "not_held",
-	NotExecuted: "not_executed", Indeterminate: "indeterminate",
+	NotExecuted: "not_executed", Indeterminate: "indeterminate", Extended: "extended",
 }
 
 func (o Outcome) String() string {
@@ -60,14 +63,16 @@ func (o Outcome) String() string {
 
 // Outcomes yields every outcome, in the order of their numbers.
 func Outcomes() []Outcome {
-	return []Outcome{Granted, TimedOut, Busy, Released, NotHeld, NotExecuted, Indeterminate}
+	return []Outcome{Granted, TimedOut, Busy, Released, NotHeld, NotExecuted, Indeterminate, Extended}
 }
 
 // Op is one call of a client.
 type Op struct {
 	Worker  int
 	Kind    Kind
-	Key     string
+	Key     string // a set has spaces between its keys
+	Limit   uint16 // of an acquire, as in the protocol; 0: exclusive
+	Place   int    // of an acquire among those of one write, from 1; 0: sent alone
 	Token   uint64 // of a grant and of a release; otherwise 0
 	Wait    uint8  // of an acquire, in seconds
 	Lease   uint8  // of an acquire, in seconds
@@ -89,11 +94,14 @@ func (o *Op) String() string {
 	fmt.Fprintf(&b, "%11.6f .. %11.6f  worker %-3d ", seconds(o.Call), seconds(o.Return), o.Worker)
 	if o.Kind == Acquire {
 		fmt.Fprintf(&b, "acquire %q wait %d lease %d: %v", o.Key, o.Wait, o.Lease, o.Outcome)
+		if o.Limit > 1 {
+			fmt.Fprintf(&b, " limit %d", o.Limit)
+		}
 		if o.Outcome == Granted {
 			fmt.Fprintf(&b, " token %d until %.6f", o.Token, seconds(o.Ends))
 		}
 	} else {
-		fmt.Fprintf(&b, "release %q token %d: %v", o.Key, o.Token, o.Outcome)
+		fmt.Fprintf(&b, "%s %q token %d: %v", map[Kind]string{Release: "release", Extend: "extend"}[o.Kind], o.Key, o.Token, o.Outcome)
 		if o.Retried {
 			b.WriteString(" (sent more than once)")
 		}
@@ -110,15 +118,17 @@ func seconds(t Instant) float64 { return time.Duration(t).Seconds() }
 func byCall(a, b *Op) int { return cmp.Compare(a.Call, b.Call) }
 
 // ByKey parts a history by key, each in order of calls, and returns the keys in
-// order too.
+// order too. A call on a set is in the part of each of its keys.
 func ByKey(ops []Op) (keys []string, parts map[string][]*Op) {
 	parts = map[string][]*Op{}
 	for i := range ops {
 		o := &ops[i]
-		if parts[o.Key] == nil {
-			keys = append(keys, o.Key)
+		for key := range strings.FieldsSeq(o.Key) {
+			if parts[key] == nil {
+				keys = append(keys, key)
+			}
+			parts[key] = append(parts[key], o)
 		}
-		parts[o.Key] = append(parts[o.Key], o)
 	}
 	for _, part := range parts {
 		slices.SortStableFunc(part, byCall)
@@ -156,5 +166,5 @@ func found(check string, window []*Op, format string, args ...any) Violation {
 // Check runs the checkers that need nothing but the calls.
 func Check(ops []Op) []Violation {
 	b := NewBounds(ops)
-	return slices.Concat(Tokens(ops), Answers(ops), Intervals(ops, b), Keys(ops, b))
+	return slices.Concat(Tokens(ops), Answers(ops), Order(ops), Intervals(ops, b), Keys(ops, b))
 }
