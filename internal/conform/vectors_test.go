@@ -28,6 +28,18 @@ type vectors struct {
 		Op, Text, Bytes string
 		Owner, Token    uint64 `json:",string"`
 	}
+	ExtensionRequests []struct {
+		Op, ID, Name, Keys, Bytes string
+		Wait, Seconds             uint32
+		Lease                     uint8
+		Limit                     uint16
+		Keep                      bool
+		Owner, Token              uint64 `json:",string"`
+	} `json:"extension_requests"`
+	ExtensionReplies []struct {
+		Op, Text, Bytes string
+		Owner, Token    uint64 `json:",string"`
+	} `json:"extension_replies"`
 	Malformed []struct{ Why, Bytes string } `json:"malformed_replies"`
 	Keys      []struct {
 		Key   string
@@ -77,10 +89,28 @@ func TestVectors(t *testing.T) {
 			t.Errorf("%s %q: %x, want %x", q.Op, q.Key, got, want)
 		}
 	}
-	for _, p := range v.Replies {
+	for _, q := range v.ExtensionRequests {
+		var id [codec.ClientIDSize]byte
+		copy(id[:], unhex(t, q.ID))
+		want := map[string][]byte{
+			"hello":   codec.AppendHello(nil, id, q.Name),
+			"acquire": codec.AppendAcquireWith(nil, q.Owner, q.Wait, q.Lease, q.Limit, q.Keys),
+			"release": codec.AppendRelease(nil, q.Token, q.Keys),
+			"extend":  codec.AppendExtendWith(nil, q.Token, q.Seconds, q.Limit, q.Keep, q.Keys),
+			"cancel":  codec.AppendCancel(nil, q.Owner, q.Keys),
+		}[q.Op]
+		if !bytes.Equal(unhex(t, q.Bytes), want) {
+			t.Errorf("%+v, want %x", q, want)
+		}
+	}
+	for i, p := range append(v.Replies, v.ExtensionReplies...) {
+		parse := codec.ParseReply
+		if i >= len(v.Replies) {
+			parse = codec.ParseExtendedReply
+		}
 		var got codec.Reply
 		frame := unhex(t, p.Bytes)
-		n, err := codec.ParseReply(frame, &got)
+		n, err := parse(frame, &got)
 		if n != len(frame) || err != nil || string(rune(got.Op)) != p.Op || got.Token != p.Token || got.Owner != p.Owner || string(got.Text) != p.Text {
 			t.Errorf("reply %s: %+v, %d, %v", p.Bytes, got, n, err)
 		}
@@ -96,7 +126,7 @@ func TestVectors(t *testing.T) {
 			t.Errorf("key %q: valid is not %v", k.Key, k.Valid)
 		}
 	}
-	if len(v.Digests)*len(v.Greetings)*len(v.Requests)*len(v.Replies)*len(v.Malformed)*len(v.Keys) == 0 {
+	if len(v.Digests)*len(v.Greetings)*len(v.Requests)*len(v.Replies)*len(v.Malformed)*len(v.Keys)*len(v.ExtensionRequests)*len(v.ExtensionReplies) == 0 {
 		t.Error("a list is empty")
 	}
 }

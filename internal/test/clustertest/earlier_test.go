@@ -1,15 +1,21 @@
 package clustertest
 
 import (
+	"encoding/json"
 	"flag"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"ticketing.example/client"
+	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -38,8 +44,10 @@ func TestDataOfEarlierVersions(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			c.StartAll()
+			hasTerms(t, c.Nodes[0].Server, c.Nodes[0].Data)
 			takesOver(t, c.Nodes[0].ClientAddr(), c.Nodes[0].Data)
 			s := servertest.Start(t, "STATE_DIR="+filepath.Join(dir, single))
+			hasTerms(t, s, filepath.Join(dir, single))
 			takesOver(t, s.Client, filepath.Join(dir, single))
 		})
 	}
@@ -72,6 +80,58 @@ func takesOver(t *testing.T, addr, dir string) {
 	}
 }
 
+// holdWithTerms takes a set, a semaphore and a read lock twice each, and a kept key, all under a name.
+func holdWithTerms(t *testing.T, s *servertest.Server, where string) {
+	locks, err := client.New(client.Config{Addrs: []string{s.Client}, Name: "nightly job ü"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locks.Close()
+	key, lease := "terms/"+where+"/", client.Lease(250*time.Second)
+	if _, err := locks.AcquireSet(t.Context(), []string{key + "a", key + "b", key + "c"}, 0, lease); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		lock(t, locks, key+"semaphore", lease, client.Limit(3))
+		lock(t, locks, key+"readers", lease, client.Shared())
+	}
+	if err := lock(t, locks, key+"kept").Keep(t.Context(), time.Hour); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// termsOf lists the holds of holdWithTerms as an operator sees them.
+func termsOf(t *testing.T, s *servertest.Server) string {
+	get := func(query string) (page api.Keys) {
+		if _, body := s.Get("/keys" + query); json.Unmarshal([]byte(body), &page) != nil {
+			t.Fatal(body)
+		}
+		return page
+	}
+	var lines []string
+	for _, key := range get("").Keys {
+		holds := []api.Key{key}
+		if key.Holders > 0 {
+			holds = get("?key=" + url.QueryEscape(key.Key)).Shares
+		}
+		for _, h := range holds {
+			if strings.HasPrefix(h.Key, "terms/") {
+				lines = append(lines, fmt.Sprintln(h.Key, h.Token, h.Name, h.Set, "limit", h.Limit, "shared", h.Shared, "kept", h.Kept))
+			}
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "")
+}
+
+// hasTerms compares termsOf with the file beside a directory. The oldest formats have neither.
+func hasTerms(t *testing.T, s *servertest.Server, dir string) {
+	want, _ := os.ReadFile(dir + ".terms")
+	if got := termsOf(t, s); got != string(want) {
+		t.Errorf("%s has\n%swant\n%s", filepath.Base(dir), got, want)
+	}
+}
+
 func acquire(t *testing.T, addr, key string) (token uint64) {
 	t.Helper()
 	if _, err := fmt.Sscan(servertest.WithoutOutages(servertest.Run(t, 0, "acquire", key, "--lease=250s", "--addr="+addr)), &token); err != nil {
@@ -86,17 +146,22 @@ func TestWriteData(t *testing.T) {
 	if *writeData == "" {
 		t.Skip("it writes only with -write-data")
 	}
-	c := started(t, 1)
+	c := started(t, 1, "MAX_HOLD=24h")
 	n := c.Nodes[0]
 	dir := filepath.Dir(n.Data)
 	snapshot := func() float64 { return n.Metrics()["ticketing_cluster_snapshot_index"] }
 	first := snapshot()
 	held := fmt.Sprintln("in-snapshot", acquire(t, n.ClientAddr(), "in-snapshot"))
+	holdWithTerms(t, n.Server, "snapshot")
 	for snapshot() == first {
 		servertest.Run(t, 0, "bench", "--addr="+n.ClientAddr(), "--connections=1", "--pipeline=1", "--keys=1", "--warmup=0s", "--ops=2000")
 	}
 	held += fmt.Sprintln("in-log", acquire(t, n.ClientAddr(), "in-log"))
-	s := servertest.Start(t, "STATE_DIR="+filepath.Join(dir, single))
+	holdWithTerms(t, n.Server, "log")
+	s := servertest.Start(t, "MAX_HOLD=24h", "STATE_DIR="+filepath.Join(dir, single))
+	holdWithTerms(t, s, "alone")
+	writeFile(t, n.Data+".terms", termsOf(t, n.Server))
+	writeFile(t, filepath.Join(dir, single+".terms"), termsOf(t, s))
 	alone := fmt.Sprintln("alone", acquire(t, s.Client, "alone"))
 	for server, text := range map[*servertest.Server]string{n.Server: held, s: alone} {
 		server.Signal(syscall.SIGTERM)
@@ -110,7 +175,7 @@ func TestWriteData(t *testing.T) {
 		t.Fatal(err)
 	}
 	archive := filepath.Join(earlier, *writeData+".tar.gz")
-	if out, err := exec.Command("tar", "-C", dir, "-czf", archive, n.Name, n.Name+".held", single, single+".held").CombinedOutput(); err != nil {
+	if out, err := exec.Command("tar", "-C", dir, "-czf", archive, n.Name, n.Name+".held", single, single+".held", n.Name+".terms", single+".terms").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
