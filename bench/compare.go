@@ -159,6 +159,7 @@ func (c *Comparison) warn(a, b *Result) {
 		{"connections", s.Connections, t.Connections}, {"pipeline", s.Pipeline, t.Pipeline}, {"threads", s.Threads, t.Threads},
 		{"keys", s.Keys, t.Keys}, {"key size", s.KeySize, t.KeySize}, {"dist", s.Dist, t.Dist},
 		{"wait", s.Wait, t.Wait}, {"lease", s.Lease, t.Lease}, {"hold", s.Hold, t.Hold}, {"rate", s.Rate, t.Rate},
+		{"protocol 3", s.V3, t.V3}, {"set size", max(s.SetSize, 1), max(t.SetSize, 1)},
 		{"TLS", s.TLS, t.TLS}, {"a server in the process", s.InProcess, t.InProcess},
 		{"host", a.Host.Name, b.Host.Name}, {"CPUs", a.Host.CPUs, b.Host.CPUs},
 	} {

@@ -69,6 +69,10 @@ type Config struct {
 
 	Seed     uint64         // of keys; 0 takes a random one
 	Progress func(Progress) // told about every interval, by one goroutine; may be nil
+
+	V3          bool   // speak protocol 3
+	ClusterName string // for its handshake with a member of a cluster
+	SetSize     int    // keys of each attempt, up to 16; 0 means 1. More than 1 needs V3
 }
 
 // Defaults returns a Config that only lacks what to talk to and for how long.
@@ -104,6 +108,7 @@ func (c *Config) Validate() error {
 		{"Threads", int64(c.Threads), 1, MaxThreads},
 		{"Keys", int64(c.Keys), 1, MaxKeys},
 		{"KeySize", int64(c.KeySize), 1, codec.MaxKey},
+		{"SetSize", int64(c.SetSize), 0, codec.MaxSetKeys},
 		{"Ops", c.Ops, 0, MaxOps},
 	} {
 		if f.value < f.low || f.value > f.high {
@@ -136,6 +141,10 @@ func (c *Config) Validate() error {
 		return &ConfigError{"Dist", fmt.Sprintf("%q", c.Dist), "allowed is uniform, zipf or single"}
 	case c.KeySize < digitsFor(c.Keys):
 		return &ConfigError{"KeySize", fmt.Sprint(c.KeySize), fmt.Sprintf("too short to tell %d keys apart; allowed is %d..%d", c.Keys, digitsFor(c.Keys), codec.MaxKey)}
+	case c.SetSize > 1 && !c.V3:
+		return &ConfigError{"SetSize", fmt.Sprint(c.SetSize), "key sets need protocol 3 (--v3)"}
+	case c.SetSize > c.Keys || c.SetSize > 1 && c.Dist == Single:
+		return &ConfigError{"SetSize", fmt.Sprint(c.SetSize), "must not exceed the number of keys"}
 	case math.IsNaN(c.Rate) || c.Rate < 0 || c.Rate > MaxRate:
 		return &ConfigError{"Rate", fmt.Sprint(c.Rate), fmt.Sprintf("allowed is 0..%.0f", MaxRate)}
 	case (c.Duration == 0) == (c.Ops == 0):

@@ -61,7 +61,8 @@ type conn struct {
 	id uint32
 
 	slots    []slot
-	next     uint64 // number of the next attempt
+	sets     []uint32 // SetSize keys for each slot; nil: single keys
+	next     uint64   // number of the next attempt
 	releases releaseTable
 	turns    []turn // by the key's low bits; nil where two attempts for a key hardly meet
 
@@ -83,6 +84,9 @@ func newConn(w *worker, id uint32, l link) (*conn, error) {
 	if cfg.Pipeline > 1 && cfg.Wait > 0 && (cfg.Dist != Uniform || cfg.Keys <= 16*cfg.Pipeline) {
 		c.turns = make([]turn, powerOfTwo(2*cfg.Pipeline))
 	}
+	if cfg.SetSize > 1 {
+		c.sets = make([]uint32, cfg.Pipeline*cfg.SetSize)
+	}
 	room := min(max(4096, cfg.Pipeline*(grantedHead+cfg.KeySize+1)*2), 256<<10)
 	return c, w.engine.Add(&c.Conn, int(l), room, c)
 }
@@ -100,11 +104,14 @@ func (c *conn) acquire(i uint16, due int64) {
 	w, s := c.w, &c.slots[i]
 	s.owner = ownerMark | uint64(c.id)<<(slotBits+turnBits) | (c.next&(1<<turnBits-1))<<slotBits | uint64(i)
 	c.next++
-	s.key = w.draw.next(&w.random)
+	s.key = c.drawKeys(i)
 	s.floor, s.due, s.sent, s.state = w.floor, due, 0, acquiring
 	s.measured = w.counts(due)
-	w.keyText = w.names.appendKey(w.keyText[:0], s.key)
-	c.Out = codec.AppendAcquire(c.Out, s.owner, w.wait, w.lease, w.keyText)
+	if w.cfg.V3 {
+		c.Out = codec.AppendV3Acquire(c.Out, s.owner, w.wait, w.lease, c.keyText(i))
+	} else {
+		c.Out = codec.AppendAcquire(c.Out, s.owner, w.wait, w.lease, c.keyText(i))
+	}
 	c.queue(i)
 	w.open++
 }
@@ -113,7 +120,11 @@ func (c *conn) acquire(i uint16, due int64) {
 func (c *conn) release(i uint16, due int64, key []byte) {
 	s := &c.slots[i]
 	s.due, s.sent, s.state = due, 0, releasing
-	c.Out = codec.AppendRelease(c.Out, s.token, key)
+	if c.w.cfg.V3 {
+		c.Out = codec.AppendV3Release(c.Out, ^s.owner, s.token, c.keyText(i))
+	} else {
+		c.Out = codec.AppendRelease(c.Out, s.token, key)
+	}
 	c.queue(i)
 }
 
@@ -156,7 +167,7 @@ func (c *conn) handleSome(b []byte) (used int, more bool) {
 	replies, broken := w.replies[:0], error(nil)
 	for len(replies) < cap(replies) && used < len(b) {
 		replies = replies[:len(replies)+1]
-		n, err := w.names.parse(b[used:], &replies[len(replies)-1])
+		n, err := c.parse(b[used:], &replies[len(replies)-1])
 		if n == 0 {
 			replies, broken = replies[:len(replies)-1], err
 			break
@@ -192,6 +203,9 @@ func (c *conn) Sending() {
 		if s.state == releasing {
 			c.releases.add(c.slots, i)
 			c.w.verify.releasing(s.key, s.token, now)
+			for _, key := range c.otherKeys(i) {
+				c.w.verify.releasing(key, s.token, now)
+			}
 		}
 	}
 	c.queued = c.queued[:0]

@@ -100,13 +100,8 @@ func (r *run) dial(ctx context.Context, addr string, leads bool) (l link, err er
 			return none, fmt.Errorf("TLS: %w", err)
 		}
 	}
-	if err := auth.Login(conn, r.cfg.Secret); err != nil {
+	if err := r.login(conn, leads); err != nil {
 		return none, err
-	}
-	if leads {
-		if err := probe(conn); err != nil {
-			return none, err
-		}
 	}
 	if !stop() {
 		return none, context.Cause(ctx)

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -30,6 +31,8 @@ func (c *conn) handle(r *reply, now int64) {
 		c.end(fmt.Errorf("the server is not the leader (M), which is at %s", quoted(r.Text)))
 	case codec.OpLeader:
 		c.leader = quoted(r.Text)
+	case codec.OpIndeterminate:
+		c.end(errors.New("the server lost leadership (I)"))
 	case codec.OpError:
 		c.end(fmt.Errorf("the server ended it: E %s", oneLine(r.Text)))
 	}
@@ -67,6 +70,11 @@ func (c *conn) handleGranted(r *reply, now int64) {
 	g := &w.round[len(w.round)-1]
 	s.token, s.granted = r.Token, now
 	s.begun = w.verify.granted(g)
+	for _, key := range c.otherKeys(i) {
+		part := *g
+		part.key, part.floor = key, 0
+		s.begun = max(s.begun, w.verify.granted(&part))
+	}
 	if c.turns != nil {
 		c.judgeTurn(g)
 	}

@@ -77,6 +77,8 @@ type Setup struct {
 	Ops         int64   `json:"ops,omitempty"`
 	Warmup      float64 `json:"warmup"`
 	Seed        uint64  `json:"seed"`
+	V3          bool    `json:"v3,omitempty"`
+	SetSize     int     `json:"set_size,omitempty"`
 }
 
 // Counts are replies by kind: A, T, B, R and N.
@@ -171,7 +173,7 @@ func (r *run) newResult() *Result {
 		Version: resultVersion, Started: time.Now().UTC().Truncate(time.Second),
 		Host: Host{Name: host, OS: runtime.GOOS + "/" + runtime.GOARCH, CPUs: runtime.NumCPU(), Go: runtime.Version()},
 		Setup: Setup{
-			Addr: r.addr, TLS: cfg.TLS != nil,
+			Addr: r.addr, TLS: cfg.TLS != nil, V3: cfg.V3, SetSize: cfg.SetSize,
 			Connections: cfg.Connections, Pipeline: cfg.Pipeline, Threads: cfg.Threads,
 			Keys: cfg.Keys, KeySize: cfg.KeySize, Dist: cfg.Dist,
 			Wait: cfg.Wait.Seconds(), Lease: cfg.Lease.Seconds(), Hold: cfg.Hold.Seconds(),

@@ -162,6 +162,9 @@ func (r *run) newWorkers(links []link) (workers []*worker, err error) {
 	}
 	names := newKeySet(r.cfg.Keys, r.cfg.KeySize, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	verify := newVerifier(names, keys, r.cfg.Wait, r.cfg.Lease, r.cfg.Threads, r.cfg.Connections*r.cfg.Pipeline, &r.found)
+	if verify.sets = r.cfg.SetSize > 1; r.cfg.V3 {
+		verify.wait -= int64(v3Early)
+	}
 	chosen := newDraw(r.cfg.Dist, r.cfg.Keys)
 	for i := range r.cfg.Threads {
 		w := &worker{

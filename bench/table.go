@@ -48,6 +48,12 @@ func (s *Setup) describe() string {
 	} else {
 		b.WriteString("closed loop")
 	}
+	if s.V3 {
+		b.WriteString(", protocol 3")
+	}
+	if s.SetSize > 1 {
+		fmt.Fprintf(&b, ", sets of %d", s.SetSize)
+	}
 	if s.TLS {
 		b.WriteString(", TLS")
 	}

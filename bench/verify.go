@@ -24,6 +24,7 @@ type verifier struct {
 	keys  []keyState
 	locks *locks // nil: there is one thread
 	found *violations
+	sets  bool // attempts keep their order only on their first key, which judgeTurn checks
 
 	recent recentTokens
 }
@@ -133,7 +134,7 @@ func (v *verifier) judge(g *grant, k *keyState) (begun int64) {
 		return begun
 	case g.token <= g.floor:
 		v.notAboveFloor(g)
-	case connOf(k.owner) == connOf(g.owner) && g.owner < k.owner:
+	case connOf(k.owner) == connOf(g.owner) && g.owner < k.owner && !v.sets:
 		g.overtaken = true
 		v.outOfTurn(g, k.owner, k.token)
 	}

@@ -43,6 +43,10 @@ type benchRunCmd struct {
 	KeySize setting.Count `default:"24" range:"1..128" placeholder:"BYTES" help:"Bytes of each key."`
 	Dist    setting.Word  `default:"uniform" range:"uniform/zipf/single" placeholder:"NAME" help:"How keys are drawn; zipf has the exponent 0.99."`
 
+	V3          bool          `name:"v3" shown:"off" range:"no value" help:"Use protocol 3; --addr is then the server's V3_ADDR."`
+	SetSize     setting.Count `default:"1" range:"1..16" placeholder:"N" help:"Keys in each atomic acquire. More than 1 needs --v3."`
+	ClusterName setting.Text  `default:"ticketing" range:"a name" placeholder:"NAME" help:"The cluster's CLUSTER_NAME, for --v3."`
+
 	Wait  setting.Seconds `env:"TICKETING_WAIT" default:"30s" range:"0s..255s" placeholder:"DURATION" help:"How long an attempt waits in the queue; 0s never queues. Rounded up to whole seconds."`
 	Lease setting.Seconds `env:"TICKETING_LEASE" default:"30s" range:"1s..250s" placeholder:"DURATION" help:"The lease of each grant. Rounded up to whole seconds."`
 	Hold  setting.Span    `default:"0s" range:"0s..24h" placeholder:"DURATION" help:"From each grant to its release."`
@@ -148,6 +152,7 @@ func (c *benchRunCmd) config(environ []string) (*bench.Config, error) {
 	cfg.Connections, cfg.Pipeline, cfg.Threads = int(c.Connections), int(c.Pipeline), int(c.Threads)
 	cfg.Keys, cfg.KeySize, cfg.Dist = int(c.Keys), int(c.KeySize), bench.Dist(c.Dist)
 	cfg.Wait, cfg.Lease, cfg.Hold = c.Wait.Whole(), c.Lease.Whole(), time.Duration(c.Hold)
+	cfg.V3, cfg.SetSize, cfg.ClusterName = c.V3, int(c.SetSize), c.ClusterName.Value
 	cfg.Rate, cfg.Warmup = float64(c.Rate), time.Duration(c.Warmup)
 	cfg.Duration, cfg.Ops = time.Duration(c.Duration), int64(c.Ops)
 	switch {
@@ -166,8 +171,9 @@ func (c *benchRunCmd) config(environ []string) (*bench.Config, error) {
 	}
 	if err := cfg.Validate(); err != nil {
 		var bad *bench.ConfigError
-		if errors.As(err, &bad) && bad.Field == "KeySize" {
-			return nil, setting.Refuse("--key-size", bad.Value, bad.Problem)
+		flags := map[string]string{"KeySize": "--key-size", "SetSize": "--set-size"}
+		if errors.As(err, &bad) && flags[bad.Field] != "" {
+			return nil, setting.Refuse(flags[bad.Field], bad.Value, bad.Problem)
 		}
 		return nil, benchFailed(err)
 	}
@@ -302,6 +308,9 @@ func startBenchServer(ctx context.Context, cfg *bench.Config) (*benchServer, err
 		}
 		settings.Secrets = secrets
 	}
+	if cfg.V3 {
+		settings.V3Addr = "127.0.0.1:0"
+	}
 	server, err := loop.New(settings)
 	if err != nil {
 		return nil, fmt.Errorf("starting a server in this process: %w", err)
@@ -309,6 +318,9 @@ func startBenchServer(ctx context.Context, cfg *bench.Config) (*benchServer, err
 	// Not ended with ctx: it is there until the load has ended.
 	serving, drain := context.WithCancel(context.WithoutCancel(ctx))
 	s := &benchServer{addr: server.Addr().String(), drain: drain, ended: make(chan error, 1)}
+	if cfg.V3 {
+		s.addr = server.V3().Addr.String()
+	}
 	go func() { s.ended <- server.Serve(serving) }()
 	return s, nil
 }

@@ -1,0 +1,116 @@
+package bench
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/codec"
+)
+
+// In protocol 3 the id of an acquire is its owner, and that of its release the complement.
+
+// v3Early is how much earlier a wait may time out in protocol 3.
+const v3Early = 50 * time.Millisecond
+
+// setOf returns the keys of a slot's attempt in wire order; none unless the run uses sets.
+func (c *conn) setOf(i uint16) []uint32 {
+	if c.sets == nil {
+		return nil
+	}
+	return c.sets[int(i)*c.w.cfg.SetSize:][:c.w.cfg.SetSize]
+}
+
+// otherKeys is setOf without slot.key.
+func (c *conn) otherKeys(i uint16) []uint32 {
+	set := c.setOf(i)
+	return set[min(1, len(set)):]
+}
+
+// drawKeys draws the keys of an attempt and returns the first.
+func (c *conn) drawKeys(i uint16) uint32 {
+	w, set := c.w, c.setOf(i)
+	if set == nil {
+		return w.draw.next(&w.random)
+	}
+	for n := range set {
+		for set[n] = w.draw.next(&w.random); slices.Contains(set[:n], set[n]); {
+			set[n] = (set[n] + 1) % w.names.count
+		}
+	}
+	slices.SortFunc(set, func(a, b uint32) int {
+		for a>>6 != b>>6 { // to the first digit that differs
+			a, b = a>>6, b>>6
+		}
+		return cmp.Compare(alphabet[a&63], alphabet[b&63])
+	})
+	return set[0]
+}
+
+// keyText returns the keys of a slot with spaces between them. It is valid until the next call.
+func (c *conn) keyText(i uint16) []byte {
+	w := c.w
+	w.keyText = w.names.appendKey(w.keyText[:0], c.slots[i].key)
+	for _, key := range c.otherKeys(i) {
+		w.keyText = w.names.appendKey(append(w.keyText, ' '), key)
+	}
+	return w.keyText
+}
+
+// parse takes a reply of either protocol from the front of b, in the terms of protocol 1.
+func (c *conn) parse(b []byte, r *reply) (n int, err error) {
+	if !c.w.cfg.V3 {
+		return c.w.names.parse(b, r)
+	}
+	var frame codec.V3Reply
+	if n, err = codec.ParseV3Reply(b, &frame); n == 0 {
+		return 0, err
+	}
+	*r = reply{codec.Reply{Op: frame.Op, Owner: frame.ID, Token: frame.Token}, unknownKey}
+	fits, ofRelease := true, frame.Op == codec.OpNotHeld
+	switch frame.Op {
+	case codec.OpGranted, codec.OpAcquireSet:
+		r.Op, fits = codec.OpGranted, (frame.Op == codec.OpAcquireSet) == (c.sets != nil)
+	case codec.OpReleased, codec.OpReleaseSet:
+		r.Op, fits, ofRelease = codec.OpReleased, (frame.Op == codec.OpReleaseSet) == (c.sets != nil), true
+	case codec.OpMoved, codec.OpLeader:
+		r.Text = fmt.Append(nil, "slot ", frame.Slot)
+	case codec.OpError:
+		r.Text = fmt.Append(nil, "code ", frame.Code)
+	}
+	if ofRelease {
+		r.Owner = ^r.Owner
+	}
+	if i := int(r.Owner & (1<<slotBits - 1)); fits && i < len(c.slots) && c.slots[i].owner == r.Owner {
+		if r.key = c.slots[i].key; ofRelease {
+			r.Token = c.slots[i].token
+		}
+	}
+	return n, nil
+}
+
+// login does the handshake and, if asked to, makes sure that the node executes requests.
+func (r *run) login(conn net.Conn, leads bool) error {
+	if !r.cfg.V3 {
+		if err := auth.Login(conn, r.cfg.Secret); err != nil || !leads {
+			return err
+		}
+		return probe(conn)
+	}
+	if _, err := auth.LoginV3(conn, r.cfg.Secret, r.cfg.ClusterName); err != nil || !leads {
+		return err
+	}
+	if _, err := conn.Write(codec.AppendV3Release(nil, 1, 1<<64-1, []byte("ticketing/bench"))); err != nil {
+		return err
+	}
+	var notHeld [1 + 2 + 8]byte // a follower sends more
+	_, err := io.ReadFull(conn, notHeld[:])
+	if err == nil && codec.Op(notHeld[0]) != codec.OpNotHeld {
+		err = fmt.Errorf("it is not the leader (%q)", notHeld[0])
+	}
+	return err
+}
