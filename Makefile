@@ -23,7 +23,7 @@ DRAWN  = ./client ./cluster/core ./cluster/sim ./cluster/state ./internal/slab .
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
 
 # Each is a directory of clients/ and a case of clients/check.sh.
-CLIENTS = $(addprefix clients/,python typescript)
+CLIENTS = $(addprefix clients/,python typescript rust)
 
 SCRIPTS = $(wildcard .ci/* clients/*.sh deploy/*/*.sh release/*.sh release/*/*.sh)
 
@@ -119,7 +119,8 @@ $(CLIENTS): build
 	@clients/check.sh $(@F)
 
 compare: build ## beside Redis, memcached, etcd and the bare loop; rewrites docs/reference/performance.md. QUICK=1: prints only
-	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && bin/compare $(if $(QUICK),-quick)
+	-cd clients/rust && cargo build --quiet --locked --release --target-dir=target
+	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE))
 
 profile: build ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1
 	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && \
@@ -132,7 +133,7 @@ compare-clients: build ## the clients for Python and TypeScript beside redis-py 
 	python3 -m venv bin/compare-clients && bin/compare-clients/bin/pip install -q -r clients/compare/requirements.txt
 	cd clients/typescript && npm ci --silent && npm run --silent build
 	cd clients/compare && npm ci --silent
-	bin/compare-clients/bin/python clients/compare/run.py
+	bin/compare-clients/bin/python clients/compare/run.py $(ONLY)
 
 chaos: ## break a cluster under load for CHAOS (5m) and judge what clients saw; SEED=n repeats what is drawn
 	go run ./internal/test/chaos/run -for $(CHAOS) $(if $(SEED),-seed $(SEED))

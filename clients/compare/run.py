@@ -1,6 +1,6 @@
 """Compares the clients for Python and TypeScript with redis-py and ioredis, in turns in one run::
 
-    make compare-clients
+    make compare-clients [ONLY=clients|semaphore]
 
 A pair is an acquire and its release, or SET NX PX and DEL. The result goes into docs/reference/performance.md.
 """
@@ -69,24 +69,32 @@ def table(turns: dict[tuple[str, int], list[dict[str, float]]]) -> str:
     return "\n".join(lines)
 
 
+def pairs(*addresses: str) -> str:
+    node = subprocess.run(["node", "--version"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+    when = f"{time.strftime('%Y-%m-%d')}. Python {platform.python_version()}, Node {node}, the best of {ROUNDS} rounds of {SECONDS} s."
+    return f"{when}\n\n{table(measure(*addresses))}\n"
+
+
+def semaphore(*addresses: str) -> str:
+    return subprocess.run(["node", "semaphore.mjs", *addresses], cwd=HERE, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def publish(name: str, result: str) -> None:
+    print(result)
+    place = rf"(<!-- {name}:begin -->\n).*(<!-- {name}:end -->)"
+    PAGE.write_text(re.sub(place, lambda match: match[1] + result + match[2], PAGE.read_text(), flags=re.DOTALL))
+
+
 def main() -> None:
+    parts = {"clients": pairs, "semaphore": semaphore}
     servers, *addresses = start_servers()
     try:
-        result = table(measure(*addresses))
+        for name in sys.argv[1:] or parts:
+            publish(name, parts[name](*addresses))
     finally:
         for server in servers:
             server.terminate()
             server.wait()
-    node = subprocess.run(["node", "--version"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
-    when = f"{time.strftime('%Y-%m-%d')}. Python {platform.python_version()}, Node {node}, the best of {ROUNDS} rounds of {SECONDS} s."
-    print(result)
-    text = re.sub(
-        r"(<!-- clients:begin -->\n).*(<!-- clients:end -->)",
-        lambda match: f"{match[1]}{when}\n\n{result}\n{match[2]}",
-        PAGE.read_text(),
-        flags=re.DOTALL,
-    )
-    PAGE.write_text(text)
 
 
 main()

@@ -17,6 +17,9 @@ type finding struct {
 func findings(name string, measure func(*options) ([]finding, error)) func(*options, *result) error {
 	return func(o *options, r *result) error {
 		all, err := measure(o)
+		if all == nil { // left out: its table stays
+			return err
+		}
 		if r.Findings == nil {
 			r.Findings = map[string][]finding{}
 		}

@@ -77,7 +77,7 @@ func fail(err error) {
 
 func newOptions(binary string, quick bool) *options {
 	o := &options{
-		binary: binary, quick: quick,
+		binary: binary, quick: quick, crate: "clients/rust/target/release/ticketing-check",
 		settle: 40 * time.Millisecond, slice: 200 * time.Millisecond, rounds: 6, starts: 2,
 		say: func(format string, args ...any) { fmt.Printf(format+"\n", args...) },
 	}
@@ -110,6 +110,11 @@ var parts = []struct {
 	{"history", findings("history", measureHistory)},
 	{"threads", findings("threads", measureThreads)},
 	{"crowd", findings("crowd", measureCrowd)},
+	{"protocols", findings("protocols", measureProtocols)},
+	{"client-cost", findings("client-cost", measureClientCost)},
+	{"libraries", findings("libraries", measureLibraries)},
+	{"semaphores", findings("semaphores", measureSemaphores)},
+	{"lost-grants", findings("lost-grants", measureLostGrants)},
 	{"hand-overs", func(o *options, r *result) (err error) {
 		if _, err := exec.LookPath("redis-server"); err != nil {
 			return nil // they are compared with Redis alone

@@ -82,7 +82,10 @@ func TestCompare(t *testing.T) {
 			}
 		}
 	}
-	for name, measure := range map[string]func(*options) ([]finding, error){"threads": measureThreads, "crowd": measureCrowd, "http": measureHTTP, "history": measureHistory} {
+	for name, measure := range map[string]func(*options) ([]finding, error){
+		"threads": measureThreads, "crowd": measureCrowd, "protocols": measureProtocols,
+		"libraries": measureLibraries, "semaphores": measureSemaphores, "lost-grants": measureLostGrants,
+		"http": measureHTTP, "history": measureHistory} {
 		if err := findings(name, measure)(o, r); err != nil {
 			t.Fatal(err)
 		}

@@ -15,6 +15,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
+const v3Port = ":5226"
+
 // startNodes starts a cluster of three, each on a loopback address of its own and
 // with its log in a directory of its own. What it returns is to be stopped, after
 // an error too.
@@ -27,7 +29,7 @@ func startNodes(o *options, dir string) (nodes []*process, err error) {
 	}
 	peers := servertest.Peers(members...)
 	for _, m := range members {
-		p, err := launch("node "+m.Name, servertest.Command(o.binary, append(m.Settings(peers), "CLUSTER_NAME=compare")...))
+		p, err := launch("node "+m.Name, servertest.Command(o.binary, append(m.Settings(peers), "CLUSTER_NAME=compare", "V3_ADDR="+m.Host+v3Port)...))
 		if err != nil {
 			return nodes, err
 		}

@@ -9,6 +9,7 @@ import (
 // options are the command line and what follows from it.
 type options struct {
 	binary  string
+	crate   string // the program of clients/rust
 	quick   bool
 	only    string        // the part that is measured; empty: all
 	servers []string      // the servers whose pairs are measured; nil: all
@@ -54,6 +55,9 @@ func competeOnce(o *options, all []*contestant) (err error) {
 			c.l.close()
 			if c.also != nil {
 				c.also()
+			}
+			if c.p == nil { // the load has ended its servers
+				continue
 			}
 			if ended := c.p.stop(); ended != nil && err == nil {
 				err = ended

@@ -71,7 +71,7 @@ var mayImport = map[string][]string{
 	// Modules of their own.
 	"release":               {}, // tests alone
 	"release/image":         {},
-	"perf/compare":          {"codec", "auth", "bench/engine", "internal/test/servertest", "perf/compare/floor", "perf/compare/logfloor"},
+	"perf/compare":          {"client", "codec", "auth", "bench/engine", "internal/test/servertest", "perf/compare/floor", "perf/compare/logfloor"},
 	"perf/compare/floor":    {"codec", "auth"},
 	"perf/compare/logfloor": {},
 }
