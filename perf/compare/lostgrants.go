@@ -1,8 +1,11 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ticketing.example/client"
@@ -16,7 +19,7 @@ func measureLostGrants(o *options) (all []finding, err error) {
 		what, binary string
 		kills        int
 		bound        float64
-	}{{"worst", o.binary, o.rounds, 2000}, {"the last release, worst", o.before, 3, 0}} {
+	}{{"worst", o.binary, o.rounds, 2000}, {"the last release, worst", o.before, 2, 0}} {
 		if c.binary == "" {
 			continue
 		}
@@ -34,6 +37,21 @@ func measureLostGrants(o *options) (all []finding, err error) {
 	return all, nil
 }
 
+// deafConn loses what it reads once deaf is set. So the last grant of each key is committed and
+// never seen, which a kill alone causes only by chance.
+type deafConn struct {
+	net.Conn
+	deaf *atomic.Bool
+}
+
+func (c deafConn) Read(b []byte) (int, error) {
+	for {
+		if n, err := c.Conn.Read(b); err != nil || !c.deaf.Load() {
+			return n, err
+		}
+	}
+}
+
 // blockedAfterKill is the time from the new leader's first grant until it has granted each of
 // 8 contended keys. One more caller takes fresh keys, in case all 8 are blocked.
 func blockedAfterKill(o *options) (time.Duration, error) {
@@ -43,6 +61,22 @@ func blockedAfterKill(o *options) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	var deaf atomic.Bool
+	locks, err := client.New(client.Config{
+		Addrs: []string{d.nodes[0].Client, d.nodes[1].Client, d.nodes[2].Client},
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			if err == nil && addr == d.nodes[d.leader].Client {
+				conn = deafConn{conn, &deaf}
+			}
+			return conn, err
+		},
+	})
+	if err != nil {
+		return 0, err
+	}
+	defer locks.Close()
+	time.AfterFunc(400*time.Millisecond, func() { deaf.Store(true) })
 	killed, began := make(chan struct{}), time.Now()
 	time.AfterFunc(500*time.Millisecond, func() { d.nodes[d.leader].Kill(); close(killed) })
 	var mu sync.Mutex
@@ -57,7 +91,7 @@ func blockedAfterKill(o *options) (time.Duration, error) {
 			afterKill = true
 		default:
 		}
-		err := job(d.locks, key, 0, client.Lease(5*time.Second))
+		err := job(locks, key, 0, client.Lease(5*time.Second))
 		if (err != nil || !afterKill) && time.Since(began) < servertest.Patience {
 			return true, nil
 		}

@@ -58,6 +58,11 @@ var mistakes = []mistake{
 		Only: []string{"power cut"},
 	},
 	{
+		Name:  "readers overtake a waiting writer",
+		Edits: []edit{{"shard/acquire.go", "s.peek(e).waiters != 0 || !s.hasRoom(", "!s.hasRoom("}},
+		Only:  []string{"transfer"},
+	},
+	{
 		Name: "key sets: mail posted before records", Misfit: true,
 		Edits: []edit{{"loop/member.go", "m.submitTurn()\n",
 			"if m.loop.shard.HasWork() { m.loop.postShardMail(); time.Sleep(time.Millisecond) }\nm.submitTurn()\n"}},
