@@ -6,7 +6,9 @@ var mistakes = []mistake{
 		Name: "answers before the log has committed what they tell",
 		Edits: []edit{{"loop/member.go",
 			"l.srv.cfg.Replica.Submit(",
-			"defer l.srv.Confirm(l.idx, t.seq); l.srv.cfg.Replica.Submit("}},
+			"defer l.srv.Confirm(l.idx, t.seq); l.srv.cfg.Replica.Submit("},
+			// Reusing the records that early would corrupt the log, and stop every node for good.
+			{"loop/member.go", "keptRecordBuffers = 64", "keptRecordBuffers = 0"}},
 		Only: []string{"cut both ways", "deaf or dumb", "kill", "power cut"},
 	},
 	{
