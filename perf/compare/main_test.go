@@ -314,7 +314,7 @@ func TestTargetsOfOneShape(t *testing.T) {
 	for peer, want := range map[string]string{etcdLock: "not measured", setDel: "met: 0.50 of 0.88"} {
 		r := &result{Pairs: []pairSection{{shape{1, 1}, []figures{{ID: loops1, Ratio: ratio, Peer: peer}}}}}
 		all := targetsOf(r)
-		if len(all) != 2 || all[0].verdict() != want || all[1].verdict() != "not measured" {
+		if len(all) != 1 || all[0].verdict() != want {
 			t.Errorf("compared with %s: %+v, want %q for one loop", peer, all, want)
 		}
 	}
