@@ -1,7 +1,6 @@
 package state
 
 import (
-	"encoding/binary"
 	"math/bits"
 
 	"ticketing.example/cluster/replica"
@@ -67,20 +66,28 @@ func hashHold(h *Held) uint64 {
 	if h.Terms == (replica.Terms{}) {
 		return sum
 	}
-	var text [128]byte
-	return mixText(sum, replica.AppendTerms(text[:0], &h.Terms))
+	flags := uint64(h.Limit) << 1
+	if h.Kept {
+		flags++
+	}
+	return mixText(mix(mix(sum, h.Owner), flags), string(h.Client))
 }
 
 // mixText mixes a text and its length into h.
 func mixText[K string | []byte](h uint64, text K) uint64 {
 	h = mix(h, uint64(len(text)))
-	var word [8]byte
-	for i := 0; i < len(text); i += len(word) {
-		word = [8]byte{}
-		copy(word[:], text[i:])
-		h = mix(h, binary.LittleEndian.Uint64(word[:]))
+	for ; len(text) >= 8; text = text[8:] { // one load each
+		h = mix(h, uint64(text[0])|uint64(text[1])<<8|uint64(text[2])<<16|uint64(text[3])<<24|
+			uint64(text[4])<<32|uint64(text[5])<<40|uint64(text[6])<<48|uint64(text[7])<<56)
 	}
-	return h
+	if len(text) == 0 {
+		return h
+	}
+	var last uint64
+	for i := range len(text) {
+		last |= uint64(text[i]) << (8 * i)
+	}
+	return mix(h, last)
 }
 
 // mix makes one number of two.

@@ -30,6 +30,14 @@ type Held struct {
 	replica.Terms
 }
 
+// cutKey is strings.Cut at a space without the search for a substring.
+func cutKey(set string) (key, rest string, more bool) {
+	if i := strings.IndexByte(set, ' '); i >= 0 {
+		return set[:i], set[i+1:], true
+	}
+	return set, "", false
+}
+
 // find returns the hold of a token by its first key.
 func (s *holds) find(key []byte, token uint64) (Held, bool) {
 	if h, ok := s.keys[string(key)]; ok {
@@ -42,9 +50,13 @@ func (s *holds) find(key []byte, token uint64) (Held, bool) {
 // check returns why h cannot be added.
 func (s *holds) check(h *Held) error {
 	count := s.count
-	for key := range strings.SplitSeq(h.Key, " ") {
-		if other, ok := s.keys[key]; ok {
-			return misfit("grant of key %q to token %d, held by %d", key, h.Token, other.Token)
+	for key, rest, more := "", h.Key, true; more; count++ {
+		key, rest, more = cutKey(rest)
+		if _, ok := s.keys[key]; ok {
+			return misfit("grant of key %q to token %d, held by %d", key, h.Token, s.keys[key].Token)
+		}
+		if s.count == len(s.keys) { // there are only plain locks
+			continue
 		}
 		if _, ok := s.covered[key]; ok {
 			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
@@ -56,7 +68,6 @@ func (s *holds) check(h *Held) error {
 			}
 			break
 		}
-		count++
 	}
 	if count > MaxKeys {
 		return misfit("grant of one key more than %d", MaxKeys)
@@ -74,9 +85,9 @@ func (s *holds) add(h *Held) {
 		s.shared[h.Key][h.Token] = *h
 		return
 	}
-	key, rest, more := strings.Cut(h.Key, " ")
+	key, rest, more := cutKey(h.Key)
 	for s.keys[key] = *h; more; s.count++ {
-		key, rest, more = strings.Cut(rest, " ")
+		key, rest, more = cutKey(rest)
 		s.covered[key] = struct{}{}
 	}
 }
@@ -90,9 +101,9 @@ func (s *holds) remove(h *Held) {
 		}
 		return
 	}
-	key, rest, more := strings.Cut(h.Key, " ")
+	key, rest, more := cutKey(h.Key)
 	for delete(s.keys, key); more; s.count-- {
-		key, rest, more = strings.Cut(rest, " ")
+		key, rest, more = cutKey(rest)
 		delete(s.covered, key)
 	}
 }
