@@ -49,7 +49,7 @@ endif
 .PHONY: compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system once bench compare-once compare profile \
 	compare-client soak chaos chaos-broken failover fuzz dist upgrade baseline module clean
 
-help: ## print this
+help: ## show this help
 	@sed -nE 's/^([a-z0-9-]+):.*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
 
 run: build ## run a server on 127.0.0.1:5225, its HTTP API on port 5270, its dashboard on http://127.0.0.1:5280
@@ -78,7 +78,7 @@ baseline: ## at a release: record today's public surface as the one that must st
 	TEST_BASELINE=1 go test -count=1 -run TestSurface ./internal/test/compat ./internal/admin ./cmd/ticketing
 	cd clients/python && TEST_BASELINE=1 PYTHONPATH=src python3 -B -m unittest tests.test_surface
 
-check: ## between two edits: build, vet, and the tests of the packages that changed, without the slow ones
+check: ## quick check: build, vet, and the tests of the packages that changed, without the slow ones
 	go build ./...
 	go vet ./...
 	@changed=$$( { git diff --name-only HEAD; git ls-files --others --exclude-standard; } | grep '\.go$$') || \
@@ -103,7 +103,7 @@ race: ## the tests within one process, and fuzz seeds, with the race detector an
 system: ## the tests that run the built program; most of them wait, so many run at once
 	go $(TEST) -p 6 $(addprefix ./,$(SYSTEM))
 
-once: ## what the race detector would change: tests that count allocations, and each benchmark once
+once: ## without the race detector: allocation tests, and each benchmark once
 	@out=$$(go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./... 2>&1) || { echo "$$out"; exit 1; }; \
 	echo "$$out" | grep '^ok'
 
@@ -118,7 +118,7 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 $(CLIENTS): build
 	@clients/check.sh $(@F)
 
-compare: build ## beside Redis, memcached, etcd and the bare loop; rewrites docs/reference/performance.md. QUICK=1: prints only
+compare: build ## compare with Redis, memcached, etcd and the bare loop; rewrites docs/reference/performance.md. QUICK=1: prints only
 	-cd clients/rust && cargo build --quiet --locked --release --target-dir=target
 	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE))
 
@@ -126,22 +126,22 @@ profile: build ## CPU, block, mutex and heap profiles of a server under load, in
 	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && \
 		bin/compare -profiles $(or $(PROFILES),bin/profiles) $(if $(LOOPS),-loops $(LOOPS))
 
-compare-client: build ## the Go client beside go-redis, in turns (needs redis-server)
+compare-client: build ## the Go client compared with go-redis (needs redis-server)
 	cd perf/goredis && go build -o ../../bin/goredis . && cd ../.. && bin/goredis -ticketing bin/ticketing
 
-compare-clients: build ## the clients for Python and TypeScript beside redis-py and ioredis, in turns (needs redis-server)
+compare-clients: build ## the clients for Python and TypeScript compared with redis-py and ioredis (needs redis-server)
 	python3 -m venv bin/compare-clients && bin/compare-clients/bin/pip install -q -r clients/compare/requirements.txt
 	cd clients/typescript && npm ci --silent && npm run --silent build
 	cd clients/compare && npm ci --silent
 	bin/compare-clients/bin/python clients/compare/run.py $(ONLY)
 
-chaos: ## break a cluster under load for CHAOS (5m) and judge what clients saw; SEED=n repeats what is drawn
+chaos: ## inject faults into a loaded cluster for CHAOS (5m) and check the history; SEED=n sets the seed
 	go run ./internal/test/chaos/run -for $(CHAOS) $(if $(SEED),-seed $(SEED))
 
-chaos-broken: ## the same with known mistakes built in, one after another: each must be found
+chaos-broken: ## chaos with planted bugs: each must be detected
 	go run ./internal/test/chaos/run -broken -for $(if $(filter 5m,$(CHAOS)),25s,$(CHAOS)) $(if $(SEED),-seed $(SEED))
 
-failover: ## kill and move the leader under load, ROUNDS (10) times, and say how long nothing was granted
+failover: ## kill and move the leader under load, ROUNDS (10) times, and report the failover time
 	go run ./internal/test/chaos/run -failover $(ROUNDS)
 
 soak: ## hostile load on a real server for SOAK (10m), each race at the clock's edges a million times, the client over a bad network
@@ -149,7 +149,7 @@ soak: ## hostile load on a real server for SOAK (10m), each race at the clock's 
 	SOAK=$(SOAK) go test -count=1 -v -timeout 0 -run TestBadNetwork ./client
 	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -count=1 -v -timeout 0 ./internal/test/soak
 
-fuzz: ## the tests that draw at random, with new seeds, and each fuzz target for FUZZTIME (30s)
+fuzz: ## randomized tests with new seeds, and each fuzz target for FUZZTIME (30s)
 	SEED=$(or $(SEED),new) go $(TEST) -count=1 $(DRAWN)
 	@for package in $$(go list ./...); do \
 		targets=$$(go test -vet=off -list '^Fuzz' $$package) || exit; \

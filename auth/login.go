@@ -60,5 +60,5 @@ func notGreeting(line []byte) error {
 	if strings.HasPrefix(string(line), "HTTP/") {
 		return MismatchError("the server speaks HTTP, as the admin endpoint does: clients connect to LISTEN_ADDR, by default port 5225")
 	}
-	return MismatchError(fmt.Sprintf("the server's first line, %q, is no greeting of this protocol", line))
+	return MismatchError(fmt.Sprintf("the server's first line, %q, is not a greeting of this protocol", line))
 }

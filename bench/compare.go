@@ -178,7 +178,7 @@ func (c *Comparison) warn(a, b *Result) {
 			c.Warnings = append(c.Warnings, fmt.Sprintf("%s lost %d connections", r.name, r.result.Ends.Count))
 		}
 		if r.result.Unsent > 0 {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s did not begin %d attempts that were due", r.name, r.result.Unsent))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s missed %d scheduled attempts", r.name, r.result.Unsent))
 		}
 	}
 }

@@ -112,7 +112,7 @@ func (c *Config) Validate() error {
 		{"Ops", c.Ops, 0, MaxOps},
 	} {
 		if f.value < f.low || f.value > f.high {
-			return &ConfigError{f.name, fmt.Sprint(f.value), fmt.Sprintf("allowed is %d..%d", f.low, f.high)}
+			return &ConfigError{f.name, fmt.Sprint(f.value), fmt.Sprintf("must be %d..%d", f.low, f.high)}
 		}
 	}
 	for _, f := range []struct {
@@ -128,27 +128,27 @@ func (c *Config) Validate() error {
 		{"Patience", c.Patience, time.Millisecond, MaxDuration, false},
 	} {
 		if f.value < f.low || f.value > f.high {
-			return &ConfigError{f.name, f.value.String(), fmt.Sprintf("allowed is %v..%v", f.low, f.high)}
+			return &ConfigError{f.name, f.value.String(), fmt.Sprintf("must be %v..%v", f.low, f.high)}
 		}
 		if f.whole && f.value%time.Second != 0 {
-			return &ConfigError{f.name, f.value.String(), "allowed are whole seconds"}
+			return &ConfigError{f.name, f.value.String(), "must be whole seconds"}
 		}
 	}
 	switch {
 	case len(c.Addrs) == 0:
-		return &ConfigError{"Addrs", "empty", "allowed is host:port"}
+		return &ConfigError{"Addrs", "empty", "must be host:port"}
 	case c.Dist != Uniform && c.Dist != Zipf && c.Dist != Single:
-		return &ConfigError{"Dist", fmt.Sprintf("%q", c.Dist), "allowed is uniform, zipf or single"}
+		return &ConfigError{"Dist", fmt.Sprintf("%q", c.Dist), "must be uniform, zipf or single"}
 	case c.KeySize < digitsFor(c.Keys):
-		return &ConfigError{"KeySize", fmt.Sprint(c.KeySize), fmt.Sprintf("too short to tell %d keys apart; allowed is %d..%d", c.Keys, digitsFor(c.Keys), codec.MaxKey)}
+		return &ConfigError{"KeySize", fmt.Sprint(c.KeySize), fmt.Sprintf("too short to tell %d keys apart; must be %d..%d", c.Keys, digitsFor(c.Keys), codec.MaxKey)}
 	case c.SetSize > 1 && !c.V3:
 		return &ConfigError{"SetSize", fmt.Sprint(c.SetSize), "key sets need protocol 3 (--v3)"}
 	case c.SetSize > c.Keys || c.SetSize > 1 && c.Dist == Single:
 		return &ConfigError{"SetSize", fmt.Sprint(c.SetSize), "must not exceed the number of keys"}
 	case math.IsNaN(c.Rate) || c.Rate < 0 || c.Rate > MaxRate:
-		return &ConfigError{"Rate", fmt.Sprint(c.Rate), fmt.Sprintf("allowed is 0..%.0f", MaxRate)}
+		return &ConfigError{"Rate", fmt.Sprint(c.Rate), fmt.Sprintf("must be 0..%.0f", MaxRate)}
 	case (c.Duration == 0) == (c.Ops == 0):
-		return &ConfigError{"Duration", c.Duration.String(), fmt.Sprintf("and Ops is %d: allowed is one of them", c.Ops)}
+		return &ConfigError{"Duration", c.Duration.String(), fmt.Sprintf("and Ops is %d: use only one", c.Ops)}
 	}
 	return nil
 }

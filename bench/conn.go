@@ -218,7 +218,7 @@ func (c *conn) malformed(err error, rest []byte) {
 		Kind: Malformed, Connections: []int{int(c.id)}, Times: []float64{seconds(c.w.now)},
 		Text: fmt.Sprintf("connection %d at %s: %v: %q", c.id, instant(c.w.now), err, shown),
 	})
-	c.end(fmt.Errorf("what came is no reply: %w", err))
+	c.end(fmt.Errorf("malformed reply: %w", err))
 }
 
 // end gives the connection up.

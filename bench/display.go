@@ -96,7 +96,7 @@ func lineOf(p Progress) string {
 		fmt.Fprintf(&text, ", p50 %v, p99 %v", threeDigits(p.P50), threeDigits(p.P99))
 	}
 	if p.Ended > 0 {
-		fmt.Fprintf(&text, ", %d connections ended", p.Ended)
+		fmt.Fprintf(&text, ", %d connections closed", p.Ended)
 	}
 	if p.Violations > 0 {
 		fmt.Fprintf(&text, ", VIOLATIONS: %d", p.Violations)

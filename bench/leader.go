@@ -70,7 +70,7 @@ func probe(conn net.Conn) error {
 		case codec.OpMoved:
 			return &movedError{string(reply.Text)}
 		case codec.OpError:
-			return fmt.Errorf("the server ended it: E %s", oneLine(reply.Text))
+			return fmt.Errorf("closed by the server: E %s", oneLine(reply.Text))
 		}
 		return fmt.Errorf("the release of token 0 is answered with %c", reply.Op)
 	}

@@ -169,10 +169,10 @@ func TestLies(t *testing.T) {
 		"a grant is dropped":    {Lost, "the acquire of owner", func(cfg *Config) { cfg.Wait = 0 }, drop(codec.OpGranted), nil},
 		"a released is dropped": {Lost, "the release of token", nil, drop(codec.OpReleased), nil},
 		"a timeout is dropped":  {Lost, "the acquire of owner", func(cfg *Config) { cfg.Wait, cfg.Dist = 0, Single }, drop(codec.OpTimeout), nil},
-		"a grant that no client asked for": {Unmatched, "there never was such an owner", nil, unasked(func(r codec.Reply) codec.Reply {
+		"a grant that no client asked for": {Unmatched, "unknown owner", nil, unasked(func(r codec.Reply) codec.Reply {
 			return codec.Reply{Op: codec.OpGranted, Token: 1 << 40, Owner: 1<<64 - 1, Text: r.Text}
 		}), nil},
-		"a timeout that no client asked for": {Unmatched, "there never was such an owner", nil, unasked(func(r codec.Reply) codec.Reply {
+		"a timeout that no client asked for": {Unmatched, "unknown owner", nil, unasked(func(r codec.Reply) codec.Reply {
 			return codec.Reply{Op: codec.OpTimeout, Owner: 1 << 62, Text: r.Text}
 		}), nil},
 		"a not-held that no client asked for": {Unmatched, "no release of this token", nil, unasked(func(r codec.Reply) codec.Reply {
@@ -195,7 +195,7 @@ func TestLies(t *testing.T) {
 			})
 			l.acquire = func(_ *liar, next *liarAttempt) bool { a = next; return told() }
 		}, nil},
-		"a holder is told that it holds nothing": {WrongNotHeld, "its lease had not ended", nil, func(l *liar) {
+		"a holder is told that it holds nothing": {WrongNotHeld, "its lease had not expired", nil, func(l *liar) {
 			told := once(chance, func() bool { return true })
 			l.send = func(_ *liar, _ *liarConn, r codec.Reply) []codec.Reply {
 				if r.Op == codec.OpReleased && told() {

@@ -34,7 +34,7 @@ func (c *conn) handle(r *reply, now int64) {
 	case codec.OpIndeterminate:
 		c.end(errors.New("the server lost leadership (I)"))
 	case codec.OpError:
-		c.end(fmt.Errorf("the server ended it: E %s", oneLine(r.Text)))
+		c.end(fmt.Errorf("closed by the server: E %s", oneLine(r.Text)))
 	}
 }
 
@@ -180,7 +180,7 @@ func (c *conn) nearest(r *reply) string {
 				return fmt.Sprintf("the release of this token is for key %q", c.w.names.name(s.key))
 			}
 		}
-		return "no release of this token is under way on this connection"
+		return "no release of this token is in flight on this connection"
 	}
 	i := r.Owner & (1<<slotBits - 1)
 	home := connOf(r.Owner)
@@ -188,7 +188,7 @@ func (c *conn) nearest(r *reply) string {
 	case home != int(c.id) && home < c.w.cfg.Connections && int(i) < len(c.slots):
 		return fmt.Sprintf("the owner is one of connection %d", home)
 	case home != int(c.id) || int(i) >= len(c.slots) || number >= c.next:
-		return "there never was such an owner"
+		return "unknown owner"
 	case c.slots[i].owner != r.Owner || c.slots[i].state != acquiring:
 		return "this attempt was answered before"
 	case c.slots[i].sent == 0:

@@ -38,7 +38,7 @@ func (r *Result) WriteReport(to io.Writer) error {
 	if r.Seconds > 0 {
 		rate = float64(r.Counts.Attempts()) / r.Seconds
 	}
-	tiles := []tile{{"attempts a second", grouped(rate)}}
+	tiles := []tile{{"attempts per second", grouped(rate)}}
 	if l, ok := r.Latency[kindNames[granted]]; ok {
 		tiles = append(tiles, tile{"p50 of grants", latencyText(l.P50)}, tile{"p99", latencyText(l.P99)}, tile{"p99.9", latencyText(l.P999)})
 	}

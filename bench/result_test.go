@@ -112,7 +112,7 @@ func TestCompare(t *testing.T) {
 	if err := comparison.WriteTable(&b); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"A: one.json", "B: two.json", "11,010/s", "0.909", "worse", "connections differ: 3 and 4", "B has 2 violations", "B lost 1 connections", "B did not begin 5"} {
+	for _, want := range []string{"A: one.json", "B: two.json", "11,010/s", "0.909", "worse", "connections differ: 3 and 4", "B has 2 violations", "B lost 1 connections", "B missed 5"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("%q is not in:\n%s", want, b.String())
 		}
@@ -157,7 +157,7 @@ func TestTable(t *testing.T) {
 	if err := r.WriteTable(&b); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"VIOLATIONS: 3", "lost reply: gone", "and 2 more", "interrupted", "1 attempts were due and did not", "2 attempts were due and answered", "3 requests", "4 requests", "connection 7: reset"} {
+	for _, want := range []string{"VIOLATIONS: 3", "lost reply: gone", "and 2 more", "interrupted", "1 scheduled attempts were missed", "2 attempts were due and answered", "3 requests", "4 requests", "connection 7: reset"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("%q is not in:\n%s", want, b.String())
 		}

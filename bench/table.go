@@ -16,7 +16,7 @@ func (r *Result) WriteTable(to io.Writer) error {
 	fmt.Fprintf(&b, "%s\n\n", s.describe())
 	seconds := r.Seconds
 	if seconds <= 0 {
-		b.WriteString("nothing was measured: the run ended before\n")
+		b.WriteString("nothing was measured: the run stopped too early\n")
 	} else {
 		fmt.Fprintf(&b, "attempts/s  %s      requests/s  %s      in %.2f s\n\n",
 			grouped(float64(r.Counts.Attempts())/seconds), grouped(float64(r.Counts.Replies())/seconds), seconds)
@@ -101,14 +101,14 @@ func (r *Result) writeRemarks(b *bytes.Buffer) {
 	}
 	b.WriteString("\n")
 	if r.Interrupted {
-		b.WriteString("interrupted: this is what was measured until then\n")
+		b.WriteString("interrupted: partial results\n")
 	}
-	remark(r.Unsent, "%s attempts were due and did not begin: all places were taken; the rate is more than what was there for it")
+	remark(r.Unsent, "%s scheduled attempts were missed: the in-flight limit is too low for this rate")
 	remark(r.Late, "%s attempts were due and answered only after the end; their latencies are counted")
 	remark(r.Unanswered, "%s requests were not answered when the run ended, and not due")
-	remark(r.Indeterminate, "%s requests were not answered because their connection ended")
+	remark(r.Indeterminate, "%s requests were not answered because their connection closed")
 	if r.Ends.Count > 0 {
-		fmt.Fprintf(b, "%d connections ended before the run did:\n", r.Ends.Count)
+		fmt.Fprintf(b, "%d connections closed during the run:\n", r.Ends.Count)
 		for _, reason := range r.Ends.Reasons {
 			fmt.Fprintf(b, "  %s\n", reason)
 		}

@@ -172,7 +172,7 @@ func (v *verifier) notHeld(e *ended) {
 	v.found.add(Violation{
 		Kind: WrongNotHeld, Key: name, Tokens: []uint64{e.token}, Connections: []int{int(e.conn)},
 		Times: []float64{seconds(e.received), seconds(e.granted), seconds(e.sent)},
-		Text: fmt.Sprintf("key %q, token %d: N at %s on connection %d for a release sent at %s; the grant was received at %s and its lease had not ended",
+		Text: fmt.Sprintf("key %q, token %d: N at %s on connection %d for a release sent at %s; the grant was received at %s and its lease had not expired",
 			name, e.token, instant(e.received), e.conn, instant(e.sent), instant(e.granted)),
 	})
 }
@@ -186,7 +186,7 @@ func (v *verifier) released(e *ended) {
 	v.found.add(Violation{
 		Kind: WrongReleased, Key: name, Tokens: []uint64{e.token}, Connections: []int{int(e.conn)},
 		Times: []float64{seconds(e.received), seconds(e.granted), seconds(e.sent)},
-		Text: fmt.Sprintf("key %q, token %d: R at %s on connection %d for a release sent at %s; the grant was received at %s and its lease had ended",
+		Text: fmt.Sprintf("key %q, token %d: R at %s on connection %d for a release sent at %s; the grant was received at %s and its lease had expired",
 			name, e.token, instant(e.received), e.conn, instant(e.sent), instant(e.granted)),
 	})
 }
@@ -212,7 +212,7 @@ func (v *verifier) twoHolders(g *grant, k *keyState) {
 		Owners:      []string{ownerText(g.owner), ownerText(k.owner)},
 		Connections: []int{connOf(g.owner), connOf(k.owner)},
 		Times:       []float64{seconds(g.received), seconds(k.received)},
-		Text: fmt.Sprintf("key %q: token %d was granted at %s to owner %#x on connection %d, while token %d, granted at %s to owner %#x on connection %d, was not released and its lease had not ended",
+		Text: fmt.Sprintf("key %q: token %d was granted at %s to owner %#x on connection %d, while token %d, granted at %s to owner %#x on connection %d, was not released and its lease had not expired",
 			name, g.token, instant(g.received), g.owner, connOf(g.owner), k.token, instant(k.received), k.owner, connOf(k.owner)),
 	})
 }

@@ -59,7 +59,7 @@ func TestClient_4_ASecretOnOneSideIsAClearErrorAtOnce(t *testing.T) {
 		for _, line := range []string{"Hello\n", "C SHA-256 aaaaaaaa\n", strings.Repeat("x", 300), "\n"} {
 			bubble(t, change, func(r *rig) {
 				r.srv.Greeting(line)
-				at(t, r, "is no greeting")
+				at(t, r, "is not a greeting")
 			})
 		}
 	}

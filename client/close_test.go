@@ -251,7 +251,7 @@ func TestClient_4_NothingIsLoggedUnlessAskedFor(t *testing.T) {
 	if global.Len() > 0 {
 		t.Errorf("the default logger got %s", &global)
 	}
-	for _, want := range []string{"no session", "session opened", "session ended", "matches nothing"} {
+	for _, want := range []string{"no session", "session opened", "session closed", "unmatched reply"} {
 		if !strings.Contains(own.String(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, &own)
 		}

@@ -56,14 +56,14 @@ func (cfg Config) validate() (Config, error) {
 			return cfg, fmt.Errorf("ticketing: Config.Addrs: %w", err)
 		}
 		if slices.Contains(cfg.Addrs[:i], addr) {
-			return cfg, fmt.Errorf("ticketing: Config.Addrs: %q is there twice", addr)
+			return cfg, fmt.Errorf("ticketing: Config.Addrs: duplicate address %q", addr)
 		}
 	}
 	switch {
 	case cfg.Sessions == 0:
 		cfg.Sessions = defaultSessions
 	case cfg.Sessions < 0 || cfg.Sessions > maxSessions:
-		return cfg, fmt.Errorf("ticketing: Config.Sessions is %d, want 0 to %d", cfg.Sessions, maxSessions)
+		return cfg, fmt.Errorf("ticketing: Config.Sessions is %d, must be 0..%d", cfg.Sessions, maxSessions)
 	}
 	if err := checkName(cfg.Name); err != nil {
 		return cfg, fmt.Errorf("ticketing: Config.Name: %w", err)

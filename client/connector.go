@@ -168,7 +168,7 @@ func (c *Client) sessionEnded(s *session, requeue []*call) {
 	s.mu.Lock()
 	end, proven := s.end, s.proven
 	s.mu.Unlock()
-	c.log.Info("ticketing: session ended", "addr", s.addr, "reason", end.err)
+	c.log.Info("ticketing: session closed", "addr", s.addr, "reason", end.err)
 
 	c.mu.Lock()
 	c.removeLocked(s)

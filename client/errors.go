@@ -54,7 +54,7 @@ var (
 	// ErrTimeout: the wait ended without a grant. Class: not granted when the
 	// server said so (T); certainly not executed when the attempt was never
 	// sent.
-	ErrTimeout = errors.New("the wait ended without a grant")
+	ErrTimeout = errors.New("timed out waiting for the lock")
 	// ErrHeld: the server says that another client held the key for the whole wait (T).
 	// It is an ErrTimeout too, but unlike that never matches an outage. Class: not granted.
 	ErrHeld = errors.New("another client holds the key")
@@ -77,7 +77,7 @@ var (
 	ErrClosed = errors.New("the client is closed")
 	// ErrOwnersExhausted: all 2^64-1 attempt numbers of this client are used.
 	// Class: certainly not executed. A new client starts over.
-	ErrOwnersExhausted = errors.New("the client has no attempt number left")
+	ErrOwnersExhausted = errors.New("the client has run out of owner IDs")
 
 	// ErrUnsupported: the server, or a member of its cluster, is too old for Limit, Shared,
 	// LongWait, a name or a key set. Class: certainly not executed.
@@ -262,7 +262,7 @@ func fill[T any](value T, target any) bool {
 // package says it. They carry no class: a CallError does.
 var (
 	errLateGrant     = errors.New("the grant came after the deadline and is being released")
-	errNoVerdict     = errors.New("the server gave no verdict in time")
+	errNoVerdict     = errors.New("timed out waiting for the server's reply")
 	errHangs         = errors.New("the server hangs: it has sent nothing for 10 s")
 	errNoAnswer      = errors.New("no answer in time")
 	errBeyondMaxHold = errors.New("the server refuses the extension: it may exceed MAX_HOLD")
@@ -272,7 +272,7 @@ var (
 	errSilent        = errors.New("the session was closed because the server did not answer in time")
 	errRetired       = errors.New("the session was closed after the leader moved")
 	errConnecting    = errors.New("the connection was not established in time")
-	errNoGreeting    = errors.New("the server sends no greeting: it is stuck, requires TLS, or is no Ticketing server")
+	errNoGreeting    = errors.New("the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server")
 	errWrongKey      = errors.New("the server answered an attempt with another key")
 	errLastReply     = errors.New("the server closed the session inside a reply")
 )

@@ -99,7 +99,7 @@ func TestClient_4_ErrorsSayTheirClass(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		r.srv.Script(scripted.Timeout(), scripted.Error("bad_key"))
 		for _, want := range []string{
-			`ticketing: acquire "k": the wait ended without a grant (not granted)`,
+			`ticketing: acquire "k": timed out waiting for the lock (not granted)`,
 			`ticketing: acquire "k": indeterminate: the server says "bad_key"`,
 		} {
 			if got := r.acquire(r.ctx, "k").err; got.Error() != want {

@@ -65,7 +65,7 @@ func ExampleClient_Acquire() {
 	fmt.Println("another client has it:", errors.Is(err, client.ErrTimeout))
 	// Output:
 	// holding nightly-report
-	// ticketing: acquire "nightly-report": the wait ended without a grant (not granted)
+	// ticketing: acquire "nightly-report": timed out waiting for the lock (not granted)
 	// another client has it: true
 }
 

@@ -46,7 +46,7 @@ func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 	case ctx.Err() != nil:
 		return 0, causeOf(ctx)
 	}
-	return 0, fmt.Errorf("the server did not say its MAX_HOLD: %w", err)
+	return 0, fmt.Errorf("the server did not report its MAX_HOLD: %w", err)
 }
 
 func (c *Client) knownMaxHold() (most time.Duration, known bool) {
@@ -210,7 +210,7 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 			return
 		case err == nil:
 		case errors.Is(err, ErrNotHeld):
-			c.log.Warn("ticketing: the lease was lost before its end", "key", t.key)
+			c.log.Warn("ticketing: the lease was lost before its expiry", "key", t.key)
 			t.ends.Store(int64(now))
 			e.stop(ErrLeaseExpired)
 			return

@@ -243,7 +243,7 @@ func TestClient_5_2_NoAnswerAndAShortLease(t *testing.T) {
 		r.srv.HangDials(math.MaxInt8)
 		r.at(20 * sec)
 		if !ticket.Held() {
-			t.Error("the lease has ended")
+			t.Error("the lease has expired")
 		}
 	})
 }
@@ -568,7 +568,7 @@ func TestClient_5_2_SecondsWithoutALeader(t *testing.T) {
 			ticket := r.must("k", client.AutoExtend())
 			r.at(60 * sec)
 			if !ticket.Held() {
-				t.Errorf("%s: the lease has ended", reason)
+				t.Errorf("%s: the lease has expired", reason)
 			}
 		})
 	}

@@ -108,7 +108,7 @@ func tlsError(ctx context.Context, addr string, err error) error {
 	} else if isCertificateAlert(err) {
 		reason = "the server does not accept the client's certificate"
 	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
-		reason = "the server ends the TLS handshake"
+		reason = "the server aborted the TLS handshake"
 	}
 	if reason == "" {
 		return fmt.Errorf("%s: TLS: %w", addr, err)

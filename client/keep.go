@@ -87,7 +87,7 @@ func (t *Ticket) extendTo(ctx context.Context, until, end instant, most time.Dur
 }
 
 func keepError(d, most time.Duration) error {
-	return fmt.Errorf("the key cannot stay locked for %v: allowed is %v, the longest lease or the server's MAX_HOLD", d, max(maxLease, most))
+	return fmt.Errorf("the key cannot stay locked for %v: the limit is %v, the longest lease or the server's MAX_HOLD", d, max(maxLease, most))
 }
 
 func (t *Ticket) releaseAfter(ctx context.Context, d time.Duration) error {

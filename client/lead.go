@@ -48,7 +48,7 @@ func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) err
 	t.ends.Add(-int64(t.margin))
 	asking, stop := context.WithTimeout(ctx, t.end().sub(t.c.now())/2) // the rest is for fn
 	if err := t.startExtending(asking); err != nil && !errors.Is(err, ErrNoExtensions) {
-		t.c.log.Warn("ticketing: the lead lasts for one lease", "key", t.key, "reason", err)
+		t.c.log.Warn("ticketing: leadership lasts for one lease", "key", t.key, "reason", err)
 	}
 	stop()
 	held, cancel := t.Context(ctx)

@@ -274,7 +274,7 @@ func TestTicketOfASuspendedMachine(t *testing.T) {
 	defer client.Suspend(time.Hour)() // before there was a client
 	bubble(t, nil, func(r *rig) {
 		if !r.must("k").Held() {
-			t.Error("the lease has ended at once")
+			t.Error("the lease has expired at once")
 		}
 	})
 }

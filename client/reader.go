@@ -200,7 +200,7 @@ func (s *session) matchRelease(reply *codec.Reply, at instant, in *inbox) {
 
 func (s *session) unmatched(reply *codec.Reply) {
 	s.c.counts.unmatched.Add(1)
-	s.c.log.Warn("ticketing: reply that matches nothing", "addr", s.addr, "op", string(rune(reply.Op)),
+	s.c.log.Warn("ticketing: unmatched reply", "addr", s.addr, "op", string(rune(reply.Op)),
 		"owner", reply.Owner, "key", string(reply.Text))
 }
 

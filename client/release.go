@@ -91,7 +91,7 @@ func (c *Client) compensate(key string, token uint64) {
 
 func (c *Client) dropCompensation(key string) {
 	c.comp.dropped.Add(1)
-	c.log.Warn("ticketing: a grant is not released and ends with its lease", "key", key)
+	c.log.Warn("ticketing: a lock was not released and is held until its lease expires", "key", key)
 }
 
 // sending notes that a compensation is about to be written.

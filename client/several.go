@@ -176,7 +176,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t terms, budget ti
 // checkSlots is §6.
 func checkSlots(key string, n int) error {
 	if n < 1 || n > maxSlots {
-		return fmt.Errorf("%d slots: allowed are 1 to %d", n, maxSlots)
+		return fmt.Errorf("%d slots: must be 1 to %d", n, maxSlots)
 	}
 	return checkKey(key + "/" + strconv.Itoa(n))
 }

@@ -141,7 +141,7 @@ func TestClient_5_Do(t *testing.T) {
 			}
 		})
 	})
-	t.Run("the lease ends first", func(t *testing.T) {
+	t.Run("the lease expires first", func(t *testing.T) {
 		bubble(t, nil, func(r *rig) {
 			err := r.c.Do(r.ctx, "k", 0, func(ctx context.Context, _ *client.Ticket) error {
 				<-ctx.Done()

@@ -226,7 +226,7 @@ func TestClient_4_TLSMismatchesAreClearErrors(t *testing.T) {
 			server.ClientAuth, server.ClientCAs, server.MaxVersion = tls.RequireAndVerifyClientCert, roots(), version
 			tlsBubble(t, server, &tls.Config{RootCAs: roots()}, func(r *rig, _ *tlsDials) {
 				wantHandshake(t, r, map[string]string{
-					"1.2": "the server ends the TLS handshake", // handshake_failure says no more
+					"1.2": "the server aborted the TLS handshake", // handshake_failure says no more
 					"1.3": "the server does not accept the client's certificate",
 				}[name])
 			})

@@ -17,14 +17,14 @@ func (n *Node) admit(v *view, h *hello) (refused string, final bool) {
 	case listed && m.ID == h.ID:
 		n.maybeUpdate(m, now)
 	case !listed && h.Empty:
-		return fmt.Sprintf("node %s is no member yet: run `ticketing cluster add %s --peer=%s --client=%s`; this node then joins by itself",
+		return fmt.Sprintf("node %s is not a member yet: run `ticketing cluster add %s --peer=%s --client=%s`; this node then joins by itself",
 			h.Node, h.Node, h.Peer, h.Client), false
 	case listed && m.ID != 0 && h.Empty:
 		return fmt.Sprintf("node %s has an empty CLUSTER_DATA_DIR, and is a member with another disk. If that disk is still there, start the node with it. "+
 			"If it is lost: `ticketing cluster remove %s`, `ticketing cluster add %s --peer=%s --client=%s`, and start the node again, with CLUSTER_JOIN=true",
 			h.Node, h.Node, h.Node, h.Peer, h.Client), true
 	case !h.Empty:
-		return fmt.Sprintf("the data of node %s is not that of a member: the node was removed, or a new cluster was founded without it. "+
+		return fmt.Sprintf("the data of node %s is not that of a member: the node was removed, or a new cluster was bootstrapped without it. "+
 			"If this cluster is the one to keep, move the CLUSTER_DATA_DIR of node %s away and start it again", h.Node, h.Node), false
 	case v.Extended && h.Format < extendedFormat:
 		return fmt.Sprintf("node %s runs an older release, which cannot read this cluster's log: upgrade it and start it again", h.Node), true

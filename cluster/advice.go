@@ -17,8 +17,8 @@ import (
 // remember.
 const startAnew = "check the disk, then " + replaceNode
 
-const replaceNode = "while the other nodes run, take the node out with `ticketing cluster remove`, move CLUSTER_DATA_DIR away, " +
-	"take the node in again with `ticketing cluster add` and start it with CLUSTER_JOIN=true"
+const replaceNode = "while the other nodes run, remove the node with `ticketing cluster remove`, move CLUSTER_DATA_DIR away, " +
+	"add it again with `ticketing cluster add` and start it with CLUSTER_JOIN=true"
 
 // errPanic is a defect of the program. It says nothing about the data.
 var errPanic = errors.New("internal error")
@@ -29,7 +29,7 @@ var advices = []struct {
 	advice string
 }{
 	{errPanic, "keep the data, start the node again, and report this with the stack from the log"},
-	{syscall.ENOSPC, "make room on that file system and start the node again; nothing is lost"},
+	{syscall.ENOSPC, "free up space on that file system and start the node again; nothing is lost"},
 	{syscall.EDQUOT, "raise the quota of that file system and start the node again; nothing is lost"},
 	{fileutil.ErrLocked, "another process uses that directory: stop it, or set another CLUSTER_DATA_DIR"},
 	{fs.ErrPermission, "let the user of the server read and write that directory and start the node again"},

@@ -56,7 +56,7 @@ func ParsePeers(text string) ([]Peer, error) {
 	for _, item := range strings.Split(text, ",") {
 		name, addr, ok := strings.Cut(strings.TrimSpace(item), "=")
 		if !ok {
-			return nil, fmt.Errorf("CLUSTER_PEERS: %q: want name=host:port, several with commas", item)
+			return nil, fmt.Errorf("CLUSTER_PEERS: %q: must be name=host:port, comma-separated", item)
 		}
 		peers = append(peers, Peer{Name: name, Addr: addr})
 	}
@@ -83,24 +83,24 @@ func (c *Config) Validate() error {
 	}
 	switch {
 	case c.Dir == "":
-		return fmt.Errorf("CLUSTER_DATA_DIR is not set: want a directory of this node's own")
+		return fmt.Errorf("CLUSTER_DATA_DIR is not set: each node needs its own directory")
 	case (c.CertFile == "") != (c.KeyFile == "") || (c.CertFile == "") != (c.CAFile == ""):
 		return fmt.Errorf("CLUSTER_TLS_CERT_FILE=%q, CLUSTER_TLS_KEY_FILE=%q, CLUSTER_TLS_CA_FILE=%q: set all three or none",
 			c.CertFile, c.KeyFile, c.CAFile)
 	case c.CertFile == "" && !c.AllowInsecure && !isLoopback(c.listen()):
 		return fmt.Errorf("CLUSTER_LISTEN=%q is not a loopback address: set CLUSTER_TLS_CERT_FILE, _KEY_FILE and _CA_FILE"+
-			" (`ticketing certs` makes a start), or ALLOW_INSECURE=true", c.listen())
+			" (`ticketing certs` generates them), or ALLOW_INSECURE=true", c.listen())
 	case c.Slot != nil && *c.Slot > MaxSlot:
 		return fmt.Errorf("V3_SLOT=%d: must be 0..%d", *c.Slot, MaxSlot)
 	case c.Loops < 1:
-		return fmt.Errorf("%d loops; want at least 1", c.Loops)
+		return fmt.Errorf("%d loops; must be at least 1", c.Loops)
 	}
 	return nil
 }
 
 func (c *Config) checkPeers() error {
 	if len(c.Peers) == 0 {
-		return fmt.Errorf("CLUSTER_PEERS is not set: want name=host:port, several with commas")
+		return fmt.Errorf("CLUSTER_PEERS is not set: must be name=host:port, comma-separated")
 	}
 	names, addrs := map[string]bool{}, map[string]bool{}
 	for _, p := range c.Peers {
@@ -111,10 +111,10 @@ func (c *Config) checkPeers() error {
 			return err
 		}
 		if isUnspecified(p.Addr) && (c.Join || len(c.Peers) > 1) {
-			return fmt.Errorf("CLUSTER_PEERS: %s=%s: other nodes cannot connect to this address; want the address of a host", p.Name, p.Addr)
+			return fmt.Errorf("CLUSTER_PEERS: %s=%s: other nodes cannot connect to this address; must be the address of a host", p.Name, p.Addr)
 		}
 		if names[p.Name] || addrs[p.Addr] {
-			return fmt.Errorf("CLUSTER_PEERS: %s=%s: name or address is there twice", p.Name, p.Addr)
+			return fmt.Errorf("CLUSTER_PEERS: %s=%s: duplicate name or address", p.Name, p.Addr)
 		}
 		names[p.Name], addrs[p.Addr] = true, true
 	}
@@ -160,14 +160,14 @@ func checkName(setting, name string) error {
 	if name == "" || len(name) > maxName || strings.ContainsFunc(name, func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_.", r))
 	}) {
-		return fmt.Errorf("%s: name %q: want 1 to %d letters, digits, '-', '_' and '.'", setting, name, maxName)
+		return fmt.Errorf("%s: name %q: must be 1 to %d letters, digits, '-', '_' and '.'", setting, name, maxName)
 	}
 	return nil
 }
 
 func checkClientAddr(setting, addr string) error {
 	if len(addr) > maxClientAddr {
-		return fmt.Errorf("%s=%q: want at most %d bytes", setting, addr, maxClientAddr)
+		return fmt.Errorf("%s=%q: must be at most %d bytes", setting, addr, maxClientAddr)
 	}
 	return checkAddr(setting, addr)
 }
@@ -175,7 +175,7 @@ func checkClientAddr(setting, addr string) error {
 func checkAddr(setting, addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host == "" || port == "" || len(addr) > maxAddr || strings.ContainsAny(addr, " \n/?#") {
-		return fmt.Errorf("%s=%q: want host:port", setting, addr)
+		return fmt.Errorf("%s=%q: must be host:port", setting, addr)
 	}
 	return nil
 }

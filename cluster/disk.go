@@ -107,10 +107,10 @@ func openDisk(dir string, log *slog.Logger) (*disk, *kept, error) {
 	}
 	k, err := d.read()
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		log.Warn("the last record of the log is incomplete and is dropped; it was never confirmed",
+		log.Warn("dropped an incomplete, unacknowledged record at the end of the log",
 			"dir", d.walDir())
 		if err := d.atTail((*tail).cut); err != nil {
-			return nil, nil, d.fault("mend the log", err)
+			return nil, nil, d.fault("repair the log", err)
 		}
 		k, err = d.read()
 	}

@@ -47,7 +47,7 @@ func TestLeaderThatFailsIsSureOfNothing(t *testing.T) {
 // What to do follows from what is wrong.
 func TestAdvice(t *testing.T) {
 	for err, want := range map[error]string{
-		syscall.ENOSPC:   "make room",
+		syscall.ENOSPC:   "free up space",
 		syscall.EIO:      "cluster remove",
 		os.ErrNotExist:   "is gone",
 		syscall.EACCES:   "let the user",

@@ -51,7 +51,7 @@ func (l *links) maybeFound() {
 			l.explain("node %s has the data of a cluster; this node waits for its leader: start the nodes that have data", p.Name)
 			return
 		case said.Peers != n.cfg.peersText():
-			l.explain("CLUSTER_PEERS=%q, but node %s has CLUSTER_PEERS=%q: the first nodes of a cluster need the same", n.cfg.peersText(), p.Name, said.Peers)
+			l.explain("CLUSTER_PEERS=%q, but node %s has CLUSTER_PEERS=%q: it must be identical on all initial members", n.cfg.peersText(), p.Name, said.Peers)
 			return
 		case said.Node != p.Name:
 			l.explain("CLUSTER_PEERS has node %s at %s, but the node there has CLUSTER_NODE_ID=%s: correct that or CLUSTER_PEERS", p.Name, p.Addr, said.Node)
@@ -70,10 +70,10 @@ func (l *links) maybeFound() {
 		return // another node was told to found it
 	case len(missing) > 0 && !n.cfg.Found:
 		l.explain("a new cluster needs all nodes of CLUSTER_PEERS, and %s cannot be reached: start what is missing;"+
-			" if its data is lost for good, set CLUSTER_FOUND=true on the other nodes", strings.Join(missing, ", "))
+			" if its data is lost for good, set CLUSTER_FORCE_BOOTSTRAP=true on the other nodes", strings.Join(missing, ", "))
 		return
 	case len(missing) > len(n.cfg.Peers)/2 || len(missing) == len(n.cfg.Peers)-len(missing):
-		l.explain("CLUSTER_FOUND=true needs a majority of CLUSTER_PEERS, and %s cannot be reached", strings.Join(missing, ", "))
+		l.explain("CLUSTER_FORCE_BOOTSTRAP=true needs a quorum of CLUSTER_PEERS, and %s cannot be reached", strings.Join(missing, ", "))
 		return
 	case founders[0] != n.cfg.Node:
 		return
@@ -83,7 +83,7 @@ func (l *links) maybeFound() {
 		n.stop(fmt.Errorf("CLUSTER_PEERS: %w", err))
 		return
 	}
-	n.log.Info("founding a new cluster", "peers", n.cfg.peersText(), "missing", missing)
+	n.log.Info("bootstrapping a new cluster", "peers", n.cfg.peersText(), "missing", missing)
 	n.inbox.call(func(c *core.Core) { c.Found(start) })
 }
 

@@ -69,7 +69,7 @@ func TestFullDiskStopsOneNode(t *testing.T) {
 			n := r.stopByWork(victim)
 			name := victim.cfg.Node
 			err := r.stop(name)
-			for _, part := range []string{c.doing, victim.cfg.Dir, "make room", "the others go on"} {
+			for _, part := range []string{c.doing, victim.cfg.Dir, "free up space", "the others go on"} {
 				if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), part) {
 					t.Fatalf("it ended with %v, want %q in it", err, part)
 				}
@@ -117,7 +117,7 @@ func TestStartOnFullDisk(t *testing.T) {
 	last.Close()
 	filler := fill(t, n.cfg.Dir)
 	for range 2 {
-		if _, err := Open(n.cfg); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "make room") {
+		if _, err := Open(n.cfg); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "free up space") {
 			t.Fatalf("on a full disk: %v", err)
 		}
 	}

@@ -45,16 +45,16 @@ func clusterID(name string) uint64 { return usable(xxhash.Sum64String("cluster "
 // readIdentity reads the metadata of a log, and holds it against the settings.
 func readIdentity(data []byte, cfg *Config) (id identity, err error) {
 	if err := json.Unmarshal(data, &id); err != nil {
-		return id, fmt.Errorf("the log in %s does not say whose it is: %w: %s", cfg.Dir, err, startAnew)
+		return id, fmt.Errorf("the log in %s has no node identity: %w: %s", cfg.Dir, err, startAnew)
 	}
 	switch {
 	case id.Version != identityVersion:
 		return id, fmt.Errorf("the data in %s is of version %d, this program knows version %d: use the program that wrote it",
 			cfg.Dir, id.Version, identityVersion)
 	case id.Cluster != cfg.Cluster:
-		return id, fmt.Errorf("CLUSTER_NAME=%q, but the data in %s is of cluster %q: set either right", cfg.Cluster, cfg.Dir, id.Cluster)
+		return id, fmt.Errorf("CLUSTER_NAME=%q, but the data in %s is of cluster %q: correct one of them", cfg.Cluster, cfg.Dir, id.Cluster)
 	case id.Node != cfg.Node:
-		return id, fmt.Errorf("CLUSTER_NODE_ID=%q, but the data in %s is of node %q: set either right", cfg.Node, cfg.Dir, id.Node)
+		return id, fmt.Errorf("CLUSTER_NODE_ID=%q, but the data in %s is of node %q: correct one of them", cfg.Node, cfg.Dir, id.Node)
 	}
 	return id, nil
 }

@@ -241,7 +241,7 @@ func (l *links) wireAll(ctx context.Context, wires chan<- *peer) {
 		go func() {
 			w, err := l.dialWire(ctx, id, addr)
 			if err != nil {
-				l.node.log.Debug("a connection between nodes could not be made", "node", name, "error", err)
+				l.node.log.Debug("peer connection failed", "node", name, "error", err)
 			} else {
 				l.node.adopt(w)
 			}
@@ -267,13 +267,13 @@ func (l *links) hear(a *answer) {
 		p.silent++
 		if !p.lost && time.Since(p.heard) >= silentFor {
 			p.lost = true
-			l.node.log.Warn("a node cannot be reached", "node", p.member.Name, "peer", p.member.Peer, "error", a.err)
+			l.node.log.Warn("peer unreachable", "node", p.member.Name, "peer", p.member.Peer, "error", a.err)
 		}
 		return
 	}
 	if p.silent > 0 {
 		if p.lost {
-			l.node.log.Info("a node can be reached again", "node", p.member.Name)
+			l.node.log.Info("peer reachable again", "node", p.member.Name)
 		}
 		p.silent, p.lost = 0, false
 		id := p.member.ID
@@ -309,7 +309,7 @@ func (l *links) noteMaxHold(theirs *replica.Settings) {
 }
 
 // errRemoved ends a node that was taken out.
-var errRemoved = errors.New("this node was removed from the cluster; to take it in again: move CLUSTER_DATA_DIR away, " +
+var errRemoved = errors.New("this node was removed from the cluster; to add it again: move CLUSTER_DATA_DIR away, " +
 	"`ticketing cluster add`, and start it with CLUSTER_JOIN=true")
 
 // refused reports whether another node refuses this one, and stops the node if
@@ -325,7 +325,7 @@ func (l *links) refused(p *peer) bool {
 		if p.said.Final && len(v.Members) == 0 {
 			n.stop(errors.New(p.said.Refused))
 		} else if p.warned != p.said.Refused {
-			n.log.Error("a node refuses this one", "node", p.member.Name, "reason", p.said.Refused)
+			n.log.Error("rejected by a peer", "node", p.member.Name, "reason", p.said.Refused)
 		}
 		p.warned = p.said.Refused
 		return true

@@ -181,9 +181,9 @@ func TestRemovalThatWouldLeaveNoMajority(t *testing.T) {
 	servertest.Until(func() bool {
 		leader = r.leader()
 		err = leader.RemoveMember(t.Context(), r.other(leader).cfg.Node)
-		return err == nil || strings.Contains(err.Error(), "only 1 answer")
+		return err == nil || strings.Contains(err.Error(), "only 1 are reachable")
 	})
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "only 1 answer") {
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "only 1 are reachable") {
 		t.Errorf("removed: %v", err)
 	}
 	r.grant("a")
@@ -289,7 +289,7 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 	for end := time.Now().Add(time.Duration(slowFor+2) * helloEvery); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		measure()
 	}
-	if strings.Contains(log.String(), "it hands the lead over") { // it may have lost the lead because the machine is slow
+	if strings.Contains(log.String(), "transferring leadership") { // it may have lost the lead because the machine is slow
 		t.Error("it handed the lead over to a disk that is not clearly faster")
 	}
 	fast := r.other(r.leader())

@@ -38,7 +38,7 @@ func (n *Node) handleWire(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := n.join(from, conn); err != nil {
-		n.log.Debug("a connection between nodes was not taken", "from", from, "error", err)
+		n.log.Debug("peer connection rejected", "from", from, "error", err)
 	}
 }
 
@@ -212,7 +212,7 @@ func (n *Node) wireTo(id uint64) *wire {
 
 func (n *Node) readWire(w *wire) {
 	if err := w.receive(n.receive); err != nil {
-		n.log.Debug("a connection between nodes has ended", "error", err)
+		n.log.Debug("peer connection closed", "error", err)
 		n.cutWire(w.to)
 	}
 }
@@ -281,7 +281,7 @@ func (n *Node) flush(all bool) {
 			err = n.events.watchOutput(w.fd, w.polled)
 		}
 		if err != nil {
-			n.log.Debug("a connection between nodes has ended", "error", err)
+			n.log.Debug("peer connection closed", "error", err)
 			n.cutWire(w.to)
 		}
 	}

@@ -87,7 +87,7 @@ func (n *Node) AddMember(ctx context.Context, name, peer, client string) error {
 		}
 	}
 	if len(v.Members) >= state.MaxMembers {
-		return fmt.Errorf("there are %d members, more cannot be: %w", len(v.Members), ErrRefused)
+		return fmt.Errorf("member limit (%d) reached: %w", len(v.Members), ErrRefused)
 	}
 	return n.until(ctx, func(v *view) bool { _, ok := v.named(name); return ok },
 		func(c *core.Core) error { return c.SetMember(m) })
@@ -101,13 +101,13 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	v := n.view.Load()
 	m, ok := v.named(name)
 	if !ok {
-		return fmt.Errorf("node %s is no member: %w", name, ErrRefused)
+		return fmt.Errorf("node %s is not a member: %w", name, ErrRefused)
 	}
 	if m.ID == n.id && len(v.Voters) > 1 {
 		if err := n.Transfer(ctx, ""); err != nil {
 			return err
 		}
-		return fmt.Errorf("the lead has been handed over, so that %s can be removed: %w", name, replica.ErrNotLeader)
+		return fmt.Errorf("leadership was transferred, so that %s can be removed: %w", name, replica.ErrNotLeader)
 	}
 	if v.Role == core.Follower {
 		return replica.ErrNotLeader
@@ -146,7 +146,7 @@ func (n *Node) leavesMajority(ctx context.Context, v *view, removed uint64) erro
 		}
 	}
 	if there < len(left)/2+1 {
-		return fmt.Errorf("of the %d voters that would be left only %d answer, which is no majority: %w", len(left), there, ErrRefused)
+		return fmt.Errorf("of the %d remaining voters only %d are reachable, which is no quorum: %w", len(left), there, ErrRefused)
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 		m, ok := v.named(name)
 		switch {
 		case !ok:
-			return fmt.Errorf("node %s is no member: %w", name, ErrRefused)
+			return fmt.Errorf("node %s is not a member: %w", name, ErrRefused)
 		case !slices.Contains(v.Voters, m.ID): // its ID is 0 until it comes
 			return fmt.Errorf("node %s has no vote yet: start it, and wait until the status shows it as follower: %w", name, ErrRefused)
 		case n.whyUnfit(m.ID) != "":
@@ -193,14 +193,14 @@ func (n *Node) awaitLeader(ctx context.Context, wanted uint64) error {
 				return nil
 			}
 			leader, _ := v.member(v.Lead)
-			return fmt.Errorf("another node was elected: %s leads", leader.Name)
+			return fmt.Errorf("another node was elected: %s is the leader", leader.Name)
 		}
 		going := false
 		if err := n.do(ctx, func(c *core.Core) error { going = c.Role() == core.Follower || c.Transferring(); return nil }); err != nil {
 			return err
 		}
 		if !going {
-			return fmt.Errorf("the other node did not take the lead in time: %w", ErrRefused)
+			return fmt.Errorf("leadership transfer timed out: %w", ErrRefused)
 		}
 		select {
 		case <-ticker.C:

@@ -174,7 +174,7 @@ func (n *Node) Submit(t replica.Turn) { n.inbox.turn(t) }
 // node cannot go on; the error says why, and what to do.
 func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	n.server = server
-	n.calls = newLeadCalls(server, func(err error) { n.stop(fmt.Errorf("the server does not take the lead: %w", err)) })
+	n.calls = newLeadCalls(server, func(err error) { n.stop(fmt.Errorf("the server cannot assume leadership: %w", err)) })
 	defer n.close()
 	n.links.start()
 	n.publish()
@@ -273,11 +273,11 @@ func (n *Node) stopOnPanic() {
 	if p == nil {
 		return
 	}
-	n.log.Error("the consensus cannot go on", "reason", p, "stack", string(debug.Stack()))
+	n.log.Error("fatal Raft error", "reason", p, "stack", string(debug.Stack()))
 	if _, ofLog := p.(raftPanic); ofLog {
-		n.stop(fmt.Errorf("the consensus cannot go on: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, startAnew))
+		n.stop(fmt.Errorf("fatal Raft error: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, startAnew))
 	} else {
-		n.stop(fmt.Errorf("the consensus cannot go on: %w: %v: %s", errPanic, p, advice(errPanic)))
+		n.stop(fmt.Errorf("fatal Raft error: %w: %v: %s", errPanic, p, advice(errPanic)))
 	}
 }
 

@@ -57,7 +57,7 @@ func (n *Node) handleOperators(w http.ResponseWriter, r *http.Request) {
 	h, refused := n.operators.Load(), ""
 	switch {
 	case n.questions.Add(1) > maxQuestions:
-		refused = fmt.Sprintf("already answers %d questions from other nodes: try again", maxQuestions)
+		refused = fmt.Sprintf("has %d forwarded requests in flight: try again", maxQuestions)
 	case h == nil:
 		refused = "leads, and its ADMIN_ADDR is empty"
 	default:
@@ -85,7 +85,7 @@ func (n *Node) AskLeader(ctx context.Context, method, path string, body []byte) 
 func (n *Node) AskMember(ctx context.Context, name, path string) (code int, answer []byte, err error) {
 	m, known := n.view.Load().named(name)
 	if !known {
-		return 0, nil, fmt.Errorf("%s is no member", name)
+		return 0, nil, fmt.Errorf("%s is not a member", name)
 	}
 	return n.askOperators(ctx, m, http.MethodGet, path, nil)
 }

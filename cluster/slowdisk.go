@@ -40,13 +40,13 @@ func (l *links) maybeHandOver() {
 		return
 	}
 	l.slower = 0
-	n.log.Warn("the disk of this node is slow, so it hands the lead over", "sync", own, "node", best.member.Name, "its_sync", best.said.Sync)
+	n.log.Warn("slow disk: transferring leadership", "sync", own, "node", best.member.Name, "its_sync", best.said.Sync)
 	name := best.member.Name
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 		defer cancel()
 		if err := n.Transfer(ctx, name); err != nil {
-			n.log.Warn("the lead was not handed over", "node", name, "error", err)
+			n.log.Warn("leadership transfer failed", "node", name, "error", err)
 		}
 	}()
 }

@@ -69,7 +69,7 @@ func (n *Node) publish() {
 	before, _ := old.member(old.Lead)
 	if leader, ok := v.member(v.Lead); ok && leader.ID != before.ID {
 		n.meter.leaders.Add(1)
-		n.log.Info("a leader is known", "leader", leader.Name, "term", v.Term)
+		n.log.Info("leader elected", "leader", leader.Name, "term", v.Term)
 	}
 	n.compareTraits()
 	n.links.membersChanged()

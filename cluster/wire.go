@@ -165,7 +165,7 @@ func (w *wire) parse(take func(*raftpb.Message)) error {
 	for len(w.in)-at >= frameHead {
 		size := int(binary.BigEndian.Uint32(w.in[at:]))
 		if size > maxFrame {
-			return fmt.Errorf("a message of %d bytes; allowed are %d", size, maxFrame)
+			return fmt.Errorf("a message of %d bytes; the limit is %d", size, maxFrame)
 		}
 		end := at + frameHead + size
 		if len(w.in) < end {
@@ -202,7 +202,7 @@ var errNothing error = nothingCame{}
 
 type nothingCame struct{}
 
-func (nothingCame) Error() string   { return "nothing has come" }
+func (nothingCame) Error() string   { return "read timed out" }
 func (nothingCame) Timeout() bool   { return true }
 func (nothingCame) Temporary() bool { return true }
 

@@ -61,7 +61,7 @@ func Defaults() Config {
 // setting, with its value and the allowed range.
 func (c *Config) Validate() error {
 	if c.ListenAddr == "" {
-		return fmt.Errorf("LISTEN_ADDR is empty: allowed is host:port")
+		return fmt.Errorf("LISTEN_ADDR is empty: must be host:port")
 	}
 	for _, f := range []struct {
 		name            string
@@ -76,20 +76,20 @@ func (c *Config) Validate() error {
 		{"MAX_KEYS", c.MaxKeys, 1, MaxKeysCap},
 	} {
 		if f.value < f.min || f.value > f.max {
-			return fmt.Errorf("%s is %d: allowed is %d..%d", f.name, f.value, f.min, f.max)
+			return fmt.Errorf("%s is %d: must be %d..%d", f.name, f.value, f.min, f.max)
 		}
 	}
 	if c.Replica != nil && c.MaxKeys > ClusterMaxKeys {
-		return fmt.Errorf("MAX_KEYS is %d: allowed in a cluster is 1..%d", c.MaxKeys, ClusterMaxKeys)
+		return fmt.Errorf("MAX_KEYS is %d: must be 1..%d in a cluster", c.MaxKeys, ClusterMaxKeys)
 	}
 	if c.MaxHold < 0 || c.MaxHold > MaxHoldCap || c.MaxHold%time.Second != 0 {
-		return fmt.Errorf("MAX_HOLD is %v: allowed is 0s..%v in whole seconds", c.MaxHold, MaxHoldCap)
+		return fmt.Errorf("MAX_HOLD is %v: must be 0s..%v in whole seconds", c.MaxHold, MaxHoldCap)
 	}
 	if c.FirstToken > MaxFirstToken {
 		return fmt.Errorf("FIRST_TOKEN is %d: must be 1..%d", c.FirstToken, uint64(MaxFirstToken))
 	}
 	if c.DrainTimeout < 0 || c.DrainTimeout > MaxDrainTimeout {
-		return fmt.Errorf("DRAIN_TIMEOUT is %v: allowed is 0s..%v", c.DrainTimeout, MaxDrainTimeout)
+		return fmt.Errorf("DRAIN_TIMEOUT is %v: must be 0s..%v", c.DrainTimeout, MaxDrainTimeout)
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func (l *loop) logEnd(s *session) {
 		return
 	}
 	if times, ok := l.srv.endLog[s.end].allow(l.now); ok {
-		l.srv.log.Log(context.Background(), level, "connection ended by the server", "reason", s.end.String(), "client", s.addr.String(),
+		l.srv.log.Log(context.Background(), level, "connection closed by the server", "reason", s.end.String(), "client", s.addr.String(),
 			"served", time.Duration(l.now.Sub(s.accepted)).Round(time.Millisecond), "times", times)
 	}
 }

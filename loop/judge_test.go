@@ -144,7 +144,7 @@ func (j *judge) ended(r *giveUp) {
 		j.released[r.ticket] = true
 	case codec.OpNotHeld:
 		if r.live && j.asked[r.ticket] == 1 && j.srv.clock() < g.ends {
-			j.object("token %d is not held before its lease has ended", r.token)
+			j.object("token %d is not held before its lease has expired", r.token)
 		}
 	}
 }

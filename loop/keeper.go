@@ -76,8 +76,8 @@ func (k *keeper) begin() error {
 		return nil
 	}
 	if left := k.srv.pauseLeft(); left > 0 {
-		k.srv.log.Warn("the last server did not end as planned: no key is granted for now, because clients may still hold locks; "+
-			"`ticketing resume` ends this", "until", time.Now().Add(left).Round(time.Second), "left", left.Round(time.Second))
+		k.srv.log.Warn("unclean shutdown: no key is granted for now, because clients may still hold locks; "+
+			"`ticketing resume` cancels the pause", "until", time.Now().Add(left).Round(time.Second), "left", left.Round(time.Second))
 	}
 	return k.write()
 }
@@ -106,7 +106,7 @@ func (k *keeper) run(ctx context.Context) {
 		}
 		paused = k.srv.pauseLeft() > 0
 		if err := k.write(); err != nil {
-			k.srv.log.Error("the state cannot be written: longer leases than before are refused, and in the end all", "error", err)
+			k.srv.log.Error("the state cannot be written: longer leases than before are refused, and eventually all leases", "error", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(rewriteEvery):

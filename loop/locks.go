@@ -211,7 +211,7 @@ func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bo
 }
 
 // ErrUnknown says that a change was begun, and that its outcome is not known.
-var ErrUnknown = errors.New("this node lost the lead meanwhile, and the change may have been made")
+var ErrUnknown = errors.New("this node lost leadership, and the change may have been made")
 
 func (f *operatorReleases) begin() (number uint64, answer <-chan shard.Outcome) {
 	f.mu.Lock()

@@ -222,7 +222,7 @@ func (m *member) breakDown(panicked any, stack string) bool {
 	l := m.loop
 	l.thread.Load().broken = true
 	l.srv.log.Error("panic while deciding; the node stops", "loop", l.idx, "panic", panicked, "stack", stack)
-	err := fmt.Errorf("a defect of this program: loop %d panicked while it decided: %v; this node ends as in a crash, because it "+
+	err := fmt.Errorf("internal error: loop %d panicked while it decided: %v; this node exits as in a crash, because it "+
 		"does not know which locks it holds, and the other nodes go on: start it again, and report the stack in the log", l.idx, panicked)
 	l.srv.fail(err)
 	return true

@@ -43,7 +43,7 @@ func (l *logLines) reasons(t *testing.T) (lines int, times map[string]int) {
 		if err := json.Unmarshal([]byte(line), &n); err != nil {
 			t.Fatal(err)
 		}
-		if n.Msg == "connection ended by the server" {
+		if n.Msg == "connection closed by the server" {
 			if !strings.HasPrefix(n.Client, "127.0.0.1:") {
 				t.Errorf("%s: client %q", n.Reason, n.Client)
 			}
@@ -98,7 +98,7 @@ func (p *peer) nonce() [auth.NonceSize]byte {
 	}
 	greeting, ok := auth.ParseGreeting(bytes.TrimSuffix(line, []byte{'\n'}))
 	if !ok || !greeting.Required {
-		p.t.Fatalf("%q is no greeting of a server with a secret", line)
+		p.t.Fatalf("%q is not a greeting of a server with a secret", line)
 	}
 	return greeting.Nonce
 }

@@ -293,7 +293,7 @@ func (srv *Server) drain() error {
 			return err
 		case <-deadline.C:
 			if n := srv.live.Load(); n > 0 {
-				srv.log.Warn("drain timeout: connections are cut", "connections", n, "timeout", srv.cfg.DrainTimeout)
+				srv.log.Warn("drain timeout: closing connections", "connections", n, "timeout", srv.cfg.DrainTimeout)
 			}
 			return nil
 		}
@@ -341,7 +341,7 @@ func (srv *Server) stopLoops() {
 		select {
 		case <-t.stopped:
 		case <-patience:
-			srv.log.Error("an event loop does not end; left behind", "thread", i, "waited", stopTimeout)
+			srv.log.Error("an event loop did not stop and was abandoned", "thread", i, "waited", stopTimeout)
 			return
 		}
 	}

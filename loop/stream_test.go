@@ -109,9 +109,9 @@ func (s *stream) end(err error, in []byte) {
 	case s.left:
 	case late && errors.Is(err, errCut): // nothing is sent
 	case !errors.Is(err, io.EOF):
-		s.j.object("the connection ended with %v", err)
+		s.j.object("the connection closed with %v", err)
 	case len(in) > 0:
-		s.j.object("the connection ended inside a reply: %q", in)
+		s.j.object("the connection closed inside a reply: %q", in)
 	case s.said != "" || s.shut:
 	case late:
 	default:

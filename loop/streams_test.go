@@ -328,10 +328,10 @@ func (s *stream) finish() bool {
 	defer s.j.mu.Unlock()
 	if !s.left {
 		if s.fault != codec.ReasonNone && s.said == "" {
-			s.j.object("the connection ended without E %v", s.fault)
+			s.j.object("the connection closed without E %v", s.fault)
 		}
 		if s.fault == codec.ReasonNone && s.said == "" && s.shut && !s.shaking && s.inside() {
-			s.j.object("the connection ended inside a frame, without E")
+			s.j.object("the connection closed inside a frame, without E")
 		}
 		if open := s.owed(); open != "" && !s.shaking {
 			s.j.object("no answer to %s", open)

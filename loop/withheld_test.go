@@ -154,7 +154,7 @@ func TestLeaseIsCountedFromCommit(t *testing.T) {
 		log.await(l, 2)
 		time.Sleep(1100 * time.Millisecond) // longer than the lease
 		if n := len(log.submitted(l)); n != 2 {
-			t.Fatalf("%d turns: an uncommitted lease has ended: %v", n, log.submitted(l))
+			t.Fatalf("%d turns: an uncommitted lease has expired: %v", n, log.submitted(l))
 		}
 		start := time.Now()
 		log.confirm(l)

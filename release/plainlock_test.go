@@ -33,7 +33,7 @@ func TestLockOfOtherSystems(t *testing.T) {
 	if err != nil || !ok {
 		t.Fatalf("%q: %v", line, err)
 	}
-	const killed = `the lease of "k" ends and CMD still runs: it is killed`
+	const killed = `the lease of "k" is expiring and CMD still runs: it is killed`
 	for _, c := range []struct {
 		command, grace string
 		code           int

@@ -206,12 +206,12 @@ func TestLeaseStartsAtConfirm(t *testing.T) {
 	end := late.Add(20 * time.Second)
 	s.Advance(end - 1)
 	if got := outcomes(s); got != "" {
-		t.Fatalf("before the lease ends: %s", got)
+		t.Fatalf("before the lease expires: %s", got)
 	}
 	records(s)
 	s.Advance(end.Add(tick))
 	if got := outcomes(s); got != "granted k 0;" {
-		t.Fatalf("when the lease has ended: %q", got)
+		t.Fatalf("when the lease has expired: %q", got)
 	}
 	if got := records(s); got != "x\x00\x00\x00\x00\x00\x00\x00\x01\x01k"+"g\x00\x00\x00\x00\x00\x00\x00\x02\x14\x01k" {
 		t.Fatalf("records %q", got)

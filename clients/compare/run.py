@@ -56,7 +56,7 @@ def measure(*addresses: str) -> dict[tuple[str, int], list[dict[str, float]]]:
 
 
 def table(turns: dict[tuple[str, int], list[dict[str, float]]]) -> str:
-    lines = ["| calls at a time | client | pairs/s | by the other | client CPU of a pair | by the other |", "|---:|---|---:|---:|---:|---:|"]
+    lines = ["| calls at a time | client | pairs/s | relative to Redis | client CPU of a pair | relative to Redis |", "|---:|---|---:|---:|---:|---:|"]
     for callers in (1, 64):
         for ours, theirs in SUBJECTS:
             best = []  # what else runs on the machine can only make a round worse

@@ -37,7 +37,7 @@ class Connection:
         self.socket.settimeout(max(self.deadline - clock(), 0.001))
         data = self.socket.recv(4096)
         if not data or len(self.data) > 4096:
-            raise OSError("the connection ended")
+            raise OSError("the connection closed")
         self.data += data
 
     def reply(self):

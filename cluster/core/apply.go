@@ -75,7 +75,7 @@ func (c *Core) applyConf(e *raftpb.Entry) error {
 		cc, err = &v1, proto.Unmarshal(e.GetData(), &v1)
 	}
 	if err != nil {
-		return fmt.Errorf("entry %d, a change of the members: %w", e.GetIndex(), err)
+		return fmt.Errorf("entry %d, a membership change: %w", e.GetIndex(), err)
 	}
 	err = c.machine.Apply(e.GetIndex(), e.GetTerm(), cc.AsV2().GetContext())
 	if errors.Is(err, state.ErrMisfit) {

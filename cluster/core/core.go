@@ -131,7 +131,7 @@ func (c *Core) Tick() {
 // stop, for it cannot follow the others.
 func (c *Core) Step(m *raftpb.Message) error {
 	if c.waits {
-		return fmt.Errorf("this node takes no part yet: %w", ErrIgnored)
+		return fmt.Errorf("this node has not joined yet: %w", ErrIgnored)
 	}
 	switch m.GetType() {
 	case raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgTransferLeader:

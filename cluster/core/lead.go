@@ -122,10 +122,10 @@ type transfer struct {
 // NoticeTransfer and the node goes on. Errors wrap ErrIgnored.
 func (c *Core) Transfer(to uint64) error {
 	if c.role != Leading {
-		return fmt.Errorf("this node does not lead: %w", ErrIgnored)
+		return fmt.Errorf("this node is not the leader: %w", ErrIgnored)
 	}
 	if to = c.successor(to); to == 0 {
-		return fmt.Errorf("no other node could take the lead now: %w", ErrIgnored)
+		return fmt.Errorf("no other node can become leader now: %w", ErrIgnored)
 	}
 	c.transfer = transfer{to: to}
 	c.maybeHandOver()

@@ -7,7 +7,7 @@ import (
 )
 
 // ErrNotLeader is wrapped by errors of what only the leader can do.
-var ErrNotLeader = errors.New("this node does not lead the cluster")
+var ErrNotLeader = errors.New("this node is not the leader")
 
 // Log takes what a server decides. *cluster.Node is one. It answers through the
 // Server.

@@ -80,12 +80,12 @@ func (m *Machine) applyContent(kind byte, content []byte) error {
 
 func (m *Machine) applyMember(content []byte) error {
 	if len(content) == 0 {
-		return misfit("no change of a member")
+		return misfit("invalid membership change")
 	}
 	member, rest, ok := parseMember(content[1:])
 	switch {
 	case !ok || len(rest) != 0:
-		return misfit("%d bytes are no member", len(content)-1)
+		return misfit("invalid member of %d bytes", len(content)-1)
 	case content[0] == memberSet:
 		return m.setMember(member)
 	case content[0] == memberRemoved:

@@ -107,7 +107,7 @@ func DecodeHeader(data []byte) (Header, error) {
 	case data[0] != version && data[0] != extendedVersion:
 		return Header{}, fmt.Errorf("entry of version %d, this program knows versions %d and %d: %w", data[0], version, extendedVersion, ErrVersion)
 	case len(data) < headerSize:
-		return Header{}, misfit("%d bytes are no entry", len(data))
+		return Header{}, misfit("invalid entry of %d bytes", len(data))
 	}
 	return Header{
 		Version:  data[0],

@@ -62,10 +62,10 @@ func TestMostKeys(t *testing.T) {
 		entry = append(entry, grant(n+1, fmt.Sprint("key-", n)))
 	}
 	l.fits(entry...)
-	l.misfits("one key more than 65536", grant(MaxKeys, "last"), grant(MaxKeys+1, "one more"))
+	l.misfits("one key more than 65536", grant(MaxKeys, "last"), grant(MaxKeys+1, "one-more"))
 	l.fits(grant(MaxKeys, "last"))
-	l.misfits("one key more than 65536", grant(MaxKeys+1, "one more"))
-	l.fits(release(MaxKeys, "last"), grant(MaxKeys+1, "one more"))
+	l.misfits("one key more than 65536", grant(MaxKeys+1, "one-more"))
+	l.fits(release(MaxKeys, "last"), grant(MaxKeys+1, "one-more"))
 	m, err := Load(l.Snapshot())
 	if err != nil || m.Len() != MaxKeys || m.Hash() != l.Hash() {
 		t.Fatalf("%v", err)
@@ -224,7 +224,7 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 		"more behind a member": {append(member[:len(member):len(member)], 0), ErrMisfit},
 		"cut removal":          {removal[:len(removal)-1], ErrMisfit},
 		"unknown removal":      {removal, ErrMisfit},
-		"no change":            {member[:headerSize], ErrMisfit},
+		"invalid membership change":            {member[:headerSize], ErrMisfit},
 		"other change":         {append(append([]byte{}, member[:headerSize]...), '*', 0, 0, 0, 0, 0, 0, 0, 1), ErrMisfit},
 		"no records":           {good[:headerSize], nil},
 	} {

@@ -13,7 +13,7 @@ import (
 
 // ErrSnapshot is wrapped by errors about bytes that are no snapshot: cut,
 // changed, or breaking what every state keeps.
-var ErrSnapshot = errors.New("not a snapshot that can be trusted")
+var ErrSnapshot = errors.New("corrupt snapshot")
 
 func bad(format string, args ...any) error {
 	return fmt.Errorf(format+": %w", append(args, ErrSnapshot)...)
@@ -77,7 +77,7 @@ func (m *Machine) loadMembers(r *reader) error {
 func (m *Machine) loadKeys(r *reader) error {
 	count := r.count(8 + 8 + 8 + 1 + 1)
 	if count > MaxKeys {
-		return bad("%d keys, allowed are %d", count, MaxKeys)
+		return bad("%d keys, the limit is %d", count, MaxKeys)
 	}
 	m.holds.keys = make(map[string]Held, count)
 	var last Held

@@ -81,7 +81,7 @@ func TestSnapshotsThatCannotBe(t *testing.T) {
 		"members are not in order": func(m *Machine) { m.members[0].Name = "n4" },
 		"has the disk":             func(m *Machine) { m.members[0].ID = 12 },
 		"no member":                func(m *Machine) { m.members[0].Name = "" },
-		"one more than the 16": func(m *Machine) {
+		"member limit (16)": func(m *Machine) {
 			for n := range byte(14) {
 				m.members = append(m.members, Member{ID: 100 + uint64(n), Name: string('o' + n)})
 			}

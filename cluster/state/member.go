@@ -61,7 +61,7 @@ func (m *Machine) setMember(member Member) error {
 	case known:
 		m.members[i] = member
 	case len(m.members) == MaxMembers:
-		return misfit("member %q is one more than the %d there may be", member.Name, MaxMembers)
+		return misfit("member %q exceeds the member limit (%d)", member.Name, MaxMembers)
 	default:
 		m.members = slices.Insert(m.members, i, member)
 	}
@@ -72,7 +72,7 @@ func (m *Machine) setMember(member Member) error {
 func (m *Machine) dropMember(member Member) error {
 	i, known := m.findMember(member.Name)
 	if !known || m.members[i].ID != member.ID {
-		return misfit("there is no member %q with the disk %x to be removed", member.Name, member.ID)
+		return misfit("there is not a member %q with the disk %x to be removed", member.Name, member.ID)
 	}
 	m.members = slices.Delete(m.members, i, i+1)
 	return nil
@@ -111,7 +111,7 @@ func (m *Member) Validate() error {
 	}
 	for _, text := range []string{m.Name, m.Peer, m.Client} {
 		if len(text) > 255 {
-			return fmt.Errorf("%.20q... of member %.20q has %d bytes; allowed are 255", text, m.Name, len(text))
+			return fmt.Errorf("%.20q... of member %.20q has %d bytes; the limit is 255", text, m.Name, len(text))
 		}
 		if strings.ContainsAny(text, "\n ") {
 			return fmt.Errorf("%q of member %.20q has a space or a line's end in it", text, m.Name)

@@ -11,7 +11,7 @@ import (
 )
 
 type acquireCmd struct {
-	Key string `arg:"" help:"What to acquire: 1 to 128 bytes without a space."`
+	Key string `arg:"" help:"Key to lock: 1..128 bytes, no spaces."`
 	connectFlags
 	attemptFlags
 }
@@ -38,7 +38,7 @@ func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 		if released := t.Release(ctx); released != nil {
 			p.complain(callText(released))
 		}
-		return fmt.Errorf("the token cannot be printed, so the key is given back: %w", err)
+		return fmt.Errorf("the token cannot be printed, so the key is released: %w", err)
 	}
 	return nil
 }

@@ -25,39 +25,39 @@ import (
 )
 
 type benchCmd struct {
-	Run     benchRunCmd     `cmd:"" default:"withargs" help:"Load a server and check its answers; run may be left out. See also: ticketing bench compare."`
+	Run     benchRunCmd     `cmd:"" default:"withargs" help:"Benchmark a server and verify its replies (default). See also: ticketing bench compare."`
 	Compare benchCompareCmd `cmd:"" help:"Compare two results that --json wrote."`
 }
 
 // benchRunCmd are the settings of a load test. What has a variable is a setting
 // of other client commands too.
 type benchRunCmd struct {
-	Addr setting.Servers `env:"TICKETING_ADDR" range:"host:port, or several with commas, none twice" shown:"a server in this process" placeholder:"HOST:PORT,..." help:"The server; of several the first that executes requests, or the one it points to."`
+	Addr setting.Servers `env:"TICKETING_ADDR" range:"host:port, or a comma-separated list without duplicates" shown:"a server in this process" placeholder:"HOST:PORT,..." help:"Server addresses; the leader is used."`
 	credentialFlags
 
 	Connections setting.Count `default:"16" range:"1..8192" placeholder:"N" help:"Connections to the server."`
-	Pipeline    setting.Count `default:"16" range:"1..4096" placeholder:"N" help:"Attempts under way on each connection at most."`
+	Pipeline    setting.Count `default:"16" range:"1..4096" placeholder:"N" help:"Maximum attempts in flight per connection."`
 	Threads     setting.Count `default:"${benchthreads}" shown:"half the usable CPUs, at least 1" range:"1..64" placeholder:"N" help:"Threads that drive the connections."`
 
-	Keys    setting.Count `default:"100000" range:"1..4194304" placeholder:"N" help:"How many keys there are."`
-	KeySize setting.Count `default:"24" range:"1..128" placeholder:"BYTES" help:"Bytes of each key."`
-	Dist    setting.Word  `default:"uniform" range:"uniform/zipf/single" placeholder:"NAME" help:"How keys are drawn; zipf has the exponent 0.99."`
+	Keys    setting.Count `default:"100000" range:"1..4194304" placeholder:"N" help:"Number of keys."`
+	KeySize setting.Count `default:"24" range:"1..128" placeholder:"BYTES" help:"Key size."`
+	Dist    setting.Word  `default:"uniform" range:"uniform/zipf/single" placeholder:"NAME" help:"Key distribution; zipf has the exponent 0.99."`
 
 	V3          bool          `name:"v3" shown:"off" range:"no value" help:"Use protocol 3; --addr is then the server's V3_ADDR."`
 	SetSize     setting.Count `default:"1" range:"1..16" placeholder:"N" help:"Keys in each atomic acquire. More than 1 needs --v3."`
 	ClusterName setting.Text  `default:"ticketing" range:"a name" placeholder:"NAME" help:"The cluster's CLUSTER_NAME, for --v3."`
 
-	Wait  setting.Seconds `env:"TICKETING_WAIT" default:"30s" range:"0s..255s" placeholder:"DURATION" help:"How long an attempt waits in the queue; 0s never queues. Rounded up to whole seconds."`
-	Lease setting.Seconds `env:"TICKETING_LEASE" default:"30s" range:"1s..250s" placeholder:"DURATION" help:"The lease of each grant. Rounded up to whole seconds."`
-	Hold  setting.Span    `default:"0s" range:"0s..24h" placeholder:"DURATION" help:"From each grant to its release."`
+	Wait  setting.Seconds `env:"TICKETING_WAIT" default:"30s" range:"0s..255s" placeholder:"DURATION" help:"Wait timeout, rounded up to seconds; 0s never queues."`
+	Lease setting.Seconds `env:"TICKETING_LEASE" default:"30s" range:"1s..250s" placeholder:"DURATION" help:"Lease (TTL), rounded up to seconds."`
+	Hold  setting.Span    `default:"0s" range:"0s..24h" placeholder:"DURATION" help:"Hold time of each lock."`
 
-	Rate     perSecond     `default:"0" range:"0..50000000" placeholder:"N" help:"Open loop: attempts that begin a second, whatever the server does; latency counts from when they were due. 0 is the closed loop."`
-	Duration setting.Span  `range:"1ms..24h" shown:"10s without --ops" placeholder:"DURATION" help:"How long is measured."`
+	Rate     perSecond     `default:"0" range:"0..50000000" placeholder:"N" help:"Attempts per second (open loop; latency counts from the scheduled time). 0: closed loop."`
+	Duration setting.Span  `range:"1ms..24h" shown:"10s without --ops" placeholder:"DURATION" help:"Test duration."`
 	Ops      setting.Count `range:"1..1000000000000" placeholder:"N" help:"Attempts to measure, instead of a duration."`
-	Warmup   setting.Span  `default:"1s" range:"0s..24h" placeholder:"DURATION" help:"Load before that, which is not measured."`
+	Warmup   setting.Span  `default:"1s" range:"0s..24h" placeholder:"DURATION" help:"Warm-up time, not measured."`
 
-	JSON   setting.Text `name:"json" range:"a file" placeholder:"FILE" help:"Write the result to it, as JSON."`
-	Report setting.Text `range:"a file" placeholder:"FILE" help:"Write a page with plots to it, as HTML."`
+	JSON   setting.Text `name:"json" range:"a file" placeholder:"FILE" help:"Write the result as JSON."`
+	Report setting.Text `range:"a file" placeholder:"FILE" help:"Write an HTML report with plots."`
 }
 
 const (
@@ -98,7 +98,7 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process) error {
 	shown.End()
 	switch {
 	case result == nil && running.Err() != nil:
-		return &exitError{exitNoSession, errors.New("ended by a signal before there was a session")}
+		return &exitError{exitNoSession, errors.New("interrupted by a signal while connecting")}
 	case result == nil:
 		return benchFailed(err)
 	}
@@ -122,7 +122,7 @@ func (c *benchRunCmd) tell(p *process, result *bench.Result, outputs *benchOutpu
 	case failed != nil:
 		return benchFailed(failed)
 	case result.Ends.Count > 0:
-		return &exitError{exitNoSession, fmt.Errorf("%d of %d connections ended before the run did; the first: %s",
+		return &exitError{exitNoSession, fmt.Errorf("%d of %d connections closed during the run; the first: %s",
 			result.Ends.Count, result.Setup.Connections, result.Ends.Reasons[0])}
 	}
 	return nil
@@ -157,7 +157,7 @@ func (c *benchRunCmd) config(environ []string) (*bench.Config, error) {
 	cfg.Duration, cfg.Ops = time.Duration(c.Duration), int64(c.Ops)
 	switch {
 	case cfg.Duration > 0 && cfg.Ops > 0:
-		return nil, settingFailed(errors.New("--duration and --ops are both given: allowed is one of them"))
+		return nil, settingFailed(errors.New("--duration and --ops are both given: use only one"))
 	case cfg.Duration == 0 && cfg.Ops == 0:
 		cfg.Duration = defaultBenchLasts
 	}
@@ -208,7 +208,7 @@ func (c *benchRunCmd) outputs() (o *benchOutputs, err error) {
 			if errors.As(err, &cause) {
 				err = cause.Err
 			}
-			return nil, setting.Refuse(f.flag, f.name.Value, err.Error()+"; allowed is a file that can be written")
+			return nil, setting.Refuse(f.flag, f.name.Value, err.Error()+"; must be a file that can be written")
 		}
 	}
 	return o, nil
@@ -255,8 +255,8 @@ func (r *perSecond) Decode(ctx *kong.DecodeContext) error {
 }
 
 type benchCompareCmd struct {
-	A string `arg:"" name:"a.json" help:"A result, the one that is compared with."`
-	B string `arg:"" name:"b.json" help:"Another result."`
+	A string `arg:"" name:"a.json" help:"Baseline result."`
+	B string `arg:"" name:"b.json" help:"Result to compare."`
 }
 
 // Run prints both results side by side.

@@ -105,7 +105,7 @@ func TestBenchServerGoesAway(t *testing.T) {
 	s.Signal(syscall.SIGTERM)
 	stdout, stderr := r.Exits(exitNoSession)
 	if !strings.Contains(stdout, "verified") || !strings.Contains(stdout, "E not_active") ||
-		!strings.Contains(stderr, "ticketing: 16 of 16 connections ended before the run did; the first: ") {
+		!strings.Contains(stderr, "ticketing: 16 of 16 connections closed during the run; the first: ") {
 		t.Errorf("stdout %q, stderr %q", stdout, stderr)
 	}
 }

@@ -16,10 +16,10 @@ import (
 )
 
 type certsCmd struct {
-	Dir    setting.Text       `default:"certs" range:"a directory; made if it is not there" placeholder:"DIR" help:"Where the files go."`
-	Valid  setting.Span       `default:"8760h" range:"1h..87600h" placeholder:"DURATION" help:"How long certificates are valid."`
-	Server []namedHosts       `range:"NAME=HOST,HOST..." sep:"none" placeholder:"NAME=HOST,..." help:"A certificate for the client port of a server. May be repeated."`
-	Client []setting.NodeName `range:"1 to 64 letters, digits and . _ -" sep:"none" placeholder:"NAME" help:"A certificate for a client to show. May be repeated."`
+	Dir    setting.Text       `default:"certs" range:"a directory; created if missing" placeholder:"DIR" help:"Output directory."`
+	Valid  setting.Span       `default:"8760h" range:"1h..87600h" placeholder:"DURATION" help:"Certificate lifetime."`
+	Server []namedHosts       `range:"NAME=HOST,HOST..." sep:"none" placeholder:"NAME=HOST,..." help:"Generate a server certificate. May be repeated."`
+	Client []setting.NodeName `range:"1 to 64 letters, digits and . _ -" sep:"none" placeholder:"NAME" help:"Generate a client certificate. May be repeated."`
 	Nodes  []namedHosts       `arg:"" optional:"" name:"node" range:"NAME=HOST,HOST..., hosts without a port" help:"A node's CLUSTER_NODE_ID, and the hosts that CLUSTER_PEERS has for it: NAME=HOST,HOST..."`
 }
 
@@ -36,7 +36,7 @@ func (c *certsCmd) Run(_ context.Context, p *process) error {
 		all = append(all, certs.Client(string(name)))
 	}
 	if len(all) == 0 {
-		return settingFailed(errors.New("nothing is asked for: give a node as NAME=HOST, --server or --client"))
+		return settingFailed(errors.New("no certificate requested: give a node as NAME=HOST, --server or --client"))
 	}
 	made, err := certs.Make(c.Dir.Value, all, time.Duration(c.Valid))
 	if err != nil {

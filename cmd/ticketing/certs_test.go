@@ -160,12 +160,12 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 	}
 	before := contents(t, dir)
 	for says, args := range map[string][]string{
-		"n1.crt is there already and is not replaced": {"n2=h2", "n1=h1"},
-		"n2.crt would be made twice":                  {"n2=h2", "n2=h3"},
-		"nodes-ca.crt would be made twice":            {"nodes-ca=h2"},
-		"allowed is NAME=HOST,HOST...":                {"n2"},
-		"nothing is asked for":                        {},
-		`--valid is "59m": allowed is 1h..87600h`:     {"--valid=59m", "n2=h2"},
+		"n1.crt already exists":                {"n2=h2", "n1=h1"},
+		"n2.crt would be made twice":           {"n2=h2", "n2=h3"},
+		"nodes-ca.crt would be made twice":     {"nodes-ca=h2"},
+		"must be NAME=HOST,HOST...":            {"n2"},
+		"no certificate requested":             {},
+		`--valid is "59m": must be 1h..87600h`: {"--valid=59m", "n2=h2"},
 	} {
 		_, stderr, code := runCerts(t, dir, args...)
 		if code == 0 || !strings.Contains(stderr, says) || strings.Count(stderr, "\n") != 1 {
@@ -181,7 +181,7 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "nodes-ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	if _, stderr, code := runCerts(t, dir, "n3=h3"); code != exitEnvironment || !strings.Contains(stderr, "only one is there") {
+	if _, stderr, code := runCerts(t, dir, "n3=h3"); code != exitEnvironment || !strings.Contains(stderr, "only one of") {
 		t.Errorf("%d %s", code, stderr)
 	}
 }
@@ -205,7 +205,7 @@ func TestCertificatesAndTheEndOfTheirAuthority(t *testing.T) {
 	writeFile(t, filepath.Join(dir, "clients-ca.crt"), string(crt))
 	writeFile(t, filepath.Join(dir, "clients-ca.key"), string(key))
 	before := contents(t, dir)
-	if _, stderr, code := runCerts(t, dir, "--valid=25h", "--client=c", "n1=h1"); code == 0 || !strings.Contains(stderr, "its authority is only until") {
+	if _, stderr, code := runCerts(t, dir, "--valid=25h", "--client=c", "n1=h1"); code == 0 || !strings.Contains(stderr, "its CA only until") {
 		t.Errorf("%d %s", code, stderr)
 	}
 	if after := contents(t, dir); after != before {

@@ -14,19 +14,19 @@ import (
 // cli is the command line: one field for each command.
 type cli struct {
 	Lock    lockCmd    `cmd:"" help:"Acquire a key, run a command, release the key."`
-	Acquire acquireCmd `cmd:"" help:"Acquire a key and print the token of the grant."`
+	Acquire acquireCmd `cmd:"" help:"Acquire a key and print its fencing token."`
 	Release releaseCmd `cmd:"" help:"Release a key."`
 	linuxCommands
-	Status  statusCmd  `cmd:"" help:"Show what a node says of itself."`
-	Keys    keysCmd    `cmd:"" help:"Show the held keys with their holders and queues, and free one."`
+	Status  statusCmd  `cmd:"" help:"Show node status."`
+	Keys    keysCmd    `cmd:"" help:"List held keys, holders and queues, or free a key."`
 	History historyCmd `cmd:"" help:"Show who held a key, and which waits timed out."`
 	Top     topCmd     `cmd:"" help:"Show the most contended keys of the last hour."`
 	Resume  resumeCmd  `cmd:"" help:"Grant keys at once after a crash, although clients may still hold locks."`
-	Cluster clusterCmd `cmd:"" help:"Show and change a cluster."`
-	Certs   certsCmd   `cmd:"" help:"Make certificates for the nodes of a cluster, their clients and their client ports."`
+	Cluster clusterCmd `cmd:"" help:"Manage a cluster."`
+	Certs   certsCmd   `cmd:"" help:"Generate peer, server and client certificates."`
 	Version versionCmd `cmd:"" help:"Print version, commit and Go version."`
 
-	Completion completionCmd `cmd:"" help:"Print the script that completes commands and flags in a shell."`
+	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
 	Complete   completeCmd   `cmd:"" hidden:"" help:"Print what may come next on the command line."`
 	Man        manCmd        `cmd:"" hidden:"" help:"Print the manual page."`
 }
@@ -36,7 +36,7 @@ type cli struct {
 func newParser(into *cli, p *process) (*kong.Kong, error) {
 	parser, err := kong.New(into,
 		kong.Name("ticketing"),
-		kong.Description("A lock server: exclusive, leased locks with fair queues and fencing tokens."),
+		kong.Description("A distributed lock server with leases, fair queues and fencing tokens."),
 		machineDefaults,
 		kong.Writers(p.stdout, p.stderr),
 		kong.Resolvers(environment(p.environ)),

@@ -21,23 +21,23 @@ import (
 
 // connectFlags say which server a client command talks to, and how.
 type connectFlags struct {
-	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or several with commas, none twice" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster."`
+	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster."`
 	credentialFlags
 }
 
 // credentialFlags prove the identity of the client, and say which servers it trusts.
 type credentialFlags struct {
-	SecretFile setting.Text `env:"AUTH_SECRET_FILE" range:"a file of secrets, one a line" placeholder:"FILE" help:"Where the secret is, the first one of the file. Instead of it the variable AUTH_SECRET may hold the secret itself."`
-	TLSCA      setting.Text `name:"tls-ca" env:"TICKETING_TLS_CA" range:"a file of certificates in PEM" placeholder:"FILE" help:"Turns TLS on: the authorities that may vouch for the server."`
-	TLSCert    setting.Text `name:"tls-cert" env:"TICKETING_TLS_CERT" range:"a file of certificates in PEM" placeholder:"FILE" help:"The certificate that the server is shown. Together with its key."`
-	TLSKey     setting.Text `name:"tls-key" env:"TICKETING_TLS_KEY" range:"a file with a private key in PEM" placeholder:"FILE" help:"The private key of that certificate."`
+	SecretFile setting.Text `env:"AUTH_SECRET_FILE" range:"a file of secrets, one per line" placeholder:"FILE" help:"Secret file; its first secret is used. Alternative: the variable AUTH_SECRET."`
+	TLSCA      setting.Text `name:"tls-ca" env:"TICKETING_TLS_CA" range:"a PEM certificate file" placeholder:"FILE" help:"CA certificates that verify the server. Enables TLS."`
+	TLSCert    setting.Text `name:"tls-cert" env:"TICKETING_TLS_CERT" range:"a PEM certificate file" placeholder:"FILE" help:"Client certificate chain. Needs --tls-key."`
+	TLSKey     setting.Text `name:"tls-key" env:"TICKETING_TLS_KEY" range:"a PEM private key file" placeholder:"FILE" help:"Client private key."`
 }
 
 // attemptFlags are the inputs of one acquire (§1 of the client's rules).
 type attemptFlags struct {
-	Wait          setting.OptionalSeconds `env:"TICKETING_WAIT" shown:"30s; with --keep, a third of it at most" range:"0s..24h" placeholder:"DURATION" help:"How long to wait for the key, connecting included; 0s is one attempt. Rounded up to whole seconds."`
-	Lease         setting.OptionalSeconds `env:"TICKETING_LEASE" shown:"250s with lock, 30s with acquire" range:"1s..250s" placeholder:"DURATION" help:"When the key returns by itself after the grant, or, with lock, after this host has died. Rounded up to whole seconds."`
-	MinWorkBudget setting.Seconds         `env:"TICKETING_MIN_WORK_BUDGET" default:"0s" range:"0s..250s" placeholder:"DURATION" help:"How much of the lease must be left when the grant arrives; with less it is given back."`
+	Wait          setting.OptionalSeconds `env:"TICKETING_WAIT" shown:"30s; with --keep, a third of it at most" range:"0s..24h" placeholder:"DURATION" help:"Wait timeout, including connecting, rounded up to seconds; 0s tries once."`
+	Lease         setting.OptionalSeconds `env:"TICKETING_LEASE" shown:"250s with lock, 30s with acquire" range:"1s..250s" placeholder:"DURATION" help:"Lease (TTL), rounded up to seconds; lock extends it if the server allows."`
+	MinWorkBudget setting.Seconds         `env:"TICKETING_MIN_WORK_BUDGET" default:"0s" range:"0s..250s" placeholder:"DURATION" help:"Minimum lease left on arrival; a grant with less is released."`
 	Limit         setting.Count           `range:"1..65534" placeholder:"N" help:"Semaphore: up to N holders, which all give the same N."`
 	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
 	Name          string                  `env:"TICKETING_NAME" shown:"host, program and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`

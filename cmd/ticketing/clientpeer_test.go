@@ -69,7 +69,7 @@ func TestExitCodesOfCalls(t *testing.T) {
 		says  string
 	}{
 		{"granted", scripted.Grant(18446744073709551615), "acquire k", exitDone, ""},
-		{"timeout", scripted.Timeout(), "acquire k", exitTimeout, "the wait ended without a grant (not granted)"},
+		{"timeout", scripted.Timeout(), "acquire k", exitTimeout, "timed out waiting for the lock (not granted)"},
 		{"busy", scripted.Busy(), "acquire k --wait=0s", exitBusy, "a limit of the server is reached (not granted)"},
 		{"cut", scripted.CutAfter(), "acquire k --wait=0s", exitIndeterminate, "indeterminate: "},
 		{"silence", scripted.Silent(), "acquire k --wait=0s", exitIndeterminate, "indeterminate: "},
@@ -139,7 +139,7 @@ func TestAcquireWithoutReadersOfStdout(t *testing.T) {
 	reader.Close()
 	r := servertest.StartJob(t, cmd)
 	writer.Close()
-	if _, stderr := r.Exits(exitEnvironment); !strings.Contains(stderr, "the token cannot be printed, so the key is given back") {
+	if _, stderr := r.Exits(exitEnvironment); !strings.Contains(stderr, "the token cannot be printed, so the key is released") {
 		t.Errorf("stderr %q", stderr)
 	}
 	if s.Holds("k") {

@@ -39,8 +39,8 @@ func TestClientTLS(t *testing.T) {
 		{"another's certificate", closed.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + strange.CertFile, "--tls-key=" + strange.KeyFile}, exitNoSession, "does not accept the client's certificate"},
 		{"TLS 1.1", outdated.addr, []string{"--tls-ca=" + a.File}, exitNoSession, "TLS"},
 		{"plaintext", plain.addr, []string{"--tls-ca=" + a.File}, exitNoSession, "the server does not speak TLS"},
-		{"another's key", open.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + own.CertFile, "--tls-key=" + strange.KeyFile}, exitSetting, "allowed is a certificate with the key that TICKETING_TLS_KEY (--tls-key) names"},
-		{"no key", open.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + own.CertFile, "--tls-key=" + own.CertFile}, exitSetting, "allowed is a certificate with the key"},
+		{"another's key", open.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + own.CertFile, "--tls-key=" + strange.KeyFile}, exitSetting, "must be a certificate with the key that TICKETING_TLS_KEY (--tls-key) names"},
+		{"no key", open.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + own.CertFile, "--tls-key=" + own.CertFile}, exitSetting, "must be a certificate with the key"},
 	}
 	var all []*servertest.Job
 	for i, c := range cases {

@@ -20,35 +20,35 @@ import (
 
 // clusterCmd shows and changes a cluster over the admin endpoints of its nodes.
 type clusterCmd struct {
-	Status   clusterStatusCmd   `cmd:"" help:"Show the cluster as a node sees it."`
-	Add      clusterAddCmd      `cmd:"" help:"Take a node in; start it with CLUSTER_JOIN=true afterwards."`
-	Remove   clusterRemoveCmd   `cmd:"" help:"Take a node out for good."`
-	Transfer clusterTransferCmd `cmd:"" help:"Hand the lead over to another node."`
+	Status   clusterStatusCmd   `cmd:"" help:"Show cluster status."`
+	Add      clusterAddCmd      `cmd:"" help:"Add a member; then start it with CLUSTER_JOIN=true."`
+	Remove   clusterRemoveCmd   `cmd:"" help:"Remove a member permanently."`
+	Transfer clusterTransferCmd `cmd:"" help:"Transfer leadership to another node."`
 	clusterDataCommands
 }
 
 // nodesFlags say which nodes are asked. Each node passes a request on to the leader if only
 // the leader can answer it.
 type nodesFlags struct {
-	AdminAddr setting.Servers `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or several with commas, none twice" placeholder:"HOST:PORT,..." help:"The admin endpoint of a node; several, in case that one is down."`
+	AdminAddr setting.Servers `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"Admin endpoints, tried in order."`
 }
 
 // changeFlags are those of commands that change something at a node.
 type changeFlags struct {
 	nodesFlags
-	AdminTokenFile setting.Text `env:"ADMIN_TOKEN_FILE" range:"a file with the token" placeholder:"FILE" help:"The admin token of the node. The node's own machine needs none."`
+	AdminTokenFile setting.Text `env:"ADMIN_TOKEN_FILE" range:"a file with the token" placeholder:"FILE" help:"Admin token file. Not needed on the node's host."`
 }
 
 type clusterStatusCmd struct {
 	nodesFlags
-	JSON bool `name:"json" help:"Print what the node says, as JSON; of several nodes, one object a node."`
+	JSON bool `name:"json" help:"Print JSON, one object per node."`
 }
 
 type clusterAddCmd struct {
 	changeFlags
 	Name   setting.NodeName `arg:"" range:"1 to 64 letters, digits and . _ -" help:"Its CLUSTER_NODE_ID."`
-	Peer   setting.HostPort `required:"" range:"host:port" placeholder:"HOST:PORT" help:"Where the other nodes reach it: its entry in CLUSTER_PEERS."`
-	Client setting.HostPort `required:"" range:"host:port" placeholder:"HOST:PORT" help:"Where clients reach it: its CLUSTER_ADVERTISE_CLIENT."`
+	Peer   setting.HostPort `required:"" range:"host:port" placeholder:"HOST:PORT" help:"Peer address, as in CLUSTER_PEERS."`
+	Client setting.HostPort `required:"" range:"host:port" placeholder:"HOST:PORT" help:"Client address, as in CLUSTER_ADVERTISE_CLIENT."`
 }
 
 type clusterRemoveCmd struct {
@@ -58,7 +58,7 @@ type clusterRemoveCmd struct {
 
 type clusterTransferCmd struct {
 	changeFlags
-	Name *setting.NodeName `arg:"" optional:"" range:"1 to 64 letters, digits and . _ -" help:"The next leader's CLUSTER_NODE_ID; left out: the node best suited."`
+	Name *setting.NodeName `arg:"" optional:"" range:"1 to 64 letters, digits and . _ -" help:"CLUSTER_NODE_ID of the new leader. Default: the best candidate."`
 }
 
 // statusWithin is how long a node has for its status. It needs 1 s if its disk hangs.
@@ -127,7 +127,7 @@ func (c *clusterAddCmd) Run(ctx context.Context, p *process) error {
 		addr setting.HostPort
 	}{{"--peer", c.Peer}, {"--client", c.Client}} {
 		if !f.addr.Connectable() {
-			return setting.Refuse(f.name, string(f.addr), "allowed is a host:port that others can connect to")
+			return setting.Refuse(f.name, string(f.addr), "must be a host:port that others can connect to")
 		}
 	}
 	err := c.change(ctx, "add", &api.ClusterChange{Name: string(c.Name), Peer: string(c.Peer), Client: string(c.Client)})
@@ -141,7 +141,7 @@ func (c *clusterAddCmd) Run(ctx context.Context, p *process) error {
 func (c *clusterRemoveCmd) Run(ctx context.Context, p *process) error {
 	err := c.change(ctx, "remove", &api.ClusterChange{Name: string(c.Name)})
 	if err == nil {
-		_, err = fmt.Fprintf(p.stdout, "%s is no member any more; stop it, and never start it again with the same CLUSTER_DATA_DIR.\n", c.Name)
+		_, err = fmt.Fprintf(p.stdout, "%s is not a member any more; stop it, and never start it again with the same CLUSTER_DATA_DIR.\n", c.Name)
 	}
 	return err
 }
@@ -158,7 +158,7 @@ func (c *clusterTransferCmd) Run(ctx context.Context, p *process) error {
 	case to.Name != "": // it may have led before
 		_, err = fmt.Fprintf(p.stdout, "%s leads.\n", to.Name)
 	default:
-		_, err = fmt.Fprintln(p.stdout, "the lead is handed over.")
+		_, err = fmt.Fprintln(p.stdout, "leadership transferred.")
 	}
 	return err
 }

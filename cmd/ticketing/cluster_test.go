@@ -225,11 +225,11 @@ func TestClusterChanges(t *testing.T) {
 	}{
 		{at, []string{"add", "n4", "--peer=10.0.0.4:5290", "--client=10.0.0.4:5225"}, nil,
 			"add n4 10.0.0.4:5290 10.0.0.4:5225", 0, "n4 is a member; start it with CLUSTER_JOIN=true"},
-		{at, []string{"remove", "n2"}, nil, "remove n2", 0, "n2 is no member any more"},
-		{at, []string{"transfer"}, nil, "transfer ", 0, "handed over"},
+		{at, []string{"remove", "n2"}, nil, "remove n2", 0, "n2 is not a member any more"},
+		{at, []string{"transfer"}, nil, "transfer ", 0, "leadership transferred"},
 		{at, []string{"transfer", "n2"}, nil, "transfer n2", 0, "n2 leads"},
 		{down + "," + atFollower + "," + at, []string{"transfer", "n3"}, nil, "transfer n3", 0, "n3 leads"},
-		{at, []string{"remove", "n9"}, errors.New("n9 is no member"), "remove n9", exitEnvironment, "n9 is no member"},
+		{at, []string{"remove", "n9"}, errors.New("n9 is not a member"), "remove n9", exitEnvironment, "n9 is not a member"},
 		{at, []string{"remove", "n2"}, context.DeadlineExceeded, "remove n2", exitIndeterminate, "may still be made"},
 		{atFollower, []string{"remove", "n2"}, nil, "", exitEnvironment, "the leader is n1, whose clients connect to 10.0.0.1:5225"},
 		{atFollower + "," + down, []string{"remove", "n2"}, nil, "", exitEnvironment, "the leader is n1"},
@@ -237,7 +237,7 @@ func TestClusterChanges(t *testing.T) {
 		{down, []string{"remove", "n2"}, nil, "", exitNoSession, "connection refused"},
 		{at, []string{"remove", "n2", "--admin-token-file=" + token}, nil, "", exitEnvironment, "this node has no admin token"}, // so it was sent
 		{at, []string{"remove", "n2", "--admin-token-file=" + token + "x"}, nil, "", exitSetting, "no such file"},
-		{at, []string{"remove", "../n2"}, nil, "", exitSetting, `NAME is "../n2": allowed is 1 to 64 letters`},
+		{at, []string{"remove", "../n2"}, nil, "", exitSetting, `NAME is "../n2": must be 1 to 64 letters`},
 		{at, []string{"remove"}, nil, "", exitSetting, "name"},
 		{at, []string{"add", "n4", "--peer=10.0.0.4:5290"}, nil, "", exitSetting, "--client"},
 		{at, []string{"add", "n4", "--peer=10.0.0.4:5290", "--client=:5225"}, nil, "", exitSetting, "--client is \":5225\""},

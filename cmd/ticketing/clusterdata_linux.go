@@ -27,7 +27,7 @@ type clusterImportCmd struct {
 	StateDir setting.Text `env:"STATE_DIR" required:"" range:"a directory" placeholder:"DIR" help:"State of the stopped single node, or a copy of it."`
 	clusterDataFlags
 	ClusterNodeID setting.NodeName `name:"cluster-node-id" env:"CLUSTER_NODE_ID" required:"" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"Name of this node."`
-	ClusterPeers  setting.Text     `env:"CLUSTER_PEERS" required:"" range:"NAME=host:port, several with commas" placeholder:"NAME=HOST:PORT,..." help:"Members of the new cluster."`
+	ClusterPeers  setting.Text     `env:"CLUSTER_PEERS" required:"" range:"NAME=host:port, comma-separated" placeholder:"NAME=HOST:PORT,..." help:"Members of the new cluster."`
 	ClusterName   setting.NodeName `env:"CLUSTER_NAME" default:"ticketing" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"Name of the new cluster."`
 }
 

@@ -10,8 +10,8 @@ import (
 
 // linuxCommands need what only Linux has, epoll above all.
 type linuxCommands struct {
-	Serve   serveCmd   `cmd:"" help:"Run a node: single mode, in memory, on loopback without any setting."`
-	Bench   benchCmd   `cmd:"" help:"Load a server and check its answers."`
+	Serve   serveCmd   `cmd:"" help:"Run a server. Default: single node, in memory, on loopback."`
+	Bench   benchCmd   `cmd:"" help:"Benchmark a server and verify its replies."`
 	Conform conformCmd `cmd:"" help:"Test a client in any language."`
 }
 

@@ -16,7 +16,7 @@ import (
 var completions embed.FS
 
 type completionCmd struct {
-	Shell setting.Word `arg:"" range:"bash/zsh/fish" help:"The shell that is to complete: bash, zsh or fish."`
+	Shell setting.Word `arg:"" range:"bash/zsh/fish" help:"Shell: bash, zsh or fish."`
 }
 
 // Help is shown by --help.

@@ -13,11 +13,11 @@ import (
 )
 
 type conformCmd struct {
-	Command []string `arg:"" optional:"" passthrough:"partial" help:"Two dashes, the driver of the client, its arguments: -- DRIVER ARG..."`
+	Command []string `arg:"" optional:"" passthrough:"partial" help:"Client driver and its arguments: -- DRIVER ARG..."`
 	Core    bool     `help:"Only the cases that every client must pass."`
 	Case    []string `placeholder:"NUMBER" help:"Only this case. May be repeated."`
-	List    bool     `help:"Print the cases and what each is for, and run none."`
-	AtOnce  int      `default:"8" placeholder:"N" help:"How many drivers are started, each for one case at a time."`
+	List    bool     `help:"List the cases without running them."`
+	AtOnce  int      `default:"8" placeholder:"N" help:"Drivers to run in parallel."`
 }
 
 // Help is shown by --help.
@@ -29,7 +29,7 @@ func (*conformCmd) Help() string {
 // Run runs the cases and prints a line for each, and more for one that fails.
 func (c *conformCmd) Run(ctx context.Context, p *process) error {
 	if c.AtOnce < 1 {
-		return settingFailed(fmt.Errorf("--at-once is %d, want 1 or more", c.AtOnce))
+		return settingFailed(fmt.Errorf("--at-once is %d, must be at least 1", c.AtOnce))
 	}
 	cases := conform.Cases()
 	if c.Core {

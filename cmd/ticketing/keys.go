@@ -27,9 +27,9 @@ type keysCmd struct {
 type listKeysCmd struct {
 	nodesFlags
 	Text  *string       `arg:"" optional:"" help:"Only keys that contain it; if it is a held key, that one with its queue."`
-	Sort  setting.Word  `default:"wait" range:"wait/waiters/age/left" placeholder:"ORDER" help:"What comes first: the longest wait, the longest queue, the longest held or the soonest free."`
+	Sort  setting.Word  `default:"wait" range:"wait/waiters/age/left" placeholder:"ORDER" help:"Sort by longest wait, longest queue, longest hold or earliest expiry."`
 	Limit setting.Count `default:"100" range:"1..1000" placeholder:"N" help:"Keys to show."`
-	JSON  bool          `name:"json" help:"Print what the node says, as JSON."`
+	JSON  bool          `name:"json" help:"Print JSON."`
 }
 
 type freeKeyCmd struct {

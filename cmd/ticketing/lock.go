@@ -29,22 +29,22 @@ const (
 const maxKillLead = 500 * time.Millisecond
 
 type lockCmd struct {
-	Key     string   `arg:"" help:"What to acquire: 1 to 128 bytes without a space."`
-	Command []string `arg:"" passthrough:"partial" help:"Two dashes, the command to run, its arguments: -- CMD ARG..."`
+	Key     string   `arg:"" help:"Key to lock: 1..128 bytes, no spaces."`
+	Command []string `arg:"" passthrough:"partial" help:"Command and its arguments: -- CMD ARG..."`
 	connectFlags
 	attemptFlags
 	Also   []string       `sep:"none" placeholder:"KEY" help:"Another key that CMD needs: all of them or none. May be repeated."`
 	Atomic setting.Toggle `range:"true/false" help:"Grant KEY and those of --also, 16 at most, in one step and with one token."`
 	Slots  setting.Count  `env:"TICKETING_SLOTS" default:"0" shown:"one client at a time" range:"0..64" placeholder:"N" help:"Semaphore of the keys KEY/1..KEY/N, for servers without --limit."`
-	Keep   setting.Span   `env:"TICKETING_KEEP" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"If CMD succeeds, the key stays locked until this long after its grant, so that a host whose clock is late does not run CMD again. More than 250s needs the server's MAX_HOLD."`
-	Grace  setting.Span   `env:"TICKETING_GRACE" default:"5s" range:"0s..5m" placeholder:"DURATION" help:"How long before the end of the lease CMD gets SIGTERM if it still runs; a quarter of the lease at most. Half a second before the end, or a tenth of a short lease, it gets SIGKILL."`
+	Keep   setting.Span   `env:"TICKETING_KEEP" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"After success, keep the key locked until this long after its grant, so that no other host runs CMD again. Above 250s needs the server's MAX_HOLD."`
+	Grace  setting.Span   `env:"TICKETING_GRACE" default:"5s" range:"0s..5m" placeholder:"DURATION" help:"Send SIGTERM this long before the lease expires (at most 1/4 of it). SIGKILL follows 0.5s before expiry (at most 1/10)."`
 }
 
 // Help is shown by --help.
 func (*lockCmd) Help() string {
 	return "ticketing lock KEY [flags] -- CMD ARG...\n\n" +
 		"CMD is run without a shell, in a process group that gets the signals, with " + keyVariable + " and " + tokenVariable +
-		" in its environment. On Linux, everything that it starts has ended before another client can get the key. The exit code is that of CMD, 128+N when signal N ended it, or 15 when the lease ended first."
+		" in its environment. On Linux, all its descendants exit before another client can get the key. The exit code is that of CMD, 128+N if signal N killed it, or 15 if the lease expired first."
 }
 
 // Run acquires the key, runs the command, and releases the key.
@@ -148,7 +148,7 @@ func (c *lockCmd) settleKeep() error {
 	c.settle(min(defaultWait, (keep/3).Truncate(time.Second)), longestLease)
 	if wait := c.Wait.Value; wait.Whole() >= keep {
 		most := setting.Seconds(keep).Whole() - time.Second
-		return setting.Refuse("TICKETING_WAIT (--wait)", time.Duration(wait).String(), fmt.Sprintf("allowed is at most %v, less than --keep", most))
+		return setting.Refuse("TICKETING_WAIT (--wait)", time.Duration(wait).String(), fmt.Sprintf("must be at most %v, less than --keep", most))
 	}
 	c.Lease.Value = max(c.Lease.Value, setting.Seconds(min(keep, longestLease))) // without MAX_HOLD, the lease keeps the key
 	return nil
@@ -174,7 +174,7 @@ func (c *lockCmd) checkKeep(ctx context.Context, cl *client.Client, caught <-cha
 	}
 	if most < keep {
 		return setting.Refuse("TICKETING_KEEP (--keep)", keep.String(),
-			fmt.Sprintf("allowed is at most %v, the longest lease or the server's MAX_HOLD", max(longestLease, most)))
+			fmt.Sprintf("must be at most %v, the longest lease or the server's MAX_HOLD", max(longestLease, most)))
 	}
 	return nil
 }
@@ -202,7 +202,7 @@ func (c *lockCmd) extend(ctx context.Context, p *process, t client.Tickets) (sto
 				return
 			}
 			err := extendAll(ctx, t)
-			limit := fmt.Sprintf("this command will be ended after %d s", lease/time.Second)
+			limit := fmt.Sprintf("this command will be terminated after %d s", lease/time.Second)
 			switch {
 			case err == nil || ctx.Err() != nil:
 				return

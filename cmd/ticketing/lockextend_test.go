@@ -42,7 +42,7 @@ func TestLockExtendsLater(t *testing.T) {
 	s.MaxHold(time.Hour)
 	s.Script(scripted.Honest())
 	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=25s", "--grace=0s", "--", "sh", "-c", "echo ready; sleep 30"))
-	job.Reports("if this goes on, this command will be ended after 25 s\n")
+	job.Reports("if this goes on, this command will be terminated after 25 s\n")
 	s.Otherwise(scripted.Honest())
 	job.Exits(0)
 }
@@ -107,7 +107,7 @@ func TestLockWhenExtensionsEnd(t *testing.T) {
 // --lease says it. A short command gets no warning.
 func TestLockSaysHowLongACommandMayTake(t *testing.T) {
 	t.Parallel()
-	const warning = "ticketing: the server's MAX_HOLD is 0: this command will be ended after 250 s\n"
+	const warning = "ticketing: the server's MAX_HOLD is 0: this command will be terminated after 250 s\n"
 	s := start(t, nil)
 	run := func(args ...string) *servertest.Job {
 		cmd := servertest.ClientCommand(s, nil, append([]string{"lock"}, args...)...)
@@ -192,7 +192,7 @@ func TestLockKeepWithoutAnAnswer(t *testing.T) {
 	s.MaxHold(time.Hour)
 	s.Script(scripted.Honest(), scripted.Honest())
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "echo", "was run"))
-	if stdout, stderr := r.Exits(exitNoSession); stdout != "" || !strings.HasPrefix(stderr, "ticketing: the server did not say its MAX_HOLD") {
+	if stdout, stderr := r.Exits(exitNoSession); stdout != "" || !strings.HasPrefix(stderr, "ticketing: the server did not report its MAX_HOLD") {
 		t.Errorf("stdout %q, stderr %q", stdout, stderr)
 	}
 }
@@ -216,10 +216,10 @@ func TestLockKeepErrors(t *testing.T) {
 		most  string
 		flags []string
 	}{
-		`TICKETING_WAIT (--wait) is "10s": allowed is at most 9s, less than --keep`:                                {"0s", []string{"--keep=10s", "--wait=10s"}},
-		`TICKETING_WAIT (--wait) is "9.5s": allowed is at most 9s, less than --keep`:                               {"0s", []string{"--keep=10s", "--wait=9.5s"}},
-		`TICKETING_KEEP (--keep) is "10m0s": allowed is at most 4m10s, the longest lease or the server's MAX_HOLD`: {"0s", []string{"--keep=10m"}},
-		`TICKETING_KEEP (--keep) is "10m0s": allowed is at most 5m0s, the longest lease or the server's MAX_HOLD`:  {"5m", []string{"--keep=10m"}},
+		`TICKETING_WAIT (--wait) is "10s": must be at most 9s, less than --keep`:                                {"0s", []string{"--keep=10s", "--wait=10s"}},
+		`TICKETING_WAIT (--wait) is "9.5s": must be at most 9s, less than --keep`:                               {"0s", []string{"--keep=10s", "--wait=9.5s"}},
+		`TICKETING_KEEP (--keep) is "10m0s": must be at most 4m10s, the longest lease or the server's MAX_HOLD`: {"0s", []string{"--keep=10m"}},
+		`TICKETING_KEEP (--keep) is "10m0s": must be at most 5m0s, the longest lease or the server's MAX_HOLD`:  {"5m", []string{"--keep=10m"}},
 	} {
 		s := start(t, []string{"MAX_HOLD=" + c.most})
 		args := append([]string{"lock", "k"}, c.flags...)

@@ -23,7 +23,7 @@ func (manCmd) Run(p *process, ctx *kong.Context) error {
 	page.line(".B", app.Name)
 	page.text("COMMAND [ARGUMENT...] [FLAGS]")
 	page.line(".SH", "DESCRIPTION")
-	page.text("A flag has its environment variable behind it, as ($TICKETING_ADDR): a variable is used when the flag is not given.")
+	page.text("Each flag lists its environment variable, as in ($TICKETING_ADDR). The flag takes precedence.")
 	page.line(".SH", "COMMANDS")
 	for _, command := range shownCommands(app.Node) {
 		page.command(command)

@@ -10,7 +10,7 @@ import (
 )
 
 type releaseCmd struct {
-	Key   string `arg:"" help:"What to release."`
+	Key   string `arg:"" help:"Key to release."`
 	Token string `arg:"" help:"The token that its acquire printed."`
 	connectFlags
 	Also []string `sep:"none" placeholder:"KEY" help:"Another key of the same atomic set. May be repeated."`
@@ -20,7 +20,7 @@ type releaseCmd struct {
 func (c *releaseCmd) Run(ctx context.Context, p *process) error {
 	token, err := strconv.ParseUint(c.Token, 10, 64)
 	if err != nil {
-		return setting.Refuse("TOKEN", c.Token, "allowed is 0.."+strconv.FormatUint(math.MaxUint64, 10))
+		return setting.Refuse("TOKEN", c.Token, "must be 0.."+strconv.FormatUint(math.MaxUint64, 10))
 	}
 	cl, err := c.connect(p.environ)
 	if err != nil {

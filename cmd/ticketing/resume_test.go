@@ -15,7 +15,7 @@ func TestResume(t *testing.T) {
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitDone)
 	s.Kill()
 	s = s.Again()
-	s.Logs(0, "`ticketing resume` ends this")
+	s.Logs(0, "`ticketing resume` cancels the pause")
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s")).Exits(exitNoSession)
 	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "status")).Exits(exitDone); !strings.Contains(out, "no key is granted until ") {
 		t.Errorf("status: %s", out)

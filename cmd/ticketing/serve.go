@@ -30,64 +30,65 @@ import (
 // serveCmd holds the settings of a node. The tags are all there is to know
 // about each: --help and the table in docs/reference/cli.md are made from them.
 type serveCmd struct {
-	ListenAddr setting.HostPort `env:"LISTEN_ADDR" default:"127.0.0.1:5225" range:"host:port; port 0 is any free port, printed" placeholder:"HOST:PORT" help:"Where clients connect."`
-	AdminAddr  setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Where metrics, health, profiles and the dashboard are served over HTTP."`
-	V3Addr     setting.HostPort `name:"v3-addr" env:"V3_ADDR" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Address for clients of protocol 3, such as the Rust crate. Shares keys, secrets and TLS with LISTEN_ADDR."`
-	HTTPAddr   setting.HostPort `name:"http-addr" env:"HTTP_ADDR" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Address of the HTTP API for locks. Shares keys, secrets and TLS with LISTEN_ADDR."`
+	ListenAddr setting.HostPort `group:"Listeners" env:"LISTEN_ADDR" default:"127.0.0.1:5225" range:"host:port; port 0 is any free port, printed" placeholder:"HOST:PORT" help:"Client address."`
+	AdminAddr  setting.HostPort `group:"Listeners" env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"HTTP address for metrics, health, profiles and the dashboard."`
+	V3Addr     setting.HostPort `name:"v3-addr" group:"Listeners" env:"V3_ADDR" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Address for clients of protocol 3, such as the Rust crate. Shares keys, secrets and TLS with LISTEN_ADDR."`
+	HTTPAddr   setting.HostPort `name:"http-addr" group:"Listeners" env:"HTTP_ADDR" range:"host:port, or empty for none" empty:"off" placeholder:"HOST:PORT" help:"Address of the HTTP API for locks. Shares keys, secrets and TLS with LISTEN_ADDR."`
 
-	LegacyClients setting.Toggle `env:"LEGACY_CLIENTS" default:"false" range:"true/false" help:"Read a first acquire that is legal in both formats as that of a 0.3 client."`
+	LegacyClients setting.Toggle `group:"Listeners" env:"LEGACY_CLIENTS" default:"false" range:"true/false" help:"Parse an ambiguous first acquire in the 0.3 format."`
 
-	Loops           setting.Count `env:"LOOPS" default:"${loops}" shown:"half the usable CPUs, at least 1" range:"1..256" placeholder:"N" help:"Event loops; each has a share of the keys."`
-	LoopThreads     setting.Count `env:"LOOP_THREADS" default:"0" range:"0..256" placeholder:"N" help:"Fixed number of threads for the event loops, at most LOOPS. 0: as many as the load needs, up to half the CPUs."`
-	MaxConnections  setting.Count `env:"MAX_CONNECTIONS" default:"1024" range:"1..8192" placeholder:"N" help:"Client connections at once; one more is closed unanswered."`
-	MaxWaiters      setting.Count `env:"MAX_WAITERS" default:"2048" range:"1..16384" placeholder:"N" help:"Waiters in the queue of one key; one more is answered busy."`
-	MaxTotalWaiters setting.Count `env:"MAX_TOTAL_WAITERS" default:"16384" range:"1..65536" placeholder:"N" help:"Waiters in all queues together."`
-	MaxKeys         setting.Count `env:"MAX_KEYS" default:"1048576" range:"1..16777216" placeholder:"N" help:"Keys held at once."`
+	Loops           setting.Count `group:"Limits" env:"LOOPS" default:"${loops}" shown:"half the usable CPUs, at least 1" range:"1..256" placeholder:"N" help:"Number of event loops (shards)."`
+	LoopThreads     setting.Count `group:"Limits" env:"LOOP_THREADS" default:"0" range:"0..256" placeholder:"N" help:"Fixed number of threads for the event loops, at most LOOPS. 0: as many as the load needs, up to half the CPUs."`
+	MaxConnections  setting.Count `group:"Limits" env:"MAX_CONNECTIONS" default:"1024" range:"1..8192" placeholder:"N" help:"Maximum client connections; further ones are closed."`
+	MaxWaiters      setting.Count `group:"Limits" env:"MAX_WAITERS" default:"2048" range:"1..16384" placeholder:"N" help:"Maximum waiters per key; further ones get busy."`
+	MaxTotalWaiters setting.Count `group:"Limits" env:"MAX_TOTAL_WAITERS" default:"16384" range:"1..65536" placeholder:"N" help:"Maximum waiters across all keys."`
+	MaxKeys         setting.Count `group:"Limits" env:"MAX_KEYS" default:"1048576" range:"1..16777216" placeholder:"N" help:"Maximum held keys."`
 
-	FirstToken setting.Count `env:"FIRST_TOKEN" shown:"1 in a cluster, else nanoseconds since 1970" range:"1..9000000000000000000" placeholder:"N" help:"First token of a new node or cluster. Never lowers a stored counter."`
+	FirstToken setting.Count `group:"Startup and shutdown" env:"FIRST_TOKEN" shown:"1 in a cluster, else nanoseconds since 1970" range:"1..9000000000000000000" placeholder:"N" help:"First token of a new node or cluster. Never lowers a stored counter."`
 
-	MaxHold setting.Span `env:"MAX_HOLD" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"How long a client may hold a key in all if it extends its lease, in whole seconds. 0s: no lease is extended, and none is longer than 250 s. The same on all nodes of a cluster."`
+	MaxHold setting.Span `group:"Limits" env:"MAX_HOLD" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"Maximum hold time with lease extensions, in whole seconds. 0s disables extensions. Must match on all nodes."`
 
-	AuthSecret     setting.Secret `env:"AUTH_SECRET" range:"not empty, one line" placeholder:"SECRET" help:"The secret that clients must know. Other users of the machine can see a flag: prefer the file."`
-	AuthSecretFile setting.Text   `env:"AUTH_SECRET_FILE" range:"a file of secrets, one a line" placeholder:"FILE" help:"Secrets that clients may use, any of them; read again on SIGHUP. Not together with AUTH_SECRET."`
-	AllowInsecure  setting.Toggle `env:"ALLOW_INSECURE" default:"false" range:"true/false" help:"Permit a LISTEN_ADDR that is not loopback without a secret, and an HTTP_ADDR or CLUSTER_LISTEN without TLS."`
+	AuthSecret     setting.Secret `group:"Security" env:"AUTH_SECRET" range:"one non-empty line" placeholder:"SECRET" help:"Client secret. Flags are visible to other users: prefer the file."`
+	AuthSecretFile setting.Text   `group:"Security" env:"AUTH_SECRET_FILE" range:"a file of secrets, one per line" placeholder:"FILE" help:"Accepted client secrets. Reloaded on SIGHUP. Excludes AUTH_SECRET."`
+	AllowInsecure  setting.Toggle `group:"Security" env:"ALLOW_INSECURE" default:"false" range:"true/false" help:"Permit a LISTEN_ADDR that is not loopback without a secret, and an HTTP_ADDR or CLUSTER_LISTEN without TLS."`
 
-	TLSCertFile     setting.Text `name:"tls-cert-file" env:"TLS_CERT_FILE" range:"a file of certificates in PEM" placeholder:"FILE" help:"Turns TLS on where clients connect: the certificate that they are shown, and those between it and its authority. Together with its key; read again on SIGHUP."`
-	TLSKeyFile      setting.Text `name:"tls-key-file" env:"TLS_KEY_FILE" range:"a file with a private key in PEM" placeholder:"FILE" help:"The private key of that certificate; read again on SIGHUP."`
-	TLSClientCAFile setting.Text `name:"tls-client-ca-file" env:"TLS_CLIENT_CA_FILE" range:"a file of certificates in PEM" placeholder:"FILE" help:"Clients must show a certificate that one of these authorities vouches for; read again on SIGHUP."`
+	TLSCertFile     setting.Text `name:"tls-cert-file" group:"Security" env:"TLS_CERT_FILE" range:"a PEM certificate file" placeholder:"FILE" help:"Server certificate chain. Enables TLS. Reloaded on SIGHUP."`
+	TLSKeyFile      setting.Text `name:"tls-key-file" group:"Security" env:"TLS_KEY_FILE" range:"a PEM private key file" placeholder:"FILE" help:"Server private key. Reloaded on SIGHUP."`
+	TLSClientCAFile setting.Text `name:"tls-client-ca-file" group:"Security" env:"TLS_CLIENT_CA_FILE" range:"a PEM certificate file" placeholder:"FILE" help:"CA for client certificates. Enables mutual TLS. Reloaded on SIGHUP."`
 
-	StateDir       setting.Text `env:"STATE_DIR" range:"a directory of this node's own, made if it is not there; or empty for none" placeholder:"DIR" help:"Where a single node keeps its locks for its next start. A cluster uses CLUSTER_DATA_DIR instead."`
-	AdminHosts     setting.Text `env:"ADMIN_HOSTS" range:"names, several with commas" placeholder:"NAME,..." help:"Names by which browsers and others ask for the admin endpoint, beside IP addresses, names without a dot and the name of this machine."`
-	AdminTokenFile setting.Text `env:"ADMIN_TOKEN_FILE" range:"a file with a token, one line" placeholder:"FILE" help:"Allows those who know the token to make changes over the admin endpoint from other machines."`
+	StateDir       setting.Text `group:"Startup and shutdown" env:"STATE_DIR" range:"a dedicated directory, created if missing; or empty for none" placeholder:"DIR" help:"Keeps a single node's locks across restarts. A cluster uses CLUSTER_DATA_DIR."`
+	AdminHosts     setting.Text `group:"Security" env:"ADMIN_HOSTS" range:"names, comma-separated" placeholder:"NAME,..." help:"Additional Host names that the admin endpoint accepts."`
+	AdminTokenFile setting.Text `group:"Security" env:"ADMIN_TOKEN_FILE" range:"a file with a token, one line" placeholder:"FILE" help:"Token that authorizes admin changes from other hosts."`
 
-	DrainTimeout setting.Span `env:"DRAIN_TIMEOUT" default:"10s" range:"0s..5m" placeholder:"DURATION" help:"How long the server waits for clients after SIGTERM, at most."`
-	LogLevel     setting.Word `env:"LOG_LEVEL" default:"info" range:"debug/info/warn/error" placeholder:"LEVEL" help:"The least important log messages to write."`
-	LogFormat    setting.Word `env:"LOG_FORMAT" default:"text" range:"text/json" placeholder:"FORMAT" help:"How log messages are written to stderr."`
+	DrainTimeout setting.Span `group:"Startup and shutdown" env:"DRAIN_TIMEOUT" default:"10s" range:"0s..5m" placeholder:"DURATION" help:"Maximum drain time after SIGTERM."`
+	LogLevel     setting.Word `group:"Logging" env:"LOG_LEVEL" default:"info" range:"debug/info/warn/error" placeholder:"LEVEL" help:"Minimum log level."`
+	LogFormat    setting.Word `group:"Logging" env:"LOG_FORMAT" default:"text" range:"text/json" placeholder:"FORMAT" help:"Log format on stderr."`
 
-	History    setting.Toggle `env:"HISTORY" default:"true" range:"true/false" help:"Record notable holds and waits in memory."`
-	HistoryLog setting.Text   `env:"HISTORY_LOG" range:"a file, or - for stdout" placeholder:"FILE" help:"Also append them here as JSON lines."`
+	History    setting.Toggle `group:"Logging" env:"HISTORY" default:"true" range:"true/false" help:"Record notable holds and waits in memory."`
+	HistoryLog setting.Text   `group:"Logging" env:"HISTORY_LOG" range:"a file, or - for stdout" placeholder:"FILE" help:"Append history events as JSON lines."`
 
-	Check bool `help:"Check settings, files and limits, and end: exit code 0, or 2 or 1 and what is wrong. Nothing is bound or started."`
+	Check bool `help:"Validate settings, files and limits, then exit (0 if valid). Binds no port."`
 
 	clusterFlags
 }
 
 // clusterFlags are the settings of cluster mode, which CLUSTER_NODE_ID turns on.
 type clusterFlags struct {
-	ClusterNodeID          setting.Text     `name:"cluster-node-id" env:"CLUSTER_NODE_ID" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"Turns cluster mode on: the name of this node, which no other has."`
-	ClusterName            setting.Text     `name:"cluster-name" env:"CLUSTER_NAME" default:"ticketing" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"The name of the cluster: nodes of another one are refused."`
-	ClusterPeers           setting.Text     `name:"cluster-peers" env:"CLUSTER_PEERS" range:"NAME=host:port, several with commas" placeholder:"NAME=HOST:PORT,..." help:"The first members and where the others reach them, the same on all; for a node that joins, some members."`
-	ClusterListen          setting.HostPort `name:"cluster-listen" env:"CLUSTER_LISTEN" shown:"this node's address in CLUSTER_PEERS" range:"host:port" placeholder:"HOST:PORT" help:"Where this node listens for the others."`
-	ClusterAdvertiseClient setting.HostPort `name:"cluster-advertise-client" env:"CLUSTER_ADVERTISE_CLIENT" shown:"LISTEN_ADDR, if others can connect to it" range:"host:port" placeholder:"HOST:PORT" help:"Where clients are sent when this node leads."`
-	ClusterDataDir         setting.Text     `name:"cluster-data-dir" env:"CLUSTER_DATA_DIR" range:"a directory of this node's own; made if it is not there" placeholder:"DIR" help:"Where the log and the snapshots are."`
-	ClusterJoin            setting.Toggle   `name:"cluster-join" env:"CLUSTER_JOIN" default:"false" range:"true/false" help:"A node without data waits to be added to a running cluster, instead of founding one. With data it changes nothing."`
-	ClusterFound           setting.Toggle   `name:"cluster-found" env:"CLUSTER_FOUND" default:"false" range:"true/false" help:"Nodes without data found a new cluster though some of CLUSTER_PEERS are missing. Only for nodes whose data is lost for good: locks that the missing ones know are forgotten."`
+	ClusterNodeID          setting.Text     `name:"cluster-node-id" group:"Cluster" env:"CLUSTER_NODE_ID" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"Unique node name. Enables cluster mode."`
+	ClusterName            setting.Text     `name:"cluster-name" group:"Cluster" env:"CLUSTER_NAME" default:"ticketing" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"Cluster name. Must match on all nodes."`
+	ClusterPeers           setting.Text     `name:"cluster-peers" group:"Cluster" env:"CLUSTER_PEERS" range:"NAME=host:port, comma-separated" placeholder:"NAME=HOST:PORT,..." help:"Initial members and peer addresses, identical on all nodes. To join: some current members."`
+	ClusterListen          setting.HostPort `name:"cluster-listen" group:"Cluster" env:"CLUSTER_LISTEN" shown:"this node's address in CLUSTER_PEERS" range:"host:port" placeholder:"HOST:PORT" help:"Listen address for peers."`
+	ClusterAdvertiseClient setting.HostPort `name:"cluster-advertise-client" group:"Cluster" env:"CLUSTER_ADVERTISE_CLIENT" shown:"LISTEN_ADDR, if others can connect to it" range:"host:port" placeholder:"HOST:PORT" help:"Client address advertised while this node is the leader."`
+	ClusterDataDir         setting.Text     `name:"cluster-data-dir" group:"Cluster" env:"CLUSTER_DATA_DIR" range:"a dedicated directory; created if missing" placeholder:"DIR" help:"Directory for the Raft log and snapshots."`
+	ClusterJoin            setting.Toggle   `name:"cluster-join" group:"Cluster" env:"CLUSTER_JOIN" default:"false" range:"true/false" help:"Join a running cluster instead of bootstrapping. Ignored if the node has data."`
+	ClusterForceBootstrap  setting.Toggle   `name:"cluster-force-bootstrap" group:"Cluster" env:"CLUSTER_FORCE_BOOTSTRAP" default:"false" range:"true/false" help:"Bootstrap with only a quorum of CLUSTER_PEERS. Only after permanent data loss: locks on the missing nodes are lost."`
+	ClusterFound           setting.Toggle   `name:"cluster-found" group:"Cluster" env:"CLUSTER_FOUND" default:"false" range:"true/false" help:"Alias of CLUSTER_FORCE_BOOTSTRAP; either enables it."`
 
-	V3Slot *setting.Count `name:"v3-slot" env:"V3_SLOT" shown:"a founding node's position in CLUSTER_PEERS" range:"0..4" placeholder:"N" help:"Position of this node in the address list of protocol 3 clients."`
+	V3Slot *setting.Count `name:"v3-slot" group:"Cluster" env:"V3_SLOT" shown:"an initial member's position in CLUSTER_PEERS" range:"0..4" placeholder:"N" help:"Position of this node in the address list of protocol 3 clients."`
 
-	ClusterTLSCertFile setting.Text `name:"cluster-tls-cert-file" env:"CLUSTER_TLS_CERT_FILE" range:"a file of certificates in PEM" placeholder:"FILE" help:"Mutual TLS between the nodes: what this one shows, both where it listens and where it connects. Together with the two below; a must where CLUSTER_LISTEN is not loopback."`
-	ClusterTLSKeyFile  setting.Text `name:"cluster-tls-key-file" env:"CLUSTER_TLS_KEY_FILE" range:"a file with a private key in PEM" placeholder:"FILE" help:"The private key of that certificate."`
-	ClusterTLSCAFile   setting.Text `name:"cluster-tls-ca-file" env:"CLUSTER_TLS_CA_FILE" range:"a file of certificates in PEM" placeholder:"FILE" help:"The authorities that vouch for nodes, and for nodes alone: a program with a certificate of theirs can be one."`
+	ClusterTLSCertFile setting.Text `name:"cluster-tls-cert-file" group:"Cluster" env:"CLUSTER_TLS_CERT_FILE" range:"a PEM certificate file" placeholder:"FILE" help:"Peer certificate chain for mutual TLS. Required unless CLUSTER_LISTEN is loopback."`
+	ClusterTLSKeyFile  setting.Text `name:"cluster-tls-key-file" group:"Cluster" env:"CLUSTER_TLS_KEY_FILE" range:"a PEM private key file" placeholder:"FILE" help:"Peer private key."`
+	ClusterTLSCAFile   setting.Text `name:"cluster-tls-ca-file" group:"Cluster" env:"CLUSTER_TLS_CA_FILE" range:"a PEM certificate file" placeholder:"FILE" help:"CA for peers only: any certificate that it signs can act as a node."`
 }
 
 // defaultLoops is half the CPUs this process may use: the other half is left
@@ -134,7 +135,7 @@ func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) e
 		cfg.Server.MaxThreads = cfg.Server.Loops
 	}
 	for _, m := range misspelt(command.Selected(), p.environ) {
-		log.Warn("unknown variable, which changes nothing", "variable", m.given, "similar", m.meant)
+		log.Warn("unknown variable ignored", "variable", m.given, "similar", m.meant)
 	}
 	c.warn(log, cfg)
 	cfg.Stdout, cfg.DroppedLogLines = p.stdout, dropped
@@ -186,7 +187,7 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 		return nil, err
 	}
 	if hold := time.Duration(c.MaxHold); hold%time.Second != 0 {
-		return nil, setting.Refuse("MAX_HOLD (--max-hold)", hold.String(), "allowed is a whole number of seconds")
+		return nil, setting.Refuse("MAX_HOLD (--max-hold)", hold.String(), "must be a whole number of seconds")
 	}
 	if cfg.AdminToken, err = credentials.AdminToken(c.AdminTokenFile); err != nil {
 		return nil, err
@@ -243,7 +244,7 @@ func (c *serveCmd) resolve(ctx context.Context, cfg *node.Config) (err error) {
 		return nil
 	}
 	if c.AdminAddr == c.ListenAddr && !strings.HasSuffix(string(c.AdminAddr), ":0") {
-		return setting.Refuse(admin, string(c.AdminAddr), "the same as "+listen+"; allowed is another host:port, or empty for none")
+		return setting.Refuse(admin, string(c.AdminAddr), "the same as "+listen+"; must be another host:port, or empty for none")
 	}
 	cfg.Admin, err = node.Resolve(ctx, admin, string(c.AdminAddr))
 	return err
@@ -286,7 +287,7 @@ func (c *serveCmd) warn(log *slog.Logger, cfg *node.Config) {
 		log.Warn("FIRST_TOKEN without STATE_DIR: every restart issues the same tokens again, which breaks fencing")
 	}
 	if cfg.Cluster != nil && insecurePeers(cfg.Cluster) {
-		log.Warn("ALLOW_INSECURE: every host that reaches this node's port for the others can take part in the cluster", "cluster_peers", c.ClusterPeers.Value)
+		log.Warn("ALLOW_INSECURE: every host that reaches the peer port can take part in the cluster", "cluster_peers", c.ClusterPeers.Value)
 	}
 	if exposesSecret(cfg) {
 		log.Warn("ALLOW_INSECURE: HTTP callers send the secret unencrypted", "addr", cfg.HTTP.Bind)
@@ -325,7 +326,7 @@ func hostNames(given setting.Text) ([]string, error) {
 	names := setting.List(given.Value)
 	for _, name := range names {
 		if !hostName.MatchString(name) {
-			return nil, setting.Refuse("ADMIN_HOSTS (--admin-hosts)", given.Value, "allowed are names of hosts without a port, several with commas")
+			return nil, setting.Refuse("ADMIN_HOSTS (--admin-hosts)", given.Value, "must be comma-separated host names without ports")
 		}
 	}
 	return names, nil
@@ -336,7 +337,7 @@ func hostNames(given setting.Text) ([]string, error) {
 func (c *serveCmd) clusterConfig(log *slog.Logger) (*cluster.Config, error) {
 	if int(c.MaxKeys) != loop.Defaults().MaxKeys {
 		return nil, setting.Refuse("MAX_KEYS (--max-keys)", strconv.Itoa(int(c.MaxKeys)),
-			fmt.Sprintf("of a single node; a cluster has %d, allowed is to leave it unset", loop.ClusterMaxKeys))
+			fmt.Sprintf("applies to a single node; a cluster has %d, so leave it unset", loop.ClusterMaxKeys))
 	}
 	const advertise = "CLUSTER_ADVERTISE_CLIENT (--cluster-advertise-client)"
 	client := cmp.Or(c.ClusterAdvertiseClient, c.ListenAddr)
@@ -344,14 +345,14 @@ func (c *serveCmd) clusterConfig(log *slog.Logger) (*cluster.Config, error) {
 	case client.Connectable():
 	case c.ClusterAdvertiseClient == "":
 		return nil, &setting.Error{Name: advertise, Problem: fmt.Sprintf(
-			"is missing: no client can be sent to LISTEN_ADDR, %q; allowed is host:port", string(client))}
+			"is missing: no client can be sent to LISTEN_ADDR, %q; must be host:port", string(client))}
 	default:
-		return nil, setting.Refuse(advertise, string(client), "allowed is a host:port that clients can connect to")
+		return nil, setting.Refuse(advertise, string(client), "must be a host:port that clients can connect to")
 	}
 	cfg := &cluster.Config{
 		Node: c.ClusterNodeID.Value, Cluster: c.ClusterName.Value,
 		Listen: string(c.ClusterListen), Client: string(client),
-		Dir: c.ClusterDataDir.Value, Join: bool(c.ClusterJoin), Found: bool(c.ClusterFound),
+		Dir: c.ClusterDataDir.Value, Join: bool(c.ClusterJoin), Found: bool(c.ClusterForceBootstrap || c.ClusterFound),
 		CertFile: c.ClusterTLSCertFile.Value, KeyFile: c.ClusterTLSKeyFile.Value, CAFile: c.ClusterTLSCAFile.Value,
 		FirstToken:    uint64(c.FirstToken),
 		AllowInsecure: bool(c.AllowInsecure),

@@ -90,13 +90,16 @@ func TestRanges(t *testing.T) {
 			_, variableErr := parse(t, []string{fmt.Sprintf("%s=%d", name, n)})
 			server := loop.Defaults()
 			field := reflect.ValueOf(&server).Elem().FieldByName(f.Name)
+			if f.Name == "LoopThreads" {
+				server.Loops, field = high, reflect.ValueOf(&server.MaxThreads).Elem()
+			}
 			field.Set(reflect.ValueOf(n).Convert(field.Type()))
 			unset := n == 0 && f.Tag.Get("default") == ""
 			if flagErr == nil != allowed || variableErr == nil != allowed || server.Validate() == nil != (allowed || unset) {
 				t.Errorf("%s=%d: allowed by its range in serve.go: %v; errors of the flag: %v, of the variable: %v, of loop.Config.Validate: %v",
 					name, n, allowed, flagErr, variableErr, server.Validate())
 			}
-			want := fmt.Sprintf("%s (%s) is %q: allowed is %d..%d", name, flag, strconv.Itoa(n), low, high)
+			want := fmt.Sprintf("%s (%s) is %q: must be %d..%d", name, flag, strconv.Itoa(n), low, high)
 			if !allowed && (plain(flagErr).Error() != want || plain(variableErr).Error() != want) {
 				t.Errorf("%v, %v: want %s", plain(flagErr), plain(variableErr), want)
 			}

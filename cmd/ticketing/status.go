@@ -15,7 +15,7 @@ import (
 
 type statusCmd struct {
 	AdminAddr setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port" placeholder:"HOST:PORT" help:"The admin endpoint of the node."`
-	JSON      bool             `name:"json" help:"Print what the node says, as JSON."`
+	JSON      bool             `name:"json" help:"Print JSON."`
 }
 
 // Run prints what the node says of itself.

@@ -36,12 +36,12 @@ func TestSettingsThatAreReported(t *testing.T) {
 	s := start(t, []string{"MAX_CONECTIONS=5", "LOG_LEVEL=INFO"}, "--auth-secret-file="+path)
 	s.Logs(0, `variable=MAX_CONECTIONS similar=MAX_CONNECTIONS`)
 	s.Logs(0, `every user of this machine can read AUTH_SECRET_FILE`)
-	s.Logs(0, `msg="the dashboard is there" url=http://`+s.Admin+`/`)
+	s.Logs(0, `msg="dashboard available" url=http://`+s.Admin+`/`)
 
 	// A file that is being written when it is read again changes nothing.
 	writeFile(t, path, "three")
 	s.Signal(syscall.SIGHUP)
-	s.Logs(0, "the former secrets stay")
+	s.Logs(0, "keeping the previous secrets")
 	servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=two"}, "acquire", "k")).Exits(exitDone)
 }
 

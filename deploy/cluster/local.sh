@@ -69,7 +69,7 @@ admins=${admins#,} clients=${clients#,}
 until "$bin" cluster status --json --admin-addr="$admins" 2>/dev/null | grep -q '"serving": true'; do
 	for pid in $pids; do
 		kill -0 "$pid" 2>/dev/null && continue
-		echo "a node has ended; the last words of each:" >&2
+		echo "a node has exited; the last log lines of each:" >&2
 		for node in $nodes; do tail -n 1 "$dir/$node.log" >&2; done
 		stop
 		exit 1

@@ -8,33 +8,33 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer: no lock can be had of it"
+          summary: "{{ $labels.instance }} is down"
 
       - alert: TicketingNotReady
         expr: ticketing_ready == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} runs and takes no new work"
+          summary: "{{ $labels.instance }} is running but not ready"
 
       - alert: TicketingLoopHangs
         expr: max by (instance, loop) (ticketing_loop_published_age_seconds) > 10
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Loop {{ $labels.loop }} of {{ $labels.instance }} hangs: its keys stay as they are; the watchdog should have ended the process"
+          summary: "Loop {{ $labels.loop }} of {{ $labels.instance }} hangs: its keys stay as they are; the watchdog should have killed the process"
 
       - alert: TicketingRestarted
         expr: changes(ticketing_start_timestamp_seconds[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} was restarted; a single node without STATE_DIR has forgotten all locks"
+          summary: "{{ $labels.instance }} was restarted; a single node without STATE_DIR has lost all locks"
 
       - alert: TicketingPaused
         expr: ticketing_pause_seconds > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has crashed, and grants no key for {{ $value | humanizeDuration }}: `ticketing resume` ends that"
+          summary: "{{ $labels.instance }} has crashed, and grants no key for {{ $value | humanizeDuration }}: `ticketing resume` cancels the pause"
 
       # A fatal error has no metric, for it ends the process: a limit of the machine,
       # and in a cluster a disk that is full or fails, or damaged data.
@@ -43,13 +43,13 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} answered {{ $value | humanizePercentage }} of the scrapes of 15 minutes: the last line of its log says why it ends"
+          summary: "{{ $labels.instance }} answered {{ $value | humanizePercentage }} of the scrapes of 15 minutes: the last line of its log says why it exits"
 
       - alert: TicketingDefect
         expr: increase(ticketing_panics_total[15m]) > 0 or increase(ticketing_admin_panics_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has met a defect, which its log describes: please report it"
+          summary: "{{ $labels.instance }} hit a bug, which its log describes: please report it"
 
       - alert: TicketingAdmissionClosed
         expr: ticketing_admission_open{resource!="connections"} == 0
@@ -63,7 +63,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} turns clients away: MAX_CONNECTIONS is reached"
+          summary: "{{ $labels.instance }} rejects connections: MAX_CONNECTIONS is reached"
 
       - alert: TicketingConnectionsNearLimit
         expr: ticketing_in_use{resource="connections"} / ticketing_limit{resource="connections"} > 0.9
@@ -94,7 +94,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "At {{ $labels.instance }} leases end without a release"
+          summary: "At {{ $labels.instance }} leases expire without a release"
 
       - alert: TicketingAuthFails
         expr: rate(ticketing_connections_closed_total{reason="auth_failed"}[5m]) > 0.2
@@ -108,7 +108,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "At {{ $labels.instance }} connections are opened that never say who they are"
+          summary: "At {{ $labels.instance }} connections time out before authenticating"
 
       - alert: TicketingSlowReaders
         expr: rate(ticketing_connections_closed_total{reason="slow_reader"}[10m]) > 0
@@ -122,7 +122,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is sent what is no request: a client with a defect, or another protocol"
+          summary: "{{ $labels.instance }} receives malformed requests: a faulty client, or another protocol"
 
       - alert: TicketingAcceptFails
         expr: rate(ticketing_accept_errors_total[5m]) > 0
@@ -144,7 +144,7 @@ groups:
         for: 1h
         labels: {severity: critical}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
 
       - alert: TicketingTLSFails
         expr: sum by (instance) (rate(ticketing_connections_closed_total{reason=~"plaintext|tls"}[10m])) > 0.2
@@ -161,7 +161,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: it is cut off, or no majority of the nodes is up, and then no lock can be had"
+          summary: "{{ $labels.instance }} has no leader: network partition or lost quorum"
 
       # A rolling change of a setting is a mismatch for a few minutes.
       - alert: TicketingSettingsMismatch
@@ -183,7 +183,7 @@ groups:
         expr: increase(ticketing_cluster_leader_changes_total[1h]) > 4
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} saw the leader change more than 4 times in an hour, each a moment without grants: a slow disk, a slow network, or too little processor time"
+          summary: "{{ $labels.instance }} saw the leader change more than 4 times in an hour, each a moment without grants: a slow disk, a slow network, or too little CPU"
 
       # A node is silent for 0.5 s at least before others want to lead.
       - alert: TicketingSlowDisk
@@ -191,7 +191,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One in a hundred writes to the log of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more, which grants wait for"
+          summary: "At p99, a log write on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more, which grants wait for"
 
       # A node stops when its disk is full: the log and the snapshots need some 200 MB.
       - alert: TicketingDiskNearlyFull
@@ -199,13 +199,13 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is nearly full; when it is, the node stops: make room in CLUSTER_DATA_DIR's file system"
+          summary: "The disk of {{ $labels.instance }} is nearly full; when it is, the node stops: free up space in CLUSTER_DATA_DIR's file system"
 
       - alert: TicketingMisfit
         expr: ticketing_cluster_misfits_total > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has met a defect of the replicated state, which its log describes: please report it"
+          summary: "{{ $labels.instance }} hit a bug in the replicated state, which its log describes: please report it"
 
       # The leader tells of the others, so that a node is seen that cannot be scraped.
       - alert: TicketingMemberSilent
@@ -213,7 +213,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} leads and does not hear of {{ $labels.member }}: start it, or remove it from the cluster"
+          summary: "{{ $labels.instance }} is the leader and cannot reach {{ $labels.member }}: start it, or remove it from the cluster"
 
       # 20000 entries are between two snapshots.
       - alert: TicketingMemberBehind
@@ -221,7 +221,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.member }} is {{ $value | humanize }} entries behind {{ $labels.instance }}, which leads: it counts for no majority"
+          summary: "{{ $labels.member }} is {{ $value | humanize }} entries behind {{ $labels.instance }}, the leader: it does not help the quorum"
 
       # Acquires of new keys are refused from 90 %.
       - alert: TicketingClusterKeysNearLimit
@@ -229,4 +229,4 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The cluster that {{ $labels.instance }} leads holds {{ $value | humanizePercentage }} of the keys it can"
+          summary: "The cluster that {{ $labels.instance }} leads holds {{ $value | humanizePercentage }} of its key limit"

@@ -24,12 +24,12 @@ tests:
         alertname: TicketingDown
         exp_alerts:
           - exp_labels: {severity: critical, job: ticketing, instance: a}
-            exp_annotations: {summary: "a does not answer: no lock can be had of it"}
+            exp_annotations: {summary: "a is down"}
       - eval_time: 5m
         alertname: TicketingNotReady
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
-            exp_annotations: {summary: "b runs and takes no new work"}
+            exp_annotations: {summary: "b is running but not ready"}
       - eval_time: 5m
         alertname: TicketingAdmissionClosed
         exp_alerts:
@@ -40,13 +40,13 @@ tests:
         alertname: TicketingRestarted
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a was restarted; a single node without STATE_DIR has forgotten all locks"}
+            exp_annotations: {summary: "a was restarted; a single node without STATE_DIR has lost all locks"}
       - {eval_time: 8m, alertname: TicketingPaused}
       - eval_time: 9m
         alertname: TicketingPaused
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a has crashed, and grants no key for 1m 30s: `ticketing resume` ends that"}
+            exp_annotations: {summary: "a has crashed, and grants no key for 1m 30s: `ticketing resume` cancels the pause"}
       - {eval_time: 11m, alertname: TicketingPaused}
       - {eval_time: 5m, alertname: TicketingKeyBlocked}
       - eval_time: 15m
@@ -98,47 +98,47 @@ tests:
         alertname: TicketingNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
-            exp_annotations: {summary: "b knows no leader: it is cut off, or no majority of the nodes is up, and then no lock can be had"}
+            exp_annotations: {summary: "b has no leader: network partition or lost quorum"}
       - {eval_time: 10m, alertname: TicketingNoLeader}
       - eval_time: 9m
         alertname: TicketingEndsAgainAndAgain
         exp_alerts:
           - exp_labels: {severity: critical, job: ticketing, instance: b}
-            exp_annotations: {summary: "b answered 50% of the scrapes of 15 minutes: the last line of its log says why it ends"}
+            exp_annotations: {summary: "b answered 50% of the scrapes of 15 minutes: the last line of its log says why it exits"}
       - {eval_time: 30m, alertname: TicketingElections}
       - eval_time: 75m
         alertname: TicketingElections
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
-            exp_annotations: {summary: "b saw the leader change more than 4 times in an hour, each a moment without grants: a slow disk, a slow network, or too little processor time"}
+            exp_annotations: {summary: "b saw the leader change more than 4 times in an hour, each a moment without grants: a slow disk, a slow network, or too little CPU"}
       - eval_time: 20m
         alertname: TicketingSlowDisk
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
-            exp_annotations: {summary: "One in a hundred writes to the log of b takes 238.4ms or more, which grants wait for"}
+            exp_annotations: {summary: "At p99, a log write on b takes 238.4ms or more, which grants wait for"}
       - {eval_time: 10m, alertname: TicketingMisfit}
       - eval_time: 12m
         alertname: TicketingMisfit
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
-            exp_annotations: {summary: "b has met a defect of the replicated state, which its log describes: please report it"}
+            exp_annotations: {summary: "b hit a bug in the replicated state, which its log describes: please report it"}
       - {eval_time: 11m, alertname: TicketingMemberSilent}
       - eval_time: 12m
         alertname: TicketingMemberSilent
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, member: c}
-            exp_annotations: {summary: "a leads and does not hear of c: start it, or remove it from the cluster"}
+            exp_annotations: {summary: "a is the leader and cannot reach c: start it, or remove it from the cluster"}
       - eval_time: 6m
         alertname: TicketingMemberBehind
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, member: c}
-            exp_annotations: {summary: "c is 20k entries behind a, which leads: it counts for no majority"}
+            exp_annotations: {summary: "c is 20k entries behind a, the leader: it does not help the quorum"}
       - {eval_time: 30m, alertname: TicketingClusterKeysNearLimit}
       - eval_time: 40m
         alertname: TicketingClusterKeysNearLimit
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "The cluster that a leads holds 80% of the keys it can"}
+            exp_annotations: {summary: "The cluster that a leads holds 80% of its key limit"}
   # a is in trouble, b is just within what is allowed.
   - interval: 1m
     input_series:
@@ -181,17 +181,17 @@ tests:
         alertname: TicketingLoopHangs
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, loop: "1"}
-            exp_annotations: {summary: "Loop 1 of a hangs: its keys stay as they are; the watchdog should have ended the process"}
+            exp_annotations: {summary: "Loop 1 of a hangs: its keys stay as they are; the watchdog should have killed the process"}
       - eval_time: 15m
         alertname: TicketingDefect
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a has met a defect, which its log describes: please report it"}
+            exp_annotations: {summary: "a hit a bug, which its log describes: please report it"}
       - eval_time: 15m
         alertname: TicketingConnectionsRefused
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, reason: connections}
-            exp_annotations: {summary: "a turns clients away: MAX_CONNECTIONS is reached"}
+            exp_annotations: {summary: "a rejects connections: MAX_CONNECTIONS is reached"}
       - eval_time: 15m
         alertname: TicketingConnectionsNearLimit
         exp_alerts:
@@ -201,7 +201,7 @@ tests:
         alertname: TicketingLeasesExpire
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "At a leases end without a release"}
+            exp_annotations: {summary: "At a leases expire without a release"}
       - eval_time: 15m
         alertname: TicketingAuthFails
         exp_alerts:
@@ -211,12 +211,12 @@ tests:
         alertname: TicketingHandshakesTimeOut
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, reason: handshake_timeout}
-            exp_annotations: {summary: "At a connections are opened that never say who they are"}
+            exp_annotations: {summary: "At a connections time out before authenticating"}
       - eval_time: 25m
         alertname: TicketingMalformedFrames
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a is sent what is no request: a client with a defect, or another protocol"}
+            exp_annotations: {summary: "a receives malformed requests: a faulty client, or another protocol"}
       - eval_time: 25m
         alertname: TicketingTLSFails
         exp_alerts:
@@ -236,14 +236,14 @@ tests:
         alertname: TicketingCertificateEnds
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "The certificate of a ends in 23h 50m 0s"}
+            exp_annotations: {summary: "The certificate of a expires in 23h 50m 0s"}
       - eval_time: 15m
         alertname: TicketingDiskNearlyFull
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "The disk of a is nearly full; when it is, the node stops: make room in CLUSTER_DATA_DIR's file system"}
+            exp_annotations: {summary: "The disk of a is nearly full; when it is, the node stops: free up space in CLUSTER_DATA_DIR's file system"}
           - exp_labels: {severity: critical, instance: c}
-            exp_annotations: {summary: "The disk of c is nearly full; when it is, the node stops: make room in CLUSTER_DATA_DIR's file system"}
+            exp_annotations: {summary: "The disk of c is nearly full; when it is, the node stops: free up space in CLUSTER_DATA_DIR's file system"}
 
   - interval: 1m
     input_series:

@@ -94,7 +94,7 @@ func (s *Server) handleChange(w http.ResponseWriter, r *http.Request, change fun
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
 	err := change(ctx, &body)
-	s.withError(err).Info("change of the cluster", "change", r.URL.Path, "name", body.Name, "peer", body.Peer, "client", body.Client,
+	s.withError(err).Info("cluster change", "change", r.URL.Path, "name", body.Name, "peer", body.Peer, "client", body.Client,
 		"from", r.RemoteAddr)
 	code, answer := s.outcome(err)
 	writeJSON(w, code, answer)
@@ -120,7 +120,7 @@ func readChange(r *http.Request, into any) error {
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		return fmt.Errorf("the body is no change: %w", err)
+		return fmt.Errorf("invalid request body: %w", err)
 	}
 	return nil
 }

@@ -211,7 +211,7 @@ func TestClusterChanges(t *testing.T) {
 			t.Errorf("%s: %s", c.path, got)
 		}
 	}
-	if strings.Count(log.String(), "change of the cluster") != 3 || strings.Contains(log.String(), "error") {
+	if strings.Count(log.String(), "cluster change") != 3 || strings.Contains(log.String(), "error") {
 		t.Errorf("changes that succeed are logged as\n%s", &log)
 	}
 	for _, c := range []struct {
@@ -221,7 +221,7 @@ func TestClusterChanges(t *testing.T) {
 	}{
 		{fmt.Errorf("no such member"), 409, api.ClusterAnswer{Error: "no such member"}},
 		{fmt.Errorf("add: %w", replica.ErrNotLeader), 409, api.ClusterAnswer{
-			Error: "add: this node does not lead the cluster", NotLeader: true, Leader: "n2", LeaderClient: "10.0.0.2:5225"}},
+			Error: "add: this node is not the leader", NotLeader: true, Leader: "n2", LeaderClient: "10.0.0.2:5225"}},
 		{fmt.Errorf("waiting: %w", context.DeadlineExceeded), 504, api.ClusterAnswer{
 			Error: "the change may have been made, or may still be made: look at the status", Unknown: true}},
 	} {

@@ -73,9 +73,9 @@ func (s *Server) handleEndConnection(w http.ResponseWriter, r *http.Request) {
 		ended, err = s.source.EndConnection(ctx, body.Number)
 	}
 	if err == nil && !ended {
-		err = errors.New("nothing is closed: that connection has ended")
+		err = errors.New("nothing is closed: that connection is already closed")
 	}
-	s.log.Warn("an operator ends a connection", "client", c.Addr.String(), "ended", ended, "from", r.RemoteAddr, "error", err)
+	s.log.Warn("operator request to close a connection", "client", c.Addr.String(), "ended", ended, "from", r.RemoteAddr, "error", err)
 	code, answer := s.outcome(err)
 	writeJSON(w, code, answer)
 }

@@ -130,7 +130,7 @@ func mayChange(r *http.Request) (code int, why string) {
 		return http.StatusForbidden, "changes from a browser need the admin token, or the dashboard at http://127.0.0.1"
 	}
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		return http.StatusUnsupportedMediaType, "a change is application/json"
+		return http.StatusUnsupportedMediaType, "Content-Type must be application/json"
 	}
 	return 0, ""
 }

@@ -60,7 +60,7 @@ func (s *Server) handleKeys(w http.ResponseWriter, r *http.Request) {
 	case s.listing <- struct{}{}: // one at a time: with a million keys it is work
 		defer func() { <-s.listing }()
 	case <-ctx.Done():
-		writeJSON(w, http.StatusServiceUnavailable, api.ClusterAnswer{Error: "others read the list of keys: ask again"})
+		writeJSON(w, http.StatusServiceUnavailable, api.ClusterAnswer{Error: "too many key listings in progress: try again"})
 		return
 	}
 	answer, err := s.searchKeys(ctx, search)
@@ -86,12 +86,12 @@ type keySearch struct {
 func parseSearch(query url.Values) (k keySearch, err error) {
 	for name := range query {
 		if !slices.Contains([]string{"text", "sort", "offset", "limit"}, name) {
-			return k, fmt.Errorf("unknown parameter %q: allowed are key, or text, sort, offset and limit", name)
+			return k, fmt.Errorf("unknown parameter %q: must be key, or text, sort, offset and limit", name)
 		}
 	}
 	k.text = strings.ToLower(query.Get("text"))
 	if k.order = keyOrders[cmp.Or(query.Get("sort"), "wait")]; k.order == nil {
-		return k, fmt.Errorf("sort is %q: allowed are age, left, waiters and wait", query.Get("sort"))
+		return k, fmt.Errorf("sort is %q: must be age, left, waiters or wait", query.Get("sort"))
 	}
 	if k.offset, err = number(query, "offset", 0, 0, maxOffset); err == nil {
 		k.limit, err = number(query, "limit", defaultKeys, 1, maxPage)
@@ -105,7 +105,7 @@ func number(query url.Values, name string, otherwise, least, most int) (int, err
 	}
 	n, err := strconv.Atoi(query.Get(name))
 	if err != nil || n < least || n > most {
-		return 0, fmt.Errorf("%s is %q: allowed is %d..%d", name, query.Get(name), least, most)
+		return 0, fmt.Errorf("%s is %q: must be %d..%d", name, query.Get(name), least, most)
 	}
 	return n, nil
 }
@@ -207,9 +207,9 @@ func (s *Server) describe(lock *loop.Lock, now time.Time) api.Key {
 	switch {
 	case k.Holder != nil || k.Name != "":
 	case lock.Connection == 0:
-		k.HolderUnknown = "the key was granted before this server started or took the lead"
+		k.HolderUnknown = "the key was granted before this server started or became leader"
 	default:
-		k.HolderUnknown = "its connection has ended, and the server no longer remembers it"
+		k.HolderUnknown = "its connection has closed, and the server no longer remembers it"
 	}
 	if !lock.Granted.IsZero() {
 		k.HeldSeconds = now.Sub(lock.Granted).Seconds()
@@ -255,7 +255,7 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	if c := s.client(lock.Connection); c != nil {
 		holder = c.Address
 	}
-	s.withError(err).Warn("an operator frees a key", "key", keyLabel(body.Key), "holder", holder, "freed", freed,
+	s.withError(err).Warn("operator request to free a key", "key", keyLabel(body.Key), "holder", holder, "freed", freed,
 		"from", r.RemoteAddr, "name", keyLabel(lock.Name), "set", keyLabel(strings.Join(lock.Set, " ")))
 	if err == nil && !freed && lock.Reserved {
 		err = errors.New("nothing is freed: the key is reserved by a set that waits for another of its keys; free that one")

@@ -105,7 +105,7 @@ func TestOneKey(t *testing.T) {
 		w.WaitedSeconds < 3 || w.WaitedSeconds > 3+since || w.LeftSeconds > 60 || w.LeftSeconds < 60-since {
 		t.Errorf("%+v", k.Queue)
 	}
-	if k := readKeys(t, s, "/keys?key=Tenant-0/job-0").Keys[0]; k.Owner != nil || k.Holder != nil || !strings.Contains(k.HolderUnknown, "took the lead") {
+	if k := readKeys(t, s, "/keys?key=Tenant-0/job-0").Keys[0]; k.Owner != nil || k.Holder != nil || !strings.Contains(k.HolderUnknown, "became leader") {
 		t.Errorf("a key of an earlier leader: %+v", k)
 	}
 	if keys := readKeys(t, s, "/keys?key=Tenant-3").Keys; keys == nil || len(keys) != 0 {
@@ -125,8 +125,8 @@ func TestFreeKey(t *testing.T) {
 		"a free key":       {"127.0.0.1:9", "", `{"key":"Tenant-0","token":"9223372036854775807"}`, nil, 409, "does not hold the key any more"},
 		"from elsewhere":   {"10.0.0.9:9", "", `{"key":"Tenant-0/job-0","token":"9223372036854775807"}`, nil, 403, "admin token"},
 		"with the token":   {"10.0.0.9:9", "s3cret", `{"key":"Tenant-0/job-0","token":"9223372036854775807"}`, nil, 200, ""},
-		"no JSON":          {"127.0.0.1:9", "", `key`, nil, 400, "the body is no change"},
-		"a follower":       {"127.0.0.1:9", "", `{"key":"Tenant-0/job-0","token":"1"}`, replica.ErrNotLeader, 409, "not lead"},
+		"no JSON":          {"127.0.0.1:9", "", `key`, nil, 400, "invalid request body"},
+		"a follower":       {"127.0.0.1:9", "", `{"key":"Tenant-0/job-0","token":"1"}`, replica.ErrNotLeader, 409, "not the leader"},
 		"the lead is lost": {"127.0.0.1:9", "", `{"key":"Tenant-0/job-0","token":"1"}`, loop.ErrUnknown, 504, "may have been made"},
 	} {
 		source := newFake()

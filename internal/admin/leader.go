@@ -28,7 +28,7 @@ var passedOn = map[string]bool{
 func (s *Server) ForNodes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !passedOn[r.URL.Path] {
-			writeJSON(w, http.StatusForbidden, api.ClusterAnswer{Error: "nodes do not pass this on"})
+			writeJSON(w, http.StatusForbidden, api.ClusterAnswer{Error: "this request cannot be forwarded"})
 			return
 		}
 		s.handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), fromNodeKey{}, true)))
@@ -51,7 +51,7 @@ func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 				writeJSON(w, code, api.ClusterAnswer{Error: why})
 				return
 			}
-			s.log.Info("an operator's change goes to the leader", "change", r.URL.Path, "from", r.RemoteAddr)
+			s.log.Info("admin change forwarded to the leader", "change", r.URL.Path, "from", r.RemoteAddr)
 		}
 		// Not r.Context(): the change may be that this node is removed, which ends it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)

@@ -22,15 +22,15 @@ import (
 // Every metric of a node, described once. docs/reference/metrics.md lists them for
 // readers; a test holds the two together.
 var (
-	buildDesc = desc("build_info", "What runs: always 1.", "version", "commit", "goversion")
+	buildDesc = desc("build_info", "Build information; always 1.", "version", "commit", "goversion")
 
 	readyDesc       = desc("ready", "1 while new work is accepted, 0 while starting or draining.")
-	drainingDesc    = desc("draining", "1 once the node was told to end.")
-	pauseDesc       = desc("pause_seconds", "For how long no key will be granted, after a crash; else 0.")
+	drainingDesc    = desc("draining", "1 once shutdown has begun.")
+	pauseDesc       = desc("pause_seconds", "Remaining pause in grants after a crash, or 0.")
 	startedDesc     = desc("start_timestamp_seconds", "When the server was started.")
-	blockedDesc     = desc("blocked_seconds", "For how long the same client has held a key that others want: at most ten keys, from 5 minutes on.", "key")
+	blockedDesc     = desc("blocked_seconds", "Hold time of contended keys held for 5 minutes or more; at most ten keys.", "key")
 	connectionsDesc = desc("connections", "Client connections now.")
-	waitersDesc     = desc("waiters", "Attempts that wait in a queue now.")
+	waitersDesc     = desc("waiters", "Queued acquires.")
 	keysDesc        = desc("keys", "Keys that are held now, expired leases included until they are noticed.")
 
 	limitDesc = desc("limit", "Hard limit of a resource.", "resource")
@@ -41,15 +41,15 @@ var (
 	extensionsDesc = desc("extensions_total", "Extensions of leases answered, by result.", "result")
 	releasesDesc   = desc("releases_total", "Releases answered, by result.", "result")
 	parkedDesc     = desc("acquires_parked_total", "Acquires that joined a queue.")
-	leftDesc       = desc("acquires_left_total", "Acquires that left a queue because their connection ended.")
+	leftDesc       = desc("acquires_left_total", "Acquires that left a queue because their connection closed.")
 	handoversDesc  = desc("handovers_total", "Grants to the first waiter of a queue, after a release or an expiry.")
-	expiriesDesc   = desc("expiries_total", "Leases that ended without a release.")
+	expiriesDesc   = desc("expiries_total", "Leases that expired.")
 	refusalsDesc   = desc("refusals_total", "Acquires answered B and connections closed at once, by the limit that was reached.", "reason")
 	waitDesc       = desc("wait_seconds", "Time from an acquire to its grant, 0 when granted at once.")
 	holdDesc       = desc("hold_seconds", "Time from a grant to its release; an expiry counts the whole lease.")
 
 	acceptedDesc     = desc("connections_accepted_total", "Client connections accepted and served.")
-	closedDesc       = desc("connections_closed_total", "Client connections ended, by reason.", "reason")
+	closedDesc       = desc("connections_closed_total", "Client connections closed, by reason.", "reason")
 	acceptErrorsDesc = desc("accept_errors_total", "Failed accepts: out of file descriptors and the like.")
 
 	threadsDesc         = desc("loop_threads", "Threads that run event loops now.")
@@ -58,13 +58,13 @@ var (
 	loopConnectionsDesc = desc("loop_connections", "Client connections of one loop now.", "loop")
 	loopKeysDesc        = desc("loop_keys", "Entries in the key table of one loop now.", "loop")
 	loopWaitersDesc     = desc("loop_waiters", "Attempts that wait at one loop now.", "loop")
-	loopAgeDesc         = desc("loop_published_age_seconds", "How old the numbers of one loop are; much over a second means that it hangs.", "loop")
+	loopAgeDesc         = desc("loop_published_age_seconds", "Age of a loop's statistics; well over a second means that it is hung.", "loop")
 
-	tlsUnderWayDesc  = desc("tls_handshakes_in_progress", "TLS handshakes under way; none without TLS.")
+	tlsUnderWayDesc  = desc("tls_handshakes_in_progress", "TLS handshakes in flight.")
 	tlsHandshakeDesc = desc("tls_handshakes_total", "TLS handshakes made, by result; failed ones are in ticketing_connections_closed_total.", "result")
-	tlsNotAfterDesc  = desc("tls_certificate_not_after_timestamp_seconds", "When the server's certificate ends; only with TLS.")
+	tlsNotAfterDesc  = desc("tls_certificate_not_after_timestamp_seconds", "Expiry time of the server certificate; only with TLS.")
 
-	panicsDesc      = desc("panics_total", "Defects of the server that cost one connection each.")
+	panicsDesc      = desc("panics_total", "Recovered panics; each closed one connection.")
 	lostEventsDesc  = desc("history_dropped_events_total", "History events that came too fast to be recorded, or that HISTORY_LOG did not take.")
 	droppedLogDesc  = desc("log_dropped_lines_total", "Log lines dropped because stderr was not read.")
 	adminPanicsDesc = desc("admin_panics_total", "Panics of the admin endpoint that were recovered from.")
@@ -261,10 +261,10 @@ func namesKeys(family *dto.MetricFamily) bool {
 var (
 	leadsDesc         = desc("cluster_leads", "1 while this node leads and executes requests.")
 	leaderKnownDesc   = desc("cluster_leader_known", "1 while this node knows a leader.")
-	termDesc          = desc("cluster_term", "Number of the present lead.")
-	commitDesc        = desc("cluster_commit_index", "Index of the last entry known to be agreed on.")
-	appliedDesc       = desc("cluster_applied_index", "Index of the last entry whose effect is in the state.")
-	snapshotIndexDesc = desc("cluster_snapshot_index", "Index of the last snapshot; the log begins behind it.")
+	termDesc          = desc("cluster_term", "Current Raft term.")
+	commitDesc        = desc("cluster_commit_index", "Raft commit index.")
+	appliedDesc       = desc("cluster_applied_index", "Raft applied index.")
+	snapshotIndexDesc = desc("cluster_snapshot_index", "Index of the last snapshot.")
 	stateKeysDesc     = desc("cluster_keys", "Keys that are held in the replicated state.")
 	lastTokenDesc     = desc("cluster_last_token", "The last token that was granted.")
 
@@ -272,20 +272,20 @@ var (
 	peerCertDesc   = desc("cluster_certificate_not_after_timestamp_seconds", "When this node's peer certificate, or its CA, expires.")
 
 	membersDesc      = desc("cluster_members", "Members by their vote: voter, or learner while they catch up.", "vote")
-	memberActiveDesc = desc("cluster_member_active", "1 if the leader, which alone has this metric, heard of the member lately.", "member")
-	memberMatchDesc  = desc("cluster_member_match_index", "Last entry the leader, which alone has this metric, knows the member to have on its disk.", "member")
+	memberActiveDesc = desc("cluster_member_active", "1 if the member was recently reachable. Leader only.", "member")
+	memberMatchDesc  = desc("cluster_member_match_index", "Last index known to be durable on the member. Leader only.", "member")
 
 	proposalsDesc = desc("cluster_proposals_total", "Entries that this node proposed as leader.")
-	turnsDesc     = desc("cluster_turns_total", "Turns of loops that were in them.")
-	readsDesc     = desc("cluster_reads_total", "Times a majority was asked whether this node still leads.")
-	droppedDesc   = desc("cluster_dropped_turns_total", "Turns that were never proposed, for the lead was lost.")
+	turnsDesc     = desc("cluster_turns_total", "Event loop turns batched into proposals.")
+	readsDesc     = desc("cluster_reads_total", "Quorum checks of this node's leadership.")
+	droppedDesc   = desc("cluster_dropped_turns_total", "Turns dropped because leadership was lost.")
 	electionsDesc = desc("cluster_elections_total", "Elections that this node has won.")
-	leadersDesc   = desc("cluster_leader_changes_total", "Changes of the leader that this node has seen.")
-	misfitsDesc   = desc("cluster_misfits_total", "Entries that did not fit the state: defects; please report them.")
+	leadersDesc   = desc("cluster_leader_changes_total", "Leader changes seen by this node.")
+	misfitsDesc   = desc("cluster_misfits_total", "Entries inconsistent with the state. Report these as bugs.")
 	snapshotsDesc = desc("cluster_snapshots_total", "Snapshots that this node has written.")
-	diskFreeDesc  = desc("cluster_disk_free_bytes", "Room that is left where this node keeps its data.")
-	diskSizeDesc  = desc("cluster_disk_size_bytes", "Size of that file system.")
-	fsyncDesc     = desc("cluster_fsync_seconds", "Time that a write to the log took until it was on the disk.")
+	diskFreeDesc  = desc("cluster_disk_free_bytes", "Free space on the data file system.")
+	diskSizeDesc  = desc("cluster_disk_size_bytes", "Size of the data file system.")
+	fsyncDesc     = desc("cluster_fsync_seconds", "Latency of Raft log writes, including fsync.")
 )
 
 func (s sink) cluster(c *replica.Status) {

@@ -40,7 +40,7 @@ func loadAuthority(crt, key string) (*Authority, error) {
 		return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
 	}
 	if _, ok := pair.PrivateKey.(*ecdsa.PrivateKey); !ok || !pair.Leaf.IsCA {
-		return nil, fmt.Errorf("%s: not an authority that this command made", crt)
+		return nil, fmt.Errorf("%s: not a CA that this command generated", crt)
 	}
 	return &Authority{pair}, nil
 }

@@ -86,7 +86,7 @@ func (d *directory) check(all []Certificate) error {
 		seen[w.file] = true
 		for _, name := range []string{w.file + ".crt", w.file + ".key"} {
 			if _, err := os.Lstat(d.path(name)); err == nil {
-				return fmt.Errorf("%s is there already and is not replaced: move it away first", d.path(name))
+				return fmt.Errorf("%s already exists: move it away first", d.path(name))
 			}
 		}
 	}
@@ -124,7 +124,7 @@ func (d *directory) authority(name string) (*Authority, error) {
 		return loadAuthority(crt, key)
 	}
 	if crtErr == nil || keyErr == nil {
-		return nil, fmt.Errorf("of %s and %s only one is there: bring the other, or move it away for a new authority", crt, key)
+		return nil, fmt.Errorf("only one of %s and %s exists: restore the other, or move it away for a new CA", crt, key)
 	}
 	by, err := NewAuthority("Ticketing "+strings.TrimSuffix(name, "-ca")+" authority", d.now, authorityValid)
 	if err != nil {
@@ -133,14 +133,14 @@ func (d *directory) authority(name string) (*Authority, error) {
 	if err := d.write(name, &by.Certificate); err != nil {
 		return nil, err
 	}
-	d.tell(name, "authority of "+strings.TrimSuffix(name, "-ca"), by.Leaf.NotAfter)
+	d.tell(name, "CA for "+strings.TrimSuffix(name, "-ca"), by.Leaf.NotAfter)
 	return by, nil
 }
 
 func (d *directory) issue(by *Authority, w Certificate) error {
 	until := d.now.Add(d.valid)
 	if until.After(by.Leaf.NotAfter) {
-		return fmt.Errorf("%s.crt would be valid until %s, and its authority is only until %s: shorten --valid, or move the authority away for a new one",
+		return fmt.Errorf("%s.crt would be valid until %s, but its CA only until %s: shorten --valid, or move the CA away for a new one",
 			w.file, day(until), day(by.Leaf.NotAfter))
 	}
 	cert, err := by.Issue(w.name, w.hosts, w.both, d.now, until)

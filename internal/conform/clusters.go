@@ -69,7 +69,7 @@ var clusterCases = []Case{
 	{
 		Name: "after L, new calls go to the leader, and old ones are still answered",
 		Rule: "client-rules.md §4",
-		Why:  "The leader moves without a break for calls that are under way.",
+		Why:  "The leader moves without a break for calls in flight.",
 		run: func(r *run) {
 			old, leader := r.server(), r.server()
 			old.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
@@ -95,7 +95,7 @@ var clusterCases = []Case{
 	{
 		Name: "a client follows the L behind a greeting",
 		Rule: "protocol.md §9.1",
-		Why:  "Each call would take the way over a server that does not lead.",
+		Why:  "Otherwise each call takes a detour through a follower.",
 		run: func(r *run) {
 			follower, leader := r.server(), r.server()
 			follower.Greeting("none no_nonce\nL" + leader.addr + "\n")
@@ -123,7 +123,7 @@ var clusterCases = []Case{
 		},
 	},
 	{
-		Name: "a leader that cannot be reached is left for the configured addresses",
+		Name: "an unreachable leader falls back to the configured addresses",
 		Rule: "client-rules.md §4",
 		Why:  "A leader that has died is still named for a while.",
 		run: func(r *run) {
@@ -133,7 +133,7 @@ var clusterCases = []Case{
 		},
 	},
 	{
-		Name: "servers that send a client to each other are not flooded",
+		Name: "redirect loops are rate-limited",
 		Rule: "client-rules.md §4",
 		Why:  "It happens while a leader is elected, to all clients at once.",
 		run: func(r *run) {

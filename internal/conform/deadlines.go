@@ -64,7 +64,7 @@ func (r *run) wantRelease(s *server, token uint64) {
 
 var deadlineCases = []Case{
 	{
-		Name: "an acquire ends soon after its wait, also without an answer",
+		Name: "an acquire times out even without a reply",
 		Rule: "client-rules.md §2.7",
 		Why:  "A caller that waits for ever is the failure that a bounded wait is there to prevent.",
 		Core: true,
@@ -90,7 +90,7 @@ var deadlineCases = []Case{
 		},
 	},
 	{
-		Name: "a request that is sent late waits for less",
+		Name: "a delayed request asks for the remaining wait",
 		Rule: "client-rules.md §2.1, §2.3",
 		Why:  "Otherwise each new connection begins a new wait, and a call of 3 s lasts a minute.",
 		Core: true,
@@ -104,7 +104,7 @@ var deadlineCases = []Case{
 		},
 	},
 	{
-		Name: "without a server, a call ends with its wait: certainly not executed",
+		Name: "without a server, a call times out: certainly not executed",
 		Rule: "client-rules.md §2.6",
 		Why:  "The caller may try again at once.",
 		Core: true,
@@ -131,7 +131,7 @@ var deadlineCases = []Case{
 		},
 	},
 	{
-		Name: "a grant that comes after the call has ended is released",
+		Name: "a grant that arrives after the timeout is released",
 		Rule: "client-rules.md §2.7",
 		Why:  "Otherwise the key is locked for a whole lease with no program at work.",
 		run: func(r *run) {
@@ -189,9 +189,9 @@ var deadlineCases = []Case{
 		},
 	},
 	{
-		Name: "close ends the calls, and releases a grant that is on its way",
+		Name: "close cancels calls, and releases a grant in flight",
 		Rule: "client-rules.md §4",
-		Why:  "Programs end while they wait. The next one should not wait for a lease that was never used.",
+		Why:  "Programs exit while they wait. The next one should not wait for an unused lease.",
 		run: func(r *run) {
 			s := r.serve(late(300 * time.Millisecond))
 			c := r.acquireFor("k", terms{wait: 200, lease: 250})
@@ -233,11 +233,11 @@ func (r *run) heldNoLonger(s *server, key string, ticket *call) {
 		says := r.held(ticket)
 		switch {
 		case over && says:
-			r.fail("the driver says that it holds the key when the server has ended the lease")
+			r.fail("the driver reports the key as held after its lease expired on the server")
 		case over:
 			return
 		case time.Now().After(end):
-			r.fail("the kit's server has not ended the lease")
+			r.fail("the lease has not expired on the kit's server")
 		}
 	}
 }
@@ -264,7 +264,7 @@ var leaseCases = []Case{
 		},
 	},
 	{
-		Name: "that holds for a grant after a wait",
+		Name: "a lease counts from before its grant, also after a wait",
 		Rule: "client-rules.md §2.11",
 		Why:  "When the server granted, only the client's last question before that can tell.",
 		Core: true,
@@ -279,7 +279,7 @@ var leaseCases = []Case{
 		},
 	},
 	{
-		Name: "a grant that a stopped process finds too late is none",
+		Name: "a grant that expired during a process pause is rejected",
 		Rule: "client-rules.md §2.8, §2.10",
 		Why:  "Machines are suspended and containers are paused. The first statement after that must not be in the critical section.",
 		Core: true,
@@ -292,13 +292,13 @@ var leaseCases = []Case{
 			r.open(s.addr)
 			c := r.acquireFor("k", terms{wait: 0, lease: 1})
 			r.until("the server grants", func() bool { return s.Granted("k") == 1 })
-			r.until("the lease ends", func() bool { return s.Held("k") == 0 })
+			r.until("the lease expires", func() bool { return s.Held("k") == 0 })
 			r.signal(syscall.SIGCONT)
 			c.want(indeterminate)
 		},
 	},
 	{
-		Name: "a process that was stopped over the end of its lease knows it at once",
+		Name: "a process paused past its lease detects the expiry at once",
 		Rule: "client-rules.md §2.11",
 		Why:  "Timers run late after a pause. The question must look at the clock.",
 		Core: true,
@@ -306,7 +306,7 @@ var leaseCases = []Case{
 			s := r.serve()
 			c := r.lock("k", terms{wait: 0, lease: 1})
 			r.stop()
-			r.until("the lease ends", func() bool { return s.Held("k") == 0 })
+			r.until("the lease expires", func() bool { return s.Held("k") == 0 })
 			asked := r.ask(request{Do: "held", Ticket: c.id}, "held")
 			r.signal(syscall.SIGCONT)
 			asked.want(notHeld)

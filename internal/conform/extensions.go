@@ -33,9 +33,9 @@ func (r *run) extending(orders ...scripted.Order) *server {
 func (r *run) heldFor(s *server, key string, ticket *call, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if expired, says := s.Held(key) == 0, r.held(ticket); expired && says {
-			r.fail("the driver says that it holds the key when the server has ended the lease")
+			r.fail("the driver reports the key as held after its lease expired on the server")
 		} else if !says {
-			r.late("the lease has ended, and the client was to extend it")
+			r.late("the lease has expired, and the client was to extend it")
 		}
 	}
 }
@@ -84,7 +84,7 @@ var extensionCases = []Case{
 		},
 	},
 	{
-		Name: "a server without extensions is found out before the work, and over another connection",
+		Name: "missing extension support is detected before the work, on another connection",
 		Rule: "client-rules.md §5.1",
 		Why:  "It closes the connection on which it is asked to extend a lease. All other calls on it would be lost.",
 		run: func(r *run) {
@@ -98,7 +98,7 @@ var extensionCases = []Case{
 		},
 	},
 	{
-		Name: "an extension that is refused because it came too late for MAX_HOLD is followed by a shorter one",
+		Name: "an extension refused near MAX_HOLD is retried with a shorter lease",
 		Rule: "client-rules.md §5.3",
 		Why:  "The key is still held. A client that takes this for a lost lock stops in the middle of the work.",
 		run: func(r *run) {
@@ -113,7 +113,7 @@ var extensionCases = []Case{
 	{
 		Name: "a lease is extended, although its grant arrived together with the answer to another call",
 		Rule: "client-rules.md §5.2",
-		Why:  "Threads that share a connection read in turns. If each leaves it to the other, the lease ends during the work.",
+		Why:  "Threads that share a connection read in turns. If each leaves it to the other, the lease expires during the work.",
 		run: func(r *run) {
 			s := r.server()
 			s.MaxHold(time.Hour)

@@ -93,7 +93,7 @@ var greetingCases = []Case{
 		},
 	},
 	{
-		Name: "a wrong secret is reported before the wait ends",
+		Name: "a wrong secret is reported before the wait times out",
 		Rule: "client-rules.md §4",
 		Why:  "The program would wait for minutes for what only other settings change.",
 		run: func(r *run) {
@@ -119,7 +119,7 @@ var greetingCases = []Case{
 		},
 	},
 	{
-		Name: "a connection that was closed while idle costs no call",
+		Name: "a connection closed while idle fails no call",
 		Rule: "client-rules.md §2.5",
 		Why:  "A server that restarts at night must not fail the first call of the morning.",
 		run: func(r *run) {

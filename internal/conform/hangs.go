@@ -40,7 +40,7 @@ var hangCases = []Case{
 		},
 	},
 	{
-		Name: "a client that was stopped does not take the server for one that hangs",
+		Name: "a paused client does not mistake the server for hung",
 		Rule: "client-rules.md §2.12",
 		Why:  "The server has answered, and the client has not read it yet.",
 		run: func(r *run) {

@@ -48,7 +48,7 @@ var planted = []struct{ mistake, file, right, wrong, found string }{
 		"durations are rounded up to whole seconds"},
 	{"a late connection begins a new wait", example,
 		"left if wait else 0", "math.ceil(wait)",
-		"a request that is sent late waits for less"},
+		"a delayed request asks for the remaining wait"},
 	{"replies are matched by their key", example,
 		"if header[-8:] == number and text == key:", "if text == key:",
 		"a grant that matches no call is ignored"},
@@ -63,7 +63,7 @@ var planted = []struct{ mistake, file, right, wrong, found string }{
 		"after any other error, a request is indeterminate"},
 	{"a late grant is forgotten", library + "/_link.py",
 		"if op == codec.GRANTED:\n                    self._core.compensate(key, token, now)", "if False:\n                    pass",
-		"a grant that comes after the call has ended is released"},
+		"a grant that arrives after the timeout is released"},
 	{"a cancelled attempt stays in the queue", library + "/_core.py",
 		"link.left = link.shut = True", "link.left = True",
 		"an attempt that was cancelled leaves the server's queue"},
@@ -72,7 +72,7 @@ var planted = []struct{ mistake, file, right, wrong, found string }{
 		"a release without an answer is sent again over another connection"},
 	{"silence is taken for success", library + "/_core.py",
 		`self.settle(call, IndeterminateError(f"no answer {why}"), reason)`, "self.settle(call)",
-		"a release that is never answered ends after 5 s and is no success"},
+		"an unanswered release fails after 5 s"},
 	{"a client connects again at once", library + "/_route.py",
 		"if n == 0:", "if True:",
 		"a server that closes every connection is not flooded"},
@@ -122,7 +122,7 @@ func TestPlantedMistakesAreFound(t *testing.T) {
 func passesWith(t *testing.T, mistake string, argv []string, only []conform.Case) (passes bool) {
 	err := conform.Run(t.Context(), argv, only, conform.Options{AtOnce: 1}, func(o conform.Outcome) {
 		passes = o.Err == nil
-		if !passes && strings.Contains(o.Err.Error(), "ended without a report") {
+		if !passes && strings.Contains(o.Err.Error(), "exited without a report") {
 			t.Errorf("%s: the driver does not run: %s", mistake, strings.Join(o.Talk, "\n"))
 		}
 	})

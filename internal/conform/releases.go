@@ -11,12 +11,12 @@ var releaseCases = []Case{
 	{
 		Name: "a release says whether the key was held",
 		Rule: "client-rules.md §3.2",
-		Why:  "When the lease has ended before the work, the work was not protected to its end.",
+		Why:  "When the lease has expired before the work, the work was not protected to its end.",
 		Core: true,
 		run: func(r *run) {
 			s := r.serve()
 			c := r.lock("k", terms{wait: 0, lease: 1})
-			r.until("the lease ends", func() bool { return s.Held("k") == 0 })
+			r.until("the lease expires", func() bool { return s.Held("k") == 0 })
 			r.release(c).because("not_held")
 			next := r.lock("k", usual)
 			r.release(next).want(released)
@@ -63,7 +63,7 @@ var releaseCases = []Case{
 	{
 		Name: "a release without an answer is sent again over another connection",
 		Rule: "client-rules.md §3.4",
-		Why:  "A connection can fail without a word. The key would be locked until the lease ends.",
+		Why:  "A connection can fail without a word. The key would be locked until the lease expires.",
 		run: func(r *run) {
 			s := r.serve()
 			s.Otherwise(once(codec.OpRelease, scripted.Silent()))
@@ -72,7 +72,7 @@ var releaseCases = []Case{
 		},
 	},
 	{
-		Name: "a release that is never answered ends after 5 s and is no success",
+		Name: "an unanswered release fails after 5 s",
 		Rule: "client-rules.md §3.1, §3.2",
 		Why:  "The caller must not believe that the next program can start.",
 		run: func(r *run) {

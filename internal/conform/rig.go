@@ -135,7 +135,7 @@ func (c *call) report(limit time.Duration) report {
 		select {
 		case c.rep = <-c.ch:
 		default:
-			c.r.fail("%s: the driver has ended without a report", c.what)
+			c.r.fail("%s: the driver exited without a report", c.what)
 		}
 	case <-timer.C:
 		if n := c.arrived(); c.unsure && n > 1 { // the second request waits behind the first

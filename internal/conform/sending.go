@@ -181,7 +181,7 @@ var replyCases = []Case{
 		},
 	},
 	{
-		Name: "a grant for another key is no grant",
+		Name: "a grant for another key is rejected",
 		Rule: "client-rules.md §4",
 		Why:  "Client and server have lost each other in the stream. Nothing that follows can be trusted.",
 		Core: true,
@@ -196,7 +196,7 @@ var replyCases = []Case{
 		},
 	},
 	{
-		Name: "a reply that makes no sense ends the connection",
+		Name: "a malformed reply closes the connection",
 		Rule: "protocol.md §1",
 		Why:  "A client that skips what it does not understand takes the next bytes for something else.",
 		Core: true,

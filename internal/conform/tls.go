@@ -75,7 +75,7 @@ var tlsCases = []Case{
 		},
 	},
 	{
-		Name: "a server with a certificate of another authority, or for another host, gets no request",
+		Name: "a server with a certificate from another CA, or for another host, gets no request",
 		Rule: "protocol.md §8.7",
 		Why:  "It may be the server of an attacker.",
 		run: func(r *run) {

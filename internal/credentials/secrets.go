@@ -38,7 +38,7 @@ type Secrets struct {
 func (s *Secrets) Load() (*auth.Secrets, error) {
 	switch {
 	case s.Value.Given && s.File.Given:
-		return nil, &setting.Error{Name: s.ValueName + " and " + s.FileName, Problem: "are both given: allowed is one of them"}
+		return nil, &setting.Error{Name: s.ValueName + " and " + s.FileName, Problem: "are both given: use only one"}
 	case s.Value.Given:
 		return s.fromValue()
 	case s.File.Given:
@@ -59,7 +59,7 @@ func (s *Secrets) First() (auth.Secret, error) {
 // fromValue reads the value like a file, so that one Kubernetes Secret serves as either.
 func (s *Secrets) fromValue() (*auth.Secrets, error) {
 	if strings.Trim(s.Value.Value, " \t\r\n") == "" {
-		return nil, &setting.Error{Name: s.ValueName, Problem: "is empty: allowed is a secret, or leave it unset"}
+		return nil, &setting.Error{Name: s.ValueName, Problem: "is empty: set a secret, or leave it unset"}
 	}
 	secrets, err := auth.ParseSecrets([]byte(s.Value.Value))
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 		secrets, err = auth.ParseSecrets(data)
 	}
 	if err != nil {
-		return nil, setting.Refuse(s.FileName, s.File.Value, err.Error()+"; allowed is a file of secrets, one a line")
+		return nil, setting.Refuse(s.FileName, s.File.Value, err.Error()+"; must be a file of secrets, one per line")
 	}
 	s.terminated = terminated
 	return secrets, nil

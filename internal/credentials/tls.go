@@ -118,7 +118,7 @@ func (n *NodeTLS) Check() error {
 			continue // a warning of the log: the other nodes' clocks count
 		}
 		if err != nil {
-			return cert.bad(err, "a certificate that "+nodeCA+" vouches for, to be shown to clients and to servers alike")
+			return cert.bad(err, "a certificate that "+nodeCA+" has signed, valid for both client and server authentication")
 		}
 	}
 	return nil
@@ -147,7 +147,7 @@ func LoadNodeTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 
 // apart is the error for one of two settings that need each other.
 func apart(one, other string) error {
-	return &setting.Error{Name: one + " and " + other, Problem: "belong together: one of them is missing"}
+	return &setting.Error{Name: one + " and " + other, Problem: "must be set together: one of them is missing"}
 }
 
 // maxPEM is the most that is read of a file with certificates: the authorities
@@ -175,7 +175,7 @@ func ReadPEM(path string) ([]byte, error) {
 }
 
 func (f pemFile) bad(err error, allowed string) error {
-	return setting.Refuse(f.name, f.path, err.Error()+"; allowed is "+allowed)
+	return setting.Refuse(f.name, f.path, err.Error()+"; must be "+allowed)
 }
 
 // loadAuthorities reads the certificates of the authorities that may vouch for a peer.
@@ -186,7 +186,7 @@ func loadAuthorities(file pemFile) (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(data) {
-		return nil, file.bad(errors.New("no certificate in it"), "a file of certificates in PEM")
+		return nil, file.bad(errors.New("no certificate in it"), "a PEM certificate file")
 	}
 	return pool, nil
 }

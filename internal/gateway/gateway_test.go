@@ -238,7 +238,7 @@ func TestRotation(t *testing.T) {
 	writeFile(t, secrets, "both\nnew\n")
 	os.Rename(next.File, ca.File)
 	s.Signal(syscall.SIGHUP)
-	s.Logs(0, "certificates were read again")
+	s.Logs(0, "certificates reloaded")
 	try(map[string]string{"Bearer old": "unauthorized", "Bearer both": "ok", "Bearer new": "ok"})
 	c.client.CloseIdleConnections()
 	try(map[string]string{"Bearer new": "broken"})

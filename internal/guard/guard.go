@@ -142,7 +142,7 @@ func (g *Guard) Run(job Job, ends func() time.Time, caught chan os.Signal) (Repo
 			return report, nil
 		case <-alarm.rings:
 			g.killAll()
-			g.warn(fmt.Errorf("the lease of %q ends and %s does not answer: it is killed, and CMD with it", job.Key, guardName))
+			g.warn(fmt.Errorf("the lease of %q is expiring and %s does not answer: it is killed, and CMD with it", job.Key, guardName))
 			return Report{LeaseEnded: true}, nil
 		}
 	}

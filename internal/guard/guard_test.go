@@ -77,7 +77,7 @@ func TestNothingOutlivesTheLock(t *testing.T) {
 		happens func(t *testing.T, r *servertest.Job)
 		code    int
 	}{
-		{"the lease ends", short, func(*testing.T, *servertest.Job) {}, exitLeaseEnded},
+		{"the lease expires", short, func(*testing.T, *servertest.Job) {}, exitLeaseEnded},
 		{"the command ends", long, func(t *testing.T, r *servertest.Job) { r.Signal(syscall.SIGUSR1) }, 5},
 		{"ticketing lock is killed", long, func(t *testing.T, r *servertest.Job) { r.Signal(syscall.SIGKILL) }, -1},
 		{"ticketing lock is stopped", short, func(t *testing.T, r *servertest.Job) { r.Signal(syscall.SIGSTOP) }, exitLeaseEnded},

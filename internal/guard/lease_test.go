@@ -51,7 +51,7 @@ func TestLeaseEndsTheCommand(t *testing.T) {
 			stdout, stderr := all[i].Exits(exitLeaseEnded)
 			// On a busy machine ticketing lock may be the one that kills it.
 			if !strings.HasPrefix(stdout, "ready\n"+c.out) ||
-				!strings.Contains(stderr, " and CMD still runs: it gets SIGTERM now, and SIGKILL at the end\n") ||
+				!strings.Contains(stderr, " and CMD still runs: it gets SIGTERM now, and SIGKILL at expiry\n") ||
 				strings.Count(stderr, "ticketing: ") != 1+strings.Count(stderr, guardIsLate) {
 				wrong = append(wrong, fmt.Sprintf("%s: stdout %q, stderr %q", c.name, stdout, stderr))
 			}
@@ -74,7 +74,7 @@ func TestLeaseWithoutAGraceTime(t *testing.T) {
 	for begun := time.Now(); time.Since(begun) < patience; {
 		r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=5s", "--grace=0s", "--", "probe", "stubborn"))
 		_, stderr := r.Exits(exitLeaseEnded)
-		if stderr == `ticketing: the lease of "k" ends and CMD still runs: it gets SIGKILL`+"\n" {
+		if stderr == `ticketing: the lease of "k" is expiring and CMD still runs: it gets SIGKILL`+"\n" {
 			return
 		}
 		if !strings.HasSuffix(stderr, guardIsLate) {

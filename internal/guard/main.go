@@ -116,7 +116,7 @@ func watchCommand(job *order, warn func(error), direct <-chan os.Signal, news <-
 	runtime.LockOSThread()
 	w := &watch{warn: warn, job: job, alarm: alarm, relayed: news, direct: direct, tty: openTerminal(os.Getppid())}
 	if bootTime() >= job.Ends-job.Lead {
-		warn(fmt.Errorf("the lease of %q ends before CMD has begun", job.Key))
+		warn(fmt.Errorf("the lease of %q expired before CMD started", job.Key))
 		return Report{LeaseEnded: true}, nil
 	}
 	w.child, err = startChild(job.Path, job.Argv, job.Environ, w.tty)

@@ -73,12 +73,12 @@ func (g *Guard) Run(job Job, ends func() time.Time, caught chan os.Signal) (repo
 				cmd.Process.Kill()
 				if !report.LeaseEnded {
 					report.LeaseEnded = true
-					g.warn(fmt.Errorf("the lease of %q ends and CMD still runs: it is killed", job.Key))
+					g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed", job.Key))
 				}
 			case now >= end-job.Grace && !report.LeaseEnded:
 				report.LeaseEnded = true
 				cmd.Process.Signal(syscall.SIGTERM) // Windows has none
-				g.warn(fmt.Errorf("the lease of %q ends and CMD still runs: it is killed at the end", job.Key))
+				g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed at expiry", job.Key))
 			}
 		}
 	}

@@ -115,13 +115,13 @@ func (w *watch) step() {
 	if w.job.Grace <= w.job.Lead {
 		err = w.kill()
 	} else {
-		what = "it gets SIGTERM now, and SIGKILL at the end"
+		what = "it gets SIGTERM now, and SIGKILL at expiry"
 		err = w.terminate(w.job.Ends - w.job.Lead)
 	}
 	if err != nil {
-		what = "it cannot be ended: " + err.Error()
+		what = "it cannot be killed: " + err.Error()
 	}
-	w.warn(fmt.Errorf("the lease of %q ends and CMD still runs: %s", w.job.Key, what))
+	w.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: %s", w.job.Key, what))
 }
 
 // ended takes note that the command has ended. What it has started ends too:
@@ -131,7 +131,7 @@ func (w *watch) ended(status syscall.WaitStatus) {
 	w.gone, w.status = true, status
 	if !w.leaseEnded && now >= w.job.Ends {
 		w.leaseEnded = true
-		w.warn(fmt.Errorf("the lease of %q ended before %s saw CMD end", w.job.Key, guardName))
+		w.warn(fmt.Errorf("the lease of %q expired before %s saw CMD exit", w.job.Key, guardName))
 	}
 	w.tty.takeBack()
 	if w.state == watchRunning && hasChildren() {

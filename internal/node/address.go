@@ -30,7 +30,7 @@ func Resolve(ctx context.Context, name, given string) (*Address, error) {
 	a := &Address{Bind: given, name: name, given: given}
 	host, port, err := net.SplitHostPort(given)
 	if err != nil {
-		return nil, a.Refuse("allowed is host:port")
+		return nil, a.Refuse("must be host:port")
 	}
 	switch ip, err := netip.ParseAddr(host); {
 	case host == "":
@@ -71,7 +71,7 @@ func (a *Address) unbound(err error) error {
 	if errors.As(err, &cause) {
 		err = cause.Err
 	}
-	return a.cannot(err.Error() + "; allowed is an address of this machine with a free port")
+	return a.cannot(err.Error() + "; must be an address of this machine with a free port")
 }
 
 // lookUp returns the address of a host name that is bound, the first of

@@ -10,7 +10,7 @@ import (
 // do not reach is not.
 func TestOpenAdminIsSaidAloud(t *testing.T) {
 	t.Parallel()
-	const warning = "level=WARN msg=\"the admin endpoint asks for no password"
+	const warning = "level=WARN msg=\"the admin endpoint is readable without authentication"
 	s := start(t, command(t, nil, "--admin-addr=0.0.0.0:0"))
 	s.Logs(0, warning)
 	quiet := start(t, command(t, nil))

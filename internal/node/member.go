@@ -45,8 +45,8 @@ func (n *node) handOver() {
 		return
 	}
 	if err != nil {
-		n.log.Warn("the lead was not handed over: the others elect a leader when this node has ended", "error", err)
+		n.log.Warn("leadership transfer failed: the others elect a leader after this node exits", "error", err)
 		return
 	}
-	n.log.Info("the lead was handed over", "took", time.Since(start))
+	n.log.Info("leadership transferred", "took", time.Since(start))
 }

@@ -72,7 +72,7 @@ const readyPoll = time.Millisecond
 // timeout sends two.
 const repeatedSignal = time.Second
 
-var errSecondSignal = errors.New("second signal: ended before the drain was done")
+var errSecondSignal = errors.New("second signal: exiting before the drain completed")
 
 // Run serves until a signal or ctx ends it. A nil error is a drain that was
 // done.
@@ -141,7 +141,7 @@ func (n *node) bindAdmin() (net.Listener, error) {
 		return nil, n.Admin.unbound(err)
 	}
 	if !n.Admin.Loopback {
-		n.log.Warn("the admin endpoint asks for no password: keep others from reaching it", "addr", n.Admin.Bind)
+		n.log.Warn("the admin endpoint is readable without authentication: restrict access to it", "addr", n.Admin.Bind)
 	}
 	return ln, nil
 }
@@ -169,7 +169,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener) (end func(), err
 	go func() {
 		defer close(ended)
 		if err := endpoint.Serve(ctx, ln); err != nil {
-			n.log.Error("the admin endpoint ended; clients are served on", "error", err)
+			n.log.Error("the admin endpoint failed; clients are still served", "error", err)
 		}
 	}()
 	return func() { cancel(); <-ended }, nil
@@ -245,7 +245,7 @@ func (n *node) awaitReady(ended <-chan error) error {
 	for !n.server.Ready() {
 		select {
 		case err := <-ended:
-			return fmt.Errorf("the server ended before it served: %w", err)
+			return fmt.Errorf("the server stopped during startup: %w", err)
 		case <-poll.C:
 		}
 	}
@@ -268,7 +268,7 @@ func (n *node) announce(adminListener net.Listener) {
 	}
 	n.listening("client", n.server.Addr())
 	if n.member != nil {
-		n.log.Info("taking part in a cluster", "cluster", n.Cluster.Cluster, "node", n.Cluster.Node,
+		n.log.Info("cluster mode enabled", "cluster", n.Cluster.Cluster, "node", n.Cluster.Node,
 			"clients_come_to", n.Cluster.Client, "data", n.Cluster.Dir)
 	}
 }
@@ -276,10 +276,10 @@ func (n *node) announce(adminListener net.Listener) {
 func (n *node) listening(what string, addr net.Addr) {
 	n.log.Info("listening", "what", what, "addr", addr.String())
 	if what == "admin" {
-		n.log.Info("the dashboard is there", "url", dashboardURL(addr))
+		n.log.Info("dashboard available", "url", dashboardURL(addr))
 	}
 	if _, err := fmt.Fprintf(n.Stdout, "%s %s\n", what, addr); err != nil {
-		n.log.Debug("stdout was not told", "error", err)
+		n.log.Debug("cannot write to stdout", "error", err)
 	}
 }
 
@@ -304,7 +304,7 @@ func (n *node) reload() {
 		n.reloadTLS()
 	}
 	if !n.Secrets.File.Given && !n.TLS.Cert.Given {
-		n.log.Info("reload: there is no AUTH_SECRET_FILE and no TLS_CERT_FILE to read again")
+		n.log.Info("reload: neither AUTH_SECRET_FILE nor TLS_CERT_FILE is set")
 	}
 }
 
@@ -314,13 +314,13 @@ func (n *node) reloadTLS() {
 		err = n.server.SetTLS(encryption)
 	}
 	if err != nil {
-		n.log.Error("reload failed: the former certificates stay", "error", err)
+		n.log.Error("reload failed: keeping the previous certificates", "error", err)
 		return
 	}
 	if n.gateway != nil {
 		n.gateway.SetTLS(encryption)
 	}
-	n.logCertificate("reload: certificates were read again", encryption)
+	n.logCertificate("reload: certificates reloaded", encryption)
 }
 
 func (n *node) reloadSecrets() {
@@ -329,13 +329,13 @@ func (n *node) reloadSecrets() {
 		err = n.server.SetSecrets(secrets)
 	}
 	if err != nil {
-		n.log.Error("reload failed: the former secrets stay", "error", err)
+		n.log.Error("reload failed: keeping the previous secrets", "error", err)
 		return
 	}
 	if n.gateway != nil {
 		n.gateway.SetSecrets(secrets)
 	}
-	n.log.Info("reload: secrets were read again", "secrets", secrets.Len())
+	n.log.Info("reload: secrets reloaded", "secrets", secrets.Len())
 }
 
 // logCertificate says which certificate is served, and warns of one that no

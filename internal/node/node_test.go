@@ -199,29 +199,29 @@ func TestReload(t *testing.T) {
 
 	writeFile(t, path, "old\n\nnew\n")
 	s.Signal(syscall.SIGHUP)
-	at := s.Logs(0, `msg="reload: secrets were read again" secrets=2`)
+	at := s.Logs(0, `msg="reload: secrets reloaded" secrets=2`)
 	expect("rotation", "old", true)
 	expect("rotation", "new", true)
 
 	for _, bad := range []string{"", "\n\n", "#\n#new\n", "ne", strings.Repeat("x", credentials.MaxSecretFile+1)} {
 		writeFile(t, path, bad)
 		s.Signal(syscall.SIGHUP)
-		at = s.Logs(at, `level=ERROR msg="reload failed: the former secrets stay"`)
+		at = s.Logs(at, `level=ERROR msg="reload failed: keeping the previous secrets"`)
 		expect("after a bad file", "new", true)
 	}
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
 	s.Signal(syscall.SIGHUP)
-	at = s.Logs(at, `level=ERROR msg="reload failed: the former secrets stay"`)
+	at = s.Logs(at, `level=ERROR msg="reload failed: keeping the previous secrets"`)
 	expect("after a lost file", "new", true)
 
 	writeFile(t, path, strings.Repeat("x", credentials.MaxSecretFile-1)+"\n")
 	s.Signal(syscall.SIGHUP)
-	at = s.Logs(at, `msg="reload: secrets were read again" secrets=1`)
+	at = s.Logs(at, `msg="reload: secrets reloaded" secrets=1`)
 	writeFile(t, path, "new\n")
 	s.Signal(syscall.SIGHUP)
-	s.Logs(at, `msg="reload: secrets were read again" secrets=1`)
+	s.Logs(at, `msg="reload: secrets reloaded" secrets=1`)
 	expect("after the rotation", "old", false)
 	expect("after the rotation", "new", true)
 	living.refused()
@@ -231,7 +231,7 @@ func TestReloadWithoutAFile(t *testing.T) {
 	t.Parallel()
 	s := start(t, command(t, []string{"AUTH_SECRET=old"}))
 	s.Signal(syscall.SIGHUP)
-	s.Logs(0, "no AUTH_SECRET_FILE")
+	s.Logs(0, "neither AUTH_SECRET_FILE")
 	if !s.dial().authenticate("old") {
 		t.Error("the secret is gone")
 	}

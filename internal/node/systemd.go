@@ -31,7 +31,7 @@ func (m notifier) reloading() {
 
 func (m notifier) send(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		m.log.Warn("systemd was not told", "state", state, "error", err)
+		m.log.Warn("cannot notify systemd", "state", state, "error", err)
 	}
 }
 
@@ -54,7 +54,7 @@ func (m notifier) watch(ctx context.Context, server snapshooter) {
 		if server.alive(ctx, interval/2) {
 			m.send(daemon.SdNotifyWatchdog)
 		} else if ctx.Err() == nil {
-			m.log.Error("a loop does not answer: no sign of life for systemd")
+			m.log.Error("an event loop is unresponsive: skipping the systemd watchdog ping")
 		}
 		select {
 		case <-ctx.Done():

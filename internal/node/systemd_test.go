@@ -120,7 +120,7 @@ func TestSystemdWatchdogOfAnother(t *testing.T) {
 func TestSystemdSocketGone(t *testing.T) {
 	t.Parallel()
 	s := start(t, command(t, []string{"NOTIFY_SOCKET=" + t.TempDir() + "/none"}))
-	s.Logs(0, "systemd was not told")
+	s.Logs(0, "cannot notify systemd")
 	s.dial().refused()
 }
 
@@ -179,7 +179,7 @@ func TestWatchdogOfAHangingLoop(t *testing.T) {
 	cancel()
 	<-ended
 	text := log.String()
-	if n := strings.Count(text, "a loop does not answer"); n != 20 {
+	if n := strings.Count(text, "an event loop is unresponsive"); n != 20 {
 		t.Errorf("hung for 20 beats, logged %d times", n)
 	}
 }

@@ -52,7 +52,7 @@ func TestReloadTLS(t *testing.T) {
 		}
 		writeFile(t, broken, "nonsense")
 		s.Signal(syscall.SIGHUP)
-		at = s.Logs(at, "reload failed: the former certificates stay")
+		at = s.Logs(at, "reload failed: keeping the previous certificates")
 		writeFile(t, broken, string(good))
 		if _, err := dial(a, a.Issue("client")); err != nil {
 			t.Fatalf("after a failed reload: %v", err)
@@ -72,7 +72,7 @@ func TestReloadTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Signal(syscall.SIGHUP)
-	s.Logs(at, "reload: certificates were read again")
+	s.Logs(at, "reload: certificates reloaded")
 	if err := talk(old); err != nil {
 		t.Errorf("a connection of before: %v", err)
 	}

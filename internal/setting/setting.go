@@ -64,7 +64,7 @@ func nameOf(value *kong.Value) string {
 func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) error {
 	allowed := ctx.Value.Tag.Get("range")
 	if ctx.Scan.Peek().IsEOL() {
-		return &Error{Name: nameOf(ctx.Value), Problem: "has no value: allowed is " + allowed}
+		return &Error{Name: nameOf(ctx.Value), Problem: "has no value: must be " + allowed}
 	}
 	token, err := ctx.Scan.PopValue(ctx.Value.Name)
 	given := fmt.Sprint(token.Value)
@@ -79,7 +79,7 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	if err == nil && parse(text, allowed) {
 		return nil
 	}
-	problem := "allowed is " + allowed
+	problem := "must be " + allowed
 	if _, isNumber := strconv.ParseFloat(given, 64); isNumber == nil && isDurations(allowed) {
 		problem = "the unit is missing, as in " + given + "s; " + problem
 	} else if _, err := parseDuration(text); err != nil && isDurations(allowed) {

@@ -173,7 +173,7 @@ func TestFullDisk(t *testing.T) {
 			fill(t, filler)
 		}
 		err := d.Write(Plan{Tokens: 200_000}, locks)
-		if !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "make room") {
+		if !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "free up space") {
 			t.Errorf("a %s state on a full disk: %v", name, err)
 		}
 		if p, _, _, err := read(d); err != nil || p.Tokens != 7 {

@@ -187,9 +187,9 @@ func (s *clusterSection) say(o *options) {
 		o.say("  %-6v %-32s %8.0f/s [%.0f %.0f]  leader %.2f µs, follower %.2f µs a pair  p50 %.0f p99 %.0f µs  %.1f pairs an entry  fsync %.0f and %.0f µs",
 			r.Shape, f.Title, f.Rate.Median, f.Rate.Min, f.Rate.Max, f.CPU.Median, r.Follower.Median, f.P50, f.P99, r.Entry, r.Fsync, r.Behind)
 	}
-	o.say("  by etcd %.2f [%.2f %.2f]", s.ByEtcd.Median, s.ByEtcd.Min, s.ByEtcd.Max)
+	o.say("  relative to etcd %.2f [%.2f %.2f]", s.ByEtcd.Median, s.ByEtcd.Min, s.ByEtcd.Max)
 	for _, r := range s.ByFloor {
-		o.say("  %-30s by the floor: p50 %.2f [%.2f %.2f]  CPU %.2f [%.2f %.2f]  rate %.2f [%.2f %.2f]   floor: p50 %.0f µs, CPU %.2f µs, %.0f/s", r.Load,
+		o.say("  %-30s relative to the floor: p50 %.2f [%.2f %.2f]  CPU %.2f [%.2f %.2f]  rate %.2f [%.2f %.2f]   floor: p50 %.0f µs, CPU %.2f µs, %.0f/s", r.Load,
 			r.P50.Median, r.P50.Min, r.P50.Max, r.CPU.Median, r.CPU.Min, r.CPU.Max, r.Rate.Median, r.Rate.Min, r.Rate.Max, r.Floor.P50, r.Floor.CPU, r.Floor.Rate)
 	}
 }

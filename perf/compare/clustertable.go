@@ -9,8 +9,8 @@ import (
 // clusterText is the table of a cluster and what is to be said of it.
 func clusterText(s *clusterSection) string {
 	var b strings.Builder
-	header(&b, "server", "shape", "pairs/s", "CPU of the leader, µs a pair", "of a follower, µs", "acquire p50, µs", "p99, µs",
-		"pairs an entry", "fsync p50, leader's, µs", "followers', µs")
+	header(&b, "server", "shape", "pairs/s", "leader CPU per pair, µs", "follower CPU, µs", "acquire p50, µs", "p99, µs",
+		"pairs per entry", "fsync p50, leader's, µs", "followers', µs")
 	for _, r := range s.Rows {
 		f := r.Figures
 		own := []any{"", "", "", ""}
@@ -22,16 +22,16 @@ func clusterText(s *clusterSection) string {
 	fmt.Fprintf(&b, "\n%s, %s, %s; load average %.1f before and %.1f after; the leader changed %d times. ",
 		s.Date, s.Version, s.FileSystem, s.Load[0], s.Load[1], s.Moved)
 	if s.ByEtcd.Median > 0 {
-		fmt.Fprintf(&b, "Pairs by etcd's at 64×1: %s. ", spreadText(s.ByEtcd))
+		fmt.Fprintf(&b, "Throughput relative to etcd at 64×1: %s. ", spreadText(s.ByEtcd))
 	}
-	fmt.Fprintf(&b, "An fdatasync of a small append with nothing beside it: %s µs.\n", brief(s.Fdatasync))
+	fmt.Fprintf(&b, "An fdatasync of a small append on an idle disk: %s µs.\n", brief(s.Fdatasync))
 	return b.String()
 }
 
 // byFloorTable is the cluster beside the least that a replicated lock needs.
 func byFloorTable(s *clusterSection) string {
 	var b strings.Builder
-	header(&b, "load", "p50 by the floor's", "CPU of all nodes", "pairs/s", "floor: p50, µs", "CPU, µs", "requests/s")
+	header(&b, "load", "p50 relative to the floor", "CPU of all nodes", "pairs/s", "floor: p50, µs", "CPU, µs", "requests/s")
 	for _, r := range s.ByFloor {
 		table(&b, r.Load, spreadText(r.P50), spreadText(r.CPU), spreadText(r.Rate), brief(r.Floor.P50), brief(r.Floor.CPU), thousands(r.Floor.Rate))
 	}
@@ -48,7 +48,7 @@ func clusterTargets(s *clusterSection) []target {
 	if s.ByEtcd.Median > 0 {
 		byEtcd = s.ByEtcd.Median
 	}
-	all := []target{{what: "cluster of three: pairs by single-node etcd's, 64×1", bound: 5, have: byEtcd, least: true}}
+	all := []target{{what: "cluster of three: throughput relative to single-node etcd, 64×1", bound: 5, have: byEtcd, least: true}}
 	for _, r := range s.Rows {
 		if r.Figures.ID != clusterID {
 			continue
@@ -58,13 +58,13 @@ func clusterTargets(s *clusterSection) []target {
 			all = append(all, target{what: "cluster of three: pairs/s, 16×64", bound: 100_000, have: r.Figures.Rate.Median, unit: "/s", least: true})
 		case shape{1, 1}:
 			all = append(all,
-				target{what: "cluster of three: acquire p50, 1×1, by an fdatasync with nothing beside it", bound: 3, have: r.Figures.P50 / s.Fdatasync},
-				target{what: "cluster of three: acquire p50, 1×1, by the p50 fsync of the leader's log in the same turns", bound: 3, have: r.Figures.P50 / r.Fsync})
+				target{what: "cluster of three: acquire p50, 1×1, relative to an idle fdatasync", bound: 3, have: r.Figures.P50 / s.Fdatasync},
+				target{what: "cluster of three: acquire p50, 1×1, relative to the leader's p50 fsync", bound: 3, have: r.Figures.P50 / r.Fsync})
 		}
 	}
 	for _, r := range s.ByFloor {
 		add := func(what string, bound float64, have spread, least bool) {
-			all = append(all, target{what: "cluster by its floor, " + r.Load + ": " + what, bound: bound, have: have.Median, least: least})
+			all = append(all, target{what: "cluster relative to its floor, " + r.Load + ": " + what, bound: bound, have: have.Median, least: least})
 		}
 		switch r.Load {
 		case handOver:

@@ -77,7 +77,7 @@ func grow(o *options, what string, subjects []subject, levels []int, fill func(*
 		g := growth{s.id, s.title, levels, figuresOf(all, strconv.Itoa(levels[0]))}
 		out = append(out, g)
 		for _, f := range g.Figures {
-			o.say("%-30s beside %-20s %7.3f µs a pair  ratio %.3f [%.3f %.3f]", g.Title, f.Title, f.CPU.Median, f.Ratio.Median, f.Ratio.Min, f.Ratio.Max)
+			o.say("%-30s with %-20s %7.3f µs a pair  ratio %.3f [%.3f %.3f]", g.Title, f.Title, f.CPU.Median, f.Ratio.Median, f.Ratio.Min, f.Ratio.Max)
 		}
 	}
 	return out, nil

@@ -20,14 +20,14 @@ func plotsOf(r *result) map[string]string {
 		}
 		latency = append(latency, g)
 	}
-	plots["pairs.svg"] = chart("Server CPU of an acquire and its release, µs: median, least and greatest of the turns", cpu, false)
+	plots["pairs.svg"] = chart("Server CPU per acquire and release, µs: median, min and max", cpu, false)
 	plots["latency.svg"] = chart("Latency of an acquire, µs, logarithmic: bar to p99, line from p50 to p99.9", latency, true)
 	var hand []barGroup
 	for _, h := range r.HandOvers {
 		hand = append(hand, groupOf(h.Title, h.Figures))
 	}
 	if len(hand) > 0 { // without Redis there are none
-		plots["hand-overs.svg"] = chart("Server CPU of a hand-over, µs: median, least and greatest of the turns", hand, false)
+		plots["hand-overs.svg"] = chart("Server CPU per hand-over, µs: median, min and max", hand, false)
 	}
 	var grown []barGroup
 	for _, g := range append(append([]growth{}, r.Held...), r.Connected...) {
@@ -37,7 +37,7 @@ func plotsOf(r *result) map[string]string {
 		}
 		grown = append(grown, group)
 	}
-	plots["growth.svg"] = chart("Server CPU of a pair at 16×64 beside more and more, µs", grown, false)
+	plots["growth.svg"] = chart("Server CPU per pair at 16×64 as the server fills, µs", grown, false)
 	return plots
 }
 

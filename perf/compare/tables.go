@@ -74,9 +74,9 @@ func figuresTable(all []figures, what, base string) string {
 	pairs := what == "pair"
 	last := "generator, µs"
 	if !pairs {
-		last = "most by fewest"
+		last = "max/min grants"
 	}
-	header(&b, "server", "CPU of a "+what+", µs", "by "+base, what+"s/s", "p50, µs", "p99, µs", "p99.9, µs", last)
+	header(&b, "server", "CPU per "+what+", µs", "relative to "+base, what+"s/s", "p50, µs", "p99, µs", "p99.9, µs", last)
 	for _, f := range all {
 		end := fmt.Sprintf("%.2f", f.Generator.Median)
 		if !pairs {
@@ -135,7 +135,7 @@ func memoryTable(r *result) string {
 
 func growthTable(all []growth) string {
 	var b strings.Builder
-	header(&b, "server", "beside", "CPU of a pair, µs", "by the first")
+	header(&b, "server", "with", "CPU per pair, µs", "relative to the first")
 	for _, g := range all {
 		for i, f := range g.Figures {
 			_, what, _ := strings.Cut(f.Title, " ")
@@ -147,7 +147,7 @@ func growthTable(all []growth) string {
 
 func sweepTable(s *sweepSection) string {
 	var b strings.Builder
-	header(&b, "server with", "p50, µs", "p99, µs", "p99.9, µs", "longest of a turn, µs", "longest of all, µs")
+	header(&b, "server with", "p50, µs", "p99, µs", "p99.9, µs", "max per round, µs", "overall max, µs")
 	for _, f := range []figures{s.With, s.Without} {
 		table(&b, f.Title, brief(f.P50), brief(f.P99), brief(f.P999), brief(f.LongTurn), brief(f.Max))
 	}

@@ -70,10 +70,10 @@ func targetsOf(r *result) (all []target) {
 		one, many := r.HandOvers[0].Figures, r.HandOvers[1].Figures
 		ratio := func(f *figures) float64 { return f.Ratio.Median }
 		p99 := func(f *figures) float64 { return f.P99 }
-		add("server CPU of a hand-over, 1 key, 64 clients, by BLPOP", .75, of(one, loops1, ratio), "")
+		add("server CPU per hand-over, 1 key, 64 clients, relative to BLPOP", .75, of(one, loops1, ratio), "")
 		add("p99 wait, 1 key, 64 clients: no more than BLPOP's", of(one, blpop, p99), of(one, loops1, p99), "µs")
-		add("most grants of a client by fewest, 1 key, 64 clients", 1.05, of(one, loops1, func(f *figures) float64 { return f.Fairness }), "×")
-		add("server CPU of a hand-over, 16 keys × 256 waiters, by BLPOP", .5, of(many, loops1, ratio), "")
+		add("max/min grants per client, 1 key, 64 clients", 1.05, of(one, loops1, func(f *figures) float64 { return f.Fairness }), "×")
+		add("server CPU per hand-over, 16 keys × 256 waiters, relative to BLPOP", .5, of(many, loops1, ratio), "")
 	}
 	for _, l := range r.Lateness {
 		if l.ID != loops1 {
@@ -97,19 +97,19 @@ func targetsOf(r *result) (all []target) {
 			continue
 		}
 		first, last := g.Figures[0], g.Figures[len(g.Figures)-1]
-		add(fmt.Sprintf("server CPU of a pair beside %s, by beside %s", last.Title, first.Title), 1.2, last.Ratio.Median, "")
+		add(fmt.Sprintf("server CPU per pair with %s, relative to %s", last.Title, first.Title), 1.2, last.Ratio.Median, "")
 	}
 	if r.Sweep != nil && r.Sweep.With.LongTurn > 0 {
 		add(fmt.Sprintf("what the sweep of %d keys adds to the longest acquire of a turn", r.Sweep.Keys), 2000, r.Sweep.With.LongTurn-r.Sweep.Without.LongTurn, "µs")
 	}
 	for _, b := range r.Bench {
 		if b.Shape == shapes[0] {
-			add("CPU of ticketing bench by the server's, "+b.Shape.String(), .8, b.Ratio, "")
+			add("CPU of ticketing bench relative to the server, "+b.Shape.String(), .8, b.Ratio, "")
 		}
 	}
 	for _, a := range r.Attacks {
 		if a.ID == loops1 {
-			add("p99 while a client "+a.Attack+", by that while it attacks another server", 2, a.Here.P99/a.There.P99, "")
+			add("p99 while a client "+a.Attack+", relative to an attack on another server", 2, a.Here.P99/a.There.P99, "")
 		}
 	}
 	if r.Cluster != nil {

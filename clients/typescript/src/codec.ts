@@ -96,7 +96,7 @@ export function parseGreeting(line: string): { required: boolean; nonce: string 
   const match = /^(none|SHA-256) ([\w-]{8})$/.exec(line);
   if (!match || line.endsWith("\n")) {
     const start = JSON.stringify(line.slice(0, 40));
-    throw new MalformedError(`the server's first line, ${start}, is no greeting of this protocol`);
+    throw new MalformedError(`the server's first line, ${start}, is not a greeting of this protocol`);
   }
   return { required: match[1] !== "none", nonce: match[2]! };
 }

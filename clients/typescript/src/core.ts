@@ -523,7 +523,7 @@ export class Core implements LinkOwner {
     } else {
       for (const call of link.acquires.values()) {
         if (link.hasExtensions !== false) this.cancel(call, now);
-        this.settle(call, new IndeterminateError(`the connection ended without an answer: ${error.message}`), error);
+        this.settle(call, new IndeterminateError(`the connection closed without an answer: ${error.message}`), error);
       }
     }
     for (const calls of link.releases.values()) this.again(calls, now, !how.unexecuted);

@@ -25,14 +25,14 @@ export function checkKey(key: string): string {
   }
   const bytes = encodeText(key);
   if (bytes.length < 1 || bytes.length > MAX_KEY) {
-    throw new InvalidInputError(`key ${shown} has ${bytes.length} bytes, allowed are 1 to ${MAX_KEY}`);
+    throw new InvalidInputError(`key ${shown} has ${bytes.length} bytes, must be 1 to ${MAX_KEY}`);
   }
   return bytes;
 }
 
 function checkDuration(name: string, value: number, high: number): void {
   if (typeof value !== "number" || !(value >= 0 && value <= high)) {
-    throw new InvalidInputError(`${name} is ${inspect(value)}, allowed are 0 to ${high} milliseconds`);
+    throw new InvalidInputError(`${name} is ${inspect(value)}, must be 0 to ${high} milliseconds`);
   }
 }
 
@@ -117,9 +117,9 @@ export function checkTerms(options: WorkOptions): Terms {
   checkDuration("leaseMs", leaseMs, MAX_LEASE);
   checkDuration("budgetMs", budgetMs, MAX_LEASE);
   if (!Number.isInteger(slots) || slots < 0 || slots > MAX_SLOTS) {
-    throw new InvalidInputError(`slots is ${inspect(slots)}, allowed are 1 to ${MAX_SLOTS}, or 0 for the key itself`);
+    throw new InvalidInputError(`slots is ${inspect(slots)}, must be 1 to ${MAX_SLOTS}, or 0 for the key itself`);
   }
-  if (leaseMs === 0) throw new InvalidInputError("leaseMs is 0, allowed is more than 0, up to 250000 milliseconds");
+  if (leaseMs === 0) throw new InvalidInputError("leaseMs is 0, must be more than 0, up to 250000 milliseconds");
   // A key that is to stay locked has a lease of that length, as far as there is one.
   const lease = Math.ceil(Math.max(leaseMs, Math.min(keepMs, MAX_LEASE)) / 1000);
   if (budgetMs > lease * 1000) {

@@ -146,7 +146,7 @@ export class Link {
   timeout(): Error {
     let why = "the connection was not established in time";
     if (this.resolving) why = "the DNS look-up has not finished in time";
-    if (this.connected) why = "the server sends no greeting: it is stuck, requires TLS, or is no Ticketing server";
+    if (this.connected) why = "the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server";
     return new Error(`${this.address}: ${why}`);
   }
 
@@ -464,7 +464,7 @@ export class Link {
       call.token = reply.token;
       this.core.settle(call);
     } else if (reply.op === "T") {
-      this.core.settle(call, new WaitTimeoutError("the wait ended: another program has the key"));
+      this.core.settle(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
     } else if (reply.op === "U") {
       this.core.settle(call, new PausedError("the server is unavailable: it grants nothing yet after a crash"));
     } else if (reply.op === "V") {
@@ -503,7 +503,7 @@ export class Link {
       this.core.settle(call, new IndeterminateError(text));
     } else {
       const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
-      this.core.settle(call, new NotHeldError(`the token does not hold the key: its lease has ended${again}`));
+      this.core.settle(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
     }
   }
 

@@ -93,7 +93,7 @@ export class Ticket implements AsyncDisposable {
       this.watch(expiry);
     };
     if (remaining > 0) setTimeout(again, Math.min(remaining, 1000)).unref();
-    else expiry.abort(new LeaseExpiredError(`the lease of ${JSON.stringify(this.key)} has ended`));
+    else expiry.abort(new LeaseExpiredError(`the lease of ${JSON.stringify(this.key)} has expired`));
   }
 
   /**
@@ -155,7 +155,7 @@ export class Ticket implements AsyncDisposable {
       this.#client.forget(lease); // else it would be extended up to MAX_HOLD
     });
     // After a crash, the server could accept an extension (protocol.md §3.11).
-    if (now() >= lease.ends) throw new NotHeldError("the lease has ended");
+    if (now() >= lease.ends) throw new NotHeldError("the lease has expired");
     if (ms > most && lease.granted + ms > lease.ends) {
       throw new NoExtensionsError(`the key cannot stay locked for ${ms} ms: ${holdLimit(most)}`);
     }

@@ -143,7 +143,7 @@ func DescribePause(until, now time.Time) string {
 		return ""
 	}
 	return fmt.Sprintf("no key is granted until %s (%v left), because the last server crashed and clients may still hold its locks; "+
-		"`ticketing resume` ends this", until.Format(time.RFC3339), until.Sub(now).Round(time.Second))
+		"`ticketing resume` cancels the pause", until.Format(time.RFC3339), until.Sub(now).Round(time.Second))
 }
 
 // History is what /history says, as JSON: the last hour.

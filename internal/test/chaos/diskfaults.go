@@ -26,9 +26,9 @@ func fullDisk(ctx context.Context, n *nemesis) (string, func() error, error) {
 	}
 	return what, func() error {
 		if err, ended := one.reap(); ended {
-			n.say("full disk: %s ended: %v", one.Name, err)
+			n.say("full disk: %s exited: %v", one.Name, err)
 			if err == nil {
-				n.problem("%s ended on a full disk as if all were well", one.Name)
+				n.problem("%s exited with code 0 on a full disk", one.Name)
 			}
 		}
 		return empty()
@@ -52,9 +52,9 @@ func diskFailure(_ context.Context, n *nemesis) (string, func() error, error) {
 			n.problem("%s runs on a disk that has failed for %v", one.Name, n.within(noticing))
 			one.kill()
 		case err == nil:
-			n.problem("%s ended on a failed disk as if all were well", one.Name)
+			n.problem("%s exited with code 0 on a failed disk", one.Name)
 		default:
-			n.say("disk failure: %s ended: %v", one.Name, err)
+			n.say("disk failure: %s exited: %v", one.Name, err)
 		}
 		return one.repair()
 	}, nil

@@ -89,7 +89,7 @@ func (f *Failover) measure(ctx context.Context, out io.Writer) error {
 			return err
 		}
 		transfers, usuals = append(transfers, gap), append(usuals, usual)
-		fmt.Fprintf(out, "round %2d  leader killed: %6.0f ms until the first new grant, %6.0f until there was a leader; lead moved: %6.1f ms without a grant (%.1f ms before)\n",
+		fmt.Fprintf(out, "round %2d  leader killed: %6.0f ms until the first new grant, %6.0f until there was a leader; leadership transfer: %6.1f ms without a grant (%.1f ms before)\n",
 			i+1, ms(took), ms(elected), ms(gap), ms(usual))
 	}
 	return verdict(out, kills, transfers, usuals)
@@ -101,16 +101,16 @@ func verdict(out io.Writer, kills, transfers, usuals []time.Duration) error {
 		slices.Sort(all)
 	}
 	middle := len(kills) / 2
-	fmt.Fprintf(out, "leader killed: median %.0f ms, most %.0f ms\nlead moved:    median %.1f ms, most %.1f ms; before it: median %.1f ms\n",
+	fmt.Fprintf(out, "leader killed: median %.0f ms, max %.0f ms\ntransfer:      median %.1f ms, max %.1f ms; before it: median %.1f ms\n",
 		ms(kills[middle]), ms(kills[len(kills)-1]), ms(transfers[middle]), ms(transfers[len(transfers)-1]), ms(usuals[middle]))
 	if kills[middle] > medianFailover || kills[len(kills)-1] > longestFailover {
-		return fmt.Errorf("promised are %v at the median and %v at most for a killed leader", medianFailover, longestFailover)
+		return fmt.Errorf("the failover target is a median of %v and a maximum of %v", medianFailover, longestFailover)
 	}
 	switch {
 	case usuals[middle] > quiet:
 		fmt.Fprintf(out, "the planned move is not judged: the machine is so busy that grants wait without it\n")
 	case transfers[middle] > longestTransfer:
-		return fmt.Errorf("promised are %v for a planned move", longestTransfer)
+		return fmt.Errorf("the target for a leadership transfer is %v", longestTransfer)
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (p *pulse) steady(ctx context.Context, c *cluster, w *watch) (*node, error)
 			}
 		}
 	}
-	return nil, fmt.Errorf("the cluster did not come to rest")
+	return nil, fmt.Errorf("the cluster did not stabilize")
 }
 
 // kill kills the leader and returns the time until another node said that it

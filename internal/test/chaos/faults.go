@@ -12,7 +12,7 @@ var faults = []fault{
 	{name: "cut one way", wire: true, inject: cutOneWay},
 	{name: "cut both ways", wire: true, inject: cutBothWays},
 	{name: "bridge", wire: true, inject: bridge},
-	{name: "deaf or dumb", wire: true, inject: deafOrDumb},
+	{name: "one-way partition", wire: true, inject: deafOrDumb},
 	{name: "clients cut", single: true, wire: true, inject: clientsCut},
 	{name: "loss", wire: true, inject: lossBetweenNodes},
 	{name: "client loss", single: true, wire: true, inject: lossToClients},
@@ -199,7 +199,7 @@ const stopping = 15 * time.Second
 func restart(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	if err := one.stop(n.within(stopping)); err != nil {
-		n.problem("%s was asked to end: %v", one.Name, err)
+		n.problem("shutdown of %s: %v", one.Name, err)
 	}
 	return one.Name, nil, nil
 }
@@ -223,7 +223,7 @@ func transfer(ctx context.Context, n *nemesis) (string, func() error, error) {
 	}
 	said, took, err := waiter.told(n.within(notLater))
 	if err != nil || said == "" || said[0] != 'M' && said[0] != 'L' && said != "Eno_leader" {
-		n.problem("the lead moved from %s, and a waiter there was told %q, %v, after %v", leader.Name, said, err, took)
+		n.problem("leadership moved from %s, and a waiter there was told %q, %v, after %v", leader.Name, said, err, took)
 	}
 	return fmt.Sprintf("%s, a waiter was told %s after %v", what, said, took.Round(time.Microsecond)), nil, nil
 }

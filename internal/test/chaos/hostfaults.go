@@ -46,7 +46,7 @@ func (n *nemesis) mustGrant(ctx context.Context, during string) {
 func (n *nemesis) restartWith(ctx context.Context, one *node, settings ...string) (stop func() error, err error) {
 	stop = func() error {
 		if err := one.stop(n.within(stopping)); err != nil {
-			n.problem("%s was asked to end: %v", one.Name, err)
+			n.problem("shutdown of %s: %v", one.Name, err)
 		}
 		return nil
 	}

@@ -32,7 +32,7 @@ func loses(spoil spoiler) func(context.Context, *nemesis) (string, func() error,
 		}
 		return what, func() error {
 			if err, ended := one.awaitEnd(noticing / 2); ended {
-				n.say("%s ended: %v", one.Name, err)
+				n.say("%s exited: %v", one.Name, err)
 				n.lost = append(n.lost, one)
 			}
 			return nil
@@ -133,7 +133,7 @@ func (n *nemesis) replace(ctx context.Context, one *node) error {
 		args []string
 		done string // how it is refused when it was done before: a change of the leader can lose the answer
 	}{
-		{[]string{"remove", one.Name}, "is no member"},
+		{[]string{"remove", one.Name}, "is not a member"},
 		{[]string{"add", one.Name, "--peer", one.PeerAddr(), "--client", one.ClientAddr()}, "is a member"},
 	} {
 		for deadline := time.Now().Add(2 * n.within(recovery)); ; n.sleep(ctx, asking) {

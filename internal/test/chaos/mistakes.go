@@ -9,7 +9,7 @@ var mistakes = []mistake{
 			"defer l.srv.Confirm(l.idx, t.seq); l.srv.cfg.Replica.Submit("},
 			// Reusing the records that early would corrupt the log, and stop every node for good.
 			{"loop/member.go", "keptRecordBuffers = 64", "keptRecordBuffers = 0"}},
-		Only: []string{"cut both ways", "deaf or dumb", "kill", "power cut"},
+		Only: []string{"cut both ways", "one-way partition", "kill", "power cut"},
 	},
 	{
 		Name: "a new leader takes the leases that it finds to have ended",
@@ -35,7 +35,7 @@ var mistakes = []mistake{
 		Edits: []edit{{"loop/leadership.go",
 			"answer.outcome = shard.MaybeDone\n",
 			"answer.outcome = shard.Undone\n"}},
-		Only: []string{"deaf or dumb", "cut one way", "loss", "pause"},
+		Only: []string{"one-way partition", "cut one way", "loss", "pause"},
 	},
 	{
 		Name: "a new leader begins with tokens of before",

@@ -135,7 +135,7 @@ func (n *nemesis) revive(ctx context.Context) error {
 		case m.spoiled: // it noticed late
 			n.lost = append(n.lost, m)
 		default:
-			n.problem("%s ended by itself: %v; its log: %s", m.Name, err, m.logFile())
+			n.problem("%s exited unexpectedly: %v; its log: %s", m.Name, err, m.logFile())
 		}
 	}
 	ctx = context.WithoutCancel(ctx)

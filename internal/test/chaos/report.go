@@ -41,9 +41,9 @@ func (r *Report) String() string {
 	fmt.Fprintf(&b, "faults      %s\n", counts(r.Faults))
 	fmt.Fprintf(&b, "leaders     %d, the last in term %d\n", r.Elections, r.Term)
 	fmt.Fprintf(&b, "states      compared at %d indexes\n", r.Compared)
-	fmt.Fprintf(&b, "recovery    %v at most, when all was whole again\n", r.Recovery.Round(time.Millisecond))
+	fmt.Fprintf(&b, "recovery    %v at most, after all faults were healed\n", r.Recovery.Round(time.Millisecond))
 	fmt.Fprintf(&b, "no grant    for %v at most\n", r.Gap.Round(time.Millisecond))
-	fmt.Fprintf(&b, "lateness    %v: what an answer took, by which a client may overrate its lease\n", r.Lateness.Round(time.Microsecond))
+	fmt.Fprintf(&b, "lateness    %v at most: a client's expiry time beyond the latest possible one on the server\n", r.Lateness.Round(time.Microsecond))
 	fmt.Fprintf(&b, "violations  %d\n", len(r.Violations))
 	for i := range r.Violations[:min(shown, len(r.Violations))] {
 		fmt.Fprintf(&b, "  %v", &r.Violations[i])

@@ -254,7 +254,7 @@ func (r *run) settle() error {
 	}
 	return each(r.cluster.current(), func(n *node) error {
 		if err := n.stop(r.nemesis.within(stopping)); err != nil {
-			r.nemesis.problem("%s was asked to end: %v", n.Name, err)
+			r.nemesis.problem("shutdown of %s: %v", n.Name, err)
 		}
 		return nil
 	})

@@ -66,7 +66,7 @@ func TestQuickStart(t *testing.T) {
 	if len(commands) != 4 {
 		t.Fatalf("it told of %d commands: %q\n%s", len(commands), told, errs)
 	}
-	for i, want := range []string{" leads, term ", "token [1-9]", "handed over", "granted"} {
+	for i, want := range []string{" leads, term ", "token [1-9]", "leadership transferred", "granted"} {
 		for try := 1; ; try++ { // again, with another key, if the leader has changed meanwhile
 			command := strings.NewReplacer("sleep 5", "true", " -- ", " --keep=1h -- ", "--duration=5s", "--ops=200 --warmup=0s", "hello", fmt.Sprint("hello", try)).Replace(commands[i])
 			got, err := exec.Command("sh", "-c", command).CombinedOutput()
@@ -98,7 +98,7 @@ func TestQuickStart(t *testing.T) {
 	if err := again.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := log.Await(0, `msg="a leader is known"`); !ok {
+	if _, ok := log.Await(0, `msg="leader elected"`); !ok {
 		t.Errorf("n2 is not back:\n%s", log)
 	}
 	again.Process.Signal(syscall.SIGTERM)

@@ -85,7 +85,7 @@ func TestJoinAndRemove(t *testing.T) {
 		}
 	}
 	leader := c.Settled()
-	if out := servertest.Run(t, 1, "cluster", "remove", "n9", "--admin-addr="+leader.AdminAddr()); !strings.Contains(out, "n9 is no member") {
+	if out := servertest.Run(t, 1, "cluster", "remove", "n9", "--admin-addr="+leader.AdminAddr()); !strings.Contains(out, "n9 is not a member") {
 		t.Error(out)
 	}
 	// Two of the three left are a majority.

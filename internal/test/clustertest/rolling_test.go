@@ -36,7 +36,7 @@ func rolling(t *testing.T, c *servertest.Cluster, programs ...string) {
 		granted := w.granted.Load()
 		c.Until("there is load", func() bool { return w.granted.Load() > granted+20 || t.Failed() })
 		n.Signal(syscall.SIGTERM)
-		if log := n.Exits(0); strings.Contains(log, "the lead was handed over") {
+		if log := n.Exits(0); strings.Contains(log, "leadership transferred") || strings.Contains(log, "the lead was handed over") { // or the last release
 			handed++
 		}
 		startAs(t, n, program)
@@ -46,7 +46,7 @@ func rolling(t *testing.T, c *servertest.Cluster, programs ...string) {
 	stop()
 	running.Wait()
 	planned := c.Settled().Status().Term == term+uint64(len(programs)) && handed == len(programs)
-	t.Logf("%d grants, %d refused, %d indeterminate; the lead was handed over %d times", w.granted.Load(), w.refused.Load(), w.unknown.Load(), handed)
+	t.Logf("%d grants, %d refused, %d indeterminate; leadership transferred %d times", w.granted.Load(), w.refused.Load(), w.unknown.Load(), handed)
 	if planned && w.unknown.Load() != 0 {
 		t.Errorf("the lead moved as planned, and %d answers did not come", w.unknown.Load())
 	}

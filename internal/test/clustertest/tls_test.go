@@ -34,7 +34,7 @@ func TestTLSBetweenNodes(t *testing.T) {
 	other := filepath.Join(t.TempDir(), "other")
 	servertest.Run(t, 0, "certs", "--dir="+other, "n3="+c.Nodes[2].Host)
 	for _, n := range c.Nodes[:2] {
-		n.Start(append(settings(n, dir), "CLUSTER_FOUND=true")...)
+		n.Start(append(settings(n, dir), "CLUSTER_FORCE_BOOTSTRAP=true")...)
 	}
 	third := c.Nodes[2].Start(settings(c.Nodes[2], other)...)
 	one := c.Nodes[0]

@@ -34,7 +34,7 @@ func (p *peer) nonce() (nonce string, err error) {
 	}
 	m := secretLine.FindStringSubmatch(line)
 	if m == nil {
-		return "", fmt.Errorf("%q is no greeting of a server with a secret", line)
+		return "", fmt.Errorf("%q is not a greeting of a server with a secret", line)
 	}
 	return m[1], nil
 }

@@ -64,7 +64,7 @@ func TestEndsAreLogged(t *testing.T) {
 			if err := json.Unmarshal([]byte(line), &n); err != nil {
 				t.Fatalf("%q: %v", line, err)
 			}
-			if n.Msg == "connection ended by the server" && n.Client == from[n.Reason] {
+			if n.Msg == "connection closed by the server" && n.Client == from[n.Reason] {
 				delete(from, n.Reason)
 			}
 		}

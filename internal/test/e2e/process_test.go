@@ -67,7 +67,7 @@ func TestIdleUsesNoCPU(t *testing.T) {
 			p.quiet()
 			p.close()
 		}
-	}, "MAX_CONNECTIONS=2100")
+	}, "MAX_CONNECTIONS=2100", "TICKETING_TEST_MOVE_LOOPS=0s")
 }
 
 // TestNotify: systemd is told when the server is ready, alive and stopping.

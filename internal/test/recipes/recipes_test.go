@@ -262,7 +262,7 @@ func (k *kitchen) together(hosts int) {
 		wg.Go(func() {
 			out, err := k.command(0).CombinedOutput()
 			// If the server's answer comes 250 ms late, the end of the wait is indeterminate.
-			if err != nil && !strings.Contains(string(out), "the wait ended") && !strings.Contains(string(out), "indeterminate") {
+			if err != nil && !strings.Contains(string(out), "timed out waiting for the lock") && !strings.Contains(string(out), "indeterminate") {
 				k.Errorf("%v\n%s", err, out)
 			}
 		})

@@ -25,7 +25,7 @@ func TestLogsTellNoSecrets(t *testing.T) {
 		{"cmd/ticketing/x.go", `package main; func f() { n.log.DebugContext(ctx, "x", slog.Any("y", s.digest[:])) }`},
 	}, []planted{
 		{"loop/x.go", `package loop; func f() { log.Warn("x", "key", key); g("token", 5) }`},
-		{"cmd/ticketing/x.go", `package main; func f() { n.log.Info("reload: secrets were read again", "secrets", secrets.Len()) }`},
+		{"cmd/ticketing/x.go", `package main; func f() { n.log.Info("reload: secrets reloaded", "secrets", secrets.Len()) }`},
 		{"loop/x_test.go", `package loop; func f() { log.Warn("x", "token", 5) }`},
 	})
 }

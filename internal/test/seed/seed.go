@@ -39,7 +39,7 @@ var fresh, single = func() (bool, uint64) {
 	default:
 		n, err := strconv.ParseUint(text, 10, 64)
 		if err != nil || n == 0 {
-			panic(fmt.Sprintf("%s is %q: allowed is a number from 1, or new", variable, text))
+			panic(fmt.Sprintf("%s is %q: must be a number from 1, or new", variable, text))
 		}
 		return false, n
 	}

@@ -188,7 +188,7 @@ func (s *server) answers(c *client, j *judge, open map[uint64]attempt, releases 
 		case r.Op == codec.OpNotHeld && released:
 			delete(releases, r.Token)
 			if time.Now().Before(until) {
-				err = fmt.Errorf("token %d is not held before its lease has ended", r.Token)
+				err = fmt.Errorf("token %d is not held before its lease has expired", r.Token)
 			}
 		default:
 			err = fmt.Errorf("unmatched %c %q, owner %d, token %d", r.Op, r.Text, r.Owner, r.Token)

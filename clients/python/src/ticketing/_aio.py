@@ -55,7 +55,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
     ) -> AsyncLock:
         """Hold a key for the time of an ``async with`` block.
 
-        The arguments are those of `acquire`. When the lease ends before the block does, the task is cancelled, and the
+        The arguments are those of `acquire`. When the lease expires before the block does, the task is cancelled, and the
         block raises `LeaseExpiredError`. When the block has run and its release fails, it raises `ReleaseError`.
 
         With `keep`, work is done once in total although clocks differ: when the block has succeeded, the key stays
@@ -234,7 +234,7 @@ class AsyncTicket(BaseTicket):
     async def release(self) -> None:
         """Release the key. It is sent for up to 5 s, also when the task is cancelled. Calling it again is safe.
 
-        Raises `NotHeldError` if the lease had ended, and `IndeterminateError` if no answer came.
+        Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no answer came.
         """
         if self._inherited():
             return
@@ -300,7 +300,7 @@ class _AsyncHold:
         names = b", ".join(self._keys).decode()
         if self.expired and self._was_cancelled(kind):
             self._leave(keeps=False)
-            raise LeaseExpiredError(f"the lease of {names} ended before the block did") from error
+            raise LeaseExpiredError(f"the lease of {names} expired before the block did") from error
         failure: TicketingError | None = None  # the first one
         for ticket in reversed(self._tickets):
             if ticket.given_back:

@@ -100,7 +100,7 @@ def parse_greeting(line: bytes) -> tuple[bool, bytes]:
     """Return whether the server requires a secret, and its nonce."""
     match = _greeting.fullmatch(line)
     if match is None:
-        raise MalformedError(f"the server's first line, {line[:40]!r}, is no greeting of this protocol")
+        raise MalformedError(f"the server's first line, {line[:40]!r}, is not a greeting of this protocol")
     return match[1] != b"none", match[2]
 
 

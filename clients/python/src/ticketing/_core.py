@@ -492,7 +492,7 @@ class Core:
             for call in acquires:
                 if link.has_extensions is not False:
                     self.cancel(call, now)
-                self.settle(call, IndeterminateError(f"the connection ended without an answer: {error}"), error)
+                self.settle(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
         for calls in link.releases.values():
             self.again(calls, now, resent=not unexecuted)
         if self._link is None and self._route.refused():

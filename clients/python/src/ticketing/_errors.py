@@ -73,5 +73,5 @@ class LeaseExpiredError(TicketingError):
 class ReleaseError(TicketingError):
     """The block has run, and the release behind it failed. ``__cause__`` says how.
 
-    With a `NotHeldError` as the cause, the lease ended before the block did: check what the block has written.
+    With a `NotHeldError` as the cause, the lease expired before the block did: check what the block has written.
     """

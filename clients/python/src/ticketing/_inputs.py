@@ -31,7 +31,7 @@ DEFAULT_WAIT = _Default(30)
 def check_key(key: str) -> bytes:
     """Return the key as it is sent."""
     if not isinstance(key, str):
-        raise InvalidInputError(f"key {key!r} is no str")
+        raise InvalidInputError(f"key {key!r} is not a str")
     try:
         data = key.encode()
     except UnicodeEncodeError:
@@ -40,7 +40,7 @@ def check_key(key: str) -> bytes:
         if bad in data:
             raise InvalidInputError(f"key {key!r} contains {name}")
     if not 1 <= len(data) <= MAX_KEY:
-        raise InvalidInputError(f"key {key!r} has {len(data)} bytes, allowed are 1 to {MAX_KEY}")
+        raise InvalidInputError(f"key {key!r} has {len(data)} bytes, must be 1 to {MAX_KEY}")
     return data
 
 
@@ -49,13 +49,13 @@ def check_duration(name: str, value: Duration, low: int, high: int) -> float:
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not low <= value <= high:
-        raise InvalidInputError(f"{name} is {value!r}, allowed are {low} to {high} seconds")
+        raise InvalidInputError(f"{name} is {value!r}, must be {low} to {high} seconds")
     return value
 
 
 def check_slots(slots: int) -> None:
     if isinstance(slots, bool) or not isinstance(slots, int) or not 0 <= slots <= MAX_SLOTS:
-        raise InvalidInputError(f"slots is {slots!r}, allowed are 1 to {MAX_SLOTS}, or 0 for the key itself")
+        raise InvalidInputError(f"slots is {slots!r}, must be 1 to {MAX_SLOTS}, or 0 for the key itself")
 
 
 def check_keep(keep: Duration) -> float:
@@ -87,7 +87,7 @@ def check_name(name: str) -> str:
 
 def check_token(token: int) -> int:
     if isinstance(token, bool) or not isinstance(token, int) or not 0 <= token < 1 << 64:
-        raise InvalidInputError(f"token is {token!r}, allowed are 0 to 2**64 - 1")
+        raise InvalidInputError(f"token is {token!r}, must be 0 to 2**64 - 1")
     return token
 
 

@@ -131,7 +131,7 @@ class Link:
         if self.resolving:
             why = "the DNS look-up has not finished in time"
         elif self.connected:
-            why = "the server sends no greeting: it is stuck, requires TLS, or is no Ticketing server"
+            why = "the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server"
         return TimeoutError(f"{self.address}: {why}")
 
     def take(self) -> bytes:
@@ -404,7 +404,7 @@ class Link:
             call.token = token
             self._core.settle(call)
         elif op == codec.TIMEOUT:
-            self._core.settle(call, WaitTimeoutError("the wait ended: another program has the key"))
+            self._core.settle(call, WaitTimeoutError("timed out waiting for the lock: another program has the key"))
         elif op == codec.UNAVAILABLE:
             self._core.settle(call, PausedError("the server is unavailable: it grants nothing yet after a crash"))
         elif op == codec.UNSUPPORTED:
@@ -437,7 +437,7 @@ class Link:
             self._core.settle(call, IndeterminateError(text))
         else:
             again = ", or an earlier release did it, whose answer was lost" if call.resent else ""
-            self._core.settle(call, NotHeldError("the token does not hold the key: its lease has ended" + again))
+            self._core.settle(call, NotHeldError("the token does not hold the key: its lease has expired" + again))
 
     def _prove(self) -> None:
         if not self.proven:

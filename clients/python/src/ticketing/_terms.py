@@ -57,7 +57,7 @@ def make_terms(
         log.warning("wait (%d s) is not less than keep (%g s): a waiting caller will do the work again", wait, keep)
     lease = math.ceil(max(check_duration("lease", lease, 0, MAX_LEASE), min(keep, MAX_LEASE)))
     if lease == 0:
-        raise InvalidInputError("lease is 0, allowed are 1 to 250 seconds")
+        raise InvalidInputError("lease is 0, must be 1 to 250 seconds")
     budget = check_duration("budget", budget, 0, MAX_LEASE)
     if budget > lease:
         raise InvalidInputError(f"budget is {budget!r}, which is more than the lease of {lease} seconds")

@@ -224,7 +224,7 @@ class Ticket(BaseTicket):
     def release(self) -> None:
         """Release the key. It is sent for up to 5 s. Calling it again is safe.
 
-        Raises `NotHeldError` if the lease had ended, and `IndeterminateError` if no answer came.
+        Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no answer came.
         """
         if self._inherited():
             return

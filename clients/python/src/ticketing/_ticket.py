@@ -106,7 +106,7 @@ class BaseTicket:
             return self._next_release(core)
         core.forget(lease)
         if now >= lease.ends:  # after a crash, the server could accept an extension (protocol.md §3.11)
-            raise NotHeldError("the lease has ended")
+            raise NotHeldError("the lease has expired")
         if seconds > max_hold and lease.granted + duration > lease.ends:
             raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {hold_limit(max_hold)}")
         self._kept = True

@@ -18,7 +18,7 @@ func Answers(ops []Op) (all []Violation) {
 		o := &ops[i]
 		switch {
 		case o.Outcome == TimedOut && o.Return.Sub(o.Call) < o.wait():
-			all = append(all, found(check, []*Op{o}, "a wait of %v ended after %v", o.wait(), o.Return.Sub(o.Call)))
+			all = append(all, found(check, []*Op{o}, "a wait of %v timed out after %v", o.wait(), o.Return.Sub(o.Call)))
 		case o.Outcome == Released:
 			g := grants[o.Token]
 			if g != nil && (g.Key != o.Key || o.Return < g.Call) {

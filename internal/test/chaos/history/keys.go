@@ -38,14 +38,14 @@ func Keys(ops []Op, b Bounds) (all []Violation) {
 		switch explain(part, b, 0, Never, free) {
 		case porcupine.Illegal:
 			if len(all) >= narrowed {
-				all = append(all, found("keys", nil, "no order of decisions explains the answers about %q", key))
+				all = append(all, found("keys", nil, "the history of %q is not linearizable", key))
 				continue
 			}
 			window := narrow(part, b)
-			all = append(all, found("keys", window, "no order of decisions explains the answers about %q (%d of its calls are enough to see it)",
+			all = append(all, found("keys", window, "the history of %q is not linearizable (%d calls show it)",
 				key, len(window)))
 		case porcupine.Unknown:
-			all = append(all, found("keys", nil, "whether the answers about %q can be explained was not found out in %v", key, patience))
+			all = append(all, found("keys", nil, "the linearizability check of %q timed out after %v", key, patience))
 		}
 	}
 	return all
