@@ -55,7 +55,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
     ) -> AsyncLock:
         """Hold a key for the time of an ``async with`` block.
 
-        The arguments are those of `acquire`. When the lease expires before the block does, the task is cancelled, and the
+        The arguments are those of `acquire`. When the lease ends before the block does, the task is cancelled, and the
         block raises `LeaseExpiredError`. When the block has run and its release fails, it raises `ReleaseError`.
 
         With `keep`, work is done once in total although clocks differ: when the block has succeeded, the key stays
