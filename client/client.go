@@ -190,6 +190,9 @@ func (c *Client) endQueued(k *call, v verdict, cause error) bool {
 		c.free(k)
 		return false
 	}
+	if v == verdictIndeterminate && !k.resent {
+		cause = notSent{cause}
+	}
 	k.settle(v, cause)
 	return true
 }

@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"sync"
+
+	"golang.org/x/sys/unix"
 )
 
 // connections bounds the open connections. At the limit, a new one evicts the one that has been
@@ -67,4 +69,25 @@ func (c *connections) protect(r *http.Request) {
 	if e, known := c.open[r.Context().Value(connKey{}).(net.Conn)]; known {
 		c.evictable.Remove(e)
 	}
+}
+
+// hungUp reports whether the caller has closed its connection. A write would still succeed, and
+// net/http cancels the request only once its background read has run.
+func hungUp(r *http.Request) (closed bool) {
+	conn := r.Context().Value(connKey{})
+	if encrypted, ok := conn.(*tls.Conn); ok {
+		conn = encrypted.NetConn()
+	}
+	socket, ok := conn.(*net.TCPConn)
+	if !ok {
+		return false
+	}
+	raw, err := socket.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) {
+			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+			closed = n > 0
+		})
+	}
+	return closed || err != nil
 }

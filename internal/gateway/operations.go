@@ -62,6 +62,10 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	if err != nil {
 		return err
 	}
+	if hungUp(r) {
+		_ = ticket.Release(context.Background())
+		return indeterminate.because("the connection was closed before the reply")
+	}
 	if reply(w, result{Token: ticket.Token(), ValidMillis: ticket.Deadline().Sub(req.arrived).Milliseconds()}) != nil {
 		_ = ticket.Release(context.Background()) // failing that, the lease expires
 	}

@@ -66,8 +66,10 @@ func problemOf(err error) *problem {
 	}
 	call, ok := errors.AsType[*client.CallError](err)
 	switch {
+	case errors.Is(err, client.ErrNotSent):
+		return notExecuted(err)
 	case !ok || call.Class == client.ClassIndeterminate || call.Retried:
-		return indeterminate.because("the request may have been executed: %s", reasonOf(err))
+		return indeterminate.because("the request may have been executed: %s", reasonOf(err, "no reply from the leader"))
 	case errors.Is(err, client.ErrHeld):
 		return timeout.because("timed out waiting for the lock")
 	case errors.Is(err, client.ErrNotHeld) && call.Op == "extend":
@@ -81,15 +83,19 @@ func problemOf(err error) *problem {
 	case call.Cause == nil:
 		return unavailable.because("%v", call.Err)
 	}
-	return unavailable.because("the request was not executed: %s", reasonOf(err))
+	return notExecuted(err)
+}
+
+func notExecuted(err error) *problem {
+	return unavailable.because("the request was not executed: %s", reasonOf(err, "no leader is reachable, or it is too old for the HTTP API"))
 }
 
 // reasonOf leaves out the client's own words, which are about connections that the caller does not know.
-func reasonOf(err error) string {
+func reasonOf(err error, usual string) string {
 	if errors.Is(err, errStopping) {
 		return errStopping.Error()
 	}
-	return "the leader did not answer in time"
+	return usual
 }
 
 func (p *problem) write(w http.ResponseWriter) {
