@@ -19,7 +19,7 @@ import (
 type historyCmd struct {
 	nodesFlags
 	Key   string        `arg:"" optional:"" help:"Only this key."`
-	At    string        `placeholder:"TIME" help:"Only holds and waits in progress at this time: 03:00, '2026-01-31 03:00', RFC 3339, or 2h for two hours ago."`
+	At    string        `placeholder:"TIME" help:"Only holds and waits in progress at this time: 03:00 (that whole minute), '2026-01-31 03:00', RFC 3339, or 2h for two hours ago."`
 	Since string        `placeholder:"TIME" help:"Only those that ended at or after this time."`
 	Until string        `placeholder:"TIME" help:"Only those that began at or before this time."`
 	Limit setting.Count `default:"100" range:"1..1000" placeholder:"N" help:"Events to show, newest first."`
@@ -56,6 +56,9 @@ func (c *historyCmd) query(now time.Time) (url.Values, error) {
 		if !ok {
 			return nil, setting.Refuse(f.flag, f.text, "must be like 03:00, '2026-01-31 03:00', 2026-01-31T03:00:00Z or 2h")
 		}
+		if f.flag == "--at" && f.parameter == "until" {
+			t = endOfUnit(f.text, t)
+		}
 		query.Set(f.parameter, t.Format(time.RFC3339Nano))
 	}
 	return query, nil
@@ -78,6 +81,21 @@ func parsePastTime(text string, now time.Time) (time.Time, bool) {
 		}
 	}
 	return time.Time{}, false
+}
+
+// endOfUnit returns the last instant of the day, minute or second that text names, which begins at t.
+// Ages and RFC 3339 times are exact.
+func endOfUnit(text string, t time.Time) time.Time {
+	if _, err := time.ParseDuration(text); err == nil || strings.Contains(text, "T") {
+		return t
+	}
+	switch strings.Count(text, ":") {
+	case 0:
+		return t.AddDate(0, 0, 1).Add(-1)
+	case 1:
+		return t.Add(time.Minute - 1)
+	}
+	return t.Add(time.Second - 1)
 }
 
 // Run shows the most contended keys.

@@ -15,3 +15,21 @@ func TestParsePastTime(t *testing.T) {
 		}
 	}
 }
+
+// A cron job of 03:00 gets its lock a moment after 03:00:00.
+func TestHistoryAtCoversItsLastUnit(t *testing.T) {
+	now := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
+	for at, want := range map[string]string{
+		"03:00":                "2026-01-31T03:00:00Z 2026-01-31T03:00:59.999999999Z",
+		"13:00:05":             "2026-01-30T13:00:05Z 2026-01-30T13:00:05.999999999Z",
+		"2026-01-02 03:00":     "2026-01-02T03:00:00Z 2026-01-02T03:00:59.999999999Z",
+		"2026-01-02":           "2026-01-02T00:00:00Z 2026-01-02T23:59:59.999999999Z",
+		"2026-01-02T03:00:00Z": "2026-01-02T03:00:00Z 2026-01-02T03:00:00Z",
+		"2h":                   "2026-01-31T10:00:00Z 2026-01-31T10:00:00Z",
+	} {
+		query, err := (&historyCmd{At: at}).query(now)
+		if got := query.Get("since") + " " + query.Get("until"); err != nil || got != want {
+			t.Errorf("--at=%s: %s, %v; want %s", at, got, err, want)
+		}
+	}
+}
