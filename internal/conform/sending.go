@@ -36,11 +36,13 @@ var sendingCases = []Case{
 		Why:  "The first one may have been granted. The second one waits behind it, or a second program gets in when the first lease ends.",
 		Core: true,
 		run: func(r *run) {
-			s := r.serve()
-			s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
-			r.acquire("first").want(indeterminate)
-			r.acquire("second").want(granted)
-			r.onceSent("first", s)
+			for range 12 { // a client may resend only sometimes
+				s := r.serve()
+				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
+				r.acquire("first").want(indeterminate)
+				r.acquire("second").want(granted)
+				r.onceSent("first", s)
+			}
 		},
 	},
 	{
