@@ -62,7 +62,7 @@ var (
 	// granted.
 	ErrBusy = errors.New("a limit of the server is reached")
 	// ErrUnavailable: the client could not connect to any server in time, or the
-	// server grants nothing yet after a crash. It
+	// server grants nothing yet after a crash or recovery. It
 	// wraps the last reason. An ErrUnavailable is an ErrTimeout too. Class: certainly not
 	// executed, for an acquire.
 	ErrUnavailable error = unavailable{}
@@ -106,7 +106,7 @@ func (unavailable) Is(target error) bool { return target == ErrTimeout }
 // paused is the ErrUnavailable of the reply U.
 type paused struct{}
 
-func (paused) Error() string { return "the server is unavailable: it grants nothing yet after a crash" }
+func (paused) Error() string { return "the server is unavailable: paused after a crash or recovery" }
 
 func (paused) Unwrap() error { return ErrUnavailable }
 

@@ -213,20 +213,20 @@ func TestEntriesOfOtherKinds(t *testing.T) {
 		data []byte
 		want error
 	}{
-		"other version":        {append([]byte{1}, good[1:]...), ErrVersion},
-		"version 0":            {append([]byte{0}, good[1:]...), ErrVersion},
-		"other version, short": {[]byte{5}, ErrVersion},
-		"other kind":           {append([]byte{version, 'z'}, good[2:]...), ErrVersion},
-		"cut header":           {good[:headerSize-1], ErrMisfit},
-		"cut record":           {good[:len(good)-1], ErrMisfit},
-		"more behind":          {append(good[:len(good):len(good)], 0), ErrVersion},
-		"cut member":           {member[:len(member)-1], ErrMisfit},
-		"more behind a member": {append(member[:len(member):len(member)], 0), ErrMisfit},
-		"cut removal":          {removal[:len(removal)-1], ErrMisfit},
-		"unknown removal":      {removal, ErrMisfit},
-		"invalid membership change":            {member[:headerSize], ErrMisfit},
-		"other change":         {append(append([]byte{}, member[:headerSize]...), '*', 0, 0, 0, 0, 0, 0, 0, 1), ErrMisfit},
-		"no records":           {good[:headerSize], nil},
+		"other version":             {append([]byte{1}, good[1:]...), ErrVersion},
+		"version 0":                 {append([]byte{0}, good[1:]...), ErrVersion},
+		"other version, short":      {[]byte{5}, ErrVersion},
+		"other kind":                {append([]byte{version, 'z'}, good[2:]...), ErrVersion},
+		"cut header":                {good[:headerSize-1], ErrMisfit},
+		"cut record":                {good[:len(good)-1], ErrMisfit},
+		"more behind":               {append(good[:len(good):len(good)], 0), ErrVersion},
+		"cut member":                {member[:len(member)-1], ErrMisfit},
+		"more behind a member":      {append(member[:len(member):len(member)], 0), ErrMisfit},
+		"cut removal":               {removal[:len(removal)-1], ErrMisfit},
+		"unknown removal":           {removal, ErrMisfit},
+		"invalid membership change": {member[:headerSize], ErrMisfit},
+		"other change":              {append(append([]byte{}, member[:headerSize]...), '*', 0, 0, 0, 0, 0, 0, 0, 1), ErrMisfit},
+		"no records":                {good[:headerSize], nil},
 	} {
 		m := New()
 		before := m.Hash()

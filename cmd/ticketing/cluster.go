@@ -224,7 +224,7 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 	}
 	fmt.Fprintln(&text, oneLine(fmt.Sprintf("cluster %s: %s %s, term %d", s.Cluster, s.Node, what, s.Term)))
 	table(&text, func(row func(cells ...any)) {
-		row("AGREED UP TO", "APPLIED", "SNAPSHOT", "KEYS", "LAST TOKEN", "PROPOSALS", "ELECTIONS WON", "LEADERS SEEN")
+		row("COMMIT INDEX", "APPLIED", "SNAPSHOT", "KEYS", "LAST TOKEN", "PROPOSALS", "ELECTIONS WON", "LEADERS SEEN")
 		row(s.Commit, s.Applied, s.SnapshotIndex, s.Keys, s.Token, s.Counts.Proposals, s.Counts.Elections, s.Counts.Leaders)
 	})
 	table(&text, func(row func(cells ...any)) {

@@ -466,7 +466,7 @@ export class Link {
     } else if (reply.op === "T") {
       this.core.settle(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
     } else if (reply.op === "U") {
-      this.core.settle(call, new PausedError("the server is unavailable: it grants nothing yet after a crash"));
+      this.core.settle(call, new PausedError("the server is unavailable: paused after a crash or recovery"));
     } else if (reply.op === "V") {
       this.core.settle(call, new UnsupportedError("the server does not support this until every member is upgraded"));
     } else {

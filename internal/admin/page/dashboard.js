@@ -412,7 +412,7 @@
     if (status.ready && status.paused_until) {
       const until = new Date(status.paused_until);
       const left = (until - new Date(status.started)) / 1000 - status.uptime_seconds; // by the server's clock
-      setState("paused", `no key is granted until ${until.toLocaleTimeString()} (${duration(left)} left), after a crash`);
+      setState("paused", `no key is granted until ${until.toLocaleTimeString()} (${duration(left)} left), after a crash or recovery`);
     } else {
       setState(status.ready ? "ready" : status.draining ? "draining" : leaderless ? "leaderless" : "starting",
         !status.draining && leaderless ? (status.cluster.quorum_lost ? "quorum lost" : "no leader") : "");

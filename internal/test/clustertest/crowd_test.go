@@ -4,7 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-"sync"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"

@@ -43,7 +43,7 @@ class HandshakeError(UnavailableError):
 
 
 class PausedError(UnavailableError):
-    """The server grants nothing yet after a crash."""
+    """The server grants nothing yet after a crash or recovery."""
 
 
 class UnsupportedError(NotExecutedError):

@@ -406,7 +406,7 @@ class Link:
         elif op == codec.TIMEOUT:
             self._core.settle(call, WaitTimeoutError("timed out waiting for the lock: another program has the key"))
         elif op == codec.UNAVAILABLE:
-            self._core.settle(call, PausedError("the server is unavailable: it grants nothing yet after a crash"))
+            self._core.settle(call, PausedError("the server is unavailable: paused after a crash or recovery"))
         elif op == codec.UNSUPPORTED:
             self._core.settle(call, UnsupportedError("the server does not support this until every member is upgraded"))
         else:
