@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -24,7 +25,7 @@ func misfit(format string, args ...any) error {
 
 // undo is a hold that a record added or removed.
 type undo struct {
-	hold  Held
+	hold  *hold
 	added bool
 }
 
@@ -115,6 +116,11 @@ func (m *Machine) applyBatch(records []byte) error {
 		m.counter, m.extended = counter, extended
 		m.rollBack()
 	}
+	for _, u := range m.undo {
+		if err == nil && !u.added && len(m.spare) < keptHolds {
+			m.spare = append(m.spare, u.hold)
+		}
+	}
 	clear(m.undo)
 	return err
 }
@@ -125,31 +131,34 @@ func (m *Machine) applyRecord(r *replica.Record) error {
 	}
 	h, ok := m.holds.find(r.Key, r.Token)
 	if !ok {
+		h = cmp.Or(h, &hold{})
 		return misfit("%q of token %d on key %q, held by %d", r.Kind, r.Token, r.Key, h.Token)
 	}
 	m.undo = append(m.undo, undo{hold: h})
-	m.holds.remove(&h)
+	m.holds.remove(h)
 	if r.Kind == replica.RecordExtend || r.Kind == replica.RecordKeep {
-		ends := m.leaseEnd(r.Lease)
-		h.Lease, h.Ends, h.Kept = h.Lease+ends-h.Ends, ends, r.Kind == replica.RecordKeep
-		m.hold(&h)
+		next, ends := m.newHold(), m.leaseEnd(r.Lease)
+		next.Held = h.Held
+		next.Lease, next.Ends, next.Kept = h.Lease+ends-h.Ends, ends, r.Kind == replica.RecordKeep
+		m.hold(next)
 	}
 	return nil
 }
 
 func (m *Machine) applyGrant(r *replica.Record) error {
-	h := Held{Key: string(r.Key), Token: r.Token, Lease: seconds(r.Lease), Ends: m.leaseEnd(r.Lease), Terms: r.Terms}
-	if r.Kind == replica.RecordGrant && strings.Contains(h.Key, " ") {
+	h := m.newHold()
+	h.Key, h.Token, h.Lease, h.Ends, h.Terms = string(r.Key), r.Token, seconds(r.Lease), m.leaseEnd(r.Lease), r.Terms
+	if r.Kind == replica.RecordGrant && strings.IndexByte(h.Key, ' ') >= 0 {
 		return misfit("grant of key %q, which has a space", h.Key)
 	}
-	if err := m.holds.check(&h); err != nil {
+	if err := m.holds.check(h); err != nil {
 		return err
 	}
 	if r.Token <= m.termCounter {
 		return misfit("token %d is not greater than %d, the last of the term before", r.Token, m.termCounter)
 	}
 	m.counter = max(m.counter, r.Token)
-	m.hold(&h)
+	m.hold(h)
 	return nil
 }
 
@@ -158,8 +167,21 @@ func (m *Machine) leaseEnd(lease uint32) time.Duration { return m.clock + AgreeW
 
 func seconds(n uint32) time.Duration { return time.Duration(n) * time.Second }
 
-func (m *Machine) hold(h *Held) {
-	m.undo = append(m.undo, undo{*h, true})
+// keptHolds is how many ended holds are kept for use again.
+const keptHolds = 4096
+
+func (m *Machine) newHold() *hold {
+	last := len(m.spare) - 1
+	if last < 0 {
+		return new(hold)
+	}
+	h := m.spare[last]
+	m.spare = m.spare[:last]
+	return h
+}
+
+func (m *Machine) hold(h *hold) {
+	m.undo = append(m.undo, undo{h, true})
 	m.holds.add(h)
 }
 
@@ -167,9 +189,9 @@ func (m *Machine) hold(h *Held) {
 func (m *Machine) rollBack() {
 	for i := len(m.undo) - 1; i >= 0; i-- {
 		if u := &m.undo[i]; u.added {
-			m.holds.remove(&u.hold)
+			m.holds.remove(u.hold)
 		} else {
-			m.holds.add(&u.hold)
+			m.holds.add(u.hold)
 		}
 	}
 }

@@ -10,15 +10,15 @@ import (
 
 // holds are the locks of a Machine.
 type holds struct {
-	keys    map[string]Held            // exclusive holds, by their first key
-	covered map[string]struct{}        // the other keys of sets
-	shared  map[string]map[uint64]Held // by key and token; no inner map is empty
-	count   int                        // keys of exclusive holds, plus shared holds
-	hash    uint64                     // XOR of the hash of each hold
+	keys    map[string]*hold            // exclusive holds, by their first key
+	covered map[string]struct{}         // the other keys of sets
+	shared  map[string]map[uint64]*hold // by key and token; no inner map is empty
+	count   int                         // keys of exclusive holds, plus shared holds
+	hash    uint64                      // XOR of the hash of each hold
 }
 
 func newHolds() holds {
-	return holds{keys: map[string]Held{}, covered: map[string]struct{}{}, shared: map[string]map[uint64]Held{}}
+	return holds{keys: map[string]*hold{}, covered: map[string]struct{}{}, shared: map[string]map[uint64]*hold{}}
 }
 
 // Held is a hold on a key or a key set.
@@ -30,6 +30,12 @@ type Held struct {
 	replica.Terms
 }
 
+// hold is a Held in a Machine. It does not change while it is among the holds.
+type hold struct {
+	Held
+	hash uint64
+}
+
 // cutKey is strings.Cut at a space without the search for a substring.
 func cutKey(set string) (key, rest string, more bool) {
 	if i := strings.IndexByte(set, ' '); i >= 0 {
@@ -39,7 +45,7 @@ func cutKey(set string) (key, rest string, more bool) {
 }
 
 // find returns the hold of a token by its first key.
-func (s *holds) find(key []byte, token uint64) (Held, bool) {
+func (s *holds) find(key []byte, token uint64) (*hold, bool) {
 	if h, ok := s.keys[string(key)]; ok {
 		return h, h.Token == token
 	}
@@ -48,7 +54,7 @@ func (s *holds) find(key []byte, token uint64) (Held, bool) {
 }
 
 // check returns why h cannot be added.
-func (s *holds) check(h *Held) error {
+func (s *holds) check(h *hold) error {
 	count := s.count
 	for key, rest, more := "", h.Key, true; more; count++ {
 		key, rest, more = cutKey(rest)
@@ -75,25 +81,26 @@ func (s *holds) check(h *Held) error {
 	return nil
 }
 
-func (s *holds) add(h *Held) {
-	s.hash ^= hashHold(h)
+func (s *holds) add(h *hold) {
+	h.hash = hashHold(&h.Held)
+	s.hash ^= h.hash
 	s.count++
 	if h.Limit != 0 {
 		if s.shared[h.Key] == nil {
-			s.shared[h.Key] = map[uint64]Held{}
+			s.shared[h.Key] = map[uint64]*hold{}
 		}
-		s.shared[h.Key][h.Token] = *h
+		s.shared[h.Key][h.Token] = h
 		return
 	}
 	key, rest, more := cutKey(h.Key)
-	for s.keys[key] = *h; more; s.count++ {
+	for s.keys[key] = h; more; s.count++ {
 		key, rest, more = cutKey(rest)
 		s.covered[key] = struct{}{}
 	}
 }
 
-func (s *holds) remove(h *Held) {
-	s.hash ^= hashHold(h)
+func (s *holds) remove(h *hold) {
+	s.hash ^= h.hash
 	s.count--
 	if h.Limit != 0 {
 		if delete(s.shared[h.Key], h.Token); len(s.shared[h.Key]) == 0 {
@@ -112,13 +119,13 @@ func (s *holds) remove(h *Held) {
 func (s *holds) all() iter.Seq[Held] {
 	return func(yield func(Held) bool) {
 		for _, h := range s.keys {
-			if !yield(h) {
+			if !yield(h.Held) {
 				return
 			}
 		}
 		for _, holders := range s.shared {
 			for _, h := range holders {
-				if !yield(h) {
+				if !yield(h.Held) {
 					return
 				}
 			}

@@ -79,7 +79,7 @@ func (m *Machine) loadKeys(r *reader) error {
 	if count > MaxKeys {
 		return bad("%d keys, the limit is %d", count, MaxKeys)
 	}
-	m.holds.keys = make(map[string]Held, count)
+	m.holds.keys = make(map[string]*hold, count)
 	var last Held
 	for range count {
 		h, ok := m.readHold(r)
@@ -91,10 +91,11 @@ func (m *Machine) loadKeys(r *reader) error {
 		case h.Token == 0 || h.Token > m.counter:
 			return bad("key %q is held by token %d, the last is %d", h.Key, h.Token, m.counter)
 		}
-		if err := m.holds.check(&h); err != nil {
+		one := &hold{Held: h}
+		if err := m.holds.check(one); err != nil {
 			return bad("%v", err)
 		}
-		m.holds.add(&h)
+		m.holds.add(one)
 		last = h
 	}
 	return nil

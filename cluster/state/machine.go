@@ -32,7 +32,8 @@ type Machine struct {
 
 	checkpoints [keptCheckpoints]checkpoint
 
-	undo []undo // of the entry that is being applied; reused
+	undo  []undo // of the entry that is being applied; reused
+	spare []*hold
 }
 
 // New returns the state before the first entry of a log.
@@ -62,7 +63,10 @@ func (m *Machine) Len() int { return m.holds.count }
 // its lease from the grant to the end.
 func (m *Machine) Get(key []byte) (token uint64, lease time.Duration, ok bool) {
 	h, ok := m.holds.keys[string(key)]
-	return h.Token, h.Lease, ok
+	if !ok {
+		return 0, 0, false
+	}
+	return h.Token, h.Lease, true
 }
 
 // Held yields every hold, in the order of their tokens. Nothing

@@ -27,12 +27,15 @@ func EncodeResume(dst []byte, clock time.Duration) []byte {
 // Pause returns the time of the cluster's clock until which no key may be granted, if there is one.
 func (m *Machine) Pause() (until time.Duration, ok bool) {
 	h, ok := m.holds.keys[PauseKey]
-	return h.Ends, ok
+	if !ok {
+		return 0, false
+	}
+	return h.Ends, true
 }
 
 func (m *Machine) resume() {
 	if h, ok := m.holds.keys[PauseKey]; ok {
-		m.holds.remove(&h)
+		m.holds.remove(h)
 	}
 }
 
@@ -62,14 +65,15 @@ func NewFrom(s Seed) (*Machine, error) {
 	m.counter = s.Counter
 	if s.Pause > 0 {
 		m.counter++
-		m.holds.add(&Held{Key: PauseKey, Token: m.counter, Lease: max(s.Pause, time.Second), Ends: s.Pause})
+		m.holds.add(&hold{Held: Held{Key: PauseKey, Token: m.counter, Lease: max(s.Pause, time.Second), Ends: s.Pause}})
 		m.extended = true // an older release would ignore the pause
 	}
 	for _, h := range s.Holds {
-		if err := m.holds.check(&h); err != nil {
+		one := &hold{Held: h}
+		if err := m.holds.check(one); err != nil {
 			return nil, fmt.Errorf("a cluster cannot take over these %d locks: %w", len(s.Holds), err)
 		}
-		m.holds.add(&h)
+		m.holds.add(one)
 		m.extended = m.extended || h.Terms != replica.Terms{} || strings.Contains(h.Key, " ")
 	}
 	return Load(m.Snapshot()) // checks the rest
