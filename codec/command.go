@@ -92,6 +92,9 @@ type Wire struct {
 // one last frame stands for all unanswered requests, and the connection closes.
 func (w *Wire) FailsPerRequest() bool { return w.Protocol == Protocol3 }
 
+// TagFailsPerRequest is Wire.FailsPerRequest for the connection that a Command with this Tag came from.
+func TagFailsPerRequest(tag uint8) bool { return tag != 0 }
+
 // Parse reads the frame at the front of b, with the three outcomes of [ParseRequest].
 // c.Keys aliases b, or bytes that Parse has appended to *scratch.
 func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {

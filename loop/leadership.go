@@ -30,7 +30,10 @@ const (
 	movedPatience = 150 * time.Millisecond
 
 	// loadPiece is how many holds a new leader's loop loads in one turn: below a millisecond.
-	loadPiece = 2048
+	loadPiece = 1024
+
+	// redirectPiece is how many sessions a former leader's loop ends in one turn.
+	redirectPiece = 32
 )
 
 // leadership is shared by the loops of a node.
@@ -195,7 +198,7 @@ func (m *member) giveUp(d replica.Deposed) {
 	m.postConfirmed()
 	l := m.loop
 	l.answerWaiters()
-	l.shard.DismissAll()
+	l.shard.DismissAll(codec.TagFailsPerRequest) // a last frame speaks for the other waiters
 	l.answerWaiters()
 	m.epoch, m.deciding, m.leader, m.leaderSlot, m.givingUp = 0, 0, d.Leader, l.srv.leaderSlot(), true
 	var proposed uint64
@@ -244,16 +247,28 @@ func (m *member) handleGivenUp() {
 	}
 	m.givenUp, m.givingUp = 0, false
 	m.lostUntil = l.now.Add(m.waits.lost)
-	for i := range l.slots {
-		switch s := l.slots[i].session; {
+	m.redirect(0)
+}
+
+// redirect sends the sessions from a slot on to the next leader, a piece in each turn.
+func (m *member) redirect(from int) {
+	l := m.loop
+	to := min(from+redirectPiece, len(l.slots))
+	for _, slot := range l.slots[from:to] {
+		switch s := slot.session; {
 		case s == nil:
+		case s.state == ending:
+			l.touch(s)
 		case s.wire.FailsPerRequest():
 			m.nameLeader(s)
 		case s.isOpen() || s.state == halfClosed:
 			l.endSession(s, EndMoved)
 		}
 	}
-	m.touchEnding()
+	if to < len(l.slots) {
+		l.do(func() { m.redirect(to) })
+		return
+	}
 	if l.srv.lead.givingUp.Add(-1) == 0 {
 		close(l.srv.lead.deposed)
 	}

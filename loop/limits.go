@@ -35,9 +35,9 @@ const (
 	// usually needs.
 	keptOutputs = 32
 
-	// maxSettles is how many sessions the loops of a thread settle in one turn, at some 10 µs of
+	// maxSettles is how many sessions the loops of a thread settle in one turn, at 10 to 30 µs of
 	// system calls each, and minSettles how many each loop may in any case.
-	maxSettles, minSettles = 96, 8
+	maxSettles, minSettles = 40, 5
 
 	// callTime is after how long a thread leaves the tasks of its other loops for the next pass.
 	callTime = 500 * time.Microsecond

@@ -158,7 +158,9 @@ func (l *loop) answer(m *message) {
 		}
 		return
 	}
-	l.touch(s)
+	if m.task != endOfWait { // that changes nothing but the output
+		l.touch(s)
+	}
 	switch {
 	case m.outcome == shard.Pending:
 		s.storing++

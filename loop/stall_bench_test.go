@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,31 +13,39 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// longestStall returns the longest that a task waits for a loop while f runs, in ms.
+// longestStall returns the longest time between two turns of a loop that is always called, while f runs, in ms.
 func longestStall(srv *Server, f func()) float64 {
-	done := make(chan struct{})
-	go func() { defer close(done); f() }()
-	for longest := time.Duration(0); ; {
-		asked := time.Now()
-		ask(srv.loops[0], func() bool { return true })
-		longest = max(longest, time.Since(asked))
-		select {
-		case <-done:
-			return longest.Seconds() * 1000
-		default:
+	var done atomic.Bool
+	var again func()
+	longest, last, result := time.Duration(0), time.Now(), make(chan time.Duration)
+	again = func() {
+		if longest, last = max(longest, time.Since(last)), time.Now(); done.Load() {
+			result <- longest
+		} else {
+			srv.loops[0].do(again)
 		}
 	}
+	srv.loops[0].do(again)
+	f()
+	done.Store(true)
+	return (<-result).Seconds() * 1000
 }
 
 // BenchmarkStall has each connection hold one key and wait for another. It reports the medians
 // of the rounds.
 func BenchmarkStall(b *testing.B) {
+	for _, loops := range []int{1, 8} {
+		b.Run(fmt.Sprint("loops=", loops), func(b *testing.B) { benchmarkStall(b, loops) })
+	}
+}
+
+func benchmarkStall(b *testing.B, loops int) {
 	connections := MaxConnectionsCap
 	if servertest.SmokeRun() {
 		connections = 200
 	}
 	stalls := map[string][]float64{}
-	srv, log := startLeader(b, 8, func(c *Config) { c.MaxConnections, c.MaxThreads = MaxConnectionsCap, 1 })
+	srv, log := startLeader(b, loops, func(c *Config) { c.MaxConnections, c.MaxThreads = MaxConnectionsCap, 1 })
 	log.confirmAll()
 	measure := func(what string, f func()) { stalls[what] = append(stalls[what], longestStall(srv, f)) }
 	for epoch := uint64(1); b.Loop(); epoch++ {

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 // serveBench serves on one loop until it is killed.
 func serveBench(kind string) error {
 	cfg := Defaults()
-	cfg.MaxConnections, cfg.Processors = 4096, procs.New(1)
+	cfg.MaxConnections, cfg.Processors = 4096, procs.New(1, 0)
 	if kind != "plain" {
 		cfg.TLS = &tls.Config{Certificates: []tls.Certificate{certificate(&testing.B{})}}
 		if kind == "tls12" {

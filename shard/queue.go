@@ -160,10 +160,11 @@ func (s *Shard) leave(now lease.Instant, ended Session, how departure) {
 	}
 }
 
-// DismissAll makes the event Undone for every attempt without an outcome. Abandon must follow.
-func (s *Shard) DismissAll() {
+// DismissAll makes the event Undone for every set without an outcome, and for the waiters whose
+// tag is wanted. Abandon must follow.
+func (s *Shard) DismissAll(wanted func(tag uint8) bool) {
 	s.waiters.Live(0, math.MaxInt, func(j uint32) {
-		if w := s.waiters.At(j); w.part == 0 {
+		if w := s.waiters.At(j); w.part == 0 && wanted(w.tag) {
 			s.emit(w.event(Undone, 0), s.keys.keyOf(s.entries.At(w.entry)))
 		}
 	})

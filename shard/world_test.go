@@ -299,7 +299,7 @@ func (w *world) isBlocked(key string) bool {
 // dismissAll ends every attempt, as the loss of the shards does.
 func (w *world) dismissAll() {
 	for i, s := range w.shards {
-		s.DismissAll()
+		s.DismissAll(func(uint8) bool { return true })
 		w.judge(s)
 		w.mail[i] = nil
 	}

@@ -149,9 +149,9 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 		minThreads = int(min(c.LoopThreads, c.Loops))
 		maxThreads = minThreads
 	}
-	processors := minThreads
+	writers := 0
 	if c.ClusterNodeID.Given {
-		processors += cluster.Processors
+		writers = cluster.Processors
 	}
 	cfg := &node.Config{
 		Secrets: &credentials.Secrets{
@@ -176,7 +176,7 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 			FirstToken:      uint64(c.FirstToken),
 			DrainTimeout:    time.Duration(c.DrainTimeout),
 			Logger:          log,
-			Processors:      procs.New(processors),
+			Processors:      procs.New(minThreads, writers),
 		},
 	}
 	var err error

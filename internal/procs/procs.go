@@ -1,16 +1,14 @@
 // Package procs sizes GOMAXPROCS for a process whose work is done by event loops:
 // few processors while only loops work, and more while something else does.
 //
-// One loop has one processor. An event loop that finds nothing ready yields before it
-// sleeps, and the Go scheduler takes every yield for a reason to wake a further thread
-// if there is a processor without one. At one request at a time that thread, which
-// finds nothing to do, is a fifth of the whole server's CPU.
+// Each thread of the loops has one processor. A thread that finds nothing ready yields before
+// it sleeps, and the Go scheduler takes every yield for a reason to wake a further thread
+// if there is a processor without one. That thread, which finds nothing to do, is a tenth
+// to a third of the whole server's CPU.
 //
-// Several loops have one processor more than there are loops, and so has one loop with
-// the goroutine that drives a node of a cluster. Without an idle processor, the monitor
-// of the scheduler takes the processor of each thread that sleeps for 20 µs in a system
-// call, and the thread has to get one again when it wakes. That costs two loops a
-// quarter of the server's CPU, and each fdatasync several switches between threads.
+// A node of a cluster has one for the goroutine that drives it, and a spare one. Without an
+// idle processor, the monitor of the scheduler takes the processor of each thread that sleeps for
+// 20 µs in a system call. That costs each fdatasync several switches between threads.
 //
 // Everything that is not a loop (accepting, HTTP, handshakes) would wait for a loop to
 // sleep, so it announces itself and gets processors of its own for as long as it works.
@@ -33,21 +31,22 @@ const quiet = 200 * time.Millisecond
 // number alone. Its methods may be called from any goroutine but an event loop's.
 type Governor struct {
 	capped bool // many is the operator's
+	spare  int
 
 	mu        sync.Mutex
-	threads   int // that run event loops
+	threads   int // of loops and writers
 	few, many int // GOMAXPROCS with only the loops at work, and otherwise
 	active    int // callers between Enter and Leave
 	raised    bool
 	lower     *time.Timer
 }
 
-// New returns a Governor for a process with that many event loops, the driver of a node
-// of a cluster included. An operator's GOMAXPROCS is the most it uses. It starts with
+// New returns a Governor for a process with that many threads of event loops, and of goroutines
+// that wait for a disk. An operator's GOMAXPROCS is the most it uses. It starts with
 // the spare processors there: the process that starts up is at work.
-func New(loops int) *Governor {
-	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true, capped: os.Getenv("GOMAXPROCS") != ""}
-	g.AddThreads(loops)
+func New(loops, writers int) *Governor {
+	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
+	g.AddThreads(loops + writers)
 	g.lower = time.AfterFunc(quiet, g.settle)
 	return g
 }
@@ -63,9 +62,7 @@ func (g *Governor) AddThreads(n int) {
 	if !g.capped {
 		g.many = max(g.many, g.threads+1)
 	}
-	if g.few = 1; g.threads > 1 {
-		g.few = min(g.threads+1, g.many)
-	}
+	g.few = min(g.threads+g.spare, g.many)
 	if g.raised {
 		runtime.GOMAXPROCS(g.many)
 	} else {

@@ -25,7 +25,7 @@ func TestGovernor(t *testing.T) {
 	defer runtime.GOMAXPROCS(before)
 	many := max(before, 2)
 
-	g := New(1)
+	g := New(1, 0)
 	eventually(t, 1)
 
 	g.Enter()
@@ -61,14 +61,14 @@ func TestGovernor(t *testing.T) {
 	}
 }
 
-// Several loops keep a spare processor.
-func TestGovernorOfSeveralLoops(t *testing.T) {
+// A node of a cluster keeps a spare processor.
+func TestGovernorWithAWriter(t *testing.T) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		t.Setenv("GOMAXPROCS", "")
 	}
 	before := runtime.GOMAXPROCS(8)
 	defer runtime.GOMAXPROCS(before)
-	g := New(2)
+	g := New(1, 1)
 	eventually(t, 3)
 	g.Enter()
 	eventually(t, 8)
@@ -78,7 +78,7 @@ func TestGovernorOfSeveralLoops(t *testing.T) {
 func TestOperatorSetsTheMost(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "3")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(3))
-	g := New(1)
+	g := New(1, 0)
 	defer g.Close()
 	eventually(t, 1)
 	g.AddThreads(7)

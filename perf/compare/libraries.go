@@ -35,6 +35,17 @@ func measureClientCost(o *options) (all []finding, err error) {
 		}
 		all = append(all, finding{What: deploymentNames[nodes], Value: figuresOf(both, "before")[1].Ratio, Bound: 1.1})
 	}
+	for _, sh := range []shape{{64, 1}, {16, 64}} {
+		frames := func(d *deployment) load {
+			d.work = workload{connections: sh.Connections, depth: sh.Depth, lease: 250}
+			return rawCalls{d}
+		}
+		both := []*contestant{{id: "before", open: openDeployment(&old, 3, frames)}, {open: openDeployment(o, 3, frames)}}
+		if err := compete(o, both); err != nil {
+			return nil, err
+		}
+		all = append(all, finding{What: fmt.Sprint("three nodes, anonymous protocol 1 at ", sh), Value: figuresOf(both, "before")[1].Ratio})
+	}
 	return all, nil
 }
 
@@ -109,6 +120,7 @@ func openDeployment(o *options, nodes int, calls func(*deployment) load) func() 
 func (*deployment) latencies() *histogram { return new(histogram) }
 
 func (d *deployment) close() {
+	d.drop()
 	if d.locks != nil {
 		d.locks.Close()
 	}
@@ -164,6 +176,15 @@ func (g goCalls) run(settle, d time.Duration) (m slice, err error) {
 		}))
 		m = slice{wall: time.Since(began), cpu: cpu() - before, pairs: pairs.Load()}
 	}
+	return m, err
+}
+
+// rawCalls are those of the generator, which sends no hello.
+type rawCalls struct{ *deployment }
+
+func (r rawCalls) run(settle, d time.Duration) (slice, error) {
+	m, followerMicros, err := r.clusterLoad.run(settle, d)
+	m.cpu += time.Duration(followerMicros * 1e3 * float64(m.pairs) * float64(len(r.nodes)-1))
 	return m, err
 }
 
