@@ -94,7 +94,7 @@ var parts = []struct {
 }{
 	{"pairs", func(o *options, r *result) (err error) {
 		subjects, _ := installed(pairSubjects())
-		if o.before != "" {
+		if o.before != "" && o.servers != nil {
 			subjects = append(subjects, earlier(o.before, 1), earlier(o.before, 2))
 		}
 		if o.servers != nil {
