@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,7 @@ import (
 const (
 	ringSlots       = 8192 // of all loops together
 	collectInterval = 100 * time.Millisecond
+	collectPiece    = 128 // notes between two yields: some 100 µs
 	maxEvents       = 12_000
 	maxPerSeries    = 1000 // holds of one key, and likewise its timeouts
 	topMinutes      = 60
@@ -126,6 +128,9 @@ func (r *Recorder) collectLocked() {
 		q := &r.rings[i]
 		for end := q.written.Load(); q.read.Load() < end; q.read.Add(1) {
 			r.add(&q.slots[q.read.Load()%uint64(len(q.slots))])
+			if q.read.Load()%collectPiece == 0 {
+				runtime.Gosched() // the loops may have no other processor
+			}
 		}
 	}
 }
