@@ -59,7 +59,7 @@ type peer struct {
 	silent  int         // questions in a row without an answer
 	lost    bool        // that was reported
 	warned  string      // the refusal that was logged last
-	asking  bool        // a question is under way
+	asking  bool        // a hello is in flight
 	unwired time.Time   // since when it answers and has no wire; zero: it has one
 	wiring  bool        // a wire is being made
 	wired   time.Time   // when that was begun last

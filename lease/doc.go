@@ -6,8 +6,8 @@
 // lock; a wheel belongs to one goroutine. It does not know what a deadline is
 // for: a timer carries a number of its caller.
 //
-// A shard (package shard) has one wheel for its waits and for the leases of keys with
-// waiters. The loop sleeps until [Wheel.Next].
+// A shard (package shard) has one wheel for its waits.
+// The loop sleeps until [Wheel.Next].
 //
 // # How the wheel turns
 //
@@ -19,7 +19,7 @@
 //	level 2     64 slots of 1024 × 1024 ticks (275 s)        the next 4.9 h
 //
 // When the first tick of a group comes, the group's timers move to the levels
-// below. Waits, and leases that are not extended, last at most 255 s (§2), so a timer
+// below. Most waits last at most 255 s (§2), so a timer
 // moves once, as a rule, and the timers that move together are those of 0.27 s. What lies
 // beyond 4.9 hours waits in the last slot of level 2 and is looked at again.
 //

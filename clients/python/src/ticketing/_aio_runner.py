@@ -116,7 +116,7 @@ class AsyncRunner(BaseRunner):
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = core.next
-            # The loop's clock may stand still while the machine is suspended.
+            # The loop's clock may stop while the machine is suspended.
             self._timer = loop.call_later(min((core.next - now) / SECOND, 1), self._wake)
         if self._drained is not None and not self._drained.done() and not core.busy:
             self._drained.set_result(None)

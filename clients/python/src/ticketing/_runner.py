@@ -185,7 +185,7 @@ class Runner(BaseRunner):
         me = self._ident()
         try:
             while True:
-                # The clock of poll may stand still while the machine is suspended.
+                # The clock of poll may stop while the machine is suspended.
                 ready = self._poll(min(max(0, min(self._wake_at, limit) - clock()) / SECOND, 1))
                 self._read_at = clock()
                 with self._mutex:
@@ -214,7 +214,7 @@ class Runner(BaseRunner):
         return [] if self.pid != os.getpid() else poll(self._runtime.select, reads, writes, seconds)
 
     def _hand_over(self) -> None:
-        """If something is under way and no thread reads, have one do it."""
+        """If something is in flight and no thread reads, have one do it."""
         if self._reader or not (self.core.busy or self.core.unattended):
             return
         for waiter in self._waiting:

@@ -61,11 +61,6 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("outcome %d", uint8(o))
 }
 
-// Outcomes yields every outcome, in the order of their numbers.
-func Outcomes() []Outcome {
-	return []Outcome{Granted, TimedOut, Busy, Released, NotHeld, NotExecuted, Indeterminate, Extended}
-}
-
 // Op is one call of a client.
 type Op struct {
 	Worker  int
