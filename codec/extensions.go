@@ -149,9 +149,10 @@ func longText(b []byte, head int) (text []byte, n int, tooLong bool) {
 	if len(b) <= head {
 		return nil, 0, false
 	}
-	length := bytes.IndexByte(b[head:min(len(b), MaxExtendedFrame)], '\n')
+	longest := max(MaxExtendedFrame, head+MaxKeySet+1)
+	length := bytes.IndexByte(b[head:min(len(b), longest)], '\n')
 	if length < 0 {
-		return nil, 0, len(b) >= MaxExtendedFrame
+		return nil, 0, len(b) >= longest
 	}
 	end := head + length
 	return b[head:end:end], end + 1, false

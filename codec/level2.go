@@ -1,0 +1,190 @@
+package codec
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"strings"
+)
+
+// Ops of level 2 of the extensions (docs/reference/protocol-extensions.md, E7).
+const (
+	OpAttempt Op = 'W' // an acquire that can take its former place in the queue, and mix limits
+	OpInspect Op = 'I'
+
+	OpInspected Op = 'I'
+	OpRefused   Op = 'F' // one request was not executed
+)
+
+// Constants of level 2.
+const (
+	Hello2Token uint64 = HelloToken + 1 // "\xffTCKEXT2"
+	Level2             = "2"            // begins the text of the OpWelcome that answers it
+
+	MaxInspected = 16 // holders that an Inspection describes
+
+	// MaxLevel2Frame is the longest frame in either direction, with its '\n'.
+	MaxLevel2Frame = attemptHead + MaxKeySet + 1
+
+	attemptHead    = 1 + 4 + 1 + 2 + 8 + 1 + 4 + 4 // op wait lease limit owner mix waited clock
+	refusedHead    = 1 + 8 + 1 + 1                 // op id request refusal
+	inspectionHead = 2 + 2 + 2 + 2 + 8 + 1         // holders waiters limit largest left flags
+
+	modeKeep, modeRenew = 1, 2 // of OpExtendWith
+)
+
+// Refusal is why a request was answered with OpRefused.
+type Refusal uint8
+
+// A client treats any other value as a permanent error.
+const (
+	RefusalUnavailable Refusal = 1 // the server cannot store the extension now
+	RefusalMaxHold     Refusal = 2 // the hold would exceed MAX_HOLD
+)
+
+// AppendHello2 appends the request for level 2, which follows [AppendHello]. The server closes
+// the client's connection with the same channel and a smaller generation.
+func AppendHello2(dst []byte, channel, generation uint32) []byte {
+	var both [8]byte
+	binary.BigEndian.PutUint64(both[:], uint64(channel)<<32|uint64(generation))
+	dst = binary.BigEndian.AppendUint64(append(dst, byte(OpRelease)), Hello2Token)
+	return append(hex.AppendEncode(dst, both[:]), '\n')
+}
+
+// ParseHello2 reads the text of a request for level 2.
+func ParseHello2(text []byte) (channel, generation uint32, ok bool) {
+	var both [8]byte
+	if len(text) != 2*len(both) {
+		return 0, 0, false
+	}
+	_, err := hex.Decode(both[:], text)
+	return binary.BigEndian.Uint32(both[:]), binary.BigEndian.Uint32(both[4:]), err == nil
+}
+
+// Attempt is the header of an OpAttempt.
+type Attempt struct {
+	Owner        uint64
+	WaitMillis   uint32
+	WaitedMillis uint32 // since the caller's first attempt; 0 in that one
+	ClockMillis  uint32 // the client's monotonic clock when it measured WaitedMillis; 0: not stated
+	Limit        uint16
+	LeaseSeconds uint8
+	MixLimits    bool
+}
+
+// AppendAttempt appends an acquire of level 2.
+func AppendAttempt[K ~string | ~[]byte](dst []byte, a *Attempt, keys K) []byte {
+	dst = binary.BigEndian.AppendUint32(append(dst, byte(OpAttempt)), a.WaitMillis)
+	dst = binary.BigEndian.AppendUint16(append(dst, a.LeaseSeconds), a.Limit)
+	dst = append(binary.BigEndian.AppendUint64(dst, a.Owner), 0)
+	if a.MixLimits {
+		dst[len(dst)-1] = 1
+	}
+	dst = binary.BigEndian.AppendUint32(dst, a.WaitedMillis)
+	dst = binary.BigEndian.AppendUint32(dst, a.ClockMillis)
+	return append(append(dst, keys...), '\n')
+}
+
+// AppendRenew appends an extension that never shortens the lease.
+func AppendRenew[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, limit uint16, keys K) []byte {
+	mode := len(dst) + extendWithHead - 1
+	dst = AppendExtendWith(dst, token, seconds, limit, false, keys)
+	dst[mode] = modeRenew
+	return dst
+}
+
+// AppendInspect appends the question who holds a key.
+func AppendInspect[K ~string | ~[]byte](dst []byte, id uint64, key K) []byte {
+	return appendAnswer(dst, OpInspect, id, key)
+}
+
+// AppendRefused appends the refusal of a request with that op, and that token, owner or id.
+func AppendRefused[K ~string | ~[]byte](dst []byte, id uint64, request Op, why Refusal, keys K) []byte {
+	dst = binary.BigEndian.AppendUint64(append(dst, byte(OpRefused)), id)
+	return append(append(append(dst, byte(request), byte(why)), keys...), '\n')
+}
+
+// Inspection is the state of a key (E11).
+type Inspection struct {
+	Names        []string // of the oldest holders, up to MaxInspected; those without a name are left out
+	LeftMillis   uint64   // until the last lease of those holders expires
+	Holders      uint16
+	Waiters      uint16
+	Limit        uint16 // the smallest among the holders: 1 if exclusive, 0 without a holder
+	LargestLimit uint16
+	Kept         bool // the work of the described holders is done
+	Reserved     bool // by a set that waits for another key; it is named, and no holder
+	Own          bool // a described holder, or the set, has the asking client's id
+	Paused       bool // there may be holders from before a crash that the server does not know
+}
+
+func (i *Inspection) flags() [4]*bool { return [4]*bool{&i.Kept, &i.Reserved, &i.Own, &i.Paused} }
+
+// AppendInspection appends what stands between the id and the '\n' of an OpInspected.
+func AppendInspection(dst []byte, i *Inspection) []byte {
+	for _, n := range [...]uint16{i.Holders, i.Waiters, i.Limit, i.LargestLimit} {
+		dst = binary.BigEndian.AppendUint16(dst, n)
+	}
+	dst = append(binary.BigEndian.AppendUint64(dst, i.LeftMillis), 0)
+	for bit, set := range i.flags() {
+		if *set {
+			dst[len(dst)-1] |= 1 << bit
+		}
+	}
+	for n, name := range i.Names {
+		if n > 0 {
+			dst = append(dst, ' ')
+		}
+		dst = append(dst, strings.ReplaceAll(name, " ", "\t")...)
+	}
+	return dst
+}
+
+// Reply2 is a Reply of level 2. The id of OpInspected is in Owner, and that of OpRefused in both Owner and Token.
+type Reply2 struct {
+	Reply
+	Request    Op          // OpRefused
+	Refusal    Refusal     // OpRefused
+	Inspection *Inspection // OpInspected; it does not alias the input
+}
+
+// ParseReply2 is [ParseExtendedReply] for a connection that has asked for level 2.
+func ParseReply2(b []byte, r *Reply2) (n int, err error) {
+	if n, err = ParseExtendedReply(b, &r.Reply); err != ErrReplyOp {
+		return n, err
+	}
+	head := refusedHead
+	if Op(b[0]) == OpInspected {
+		head = answerHead + inspectionHead
+	} else if Op(b[0]) != OpRefused {
+		return 0, err
+	}
+	text, n, tooLong := longText(b, head)
+	if tooLong {
+		return 0, ErrReplyTooLong
+	} else if n == 0 {
+		return 0, nil
+	}
+	*r = Reply2{Reply: Reply{Op: Op(b[0]), Owner: binary.BigEndian.Uint64(b[1:]), Text: text}}
+	if r.Op == OpInspected {
+		r.Inspection = parseInspection(b[answerHead:], text)
+		return n, nil
+	}
+	if r.Token, r.Request, r.Refusal = r.Owner, Op(b[9]), Refusal(b[10]); !CheckKeySet(text) {
+		return 0, ErrReplyKey
+	}
+	return n, nil
+}
+
+func parseInspection(head, names []byte) *Inspection {
+	at := func(n int) uint16 { return binary.BigEndian.Uint16(head[n:]) }
+	i := &Inspection{Holders: at(0), Waiters: at(2), Limit: at(4), LargestLimit: at(6), LeftMillis: binary.BigEndian.Uint64(head[8:])}
+	for bit, set := range i.flags() {
+		*set = head[inspectionHead-1]&(1<<bit) != 0
+	}
+	for name := range strings.SplitSeq(string(names), " ") {
+		if name != "" {
+			i.Names = append(i.Names, strings.ReplaceAll(name, "\t", " "))
+		}
+	}
+	return i
+}
