@@ -71,11 +71,11 @@ dist: ## build what a release publishes into dist, and test it: packages, contai
 	release/dist.sh
 	cd release && go vet ./... && go test -count=1 -timeout=30m ./...
 
-upgrade: ## against the last release, or FROM: a rolling upgrade and back, and each version's clients with the other's server
+upgrade: ## against each release, or FROM: a rolling upgrade and back, and each version's clients with the other's server
 	release/upgrade.sh
 
 baseline: ## at a release: record today's public surface as the one that must stay
-	TEST_BASELINE=1 go test -count=1 -run TestSurface ./internal/test/compat ./internal/admin ./cmd/ticketing
+	TEST_BASELINE=1 go test -count=1 -run TestSurface ./internal/test/compat ./internal/admin ./internal/gateway ./cmd/ticketing
 	cd clients/python && TEST_BASELINE=1 PYTHONPATH=src python3 -B -m unittest tests.test_surface
 
 check: ## quick check: build, vet, and the tests of the packages that changed, without the slow ones

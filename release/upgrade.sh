@@ -1,11 +1,17 @@
 #!/usr/bin/env bash
-# Tests this tree against the last release, or against FROM: a rolling upgrade and downgrade under
+# Tests this tree against each release, or against FROM: a rolling upgrade and downgrade under
 # load, then the clients of each version against the server of the other.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-first_release=3d719dd
-from=${FROM:-$(git describe --tags --match 'v*' --abbrev=0 HEAD^ 2>/dev/null || echo $first_release)}
+untagged_releases="a4bcbb9 3d719dd" # 0.2.0 and 0.1.0
+if [ -z "${FROM:-}" ]; then
+	for release in $(git tag --list 'v*' --merged HEAD^) $untagged_releases; do
+		FROM=$release release/upgrade.sh
+	done
+	exit
+fi
+from=$FROM
 commit=$(git rev-parse --quiet --verify "$from^{commit}") || { echo "$from is not in this clone: git fetch --unshallow" >&2; exit 1; }
 [ "$commit" != "$(git rev-parse HEAD)" ] || { echo "$from is HEAD: set FROM to an earlier version" >&2; exit 2; }
 

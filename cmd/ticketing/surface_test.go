@@ -70,6 +70,7 @@ func TestSurfaceOfJSON(t *testing.T) {
 		"status": api.Status{}, "history": api.History{}, "keys": api.Keys{}, "keys/free": api.FreeKey{},
 		"connections": api.Connections{}, "connections/end": api.EndConnection{}, "resume": api.ResumeAnswer{},
 		"cluster": replica.Status{}, "change": api.ClusterChange{}, "answer": api.ClusterAnswer{}, "bench": bench.Result{},
+		"history/events": api.Events{}, "history/top": api.Top{},
 	} {
 		facts = append(facts, jsonFacts(name, reflect.TypeOf(document))...)
 	}

@@ -5,15 +5,18 @@ import type { ConnectionOptions } from "node:tls";
 import * as api from "../src/index.js";
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
-type ClientOptions = Optional<{ secret: string | Uint8Array; tls: boolean | ConnectionOptions }>;
+type ClientOptions = Optional<{ secret: string | Uint8Array; tls: boolean | ConnectionOptions; name: string }>;
 type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
-type LockOptions = LeadOptions & { budgetMs: number } & Optional<{ waitMs: number; extend: boolean; slots: number }>;
+type Terms = { waitMs: number; extend: boolean; slots: number; longWaitMs: number; limit: number; shared: boolean };
+type LockOptions = LeadOptions & { budgetMs: number } & Optional<Terms>;
 type WorkOptions = LockOptions & Optional<{ keepMs: number }>;
 type Work<A, T> = (held: A) => T | PromiseLike<T>;
 
 interface Ticket extends AsyncDisposable {
   readonly key: string;
+  readonly keys: string[];
   readonly token: bigint;
+  readonly releaseConfirmed: boolean;
   readonly remainingMs: number;
   readonly held: boolean;
   readonly signal: AbortSignal;
@@ -21,13 +24,19 @@ interface Ticket extends AsyncDisposable {
   keep: (ms: number) => Promise<void>;
 }
 
+interface Tickets extends ReadonlyArray<Ticket> {
+  get: (key: string) => Ticket;
+}
+
 interface Client extends AsyncDisposable {
   acquire: (key: string, options: LockOptions) => Promise<Ticket>;
   lock: <T>(key: string, options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
-  lockAll: <T>(keys: readonly string[], options: WorkOptions, work: Work<readonly Ticket[], T>) => Promise<T>;
+  lockAll: <T>(keys: readonly string[], options: WorkOptions, work: Work<Tickets, T>) => Promise<T>;
+  acquireSet: (keys: readonly string[], options: LockOptions) => Promise<Ticket>;
+  lockSet: <T>(keys: readonly string[], options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
   lead: <T>(key: string, options: LeadOptions, work: Work<Ticket, T>) => Promise<T>;
   maxHoldMs: () => Promise<number>;
-  release: (key: string, token: bigint) => Promise<void>;
+  release: (key: string | readonly string[], token: bigint) => Promise<void>;
   close: () => Promise<void>;
 }
 
@@ -42,6 +51,7 @@ export type OptionNames = [
   Pick<api.ClientOptions, keyof ClientOptions>,
   Pick<api.LeadOptions, keyof LeadOptions>,
   Pick<api.LockOptions, keyof LockOptions>,
+  Pick<api.Tickets, "get">,
   Pick<api.WorkOptions, keyof WorkOptions>,
 ];
 
@@ -52,7 +62,8 @@ test("the released errors keep their base classes", () => {
     [api.TicketingError, api.LeaseExpiredError, api.ReleaseError],
     [api.NotGrantedError, api.WaitTimeoutError, api.BusyError, api.NotHeldError],
     [api.NotExecutedError, api.UnavailableError, api.ClientClosedError, api.InvalidInputError, api.NoExtensionsError],
-    [api.UnavailableError, api.HandshakeError],
+    [api.NotExecutedError, api.UnsupportedError],
+    [api.UnavailableError, api.HandshakeError, api.PausedError],
     [api.IndeterminateError, api.InsufficientLeaseError],
   ] as const) {
     for (const one of derived) assert.ok(one.prototype instanceof base, `${one.name} extends ${base.name}`);

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"syscall"
@@ -71,8 +72,8 @@ func TestRollingRestart(t *testing.T) {
 // previousVariable names the program of the previous release: "make upgrade".
 const previousVariable = "TEST_PREVIOUS"
 
-// A cluster of the previous release is upgraded under load. It can go back while one old member
-// keeps holder names out of the log; after that, it refuses old nodes.
+// A cluster of the previous release is upgraded under load. It can go back to 0.1.0 while one old
+// member keeps holder names out of the log; after that, it refuses such nodes.
 func TestUpgradeAndBack(t *testing.T) {
 	previous, present := os.Getenv(previousVariable), servertest.Program(t)
 	if previous == "" {
@@ -83,9 +84,14 @@ func TestUpgradeAndBack(t *testing.T) {
 		startAs(t, n, previous)
 	}
 	c.Settled()
+	help, err := exec.Command(previous, "lock", "--help").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	hasNames := strings.Contains(string(help), "--name")
 	change := func(program string, nodes ...*servertest.Node) {
 		for _, n := range nodes {
-			if c.Settled().Status().ExtendedRecords {
+			if !hasNames && c.Settled().Status().ExtendedRecords {
 				t.Fatal("extended records are allowed beside an old member")
 			}
 			for n.Cmd.Path != program {
@@ -99,6 +105,10 @@ func TestUpgradeAndBack(t *testing.T) {
 	change(present, c.Nodes...)
 	c.Until("extended records are allowed", func() bool { return c.Settled().Status().ExtendedRecords })
 	lock(t, dial(t, c), "named")
+	if hasNames {
+		change(previous, c.Nodes...)
+		return
+	}
 	old := c.Add()
 	c.Run("add", old.Name, "--peer="+old.PeerAddr(), "--client="+old.ClientAddr())
 	c.Settings = []string{"CLUSTER_JOIN=true", "CLUSTER_PEERS=" + servertest.Peers(&c.Settled().Member, &old.Member)}
