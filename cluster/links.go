@@ -16,6 +16,7 @@ import (
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/connlimit"
 )
 
 const (
@@ -97,13 +98,13 @@ func (l *links) start() {
 	mux.HandleFunc("GET "+wirePath, n.handleWire)
 	mux.HandleFunc("GET "+tunnelPath, n.handleTunnel)
 	mux.HandleFunc(operatorsPath+"/", n.handleOperators)
-	silent := &silentConns{timeout: cmp.Or(n.cfg.requestTimeout, requestTimeout)}
+	conns, timeout := connlimit.New(MaxSilentConns, connlimit.IgnoreServing), cmp.Or(n.cfg.requestTimeout, requestTimeout)
 	l.server = &http.Server{
-		Handler:           silent.untilWhole(noBrowsers(mux)),
-		ReadHeaderTimeout: silent.timeout,
+		Handler:           untilWhole(conns, timeout, noBrowsers(mux)),
+		ReadHeaderTimeout: timeout,
 		MaxHeaderBytes:    maxHello,
-		ConnState:         silent.follow,
-		ConnContext:       silent.remember,
+		ConnState:         conns.ConnState,
+		ConnContext:       connlimit.ConnContext,
 		ErrorLog:          slog.NewLogLogger(n.log.Handler(), slog.LevelDebug),
 	}
 	go l.server.Serve(n.ln) // ends with stop

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/connlimit"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -107,11 +108,9 @@ func TestLongRequestsAreRefused(t *testing.T) {
 	t.Parallel()
 	var read int64
 	var err error
-	conn, _ := net.Pipe()
-	silent := new(silentConns)
 	request := httptest.NewRequest(http.MethodPost, "/raft", strings.NewReader(strings.Repeat("x", maxBody+1)))
-	silent.untilWhole(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, err = io.Copy(io.Discard, r.Body) })).
-		ServeHTTP(httptest.NewRecorder(), request.WithContext(silent.remember(t.Context(), conn)))
+	untilWhole(connlimit.New(1, connlimit.IgnoreServing), 0, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, err = io.Copy(io.Discard, r.Body) })).
+		ServeHTTP(httptest.NewRecorder(), request)
 	if read != maxBody || err == nil {
 		t.Errorf("%d bytes are read: %v", read, err)
 	}

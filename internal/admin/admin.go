@@ -15,6 +15,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/connlimit"
 	"ticketing.example/internal/history"
 	"ticketing.example/internal/procs"
 	"ticketing.example/loop"
@@ -25,7 +26,7 @@ import (
 // lock server of file descriptors or memory.
 const (
 	// MaxConnections is how many admin connections are served at once. One
-	// more takes the place of another (places.go). Package node reserves file
+	// more takes the place of another. Package node reserves file
 	// descriptors for them.
 	MaxConnections = 64
 
@@ -105,7 +106,7 @@ type Server struct {
 	hung    func() bool
 	dropped func() uint64
 	handler http.Handler
-	places  *places
+	conns   *connlimit.Limiter
 	listing chan struct{} // has an item while the list of keys is read
 	patience
 	sampler sampler
@@ -128,7 +129,7 @@ func New(cfg Config) (*Server, error) {
 		history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines,
 		hosts:   ownHosts(cfg.Hosts),
 		listing: make(chan struct{}, 1),
-		places:  newPlaces(MaxConnections), patience: patience{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},
+		conns:   connlimit.New(MaxConnections, connlimit.EvictServing), patience: patience{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},
 	}
 	if s.hung == nil {
 		s.hung = func() bool { return false }
@@ -175,8 +176,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 		BaseContext:       func(net.Listener) context.Context { return requests },
-		ConnState:         s.places.follow,
-		ConnContext:       s.places.remember,
+		ConnState:         s.conns.ConnState,
+		ConnContext:       connlimit.ConnContext,
 	}
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -206,7 +207,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.procs.Enter()
 		defer s.procs.Leave()
-		s.places.serve(r)
+		s.conns.Serving(r)
 		defer func() {
 			cause := recover()
 			if cause == nil {

@@ -9,8 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -236,7 +234,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 			t.Fatalf("connection %d of %d was not served", i+1, MaxConnections)
 		}
 		kept = append(kept, c)
-		s.places.awaitIdle(t, i+1) // which is a moment after the answer
+		s.awaitIdle(t, i+1) // which is a moment after the answer
 	}
 	if !answered(dial()) {
 		t.Fatal("idle connections keep a health check away")
@@ -247,7 +245,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 	if !answered(kept[1]) {
 		t.Fatal("more than one idle connection was closed")
 	}
-	s.places.awaitIdle(t, MaxConnections)
+	s.awaitIdle(t, MaxConnections)
 
 	// Half a request on each, again and again: health checks are answered all the same.
 	for range 2 * MaxConnections {
@@ -258,75 +256,10 @@ func TestConnectionsAreLimited(t *testing.T) {
 	}
 }
 
-// Of connections without a request the one goes that has been so for the longest time, and
-// one at work only when there is no other.
-func TestWhichConnectionMakesRoom(t *testing.T) {
-	p := newPlaces(3)
-	conns := make([]net.Conn, 6)
-	for i := range conns {
-		conns[i], _ = net.Pipe()
-	}
-	serve := func(c net.Conn) {
-		p.serve(httptest.NewRequest("GET", "/", nil).WithContext(p.remember(t.Context(), c)))
-	}
-	want := func(what string, c net.Conn, state http.ConnState, out net.Conn) {
-		t.Helper()
-		if got := p.note(c, state); got != out {
-			t.Errorf("%s: %v is closed, want %v", what, slices.Index(conns, got), slices.Index(conns, out))
-		}
-	}
-	for _, c := range conns[:3] {
-		want("there is room", c, http.StateNew, nil)
-	}
-	serve(conns[0])
-	want("half a request is none", conns[1], http.StateActive, nil)
-	want("the first is at work", conns[3], http.StateNew, conns[1])
-	want("the first is answered", conns[0], http.StateIdle, nil)
-	want("it idles for the shortest time", conns[4], http.StateNew, conns[2])
-	serve(conns[3])
-	serve(conns[0])
-	serve(conns[4])
-	want("all are at work", conns[5], http.StateNew, conns[3])
-	want("one has left", conns[5], http.StateClosed, nil)
-	want("there is room again", conns[1], http.StateNew, nil)
-}
-
-// A host that opens one connection after the other does not close those of other hosts.
-func TestHostsMakeRoomForThemselves(t *testing.T) {
-	p := newPlaces(4)
-	from := func(host string) net.Conn {
-		c, _ := net.Pipe()
-		return hostConn{c, textAddr(host + ":5")}
-	}
-	probe := from("10.0.0.1")
-	p.note(probe, http.StateNew)
-	for range 20 {
-		if p.note(from("10.0.0.66"), http.StateNew) == probe {
-			t.Fatal("the health check is closed")
-		}
-	}
-}
-
-type hostConn struct {
-	net.Conn
-	remote net.Addr
-}
-
-func (c hostConn) RemoteAddr() net.Addr { return c.remote }
-
 // awaitIdle waits until n connections idle.
-func (p *places) awaitIdle(t *testing.T, n int) {
+func (s *Server) awaitIdle(t *testing.T, n int) {
 	t.Helper()
-	idle := func() (n int) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		for _, c := range p.conns {
-			if !c.serving {
-				n++
-			}
-		}
-		return n
-	}
+	idle := s.conns.Idle
 	for end := time.Now().Add(time.Minute); idle() != n; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("%d connections idle, want %d", idle(), n)

@@ -17,6 +17,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/client"
+	"ticketing.example/internal/connlimit"
 	"ticketing.example/internal/procs"
 )
 
@@ -62,7 +63,7 @@ type Gateway struct {
 	locks       *client.Client
 	secrets     atomic.Pointer[auth.Secrets]
 	tls         atomic.Pointer[tls.Config]
-	connections connections
+	connections *connlimit.Limiter
 	waiters     atomic.Int64
 	largeBodies atomic.Int64
 }
@@ -70,7 +71,7 @@ type Gateway struct {
 // New returns a Gateway; Serve starts it.
 func New(cfg Config) *Gateway {
 	cfg.Waiters = min(cfg.Waiters, cfg.Connections-cfg.Connections/8)
-	g := &Gateway{cfg: cfg, connections: connections{limit: cfg.Connections}}
+	g := &Gateway{cfg: cfg, connections: connlimit.New(cfg.Connections, connlimit.KeepServing)}
 	g.SetSecrets(cfg.Secrets)
 	if cfg.TLS != nil {
 		g.SetTLS(cfg.TLS)
@@ -106,7 +107,7 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) (err error) {
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ErrorLog:    slog.NewLogLogger(g.cfg.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return requests },
-		ConnContext: withConn, ConnState: g.connections.follow,
+		ConnContext: connlimit.ConnContext, ConnState: g.connections.ConnState,
 	}
 	defer server.Close()
 	failed := make(chan error, 1)
@@ -193,7 +194,7 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 	if err != nil {
 		return err
 	}
-	g.connections.protect(r)
+	g.connections.Serving(r)
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // send sets it after the wait
 	return op.run(g, w, r, &req)
 }

@@ -12,6 +12,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
+	"ticketing.example/internal/connlimit"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -86,7 +87,7 @@ func TestGrantForAClosedConnectionIsReleased(t *testing.T) {
 	defer conn.Close()
 	io.Copy(io.Discard, conn)
 
-	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(withConn(t.Context(), conn), "POST", "/", nil)
+	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(connlimit.ConnContext(t.Context(), conn), "POST", "/", nil)
 	if err := (&Gateway{locks: locks}).acquire(w, r, &request{keys: []string{"k"}}); err == nil || w.Body.Len() > 0 {
 		t.Errorf("answered %q, %v", w.Body, err)
 	}

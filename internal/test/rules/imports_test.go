@@ -22,16 +22,16 @@ var mayImport = map[string][]string{
 	"loop":            {"codec", "auth", "shard", "lease", "cluster/replica", "internal/slab", "internal/queue", "internal/procs", "internal/statedir"},
 	"client":          {"codec", "auth"},
 	"client/scripted": {"codec", "auth"},
-	"cluster":         {"cluster/core", "cluster/state", "cluster/replica", "internal/credentials", "internal/histogram"},
+	"cluster":         {"cluster/core", "cluster/state", "cluster/replica", "internal/credentials", "internal/histogram", "internal/connlimit"},
 	"cluster/core":    {"cluster/state", "cluster/replica"},
 	"cluster/state":   {"cluster/replica", "codec"},
 	"cluster/replica": {"codec", "internal/histogram"},
 	"cluster/sim":     {}, // tests alone
 	"bench":           {"client", "codec", "auth", "bench/engine", "internal/queue"},
 	"bench/engine":    {},
-	"internal/admin":  {"auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api", "internal/history", "internal/printable"},
+	"internal/admin":  {"auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api", "internal/history", "internal/printable", "internal/connlimit"},
 
-	"internal/gateway":    {"auth", "client", "codec", "internal/printable", "internal/procs"},
+	"internal/gateway":    {"auth", "client", "codec", "internal/printable", "internal/procs", "internal/connlimit"},
 	"internal/history":    {"codec", "shard", "internal/admin/api", "internal/printable"},
 	"internal/printable":  {},
 	"internal/admin/api":  {"auth", "codec", "cluster/replica"},
@@ -45,6 +45,7 @@ var mayImport = map[string][]string{
 	"internal/test/clustertest":   {},
 	"internal/test/chaos/run":     {"internal/test/chaos", "internal/test/servertest"},
 
+	"internal/connlimit":       {},
 	"internal/histogram":       {},
 	"internal/invariants":      {},
 	"internal/queue":           {},

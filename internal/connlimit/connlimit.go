@@ -1,0 +1,161 @@
+// Package connlimit bounds the open connections of an HTTP server. The admin endpoint, the HTTP API
+// and the peer port use it.
+//
+// A connection is idle until a handler has accepted a request on it, and again after the response.
+// At the limit, a new connection evicts the oldest idle one of the host that has the most. So kept
+// connections and half requests keep nobody out, and a host that opens many closes its own.
+package connlimit
+
+import (
+	"container/list"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync"
+)
+
+// Policy says how a Limiter treats connections whose request is being served.
+type Policy uint8
+
+// The policies.
+const (
+	KeepServing   Policy = iota // if none is idle, the new connection is closed
+	EvictServing                // if none is idle, the oldest connection is closed
+	IgnoreServing               // they do not count: their handlers have limits of their own
+)
+
+// Limiter tracks the connections of one server.
+type Limiter struct {
+	limit  int
+	policy Policy
+
+	mu    sync.Mutex
+	open  map[net.Conn]*entry
+	hosts map[string]*list.List // of idle *entry, oldest first; no list is empty
+	idle  int                   // entries in hosts
+	clock uint64                // orders the entries
+}
+
+type entry struct {
+	conn  net.Conn
+	host  string
+	since uint64        // when it last became idle
+	idle  *list.Element // nil: serving
+}
+
+// New returns a Limiter. The server must use its ConnState, and this package's ConnContext.
+func New(limit int, policy Policy) *Limiter {
+	return &Limiter{limit: limit, policy: policy, open: map[net.Conn]*entry{}, hosts: map[string]*list.List{}}
+}
+
+type connKey struct{}
+
+// ConnContext is an http.Server's ConnContext.
+func ConnContext(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, beneathTLS(conn))
+}
+
+// Conn returns the connection of a request, beneath TLS; nil without ConnContext.
+func Conn(r *http.Request) net.Conn {
+	conn, _ := r.Context().Value(connKey{}).(net.Conn)
+	return conn
+}
+
+// beneathTLS returns a connection that closes at once. Closing TLS sends an alert, which can block.
+func beneathTLS(conn net.Conn) net.Conn {
+	if encrypted, ok := conn.(*tls.Conn); ok {
+		return encrypted.NetConn()
+	}
+	return conn
+}
+
+// ConnState is an http.Server's ConnState.
+func (l *Limiter) ConnState(conn net.Conn, state http.ConnState) {
+	if state == http.StateActive { // the rest of the request may never come
+		return
+	}
+	if evicted := l.update(beneathTLS(conn), state); evicted != nil {
+		evicted.Close()
+	}
+}
+
+// Serving marks the connection of r as not idle until r is answered.
+func (l *Limiter) Serving(r *http.Request) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.open[Conn(r)]; e != nil {
+		l.endIdle(e)
+	}
+}
+
+// Idle returns the number of idle connections.
+func (l *Limiter) Idle() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.idle
+}
+
+func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.open[conn]
+	if e != nil {
+		l.remove(e)
+	}
+	if state == http.StateNew {
+		e = &entry{conn: conn}
+		e.host, _, _ = net.SplitHostPort(conn.RemoteAddr().String())
+	} else if state != http.StateIdle || e == nil { // closed, hijacked or evicted
+		return nil
+	}
+	if l.idle >= l.limit || l.policy != IgnoreServing && len(l.open) >= l.limit {
+		victim := l.victim()
+		if victim == nil {
+			return conn
+		}
+		l.remove(victim)
+		evicted = victim.conn
+	}
+	if l.hosts[e.host] == nil {
+		l.hosts[e.host] = list.New()
+	}
+	l.clock++
+	l.idle++
+	l.open[conn], e.since, e.idle = e, l.clock, l.hosts[e.host].PushBack(e)
+	return evicted
+}
+
+// victim returns the connection to evict, or nil.
+func (l *Limiter) victim() (oldest *entry) {
+	most := 0
+	for _, idle := range l.hosts {
+		if e := idle.Front().Value.(*entry); idle.Len() > most || idle.Len() == most && e.since < oldest.since {
+			oldest, most = e, idle.Len()
+		}
+	}
+	if oldest == nil && l.policy == EvictServing {
+		for _, e := range l.open {
+			if oldest == nil || e.since < oldest.since {
+				oldest = e
+			}
+		}
+	}
+	return oldest
+}
+
+func (l *Limiter) remove(e *entry) {
+	l.endIdle(e)
+	delete(l.open, e.conn)
+}
+
+func (l *Limiter) endIdle(e *entry) {
+	if e.idle == nil {
+		return
+	}
+	if l.hosts[e.host].Remove(e.idle); l.hosts[e.host].Len() == 0 {
+		delete(l.hosts, e.host)
+	}
+	e.idle = nil
+	l.idle--
+}
