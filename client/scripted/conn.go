@@ -217,6 +217,10 @@ func (c *Conn) read() {
 			c.hello(r.Keys)
 			c.in, greeted = c.in[n:], false
 			continue
+		case r.ID == codec.Hello2Token && codec.Op(c.in[0]) == codec.OpRelease:
+			c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, r.Keys)) // as a server without level 2
+			c.in = c.in[n:]
+			continue
 		case greeted && auth.HasOpenResponse(c.in):
 			c.wire.Dialect = codec.Undecided
 			fallthrough
