@@ -192,3 +192,7 @@ func isLoopback(addr string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
+
+// Processors is how many processors (GOMAXPROCS) a node needs beside those of its event loops:
+// one for the goroutine that drives it.
+const Processors = 1

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"ticketing.example/cluster/internal/storage"
 )
 
 func good() Config {
@@ -74,12 +76,12 @@ func TestIDs(t *testing.T) {
 		t.Errorf("%x and %x", a.ID, b.ID)
 	}
 	for _, id := range []uint64{0, ^uint64(0), ^uint64(0) - 1} {
-		if usable(id) == id {
+		if storage.UsableID(id) == id {
 			t.Errorf("%x is used", id)
 		}
 	}
-	later := fmt.Sprintf(`{"version": %d, "cluster": "c", "node": "n1", "id": "1"}`, identityVersion+1)
-	if _, err := readIdentity([]byte(later), &cfg); err == nil || !strings.Contains(err.Error(), "use the program that wrote it") {
+	later := fmt.Sprintf(`{"version": %d, "cluster": "c", "node": "n1", "id": "1"}`, storage.IdentityVersion+1)
+	if _, err := storage.ReadIdentity([]byte(later), cfg.Dir, cfg.Cluster, cfg.Node); err == nil || !strings.Contains(err.Error(), "use the program that wrote it") {
 		t.Errorf("data of a later version: %v", err)
 	}
 	if first, again := clusterID("c"), clusterID("c"); first != again || first == clusterID("d") {

@@ -4,15 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"ticketing.example/cluster/core"
-	"ticketing.example/cluster/state"
 )
 
 // A node whose disk takes no more stops and says so; the others go on.
@@ -20,7 +17,7 @@ func TestDiskThatFailsStopsOneNode(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 3)
 	n := r.grant("a")
-	n.inbox.call(func(*core.Core) { n.disk.wal.Close() }) // every write fails from now on
+	n.inbox.call(func(*core.Core) { n.disk.Close() }) // every write fails from now on
 	r.stopByWork(n)
 	err := r.stop(n.cfg.Node)
 	var f *Fault
@@ -41,25 +38,6 @@ func TestLeaderThatFailsIsSureOfNothing(t *testing.T) {
 	calls.giveUp(2)
 	if want := []uint64{math.MaxUint64, math.MaxUint64}; len(s.deposed) != 1 || !slices.Equal(s.deposed[0].Proposed, want) {
 		t.Errorf("deposed with %+v, want %d", s.deposed, want)
-	}
-}
-
-// What to do follows from what is wrong.
-func TestAdvice(t *testing.T) {
-	for err, want := range map[error]string{
-		syscall.ENOSPC:   "free up space",
-		syscall.EIO:      "cluster remove",
-		os.ErrNotExist:   "is gone",
-		syscall.EACCES:   "let the user",
-		syscall.ENOTDIR:  "to a directory",
-		state.ErrVersion: "the program that wrote it",
-	} {
-		text := (&disk{dir: "/data"}).fault("write the log", fmt.Errorf("wal: %w", err)).Error()
-		for _, part := range []string{"write the log", "/data", err.Error(), want} {
-			if !strings.Contains(text, part) {
-				t.Errorf("%v: %q does not say %q", err, text, part)
-			}
-		}
 	}
 }
 
@@ -119,7 +97,7 @@ func TestForeignDataIsRefused(t *testing.T) {
 			t.Errorf("%s: %v", setting, err)
 			if err == nil {
 				n.ln.Close()
-				n.disk.close()
+				n.disk.Close()
 			}
 		}
 	}

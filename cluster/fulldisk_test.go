@@ -106,12 +106,14 @@ func TestStartOnFullDisk(t *testing.T) {
 	if err := r.stop("n1"); err != nil {
 		t.Fatal(err)
 	}
-	last, err := openTail(n.disk.walDir())
+	file := filepath.Join(n.cfg.Dir, "wal", "0000000000000000-0000000000000000.wal")
+	last, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+	const used = 8 << 10 // more than its records take
 	// As in a copy that was made without the zeros.
-	if err := unix.Fallocate(int(last.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, last.end, int64(len(last.rest))); err != nil {
+	if err := unix.Fallocate(int(last.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, used, wal.SegmentSizeBytes-used); err != nil {
 		t.Fatal(err)
 	}
 	last.Close()

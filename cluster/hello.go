@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 )
@@ -35,7 +36,7 @@ type hello struct {
 	Found   bool   `json:"found"` // CLUSTER_FOUND
 	Waits   bool   `json:"waits"` // it asks how far its own disk must be
 	Term    uint64 `json:"term"`  // that its disk was in when it started
-	Wire    bool   `json:"wire"`  // it understands wires (wire.go)
+	Wire    bool   `json:"wire"`  // it understands wires
 
 	Format     int               `json:"format,omitempty"` // the highest record format that it can apply
 	Settings   *replica.Settings `json:"settings,omitempty"`
@@ -109,10 +110,10 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string, a *helloAnswer) {
 	book := n.links.book
 	if source, err := netip.ParseAddrPort(from); err == nil {
-		book.with(m.Peer, func(known *addresses) { known.source = source.Addr().Unmap() })
+		book.ConnectedFrom(m.Peer, source.Addr().Unmap())
 	}
-	a.Reaches = book.working()
-	a.Unresolved = !isLiteral(m.Peer) && ((*n.heard.Load())[m.Name].said.Started != h.Started || !book.inDNS(m.Peer))
+	a.Reaches = book.Working()
+	a.Unresolved = !transport.IsLiteral(m.Peer) && ((*n.heard.Load())[m.Name].said.Started != h.Started || !book.InDNS(m.Peer))
 	for _, id := range v.Voters {
 		if n.isWired(id) {
 			a.Wired = append(a.Wired, id)

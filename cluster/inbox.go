@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/replica"
 )
 
@@ -17,27 +18,25 @@ const maxMessages = 8192
 type inbox struct {
 	mu     sync.Mutex
 	in     arrivals
-	limit  int  // messages
-	wake   int  // eventfd that is written when something is put in; -1: the node has ended
-	called bool // wake was written since the last take: one signal is enough
+	limit  int    // messages
+	wake   func() // called when something is put in; nil: the node has ended
+	called bool   // wake was called since the last take: one signal is enough
 }
 
 type arrivals struct {
 	turns    []replica.Turn
 	messages []*raftpb.Message
 	calls    []func(*core.Core)
-	wires    []*wire
+	wires    []*transport.Wire
 }
 
-func newInbox(wake int) *inbox { return &inbox{wake: wake, limit: maxMessages} }
-
-var one = [8]byte{1}
+func newInbox(wake func()) *inbox { return &inbox{wake: wake, limit: maxMessages} }
 
 // signal wakes the node. The caller holds mu, so that the descriptor is not closed.
 func (b *inbox) signal() {
-	if !b.called && b.wake >= 0 {
+	if !b.called && b.wake != nil {
 		b.called = true
-		writeRaw(b.wake, one[:])
+		b.wake()
 	}
 }
 
@@ -69,11 +68,11 @@ func (b *inbox) call(f func(*core.Core)) {
 }
 
 // wire gives the node a connection.
-func (b *inbox) wire(w *wire) {
+func (b *inbox) wire(w *transport.Wire) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.wake < 0 {
-		w.close()
+	if b.wake == nil {
+		w.Close()
 		return
 	}
 	b.in.wires = append(b.in.wires, w)
@@ -81,7 +80,7 @@ func (b *inbox) wire(w *wire) {
 }
 
 // takeWires returns the new connections alone.
-func (b *inbox) takeWires() (wires []*wire) {
+func (b *inbox) takeWires() (wires []*transport.Wire) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	wires, b.in.wires = b.in.wires, nil
@@ -105,8 +104,8 @@ func (b *inbox) take(old arrivals) arrivals {
 func (b *inbox) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.wake = -1
+	b.wake = nil
 	for _, w := range b.in.wires {
-		w.close()
+		w.Close()
 	}
 }

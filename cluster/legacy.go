@@ -8,8 +8,11 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"ticketing.example/cluster/internal/storage"
 )
 
 // A legacy peer runs a release whose wires carry no snapshots, and exist only between nodes that
@@ -122,3 +125,6 @@ func refuseLegacyStream(w http.ResponseWriter, r *http.Request) {
 	}
 	http.NotFound(w, r)
 }
+
+// clusterID is what the connections between nodes are checked by at first.
+func clusterID(name string) uint64 { return storage.UsableID(xxhash.Sum64String("cluster " + name)) }

@@ -7,13 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/storage"
+	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 	"ticketing.example/internal/connlimit"
@@ -42,7 +43,7 @@ type links struct {
 	cancel context.CancelFunc
 	client *http.Client // uses no proxy, and a new connection for each request
 	server *http.Server
-	book   *addressBook
+	book   *transport.AddressBook
 	tls    *tls.Config   // for connections to other nodes; nil: they are not encrypted
 	change chan struct{} // holds one: the members may have changed, or a wire has ended
 	legacy sync.Map      // by ID: *legacyPeer
@@ -80,9 +81,9 @@ func newLinks(n *Node) (*links, error) {
 	}
 	l := &links{node: n, tls: encryption, change: make(chan struct{}, 1), known: map[string]*peer{}}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.book = &addressBook{ctx: l.ctx, dialer: n.cfg.dialer(), lookup: net.DefaultResolver.LookupNetIP, names: map[string]*addresses{}}
+	l.book = transport.NewAddressBook(l.ctx, n.cfg.dialer())
 	l.client = &http.Client{
-		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: encryption, TLSHandshakeTimeout: wireTimeout, DialContext: l.book.dial},
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: encryption, TLSHandshakeTimeout: wireTimeout, DialContext: l.book.Dial},
 		Timeout:   2 * dialTimeout,
 	}
 	return l, nil
@@ -199,7 +200,7 @@ func (l *links) link(m state.Member) {
 func (l *links) unlink(p *peer) {
 	if id := p.member.ID; id != 0 {
 		l.setLegacy(id, "", false)
-		l.node.inbox.call(func(*core.Core) { l.node.cutWire(id) })
+		l.node.inbox.call(func(*core.Core) { l.node.mesh.Cut(id) })
 	}
 }
 
@@ -262,7 +263,7 @@ func (l *links) hear(a *answer) {
 	}
 	p.asking = false
 	if a.err != nil || a.said.Node != p.member.Name || a.said.Cluster != l.node.cfg.Cluster {
-		l.book.failed(p.member.Peer)
+		l.book.Failed(p.member.Peer)
 	}
 	if a.err != nil {
 		p.silent++
@@ -278,11 +279,7 @@ func (l *links) hear(a *answer) {
 		}
 		p.silent, p.lost = 0, false
 		id := p.member.ID
-		l.node.inbox.call(func(*core.Core) {
-			if w := l.node.wireTo(id); w != nil && w.stalled() {
-				l.node.cutWire(id)
-			}
-		})
+		l.node.inbox.call(func(*core.Core) { l.node.mesh.CutIfStalled(id) })
 	}
 	p.said, p.heard = a.said, time.Now()
 	l.node.note(p.member.Name, &a.said)
@@ -294,7 +291,7 @@ func (l *links) hear(a *answer) {
 		l.noteMaxHold(p.said.Settings)
 		l.setLegacy(p.member.ID, p.member.Peer, p.said.isLegacy())
 		for addr, ip := range p.said.Reaches {
-			l.book.with(addr, func(a *addresses) { a.reported = ip })
+			l.book.Reported(addr, ip)
 		}
 	}
 }
@@ -304,7 +301,7 @@ func (l *links) noteMaxHold(theirs *replica.Settings) {
 	if theirs == nil {
 		return
 	}
-	if hold := time.Duration(theirs.MaxHoldSeconds) * time.Second; hold > l.maxHold && recordMaxHold(l.node.cfg.Dir, hold) == nil {
+	if hold := time.Duration(theirs.MaxHoldSeconds) * time.Second; hold > l.maxHold && storage.RecordMaxHold(l.node.cfg.Dir, hold) == nil {
 		l.maxHold = hold
 	}
 }

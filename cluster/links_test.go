@@ -19,12 +19,11 @@ import (
 // Raft sends a node nothing until it learns what became of a snapshot.
 func TestEverySnapshotIsReported(t *testing.T) {
 	n := byHand(t)
-	w, _ := wirePair(t, false)
-	for _, wires := range [][]*wire{nil, {w}} {
-		n.wires = wires
-		n.send([]*raftpb.Message{{To: new(w.to), Type: raftpb.MsgSnap.Enum()}})
+	n.mesh.Add(wireTo(t, 2))
+	for _, to := range []uint64{2, 3} {
+		n.mesh.Send([]*raftpb.Message{{To: &to, Type: raftpb.MsgSnap.Enum()}})
 		if told := len(n.inbox.take(arrivals{}).calls); told != 1 {
-			t.Errorf("with %d wires: %d reports", len(wires), told)
+			t.Errorf("to node %d: %d reports", to, told)
 		}
 	}
 }
@@ -32,14 +31,14 @@ func TestEverySnapshotIsReported(t *testing.T) {
 // A question that failed, for instance in DNS, says nothing about the wire.
 func TestHealthyWireStays(t *testing.T) {
 	n := byHand(t)
-	w, _ := wirePair(t, false)
-	n.addWire(w)
-	n.links.link(state.Member{ID: w.to, Name: "n2", Peer: n.cfg.Peers[1].Addr})
+	w := wireTo(t, 2)
+	n.mesh.Add(w)
+	n.links.link(state.Member{ID: w.To, Name: "n2", Peer: n.cfg.Peers[1].Addr})
 	p := n.links.known["n2"]
 	n.links.hear(&answer{peer: p, err: errors.New("timeout")})
-	n.links.hear(&answer{peer: p, said: helloAnswer{hello: hello{Node: "n2", ID: w.to}}})
-	if err := n.takeIn(); err != nil || w.closed.Load() {
-		t.Errorf("closed: %v, error: %v", w.closed.Load(), err)
+	n.links.hear(&answer{peer: p, said: helloAnswer{hello: hello{Node: "n2", ID: w.To}}})
+	if err := n.takeIn(); err != nil || w.Closed() {
+		t.Errorf("closed: %v, error: %v", w.Closed(), err)
 	}
 }
 

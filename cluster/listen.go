@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/internal/credentials"
 )
 
@@ -47,7 +48,7 @@ func listen(cfg *Config) (net.Listener, error) {
 		return nil, err
 	}
 	server.NextProtos = []string{"http/1.1"}
-	return tls.NewListener(sockets{ln}, server), nil
+	return transport.TLSListener(ln, server), nil
 }
 
 // localAddr is the address that this node connects from. A node that listens on a loopback address connects

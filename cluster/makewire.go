@@ -2,22 +2,19 @@ package cluster
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"golang.org/x/sys/unix"
 
 	"ticketing.example/cluster/core"
-	"ticketing.example/cluster/state"
+	"ticketing.example/cluster/internal/transport"
 )
 
 // A wire begins as an HTTP request to the port for other nodes, which becomes a connection
@@ -69,7 +66,7 @@ func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, ne
 
 // join makes conn a wire and gives it to the node.
 func (n *Node) join(to uint64, conn net.Conn) error {
-	w, err := newWire(to, conn)
+	w, err := transport.NewWire(to, conn)
 	if err != nil {
 		return err
 	}
@@ -77,15 +74,15 @@ func (n *Node) join(to uint64, conn net.Conn) error {
 	return nil
 }
 
-func (n *Node) adopt(w *wire) {
-	n.newest.Store(w.to, w)
+func (n *Node) adopt(w *transport.Wire) {
+	n.newest.Store(w.To, w)
 	n.inbox.wire(w)
 }
 
 // isWired reports whether there is a wire to a node. Any goroutine may ask.
 func (n *Node) isWired(id uint64) bool {
 	w, ok := n.newest.Load(id)
-	return ok && !w.(*wire).closed.Load()
+	return ok && !w.(*transport.Wire).Closed()
 }
 
 // mayConnect reports whether id is another member, by this node's log or by the newer one of a
@@ -118,12 +115,12 @@ func (n *Node) reportSnapshotSent(id uint64) {
 }
 
 // dialWire asks another node for a wire.
-func (l *links) dialWire(ctx context.Context, to uint64, addr string) (*wire, error) {
+func (l *links) dialWire(ctx context.Context, to uint64, addr string) (*transport.Wire, error) {
 	conn, err := l.upgrade(ctx, wirePath, to, addr)
 	if err != nil {
 		return nil, err
 	}
-	return newWire(to, conn)
+	return transport.NewWire(to, conn)
 }
 
 // upgrade opens a connection that another member takes with acceptUpgrade.
@@ -131,7 +128,7 @@ func (l *links) upgrade(ctx context.Context, path string, to uint64, addr string
 	ctx, cancel := context.WithTimeout(ctx, wireTimeout)
 	defer cancel()
 	cfg := &l.node.cfg
-	below, err := l.book.dial(ctx, "tcp", addr)
+	below, err := l.book.Dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +138,7 @@ func (l *links) upgrade(ctx context.Context, path string, to uint64, addr string
 	if l.tls != nil {
 		encryption := l.tls.Clone()
 		encryption.ServerName, _, _ = net.SplitHostPort(addr)
-		conn = tls.Client(&socket{Conn: below}, encryption)
+		conn = transport.TLSClient(below, encryption)
 	}
 	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: Upgrade\r\nUpgrade: %s\r\nTicketing-Cluster: %s\r\nTicketing-From: %x\r\nTicketing-To: %x\r\n\r\n",
 		path, addr, wireProtocol, cfg.Cluster, l.node.id, to)
@@ -175,54 +172,12 @@ func readSwitch(conn io.Reader) error {
 
 // What follows runs on the goroutine that drives the node.
 
-// addWire begins to use a wire, in the place of an older one.
-func (n *Node) addWire(w *wire) {
-	n.cutWire(w.to)
-	if len(n.wires) == state.MaxMembers { // more than there are other nodes
-		w.close()
-		return
-	}
-	if err := n.events.watch(w.fd, unix.EPOLLIN); err != nil {
-		w.close()
-		return
-	}
-	n.wires = append(n.wires, w)
-	n.readWire(w) // TLS may have read more than the handshake
-}
-
-// cutWire ends the wire to a node, if there is one.
-func (n *Node) cutWire(to uint64) {
-	if w := n.wireTo(to); w != nil {
-		n.wires = slices.DeleteFunc(n.wires, func(o *wire) bool { return o == w })
-		w.close()
-		n.core.Disconnected(to)
-		n.reportLost(to, false)  // what was on its way may be lost
-		n.links.membersChanged() // a new one is made at once
-	}
-}
-
-func (n *Node) wireTo(id uint64) *wire {
-	for _, w := range n.wires {
-		if w.to == id {
-			return w
-		}
-	}
-	return nil
-}
-
-func (n *Node) readWire(w *wire) {
-	if err := w.receive(n.receive); err != nil {
-		n.log.Debug("peer connection closed", "error", err)
-		n.cutWire(w.to)
-	}
-}
-
 // receive takes a message of a wire in, if it is for the disk that this node has.
 func (n *Node) receive(m *raftpb.Message) {
 	switch {
 	case m.GetTo() != n.id:
 	case len(n.received) >= maxMessages: // raft sends again what matters
-	case n.receivedBytes >= maxQueued && len(m.GetEntries()) > 0:
+	case n.receivedBytes >= transport.MaxQueued && len(m.GetEntries()) > 0:
 	default:
 		n.received = append(n.received, m)
 		for _, e := range m.GetEntries() {
@@ -231,58 +186,21 @@ func (n *Node) receive(m *raftpb.Message) {
 	}
 }
 
-// send sends messages. It never blocks; what cannot be sent is dropped.
-func (n *Node) send(messages []*raftpb.Message) {
-	for _, m := range messages {
-		w, snapshot := n.wireTo(m.GetTo()), m.GetType() == raftpb.MsgSnap
-		if w == nil || snapshot {
-			if p := n.links.legacyPeer(m.GetTo()); p != nil && p.add(m) {
-				continue
-			}
-		}
-		if w == nil || !w.add(m) {
-			if w != nil || snapshot { // else cutWire has told raft
-				n.reportLost(m.GetTo(), snapshot)
-			}
-			continue
-		}
-		if snapshot { // raft's next probe follows it on the wire, and fails if it was lost
-			n.reportSnapshotSent(m.GetTo())
-		}
-		if !n.mayHold(m, w) {
-			w.urgent = true
-		} else if n.heldSince.IsZero() {
-			n.heldSince = time.Now()
-		}
+// hooks connect the mesh to the core.
+func (n *Node) hooks() transport.Hooks {
+	return transport.Hooks{
+		Receive: n.receive, Closed: n.wireClosed, Lost: n.reportLost, SnapshotSent: n.reportSnapshotSent, MayHold: n.mayHold,
+		Divert: func(m *raftpb.Message) bool { p := n.links.legacyPeer(m.GetTo()); return p != nil && p.add(m) },
 	}
-	n.flush(false)
 }
 
-// mayHold reports whether a message may wait for the next ones: it has entries for a late
-// follower, there are not too many yet, and this node's own disk does not prolong the wait.
-func (n *Node) mayHold(m *raftpb.Message, w *wire) bool {
-	return m.GetType() == raftpb.MsgApp && n.core.IsLate(m.GetTo()) && len(w.frames) <= keptWire &&
-		n.meter.median.Load() <= int64(holdMillis*time.Millisecond)
+func (n *Node) wireClosed(to uint64) {
+	n.core.Disconnected(to)
+	n.reportLost(to, false)  // what was on its way may be lost
+	n.links.membersChanged() // a new one is made at once
 }
 
-// flush writes to the wires. Entries for late followers stay, unless all is set.
-func (n *Node) flush(all bool) {
-	if all {
-		n.heldSince = time.Time{}
-	}
-	for i := len(n.wires) - 1; i >= 0; i-- { // cutWire takes one out
-		w := n.wires[i]
-		if !all && !w.urgent {
-			continue
-		}
-		err := w.flush()
-		if err == nil && w.polled != w.backlog {
-			w.polled = w.backlog
-			err = n.events.watchOutput(w.fd, w.polled)
-		}
-		if err != nil {
-			n.log.Debug("peer connection closed", "error", err)
-			n.cutWire(w.to)
-		}
-	}
+// mayHold reports whether a follower is late, and this node's own disk would not prolong its wait.
+func (n *Node) mayHold(to uint64) bool {
+	return n.core.IsLate(to) && n.meter.median.Load() <= int64(transport.HoldMillis*time.Millisecond)
 }

@@ -2,26 +2,22 @@ package cluster
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
-	"runtime"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"golang.org/x/sys/unix"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/storage"
+	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 )
@@ -43,7 +39,7 @@ type Node struct {
 	meter    meter
 	traits   traits
 	writing  diskWrite
-	newest   sync.Map // by peer ID: the *wire that was made last
+	newest   sync.Map // by peer ID: the *transport.Wire that was made last
 
 	lastCounts atomic.Pointer[replica.Counts] // of the last Status that the core answered; nil: none
 	space      atomic.Pointer[diskSpace]
@@ -57,8 +53,8 @@ type Node struct {
 	stopped  chan struct{} // closed when the node is to stop
 	err      error         // why, before stopped is closed
 
-	disk     *disk
-	identity identity
+	disk     *storage.Disk
+	identity storage.Identity
 	server   replica.Server
 	calls    *leadCalls
 	links    *links
@@ -66,12 +62,10 @@ type Node struct {
 
 	// Of the goroutine that drives the node.
 	core          *core.Core
-	events        *events
-	wires         []*wire // to other nodes, at most one to each
+	mesh          *transport.Mesh
 	received      []*raftpb.Message
 	receivedBytes int // of the entries in received
 	arrivals      arrivals
-	heldSince     time.Time         // when the first entry was held back; zero: none is
 	hard          *raftpb.HardState // not on the disk yet, because it only moves the commit index; nil: none
 	snapshot      uint64            // index of the last one on the disk
 	making        bool              // a snapshot is being written
@@ -95,76 +89,23 @@ func Open(cfg Config) (*Node, error) {
 	n.space.Store(&diskSpace{})
 	n.heard.Store(&map[string]heard{})
 	var err error
-	if n.events, err = newEvents(); err != nil {
+	if n.mesh, err = transport.NewMesh(n.hooks(), n.log); err != nil {
 		return nil, err
 	}
-	n.inbox = newInbox(n.events.wake)
-	if err := n.openDisk(); err != nil {
-		n.events.close()
-		return nil, err
+	n.inbox = newInbox(n.mesh.Wake)
+	if err := n.openData(); err != nil {
+		n.mesh.Close()
+		return nil, exportFault(err)
 	}
 	if n.links, err = newLinks(n); err == nil {
 		n.ln, err = listen(&n.cfg)
 	}
 	if err != nil {
-		n.events.close()
-		n.disk.close()
+		n.mesh.Close()
+		n.disk.Close()
 		return nil, err
 	}
 	return n, nil
-}
-
-// openDisk reads what was kept, or makes a disk without data.
-func (n *Node) openDisk() error {
-	var k *kept
-	var err error
-	if hasDisk(n.cfg.Dir) {
-		if n.disk, k, err = openDisk(n.cfg.Dir, n.log); err != nil {
-			return err
-		}
-		n.identity, err = readIdentity(k.metadata, &n.cfg)
-		n.waits.Store(true)
-	} else {
-		n.identity = newIdentity(&n.cfg)
-		metadata, _ := json.Marshal(n.identity) // numbers and texts
-		if n.disk, err = createDisk(n.cfg.Dir, metadata, n.log); err != nil {
-			return err
-		}
-		k = &kept{}
-	}
-	if err == nil {
-		n.id = n.identity.ID
-		err = n.boot(k)
-	}
-	if err == nil {
-		if err = recordMaxHold(n.cfg.Dir, n.cfg.MaxHold); err != nil {
-			err = n.disk.fault("record MAX_HOLD", err)
-		}
-	}
-	if err != nil {
-		n.disk.close()
-	}
-	return err
-}
-
-// boot makes the core of what was kept.
-func (n *Node) boot(k *kept) error {
-	storage, machine, err := k.load()
-	if err != nil {
-		return n.disk.fault("load the state", err)
-	}
-	var boot [8]byte
-	rand.Read(boot[:])
-	n.snapshot = k.snapshot.GetMetadata().GetIndex()
-	n.core, err = core.New(core.Config{
-		ID: n.id, Boot: binary.BigEndian.Uint64(boot[:]), Loops: n.cfg.Loops,
-		Storage: storage, Machine: machine, Logger: raftLog{n.log}, Waits: n.waits.Load(),
-	})
-	if err == nil {
-		n.position = n.core.Position()
-		n.view.Store(n.look())
-	}
-	return err
 }
 
 // Submit takes a turn of the server. It never blocks.
@@ -198,20 +139,17 @@ func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	}
 	n.links.stop()
 	n.saving.Wait()
-	return n.err
+	return exportFault(n.err)
 }
 
 // close ends what Open has begun.
 func (n *Node) close() {
 	n.inbox.close()
-	for _, w := range n.wires {
-		w.close()
-	}
-	n.events.close()
+	n.mesh.Close()
 	if n.hard != nil && n.err == nil {
-		_ = n.disk.save(n.hard, nil) // close syncs; without it the leader says it again
+		_ = n.disk.Save(n.hard, nil) // close syncs; without it the leader says it again
 	}
-	n.disk.close()
+	n.disk.Close()
 	n.ln.Close()
 }
 
@@ -224,36 +162,21 @@ func (n *Node) stop(err error) {
 	})
 }
 
-// yieldEvery is how often the goroutine that drives a node yields. A goroutine that does not for
-// 10 ms loses its processor in each system call, and Go's monitor is awake all the time to take it.
-const yieldEvery = 5 * time.Millisecond
-
-// holdMillis is for how long entries for a late follower (core.IsLate) are held back, so that
-// several go in one message. If the leader dies meanwhile, that follower lacks them.
-const holdMillis = 2
-
 // drive is the loop that everything happens in: what came in since the last
 // pass is taken in at once, so that one entry and one fsync carry it.
 func (n *Node) drive() {
 	defer n.stopOnPanic()
-	yielded := time.Now()
 	for {
-		ready, err := n.events.wait(n.waitMillis())
-		now := time.Now()
-		if now.Sub(yielded) > yieldEvery {
-			yielded = now
-			runtime.Gosched()
-		}
-		if !n.heldSince.IsZero() && now.Sub(n.heldSince) >= holdMillis*time.Millisecond {
-			n.flush(true)
-		}
+		tick, err := n.mesh.Poll(!n.core.HasReady() && len(n.received) == 0)
 		select {
 		case <-n.stopped:
 			return
 		default:
 		}
+		if tick {
+			n.core.Tick()
+		}
 		if err == nil {
-			n.handleEvents(ready)
 			err = n.takeIn()
 		}
 		if err == nil && n.core.HasReady() {
@@ -275,40 +198,9 @@ func (n *Node) stopOnPanic() {
 	}
 	n.log.Error("fatal Raft error", "reason", p, "stack", string(debug.Stack()))
 	if _, ofLog := p.(raftPanic); ofLog {
-		n.stop(fmt.Errorf("fatal Raft error: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, startAnew))
+		n.stop(fmt.Errorf("fatal Raft error: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, storage.StartAnew))
 	} else {
-		n.stop(fmt.Errorf("fatal Raft error: %w: %v: %s", errPanic, p, advice(errPanic)))
-	}
-}
-
-// waitMillis is for how many milliseconds the node may wait for events; -1: without end.
-func (n *Node) waitMillis() int {
-	switch {
-	case n.core.HasReady() || len(n.received) > 0:
-		return 0
-	case !n.heldSince.IsZero():
-		return max(0, holdMillis-int(time.Since(n.heldSince).Milliseconds()))
-	}
-	return -1
-}
-
-func (n *Node) handleEvents(ready []unix.EpollEvent) {
-	for _, e := range ready {
-		switch fd := int(e.Fd); fd {
-		case n.events.wake: // takeIn follows
-		case n.events.tick:
-			var times [8]byte
-			readRaw(fd, times[:])
-			n.core.Tick()
-			n.flush(true)
-		default:
-			if i := slices.IndexFunc(n.wires, func(w *wire) bool { return w.fd == fd }); i >= 0 {
-				n.readWire(n.wires[i])
-			}
-			if e.Events&unix.EPOLLOUT != 0 {
-				n.flush(false)
-			}
-		}
+		n.stop(fmt.Errorf("fatal Raft error: %w: %v: %s", storage.ErrPanic, p, storage.Advice(storage.ErrPanic)))
 	}
 }
 
@@ -316,7 +208,7 @@ func (n *Node) handleEvents(ready []unix.EpollEvent) {
 func (n *Node) takeIn() error {
 	n.arrivals = n.inbox.take(n.arrivals)
 	for _, w := range n.arrivals.wires {
-		n.addWire(w)
+		n.mesh.Add(w)
 	}
 	for _, messages := range [][]*raftpb.Message{n.received, n.arrivals.messages} {
 		for _, m := range messages {
@@ -346,9 +238,9 @@ func (n *Node) pass() error {
 		return fmt.Errorf("%w: update this node to the release that the others run; its data is intact", err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %s", err, startAnew)
+		return fmt.Errorf("%w: %s", err, storage.StartAnew)
 	}
-	n.send(r.Messages)
+	n.mesh.Send(r.Messages)
 	n.redirect.Store(n.core.Redirect())
 	news, members := false, false
 	for i := range r.Notices {
@@ -362,7 +254,7 @@ func (n *Node) pass() error {
 		}
 	}
 	if !raft.IsEmptySnap(r.Snapshot) {
-		if err := n.write(func() error { return n.disk.saveSnapshot(r.Snapshot) }); err != nil {
+		if err := n.write(func() error { return n.disk.SaveSnapshot(r.Snapshot) }); err != nil {
 			return err
 		}
 		n.snapshot = r.Snapshot.GetMetadata().GetIndex()
@@ -372,74 +264,7 @@ func (n *Node) pass() error {
 	if err := n.save(r, members || !raft.IsEmptySnap(r.Snapshot)); err != nil {
 		return err
 	}
-	n.send(n.core.Persisted())
+	n.mesh.Send(n.core.Persisted())
 	n.publishIf(news)
 	return n.maybeSnapshot()
-}
-
-// save writes what the core needs on the disk. A hard state that only moves the commit index
-// waits for the next write, unless it says which members there are: after a restart a node knows
-// them as of the index on its disk.
-func (n *Node) save(r *core.Ready, members bool) error {
-	n.since.add(r.Entries)
-	if !raft.IsEmptyHardState(r.HardState) {
-		n.hard = r.HardState
-	}
-	if !r.MustSync && !members {
-		return nil
-	}
-	start := time.Now()
-	err := n.write(func() error {
-		if err := n.disk.save(n.hard, r.Entries); err != nil || r.MustSync {
-			return err
-		}
-		return n.disk.sync()
-	})
-	n.meter.synced(time.Since(start))
-	n.hard = nil
-	return err
-}
-
-// maybeSnapshot begins to write a snapshot when the log has grown enough. The
-// state is put into bytes at once and written beside the passes.
-func (n *Node) maybeSnapshot() error {
-	if n.making || n.core.Machine().Index() < n.snapshot+n.cfg.SnapshotEvery && n.since.bytes < snapshotBytes {
-		return nil
-	}
-	keep := n.since.keep(n.cfg.SnapshotEvery)
-	n.since = growth{}
-	s, err := n.core.Snapshot()
-	if err != nil || s == nil {
-		return err
-	}
-	if n.hard != nil { // a log must not know a snapshot of an entry that it does not know to be agreed on
-		if err := n.write(func() error { return n.disk.save(n.hard, nil) }); err != nil {
-			return err
-		}
-		n.hard = nil
-	}
-	n.making = true
-	n.saving.Go(func() {
-		err := n.disk.keepSnapshot(s)
-		n.inbox.call(func(*core.Core) { n.noteSaved(s.GetMetadata().GetIndex(), keep, err) })
-	})
-	return nil
-}
-
-// noteSaved lets go of what a snapshot on the disk has made superfluous.
-func (n *Node) noteSaved(index, keep uint64, err error) {
-	n.making = false
-	if err != nil {
-		n.log.Error("the node stops", "error", err)
-		n.stop(err)
-		return
-	}
-	if index > n.snapshot {
-		n.snapshot = index
-		n.meter.snapshots.Add(1)
-		if index > keep {
-			n.core.Compact(index - keep)
-		}
-	}
-	n.publish()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/storage"
 )
 
 // confirmWithin is how long a node that starts waits for members that do not
@@ -31,7 +32,7 @@ func (l *links) maybeTakePart() {
 		case seen.Term > n.position.Term || seen.Index > n.position.Index:
 			n.stop(fmt.Errorf("the data in %s ends at entry %d of term %d, but node %s has seen it at entry %d of term %d: "+
 				"it is an old copy, or its last writes were lost; if you have the newer data, start the node with it; else %s",
-				n.cfg.Dir, n.position.Index, n.position.Term, p.member.Name, seen.Index, seen.Term, replaceNode))
+				n.cfg.Dir, n.position.Index, n.position.Term, p.member.Name, seen.Index, seen.Term, storage.ReplaceNode))
 			return
 		}
 	}

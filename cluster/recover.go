@@ -8,14 +8,10 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
-	"go.etcd.io/etcd/client/pkg/v3/fileutil"
-
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/state"
 )
 
@@ -40,19 +36,19 @@ type Recovery struct {
 // lost its quorum for good. Of cfg it uses Dir, MaxHold and FirstToken. Grants pause for as long as
 // a lease that this data does not know may last, or for pause if that is not nil.
 func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
-	if !hasDisk(cfg.Dir) {
+	if !storage.Exists(cfg.Dir) {
 		return nil, fmt.Errorf("%s has no cluster data: name the CLUSTER_DATA_DIR of a surviving node, or a copy of it", cfg.Dir)
 	}
-	d, k, err := openDisk(cfg.Dir, slog.New(slog.DiscardHandler))
-	if fault, ok := errors.AsType[*Fault](err); ok { // its advice is for a cluster that still runs
+	d, k, err := storage.Open(cfg.Dir, slog.New(slog.DiscardHandler))
+	if fault, ok := errors.AsType[*storage.Fault](err); ok { // its advice is for a cluster that still runs
 		return nil, fmt.Errorf("could not %s in %s: %w: recovery needs the intact data of a stopped node", fault.Doing, cfg.Dir, fault.Err)
 	} else if err != nil {
 		return nil, err
 	}
-	if err := d.close(); err != nil {
+	if err := d.Close(); err != nil {
 		return nil, err
 	}
-	old, machine, err := k.replay()
+	old, machine, err := replay(k)
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", cfg.Dir, err)
 	}
@@ -67,7 +63,7 @@ func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, 
 		return nil, err
 	}
 	seed.Counter = max(seed.Counter, max(cfg.FirstToken, 1)-1)
-	seed.Pause = max(seed.Pause, state.MaxPlainLease, cfg.MaxHold, recordedMaxHold(cfg.Dir))
+	seed.Pause = max(seed.Pause, state.MaxPlainLease, cfg.MaxHold, storage.RecordedMaxHold(cfg.Dir))
 	for _, h := range seed.Holds {
 		seed.Pause = max(seed.Pause, h.Ends.Truncate(time.Second))
 	}
@@ -98,21 +94,21 @@ func skipTokens(counter uint64, now time.Time) (uint64, error) {
 }
 
 // replay applies the whole log: entries that this node did not know to be committed may have been.
-func (k *kept) replay() (id identity, _ *state.Machine, _ error) {
-	if err := json.Unmarshal(k.metadata, &id); err != nil {
+func replay(k *storage.Kept) (id storage.Identity, _ *state.Machine, _ error) {
+	if err := json.Unmarshal(k.Metadata, &id); err != nil {
 		return id, nil, err
 	}
-	if id.Version != identityVersion {
+	if id.Version != storage.IdentityVersion {
 		return id, nil, fmt.Errorf("data of version %d: %w", id.Version, state.ErrVersion)
 	}
-	if len(k.entries) > 0 {
-		k.hard.Commit = k.entries[len(k.entries)-1].Index
+	if len(k.Entries) > 0 {
+		k.Hard.Commit = k.Entries[len(k.Entries)-1].Index
 	}
-	storage, machine, err := k.load()
+	log, machine, err := k.Load()
 	if err != nil {
 		return id, nil, err
 	}
-	c, err := core.New(core.Config{ID: id.ID, Loops: 1, Storage: storage, Machine: machine, Logger: raftLog{slog.New(slog.DiscardHandler)}, Waits: true})
+	c, err := core.New(core.Config{ID: id.ID, Loops: 1, Storage: log, Machine: machine, Logger: raftLog{slog.New(slog.DiscardHandler)}, Waits: true})
 	for err == nil && c.HasReady() {
 		if _, err = c.Ready(0); err == nil {
 			c.Persisted()
@@ -130,31 +126,6 @@ func refuseRunning(ctx context.Context, members []state.Member) error {
 		}
 	}
 	return ctx.Err()
-}
-
-// An empty file in the data directory names each new maximum of MAX_HOLD, so that a recovery knows
-// how long leases may last without the node's settings.
-const maxHoldMarker = "max-hold-"
-
-func recordMaxHold(dir string, hold time.Duration) error {
-	if hold <= recordedMaxHold(dir) {
-		return nil
-	}
-	if err := os.WriteFile(filepath.Join(dir, maxHoldMarker+hold.String()), nil, fileutil.PrivateFileMode); err != nil {
-		return err
-	}
-	return syncDir(dir)
-}
-
-func recordedMaxHold(dir string) (longest time.Duration) {
-	names, _ := fileutil.ReadDir(dir) // the log in it has just been read
-	for _, name := range names {
-		if text, ok := strings.CutPrefix(name, maxHoldMarker); ok {
-			hold, _ := time.ParseDuration(text)
-			longest = max(longest, hold)
-		}
-	}
-	return longest
 }
 
 // Resume ends the pause after a recovery for all later leaders. Only the leader can do so.

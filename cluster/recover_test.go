@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 	"ticketing.example/internal/test/servertest"
@@ -35,12 +36,12 @@ func TestImportAndRecoveryKeepHoldsWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	for dir, pause := range map[string]time.Duration{r.Backup: 0, cfg.Dir: left} {
-		d, k, err := openDisk(dir, slog.New(slog.DiscardHandler))
+		d, k, err := storage.Open(dir, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.close()
-		_, m, err := k.replay()
+		d.Close()
+		_, m, err := replay(k)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +57,7 @@ func TestImportKeyLimit(t *testing.T) {
 		seed.Counter++
 		seed.Holds = append(seed.Holds, state.Held{Key: fmt.Sprint(seed.Counter), Token: seed.Counter, Lease: time.Second})
 	}
-	if err := Import(cfg, seed); err == nil || hasDisk(cfg.Dir) {
+	if err := Import(cfg, seed); err == nil || storage.Exists(cfg.Dir) {
 		t.Errorf("one key too many: %v", err)
 	}
 	seed.Holds = seed.Holds[1:]

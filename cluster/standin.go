@@ -68,15 +68,9 @@ func (n *Node) maybeKeepAlive() {
 		return
 	}
 	for _, w := range n.inbox.takeWires() {
-		n.addWire(w)
+		n.mesh.Add(w)
 	}
-	for _, w := range slices.Clone(n.wires) {
-		for range maxQueued / maxReceive { // heartbeats may be behind many entries
-			if n.readWire(w); w.left > 0 || w.closed.Load() {
-				break
-			}
-		}
-	}
+	n.mesh.Drain()
 	out := n.core.KeepAlive()
 	n.received = slices.DeleteFunc(n.received, func(m *raftpb.Message) bool {
 		answer := n.core.AnswerHeartbeat(m)
@@ -85,6 +79,6 @@ func (n *Node) maybeKeepAlive() {
 		}
 		return answer != nil
 	})
-	n.send(out)
-	n.flush(true)
+	n.mesh.Send(out)
+	n.mesh.Flush()
 }

@@ -54,7 +54,7 @@ var mistakes = []mistake{
 	},
 	{
 		Name: "the log is not synced",
-		Edits: []edit{{"cluster/disk.go",
+		Edits: []edit{{"cluster/internal/storage/disk.go",
 			"if err := d.wal.Save(hard, entries); err != nil {",
 			"d.wal.SetUnsafeNoFsync()\n\tif err := d.wal.Save(hard, entries); err != nil {"}},
 		Only: []string{"power cut"},

@@ -22,7 +22,8 @@ var mayImport = map[string][]string{
 	"loop":            {"codec", "auth", "shard", "lease", "cluster/replica", "internal/slab", "internal/queue", "internal/procs", "internal/statedir"},
 	"client":          {"codec", "auth"},
 	"client/scripted": {"codec", "auth"},
-	"cluster":         {"cluster/core", "cluster/state", "cluster/replica", "internal/credentials", "internal/histogram", "internal/connlimit"},
+	"cluster": {"cluster/core", "cluster/state", "cluster/replica", "internal/credentials", "internal/histogram", "internal/connlimit",
+		"cluster/internal/storage", "cluster/internal/transport"},
 	"cluster/core":    {"cluster/state", "cluster/replica"},
 	"cluster/state":   {"cluster/replica", "codec"},
 	"cluster/replica": {"codec", "internal/histogram"},
@@ -64,6 +65,9 @@ var mayImport = map[string][]string{
 	"internal/signals":    {},
 	"internal/guard":      {"internal/signals"},
 	"internal/test/rules": {},
+
+	"cluster/internal/storage":   {"cluster/state"},
+	"cluster/internal/transport": {"cluster/core", "cluster/state"},
 
 	"internal/conform":          {"client/scripted", "codec", "internal/certs"},
 	"internal/conform/godriver": {"client"},

@@ -1,4 +1,4 @@
-package cluster
+package storage
 
 import (
 	"errors"
@@ -17,57 +17,57 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// CheckData reports data in cfg.Dir that a node would refuse to start with. It writes nothing and
+// Check returns the data in dir, nil if there is none, or why a node would refuse it. It writes nothing and
 // takes no lock, so a node may be running there.
-func CheckData(cfg *Config) (err error) {
+func Check(dir, cluster, node string) (k *Kept, err error) {
 	log := slog.New(slog.DiscardHandler)
-	d := &disk{dir: cfg.Dir, log: log, lg: newZap(log)}
+	d := &Disk{dir: dir, log: log, lg: newZap(log)}
 	for range 3 { // a running node may write or delete files while they are read
-		if err = d.check(cfg); err == nil {
-			return nil
+		if k, err = d.check(cluster, node); err == nil {
+			return k, nil
 		}
 	}
 	if f, ok := errors.AsType[*Fault](err); ok { // its own message is that of a node that has stopped
-		return fmt.Errorf("cannot %s in %s: %w; %s", f.Doing, f.Dir, f.Err, f.ToDo)
+		return nil, fmt.Errorf("cannot %s in %s: %w; %s", f.Doing, f.Dir, f.Err, f.ToDo)
 	}
-	return err
+	return nil, err
 }
 
-func (d *disk) check(cfg *Config) error {
+func (d *Disk) check(cluster, node string) (*Kept, error) {
 	for _, dir := range []string{d.dir, d.walDir(), d.snapDir()} {
 		if err := unix.Access(dir+"/.", unix.R_OK|unix.W_OK); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return d.fault("keep data", err)
+			return nil, d.Fault("keep data", err)
 		}
 	}
-	if !hasDisk(d.dir) {
+	if !Exists(d.dir) {
 		if left, _ := fileutil.ReadDir(d.snapDir()); len(left) != 0 {
-			return d.fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
+			return nil, d.Fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
 		}
-		return nil
+		return nil, nil
 	}
 	k, err := d.peek()
 	if err != nil {
-		return d.fault("read the log", err)
+		return nil, d.Fault("read the log", err)
 	}
-	if _, err := readIdentity(k.metadata, cfg); err != nil {
-		return err
+	if _, err := ReadIdentity(k.Metadata, d.dir, cluster, node); err != nil {
+		return nil, err
 	}
-	if _, _, err := k.load(); err != nil {
-		return d.fault("load the state", err)
+	if _, _, err := k.Load(); err != nil {
+		return nil, d.Fault("load the state", err)
 	}
-	for _, e := range k.entries {
+	for _, e := range k.Entries {
 		if _, err := state.DecodeHeader(e.GetData()); e.GetType() == raftpb.EntryNormal && errors.Is(err, state.ErrVersion) {
-			return d.fault("read the log", err)
+			return nil, d.Fault("read the log", err)
 		}
 	}
-	return nil
+	return k, nil
 }
 
-// peek is the read-only counterpart of openDisk.
-func (d *disk) peek() (k *kept, err error) {
+// peek is the read-only counterpart of Open.
+func (d *Disk) peek() (k *Kept, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", errPanic, p)
+			err = fmt.Errorf("%w: %v", ErrPanic, p)
 		}
 	}()
 	if err := d.peekTail(); err != nil {
@@ -77,23 +77,23 @@ func (d *disk) peek() (k *kept, err error) {
 	if err != nil {
 		return nil, err
 	}
-	k = &kept{}
-	if k.snapshot, err = d.newest(known); err != nil {
+	k = &Kept{}
+	if k.Snapshot, err = d.newest(known); err != nil {
 		return nil, err
 	}
-	m := k.snapshot.GetMetadata()
+	m := k.Snapshot.GetMetadata()
 	log, err := wal.OpenForRead(d.lg, d.walDir(), &walpb.Snapshot{Index: new(m.GetIndex()), Term: new(m.GetTerm())})
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
-	if k.metadata, k.hard, k.entries, err = log.ReadAll(); err != nil {
+	if k.Metadata, k.Hard, k.Entries, err = log.ReadAll(); err != nil {
 		return nil, err
 	}
 	return k, k.upgradeFormat1()
 }
 
-func (d *disk) peekTail() error {
+func (d *Disk) peekTail() error {
 	names, err := fileutil.ReadDir(d.walDir(), fileutil.WithExt(".wal"))
 	if err != nil || len(names) == 0 {
 		return errors.Join(wal.ErrFileNotFound, err)

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -23,7 +23,7 @@ func TestAddressBookLeavesAReusedAddress(t *testing.T) {
 		defer ln.Close()
 	}
 	var lookups atomic.Int32
-	b := &addressBook{ctx: t.Context(), dialer: &net.Dialer{}, names: map[string]*addresses{},
+	b := &AddressBook{ctx: t.Context(), dialer: &net.Dialer{}, names: map[string]*addresses{},
 		lookup: func(context.Context, string, string) ([]netip.Addr, error) {
 			if lookups.Add(1) > 1 {
 				return nil, errors.New("no answer")
@@ -34,20 +34,20 @@ func TestAddressBookLeavesAReusedAddress(t *testing.T) {
 	name := "peer:" + port
 	reaches := func(want netip.AddrPort) {
 		t.Helper()
-		conn, err := b.dial(t.Context(), "tcp", name)
+		conn, err := b.Dial(t.Context(), "tcp", name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		if conn.RemoteAddr().String() != want.String() || b.inDNS(name) != (want == old) {
-			t.Errorf("reached %v, want %v; in DNS: %v", conn.RemoteAddr(), want, b.inDNS(name))
+		if conn.RemoteAddr().String() != want.String() || b.InDNS(name) != (want == old) {
+			t.Errorf("reached %v, want %v; in DNS: %v", conn.RemoteAddr(), want, b.InDNS(name))
 		}
 	}
 	reaches(old)
-	b.failed(name)
+	b.Failed(name)
 	reaches(old) // there is no other
 	b.with(name, func(a *addresses) { a.source = moved.Addr() })
-	b.failed(name)
+	b.Failed(name)
 	reaches(moved)
 	reaches(moved)
 }

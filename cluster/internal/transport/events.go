@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"os"
@@ -9,10 +9,6 @@ import (
 
 	"ticketing.example/cluster/core"
 )
-
-// Processors is how many processors (GOMAXPROCS) a node needs beside those of its event loops:
-// one for the goroutine that drives it.
-const Processors = 1
 
 // events is what a node waits for: other goroutines, the next tick, and the connections to
 // other nodes.

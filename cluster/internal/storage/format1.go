@@ -1,4 +1,4 @@
-package cluster
+package storage
 
 import (
 	"cmp"
@@ -24,22 +24,22 @@ import (
 // it did after any leader election in that format.
 
 // upgradeFormat1 translates whatever part of k is in format 1.
-func (k *kept) upgradeFormat1() (err error) {
-	var id identity
-	if json.Unmarshal(k.metadata, &id) != nil || id.Version != 1 {
-		return nil // readIdentity reports bad metadata
+func (k *Kept) upgradeFormat1() (err error) {
+	var id Identity
+	if json.Unmarshal(k.Metadata, &id) != nil || id.Version != 1 {
+		return nil // ReadIdentity reports bad metadata
 	}
-	id.Version, id.ID = 2, usable(xxhash.Sum64String("node "+id.Node))
-	if k.metadata, err = json.Marshal(id); err != nil {
+	id.Version, id.ID = 2, UsableID(xxhash.Sum64String("node "+id.Node))
+	if k.Metadata, err = json.Marshal(id); err != nil {
 		return err
 	}
 	names := format1Names{}
-	if data := k.snapshot.GetData(); len(data) >= 12 && string(data[:8]) == "TKSN\x00\x00\x00\x01" {
-		if k.snapshot.Data, err = names.snapshot(data); err != nil {
+	if data := k.Snapshot.GetData(); len(data) >= 12 && string(data[:8]) == "TKSN\x00\x00\x00\x01" {
+		if k.Snapshot.Data, err = names.snapshot(data); err != nil {
 			return err
 		}
 	}
-	for _, e := range k.entries {
+	for _, e := range k.Entries {
 		if e.Data, err = names.raftEntry(e); err != nil {
 			return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
 		}

@@ -1,4 +1,4 @@
-package cluster
+package storage
 
 import (
 	"bytes"
@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -37,40 +37,40 @@ func snapshotAt(index, term uint64) *raftpb.Snapshot {
 func filled(t *testing.T) string {
 	t.Helper()
 	dir := servertest.DataDir(t)
-	d, err := createDisk(dir, []byte("me"), slog.New(slog.DiscardHandler))
+	d, err := Create(dir, []byte("me"), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.saveSnapshot(snapshotAt(3, 1)); err != nil {
+	if err := d.SaveSnapshot(snapshotAt(3, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.save(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(3))}, nil); err != nil {
+	if err := d.Save(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(3))}, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.save(&raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(1)), Commit: new(uint64(9))},
+	if err := d.Save(&raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(1)), Commit: new(uint64(9))},
 		entriesOf(4, 10, 2)); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.close(); err != nil {
+	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
 	return dir
 }
 
 func TestDiskIsReadAsItWasWritten(t *testing.T) {
-	d, k, err := openDisk(filled(t), slog.New(slog.DiscardHandler))
+	d, k, err := Open(filled(t), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.close()
-	if string(k.metadata) != "me" || string(k.snapshot.GetData()) != "state" || k.snapshot.GetMetadata().GetIndex() != 3 {
-		t.Errorf("metadata %q, snapshot %v", k.metadata, k.snapshot)
+	defer d.Close()
+	if string(k.Metadata) != "me" || string(k.Snapshot.GetData()) != "state" || k.Snapshot.GetMetadata().GetIndex() != 3 {
+		t.Errorf("metadata %q, snapshot %v", k.Metadata, k.Snapshot)
 	}
-	if k.hard.GetCommit() != 9 || k.hard.GetTerm() != 2 || k.hard.GetVote() != 1 {
-		t.Errorf("hard state %v", k.hard)
+	if k.Hard.GetCommit() != 9 || k.Hard.GetTerm() != 2 || k.Hard.GetVote() != 1 {
+		t.Errorf("hard state %v", k.Hard)
 	}
-	if len(k.entries) != 7 || k.entries[6].GetIndex() != 10 {
-		t.Errorf("%d entries, want 4 to 10", len(k.entries))
+	if len(k.Entries) != 7 || k.Entries[6].GetIndex() != 10 {
+		t.Errorf("%d entries, want 4 to 10", len(k.Entries))
 	}
 }
 
@@ -122,22 +122,22 @@ func tear(t *testing.T, dir string) (whole int) {
 func TestTornLastRecordIsMended(t *testing.T) {
 	dir := filled(t)
 	whole := tear(t, dir)
-	d, k, err := openDisk(dir, slog.New(slog.DiscardHandler))
+	d, k, err := Open(dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.close()
-	if n := len(k.entries); n != whole {
+	defer d.Close()
+	if n := len(k.Entries); n != whole {
 		t.Errorf("%d entries after the last write was cut short, want %d", n, whole)
 	}
-	if err := d.save(nil, entriesOf(4+uint64(whole), 10, 3)); err != nil {
+	if err := d.Save(nil, entriesOf(4+uint64(whole), 10, 3)); err != nil {
 		t.Errorf("the mended log takes nothing: %v", err)
 	}
-	d.close()
-	if d, k, err = openDisk(dir, slog.New(slog.DiscardHandler)); err != nil || len(k.entries) != 7 {
+	d.Close()
+	if d, k, err = Open(dir, slog.New(slog.DiscardHandler)); err != nil || len(k.Entries) != 7 {
 		t.Fatalf("the mended log is not read again: %v", err)
 	}
-	d.close()
+	d.Close()
 }
 
 // kindsOfRecords returns where the records of a log begin, by their types.
@@ -166,7 +166,7 @@ func TestHoleInTheLogIsDamageIfSomethingWasWrittenLater(t *testing.T) {
 		for _, later := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, written later %v", name, later), func(t *testing.T) {
 				dir := servertest.DataDir(t)
-				d, err := createDisk(dir, []byte("me"), slog.New(slog.DiscardHandler))
+				d, err := Create(dir, []byte("me"), slog.New(slog.DiscardHandler))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -179,7 +179,7 @@ func TestHoleInTheLogIsDamageIfSomethingWasWrittenLater(t *testing.T) {
 					}
 					last += n
 					hard := &raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(1)), Commit: new(commit)}
-					if err := d.save(hard, entries); err != nil {
+					if err := d.Save(hard, entries); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -189,7 +189,7 @@ func TestHoleInTheLogIsDamageIfSomethingWasWrittenLater(t *testing.T) {
 					write(0, 27) // not synced
 					write(1, 27)
 				}
-				if err := d.close(); err != nil {
+				if err := d.Close(); err != nil {
 					t.Fatal(err)
 				}
 				file := only(t, dir+"/wal/*.wal")
@@ -202,9 +202,9 @@ func TestHoleInTheLogIsDamageIfSomethingWasWrittenLater(t *testing.T) {
 				if err := errors.Join(os.WriteFile(file, data, 0o600), os.Truncate(file, wal.SegmentSizeBytes)); err != nil {
 					t.Fatal(err)
 				}
-				d, k, err := openDisk(dir, slog.New(slog.DiscardHandler))
+				d, k, err := Open(dir, slog.New(slog.DiscardHandler))
 				if err == nil {
-					defer d.close()
+					defer d.Close()
 				}
 				switch {
 				case later && (err == nil || !strings.Contains(err.Error(), "cluster remove")):
@@ -212,10 +212,10 @@ func TestHoleInTheLogIsDamageIfSomethingWasWrittenLater(t *testing.T) {
 				case !later && err != nil:
 					t.Errorf("a write cut short: %v", err)
 				case !later:
-					if n := len(k.entries); n < 7 || n > 17 {
+					if n := len(k.Entries); n < 7 || n > 17 {
 						t.Errorf("%d entries, want those before the last write, and some of it", n)
 					}
-					if err := d.save(nil, entriesOf(uint64(len(k.entries))+1, 40, 3)); err != nil {
+					if err := d.Save(nil, entriesOf(uint64(len(k.Entries))+1, 40, 3)); err != nil {
 						t.Errorf("the mended log takes nothing: %v", err)
 					}
 				}
@@ -228,11 +228,11 @@ func TestHoleInTheLogIsDamageIfSomethingWasWrittenLater(t *testing.T) {
 func TestMendingLeavesNothingBehind(t *testing.T) {
 	dir := filled(t)
 	tear(t, dir)
-	d, _, err := openDisk(dir, slog.New(slog.DiscardHandler))
+	d, _, err := Open(dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.close()
+	d.Close()
 	files, _ := filepath.Glob(dir + "/wal/*.wal*")
 	if len(files) != 1 {
 		t.Errorf("the log is %v, want one file", files)
@@ -277,25 +277,25 @@ func TestDamageStopsTheNodeAndSaysTheWayOut(t *testing.T) {
 			}
 		}, "cluster remove"},
 		"another process": {func(t *testing.T, dir string) {
-			d, _, err := openDisk(dir, slog.New(slog.DiscardHandler))
+			d, _, err := Open(dir, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { d.close() })
+			t.Cleanup(func() { d.Close() })
 		}, "another process"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := filled(t)
 			c.spoil(t, dir)
-			var d *disk
+			var d *Disk
 			var err error
-			if hasDisk(dir) {
-				d, _, err = openDisk(dir, slog.New(slog.DiscardHandler))
+			if Exists(dir) {
+				d, _, err = Open(dir, slog.New(slog.DiscardHandler))
 			} else {
-				d, err = createDisk(dir, []byte("me"), slog.New(slog.DiscardHandler))
+				d, err = Create(dir, []byte("me"), slog.New(slog.DiscardHandler))
 			}
 			if err == nil {
-				d.close()
+				d.Close()
 				t.Fatal("the damage was not noticed")
 			}
 			var f *Fault
@@ -309,32 +309,32 @@ func TestDamageStopsTheNodeAndSaysTheWayOut(t *testing.T) {
 // A snapshot may come from the leader while the node still writes an older one of its own.
 func TestNewestSnapshotIsNotTheLastInTheLog(t *testing.T) {
 	dir := filled(t)
-	d, _, err := openDisk(dir, slog.New(slog.DiscardHandler))
+	d, _, err := Open(dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	commit := func(index uint64) *raftpb.HardState {
 		return &raftpb.HardState{Term: new(uint64(2)), Commit: new(index)}
 	}
-	err = errors.Join(d.saveSnapshot(snapshotAt(100, 2)), d.save(commit(100), nil),
-		d.keepSnapshot(snapshotAt(9, 2)), d.save(commit(101), entriesOf(101, 101, 2)), d.close())
+	err = errors.Join(d.SaveSnapshot(snapshotAt(100, 2)), d.Save(commit(100), nil),
+		d.KeepSnapshot(snapshotAt(9, 2)), d.Save(commit(101), entriesOf(101, 101, 2)), d.Close())
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, k, err := openDisk(dir, slog.New(slog.DiscardHandler))
+	d, k, err := Open(dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.close()
-	if index := k.snapshot.GetMetadata().GetIndex(); index != 100 || len(k.entries) != 1 {
-		t.Errorf("the snapshot at entry %d is read, and %d entries; want 100 and 1", index, len(k.entries))
+	defer d.Close()
+	if index := k.Snapshot.GetMetadata().GetIndex(); index != 100 || len(k.Entries) != 1 {
+		t.Errorf("the snapshot at entry %d is read, and %d entries; want 100 and 1", index, len(k.Entries))
 	}
 }
 
 // Of several snapshots and log files only those stay that a restart needs.
 func TestDropKeepsWhatARestartNeeds(t *testing.T) {
 	dir := filled(t)
-	d, _, err := openDisk(dir, slog.New(slog.DiscardHandler))
+	d, _, err := Open(dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -344,16 +344,16 @@ func TestDropKeepsWhatARestartNeeds(t *testing.T) {
 	for range 4 { // each fills half a file of the log
 		last++
 		e := &raftpb.Entry{Index: new(last), Term: new(uint64(2)), Data: data}
-		if err := d.save(&raftpb.HardState{Term: new(uint64(2)), Commit: new(last)}, []*raftpb.Entry{e}); err != nil {
+		if err := d.Save(&raftpb.HardState{Term: new(uint64(2)), Commit: new(last)}, []*raftpb.Entry{e}); err != nil {
 			t.Fatal(err)
 		}
 		s = snapshotAt(last, 2)
-		if err := d.saveSnapshot(s); err != nil {
+		if err := d.SaveSnapshot(s); err != nil {
 			t.Fatal(err)
 		}
 	}
 	before, _ := filepath.Glob(dir + "/wal/*.wal")
-	if err := d.keepSnapshot(s); err != nil {
+	if err := d.KeepSnapshot(s); err != nil {
 		t.Fatal(err)
 	}
 	after, _ := filepath.Glob(dir + "/wal/*.wal")
@@ -361,134 +361,34 @@ func TestDropKeepsWhatARestartNeeds(t *testing.T) {
 	if len(after) >= len(before) || len(snaps) != keptSnaps {
 		t.Errorf("%d of %d log files and %d snapshots are left", len(after), len(before), len(snaps))
 	}
-	if err := d.close(); err != nil {
+	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	d, k, err := openDisk(dir, slog.New(slog.DiscardHandler))
-	if err != nil || !hasDisk(dir) {
+	d, k, err := Open(dir, slog.New(slog.DiscardHandler))
+	if err != nil || !Exists(dir) {
 		t.Fatalf("after drop: %v", err)
 	}
-	defer d.close()
-	if k.snapshot.GetMetadata().GetIndex() != last || len(k.entries) != 0 {
-		t.Errorf("snapshot at %d and %d entries, want %d and none", k.snapshot.GetMetadata().GetIndex(), len(k.entries), last)
+	defer d.Close()
+	if k.Snapshot.GetMetadata().GetIndex() != last || len(k.Entries) != 0 {
+		t.Errorf("snapshot at %d and %d entries, want %d and none", k.Snapshot.GetMetadata().GetIndex(), len(k.Entries), last)
 	}
 }
 
-// A snapshot that came from the leader counts only with the commit index that belongs to it. Both
-// are on the disk before the node acknowledges it.
-func TestSnapshotIsAcknowledgedWhenARestartFindsIt(t *testing.T) {
-	n := byHand(t)
-	s, err := genesis(state.Seed{}, []state.Member{{Name: "n1", ID: n.id}, {Name: "n2", ID: 2}, {Name: "n3", ID: 3}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(n.id), Term: new(uint64(1))}
-	if err := errors.Join(n.core.Step(beat), n.pass()); err != nil { // so that the snapshot brings no new term
-		t.Fatal(err)
-	}
-	n.core.Found(s)
-	if err := n.pass(); err != nil {
-		t.Fatal(err)
-	}
-	if index := snapshotAfterCrash(t, n); index != 3 {
-		t.Errorf("a restart finds the snapshot at entry %d, want 3", index)
-	}
-}
-
-// snapshotAfterCrash returns the index of the snapshot that a node would start with now.
-func snapshotAfterCrash(t *testing.T, n *Node) uint64 {
-	t.Helper()
-	crashed := t.TempDir()
-	copyDir(t, crashed, n.cfg.Dir)
-	d, k, err := openDisk(crashed, n.log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.close()
-	return k.snapshot.GetMetadata().GetIndex()
-}
-
-// The log may drop what an own snapshot has. So a restart must find this snapshot, although the
-// commit index is written with the next entry otherwise.
-func TestOwnSnapshotIsFound(t *testing.T) {
-	n := byHand(t)
-	n.leadsAlone(t)
-	if n.since.bytes == 0 {
-		t.Error("the entry with which the lead began is not counted")
-	}
-	n.since.bytes = snapshotBytes
-	if err := n.maybeSnapshot(); err != nil {
-		t.Fatal(err)
-	}
-	if n.since != (growth{}) {
-		t.Errorf("the next snapshot counts what this one has: %+v", n.since)
-	}
-	n.saving.Wait()
-	if got, want := snapshotAfterCrash(t, n), n.core.Machine().Index(); got != want {
-		t.Errorf("a restart finds the snapshot at entry %d, want %d", got, want)
-	}
-}
-
-// fsyncs is how often logs were synced in this process.
-func fsyncs(t *testing.T) uint64 {
-	t.Helper()
-	all, err := prometheus.DefaultGatherer.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range all {
-		if m.GetName() == "etcd_disk_wal_fsync_duration_seconds" {
-			return m.GetMetric()[0].GetHistogram().GetSampleCount()
+// What to do follows from what is wrong.
+func TestAdvice(t *testing.T) {
+	for err, want := range map[error]string{
+		syscall.ENOSPC:   "free up space",
+		syscall.EIO:      "cluster remove",
+		os.ErrNotExist:   "is gone",
+		syscall.EACCES:   "let the user",
+		syscall.ENOTDIR:  "to a directory",
+		state.ErrVersion: "the program that wrote it",
+	} {
+		text := (&Disk{dir: "/data"}).Fault("write the log", fmt.Errorf("wal: %w", err)).Error()
+		for _, part := range []string{"write the log", "/data", err.Error(), want} {
+			if !strings.Contains(text, part) {
+				t.Errorf("%v: %q does not say %q", err, text, part)
+			}
 		}
-	}
-	t.Fatal("etcd does not count them")
-	return 0
-}
-
-// Entries and votes are synced before another node hears of them. So is the commit index that says who votes: after
-// a power cut, a node must not need the vote of one that was removed.
-func TestEntriesMembersAndVotesAreSynced(t *testing.T) {
-	n := byHand(t)
-	n.leadsAlone(t)
-	if err := n.core.AddLearner(state.Member{Name: "n2", ID: 2}); err != nil {
-		t.Fatal(err)
-	}
-	synced := func(what string) {
-		t.Helper()
-		before, measured := fsyncs(t), n.meter.count
-		if err := n.pass(); err != nil {
-			t.Fatal(err)
-		}
-		if fsyncs(t) == before || n.meter.count == measured {
-			t.Errorf("%s is not synced, or the time that took is not measured", what)
-		}
-	}
-	synced("the entry")
-	synced("that it is agreed on")
-	if len(n.core.Conf().GetLearners()) != 1 {
-		t.Error("the member is not there yet")
-	}
-	n.passes(t)
-	if err := n.core.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: &n.id, Term: new(n.core.Term() + 1),
-		Index: new(n.core.Commit()), LogTerm: new(n.core.Term()), Context: []byte("CampaignTransfer")}); err != nil { // the lead is handed over
-		t.Fatal(err)
-	}
-	synced("the vote")
-}
-
-// A node whose disk fails does not count, nor acknowledge, what it could not write.
-func TestNothingIsAcknowledgedBeforeItIsWritten(t *testing.T) {
-	n := byHand(t)
-	n.leadsAlone(t)
-	if err := n.core.SetMember(state.Member{Name: "n2"}); err != nil {
-		t.Fatal(err)
-	}
-	before := n.core.Position()
-	n.disk.close()
-	if err := n.pass(); err == nil {
-		t.Error("a closed disk takes an entry")
-	}
-	if now := n.core.Position(); now != before {
-		t.Errorf("the node counts %+v as written, want %+v", now, before)
 	}
 }

@@ -1,4 +1,4 @@
-package cluster
+package storage
 
 import (
 	"errors"
@@ -32,10 +32,10 @@ const (
 
 func init() { wal.SegmentSizeBytes = walSegment }
 
-// disk is what a node keeps: a write-ahead log of what raft must not forget, and
-// snapshots of the state. One goroutine uses it; only keepSnapshot may run beside it. After an error it must not be
+// Disk is what a node keeps: a write-ahead log of what raft must not forget, and
+// snapshots of the state. One goroutine uses it; only KeepSnapshot may run beside it. After an error it must not be
 // used again: only a new start can tell what is on the disk.
-type disk struct {
+type Disk struct {
 	dir string
 	lg  *zap.Logger
 	log *slog.Logger
@@ -43,74 +43,74 @@ type disk struct {
 	wal   *wal.WAL
 	snaps *snap.Snapshotter
 
-	syncing sync.Mutex // keeps keepSnapshot out of WAL.Sync, the one method that takes no lock
+	syncing sync.Mutex // keeps KeepSnapshot out of WAL.Sync, the one method that takes no lock
 }
 
-// kept is what was found on the disk.
-type kept struct {
-	metadata []byte
-	snapshot *raftpb.Snapshot // empty if there is none yet
-	hard     *raftpb.HardState
-	entries  []*raftpb.Entry // behind the snapshot
+// Kept is what was found on the disk.
+type Kept struct {
+	Metadata []byte
+	Snapshot *raftpb.Snapshot // empty if there is none yet
+	Hard     *raftpb.HardState
+	Entries  []*raftpb.Entry // behind the snapshot
 }
 
-// load puts what was kept into memory.
-func (k *kept) load() (*raft.MemoryStorage, *state.Machine, error) {
+// Load puts what was kept into memory.
+func (k *Kept) Load() (*raft.MemoryStorage, *state.Machine, error) {
 	storage, machine := raft.NewMemoryStorage(), state.New()
-	if !raft.IsEmptySnap(k.snapshot) {
+	if !raft.IsEmptySnap(k.Snapshot) {
 		var err error
-		if machine, err = state.Load(k.snapshot.GetData()); err != nil {
-			return nil, nil, fmt.Errorf("snapshot at entry %d: %w", k.snapshot.GetMetadata().GetIndex(), err)
+		if machine, err = state.Load(k.Snapshot.GetData()); err != nil {
+			return nil, nil, fmt.Errorf("snapshot at entry %d: %w", k.Snapshot.GetMetadata().GetIndex(), err)
 		}
-		if err := storage.ApplySnapshot(k.snapshot); err != nil {
+		if err := storage.ApplySnapshot(k.Snapshot); err != nil {
 			return nil, nil, err
 		}
 	}
-	if k.hard != nil {
-		if err := storage.SetHardState(k.hard); err != nil {
+	if k.Hard != nil {
+		if err := storage.SetHardState(k.Hard); err != nil {
 			return nil, nil, err
 		}
 	}
-	return storage, machine, storage.Append(k.entries)
+	return storage, machine, storage.Append(k.Entries)
 }
 
-func (d *disk) walDir() string  { return filepath.Join(d.dir, "wal") }
-func (d *disk) snapDir() string { return filepath.Join(d.dir, "snap") }
+func (d *Disk) walDir() string  { return filepath.Join(d.dir, "wal") }
+func (d *Disk) snapDir() string { return filepath.Join(d.dir, "snap") }
 
-// hasDisk reports whether a node has kept anything in dir.
-func hasDisk(dir string) bool { return wal.Exist((&disk{dir: dir}).walDir()) }
+// Exists reports whether a node has kept anything in dir.
+func Exists(dir string) bool { return wal.Exist((&Disk{dir: dir}).walDir()) }
 
-// createDisk makes an empty log in dir, which holds none.
-func createDisk(dir string, metadata []byte, log *slog.Logger) (*disk, error) {
-	d := &disk{dir: dir, log: log, lg: newZap(log)}
+// Create makes an empty log in dir, which holds none.
+func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
+	d := &Disk{dir: dir, log: log, lg: newZap(log)}
 	d.snaps = snap.New(d.lg, d.snapDir())
 	if left, _ := fileutil.ReadDir(d.snapDir()); len(left) != 0 {
-		return nil, d.fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
+		return nil, d.Fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
 	}
 	err := makeDirs(d.snapDir())
 	if err == nil {
 		d.wal, err = wal.Create(d.lg, d.walDir(), metadata)
 	}
 	if err != nil {
-		return nil, d.fault("create the log", err)
+		return nil, d.Fault("create the log", err)
 	}
 	return d, nil
 }
 
-// openDisk reads what a node has kept in dir. A log whose last record was cut
+// Open reads what a node has kept in dir. A log whose last record was cut
 // short, as a crash leaves it, is mended; any other damage is an error.
-func openDisk(dir string, log *slog.Logger) (*disk, *kept, error) {
-	d := &disk{dir: dir, log: log, lg: newZap(log)}
+func Open(dir string, log *slog.Logger) (*Disk, *Kept, error) {
+	d := &Disk{dir: dir, log: log, lg: newZap(log)}
 	d.snaps = snap.New(d.lg, d.snapDir())
 	if err := d.atTail(d.beginReopen); err != nil {
-		return nil, nil, d.fault("read the log", err)
+		return nil, nil, d.Fault("read the log", err)
 	}
 	k, err := d.read()
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		log.Warn("dropped an incomplete, unacknowledged record at the end of the log",
 			"dir", d.walDir())
 		if err := d.atTail((*tail).cut); err != nil {
-			return nil, nil, d.fault("repair the log", err)
+			return nil, nil, d.Fault("repair the log", err)
 		}
 		k, err = d.read()
 	}
@@ -118,13 +118,13 @@ func openDisk(dir string, log *slog.Logger) (*disk, *kept, error) {
 		return nil, nil, errors.Join(err, d.atTail((*tail).lengthen))
 	}
 	if err := d.endReopen(); err != nil {
-		d.close()
-		return nil, nil, d.fault("open the log", err)
+		d.Close()
+		return nil, nil, d.Fault("open the log", err)
 	}
 	return d, k, nil
 }
 
-func (d *disk) atTail(do func(*tail) error) error {
+func (d *Disk) atTail(do func(*tail) error) error {
 	t, err := openTail(d.walDir())
 	if err != nil {
 		return err
@@ -133,25 +133,25 @@ func (d *disk) atTail(do func(*tail) error) error {
 	return do(t)
 }
 
-func (d *disk) read() (k *kept, err error) {
+func (d *Disk) read() (k *Kept, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			d.log.Error("panic while reading the log", "reason", p, "stack", string(debug.Stack()))
-			k, err = nil, d.fault("read the log", fmt.Errorf("%w: %v", errPanic, p))
+			k, err = nil, d.Fault("read the log", fmt.Errorf("%w: %v", ErrPanic, p))
 		}
 	}()
 	known, err := wal.ValidSnapshotEntries(d.lg, d.walDir())
 	if err != nil {
-		return nil, d.fault("read the log", err)
+		return nil, d.Fault("read the log", err)
 	}
-	k = &kept{}
-	if k.snapshot, err = d.newest(known); err != nil {
+	k = &Kept{}
+	if k.Snapshot, err = d.newest(known); err != nil {
 		return nil, err
 	}
-	m := k.snapshot.GetMetadata()
+	m := k.Snapshot.GetMetadata()
 	at := &walpb.Snapshot{Index: new(m.GetIndex()), Term: new(m.GetTerm()), ConfState: m.GetConfState()}
 	if d.wal, err = wal.Open(d.lg, d.walDir(), at); err == nil {
-		k.metadata, k.hard, k.entries, err = d.wal.ReadAll()
+		k.Metadata, k.Hard, k.Entries, err = d.wal.ReadAll()
 		if err == nil {
 			err = k.upgradeFormat1()
 		}
@@ -160,16 +160,16 @@ func (d *disk) read() (k *kept, err error) {
 		}
 	}
 	if err != nil {
-		return nil, d.fault("read the log", err)
+		return nil, d.Fault("read the log", err)
 	}
 	return k, nil
 }
 
 // newest returns the newest snapshot the log knows of. Files it does not know
 // are of a crash between the two, and are worth nothing.
-func (d *disk) newest(known []*walpb.Snapshot) (*raftpb.Snapshot, error) {
+func (d *Disk) newest(known []*walpb.Snapshot) (*raftpb.Snapshot, error) {
 	last := &walpb.Snapshot{}
-	for _, s := range known { // not always in order: keepSnapshot may run beside saveSnapshot
+	for _, s := range known { // not always in order: KeepSnapshot may run beside SaveSnapshot
 		if s.GetIndex() > last.GetIndex() {
 			last = s
 		}
@@ -180,34 +180,34 @@ func (d *disk) newest(known []*walpb.Snapshot) (*raftpb.Snapshot, error) {
 	file := filepath.Join(d.snapDir(), snapName(last.GetTerm(), last.GetIndex()))
 	read, err := snap.Read(d.lg, file)
 	if err != nil {
-		return nil, d.fault("read the snapshot "+file, err)
+		return nil, d.Fault("read the snapshot "+file, err)
 	}
 	return read, nil
 }
 
 func snapName(term, index uint64) string { return fmt.Sprintf("%016x-%016x.snap", term, index) }
 
-// save writes to the log, and waits until it is on the disk if raft must be
+// Save writes to the log, and waits until it is on the disk if raft must be
 // able to rely on it.
-func (d *disk) save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
+func (d *Disk) Save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 	if err := d.wal.Save(hard, entries); err != nil {
-		return d.fault("write the log", err)
+		return d.Fault("write the log", err)
 	}
 	return nil
 }
 
-// sync waits until what was saved is on the disk.
-func (d *disk) sync() error {
+// Sync waits until what was saved is on the disk.
+func (d *Disk) Sync() error {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
 	if err := d.wal.Sync(); err != nil {
-		return d.fault("write the log", err)
+		return d.Fault("write the log", err)
 	}
 	return nil
 }
 
-// saveSnapshot writes a snapshot, and then to the log that there is one.
-func (d *disk) saveSnapshot(s *raftpb.Snapshot) error {
+// SaveSnapshot writes a snapshot, and then to the log that there is one.
+func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
 	err := d.snaps.SaveSnap(s)
 	if err == nil {
 		err = syncDir(d.snapDir())
@@ -216,21 +216,21 @@ func (d *disk) saveSnapshot(s *raftpb.Snapshot) error {
 		err = d.noteSnapshot(s)
 	}
 	if err != nil {
-		return d.fault("write a snapshot", err)
+		return d.Fault("write a snapshot", err)
 	}
 	return nil
 }
 
-// keepSnapshot writes a snapshot of this node's own state, and removes what it has made
-// superfluous. It may run beside save, and beside saveSnapshot of one that came from the leader.
-func (d *disk) keepSnapshot(s *raftpb.Snapshot) error {
-	if err := d.saveSnapshot(s); err != nil {
+// KeepSnapshot writes a snapshot of this node's own state, and removes what it has made
+// superfluous. It may run beside save, and beside SaveSnapshot of one that came from the leader.
+func (d *Disk) KeepSnapshot(s *raftpb.Snapshot) error {
+	if err := d.SaveSnapshot(s); err != nil {
 		return err
 	}
 	return d.drop(s.GetMetadata().GetIndex())
 }
 
-func (d *disk) noteSnapshot(s *raftpb.Snapshot) error {
+func (d *Disk) noteSnapshot(s *raftpb.Snapshot) error {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
 	m := s.GetMetadata()
@@ -241,12 +241,12 @@ func (d *disk) noteSnapshot(s *raftpb.Snapshot) error {
 
 // drop removes what no restart needs: log files that end before index, and old
 // snapshots.
-func (d *disk) drop(index uint64) error {
+func (d *Disk) drop(index uint64) error {
 	d.syncing.Lock()
 	err := d.wal.ReleaseLockTo(index)
 	d.syncing.Unlock()
 	if err != nil {
-		return d.fault("release the log", err)
+		return d.Fault("release the log", err)
 	}
 	names, err := fileutil.ReadDir(d.walDir())
 	if err == nil {
@@ -256,20 +256,20 @@ func (d *disk) drop(index uint64) error {
 		names, err = fileutil.ReadDir(d.snapDir())
 	}
 	if err != nil {
-		return d.fault("list old files", err)
+		return d.Fault("list old files", err)
 	}
 	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasSuffix(n, ".snap") })
 	slices.Sort(names)
 	for _, name := range names[:max(0, len(names)-keptSnaps)] {
 		if err := os.Remove(filepath.Join(d.snapDir(), name)); err != nil {
-			return d.fault("remove an old snapshot", err)
+			return d.Fault("remove an old snapshot", err)
 		}
 	}
 	return nil
 }
 
 // dropUnlocked removes log files in their order up to the first that is in use.
-func (d *disk) dropUnlocked(names []string) error {
+func (d *Disk) dropUnlocked(names []string) error {
 	slices.Sort(names)
 	for _, name := range names {
 		if !strings.HasSuffix(name, ".wal") {
@@ -292,7 +292,8 @@ func (d *disk) dropUnlocked(names []string) error {
 	return nil
 }
 
-func (d *disk) close() error { return d.wal.Close() }
+// Close syncs the log and releases it.
+func (d *Disk) Close() error { return d.wal.Close() }
 
 // makeDirs creates a directory and its parents, durably.
 func makeDirs(dir string) error {
@@ -334,11 +335,11 @@ func (f *Fault) Error() string {
 // Unwrap returns the cause.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// fault makes an error say what failed, where, and what to do.
-func (d *disk) fault(doing string, err error) error {
+// Fault makes an error say what failed, where, and what to do.
+func (d *Disk) Fault(doing string, err error) error {
 	var f *Fault
 	if errors.As(err, &f) {
 		return err
 	}
-	return &Fault{Doing: doing, Dir: d.dir, ToDo: advice(err), Err: err}
+	return &Fault{Doing: doing, Dir: d.dir, ToDo: Advice(err), Err: err}
 }

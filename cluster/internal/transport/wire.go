@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"crypto/tls"
@@ -14,11 +14,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A wire is a connection to another node that carries raft's messages both ways, each behind
+// A Wire is a connection to another node that carries raft's messages both ways, each behind
 // its length. The goroutine that drives the node reads it and writes to it, so that no other
 // goroutine has to run for a message.
-type wire struct {
-	to  uint64
+type Wire struct {
+	To  uint64    // ID of the other node
 	fd  int       // -1 when it is closed
 	tls *tls.Conn // nil: not encrypted
 
@@ -39,9 +39,9 @@ const (
 	readAhead = 16 << 10
 	keptWire  = 64 << 10 // bytes of a buffer that are kept while there is nothing in it
 
-	// maxQueued is at how many unsent bytes a wire drops further messages, which raft repeats. It is
+	// MaxQueued is at how many unsent bytes a wire drops further messages, which raft repeats. It is
 	// twice what raft keeps in flight to a follower.
-	maxQueued = 8 << 20
+	MaxQueued = 8 << 20
 
 	// maxReceive is how many bytes of a wire are read in one turn, so that a node that sends
 	// without a pause does not keep this one from its ticks and from the others.
@@ -49,8 +49,8 @@ const (
 )
 
 // add takes a message to be sent, and reports whether it did.
-func (w *wire) add(m *raftpb.Message) bool {
-	if len(w.frames)+len(w.out) >= maxQueued {
+func (w *Wire) add(m *raftpb.Message) bool {
+	if len(w.frames)+len(w.out) >= MaxQueued {
 		return false
 	}
 	at := len(w.frames)
@@ -65,7 +65,7 @@ func (w *wire) add(m *raftpb.Message) bool {
 }
 
 // flush writes what the socket takes. The rest waits for the next flush.
-func (w *wire) flush() error {
+func (w *Wire) flush() error {
 	if len(w.frames) > 0 {
 		if w.tls != nil {
 			if _, err := w.tls.Write(w.frames); err != nil { // into out
@@ -97,7 +97,7 @@ func (w *wire) flush() error {
 }
 
 // stalled reports whether TCP is retransmitting, after pauses that double each time.
-func (w *wire) stalled() bool {
+func (w *Wire) stalled() bool {
 	info, err := unix.GetsockoptTCPInfo(w.fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 	return err != nil || info.Retransmits > 0
 }
@@ -112,7 +112,7 @@ func empty(b []byte) []byte {
 
 // receive reads what has come, up to maxReceive bytes, and hands over the messages in it. What
 // is left in the socket is reported again by the next wait for events.
-func (w *wire) receive(take func(*raftpb.Message)) error {
+func (w *Wire) receive(take func(*raftpb.Message)) error {
 	w.left = maxReceive
 	for {
 		if free := cap(w.in) - len(w.in); free < readAhead {
@@ -135,14 +135,14 @@ func (w *wire) receive(take func(*raftpb.Message)) error {
 	}
 }
 
-func (w *wire) read(b []byte) (int, error) {
+func (w *Wire) read(b []byte) (int, error) {
 	if w.tls != nil {
 		return w.tls.Read(b) // from the socket below
 	}
 	return w.readSocket(b)
 }
 
-func (w *wire) readSocket(b []byte) (int, error) {
+func (w *Wire) readSocket(b []byte) (int, error) {
 	if w.left == 0 {
 		return 0, errNothing
 	}
@@ -160,7 +160,7 @@ func (w *wire) readSocket(b []byte) (int, error) {
 }
 
 // parse hands over the messages that are whole.
-func (w *wire) parse(take func(*raftpb.Message)) error {
+func (w *Wire) parse(take func(*raftpb.Message)) error {
 	at := 0
 	for len(w.in)-at >= frameHead {
 		size := int(binary.BigEndian.Uint32(w.in[at:]))
@@ -188,7 +188,11 @@ func (w *wire) parse(take func(*raftpb.Message)) error {
 	return nil
 }
 
-func (w *wire) close() {
+// Closed reports whether the wire has ended. Any goroutine may ask.
+func (w *Wire) Closed() bool { return w.closed.Load() }
+
+// Close ends a wire that no Mesh has.
+func (w *Wire) Close() {
 	if w.fd >= 0 {
 		_ = unix.Close(w.fd)
 		w.fd = -1
@@ -210,7 +214,7 @@ func (nothingCame) Temporary() bool { return true }
 // descriptor of the wire: reads do not block, and writes go to the wire's output.
 type socket struct {
 	net.Conn
-	wire *wire // nil during the handshake
+	wire *Wire // nil during the handshake
 }
 
 // Read implements net.Conn.
@@ -230,7 +234,14 @@ func (s *socket) Write(b []byte) (int, error) {
 	return s.Conn.Write(b)
 }
 
-// sockets is a listener whose connections can become wires under TLS.
+// TLSClient is tls.Client for a connection that can become a wire.
+func TLSClient(conn net.Conn, cfg *tls.Config) *tls.Conn { return tls.Client(&socket{Conn: conn}, cfg) }
+
+// TLSListener is tls.NewListener for connections that can become wires.
+func TLSListener(ln net.Listener, cfg *tls.Config) net.Listener {
+	return tls.NewListener(sockets{ln}, cfg)
+}
+
 type sockets struct{ net.Listener }
 
 // Accept implements net.Listener.
@@ -242,10 +253,10 @@ func (l sockets) Accept() (net.Conn, error) {
 	return &socket{Conn: c}, nil
 }
 
-// newWire makes a wire of a connection. The wire has a descriptor of its own, which Go's
+// NewWire makes a wire of a connection. The wire has a descriptor of its own, which Go's
 // poller does not know. conn is closed in any case.
-func newWire(to uint64, conn net.Conn) (*wire, error) {
-	w := &wire{to: to, fd: -1}
+func NewWire(to uint64, conn net.Conn) (*Wire, error) {
+	w := &Wire{To: to, fd: -1}
 	below := conn
 	if c, ok := conn.(*tls.Conn); ok {
 		w.tls, below = c, c.NetConn()

@@ -1,4 +1,4 @@
-package cluster
+package storage
 
 import (
 	"errors"
@@ -18,7 +18,7 @@ import (
 const reopenMarker = "reopening-"
 
 // beginReopen repairs what an interrupted start left, checks the log and sets the marker.
-func (d *disk) beginReopen(t *tail) error {
+func (d *Disk) beginReopen(t *tail) error {
 	marker := filepath.Join(d.dir, fmt.Sprintf("%s%s-%d", reopenMarker, filepath.Base(t.Name()), t.end))
 	if fileutil.Exist(marker) {
 		if err := t.lengthen(); err != nil {
@@ -39,8 +39,8 @@ func (d *disk) beginReopen(t *tail) error {
 }
 
 // endReopen removes the marker once the file's size is durable.
-func (d *disk) endReopen() error {
-	if err := d.sync(); err != nil {
+func (d *Disk) endReopen() error {
+	if err := d.Sync(); err != nil {
 		return err
 	}
 	names, err := fileutil.ReadDir(d.dir)

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"cmp"
@@ -17,15 +17,20 @@ const (
 	dialStagger   = 100 * time.Millisecond // head start of an address over the next one
 )
 
-// addressBook connects to peers by name without depending on DNS. It keeps using the address that
+// AddressBook connects to peers by name without depending on DNS. It keeps using the address that
 // worked last, and looks a name up, in the background, only when that address fails.
-type addressBook struct {
+type AddressBook struct {
 	ctx    context.Context // ends lookups
 	dialer *net.Dialer
 	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 	mu    sync.Mutex
 	names map[string]*addresses // by host:port
+}
+
+// NewAddressBook returns an empty book, whose lookups end with ctx.
+func NewAddressBook(ctx context.Context, dialer *net.Dialer) *AddressBook {
+	return &AddressBook{ctx: ctx, dialer: dialer, lookup: net.DefaultResolver.LookupNetIP, names: map[string]*addresses{}}
 }
 
 // addresses is what is known of one name. A zero address is none.
@@ -54,9 +59,9 @@ func (a *addresses) candidates() (all []netip.Addr) {
 	return all
 }
 
-// dial is a DialContext.
-func (b *addressBook) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	if isLiteral(addr) {
+// Dial is a DialContext.
+func (b *AddressBook) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if IsLiteral(addr) {
 		return b.dialer.DialContext(ctx, network, addr)
 	}
 	ips, err := b.await(ctx, addr)
@@ -72,7 +77,7 @@ func (b *addressBook) dial(ctx context.Context, network, addr string) (net.Conn,
 }
 
 // await returns the candidates for a name. It waits for DNS only while there are none.
-func (b *addressBook) await(ctx context.Context, addr string) ([]netip.Addr, error) {
+func (b *AddressBook) await(ctx context.Context, addr string) ([]netip.Addr, error) {
 	for {
 		b.mu.Lock()
 		a := b.names[addr]
@@ -101,7 +106,7 @@ func (b *addressBook) await(ctx context.Context, addr string) ([]netip.Addr, err
 }
 
 // maybeLookUp starts a lookup. The caller holds mu.
-func (b *addressBook) maybeLookUp(addr string, a *addresses) {
+func (b *AddressBook) maybeLookUp(addr string, a *addresses) {
 	if a.pending != nil || time.Since(a.lookedUp) < lookupEvery {
 		return
 	}
@@ -125,7 +130,7 @@ func (b *addressBook) maybeLookUp(addr string, a *addresses) {
 }
 
 // race returns the first connection that one of ips accepts.
-func (b *addressBook) race(ctx context.Context, ips []netip.Addr, port string) (conn net.Conn, ip netip.Addr, err error) {
+func (b *AddressBook) race(ctx context.Context, ips []netip.Addr, port string) (conn net.Conn, ip netip.Addr, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conns, errs := make([]net.Conn, len(ips)), make([]error, len(ips))
@@ -158,7 +163,7 @@ func (b *addressBook) race(ctx context.Context, ips []netip.Addr, port string) (
 }
 
 // with calls f on a name that has been dialed before.
-func (b *addressBook) with(addr string, f func(*addresses)) {
+func (b *AddressBook) with(addr string, f func(*addresses)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if a := b.names[addr]; a != nil {
@@ -166,8 +171,18 @@ func (b *addressBook) with(addr string, f func(*addresses)) {
 	}
 }
 
-// failed says that the peer did not answer. Its address may belong to another host by now.
-func (b *addressBook) failed(addr string) {
+// ConnectedFrom says where the peer has connected from.
+func (b *AddressBook) ConnectedFrom(addr string, ip netip.Addr) {
+	b.with(addr, func(a *addresses) { a.source = ip })
+}
+
+// Reported says where another member reaches the peer.
+func (b *AddressBook) Reported(addr string, ip netip.Addr) {
+	b.with(addr, func(a *addresses) { a.reported = ip })
+}
+
+// Failed says that the peer did not answer. Its address may belong to another host by now.
+func (b *AddressBook) Failed(addr string) {
 	b.with(addr, func(a *addresses) {
 		if a.good.IsValid() {
 			a.good, a.wrong = netip.Addr{}, a.good
@@ -175,8 +190,8 @@ func (b *addressBook) failed(addr string) {
 	})
 }
 
-// working returns the address at which each name was reached last.
-func (b *addressBook) working() map[string]netip.Addr {
+// Working returns the address at which each name was reached last.
+func (b *AddressBook) Working() map[string]netip.Addr {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := map[string]netip.Addr{}
@@ -188,13 +203,14 @@ func (b *addressBook) working() map[string]netip.Addr {
 	return all
 }
 
-// inDNS reports whether DNS has the address at which a name was reached last.
-func (b *addressBook) inDNS(addr string) (ok bool) {
+// InDNS reports whether DNS has the address at which a name was reached last.
+func (b *AddressBook) InDNS(addr string) (ok bool) {
 	b.with(addr, func(a *addresses) { ok = slices.Contains(a.resolved, a.good) })
 	return ok
 }
 
-func isLiteral(addr string) bool {
+// IsLiteral reports whether addr needs no lookup.
+func IsLiteral(addr string) bool {
 	_, err := netip.ParseAddrPort(addr)
 	return err == nil
 }

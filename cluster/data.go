@@ -1,0 +1,161 @@
+package cluster
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/storage"
+)
+
+// Fault is an error of a node's disk. The node has stopped, and the others go on without it.
+type Fault storage.Fault
+
+func (f *Fault) Error() string { return (*storage.Fault)(f).Error() }
+
+// Unwrap returns the cause.
+func (f *Fault) Unwrap() error { return f.Err }
+
+// exportFault gives an error of the disk the type that other modules can name.
+func exportFault(err error) error {
+	if f, ok := errors.AsType[*storage.Fault](err); ok {
+		return (*Fault)(f)
+	}
+	return err
+}
+
+// CheckData reports data in cfg.Dir that a node would refuse to start with. It writes nothing and
+// takes no lock, so a node may be running there.
+func CheckData(cfg *Config) error {
+	_, err := storage.Check(cfg.Dir, cfg.Cluster, cfg.Node)
+	return err
+}
+
+func newIdentity(cfg *Config) storage.Identity {
+	return storage.NewIdentity(cfg.Cluster, cfg.Node, new(cfg.foundingSlot()))
+}
+
+// openData reads what was kept, or makes a disk without data.
+func (n *Node) openData() error {
+	var k *storage.Kept
+	var err error
+	if storage.Exists(n.cfg.Dir) {
+		if n.disk, k, err = storage.Open(n.cfg.Dir, n.log); err != nil {
+			return err
+		}
+		n.identity, err = storage.ReadIdentity(k.Metadata, n.cfg.Dir, n.cfg.Cluster, n.cfg.Node)
+		n.waits.Store(true)
+	} else {
+		n.identity = newIdentity(&n.cfg)
+		metadata, _ := json.Marshal(n.identity) // numbers and texts
+		if n.disk, err = storage.Create(n.cfg.Dir, metadata, n.log); err != nil {
+			return err
+		}
+		k = &storage.Kept{}
+	}
+	if err == nil {
+		n.id = n.identity.ID
+		err = n.boot(k)
+	}
+	if err == nil {
+		if err = storage.RecordMaxHold(n.cfg.Dir, n.cfg.MaxHold); err != nil {
+			err = n.disk.Fault("record MAX_HOLD", err)
+		}
+	}
+	if err != nil {
+		n.disk.Close()
+	}
+	return err
+}
+
+// boot makes the core of what was kept.
+func (n *Node) boot(k *storage.Kept) error {
+	log, machine, err := k.Load()
+	if err != nil {
+		return n.disk.Fault("load the state", err)
+	}
+	var boot [8]byte
+	rand.Read(boot[:])
+	n.snapshot = k.Snapshot.GetMetadata().GetIndex()
+	n.core, err = core.New(core.Config{
+		ID: n.id, Boot: binary.BigEndian.Uint64(boot[:]), Loops: n.cfg.Loops,
+		Storage: log, Machine: machine, Logger: raftLog{n.log}, Waits: n.waits.Load(),
+	})
+	if err == nil {
+		n.position = n.core.Position()
+		n.view.Store(n.look())
+	}
+	return err
+}
+
+// save writes what the core needs on the disk. A hard state that only moves the commit index
+// waits for the next write, unless it says which members there are: after a restart a node knows
+// them as of the index on its disk.
+func (n *Node) save(r *core.Ready, members bool) error {
+	n.since.add(r.Entries)
+	if !raft.IsEmptyHardState(r.HardState) {
+		n.hard = r.HardState
+	}
+	if !r.MustSync && !members {
+		return nil
+	}
+	start := time.Now()
+	err := n.write(func() error {
+		if err := n.disk.Save(n.hard, r.Entries); err != nil || r.MustSync {
+			return err
+		}
+		return n.disk.Sync()
+	})
+	n.meter.synced(time.Since(start))
+	n.hard = nil
+	return err
+}
+
+// maybeSnapshot begins to write a snapshot when the log has grown enough. The
+// state is put into bytes at once and written beside the passes.
+func (n *Node) maybeSnapshot() error {
+	if n.making || n.core.Machine().Index() < n.snapshot+n.cfg.SnapshotEvery && n.since.bytes < snapshotBytes {
+		return nil
+	}
+	keep := n.since.keep(n.cfg.SnapshotEvery)
+	n.since = growth{}
+	s, err := n.core.Snapshot()
+	if err != nil || s == nil {
+		return err
+	}
+	if n.hard != nil { // a log must not know a snapshot of an entry that it does not know to be agreed on
+		if err := n.write(func() error { return n.disk.Save(n.hard, nil) }); err != nil {
+			return err
+		}
+		n.hard = nil
+	}
+	n.making = true
+	n.saving.Go(func() {
+		err := n.disk.KeepSnapshot(s)
+		n.inbox.call(func(*core.Core) { n.noteSaved(s.GetMetadata().GetIndex(), keep, err) })
+	})
+	return nil
+}
+
+// noteSaved lets go of what a snapshot on the disk has made superfluous.
+func (n *Node) noteSaved(index, keep uint64, err error) {
+	n.making = false
+	if err != nil {
+		n.log.Error("the node stops", "error", err)
+		n.stop(err)
+		return
+	}
+	if index > n.snapshot {
+		n.snapshot = index
+		n.meter.snapshots.Add(1)
+		if index > keep {
+			n.core.Compact(index - keep)
+		}
+	}
+	n.publish()
+}

@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"ticketing.example/cluster/internal/storage"
+	"ticketing.example/cluster/state"
+)
+
+// Small log files make the tests faster.
+func init() { wal.SegmentSizeBytes = 1 << 20 }
+
+// A snapshot that came from the leader counts only with the commit index that belongs to it. Both
+// are on the disk before the node acknowledges it.
+func TestSnapshotIsAcknowledgedWhenARestartFindsIt(t *testing.T) {
+	n := byHand(t)
+	s, err := genesis(state.Seed{}, []state.Member{{Name: "n1", ID: n.id}, {Name: "n2", ID: 2}, {Name: "n3", ID: 3}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(n.id), Term: new(uint64(1))}
+	if err := errors.Join(n.core.Step(beat), n.pass()); err != nil { // so that the snapshot brings no new term
+		t.Fatal(err)
+	}
+	n.core.Found(s)
+	if err := n.pass(); err != nil {
+		t.Fatal(err)
+	}
+	if index := snapshotAfterCrash(t, n); index != 3 {
+		t.Errorf("a restart finds the snapshot at entry %d, want 3", index)
+	}
+}
+
+// snapshotAfterCrash returns the index of the snapshot that a node would start with now.
+func snapshotAfterCrash(t *testing.T, n *Node) uint64 {
+	t.Helper()
+	crashed := t.TempDir()
+	copyDir(t, crashed, n.cfg.Dir)
+	d, k, err := storage.Open(crashed, n.log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	return k.Snapshot.GetMetadata().GetIndex()
+}
+
+// The log may drop what an own snapshot has. So a restart must find this snapshot, although the
+// commit index is written with the next entry otherwise.
+func TestOwnSnapshotIsFound(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	if n.since.bytes == 0 {
+		t.Error("the entry with which the lead began is not counted")
+	}
+	n.since.bytes = snapshotBytes
+	if err := n.maybeSnapshot(); err != nil {
+		t.Fatal(err)
+	}
+	if n.since != (growth{}) {
+		t.Errorf("the next snapshot counts what this one has: %+v", n.since)
+	}
+	n.saving.Wait()
+	if got, want := snapshotAfterCrash(t, n), n.core.Machine().Index(); got != want {
+		t.Errorf("a restart finds the snapshot at entry %d, want %d", got, want)
+	}
+}
+
+// fsyncs is how often logs were synced in this process.
+func fsyncs(t *testing.T) uint64 {
+	t.Helper()
+	all, err := prometheus.DefaultGatherer.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range all {
+		if m.GetName() == "etcd_disk_wal_fsync_duration_seconds" {
+			return m.GetMetric()[0].GetHistogram().GetSampleCount()
+		}
+	}
+	t.Fatal("etcd does not count them")
+	return 0
+}
+
+// Entries and votes are synced before another node hears of them. So is the commit index that says who votes: after
+// a power cut, a node must not need the vote of one that was removed.
+func TestEntriesMembersAndVotesAreSynced(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	if err := n.core.AddLearner(state.Member{Name: "n2", ID: 2}); err != nil {
+		t.Fatal(err)
+	}
+	synced := func(what string) {
+		t.Helper()
+		before, measured := fsyncs(t), n.meter.count
+		if err := n.pass(); err != nil {
+			t.Fatal(err)
+		}
+		if fsyncs(t) == before || n.meter.count == measured {
+			t.Errorf("%s is not synced, or the time that took is not measured", what)
+		}
+	}
+	synced("the entry")
+	synced("that it is agreed on")
+	if len(n.core.Conf().GetLearners()) != 1 {
+		t.Error("the member is not there yet")
+	}
+	n.passes(t)
+	if err := n.core.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: &n.id, Term: new(n.core.Term() + 1),
+		Index: new(n.core.Commit()), LogTerm: new(n.core.Term()), Context: []byte("CampaignTransfer")}); err != nil { // the lead is handed over
+		t.Fatal(err)
+	}
+	synced("the vote")
+}
+
+// A node whose disk fails does not count, nor acknowledge, what it could not write.
+func TestNothingIsAcknowledgedBeforeItIsWritten(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	if err := n.core.SetMember(state.Member{Name: "n2"}); err != nil {
+		t.Fatal(err)
+	}
+	before := n.core.Position()
+	n.disk.Close()
+	if err := n.pass(); err == nil {
+		t.Error("a closed disk takes an entry")
+	}
+	if now := n.core.Position(); now != before {
+		t.Errorf("the node counts %+v as written, want %+v", now, before)
+	}
+}
+
+func TestPanicDoesNotBlameTheData(t *testing.T) {
+	for cause, blamed := range map[any]bool{"index out of range": false, raftPanic("tocommit is out of range"): true} {
+		n := byHand(t)
+		func() {
+			defer n.stopOnPanic()
+			panic(cause)
+		}()
+		if strings.Contains(n.err.Error(), "cluster remove") != blamed {
+			t.Error(n.err)
+		}
+	}
+}

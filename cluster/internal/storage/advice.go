@@ -1,0 +1,60 @@
+package storage
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"syscall"
+
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/snap"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+
+	"ticketing.example/cluster/state"
+)
+
+// StartAnew is the way out for a node that has lost what it had promised to
+// remember.
+const StartAnew = "check the disk, then " + ReplaceNode
+
+// ReplaceNode says how to replace a member.
+const ReplaceNode = "while the other nodes run, remove the node with `ticketing cluster remove`, move CLUSTER_DATA_DIR away, " +
+	"add it again with `ticketing cluster add` and start it with CLUSTER_JOIN=true"
+
+// ErrPanic is a defect of the program. It says nothing about the data.
+var ErrPanic = errors.New("internal error")
+
+// advices say what to do about an error of the disk; the first that fits.
+var advices = []struct {
+	about  error
+	advice string
+}{
+	{ErrPanic, "keep the data, start the node again, and report this with the stack from the log"},
+	{syscall.ENOSPC, "free up space on that file system and start the node again; nothing is lost"},
+	{syscall.EDQUOT, "raise the quota of that file system and start the node again; nothing is lost"},
+	{fileutil.ErrLocked, "another process uses that directory: stop it, or set another CLUSTER_DATA_DIR"},
+	{fs.ErrPermission, "let the user of the server read and write that directory and start the node again"},
+	{syscall.EROFS, "mount that file system for writing and start the node again"},
+	{state.ErrVersion, "start the program that wrote it; or, to stay with this one, " + ReplaceNode},
+	{syscall.ENOTDIR, "set CLUSTER_DATA_DIR to a directory"},
+	{errMaybeIntact, "if release 0.1.0 was killed during its last start here, nothing is lost: " +
+		"run `truncate -s 32M` on that file in wal/ and start the node again; otherwise " + StartAnew},
+	{errDamaged, "data on the disk has changed: " + StartAnew},
+	{wal.ErrCRCMismatch, "data on the disk has changed: " + StartAnew},
+	{snap.ErrCRCMismatch, "data on the disk has changed: " + StartAnew},
+	{snap.ErrEmptySnapshot, "data on the disk is gone: " + StartAnew},
+	{wal.ErrSnapshotNotFound, "data on the disk is gone: " + StartAnew},
+	{wal.ErrFileNotFound, "data on the disk is gone: " + StartAnew},
+	{fs.ErrNotExist, "data on the disk is gone: " + StartAnew},
+	{io.ErrUnexpectedEOF, "data on the disk is gone: " + StartAnew},
+}
+
+// Advice says what to do about an error.
+func Advice(err error) string {
+	for _, r := range advices {
+		if errors.Is(err, r.about) {
+			return r.advice
+		}
+	}
+	return StartAnew
+}

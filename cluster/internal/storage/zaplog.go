@@ -1,0 +1,68 @@
+package storage
+
+import (
+	"context"
+	"log/slog"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+)
+
+// etcd's packages log through zap. bridge hands what they log to slog.
+type bridge struct {
+	to *slog.Logger
+}
+
+// newZap returns a zap logger that logs to a slog logger. What zap calls
+// info is of interest to those who look into a fault only, so it becomes debug.
+func newZap(to *slog.Logger) *zap.Logger { return zap.New(&bridge{to}) }
+
+var levels = map[zapcore.Level]slog.Level{
+	zapcore.DebugLevel: slog.LevelDebug,
+	zapcore.InfoLevel:  slog.LevelDebug,
+	zapcore.WarnLevel:  slog.LevelWarn,
+}
+
+func slogLevel(l zapcore.Level) slog.Level {
+	if level, ok := levels[l]; ok {
+		return level
+	}
+	return slog.LevelError
+}
+
+// Enabled is part of zapcore.Core.
+func (b *bridge) Enabled(l zapcore.Level) bool {
+	return b.to.Enabled(context.Background(), slogLevel(l))
+}
+
+// With is part of zapcore.Core.
+func (b *bridge) With(fields []zapcore.Field) zapcore.Core {
+	return &bridge{b.to.With(attrs(fields)...)}
+}
+
+// Check is part of zapcore.Core.
+func (b *bridge) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.CheckedEntry {
+	if b.Enabled(e.Level) {
+		return c.AddCore(e, b)
+	}
+	return c
+}
+
+// Write is part of zapcore.Core.
+func (b *bridge) Write(e zapcore.Entry, fields []zapcore.Field) error {
+	b.to.Log(context.Background(), slogLevel(e.Level), e.Message, attrs(fields)...)
+	return nil
+}
+
+// Sync is part of zapcore.Core.
+func (b *bridge) Sync() error { return nil }
+
+func attrs(fields []zapcore.Field) []any {
+	enc := zapcore.NewMapObjectEncoder()
+	all := make([]any, 0, 2*len(fields))
+	for _, f := range fields {
+		f.AddTo(enc)
+		all = append(all, f.Key, enc.Fields[f.Key])
+	}
+	return all
+}

@@ -1,0 +1,175 @@
+package cluster
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/transport"
+	"ticketing.example/cluster/state"
+	"ticketing.example/internal/test/servertest"
+)
+
+// wireTo returns a wire to a node that reads nothing.
+func wireTo(t *testing.T, id uint64) *transport.Wire {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+	conn, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, err := transport.NewWire(id, conn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+// Entries wait for the next ones only for a follower that a majority does not need.
+func TestWhatMayWait(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3", ID: 3})
+	n.core.Campaign()
+	n.passes(t)
+	answer := func(from uint64, kind raftpb.MessageType, term uint64) {
+		t.Helper()
+		last := n.core.Position().Index
+		if err := n.core.Step(&raftpb.Message{Type: kind.Enum(), From: &from, To: &n.id, Term: &term, Index: &last}); err != nil {
+			t.Fatal(err)
+		}
+		n.passes(t)
+	}
+	answer(2, raftpb.MsgPreVoteResp, n.core.Term()+1)
+	answer(2, raftpb.MsgVoteResp, n.core.Term())
+	answer(2, raftpb.MsgAppResp, n.core.Term())
+	answer(3, raftpb.MsgAppResp, n.core.Term()) // too late to matter
+	if n.mayHold(2) || !n.mayHold(3) {
+		t.Errorf("entries that are needed wait: %v; others: %v", n.mayHold(2), n.mayHold(3))
+	}
+	if n.meter.median.Store(int64(time.Second)); n.mayHold(3) {
+		t.Error("entries wait although the disk is slow")
+	}
+}
+
+// A new wire takes the place of the one before, which may hang. When the wire to the leader has ended, the
+// node stands for election as soon as the leader was silent for long enough.
+func TestWiresThatEnd(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2})
+	before := wireTo(t, 2)
+	after := wireTo(t, 2)
+	n.mesh.Add(before)
+	n.mesh.Add(after)
+	if after.Closed() || !before.Closed() {
+		t.Error("the new wire has not replaced the old one")
+	}
+	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(n.id), Term: new(n.core.Term())}
+	if err := n.core.Step(beat); err != nil {
+		t.Fatal(err)
+	}
+	n.passes(t)
+	n.mesh.Cut(2)
+	for range 500 / core.TickMillis {
+		n.core.Tick()
+	}
+	r, err := n.core.Ready(time.Since(n.began))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !slices.ContainsFunc(r.Messages, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgPreVote }) {
+		t.Error("it does not stand for election")
+	}
+	n.core.Persisted()
+}
+
+// wiredTo waits until a node has wires to all others.
+func (r *rig) wiredTo(t *testing.T, n *running, others int) {
+	t.Helper()
+	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		wires := 0
+		for _, id := range n.view.Load().Voters {
+			if n.isWired(id) {
+				wires++
+			}
+		}
+		if wires == others {
+			return
+		}
+	}
+	t.Fatalf("%s has not %d wires", n.cfg.Node, others)
+}
+
+// Nodes have wires to each other, with TLS too. One that breaks is replaced, and nothing that
+// is decided meanwhile is lost.
+func TestNodesHaveWires(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*Config){"plain": func(*Config) {}, "TLS": newAuthority(t).give} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, 3, change)
+			for round := range 5 {
+				for _, n := range r.nodes {
+					r.wiredTo(t, n, 2)
+				}
+				for i := range 20 {
+					if i == 10 {
+						broken := r.other(r.leader())
+						broken.inbox.call(func(*core.Core) {
+							for _, id := range broken.view.Load().Voters {
+								broken.mesh.Cut(id)
+							}
+						})
+					}
+					r.grant(string(rune('a'+round)) + string(rune('a'+i)))
+				}
+			}
+			if s := r.same(); s.Keys != 100 {
+				t.Errorf("%d keys are held, want 100", s.Keys)
+			}
+		})
+	}
+}
+
+// Only a member gets a wire: another host can neither take the places of
+// members, nor end the wires that this node has made.
+func TestWiresAreForMembers(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 3)
+	r.leader()
+	for _, n := range r.nodes {
+		r.wiredTo(t, n, 2)
+	}
+	for _, n := range r.nodes {
+		for _, from := range append([]uint64{0, 4711}, n.view.Load().Voters...) {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.cfg.listen()+wirePath, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for name, value := range map[string]string{"Connection": "Upgrade", "Upgrade": wireProtocol, "Ticketing-Cluster": n.cfg.Cluster,
+				"Ticketing-From": fmt.Sprintf("%x", from), "Ticketing-To": fmt.Sprintf("%x", n.id)} {
+				req.Header.Set(name, value)
+			}
+			resp, err := http.DefaultTransport.RoundTrip(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			resp.Body.Close()
+			want := http.StatusForbidden
+			if slices.Contains(n.view.Load().Voters, from) && from != n.id {
+				want = http.StatusSwitchingProtocols
+			}
+			if resp.StatusCode != want {
+				t.Errorf("%x asks %x: %s, want %d", from, n.id, resp.Status, want)
+			}
+		}
+	}
+}
