@@ -9,7 +9,7 @@
 // Reading order:
 //
 //  1. node.go, data.go, inbox.go, view.go: the goroutine that drives a node, and how others reach it.
-//  2. hello.go, links.go, makewire.go: how nodes find each other and connect.
+//  2. hello.go, peers.go, links.go, makewire.go: how nodes find each other and connect.
 //  3. found.go, admit.go, members.go, oldcopy.go: bootstrap and membership.
 //  4. settings.go, gate.go, slots.go: what members must agree on.
 //  5. standin.go, slowdisk.go: slow disks.

@@ -35,7 +35,7 @@ func (l *links) maybeFound() {
 			continue
 		}
 		other := l.known[p.Name]
-		switch said := &other.said; {
+		switch said := l.said(other); {
 		case other.silent != 0 || said.ID == 0:
 			if time.Since(other.heard) < missingAfter {
 				return
@@ -45,7 +45,7 @@ func (l *links) maybeFound() {
 		case said.Cluster != n.cfg.Cluster:
 			l.explain("CLUSTER_NAME=%q, but node %s is of cluster %q", n.cfg.Cluster, p.Name, said.Cluster)
 			return
-		case slices.ContainsFunc(said.Members, func(m state.Member) bool { return m.ID == n.id }):
+		case said.lists(n.id):
 			return // it is being founded, with this node
 		case !said.Empty:
 			l.explain("node %s has the data of a cluster; this node waits for its leader: start the nodes that have data", p.Name)

@@ -17,6 +17,7 @@ import (
 func TestFounding(t *testing.T) {
 	n := byHand(t)
 	l, settings := n.links, n.cfg
+	said := map[string]*helloAnswer{}
 	missing := func(p *peer) { p.silent = 1 }
 	for name, c := range map[string]struct {
 		node   string // empty: n1
@@ -27,22 +28,22 @@ func TestFounding(t *testing.T) {
 		"all are there":         {want: "founds"},
 		"another order":         {change: func(map[string]*peer) { n.cfg.Peers = []Peer{settings.Peers[2], settings.Peers[0], settings.Peers[1]} }, want: "founds"},
 		"another founds":        {node: "n2"},
-		"another cluster":       {change: func(o map[string]*peer) { o["n2"].said.Cluster = "other" }, want: `of cluster "other"`},
-		"other settings":        {change: func(o map[string]*peer) { o["n3"].said.Peers = "n3" }, want: "must be identical"},
-		"a wrong name":          {change: func(o map[string]*peer) { o["n3"].said.Node = "n2" }, want: "CLUSTER_NODE_ID"},
+		"another cluster":       {change: func(o map[string]*peer) { said["n2"].Cluster = "other" }, want: `of cluster "other"`},
+		"other settings":        {change: func(o map[string]*peer) { said["n3"].Peers = "n3" }, want: "must be identical"},
+		"a wrong name":          {change: func(o map[string]*peer) { said["n3"].Node = "n2" }, want: "CLUSTER_NODE_ID"},
 		"it is to join":         {change: func(map[string]*peer) { n.cfg.Join = true }},
-		"one has data":          {found: true, change: func(o map[string]*peer) { o["n3"].said.Empty = false }, want: "has the data"},
-		"it is founded already": {change: func(o map[string]*peer) { o["n2"].said.Members = []state.Member{{ID: n.id}} }},
+		"one has data":          {found: true, change: func(o map[string]*peer) { said["n3"].Empty = false }, want: "has the data"},
+		"it is founded already": {change: func(o map[string]*peer) { said["n2"].Members = []state.Member{{ID: n.id}} }},
 		"one is missing":        {change: func(o map[string]*peer) { missing(o["n3"]) }, want: "n3 cannot be reached"},
 		"one is given up":       {found: true, change: func(o map[string]*peer) { missing(o["n3"]) }, want: "founds"},
 		"one may still answer":  {found: true, change: func(o map[string]*peer) { missing(o["n3"]); o["n3"].heard = time.Now().Add(time.Hour) }},
 		"two are missing":       {found: true, change: func(o map[string]*peer) { missing(o["n2"]); missing(o["n3"]) }, want: "needs a quorum"},
 		"half is missing":       {found: true, change: func(o map[string]*peer) { missing(o["n2"]); n.cfg.Peers = n.cfg.Peers[:2] }, want: "needs a quorum"},
-		"n2 has CLUSTER_FOUND":  {change: func(o map[string]*peer) { o["n2"].said.Found = true }},
+		"n2 has CLUSTER_FOUND":  {change: func(o map[string]*peer) { said["n2"].Found = true }},
 		"the first one is told to wait": {node: "n2", found: true, want: "founds",
 			change: func(o map[string]*peer) { missing(o["n3"]) }},
 		"the first one is told to found": {node: "n2", found: true,
-			change: func(o map[string]*peer) { missing(o["n3"]); o["n1"].said.Found = true }},
+			change: func(o map[string]*peer) { missing(o["n3"]); said["n1"].Found = true }},
 	} {
 		n.cfg, l.known, l.explained = settings, map[string]*peer{}, ""
 		n.cfg.Found = c.found
@@ -50,11 +51,14 @@ func TestFounding(t *testing.T) {
 			n.cfg.Node = c.node
 		}
 		for i, p := range settings.Peers {
-			said := hello{Cluster: "test", Node: p.Name, ID: uint64(i + 1), Peers: settings.peersText(), Empty: true}
-			l.known[p.Name] = &peer{said: helloAnswer{hello: said}, heard: time.Now().Add(-time.Hour)}
+			said[p.Name] = &helloAnswer{hello: hello{Cluster: "test", Node: p.Name, ID: uint64(i + 1), Peers: settings.peersText(), Empty: true}}
+			l.known[p.Name] = &peer{member: state.Member{Name: p.Name}, heard: time.Now().Add(-time.Hour)}
 		}
 		if c.change != nil {
 			c.change(l.known)
+		}
+		for name, a := range said {
+			n.note(name, a)
 		}
 		l.maybeFound()
 		got := l.explained
@@ -89,11 +93,12 @@ func TestNodeWithDataWaits(t *testing.T) {
 func TestNodeWithDataAsks(t *testing.T) {
 	for name, c := range map[string]struct {
 		other       peer
+		said        helloAnswer
 		waits, ends bool
 	}{
-		"seen as it is":           {other: peer{said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 5, Index: 10}}}},
-		"seen in a later term":    {other: peer{said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 6}}}, waits: true, ends: true},
-		"seen with an entry more": {other: peer{said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 5, Index: 11}}}, waits: true, ends: true},
+		"seen as it is":           {said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 5, Index: 10}}},
+		"seen in a later term":    {said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 6}}, waits: true, ends: true},
+		"seen with an entry more": {said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 5, Index: 11}}, waits: true, ends: true},
 		"no answer yet":           {other: peer{heard: time.Now().Add(time.Hour)}, waits: true},
 		"no answer for long":      {other: peer{heard: time.Now().Add(-time.Hour)}},
 	} {
@@ -102,6 +107,7 @@ func TestNodeWithDataAsks(t *testing.T) {
 		n.waits.Store(true)
 		c.other.member = state.Member{Name: "n2", ID: 2}
 		n.links.known["n2"] = &c.other
+		n.note("n2", &c.said)
 		n.links.maybeTakePart()
 		ends := false
 		select {

@@ -18,9 +18,9 @@ var _ replica.Gate = (*Node)(nil)
 // ExtendedRecords implements replica.Gate.
 func (n *Node) ExtendedRecords() bool { return n.traits.extended.Load() }
 
-// allowExtended ignores members that have not joined yet: admit checks them. The caller holds mu.
-func (t *traits) allowExtended(v *view) bool {
+// allowExtended ignores members that have not joined yet: admit checks them.
+func (t *peerTable) allowExtended(v *view) bool {
 	return v.Extended || len(v.Members) > 0 && !slices.ContainsFunc(v.Members, func(m state.Member) bool {
-		return m.ID != 0 && t.said[m.ID].format < extendedFormat
+		return m.ID != 0 && t.of(m.ID).Format < extendedFormat
 	})
 }

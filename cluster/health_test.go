@@ -18,12 +18,10 @@ import (
 func TestHealth(t *testing.T) {
 	n := byHand(t)
 	n.meter.commit.Store(10)
-	n.note("n2", &helloAnswer{Applied: 7, hello: hello{Sync: 5 * time.Millisecond, Disk: diskSpace{1, 2}}})
+	n.note("n2", &helloAnswer{Applied: 7, hello: hello{ID: 2, Sync: 5 * time.Millisecond, Disk: diskSpace{1, 2}}})
 	n.meter.commit.Store(20)
 	for silent, behind := range map[time.Duration]uint64{-time.Hour: 3, time.Hour: 13} {
-		h := (*n.heard.Load())["n2"]
-		h.at = time.Now().Add(-silent)
-		(*n.heard.Load())["n2"] = h
+		n.peers.Load().of(2).at = time.Now().Add(-silent)
 		got := *n.healthOf("n2")
 		got.SilentSeconds = 0
 		if want := (replica.Health{Behind: behind, WriteSeconds: 0.005, DiskFree: 1, DiskSize: 2}); got != want {

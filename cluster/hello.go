@@ -65,6 +65,9 @@ type helloAnswer struct {
 	Unresolved bool                  `json:"unresolved,omitempty"` // its DNS does not lead to the node that asks
 }
 
+// lists reports whether a disk is a member, as far as the answering node knows.
+func (a *helloAnswer) lists(id uint64) bool { return (&view{Members: a.Members}).isMember(id) }
+
 func (n *Node) hello() hello {
 	return hello{
 		Cluster: n.cfg.Cluster, Node: n.cfg.Node, ID: n.id, Peer: n.cfg.peerAddr(), Client: n.cfg.Client,
@@ -113,7 +116,7 @@ func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string,
 		book.ConnectedFrom(m.Peer, source.Addr().Unmap())
 	}
 	a.Reaches = book.Working()
-	a.Unresolved = !transport.IsLiteral(m.Peer) && ((*n.heard.Load())[m.Name].said.Started != h.Started || !book.InDNS(m.Peer))
+	a.Unresolved = !transport.IsLiteral(m.Peer) && (n.peers.Load().named(m.Name).Started != h.Started || !book.InDNS(m.Peer))
 	for _, id := range v.Voters {
 		if n.isWired(id) {
 			a.Wired = append(a.Wired, id)

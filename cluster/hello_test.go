@@ -45,8 +45,8 @@ func TestOnlyALaterListSaysThatANodeWasRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.view.Store(&view{At: 5, Members: []state.Member{{ID: 1, Name: "n1"}, {ID: n.id, Name: "n4"}}})
-		n.links.refused(&peer{member: state.Member{ID: 1, Name: "n1"},
-			said: helloAnswer{hello: hello{Cluster: "test", ID: c.id}, MembersAt: c.at, Members: []state.Member{{ID: c.id, Name: "n1"}}}})
+		n.links.refused(&peer{member: state.Member{ID: 1, Name: "n1"}},
+			&helloAnswer{hello: hello{Cluster: "test", ID: c.id}, MembersAt: c.at, Members: []state.Member{{ID: c.id, Name: "n1"}}})
 		stopped := false
 		select {
 		case <-n.stopped:

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -56,16 +55,18 @@ type links struct {
 // peer is another node, as this one's links see it.
 type peer struct {
 	member  state.Member
-	said    helloAnswer // last
-	heard   time.Time   // when that was; at first, when the node was asked first
-	silent  int         // questions in a row without an answer
-	lost    bool        // that was reported
-	warned  string      // the refusal that was logged last
-	asking  bool        // a hello is in flight
-	unwired time.Time   // since when it answers and has no wire; zero: it has one
-	wiring  bool        // a wire is being made
-	wired   time.Time   // when that was begun last
+	heard   time.Time // when it last answered; at first, when the node was asked first
+	silent  int       // questions in a row without an answer
+	lost    bool      // that was reported
+	warned  string    // the refusal that was logged last
+	asking  bool      // a hello is in flight
+	unwired time.Time // since when it answers and has no wire; zero: it has one
+	wiring  bool      // a wire is being made
+	wired   time.Time // when that was begun last
 }
+
+// said returns the last answer from a peer's address.
+func (l *links) said(p *peer) *heard { return l.node.peers.Load().named(p.member.Name) }
 
 // answer is what came of a question to a node.
 type answer struct {
@@ -172,7 +173,7 @@ func (l *links) update() {
 		if m, ok := v.named(name); !ok || p.member.ID != 0 && p.member.ID != m.ID { // removed, and perhaps added again
 			l.unlink(p)
 			delete(l.known, name)
-			l.node.forget(name)
+			l.node.forget(p.member)
 		}
 	}
 	for _, m := range v.Members {
@@ -227,15 +228,15 @@ func (l *links) askAll(ctx context.Context, answers chan<- answer) {
 // wireAll makes the wires that this node is to make and that are not there.
 func (l *links) wireAll(ctx context.Context, wires chan<- *peer) {
 	for name, p := range l.known {
-		id := p.member.ID
-		if p.silent > 0 || !p.said.Wire || p.said.ID != id || l.node.isWired(id) {
+		id, said := p.member.ID, l.said(p)
+		if p.silent > 0 || !said.Wire || said.ID != id || l.node.isWired(id) {
 			p.unwired = time.Time{}
 			continue
 		}
 		if p.unwired.IsZero() {
 			p.unwired = time.Now()
 		}
-		if p.wiring || time.Since(p.wired) < startEvery/2 || id <= l.node.id && (p.said.isLegacy() || time.Since(p.unwired) < dialSecond) {
+		if p.wiring || time.Since(p.wired) < startEvery/2 || id <= l.node.id && (said.isLegacy() || time.Since(p.unwired) < dialSecond) {
 			continue
 		}
 		p.wiring, p.wired = true, time.Now()
@@ -281,16 +282,16 @@ func (l *links) hear(a *answer) {
 		id := p.member.ID
 		l.node.inbox.call(func(*core.Core) { l.node.mesh.CutIfStalled(id) })
 	}
-	p.said, p.heard = a.said, time.Now()
-	l.node.note(p.member.Name, &a.said)
-	if !l.refused(p) {
-		l.learn(p)
+	said := &a.said
+	p.heard = time.Now()
+	l.node.note(p.member.Name, said)
+	if !l.refused(p, said) {
+		l.learn(p, said)
 	}
-	l.node.noteTraits(&p.said.hello)
-	if p.said.ID == p.member.ID {
-		l.noteMaxHold(p.said.Settings)
-		l.setLegacy(p.member.ID, p.member.Peer, p.said.isLegacy())
-		for addr, ip := range p.said.Reaches {
+	if said.ID == p.member.ID {
+		l.noteMaxHold(said.Settings)
+		l.setLegacy(p.member.ID, p.member.Peer, said.isLegacy())
+		for addr, ip := range said.Reaches {
 			l.book.Reported(addr, ip)
 		}
 	}
@@ -312,20 +313,19 @@ var errRemoved = errors.New("this node was removed from the cluster; to add it a
 
 // refused reports whether another node refuses this one, and stops the node if
 // there is no way on.
-func (l *links) refused(p *peer) bool {
+func (l *links) refused(p *peer, said *helloAnswer) bool {
 	n, v := l.node, l.node.view.Load()
-	isNode := func(m state.Member) bool { return m.ID == n.id }
-	if p.said.Cluster == n.cfg.Cluster && p.said.ID == p.member.ID && p.said.MembersAt > v.At && slices.ContainsFunc(v.Members, isNode) && !slices.ContainsFunc(p.said.Members, isNode) {
+	if said.Cluster == n.cfg.Cluster && said.ID == p.member.ID && said.MembersAt > v.At && v.isMember(n.id) && !said.lists(n.id) {
 		n.stop(errRemoved) // the other knows all that this node knows, and more
 		return true
 	}
-	if p.said.Refused != "" {
-		if p.said.Final && len(v.Members) == 0 {
-			n.stop(errors.New(p.said.Refused))
-		} else if p.warned != p.said.Refused {
-			n.log.Error("rejected by a peer", "node", p.member.Name, "reason", p.said.Refused)
+	if said.Refused != "" {
+		if said.Final && len(v.Members) == 0 {
+			n.stop(errors.New(said.Refused))
+		} else if p.warned != said.Refused {
+			n.log.Error("rejected by a peer", "node", p.member.Name, "reason", said.Refused)
 		}
-		p.warned = p.said.Refused
+		p.warned = said.Refused
 		return true
 	}
 	p.warned = ""
@@ -334,12 +334,12 @@ func (l *links) refused(p *peer) bool {
 
 // learn makes the links of a node without data: the leader's log can only come to
 // it if it can answer.
-func (l *links) learn(p *peer) {
+func (l *links) learn(p *peer, said *helloAnswer) {
 	if len(l.node.view.Load().Members) != 0 {
 		return
 	}
-	l.link(state.Member{Name: p.member.Name, ID: p.said.ID, Peer: p.member.Peer})
-	for _, m := range p.said.Members {
+	l.link(state.Member{Name: p.member.Name, ID: said.ID, Peer: p.member.Peer})
+	for _, m := range said.Members {
 		if m.Name != l.node.cfg.Node && l.known[m.Name] == nil {
 			l.link(m)
 		}

@@ -261,7 +261,8 @@ func TestClearlyFasterDisks(t *testing.T) {
 		{400 * time.Microsecond, 100 * time.Microsecond, 0},
 	} {
 		n.meter.median.Store(int64(c.own))
-		n.links.known["n2"] = &peer{member: state.Member{ID: 2}, said: helloAnswer{hello: hello{Sync: c.other}}}
+		n.links.known["n2"] = &peer{member: state.Member{Name: "n2", ID: 2}}
+		n.note("n2", &helloAnswer{hello: hello{ID: 2, Sync: c.other}})
 		n.links.slower = 0
 		if n.links.maybeHandOver(); n.links.slower != c.faster {
 			t.Errorf("%v beside %v: clearly faster at %d looks, want %d", c.other, c.own, n.links.slower, c.faster)

@@ -90,9 +90,10 @@ func (n *Node) isWired(id uint64) bool {
 func (n *Node) mayConnect(id uint64) bool {
 	v := n.view.Load()
 	_, member := v.member(id)
-	for name, h := range *n.heard.Load() {
+	peers := n.peers.Load()
+	for name := range peers.answering {
 		m, _ := v.named(name)
-		if _, listed := h.members.member(id); listed && h.members.At > v.At && (m.ID == h.said.ID || len(v.Members) == 0) {
+		if h := peers.named(name); h.lists(id) && h.MembersAt > v.At && (m.ID == h.ID || len(v.Members) == 0) {
 			member = true
 		}
 	}

@@ -43,7 +43,7 @@ type Node struct {
 
 	lastCounts atomic.Pointer[replica.Counts] // of the last Status that the core answered; nil: none
 	space      atomic.Pointer[diskSpace]
-	heard      atomic.Pointer[map[string]heard] // by the name of the other node
+	peers      atomic.Pointer[peerTable]
 
 	tunnels   tunnels
 	operators atomic.Pointer[http.Handler] // nil: there is no admin endpoint
@@ -85,9 +85,8 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, began: time.Now(), log: cfg.Logger, stopped: make(chan struct{})}
-	n.traits.said = map[uint64]trait{}
 	n.space.Store(&diskSpace{})
-	n.heard.Store(&map[string]heard{})
+	n.peers.Store(&peerTable{map[uint64]*heard{}, map[string]uint64{}})
 	var err error
 	if n.mesh, err = transport.NewMesh(n.hooks(), n.log); err != nil {
 		return nil, err

@@ -24,8 +24,8 @@ func (l *links) maybeTakePart() {
 	}
 	announced := func(p *peer) bool { return p.member.ID == 0 && len(n.view.Load().Members) != 0 }
 	for _, p := range l.known {
-		switch seen := p.said.Seen; {
-		case p.said.ID == 0 && !announced(p):
+		switch seen := l.said(p).Seen; {
+		case l.said(p).ID == 0 && !announced(p):
 			if time.Since(p.heard) < cmp.Or(n.cfg.confirmWithin, confirmWithin) {
 				return
 			}

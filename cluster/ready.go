@@ -28,18 +28,18 @@ func (n *Node) whyNotReady() string {
 	}
 	starting, applied := !n.wasReady.Load(), n.meter.applied.Load()
 	for _, m := range v.Members {
-		h, known := (*n.heard.Load())[m.Name]
-		if !known || h.said.ID != m.ID || time.Since(h.at) > silentFor {
+		h := n.peers.Load().named(m.Name)
+		if h.ID != m.ID || time.Since(h.at) > silentFor {
 			if starting && m.ID == v.Lead && m.ID != n.id {
 				return fmt.Sprintf("the leader %s has not answered yet", m.Name)
 			}
 			continue
 		}
 		if applied < h.goal && (!h.reached && starting || time.Since(h.goalSet) > maxLag) {
-			return fmt.Sprintf("this node is %d entries behind %s", max(h.applied, h.goal)-applied, m.Name)
+			return fmt.Sprintf("this node is %d entries behind %s", max(h.Applied, h.goal)-applied, m.Name)
 		}
 		if starting {
-			if why := n.whyNotJoined(v, m.Name, &h); why != "" {
+			if why := n.whyNotJoined(v, m.Name, h); why != "" {
 				return why
 			}
 		}
@@ -51,12 +51,12 @@ func (n *Node) whyNotReady() string {
 // whyNotJoined holds a rolling update back until the next node can stop without an outage: this
 // one is connected to every running voter, and can be found by its name.
 func (n *Node) whyNotJoined(v *view, name string, h *heard) string {
-	for _, id := range h.wired {
+	for _, id := range h.Wired {
 		if other, _ := v.member(id); id != n.id && slices.Contains(v.Voters, id) && !n.isWired(id) {
 			return fmt.Sprintf("no connection to %s yet", other.Name)
 		}
 	}
-	if h.unresolved && time.Since(n.began) < dnsPatience {
+	if h.Unresolved && time.Since(n.began) < dnsPatience {
 		return fmt.Sprintf("%s does not find this node in DNS yet", name)
 	}
 	return ""
@@ -72,7 +72,7 @@ func (n *Node) quorumLost() bool {
 	there := 0
 	for _, id := range v.Voters {
 		m, _ := v.member(id)
-		if h := (*n.heard.Load())[m.Name]; id == n.id || h.said.ID == id && time.Since(h.at) < quorumLostAfter {
+		if h := n.peers.Load().named(m.Name); id == n.id || h.ID == id && time.Since(h.at) < quorumLostAfter {
 			there++
 		}
 	}

@@ -35,30 +35,21 @@ func (n *Node) Slot() uint8 {
 // LeaderSlot returns the slot of the other node that leads, or NoSlot. It takes no lock, and is
 // current when the server's Follow or Depose is called.
 func (n *Node) LeaderSlot() uint8 {
-	if slots := n.traits.slots.Load(); slots != nil {
-		if slot, ok := (*slots)[n.redirect.Load()]; ok {
-			return slot
-		}
-	}
-	return NoSlot
+	return n.peers.Load().of(n.redirect.Load()).slot()
 }
 
-// publishSlots is called with mu held.
-func (t *traits) publishSlots() {
-	slots := map[uint64]uint8{}
-	for id, said := range t.said {
-		if said.slot != nil && *said.slot <= MaxSlot {
-			slots[id] = *said.slot
-		}
+func (h *hello) slot() uint8 {
+	if h.Slot == nil || *h.Slot > MaxSlot {
+		return NoSlot
 	}
-	t.slots.Store(&slots)
+	return *h.Slot
 }
 
-// duplicateSlots describes slots that several members claim. The caller holds mu.
-func (t *traits) duplicateSlots(v *view) (all []string) {
+// duplicateSlots describes slots that several members claim.
+func (t *peerTable) duplicateSlots(v *view) (all []string) {
 	var names [MaxSlot + 1][]string
 	for _, m := range v.Members {
-		if slot := t.said[m.ID].slot; slot != nil && *slot <= MaxSlot {
+		if slot := t.of(m.ID).Slot; slot != nil && *slot <= MaxSlot {
 			names[*slot] = append(names[*slot], m.Name)
 		}
 	}

@@ -26,9 +26,9 @@ func (l *links) maybeHandOver() {
 	own := time.Duration(n.meter.median.Load())
 	var best *peer
 	for _, p := range l.known {
-		sync := p.said.Sync
+		sync := l.said(p).Sync
 		if p.silent == 0 && sync > 0 && sync*3 < own && sync+fasterBy < own && slices.Contains(v.Voters, p.member.ID) &&
-			n.whyUnfit(p.member.ID) == "" && (best == nil || sync < best.said.Sync) {
+			n.whyUnfit(p.member.ID) == "" && (best == nil || sync < l.said(best).Sync) {
 			best = p
 		}
 	}
@@ -40,7 +40,7 @@ func (l *links) maybeHandOver() {
 		return
 	}
 	l.slower = 0
-	n.log.Warn("slow disk: transferring leadership", "sync", own, "node", best.member.Name, "its_sync", best.said.Sync)
+	n.log.Warn("slow disk: transferring leadership", "sync", own, "node", best.member.Name, "its_sync", l.said(best).Sync)
 	name := best.member.Name
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)

@@ -29,6 +29,11 @@ func (v *view) member(id uint64) (state.Member, bool) {
 	return v.Members[i], true
 }
 
+func (v *view) isMember(id uint64) bool {
+	_, ok := v.member(id)
+	return ok
+}
+
 func (v *view) named(name string) (state.Member, bool) {
 	i := slices.IndexFunc(v.Members, func(m state.Member) bool { return m.Name == name })
 	if i < 0 {
