@@ -19,9 +19,8 @@ func (l *loop) serve(m *message) {
 	case m.task == findToken:
 		l.findToken(m)
 	case m.task == operatorRelease:
-		if m.outcome = shard.NotHeld; l.release(m, shard.ByOperator) {
+		if m.outcome = shard.NotHeld; l.shard.Free(l.now, m.key(), m.hash, m.set(), m.Token) {
 			m.outcome = shard.Released
-			l.shard.ResumeKey(l.now, m.key(), m.hash)
 		}
 	case m.task == grantUnsent:
 		l.release(m, shard.ByCancel)

@@ -44,7 +44,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 			s.makeUnknown(i, e)
 		}
 	}
-	if e.kind != vacant && (s.peek(e).waiters != 0 || !s.hasRoom(now, e, a.Limit)) {
+	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit)) {
 		return s.park(now, a, part, i, e), 0
 	}
 	o, token := s.grant(now, a, part, i, e, 0)
@@ -77,6 +77,9 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 		return BusyTokens, 0
 	}
 	i, e = s.hold(now, a, i, e, token)
+	if a.Client != "" {
+		s.allowCancel(i, e)
+	}
 	if since != 0 {
 		s.extraOf(e).waited = now.Sub(since)
 	}

@@ -2,7 +2,10 @@ package shard
 
 import (
 	"bytes"
+	"encoding/binary"
+	"math/bits"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/lease"
 )
 
@@ -11,36 +14,112 @@ import (
 func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	s.catchUp(now)
 	_, _, g, key := s.lookup(now, fragmentOf(a.Hash), a.Key)
-	if g == 0 {
+	if g == 0 || a.Client == "" {
 		return false
 	}
-	matches := func(h *holder, st *set) bool {
-		if st != nil {
-			return st.Owner == a.Owner && st.Client.Is(a.Client) && bytes.Equal(st.Set, a.Set)
-		}
-		return h.owner == a.Owner && a.Set == nil && s.clients.get(h.client).Is(a.Client)
+	if st := s.setOf(key); key.kind == reserved && st.adoption == nil && a.is(st.Owner, st.Client, st) {
+		return s.refuseSet(st, TimedOut)
 	}
-	for i, e := range s.holdsOf(g, key) {
-		switch st := s.setOf(e); {
-		case e.kind == unknown || !matches(s.entries.holders.At(i), st):
-		case e.kind == reserved:
-			return s.refuseSet(st, TimedOut)
-		default:
-			s.endHold(now, i, e, ByCancel)
-			s.vacate(now, i, e)
-			return true
-		}
+	if s.cancelHold(now, a, g, key) {
+		return true
 	}
-	for j := s.peek(key).head; j != 0; j = s.waiters.At(j).next {
-		switch w := s.waiters.At(j); {
-		case !matches(&w.holder, s.setOfPart(w.part)):
-		case w.part != 0:
-			return s.refuseSet(s.setOfPart(w.part), TimedOut)
+	fragment := attemptFragment(key, a.Owner, a.Client)
+	t := s.byOwner.tableOf(fragment)
+	for pos := t.home(fragment); t.at(pos) != 0; pos = t.next(pos) {
+		switch slot := t.at(pos); {
+		case uint32(slot>>32) != fragment:
+		case slot&ofWaiter != 0:
+			if s.cancelWaiter(now, a, g, uint32(slot)&^ofWaiter) {
+				return true
+			}
 		default:
-			s.endWait(j, w, key, TimedOut, 0)
-			s.promote(now, g, key)
-			return true
+			if e := s.entries.At(uint32(slot)); s.peek(e).group == g && s.cancelHold(now, a, uint32(slot), e) {
+				return true
+			}
 		}
 	}
 	return false
+}
+
+// is reports whether a names an attempt on its first key. st is nil for a single key.
+func (a *Attempt) is(owner uint64, client replica.Client, st *set) bool {
+	return owner == a.Owner && client.Is(a.Client) && bytes.Equal(st.list(), a.Set)
+}
+
+func (s *Shard) cancelHold(now lease.Instant, a *Attempt, i uint32, e *entry) bool {
+	if !e.isHold() || e.flags&cancellable == 0 {
+		return false
+	}
+	if by := s.entries.holders.At(i); !a.is(by.owner, s.clients.get(by.client), s.setOf(e)) {
+		return false
+	}
+	s.endHold(now, i, e, ByCancel)
+	s.vacate(now, i, e)
+	return true
+}
+
+func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
+	w := s.waiters.At(j)
+	switch st := s.setOfPart(w.part); {
+	case w.entry != g || !a.is(w.owner, s.clients.get(w.client), st):
+		return false
+	case st != nil:
+		return s.refuseSet(st, TimedOut)
+	}
+	s.endWait(j, w, s.entries.At(g), TimedOut, 0)
+	s.promote(now, g, s.entries.At(g))
+	return true
+}
+
+// allowCancel lets the client of a hold cancel it by its owner.
+func (s *Shard) allowCancel(i uint32, e *entry) {
+	if e.flags |= cancellable; e.kind == share {
+		s.indexAttempt(s.keyEntry(e), s.entries.holders.At(i), i)
+	}
+}
+
+const (
+	// ofWaiter marks the items of Shard.byOwner that are waiters; the others are shares.
+	ofWaiter = 1 << 31
+
+	// maxNamesakes is how many attempts with one key, client and owner can be cancelled. Without
+	// a bound, a client that always uses the same owner would make searches long.
+	maxNamesakes = 8
+)
+
+// attemptFragment depends on the key's fragment, whose seed no client knows.
+func attemptFragment(key *entry, owner uint64, client replica.Client) uint32 {
+	var id [16]byte
+	copy(id[:], client)
+	h := uint64(key.fragment)
+	for _, word := range [...]uint64{binary.LittleEndian.Uint64(id[:]), binary.LittleEndian.Uint64(id[8:]), owner} {
+		high, low := bits.Mul64(h^word, 0x9e3779b97f4a7c15)
+		h = high ^ low
+	}
+	return uint32(h >> 32)
+}
+
+func (s *Shard) indexAttempt(key *entry, by *holder, item uint32) {
+	fragment := attemptFragment(key, by.owner, s.clients.get(by.client))
+	t := s.byOwner.tableOf(fragment)
+	pos, namesakes := t.home(fragment), 0
+	for ; t.at(pos) != 0; pos = t.next(pos) {
+		if uint32(t.at(pos)>>32) == fragment {
+			namesakes++
+		}
+	}
+	if namesakes < maxNamesakes {
+		s.byOwner.insert(t, pos, uint64(fragment)<<32|uint64(item))
+	}
+}
+
+func (s *Shard) unindexAttempt(key *entry, by *holder, item uint32) {
+	fragment := attemptFragment(key, by.owner, s.clients.get(by.client))
+	t := s.byOwner.tableOf(fragment)
+	for pos := t.home(fragment); t.at(pos) != 0; pos = t.next(pos) {
+		if t.at(pos) == uint64(fragment)<<32|uint64(item) {
+			s.byOwner.remove(t, pos)
+			return
+		}
+	}
 }

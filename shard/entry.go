@@ -30,11 +30,13 @@ const (
 type flags uint8
 
 const (
-	watched  flags = 1 << iota // the heap of expiries has the deadline
-	extended                   // the deadline does not follow from leaseSeconds
-	kept                       // the holder has finished, and lets the lease run out
-	stored                     // the state directory lists the hold (stored.go)
-	barred                     // unknown: a hold has ended in this pause, so no old token gets the key back
+	watched     flags = 1 << iota // the heap of expiries has the deadline
+	extended                      // the deadline does not follow from leaseSeconds
+	kept                          // the holder has finished, and lets the lease run out
+	stored                        // the state directory lists the hold (stored.go)
+	barred                        // unknown: a hold has ended in this pause, so no old token gets the key back
+	cancellable                   // its client and the owner of its attempt are known (cancel.go)
+	restored                      // loaded and not extended since: in a pause, it may have had a successor
 )
 
 // entry is a key and its hold. 64 bytes, one cache line.

@@ -49,7 +49,7 @@ func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
 	former, record := e.deadline, replica.RecordExtend
-	e.flags = e.flags&^kept | extended
+	e.flags = e.flags&^(kept|restored) | extended
 	if x.Keep {
 		e.flags |= kept
 	}

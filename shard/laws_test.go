@@ -163,7 +163,7 @@ func checkState(f failer, s *Shard) {
 		n, prev := uint16(0), uint32(0)
 		for j := x.head; j != 0; j = s.waiters.At(j).next {
 			w := s.waiters.At(j)
-			if w.entry != i || w.prev != prev || w.timer == 0 {
+			if w.entry != i || w.prev != prev || w.timer == 0 || prev != 0 && w.since < s.waiters.At(prev).since {
 				f.Fatalf("waiter %d of entry %d behind %d: %+v", j, i, prev, *w)
 			}
 			n, prev = n+1, j
@@ -217,7 +217,7 @@ func checkEmpty(f failer, s *Shard) {
 	if s.wheel.Len() != 0 || s.wheel.Cap() != fresh.wheel.Cap() {
 		f.Fatalf("emptied: %d timers, memory for %d", s.wheel.Len(), s.wheel.Cap())
 	}
-	if s.extras.Len()+s.clients.len()+s.parts.len()+len(s.expiries.heap) != 0 || s.awaitedLeases != fresh.awaitedLeases {
+	if s.extras.Len()+s.clients.len()+s.parts.len()+len(s.expiries.heap)+s.byOwner.count != 0 || s.awaitedLeases != fresh.awaitedLeases {
 		f.Fatalf("emptied: %d extras, %d clients, %d parts, %d expiries", s.extras.Len(), s.clients.len(), s.parts.len(), len(s.expiries.heap))
 	}
 	if s.index.moving() || len(s.index.main.segments) != len(fresh.index.main.segments) {

@@ -106,6 +106,9 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 	case e.isHold():
 		by := s.entries.holders.At(i)
 		h.Owner, h.Connection, h.Client, h.Granted = by.owner, by.connection, s.clients.get(by.client), e.granted
+		if by.owner >= lostOwner && e.token < s.formerTokens {
+			h.Owner = 0
+		}
 	case e.kind == reserved:
 		h.Owner, h.Connection, h.Client = st.Owner, st.Connection, st.Client
 		if h.Token = st.token.Load(); h.Token != 0 {

@@ -85,6 +85,9 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 		if st.Wait == 0 {
 			a.Wait = 0 // even if the clock of this shard's turn is behind the home's
 		}
+		if a.Waited > 0 {
+			a.Waited += now.Sub(st.since)
+		}
 		s.longestLease = max(s.longestLease, a.LeaseSeconds)
 		o, _ := s.admit(now, &a, p.ref)
 		s.report(p, o)

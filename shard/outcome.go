@@ -31,6 +31,8 @@ type Attempt struct {
 	Set    []byte        // nil, or 2 to 16 ascending keys with spaces between them; Key is the first
 	Client replica.Client
 	Tag    uint8 // opaque, comes back in events
+
+	Waited time.Duration // by earlier attempts of the same caller: it queues as if it had come so much earlier
 }
 
 func (a *Attempt) wait() time.Duration { return lease.Seconds(a.WaitSeconds) + a.Wait }

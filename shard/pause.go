@@ -7,12 +7,17 @@ import (
 	"ticketing.example/lease"
 )
 
+// A crash loses the owner of a hold. One that comes back is stored with one of these instead.
+const (
+	lostOwner uint64 = math.MaxUint64 - 1 + iota
+)
+
 // Pause makes the shard grant no key before until. It is for the time after a crash:
 // clients may hold locks that the server has forgotten. So each key that is free here
 // counts as held by an unknown client until then: attempts with a wait queue for it. A client
 // with a token below formerTokens is taken for the holder when it extends its lease. formerTokens is not the token of any client.
 func (s *Shard) Pause(until lease.Instant, formerTokens uint64) {
-	s.pausedUntil, s.formerTokens = until, formerTokens
+	s.pausedUntil, s.formerTokens, s.freed = until, formerTokens, map[uint64]bool{}
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
 		if e := s.entries.At(i); e.kind == shared {
 			s.setDeadline(i, e, until)
@@ -37,6 +42,24 @@ func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
 	}
 }
 
+// Free releases a hold for an operator. In a pause its keys stay locked, because they may have
+// unknown holders, unless this hold rules those out.
+func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) bool {
+	s.catchUp(now)
+	_, _, i, e := s.findHold(now, key, hash, set, token)
+	sole := i != 0 && set == nil && e.kind == exclusive && e.flags&restored == 0
+	if !s.ReleaseSet(now, key, hash, set, token, ByOperator) {
+		return false
+	}
+	if now < s.pausedUntil {
+		s.freed[token] = true
+	}
+	if sole {
+		s.ResumeKey(now, key, hash)
+	}
+	return true
+}
+
 // makeUnknown locks a vacant key until the pause is over, under a token that no client has
 // and that an operator can free it with. An exclusive hold that has just ended does not come
 // back, because an extension of it may be an old copy.
@@ -59,7 +82,7 @@ func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16) Outcome {
 
 // mayAdopt is false in a cluster, whose log takes no grant with an old token.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
-	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && x.Limit != 0 &&
+	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && x.Limit != 0 && !s.freed[x.Token] &&
 		0 < x.Seconds && lease.Seconds(x.Seconds) <= s.maxHold
 }
 
@@ -87,7 +110,7 @@ func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, t
 	s.counters.Loaded++
 	i, e = s.hold(now, a, i, e, token)
 	e.deadline = s.pausedUntil
-	s.entries.holders.At(i).owner = 0 // that of the acquire is lost
+	s.entries.holders.At(i).owner = lostOwner
 	return i, e
 }
 

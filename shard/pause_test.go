@@ -67,3 +67,73 @@ func TestReadersAreGrantedWhenTheAdmissionOfKeysReopens(t *testing.T) {
 		t.Errorf("%d readers are granted", s.Counters().Handovers)
 	}
 }
+
+// comeBack extends a token of before the crash.
+func comeBack(s *Shard, keys string, token uint64, limit uint16) (Attempt, Outcome) {
+	x := Extension{Attempt: s.attemptOn([]byte(keys)), Token: token, Seconds: 3600}
+	x.Limit, x.Client, x.Owner = limit, replica.NewClient([16]byte{1}, "n"), token
+	o := s.ExtendWith(start, &x)
+	s.Deliver(start)
+	s.ClearEvents()
+	return x.Attempt, o
+}
+
+func TestNoCancelReleasesAHoldThatCameBack(t *testing.T) {
+	for keys, limit := range map[string]uint16{"a": 1, "d": 2, "a d": 1} {
+		s, next := pausedWorld(t).home([]byte(keys)), pausedWorld(t).home([]byte(keys))
+		a, _ := comeBack(s, keys, 7, limit)
+		s.Save(start, func(r Restored) { next.Restore(start, &r) })
+		for _, a.Owner = range []uint64{0, 7} {
+			for _, s := range []*Shard{s, next} {
+				if s.Deliver(start); s.Cancel(start, &a) || !s.Holds(start, a.Key, a.Hash, 7) {
+					t.Errorf("%s: a cancel of owner %d releases it", keys, a.Owner)
+				}
+			}
+		}
+	}
+}
+
+func TestFreeInAPauseFreesOnlyItsToken(t *testing.T) {
+	for _, c := range []struct {
+		keys                string
+		limit               uint16
+		extended, handsOver bool
+	}{
+		{"a", 0, true, true}, {"a", 0, false, false}, {"a d", 0, true, false},
+		{"a", 2, true, false}, {"a", codec.LimitShared, false, false},
+	} {
+		s := pausedWorld(t).home([]byte("a"))
+		s.Restore(start, &Restored{Keys: []byte(c.keys), Token: 7, Lease: time.Hour, Terms: replica.Terms{Limit: c.limit}})
+		if s.Deliver(start); c.extended {
+			comeBack(s, c.keys, 7, max(c.limit, 1))
+		}
+		hold, writer := s.attemptOn([]byte(c.keys)), s.attemptOn([]byte("a"))
+		writer.WaitSeconds, writer.LeaseSeconds = 200, 5
+		s.Acquire(start, &writer)
+		if !s.Free(start, hold.Key, hold.Hash, hold.Set, 7) || (len(s.Events()) == 1) != c.handsOver {
+			t.Errorf("%+v: the waiting writer gets %+v", c, s.Events())
+		}
+		s.Deliver(start)
+		if _, o := comeBack(s, c.keys, 7, max(c.limit, 1)); o != NotHeld {
+			t.Errorf("%+v: the freed holder comes back: %v", c, o)
+		}
+	}
+}
+
+func TestDisplacedHoldLeavesTheDisk(t *testing.T) {
+	s := pausedWorld(t).home([]byte("k"))
+	s.Restore(start, &Restored{Keys: []byte("k"), Token: 7, Lease: time.Hour, Store: true})
+	s.TakeChanges()
+	comeBack(s, "k", 8, 1)
+	if c := s.TakeChanges(); len(c) != 1 || c[0].Token != 7 || c[0].Deadline != 0 {
+		t.Errorf("the next start would find two holders: %+v", c)
+	}
+}
+
+func TestPauseCoversExtensions(t *testing.T) {
+	s := pausedWorld(t).home([]byte("k"))
+	a := s.attemptOn([]byte("k"))
+	if s.Extend(start, a.Key, a.Hash, 7, 90); s.TakeLongestLease() != 90 {
+		t.Error("the pause after a crash would be shorter than the lease")
+	}
+}

@@ -13,7 +13,7 @@ import (
 type waiter struct {
 	holder
 	session            Session
-	since              lease.Instant // when it was parked
+	since              lease.Instant // when it was parked, less Attempt.Waited; rises along a queue
 	deadline           lease.Instant // when its wait times out
 	entry              uint32        // the key it waits for
 	part               uint32        // in Shard.parts, of the set that it reserves the key for; 0: none
@@ -31,7 +31,7 @@ type attempts struct {
 	sets    *set   // likewise
 }
 
-// park puts an attempt at the end of the queue of a held key, if it may wait.
+// park puts an attempt into the queue of a held key, if it may wait.
 func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Outcome {
 	x := s.extraOf(e)
 	switch {
@@ -43,28 +43,60 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	case !s.budgets.Waiters.Take(now):
 		return BusyWaiters
 	}
+	prev := x.tail
+	if a.Waited > 0 {
+		prev = s.lastBefore(now.Add(-a.Waited), i, prev)
+	}
 	j := s.waiters.Alloc()
 	w := s.waiters.At(j)
 	*w = waiter{
-		holder: holder{a.Owner, a.Connection, s.clients.retain(a.Client)}, session: a.Session, since: now, deadline: now.Add(a.wait()),
-		entry: i, part: part, prev: x.tail, limit: a.Limit, leaseSeconds: a.LeaseSeconds, tag: a.Tag,
+		holder: holder{a.Owner, a.Connection, s.clients.retain(a.Client)}, session: a.Session, since: now.Add(-a.Waited), deadline: now.Add(a.wait()),
+		entry: i, part: part, prev: prev, limit: a.Limit, leaseSeconds: a.LeaseSeconds, tag: a.Tag,
 	}
 	w.timer = s.wheel.Add(w.deadline, j)
-	if x.head == 0 {
-		x.head = j
-	} else {
-		s.waiters.At(x.tail).next = j
+	link := &x.head
+	if prev != 0 {
+		link = &s.waiters.At(prev).next
 	}
-	x.tail = j
+	if w.next, *link = *link, j; w.next == 0 {
+		x.tail = j
+	} else {
+		s.waiters.At(w.next).prev = j
+	}
 	x.waiters++
 	s.awaitedLeases[w.leaseSeconds]++
 	s.watch(i, e)
+	if w.client != 0 {
+		s.indexAttempt(e, &w.holder, j|ofWaiter)
+	}
 	if part != 0 {
 		(*s.parts.at(part)).waiter = j
 	} else {
 		s.joinSession(j, w)
 	}
 	return Parked
+}
+
+// isFirst reports whether no waiter of a key is ahead of an attempt.
+func (s *Shard) isFirst(now lease.Instant, a *Attempt, e *entry) bool {
+	head := s.peek(e).head
+	return head == 0 || a.Waited > 0 && a.wait() > 0 && now.Add(-a.Waited) < s.waiters.At(head).since
+}
+
+// lastBefore returns the last waiter for entry i that is not younger than since, or 0. It walks
+// from the tail, and with each step samples the slab for a shortcut. That takes about √n steps
+// among n waiters, and needs no index that every other attempt would have to maintain.
+func (s *Shard) lastBefore(since lease.Instant, i, tail uint32) uint32 {
+	at := tail
+	for step := uint64(1); at != 0 && s.waiters.At(at).since > since; step++ {
+		if j := uint32(uint64(fragmentOf(step)) * uint64(s.waiters.Cap()) >> 32); s.waiters.Has(j) {
+			if w := s.waiters.At(j); w.entry == i && since < w.since && w.since < s.waiters.At(at).since {
+				at = j
+			}
+		}
+		at = s.waiters.At(at).prev
+	}
+	return at
 }
 
 // removeWaiter takes a waiter out of its lists. The waiter behind it may be able to
@@ -89,7 +121,10 @@ func (s *Shard) removeWaiter(j uint32, w *waiter, e *entry) {
 		s.leaveSession(w)
 	}
 	s.awaitedLeases[w.leaseSeconds]--
-	s.clients.release(w.client)
+	if w.client != 0 {
+		s.unindexAttempt(e, &w.holder, j|ofWaiter)
+		s.clients.release(w.client)
+	}
 	s.waiters.Free(j)
 	s.budgets.Waiters.Give(1)
 }

@@ -103,6 +103,9 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	if e.flags&stored != 0 {
 		s.unstore(e)
 	}
+	if e.kind == share && e.flags&cancellable != 0 {
+		s.unindexAttempt(s.keyEntry(e), s.entries.holders.At(i), i)
+	}
 	if s.clients.len() != 0 { // else the holder's cache line is not needed
 		s.clients.release(s.entries.holders.At(i).client)
 	}

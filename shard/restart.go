@@ -57,6 +57,9 @@ func (s *Shard) load(now lease.Instant, a *Attempt, r *Restored) {
 	}
 	s.counters.Loaded++
 	i, e := s.hold(now, a, i, s.entries.At(i), r.Token)
+	if a.Client != "" && a.Owner < lostOwner && (a.Owner != 0 || s.journal != nil) { // release 0.2.0 stored a lost owner as 0
+		s.allowCancel(i, e)
+	}
 	if r.Lease <= replica.MaxLease*time.Second && r.Lease%time.Second == 0 {
 		e.leaseSeconds = uint8(r.Lease / time.Second)
 	} else {
@@ -65,6 +68,7 @@ func (s *Shard) load(now lease.Instant, a *Attempt, r *Restored) {
 	if r.Terms.Kept {
 		e.flags |= kept | extended
 	}
+	e.flags |= restored
 	e.granted = now.Add(-r.Elapsed)
 	s.setDeadline(i, e, e.granted.Add(r.Lease))
 	if r.Store {

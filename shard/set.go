@@ -101,7 +101,7 @@ func (s *Shard) newSet(now lease.Instant, a *Attempt) *set {
 	keys := append(st.Set[:0], a.Set...)
 	*st = set{parts: st.parts[:0], since: now, Attempt: Attempt{
 		Set: keys, Owner: a.Owner, Session: a.Session, Connection: a.Connection, Client: a.Client,
-		Wait: a.wait(), LeaseSeconds: a.LeaseSeconds, Tag: a.Tag,
+		Wait: a.wait(), Waited: a.Waited, LeaseSeconds: a.LeaseSeconds, Tag: a.Tag,
 	}}
 	for more := true; more; {
 		p := part{set: st}

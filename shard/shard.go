@@ -42,6 +42,7 @@ type Shard struct {
 	waiters  slab.Slab[waiter]
 	sessions [][]attempts // by loop and slot
 	clients  clients
+	byOwner  index // the waiters and shares that can be cancelled
 
 	// Key sets.
 	self          int
@@ -55,8 +56,9 @@ type Shard struct {
 	longestLease  uint8
 	awaitedLeases [256]uint32 // waiters, by the seconds of their lease
 
-	pausedUntil  lease.Instant // no free key is granted before
-	formerTokens uint64        // greater than every token issued before the crash that the pause is for
+	pausedUntil  lease.Instant   // no free key is granted before
+	formerTokens uint64          // greater than every token issued before the crash that the pause is for
+	freed        map[uint64]bool // tokens that an operator has freed in the pause
 
 	sweepAt   lease.Instant // when the next piece of the sweep is due, while there is a key
 	sweepNow  lease.Instant // of the piece that runs
@@ -86,6 +88,7 @@ func New(cfg Config, now lease.Instant) *Shard {
 		observer:   cfg.Observer,
 	}
 	s.index.init()
+	s.byOwner.init()
 	s.expiries.reset()
 	if cfg.Journal {
 		s.journal = &journal{gate: cfg.Gate}

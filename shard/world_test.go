@@ -36,12 +36,14 @@ const worldShards = 3
 // call is an attempt as its client knows it.
 type call struct {
 	Attempt
-	keys     []string
-	answered bool // once
-	waiting  bool
-	until    lease.Instant // of the wait
-	token    uint64
-	ends     lease.Instant // of the hold; 0: none
+	keys      []string
+	answered  bool // once
+	waiting   bool
+	since     lease.Instant // its place in the queue
+	until     lease.Instant // of the wait
+	lastAsked uint64        // the newest owner at its grant, whose own command may have caused that
+	token     uint64
+	ends      lease.Instant // of the hold; 0: none
 }
 
 func (*world) Locate(key []byte) (int, uint64) { return int(key[0]) % worldShards, uint64(key[0] / 8) }
@@ -138,6 +140,10 @@ func (w *world) acquire() {
 	if c.until = w.now.Add(c.Wait); c.Set == nil {
 		c.Limit = []uint16{1, 2, 2, 2, codec.LimitShared, codec.LimitShared}[w.IntN(6)]
 	}
+	if c.Wait > 0 && w.IntN(4) == 0 {
+		c.Waited = time.Duration(w.IntN(3000)) * time.Millisecond
+	}
+	c.since = w.now.Add(-c.Waited)
 	w.calls = append(w.calls, c)
 	s := w.home(c.Key)
 	if o, token := s.Acquire(w.now, &c.Attempt); o != Pending {
@@ -243,6 +249,7 @@ func (w *world) judge(s *Shard) {
 		}
 		if c.answered, c.waiting = true, e.Kind == Parked; e.Kind == Granted {
 			c.token, c.ends = e.Token, w.now.Add(lease.Seconds(c.LeaseSeconds))
+			c.lastAsked = uint64(len(w.calls) - 1)
 			granted = append(granted, c)
 		}
 	}
@@ -254,10 +261,17 @@ func (w *world) judge(s *Shard) {
 				w.Fatalf("%s is granted with limit %d, and has %d holders or another limit", key, c.Limit, len(holders))
 			}
 		}
-		if slices.ContainsFunc(w.calls[:c.Owner], func(earlier *call) bool { return earlier.waiting && earlier.keys[0] == c.keys[0] }) {
+		if slices.ContainsFunc(w.calls, c.overtakes) {
 			w.Fatalf("owner %d overtakes on %s", c.Owner, c.Key)
 		}
 	}
+}
+
+// overtakes reports whether another call still waits that must be granted before c. A set may
+// have reserved its key before an older caller came back.
+func (c *call) overtakes(other *call) bool {
+	ahead := other.Owner < c.Owner && other.since <= c.since || other.since < c.since && c.Set == nil && other.Owner != c.lastAsked
+	return other.waiting && other.keys[0] == c.keys[0] && ahead
 }
 
 func (w *world) holdersOf(key string) []*call {
