@@ -44,7 +44,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 			s.makeUnknown(i, e)
 		}
 	}
-	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit)) {
+	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit, a.MixLimits)) {
 		return s.park(now, a, part, i, e), 0
 	}
 	o, token := s.grant(now, a, part, i, e, 0)

@@ -66,8 +66,9 @@ type extra struct {
 	part       uint32 // in Shard.parts, of the set that has the key; 0: none
 	group      uint32 // share: the entry of its key
 	next, prev uint32 // share, shared: neighbours in the ring of a key and its shares
+	tallies    uint32 // shared: the first (mixing.go)
 	waiters    uint16 // length of the queue
-	limit      uint16 // shared: holders at most
+	limit      uint16 // share: holders at most, as it asked; shared: the smallest of those
 	holders    uint16 // shared
 	surcharge  uint16 // places of Budgets.Keys that shares take beyond the key's own
 }

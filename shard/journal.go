@@ -90,6 +90,9 @@ func (s *Shard) recordGrant(i uint32, e *entry) {
 	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.isExtended() {
 		r.Kind = replica.RecordGrantWith
 	}
+	if e.kind == share && s.otherLimit(s.peek(s.keyEntry(e)), r.Limit) != 0 {
+		r.Kind = replica.RecordGrantMixed
+	}
 	s.record(&r)
 }
 

@@ -217,7 +217,7 @@ func checkEmpty(f failer, s *Shard) {
 	if s.wheel.Len() != 0 || s.wheel.Cap() != fresh.wheel.Cap() {
 		f.Fatalf("emptied: %d timers, memory for %d", s.wheel.Len(), s.wheel.Cap())
 	}
-	if s.extras.Len()+s.clients.len()+s.parts.len()+len(s.expiries.heap)+s.byOwner.count != 0 || s.awaitedLeases != fresh.awaitedLeases {
+	if s.extras.Len()+s.clients.len()+s.parts.len()+len(s.expiries.heap)+s.byOwner.count+s.tallies.Len() != 0 || s.awaitedLeases != fresh.awaitedLeases {
 		f.Fatalf("emptied: %d extras, %d clients, %d parts, %d expiries", s.extras.Len(), s.clients.len(), s.parts.len(), len(s.expiries.heap))
 	}
 	if s.index.moving() || len(s.index.main.segments) != len(fresh.index.main.segments) {

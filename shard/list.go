@@ -27,7 +27,7 @@ type Hold struct {
 
 	Client   replica.Client
 	Set      []byte // all keys, if the key belongs to a set; valid as Key is
-	Limit    int    // of a shared key; else 0
+	Limit    int    // of a shared hold; else 0
 	Holders  int    // of a shared key; else 0
 	Kept     bool
 	Reserved bool // by a set that waits for another key: there is no token, and the times are those of its wait
@@ -97,7 +97,7 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 	x, st := s.peek(s.keyEntry(e)), s.setOf(e)
 	h = Hold{
 		Key: s.keys.keyOf(e), Token: e.token, Deadline: e.deadline, Waiters: int(x.waiters), GaveUp: x.gaveUp,
-		Set: st.list(), Limit: int(x.limit), Holders: int(x.holders), Kept: e.flags&kept != 0,
+		Set: st.list(), Limit: int(s.peek(e).limit), Holders: int(x.holders), Kept: e.flags&kept != 0,
 	}
 	if x.head != 0 {
 		h.WaitingSince, h.GaveUp = s.waiters.At(x.head).since, 0

@@ -18,7 +18,7 @@ func TestSizes(t *testing.T) {
 	if n := unsafe.Sizeof(entry{}); n != 64 {
 		t.Errorf("an entry is %d B, not 64", n)
 	}
-	if n := unsafe.Sizeof(waiter{}); n != 72 {
+	if n := unsafe.Sizeof(waiter{}); n != 80 {
 		t.Errorf("a waiter is %d B, not 72", n)
 	}
 	for name, n := range map[string]uintptr{

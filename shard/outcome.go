@@ -32,7 +32,8 @@ type Attempt struct {
 	Client replica.Client
 	Tag    uint8 // opaque, comes back in events
 
-	Waited time.Duration // by earlier attempts of the same caller: it queues as if it had come so much earlier
+	Waited    time.Duration // by earlier attempts of the same caller: it queues as if it had come so much earlier
+	MixLimits bool          // join semaphore holders of any limit
 }
 
 func (a *Attempt) wait() time.Duration { return lease.Seconds(a.WaitSeconds) + a.Wait }

@@ -73,8 +73,8 @@ func (s *Shard) makeUnknown(i uint32, e *entry) {
 }
 
 // timeoutOf tells a wait that timed out behind a holder from one that only the pause blocked.
-func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16) Outcome {
-	if at < s.pausedUntil && (e.kind == unknown || e.kind == vacant || s.isBelowLimit(e, limit)) {
+func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
+	if at < s.pausedUntil && (e.kind == unknown || e.kind == vacant || s.isBelowLimit(e, limit, mix)) {
 		return Unavailable
 	}
 	return TimedOut
@@ -92,7 +92,7 @@ func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
 func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry) {
 	_, _, i, e := s.lookup(now, fragmentOf(x.Hash), x.Key)
 	switch {
-	case i != 0 && s.isBelowLimit(e, x.Limit) && s.mayLoadKey():
+	case i != 0 && s.isBelowLimit(e, x.Limit, true) && s.mayLoadKey():
 		s.loadKey(now, x.Key, x.Hash, x.Limit)
 	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil:
 		s.counters.Unknown++

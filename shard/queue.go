@@ -9,7 +9,7 @@ import (
 )
 
 // waiter is a parked attempt. It is in its key's queue and, unless it waits for a set, in
-// the list of its session. 72 bytes.
+// the list of its session. 80 bytes.
 type waiter struct {
 	holder
 	session            Session
@@ -23,6 +23,7 @@ type waiter struct {
 	limit              uint16
 	leaseSeconds       uint8 // of the lease it will get
 	tag                uint8
+	mixLimits          bool
 }
 
 // attempts are what a session waits for in this shard.
@@ -37,7 +38,7 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	switch {
 	case a.wait() <= 0:
 		x.gaveUp = now
-		return s.timeoutOf(now, e, a.Limit)
+		return s.timeoutOf(now, e, a.Limit, a.MixLimits)
 	case x.waiters >= s.maxWaiters:
 		return BusyQueue
 	case !s.budgets.Waiters.Take(now):
@@ -51,7 +52,7 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	w := s.waiters.At(j)
 	*w = waiter{
 		holder: holder{a.Owner, a.Connection, s.clients.retain(a.Client)}, session: a.Session, since: now.Add(-a.Waited), deadline: now.Add(a.wait()),
-		entry: i, part: part, prev: prev, limit: a.Limit, leaseSeconds: a.LeaseSeconds, tag: a.Tag,
+		entry: i, part: part, prev: prev, limit: a.Limit, leaseSeconds: a.LeaseSeconds, tag: a.Tag, mixLimits: a.MixLimits,
 	}
 	w.timer = s.wheel.Add(w.deadline, j)
 	link := &x.head
@@ -146,7 +147,7 @@ func (w *waiter) event(o Outcome, token uint64) Event {
 func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
 	s.extraOf(e).gaveUp = w.deadline
 	s.noteTimeout(w, e)
-	s.endWait(j, w, e, s.timeoutOf(w.deadline, e, w.limit), 0)
+	s.endWait(j, w, e, s.timeoutOf(w.deadline, e, w.limit, w.mixLimits), 0)
 }
 
 // RemoveWaiters removes all waiters of a session that ended (§3.7). It makes no

@@ -138,7 +138,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 	x := s.peek(e)
 	for x.head != 0 {
 		j, w := x.head, s.waiters.At(x.head)
-		if !s.hasRoom(now, e, w.limit) {
+		if !s.hasRoom(now, e, w.limit, w.mixLimits) {
 			break
 		}
 		if now >= w.deadline {

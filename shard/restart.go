@@ -84,7 +84,7 @@ func (s *Shard) loadKey(now lease.Instant, key []byte, hash uint64, limit uint16
 	switch {
 	case i == 0:
 		i, e = s.add(now, t, pos, fragmentOf(hash), key)
-	case s.isBelowLimit(e, limit):
+	case s.isBelowLimit(e, limit, true):
 		s.extraOf(e).surcharge++
 	case e.kind == unknown: // it has its place in the budget
 		s.counters.Unknown++
@@ -112,7 +112,7 @@ func (s *Shard) Save(now lease.Instant, f func(Restored)) {
 }
 
 func (s *Shard) termsOf(i uint32, e *entry) replica.Terms {
-	t := replica.Terms{Limit: s.peek(s.keyEntry(e)).limit, Kept: e.flags&kept != 0}
+	t := replica.Terms{Limit: s.peek(e).limit, Kept: e.flags&kept != 0}
 	if h := s.entries.holders.At(i); h.client != 0 {
 		t.Client, t.Owner = s.clients.get(h.client), h.owner
 	}

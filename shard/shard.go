@@ -38,6 +38,7 @@ type Shard struct {
 
 	keys     blocks
 	extras   slab.Slab[extra]
+	tallies  slab.Slab[tally]
 	shares   int // entries of that kind
 	waiters  slab.Slab[waiter]
 	sessions [][]attempts // by loop and slot

@@ -11,13 +11,8 @@ import (
 
 // hasRoom reports whether a key can take one more holder with that limit. During a pause a
 // shared key has none, because it may have holders that are not known.
-func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16) bool {
-	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit)
-}
-
-func (s *Shard) isBelowLimit(e *entry, limit uint16) bool {
-	x := s.peek(e)
-	return e.kind == shared && x.limit == limit && x.holders < limit
+func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) bool {
+	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit, mix)
 }
 
 // chargeShare takes a place among the active keys for one more holder, unless a holder
@@ -53,7 +48,7 @@ func (s *Shard) addShare(now lease.Instant, g uint32, group *entry, limit uint16
 	gx := s.extraOf(group)
 	if group.kind != shared {
 		group.kind, group.token, group.flags, group.deadline = shared, 0, 0, lease.Never
-		gx.limit, gx.next, gx.prev = limit, g, g
+		gx.next, gx.prev = g, g
 		if now < s.pausedUntil {
 			s.setDeadline(g, group, s.pausedUntil)
 		}
@@ -62,9 +57,9 @@ func (s *Shard) addShare(now lease.Instant, g uint32, group *entry, limit uint16
 	i, e := s.add(now, t, pos, shareFragment(group, token), s.keys.keyOf(group))
 	e.kind = share
 	x := s.extraOf(e)
-	x.group, x.next, x.prev = g, g, gx.prev
+	x.group, x.next, x.prev, x.limit = g, g, gx.prev, limit
 	s.extraOf(s.entries.At(x.prev)).next, gx.prev = i, i
-	gx.holders++
+	s.countHolder(gx, limit)
 	s.shares++
 	return i, e
 }
@@ -78,7 +73,7 @@ func (s *Shard) removeShare(now lease.Instant, i uint32, e *entry) {
 	s.remove(t, pos, i, e)
 	s.shares--
 	group := s.entries.At(x.group)
-	if s.extraOf(group).holders--; s.peek(group).holders == 0 {
+	if s.uncountHolder(s.extraOf(group), x.limit); s.peek(group).holders == 0 {
 		s.vacate(now, x.group, group)
 	} else {
 		s.promote(now, x.group, group)
@@ -98,7 +93,7 @@ func (s *Shard) holdsOf(g uint32, e *entry) iter.Seq2[uint32, *entry] {
 	}
 }
 
-// keyEntry returns the entry that has the queue and the limit of a hold.
+// keyEntry returns the entry that has the queue of a hold.
 func (s *Shard) keyEntry(e *entry) *entry {
 	if e.kind == share {
 		return s.entries.At(s.peek(e).group)

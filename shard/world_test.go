@@ -138,8 +138,9 @@ func (w *world) acquire() {
 	c.Client, c.LeaseSeconds = replica.NewClient([16]byte{1: byte(slot)}, "n"), uint8(1+w.IntN(9))
 	c.Wait = []time.Duration{0, 2 * time.Second, time.Hour}[w.IntN(3)]
 	if c.until = w.now.Add(c.Wait); c.Set == nil {
-		c.Limit = []uint16{1, 2, 2, 2, codec.LimitShared, codec.LimitShared}[w.IntN(6)]
+		c.Limit = []uint16{1, 2, 2, 3, 4, codec.LimitShared, codec.LimitShared}[w.IntN(7)]
 	}
+	c.MixLimits = w.IntN(3) != 0
 	if c.Wait > 0 && w.IntN(4) == 0 {
 		c.Waited = time.Duration(w.IntN(3000)) * time.Millisecond
 	}
@@ -256,8 +257,8 @@ func (w *world) judge(s *Shard) {
 	s.ClearEvents()
 	for _, c := range granted {
 		for _, key := range c.keys {
-			holders := w.holdersOf(key)
-			if len(holders) > int(c.Limit) || slices.ContainsFunc(holders, func(h *call) bool { return h.Limit != c.Limit }) {
+			holders := slices.DeleteFunc(w.holdersOf(key), func(h *call) bool { return h.token >= c.token })
+			if !c.fits(holders) {
 				w.Fatalf("%s is granted with limit %d, and has %d holders or another limit", key, c.Limit, len(holders))
 			}
 		}
@@ -272,6 +273,14 @@ func (w *world) judge(s *Shard) {
 func (c *call) overtakes(other *call) bool {
 	ahead := other.Owner < c.Owner && other.since <= c.since || other.since < c.since && c.Set == nil && other.Owner != c.lastAsked
 	return other.waiting && other.keys[0] == c.keys[0] && ahead
+}
+
+// fits reports whether c may join these holders of a key.
+func (c *call) fits(holders []*call) bool {
+	return !slices.ContainsFunc(holders, func(h *call) bool {
+		mixes := c.MixLimits && max(h.Limit, c.Limit) < codec.LimitShared
+		return len(holders) >= int(min(h.Limit, c.Limit)) || h.Limit != c.Limit && !mixes
+	})
 }
 
 func (w *world) holdersOf(key string) []*call {
@@ -306,7 +315,7 @@ func (w *world) isBlocked(key string) bool {
 		if !c.waiting || at < 0 {
 			return false
 		}
-		return len(holders) > 0 && (c.Limit != holders[0].Limit || len(holders) == int(c.Limit)) || slices.ContainsFunc(c.keys[at+1:], w.isBlocked)
+		return !c.fits(holders) || slices.ContainsFunc(c.keys[at+1:], w.isBlocked)
 	})
 }
 

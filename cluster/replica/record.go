@@ -19,6 +19,9 @@ const (
 	// Extended records, which only a cluster whose Gate is open writes.
 	RecordGrantWith byte = 'G'
 	RecordKeep      byte = 'K'
+
+	// RecordGrantMixed is written only by a cluster whose MixingGate is open.
+	RecordGrantMixed byte = 'M'
 )
 
 // KnownRecord reports whether this version can apply records of a kind.
@@ -27,7 +30,9 @@ func KnownRecord(kind byte) bool {
 }
 
 // ExtendedRecord reports whether a kind is unknown to cluster format 3.
-func ExtendedRecord(kind byte) bool { return kind == RecordGrantWith || kind == RecordKeep }
+func ExtendedRecord(kind byte) bool {
+	return kind == RecordGrantWith || kind == RecordKeep || kind == RecordGrantMixed
+}
 
 // A Record is one change of who holds a key, as it is replicated:
 //
@@ -38,6 +43,7 @@ func ExtendedRecord(kind byte) bool { return kind == RecordGrantWith || kind == 
 //
 //	GrantWith = 'G' token(8) lease(1) terms keysLen(2) keys
 //	Keep      = 'K' token(8) lease(4) keyLen(1) key  an Extend that marks the hold as kept
+//	GrantMixed = 'M', as GrantWith: it joins semaphore holders that have another limit
 //
 // Only a grant names all keys of a set; the other records name the first.
 // Numbers are big-endian. Tokens are at least 1, leases at least 1 s and those of grants
@@ -61,7 +67,7 @@ func (p *Parser) Record(b []byte) (r Record, n int, ok bool) {
 	}
 	head := 1 + 8 + 1
 	switch b[0] {
-	case RecordGrantWith:
+	case RecordGrantWith, RecordGrantMixed:
 		return p.grantWith(b)
 	case RecordGrant:
 		head++
@@ -104,7 +110,7 @@ func (p *Parser) grantWith(b []byte) (r Record, n int, ok bool) {
 	if n = start + int(binary.BigEndian.Uint16(rest)); len(b) < n {
 		return Record{}, 0, false
 	}
-	r = Record{Kind: RecordGrantWith, Token: binary.BigEndian.Uint64(b[1:]), Lease: uint32(b[9]), Key: b[start:n:n], Terms: terms}
+	r = Record{Kind: b[0], Token: binary.BigEndian.Uint64(b[1:]), Lease: uint32(b[9]), Key: b[start:n:n], Terms: terms}
 	if r.Token == 0 || r.Lease < 1 || r.Lease > MaxLease || !terms.Allow(r.Key) {
 		return Record{}, 0, false
 	}
@@ -116,7 +122,7 @@ func AppendRecord(dst []byte, r *Record) []byte {
 	dst = append(dst, r.Kind)
 	dst = binary.BigEndian.AppendUint64(dst, r.Token)
 	switch r.Kind {
-	case RecordGrantWith:
+	case RecordGrantWith, RecordGrantMixed:
 		dst = AppendTerms(append(dst, uint8(r.Lease)), &r.Terms)
 		return append(binary.BigEndian.AppendUint16(dst, uint16(len(r.Key))), r.Key...)
 	case RecordGrant:

@@ -25,6 +25,9 @@ type Gate interface {
 	ExtendedRecords() bool
 }
 
+// MixingGate is a Log that may take a RecordGrantMixed, as Gate says for extended records.
+type MixingGate interface{ MixedLimits() bool }
+
 // Server serves the clients of a node. *loop.Server is one.
 type Server interface {
 	// Lead makes the server serve with the replicated state. It may take a while.

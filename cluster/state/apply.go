@@ -97,7 +97,7 @@ func (m *Machine) applyMember(content []byte) error {
 
 // applyBatch applies records in their order, all or none.
 func (m *Machine) applyBatch(records []byte) error {
-	counter, extended := m.counter, m.extended
+	counter, extended, mixed := m.counter, m.extended, m.mixed
 	m.undo = m.undo[:0]
 	var err error
 	for at := 0; at < len(records) && err == nil; {
@@ -105,6 +105,7 @@ func (m *Machine) applyBatch(records []byte) error {
 		case ok:
 			at += n
 			m.extended = m.extended || replica.ExtendedRecord(r.Kind)
+			m.mixed = m.mixed || r.Kind == replica.RecordGrantMixed
 			err = m.applyRecord(&r)
 		case replica.KnownRecord(records[at]):
 			err = misfit("no record at byte %d", headerSize+at)
@@ -113,7 +114,7 @@ func (m *Machine) applyBatch(records []byte) error {
 		}
 	}
 	if err != nil {
-		m.counter, m.extended = counter, extended
+		m.counter, m.extended, m.mixed = counter, extended, mixed
 		m.rollBack()
 	}
 	for _, u := range m.undo {
@@ -126,7 +127,7 @@ func (m *Machine) applyBatch(records []byte) error {
 }
 
 func (m *Machine) applyRecord(r *replica.Record) error {
-	if r.Kind == replica.RecordGrant || r.Kind == replica.RecordGrantWith {
+	if r.Kind == replica.RecordGrant || r.Kind == replica.RecordGrantWith || r.Kind == replica.RecordGrantMixed {
 		return m.applyGrant(r)
 	}
 	h, ok := m.holds.find(r.Key, r.Token)
@@ -151,7 +152,7 @@ func (m *Machine) applyGrant(r *replica.Record) error {
 	if r.Kind == replica.RecordGrant && strings.IndexByte(h.Key, ' ') >= 0 {
 		return misfit("grant of key %q, which has a space", h.Key)
 	}
-	if err := m.holds.check(h); err != nil {
+	if err := m.holds.check(h, m.mixed); err != nil {
 		return err
 	}
 	if r.Token <= m.termCounter {

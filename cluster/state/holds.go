@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/codec"
 )
 
 // holds are the locks of a Machine.
@@ -53,8 +54,8 @@ func (s *holds) find(key []byte, token uint64) (*hold, bool) {
 	return h, ok
 }
 
-// check returns why h cannot be added.
-func (s *holds) check(h *hold) error {
+// check returns why h cannot be added. With mix, it may join semaphore holders of any limit.
+func (s *holds) check(h *hold, mix bool) error {
 	count := s.count
 	for key, rest, more := "", h.Key, true; more; count++ {
 		key, rest, more = cutKey(rest)
@@ -68,8 +69,8 @@ func (s *holds) check(h *hold) error {
 			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
 		}
 		holders := s.shared[key]
-		for _, other := range holders { // all have the same limit
-			if _, twice := holders[h.Token]; twice || other.Limit != h.Limit || len(holders) >= int(h.Limit) {
+		for _, other := range holders { // one stands for all, so that the cost is constant
+			if _, twice := holders[h.Token]; twice || !mayShare(other.Limit, h.Limit, mix) || len(holders) >= int(h.Limit) {
 				return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
 			}
 			break
@@ -80,6 +81,9 @@ func (s *holds) check(h *hold) error {
 	}
 	return nil
 }
+
+// mayShare has the same result for each holder of a key: without mix, all have one limit.
+func mayShare(a, b uint16, mix bool) bool { return a == b || mix && max(a, b) < codec.LimitShared }
 
 func (s *holds) add(h *hold) {
 	h.hash = hashHold(&h.Held)

@@ -27,8 +27,8 @@ func Load(data []byte) (*Machine, error) {
 		return nil, bad("%d bytes do not begin like one", len(data))
 	}
 	v := binary.BigEndian.Uint32(data[len(snapshotMagic):])
-	if v != SnapshotVersion && v != ExtendedSnapshotVersion {
-		return nil, fmt.Errorf("snapshot of version %d, this program knows versions %d and %d: %w", v, SnapshotVersion, ExtendedSnapshotVersion, ErrVersion)
+	if v < SnapshotVersion || v > MixedSnapshotVersion {
+		return nil, fmt.Errorf("snapshot of version %d, this program knows versions %d and %d and %d: %w", v, SnapshotVersion, ExtendedSnapshotVersion, MixedSnapshotVersion, ErrVersion)
 	}
 	if len(data) < head+tail {
 		return nil, bad("%d bytes are too few", len(data))
@@ -38,7 +38,7 @@ func Load(data []byte) (*Machine, error) {
 		return nil, bad("checksum %08x, want %08x", got, want)
 	}
 	m := New()
-	m.extended = v == ExtendedSnapshotVersion
+	m.extended, m.mixed = v >= ExtendedSnapshotVersion, v >= MixedSnapshotVersion
 	r := reader{data: data[head:end]}
 	m.index, m.term, m.counter, m.termCounter = r.number(), r.number(), r.number(), r.number()
 	m.clock = time.Duration(r.number())
@@ -92,7 +92,7 @@ func (m *Machine) loadKeys(r *reader) error {
 			return bad("key %q is held by token %d, the last is %d", h.Key, h.Token, m.counter)
 		}
 		one := &hold{Held: h}
-		if err := m.holds.check(one); err != nil {
+		if err := m.holds.check(one, m.mixed); err != nil {
 			return bad("%v", err)
 		}
 		m.holds.add(one)

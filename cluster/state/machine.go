@@ -28,6 +28,7 @@ type Machine struct {
 	members     []Member      // by name
 	holds       holds
 	extended    bool // an entry of the extended version was applied
+	mixed       bool // likewise a grant beside another limit; implies extended
 	parser      replica.Parser
 
 	checkpoints [keptCheckpoints]checkpoint
@@ -51,6 +52,17 @@ func (m *Machine) Counter() uint64 { return m.counter }
 
 // Clock is what the cluster's clock read when the last entry was proposed.
 func (m *Machine) Clock() time.Duration { return m.clock }
+
+// Format returns the oldest cluster format that can follow this log.
+func (m *Machine) Format() int {
+	switch {
+	case m.mixed:
+		return MixedSnapshotVersion
+	case m.extended:
+		return ExtendedSnapshotVersion
+	}
+	return SnapshotVersion
+}
 
 // Extended reports whether the log has had an extended record. From then on, only
 // members that know the extended version can follow it.

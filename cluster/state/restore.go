@@ -70,7 +70,8 @@ func NewFrom(s Seed) (*Machine, error) {
 	}
 	for _, h := range s.Holds {
 		one := &hold{Held: h}
-		if err := m.holds.check(one); err != nil {
+		m.mixed = m.mixed || m.holds.check(one, false) != nil
+		if err := m.holds.check(one, m.mixed); err != nil {
 			return nil, fmt.Errorf("a cluster cannot take over these %d locks: %w", len(s.Holds), err)
 		}
 		m.holds.add(one)

@@ -23,6 +23,7 @@ const snapshotMagic = "TKSN"
 const (
 	SnapshotVersion         = 3
 	ExtendedSnapshotVersion = 4
+	MixedSnapshotVersion    = 5 // as 4, but the holders of a semaphore may have different limits
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -36,11 +37,7 @@ func (m *Machine) Snapshot() []byte {
 		size += 40 + len(all[i].Key) + len(all[i].Client)
 	}
 	b := append(make([]byte, 0, size), snapshotMagic...)
-	if m.extended {
-		b = binary.BigEndian.AppendUint32(b, ExtendedSnapshotVersion)
-	} else {
-		b = binary.BigEndian.AppendUint32(b, SnapshotVersion)
-	}
+	b = binary.BigEndian.AppendUint32(b, uint32(m.Format()))
 	b = binary.BigEndian.AppendUint64(b, m.index)
 	b = binary.BigEndian.AppendUint64(b, m.term)
 	b = binary.BigEndian.AppendUint64(b, m.counter)

@@ -1,0 +1,74 @@
+package shard
+
+import "ticketing.example/codec"
+
+// tally counts the holders of a shared key that have one limit. The tallies of a key are a list
+// by rising limit. There are several only while callers mix limits (E10.5).
+type tally struct {
+	next           uint32
+	limit, holders uint16
+}
+
+func isSemaphore(limit uint16) bool { return 1 < limit && limit < codec.LimitShared }
+
+// isBelowLimit reports whether the known holders of a key leave room for one with that limit.
+func (s *Shard) isBelowLimit(e *entry, limit uint16, mix bool) bool {
+	x := s.peek(e)
+	if e.kind != shared || x.holders >= min(x.limit, limit) {
+		return false
+	}
+	return s.otherLimit(x, limit) == 0 || mix && isSemaphore(limit) && isSemaphore(x.limit)
+}
+
+// otherLimit returns the smallest limit among the holders of a shared key that is not this one, or 0.
+func (s *Shard) otherLimit(x *extra, limit uint16) uint16 {
+	for n := x.tallies; n != 0; n = s.tallies.At(n).next {
+		if other := s.tallies.At(n).limit; other != limit {
+			return other
+		}
+	}
+	return 0
+}
+
+// BlockingLimit returns the limit of semaphore holders that keep an attempt on a semaphore out
+// because it has another one, or 0.
+func (s *Shard) BlockingLimit(a *Attempt) uint16 {
+	if !isSemaphore(a.Limit) || a.MixLimits {
+		return 0
+	}
+	if _, _, i, e := s.find(fragmentOf(a.Hash), a.Key); i != 0 && isSemaphore(s.peek(e).limit) {
+		return s.otherLimit(s.peek(e), a.Limit)
+	}
+	return 0
+}
+
+// tallyLink returns the link to the tally of a limit, or to where it belongs.
+func (s *Shard) tallyLink(x *extra, limit uint16) *uint32 {
+	link := &x.tallies
+	for *link != 0 && s.tallies.At(*link).limit < limit {
+		link = &s.tallies.At(*link).next
+	}
+	return link
+}
+
+func (s *Shard) countHolder(x *extra, limit uint16) {
+	link := s.tallyLink(x, limit)
+	if next := *link; next == 0 || s.tallies.At(next).limit != limit {
+		*link = s.tallies.Alloc()
+		*s.tallies.At(*link) = tally{next: next, limit: limit}
+	}
+	s.tallies.At(*link).holders++
+	x.holders++
+	x.limit = s.otherLimit(x, 0)
+}
+
+func (s *Shard) uncountHolder(x *extra, limit uint16) {
+	link := s.tallyLink(x, limit)
+	n, t := *link, s.tallies.At(*link)
+	if t.holders--; t.holders == 0 {
+		*link = t.next
+		s.tallies.Free(n)
+	}
+	x.holders--
+	x.limit = s.otherLimit(x, 0)
+}
