@@ -15,6 +15,8 @@ const (
 	VerbHello   // the client identifies itself: Keys has the text for ParseHello
 	VerbMaxHold // ask for MAX_HOLD
 	VerbInvalid // a well-framed request that is answered with Fault and not executed
+	VerbHello2  // ask for level 2: Keys has the text for ParseHello2
+	VerbInspect
 )
 
 // Command is a request in terms that do not depend on the protocol.
@@ -31,6 +33,11 @@ type Command struct {
 	Keep          bool   // extend: the work is done, and the key stays locked
 	TellOtherKeys bool   // release: the protocol tells StatusOtherKeys from StatusNotHeld; neither reply has keys
 	Fault         Status // VerbInvalid
+
+	WaitedMillis, ClockMillis uint32 // acquire: as in Attempt
+	MixLimits                 bool   // acquire
+	Renew                     bool   // extend: never shorten the lease
+	Level2                    bool   // extend: the connection has level 2
 }
 
 // Status is the outcome of a Command.
@@ -59,6 +66,12 @@ const (
 	StatusBadLease
 	StatusBadKeySet
 	StatusBadToken
+
+	// Outcomes of level 2. Below it, the refusals of an extension are StatusNotHeld.
+	StatusWelcome2
+	StatusAboveMaxHold
+	StatusNotStored
+	StatusInspected // Keys is what AppendInspection wrote
 )
 
 // Result is a reply in terms that do not depend on the protocol.
@@ -86,6 +99,7 @@ type Wire struct {
 	Protocol Protocol
 	Dialect  Dialect // of protocol 1
 	Extends  bool    // MAX_HOLD is set, so K is an op (§4.6)
+	Level2   bool    // of Protocol1Extended: the second hello has come
 }
 
 // FailsPerRequest reports whether each request that fails gets a reply of its own. Otherwise
@@ -111,7 +125,7 @@ func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reaso
 	case Op(b[0]) == OpAcquire && MinLease <= b[2] && b[2] <= MaxLease:
 		c.Verb, c.WaitMillis, c.Seconds, c.ID = VerbAcquire, uint32(b[1])*1000, uint32(b[2]), binary.BigEndian.Uint64(b[3:])
 		text = b[acquireHead:]
-	case Op(b[0]) == OpRelease && binary.BigEndian.Uint64(b[1:]) != HelloToken:
+	case Op(b[0]) == OpRelease && binary.BigEndian.Uint64(b[1:]) < HelloToken:
 		token := binary.BigEndian.Uint64(b[1:])
 		c.Verb, c.ID, c.Token = VerbRelease, token, token
 		text = b[releaseHead:]
@@ -133,7 +147,7 @@ func (w *Wire) parseAny(b []byte, c *Command) (n int, reason Reason) {
 	n, reason = w.Dialect.ParseRequest(b, &r)
 	if n == 0 {
 		if reason != ReasonNone && w.Protocol == Protocol1Extended {
-			return parseExtension(b, c, reason)
+			return w.parseExtension(b, c, reason)
 		}
 		return 0, reason
 	}
@@ -147,12 +161,17 @@ func (w *Wire) parseAny(b []byte, c *Command) (n int, reason Reason) {
 			return 0, ReasonBadKey
 		}
 		c.Verb, w.Protocol, w.Dialect = VerbHello, Protocol1Extended, Standard
+	case r.Op == OpRelease && r.ID == Hello2Token && w.Protocol == Protocol1Extended:
+		if _, _, ok := ParseHello2(r.Key); !ok {
+			return 0, ReasonBadKey
+		}
+		c.Verb, w.Level2 = VerbHello2, true
 	case r.Op == OpRelease:
 		c.Verb, c.Token = VerbRelease, r.ID
 	case r.Op == OpExtend && r.Seconds == 0:
 		c.Verb = VerbMaxHold
 	case r.Op == OpExtend:
-		c.Verb, c.Token, c.Seconds = VerbExtend, r.ID, r.Seconds
+		c.Verb, c.Token, c.Seconds, c.Level2 = VerbExtend, r.ID, r.Seconds, w.Level2
 	}
 	return n, ReasonNone
 }
@@ -161,6 +180,7 @@ var replyOps = [...]Op{
 	StatusBusy: OpBusy, StatusTimedOut: OpTimeout, StatusReleased: OpReleased, StatusExtended: OpExtended,
 	StatusNotHeld: OpNotHeld, StatusUnavailable: OpUnavailable,
 	StatusUnsupported: OpUnsupported, StatusCancelled: OpCancelled,
+	StatusAboveMaxHold: OpNotHeld, StatusNotStored: OpNotHeld, StatusInspected: OpInspected,
 }
 
 // AppendResult appends the reply to a Command.
@@ -170,6 +190,13 @@ func (w *Wire) AppendResult(dst []byte, r *Result) []byte {
 		return appendV3Result(dst, r)
 	case r.Status == StatusGranted:
 		return AppendGranted(dst, r.Token, r.ID, r.Keys)
+	case r.Status == StatusReleased:
+	case r.Status == StatusAboveMaxHold && w.Level2:
+		return AppendRefused(dst, r.ID, OpExtend, RefusalMaxHold, r.Keys)
+	case r.Status == StatusNotStored && w.Level2:
+		return AppendRefused(dst, r.ID, OpExtend, RefusalUnavailable, r.Keys)
+	case r.Status == StatusWelcome2:
+		return appendAnswer(dst, OpWelcome, r.ID, Level2)
 	case r.Status == StatusWelcome:
 		return appendAnswer(dst, OpWelcome, r.ID, ExtensionLevel)
 	case r.Status == StatusUnavailable && w.Protocol == Protocol1:

@@ -92,14 +92,16 @@ func AppendCancel[K ~string | ~[]byte](dst []byte, owner uint64, keys K) []byte 
 }
 
 // parseExtension parses a frame that protocol 1 has refused for a reason.
-func parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason) {
+func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason) {
 	var head int
-	switch Op(b[0]) {
-	case OpAcquireWith:
+	switch op := Op(b[0]); {
+	case op == OpAcquireWith:
 		head = acquireWithHead
-	case OpExtendWith:
+	case op == OpAttempt && w.Level2:
+		head = attemptHead
+	case op == OpExtendWith:
 		head = extendWithHead
-	case OpRelease, OpCancel:
+	case op == OpRelease, op == OpCancel, op == OpInspect && w.Level2:
 		head = releaseHead
 	default:
 		return 0, refused
@@ -114,11 +116,16 @@ func parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason)
 	first, rest := CutKey(keys)
 	*c = Command{Keys: keys, FirstKey: uint8(len(first)), ID: binary.BigEndian.Uint64(b[1:])}
 	switch Op(b[0]) {
-	case OpAcquireWith:
-		wait := binary.BigEndian.Uint32(b[1:])
-		c.Verb, c.WaitMillis, c.Seconds = VerbAcquire, wait*1000, uint32(b[5])
+	case OpAcquireWith, OpAttempt:
+		wait, mix := uint64(binary.BigEndian.Uint32(b[1:])), byte(0)
+		if Op(b[0]) == OpAttempt {
+			mix, c.WaitedMillis, c.ClockMillis = b[16], binary.BigEndian.Uint32(b[17:]), binary.BigEndian.Uint32(b[21:])
+		} else {
+			wait *= 1000
+		}
+		c.Verb, c.WaitMillis, c.Seconds, c.MixLimits = VerbAcquire, uint32(wait), uint32(b[5]), mix == 1
 		c.Limit, c.ID = binary.BigEndian.Uint16(b[6:]), binary.BigEndian.Uint64(b[8:])
-		if wait > MaxLongWait || c.Limit == 0 {
+		if max(wait, uint64(c.WaitedMillis)) > MaxLongWait*1000 || c.Limit == 0 || mix > 1 {
 			return 0, ReasonBadRequest
 		}
 		if c.Seconds < MinLease || c.Seconds > MaxLease {
@@ -126,8 +133,8 @@ func parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason)
 		}
 	case OpExtendWith:
 		c.Verb, c.Token, c.Seconds = VerbExtend, c.ID, binary.BigEndian.Uint32(b[9:])
-		c.Limit, c.Keep = binary.BigEndian.Uint16(b[13:]), b[15] == 1
-		if b[15] > 1 {
+		c.Limit, c.Keep, c.Renew, c.Level2 = binary.BigEndian.Uint16(b[13:]), b[15] == modeKeep, b[15] == modeRenew, w.Level2
+		if b[15] > modeRenew || c.Renew && !w.Level2 {
 			return 0, ReasonBadRequest
 		}
 		if c.Seconds == 0 {
@@ -137,8 +144,10 @@ func parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason)
 		c.Verb, c.Token = VerbRelease, c.ID
 	case OpCancel:
 		c.Verb = VerbCancel
+	case OpInspect:
+		c.Verb = VerbInspect
 	}
-	if !CheckKeySet(keys) || c.Limit > 1 && len(rest) > 0 {
+	if !CheckKeySet(keys) || (c.Limit > 1 || c.Verb == VerbInspect) && len(rest) > 0 {
 		return 0, ReasonBadKey
 	}
 	return n, ReasonNone

@@ -14,7 +14,7 @@ const (
 	readBuffer = 4096
 
 	// maxFrame is the longest frame or line of any protocol.
-	maxFrame = max(codec.MaxExtendedFrame, codec.MaxV3Frame, auth.MaxLine)
+	maxFrame = max(codec.MaxLevel2Frame, codec.MaxV3Frame, auth.MaxLine)
 
 	// maxDue is how many replies may be due to a client (§7): those that shards
 	// decide, and those that are not sent. With as many its next request has to wait,

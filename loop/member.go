@@ -83,6 +83,15 @@ func (m *member) hasExtendedRecords() bool {
 	return m == nil || m.gate != nil && m.gate.ExtendedRecords()
 }
 
+// mixesLimits reports whether a grant beside another limit can be recorded.
+func (m *member) mixesLimits() bool {
+	if m == nil {
+		return true
+	}
+	gate, ok := m.gate.(replica.MixingGate)
+	return ok && gate.MixedLimits()
+}
+
 // withhold keeps an answer of our shard until the log confirms it, and reports
 // whether it did.
 func (m *member) withhold(answer *message) bool {
@@ -96,7 +105,7 @@ func (m *member) withhold(answer *message) bool {
 	}
 	m.answers[home].add(answer)
 	switch answer.outcome {
-	case shard.TimedOut, shard.NotHeld, shard.OtherKeys, shard.Cancelled:
+	case shard.TimedOut, shard.NotHeld, shard.OtherKeys, shard.Cancelled, shard.Inspected, shard.AboveMaxHold:
 		m.proof = true
 	}
 	return true

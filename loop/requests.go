@@ -82,6 +82,11 @@ func (l *loop) ask(s *session, r *request) bool {
 		if !atOnce {
 			m.place = acquirePlace
 		}
+		if m.ClockMillis != 0 && m.WaitedMillis != 0 {
+			m.WaitedMillis += s.tenure.delayMillis(l.now, m.ClockMillis)
+		}
+	case m.Verb == codec.VerbHello2:
+		return l.handleHello2(s, m)
 	case m.Verb == codec.VerbHello:
 		l.identify(s, m.Keys)
 		m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
@@ -139,7 +144,8 @@ var statuses = [256]codec.Status{
 	shard.Granted: codec.StatusGranted, shard.TimedOut: codec.StatusTimedOut, shard.Unavailable: codec.StatusUnavailable,
 	shard.Released: codec.StatusReleased, shard.Extended: codec.StatusExtended, shard.Cancelled: codec.StatusCancelled,
 	shard.NotHeld: codec.StatusNotHeld, shard.OtherKeys: codec.StatusOtherKeys, shard.Unsupported: codec.StatusUnsupported,
-	shard.MaybeDone: codec.StatusIndeterminate,
+	shard.MaybeDone: codec.StatusIndeterminate, shard.Inspected: codec.StatusInspected,
+	shard.AboveMaxHold: codec.StatusAboveMaxHold, shard.NotStored: codec.StatusNotStored,
 }
 
 // answer gives a session the outcome of its request or of its wait. If the session

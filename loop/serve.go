@@ -66,12 +66,30 @@ func (l *loop) execute(m *message) {
 		l.shard.Cancel(l.now, &a)
 		m.outcome = shard.Cancelled
 	case m.Verb == codec.VerbExtend:
-		m.outcome = l.extend(&shard.Extension{Attempt: a, Token: m.Token, Seconds: m.Seconds, Keep: m.Keep})
+		m.outcome = l.extend(&shard.Extension{Attempt: a, Token: m.Token, Seconds: m.Seconds, Keep: m.Keep, Renew: m.Renew, Level2: m.Level2})
+	case m.Verb == codec.VerbInspect:
+		view := l.shard.Inspect(l.now, &a)
+		m.outcome, m.Keys = shard.Inspected, codec.AppendInspection(nil, &view)
 	case (a.Set != nil || a.Limit > 1) && !l.member.hasExtendedRecords():
 		m.outcome = shard.Unsupported
 	default:
 		a.Wait, a.LeaseSeconds = time.Duration(m.WaitMillis)*time.Millisecond, uint8(m.Seconds)
-		m.outcome, m.Token = l.shard.Acquire(l.now, &a)
+		a.Waited, a.MixLimits = time.Duration(m.WaitedMillis)*time.Millisecond, m.MixLimits && l.member.mixesLimits()
+		if m.outcome, m.Token = l.shard.Acquire(l.now, &a); a.Limit > 1 && m.outcome != shard.Granted {
+			l.hintOtherLimit(&a)
+		}
+	}
+}
+
+// hintOtherLimit logs why a semaphore that seems to have room lets an attempt wait.
+func (l *loop) hintOtherLimit(a *shard.Attempt) {
+	other := l.shard.BlockingLimit(a)
+	if other == 0 {
+		return
+	}
+	if times, ok := l.srv.otherLimit.allow(l.now); ok {
+		l.srv.log.Warn("callers of a semaphore have different limits, and exclude each other; use hold, --mix-limits or mix_limits",
+			"key", string(a.Key), "limit", a.Limit, "limit_of_holders", other, "times", times)
 	}
 }
 

@@ -43,6 +43,7 @@ type Server struct {
 	pausedUntil   atomic.Int64 // lease.Instant: no key is granted before, because the last server crashed
 
 	connections      connections
+	channels         channels
 	operatorReleases operatorReleases
 
 	live     atomic.Int64  // connections that count for MAX_CONNECTIONS
@@ -57,6 +58,7 @@ type Server struct {
 	placing    sync.Mutex  // one connection at a time is given its loop
 	dropped    logLimit    // of connections that a loop cannot serve
 	legacy     logLimit    // of 0.3 clients
+	otherLimit logLimit    // of attempts on a semaphore whose holders have another limit
 	noTLS      logLimit    // of clients that speak TLS when the server does not
 
 	serving     atomic.Bool

@@ -49,6 +49,7 @@ type session struct {
 	number uint32        // for operators (connections.go)
 	addr   netip.AddrPort
 	client replica.Client // of its last hello
+	tenure *tenure        // nil below level 2
 
 	state      state
 	wire       codec.Wire
@@ -81,10 +82,11 @@ type session struct {
 type pause uint8
 
 const (
-	running      pause = iota
-	untilRead          // 256 replies are due: until the client has read some
-	untilRelease       // the release lane is full (lane.go)
-	untilWritten       // the disk does not know of so long a lease yet (keeper.go)
+	running       pause = iota
+	untilRead           // 256 replies are due: until the client has read some
+	untilRelease        // the release lane is full (lane.go)
+	untilReplaced       // the former connection of its channel is being closed (channels.go)
+	untilWritten        // the disk does not know of so long a lease yet (keeper.go)
 )
 
 // watched says which events of a socket the poller reports.

@@ -94,6 +94,9 @@ func (l *loop) remove(s *session) {
 		s.out.unsentGrants(l.releaseGrant)
 		l.freeOutput(&s.out)
 	}
+	if t := s.tenure; t != nil { // as a task, because requests of s may still be in our outboxes
+		l.do(func() { l.srv.channels.leave(t) })
+	}
 	l.ended[s.end]++
 	l.placed.Add(-1)
 	l.srv.connections.end(s, l.srv.at(l.now), l.srv.longestHold())

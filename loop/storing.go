@@ -27,9 +27,8 @@ type unwritten struct {
 // extend has the shard extend a lease. One that the pause after a crash would not cover is stored.
 func (l *loop) extend(x *shard.Extension) shard.Outcome {
 	k := l.srv.keeper
-	if x.Store = k != nil && !(k.granting.Load() && k.covers(x.Seconds)); x.Store && k.failing.Load() {
-		x.Seconds = 0 // refused
-	}
+	x.Store = k != nil && !(k.granting.Load() && k.covers(x.Seconds))
+	x.Unstorable = x.Store && k.failing.Load()
 	o := l.shard.ExtendWith(l.now, x)
 	if o == shard.Extended && x.Store && x.Seconds <= codec.MaxLease && !x.Keep {
 		k.want(x.Seconds) // so that the next one need not wait
@@ -69,11 +68,11 @@ func (l *loop) takeBack(all []unwritten) {
 		c := &all[i].change
 		until := cmp.Or(covered[c.Token], c.Former)
 		if covered[c.Token] = min(until, c.Deadline); c.Deadline > until {
-			all[i].outcome = shard.NotHeld
+			all[i].outcome = shard.NotStored
 		}
 	}
 	for _, u := range slices.Backward(all) {
-		if u.outcome == shard.NotHeld {
+		if u.outcome == shard.NotStored {
 			l.shard.Revert(l.now, &u.change)
 		}
 	}

@@ -3,14 +3,15 @@ package shard
 // Event is the outcome of a request that was Parked or Pending. That of a pending
 // acquire may be Parked; then another event follows.
 type Event struct {
-	Owner   uint64
-	Token   uint64 // of a grant or an extension; else 0
-	Session Session
-	keyAt   uint32 // where the key or the key set starts in the shard's arena
-	keyLen  uint16
-	Kind    Outcome
-	Answers Answers
-	Tag     uint8
+	Owner        uint64
+	Token        uint64 // of a grant or an extension; else 0
+	Session      Session
+	keyAt        uint32 // where the key or the key set starts in the shard's arena
+	keyLen       uint16
+	Kind         Outcome
+	Answers      Answers
+	Tag          uint8
+	LeaseSeconds uint8 // that the attempt asked for
 }
 
 // Answers says what an Event answers.

@@ -15,6 +15,12 @@ type Extension struct {
 	Seconds uint32 // the lease expires so much later than now
 	Keep    bool   // show the key as kept
 	Store   bool   // the pause after a crash would not cover this lease (stored.go)
+
+	Renew bool // never shorten the lease
+	// Level2: a refusal has its reason, a Limit of 0 comes back after a crash as exclusive, and the
+	// holder can shorten its own kept hold.
+	Level2     bool
+	Unstorable bool // Store is needed, but the disk fails: refuse
 }
 
 // Extend makes the lease of a token end so many seconds from now, whether that is later
@@ -25,46 +31,77 @@ func (s *Shard) Extend(now lease.Instant, key []byte, hash, token uint64, second
 	return s.ExtendWith(now, &Extension{Attempt: Attempt{Key: key, Hash: hash, Limit: 1}, Token: token, Seconds: seconds}) == Extended
 }
 
-// ExtendWith is Extend for any kind of hold. It returns Extended or NotHeld, or Pending for a
-// key set that comes back after a crash.
+// ExtendWith is Extend for any kind of hold. It returns Extended or a refusal, which is NotHeld
+// below level 2, or Pending for a key set that comes back after a crash.
 func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, x.Key, x.Hash, x.Set, x.Token)
-	if i == 0 && s.mayAdopt(now, x) {
-		if x.Set != nil {
-			s.beginAdoption(now, x)
-			return Pending
-		}
-		i, e = s.adopt(now, x)
-	}
 	// No client knows the token of an unconfirmed grant.
-	if i == 0 || !e.isHold() || e.deadline == lease.Never || x.Seconds == 0 || now.Add(lease.Seconds(x.Seconds)) > e.granted.Add(s.maxHold) {
-		s.counters.NotExtended++
-		return NotHeld
+	held := i != 0 && e.isHold() && e.deadline != lease.Never
+	granted := now
+	if held {
+		granted = e.granted
+	}
+	switch {
+	case x.Seconds == 0 || !held && (i != 0 || !s.mayAdopt(now, x)):
+		return s.refuseExtension(x, NotHeld)
+	case now.Add(lease.Seconds(x.Seconds)) > granted.Add(s.maxHold):
+		return s.refuseExtension(x, AboveMaxHold)
+	case x.Unstorable:
+		return s.refuseExtension(x, NotStored)
+	case held:
+	case x.Set != nil:
+		s.beginAdoption(now, x)
+		return Pending
+	default:
+		if i, e = s.adopt(now, x); i == 0 {
+			return s.refuseExtension(x, NotHeld)
+		}
 	}
 	s.extend(now, i, e, x)
 	return Extended
 }
 
+func (s *Shard) refuseExtension(x *Extension, why Outcome) Outcome {
+	if s.counters.NotExtended++; x.Level2 {
+		return why
+	}
+	return NotHeld
+}
+
+// renews reports whether an extension must not shorten a lease. Below level 2, a client cannot
+// say so, and a late copy of its renewal can follow its keep (E5.4).
+func (s *Shard) renews(i uint32, e *entry, x *Extension) bool {
+	return x.Renew || !x.Level2 && !x.Keep && e.flags&kept != 0 && x.Client.Is(s.clients.get(s.entries.holders.At(i).client))
+}
+
 func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
-	former, record := e.deadline, replica.RecordExtend
-	e.flags = e.flags&^(kept|restored) | extended
-	if x.Keep {
+	former, deadline, keep, store := e.deadline, now.Add(lease.Seconds(x.Seconds)), x.Keep, x.Store
+	if s.renews(i, e, x) {
+		// A renewal that changes nothing is stored and recorded all the same, so that its answer
+		// waits for the longer extension that it relies on.
+		store = store || former > deadline && e.flags&stored != 0
+		deadline, keep = max(deadline, former), e.flags&kept != 0
+	}
+	if e.flags = e.flags&^(kept|restored) | extended; keep {
 		e.flags |= kept
 	}
-	s.setDeadline(i, e, now.Add(lease.Seconds(x.Seconds)))
-	if x.Store {
+	if deadline != former || e.flags&watched == 0 { // else each renewal would add a live item to the heap
+		s.setDeadline(i, e, deadline)
+	}
+	if store {
 		s.store(i, e, former)
 	} else {
 		s.longestLease = max(s.longestLease, uint8(min(x.Seconds, replica.MaxLease)))
 		s.unstore(e)
 	}
 	if s.journal != nil {
-		if x.Keep && s.journal.isExtended() {
+		record := replica.RecordExtend
+		if keep && s.journal.isExtended() {
 			record = replica.RecordKeep
 		}
-		s.record(&replica.Record{Kind: record, Token: e.token, Lease: x.Seconds, Key: s.keys.keyOf(e)})
+		s.record(&replica.Record{Kind: record, Token: e.token, Lease: secondsLeft(now, e), Key: s.keys.keyOf(e)})
 	}
 }
 

@@ -66,6 +66,10 @@ const (
 	Cancelled   // the attempt, if there was one, is withdrawn
 	OtherKeys   // the token holds a named key, but was granted for other keys
 	Unsupported // refused: a member of the cluster could not apply the record
+
+	AboveMaxHold // the token holds the key, but the extension is too long
+	NotStored    // the extension needs the state directory, which cannot be written
+	Inspected
 )
 
 var outcomeNames = [...]string{
@@ -73,6 +77,7 @@ var outcomeNames = [...]string{
 	BusyWaiters: "busy_waiters", BusyKeys: "busy_keys", BusyTokens: "busy_tokens", BusyInFlight: "busy_in_flight", BusyState: "busy_state",
 	Released: "released", Extended: "extended", NotHeld: "not_held", Undone: "undone", MaybeDone: "maybe_done",
 	Pending: "pending", Unavailable: "unavailable", Cancelled: "cancelled", OtherKeys: "other_keys", Unsupported: "unsupported",
+	AboveMaxHold: "above_max_hold", NotStored: "not_stored", Inspected: "inspected",
 }
 
 // String returns the outcome's name as metrics and logs spell it.

@@ -10,6 +10,9 @@ import (
 // A crash loses the owner of a hold. One that comes back is stored with one of these instead.
 const (
 	lostOwner uint64 = math.MaxUint64 - 1 + iota
+	// lostLimit: the hold counts as exclusive, but may be one of several shares. So another token
+	// does not prove that it has ended, and it does not rule out other holders.
+	lostLimit
 )
 
 // Pause makes the shard grant no key before until. It is for the time after a crash:
@@ -47,7 +50,7 @@ func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
 func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) bool {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, key, hash, set, token)
-	sole := i != 0 && set == nil && e.kind == exclusive && e.flags&restored == 0
+	sole := i != 0 && set == nil && e.kind == exclusive && e.flags&restored == 0 && s.entries.holders.At(i).owner != lostLimit
 	if !s.ReleaseSet(now, key, hash, set, token, ByOperator) {
 		return false
 	}
@@ -82,8 +85,7 @@ func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16, mix bool) Ou
 
 // mayAdopt is false in a cluster, whose log takes no grant with an old token.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
-	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && x.Limit != 0 && !s.freed[x.Token] &&
-		0 < x.Seconds && lease.Seconds(x.Seconds) <= s.maxHold
+	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && (x.Limit != 0 || x.Level2) && !s.freed[x.Token]
 }
 
 // adopt makes a token of before the crash a holder of its key, and returns its entry or 0.
@@ -94,7 +96,7 @@ func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry) {
 	switch {
 	case i != 0 && s.isBelowLimit(e, x.Limit, true) && s.mayLoadKey():
 		s.loadKey(now, x.Key, x.Hash, x.Limit)
-	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil:
+	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil && s.entries.holders.At(i).owner != lostLimit:
 		s.counters.Unknown++
 		s.unstore(e)
 		s.clients.release(s.entries.holders.At(i).client)
@@ -111,6 +113,9 @@ func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, t
 	i, e = s.hold(now, a, i, e, token)
 	e.deadline = s.pausedUntil
 	s.entries.holders.At(i).owner = lostOwner
+	if a.Limit == 0 && a.Set == nil {
+		s.entries.holders.At(i).owner = lostLimit
+	}
 	return i, e
 }
 
@@ -129,7 +134,7 @@ func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32
 
 func (s *Shard) beginAdoption(now lease.Instant, x *Extension) {
 	st := s.newSet(now, &x.Attempt)
-	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store}
+	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store, Renew: x.Renew}
 	s.enlist(st)
 	s.askNext(now, st, mailAdopt)
 }

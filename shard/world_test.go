@@ -1,9 +1,11 @@
 package shard
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -115,6 +117,7 @@ func (w *world) step() {
 		w.now = w.now.Add(time.Duration(w.IntN(3)) * time.Second)
 	case n < 99:
 		w.pass(time.Millisecond)
+		w.inspect(one)
 	case w.log != nil:
 		w.failover()
 	default:
@@ -164,14 +167,35 @@ func (w *world) release(c *call) {
 
 func (w *world) extend(c *call) {
 	s := w.home(c.Key)
-	o := s.ExtendWith(w.now, &Extension{Attempt: c.Attempt, Token: c.token, Seconds: 20, Keep: w.IntN(2) == 0})
+	x := Extension{Attempt: c.Attempt, Token: c.token, Seconds: 20, Keep: w.IntN(2) == 0, Level2: true}
+	if w.now >= s.pausedUntil {
+		x.Seconds, x.Renew = uint32(1+w.IntN(20)), !x.Keep && w.IntN(2) == 0
+	}
+	o := s.ExtendWith(w.now, &x)
 	if (o != NotHeld) != w.holding(c) {
 		w.Fatalf("extension of %v: %v", c.keys, o)
 	}
-	if o != NotHeld {
-		c.ends = w.now.Add(20 * time.Second)
+	if ends := w.now.Add(lease.Seconds(x.Seconds)); o != NotHeld && (ends > c.ends || !x.Renew) {
+		c.ends = ends
 	}
 	w.finish(s)
+}
+
+// inspect needs all mail delivered.
+func (w *world) inspect(c *call) {
+	key := c.keys[len(c.keys)-1]
+	a := w.shards[0].attemptOn([]byte(key))
+	a.Client = c.Client
+	got, holders := w.home(a.Key).Inspect(w.now, &a), w.holdersOf(key)
+	want := codec.Inspection{Holders: uint16(len(holders)), Waiters: got.Waiters, Kept: got.Kept}
+	for _, h := range holders {
+		want.Limit, want.LargestLimit = min(cmp.Or(want.Limit, h.Limit), h.Limit), max(want.LargestLimit, h.Limit)
+		want.LeftMillis = max(want.LeftMillis, uint64(h.ends.Sub(w.now).Milliseconds()))
+		want.Names, want.Own = append(want.Names, "n"), want.Own || h.Client == c.Client
+	}
+	if got.Reserved && len(holders) > 0 || !got.Reserved && !reflect.DeepEqual(got, want) {
+		w.Fatalf("inspect %s: %+v, want %+v", key, got, want)
+	}
 }
 
 func (w *world) cancel(c *call) {

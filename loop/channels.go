@@ -1,0 +1,124 @@
+package loop
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/lease"
+	"ticketing.example/shard"
+)
+
+// A channel is a series of connections of one client (E8). A new connection is served only when
+// its predecessor is closed and all its requests are in the mailboxes of their shards. A thread
+// posts its messages before it runs a task, so one task on the predecessor's loop ensures that.
+
+// channelID names a channel among those of all clients.
+type channelID struct {
+	client string // its id
+	number uint32
+}
+
+// tenure is the place of a session of level 2 in its channel.
+type tenure struct {
+	channel    channelID
+	session    shard.Session
+	generation uint32
+
+	// Only the session's loop touches these.
+	served bool          // the predecessors are gone
+	seen   lease.Instant // when the attempt arrived that was the least delayed lately; 0: none has
+	sent   uint32        // the client's clock in that attempt
+}
+
+// channels has the sessions of each channel, oldest first; nearly always one. Its methods are
+// for any goroutine. Of requests, only a connection's second hello calls one.
+type channels struct {
+	mu      sync.Mutex
+	tenures map[channelID][]*tenure
+}
+
+// join returns the predecessors of t, or false if t itself has a successor.
+func (c *channels) join(t *tenure) (predecessors []*tenure, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := c.tenures[t.channel]
+	if len(all) > 0 && all[len(all)-1].generation > t.generation {
+		return nil, false
+	}
+	if c.tenures == nil {
+		c.tenures = map[channelID][]*tenure{}
+	}
+	c.tenures[t.channel] = append(all, t)
+	return slices.Clone(all), true
+}
+
+func (c *channels) leave(t *tenure) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if rest := slices.DeleteFunc(c.tenures[t.channel], func(other *tenure) bool { return other == t }); len(rest) > 0 {
+		c.tenures[t.channel] = rest
+	} else {
+		delete(c.tenures, t.channel)
+	}
+}
+
+// handleHello2 answers a request for level 2, or returns false if it has to wait.
+func (l *loop) handleHello2(s *session, m *message) bool {
+	if s.tenure == nil {
+		number, generation, _ := codec.ParseHello2(m.Keys)
+		s.tenure = &tenure{channel: channelID{s.client.ID(), number}, session: s.id, generation: generation}
+		predecessors, ok := l.srv.channels.join(s.tenure)
+		if !ok {
+			l.endSession(s, EndReplaced)
+			return true
+		}
+		if len(predecessors) > 0 {
+			s.pause = untilReplaced
+			l.replace(predecessors, s)
+			return false
+		}
+	}
+	if s.tenure.served {
+		l.endSession(s, EndBadRequest)
+		return true
+	}
+	s.tenure.served = true
+	m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
+	return l.answerNow(s, m, codec.StatusWelcome2)
+}
+
+// replace closes the predecessors of s, and then goes on with its input. Any loop may call it.
+func (l *loop) replace(predecessors []*tenure, s *session) {
+	if len(predecessors) == 0 {
+		l.do(func() {
+			if l.receive(); s.state == open {
+				l.resume(s)
+				l.touch(s)
+			}
+		})
+		return
+	}
+	id := predecessors[0].session
+	other := l.srv.loops[id.Loop]
+	other.do(func() {
+		if former := other.lookup(id); former != nil {
+			other.endSession(former, EndReplaced)
+		}
+		other.do(func() { l.replace(predecessors[1:], s) })
+	})
+}
+
+// clockMemory is how long a reading of a client's clock is used. Clocks drift by less than a millisecond in that time.
+const clockMemory = 10 * time.Second
+
+// delayMillis estimates how long an attempt with that reading of the client's clock has been in buffers (E10.3).
+func (t *tenure) delayMillis(now lease.Instant, sent uint32) uint32 {
+	passed := now.Sub(t.seen)
+	delay := passed.Milliseconds() - int64(int32(sent-t.sent))
+	if t.seen == 0 || passed > clockMemory || delay < 0 || delay > clockMemory.Milliseconds() {
+		t.seen, t.sent, delay = now, sent, 0
+	}
+	return uint32(delay)
+}

@@ -1,0 +1,52 @@
+package shard
+
+import (
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/lease"
+)
+
+// Inspect describes the key of a to its client (E11). A grant that is not committed yet counts,
+// because the answer waits behind it. It allocates the list of names.
+func (s *Shard) Inspect(now lease.Instant, a *Attempt) codec.Inspection {
+	s.catchUp(now)
+	s.lookup(now, fragmentOf(a.Hash), a.Key)
+	s.Deliver(now)
+	view := codec.Inspection{Paused: now < s.pausedUntil}
+	until := s.pausedUntil
+	if _, _, g, key := s.find(fragmentOf(a.Hash), a.Key); g != 0 {
+		if view.Waiters = s.peek(key).waiters; key.kind != unknown {
+			until = s.describeHolders(now, a, g, key, &view)
+		}
+	}
+	view.LeftMillis = uint64(max(0, until.Sub(now)) / time.Millisecond)
+	return view
+}
+
+// describeHolders fills in the holders of a key, and returns when the last described lease expires.
+func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *entry, view *codec.Inspection) (until lease.Instant) {
+	described := 0
+	view.Kept = true
+	for i, e := range s.holdsOf(g, key) {
+		h, _ := s.holdOf(now, i, e)
+		if h.Deadline == lease.Never {
+			h.Deadline = now.Add(lease.Seconds(e.leaseSeconds))
+		}
+		if name := h.Client.Name(); name != "" {
+			view.Names = append(view.Names, name)
+		}
+		view.Kept, view.Own, view.Reserved = view.Kept && h.Kept, view.Own || h.Client.Is(a.Client), h.Reserved
+		until = max(until, h.Deadline)
+		if described++; described == codec.MaxInspected {
+			break
+		}
+	}
+	if x := s.peek(key); !view.Reserved {
+		view.Holders, view.Limit, view.LargestLimit = max(x.holders, 1), max(x.limit, 1), 1
+		for n := x.tallies; n != 0; n = s.tallies.At(n).next {
+			view.LargestLimit = s.tallies.At(n).limit
+		}
+	}
+	return until
+}
