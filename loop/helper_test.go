@@ -62,8 +62,9 @@ type peer struct {
 	r   *bufio.Reader
 	fin bool // half-closes with a FIN behind close_notify
 
-	extended bool      // has sent a hello
-	since    time.Time // of the connection
+	extended bool         // has sent a hello
+	last     codec.Reply2 // after a hello: the last reply
+	since    time.Time    // of the connection
 }
 
 const patience = time.Minute
@@ -147,7 +148,11 @@ func (p *peer) read() (codec.Reply, error) {
 		b, _ = p.r.Peek(p.r.Buffered())
 		parse := codec.ParseReply
 		if p.extended {
-			parse = codec.ParseExtendedReply
+			parse = func(b []byte, r *codec.Reply) (int, error) {
+				n, err := codec.ParseReply2(b, &p.last)
+				*r = p.last.Reply
+				return n, err
+			}
 		}
 		n, err := parse(b, &r)
 		if err != nil {

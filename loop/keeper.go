@@ -210,12 +210,6 @@ func (k *keeper) takeChanges() [MaxLoops]uint64 {
 	return counts
 }
 
-// holdID names a stored hold. The token is not enough: after a crash a client can claim any key with it.
-type holdID struct {
-	token uint64
-	keys  string
-}
-
 func (k *keeper) storedLocks(yield func(statedir.Lock) bool) {
 	now := k.srv.clock()
 	for _, c := range k.holds {

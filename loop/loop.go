@@ -45,6 +45,7 @@ type loop struct {
 	answering bool        // answerWaiters is running
 	vacated   [places]int // by answers since returnPlaces
 	storing   storing
+	adoptions adoptions
 
 	// Other loops.
 	outboxes     []*batch // by loop; nil when there is nothing to send

@@ -68,12 +68,14 @@ func (l *loop) ask(s *session, r *request) bool {
 		return true
 	case m.Verb == codec.VerbAcquire:
 		if !l.srv.keeper.covers(m.Seconds) {
-			if l.srv.keeper.want(m.Seconds) {
+			if !l.srv.keeper.want(m.Seconds) {
+				l.busyState++
+				return l.answerNow(s, m, codec.StatusBusy)
+			}
+			if s.tenure == nil { // at level 2 only the grant waits (storing.go)
 				s.pause = untilWritten
 				return false
 			}
-			l.busyState++
-			return l.answerNow(s, m, codec.StatusBusy)
 		}
 		if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
 			l.busyInFlight++
@@ -101,7 +103,7 @@ func (l *loop) ask(s *session, r *request) bool {
 		return false
 	}
 	if atOnce { // the usual outcomes are replied to here: no other answer has to go first
-		if server.execute(m); (m.outcome == shard.Granted || m.outcome == shard.Released) && !server.shard.HasWork() {
+		if server.execute(m); (m.outcome == shard.Granted || m.outcome == shard.Released) && !server.shard.HasWork() && !server.mayAwaitDisk(m) {
 			return l.answerNow(s, m, statuses[m.outcome])
 		}
 	}

@@ -134,6 +134,11 @@ func (srv *Server) releaseUnsent() {
 				s.out.unsentGrants(free)
 			}
 		}
+		for _, u := range l.storing.answers {
+			if u.outcome == shard.Granted {
+				free(u.Keys, u.Token)
+			}
+		}
 		for b := l.mail.takeAll(); b != nil; b = b.next {
 			for _, m := range b.msgs {
 				if m.outcome == shard.Granted || m.outcome == 0 && (m.task == fromClient && m.Verb == codec.VerbRelease || m.task == grantUnsent) {

@@ -15,7 +15,9 @@ func (l *loop) serve(m *message) {
 			m.outcome = shard.Undone
 		}
 	case m.task == fromClient:
-		l.execute(m)
+		if len(l.adoptions) == 0 || !l.adoptions.postpone(m) {
+			l.execute(m)
+		}
 	case m.task == findToken:
 		l.findToken(m)
 	case m.task == operatorRelease:
@@ -67,6 +69,9 @@ func (l *loop) execute(m *message) {
 		m.outcome = shard.Cancelled
 	case m.Verb == codec.VerbExtend:
 		m.outcome = l.extend(&shard.Extension{Attempt: a, Token: m.Token, Seconds: m.Seconds, Keep: m.Keep, Renew: m.Renew, Level2: m.Level2})
+		if m.outcome == shard.Pending {
+			l.adoptions[holdID{m.Token, string(m.Keys)}] = nil
+		}
 	case m.Verb == codec.VerbInspect:
 		view := l.shard.Inspect(l.now, &a)
 		m.outcome, m.Keys = shard.Inspected, codec.AppendInspection(nil, &view)
@@ -117,9 +122,13 @@ func (l *loop) findToken(m *message) {
 // toSession takes an outcome to the loop of its session. The log of a cluster, or the state
 // directory, may have to confirm it first.
 func (l *loop) toSession(m *message) {
-	if len(l.shard.Changes()) != 0 {
-		l.awaitDisk(m)
+	if l.mayAwaitDisk(m) && l.awaitDisk(m) {
+		return
 	}
+	l.deliver(m)
+}
+
+func (l *loop) deliver(m *message) {
 	if l.member.withhold(m) {
 		return
 	}
@@ -138,15 +147,17 @@ func (l *loop) answerWaiters() {
 		return
 	}
 	l.answering = true
+	var postponed []message
 	for i := 0; i < len(l.shard.Events()); i++ { // an answer may add events
 		e := &l.shard.Events()[i]
 		m := message{task: endOfWait, session: e.Session, outcome: e.Kind}
-		m.Keys, m.ID, m.Token, m.Tag = l.shard.EventKey(e), e.Owner, e.Token, e.Tag
+		m.Keys, m.ID, m.Token, m.Tag, m.Seconds = l.shard.EventKey(e), e.Owner, e.Token, e.Tag, uint32(e.LeaseSeconds)
 		switch e.Answers {
 		case shard.AnAcquire:
 			m.task, m.place = fromClient, acquirePlace
 		case shard.AnExtension:
 			m.task, m.place = fromClient, releasePlace
+			postponed = append(postponed, l.adoptions.finish(&m)...)
 		}
 		l.toSession(&m)
 	}
@@ -155,6 +166,9 @@ func (l *loop) answerWaiters() {
 	if l.shard.HasWork() && !l.member.withholds() { // in a cluster the records go first: member.submit
 		l.submitChanges()
 		l.postShardMail()
+	}
+	for i := range postponed {
+		l.serve(&postponed[i])
 	}
 }
 

@@ -164,6 +164,7 @@ func (srv *Server) newLoop(i int) (*loop, error) {
 		outboxes:  make([]*batch, srv.cfg.Loops),
 		in:        newInput(srv.tls.Load() != nil),
 		armed:     lease.Never,
+		adoptions: adoptions{},
 	}
 	cfg := shard.Config{
 		MaxHold: srv.cfg.MaxHold, MaxWaiters: srv.cfg.MaxWaiters, Budgets: srv.budgets, Loops: srv.cfg.Loops, Index: i, Locator: locator{srv},

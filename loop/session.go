@@ -131,7 +131,11 @@ func (s *session) isOpen() bool { return s.state == fresh || s.state == open }
 // due: those that shards decide, and those that are not sent (§7). Outcomes of waits
 // come in addition. With TLS the answers to new keys count too, by their size.
 func (s *session) isFull() bool {
-	return int(s.asked)+s.out.replies >= maxDue || s.tls != nil && s.tls.pipe.out != nil && len(s.tls.pipe.out.B) > keptOutput
+	due := int(s.asked) + s.out.replies
+	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
+		due -= int(s.storing)
+	}
+	return due >= maxDue || s.tls != nil && s.tls.pipe.out != nil && len(s.tls.pipe.out.B) > keptOutput
 }
 
 // setDeadline sets the timer of s, in place of the one it had.

@@ -10,18 +10,52 @@ import (
 	"ticketing.example/shard"
 )
 
-// storing is a loop's side of the holds that the state directory lists by key. The shard
-// changes such a hold at once, and the answer waits until the keeper has written it.
+// storing is a loop's side of the state directory. The shard decides at once, and the answer
+// waits until the keeper has written what a crash must not lose: the change of a hold that is
+// stored by key, or a pause that covers the lease of a grant.
 type storing struct {
-	submitted uint64 // changes given to the keeper, in all
-	answers   []unwritten
+	submitted uint64        // changes given to the keeper, in all
+	answers   []unwritten   // in the order of their decisions
+	lines     map[line]bool // that have one of those answers
 }
 
-// unwritten is an answer that waits for the disk.
+// unwritten is an answer that waits for the disk, or behind one that does.
 type unwritten struct {
 	message
 	change shard.Change
-	number uint64 // of the change, as submitted counts
+	number uint64 // of the change, as submitted counts; 0: it has none
+}
+
+// line names answers that must keep their order (E8.4). Token 0 stands for the grants of the
+// keys, and for the probes and cancels that must not overtake those.
+type line struct {
+	session shard.Session
+	holdID
+}
+
+// lineToken returns the token in the line of an answer, or false if it needs no order.
+func (m *message) lineToken() (uint64, bool) {
+	switch m.outcome {
+	case shard.Granted, shard.Cancelled:
+		return 0, true
+	case shard.Extended, shard.Released, shard.NotHeld, shard.AboveMaxHold, shard.NotStored:
+		return m.Token, m.task == fromClient || m.task == endOfStoring
+	}
+	return 0, false
+}
+
+// follows reports whether an answer has to stay behind one that waits.
+func (st *storing) follows(m *message) bool {
+	token, ordered := m.lineToken()
+	return ordered && m.outcome != shard.Granted && st.lines[line{m.session, holdID{token, string(m.Keys)}}]
+}
+
+func (st *storing) add(u *unwritten) {
+	if st.lines == nil {
+		st.lines = map[line]bool{}
+	}
+	token, _ := u.lineToken()
+	st.answers, st.lines[line{u.session, holdID{token, string(u.Keys)}}] = append(st.answers, *u), true
 }
 
 // extend has the shard extend a lease. One that the pause after a crash would not cover is stored.
@@ -36,21 +70,39 @@ func (l *loop) extend(x *shard.Extension) shard.Outcome {
 	return o
 }
 
-// awaitDisk keeps a copy of m if its request has changed a stored hold, and makes m the
+// mayAwaitDisk is a cheap test that nearly every answer fails.
+func (l *loop) mayAwaitDisk(m *message) bool {
+	return l.srv.keeper != nil && (len(l.storing.answers)+len(l.shard.Changes()) != 0 || l.isUncovered(m))
+}
+
+// isUncovered reports whether m is a grant with a longer lease than the pause after a crash would be.
+func (l *loop) isUncovered(m *message) bool {
+	return m.outcome == shard.Granted && !l.srv.keeper.covers(m.Seconds)
+}
+
+// awaitDisk keeps an answer if it has to wait, and reports whether it did. A request gets the
 // interim answer Pending. That returns its place, so a slow disk holds up no other request.
-func (l *loop) awaitDisk(m *message) {
-	if m.task != fromClient || m.outcome != shard.Extended && (m.outcome != shard.Released || l.srv.keeper.failing.Load()) {
-		return
-	}
-	for i, c := range slices.Backward(l.shard.Changes()) {
-		if c.Token == m.Token {
-			u := unwritten{*m, c, l.storing.submitted + uint64(i) + 1}
-			u.Keys, u.task, u.place = bytes.Clone(m.Keys), endOfStoring, noPlace
-			l.storing.answers = append(l.storing.answers, u)
-			m.outcome = shard.Pending
-			return
+func (l *loop) awaitDisk(m *message) bool {
+	u := unwritten{message: *m}
+	if m.task == fromClient && (m.outcome == shard.Extended || m.outcome == shard.Released && !l.srv.keeper.failing.Load()) {
+		for i, c := range slices.Backward(l.shard.Changes()) {
+			if c.Token == m.Token {
+				u.change, u.number = c, l.storing.submitted+uint64(i)+1
+				break
+			}
 		}
 	}
+	if l.isUncovered(m) {
+		l.srv.keeper.want(m.Seconds)
+	} else if u.number == 0 && !l.storing.follows(m) {
+		return false
+	}
+	if u.Keys = bytes.Clone(m.Keys); m.task == fromClient {
+		u.task, u.place, m.outcome = endOfStoring, noPlace, shard.Pending
+		l.deliver(m)
+	}
+	l.storing.add(&u)
+	return true
 }
 
 func (l *loop) submitChanges() {
@@ -72,7 +124,7 @@ func (l *loop) takeBack(all []unwritten) {
 		}
 	}
 	for _, u := range slices.Backward(all) {
-		if u.outcome == shard.NotStored {
+		if u.outcome == shard.NotStored && u.number != 0 {
 			l.shard.Revert(l.now, &u.change)
 		}
 	}
@@ -80,18 +132,28 @@ func (l *loop) takeBack(all []unwritten) {
 
 // handleWritten goes on with what waited for the disk: the answers to the changes up to a
 // number, and sessions with a longer lease than any before. After a failure no answer
-// waits any longer, and extensions are taken back.
+// waits any longer, and extensions and grants are taken back.
 func (l *loop) handleWritten(upTo uint64, failed bool) {
-	all, n := l.storing.answers, 0
-	for n < len(all) && (failed || all[n].number <= upTo) {
-		n++
-	}
-	l.storing.answers = append([]unwritten(nil), all[n:]...)
+	all := l.storing.answers
+	l.storing.answers, l.storing.lines = nil, nil
 	if failed {
 		l.takeBack(all)
 	}
-	for i := range n {
-		l.toSession(&all[i].message)
+	for i := range all {
+		switch u, uncovered := &all[i], l.isUncovered(&all[i].message); {
+		case uncovered && failed:
+			l.releaseGrant(u.Keys, u.Token)
+			l.busyState++
+			u.outcome = shard.BusyState
+			l.deliver(&u.message)
+		case uncovered:
+			l.srv.keeper.want(u.Seconds)
+			l.storing.add(u)
+		case u.number > upTo && !failed || l.storing.follows(&u.message):
+			l.storing.add(u)
+		default:
+			l.deliver(&u.message)
+		}
 	}
 	l.answerWaiters()
 	for i := range l.slots {
