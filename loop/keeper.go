@@ -2,6 +2,7 @@ package loop
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,10 +24,11 @@ type keeper struct {
 	srv *Server
 	dir *statedir.Dir
 
-	longest atomic.Uint32 // lease in seconds that acquires may ask for; while granting, the disk knows of it
-	wanted  atomic.Uint32 // the longest lease that was asked for; at least longest
-	failing atomic.Bool   // the disk does not take the state, or is slow
-	work    chan struct{} // has an item when there is something to write
+	longest atomic.Uint32         // lease in seconds that acquires may ask for; while granting, the disk knows of it
+	wanted  atomic.Uint32         // the longest lease that was asked for; at least longest
+	failing atomic.Bool           // the disk does not take the state, or is slow
+	trouble atomic.Pointer[error] // of the last write, for operators
+	work    chan struct{}         // has an item when there is something to write
 
 	// granting is false for most of the pause after a crash. No token is reserved then, so the disk
 	// need not cover the leases of waiters, and another crash only has the rest of the pause.
@@ -38,8 +40,7 @@ type keeper struct {
 		counts     [MaxLoops]uint64 // by loop: changes in all
 	}
 
-	writing   sync.Mutex // for a write, and the fields below
-	holds     map[holdID]shard.Change
+	writing   sync.Mutex         // for a write, and the fields below
 	mustGrant bool               // the pause is nearly over, or an operator cuts it short
 	took      time.Duration      // the last write
 	recent    [leaseLooks]uint32 // the longest lease at each of the last looks, the newest first
@@ -65,9 +66,11 @@ const (
 	rewriteEvery = time.Second
 )
 
+var errSlowDisk = errors.New("a write takes longer than " + diskPatience.String())
+
 func newKeeper(srv *Server, dir *statedir.Dir) *keeper {
 	srv.budgets.Tokens.Reserve(0)
-	return &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1), holds: map[holdID]shard.Change{}}
+	return &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1)}
 }
 
 // begin replaces the state of the last server, before the first key is granted.
@@ -92,7 +95,7 @@ func (k *keeper) run(ctx context.Context) {
 	for paused := k.srv.pausedUntil.Load() != 0; ; {
 		var countdown <-chan time.Time
 		if paused {
-			countdown = time.After((k.srv.pauseLeft()-1)%rewriteEvery + 1) // the disk has whole seconds
+			countdown = time.After(k.nextCountdown())
 		}
 		select {
 		case <-ctx.Done():
@@ -116,6 +119,18 @@ func (k *keeper) run(ctx context.Context) {
 	}
 }
 
+// nextCountdown returns when to write the rest of the pause again: at each whole second, as the
+// disk has it. A slow disk is mostly left to the holders that come back, until grants must be prepared.
+func (k *keeper) nextCountdown() time.Duration {
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	left := k.srv.pauseLeft()
+	return max((left-1)%rewriteEvery+1, min(8*k.took, left-k.grantsAhead()))
+}
+
+// grantsAhead is how long before the end of the pause the disk is prepared for grants.
+func (k *keeper) grantsAhead() time.Duration { return 2 * (rewriteEvery + k.took) }
+
 // forgetLeases lowers the longest lease to that of the last minutes. It reports whether the
 // state is out of date: by that, or because the leases of stored holds have run on.
 func (k *keeper) forgetLeases(ctx context.Context) bool {
@@ -132,11 +147,11 @@ func (k *keeper) forgetLeases(ctx context.Context) bool {
 	k.recent[0] = newest
 	needed, former := slices.Max(k.recent[:]), k.former
 	if !k.wanted.CompareAndSwap(wanted, needed) { // a client has just asked for more
-		return len(k.holds) > 0
+		return k.dir.HasLeases()
 	}
 	k.former = wanted
 	k.longest.Store(min(needed, k.longest.Load()))
-	return former > wanted || len(k.holds) > 0
+	return former > wanted || k.dir.HasLeases()
 }
 
 // allowGrants prepares the disk for grants before the pause is over.
@@ -158,20 +173,22 @@ func (k *keeper) write() error {
 	if k.srv.isStopped() {
 		return ErrStopped // the saved locks must stay
 	}
-	counts, longest, begun := k.takeChanges(), k.wanted.Load(), time.Now()
+	now := k.srv.clock() // before the changes, or a lease could seem expired whose extension is in the next write
+	changes, counts := k.takeChanges()
+	longest, begun := k.wanted.Load(), time.Now()
 	plan := statedir.Plan{Tokens: k.srv.budgets.Tokens.Last() + tokenBlock, Pause: k.srv.pauseLeft()}
-	if k.mustGrant = k.mustGrant || plan.Pause <= 2*(rewriteEvery+k.took); k.mustGrant {
+	if k.mustGrant = k.mustGrant || plan.Pause <= k.grantsAhead(); k.mustGrant {
 		plan.Pause = max(plan.Pause, lease.Seconds(max(longest, k.former)))
 	}
 	written := make(chan error, 1)
-	go func() { written <- k.dir.Write(plan, k.storedLocks) }()
+	go func() { written <- k.dir.Update(plan, time.Duration(now), changes) }()
 	var err error
 	for waiting := true; waiting; {
 		select {
 		case err = <-written:
 			waiting = false
 		case <-time.After(diskPatience):
-			k.report(&counts, true)
+			k.report(&counts, k.dir.Explain(errSlowDisk))
 		}
 	}
 	if k.took = time.Since(begun); err == nil {
@@ -181,7 +198,7 @@ func (k *keeper) write() error {
 		}
 		k.longest.Store(longest)
 	}
-	k.report(&counts, err != nil)
+	k.report(&counts, err)
 	return err
 }
 
@@ -194,30 +211,17 @@ func (k *keeper) submit(loop int, changes []shard.Change) {
 	k.wake()
 }
 
-// takeChanges brings holds up to date, and returns how many changes of each loop are in it.
-func (k *keeper) takeChanges() [MaxLoops]uint64 {
+// takeChanges returns the changes since the last write, and how many each loop has submitted in all.
+func (k *keeper) takeChanges() ([]statedir.Lease, [MaxLoops]uint64) {
 	k.inbox.Lock()
 	changes, counts := k.inbox.changes, k.inbox.counts
 	k.inbox.changes = nil
 	k.inbox.Unlock()
-	for _, c := range changes {
-		if id := (holdID{c.Token, string(c.Keys)}); c.Deadline == 0 {
-			delete(k.holds, id)
-		} else {
-			k.holds[id] = c
-		}
+	leases := make([]statedir.Lease, len(changes))
+	for i, c := range changes {
+		leases[i] = statedir.Lease{Key: c.Keys, Token: c.Token, Expires: time.Duration(c.Deadline), Terms: c.Terms}
 	}
-	return counts
-}
-
-func (k *keeper) storedLocks(yield func(statedir.Lock) bool) {
-	now := k.srv.clock()
-	for _, c := range k.holds {
-		left := (c.Deadline.Sub(now) + time.Second - 1) / time.Second
-		if left > 0 && !yield(statedir.Lock{Key: c.Keys, Token: c.Token, Lease: uint32(left), Terms: c.Terms}) {
-			return
-		}
-	}
+	return leases, counts
 }
 
 // covers reports whether the disk knows of leases of that length.
@@ -237,6 +241,16 @@ func (k *keeper) want(leaseSeconds uint32) bool {
 	return !k.failing.Load()
 }
 
+// problem says why the state cannot be written; empty if it can.
+func (k *keeper) problem() string {
+	if k != nil {
+		if err := k.trouble.Load(); err != nil && *err != nil {
+			return (*err).Error()
+		}
+	}
+	return ""
+}
+
 func (k *keeper) wake() {
 	select {
 	case k.work <- struct{}{}:
@@ -245,7 +259,9 @@ func (k *keeper) wake() {
 }
 
 // report tells the loops how a write went.
-func (k *keeper) report(counts *[MaxLoops]uint64, failed bool) {
+func (k *keeper) report(counts *[MaxLoops]uint64, err error) {
+	failed := err != nil
+	k.trouble.Store(&err)
 	k.failing.Store(failed)
 	for _, l := range k.srv.loops {
 		l.do(func() { l.handleWritten(counts[l.idx], failed) })

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"bytes"
 	"context"
 	"hash/maphash"
 	"log/slog"
@@ -59,12 +60,18 @@ func crashed(t *testing.T, path string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, err := os.ReadFile(filepath.Join(path, "state"))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(left, "state"), state, 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
+	for _, name := range []string{"state", "leases"} {
+		var data, before []byte
+		for first := true; first || !bytes.Equal(data, before); first = false { // a commit may run meanwhile
+			before = data
+			data, err = os.ReadFile(filepath.Join(path, name))
+		}
+		if err == nil {
+			err = os.WriteFile(filepath.Join(left, name), data, 0o600)
+		}
+		if err != nil && (name == "state" || !os.IsNotExist(err)) {
+			t.Fatal(err)
+		}
 	}
 	return left
 }

@@ -3,6 +3,7 @@ package loop
 import (
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -186,8 +187,11 @@ func TestFailingDiskIsNotALostLock(t *testing.T) {
 	p.do(codec.AppendRenew(nil, token, 600, 1, "k"))
 	p.wantRefusal(codec.RefusalUnavailable)
 	p.do(codec.AppendRenew(nil, token+1, 600, 1, "k"), codec.OpNotHeld)
+	if got := srv.Snapshot(t.Context(), 0).StateError; !strings.Contains(got, path) {
+		t.Errorf("operators are told %q", got)
+	}
 	repair()
-	eventually(t, "the disk works", func() bool { return !srv.keeper.failing.Load() })
+	eventually(t, "the disk works", func() bool { return !srv.keeper.failing.Load() && srv.keeper.problem() == "" })
 	p.do(codec.AppendRenew(nil, token, 600, 1, "k"), codec.OpExtended)
 }
 

@@ -42,7 +42,7 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 	}
 	locks := 0
 	_, _, err = dir.Read(func(lock statedir.Lock) {
-		store := lock.Lease > codec.MaxLease || lock.Kept || plan.Pause > 0
+		store := lock.Stored || lock.Lease > codec.MaxLease || lock.Kept || plan.Pause > 0
 		if !store && lock.Lease > srv.keeper.wanted.Load() {
 			srv.keeper.wanted.Store(lock.Lease)
 		}

@@ -46,6 +46,7 @@ type Snapshot struct {
 	Draining     bool
 	Stopped      bool      // the loops have ended; the locks may still be saved
 	PausedUntil  time.Time // no key is granted before, because the last server crashed; zero: no pause
+	StateError   string    // why STATE_DIR cannot be written; empty: it can
 	Epoch        uint64    // of the lead, on the node that leads a cluster; else 0
 	Loops        []LoopSnapshot
 	Gauges       []Gauge      // every row of §7 with a use and a limit
@@ -116,6 +117,7 @@ wait:
 		Draining:     srv.draining.Load(),
 		Stopped:      srv.isStopped(),
 		PausedUntil:  srv.PausedUntil(),
+		StateError:   srv.keeper.problem(),
 		Epoch:        srv.Leading(),
 		MaxWaiters:   srv.cfg.MaxWaiters,
 		Accepted:     srv.accepted.Load(),

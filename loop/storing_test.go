@@ -1,8 +1,8 @@
 package loop
 
 import (
-	"bytes"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -196,8 +196,25 @@ func TestFreedHoldIsOffTheDisk(t *testing.T) {
 		token := p.token(0, 200, "k")
 		p.do(codec.AppendExtend(nil, token, 6000, "k"), codec.OpExtended)
 		freed, err := srv.Free(t.Context(), "k", token)
-		if state, _ := os.ReadFile(path + "/state"); !freed || bytes.Contains(state, []byte("lock")) {
-			t.Fatalf("freed: %v, %v; a crash would restore %q", freed, err, state)
+		if freed {
+			_, _, err = openState(t, crashed(t, path)).Read(func(l statedir.Lock) { t.Fatalf("a crash would restore %q", l.Key) })
 		}
+		if !freed || err != nil {
+			t.Fatalf("freed: %v, %v", freed, err)
+		}
+	}
+}
+
+// Nothing else on the disk covers a lease that outlasts the pause.
+func TestLockOfAPlannedRestartInAPauseSurvivesACrash(t *testing.T) {
+	path := stateDir(t)
+	d := openState(t, path)
+	if err := d.Write(statedir.Plan{Tokens: 9, Pause: 100 * time.Second}, slices.Values([]statedir.Lock{{Key: []byte("k"), Token: 7, Lease: 240}})); err != nil {
+		t.Fatal(err)
+	}
+	d.Close()
+	startOn(t, path)
+	if l, _, _, _ := startOn(t, crashed(t, path)).Lock(t.Context(), "k", 0); l.Token != 7 {
+		t.Errorf("the lock is lost: %+v", l)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -23,13 +24,21 @@ import (
 
 // The tests below run this program again, as a server that writes its state.
 const (
-	writerDir = "STATEDIR_TEST_DIR" // where; unset: this is no writer
-	writerEnd = "STATEDIR_TEST_END" // "kill": it kills itself while it writes the second state
+	writerDir = "STATEDIR_TEST_DIR"  // where; unset: this is no writer
+	writerEnd = "STATEDIR_TEST_END"  // "kill": it kills itself while it writes the second state
+	liveDir   = "STATEDIR_TEST_LIVE" // where it starts and stops instead
 )
 
 func TestMain(m *testing.M) {
 	if path := os.Getenv(writerDir); path != "" {
 		writeForEver(path)
+	}
+	if path := os.Getenv(liveDir); path != "" {
+		runtime.LockOSThread() // strace counts system calls by thread
+		if err := live(path); err != nil {
+			panic(err)
+		}
+		return
 	}
 	os.Exit(m.Run())
 }
@@ -185,7 +194,21 @@ func TestFullDisk(t *testing.T) {
 	if p, _, _, err := read(d); err != nil || p.Tokens != 8 {
 		t.Errorf("with room: %+v, error %v", p, err)
 	}
+	update(t, d, 0)
+	fill(t, path+"/filler")
+	var leases []Lease
+	for token := range 1000 {
+		leases = append(leases, kept(1+token))
+	}
+	if err := d.Update(Plan{}, 0, leases); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("leases on a full disk: %v", err)
+	}
+	os.Remove(path + "/filler")
+	update(t, d, 0)
 	d.Close()
+	if _, locks, _, err := read(d); err != nil || len(locks) != len(leases) {
+		t.Errorf("with room: %d leases, error %v", len(locks), err)
+	}
 	if err := unix.Mount("", path, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -235,7 +258,11 @@ func TestPowerCut(t *testing.T) {
 	t.Cleanup(func() { unix.Unmount(path, unix.MNT_DETACH) })
 	for n := uint64(1); n <= 5; n++ {
 		d := open(t, path)
-		write(t, d, Plan{Tokens: 10 * n}, Lock{Key: []byte("k"), Token: n, Lease: 1})
+		if n%3 == 1 {
+			write(t, d, Plan{Tokens: 10 * n}, Lock{Key: []byte("k"), Token: n, Lease: 1})
+		} else if err := d.Update(Plan{Tokens: 10 * n}, 0, []Lease{kept(int(n))}); err != nil {
+			t.Fatal(err)
+		}
 		cutPower(t, d)
 		d.Close()
 		if err := unix.Unmount(path, 0); err != nil {

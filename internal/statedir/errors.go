@@ -14,13 +14,15 @@ var (
 	errCluster = errors.New("it holds the data of a node of a cluster")
 	errForeign = errors.New("its file \"state\" is not one of this program, or its beginning is damaged")
 	errDamaged = errors.New("its file \"state\" is damaged or incomplete")
+
+	errLeasesDamaged = errors.New("its file \"leases\" is damaged or missing")
 )
 
 // versionError says that another version of this program wrote the state.
 type versionError struct{ version string }
 
 func (e *versionError) Error() string {
-	return fmt.Sprintf("its file \"state\" has version %.20q, and this program reads versions %s and %s", e.version, version, extendedVersion)
+	return fmt.Sprintf("its file \"state\" has version %.20q, and this program reads versions %s and %s and %s", e.version, version, extendedVersion, databaseVersion)
 }
 
 // advice says what to do about an error; the first that fits.
@@ -42,6 +44,9 @@ func explain(path string, err error) error {
 	return fmt.Errorf("STATE_DIR %s: %w: %s", path, err, adviceFor(path, err))
 }
 
+// Explain is explain for an error that the caller has found.
+func (d *Dir) Explain(err error) error { return explain(d.path, err) }
+
 func adviceFor(path string, err error) string {
 	for _, a := range advice {
 		if errors.Is(err, a.about) {
@@ -52,7 +57,7 @@ func adviceFor(path string, err error) string {
 		"or MAX_HOLD if that is longer, so that every lease is over, and remove %s", filepath.Join(path, stateFile))
 	var other *versionError
 	switch {
-	case errors.Is(err, errDamaged):
+	case errors.Is(err, errDamaged), errors.Is(err, errLeasesDamaged):
 		return remove
 	case errors.Is(err, errForeign):
 		return "use another directory if another program uses this one; or, " + remove

@@ -20,10 +20,11 @@ import (
 
 const (
 	title = "ticketing state "
-	// The versions. The later one is written only for a key set or a hold with terms, so that
+	// The versions. The second is written only for a key set or a hold with terms, so that
 	// the release before can take over whenever it could understand the locks.
 	version         = "1"
 	extendedVersion = "2"
+	databaseVersion = "3" // only while a server runs, and after its crash
 
 	bufferSize = 1 << 20
 )
@@ -32,10 +33,14 @@ func newSum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) 
 
 // encode writes a state. A key has neither a space nor a newline in it, so a line
 // needs no quotes.
-func encode(out io.Writer, p Plan, locks iter.Seq[Lock]) error {
+func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock]) error {
 	sum := newSum()
-	w := bufio.NewWriterSize(io.MultiWriter(out, sum), bufferSize)
-	line := append([]byte(title+versionFor(locks)+"\ntokens "), strconv.FormatUint(p.Tokens, 10)...)
+	size := bufferSize
+	if locks == nil {
+		size = 128
+	}
+	w := bufio.NewWriterSize(io.MultiWriter(out, sum), size)
+	line := append([]byte(title+version+"\ntokens "), strconv.FormatUint(p.Tokens, 10)...)
 	line = append(line, "\npause "...)
 	line = strconv.AppendInt(line, int64((p.Pause+time.Second-1)/time.Second), 10)
 	line = append(line, '\n')
@@ -136,7 +141,7 @@ func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 	switch written, ok := bytes.CutPrefix(first, []byte(title)); {
 	case !ok:
 		return p, errForeign
-	case string(written) != version && string(written) != extendedVersion:
+	case string(written) != version && string(written) != extendedVersion && string(written) != databaseVersion:
 		return p, &versionError{string(written)}
 	}
 	if p.Tokens, err = r.number("tokens", math.MaxInt64); err != nil {

@@ -191,7 +191,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for first, want := range map[string]string{
-		"ticketing state 3\nwhatever": "has version \"3\", and this program reads versions 1 and 2: start the version that wrote it",
+		"ticketing state 4\nwhatever": "has version \"4\", and this program reads versions 1 and 2 and 3: start the version that wrote it",
 		"[Unit]\n":                    "is not one of this program",
 	} {
 		d := open(t, servertest.StateDir(t))
