@@ -50,6 +50,9 @@ func writeStatus(out io.Writer, s *api.Status) error {
 			fmt.Fprintln(&text, oneLine(line))
 		}
 	}
+	if s.StateError != "" {
+		fmt.Fprintln(&text, oneLine("the disk fails, so longer leases are refused: "+s.StateError))
+	}
 	if s.V3 != nil {
 		fmt.Fprintln(&text, oneLine(fmt.Sprintf("protocol 3 on %s: slot %d, fingerprint %s", s.V3.Addr, s.V3.Slot, s.V3.Fingerprint)))
 	}

@@ -28,6 +28,7 @@ type Status struct {
 	Ready         bool      `json:"ready"`
 	Draining      bool      `json:"draining"`
 	PausedUntil   time.Time `json:"paused_until,omitzero"` // no key is granted before, because the last server crashed
+	StateError    string    `json:"state_error,omitempty"` // why STATE_DIR cannot be written
 	// Gauges has every row of §7 that counts over the whole server, and
 	// waiters_per_key, whose use is the longest queue there is.
 	Gauges []Gauge      `json:"gauges"`
