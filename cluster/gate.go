@@ -10,7 +10,8 @@ import (
 // Record formats, as nodes announce them. A legacy peer announces none.
 const (
 	extendedFormat = state.ExtendedSnapshotVersion
-	ownFormat      = extendedFormat
+	mixedFormat    = state.MixedSnapshotVersion
+	ownFormat      = mixedFormat
 )
 
 var _ replica.Gate = (*Node)(nil)
@@ -18,9 +19,12 @@ var _ replica.Gate = (*Node)(nil)
 // ExtendedRecords implements replica.Gate.
 func (n *Node) ExtendedRecords() bool { return n.traits.extended.Load() }
 
-// allowExtended ignores members that have not joined yet: admit checks them.
-func (t *peerTable) allowExtended(v *view) bool {
-	return v.Extended || len(v.Members) > 0 && !slices.ContainsFunc(v.Members, func(m state.Member) bool {
-		return m.ID != 0 && t.of(m.ID).Format < extendedFormat
+// MixedLimits implements replica.MixingGate.
+func (n *Node) MixedLimits() bool { return n.traits.mixed.Load() }
+
+// allow reports whether records of a format may be written. It ignores members that have not joined yet: admit checks them.
+func (t *peerTable) allow(v *view, format int) bool {
+	return v.Format >= format || len(v.Members) > 0 && !slices.ContainsFunc(v.Members, func(m state.Member) bool {
+		return m.ID != 0 && t.of(m.ID).Format < format
 	})
 }

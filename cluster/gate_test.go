@@ -27,6 +27,16 @@ func TestGateNeedsEveryMember(t *testing.T) {
 	}
 }
 
+func TestMixedLimitsNeedEveryMember(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2})
+	for _, format := range []int{extendedFormat, mixedFormat, extendedFormat} {
+		if n.noteTraits(&hello{ID: 2, Format: format}); n.MixedLimits() != (format == mixedFormat) {
+			t.Errorf("beside format %d: %v", format, n.MixedLimits())
+		}
+	}
+}
+
 func TestExtendedRecordsKeepOldNodesOut(t *testing.T) {
 	n := byHand(t)
 	n.leadsAlone(t)

@@ -20,6 +20,7 @@ type traits struct {
 	duplicates []string   // slots, as logged
 
 	extended atomic.Bool // extended records may be written
+	mixed    atomic.Bool // and grants beside another limit
 }
 
 func (c *Config) settings() *replica.Settings {
@@ -29,7 +30,8 @@ func (c *Config) settings() *replica.Settings {
 // judgeTraits is called with mu held.
 func (n *Node) judgeTraits(peers *peerTable, v *view) {
 	t := &n.traits
-	t.extended.Store(peers.allowExtended(v))
+	t.extended.Store(peers.allow(v, extendedFormat))
+	t.mixed.Store(peers.allow(v, mixedFormat))
 	if now := peers.duplicateSlots(v); !slices.Equal(now, t.duplicates) {
 		if t.duplicates = now; len(now) > 0 {
 			n.log.Warn("duplicate slots: if clients use protocol 3, give each node its own V3_SLOT", "duplicates", strings.Join(now, "; "))

@@ -17,7 +17,7 @@ type view struct {
 	Members  []state.Member
 	Voters   []uint64
 	Learners []uint64
-	Extended bool // the log has had an extended record
+	Format   int  // the oldest that can follow the log
 	Paused   bool // the state has a pause
 }
 
@@ -47,7 +47,7 @@ func (n *Node) publishIf(news bool) {
 	n.meter.commit.Store(n.core.Commit())
 	n.meter.applied.Store(n.core.Machine().Index())
 	lead := n.core.Leader()
-	if v := n.view.Load(); news || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() || v.Extended != n.core.Machine().Extended() || v.Paused && !n.paused() {
+	if v := n.view.Load(); news || v.Lead != lead || v.Term != n.core.Term() || v.Role != n.core.Role() || v.Format != n.core.Machine().Format() || v.Paused && !n.paused() {
 		n.publish()
 	}
 }
@@ -61,7 +61,7 @@ func (n *Node) paused() bool {
 func (n *Node) look() *view {
 	return &view{
 		Role: n.core.Role(), Term: n.core.Term(), Lead: n.core.Leader(), At: n.core.Machine().Index(),
-		Extended: n.core.Machine().Extended(), Paused: n.paused(),
+		Format: n.core.Machine().Format(), Paused: n.paused(),
 		Members:  n.core.Machine().Members(),
 		Voters:   slices.Clone(n.core.Conf().GetVoters()),
 		Learners: slices.Clone(n.core.Conf().GetLearners()),

@@ -61,7 +61,7 @@ var mistakes = []mistake{
 	},
 	{
 		Name:  "readers overtake a waiting writer",
-		Edits: []edit{{"shard/acquire.go", "s.peek(e).waiters != 0 || !s.hasRoom(", "!s.hasRoom("}},
+		Edits: []edit{{"shard/acquire.go", "!s.isFirst(now, a, e) || !s.hasRoom(", "!s.hasRoom("}},
 		Only:  []string{"transfer"},
 	},
 	{
