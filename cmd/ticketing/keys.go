@@ -109,6 +109,9 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	} else if held.Set != nil {
 		what, next = "the set "+oneLine(strings.Join(held.Set, " ")), "each key goes to its next waiter"
 	}
+	if now.Paused {
+		next = "but in the pause after a crash the key may stay locked for unknown holders (see `ticketing keys`)"
+	}
 	_, err = fmt.Fprintf(p.stdout, "%s is free: %s; it was held by %s, token %d, for %s\n",
 		what, next, holderName(held.Name, held.Holder), held.Token, seconds(held.HeldSeconds))
 	return err

@@ -169,7 +169,7 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 // oneKey returns a key with its queue; no key if it is not held.
 func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	lock, queue, held, err := s.source.Lock(ctx, key, maxQueue)
-	answer := &api.Keys{Keys: []api.Key{}}
+	answer := &api.Keys{Keys: []api.Key{}, Paused: !s.source.PausedUntil().IsZero()}
 	if err != nil || !held {
 		return answer, err
 	}

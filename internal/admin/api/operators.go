@@ -31,6 +31,7 @@ type Keys struct {
 	Offset   int   `json:"offset"`   // of the first of Keys among the matching ones
 	Keys     []Key `json:"keys"`
 	Shares   []Key `json:"shares,omitempty"` // if one shared key was asked for: its oldest holders
+	Paused   bool  `json:"paused,omitempty"` // if one key was asked for: it may have unknown holders from before a crash
 }
 
 // Key is a held key. Tokens and owner numbers are strings, because JavaScript rounds large

@@ -255,7 +255,7 @@
     byId("one-free").hidden = !k || k.reserved || shares.length > 0;
     setText(byId("one-free"), k?.set ? "Free this set…" : "Free this key…");
     byId("shares-part").hidden = shares.length === 0;
-    replaceRows("shares", shares.map((s) => make("tr", "", make("td", "", clientName(s.name, s.holder) + tags({ kept: s.kept })),
+    replaceRows("shares", shares.map((s) => make("tr", "", make("td", "", clientName(s.name, s.holder) + tags({ kept: s.kept, limit: s.limit })),
       ...[s.token, duration(s.held_seconds), duration(s.left_seconds), button("danger", "Free…", s.token, () => proposeFree(s))].map((c) => make("td", "number", c)))));
     byId("queue-table").hidden = !k || !k.queue;
     if (!k) {
