@@ -16,6 +16,7 @@ func checkRequests(t testing.TB, stream []byte) {
 	eachPrefix(stream, frames, func(part []byte, want *refFrame) {
 		got := Request{Op: 'x', Wait: 3, Lease: 3, Seconds: 3, ID: 3, Key: []byte("left over")}
 		n, reason := ParseRequest(part, &got)
+		checkWire(t, part, n, reason, got)
 		switch {
 		case want == nil:
 			if n != 0 || reason != ReasonNone {
@@ -32,6 +33,23 @@ func checkRequests(t testing.TB, stream []byte) {
 			checkRequest(t, part[:n], got, want)
 		}
 	})
+}
+
+// checkWire holds the server's parser, with its fast path, against what the reference checks.
+func checkWire(t testing.TB, part []byte, n int, reason Reason, r Request) {
+	if n > 0 && r.Op == OpRelease && r.ID == HelloToken {
+		return
+	}
+	c, size, why := parseAs(Protocol1, part)
+	verb := map[Op]Verb{OpAcquire: VerbAcquire, OpRelease: VerbRelease, OpExtend: VerbExtend}[r.Op]
+	if verb == VerbExtend && r.Seconds == 0 {
+		verb = VerbMaxHold
+	}
+	same := c.Verb == verb && bytes.Equal(c.Keys, r.Key) && int(c.FirstKey) == len(r.Key) && c.ID == r.ID &&
+		c.WaitMillis == uint32(r.Wait)*1000 && c.Seconds == uint32(r.Lease)+r.Seconds && (verb == VerbAcquire || c.Token == r.ID)
+	if size != n || why != reason || n > 0 && !same {
+		t.Fatalf("%q: the server reads %d bytes as %+v, %v; want %d bytes as %+v, %v", part, size, c, why, n, r, reason)
+	}
 }
 
 // checkRequest holds the fields of a whole frame against the reference, and
