@@ -73,7 +73,7 @@ func (l *loop) execute(m *message) {
 			l.adoptions[holdID{m.Token, string(m.Keys)}] = nil
 		}
 	case m.Verb == codec.VerbInspect:
-		view := l.shard.Inspect(l.now, &a)
+		view := codec.Inspection(l.shard.Inspect(l.now, &a))
 		m.outcome, m.Keys = shard.Inspected, codec.AppendInspection(nil, &view)
 	case (a.Set != nil || a.Limit > 1) && !l.member.hasExtendedRecords():
 		m.outcome = shard.Unsupported

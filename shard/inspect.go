@@ -3,17 +3,27 @@ package shard
 import (
 	"time"
 
-	"ticketing.example/codec"
 	"ticketing.example/lease"
 )
 
+// Inspection is the state of a key, with the fields of the reply (E11).
+type Inspection struct {
+	Names                                 []string
+	LeftMillis                            uint64
+	Holders, Waiters, Limit, LargestLimit uint16
+	Kept, Reserved, Own, Paused           bool
+}
+
+// maxInspected is how many holders an Inspection describes, so that it fits a frame.
+const maxInspected = 16
+
 // Inspect describes the key of a to its client (E11). A grant that is not committed yet counts,
 // because the answer waits behind it. It allocates the list of names.
-func (s *Shard) Inspect(now lease.Instant, a *Attempt) codec.Inspection {
+func (s *Shard) Inspect(now lease.Instant, a *Attempt) Inspection {
 	s.catchUp(now)
 	s.lookup(now, fragmentOf(a.Hash), a.Key)
 	s.Deliver(now)
-	view := codec.Inspection{Paused: now < s.pausedUntil}
+	view := Inspection{Paused: now < s.pausedUntil}
 	until := s.pausedUntil
 	if _, _, g, key := s.find(fragmentOf(a.Hash), a.Key); g != 0 {
 		if view.Waiters = s.peek(key).waiters; key.kind != unknown {
@@ -25,7 +35,7 @@ func (s *Shard) Inspect(now lease.Instant, a *Attempt) codec.Inspection {
 }
 
 // describeHolders fills in the holders of a key, and returns when the last described lease expires.
-func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *entry, view *codec.Inspection) (until lease.Instant) {
+func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *entry, view *Inspection) (until lease.Instant) {
 	described := 0
 	view.Kept = true
 	for i, e := range s.holdsOf(g, key) {
@@ -38,7 +48,7 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 		}
 		view.Kept, view.Own, view.Reserved = view.Kept && h.Kept, view.Own || h.Client.Is(a.Client), h.Reserved
 		until = max(until, h.Deadline)
-		if described++; described == codec.MaxInspected {
+		if described++; described == maxInspected {
 			break
 		}
 	}

@@ -1,6 +1,6 @@
 package shard
 
-import "ticketing.example/codec"
+import "math"
 
 // tally counts the holders of a shared key that have one limit. The tallies of a key are a list
 // by rising limit. There are several only while callers mix limits (E10.5).
@@ -9,7 +9,8 @@ type tally struct {
 	limit, holders uint16
 }
 
-func isSemaphore(limit uint16) bool { return 1 < limit && limit < codec.LimitShared }
+// isSemaphore is false for an exclusive lock, and for readers, which have the greatest limit.
+func isSemaphore(limit uint16) bool { return 1 < limit && limit < math.MaxUint16 }
 
 // isBelowLimit reports whether the known holders of a key leave room for one with that limit.
 func (s *Shard) isBelowLimit(e *entry, limit uint16, mix bool) bool {

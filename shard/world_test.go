@@ -187,7 +187,7 @@ func (w *world) inspect(c *call) {
 	a := w.shards[0].attemptOn([]byte(key))
 	a.Client = c.Client
 	got, holders := w.home(a.Key).Inspect(w.now, &a), w.holdersOf(key)
-	want := codec.Inspection{Holders: uint16(len(holders)), Waiters: got.Waiters, Kept: got.Kept}
+	want := Inspection{Holders: uint16(len(holders)), Waiters: got.Waiters, Kept: got.Kept}
 	for _, h := range holders {
 		want.Limit, want.LargestLimit = min(cmp.Or(want.Limit, h.Limit), h.Limit), max(want.LargestLimit, h.Limit)
 		want.LeftMillis = max(want.LeftMillis, uint64(h.ends.Sub(w.now).Milliseconds()))
