@@ -19,6 +19,7 @@ const (
 const (
 	Hello2Token uint64 = HelloToken + 1 // "\xffTCKEXT2"
 	Level2             = "2"            // begins the text of the OpWelcome that answers it
+	UserPrefix         = Level2 + "="   // begins it instead if the name of a user follows
 
 	MaxInspected = 16 // holders that an Inspection describes
 
@@ -39,6 +40,7 @@ type Refusal uint8
 const (
 	RefusalUnavailable Refusal = 1 // the server cannot store the extension now
 	RefusalMaxHold     Refusal = 2 // the hold would exceed MAX_HOLD
+	RefusalDenied      Refusal = 3 // the connection's user may not use one of the keys
 )
 
 // AppendHello2 appends the request for level 2, which follows [AppendHello]. The server closes
