@@ -12,6 +12,8 @@ import ssl
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import AsyncExitStack, ExitStack
+from dataclasses import asdict
 from typing import Any
 
 from ticketing import (
@@ -36,7 +38,7 @@ CLASSES = {NotGrantedError: "not_granted", NotExecutedError: "not_executed", Ind
 
 
 def failed(error: TicketingError) -> Report:
-    result = next(name for kind, name in CLASSES.items() if isinstance(error, kind))
+    result = next((name for kind, name in CLASSES.items() if isinstance(error, kind)), "indeterminate")
     return {"result": result, "reason": REASONS.get(type(error), ""), "message": str(error)}
 
 
@@ -62,6 +64,7 @@ class AsyncDriver:
     def __init__(self) -> None:
         self.client = AsyncClient("127.0.0.1:1")
         self.tickets: dict[int, AsyncTicket] = {}
+        self.jobs: dict[int, AsyncExitStack] = {}
         self.calls: dict[int, asyncio.Task[None]] = {}
 
     async def run(self) -> None:
@@ -82,7 +85,7 @@ class AsyncDriver:
             await self.client.close()
         if request["do"] == "open":
             self.client = AsyncClient(*request["addresses"], **settings(request))
-        write(request, {"result": "ok", "extensions": True})
+        write(request, {"result": "ok", "extensions": True, "level": 2})
 
     async def call(self, request: Request) -> None:
         try:
@@ -94,6 +97,16 @@ class AsyncDriver:
 
     async def result(self, request: Request) -> Report:
         ticket = self.tickets.get(request.get("ticket", 0))
+        if request["do"] == "hold":
+            job = self.jobs[request["id"]] = AsyncExitStack()
+            hold = self.client.hold(request["keys"], **terms(request))
+            ticket = self.tickets[request["id"]] = await job.enter_async_context(hold)
+            return {"result": "granted", "token": str(ticket.token)}
+        if request["do"] == "release" and request.get("ticket") in self.jobs:
+            await self.jobs[request["ticket"]].aclose()
+            return {"result": "released"}
+        if request["do"] == "inspect":
+            return {"result": "ok", **asdict(await self.client.inspect(request["key"]))}
         if request["do"] == "run":
             async with self.client.lock_all(request["keys"], **terms(request)):
                 return {"result": "ok"}
@@ -115,6 +128,7 @@ class ThreadDriver:
     def __init__(self) -> None:
         self.client = Client("127.0.0.1:1")
         self.tickets: dict[int, Ticket] = {}
+        self.jobs: dict[int, ExitStack] = {}
         self.output = threading.Lock()
 
     def run(self) -> None:
@@ -139,10 +153,20 @@ class ThreadDriver:
         self.client.close()
         if request["do"] == "open":
             self.client = Client(*request["addresses"], **settings(request))
-        return {"result": "ok", "extensions": True}
+        return {"result": "ok", "extensions": True, "level": 2}
 
     def result(self, request: Request) -> Report:
         ticket = self.tickets.get(request.get("ticket", 0))
+        if request["do"] == "hold":
+            job = self.jobs[request["id"]] = ExitStack()
+            hold = self.client.hold(request["keys"], **terms(request))
+            ticket = self.tickets[request["id"]] = job.enter_context(hold)
+            return {"result": "granted", "token": str(ticket.token)}
+        if request["do"] == "release" and request.get("ticket") in self.jobs:
+            self.jobs[request["ticket"]].close()
+            return {"result": "released"}
+        if request["do"] == "inspect":
+            return {"result": "ok", **asdict(self.client.inspect(request["key"]))}
         if request["do"] == "run":
             with self.client.lock_all(request["keys"], **terms(request)):
                 return {"result": "ok"}

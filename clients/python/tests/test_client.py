@@ -335,7 +335,7 @@ class WithoutServerTest(unittest.IsolatedAsyncioTestCase):
         self.port = socket.create_server((host, 0))
         self.addCleanup(self.port.close)
         self.address = f"{host}:{self.port.getsockname()[1]}"
-        patch = mock.patch("ticketing._core._RELEASE_LIMIT", SECOND)  # one question has so long
+        patch = mock.patch("ticketing._core.RELEASE_LIMIT", SECOND)  # one question has so long
         patch.start()
         self.addCleanup(patch.stop)
 

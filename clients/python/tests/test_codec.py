@@ -6,6 +6,7 @@ import json
 import unittest
 from typing import Any
 
+import ticketing
 from ticketing import InvalidInputError, _codec
 from ticketing._inputs import check_address, check_key
 
@@ -62,6 +63,10 @@ class CodecTest(unittest.TestCase):
                     self.assertRaises(InvalidInputError, check_key, vector["key"])
         self.assertRaises(InvalidInputError, check_key, "\ud800")  # half of a character
         self.assertRaises(InvalidInputError, check_key, b"key")
+
+    def test_any_text_as_a_key(self) -> None:
+        for vector in [*VECTORS["text_keys"], {"text": "\udc80", "key": "%ED%B2%80"}]:
+            self.assertEqual(check_key(ticketing.key(vector["text"])).decode(), vector["key"])
 
     def test_addresses(self) -> None:
         self.assertEqual(check_address("lock.example:5225"), ("lock.example", 5225))

@@ -5,7 +5,7 @@
     from ticketing import Client
 
     with Client("127.0.0.1:5225") as client:
-        with client.lock("invoice-4711", budget=2) as ticket:
+        with client.hold("invoice-4711") as ticket:
             charge(ticket.token)
 
 After a failed call, the class of the error says what is known: `NotGrantedError`, `NotExecutedError` or
@@ -25,17 +25,21 @@ from ._errors import (
     InsufficientLeaseError,
     InvalidInputError,
     LeaseExpiredError,
+    NestedHoldError,
     NoExtensionsError,
     NotExecutedError,
     NotGrantedError,
     NotHeldError,
     PausedError,
+    RefusedError,
     ReleaseError,
     TicketingError,
     UnavailableError,
     UnsupportedError,
     WaitTimeoutError,
 )
+from ._inspect import KeyInfo
+from ._key import key
 from ._threads import Client, Ticket
 from ._ticket import Tickets
 
@@ -49,12 +53,15 @@ __all__ = [
     "IndeterminateError",
     "InsufficientLeaseError",
     "InvalidInputError",
+    "KeyInfo",
     "LeaseExpiredError",
+    "NestedHoldError",
     "NoExtensionsError",
     "NotExecutedError",
     "NotGrantedError",
     "NotHeldError",
     "PausedError",
+    "RefusedError",
     "ReleaseError",
     "Ticket",
     "TicketingError",
@@ -62,4 +69,5 @@ __all__ = [
     "UnavailableError",
     "UnsupportedError",
     "WaitTimeoutError",
+    "key",
 ]

@@ -12,13 +12,14 @@ from typing import TypeVar
 
 from ._aio_runner import AsyncRunner
 from ._clock import clock
-from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingError
-from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_token
+from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingError, UnsupportedError
+from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
+from ._inspect import KeyInfo, parse_info
 from ._process import BaseClient
-from ._state import Lease
+from ._state import RELEASE_LIMIT, Lease
 from ._steps import Terms, acquire
-from ._terms import check_keys, check_set, make_terms
-from ._ticket import BaseTicket, Tickets, check_hold, learn_max_hold, leave, log, passes
+from ._terms import check_keys, check_set, hold_terms, make_terms
+from ._ticket import BaseTicket, Tickets, check_hold, check_nesting, enter, learn_max_hold, leave, log, passes
 
 _Result = TypeVar("_Result")
 
@@ -29,7 +30,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
     It connects when it is first used::
 
         async with AsyncClient("127.0.0.1:5225") as client:
-            async with client.lock("invoice-4711", budget=2) as ticket:
+            async with client.hold("invoice-4711") as ticket:
                 await charge(ticket.token)
 
     Of several addresses (a cluster) it uses the one that leads. `secret` is the server's. `tls` is True, the
@@ -38,6 +39,35 @@ class AsyncClient(BaseClient[AsyncRunner]):
     """
 
     _runner_type = AsyncRunner
+
+    def hold(
+        self,
+        key: str | Iterable[str],
+        *,
+        wait: Duration = DEFAULT_WAIT,
+        lease: Duration = 30,
+        limit: int | None = None,
+        shared: bool = False,
+        keep: Duration = 0,
+    ) -> AsyncLock:
+        """Hold a key, or a set of up to 16 keys, for as long as an ``async with`` block runs.
+
+        It waits for up to `wait` (24 h at most), also through a failover or a restart, and then extends the lease
+        until the block ends. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this
+        process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key
+        stays locked after success until so long after its grant.
+
+        If the lock is lost, the task is cancelled, and the block raises `LeaseExpiredError`.
+        """
+        return AsyncLock(self, *hold_terms(key, wait, lease, keep, limit, shared))
+
+    async def inspect(self, key: str) -> KeyInfo:
+        """Return who holds a key, and how many wait for it. An older server raises `UnsupportedError`."""
+        runner, data = self._runner, check_key(key)
+        loop = runner.running()
+        call = runner.core.inspect(data, clock() + RELEASE_LIMIT)
+        await runner.finish(call, loop)
+        return parse_info(data, call.answer)
 
     def lock(
         self,
@@ -166,9 +196,10 @@ class AsyncClient(BaseClient[AsyncRunner]):
                         continue
                     result = await work(ticket)
                     done = True
-            except LeaseExpiredError:
+            except LeaseExpiredError as lost:
                 if not lock.expired:
                     raise
+                log.info("no longer leading: %s", lost)
             except ReleaseError:
                 if not done:  # it is an error of work
                     raise
@@ -177,12 +208,14 @@ class AsyncClient(BaseClient[AsyncRunner]):
                 return result
 
     async def _acquire(self, keys: list[bytes], terms: Terms) -> list[AsyncTicket]:
-        deadline, max_hold = terms.deadline(clock()), 0
+        deadline, max_hold, caller = terms.deadline(clock()), 0, asyncio.current_task()
+        if terms.holds:
+            check_nesting(self, keys[0], terms, caller)
         if terms.extend or terms.keep > MAX_LEASE:
             max_hold = await self._ask_max_hold(deadline)
             check_hold(max_hold, terms)
         runner = self._runner
-        steps = acquire(runner.core, keys, terms, deadline, max_hold)
+        steps = acquire(runner.core, keys, terms, deadline, max_hold, caller)
         return [AsyncTicket(self, lease) for lease in await runner.drive(steps)]
 
     async def release(self, key: str | list[str], token: int) -> None:
@@ -198,21 +231,24 @@ class AsyncClient(BaseClient[AsyncRunner]):
 
     async def _ask_max_hold(self, deadline: int) -> int:
         runner = self._runner
-        known, addresses = runner.core.max_hold > 0 and not runner.core.hold_stale, runner.core.addresses
+        known = runner.core.max_hold > 0 and not runner.core.hold_stale
         while not known:
-            runner.core.check_open()
-            # A server without extensions closes the connection, so the question has its own.
-            other = AsyncRunner(self._settings.core(addresses), runner.resolver)
-            try:
-                call = other.core.ask_max_hold(deadline, clock())
-                await other.settled(call, other.running())
-            finally:
-                await other.close()
-            known, addresses = learn_max_hold(runner.core, call, deadline), other.core.addresses
+            loop = runner.running()
+            call = runner.core.ask_max_hold(deadline, clock())
+            await runner.settled(call, loop)
+            if isinstance(call.error, UnsupportedError):
+                # A server without extensions may close the connection, so the question has its own.
+                other = AsyncRunner(self._settings.core(runner.core.addresses), runner.resolver)
+                try:
+                    call = other.core.ask_max_hold(deadline, clock(), alone=True)
+                    await other.settled(call, other.running())
+                finally:
+                    await other.close()
+            known = learn_max_hold(runner.core, call, deadline)
         return runner.core.max_hold
 
     async def close(self) -> None:
-        """End the client. Calls that wait end at once. Releases have one second to be answered."""
+        """End the client. Calls that wait end at once. Blocks have one second to end and release."""
         for runner in self._own_runners():
             await runner.close()
 
@@ -228,7 +264,7 @@ class AsyncTicket(BaseTicket):
 
     def __init__(self, client: AsyncClient, lease: Lease) -> None:
         super().__init__(lease)
-        self._client = client
+        self._client: AsyncClient = client
         self._runner = client._runner
 
     async def release(self) -> None:
@@ -264,6 +300,7 @@ class _AsyncHold:
 
     def __init__(self, client: AsyncClient, keys: list[bytes], terms: Terms) -> None:
         self.expired = False
+        self._ended = False
         self._client = client
         self._keys = keys
         self._terms = terms
@@ -279,12 +316,20 @@ class _AsyncHold:
         self._task = asyncio.current_task()
         if self._task is not None and sys.version_info >= (3, 11):
             self._cancelling = self._task.cancelling()
+        enter(self._tickets, self._terms)
+        if self._terms.extend:  # the server can end such a lease early
+            for ticket in self._tickets:
+                ticket._runner.core.on_lost(ticket._lease, self._watch)
         self._watch()
         return self._tickets
 
     def _watch(self) -> None:
         """Cancel the task at the end of the lease. The loop's clock may stand still while the machine is suspended."""
         assert self._task is not None
+        if self.expired or self._ended:
+            return
+        if self._timer is not None:
+            self._timer.cancel()
         remaining = min((ticket.remaining for ticket in self._tickets if not ticket.given_back), default=None)
         if remaining == 0:
             self.expired = True
@@ -297,10 +342,12 @@ class _AsyncHold:
     ) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        names = b", ".join(self._keys).decode()
-        if self.expired and self._was_cancelled(kind):
+        self._ended = True
+        names, first = b", ".join(self._keys).decode(), min(self._tickets, key=lambda ticket: ticket._lease.ends)
+        unnoticed = self._terms.holds and error is None and not first.held and not first.given_back
+        if (self.expired and self._was_cancelled(kind)) or unnoticed:
             self._leave(keeps=False)
-            raise LeaseExpiredError(f"the lease of {names} expired before the block did") from error
+            raise first._expired(names) from error
         failure: TicketingError | None = None  # the first one
         for ticket in reversed(self._tickets):
             if ticket.given_back:

@@ -27,6 +27,7 @@ class AsyncRunner(BaseRunner):
         self._timer_at = NEVER
         self._dials: set[asyncio.Task[None]] = set()
         self._drained: asyncio.Future[None] | None = None  # close waits for it
+        self._closer: object = None  # its task
 
     async def drive(self, steps: Steps[list[Lease]]) -> list[Lease]:
         """Run the steps of an acquire."""
@@ -52,7 +53,7 @@ class AsyncRunner(BaseRunner):
         self._turn()
         try:
             await asyncio.sleep(0)  # an acquire of several keys that has ended gives back those that it has
-            self._drained = loop.create_future()
+            self._closer, self._drained = asyncio.current_task(), self._drained or loop.create_future()
             self._turn()
             await asyncio.wait([self._drained], timeout=1)
         finally:
@@ -118,7 +119,12 @@ class AsyncRunner(BaseRunner):
             self._timer_at = core.next
             # The loop's clock may stop while the machine is suspended.
             self._timer = loop.call_later(min((core.next - now) / SECOND, 1), self._wake)
-        if self._drained is not None and not self._drained.done() and not core.busy:
+        if (
+            self._drained is not None
+            and not self._drained.done()
+            and not core.busy
+            and not core.holdings.others_work(self._closer)
+        ):
             self._drained.set_result(None)
 
     def _wake(self) -> None:

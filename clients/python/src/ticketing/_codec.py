@@ -11,21 +11,25 @@ MAX_KEY = 128
 MAX_FRAME = 192
 MAX_SET_FRAME = 2080  # with the protocol extensions
 HELLO = 0xFF54434B45585431  # the token that makes a release a hello
+HELLO_2 = HELLO + 1  # asks for level 2
 SHARED = 65535  # the limit of a reader
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
-WELCOME, CANCELLED, UNAVAILABLE, UNSUPPORTED = b"HCUV"
+WELCOME, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
+SET, KEEP, RENEW = range(3)  # what an extension does
+CANNOT_STORE, ABOVE_MAX_HOLD = 1, 2  # reasons of a refusal
 NEWLINE = 10
 
 # Bytes in front of the text, by op.
 _HEADS = {GRANTED: 17, TIMEOUT: 9, BUSY: 9, RELEASED: 9, NOT_HELD: 9, EXTENDED: 9, MOVED: 1, LEADER: 1, ERROR: 1}
-_EXTENDED_HEADS = _HEADS | dict.fromkeys(b"HCUV", 9)
+_EXTENDED_HEADS = _HEADS | dict.fromkeys(b"HCUV", 9) | {INSPECTED: 26, REFUSED: 11}
 
 _acquire = Struct(">cBBQ").pack
 _release = Struct(">cQ").pack
 _extend = Struct(">cQI").pack
 _acquire_with = Struct(">cIBHQ").pack
-_extend_with = Struct(">cQIH?").pack
+_extend_with = Struct(">cQIHB").pack
+_wait = Struct(">cIBHQ?II").pack
 _number = Struct(">Q").unpack_from
 _grant = Struct(">QQ").unpack_from
 
@@ -56,18 +60,33 @@ def acquire_with_frame(owner: int, wait: int, lease: int, holders: int, keys: by
     return _acquire_with(b"Q", wait, lease, holders, owner) + keys + b"\n"
 
 
-def extend_with_frame(token: int, seconds: int, holders: int, keep: bool, keys: bytes) -> bytes:
-    return _extend_with(b"X", token, seconds, holders, keep) + keys + b"\n"
+def extend_with_frame(token: int, seconds: int, holders: int, mode: int, keys: bytes) -> bytes:
+    return _extend_with(b"X", token, seconds, holders, mode) + keys + b"\n"
 
 
 def cancel_frame(owner: int, keys: bytes) -> bytes:
     return _release(b"C", owner) + keys + b"\n"
 
 
+def channel_frame(channel: int, generation: int) -> bytes:
+    return release_frame(HELLO_2, b"%08x%08x" % (channel, generation))
+
+
+def wait_frame(
+    owner: int, wait_ms: int, lease: int, holders: int, mix: bool, waited_ms: int, clock_ms: int, keys: bytes
+) -> bytes:
+    return _wait(b"W", wait_ms, lease, holders, owner, mix, waited_ms, clock_ms % 2**32) + keys + b"\n"
+
+
+def inspect_frame(id: int, key: bytes) -> bytes:
+    return _release(b"I", id) + key + b"\n"
+
+
 def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, int, int, bytes, int] | None:
     """Return (op, token, owner, text, end) of the reply at start, or None if it is not whole yet.
 
     The text is a key, an address or a reason. A token or owner that a reply does not have is 0.
+    Of I and F, the owner is the id, and the text is all that follows it.
     """
     op = data[start]
     if op == NEWLINE:
@@ -82,6 +101,8 @@ def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, i
         if len(data) - start > longest:
             raise MalformedError(f"a reply is longer than {longest} bytes")
         return None
+    if op in (INSPECTED, REFUSED):
+        return op, 0, _number(data, start + 1)[0], data[start + 9 : end], end + 1
     token = owner = 0
     if op == GRANTED:
         token, owner = _grant(data, start + 1)

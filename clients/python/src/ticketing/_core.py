@@ -18,48 +18,47 @@ The numbers with § are those of docs/reference/client-rules.md, which has the r
 
 from __future__ import annotations
 
+import contextlib
 import ssl
 
-from ._codec import HELLO
+from ._codec import HELLO, HELLO_2
 from ._errors import (
     ClientClosedError,
     HandshakeError,
     IndeterminateError,
     InsufficientLeaseError,
-    NoExtensionsError,
     NotHeldError,
     TicketingError,
     UnavailableError,
 )
-from ._inputs import MAX_LEASE, SECOND
+from ._inputs import SECOND, check_address
+from ._leases import Leases
 from ._link import Link
 from ._route import Route
-from ._state import NEVER, STORE_LIMIT, Call, Kind, Lease
+from ._state import NEVER, RELEASE_LIMIT, Call, Kind, Lease
 
-_RELEASE_LIMIT = 5 * SECOND  # §3.1
-_LEAD_MARGIN = SECOND // 2
 _LINGER_LIMIT = 30 * SECOND  # a link that was left is read for so long at least (§2.7)
 _CONNECT_LIMIT = 5 * SECOND
 _CONNECT_LIMIT_MANY = 2 * SECOND  # when there are other addresses to try
 _MAX_COMPENSATIONS = 1024  # §3.3
 _MAX_CANCELS = 1 << 16
 _MAX_ABANDONED = 1024  # a link with so many gets no more calls: each may be in the way of others
+_WITHOUT_EFFECT = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)  # while they are queued
 
 
-class Core:
+class Core(Leases):
     """All that a client knows. See the module for how it is used."""
 
     def __init__(
         self, addresses: list[str], secrets: list[bytes], tls: ssl.SSLContext | None, hello: bytes, named: bool
     ) -> None:
+        super().__init__()
         self.settled: list[Call] = []
         self.changed: list[Link] = []
         self.next = NEVER
 
         self.dropped = 0  # grants that no caller got and that were not released: their leases end them
-        self.closing = False  # only releases are sent
         self.closed = False  # nothing is sent
-        self.max_hold = 0  # seconds; 0: not known, or there are no extensions
         self.hold_stale = False  # a link has ended since max_hold was learnt
 
         self.secrets = secrets  # spellings of one secret; the first is used
@@ -71,18 +70,22 @@ class Core:
         self._link: Link | None = None  # takes calls, or is being connected for them
         self._links: set[Link] = set()  # all that have not ended
         self._connect_at = 0
-        self._leases: set[Lease] = set()  # to be extended, or released later
+        self._generation = 0  # of the last link
+        self._channel = 0  # of the last link that took calls
+        self._leader = ("", 0)  # the address that has last answered a hello, and when
+        self._unsettled: dict[Call, None] = {}  # wherever they are; see recover
+        self._parked: set[Call] = set()  # see park
         self._withdrawals: dict[Call, list[Call]] = {}  # see withdrawn
         self._owner = 0
         self._compensations = 0  # on their way
         self._cancels = 0  # likewise
-        self._held_until = 0  # no ticket outlasts it
 
     # Calls
 
     def acquire(
         self, key: bytes, immediate: bool, lease: int, deadline: int, holders: int = 1, long: bool = False
     ) -> Call:
+        self.check_open()
         self._owner += 1
         call = Call(Kind.ACQUIRE, self._owner, key, deadline)
         call.lease, call.immediate, call.holders = lease, immediate, holders
@@ -93,6 +96,7 @@ class Core:
     def first_of(self, calls: list[Call]) -> Call:
         """Return a call that is settled by the first grant, or when all have failed."""
         group = Call(Kind.GROUP, 0, b"", 0)
+        self._unsettled[group] = None
         group.open_calls = len(calls)
         for call in calls:
             call.group = group
@@ -101,6 +105,7 @@ class Core:
     def withdrawn(self, calls: list[Call], deadline: int) -> Call:
         """Return a call that is settled when these acquires, which were left, need the client no more."""
         group = Call(Kind.GROUP, 0, b"", deadline)
+        self._unsettled[group] = None
         self._withdrawals[group] = calls
         return group
 
@@ -117,27 +122,33 @@ class Core:
                 self.settle(group)
 
     def release(self, key: bytes, token: int, ends: int, resent: bool, now: int) -> Call:
-        call = Call(Kind.RELEASE, token, key, now + _RELEASE_LIMIT)
+        call = Call(Kind.RELEASE, token, key, now + RELEASE_LIMIT)
         call.ends, call.resent = ends, resent
-        if token in (0, HELLO):  # it would be a probe or a hello
+        if token in (0, HELLO, HELLO_2):  # it would be a probe or a hello
             call.settled, call.error = True, NotHeldError(f"no grant has token {token}")
             self.settled.append(call)
         else:
             self._submit(call)
         return call
 
-    def extend(self, lease: Lease, seconds: int, now: int) -> Call:
-        """Have the lease end so many seconds from now."""
-        limit = 3 * STORE_LIMIT if seconds > MAX_LEASE else _RELEASE_LIMIT
-        call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.ends, now + limit))
-        call.seconds, call.holders = seconds, lease.holders
-        call.needs_extensions |= lease.holders > 1
+    def inspect(self, key: bytes, deadline: int) -> Call:
+        self.check_open()
+        self._owner += 1
+        call = Call(Kind.INSPECT, self._owner, key, deadline)
         self._submit(call)
         return call
 
-    def ask_max_hold(self, deadline: int, now: int) -> Call:
+    def pause(self, until: int) -> Call:
+        """Return a call that is settled then."""
+        call = Call(Kind.GROUP, 0, b"", until)
+        self._unsettled[call] = None
+        self.park(call, until)
+        return call
+
+    def ask_max_hold(self, deadline: int, now: int, alone: bool = False) -> Call:
         """Ask for MAX_HOLD, which will be the token of the call. It ends after 5 s: the client may be closed then."""
-        call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + _RELEASE_LIMIT))
+        call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + RELEASE_LIMIT))
+        call.needs_extensions = not alone  # an older server may close the connection at the question (§5.1)
         self._submit(call)
         return call
 
@@ -146,8 +157,9 @@ class Core:
             raise ClientClosedError("the client is closed")
 
     def _submit(self, call: Call) -> None:
-        if self.closing and call.kind not in (Kind.COMPENSATION, Kind.CANCEL):
+        if self.closed and call.kind not in (Kind.COMPENSATION, Kind.CANCEL):
             self.check_open()
+        self._unsettled[call] = None
         self._queue[call] = None
         self.watch(call.deadline)
 
@@ -159,12 +171,13 @@ class Core:
         lease.received, lease.holders = now, call.holders
         self._held_until = max(self._held_until, lease.ends)
         try:
-            if now >= call.deadline:
+            if now >= call.deadline and not call.survives:
                 raise IndeterminateError("the grant came after the deadline and is being released")
             self.check_budget(lease, budget, now)
         except IndeterminateError:
             self.give_back(lease, now)
             raise
+        self.holdings.add(lease, now)
         return lease
 
     def check_budget(self, lease: Lease, budget: int, now: int) -> None:
@@ -172,7 +185,8 @@ class Core:
         if left < max(budget, 1):
             raise InsufficientLeaseError(
                 f"{max(left, 0) / SECOND:.3f} s are left of a lease of {lease.seconds} s, "
-                f"which is less than the budget of {budget / SECOND:g} s: the grant is being released"
+                f"which is less than the budget of {budget / SECOND:g} s: the grant is being released; "
+                "lengthen the lease, or use hold(), which needs no budget"
             )
 
     def give_back(self, lease: Lease, now: int) -> None:
@@ -183,19 +197,46 @@ class Core:
     def leave(self, call: Call, now: int) -> None:
         """The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7)."""
         call.waiter = None
-        if call.kind is not Kind.ACQUIRE:
+        if call.kind is not Kind.ACQUIRE or call.left:
             return
         if call.settled:
             if call.error is None:
                 self.compensate(call.key, call.token, now)
         elif call in self._queue:
             del self._queue[call]
-        else:
-            link = next(link for link in self._links if call.id in link.acquires)
+        elif link := next((link for link in self._links if call.id in link.acquires), None):
             link.abandon(call, now)
             if link is self._link and len(link.abandoned) >= _MAX_ABANDONED:
                 self._vacate(now)
             self._leave_if_idle(link, now)
+        elif call.since:  # an exception has interrupted its link
+            self.cancel(call, now)
+        call.left = True
+        self._unsettled.pop(call, None)
+
+    def recover(self, now: int) -> None:
+        """Start afresh after an exception has interrupted any method at any point (§9.6).
+
+        Only the unsettled calls and the leases are trusted. The calls fare as if every connection had been lost.
+        """
+        for link in list(self._links):
+            self._close(link)
+        calls = [call for call in self._unsettled if not call.settled]
+        self._unsettled = dict.fromkeys(calls)
+        self._link, self._queue, self._withdrawals, self._parked, self.next = None, {}, {}, set(), now
+        self._compensations = sum(call.kind is Kind.COMPENSATION for call in calls)
+        self._cancels = sum(call.kind is Kind.CANCEL for call in calls)
+        for call in calls:
+            if call.kind is Kind.GROUP or (call.kind is Kind.ACQUIRE and call.token):
+                self.settle(call)
+            elif call.kind is Kind.ACQUIRE:
+                self.cancel(call, now)
+                self.settle(call, IndeterminateError("an exception in another thread has reset the connection"))
+            else:
+                self.again([call], now, resent=call.since > 0)
+        for lease in self._leases - {call.extends for call in calls}:
+            if lease.due == NEVER:
+                lease.due = now
 
     def close(self, now: int) -> None:
         """End the acquires, and release what is still granted. When busy is false, or after a second, abort."""
@@ -215,24 +256,29 @@ class Core:
         self.closing = self.closed = True
         for link in list(self._links):
             self.end(link, ClientClosedError("the client was closed"), now)
-        for call in self._queue:
+        for call in [*self._queue, *self._parked]:
             self.settle_unsent(call)
         self._queue.clear()
+        self._parked.clear()
+        while self._watched:
+            self._watched.popitem()[1]()
 
     @property
     def busy(self) -> bool:
         """Whether calls are under way, or grants may come that are to be released."""
-        return bool(self._queue) or any(link.acquires or link.releases or link.left for link in self._links)
+        return bool(self._queue or self._parked) or any(link.busy for link in self._links)
 
     @property
     def wants_turn(self) -> bool:
         """Whether advance has something to do now."""
-        return bool(self._queue or self.changed or self.settled or self._leases)
+        return bool(self._queue or self.changed or self.settled or self._leases or self._watched)
 
     @property
     def unattended(self) -> bool:
         """Whether something has to be done for which no caller waits."""
-        return bool(self._leases or self._compensations or self._cancels) or any(link.left for link in self._links)
+        return bool(self._leases or self._watched or self._compensations or self._cancels) or any(
+            link.left for link in self._links
+        )
 
     def settle(self, call: Call, error: TicketingError | None = None, cause: Exception | None = None) -> None:
         call.settled, call.error = True, error
@@ -245,12 +291,12 @@ class Core:
         if call.extends is not None:
             self._extended(call, call.extends)
         self.settled.append(call)
+        self._unsettled.pop(call, None)
         group = call.group
         if group is not None and not group.settled:
             group.open_calls -= 1
             if error is None or group.open_calls == 0:
-                group.settled = True
-                self.settled.append(group)
+                self.settle(group)
 
     def compensate(self, key: bytes, token: int, now: int) -> None:
         """Release a grant that no caller gets (§3.3)."""
@@ -258,79 +304,44 @@ class Core:
             self.dropped += 1
             return
         self._compensations += 1
-        call = Call(Kind.COMPENSATION, token, key, now + _RELEASE_LIMIT)
+        call = Call(Kind.COMPENSATION, token, key, now + RELEASE_LIMIT)
         self._submit(call)
 
     def cancel(self, call: Call, now: int) -> None:
         """Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3)."""
-        self._cancel(call.id, call.key, now + max(_RELEASE_LIMIT, call.lease * SECOND))
+        call.cancellation = self._cancel(call.id, call.key, now + max(RELEASE_LIMIT, call.lease * SECOND))
+        call.cancellation.path = call.path
 
-    def _cancel(self, owner: int, key: bytes, deadline: int) -> None:
+    def _cancel(self, owner: int, key: bytes, deadline: int) -> Call:
+        cancel = Call(Kind.CANCEL, owner, key, deadline)
+        cancel.needs_extensions = True
         if self._cancels < _MAX_CANCELS:
             self._cancels += 1
-            cancel = Call(Kind.CANCEL, owner, key, deadline)
-            cancel.needs_extensions = True
             self._submit(cancel)
+        return cancel
 
-    # Leases that are extended, or released later (§5)
+    def races(self, call: Call, own: Link | None = None) -> bool:
+        """Tell whether another link may still deliver a shorter extension, which would undo this one (§5.5)."""
+        return any(link.may_shorten(call) for link in self._links if link is not own)
 
-    def keep_extending(self, lease: Lease, max_hold: int) -> None:
-        """Extend the lease whenever a third of it has passed, for as long as MAX_HOLD allows."""
-        lease.limit = lease.granted + max_hold * SECOND
-        lease.due = lease.ends - lease.seconds * SECOND * 2 // 3
-        self._look_after(lease)
+    def park(self, call: Call, until: int) -> None:
+        """Send a keep again then, or later if it still races. If its deadline comes first, its error stands."""
+        call.overdue = min(until, call.deadline)
+        self._parked.add(call)
+        self.watch(call.overdue)
 
-    def end_early(self, lease: Lease) -> None:
-        """Let a leader stop before another one can begin."""
-        lease.margin = min(lease.seconds * SECOND // 10, _LEAD_MARGIN)
-        lease.ends -= lease.margin
-
-    def release_later(self, lease: Lease, when: int) -> None:
-        later = Lease(lease.key, lease.token, lease.seconds, lease.granted)  # an old extension does not change it
-        later.due, later.releases = when, True
-        self._look_after(later)
-
-    def _look_after(self, lease: Lease) -> None:
-        if self.closing:
-            return
-        self._leases.add(lease)
-        self.watch(lease.due)
-
-    def forget(self, lease: Lease) -> None:
-        """The lease is released, or ends as it stands."""
-        self._leases.discard(lease)
-
-    def stop_extending(self) -> None:
-        """The server has no extensions, or has lost them in a restart: the leases end as they stand (§5.3)."""
-        self.max_hold = 0
-        self._leases = {lease for lease in self._leases if lease.releases}
-
-    def _lease_due(self, lease: Lease, now: int) -> None:
-        if lease.releases:
-            self._leases.remove(lease)
-            self.compensate(lease.key, lease.token, now)
-            return
-        seconds = min(lease.seconds, (lease.limit - now) // SECOND)
-        if now >= lease.ends or now + seconds * SECOND <= lease.ends:  # too late, or nothing is left of MAX_HOLD
-            self._leases.remove(lease)
-            return
-        lease.due = NEVER  # until this one is answered
-        call = self.extend(lease, seconds, now)
-        call.extends, call.limit = lease, lease.limit
-
-    def _extended(self, call: Call, lease: Lease) -> None:
-        if call.error is None:
-            lease.ends = call.since + call.seconds * SECOND - lease.margin
-            self._held_until = max(self._held_until, lease.ends)
-            lease.due = call.since + lease.seconds * SECOND // 3
-        elif isinstance(call.error, NotHeldError):
-            lease.ends = 0  # lost before its end
-            self.forget(lease)
-        elif isinstance(call.error, NoExtensionsError):
-            self.forget(lease)
-        else:
-            lease.due = max(call.since, call.deadline - _RELEASE_LIMIT) + SECOND
-        self.watch(lease.due)
+    def _check_parked(self, now: int) -> None:
+        for call in list(self._parked):
+            if now >= call.deadline:
+                self._parked.remove(call)
+                self.settle(call, call.error)
+            elif now < call.overdue:
+                self.watch(call.overdue)
+            elif self.races(call):
+                self.park(call, now + SECOND // 20)
+            else:
+                self._parked.remove(call)
+                self.again([call], now, resent=False)
 
     # Time
 
@@ -359,10 +370,8 @@ class Core:
             del self._queue[call]
             self.settle_unsent(call)
         self.next = min((call.deadline for call in self._queue), default=NEVER)
-        for lease in list(self._leases):
-            if lease.due <= now:
-                self._lease_due(lease, now)
-            self.watch(lease.due)
+        self._check_parked(now)
+        self._tick_leases(now)
         for link in list(self._links):
             link.tick(now)
 
@@ -370,7 +379,7 @@ class Core:
         reason = self._route.error
         if reason is None and self._link is not None and not self._link.open:
             reason = self._link.timeout()
-        if call.kind in (Kind.ACQUIRE, Kind.MAX_HOLD):
+        if call.kind in _WITHOUT_EFFECT:
             why = f": {reason}" if reason else ""
             kind = HandshakeError if isinstance(reason, HandshakeError) else UnavailableError
             self.settle(call, kind("no server could be reached in time" + why), reason)
@@ -381,6 +390,8 @@ class Core:
     def again(self, calls: list[Call], now: int, resent: bool) -> None:
         """Put releases back into the queue, or end them when their time is up."""
         for call in calls:
+            if call.kind is Kind.STRAY:
+                continue
             call.resent |= resent
             stopped = call.extends is not None and call.extends not in self._leases  # it would undo keep (§5.4)
             if call.deadline > now and not self.closed and not stopped:
@@ -400,11 +411,45 @@ class Core:
         if now < self._connect_at:
             self.watch(self._connect_at)
             return
+        self._link = self._dial(self._route.target, now)
+
+    def _dial(self, address: str, now: int, scouts: bool = False) -> Link:
         limit = _CONNECT_LIMIT if len(self._route.addresses) == 1 else _CONNECT_LIMIT_MANY
-        link = self._link = Link(self, self._route.target, now + limit)
+        link = Link(self, address, now + limit)
+        self._generation += 1
+        link.generation, link.scouts = self._generation, scouts
+        # The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
+        if scouts or any(other.acquires for other in self._links if other.channel == self._channel):
+            link.channel = self._generation
+        else:
+            link.channel = self._channel
+        if not scouts:
+            self._channel = link.channel
         self._links.add(link)
         self.changed.append(link)
         self.watch(link.deadline)
+        return link
+
+    def others(self, link: Link) -> list[str]:
+        """Return the addresses of the other servers."""
+        return [address for address in self._route.addresses if address != link.address]
+
+    def suspect(self, link: Link, now: int) -> None:
+        """The link has not answered a probe. Find out whether another server leads by now (§2.13)."""
+        address, when = self._leader
+        if address != link.address and when > link.heard:
+            if self._route.steer(address):
+                self._vacate(now)
+            link.give_up("the server is silent, and another one leads", now)
+        else:
+            others = self.others(link)
+            self._dial(others[link.silent_looks % len(others)], now, scouts=True)
+
+    def welcomed(self, link: Link, now: int) -> None:
+        """The link has answered its hello, as only a leader does."""
+        self._leader, self.level = (link.address, now), link.level
+        for other in [other for other in self._links if other.suspected and other.address != link.address]:
+            self.suspect(other, now)
 
     def proved(self, link: Link) -> None:
         """The link has answered a request."""
@@ -437,20 +482,23 @@ class Core:
     def _vacate(self, now: int) -> None:
         """The link that takes calls takes no more. Another one is connected when there are calls."""
         link, self._link = self._link, None
+        if link:
+            link.retire()
         if link and link.proven and link.has_extensions and now < self._held_until and not self.closing:
             self._cancel(0, b"hello", self._held_until)  # only to reconnect: operators see that the holder lives (§7.6)
         self._connect_at = now + self._route.pause()
 
     def _leave_if_idle(self, link: Link, now: int) -> None:
         """Leave a link that owes no caller an answer. It is read on if a grant may be on its way."""
-        if link.acquires or link.releases or link.left or link.ended or not link.open:
+        if link.acquires or link.left or link.ended or not link.open or link.scouts or link.busy:
             return
         if link is self._link:
             if link.has_extensions and self._queue:  # it sends the cancellations itself
                 return
             self._vacate(now)
         if not link.abandoned:
-            self._close(link)
+            if not link.releases:  # stray extensions
+                self._close(link)
             return
         link.left = link.shut = True  # closing our side makes the server drop what is still in its queue
         link.deadline = max(now + _LINGER_LIMIT, link.waits_until)
@@ -483,9 +531,14 @@ class Core:
             else:
                 self._route.missed(error, electing)
             self._vacate(now)
+        elif link.scouts and link.follows and leader and all(other.address != leader for other in self._links):
+            with contextlib.suppress(ValueError):
+                check_address(leader)
+                self._dial(leader, now, scouts=True).follows = False
         acquires = list(link.acquires.values())
         if unexecuted and not self.closing:
             for call in acquires:
+                call.repeated |= link.level == 2 or call.survives
                 self.watch(call.deadline)
             self._queue = {**dict.fromkeys(acquires), **self._queue}  # in front: they came first
         else:
@@ -501,7 +554,7 @@ class Core:
     def _refuse(self, error: Exception) -> None:
         """Every server refuses this client: waiting would change nothing (§4)."""
         for call in self._queue:
-            if call.kind in (Kind.ACQUIRE, Kind.MAX_HOLD):
+            if call.kind in _WITHOUT_EFFECT:
                 self.settle(call, HandshakeError(str(error)), error)
             else:
                 self.settle_unsent(call)

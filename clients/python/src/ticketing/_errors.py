@@ -58,6 +58,14 @@ class InvalidInputError(NotExecutedError, ValueError):
     """A key or a duration is not one that the protocol allows."""
 
 
+class NestedHoldError(NotExecutedError):
+    """An enclosing `hold` of this thread or task has the key. Locks are not reentrant."""
+
+
+class RefusedError(NotExecutedError):
+    """The server refuses this request. Trying again does not help."""
+
+
 class NoExtensionsError(NotExecutedError):
     """The server extends no lease, or not for that long: its setting MAX_HOLD is 0, or too small."""
 
@@ -67,7 +75,7 @@ class InsufficientLeaseError(IndeterminateError):
 
 
 class LeaseExpiredError(TicketingError):
-    """The lease ended before the block did, and the task was cancelled: the key may be held by another program."""
+    """The lease ended before the block did: the key may be held by another program."""
 
 
 class ReleaseError(TicketingError):

@@ -19,6 +19,7 @@ MAX_KEEP = 87600 * 3600  # the longest MAX_HOLD
 Duration = float | timedelta  # a number is in seconds
 
 SECOND = 1_000_000_000  # times are in nanoseconds: rounding up must be exact
+MILLISECOND = SECOND // 1000
 
 
 class _Default(int):
@@ -26,6 +27,8 @@ class _Default(int):
 
 
 DEFAULT_WAIT = _Default(30)
+
+_ANY_TEXT = "; ticketing.key(text) makes a key of any text"
 
 
 def check_key(key: str) -> bytes:
@@ -38,18 +41,19 @@ def check_key(key: str) -> bytes:
         raise InvalidInputError(f"key {key!r} is not valid Unicode") from None
     for bad, name in ((b" ", "a space"), (b"\n", "a newline"), (b"\r", "a carriage return")):
         if bad in data:
-            raise InvalidInputError(f"key {key!r} contains {name}")
+            raise InvalidInputError(f"key {key!r} contains {name}{_ANY_TEXT}")
     if not 1 <= len(data) <= MAX_KEY:
-        raise InvalidInputError(f"key {key!r} has {len(data)} bytes, must be 1 to {MAX_KEY}")
+        raise InvalidInputError(f"key {key!r} has {len(data)} bytes, must be 1 to {MAX_KEY}{_ANY_TEXT}")
     return data
 
 
-def check_duration(name: str, value: Duration, low: int, high: int) -> float:
-    """Return the value, which is in seconds and within low and high."""
+def check_duration(name: str, value: Duration, low: int, high: int, advice: str = "") -> float:
+    """Return the value, which is in seconds and within low and high. The advice is for a greater one."""
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not low <= value <= high:
-        raise InvalidInputError(f"{name} is {value!r}, must be {low} to {high} seconds")
+        advice = advice if isinstance(value, (int, float)) and value > high else ""
+        raise InvalidInputError(f"{name} is {value!r}, must be {low} to {high} seconds{advice}")
     return value
 
 

@@ -14,31 +14,37 @@ from ._errors import (
     NoExtensionsError,
     NotHeldError,
     PausedError,
+    RefusedError,
     TicketingError,
+    UnavailableError,
     UnsupportedError,
     WaitTimeoutError,
 )
-from ._inputs import MAX_LEASE, SECOND, check_address
+from ._inputs import MAX_LEASE, MAX_WAIT, MILLISECOND, SECOND, check_address
+from ._requests import acquire_request, repeatable_request
 from ._state import IMMEDIATE_LIMIT, NEVER, STORE_LIMIT, Call, Kind
 from ._tls import Tls
 
-_MILLISECOND = SECOND // 1000
-_GRACE = 250 * _MILLISECOND  # an answer of the server may come this late (§2.7)
-_STALL = 50 * _MILLISECOND  # when the client notices so late that time is up, the whole process stood still (§2.7)
+_GRACE = 250 * MILLISECOND  # an answer of the server may come this late (§2.7)
+_STALL = 50 * MILLISECOND  # when the client notices so late that time is up, the whole process stood still (§2.7)
 _REPEAT_AFTER = SECOND  # a release without an answer is sent again, then after twice that (§3.4)
 _TLS_LIMIT = 5 * SECOND
 _GREETING_LIMIT = 3 * SECOND
 _HELLO_LIMIT = 3 * SECOND  # for its answer, if a call depends on that
-_NUDGE_AFTER = 250 * _MILLISECOND
-_PROBE_SPACING = _MILLISECOND  # between probes when many calls wait (§2.11)
-_LOOK_INTERVAL = SECOND  # between looks whether a server hangs, while calls wait (§2.12)
-_SILENT_LOOKS = 5  # without a byte: then a probe is sent. After as many more, the server hangs
-_EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)  # answered with K
+_NUDGE_AFTER = 250 * MILLISECOND
+_PROBE_SPACING = MILLISECOND  # between probes when many calls wait (§2.11)
+_LOOK_INTERVAL = SECOND // 2  # between looks whether a server hangs, while calls wait (§2.12)
+_SILENT_LOOKS = 10  # without a byte: then a probe is sent. After as many more, the server hangs
+_SUSPECT_LOOKS = 2  # the same in a cluster, but after as many more the others are asked who leads (§2.13)
+_STRAY_LIMIT = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
+_EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)
+_DEPEND_ON_LEVEL = (*_EXTENSIONS, Kind.INSPECT)
 _ANSWERS = {
     codec.RELEASED: (Kind.RELEASE, Kind.COMPENSATION),
-    codec.EXTENDED: _EXTENSIONS,
-    codec.NOT_HELD: (Kind.RELEASE, Kind.COMPENSATION, *_EXTENSIONS),
+    codec.EXTENDED: (*_EXTENSIONS, Kind.STRAY),
+    codec.NOT_HELD: (Kind.RELEASE, Kind.COMPENSATION, *_EXTENSIONS, Kind.STRAY),
     codec.CANCELLED: (Kind.CANCEL,),
+    codec.INSPECTED: (Kind.INSPECT,),
 }
 
 
@@ -58,6 +64,11 @@ class LinkOwner(Protocol):
     def compensate(self, key: bytes, token: int, now: int) -> None: ...
     def cancel(self, call: Call, now: int) -> None: ...
     def stop_extending(self) -> None: ...
+    def races(self, call: Call, own: Link) -> bool: ...
+    def park(self, call: Call, until: int) -> None: ...
+    def others(self, link: Link) -> list[str]: ...
+    def suspect(self, link: Link, now: int) -> None: ...
+    def welcomed(self, link: Link, now: int) -> None: ...
     def proved(self, link: Link) -> None: ...
     def steer(self, link: Link, leader: str, now: int) -> None: ...
     def silent(self, link: Link, now: int) -> None: ...
@@ -77,11 +88,19 @@ class Link:
     ended = False
     shut = False  # close the sending side when everything is sent
     proven = False  # it has answered a request
-    has_extensions: bool | None = None  # None: its hello is not answered yet
+    has_extensions: bool | None = None  # None: its hellos are not answered yet
+    level = 0  # of the extensions
+    channel = generation = 0  # §7.7
+    scouts = False  # it only waits for the answer to its hello (§2.13)
+    follows = True  # a scout follows one redirect
+    heard = 0  # when something was last received
+    silent_looks = 0  # since then; late ones do not count
+    suspected = False  # another server may lead by now
     transport: object = None  # the front end's
 
     _look_at = NEVER  # NEVER: no call waits
-    _silent_looks = 0  # since something was received; late ones do not count
+    _pinged = False  # since something was last received
+    _retired = False  # it takes no more calls
     _max_hold = 0  # as H has said
     _hello_by = NEVER
     _nudge_at = NEVER
@@ -146,9 +165,24 @@ class Link:
 
     # Calls
 
+    @property
+    def busy(self) -> bool:
+        """Whether an answer is awaited, other than that to a stray extension."""
+        return bool(self.acquires or self.left) or any(
+            call.kind is not Kind.STRAY for calls in self.releases.values() for call in calls
+        )
+
+    def may_shorten(self, keep: Call) -> bool:
+        return any(self._sets_lease(call) and call.seconds < keep.seconds for call in self.releases.get(keep.slot, ()))
+
+    def _sets_lease(self, call: Call) -> bool:
+        return call.kind in (Kind.EXTEND, Kind.STRAY) and not (call.extends and self.level == 2)
+
     def ready(self, calls: Iterable[Call], now: int) -> bool:
         """Tell whether these calls can be sent, or depend on the answer to the hello (§7.1)."""
-        if self.has_extensions is None and any(call.needs_extensions or call.kind in _EXTENSIONS for call in calls):
+        if self.has_extensions is None and any(
+            call.needs_extensions or call.survives or call.repeated or call.kind in _DEPEND_ON_LEVEL for call in calls
+        ):
             self._hello_by = min(self._hello_by, now + _HELLO_LIMIT)
             self._core.watch(self._hello_by)
             return False
@@ -157,52 +191,53 @@ class Link:
     def send(self, calls: list[Call], now: int) -> None:
         """Take these calls. From here on, a byte of them may have left (§2.5)."""
         for call in calls:
-            if call.needs_extensions and not self.has_extensions:
-                kind = IndeterminateError if call.resent else UnsupportedError
+            if (call.needs_extensions and not self.has_extensions) or (call.kind is Kind.INSPECT and self.level < 2):
+                kind = IndeterminateError if call.resent and call.kind is not Kind.INSPECT else UnsupportedError
                 self._core.settle(call, kind("the server does not support this"))
             elif call.kind is Kind.ACQUIRE:
                 self._send_acquire(call, now)
             elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:  # N would read as a lost key
                 self._core.stop_extending()
                 self._core.settle(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
+            elif self.has_extensions and call.kind is Kind.MAX_HOLD:
+                call.token = self._max_hold
+                self._core.settle(call)
             else:
                 self._send_repeatable(call, now)
         self._core.changed.append(self)
 
     def _send_acquire(self, call: Call, now: int) -> None:
         # The wait is rounded up at the last moment (§2.3).
-        wait = 0 if call.immediate else -((now - call.deadline) // SECOND)
-        call.since = now
-        call.overdue = max(call.deadline, now + wait * SECOND + _GRACE)
+        unit = MILLISECOND if call.survives and self.level == 2 else SECOND
+        wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
+        call.since, call.path = now, (self.address, self.channel)
+        call.overdue = max(call.deadline, now + wait + _GRACE)
+        call.partial = wait > MAX_WAIT * SECOND and not self.has_extensions
+        if call.partial:
+            wait = MAX_WAIT * SECOND
         if call.immediate:  # with slots, the deadline is that of the whole wait
             call.overdue = min(call.overdue, now + IMMEDIATE_LIMIT)
+        elif call.survives:
+            call.overdue = call.deadline + SECOND + _GRACE
         if wait:
             call.probe_at = now + self._probe_interval(call.lease)
             self._core.watch(call.probe_at)
-            if self._look_at == NEVER:
-                self._look_at, self._silent_looks = now + _LOOK_INTERVAL, 0
-                self._core.watch(self._look_at)
+        if self._look_at == NEVER:
+            self._look_at, self.silent_looks = now + _LOOK_INTERVAL, 0
+            self._core.watch(self._look_at)
         self.acquires[call.id] = call
         self._core.watch(call.overdue)
-        if call.needs_extensions:
-            self._out.append(codec.acquire_with_frame(call.id, wait, call.lease, call.holders, call.key))
-        else:
-            self._out.append(codec.acquire_frame(call.id, wait, call.lease, call.key))
+        self._out.append(acquire_request(call, wait, self.level, now))
 
     def _send_repeatable(self, call: Call, now: int) -> None:
         patience = STORE_LIMIT if call.seconds > MAX_LEASE else _REPEAT_AFTER
+        if self.level == 2:
+            call.checked, patience = 0, _REPEAT_AFTER // 2
         call.since, call.overdue = now, min(call.deadline, now + (patience << call.repeats))
+        call.racing = call.kind is Kind.EXTEND and call.extends is None and self._core.races(call, self)
         self._core.watch(call.overdue)
-        self.releases.setdefault((call.id, call.key), []).append(call)
-        if call.kind is Kind.CANCEL:
-            frame = codec.cancel_frame(call.id, call.key)
-        elif call.kind not in _EXTENSIONS:
-            frame = codec.release_frame(call.id, call.key)
-        elif call.kind is Kind.EXTEND and self.has_extensions:
-            frame = codec.extend_with_frame(call.id, call.seconds, call.holders, call.extends is None, call.key)
-        else:
-            frame = codec.extend_frame(call.id, call.seconds, call.key)
-        self._out.append(frame)
+        self.releases.setdefault(call.slot, []).append(call)
+        self._out.append(repeatable_request(call, self.level))
 
     def abandon(self, call: Call, now: int) -> None:
         """The caller has left. A grant that still comes is released (§2.7)."""
@@ -211,10 +246,31 @@ class Link:
         self.waits_until = max(self.waits_until, call.overdue)
         if self.has_extensions is not False:
             self._core.cancel(call, now)
+        if self._retired:
+            self._cancel_here(call.id)
+
+    def retire(self) -> None:
+        """It takes no more calls."""
+        self._retired = True
+        for owner in self.abandoned:
+            self._cancel_here(owner)
+
+    def _cancel_here(self, owner: int) -> None:
+        """A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3)."""
+        if self.has_extensions and not self.ended and not self.shut:
+            self._write(codec.cancel_frame(owner, self.abandoned[owner]))
+
+    def give_up(self, why: str, now: int) -> None:
+        """The server will not answer."""
+        self.suspected = False
+        for call in list(self.acquires.values()):
+            self.abandon(call, now)
+            self._core.settle(call, IndeterminateError(why))
+        self._core.silent(self, now)
 
     def tick(self, now: int) -> None:
         """End what is overdue, and send probes."""
-        if self.open and not self.left:
+        if self.open and not self.left and not self.scouts:
             self._sweep(now)
             return
         if self.deadline <= now:
@@ -227,14 +283,10 @@ class Link:
         self._core.watch(min(self._nudge_at, self.deadline))
 
     def _sweep(self, now: int) -> None:
-        hangs = self._hangs(now)
-        silent = hangs or (self.has_extensions is None and self._hello_by <= now)
+        self._look(now)
+        silent = self.has_extensions is None and self._hello_by <= now
         self._core.watch(self._look_at)
         for call in list(self.acquires.values()):
-            if hangs:
-                self.abandon(call, now)
-                self._core.settle(call, IndeterminateError("the server hangs: it has sent nothing for 10 s"))
-                continue
             if call.overdue <= now and not call.extended and now - call.overdue >= _STALL:
                 call.extended, call.overdue = True, now + _GRACE  # the answer may lie unread in the socket
             if call.overdue <= now:
@@ -246,8 +298,14 @@ class Link:
                 self._probe(call, now)
             self._core.watch(min(call.overdue, call.probe_at))
         for id, calls in list(self.releases.items()):
+            for call in calls:
+                self._maybe_wait_longer(call, now)
             late = [call for call in calls if call.overdue <= now]
-            calls[:] = [call for call in calls if call.overdue > now]
+            calls[:] = [
+                call if call.overdue > now else _stray(call, now)
+                for call in calls
+                if call.overdue > now or call.kind is Kind.EXTEND
+            ]
             for call in calls:
                 self._core.watch(call.overdue)
             if not calls:
@@ -259,22 +317,35 @@ class Link:
         if silent:
             self._core.silent(self, now)
 
-    def _hangs(self, now: int) -> bool:
-        """Look whether something has come. If not for a while, send a probe. Tell whether that was in vain too."""
+    def _maybe_wait_longer(self, call: Call, now: int) -> None:
+        """A server that answers a hello is only waiting for its disk (§7.8)."""
+        if self.level == 2 and call.overdue <= now < call.deadline and self.heard >= call.checked:
+            call.checked, call.overdue = now, min(call.deadline, now + (_REPEAT_AFTER // 2 << call.repeats))
+            if not self._pinged:
+                self._pinged = True
+                self._write(self._core.hello)
+
+    def _look(self, now: int) -> None:
+        """Look whether something has come. If not for a while, send a probe, and act if that is in vain too."""
         if now < self._look_at:
-            return False
+            return
         if not self.acquires:
-            self._look_at = NEVER
-            return False
+            self._look_at, self.suspected = NEVER, False
+            return
         if now - self._look_at < _STALL:  # otherwise this process was stopped, and answers may lie unread in the socket
-            self._silent_looks += 1
+            self.silent_looks += 1
         self._look_at = now + _LOOK_INTERVAL
-        if self._silent_looks >= _SILENT_LOOKS and not self._probes:
-            self._silent_looks = _SILENT_LOOKS
+        in_cluster = bool(self._core.others(self))
+        patience = _SUSPECT_LOOKS if in_cluster else _SILENT_LOOKS
+        if self.silent_looks >= patience and not self._probes:
             waiting = next((call for call in self.acquires.values() if call.probe_at != NEVER), None)
             if waiting is not None:
-                waiting.probe_at = now
-        return self._silent_looks >= 2 * _SILENT_LOOKS
+                self.silent_looks, waiting.probe_at = patience, now
+        if self.silent_looks >= 2 * _SILENT_LOOKS:
+            self.give_up("the server hangs: it has sent nothing for 10 s", now)
+        elif in_cluster and self.silent_looks >= 2 * patience:
+            self.suspected = True
+            self._core.suspect(self, now)
 
     # Probes: a release with token 0 is always answered, in the order of the grants for its key. So a grant that comes
     # after the answer was made after the probe was sent (§2.11).
@@ -310,7 +381,7 @@ class Link:
         """Take what the server sent."""
         if self.ended:
             return
-        self._silent_looks = 0
+        self.heard, self.silent_looks, self.suspected, self._pinged = now, 0, False, False
         try:
             if self._tls is not None:
                 data = self._tls.receive(data)
@@ -334,11 +405,14 @@ class Link:
             op, token, owner, text, at = reply
             if op in b"ATBUV":
                 self._match_acquire(op, token, owner, text, now)
-            elif op == codec.WELCOME:
-                self.has_extensions, self._max_hold = True, token
-                self._core.max_hold, self._core.hold_stale = token, False
-            elif op == codec.NOT_HELD and token == codec.HELLO:
-                self.has_extensions = False
+            elif op == codec.WELCOME or (op == codec.NOT_HELD and token in (codec.HELLO, codec.HELLO_2)):
+                self._match_hello(op, token, now)
+            elif op == codec.INSPECTED:
+                if call := self._take_call(op, owner, b""):
+                    call.answer = text
+                    self._core.settle(call)
+            elif op == codec.REFUSED:
+                self._match_refusal(owner, text[0], text[1], text[2:], now)
             elif op in _ANSWERS:
                 self._match_release(op, token or owner, text, now)
             elif op == codec.LEADER:  # says nothing about calls (protocol.md §9)
@@ -366,7 +440,7 @@ class Link:
             raise codec.MalformedError("the client has a secret and the server has none")
         if required:
             self._write(codec.digest(secret, nonce) + b"\n")
-        self._write(self._core.hello)
+        self._write(self._core.hello + codec.channel_frame(self.channel, self.generation))
         self.open = True
         self._nudge_at = NEVER
         return end + 1
@@ -386,6 +460,16 @@ class Link:
                     self._core.settle(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
         unexecuted = reason in ("no_leader", "not_active")
         self._core.end(self, ConnectionError(text), now, unexecuted=unexecuted, electing=reason == "no_leader")
+
+    def _match_hello(self, op: int, max_hold: int, now: int) -> None:
+        if self.has_extensions is not None:
+            return
+        if op == codec.WELCOME:
+            self.level, self._max_hold = self.level + 1, max_hold
+            self._core.max_hold, self._core.hold_stale = max_hold, False
+        if op == codec.NOT_HELD or self.level == 2:
+            self.has_extensions, self.scouts = self.level > 0, False
+            self._core.welcomed(self, now)
 
     def _match_acquire(self, op: int, token: int, owner: int, key: bytes, now: int) -> None:
         call = self.acquires.get(owner)
@@ -412,34 +496,81 @@ class Link:
         else:
             self._core.settle(call, BusyError("a limit of the server is reached"))
 
+    def _take_call(self, op: int, id: int, key: bytes) -> Call | None:
+        """Return the oldest call that this reply answers, unless it was given up."""
+        calls = self.releases.get((id, key)) or self.releases.get((0, key)) or []  # the question for MAX_HOLD
+        call = next((one for one in calls if one.kind in _ANSWERS.get(op, ())), None)
+        if call is None:
+            return None
+        calls.remove(call)
+        if not calls:
+            del self.releases[call.slot]
+        self._prove()
+        return None if call.kind is Kind.STRAY else call
+
     def _match_release(self, op: int, token: int, key: bytes, now: int) -> None:
         if token == 0 and op == codec.NOT_HELD:
             self._probed(key)
             return
-        calls = self.releases.get((token, key)) or self.releases.get((0, key)) or []  # the question for MAX_HOLD
-        call = next((one for one in calls if one.kind in _ANSWERS[op]), None)
+        call = self._take_call(op, token, key)
         if call is None:
             return
-        calls.remove(call)
-        if not calls:
-            del self.releases[call.id, key]
-        self._prove()
         call.token, call.confirmed = token, op != codec.NOT_HELD
-        if call.confirmed or (call.resent and now < call.ends):  # an earlier one has probably released it (§3.2)
+        if call.kind is Kind.CANCEL:  # on another channel of the same server, it may have overtaken its acquire
+            call.confirmed = call.path[0] != self.address or call.path[1] == self.channel
             self._core.settle(call)
-        elif call.kind is Kind.EXTEND and now + call.seconds * SECOND > call.limit:  # the key may be held (§5.3)
-            shorter = call.seconds - 1 - (now - call.since) // SECOND
-            if call.extends is None and shorter > 0:  # keep takes what MAX_HOLD still allows
-                call.seconds = shorter
-                self._core.again([call], now, resent=False)
-                return
-            text = "the server refuses an extension, which may have come too late for its MAX_HOLD"
-            self._core.settle(call, IndeterminateError(text))
+        elif call.confirmed and call.racing:
+            call.resent = True
+            call.error = IndeterminateError("an earlier extension is unanswered, and may still shorten the lease")
+            self._core.park(call, now)
+        elif call.confirmed or (call.resent and now < call.ends):  # an earlier one has probably released it (§3.2)
+            self._core.settle(call)
+        elif call.kind is Kind.EXTEND and self.level < 2 and now + call.seconds * SECOND > call.limit:
+            self._above_max_hold(call, now)  # the key may be held (§5.3)
         else:
             again = ", or an earlier release did it, whose answer was lost" if call.resent else ""
-            self._core.settle(call, NotHeldError("the token does not hold the key: its lease has expired" + again))
+            text = "the token does not hold the key: its lease has expired"
+            self._core.settle(call, NotHeldError(text + again + call.note))
+
+    def _above_max_hold(self, call: Call, now: int) -> None:
+        shorter = call.seconds - 1 - (now - call.since) // SECOND
+        if now + call.seconds * SECOND <= call.limit:
+            self._core.settle(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
+        elif call.extends is None and shorter > 0:  # keep takes what MAX_HOLD still allows
+            call.seconds = shorter
+            self._core.again([call], now, resent=False)
+        else:
+            text = "the server refuses an extension, which may have come too late for its MAX_HOLD"
+            self._core.settle(call, IndeterminateError(text))
+
+    def _match_refusal(self, id: int, op: int, reason: int, key: bytes, now: int) -> None:
+        if op == codec.GRANTED:
+            self.abandoned.pop(id, None)
+            call = self.acquires.pop(id, None)
+        else:
+            call = self._take_call(op, id, b"" if op == codec.INSPECTED else key)
+        if call is None:
+            return
+        if call.kind is not Kind.EXTEND or reason not in (codec.CANNOT_STORE, codec.ABOVE_MAX_HOLD):
+            self._core.settle(call, RefusedError(f"the server refuses the request, with reason {reason}"))
+        elif reason == codec.ABOVE_MAX_HOLD:
+            self._above_max_hold(call, now)
+        else:
+            kind = IndeterminateError if call.resent else UnavailableError
+            call.error = kind("the server is unavailable: its disk cannot store the extension")
+            if call.extends is None:
+                self._core.park(call, now + _REPEAT_AFTER)
+            else:
+                self._core.settle(call, call.error)
 
     def _prove(self) -> None:
         if not self.proven:
             self.proven = True
             self._core.proved(self)
+
+
+def _stray(call: Call, now: int) -> Call:
+    """Return what takes the place of an overdue extension, and its reply."""
+    stray = Call(Kind.STRAY, call.id, call.key, 0)
+    stray.seconds, stray.extends, stray.overdue = call.seconds, call.extends, now + _STRAY_LIMIT
+    return stray

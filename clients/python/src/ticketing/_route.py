@@ -5,15 +5,13 @@ from __future__ import annotations
 import random
 
 from ._errors import HandshakeError
-from ._inputs import SECOND, check_address
-
-_MILLISECOND = SECOND // 1000
+from ._inputs import MILLISECOND, SECOND, check_address
 
 # The pause between rounds of failed connections doubles between these two. Its upper half is random.
-_PAUSE_MIN = 25 * _MILLISECOND
+_PAUSE_MIN = 25 * MILLISECOND
 _PAUSE_MAX = SECOND
 # While a leader is being elected, the pause is this at most, for so many rounds.
-_PAUSE_ELECTION = 100 * _MILLISECOND
+_PAUSE_ELECTION = 100 * MILLISECOND
 _ELECTION_ROUNDS = 30
 # So many M or L in a row are followed at once. A cluster that has just elected may need two.
 _FREE_STEERS = 3

@@ -4,6 +4,9 @@ There is no thread in the background. One of the threads that wait reads for all
 answer, another one takes over. So a single caller sends and receives by itself, which is the fastest way, and any
 number of callers share a connection. Only when something is left to be done that no caller waits for, such as the
 release of a late grant, a thread is started for it. It ends when that is done.
+
+A signal handler can raise anywhere in here. Inside the mutex, `_recover` rebuilds the shared state. Then `_resume`
+gives up the roles of the interrupted thread.
 """
 
 from __future__ import annotations
@@ -36,11 +39,11 @@ class Runner(BaseRunner):
     def __init__(self, core: Core, resolver: Resolver) -> None:
         super().__init__(core, resolver)
         self._runtime = runtime = Runtime()
-        self._ident = runtime.ident
-        self._sending = threading.Lock()  # one thread sends
+        self.ident = runtime.ident
+        self._sender = 0  # the thread that sends; 0: none
         self._callers: set[int] = set()  # threads that acquire or release
-        self._releases: deque[Callable[[], object]] = deque()  # to begin when the mutex is free
-        self._mutex = Mutex(runtime, self._send, self._begin_releases)  # guards the core and everything below
+        self._deferred: deque[Callable[[], object]] = deque()  # to begin when the mutex is free
+        self._mutex = Mutex(runtime, self._send, self._run_deferred, self._recover)  # guards the core and all below
         self._unsent: dict[Link, Connection] = {}  # there is something to send
         self._reader = 0  # the thread that reads; 0: none
         self._waiting: dict[Waiter, Call] = {}  # other threads
@@ -50,27 +53,40 @@ class Runner(BaseRunner):
         self._wakers: list[socket.socket] = []  # the reader's end and the other one; made for the first link
         self._ended: list[socket.socket] = []  # to close when the reader does not poll them
 
-    def drive(self, steps: Steps[list[Lease]]) -> list[Lease]:
+    def drive(self, steps: Steps[list[Lease]]) -> None:
         """Run the steps of an acquire."""
+        me = self.ident()
+        call: Call | None = None
+
+        def step() -> Call:
+            nonlocal call
+            call = next(steps)
+            return call
+
+        def stop() -> None:
+            steps.close()
+            if call is not None:  # the exception may have come between two steps
+                self.core.leave(call, clock())
+
         try:
-            self._callers.add(self._ident())
+            self._callers.add(me)
             while True:
-                self.run(lambda: next(steps))
-        except StopIteration as done:
-            return list(done.value)
+                self.run(step)
+        except StopIteration:
+            pass
+        except TicketingError:
+            raise
         except BaseException:
-            with self._mutex:
-                steps.close()
-                self._turn_alone()
+            self.soon(stop)
             raise
         finally:
-            self._callers.discard(self._ident())
+            self._callers.discard(me)
 
     def release(self, begin: Callable[[], Call | None]) -> None:
-        me = self._ident()
+        me = self.ident()
         if me in self._callers or me in self._mutex.threads or me == self._reader:
             # The garbage collector can end a block on a thread that is inside this client. To wait would be a deadlock.
-            self.release_soon(begin)
+            self.soon(begin)
             return
         try:
             self._callers.add(me)
@@ -80,21 +96,58 @@ class Runner(BaseRunner):
         if call is not None and call.error is not None:
             raise call.error
 
-    def release_soon(self, begin: Callable[[], object]) -> None:
-        """Begin a release without waiting for it. If this thread has the mutex, it begins when the thread leaves it."""
-        self._releases.append(begin)
-        self._begin_releases()
+    def soon(self, action: Callable[[], object]) -> None:
+        """Run something under the mutex: now, or when this thread leaves it. If interrupted, it is run again."""
+        inside = self.ident() in self._mutex.threads
+        try:
+            self._deferred.append(action)
+            self._run_deferred()
+        except BaseException:
+            if not inside:
+                self._resume()
+            raise
 
-    def _begin_releases(self) -> None:
-        if self._releases and self._ident() not in self._mutex.threads:
+    def _run_deferred(self) -> None:
+        if self._deferred and self.ident() not in self._mutex.threads:
             with self._mutex:
-                while self._releases:
+                while self._deferred:
                     with contextlib.suppress(TicketingError):  # the client was closed
-                        self._releases.popleft()()
+                        self._deferred[0]()
+                    self._deferred.popleft()
                 self._turn_alone()
 
+    def _recover(self) -> None:
+        self.core.recover(clock())
+        for link in self._connections:
+            link.ended = True
+            self.core.changed.append(link)
+        for waiter in self._waiting:
+            waiter.signal()
+        self._wake()
+
+    def _resume(self) -> None:
+        me = self.ident()
+        self._mutex.reset()
+        with self._mutex:
+            if self._sender == me:
+                self._sender = 0
+                for connection in self._connections.values():
+                    connection.sending = False
+                self._recover()
+            if self._reader == me:
+                self._reader = 0
+            self._waiting = {waiter: call for waiter, call in self._waiting.items() if waiter.thread != me}
+            self._turn_alone()
+
     def close(self) -> None:
-        limit, me = clock() + SECOND, self._ident()
+        try:
+            self._close()
+        except BaseException:
+            self._resume()
+            raise
+
+    def _close(self) -> None:
+        limit, me = clock() + SECOND, self.ident()
         interrupts = self._reader == me  # this is a signal handler, and the reader goes on after it
         with self._mutex:
             if self.core.closed and not self._wakers:  # it was closed before
@@ -103,13 +156,13 @@ class Runner(BaseRunner):
             self._turn()
         while clock() < limit:
             with self._mutex:
-                callers, busy = self._callers - {me}, self.core.busy
+                callers, busy = self._callers - {me} or self.core.holdings.others_work(me), self.core.busy
                 reads = busy and self._reader in (0, me)
                 if reads:
                     self._reader = me
             if reads:
                 self._read(lambda: not self.core.busy or clock() >= limit, limit)
-            elif busy or callers:  # a call for several keys has yet to release those that it has
+            elif busy or callers:  # other threads have yet to release
                 time.sleep(0.005)
             else:
                 break
@@ -128,7 +181,6 @@ class Runner(BaseRunner):
 
     def run(self, begin: Callable[[], _Begun]) -> _Begun:
         """Begin a call, and return it when it is settled."""
-        waiter = None
         try:
             with self._mutex:
                 if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
@@ -136,7 +188,7 @@ class Runner(BaseRunner):
                     self._handle([connection.socket.fileno() for connection in self._connections.values()])
                 try:
                     call = begin()
-                except BaseException:  # StopIteration too: the steps are done
+                except (StopIteration, TicketingError):  # the steps are done
                     if self.core.wants_turn:
                         self._turn_alone()
                     raise
@@ -154,22 +206,17 @@ class Runner(BaseRunner):
                         return call
                     waiter = self._enlist(call)
             self._read(lambda: call.settled)
-        except StopIteration:
+        except (StopIteration, TicketingError):
             raise
         except BaseException:  # KeyboardInterrupt
-            with self._mutex:
-                if self._reader == self._ident():
-                    self._reader = 0
-                if waiter is not None:
-                    self._waiting.pop(waiter, None)
-                self._turn_alone()
+            self._resume()
             raise
         return call
 
     def _enlist(self, call: Call) -> Waiter | None:
         """Make this thread the reader, or return what it is to wait for."""
         if not self._reader:
-            self._reader = self._ident()
+            self._reader = self.ident()
             return None
         waiter = Waiter(self._runtime)
         self._waiting[waiter] = call
@@ -182,28 +229,26 @@ class Runner(BaseRunner):
 
     def _read(self, done: Callable[[], bool], limit: int = NEVER) -> None:
         """Read for all callers until done. It is asked at the limit at the latest."""
-        me = self._ident()
-        try:
-            while True:
-                # The clock of poll may stop while the machine is suspended.
-                ready = self._poll(min(max(0, min(self._wake_at, limit) - clock()) / SECOND, 1))
-                self._read_at = clock()
-                with self._mutex:
-                    if self.pid != os.getpid():  # a greenlet survives a fork
-                        self.disown()
-                        self.core.close(clock())
-                        self.core.abort(clock())
-                    _close_all(self._ended)
-                    self._handle(ready)
-                    self._turn()
-                    if done():
-                        return
-        finally:
+        me = self.ident()
+        while True:
+            # The clock of poll may stop while the machine is suspended.
+            ready = self._poll(min(max(0, min(self._wake_at, limit) - clock()) / SECOND, 1))
+            self._read_at = clock()
             with self._mutex:
-                if self._reader == me:
-                    self._reader = 0
-                    _close_all(self._ended)
-                self._hand_over()
+                if self.pid != os.getpid():  # a greenlet survives a fork
+                    self.disown()
+                    self.core.close(clock())
+                    self.core.abort(clock())
+                _close_all(self._ended)
+                self._handle(ready)
+                self._turn()
+                if done():
+                    break
+        with self._mutex:
+            if self._reader == me:
+                self._reader = 0
+                _close_all(self._ended)
+            self._hand_over()
 
     def _poll(self, seconds: float) -> list[int]:
         with self._mutex.lock:
@@ -229,8 +274,12 @@ class Runner(BaseRunner):
         with self._mutex:
             if self._reader or self.core.closed:
                 return
-            self._reader = self._ident()
-        self._read(lambda: not self.core.unattended and (not self.core.busy or bool(self._waiting)))
+            self._reader = self.ident()
+        try:
+            self._read(lambda: not self.core.unattended and (not self.core.busy or bool(self._waiting)))
+        except BaseException:  # a greenlet can be killed
+            self._resume()
+            raise
 
     # Events of the core. The mutex is held.
 
@@ -246,7 +295,7 @@ class Runner(BaseRunner):
                     for waiter in call.waiter:
                         waiter.signal()
             core.settled.clear()
-        if core.next < self._wake_at and self._reader and self._reader != self._ident():
+        if core.next < self._wake_at and self._reader and self._reader != self.ident():
             self._wake()
         self._wake_at = core.next
 
@@ -265,9 +314,10 @@ class Runner(BaseRunner):
         if connection is None:
             if link.transport is None and not link.ended:
                 if not self._wakers:
-                    self._wakers = [self.own(sock) for sock in socket.socketpair()]
-                    for sock in self._wakers:
+                    wakers = [self.own(sock) for sock in socket.socketpair()]
+                    for sock in wakers:
                         sock.setblocking(False)
+                    self._wakers = wakers
                 link.transport = threading.Thread(
                     target=self._dial, args=(link,), name="ticketing-connect", daemon=True
                 )
@@ -306,6 +356,8 @@ class Runner(BaseRunner):
             except BlockingIOError:
                 continue
             except OSError as error:
+                if error.errno is None:  # a signal handler has raised TimeoutError
+                    raise
                 link.lost(error, clock())
                 continue
             if data:
@@ -315,27 +367,27 @@ class Runner(BaseRunner):
 
     def _send(self) -> None:
         """Send what is queued, without the mutex. What other threads queue meanwhile leaves in one packet."""
-        while self._unsent and self._sending.acquire(blocking=False):
+        while self._unsent and not self._sender:
+            with self._mutex.lock:
+                if self._sender or not self._unsent:
+                    return
+                self._sender = self.ident()
+                link, connection = self._unsent.popitem()
+                connection.sending = True
             try:
+                sent, full = connection.send()
+            except BaseException:  # KeyboardInterrupt: what may have left must not leave twice
                 with self._mutex.lock:
-                    if not self._unsent:
-                        continue
-                    link, connection = self._unsent.popitem()
-                    connection.sending = True
-                try:
-                    sent, full = connection.send()
-                    with self._mutex.lock:
-                        connection.sending = False
-                        connection.unsent = connection.unsent[sent:]
-                        self._sent(link, connection, full)
-                except BaseException:  # KeyboardInterrupt: what may have left must not leave twice
-                    with self._mutex.lock:
-                        connection.sending, connection.unsent = False, b""
-                        self.core.interrupted(link, clock())
-                        self._sent(link, connection, False)
-                    raise
-            finally:
-                self._sending.release()
+                    connection.sending, connection.unsent = False, b""
+                    self.core.interrupted(link, clock())
+                    self._sent(link, connection, False)
+                    self._sender = 0
+                raise
+            with self._mutex.lock:
+                connection.sending = False
+                connection.unsent = connection.unsent[sent:]
+                self._sent(link, connection, full)
+                self._sender = 0
 
     def _sent(self, link: Link, connection: Connection, full: bool) -> None:
         """Go on with a connection after a send."""

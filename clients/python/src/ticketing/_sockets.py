@@ -31,7 +31,9 @@ class Connection:
             sent = self.socket.send(data) if data else 0
         except BlockingIOError:
             sent = 0
-        except OSError:
+        except OSError as error:
+            if error.errno is None:  # a signal handler has raised TimeoutError
+                raise
             sent = len(data)  # what the server said before may still be read, and then the error
         return sent, sent < len(data)
 

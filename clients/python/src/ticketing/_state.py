@@ -8,6 +8,7 @@ from ._errors import TicketingError
 from ._inputs import SECOND
 
 NEVER = 1 << 63
+RELEASE_LIMIT = 5 * SECOND  # §3.1
 STORE_LIMIT = 5 * SECOND  # for the answer to an extension above 250 s, which the server writes to disk first
 IMMEDIATE_LIMIT = 5 * SECOND  # an acquire with wait 0 has this to reach a server, and for its answer (§2.4)
 
@@ -19,7 +20,9 @@ class Kind(Enum):
     EXTEND = auto()
     CANCEL = auto()  # withdraws an acquire whose outcome reaches no caller
     MAX_HOLD = auto()  # asks for that setting, and changes nothing at the server
-    GROUP = auto()  # is never sent: it waits for other calls
+    INSPECT = auto()
+    STRAY = auto()  # a copy of an extension that was given up, and may still be executed (§5.5)
+    GROUP = auto()  # is never sent: it waits for other calls, or for its deadline
 
 
 class Call:
@@ -30,6 +33,9 @@ class Call:
     settled = False
     error: TicketingError | None = None  # settled without success
     holders = 1  # the limit of an acquire, also in its extensions
+    began = 0  # when its caller began to wait
+    path = ("", 0)  # address and channel of an acquire that was sent, also in its cancellation
+    answer = b""  # of an inspect
 
     # Of an acquire:
     lease = 0  # seconds
@@ -40,15 +46,24 @@ class Call:
     since = 0  # if it is granted from now on, the lease began later than this (§2.11)
     probe_at = NEVER  # when since is to be renewed
     token = 0  # of the grant
+    survives = False  # another attempt follows if this one is lost (§8.4)
+    mixes = False  # with other limits
+    repeated = False  # its caller has had a place in the queue
+    partial = False  # the server took only a part of the wait
+    left = False  # its caller has left, and that is dealt with
+    cancellation: Call | None = None
 
     # Of a release or an extension:
     ends = 0  # the lease ends then at the earliest; 0: not known
     resent = False  # an earlier one may have been executed
     repeats = 0
+    checked = 0  # when it was last overdue, and its link was given more time (§7.8)
     confirmed = False  # the server has said that this request succeeded
     seconds = 0  # of an extension; its since is when it was sent
     limit = 0  # of an extension: the server refuses a lease that ends later, because of MAX_HOLD
     extends: Lease | None = None  # in the background
+    racing = False  # when it was sent, a shorter extension was unanswered on another link (§5.5)
+    note = ""  # for the message if the token does not hold the key
 
     def __init__(self, kind: Kind, id: int, key: bytes, deadline: int) -> None:
         self.kind = kind
@@ -56,6 +71,11 @@ class Call:
         self.key = key
         self.deadline = deadline
         self.needs_extensions = b" " in key  # only a server that has answered H can execute it
+
+    @property
+    def slot(self) -> tuple[int, bytes]:
+        """What its reply repeats."""
+        return self.id, b"" if self.kind is Kind.INSPECT else self.key
 
 
 class Lease:
@@ -66,6 +86,10 @@ class Lease:
     margin = 0  # ends is so much earlier than the server's lease
     due = NEVER  # when it is to be extended, or released
     releases = False  # it is released then
+    max_hold = 0  # seconds, if it is extended
+    note = ""  # why it is not extended in full, as the end of a message
+    caller: object = None  # the thread or task that acquired it
+    in_block = False  # close waits for its release (§9.5)
 
     def __init__(self, key: bytes, token: int, seconds: int, granted: int) -> None:
         self.key = key

@@ -8,17 +8,29 @@ from __future__ import annotations
 
 import random
 from collections.abc import Generator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from ._clock import clock
+from ._codec import SHARED
 from ._core import Core
-from ._errors import IndeterminateError, NotGrantedError, PausedError
+from ._errors import (
+    BusyError,
+    IndeterminateError,
+    InsufficientLeaseError,
+    NotGrantedError,
+    PausedError,
+    TicketingError,
+    WaitTimeoutError,
+)
 from ._inputs import MAX_WAIT, SECOND
+from ._inspect import describe, parse_info
 from ._state import IMMEDIATE_LIMIT, Call, Lease
 
 _Result = TypeVar("_Result")
 Steps = Generator[Call, None, _Result]
+
+_FIRST_LEASE = 30  # seconds (§8.5)
 
 
 @dataclass(frozen=True)
@@ -33,42 +45,132 @@ class Terms:
     slots: int = 0  # 0: the key itself
     leads: bool = False
     holders: int = 1
+    holds: bool = False
+    survives: bool = False  # §8.4
 
     def deadline(self, now: int) -> int:
         """Return when a call that begins now ends. It is one for all that the call does (§2.1)."""
         return now + (self.wait * SECOND or IMMEDIATE_LIMIT)
 
 
-def acquire(core: Core, keys: Sequence[bytes], terms: Terms, deadline: int, max_hold: int) -> Steps[list[Lease]]:
-    """Acquire all of these keys or none. One deadline and one budget are for all of them together (§6)."""
-    leases: list[Lease] = []
+def acquire(
+    core: Core,
+    keys: Sequence[bytes],
+    terms: Terms,
+    deadline: int,
+    max_hold: int,
+    caller: object = None,
+    leases: list[Lease] | None = None,
+) -> Steps[list[Lease]]:
+    """Acquire all of these keys or none. One deadline and one budget are for all of them together (§6).
+
+    A caller that can be interrupted before it has the result passes the list to fill.
+    """
+    leases = [] if leases is None else leases
+    job, full = terms.leads or terms.holds, terms.lease
+    if job and _FIRST_LEASE < full < max_hold:
+        terms = replace(terms, lease=_FIRST_LEASE)
     try:
         for key in keys:
-            one = _one_of(core, key, terms, deadline) if terms.slots else _one(core, key, terms, terms.wait, deadline)
+            one = _one_of(core, key, terms, deadline) if terms.slots else _wait_for(core, key, terms, deadline, caller)
             lease = yield from one
             leases.append(lease)
-            if terms.leads:
+            lease.caller = caller
+            if job:
                 core.end_early(lease)
             if terms.extend and max_hold:  # also while the other keys are waited for
-                core.keep_extending(lease, max_hold)
+                core.keep_extending(lease, max_hold, full)
+            elif terms.extend:
+                lease.note = "; the server's MAX_HOLD is 0, so no lease is extended"
         if len(leases) > 1 or terms.slots:
             for lease in leases:
                 core.check_budget(lease, terms.budget, clock())
     except BaseException:
-        for lease in reversed(leases):
-            core.give_back(lease, clock())
+        give_back(core, leases)
         raise
     return leases
 
 
-def _one(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Steps[Lease]:
-    call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, terms.wait > MAX_WAIT)
+def give_back(core: Core, leases: list[Lease]) -> None:
+    while leases:
+        core.give_back(leases[-1], clock())
+        leases.pop()
+
+
+def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: object) -> Steps[Lease]:
+    """Acquire a key or a set, in as many attempts as the terms allow (§8.4)."""
+    unsure: list[Call] = []  # attempts that may have been granted
+    attempts = 0
+    while True:
+        call = _attempt(core, key, terms, terms.wait, deadline)
+        call.survives, call.mixes, call.repeated = terms.survives, terms.holds, attempts > 0
+        attempts += 1
+        try:
+            return (yield from _outcome(core, call, terms))
+        except TicketingError as failed:
+            error = failed
+        unsure = [one for one in unsure if not (one.cancellation and one.cancellation.confirmed)]
+        if not terms.survives or core.closing or clock() >= deadline or not _is_transient(call, error, terms):
+            break
+        if isinstance(call.error, IndeterminateError):
+            unsure.append(call)
+        if attempts > 1 and clock() < call.since + SECOND:
+            yield core.pause(min(deadline, clock() + random.randrange(SECOND // 20, SECOND // 5)))
+        if core.closing or clock() >= deadline:
+            break
+    if unsure and not isinstance(error, IndeterminateError):
+        raise IndeterminateError(f"an earlier attempt may have been granted; then: {error}") from error
+    if isinstance(error, WaitTimeoutError):
+        error = yield from _explain(core, key, terms, caller, error)
+    raise error
+
+
+def _is_transient(call: Call, error: TicketingError, terms: Terms) -> bool:
+    if isinstance(error, InsufficientLeaseError):
+        return terms.budget == 0  # this process has stalled
+    if isinstance(error, BusyError):
+        return call.repeated
+    return isinstance(error, IndeterminateError) or (call.partial and isinstance(error, WaitTimeoutError))
+
+
+def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitTimeoutError) -> Steps[WaitTimeoutError]:
+    """Add to a timeout who has the key (§8.6). A plain try-lock spends no round trip on it."""
+    text = str(error)
+    if own := core.holdings.of(keys, clock()):
+        nested = any(lease.caller == caller for lease in own)
+        who = "the caller itself holds the key, and locks are not reentrant" if nested else "this client holds the key"
+        text = f"timed out waiting for the lock: {who}"
+    if (
+        core.level == 2
+        and not core.closing
+        and not terms.leads
+        and (terms.holds or terms.wait or 1 < terms.holders < SHARED)
+    ):
+        for call in [core.inspect(key, clock() + SECOND) for key in keys.split(b" ")]:
+            yield call
+            if call.error is None and ((info := parse_info(call.key, call.answer)).holders or info.reserved):
+                if info.own and not own:
+                    text = "timed out waiting for the lock: this client has the key"
+                return WaitTimeoutError(f"{text}; {describe(info, 1 if terms.holds else terms.holders)}")
+    return WaitTimeoutError(text)
+
+
+def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Call:
+    began, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
+    call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long)
+    call.began = began
+    return call
+
+
+def _outcome(core: Core, call: Call, terms: Terms) -> Steps[Lease]:
     try:
         yield call
+        return core.collect(call, terms.budget, clock())
+    except TicketingError:
+        raise
     except BaseException:
         core.leave(call, clock())
         raise
-    return core.collect(call, terms.budget, clock())
 
 
 def _one_of(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[Lease]:
@@ -77,11 +179,11 @@ def _one_of(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[Lease]
     first = random.randrange(terms.slots)
     for one in keys[first:] + keys[:first]:
         try:
-            return (yield from _one(core, one, terms, 0, deadline))
+            return (yield from _outcome(core, _attempt(core, one, terms, 0, deadline), terms))
         except (NotGrantedError, PausedError):
             if terms.wait == 0 and one == keys[first - 1]:
                 raise
-    calls = [core.acquire(one, False, terms.lease, deadline, terms.holders, terms.wait > MAX_WAIT) for one in keys]
+    calls = [_attempt(core, one, terms, terms.wait, deadline) for one in keys]
     granted: Call | None = None
     try:
         yield core.first_of(calls)

@@ -10,6 +10,8 @@ import threading
 from collections.abc import Callable
 from types import ModuleType
 
+from ._errors import TicketingError
+
 
 class Runtime:
     """The primitives that block one caller and let the others run."""
@@ -27,11 +29,12 @@ class Runtime:
 class Waiter:
     """Wakes a thread that waits for a call: the call is settled, or the thread is to read."""
 
-    __slots__ = ("_lock", "signalled")
+    __slots__ = ("_lock", "signalled", "thread")
 
     def __init__(self, runtime: Runtime) -> None:
         self._lock = runtime.lock()
         self._lock.acquire()
+        self.thread = runtime.ident()
         self.signalled = False
 
     def signal(self) -> None:
@@ -45,29 +48,33 @@ class Waiter:
 
 
 class Mutex:
-    """A lock. The thread that leaves it sends what was queued under it, and begins the releases that came meanwhile."""
+    """A lock. The thread that leaves it sends what was queued under it, and runs what was deferred meanwhile."""
 
-    def __init__(self, runtime: Runtime, send: Callable[[], None], begin_releases: Callable[[], None]) -> None:
+    def __init__(
+        self, runtime: Runtime, send: Callable[[], None], run_deferred: Callable[[], None], recover: Callable[[], None]
+    ) -> None:
         self.lock = threading.RLock()  # only the thread that has it can release it
         self.threads: set[int] = set()  # those that wait for it, have it, or send
         self._ident = runtime.ident
         self._send = send
-        self._begin_releases = begin_releases
+        self._run_deferred = run_deferred
+        self._recover = recover
 
     def __enter__(self) -> None:
-        try:
-            self.threads.add(self._ident())
-            self.lock.acquire()
-        except BaseException:  # KeyboardInterrupt, perhaps when this thread has just got the lock
-            with contextlib.suppress(RuntimeError):
-                self.lock.release()
-            self.threads.discard(self._ident())
-            raise
+        self.threads.add(self._ident())
+        self.lock.acquire()
 
-    def __exit__(self, *_: object) -> None:
-        try:
-            self.lock.release()
-            self._send()
-        finally:
-            self.threads.discard(self._ident())
-        self._begin_releases()
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not None and not issubclass(kind, (StopIteration, TicketingError)):
+            self._recover()  # before another thread sees what is half done
+        self.lock.release()
+        self._send()
+        self.threads.discard(self._ident())
+        self._run_deferred()
+
+    def reset(self) -> None:
+        """Leave it if an exception has interrupted this thread while it entered or left."""
+        with contextlib.suppress(RuntimeError):
+            while True:
+                self.lock.release()
+        self.threads.discard(self._ident())

@@ -28,6 +28,8 @@ from ._steps import Terms
 
 log = logging.getLogger("ticketing")
 
+_LONG_JOB = "; hold() keeps a lock for as long as the work takes"
+
 
 def make_terms(
     budget: Duration,
@@ -40,6 +42,7 @@ def make_terms(
     limit: int | None = None,
     shared: bool = False,
     long_wait: Duration | None = None,
+    holds: bool = False,
 ) -> Terms:
     """Check the arguments of an acquire."""
     check_slots(slots)
@@ -50,17 +53,20 @@ def make_terms(
         wait = check_duration("long_wait", long_wait, 0, MAX_LONG_WAIT)
     elif wait is DEFAULT_WAIT and keep:  # a caller that outwaits keep would do the work again
         wait = min(DEFAULT_WAIT, keep // 3)
+    elif holds:
+        wait = check_duration("wait", wait, 0, MAX_LONG_WAIT)
     else:
-        wait = check_duration("wait", wait, 0, MAX_WAIT)
+        wait = check_duration("wait", wait, 0, MAX_WAIT, "; hold() and long_wait= wait up to 24 h")
     wait = math.ceil(wait)
     if 0 < keep <= wait:
         log.warning("wait (%d s) is not less than keep (%g s): a waiting caller will do the work again", wait, keep)
-    lease = math.ceil(max(check_duration("lease", lease, 0, MAX_LEASE), min(keep, MAX_LEASE)))
+    lease = check_duration("lease", lease, 0, MAX_LEASE, _LONG_JOB + ", whatever the lease")
+    lease = math.ceil(lease if holds else max(lease, min(keep, MAX_LEASE)))
     if lease == 0:
         raise InvalidInputError("lease is 0, must be 1 to 250 seconds")
-    budget = check_duration("budget", budget, 0, MAX_LEASE)
+    budget = check_duration("budget", budget, 0, MAX_LEASE, _LONG_JOB)
     if budget > lease:
-        raise InvalidInputError(f"budget is {budget!r}, which is more than the lease of {lease} seconds")
+        raise InvalidInputError(f"budget is {budget!r}, which is more than the lease of {lease} seconds{_LONG_JOB}")
     return Terms(
         math.ceil(budget * SECOND),
         wait,
@@ -70,7 +76,20 @@ def make_terms(
         slots,
         leads,
         check_holders(limit, shared, slots),
+        holds,
+        survives=holds or leads or long_wait is not None,
     )
+
+
+def hold_terms(
+    key: str | Iterable[str], wait: Duration, lease: Duration, keep: Duration, limit: int | None, shared: bool
+) -> tuple[list[bytes], Terms]:
+    """Check the arguments of a hold (§8.1)."""
+    keys = [check_key(key)] if isinstance(key, (str, bytes)) or not isinstance(key, Iterable) else check_set(key)
+    terms = make_terms(0, wait, lease, extend=True, keep=keep, limit=limit, shared=shared, holds=True)
+    if terms.holders > 1 and b" " in keys[0]:
+        raise InvalidInputError("a key set is exclusive: it cannot have limit or shared")
+    return keys, terms
 
 
 def check_keys(keys: Iterable[str], slots: int = 0) -> list[bytes]:

@@ -3,24 +3,29 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 import random
+import threading
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
-from types import TracebackType
 from typing import TypeVar
 
 from ._clock import clock
-from ._errors import ReleaseError, TicketingError
-from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_token
+from ._errors import InvalidInputError, ReleaseError, TicketingError, UnsupportedError
+from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
+from ._inspect import KeyInfo, parse_info
+from ._interrupts import GuardedExit
 from ._process import BaseClient
 from ._runner import Runner
-from ._state import Lease
-from ._steps import Terms, acquire
-from ._terms import check_keys, check_set, make_terms
-from ._ticket import BaseTicket, Tickets, check_hold, learn_max_hold, leave, log, passes
+from ._state import RELEASE_LIMIT, Lease
+from ._steps import Terms, acquire, give_back
+from ._terms import check_keys, check_set, hold_terms, make_terms
+from ._ticket import BaseTicket, Tickets, check_hold, check_nesting, enter, learn_max_hold, leave, log, passes
 
 _Result = TypeVar("_Result")
+
+_ASYNC_WORK = "work is async, so it would run after the release: use AsyncClient.lead"
 
 
 class Client(BaseClient[Runner]):
@@ -29,7 +34,7 @@ class Client(BaseClient[Runner]):
     It connects when it is first used::
 
         with Client("127.0.0.1:5225") as client:
-            with client.lock("invoice-4711", budget=2) as ticket:
+            with client.hold("invoice-4711") as ticket:
                 charge(ticket.token)
 
     Of several addresses (a cluster) it uses the one that leads. `secret` is the server's. `tls` is True, the
@@ -38,6 +43,37 @@ class Client(BaseClient[Runner]):
     """
 
     _runner_type = Runner
+
+    def hold(
+        self,
+        key: str | Iterable[str],
+        *,
+        wait: Duration = DEFAULT_WAIT,
+        lease: Duration = 30,
+        limit: int | None = None,
+        shared: bool = False,
+        keep: Duration = 0,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lock:
+        """Hold a key, or a set of up to 16 keys, for as long as a ``with`` block runs.
+
+        It waits for up to `wait` (24 h at most), also through a failover or a restart, and then extends the lease
+        until the block ends. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this
+        process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key
+        stays locked after success until so long after its grant.
+
+        If the lock is lost, ``on_lost()`` is called on another thread, and must stop the work. The block raises
+        `LeaseExpiredError` when it ends.
+        """
+        return Lock(self, *hold_terms(key, wait, lease, keep, limit, shared), _check_on_lost(on_lost))
+
+    def inspect(self, key: str) -> KeyInfo:
+        """Return who holds a key, and how many wait for it. An older server raises `UnsupportedError`."""
+        runner, data = self._runner, check_key(key)
+        call = runner.run(lambda: runner.core.inspect(data, clock() + RELEASE_LIMIT))
+        if call.error is not None:
+            raise call.error
+        return parse_info(data, call.answer)
 
     def lock(
         self,
@@ -142,42 +178,63 @@ class Client(BaseClient[Runner]):
         terms = make_terms(budget, wait, lease, extend, slots=slots, limit=limit, shared=shared, long_wait=long_wait)
         return (self._acquire(check_keys([key], slots), terms))[0]
 
-    def lead(self, key: str, work: Callable[[Ticket], _Result], *, lease: Duration = 30) -> _Result:
+    def lead(
+        self,
+        key: str,
+        work: Callable[[Ticket], _Result],
+        *,
+        lease: Duration = 30,
+        on_lost: Callable[[], object] | None = None,
+    ) -> _Result:
         """Run `work` while this program leads: of all that call this with the same key, one does.
 
         `work` must return when ``ticket.held`` is false, which is up to half a second before another program can lead.
         Then this one is a candidate again. `lead` returns what `work` returns while it leads. The lease is how long
         there may be no leader after one has died. Without the server's MAX_HOLD, it is also how long each lead lasts.
+
+        Work that blocks needs `on_lost`, which is called on another thread to stop it. MAX_HOLD ends every lead.
         """
         terms, keys = make_terms(0, 255, lease, extend=True, leads=True), check_keys([key])
+        _check_on_lost(on_lost)
+        if inspect.iscoroutinefunction(work) or inspect.isasyncgenfunction(work):
+            raise InvalidInputError(_ASYNC_WORK)
         while True:
+            ticket, lost = None, False
             try:
-                ticket = self._acquire(keys, terms)[0]
-            except TicketingError as error:
-                if not passes(error):
+                with Lock(self, keys, terms, on_lost) as ticket:
+                    try:
+                        result = work(ticket)
+                    finally:
+                        lost = not ticket.held
+            except Exception as error:
+                if ticket is None and isinstance(error, TicketingError) and passes(error):
+                    log.info("not leading %r yet: %s", key, error)
+                    time.sleep(random.uniform(0.5, 1))
+                elif not lost:
                     raise
-                log.info("not leading %r yet: %s", key, error)
-                time.sleep(random.uniform(0.5, 1))
                 continue
-            try:
-                result = work(ticket)
-                if ticket.held:
-                    return result
-            except Exception:
-                if ticket.held:
-                    raise
-            finally:
-                with contextlib.suppress(TicketingError):  # the lease ends it
-                    ticket.release()
+            if inspect.iscoroutine(result):
+                result.close()
+                raise InvalidInputError(_ASYNC_WORK)
+            if not lost:
+                return result
 
     def _acquire(self, keys: list[bytes], terms: Terms) -> list[Ticket]:
-        deadline, max_hold = terms.deadline(clock()), 0
+        runner = self._runner
+        deadline, max_hold, caller = terms.deadline(clock()), 0, runner.ident()
+        if terms.holds:
+            check_nesting(self, keys[0], terms, caller)
         if terms.extend or terms.keep > MAX_LEASE:
             max_hold = self._ask_max_hold(deadline)
             check_hold(max_hold, terms)
-        runner = self._runner
-        steps = acquire(runner.core, keys, terms, deadline, max_hold)
-        return [Ticket(self, lease) for lease in runner.drive(steps)]
+        leases: list[Lease] = []
+        try:
+            runner.drive(acquire(runner.core, keys, terms, deadline, max_hold, caller, leases))
+            return [Ticket(self, lease) for lease in leases]
+        except BaseException:
+            if leases:
+                runner.soon(partial(give_back, runner.core, leases))
+            raise
 
     def release(self, key: str | list[str], token: int) -> None:
         """Release a key or a set by a stored token. Raises `NotHeldError` if it does not hold the key."""
@@ -192,17 +249,18 @@ class Client(BaseClient[Runner]):
 
     def _ask_max_hold(self, deadline: int) -> int:
         runner = self._runner
-        known, addresses = runner.core.max_hold > 0 and not runner.core.hold_stale, runner.core.addresses
+        known = runner.core.max_hold > 0 and not runner.core.hold_stale
         while not known:
-            runner.core.check_open()
-            # A server without extensions closes the connection, so the question has its own.
-            with contextlib.closing(Runner(self._settings.core(addresses), runner.resolver)) as other:
-                call = other.run(partial(other.core.ask_max_hold, deadline, clock()))
-            known, addresses = learn_max_hold(runner.core, call, deadline), other.core.addresses
+            call = runner.run(lambda: runner.core.ask_max_hold(deadline, clock()))
+            if isinstance(call.error, UnsupportedError):
+                # A server without extensions may close the connection, so the question has its own.
+                with contextlib.closing(Runner(self._settings.core(runner.core.addresses), runner.resolver)) as other:
+                    call = other.run(partial(other.core.ask_max_hold, deadline, clock(), alone=True))
+            known = learn_max_hold(runner.core, call, deadline)
         return runner.core.max_hold
 
     def close(self) -> None:
-        """End the client. Calls that wait end at once. Releases have one second to be answered."""
+        """End the client. Calls that wait end at once. Blocks have one second to end and release."""
         for runner in self._own_runners():
             runner.close()
 
@@ -218,7 +276,7 @@ class Ticket(BaseTicket):
 
     def __init__(self, client: Client, lease: Lease) -> None:
         super().__init__(lease)
-        self._client = client
+        self._client: Client = client
         self._runner = client._runner
 
     def release(self) -> None:
@@ -226,9 +284,14 @@ class Ticket(BaseTicket):
 
         Raises `NotHeldError` if the lease had expired, and `IndeterminateError` if no answer came.
         """
-        if self._inherited():
-            return
-        self._runner.release(lambda: self._next_release(self._runner.core))
+        try:
+            if self._inherited():
+                return
+            self._runner.release(lambda: self._next_release(self._runner.core))
+        except BaseException:
+            if not self.given_back and not self._runner.core.closed:  # interrupted before the release began
+                self._runner.soon(partial(self._give_back, self._runner.core))
+            raise
         self._warn_if_unconfirmed()
 
     def keep(self, seconds: Duration) -> None:
@@ -238,17 +301,35 @@ class Ticket(BaseTicket):
             return
         try:
             max_hold = self._client.max_hold()
+            self._runner.release(lambda: self._keep(self._runner.core, seconds, max_hold))
         except BaseException:
             # Else the lease would be extended up to MAX_HOLD.
-            self._runner.release_soon(lambda: self._runner.core.forget(self._lease))
+            self._runner.soon(lambda: self._runner.core.forget(self._lease))
             raise
-        self._runner.release(lambda: self._keep(self._runner.core, seconds, max_hold))
 
 
-class _Hold:
+def _check_on_lost(on_lost: Callable[[], object] | None) -> Callable[[], object] | None:
+    """Find a mistake now, and not when the lock is lost."""
+    if inspect.iscoroutinefunction(on_lost):
+        raise InvalidInputError("on_lost is async, so it would never run")
+    try:
+        if on_lost is not None:
+            with contextlib.suppress(ValueError):  # some built-in functions have no signature
+                inspect.signature(on_lost).bind()
+    except TypeError:
+        raise InvalidInputError(f"on_lost is {on_lost!r}, must be a function without arguments") from None
+    return on_lost
+
+
+class _Hold(GuardedExit):
     """Holds keys for the time of a block."""
 
-    def __init__(self, client: Client, keys: list[bytes], terms: Terms) -> None:
+    def __init__(
+        self, client: Client, keys: list[bytes], terms: Terms, on_lost: Callable[[], object] | None = None
+    ) -> None:
+        self._on_lost = on_lost
+        self._ended = False
+        self._keeps = terms.keep > 0  # unless the block is known to have failed
         self._client = client
         self._keys = keys
         self._terms = terms
@@ -257,13 +338,46 @@ class _Hold:
     def _enter(self) -> list[Ticket]:
         if self._tickets:
             raise RuntimeError("a lock can be entered once: call the client's method again")
-        self._tickets = self._client._acquire(self._keys, self._terms)
+        try:
+            self._entered = True
+            self._tickets = self._client._acquire(self._keys, self._terms)
+            enter(self._tickets, self._terms)
+            if self._terms.extend:
+                self._tickets[0]._runner.soon(self._watch)
+        except BaseException:
+            self._keeps = False
+            self._abandon()
+            self._finalizer = None
+            raise
         return self._tickets
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        names, keeps = b", ".join(self._keys).decode(), self._terms.keep > 0 and error is None
+    def _watch(self) -> None:
+        for ticket in self._tickets:
+            ticket._runner.core.on_lost(ticket._lease, partial(self._lose, ticket))
+
+    def _lose(self, ticket: Ticket) -> None:
+        def report() -> None:
+            log.warning("the lock %r is lost, and its work must stop%s", ticket.key, ticket._lease.note)
+            if self._on_lost is not None and not ticket.given_back:
+                self._on_lost()
+
+        # After close, no thread of the client is left to wait for the end of the lease.
+        timer = threading.Timer(ticket.remaining, lambda: None if ticket.given_back or self._ended else report())
+        timer.daemon = True
+        timer.start()
+
+    def _abandon(self) -> None:
+        if not all(ticket.given_back for ticket in self._tickets):
+            runner = self._tickets[0]._runner
+            runner.soon(partial(leave, runner.core, self._tickets, self._keeps))
+
+    def _exit(self, error: BaseException | None) -> None:
+        self._keeps = keeps = self._keeps and error is None
+        self._ended = True
+        names, first = b", ".join(self._keys).decode(), self._tickets[0]
+        if self._terms.holds and error is None and not first.held and not first.given_back:
+            self._keeps = False
+            raise first._expired(names)
         failure: TicketingError | None = None  # the first one
         for ticket in reversed(self._tickets):
             if ticket.given_back:
@@ -275,12 +389,9 @@ class _Hold:
                     ticket.release()
             except TicketingError as failed:
                 failure = failure or failed
-                if error is not None:
+                if error is not None and not self._terms.leads:
                     log.warning("the release of %s failed: %s", names, failed)
-            except BaseException:  # KeyboardInterrupt
-                ticket._runner.release_soon(partial(leave, ticket._runner.core, self._tickets, keeps))
-                raise
-        if failure is not None and error is None:
+        if failure is not None and error is None and not self._terms.leads:
             raise ReleaseError(f"the block has run, and the release of {names} failed: {failure}") from failure
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Sequence
+from contextvars import ContextVar
 from typing import SupportsIndex, TypeVar, overload
 
 from ._clock import clock
@@ -14,8 +15,11 @@ from ._errors import (
     HandshakeError,
     IndeterminateError,
     InvalidInputError,
+    LeaseExpiredError,
+    NestedHoldError,
     NoExtensionsError,
     NotHeldError,
+    RefusedError,
     TicketingError,
     UnsupportedError,
 )
@@ -31,6 +35,8 @@ log = logging.getLogger("ticketing")
 
 class BaseTicket:
     """A grant. Its holder may be in the critical section until it is released, or until its lease ends."""
+
+    _client: object
 
     def __init__(self, lease: Lease) -> None:
         self.key = lease.key.decode()
@@ -91,12 +97,16 @@ class BaseTicket:
             core.forget(self._lease)
             resent = call is not None
             call = self._release = core.release(self._lease.key, self.token, self._lease.ends, resent, clock())
+            call.note = self._lease.note
         return call
 
     def _give_back(self, core: Core) -> None:
         """Release the key without waiting for it."""
-        self._kept = True
         core.give_back(self._lease, clock())
+        self._kept = True
+
+    def _expired(self, names: str) -> LeaseExpiredError:
+        return LeaseExpiredError(f"the lease of {names} expired before the block did{self._lease.note}")
 
     def _keep(self, core: Core, seconds: float, max_hold: int) -> Call | None:
         """Leave the key locked until so long after its grant. Return the call to wait for, if there is one."""
@@ -106,7 +116,7 @@ class BaseTicket:
             return self._next_release(core)
         core.forget(lease)
         if now >= lease.ends:  # after a crash, the server could accept an extension (protocol.md §3.11)
-            raise NotHeldError("the lease has expired")
+            raise NotHeldError("the lease has expired" + lease.note)
         if seconds > max_hold and lease.granted + duration > lease.ends:
             raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {hold_limit(max_hold)}")
         self._kept = True
@@ -147,14 +157,37 @@ def leave(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> None:
             ticket._give_back(core)
 
 
+# A pool may run unrelated blocks on one thread, and a new task inherits its context. So both must match.
+_enclosing: ContextVar[tuple[BaseTicket, ...]] = ContextVar("ticketing", default=())
+
+
+def enter(tickets: Sequence[BaseTicket], terms: Terms) -> None:
+    """Note that a block begins."""
+    for ticket in tickets:
+        ticket._lease.in_block = True
+    if terms.holds:
+        _enclosing.set((*(outer for outer in _enclosing.get() if outer.held), *tickets))
+
+
+def check_nesting(client: object, keys: bytes, terms: Terms, caller: object) -> None:
+    """Raise an error if a hold would wait for one that encloses it (§8.3)."""
+    for outer in _enclosing.get():
+        lease = outer._lease
+        if outer._client is client and outer.held and lease.caller == caller and 1 in (lease.holders, terms.holders):
+            for key in set(outer.keys).intersection(keys.decode().split(" ")):
+                raise NestedHoldError(f"the caller already holds {key!r} in an enclosing hold: locks are not reentrant")
+
+
 def hold_limit(max_hold: int) -> str:
     return f"the server's MAX_HOLD is {max_hold} s" + ("" if max_hold else ", so no lease is extended")
 
 
 def check_hold(max_hold: int, terms: Terms) -> None:
     """Raise an error before the work begins if the server does not allow so long a lock."""
-    if (terms.extend and not terms.leads and max_hold == 0) or (terms.keep > MAX_LEASE and terms.keep > max_hold):
-        raise NoExtensionsError(hold_limit(max_hold))
+    if terms.extend and not terms.leads and max_hold == 0:
+        raise NoExtensionsError(hold_limit(0) + ": set it, such as MAX_HOLD=24h, or use lock() with a budget")
+    if terms.keep > max_hold and (terms.holds or terms.keep > MAX_LEASE):
+        raise NoExtensionsError(f"{hold_limit(max_hold)}; keep is {terms.keep:g} s")
 
 
 def learn_max_hold(core: Core, question: Call, deadline: int) -> bool:
@@ -173,4 +206,4 @@ def learn_max_hold(core: Core, question: Call, deadline: int) -> bool:
 
 def passes(error: TicketingError) -> bool:
     """Tell whether an acquire may end otherwise later."""
-    return not isinstance(error, (HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError))
+    return not isinstance(error, (HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError, RefusedError))

@@ -1,0 +1,41 @@
+"""The grants that the callers of one client have."""
+
+from __future__ import annotations
+
+from ._state import Lease
+
+
+class Holdings:
+    """Leases by each of their keys."""
+
+    def __init__(self) -> None:
+        self._by_key: dict[bytes, set[Lease]] = {}
+        self._until_sweep = 0  # additions. Tickets that are never released would pile up
+
+    def add(self, lease: Lease, now: int) -> None:
+        self._until_sweep -= 1
+        if self._until_sweep < 0:
+            for old in self._all():
+                if old.ends <= now:
+                    self.discard(old)
+            self._until_sweep = 1024 + len(self._by_key)
+        for key in lease.key.split(b" "):
+            self._by_key.setdefault(key, set()).add(lease)
+
+    def discard(self, lease: Lease) -> None:
+        for key in lease.key.split(b" "):
+            if leases := self._by_key.get(key):
+                leases.discard(lease)
+                if not leases:
+                    del self._by_key[key]
+
+    def of(self, keys: bytes, now: int) -> list[Lease]:
+        """Return the leases that hold any key of this set."""
+        return [lease for key in keys.split(b" ") for lease in self._by_key.get(key, ()) if now < lease.ends]
+
+    def others_work(self, caller: object) -> bool:
+        """Tell whether another thread or task is inside a block."""
+        return any(lease.in_block and lease.caller != caller for lease in self._all())
+
+    def _all(self) -> list[Lease]:
+        return [lease for leases in self._by_key.values() for lease in leases]

@@ -1,0 +1,62 @@
+"""Who holds a key (docs/reference/protocol-extensions.md E11)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from struct import Struct
+
+from ._codec import SHARED
+
+_HEAD = Struct(">HHHHQB")
+
+
+@dataclass(frozen=True)
+class KeyInfo:
+    """The state of a key when the server answered. It may have changed since."""
+
+    key: str
+    holders: int
+    waiters: int
+    names: list[str]
+    """Of the 16 oldest holders, or of the set that reserves the key."""
+    remaining: float
+    """Seconds until the last of their leases expires, unless it is extended."""
+    limit: int
+    """The smallest limit among the holders: 1 for an exclusive lock, 0 for readers or a free key."""
+    largest_limit: int
+    shared: bool
+    """The holders are readers."""
+    kept: bool
+    """The work is done, and the key stays locked on purpose."""
+    reserved: bool
+    """The key has no holder, but a set that waits for another key has reserved it."""
+    own: bool
+    """One of the names is this client."""
+    paused: bool
+    """The server has crashed recently, and may not know all holders."""
+
+
+def parse_info(key: bytes, answer: bytes) -> KeyInfo:
+    holders, waiters, limit, largest, left, flags = _HEAD.unpack_from(answer)
+    names = [name.replace("\t", " ") for name in answer[_HEAD.size :].decode(errors="replace").split(" ") if name]
+    kept, reserved, own, paused = (bool(flags >> bit & 1) for bit in range(4))
+    shared = limit == SHARED
+    if shared:
+        limit = largest = 0
+    return KeyInfo(
+        key.decode(), holders, waiters, names, left / 1000, limit, largest, shared, kept, reserved, own, paused
+    )
+
+
+def describe(info: KeyInfo, limit: int) -> str:
+    """Say who is in the way of a caller that does not mix its limit with others."""
+    named = info.names[:3]
+    who = ", ".join(map(repr, named)) or "an unnamed client"
+    if info.reserved:
+        return f"{info.key!r} is reserved by a set of {who} that waits for another key"
+    more = info.holders - max(len(named), 1)
+    text = f"{info.key!r} is {'kept' if info.kept else 'held'} by {who}" + (f" and {more} more" if more > 0 else "")
+    other = info.largest_limit if info.limit == limit else info.limit
+    if 1 < limit < SHARED and other not in (0, 1, limit):
+        text += f" with limit {other}, which excludes limit {limit}; hold() mixes limits"
+    return text

@@ -1,0 +1,31 @@
+"""The frame of a call, for the level that its server has."""
+
+from __future__ import annotations
+
+from . import _codec as codec
+from ._inputs import MAX_LONG_WAIT, MILLISECOND, SECOND
+from ._state import Call, Kind
+
+
+def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
+    """The wait is in nanoseconds, and whole seconds below level 2."""
+    if level == 2 and (call.survives or call.repeated):
+        waited = min(now - call.began, MAX_LONG_WAIT * SECOND) if call.repeated else 0
+        times = waited // MILLISECOND, now // MILLISECOND
+        return codec.wait_frame(call.id, wait // MILLISECOND, call.lease, call.holders, call.mixes, *times, call.key)
+    if level and (call.needs_extensions or call.survives):
+        return codec.acquire_with_frame(call.id, wait // SECOND, call.lease, call.holders, call.key)
+    return codec.acquire_frame(call.id, wait // SECOND, call.lease, call.key)
+
+
+def repeatable_request(call: Call, level: int) -> bytes:
+    if call.kind is Kind.CANCEL:
+        return codec.cancel_frame(call.id, call.key)
+    if call.kind is Kind.INSPECT:
+        return codec.inspect_frame(call.id, call.key)
+    if call.kind not in (Kind.EXTEND, Kind.MAX_HOLD):
+        return codec.release_frame(call.id, call.key)
+    if level == 0:
+        return codec.extend_frame(call.id, call.seconds, call.key)
+    mode = codec.KEEP if call.extends is None else codec.RENEW if level == 2 else codec.SET
+    return codec.extend_with_frame(call.id, call.seconds, call.holders, mode, call.key)

@@ -1,0 +1,85 @@
+"""A signal handler raises while the client for threads runs, as a soft time limit does."""
+
+from __future__ import annotations
+
+import itertools
+import sys
+import unittest
+import warnings
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from types import FrameType
+
+from ticketing import Client
+
+from .server import Server
+
+
+class TimeLimitError(Exception):
+    pass
+
+
+def interrupt(at: int, job: Callable[[str], object], key: str) -> tuple[str, Exception | None]:
+    """Raise at the nth place where Python runs handlers: on entering a function, and after a built-in one."""
+    count, place = itertools.count(), ""
+
+    def profile(frame: FrameType, event: str, _: object) -> None:
+        nonlocal place
+        ours = frame.f_globals["__name__"].startswith("ticketing") and frame.f_code.co_name != "<genexpr>"
+        if ours and event in ("call", "c_return") and next(count) == at:
+            place = f"{event} in {frame.f_code.co_name}, line {frame.f_lineno}"
+            raise TimeLimitError
+
+    try:
+        sys.setprofile(profile)
+        job(key)
+    except TimeLimitError as error:
+        return place, error  # its traceback stays alive, as in a worker that stores it
+    finally:
+        sys.setprofile(None)
+    return place, None
+
+
+class InterruptTest(unittest.TestCase):
+    def setUp(self) -> None:
+        server = Server(MAX_HOLD="1h")
+        self.addCleanup(server.stop)
+        self.client = Client(server.address)
+        warnings.simplefilter("ignore", ResourceWarning)  # the collector closes a socket that was being set up
+
+    def check(self, job: Callable[[str], object], beside_another: bool = False) -> None:
+        """Beside another lock, a thread in the background reads. Otherwise the interrupted one does."""
+
+        def use(key: str) -> None:
+            with self.client.hold(key, wait=20):
+                pass
+
+        threads = ThreadPoolExecutor(1)
+        other = [self.client.acquire("other", budget=0, extend=True)] if beside_another else []
+        for at in itertools.count():
+            place, error = interrupt(at, job, f"key-{at}")
+            if not place:
+                break
+            self.assertIsNotNone(error, place)
+            # Another thread finds the client usable and the key free, long before its lease is over.
+            self.assertIsNone(threads.submit(use, f"key-{at}").exception(40), place)
+            self.assertEqual(self.client._runner.core._leases, {ticket._lease for ticket in other}, place)
+        self.assertGreater(at, 100)
+        self.client.close()
+
+    def test_hold(self) -> None:
+        def job(key: str) -> None:
+            with self.client.hold(key):
+                pass
+
+        self.check(job)
+
+    def test_several_keys(self) -> None:
+        def job(key: str) -> None:
+            with self.client.lock_all([key, key + "-2"], budget=0, extend=True):
+                pass
+
+        self.check(job, beside_another=True)
+
+    def test_lead(self) -> None:
+        self.check(lambda key: self.client.lead(key, lambda _: None))

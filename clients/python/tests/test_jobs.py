@@ -1,0 +1,191 @@
+"""Hold, inspect, and how a job ends (client-rules.md §8, §9). The conformance kit has the faults of the network."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from ticketing import (
+    AsyncClient,
+    AsyncTicket,
+    Client,
+    InsufficientLeaseError,
+    InvalidInputError,
+    LeaseExpiredError,
+    NestedHoldError,
+    NoExtensionsError,
+    ReleaseError,
+    Ticket,
+    WaitTimeoutError,
+)
+
+from .server import Server
+
+server: Server
+short: Server  # MAX_HOLD ends its locks soon
+
+
+def setUpModule() -> None:
+    global server, short
+    server, short = Server(MAX_HOLD="1h"), Server(MAX_HOLD="3s")
+
+
+def tearDownModule() -> None:
+    server.stop()
+    short.stop()
+
+
+class ThreadsTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client, self.other = Client(server.address, name="Jane Doe"), Client(server.address)
+        self.addCleanup(self.client.close)
+        self.addCleanup(self.other.close)
+
+    def test_nesting(self) -> None:
+        with self.client.hold(["nest-a", "nest-b"]), self.client.hold("read", shared=True):
+            for key in ("nest-b", ["nest-a", "z"], "read"):
+                self.assertRaises(NestedHoldError, self.client.hold(key).__enter__)
+            with self.client.hold("read", shared=True), ThreadPoolExecutor() as threads:
+                error = threads.submit(self.client.hold("nest-a", wait=0).__enter__).exception()
+                self.assertIsInstance(error, WaitTimeoutError)
+            with self.assertRaisesRegex(WaitTimeoutError, "the caller itself holds"):
+                self.client.acquire("nest-a", budget=0, wait=0)
+        with self.client.hold("nest-a", wait=0) as ticket:
+            self.assertTrue(ticket.held)
+
+    def test_who_holds_a_key(self) -> None:
+        self.assertEqual(self.other.inspect("pool").holders, 0)
+        with self.client.hold("pool", limit=2):
+            info = self.other.inspect("pool")
+            self.assertEqual((info.names, info.holders, info.limit, info.own), (["Jane Doe"], 1, 2, False))
+            self.assertTrue(0 < info.remaining <= 30)
+            with self.assertRaisesRegex(WaitTimeoutError, "'Jane Doe' with limit 2, which excludes limit 3"):
+                self.other.acquire("pool", budget=0, wait=0, limit=3)
+            with self.other.hold("pool", limit=3, wait=0), self.assertRaisesRegex(WaitTimeoutError, "Jane Doe"):
+                self.other.hold("pool", limit=3, wait=0).__enter__()
+
+    def test_a_waiting_set_is_named(self) -> None:
+        with ThreadPoolExecutor() as threads, self.other.hold("set-b"):
+            threads.submit(self.client.acquire_set, ["set-a", "set-b"], budget=0)
+            while not self.other.inspect("set-a").reserved:
+                time.sleep(0.01)
+            with self.assertRaisesRegex(WaitTimeoutError, "reserved by a set of 'Jane Doe'"):
+                self.other.hold("set-a", wait=0).__enter__()
+
+    def test_errors_say_what_to_do(self) -> None:
+        wrong: Any
+        for wrong in ({"budget": 600}, {"budget": 60}, {"budget": 0, "lease": 600}, {"budget": 0, "wait": 600}):
+            self.assertRaisesRegex(InvalidInputError, r"hold\(\)", self.client.lock, "k", **wrong)
+        self.client.hold("k", wait=86400)
+        for wrong in ({"wait": 86401}, {"limit": 2}, {"on_lost": lambda _: None}, {"on_lost": 1}):
+            self.assertRaisesRegex(InvalidInputError, next(iter(wrong)), self.client.hold, ["a", "b"], **wrong)
+        self.assertRaisesRegex(InvalidInputError, "ticketing.key", self.client.hold, "Jane Doe")
+        self.assertRaisesRegex(InsufficientLeaseError, "lengthen the lease", self.client.acquire, "k", budget=30)
+        self.assertRaisesRegex(NoExtensionsError, "MAX_HOLD", self.client.hold("k", keep=3601).__enter__)
+
+    def test_async_work_is_refused(self) -> None:
+        async def work(_: Ticket) -> None:
+            pass
+
+        for function in (work, lambda ticket: work(ticket)):
+            self.assertRaisesRegex(InvalidInputError, "AsyncClient", self.client.lead, "async", function)
+
+    def test_max_hold_stops_a_blocking_leader(self) -> None:
+        stop = threading.Event()
+        with Client(short.address) as client, self.assertLogs("ticketing") as logs:
+            client.lead("blocking", lambda _: self.assertTrue(stop.wait(30)), lease=3, on_lost=stop.set)
+        self.assertIn("MAX_HOLD", logs.output[0])
+
+    def test_the_release_after_max_hold_names_it(self) -> None:
+        with (
+            Client(short.address) as client,
+            self.assertLogs("ticketing"),
+            self.assertRaisesRegex(ReleaseError, "MAX_HOLD"),
+            client.lock("outlasted", budget=0, lease=3, extend=True),
+        ):
+            client.acquire("outlasted", budget=0)
+            time.sleep(0.5)
+
+    def test_a_freed_key_fails_the_hold(self) -> None:
+        lost = threading.Event()
+        with (
+            self.assertLogs("ticketing"),
+            self.assertRaises(LeaseExpiredError),
+            self.client.hold("freed", lease=4, on_lost=lost.set) as ticket,
+        ):
+            self.other.release("freed", ticket.token)
+            self.assertTrue(lost.wait(30))
+
+    def test_close_waits_for_work_that_ends(self) -> None:
+        closing = threading.Thread(target=self.client.close)
+
+        def work(_: Ticket) -> None:
+            closing.start()
+            while not self.client._runner.core.closing:
+                time.sleep(0.01)
+
+        self.client.lead("closing", work)
+        closing.join()
+        self.other.acquire("closing", budget=0, wait=10)
+
+    def test_work_that_outlives_its_client_is_stopped(self) -> None:
+        lost = threading.Event()
+        with (
+            self.assertLogs("ticketing"),
+            self.assertRaises(LeaseExpiredError),
+            self.client.hold("outlives", lease=2, on_lost=lost.set),
+        ):
+            self.client.close()
+            self.assertTrue(lost.wait(30))
+
+
+class AsyncioTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        self.client, self.other = AsyncClient(server.address), AsyncClient(server.address)
+        self.addAsyncCleanup(self.client.close)
+        self.addAsyncCleanup(self.other.close)
+
+    async def cancelled_leader(self, key: str, lease: int, cleanup: float) -> asyncio.Task[bool]:
+        leading = asyncio.Event()
+
+        async def work(ticket: AsyncTicket) -> bool:
+            leading.set()
+            with self.assertRaises(asyncio.CancelledError):
+                await asyncio.sleep(60)
+            await asyncio.sleep(cleanup)
+            return ticket.held
+
+        task = asyncio.create_task(self.client.lead(key, work, lease=lease))
+        await leading.wait()
+        task.cancel()
+        return task
+
+    async def test_cancelled_work_keeps_its_lock(self) -> None:
+        self.assertTrue(await (await self.cancelled_leader("slow", 5, 5.5)))
+
+    async def test_close_waits_for_cancelled_work(self) -> None:
+        task = await self.cancelled_leader("resigns", 30, 0.02)
+        await self.client.close()
+        await self.other.acquire("resigns", budget=0, wait=10)
+        await task
+
+    async def test_max_hold_cancels_the_task(self) -> None:
+        with self.assertRaisesRegex(LeaseExpiredError, "MAX_HOLD"):
+            async with AsyncClient(short.address) as client, client.hold("capped", lease=3):
+                await asyncio.sleep(30)
+
+    async def test_another_task_is_not_nested(self) -> None:
+        async def job() -> None:
+            async with self.client.hold("nested"):
+                pass
+
+        async with self.client.hold("nested"):
+            with self.assertRaises(NestedHoldError):
+                await job()
+            task = asyncio.create_task(job())
+            await asyncio.sleep(0)
+        await task
