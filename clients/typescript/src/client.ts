@@ -10,22 +10,28 @@ import {
   InvalidInputError,
   NoExtensionsError,
   NotGrantedError,
-  NotHeldError,
   PausedError,
+  RefusedError,
   UnsupportedError,
 } from "./errors.js";
-import { checkKey, checkKeys, checkNames, checkSet, checkTerms, MAX_LEASE, MAX_WAIT, type Terms } from "./inputs.js";
-import type { ClientOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
+import { checkHold, checkKey, checkKeys, checkNames, checkSet, checkTerms, MAX_LEASE, type Terms } from "./inputs.js";
+import { type KeyInfo, parseInfo } from "./inspect.js";
+import { checkNesting, runAndRelease, runHeld, runUntil, type Work } from "./job.js";
+import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
 import { newHello, readAddresses, readSecret, readTls } from "./settings.js";
-import { IMMEDIATE_LIMIT, type Lease } from "./state.js";
-import { byKey, holdLimit, releaseAfterWork, Ticket, type Tickets } from "./ticket.js";
+import { type Call, IMMEDIATE_LIMIT, type Lease, RELEASE_LIMIT } from "./state.js";
+import { byKey, holdLimit, Ticket, type Tickets } from "./ticket.js";
+import { Wait } from "./waiting.js";
+
+/** Seconds (§8.5). */
+const FIRST_LEASE = 30;
 
 /**
  * A client for one Ticketing server or cluster, to be shared by the whole program. It connects when it is first used.
  *
  *     const client = new Client("127.0.0.1:5225");
- *     await client.lock("invoice-4711", { budgetMs: 2000 }, async (ticket) => {
+ *     await client.hold("invoice-4711", async (ticket) => {
  *       await charge(ticket.token);
  *     });
  *
@@ -52,6 +58,31 @@ export class Client implements AsyncDisposable {
   }
 
   /**
+   * Hold a key, or a set of up to 16 keys, for as long as `work` runs, and return its result.
+   *
+   * It keeps waiting through a failover or a restart, and then extends the lease until the work returns. That needs the
+   * server's MAX_HOLD. If the lock is lost, `ticket.signal` is aborted, and the error is a `LeaseExpiredError`.
+   */
+  hold<T>(key: string | readonly string[], work: Work<T>): Promise<T>;
+  hold<T>(key: string | readonly string[], options: HoldOptions, work: Work<T>): Promise<T>;
+  async hold<T>(key: string | readonly string[], second: HoldOptions | Work<T>, third?: Work<T>): Promise<T> {
+    const [options, work] = typeof second === "function" && !third ? [{}, second] : [second as HoldOptions, third];
+    if (typeof work !== "function") throw new InvalidInputError("the last argument of hold must be a function");
+    const terms = checkHold(options);
+    const keys = [key].flat();
+    const set = checkSet(keys, keys.length > 1 ? terms : undefined);
+    checkNesting(this.#core.holdings.of(set, now()), terms.holders);
+    return this.run([set], terms, options?.signal, ([ticket]) => runHeld(options?.signal, ticket!, work));
+  }
+
+  /** Return who holds a key, and how many wait for it. With an older server, the error is an `UnsupportedError`. */
+  async inspect(key: string): Promise<KeyInfo> {
+    const call = this.#core.inspect(checkKey(key), now() + RELEASE_LIMIT);
+    await this.#runner.settled(call);
+    return parseInfo(call.key, call.answer);
+  }
+
+  /**
    * Wait for a key, and return a ticket that must be released: by `await using`, or by `ticket.release()`.
    *
    * An error is a `NotGrantedError`, a `NotExecutedError` or an `IndeterminateError`.
@@ -73,7 +104,7 @@ export class Client implements AsyncDisposable {
    * `ReleaseError`. When the work fails, the error is its own.
    */
   lock<T>(key: string, options: WorkOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
-    return this.hold([key], options, ([ticket]) => work(ticket!));
+    return this.lockKeys([key], options, ([ticket]) => work(ticket!));
   }
 
   /**
@@ -87,12 +118,12 @@ export class Client implements AsyncDisposable {
     options: WorkOptions,
     work: (tickets: Tickets) => T | PromiseLike<T>,
   ): Promise<T> {
-    return this.hold(keys, options, (tickets) => work(byKey(tickets)));
+    return this.lockKeys(keys, options, (tickets) => work(byKey(tickets)));
   }
 
   /** Hold 1 to 16 keys atomically, with one token and one lease that starts when all are granted. */
   lockSet<T>(keys: readonly string[], options: WorkOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
-    return this.hold(keys, options, ([ticket]) => work(ticket!), true);
+    return this.lockKeys(keys, options, ([ticket]) => work(ticket!), true);
   }
 
   /** Like `lockSet`, but return a ticket that must be released. */
@@ -111,31 +142,33 @@ export class Client implements AsyncDisposable {
   async lead<T>(key: string, options: LeadOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
     checkNames(options, ["leaseMs", "signal"]);
     const { leaseMs, signal } = options;
-    const terms = { ...checkTerms({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }), leads: true };
+    const terms = {
+      ...checkTerms({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }),
+      leads: true,
+      survives: true,
+    };
     const keys = checkKeys([key]);
     for (;;) {
       let ticket: Ticket;
       try {
         [ticket] = (await this.acquireAll(keys, terms, signal)) as [Ticket];
       } catch (error) {
-        const final = [HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError].some(
+        const final = [HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError, RefusedError].some(
           (kind) => error instanceof kind,
         );
         if (final || signal?.aborted) throw error;
         await new Promise((resolve) => setTimeout(resolve, 500 + Math.random() * 500));
         continue;
       }
-      const resign = () => ticket.resign(signal?.reason);
-      signal?.addEventListener("abort", resign);
+      this.#runner.beginJob();
       try {
-        signal?.throwIfAborted();
-        const result = await work(ticket);
+        const result = await runUntil(signal, ticket, work);
         if (ticket.held || signal?.aborted) return result;
       } catch (error) {
         if (ticket.held || signal?.aborted) throw error;
       } finally {
-        signal?.removeEventListener("abort", resign);
         await ticket.release().catch(() => {}); // the lease ends it
+        this.#runner.endJob();
       }
     }
   }
@@ -153,7 +186,7 @@ export class Client implements AsyncDisposable {
     await this.sendRelease(checkSet([key].flat()), encodeToken(token), 0, false);
   }
 
-  /** End the client. Calls that wait end at once. Releases have one second to be answered. */
+  /** End the client. Calls that wait end at once. Work has one second to return and release. */
   close(): Promise<void> {
     this.closing ??= this.#runner.close();
     for (const question of this.#questions) question.abort();
@@ -166,30 +199,41 @@ export class Client implements AsyncDisposable {
 
   private async askMaxHold(deadline: number, signal?: AbortSignal): Promise<number> {
     const core = this.#core;
-    if (core.maxHold > 0 && (!core.holdStale || this.closing)) return core.maxHold;
+    if (core.closed || (core.maxHold > 0 && (!core.holdStale || this.closing))) return core.maxHold;
     signal?.throwIfAborted();
     if (core.maxHold > 0) deadline = Math.min(deadline, now() + 5000); // after that, the last answer counts
-    // A server without extensions closes the connection, so the question has its own.
-    const asking = new Core(core.addresses, [...core.secrets], core.tls, core.hello);
-    const other = new Runner(asking, this.#runner.tls, this.#runner.resolver);
-    this.#questions.add(other);
     try {
-      const call = asking.askMaxHold(deadline);
-      await other.settled(call, signal);
+      let call = core.askMaxHold(deadline);
+      await this.#runner.settled(call, signal).catch(async (error: unknown) => {
+        if (!(error instanceof UnsupportedError)) throw error;
+        call = await this.askOlderServer(deadline, signal);
+      });
       core.maxHold = Number(decodeToken(call.token)) * 1000;
     } catch (error) {
       if (error instanceof NoExtensionsError) core.maxHold = 0;
       else if (this.closing) throw new ClientClosedError("the client was closed");
       else if (core.maxHold === 0 || signal?.aborted) throw error;
-    } finally {
-      this.#questions.delete(other);
-      other.abort();
     }
     core.holdStale = false;
     return core.maxHold;
   }
 
-  private async hold<T>(
+  /** A server without extensions may close the connection, so the question for MAX_HOLD has its own. */
+  private async askOlderServer(deadline: number, signal?: AbortSignal): Promise<Call> {
+    const asking = new Core(this.#core.addresses, [...this.#core.secrets], this.#core.tls, newHello());
+    const other = new Runner(asking, this.#runner.tls, this.#runner.resolver);
+    this.#questions.add(other);
+    try {
+      const call = asking.askMaxHold(deadline, true);
+      await other.settled(call, signal);
+      return call;
+    } finally {
+      this.#questions.delete(other);
+      other.abort();
+    }
+  }
+
+  private async lockKeys<T>(
     keys: readonly string[],
     options: WorkOptions,
     work: (tickets: readonly Ticket[]) => T | PromiseLike<T>,
@@ -197,25 +241,23 @@ export class Client implements AsyncDisposable {
   ): Promise<T> {
     const terms = checkTerms(options);
     const checked = atomic ? [checkSet(keys, terms)] : checkKeys(keys, terms.slots);
-    const tickets = await this.acquireAll(checked, terms, options.signal);
-    const name = keys.join(", ");
-    const held = () => tickets.toReversed().filter((ticket) => !ticket.givenBack); // the work may have done it
-    let result: T;
+    return await this.run(checked, terms, options.signal, work);
+  }
+
+  private async run<T>(
+    keys: readonly string[],
+    terms: Terms,
+    signal: AbortSignal | undefined,
+    work: (tickets: readonly Ticket[]) => T | PromiseLike<T>,
+  ): Promise<T> {
+    const tickets = await this.acquireAll(keys, terms, signal);
+    this.#runner.beginJob();
     try {
-      result = await work(tickets);
-    } catch (error) {
-      const warn = (failed: unknown) => {
-        if (!(failed instanceof NotHeldError)) process.emitWarning(`the release of ${name} failed: ${String(failed)}`);
-      };
-      await Promise.all(held().map((ticket) => ticket.release().catch(warn)));
-      throw error;
+      const keep = () => (terms.holds && signal?.aborted ? 0 : terms.keep);
+      return await runAndRelease(tickets, keep, () => work(tickets));
+    } finally {
+      this.#runner.endJob();
     }
-    const ends = held().map((ticket) =>
-      releaseAfterWork(name, terms.keep > 0 ? ticket.keep(terms.keep) : ticket.release()),
-    );
-    await Promise.allSettled(ends); // if one fails, the others go on
-    await Promise.all(ends);
-    return result;
   }
 
   /** Acquire all of these keys or none. One deadline and one budget are for all of them together (§6). */
@@ -223,18 +265,24 @@ export class Client implements AsyncDisposable {
     if (this.closing) throw new ClientClosedError("the client is closed");
     const deadline = begin(terms);
     const maxHold = terms.extend || terms.keep > MAX_LEASE ? await this.askMaxHold(deadline, signal) : 0;
-    if ((terms.extend && !terms.leads && maxHold === 0) || (terms.keep > MAX_LEASE && terms.keep > maxHold)) {
-      throw new NoExtensionsError(holdLimit(maxHold));
+    if (terms.extend && !terms.leads && maxHold === 0) {
+      throw new NoExtensionsError(`${holdLimit(0)}: set it, such as MAX_HOLD=24h, or use lock() with a budget`);
     }
+    if (terms.keep > maxHold && (terms.holds || terms.keep > MAX_LEASE)) {
+      throw new NoExtensionsError(`${holdLimit(maxHold)}; keepMs is ${terms.keep}`);
+    }
+    const [job, full] = [terms.leads || terms.holds, terms.lease];
+    if (job && full > FIRST_LEASE && full * 1000 < maxHold) terms = { ...terms, lease: FIRST_LEASE };
     const leases: Lease[] = [];
     try {
       for (const key of keys) {
         const one = terms.slots > 0 ? this.oneOf(key, terms, deadline, signal) : undefined;
         const lease = await (one ?? this.attempt(key, terms.wait === 0, terms, deadline, signal));
         leases.push(lease);
-        if (terms.leads) this.#core.endEarly(lease);
+        if (terms.extend && maxHold === 0) lease.note = `; ${holdLimit(0)}`;
+        if (job) this.#core.endEarly(lease);
         if (maxHold > 0 && terms.extend) {
-          this.#core.keepExtending(lease, maxHold / 1000); // also while the other keys are waited for
+          this.#core.keepExtending(lease, maxHold / 1000, full); // also while the other keys are waited for
           this.#runner.planTurn();
         }
       }
@@ -249,26 +297,14 @@ export class Client implements AsyncDisposable {
     return leases.map((lease) => new Ticket(this, lease));
   }
 
-  private async attempt(
+  private attempt(
     key: string,
     immediate: boolean,
     terms: Terms,
     deadline: number,
     signal: AbortSignal | undefined,
   ): Promise<Lease> {
-    signal?.throwIfAborted();
-    const call = this.#core.acquire(key, immediate, terms.lease, deadline, terms.holders, terms.wait * 1000 > MAX_WAIT);
-    await this.#runner.settled(call, signal);
-    try {
-      if (signal?.aborted) {
-        this.#core.leave(call, now());
-        throw signal.reason;
-      }
-      return this.#core.collect(call, terms.budget, now());
-    } catch (error) {
-      this.#runner.planTurn(); // a grant may have to be released
-      throw error;
-    }
+    return new Wait(this.#core, this.#runner, terms, deadline, signal).acquire(key, immediate);
   }
 
   /** Acquire one of the keys key/1, key/2 and so on: the first that is free, or else the first that becomes free. */

@@ -12,6 +12,12 @@ const MAX_FRAME = 192;
 const MAX_SET_FRAME = 2080;
 /** The token that makes a release a hello. */
 export const HELLO = "\xffTCKEXT1";
+/** Asks for level 2. */
+export const HELLO_2 = "\xffTCKEXT2";
+/** What an extension does. */
+export const [SET, KEEP, RENEW] = [0, 1, 2];
+/** Reasons of a refusal. */
+export const [CANNOT_STORE, ABOVE_MAX_HOLD] = [1, 2];
 /** The limit of a reader. */
 export const SHARED = 65535;
 
@@ -21,14 +27,14 @@ export class MalformedError extends Error {}
 export interface Reply {
   /**
    * A: granted, T: timeout, B: busy, R: released, N: not held, K: extended, M: moved, L: leader, E: error, newline:
-   * keep-alive. H: welcome, C: cancelled, U: unavailable, V: unsupported.
+   * keep-alive. H: welcome, C: cancelled, U: unavailable, V: unsupported, I: inspected, F: refused.
    */
   op: string;
   /** Of A, R, N and K. MAX_HOLD in H. */
   token: string;
-  /** Of A, T, B, C, U and V. */
+  /** Of A, T, B, C, U and V. The id of I and F. */
   owner: string;
-  /** The key, the address or the reason. */
+  /** The key, the address or the reason. Of I and F, all that follows the id. */
   text: string;
   /** Where the next reply begins. */
   end: number;
@@ -56,20 +62,46 @@ export function acquireWithFrame(owner: string, wait: number, lease: number, hol
   return `Q${encodeWord(wait)}${String.fromCharCode(lease, holders >> 8, holders & 255)}${owner}${keys}\n`;
 }
 
-export function extendWithFrame(token: string, seconds: number, holders: number, keep: boolean, keys: string): string {
-  return `X${token}${encodeWord(seconds)}${String.fromCharCode(holders >> 8, holders & 255, Number(keep))}${keys}\n`;
+export function extendWithFrame(token: string, seconds: number, holders: number, mode: number, keys: string): string {
+  return `X${token}${encodeWord(seconds)}${String.fromCharCode(holders >> 8, holders & 255, mode)}${keys}\n`;
 }
 
 export function cancelFrame(owner: string, keys: string): string {
   return `C${owner}${keys}\n`;
 }
 
+export function channelFrame(channel: number, generation: number): string {
+  return releaseFrame(HELLO_2, [channel, generation].map((n) => n.toString(16).padStart(8, "0")).join(""));
+}
+
+export function waitFrame(
+  owner: string,
+  waitMs: number,
+  lease: number,
+  holders: number,
+  mix: boolean,
+  waitedMs: number,
+  clockMs: number,
+  keys: string,
+): string {
+  const head = encodeWord(waitMs) + String.fromCharCode(lease, holders >> 8, holders & 255) + owner;
+  return `W${head}${String.fromCharCode(Number(mix))}${encodeWord(waitedMs)}${encodeWord(clockMs)}${keys}\n`;
+}
+
+export function inspectFrame(id: string, key: string): string {
+  return `I${id}${key}\n`;
+}
+
+/** Bytes in front of the text, by op. */
+const HEADS: Record<string, number> = { A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 };
+const EXTENDED_HEADS: Record<string, number> = { ...HEADS, H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 };
+
 /** Return the reply at `start`, or undefined if it is not whole yet. */
 export function parseReply(data: string, start: number, extended = false): Reply | undefined {
   const op = data[start]!;
   if (op === "\n") return { op, token: "", owner: "", text: "", end: start + 1 };
-  const head = op === "A" ? 17 : (extended ? "TBRNKHCUV" : "TBRNK").includes(op) ? 9 : "MLE".includes(op) ? 1 : 0;
-  if (head === 0) throw new MalformedError(`a reply begins with ${JSON.stringify(op)}`);
+  const head = (extended ? EXTENDED_HEADS : HEADS)[op];
+  if (!head) throw new MalformedError(`a reply begins with ${JSON.stringify(op)}`);
   const longest = extended ? MAX_SET_FRAME : MAX_FRAME;
   const at = start + head;
   const end = data.indexOf("\n", at);
@@ -77,6 +109,9 @@ export function parseReply(data: string, start: number, extended = false): Reply
     throw new MalformedError(`a reply is longer than ${longest} bytes`);
   }
   if (end < 0) return undefined;
+  if (op === "I" || op === "F") {
+    return { op, token: "", owner: data.slice(start + 1, start + 9), text: data.slice(start + 9, end), end: end + 1 };
+  }
   if (head > 1 && end === at) throw new MalformedError("a reply has no key");
   const reply = { op, token: "", owner: "", text: data.slice(at, end), end: end + 1 };
   if (op === "A") {

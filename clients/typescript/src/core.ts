@@ -23,43 +23,39 @@ import {
   HandshakeError,
   IndeterminateError,
   InsufficientLeaseError,
-  NoExtensionsError,
   NotHeldError,
   type TicketingError,
   UnavailableError,
 } from "./errors.js";
-import { MAX_LEASE } from "./inputs.js";
+import { parseAddress } from "./inputs.js";
+import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
 import { Route } from "./route.js";
-import { Call, Lease, SECOND, STORE_LIMIT } from "./state.js";
+import { Call, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
 
-const RELEASE_LIMIT = 5 * SECOND; // §3.1
 /** A link that was left is read for so long at least (§2.7). */
 const LINGER_LIMIT = 30 * SECOND;
 const CONNECT_LIMIT = 5 * SECOND;
 /** When there are other addresses to try. */
 const CONNECT_LIMIT_MANY = 2 * SECOND;
-/** A leader stops so long before another one can begin, or a tenth of the lease before (§6). */
-const LEAD_MARGIN = 500;
 const MAX_COMPENSATIONS = 1024; // §3.3
 const MAX_CANCELS = 1 << 16;
 /** A link with so many gets no more calls: each may be in the way of others. */
 const MAX_ABANDONED = 1024;
 
+/** Whether a call that is queued has certainly had no effect. */
+const withoutEffect = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
+
 /** All that a client knows. See the top of the file for how it is used. */
-export class Core implements LinkOwner {
+export class Core extends Leases implements LinkOwner {
   settled: Call[] = [];
   readonly changed: Link[] = [];
   next = Infinity;
 
   /** Grants that no caller got and that were not released: their leases end them. */
   dropped = 0;
-  /** The server's MAX_HOLD in milliseconds. 0: not known, or there are no extensions. */
-  maxHold = 0;
   /** A link has ended since maxHold was learnt. */
   holdStale = false;
-  /** Only releases are sent. */
-  closing = false;
   /** Nothing is sent. */
   closed = false;
 
@@ -70,15 +66,18 @@ export class Core implements LinkOwner {
   /** All that have not ended. */
   private readonly links = new Set<Link>();
   private connectAt = 0;
-  /** To be extended, or released later. */
-  private readonly leases = new Set<Lease>();
+  /** Of the last link. */
+  private generation = 0;
+  /** Of the last link that took calls. */
+  private channel = 0;
+  /** The server that has last answered a hello. */
+  private leader = { address: "", when: 0 };
+  private readonly parked = new Set<Call>();
   private readonly withdrawals = new Map<Call, readonly string[]>();
   private owner = 0;
   /** On their way. */
   private compensations = 0;
   private cancels = 0;
-  /** No ticket outlasts it. */
-  private heldUntil = 0;
   /** Of the last tick. */
   private time = 0;
 
@@ -92,12 +91,14 @@ export class Core implements LinkOwner {
     /** By the caller, so the server must support names. */
     private readonly named = false,
   ) {
+    super();
     this.route = new Route(addresses);
   }
 
   // Calls
 
   acquire(key: string, immediate: boolean, lease: number, deadline: number, holders = 1, long = false): Call {
+    this.checkOpen();
     const call = new Call("acquire", codec.encodeOwner(++this.owner), key, deadline);
     call.lease = lease;
     call.holders = holders;
@@ -111,7 +112,7 @@ export class Core implements LinkOwner {
     const call = new Call("release", token, key, now + RELEASE_LIMIT);
     call.ends = ends;
     call.resent = resent;
-    if (token === codec.NO_TOKEN || token === codec.HELLO) {
+    if (token === codec.NO_TOKEN || token === codec.HELLO || token === codec.HELLO_2) {
       // It would be a probe or a hello.
       this.settle(call, new NotHeldError(`no grant has token ${codec.decodeToken(token)}`));
     } else {
@@ -120,20 +121,24 @@ export class Core implements LinkOwner {
     return call;
   }
 
-  /** Have the lease end so many seconds from now. */
-  extend(lease: Lease, seconds: number, now: number): Call {
-    const limit = seconds * SECOND > MAX_LEASE ? 3 * STORE_LIMIT : RELEASE_LIMIT;
-    const call = new Call("extend", lease.token, lease.key, Math.min(lease.ends, now + limit));
-    call.holders = lease.holders;
-    call.needsExtensions ||= lease.holders > 1;
-    call.seconds = seconds;
+  inspect(key: string, deadline: number): Call {
+    this.checkOpen();
+    const call = new Call("inspect", codec.encodeOwner(++this.owner), key, deadline);
     this.submit(call);
     return call;
   }
 
+  /** Return a call that is settled then. */
+  pause(until: number): Call {
+    const call = new Call("group", "", "", until);
+    this.park(call, until);
+    return call;
+  }
+
   /** Ask for MAX_HOLD, which will be the token of the call. */
-  askMaxHold(deadline: number): Call {
+  askMaxHold(deadline: number, alone = false): Call {
     const call = new Call("maxHold", codec.NO_TOKEN, "max-hold", deadline);
+    call.needsExtensions = !alone; // an older server may close the connection at the question (§5.1)
     this.submit(call);
     return call;
   }
@@ -160,9 +165,12 @@ export class Core implements LinkOwner {
     }
   }
 
-  private submit(call: Call): void {
-    if (this.closing && call.kind !== "compensation" && call.kind !== "cancel")
-      throw new ClientClosedError("the client is closed");
+  private checkOpen(): void {
+    if (this.closing) throw new ClientClosedError("the client is closed");
+  }
+
+  protected submit(call: Call): void {
+    if (this.closed && call.kind !== "compensation" && call.kind !== "cancel") this.checkOpen();
     this.queue.add(call);
     this.watch(call.deadline);
   }
@@ -175,7 +183,7 @@ export class Core implements LinkOwner {
     lease.holders = call.holders;
     this.heldUntil = Math.max(this.heldUntil, lease.ends);
     try {
-      if (now >= call.deadline) {
+      if (now >= call.deadline && !call.survives) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
       }
       this.checkBudget(lease, budget, now);
@@ -183,6 +191,7 @@ export class Core implements LinkOwner {
       this.giveBack(lease, now);
       throw error;
     }
+    this.holdings.add(lease, now);
     return lease;
   }
 
@@ -191,7 +200,8 @@ export class Core implements LinkOwner {
     if (left >= Math.max(budget, 1)) return;
     throw new InsufficientLeaseError(
       `${Math.max(left, 0)} ms are left of a lease of ${lease.seconds} s, ` +
-        `which is less than the budget of ${budget} ms: the grant is being released`,
+        `which is less than the budget of ${budget} ms: the grant is being released; ` +
+        "lengthen the lease, or use hold(), which needs no budget",
     );
   }
 
@@ -204,6 +214,7 @@ export class Core implements LinkOwner {
   /** The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7). */
   leave(call: Call, now: number): void {
     call.waiter = undefined;
+    if (call.kind === "maxHold" || call.kind === "inspect") this.queue.delete(call);
     if (call.kind !== "acquire") return;
     const link = [...this.links].find((one) => one.acquires.has(call.id));
     if (call.settled) {
@@ -222,7 +233,7 @@ export class Core implements LinkOwner {
     this.closing = true;
     this.leases.clear();
     for (const call of this.queue) {
-      if (call.kind !== "acquire" && !call.extends && call.urgentUntil > 0) continue;
+      if (!withoutEffect(call) && !call.extends && call.urgentUntil > 0) continue;
       this.queue.delete(call);
       this.settle(call, new ClientClosedError("the client was closed"));
     }
@@ -239,15 +250,16 @@ export class Core implements LinkOwner {
   abort(now: number): void {
     this.closing = this.closed = true;
     for (const link of this.links) this.end(link, new ClientClosedError("the client was closed"), now);
-    for (const call of this.queue) this.settleUnsent(call);
+    for (const call of [...this.queue, ...this.parked]) this.settleUnsent(call);
+    this.parked.clear();
     this.queue.clear();
   }
 
   /** Whether calls are under way, or grants may come that are to be released. */
   get busy(): boolean {
     for (const call of this.queue) if (this.time < call.urgentUntil) return true;
-    for (const link of this.links) if (link.acquires.size > 0 || link.releases.size > 0 || link.left) return true;
-    return false;
+    for (const link of this.links) if (link.busy) return true;
+    return this.parked.size > 0;
   }
 
   settle(call: Call, error?: TicketingError, cause?: Error): void {
@@ -273,89 +285,48 @@ export class Core implements LinkOwner {
 
   /** Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3). */
   cancel(call: Call, now: number): void {
-    this.submitCancel(call.id, call.key, now + Math.max(RELEASE_LIMIT, call.lease * SECOND), now + RELEASE_LIMIT);
+    const deadline = now + Math.max(RELEASE_LIMIT, call.lease * SECOND);
+    call.cancellation = this.submitCancel(call.id, call.key, deadline, now + RELEASE_LIMIT);
+    call.cancellation.path = call.path;
   }
 
-  private submitCancel(owner: string, key: string, deadline: number, urgentUntil: number): void {
-    if (this.cancels === MAX_CANCELS) return;
-    this.cancels++;
+  private submitCancel(owner: string, key: string, deadline: number, urgentUntil: number): Call {
     const cancel = new Call("cancel", owner, key, deadline);
     cancel.needsExtensions = true;
     cancel.urgentUntil = urgentUntil;
-    this.submit(cancel);
-  }
-
-  // Leases that are extended, or released later (§5)
-
-  /** Extend the lease whenever a third of it has passed, for as long as MAX_HOLD allows. */
-  keepExtending(lease: Lease, maxHold: number): void {
-    lease.limit = lease.granted + maxHold * SECOND;
-    lease.due = lease.ends - Math.floor((lease.seconds * SECOND * 2) / 3);
-    this.lookAfter(lease);
-  }
-
-  /** Let a leader stop before another one can begin. */
-  endEarly(lease: Lease): void {
-    lease.margin = Math.min(lease.seconds * 100, LEAD_MARGIN);
-    lease.ends -= lease.margin;
-  }
-
-  releaseLater(lease: Lease, when: number): void {
-    // An extension that is under way does not change this one.
-    const later = new Lease(lease.key, lease.token, lease.seconds, lease.granted);
-    later.due = when;
-    later.releases = true;
-    this.lookAfter(later);
-  }
-
-  private lookAfter(lease: Lease): void {
-    if (this.closing) return; // it ends as it stands
-    this.leases.add(lease);
-    this.watch(lease.due);
-  }
-
-  /** The lease is released, or ends as it stands. */
-  forget(lease: Lease): void {
-    this.leases.delete(lease);
-  }
-
-  /** The server was restarted without MAX_HOLD (§5.3). */
-  stopExtending(): void {
-    this.maxHold = 0;
-    for (const lease of this.leases) if (!lease.releases) this.forget(lease);
-  }
-
-  private leaseDue(lease: Lease, now: number): void {
-    if (lease.releases) {
-      this.leases.delete(lease);
-      this.compensate(lease.key, lease.token, now);
-      return;
+    if (this.cancels < MAX_CANCELS) {
+      this.cancels++;
+      this.submit(cancel);
     }
-    const seconds = Math.min(lease.seconds, Math.floor((lease.limit - now) / SECOND));
-    if (now >= lease.ends || now + seconds * SECOND <= lease.ends) {
-      this.leases.delete(lease); // too late, or nothing is left of MAX_HOLD
-      return;
-    }
-    lease.due = Infinity; // until this one is answered
-    const call = this.extend(lease, seconds, now);
-    call.extends = lease;
-    call.limit = lease.limit;
+    return cancel;
   }
 
-  private extended(call: Call, lease: Lease): void {
-    if (!call.error) {
-      lease.ends = call.since + call.seconds * SECOND - lease.margin;
-      this.heldUntil = Math.max(this.heldUntil, lease.ends);
-      lease.due = call.since + Math.floor((lease.seconds * SECOND) / 3);
-    } else if (call.error instanceof NotHeldError) {
-      lease.ends = 0; // lost before its end
-      this.forget(lease);
-    } else if (call.error instanceof NoExtensionsError) {
-      this.forget(lease);
-    } else {
-      lease.due = Math.max(call.since, call.deadline - RELEASE_LIMIT) + SECOND;
+  /** Return whether another link may still deliver a shorter extension, which would undo this one (§5.5). */
+  races(call: Call, own?: Link): boolean {
+    return [...this.links].some((link) => link !== own && link.mayShorten(call));
+  }
+
+  /** Send a keep again then, or later if it still races. If its deadline comes first, its error stands. */
+  park(call: Call, until: number): void {
+    call.overdue = Math.min(until, call.deadline);
+    this.parked.add(call);
+    this.watch(call.overdue);
+  }
+
+  private checkParked(now: number): void {
+    for (const call of this.parked) {
+      if (now >= call.deadline) {
+        this.parked.delete(call);
+        this.settle(call, call.error);
+      } else if (now < call.overdue) {
+        this.watch(call.overdue);
+      } else if (this.races(call)) {
+        this.park(call, now + SECOND / 20);
+      } else {
+        this.parked.delete(call);
+        this.again([call], now, false);
+      }
     }
-    this.watch(lease.due);
   }
 
   // Time
@@ -391,16 +362,14 @@ export class Core implements LinkOwner {
         this.watch(call.deadline);
       }
     }
-    for (const lease of this.leases) {
-      if (lease.due <= now) this.leaseDue(lease, now);
-      this.watch(lease.due);
-    }
+    this.checkParked(now);
+    this.tickLeases(now);
     for (const link of this.links) link.tick(now);
   }
 
   settleUnsent(call: Call): void {
     const reason = this.route.error ?? (this.link?.open ? undefined : this.link?.timeout());
-    if (call.kind === "acquire" || call.kind === "maxHold") {
+    if (withoutEffect(call)) {
       const why = reason ? `: ${reason.message}` : "";
       const kind = reason instanceof HandshakeError ? HandshakeError : UnavailableError;
       this.settle(call, new kind(`no server could be reached in time${why}`), reason);
@@ -414,6 +383,7 @@ export class Core implements LinkOwner {
   /** Put releases back into the queue, or end them when their time is up. */
   again(calls: Call[], now: number, resent: boolean): void {
     for (const call of calls) {
+      if (call.kind === "stray") continue;
       call.resent ||= resent;
       const stopped = call.extends && !this.leases.has(call.extends); // it would undo keep (§5.4)
       if (call.deadline > now && !this.closed && !stopped) {
@@ -437,12 +407,45 @@ export class Core implements LinkOwner {
       this.watch(this.connectAt);
       return;
     }
+    this.link = this.dial(this.route.target, now);
+  }
+
+  private dial(address: string, now: number, scouts = false): Link {
     const limit = this.route.addresses.length === 1 ? CONNECT_LIMIT : CONNECT_LIMIT_MANY;
-    const link = new Link(this, this.route.target, now + limit);
-    this.link = link;
+    const link = new Link(this, address, now + limit);
+    link.generation = ++this.generation;
+    link.scouts = scouts;
+    // The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
+    const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
+    link.channel = scouts || taken ? link.generation : this.channel;
+    if (!scouts) this.channel = link.channel;
     this.links.add(link);
     this.changed.push(link);
     this.watch(link.deadline);
+    return link;
+  }
+
+  /** Return the addresses of the other servers. */
+  others(link: Link): string[] {
+    return this.route.addresses.filter((address) => address !== link.address);
+  }
+
+  /** The link has not answered a probe. Find out whether another server leads by now (§2.13). */
+  suspect(link: Link, now: number): void {
+    if (this.leader.address !== link.address && this.leader.when > link.heard) {
+      if (this.route.steer(this.leader.address)) this.vacate(now);
+      link.giveUp("the server is silent, and another one leads", now);
+    } else {
+      const others = this.others(link);
+      this.dial(others[link.silentLooks % others.length]!, now, true);
+    }
+  }
+
+  /** The link has answered its hello, as only a leader does. */
+  welcomed(link: Link, now: number): void {
+    this.leader = { address: link.address, when: now };
+    this.level = link.level;
+    for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
   }
 
   /** The link has answered a request. */
@@ -477,17 +480,18 @@ export class Core implements LinkOwner {
       // Only to reconnect: operators see that the holder lives (§7.6).
       this.submitCancel(codec.encodeOwner(0), "hello", this.heldUntil, 0);
     }
+    this.link?.retire();
     this.link = undefined;
     this.connectAt = now + this.route.pause();
   }
 
   /** Leave a link that owes no caller an answer. It is read on if a grant may be on its way. */
   private leaveIfIdle(link: Link, now: number): void {
-    if (link.acquires.size > 0 || link.releases.size > 0 || link.left || link.ended || !link.open) return;
+    if (link.busy || link.scouts || link.ended || !link.open) return;
     if (link === this.link && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
     if (link === this.link) this.vacate(now);
     if (link.abandoned.size === 0) {
-      this.discard(link);
+      if (link.releases.size === 0) this.discard(link); // otherwise it has stray extensions
       return;
     }
     link.left = link.shut = true; // closing our side makes the server drop what is still in its queue
@@ -514,9 +518,13 @@ export class Core implements LinkOwner {
         this.route.missed(error, how.electing);
       }
       this.vacate(now);
+    } else if (link.scouts && link.follows && how.leader && parseAddress(how.leader)) {
+      const known = [...this.links].some((other) => other.address === how.leader);
+      if (!known) this.dial(how.leader, now, true).follows = false;
     }
     if (how.unexecuted && !this.closing) {
       for (const call of link.acquires.values()) {
+        call.repeated ||= link.level === 2 || call.survives;
         this.watch(call.deadline);
       }
       this.queue = new Set([...link.acquires.values(), ...this.queue]); // in front: they came first
@@ -533,8 +541,7 @@ export class Core implements LinkOwner {
   /** Every server refuses this client: waiting would change nothing (§4). */
   private refuse(error: Error): void {
     for (const call of this.queue) {
-      if (call.kind === "acquire" || call.kind === "maxHold")
-        this.settle(call, new HandshakeError(error.message), error);
+      if (withoutEffect(call)) this.settle(call, new HandshakeError(error.message), error);
       else this.settleUnsent(call);
     }
     this.queue.clear();

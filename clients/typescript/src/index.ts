@@ -7,5 +7,7 @@
  */
 export { Client } from "./client.js";
 export * from "./errors.js";
-export type { ClientOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
+export type { KeyInfo } from "./inspect.js";
+export { key } from "./key.js";
+export type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 export { Ticket, type Tickets } from "./ticket.js";

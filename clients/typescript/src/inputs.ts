@@ -3,15 +3,18 @@ import { inspect } from "node:util";
 
 import { encodeText, MAX_KEY, SHARED } from "./codec.js";
 import { InvalidInputError } from "./errors.js";
-import type { WorkOptions } from "./options.js";
+import type { HoldOptions, WorkOptions } from "./options.js";
 
 export const MAX_WAIT = 255_000;
-const MAX_LONG_WAIT = 86_400_000;
+export const MAX_LONG_WAIT = 86_400_000;
 const MAX_SET = 16;
 export const MAX_LEASE = 250_000;
 const MAX_SLOTS = 64;
 /** The longest MAX_HOLD. */
 const MAX_KEEP = 87_600 * 3_600_000;
+
+const ANY_TEXT = "; key(text) makes a key of any text";
+const LONG_JOB = "; hold() keeps a lock for as long as the work takes";
 
 /** Return the key as it is sent. */
 export function checkKey(key: string): string {
@@ -21,18 +24,20 @@ export function checkKey(key: string): string {
   const bad = / |\n|\r/.exec(key);
   if (bad) {
     const name = { " ": "a space", "\n": "a newline", "\r": "a carriage return" }[bad[0]];
-    throw new InvalidInputError(`key ${shown} contains ${name}`);
+    throw new InvalidInputError(`key ${shown} contains ${name}${ANY_TEXT}`);
   }
   const bytes = encodeText(key);
   if (bytes.length < 1 || bytes.length > MAX_KEY) {
-    throw new InvalidInputError(`key ${shown} has ${bytes.length} bytes, must be 1 to ${MAX_KEY}`);
+    throw new InvalidInputError(`key ${shown} has ${bytes.length} bytes, must be 1 to ${MAX_KEY}${ANY_TEXT}`);
   }
   return bytes;
 }
 
-function checkDuration(name: string, value: number, high: number): void {
+function checkDuration(name: string, value: number, high: number, advice = ""): void {
   if (typeof value !== "number" || !(value >= 0 && value <= high)) {
-    throw new InvalidInputError(`${name} is ${inspect(value)}, must be 0 to ${high} milliseconds`);
+    throw new InvalidInputError(
+      `${name} is ${inspect(value)}, must be 0 to ${high} milliseconds${value > high ? advice : ""}`,
+    );
   }
 }
 
@@ -94,10 +99,13 @@ export interface Terms {
   leads: boolean;
   /** The limit as it is sent. */
   holders: number;
+  holds: boolean;
+  /** §8.4 */
+  survives: boolean;
 }
 
 /** Check the options of an acquire. */
-export function checkTerms(options: WorkOptions): Terms {
+export function checkTerms(options: WorkOptions, holds = false): Terms {
   if (!options) throw new InvalidInputError("no options are given: budgetMs is required");
   checkNames(options, OPTIONS);
   const { budgetMs, leaseMs = 30_000, keepMs = 0, extend = false, slots = 0, signal } = options;
@@ -106,7 +114,8 @@ export function checkTerms(options: WorkOptions): Terms {
   checkKeep(keepMs);
   // A caller that outwaits keepMs would do the work again.
   const { waitMs = keepMs > 0 ? Math.min(30, Math.floor(keepMs / 3000)) * 1000 : 30_000 } = options;
-  checkDuration("waitMs", waitMs, MAX_WAIT);
+  if (holds) checkDuration("waitMs", waitMs, MAX_LONG_WAIT);
+  else checkDuration("waitMs", waitMs, MAX_WAIT, "; hold() and longWaitMs wait up to 24 h");
   if (options.longWaitMs !== undefined) {
     if (options.waitMs !== undefined) throw new InvalidInputError("only one of waitMs and longWaitMs can be given");
     checkDuration("longWaitMs", options.longWaitMs, MAX_LONG_WAIT);
@@ -114,18 +123,27 @@ export function checkTerms(options: WorkOptions): Terms {
   const wait = Math.ceil((options.longWaitMs ?? waitMs) / 1000);
   if (keepMs > 0 && wait * 1000 >= keepMs)
     warnOnce("waitMs is not less than keepMs: a waiting caller will do the work again");
-  checkDuration("leaseMs", leaseMs, MAX_LEASE);
-  checkDuration("budgetMs", budgetMs, MAX_LEASE);
+  checkDuration("leaseMs", leaseMs, MAX_LEASE, `${LONG_JOB}, whatever the lease`);
+  checkDuration("budgetMs", budgetMs, MAX_LEASE, LONG_JOB);
   if (!Number.isInteger(slots) || slots < 0 || slots > MAX_SLOTS) {
     throw new InvalidInputError(`slots is ${inspect(slots)}, must be 1 to ${MAX_SLOTS}, or 0 for the key itself`);
   }
   if (leaseMs === 0) throw new InvalidInputError("leaseMs is 0, must be more than 0, up to 250000 milliseconds");
   // A key that is to stay locked has a lease of that length, as far as there is one.
-  const lease = Math.ceil(Math.max(leaseMs, Math.min(keepMs, MAX_LEASE)) / 1000);
+  const lease = Math.ceil(Math.max(leaseMs, holds ? 0 : Math.min(keepMs, MAX_LEASE)) / 1000);
   if (budgetMs > lease * 1000) {
-    throw new InvalidInputError(`budgetMs is ${budgetMs}, which is more than the lease of ${lease} seconds`);
+    throw new InvalidInputError(`budgetMs is ${budgetMs}, which is more than the lease of ${lease} seconds${LONG_JOB}`);
   }
-  return { budget: budgetMs, wait, lease, extend, keep: keepMs, slots, leads: false, holders: checkHolders(options) };
+  const holders = checkHolders(options);
+  const survives = holds || options.longWaitMs !== undefined;
+  return { budget: budgetMs, wait, lease, extend, keep: keepMs, slots, leads: false, holders, holds, survives };
+}
+
+/** Check the options of a hold (§8.1). */
+export function checkHold(options: HoldOptions = {}): Terms {
+  checkNames(options, ["waitMs", "leaseMs", "keepMs", "limit", "shared", "signal"]);
+  const { waitMs, leaseMs, keepMs, limit, shared, signal } = options;
+  return checkTerms({ waitMs, leaseMs, keepMs, limit, shared, signal, budgetMs: 0, extend: true }, true);
 }
 
 function checkHolders({ limit, shared = false, slots }: WorkOptions): number {

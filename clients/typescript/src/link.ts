@@ -7,12 +7,15 @@ import {
   NoExtensionsError,
   NotHeldError,
   PausedError,
+  RefusedError,
   TicketingError,
+  UnavailableError,
   UnsupportedError,
   WaitTimeoutError,
 } from "./errors.js";
-import { MAX_LEASE } from "./inputs.js";
-import { type Call, IMMEDIATE_LIMIT, type Kind, SECOND, STORE_LIMIT } from "./state.js";
+import { MAX_LEASE, MAX_WAIT } from "./inputs.js";
+import { acquireRequest, repeatableRequest } from "./requests.js";
+import { Call, IMMEDIATE_LIMIT, type Kind, SECOND, STORE_LIMIT } from "./state.js";
 
 /** An answer of the server may come this late (§2.7). */
 const GRACE = 250;
@@ -27,9 +30,13 @@ const NUDGE_AFTER = 250;
 /** Between probes when many calls wait (§2.11). */
 const PROBE_SPACING = 1;
 /** Between looks whether a server hangs, while calls wait (§2.12). */
-const LOOK_INTERVAL = SECOND;
+const LOOK_INTERVAL = SECOND / 2;
 /** Without a byte: then a probe is sent. After as many more, the server hangs. */
-const SILENT_LOOKS = 5;
+const SILENT_LOOKS = 10;
+/** The same in a cluster, but after as many more the others are asked who leads (§2.13). */
+const SUSPECT_LOOKS = 2;
+/** By then the server has closed a connection that delivers nothing (protocol.md §1.9). */
+const STRAY_LIMIT = 60 * SECOND;
 
 /** The ops that answer a call. */
 const ANSWERS: Partial<Record<Kind, string>> = {
@@ -38,10 +45,21 @@ const ANSWERS: Partial<Record<Kind, string>> = {
   extend: "KN",
   maxHold: "KN",
   cancel: "C",
+  inspect: "I",
+  stray: "KN",
 };
 
 /** Whether the call is answered with K. */
 const isExtension = (call: Call): boolean => call.kind === "extend" || call.kind === "maxHold";
+
+const dependsOnLevel = (call: Call): boolean =>
+  call.needsExtensions || call.survives || call.repeated || call.kind === "inspect" || isExtension(call);
+
+/** Return what takes the place of an overdue extension, and its reply. */
+function stray(call: Call, now: number): Call {
+  const copy = new Call("stray", call.id, call.key, 0);
+  return Object.assign(copy, { seconds: call.seconds, extends: call.extends, overdue: now + STRAY_LIMIT });
+}
 
 export interface End {
   /** The server says that no unanswered request was executed. */
@@ -66,6 +84,11 @@ export interface LinkOwner {
   compensate(key: string, token: string, now: number): void;
   cancel(call: Call, now: number): void;
   stopExtending(): void;
+  races(call: Call, own: Link): boolean;
+  park(call: Call, until: number): void;
+  others(link: Link): string[];
+  suspect(link: Link, now: number): void;
+  welcomed(link: Link, now: number): void;
   proved(link: Link): void;
   steer(link: Link, leader: string, now: number): void;
   silent(link: Link, now: number): void;
@@ -87,8 +110,22 @@ export class Link {
   shut = false;
   /** It has answered a request. */
   proven = false;
-  /** Undefined: its hello is not answered yet. */
+  /** Undefined: its hellos are not answered yet. */
   hasExtensions: boolean | undefined;
+  /** Of the extensions. */
+  level = 0;
+  channel = 0; // §7.7
+  generation = 0;
+  /** It only waits for the answer to its hello (§2.13). */
+  scouts = false;
+  /** A scout follows one redirect. */
+  follows = true;
+  /** When something was last received. */
+  heard = 0;
+  /** Since then. Late ones do not count. */
+  silentLooks = 0;
+  /** Another server may lead by now. */
+  suspected = false;
 
   /** Unanswered, by owner. */
   readonly acquires = new Map<string, Call>();
@@ -101,8 +138,10 @@ export class Link {
 
   /** Infinity: no call waits. */
   private lookAt = Infinity;
-  /** Since something was received. Late ones do not count. */
-  private silentLooks = 0;
+  /** It takes no more calls. */
+  private retired = false;
+  /** Since something was last received. */
+  private pinged = false;
   /** As H has said. */
   private maxHold = 0;
   private helloBy = Infinity;
@@ -164,10 +203,22 @@ export class Link {
 
   // Calls
 
+  /** Whether an answer is awaited, other than that to a stray extension. */
+  get busy(): boolean {
+    if (this.acquires.size > 0 || this.left) return true;
+    for (const calls of this.releases.values()) if (calls.some((call) => call.kind !== "stray")) return true;
+    return false;
+  }
+
+  mayShorten(keep: Call): boolean {
+    const setsLease = (call: Call) => ["extend", "stray"].includes(call.kind) && !(call.extends && this.level === 2);
+    return (this.releases.get(keep.slot) ?? []).some((call) => setsLease(call) && call.seconds < keep.seconds);
+  }
+
   /** Return whether these calls can be sent, or depend on the answer to the hello (§7.1). */
   ready(calls: Iterable<Call>, now: number): boolean {
     if (this.hasExtensions !== undefined) return true;
-    if (![...calls].some((call) => call.needsExtensions || isExtension(call))) return true;
+    if (![...calls].some(dependsOnLevel)) return true;
     this.helloBy = Math.min(this.helloBy, now + HELLO_LIMIT);
     this.core.watch(this.helloBy);
     return false;
@@ -176,12 +227,15 @@ export class Link {
   /** Take these calls. From here on, a byte of them may have left (§2.5). */
   send(calls: Iterable<Call>, now: number): void {
     for (const call of calls) {
-      if (call.needsExtensions && !this.hasExtensions) {
-        const kind = call.resent ? IndeterminateError : UnsupportedError;
+      if ((call.needsExtensions && !this.hasExtensions) || (call.kind === "inspect" && this.level < 2)) {
+        const kind = call.resent && call.kind !== "inspect" ? IndeterminateError : UnsupportedError;
         this.core.settle(call, new kind("the server does not support this"));
       } else if (this.hasExtensions && this.maxHold === 0 && isExtension(call)) {
         // Its N would read as a lost key.
         this.core.settle(call, new NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"));
+      } else if (this.hasExtensions && call.kind === "maxHold") {
+        call.token = codec.encodeOwner(this.maxHold / SECOND);
+        this.core.settle(call);
       } else {
         this.out += call.kind === "acquire" ? this.takeAcquire(call, now) : this.takeRepeatable(call, now);
         this.core.watch(call.overdue);
@@ -193,36 +247,40 @@ export class Link {
   /** Note the call as sent, and return its frame. */
   private takeAcquire(call: Call, now: number): string {
     // The wait is rounded up at the last moment (§2.3).
-    const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / SECOND);
+    const unit = call.survives && this.level === 2 ? 1 : SECOND;
+    const wait = call.immediate ? 0 : Math.ceil((call.deadline - now) / unit) * unit;
     call.since = now;
-    call.overdue = Math.max(call.deadline, now + wait * SECOND + GRACE);
+    call.path = this;
+    call.overdue = Math.max(call.deadline, now + wait + GRACE);
+    call.partial = wait > MAX_WAIT && !this.hasExtensions;
     // With slots, the deadline is that of the whole wait.
     if (call.immediate) call.overdue = Math.min(call.overdue, now + IMMEDIATE_LIMIT);
+    else if (call.survives) call.overdue = call.deadline + SECOND + GRACE;
     if (wait > 0) {
       call.probeAt = now + this.probeInterval(call.lease);
       this.core.watch(call.probeAt);
-      if (this.lookAt === Infinity) {
-        this.lookAt = now + LOOK_INTERVAL;
-        this.silentLooks = 0;
-        this.core.watch(this.lookAt);
-      }
+    }
+    if (this.lookAt === Infinity) {
+      this.lookAt = now + LOOK_INTERVAL;
+      this.silentLooks = 0;
+      this.core.watch(this.lookAt);
     }
     this.acquires.set(call.id, call);
-    if (call.needsExtensions) return codec.acquireWithFrame(call.id, wait, call.lease, call.holders, call.key);
-    return codec.acquireFrame(call.id, wait, call.lease, call.key);
+    return acquireRequest(call, call.partial ? MAX_WAIT : wait, this.level, now);
   }
 
   private takeRepeatable(call: Call, now: number): string {
-    const patience = call.seconds * SECOND > MAX_LEASE ? STORE_LIMIT : REPEAT_AFTER;
+    let patience = call.seconds * SECOND > MAX_LEASE ? STORE_LIMIT : REPEAT_AFTER;
+    if (this.level === 2) patience = REPEAT_AFTER / 2;
     call.since = now;
+    call.checked = 0;
     call.overdue = Math.min(call.deadline, now + patience * 2 ** call.repeats);
-    const calls = this.releases.get(call.id + call.key);
+    call.racing = call.kind === "extend" && !call.extends && this.core.races(call, this);
+    const { slot } = call;
+    const calls = this.releases.get(slot);
     if (calls) calls.push(call);
-    else this.releases.set(call.id + call.key, [call]);
-    if (call.kind === "cancel") return codec.cancelFrame(call.id, call.key);
-    if (!isExtension(call)) return codec.releaseFrame(call.id, call.key);
-    if (call.kind === "maxHold" || !this.hasExtensions) return codec.extendFrame(call.id, call.seconds, call.key);
-    return codec.extendWithFrame(call.id, call.seconds, call.holders, !call.extends, call.key);
+    else this.releases.set(slot, [call]);
+    return repeatableRequest(call, this.level);
   }
 
   /** The caller has left. A grant that still comes is released (§2.7). */
@@ -231,11 +289,33 @@ export class Link {
     this.abandoned.set(call.id, call.key);
     this.waitsUntil = Math.max(this.waitsUntil, call.overdue);
     if (this.hasExtensions !== false) this.core.cancel(call, now);
+    if (this.retired) this.cancelHere(call.id, call.key);
+  }
+
+  /** It takes no more calls. */
+  retire(): void {
+    this.retired = true;
+    for (const [owner, key] of this.abandoned) this.cancelHere(owner, key);
+  }
+
+  /** A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3). */
+  private cancelHere(owner: string, key: string): void {
+    if (this.hasExtensions && !this.ended) this.write(codec.cancelFrame(owner, key));
+  }
+
+  /** The server will not answer. */
+  giveUp(why: string, now: number): void {
+    this.suspected = false;
+    for (const call of this.acquires.values()) {
+      this.abandon(call, now);
+      this.core.settle(call, new IndeterminateError(why));
+    }
+    this.core.silent(this, now);
   }
 
   /** End what is overdue, and send probes. */
   tick(now: number): void {
-    if (this.open && !this.left) {
+    if (this.open && !this.left && !this.scouts) {
       this.sweep(now);
       return;
     }
@@ -252,15 +332,10 @@ export class Link {
   }
 
   private sweep(now: number): void {
-    const hangs = this.hangs(now);
-    let silent = hangs || (this.hasExtensions === undefined && this.helloBy <= now);
+    this.look(now);
+    let silent = this.hasExtensions === undefined && this.helloBy <= now;
     this.core.watch(this.lookAt);
     for (const call of this.acquires.values()) {
-      if (hangs) {
-        this.abandon(call, now);
-        this.core.settle(call, new IndeterminateError("the server hangs: it has sent nothing for 10 s"));
-        continue;
-      }
       if (call.overdue <= now && !call.extended && now - call.overdue >= STALL) {
         call.extended = true; // the answer may lie unread in the socket
         call.overdue = now + GRACE;
@@ -275,8 +350,11 @@ export class Link {
       this.core.watch(Math.min(call.overdue, call.probeAt));
     }
     for (const [id, calls] of this.releases) {
+      for (const call of calls) this.maybeWaitLonger(call, now);
       const late = calls.filter((call) => call.overdue <= now);
-      const rest = calls.filter((call) => call.overdue > now);
+      const rest = calls
+        .filter((call) => call.overdue > now || call.kind === "extend")
+        .map((call) => (call.overdue > now ? call : stray(call, now)));
       for (const call of rest) this.core.watch(call.overdue);
       if (late.length === 0) continue;
       silent = true;
@@ -288,22 +366,38 @@ export class Link {
     if (silent) this.core.silent(this, now);
   }
 
-  /** Look whether something has come. If not for a while, send a probe. Return whether that was in vain too. */
-  private hangs(now: number): boolean {
-    if (now < this.lookAt) return false;
+  /** A server that answers a hello is only waiting for its disk (§7.8). */
+  private maybeWaitLonger(call: Call, now: number): void {
+    if (this.level < 2 || now < call.overdue || now >= call.deadline || this.heard < call.checked) return;
+    call.checked = now;
+    call.overdue = Math.min(call.deadline, now + (REPEAT_AFTER / 2) * 2 ** call.repeats);
+    if (!this.pinged) this.write(this.core.hello);
+    this.pinged = true;
+  }
+
+  /** Look whether something has come. If not for a while, send a probe, and act if that is in vain too. */
+  private look(now: number): void {
+    if (now < this.lookAt) return;
     if (this.acquires.size === 0) {
       this.lookAt = Infinity;
-      return false;
+      this.suspected = false;
+      return;
     }
     // If it is late, this process was stopped, and answers may lie unread in the socket.
     if (now - this.lookAt < STALL) this.silentLooks++;
     this.lookAt = now + LOOK_INTERVAL;
-    if (this.silentLooks >= SILENT_LOOKS && this.probes.size === 0) {
-      this.silentLooks = SILENT_LOOKS;
+    const inCluster = this.core.others(this).length > 0;
+    const patience = inCluster ? SUSPECT_LOOKS : SILENT_LOOKS;
+    if (this.silentLooks >= patience && this.probes.size === 0) {
       const waiting = [...this.acquires.values()].find((call) => call.probeAt !== Infinity);
-      if (waiting) waiting.probeAt = now;
+      if (waiting) [this.silentLooks, waiting.probeAt] = [patience, now];
     }
-    return this.silentLooks >= 2 * SILENT_LOOKS;
+    if (this.silentLooks >= 2 * SILENT_LOOKS) {
+      this.giveUp("the server hangs: it has sent nothing for 10 s", now);
+    } else if (inCluster && this.silentLooks >= 2 * patience) {
+      this.suspected = true;
+      this.core.suspect(this, now);
+    }
   }
 
   // Probes: a release with token 0 is always answered, in the order of the grants for its key. So a grant that comes
@@ -347,6 +441,8 @@ export class Link {
   /** Take what the server sent. */
   received(data: string, now: number): void {
     if (this.ended) return;
+    this.heard = now;
+    this.suspected = this.pinged = false;
     this.silentLooks = 0;
     try {
       this.read(this.rest + data, now);
@@ -383,7 +479,7 @@ export class Link {
       throw new codec.MalformedError("the client has a secret and the server has none");
     }
     if (secret) this.write(`${codec.digest(secret, nonce)}\n`);
-    this.write(this.core.hello);
+    this.write(this.core.hello + codec.channelFrame(this.channel, this.generation));
     this.open = true;
     this.nudgeAt = Infinity;
     return end + 1;
@@ -402,13 +498,19 @@ export class Link {
       case "N":
       case "K":
       case "C":
-        if (reply.op === "N" && reply.token === codec.HELLO) this.hasExtensions = false;
+        if (reply.token === codec.HELLO || reply.token === codec.HELLO_2) this.matchHello(reply, now);
         else this.matchRelease(reply, now);
         break;
       case "H":
-        this.hasExtensions = true;
-        this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
-        this.core.holdStale = false;
+        this.matchHello(reply, now);
+        break;
+      case "I": {
+        const call = this.takeCall("I", reply.owner, "");
+        if (call) this.core.settle(Object.assign(call, { answer: reply.text }));
+        break;
+      }
+      case "F":
+        this.matchRefusal(reply, now);
         break;
       case "L": // says nothing about calls (protocol.md §9)
         this.core.steer(this, codec.decodeText(reply.text), now);
@@ -447,6 +549,18 @@ export class Link {
     this.core.end(this, new Error(text), now, { unexecuted: electing || reason === "not_active", electing });
   }
 
+  private matchHello(reply: codec.Reply, now: number): void {
+    if (this.hasExtensions !== undefined) return;
+    if (reply.op === "H") {
+      this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
+      this.core.holdStale = false;
+      if (++this.level < 2) return;
+    }
+    this.hasExtensions = this.level > 0;
+    this.scouts = false;
+    this.core.welcomed(this, now);
+  }
+
   private matchAcquire(reply: codec.Reply, now: number): void {
     const call = this.acquires.get(reply.owner);
     if (!call) {
@@ -474,36 +588,72 @@ export class Link {
     }
   }
 
+  /** Return the oldest call that this reply answers, unless it was given up. */
+  private takeCall(op: string, id: string, key: string): Call | undefined {
+    const calls = this.releases.get(id + key) ?? this.releases.get(codec.NO_TOKEN + key) ?? []; // or asks for MAX_HOLD
+    const at = calls.findIndex((call) => ANSWERS[call.kind]?.includes(op));
+    const call = calls[at];
+    if (!call) return undefined;
+    calls.splice(at, 1);
+    if (calls.length === 0) this.releases.delete(call.slot);
+    this.prove();
+    return call.kind === "stray" ? undefined : call;
+  }
+
   private matchRelease(reply: codec.Reply, now: number): void {
     if (reply.token === codec.NO_TOKEN && reply.op === "N") {
       this.probed(reply.text);
       return;
     }
-    const question = codec.NO_TOKEN + reply.text; // for MAX_HOLD
-    const calls = this.releases.get((reply.token || reply.owner) + reply.text) ?? this.releases.get(question) ?? [];
-    const at = calls.findIndex((call) => ANSWERS[call.kind]?.includes(reply.op));
-    const call = calls[at];
+    const call = this.takeCall(reply.op, reply.token || reply.owner, reply.text);
     if (!call) return;
-    calls.splice(at, 1);
-    if (calls.length === 0) this.releases.delete(call.id + call.key);
-    this.prove();
     call.token = reply.token;
     call.confirmed = reply.op !== "N";
-    if (call.confirmed || (call.resent && now < call.ends)) {
+    if (call.kind === "cancel") {
+      // On another channel of the same server, it may have overtaken its acquire.
+      call.confirmed = call.path?.address !== this.address || call.path.channel === this.channel;
+      this.core.settle(call);
+    } else if (call.confirmed && call.racing) {
+      call.resent = true;
+      call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
+      this.core.park(call, now);
+    } else if (call.confirmed || (call.resent && now < call.ends)) {
       this.core.settle(call); // with N, an earlier one has probably released it (§3.2)
-    } else if (call.kind === "extend" && now + call.seconds * SECOND > call.limit) {
-      // The key may be held (§5.3).
-      const shorter = call.seconds - 1 - Math.floor((now - call.since) / SECOND);
-      if (!call.extends && shorter > 0) {
-        call.seconds = shorter; // keep takes what MAX_HOLD still allows
-        this.core.again([call], now, false);
-        return;
-      }
-      const text = "the server refuses an extension, which may have come too late for its MAX_HOLD";
-      this.core.settle(call, new IndeterminateError(text));
+    } else if (call.kind === "extend" && this.level < 2 && now + call.seconds * SECOND > call.limit) {
+      this.aboveMaxHold(call, now); // the key may be held (§5.3)
     } else {
       const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
       this.core.settle(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
+    }
+  }
+
+  private aboveMaxHold(call: Call, now: number): void {
+    const shorter = call.seconds - 1 - Math.floor((now - call.since) / SECOND);
+    if (now + call.seconds * SECOND <= call.limit) {
+      this.core.settle(call, new NoExtensionsError(`the server's MAX_HOLD is ${this.maxHold / SECOND} s now`));
+    } else if (!call.extends && shorter > 0) {
+      call.seconds = shorter; // keep takes what MAX_HOLD still allows
+      this.core.again([call], now, false);
+    } else {
+      const text = "the server refuses an extension, which may have come too late for its MAX_HOLD";
+      this.core.settle(call, new IndeterminateError(text));
+    }
+  }
+
+  private matchRefusal({ owner: id, text }: codec.Reply, now: number): void {
+    const [op, reason] = [text[0]!, text.charCodeAt(1)];
+    const call = op === "A" ? this.acquires.get(id) : this.takeCall(op, id, op === "I" ? "" : text.slice(2));
+    if (op === "A") for (const attempts of [this.acquires, this.abandoned]) attempts.delete(id);
+    if (!call) return;
+    if (call.kind === "extend" && reason === codec.ABOVE_MAX_HOLD) {
+      this.aboveMaxHold(call, now);
+    } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
+      const kind = call.resent ? IndeterminateError : UnavailableError;
+      call.error = new kind("the server is unavailable: its disk cannot store the extension");
+      if (call.extends) this.core.settle(call, call.error);
+      else this.core.park(call, now + REPEAT_AFTER);
+    } else {
+      this.core.settle(call, new RefusedError(`the server refuses the request, with reason ${reason}`));
     }
   }
 

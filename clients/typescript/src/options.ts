@@ -48,9 +48,20 @@ export interface WorkOptions extends LockOptions {
   keepMs?: number | undefined;
 }
 
+export interface HoldOptions extends Pick<WorkOptions, "shared" | "keepMs"> {
+  /** How long to wait for the key: up to 24 h, rounded up to whole seconds. Default: 30000. */
+  waitMs?: number | undefined;
+  /** How long the key stays locked if this process dies: up to 250000. Default: 30000. */
+  leaseMs?: number | undefined;
+  /** Make the key a semaphore of 1 to 65534 holders. Among holders with different limits, the smallest applies. */
+  limit?: number | undefined;
+  /** Ends the waiting, or aborts `ticket.signal`. The key stays locked until the work returns. */
+  signal?: AbortSignal | undefined;
+}
+
 export interface LeadOptions {
   /** How long there may be no leader after one has died. Without the server's MAX_HOLD, also how long each lead lasts. */
   leaseMs?: number | undefined;
-  /** Ends the candidacy. A leader resigns: its ticket ends, and the key is released when the work returns. */
+  /** Ends the candidacy. A leader resigns: `ticket.signal` is aborted, and the key stays locked until the work returns. */
   signal?: AbortSignal | undefined;
 }

@@ -23,6 +23,8 @@ export class Runner {
   }, 10).unref();
   /** Close waits for it. */
   private drained: (() => void) | undefined;
+  /** How many functions run under a lock. Close waits for them too (§9.5). */
+  private jobs = 0;
 
   constructor(
     private readonly core: Core,
@@ -53,7 +55,15 @@ export class Runner {
     });
   }
 
-  /** End the calls that wait. Releases have one second to be answered. */
+  beginJob(): void {
+    this.jobs++;
+  }
+
+  endJob(): void {
+    if (--this.jobs === 0 && this.drained) this.planTurn();
+  }
+
+  /** End the calls that wait. Work has one second to return and release. */
   async close(): Promise<void> {
     this.core.close(now());
     this.turn();
@@ -109,7 +119,7 @@ export class Runner {
       if (!this.busy) this.keepAlive(true);
     } else {
       if (this.busy) this.idle.refresh();
-      this.drained?.();
+      if (this.jobs === 0) this.drained?.();
     }
   };
 

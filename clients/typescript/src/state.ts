@@ -2,6 +2,7 @@
 import type { TicketingError } from "./errors.js";
 
 export const SECOND = 1000;
+export const RELEASE_LIMIT = 5 * SECOND; // §3.1
 /** An acquire with wait 0 has this to reach a server, and for its answer (§2.4). */
 export const IMMEDIATE_LIMIT = 5 * SECOND;
 /** For the answer to an extension above 250 s, which the server writes to disk first. */
@@ -14,7 +15,9 @@ export type Kind =
   | "extend"
   | "cancel" // withdraws an acquire whose outcome reaches no caller
   | "maxHold" // asks for that setting, and changes nothing at the server
-  | "group"; // is never sent: it waits for other calls
+  | "inspect"
+  | "stray" // a copy of an extension that was given up, and may still be executed (§5.5)
+  | "group"; // is never sent: it waits for other calls, or for its deadline
 
 /** An acquire, a release or an extension on its way. */
 export class Call {
@@ -31,6 +34,12 @@ export class Call {
   needsExtensions: boolean;
   /** While it is queued, it keeps the process alive until then. */
   urgentUntil = Infinity;
+  /** When its caller began to wait. */
+  began = 0;
+  /** Where an acquire was sent, also in its cancellation. */
+  path: { address: string; channel: number } | undefined;
+  /** Of an inspect. */
+  answer = "";
 
   // Of an acquire:
   /** Seconds. */
@@ -45,6 +54,15 @@ export class Call {
   probeAt = Infinity;
   /** Of the grant. */
   token = "";
+  /** Another attempt follows if this one is lost (§8.4). */
+  survives = false;
+  /** With other limits. */
+  mixes = false;
+  /** Its caller has had a place in the queue. */
+  repeated = false;
+  /** The server took only a part of the wait. */
+  partial = false;
+  cancellation: Call | undefined;
 
   // Of a release or an extension:
   /** The lease ends then at the earliest; 0: not known. */
@@ -60,6 +78,10 @@ export class Call {
   limit = 0;
   /** In the background. */
   extends: Lease | undefined;
+  /** When it was last overdue, and its link was given more time (§7.8). */
+  checked = 0;
+  /** When it was sent, a shorter extension was unanswered on another link (§5.5). */
+  racing = false;
 
   constructor(
     readonly kind: Kind,
@@ -69,6 +91,11 @@ export class Call {
     readonly deadline: number,
   ) {
     this.needsExtensions = key.includes(" ");
+  }
+
+  /** What its reply repeats. */
+  get slot(): string {
+    return this.kind === "inspect" ? this.id : this.id + this.key;
   }
 }
 
@@ -88,11 +115,15 @@ export class Lease {
   margin = 0;
   /** Not earlier than the grant. */
   received: number;
+  /** Why it is not extended in full, as the end of a message. */
+  note = "";
+  /** Is called when the server says that it is lost. */
+  onLost: (() => void) | undefined;
 
   constructor(
     readonly key: string,
     readonly token: string,
-    readonly seconds: number,
+    public seconds: number,
     /** Not later than the grant. */
     readonly granted: number,
   ) {

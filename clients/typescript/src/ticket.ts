@@ -79,8 +79,10 @@ export class Ticket implements AsyncDisposable {
   /** Is aborted when the lease ends, with a `LeaseExpiredError` as the reason. Pass it on to what you call. */
   get signal(): AbortSignal {
     if (!this.expiry) {
-      this.expiry = new AbortController();
-      this.watch(this.expiry);
+      const expiry = new AbortController();
+      this.expiry = expiry;
+      this.#lease.onLost = () => queueMicrotask(() => this.watch(expiry));
+      this.watch(expiry);
     }
     return this.expiry.signal;
   }
@@ -93,7 +95,18 @@ export class Ticket implements AsyncDisposable {
       this.watch(expiry);
     };
     if (remaining > 0) setTimeout(again, Math.min(remaining, 1000)).unref();
-    else expiry.abort(new LeaseExpiredError(`the lease of ${JSON.stringify(this.key)} has expired`));
+    else expiry.abort(this.expire());
+  }
+
+  /** @internal The lease has ended, and no late answer revives it. */
+  expire(options?: ErrorOptions): LeaseExpiredError {
+    this.#lease.ends = 0;
+    return new LeaseExpiredError(`the lease of ${JSON.stringify(this.key)} has expired${this.#lease.note}`, options);
+  }
+
+  /** @internal */
+  has(lease: Lease): boolean {
+    return lease === this.#lease;
   }
 
   /**
@@ -116,6 +129,7 @@ export class Ticket implements AsyncDisposable {
         process.emitWarning(`the release of ${JSON.stringify(this.key)} is not confirmed: ${why}`, "TicketingWarning");
       }
     } catch (error) {
+      if (error instanceof NotHeldError) error.message += this.#lease.note;
       if (error instanceof IndeterminateError) {
         this.resent = true; // and the next call sends another one
         this.released = undefined;
@@ -134,9 +148,8 @@ export class Ticket implements AsyncDisposable {
     return this.confirmed;
   }
 
-  /** @internal Tell the work to stop, and extend the lease no more. */
+  /** @internal Tell the work to stop. The lease is still extended (§9.1). */
   resign(reason: unknown): void {
-    this.#client.forget(this.#lease);
     this.expiry ??= new AbortController();
     this.expiry.abort(reason);
   }
@@ -155,7 +168,7 @@ export class Ticket implements AsyncDisposable {
       this.#client.forget(lease); // else it would be extended up to MAX_HOLD
     });
     // After a crash, the server could accept an extension (protocol.md §3.11).
-    if (now() >= lease.ends) throw new NotHeldError("the lease has expired");
+    if (now() >= lease.ends) throw new NotHeldError(`the lease has expired${lease.note}`);
     if (ms > most && lease.granted + ms > lease.ends) {
       throw new NoExtensionsError(`the key cannot stay locked for ${ms} ms: ${holdLimit(most)}`);
     }

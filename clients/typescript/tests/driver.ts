@@ -45,6 +45,7 @@ interface Report {
   reason?: string;
   confirmed?: boolean;
   extensions?: boolean;
+  level?: number;
   token?: string;
   message?: string;
 }
@@ -52,6 +53,8 @@ interface Report {
 let client = new Client("127.0.0.1:1");
 const tickets = new Map<number, Ticket>();
 const cancels = new Map<number, AbortController>();
+/** Each ends the work of a hold, and returns its outcome. */
+const jobs = new Map<number, () => Promise<Report>>();
 
 function failed(error: unknown): Report {
   const reason =
@@ -83,7 +86,7 @@ async function control(request: Request): Promise<Report> {
     const tls = request.ca ? { ca: readFileSync(request.ca) } : undefined;
     client = new Client(request.addresses, { secret: request.secret, tls, name: request.name });
   }
-  return { result: "ok", extensions: true };
+  return { result: "ok", extensions: true, level: 2 };
 }
 
 function terms(request: Request): WorkOptions {
@@ -97,6 +100,24 @@ function terms(request: Request): WorkOptions {
     shared: request.shared,
     longWaitMs: request.long_wait && request.long_wait * 1000,
   };
+}
+
+/** Report when the work has begun. */
+function hold(request: Request): Promise<Report> {
+  const { waitMs, leaseMs, keepMs, limit, shared } = terms(request);
+  return new Promise((begun, refused) => {
+    const work = (ticket: Ticket) =>
+      new Promise<Report>((end) => {
+        tickets.set(request.id, ticket);
+        jobs.set(request.id, () => {
+          end({ result: "released" });
+          return outcome.catch((error: unknown) => ({ result: "indeterminate", message: String(error) }));
+        });
+        begun({ result: "granted", token: String(ticket.token) });
+      });
+    const outcome: Promise<Report> = client.hold(request.keys!, { waitMs, leaseMs, keepMs, limit, shared }, work);
+    outcome.catch(refused);
+  });
 }
 
 async function call(request: Request): Promise<Report> {
@@ -114,7 +135,12 @@ async function call(request: Request): Promise<Report> {
     }
     case "run":
       return client.lockAll(request.keys!, terms(request), () => ({ result: "ok" }));
+    case "hold":
+      return hold(request);
+    case "inspect":
+      return { result: "ok", ...(await client.inspect(request.key)) };
     case "release":
+      if (jobs.has(request.ticket!)) return jobs.get(request.ticket!)!();
       await (ticket ? ticket.release() : client.release(request.key, BigInt(request.token)));
       return { result: "released", confirmed: ticket?.releaseConfirmed ?? true };
     case "held":

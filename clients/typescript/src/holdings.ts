@@ -1,0 +1,34 @@
+/** The grants that the callers of one client have. */
+import type { Lease } from "./state.js";
+
+/** Leases by each of their keys. */
+export class Holdings {
+  private readonly byKey = new Map<string, Set<Lease>>();
+  /** Additions. Tickets that are never released would pile up. */
+  private untilSweep = 0;
+
+  add(lease: Lease, now: number): void {
+    if (--this.untilSweep < 0) {
+      for (const leases of this.byKey.values()) for (const old of leases) if (old.ends <= now) this.delete(old);
+      this.untilSweep = 1024 + this.byKey.size;
+    }
+    for (const key of keysOf(lease.key)) this.byKey.set(key, (this.byKey.get(key) ?? new Set<Lease>()).add(lease));
+  }
+
+  delete(lease: Lease): void {
+    for (const key of keysOf(lease.key)) {
+      const leases = this.byKey.get(key);
+      if (leases?.delete(lease) && leases.size === 0) this.byKey.delete(key);
+    }
+  }
+
+  /** Return the leases that hold any key of this set. */
+  of(keys: string, now: number): Lease[] {
+    return keysOf(keys).flatMap((key) => [...(this.byKey.get(key) ?? [])].filter((lease) => now < lease.ends));
+  }
+}
+
+/** For one key, this is much faster than split. */
+function keysOf(set: string): string[] {
+  return set.includes(" ") ? set.split(" ") : [set];
+}

@@ -1,0 +1,59 @@
+/** Who holds a key (docs/reference/protocol-extensions.md E11). */
+import { decodeText, SHARED } from "./codec.js";
+
+/** The state of a key when the server answered. It may have changed since. */
+export interface KeyInfo {
+  key: string;
+  holders: number;
+  waiters: number;
+  /** Of the 16 oldest holders, or of the set that reserves the key. */
+  names: string[];
+  /** Until the last of their leases expires, unless it is extended. */
+  remainingMs: number;
+  /** The smallest limit among the holders: 1 for an exclusive lock, 0 for readers or a free key. */
+  limit: number;
+  largestLimit: number;
+  /** The holders are readers. */
+  shared: boolean;
+  /** The work is done, and the key stays locked on purpose. */
+  kept: boolean;
+  /** The key has no holder, but a set that waits for another key has reserved it. */
+  reserved: boolean;
+  /** One of the names is this client. */
+  own: boolean;
+  /** The server has crashed recently, and may not know all holders. */
+  paused: boolean;
+}
+
+export function parseInfo(key: string, answer: string): KeyInfo {
+  const data = Buffer.from(answer, "latin1");
+  const names = data.toString("utf8", 17).split(" ").filter(Boolean);
+  const shared = data.readUInt16BE(4) === SHARED;
+  const flag = (bit: number) => (data.readUInt8(16) & bit) !== 0;
+  return {
+    key: decodeText(key),
+    holders: data.readUInt16BE(0),
+    waiters: data.readUInt16BE(2),
+    names: names.map((name) => name.replaceAll("\t", " ")),
+    remainingMs: Number(data.readBigUInt64BE(8)),
+    limit: shared ? 0 : data.readUInt16BE(4),
+    largestLimit: shared ? 0 : data.readUInt16BE(6),
+    shared,
+    kept: flag(1),
+    reserved: flag(2),
+    own: flag(4),
+    paused: flag(8),
+  };
+}
+
+/** Say who is in the way of a caller that does not mix its limit with others. */
+export function describe(info: KeyInfo, limit: number): string {
+  const named = info.names.slice(0, 3).map((name) => JSON.stringify(name));
+  const [key, who] = [JSON.stringify(info.key), named.join(", ") || "an unnamed client"];
+  if (info.reserved) return `${key} is reserved by a set of ${who} that waits for another key`;
+  const more = info.holders - Math.max(named.length, 1);
+  const text = `${key} is ${info.kept ? "kept" : "held"} by ${who}${more > 0 ? ` and ${more} more` : ""}`;
+  const other = info.limit === limit ? info.largestLimit : info.limit;
+  if (limit === 1 || limit === SHARED || other <= 1 || other === limit) return text;
+  return `${text} with limit ${other}, which excludes limit ${limit}; hold() mixes limits`;
+}
