@@ -103,7 +103,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.DialContext == nil {
 		c.cfg.DialContext = newDialer(c).dial
 	}
-	c.name = cmp.Or(cfg.Name, defaultName())
+	c.name = cmp.Or(cfg.Name, defaultName(cfg.Program))
 	rand.Read(c.id[:])
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)

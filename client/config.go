@@ -41,6 +41,8 @@ type Config struct {
 	// Name shows operators who holds a lock: up to 96 bytes without control characters.
 	// Empty: host, program and pid. With a name, acquires need protocol extensions.
 	Name string
+	// Program replaces the name of this program in the default of Name.
+	Program string
 }
 
 // validate returns a copy with the defaults filled in.

@@ -21,10 +21,9 @@ const (
 )
 
 // defaultName is "host program[pid]", cut to fit.
-func defaultName() string {
+func defaultName(program string) string {
 	host, _ := os.Hostname()
-	program := ""
-	if len(os.Args) > 0 {
+	if program == "" && len(os.Args) > 0 {
 		program = filepath.Base(os.Args[0])
 	}
 	clip := func(s string) string {

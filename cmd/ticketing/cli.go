@@ -83,6 +83,9 @@ func lookup(environ []string, name string) (string, bool) {
 
 // run parses args and runs the command they name.
 func (p *process) run(ctx context.Context, args []string) error {
+	if len(args) == 1 && args[0] == "--version" {
+		return versionCmd{}.Run(p)
+	}
 	var commands cli
 	parser, err := newParser(&commands, p)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -23,6 +24,8 @@ import (
 type connectFlags struct {
 	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster."`
 	credentialFlags
+
+	holder string // the program in the default holder name; empty: this one
 }
 
 // credentialFlags prove the identity of the client, and say which servers it trusts.
@@ -40,7 +43,7 @@ type attemptFlags struct {
 	MinWorkBudget setting.Seconds         `env:"TICKETING_MIN_WORK_BUDGET" default:"0s" range:"0s..250s" placeholder:"DURATION" help:"Minimum lease left on arrival; a grant with less is released."`
 	Limit         setting.Count           `range:"1..65534" placeholder:"N" help:"Semaphore: up to N holders, which all give the same N."`
 	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
-	Name          string                  `env:"TICKETING_NAME" shown:"host, program and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
+	Name          string                  `env:"TICKETING_NAME" shown:"host, program (CMD with lock) and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
 
 	atomic bool // the keys are one set
 }
@@ -55,7 +58,7 @@ func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 	if marked != nil {
 		secret = marked // the client tries both spellings
 	}
-	c, err := client.New(client.Config{Addrs: f.Addr.List(), Secret: secret, TLS: encryption, Sessions: 1})
+	c, err := client.New(client.Config{Addrs: f.Addr.List(), Secret: secret, TLS: encryption, Sessions: 1, Program: f.holder})
 	if err != nil {
 		return nil, settingFailed(err)
 	}
@@ -154,6 +157,13 @@ func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Clien
 	}
 	if errors.Is(err, client.ErrUnsupported) {
 		err = fmt.Errorf("%w; --limit, --shared, --atomic, --name (TICKETING_NAME) and a --wait above 255s need a newer server", err)
+	}
+	if call, ok := errors.AsType[*client.CallError](err); ok && errors.Is(err, client.ErrHeld) {
+		for key := range strings.SplitSeq(call.Key, " ") {
+			if slices.Contains(enclosingKeys(p.environ), key) {
+				err = fmt.Errorf("%w; the caller holds %q itself, in an enclosing ticketing lock", err, key)
+			}
+		}
 	}
 	if err != nil {
 		return nil, callFailed(cl, err)

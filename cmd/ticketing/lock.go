@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,6 +23,9 @@ import (
 const (
 	keyVariable   = "TICKETING_KEY"
 	tokenVariable = "TICKETING_TOKEN"
+	// outerVariable has the keys of the locks around this one. Earlier releases would refuse it
+	// with the usual prefix.
+	outerVariable = "_TICKETING_OUTER_KEYS"
 )
 
 // maxKillLead bounds how long before the end of the lease SIGKILL is sent, so that
@@ -38,6 +42,7 @@ type lockCmd struct {
 	Slots  setting.Count  `env:"TICKETING_SLOTS" default:"0" shown:"one client at a time" range:"0..64" placeholder:"N" help:"Semaphore of the keys KEY/1..KEY/N, for servers without --limit."`
 	Keep   setting.Span   `env:"TICKETING_KEEP" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"After success, keep the key locked until this long after its grant, so that no other host runs CMD again. Above 250s needs the server's MAX_HOLD."`
 	Grace  setting.Span   `env:"TICKETING_GRACE" default:"5s" range:"0s..5m" placeholder:"DURATION" help:"Send SIGTERM this long before the lease expires (at most 1/4 of it). SIGKILL follows 0.5s before expiry (at most 1/10)."`
+	Linger setting.Span   `default:"10s" range:"0s..24h" placeholder:"DURATION" help:"How long descendants may run on under the lock after CMD has exited. Then they are terminated."`
 }
 
 // Help is shown by --help.
@@ -68,6 +73,11 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 			p.complain(fmt.Errorf("warning: --also=%q is one key with a comma in it; repeat --also for several keys", key))
 		}
 	}
+	if len(c.Also) > 0 && c.Limit > 1 {
+		p.complain(fmt.Errorf("warning: --limit=%d also applies to --also=%q; for an exclusive key, nest the locks: ticketing lock %q --limit=%[1]d -- ticketing lock %[2]q -- CMD",
+			c.Limit, c.Also[0], c.Key))
+	}
+	c.holder = filepath.Base(argv[0])
 	// With SIGPIPE caught, a message to a closed stderr is the error of a write and
 	// does not end this process. If it were ignored, the command would inherit that.
 	_, stopPipe := signals.Catch([]syscall.Signal{syscall.SIGPIPE})
@@ -239,6 +249,7 @@ func (c *lockCmd) options() []client.Option {
 func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) guard.Job {
 	lease := c.Lease.Value.Whole()
 	job := guard.Job{Path: path, Argv: argv, Lead: min(lease/10, maxKillLead), Grace: min(time.Duration(c.Grace), lease/4), Keep: c.Keep != 0}
+	job.Linger = time.Duration(c.Linger)
 	var keys, tokens []string
 	for _, t := range all {
 		key, token := t.Key(), strconv.FormatUint(t.Token(), 10)
@@ -309,13 +320,23 @@ func commandEnviron(environ []string, key, token string) []string {
 	var all []string
 	for _, entry := range environ {
 		switch name, _, _ := strings.Cut(entry, "="); name {
-		case keyVariable, tokenVariable, secretVariable:
+		case keyVariable, tokenVariable, outerVariable, secretVariable:
 		case "TICKETING_SLOTS", "TICKETING_KEEP", "TICKETING_WAIT", "TICKETING_LEASE", "TICKETING_MIN_WORK_BUDGET", "TICKETING_GRACE":
 		default:
 			all = append(all, entry)
 		}
 	}
+	if outer := enclosingKeys(environ); len(outer) > 0 {
+		all = append(all, outerVariable+"="+strings.Join(outer, " "))
+	}
 	return append(all, keyVariable+"="+key, tokenVariable+"="+token)
+}
+
+// enclosingKeys returns the keys of each ticketing lock that this process runs under.
+func enclosingKeys(environ []string) []string {
+	outer, _ := lookup(environ, outerVariable)
+	inner, _ := lookup(environ, keyVariable)
+	return strings.FieldsFunc(outer+" "+inner, func(r rune) bool { return r == ' ' })
 }
 
 // releaseKey releases the key. A failure is reported and does not change the exit

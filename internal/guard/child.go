@@ -45,6 +45,9 @@ func startChild(path string, argv, environ []string, tty *terminal) (*child, err
 		attr.Sys.Foreground, attr.Sys.Ctty = true, tty.fd
 	}
 	pid, err := syscall.ForkExec(path, argv, attr)
+	if script := shellCommand(path, argv, err); script != nil {
+		pid, err = syscall.ForkExec(script[0], script, attr)
+	}
 	if err != nil {
 		if attr.Sys.Foreground {
 			tty.move(tty.own) // the group that has it is gone

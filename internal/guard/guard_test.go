@@ -109,7 +109,7 @@ func outlives(t *testing.T, s *servertest.Server, name string, lease time.Durati
 		began := time.Now()
 		key = fmt.Sprintf("%s-%v", name, lease)
 		mark = fmt.Sprintf("MARK=%d/%s", os.Getpid(), key)
-		r = servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", key, "--lease="+lease.String(), "--grace=1s", "--", "env", mark, "sh", "-c",
+		r = servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", key, "--lease="+lease.String(), "--grace=1s", "--linger=0s", "--", "env", mark, "sh", "-c",
 			`setsid probe stubborn & (probe stubborn &) ; trap "exit 5" USR1; echo ready; while :; do sleep 0.01; done`))
 		at := r.Says(0, "ready\n")
 		at = r.Says(at, "ready\n")

@@ -13,6 +13,7 @@ type Job struct {
 	Environ []string
 	Lead    time.Duration // how long before the end of the lease SIGKILL is sent
 	Grace   time.Duration // how long before that end SIGTERM is sent
+	Linger  time.Duration // how long descendants may run on after the command has exited
 	Release [][]string    // the command lines of this program that release the keys
 	Keep    bool          // a command that succeeds leaves the keys locked
 }

@@ -231,7 +231,7 @@ func TestLockOfWhatIsNoProgram(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	path := t.TempDir() + "/script"
-	writeFile(t, path, "exit 0\n")
+	writeFile(t, path, "\x7fELF\x00\x00")
 	if err := os.Chmod(path, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -46,6 +46,10 @@ func (g *Guard) Run(job Job, ends func() time.Time, caught chan os.Signal) (repo
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 	}
 	if err := cmd.Start(); err != nil {
+		if script := shellCommand(job.Path, job.Argv, err); script != nil && job.Path != script[0] {
+			job.Path, job.Argv = script[0], script
+			return g.Run(job, ends, caught)
+		}
 		report.Failure = syscall.EINVAL
 		errors.As(err, &report.Failure)
 		return report, nil

@@ -49,6 +49,17 @@ func descendants(others []int) (map[int]processState, error) {
 	return all, err
 }
 
+// descendantNames returns "name[pid]" for each living descendant.
+func descendantNames() (names []string) {
+	all, _ := descendants(nil)
+	for _, pid := range slices.Sorted(maps.Keys(all)) {
+		if name, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/comm"); err == nil {
+			names = append(names, fmt.Sprintf("%s[%d]", bytes.TrimSpace(name), pid))
+		}
+	}
+	return names
+}
+
 func descendantsAndEnded(others []int) (map[int]processState, error) {
 	children := readChildren
 	if _, err := os.Stat("/proc/thread-self/children"); err != nil { // a kernel without CONFIG_PROC_CHILDREN

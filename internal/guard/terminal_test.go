@@ -17,7 +17,7 @@ func TestLockOnATerminal(t *testing.T) {
 	t.Parallel()
 	s := servertest.Start(t)
 	program := t.TempDir() + "/no-program"
-	writeFile(t, program, "exit 0\n")
+	writeFile(t, program, "\x7fELF\x00\x00")
 	if err := os.Chmod(program, 0o700); err != nil {
 		t.Fatal(err)
 	}

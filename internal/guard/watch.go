@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -15,8 +16,8 @@ import (
 //	            the grace time begins:         the lease is about to end:
 //	running ──── SIGTERM ────────▶ ending ──── SIGKILL ─────────▶ killing
 //	   │                              ▲                              ▲
-//	   │ the command ends, others     │                              │
-//	   ├── that it started do not ────┘    ticketing lock was killed │
+//	   │ descendants outlive the      │                              │
+//	   ├── command by Job.Linger ─────┘    ticketing lock was killed │
 //	   └─────────────────────────────────────────────────────────────┘
 //
 // In each of them it is over when no process is left below the guard.
@@ -33,7 +34,8 @@ type watch struct {
 	next       time.Duration // when the state is left or repeated, by bootTime
 	repeat     time.Duration // killing: until the next SIGKILL
 	passing    passing
-	gone       bool // the command has ended; others that it started may live
+	gone       bool          // the command has ended; others that it started may live
+	lingerEnds time.Duration // once gone: when those are terminated, by bootTime
 	status     syscall.WaitStatus
 	leaseEnded bool // before the command did
 }
@@ -94,9 +96,14 @@ func (w *watch) run() Report {
 // that is being ended.
 func (w *watch) extended(ends time.Duration) {
 	w.job.Ends = ends
-	if w.state == watchRunning {
-		w.wakeAt(ends - max(w.job.Grace, w.job.Lead))
+	if w.state != watchRunning {
+		return
 	}
+	at := ends - max(w.job.Grace, w.job.Lead)
+	if w.gone {
+		at = min(at, w.lingerEnds)
+	}
+	w.wakeAt(at)
 }
 
 func (w *watch) wakeAt(at time.Duration) {
@@ -108,6 +115,10 @@ func (w *watch) wakeAt(at time.Duration) {
 func (w *watch) step() {
 	if w.state != watchRunning {
 		w.kill()
+		return
+	}
+	if w.gone {
+		w.endLeftovers()
 		return
 	}
 	w.leaseEnded = true
@@ -124,8 +135,8 @@ func (w *watch) step() {
 	w.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: %s", w.job.Key, what))
 }
 
-// ended takes note that the command has ended. What it has started ends too:
-// the lock does not protect it any more.
+// ended takes note that the command has ended. What it has started may finish under the lock,
+// as the xz of "tee >(xz)" must, unless a signal has cut the job short.
 func (w *watch) ended(status syscall.WaitStatus) {
 	now := bootTime()
 	w.gone, w.status = true, status
@@ -134,8 +145,23 @@ func (w *watch) ended(status syscall.WaitStatus) {
 		w.warn(fmt.Errorf("the lease of %q expired before %s saw CMD exit", w.job.Key, guardName))
 	}
 	w.tty.takeBack()
-	if w.state == watchRunning && hasChildren() {
-		w.terminate(min(now+w.job.Grace, w.job.Ends-w.job.Lead))
+	if w.lingerEnds = now; !status.Signaled() {
+		w.lingerEnds += w.job.Linger
+	}
+	w.extended(w.job.Ends)
+}
+
+// endLeftovers terminates the descendants of a command that has exited, and names them.
+func (w *watch) endLeftovers() {
+	now, names, why := bootTime(), descendantNames(), "--linger gives them more time"
+	if w.status.Signaled() {
+		why = "a signal killed CMD"
+	} else if now < w.lingerEnds {
+		why = "the lease is expiring"
+	}
+	w.terminate(min(now+w.job.Grace, w.job.Ends-w.job.Lead))
+	if len(names) > 0 {
+		w.warn(fmt.Errorf("terminating processes that CMD left running: %s; %s", strings.Join(names, ", "), why))
 	}
 }
 
