@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"time"
 )
@@ -19,7 +20,7 @@ import (
 // when it ends is waited for up to 1.25 s longer (§2.7). The end of ctx ends
 // the call at once.
 func (c *Client) Acquire(ctx context.Context, key string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
-	t, err := settleTerms(key, minWorkBudget, opts)
+	t, err := settleTerms(key, minWorkBudget, opts, manner{})
 	if err != nil {
 		return nil, acquireError(key, ClassNotExecuted, err, nil)
 	}
@@ -34,7 +35,7 @@ func (c *Client) deadline(t terms) instant {
 	return c.now().add(t.wait)
 }
 
-// acquire makes one attempt, and has what its options ask for.
+// acquire waits for the key, and has what its options ask for.
 func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
 	c.pending.Add(1) // Close waits: a grant that is not handed out has to be released
 	defer c.endPending()
@@ -44,6 +45,14 @@ func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget
 	if t.slots > 0 {
 		return c.acquireSlot(ctx, key, t, minWorkBudget, deadline)
 	}
+	w := waiter{c: c, key: key, terms: t, budget: minWorkBudget, deadline: deadline, begun: c.now()}
+	w.manner.shortLease = t.manner.shortLease && t.wait > 0 && t.lease > shortLease
+	return w.run(ctx)
+}
+
+// attempt sends one acquire, with an owner of its own.
+func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
+	c, key, t := w.c, w.key, &w.terms
 	if ctx.Err() != nil {
 		return nil, contextEnded(ctx, key)
 	}
@@ -51,10 +60,13 @@ func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget
 	if !ok {
 		return nil, acquireError(key, ClassNotExecuted, ErrOwnersExhausted, nil)
 	}
-	k := c.newCall(kindAcquire, owner, key, deadline)
+	k := c.newCall(kindAcquire, owner, key, w.deadline)
 	k.lease, k.immediate, k.until = uint8(t.lease/time.Second), t.wait == 0, never
-	k.limit, k.name = t.limit, t.name
-	k.needsExtensions = k.needsExtensions || t.limit > 1 || t.wait > maxWait || t.name != "" || c.cfg.Name != ""
+	k.limit, k.name, k.manner = t.limit, t.name, t.manner
+	k.begun, k.returned, k.needsHold, k.askedHold = w.begun, w.returned, t.neededHold(), w.askedHold
+	if t.limit > 1 || t.wait > maxWait && !t.manner.hold || t.name != "" || c.cfg.Name != "" {
+		k.needsLevel = levelExtended
+	}
 	if end, ok := ctx.Deadline(); ok {
 		k.until = c.now().add(min(time.Until(end), maxLongWait))
 	}
@@ -71,39 +83,42 @@ func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget
 		}
 		<-k.done // a verdict was quicker
 	}
-	ticket, err := c.gate(ctx, k, t.lease, minWorkBudget)
-	if err != nil || !t.needsMaxHold() {
+	w.returned = k.returned
+	if k.verdict == verdictIndeterminate && t.manner.survives {
+		w.receipts = append(w.receipts, k.receipt)
+	}
+	first, budget := time.Duration(k.firstLease)*time.Second, w.budget
+	if first < t.lease {
+		budget = 0 // prepare checks it
+	}
+	ticket, err := c.gate(ctx, k, first, budget)
+	if err != nil || first == t.lease && !t.extend {
 		return ticket, err
 	}
-	err = ticket.prepare(ctx, t)
-	if err == nil && ctx.Err() != nil { // the question for MAX_HOLD took time
-		err = causeOf(ctx)
-	}
-	if err == nil {
-		err = ticket.checkBudget(minWorkBudget)
-	}
-	if err != nil {
+	if err := w.prepare(ctx, ticket); err != nil {
 		ticket.releaseInBackground()
 		return nil, acquireError(key, ClassIndeterminate, err, nil)
 	}
 	return ticket, nil
 }
 
-// prepare looks whether the server's MAX_HOLD allows what the options ask for.
-func (t *Ticket) prepare(ctx context.Context, terms terms) error {
-	if terms.keep > maxLease {
-		most, err := t.c.MaxHold(ctx)
-		if err == nil && most < terms.keep {
-			err = keepError(terms.keep, most)
-		}
+// prepare gives a ticket with a short first lease the whole one, and carries out AutoExtend.
+func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
+	if t.lease < w.lease {
+		since, err := t.extend(ctx, t.newRenewal(w.lease, t.end()), never)
 		if err != nil {
-			return err
+			return fmt.Errorf("the first lease was not extended: %w", err)
 		}
+		t.lease = w.lease
+		t.ends.Store(int64(since.add(t.lease)))
+		t.c.noteLease(t.end())
 	}
-	if terms.extend {
-		return t.startExtending(ctx)
+	if err := t.checkBudget(w.budget); err != nil || !w.extend {
+		return err
 	}
-	return nil
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.startExtendingLocked()
 }
 
 // checkBudget looks whether the rest of the lease covers the min work budget (§2.10).
@@ -224,7 +239,7 @@ func (c *Client) drop(k *call) bool {
 }
 
 // abandon leaves a flying acquire to the session, which releases what may still
-// be granted. If no other caller waits on the session, the session is left: that
+// be granted. If it cannot be cancelled and no other caller waits, the session is left: that
 // removes the waiter at the server. It reports false when k is not in this session's
 // hands any more.
 func (s *session) abandon(k *call) bool {
@@ -237,9 +252,8 @@ func (s *session) abandon(k *call) bool {
 	s.abandoned++
 	s.load.Store(int32(s.live))
 	s.cancelLocked(k)
-	stays := s.level.Load() == levelExtended && !s.retired.Load() // the cancellation removes the waiter
-	left := s.live == 0 && !stays && s.endLocked(ending{kind: endNotNeeded, err: errAbandoned})
-	crowded := s.abandoned == maxAbandoned
+	left := s.live == 0 && s.endLocked(ending{kind: endNotNeeded, err: errAbandoned})
+	crowded := s.abandoned == maxAbandoned && !s.pings()
 	s.mu.Unlock()
 	switch {
 	case left:

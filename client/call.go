@@ -1,8 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
+	"time"
+
+	"ticketing.example/codec"
 )
 
 // callKind is what a call sends.
@@ -14,12 +18,32 @@ const (
 	// kindCompensation releases a grant that is not handed out (§2.7, §2.8,
 	// §2.10). No caller waits for it.
 	kindCompensation
-	kindExtend // answered, repeated and counted like a release
-	kindCancel // withdraws an acquire (§7.3); repeated like a release
+	kindExtend  // answered, repeated and counted like a release
+	kindCancel  // withdraws an acquire (§7.3); repeated like a release
+	kindInspect // repeated like a release
 )
 
 // unattended reports whether no caller waits for such a call.
 func (kind callKind) unattended() bool { return kind == kindCompensation || kind == kindCancel }
+
+// answeredBy is for every kind but an acquire.
+func (kind callKind) answeredBy(op codec.Op) bool {
+	switch kind {
+	case kindCancel:
+		return op == codec.OpCancelled
+	case kindInspect:
+		return op == codec.OpInspected
+	case kindExtend:
+		return op == codec.OpExtended || op == codec.OpNotHeld
+	}
+	return op == codec.OpReleased || op == codec.OpNotHeld
+}
+
+// outlastsClose reports whether k is still accepted while Close waits.
+func (k *call) outlastsClose() bool {
+	t := cmp.Or(k.ticket, k.extends)
+	return k.kind.unattended() || t != nil && t.awaited.Load()
+}
 
 // callState says who owns a call and what may happen to it. The package
 // comment draws the diagram.
@@ -38,8 +62,8 @@ const (
 	// callSettled: the verdict stands in the call. The caller owns it once it
 	// has received from done. A release without a caller belongs to the settler.
 	callSettled
-	// callAbandoned: an acquire whose caller left while it was flying. The
-	// session owns it until an answer comes or the session ends.
+	// callAbandoned: an acquire whose caller left while it was flying, or the place of another
+	// request that was given up. The session owns it until an answer comes or the session ends.
 	callAbandoned
 	// callDropped: its caller left while it was queued. The queue owns it.
 	callDropped
@@ -53,7 +77,7 @@ const (
 	verdictGranted               // A: token is set
 	verdictTimeout               // T
 	verdictBusy                  // B
-	verdictReleased              // R
+	verdictReleased              // R, C or I
 	verdictNotHeld               // N
 	verdictUnconfirmed           // N to a repeated release, within the lease
 	verdictExtended              // K
@@ -101,15 +125,31 @@ type request struct {
 	start     int     // where in that Write its frame begins
 	next      *call   // in the session's table: another release of the same token
 
-	needsExtensions bool   // only a server that has answered H can execute it
-	keep            bool   // an extension by Keep
-	limit           uint16 // holders at a time; 0: not known
-	name            string // of the holder; empty: the client's
+	needsLevel int32         // of a server that can execute it
+	needsHold  time.Duration // the least MAX_HOLD of such a server
+	askedHold  bool          // the caller has just asked a server without extensions for its MAX_HOLD
+	limit      uint16        // holders at a time; 0: not known
+	name       string        // of the holder; empty: the client's
+	pinged     instant       // flying: when the server was last asked for a sign of life; 0: not yet
+
+	// Of an acquire.
+	begun      instant // when its caller began to wait
+	manner     manner
+	firstLease uint8         // the seconds that were sent: lease or fewer
+	returned   bool          // its caller has been in a queue before
+	cancelled  bool          // abandoned, and a cancel is behind it on its session
+	receipt    chan struct{} // of a surviving wait, and of its cancel: closed when that is answered
+
+	// Of an extension.
+	keep    bool  // by Keep
+	renewal bool  // it need not shorten the lease
+	turn    *turn // a reference; nil if a late copy is harmless
 
 	// Written by the settler before done.
 	verdict verdict
 	token   uint64
 	cause   error
+	info    *KeyInfo
 }
 
 // newCall returns a call that is queued for its caller.
@@ -121,7 +161,9 @@ func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant)
 	k.kind, k.id, k.key, k.deadline = kind, id, key, deadline
 	k.state.Store(callQueued)
 	k.present.Store(!kind.unattended())
-	k.needsExtensions = isSet(key)
+	if isSet(key) || kind == kindCancel {
+		k.needsLevel = levelExtended
+	}
 	return k
 }
 
@@ -147,6 +189,23 @@ func (k *call) await(ctx context.Context) bool {
 	}
 }
 
+// roundTrip submits an extension or an inspect, waits for its verdict and frees it.
+func (c *Client) roundTrip(ctx context.Context, k *call) request {
+	if !c.submit(k) {
+		c.turns.unref(k.turn)
+		c.free(k)
+		return request{verdict: verdictClosed, cause: ErrClosed}
+	}
+	if !k.await(ctx) {
+		if k.present.CompareAndSwap(true, false) {
+			return request{verdict: verdictIndeterminate, cause: causeOf(ctx)}
+		}
+		<-k.done // the answer was quicker
+	}
+	defer c.free(k)
+	return k.request
+}
+
 // settle writes a verdict that is not a grant. The caller has moved k to
 // callSettled, or is about to, and calls deliver once it holds no lock.
 func (k *call) settle(v verdict, cause error) {
@@ -164,9 +223,13 @@ func (c *Client) deliver(k *call) {
 		c.compensationEnded(k)
 	} else if k.kind == kindCancel {
 		c.cancels.Add(-1)
+		if k.receipt != nil && k.verdict == verdictReleased {
+			close(k.receipt)
+		}
 	} else if k.ticket != nil {
 		k.ticket.settle(k)
 	}
+	c.turns.unref(k.turn)
 	waits := k.present.CompareAndSwap(true, false)
 	if waits {
 		k.done <- struct{}{}

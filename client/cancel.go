@@ -11,15 +11,45 @@ func (s *session) cancelLocked(k *call) {
 	// It is of use for as long as an unseen grant would block the key.
 	limit := max(releaseLimit, time.Duration(k.lease)*time.Second)
 	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(limit))
-	cancel.needsExtensions = true
+	if k.manner.survives {
+		k.receipt = make(chan struct{})
+		cancel.receipt, cancel.deadline = k.receipt, max(cancel.deadline, k.deadline)
+	}
+	k.cancelled = true
 	s.cancels = append(s.cancels, cancel)
+	s.encodeCancels()
 }
 
-func (s *session) submitCancels() {
-	s.mu.Lock()
-	cancels := s.cancels
+// encodeCancels puts the cancels behind their acquires, if the session can still send them.
+func (s *session) encodeCancels() {
+	if s.level.Load() < levelExtended || s.end.kind != endNone {
+		return
+	}
+	for _, k := range s.cancels {
+		s.c.cancels.Add(1)
+		s.c.pending.Add(1)
+		k.state.Store(callFlying)
+		k.batch, k.start = s.batch+1, len(s.ownFrames)
+		s.ownFrames = s.encodeRelease(k, s.c.now(), s.ownFrames)
+		s.next = min(s.next, k.overdue)
+		s.live++
+	}
 	s.cancels = nil
+}
+
+// submitCancels has the cancels sent: by this session, or by another if this one has ended.
+func (s *session) submitCancels() {
+	var cancels []*call
+	s.mu.Lock()
+	if s.end.kind != endNone {
+		cancels, s.cancels = s.cancels, nil
+	}
+	encoded, next := len(s.ownFrames) > 0, s.next
 	s.mu.Unlock()
+	if encoded {
+		s.wakeWriter()
+	}
+	s.c.watch(next)
 	for _, k := range cancels {
 		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // the lease frees the key
 			s.c.cancels.Add(-1)
@@ -36,12 +66,11 @@ func (c *Client) noteLease(end instant) {
 }
 
 // maybeReturnLocked has the client reconnect although no caller needs it, so that operators see
-// a live holder as connected (§7.6). It cancels owner 0, which no attempt has.
+// a live holder as connected (§7.6). It cancels owner 0, which no attempt has, on a key that
+// no caller can have: after a crash, a server of 0.2.0 takes a hold for one of owner 0.
 func (s *session) maybeReturnLocked() {
 	until := instant(s.c.heldUntil.Load())
-	if s.proven && !s.closing && s.level.Load() == levelExtended && s.c.now() < until {
-		k := s.c.newCall(kindCancel, 0, "hello", until)
-		k.needsExtensions = true
-		s.cancels = append(s.cancels, k)
+	if s.proven && !s.closing && s.level.Load() >= levelExtended && s.c.now() < until {
+		s.cancels = append(s.cancels, s.c.newCall(kindCancel, 0, "hello\r", until))
 	}
 }

@@ -39,7 +39,7 @@ type Client struct {
 
 	maxHold      atomic.Int64          // the server's MAX_HOLD, or noMaxHold; 0: not known
 	crowd        atomic.Pointer[crowd] // nil: no server was lost yet
-	welcomed     atomic.Bool           // the last hello was answered with MAX_HOLD
+	level        atomic.Int32          // of the last session whose hellos were answered
 	maxHoldStale atomic.Bool           // a session has begun or ended since the last answer: MAX_HOLD may have changed
 	asking       chan struct{}         // capacity 1: a caller asks for MAX_HOLD
 
@@ -50,6 +50,8 @@ type Client struct {
 	drained chan struct{} // capacity 1: pending reached 0 while closing
 	comp    compensations
 	counts  counters
+	turns   turns
+	jobs    jobs
 
 	mu         sync.Mutex
 	phase      phase
@@ -59,6 +61,8 @@ type Client struct {
 	waking     int                   // writers that were woken and have not taken calls yet
 	dialing    bool                  // the connector is at work
 	route      route
+	generation uint32 // of the last session
+	unfenced   []*unfenced
 	stop       context.CancelFunc // ends the connector and the keeper
 	ctx        context.Context    // done once Close has let the releases go
 	untilClose context.Context    // done when Close is called
@@ -112,6 +116,8 @@ func New(cfg Config) (*Client, error) {
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.untilClose, c.closeBegan = context.WithCancel(c.ctx)
 	c.queue.next = never
+	c.jobs.running = make(map[*Ticket]context.Context)
+	c.turns.last = make(map[uint64]*turn)
 	c.next.Store(int64(never))
 	c.route.init(cfg.Addrs)
 	c.wg.Go(c.keep)
@@ -124,7 +130,7 @@ func New(cfg Config) (*Client, error) {
 func (c *Client) submit(k *call) bool {
 	deadline := k.deadline // k is gone once it is queued
 	c.mu.Lock()
-	if c.phase != phaseOpen && (!k.kind.unattended() || c.phase == phaseClosed) {
+	if c.phase != phaseOpen && (!k.outlastsClose() || c.phase == phaseClosed) {
 		c.mu.Unlock()
 		return false
 	}
@@ -229,7 +235,8 @@ func (c *Client) claimDialLocked() bool {
 // mayDialLocked reports whether another session is allowed. A client that is
 // closing may need one for its releases.
 func (c *Client) mayDialLocked() bool {
-	return len(c.live) < c.cfg.Sessions && (c.phase == phaseOpen || c.phase == phaseDraining && c.queue.releases.len() > 0)
+	return (len(c.live) < c.cfg.Sessions || c.toFenceLocked() != nil) &&
+		(c.phase == phaseOpen || c.phase == phaseDraining && c.queue.len() > c.queue.acquires.len())
 }
 
 // wantDialLocked reports whether another session would help: there is none, or
@@ -237,6 +244,9 @@ func (c *Client) mayDialLocked() bool {
 func (c *Client) wantDialLocked() bool {
 	if !c.mayDialLocked() {
 		return false
+	}
+	if c.toFenceLocked() != nil {
+		return true
 	}
 	calls := c.queue.len()
 	for _, s := range c.live {

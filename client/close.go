@@ -5,7 +5,8 @@ import "time"
 // Close ends the client. Acquires end at once: with ErrClosed when they are
 // certainly unsent, with ErrIndeterminate (and ErrClosed as its cause) when
 // they may have been sent. Then Close waits for grants that are on their way, to
-// release them, and for the answers to releases: a second at most. When
+// release them, for cancelled work of Hold, Lead and Do to return, and for the
+// answers to releases: a second at most. When
 // Close returns no goroutine of the client is left. Tickets stay valid until
 // their leases end, but can only be released through another client.
 //
@@ -13,6 +14,7 @@ import "time"
 func (c *Client) Close() error {
 	c.closing.Do(func() {
 		defer close(c.isClosed)
+		c.awaitCancelledJobs()
 		c.endAcquires()
 		c.awaitReleases()
 		c.endAll()

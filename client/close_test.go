@@ -124,7 +124,7 @@ func TestClient_4_CloseLetsReleasesOfDoneContextsGo(t *testing.T) {
 	})
 }
 
-// Close ends a call that has its grant and asks for MAX_HOLD. The grant is released.
+// Close ends a call that asks for MAX_HOLD.
 func TestClient_4_CloseDuringTheQuestionForMaxHold(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		r.srv.MaxHold(time.Hour)
@@ -132,12 +132,9 @@ func TestClient_4_CloseDuringTheQuestionForMaxHold(t *testing.T) {
 		r.srv.HangDials(1)
 		asks := r.call(r.ctx, "k", client.Lease(250*sec), client.AutoExtend())
 		r.at(sec)
-		if r.srv.Held("k") == 0 {
-			t.Fatal("it was not granted")
-		}
 		_ = r.c.Close()
 		wantAt(t, r.since(), sec)
-		wantError(t, settled(t, asks).err, client.ErrClosed, client.ClassIndeterminate)
+		wantError(t, settled(t, asks).err, client.ErrClosed, client.ClassNotExecuted)
 		if r.srv.Held("k") != 0 {
 			t.Error("the key is locked, and has no holder")
 		}

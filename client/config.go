@@ -43,6 +43,10 @@ type Config struct {
 	Name string
 	// Program replaces the name of this program in the default of Name.
 	Program string
+	// Supervised says that a connection from DialContext closes by itself when its server is
+	// replaced, as behind a proxy that follows the leader. Then a slow answer is waited for: only a
+	// connection that is silent for 10 s is given up.
+	Supervised bool
 }
 
 // validate returns a copy with the defaults filled in.

@@ -145,6 +145,7 @@ func (c *Client) adopt(s *session) {
 	if !c.route.failed {
 		c.route.reason = nil
 	}
+	c.assignChannelLocked(s)
 	c.live = append(c.live, s)
 	c.all[s] = struct{}{}
 	c.wg.Go(s.run)

@@ -26,12 +26,21 @@ func (c *Client) Do(ctx context.Context, key string, minWorkBudget time.Duration
 }
 
 // do runs fn while the tickets are held.
-func (c *Client) do(ctx context.Context, all Tickets, fn func(context.Context) error, opts []Option) (err error) {
-	held, cancel := all.Context(ctx)
+func (c *Client) do(ctx context.Context, all Tickets, fn func(context.Context) error, opts []Option) error {
+	return c.run(ctx, all, opts, func() error {
+		held, cancel := all.Context(ctx)
+		defer cancel()
+		return fn(held)
+	})
+}
+
+// run runs work, and then releases or keeps the keys (§9).
+func (c *Client) run(ctx context.Context, all Tickets, opts []Option, work func() error) (err error) {
+	c.beginJob(ctx, all)
+	defer c.endJob(all)
 	succeeded := false // not after a panic
 	defer func() {
-		cancel()
-		released := all.finish(context.WithoutCancel(ctx), succeeded, opts)
+		released := all.finish(context.Background(), succeeded, opts)
 		if released == nil {
 			return
 		}
@@ -43,7 +52,7 @@ func (c *Client) do(ctx context.Context, all Tickets, fn func(context.Context) e
 			err = errors.Join(err, released)
 		}
 	}()
-	err = fn(held)
+	err = work()
 	succeeded = err == nil
 	return err
 }

@@ -5,14 +5,14 @@
 //	c, err := client.New(client.Config{Addrs: []string{"127.0.0.1:5225"}})
 //	...
 //	defer c.Close()
-//	err = c.Do(ctx, "invoice-4711", 2*time.Second, func(ctx context.Context, t *client.Ticket) error {
+//	err = c.Hold(ctx, "invoice-4711", func(ctx context.Context, t *client.Ticket) error {
 //		return charge(ctx, t.Token())
 //	})
 //
 // Every error of a call is a [CallError] with one [Class]: not granted,
 // certainly not executed, or indeterminate. docs/guide/go.md is the guide, with a
-// page on what to do on each error and the SQL of a fencing check; its second
-// part holds the rules §1 to §6 that the comments here refer to.
+// table of what to do on each error. docs/reference/client-rules.md has
+// the rules §1 to §10 that the comments here refer to.
 //
 // The package owns its connections, the deadlines of calls, and what becomes of
 // a grant that no caller can use any more. It extends a lease only if the caller asks for it, never sends an
@@ -45,10 +45,11 @@
 // A grant's lease counts from a moment that was certainly before the grant: when
 // the request was sent, or the last probe that was answered (probe.go).
 //
-// Reading path: acquire.go (a call from end to end), client.go (queue and
-// waking), writer.go, reader.go, probe.go, session.go (what becomes of the
-// unanswered), keeper.go, connector.go and route.go (where to connect),
-// release.go, ticket.go, leasecontext.go, do.go, extend.go, keep.go, several.go,
+// Reading path: acquire.go (an attempt from end to end), wait.go (repeating it), client.go
+// (queue and waking), writer.go, reader.go, probe.go, session.go (what becomes of the
+// unanswered), order.go (late copies), overdue.go, silence.go,
+// keeper.go, connector.go and route.go (where to connect),
+// release.go, ticket.go, leasecontext.go, hold.go, do.go, extend.go, maxhold.go, keep.go, several.go,
 // hello.go, cancel.go and set.go (protocol extensions), token.go,
 // lead.go, close.go. instant.go is the clock; clock_linux.go and clock_other.go know
 // when the machine was suspended.

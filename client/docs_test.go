@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"ticketing.example/client/scripted"
 )
@@ -33,6 +34,7 @@ func TestClient_DocumentedProgramRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv := scripted.New()
+	srv.MaxHold(time.Hour)
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(l) }()
 	defer func() {

@@ -80,14 +80,18 @@ var (
 	ErrOwnersExhausted = errors.New("the client has run out of owner IDs")
 
 	// ErrUnsupported: the server, or a member of its cluster, is too old for Limit, Shared,
-	// LongWait, a name or a key set. Class: certainly not executed.
+	// LongWait, a name, a key set or Inspect. Class: certainly not executed.
 	ErrUnsupported = errors.New("the server does not support this")
 
 	// ErrNoExtensions: the server extends no lease: its MAX_HOLD is 0.
 	ErrNoExtensions = errors.New("the server's MAX_HOLD is 0: it extends no lease")
 
+	// ErrNested: Hold was called under a lock of the same key, and would wait for itself. Class:
+	// certainly not executed.
+	ErrNested = errors.New("the caller holds the key itself, and locks are not reentrant")
+
 	// ErrLeaseExpired is the cause of a Ticket's context at its deadline. It
-	// is not the error of a call.
+	// has no class. Hold returns it if the lock was lost while the work ran.
 	ErrLeaseExpired = errors.New("ticketing: the lease has expired")
 
 	// ErrNotGranted stands for ClassNotGranted in errors.Is.
@@ -109,6 +113,15 @@ type paused struct{}
 func (paused) Error() string { return "the server is unavailable: paused after a crash or recovery" }
 
 func (paused) Unwrap() error { return ErrUnavailable }
+
+// unstored is the ErrUnavailable of an extension that the server has refused.
+type unstored struct{}
+
+func (unstored) Error() string {
+	return "the server is unavailable: it cannot store the extension, because its disk is full, failing or too slow"
+}
+
+func (unstored) Unwrap() error { return ErrUnavailable }
 
 // CallError is the error of every call that did not do what it was asked.
 // errors.Is sees its class, its Err and its Cause; errors.As finds the types
@@ -189,7 +202,15 @@ type UnsupportedDurationError struct {
 }
 
 func (e UnsupportedDurationError) Error() string {
-	return fmt.Sprintf("%s of %v is not within %v to %v", e.Field, e.Value, e.Min, e.Max)
+	advice := ""
+	switch {
+	case e.Value <= e.Max:
+	case e.Max == maxWait:
+		advice = "; Hold and the option LongWait wait for up to 24 h"
+	case e.Max == maxLease:
+		advice = "; for longer work use Hold, which extends the lease"
+	}
+	return fmt.Sprintf("%s of %v is not within %v to %v%s", e.Field, e.Value, e.Min, e.Max, advice)
 }
 
 // As fills in a target of the value type.
@@ -204,7 +225,7 @@ type InsufficientLeaseError struct {
 }
 
 func (e InsufficientLeaseError) Error() string {
-	return fmt.Sprintf("%v left of a lease of %v is less than the min work budget of %v", e.Left, e.Lease, e.Budget)
+	return fmt.Sprintf("%v left of a lease of %v is less than the min work budget of %v; use a longer lease", e.Left, e.Lease, e.Budget)
 }
 
 // As fills in a target of the value type.
@@ -263,9 +284,10 @@ func fill[T any](value T, target any) bool {
 var (
 	errLateGrant     = errors.New("the grant came after the deadline and is being released")
 	errNoVerdict     = errors.New("timed out waiting for the server's reply")
-	errHangs         = errors.New("the server hangs: it has sent nothing for 10 s")
+	errHangs         = errors.New("the server hangs: it has sent nothing for 10 s, or another one leads by now")
 	errNoAnswer      = errors.New("no answer in time")
 	errBeyondMaxHold = errors.New("the server refuses the extension: it may exceed MAX_HOLD")
+	errLateCopy      = errors.New("an unanswered extension may still reach the server, and shorten the lease")
 	errOldMember     = fmt.Errorf("%w until every member of the cluster is upgraded", ErrUnsupported)
 	errNeverSent     = errors.New("it was never sent")
 	errAbandoned     = errors.New("the session was closed with the last attempt on it abandoned")

@@ -63,7 +63,7 @@ func TestClient_5_3_MaxHold(t *testing.T) {
 		var network stalls
 		bubble(t, network.config, func(r *rig) {
 			r.srv.MaxHold(most)
-			r.must("other") // there is a session
+			r.must("other", client.AutoExtend()) // there is a session, and MAX_HOLD is known
 			network.stop(3 * sec)
 			ticket := r.must("k", client.AutoExtend())
 			ctx, cancel := ticket.Context(r.ctx)
@@ -125,10 +125,10 @@ func TestClient_5_1_NoExtensions(t *testing.T) {
 		waiting := r.call(r.ctx, "busy")
 		synctest.Wait()
 		res := r.acquire(r.ctx, "k", client.AutoExtend())
-		wantError(t, res.err, client.ErrNoExtensions, client.ClassIndeterminate)
+		wantError(t, res.err, client.ErrNoExtensions, client.ClassNotExecuted)
 		r.at(sec)
-		if r.srv.Held("k") != 0 {
-			t.Error("the key is still held")
+		if r.srv.Granted("k") != 0 {
+			t.Error("the key was taken")
 		}
 		if res := <-waiting; res.err != nil {
 			t.Error(res.err)
@@ -153,7 +153,7 @@ func TestClient_5_1_MaxHoldIsAskedForOnce(t *testing.T) {
 		}
 		r.srv.MaxHold(0)
 		r.at(11 * sec) // an extension was refused
-		wantError(t, r.acquire(r.ctx, "d", client.AutoExtend()).err, client.ErrNoExtensions, client.ClassIndeterminate)
+		wantError(t, r.acquire(r.ctx, "d", client.AutoExtend()).err, client.ErrNoExtensions, client.ClassNotExecuted)
 	})
 	bubble(t, nil, func(r *rig) {
 		r.srv.MaxHold(2 * time.Hour) // of a server that has lost the lead
@@ -176,7 +176,7 @@ func TestClient_5_1_TheSecondServerSaysIt(t *testing.T) {
 	})
 }
 
-// The end of the caller's context ends the question for MAX_HOLD, too. The grant is released.
+// The end of the caller's context ends the question for MAX_HOLD, too.
 func TestClient_5_1_TheContextEndsTheQuestion(t *testing.T) {
 	for name, silent := range map[string]func(r *rig){
 		"no connection": func(r *rig) { r.srv.HangDials(1) },
@@ -196,7 +196,7 @@ func TestClient_5_1_TheContextEndsTheQuestion(t *testing.T) {
 				ctx, cancel := context.WithTimeout(r.ctx, sec)
 				defer cancel()
 				res := r.acquire(ctx, "k", client.AutoExtend())
-				wantError(t, res.err, context.DeadlineExceeded, client.ClassIndeterminate)
+				wantError(t, res.err, context.DeadlineExceeded, client.ClassNotExecuted)
 				wantAt(t, res.at, sec)
 				synctest.Wait()
 				if r.srv.Held("k") != 0 {
@@ -248,13 +248,13 @@ func TestClient_5_2_NoAnswerAndAShortLease(t *testing.T) {
 	})
 }
 
-// The question for MAX_HOLD takes so long that the rest of the lease does not cover the budget.
+// The question for MAX_HOLD comes first, so it uses up nothing of the lease.
 func TestClient_2_10_TheBudgetAfterTheQuestion(t *testing.T) {
 	for lease, budget := range map[time.Duration]time.Duration{sec: 0, 10 * sec: 9 * sec} {
 		bubble(t, func(cfg *client.Config) { cfg.DialContext = slowDials(1500*ms, cfg.DialContext) }, func(r *rig) {
 			r.srv.MaxHold(time.Hour)
 			_, err := r.c.Acquire(r.ctx, "k", budget, client.Lease(lease), client.AutoExtend())
-			if _, short := errors.AsType[*client.InsufficientLeaseError](err); !short {
+			if err != nil {
 				t.Errorf("lease %v, budget %v: the error is %v", lease, budget, err)
 			}
 		})
@@ -402,7 +402,7 @@ func TestClient_5_4_Keep(t *testing.T) {
 				t.Error("the work has begun, though the key cannot be kept")
 				return nil
 			}, client.Keep(keep))
-			if client.ClassOf(err) != client.ClassIndeterminate {
+			if client.ClassOf(err) != client.ClassNotExecuted {
 				t.Errorf("MAX_HOLD %v: %v", most, err)
 			}
 		})
@@ -637,7 +637,7 @@ func TestClient_5_1_ALowerMaxHold(t *testing.T) {
 			}
 		}
 		err := r.acquire(r.ctx, "k", client.Keep(30*time.Minute)).err
-		if client.ClassOf(err) != client.ClassIndeterminate {
+		if client.ClassOf(err) != client.ClassNotExecuted {
 			t.Errorf("the key cannot be kept for so long, and the error is %v", err)
 		}
 	})

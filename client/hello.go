@@ -17,7 +17,8 @@ import (
 const (
 	levelUnknown int32 = iota
 	levelBasic
-	levelExtended
+	levelExtended // level 1 of the extensions
+	levelOrdered  // level 2
 )
 
 // defaultName is "host program[pid]", cut to fit.
@@ -49,20 +50,29 @@ func (s *session) appendHello(out []byte, name string) []byte {
 	return codec.AppendHello(out, s.c.id, name)
 }
 
-// matchHello takes H, or the N of a server without protocol extensions.
-func (s *session) matchHello(reply *codec.Reply) {
-	if s.level.Load() != levelUnknown {
+// matchHello takes the H or N that answers a hello. The level is known once both of the
+// session's first hellos are answered, or the first with N. Later ones change a name or are pings.
+func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
+	level, welcome := s.level.Load(), reply.Op == codec.OpWelcome
+	switch {
+	case level != levelUnknown:
+		in.alive = level == levelOrdered && at.sub(s.greeted) >= pingAfter
 		return
+	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2):
+		s.maxHold = time.Duration(reply.Token) * time.Second
+		s.c.learned(s.maxHold)
+		return
+	case welcome:
+		level = levelOrdered
+	case reply.Token == codec.Hello2Token:
+		level = levelExtended
+	default:
+		level, s.cancels = levelBasic, nil
 	}
-	level := levelBasic
-	if reply.Op == codec.OpWelcome {
-		level, s.extends = levelExtended, reply.Token > 0
-		s.c.maxHold.Store(int64(cmp.Or(time.Duration(reply.Token)*time.Second, noMaxHold)))
-		s.c.maxHoldStale.Store(false)
-	}
-	s.c.welcomed.Store(level == levelExtended)
+	s.c.level.Store(level)
 	s.level.Store(level)
-	s.wakeWriter()
+	s.greeted, in.greeted = at, true
+	s.encodeCancels()
 }
 
 // awaitsHelloLocked reports whether the queue must wait for the answer to the hello of s. If
@@ -71,8 +81,13 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 	if s.level.Load() != levelUnknown {
 		return false
 	}
-	depends := func(k *call) bool { return k != nil && (k.needsExtensions || k.kind == kindExtend) }
-	if !slices.ContainsFunc(c.queue.releases.items, depends) && !slices.ContainsFunc(c.queue.acquires.items, depends) {
+	ordered := c.level.Load() == levelOrdered
+	depends := func(k *call) bool {
+		return k != nil && (k.needsLevel > levelBasic || k.needsHold > 0 || k.manner.mixLimits || k.manner.shortLease ||
+			ordered && (k.returned || k.manner.survives))
+	}
+	lines := c.queue.lines()
+	if len(c.unfenced) == 0 && !slices.ContainsFunc(lines[:], func(f *fifo) bool { return slices.ContainsFunc(f.items, depends) }) {
 		return false
 	}
 	if !s.helloWatched {
@@ -93,11 +108,8 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 
 // unsupported returns why the session's server cannot execute k, or nil.
 func (s *session) unsupported(k *call) error {
-	switch extended := s.level.Load() == levelExtended; {
-	case k.needsExtensions && !extended:
+	if k.needsLevel > s.level.Load() {
 		return ErrUnsupported
-	case k.kind == kindExtend && extended && !s.extends: // its N would read as a lost key
-		return ErrNoExtensions
 	}
-	return nil
+	return s.checkMaxHold(k)
 }

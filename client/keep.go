@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 )
 
@@ -37,7 +36,7 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 	if until <= c.exactNow() {
 		return 0, t.Release(ctx)
 	}
-	most, err := c.MaxHold(ctx)
+	most, err := c.lastMaxHold(ctx)
 	extends := err == nil && d <= most
 	e := t.endExtension() // otherwise the key would stay locked up to MAX_HOLD
 	if extends && e != nil {
@@ -56,7 +55,7 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 		if extends {
 			err = ErrNotHeld // it must not be extended any more (protocol.md §3.11)
 		} else if err == nil {
-			err = keepError(d, most)
+			err = &MaxHoldError{d, max(maxLease, most)}
 		}
 		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: err}
 	}
@@ -69,13 +68,21 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 // extendTo has the server end the lease at until, or up to a second earlier if MAX_HOLD ends then.
 // done is false if MAX_HOLD leaves no whole second.
 func (t *Ticket) extendTo(ctx context.Context, until, end instant, most time.Duration) (done bool, err error) {
+	own, before := t.c.turns.begin(t.token)
+	defer t.c.turns.unref(own)
+	// If an earlier extension stays unanswered, this one is still worth sending, but proves nothing.
+	inOrder := t.c.awaitTurn(ctx, before, end.add(-end.sub(t.c.now())/2))
 	now := t.c.now()
 	lease := time.Duration(ceilSeconds(max(0, until.sub(now)))) * time.Second
 	lease = min(lease, t.received.add(most).sub(now).Truncate(time.Second))
 	for ; lease > 0; lease -= time.Second {
 		now = t.c.now()
 		t.ends.Store(int64(min(end, now.add(lease)))) // the ticket ends no later than the key is free
-		_, err = t.extend(ctx, lease, min(extendLimit(lease), end.sub(now)), t.granted.add(most), true)
+		k := t.newRenewal(lease, end)
+		k.renewal, k.keep, k.turn = false, true, t.c.turns.ref(own)
+		if _, err = t.extend(ctx, k, t.granted.add(most)); err == nil && !inOrder {
+			err = errLateCopy
+		}
 		if err == nil {
 			return true, nil
 		}
@@ -84,10 +91,6 @@ func (t *Ticket) extendTo(ctx context.Context, until, end instant, most time.Dur
 		}
 	}
 	return false, nil
-}
-
-func keepError(d, most time.Duration) error {
-	return fmt.Errorf("the key cannot stay locked for %v: the limit is %v, the longest lease or the server's MAX_HOLD", d, max(maxLease, most))
 }
 
 func (t *Ticket) releaseAfter(ctx context.Context, d time.Duration) error {

@@ -17,7 +17,7 @@ import (
 // Without the server's MAX_HOLD, it is also how long each lead lasts. Wait and Keep mean
 // nothing here.
 func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
-	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0))
+	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0), Option{field: optionSurvive})
 	for {
 		t, err := c.Acquire(ctx, key, 0, opts...)
 		switch {
@@ -44,8 +44,9 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 
 // lead runs fn for as long as the lead lasts. again is true if it was lost.
 func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) error) (again bool, err error) {
-	t.margin = min(t.lease/10, leadMargin)
-	t.ends.Add(-int64(t.margin))
+	t.c.beginJob(ctx, Tickets{t})
+	defer t.c.endJob(Tickets{t})
+	t.endEarly()
 	asking, stop := context.WithTimeout(ctx, t.end().sub(t.c.now())/2) // the rest is for fn
 	if err := t.startExtending(asking); err != nil && !errors.Is(err, ErrNoExtensions) {
 		t.c.log.Warn("ticketing: leadership lasts for one lease", "key", t.key, "reason", err)

@@ -21,6 +21,7 @@ const (
 
 	defaultWait  = 30 * time.Second
 	defaultLease = 30 * time.Second
+	shortLease   = 30 * time.Second // see ShortFirstLease
 )
 
 // Instants that client-rules.md fixes.
@@ -48,6 +49,14 @@ const (
 	// repeatAfter is how long a release waits for its answer before it is sent
 	// again over another connection (§3.4); then twice that.
 	repeatAfter = time.Second
+	// pingAfter is how long a request waits before the server is asked for a sign of life. While it
+	// gives one, the request is slow and not lost, and is not sent again.
+	pingAfter = repeatAfter / 2
+	// scoutInterval is how often the other servers are asked whether they lead, while one is silent.
+	scoutInterval = 250 * time.Millisecond
+	// explainLimit is how long a wait that has failed goes on, to learn whether its cancels were
+	// executed or who holds the key.
+	explainLimit = time.Second
 	// storeLimit replaces repeatAfter for a lease above maxLease, which the server writes to disk first.
 	storeLimit = 5 * time.Second
 	// closeGrace is how long Close waits for grants that are on their way and for

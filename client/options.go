@@ -29,11 +29,15 @@ const (
 	optionLimit
 	optionShared
 	optionName
+	optionMixLimits
+	optionNameHolder
+	optionShortLease
+	optionSurvive
 )
 
 // Wait is how long the attempt may wait for its turn: 0 to 255 s, rounded up
 // to whole seconds; 30 s unless given. 0 is one immediate attempt that never
-// queues at the server; reaching the server has 5 s then (§2.4).
+// queues at the server; reaching the server has 5 s then (§2.4). Hold takes up to 24 h.
 func Wait(d time.Duration) Option { return Option{field: optionWait, value: d} }
 
 // Lease is how long the grant lasts unless it is released: 1 to 250 s, rounded
@@ -42,7 +46,7 @@ func Lease(d time.Duration) Option { return Option{field: optionLease, value: d}
 
 // AutoExtend has the client extend the lease until the ticket is released: the work may
 // take as long as the server's MAX_HOLD allows. See [Ticket.AutoExtend]. If the server
-// extends no lease, the acquire fails with ErrNoExtensions.
+// extends no lease, the acquire fails with ErrNoExtensions before it is sent.
 func AutoExtend() Option { return Option{field: optionExtend} }
 
 // Keep is for work that must be done once in total. If fn of Do returns nil, the key
@@ -60,8 +64,8 @@ func Keep(d time.Duration) Option { return Option{field: optionKeep, value: d} }
 // the greatest n have the key. Prefer Limit, unless the server is too old for it.
 func Slots(n int) Option { return Option{field: optionSlots, value: time.Duration(n)} }
 
-// LongWait is Wait for up to 24 h. The attempt keeps its place in the queue for as long as
-// its connection lives.
+// LongWait is Wait for up to 24 h. It also survives a lost connection, a failover and a restart: the
+// client cancels the attempt and makes a new one, which takes the old place in the queue (§8.4).
 func LongWait(d time.Duration) Option { return Option{field: optionLongWait, value: d} }
 
 // Limit makes the key a semaphore with up to n holders, 1 to 65534. Each has its own token
@@ -75,6 +79,29 @@ func Shared() Option { return Option{field: optionShared} }
 // Name replaces Config.Name for one acquire. Empty changes nothing.
 func Name(name string) Option { return Option{field: optionName, text: name} }
 
+// MixLimits lets a caller with Limit share the key with semaphore holders of any limit, up to the
+// smallest limit among them and itself. Use it so that the limit can change while the key is in
+// use. An older server ignores it. Hold always mixes.
+func MixLimits() Option { return Option{field: optionMixLimits} }
+
+// NameHolder has a timeout say who holds the key, as a *HolderError. That takes one more request.
+// Hold always does it, and so does an acquire with Limit that has waited.
+func NameHolder() Option { return Option{field: optionNameHolder} }
+
+// ShortFirstLease has a caller wait with a lease of 30 s at most, and extend it right after the
+// grant, if the server's MAX_HOLD allows that. Then a waiter whose host has died blocks the key
+// only that long. Hold always does it.
+func ShortFirstLease() Option { return Option{field: optionShortLease} }
+
+// manner is how a caller waits.
+type manner struct {
+	hold       bool // the call is Hold
+	survives   bool // an indeterminate attempt is followed by another
+	mixLimits  bool
+	nameHolder bool
+	shortLease bool
+}
+
 // terms are the inputs of one acquire after §1.
 type terms struct {
 	wait   time.Duration // whole seconds
@@ -84,13 +111,14 @@ type terms struct {
 	slots  int    // 0: the key itself
 	limit  uint16 // holders at a time
 	name   string
+	manner manner
+
+	limitGiven bool
 }
 
-func (t terms) needsMaxHold() bool { return t.extend || t.keep > maxLease }
-
 // settleTerms carries out §1.
-func settleTerms(key string, budget time.Duration, opts []Option) (terms, error) {
-	t := terms{wait: defaultWait, lease: defaultLease, limit: 1}
+func settleTerms(key string, budget time.Duration, opts []Option, m manner) (terms, error) {
+	t := terms{wait: defaultWait, lease: defaultLease, limit: 1, manner: m}
 	waitGiven, longest, limited, shared := false, maxWait, false, false
 	for _, o := range opts {
 		switch o.field {
@@ -110,6 +138,14 @@ func settleTerms(key string, budget time.Duration, opts []Option) (terms, error)
 			if err := checkName(t.name); err != nil {
 				return t, err
 			}
+		case optionMixLimits:
+			t.manner.mixLimits = true
+		case optionNameHolder:
+			t.manner.nameHolder = true
+		case optionShortLease:
+			t.manner.shortLease = true
+		case optionSurvive:
+			t.manner.survives = true
 		case optionLease:
 			t.lease = o.value
 		case optionExtend:
@@ -129,6 +165,14 @@ func settleTerms(key string, budget time.Duration, opts []Option) (terms, error)
 	if !waitGiven && t.keep > 0 {
 		t.wait = min(t.wait, (t.keep / 3).Truncate(time.Second))
 	}
+	if m.hold {
+		longest = maxLongWait
+	}
+	semaphore := limited && t.limit > 1
+	t.limitGiven = limited || shared
+	t.manner.survives = t.manner.survives || longest == maxLongWait
+	t.manner.mixLimits = t.manner.mixLimits && semaphore
+	t.manner.nameHolder = t.manner.nameHolder || semaphore && t.wait > 0
 	return t.checked(key, budget, longest)
 }
 
@@ -143,7 +187,9 @@ func (t terms) checked(key string, budget, longestWait time.Duration) (terms, er
 	if t.keep < 0 || t.keep > maxKeep {
 		return t, &UnsupportedDurationError{Field: "keep", Value: t.keep, Min: 0, Max: maxKeep}
 	}
-	t.lease = max(t.lease, min(t.keep, maxLease))
+	if !t.manner.hold {
+		t.lease = max(t.lease, min(t.keep, maxLease))
+	}
 	if budget < 0 || budget > maxLease {
 		return t, &UnsupportedDurationError{Field: "min work budget", Value: budget, Min: 0, Max: maxLease}
 	}

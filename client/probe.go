@@ -25,7 +25,7 @@ func (s *session) probeInterval(leaseSeconds uint8) time.Duration {
 // calls that are due at about the same time share a look of the keeper, and those
 // for the same key a probe. It returns when to look again.
 func (s *session) maybeProbe(k *call, now instant) instant {
-	interval := s.probeInterval(k.lease)
+	interval := s.probeInterval(k.firstLease)
 	if k.probeAt > now.add(interval/4) {
 		return k.probeAt
 	}
@@ -73,7 +73,7 @@ func (s *session) matchProbe(key []byte) (next instant, ok bool) {
 	for _, owner := range p.owners {
 		if k := s.acquires[owner]; k != nil {
 			k.since = max(k.since, p.sent)
-			k.probeAt = p.sent.add(s.probeInterval(k.lease))
+			k.probeAt = p.sent.add(s.probeInterval(k.firstLease))
 			next = min(next, k.probeAt)
 		}
 	}

@@ -5,40 +5,52 @@ package client
 // they are taken or make up half of the queue.
 type queue struct {
 	releases fifo // compensations too
+	cancels  fifo
 	acquires fifo
 	dropped  int     // at most this many entries are callDropped
 	next     instant // no entry's deadline is earlier; never when empty
+
+	holdCancels bool // they could overtake their acquires (order.go)
 }
 
-func (q *queue) len() int { return q.releases.len() + q.acquires.len() }
+func (q *queue) len() int { return q.releases.len() + q.cancels.len() + q.acquires.len() }
+
+func (q *queue) lines() [3]*fifo { return [...]*fifo{&q.releases, &q.cancels, &q.acquires} }
+
+func (q *queue) lineOf(k *call) *fifo {
+	switch k.kind {
+	case kindAcquire:
+		return &q.acquires
+	case kindCancel:
+		return &q.cancels
+	}
+	return &q.releases
+}
 
 func (q *queue) push(k *call) {
-	if k.kind == kindAcquire {
-		q.acquires.push(k)
-	} else {
-		q.releases.push(k)
-	}
+	q.lineOf(k).push(k)
 	q.next = min(q.next, k.deadline)
 }
 
 // pushFront puts calls that were taken before back, in their order.
 func (q *queue) pushFront(calls []*call) {
-	var acquires, releases []*call
-	for _, k := range calls {
-		if k.kind == kindAcquire {
-			acquires = append(acquires, k)
-		} else {
-			releases = append(releases, k)
+	for _, line := range q.lines() {
+		var own []*call
+		for _, k := range calls {
+			if q.lineOf(k) == line {
+				own, q.next = append(own, k), min(q.next, k.deadline)
+			}
 		}
-		q.next = min(q.next, k.deadline)
+		line.pushFront(own)
 	}
-	q.acquires.pushFront(acquires)
-	q.releases.pushFront(releases)
 }
 
 // take appends up to n calls to batch.
 func (q *queue) take(batch []*call, n int) []*call {
 	batch = q.releases.take(batch, n)
+	if !q.holdCancels {
+		batch = q.cancels.take(batch, n-len(batch))
+	}
 	batch = q.acquires.take(batch, n-len(batch))
 	if q.len() == 0 {
 		q.dropped, q.next = 0, never
@@ -57,6 +69,7 @@ func (q *queue) filter(keep func(*call) bool) {
 		return true
 	}
 	q.releases.filter(each)
+	q.cancels.filter(each)
 	q.acquires.filter(each)
 }
 

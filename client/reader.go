@@ -15,6 +15,8 @@ type inbox struct {
 	unused  []grant // grants of abandoned owners, to be released
 	next    instant // when the keeper is to look at the session because of a probe
 	leader  string  // the last address that an L named; empty: none
+	greeted bool    // the level has become known
+	alive   bool    // a ping was answered
 }
 
 type grant struct {
@@ -40,7 +42,7 @@ func (s *session) read() ending {
 		}
 		if r == w {
 			r, w = 0, 0
-		} else if len(buf)-w <= codec.MaxExtendedFrame {
+		} else if len(buf)-w <= codec.MaxLevel2Frame {
 			r, w = 0, copy(buf, buf[r:w])
 		}
 		var n int
@@ -56,14 +58,14 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 	if len(data) == 0 {
 		return 0, end
 	}
-	in.settled, in.unused, in.next, in.leader = in.settled[:0], in.unused[:0], never, ""
-	var reply codec.Reply
+	*in = inbox{settled: in.settled[:0], unused: in.unused[:0], next: never}
+	var reply codec.Reply2
 	s.mu.Lock()
-	s.silence.looks = 0
+	s.silence.looks, s.silence.heard = 0, at
 	for end.kind == endNone {
-		n, err := codec.ParseReply(data[used:], &reply)
+		n, err := codec.ParseReply(data[used:], &reply.Reply)
 		if err != nil && s.level.Load() != levelBasic {
-			n, err = codec.ParseExtendedReply(data[used:], &reply)
+			n, err = codec.ParseReply2(data[used:], &reply)
 		}
 		if err != nil {
 			end = ending{kind: endProtocol, err: fmt.Errorf("%s: %w", s.addr, err)}
@@ -76,15 +78,19 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 		end = s.match(&reply, at, in)
 	}
 	s.load.Store(int32(s.live))
-	proven := !s.proven && len(in.settled)+len(in.unused) > 0
+	proven := !s.proven && (len(in.settled)+len(in.unused) > 0 || in.alive)
 	s.proven = s.proven || proven
 	s.next = min(s.next, in.next)
-	abandoned := s.abandoned > 0
+	abandoned := s.abandoned > 0 && s.level.Load() < levelExtended // else they are cancelled
 	s.mu.Unlock()
 	if in.next != never {
 		s.c.watch(in.next)
 	}
 
+	if in.greeted {
+		s.c.fenced(s)
+		s.submitCancels()
+	}
 	if proven {
 		s.c.proved(s)
 	}
@@ -106,17 +112,22 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 // match settles the call that a reply answers. What matches nothing is counted
 // and otherwise ignored: a grant that this client did not ask for may be another
 // client's, and must not be released.
-func (s *session) match(reply *codec.Reply, at instant, in *inbox) ending {
+func (s *session) match(reply *codec.Reply2, at instant, in *inbox) ending {
 	switch reply.Op {
 	case codec.OpGranted, codec.OpTimeout, codec.OpBusy, codec.OpUnavailable, codec.OpUnsupported:
 		return s.matchAcquire(reply, at, in)
 	case codec.OpWelcome:
-		s.matchHello(reply)
-	case codec.OpReleased, codec.OpExtended, codec.OpCancelled:
+		s.matchHello(&reply.Reply, at, in)
+	case codec.OpRefused:
+		if reply.Request == codec.OpAcquire {
+			return s.matchAcquire(reply, at, in)
+		}
+		s.matchRelease(reply, at, in)
+	case codec.OpReleased, codec.OpExtended, codec.OpCancelled, codec.OpInspected:
 		s.matchRelease(reply, at, in)
 	case codec.OpNotHeld:
-		if reply.Token == codec.HelloToken {
-			s.matchHello(reply)
+		if reply.Token == codec.HelloToken || reply.Token == codec.Hello2Token {
+			s.matchHello(&reply.Reply, at, in)
 			break
 		}
 		if reply.Token == 0 {
@@ -139,7 +150,7 @@ func (s *session) match(reply *codec.Reply, at instant, in *inbox) ending {
 	return ending{}
 }
 
-func (s *session) matchAcquire(reply *codec.Reply, at instant, in *inbox) ending {
+func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) ending {
 	k := s.acquires[reply.Owner]
 	if k == nil {
 		s.unmatched(reply)
@@ -170,6 +181,8 @@ func (s *session) matchAcquire(reply *codec.Reply, at instant, in *inbox) ending
 		k.settle(verdictRefused, paused{})
 	case codec.OpUnsupported:
 		k.settle(verdictRefused, errOldMember)
+	case codec.OpRefused:
+		k.settle(verdictRefused, refusalError(reply.Refusal))
 	}
 	in.settled = append(in.settled, k)
 	return ending{}
@@ -178,15 +191,25 @@ func (s *session) matchAcquire(reply *codec.Reply, at instant, in *inbox) ending
 // matchRelease settles a release. N in answer to one that was sent before says
 // that the earlier one probably released the key, unless the lease may have ended (§3.4).
 // Extensions are matched like releases.
-func (s *session) matchRelease(reply *codec.Reply, at instant, in *inbox) {
+func (s *session) matchRelease(reply *codec.Reply2, at instant, in *inbox) {
 	k := s.takeRelease(reply)
 	if k == nil {
 		s.unmatched(reply)
 		return
 	}
+	if k.state.Load() == callAbandoned {
+		s.forgetStray(k)
+		return
+	}
 	s.live--
-	v := verdictReleased
+	v, cause := verdictReleased, error(nil)
 	switch {
+	case reply.Op == codec.OpRefused && k.resent: // an earlier copy may have been executed
+		v, cause = verdictIndeterminate, refusalError(reply.Refusal)
+	case reply.Op == codec.OpRefused:
+		v, cause = verdictRefused, refusalError(reply.Refusal)
+	case reply.Op == codec.OpInspected:
+		k.info = newKeyInfo(reply.Inspection)
 	case reply.Op == codec.OpExtended:
 		v = verdictExtended
 	case reply.Op == codec.OpNotHeld && !(k.resent && k.ticket != nil && at < k.ticket.end()):
@@ -194,11 +217,21 @@ func (s *session) matchRelease(reply *codec.Reply, at instant, in *inbox) {
 	case reply.Op == codec.OpNotHeld:
 		v = verdictUnconfirmed
 	}
-	k.settle(v, nil)
+	k.settle(v, cause)
 	in.settled = append(in.settled, k)
 }
 
-func (s *session) unmatched(reply *codec.Reply) {
+func refusalError(why codec.Refusal) error {
+	switch why {
+	case codec.RefusalUnavailable:
+		return unstored{}
+	case codec.RefusalMaxHold:
+		return errBeyondMaxHold
+	}
+	return fmt.Errorf("the server refuses the request for reason %d, which this client does not know", why)
+}
+
+func (s *session) unmatched(reply *codec.Reply2) {
 	s.c.counts.unmatched.Add(1)
 	s.c.log.Warn("ticketing: unmatched reply", "addr", s.addr, "op", string(rune(reply.Op)),
 		"owner", reply.Owner, "key", string(reply.Text))

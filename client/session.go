@@ -22,6 +22,8 @@ type session struct {
 	turn     int   // of the route, when it was opened
 	spelling int32 // of the secret that it has used
 
+	channel, generation uint32 // E8
+
 	wake chan struct{} // capacity 1: there are calls to take
 	stop chan struct{} // closed when the session ends
 
@@ -52,9 +54,12 @@ type session struct {
 	awaited   bool   // Close waits for its end: a grant may come that is to be released
 	closing   bool   // Close was called: no more acquires are sent
 
-	name    string  // of the last hello; empty: none was sent
-	extends bool    // H says that the server has a MAX_HOLD
-	cancels []*call // to be submitted
+	name      string        // of the last hello; empty: none was sent
+	maxHold   time.Duration // as H says
+	greeted   instant       // when the level became known
+	cancels   []*call       // they wait for the level, or for the end of the session
+	ownFrames []byte        // cancels and pings, for the front of the next Write
+	strays    int           // entries of releases that are callAbandoned
 }
 
 // endKind decides what becomes of a session's unanswered calls.
@@ -101,7 +106,8 @@ func (s *session) run() {
 	s.kill(s.read())
 	s.c.maxHoldStale.Store(true)
 	writer.Wait() // how far its last Write came decides what was sent
-	requeue, settled := s.finish()
+	requeue, settled, unfenced := s.finish()
+	s.c.noteUnfenced(unfenced)
 	s.submitCancels() // in front of the attempts that the callers make next
 	s.c.deliverAll(settled)
 	s.c.sessionEnded(s, requeue)
@@ -131,9 +137,12 @@ func (s *session) endLocked(end ending) bool {
 		return false
 	}
 	s.end = end
-	if s.abandoned > 0 && end.kind == endNotNeeded {
-		s.lingers = true
-		s.awaitLocked()
+	if end.kind == endNotNeeded {
+		// At level 2, the next connection settles what is unanswered here (order.go).
+		s.lingers = s.level.Load() != levelOrdered && (s.abandoned > 0 || s.mayShorten())
+		if s.abandoned > 0 {
+			s.awaitLocked()
+		}
 	}
 	close(s.stop)
 	return true
@@ -157,6 +166,7 @@ func (s *session) leave() {
 	}
 	_ = s.raw.SetReadDeadline(time.Now().Add(s.lingerTime())) // a connection without deadlines is broken, and its Read ends too
 	s.c.withdraw(s, nil)
+	s.submitCancels()
 }
 
 // lingerTime is how long a session that was left is still read: until the last wait
@@ -198,19 +208,28 @@ func (s *session) wakeWriter() {
 }
 
 // finish empties the session's tables. It returns the calls that may be sent
-// again, in the order they were made, and those that are settled.
-func (s *session) finish() (requeue, settled []*call) {
+// again, in the order they were made, those that are settled, and the connection itself if
+// it has to be fenced.
+func (s *session) finish() (requeue, settled []*call, u *unfenced) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unexecuted := s.end.kind == endMoved || s.end.kind == endUnexecuted || s.end.kind == endRefused
+	level, doubts := s.level.Load(), false
+	var turns []*turn
 	for _, k := range s.acquires {
 		switch {
 		case k.state.Load() == callAbandoned:
+			if !k.cancelled && level == levelOrdered { // its cancel went another way, and may have overtaken it
+				s.cancelLocked(k)
+			}
+			doubts = true
 			s.c.free(k)
 		case unexecuted || s.unsent(k):
+			k.returned = k.returned || level != levelUnknown
 			s.unfly(k)
 			requeue = append(requeue, k)
 		default:
+			doubts = true
 			s.cancelLocked(k)
 			k.settle(verdictIndeterminate, s.end.err)
 			settled = append(settled, k)
@@ -220,7 +239,12 @@ func (s *session) finish() (requeue, settled []*call) {
 		for k := first; k != nil; {
 			next := k.next
 			k.next = nil
-			if s.end.kind == endClosed || s.end.kind == endProtocol && k.kind == kindExtend { // the server may have no K any more
+			if k.turn != nil {
+				turns = append(turns, s.c.turns.ref(k.turn))
+			}
+			if k.state.Load() == callAbandoned {
+				s.forgetStray(k)
+			} else if s.end.kind == endClosed || s.end.kind == endProtocol && k.kind == kindExtend { // the server may have no K any more
 				k.settle(verdictIndeterminate, s.end.err)
 				settled = append(settled, k)
 			} else {
@@ -238,7 +262,13 @@ func (s *session) finish() (requeue, settled []*call) {
 	s.live, s.abandoned, s.next = 0, 0, never
 	s.load.Store(0)
 	slices.SortStableFunc(requeue, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
-	return requeue, settled
+	if (doubts || len(turns) > 0) && !unexecuted && (level == levelOrdered || level == levelUnknown && !s.lingers) {
+		return requeue, settled, &unfenced{s.channel, s.generation, turns}
+	}
+	for _, t := range turns {
+		s.c.turns.unref(t)
+	}
+	return requeue, settled, nil
 }
 
 // unsent reports whether not one byte of a flying call's frame can have left:
@@ -266,17 +296,18 @@ func (s *session) addRelease(k *call) {
 	first.next = k
 }
 
-// takeRelease removes the first release of the reply's token and key; or extension: N
-// answers both, in their order.
-func (s *session) takeRelease(reply *codec.Reply) *call {
-	token := reply.Token
-	if reply.Op == codec.OpCancelled {
+// takeRelease removes the first request that the reply can answer. N answers releases and
+// extensions, in their order.
+func (s *session) takeRelease(reply *codec.Reply2) *call {
+	token, op := reply.Token, reply.Op
+	if op == codec.OpCancelled || op == codec.OpInspected {
 		token = reply.Owner
+	} else if op == codec.OpRefused {
+		op = reply.Request // a request has the letter of its success
 	}
 	var before *call
 	for k := s.releases[token]; k != nil; before, k = k, k.next {
-		if k.key != string(reply.Text) || (reply.Op == codec.OpCancelled) != (k.kind == kindCancel) ||
-			reply.Op != codec.OpNotHeld && (reply.Op == codec.OpExtended) != (k.kind == kindExtend) {
+		if !k.kind.answeredBy(op) || op != codec.OpInspected && k.key != string(reply.Text) {
 			continue
 		}
 		switch {
@@ -291,117 +322,4 @@ func (s *session) takeRelease(reply *codec.Reply) *call {
 		return k
 	}
 	return nil
-}
-
-// sweep ends the calls that are overdue, has probes sent, and returns when to
-// look again. A session that does not answer in time gets no more calls.
-func (s *session) sweep(now instant) instant {
-	s.mu.Lock()
-	hangs := s.hangs(now)
-	if s.next > now && !hangs {
-		next := min(s.next, s.silence.lookAt)
-		s.mu.Unlock()
-		return next
-	}
-	next := never
-	var settled, requeue []*call
-	silent := false
-	for _, k := range s.acquires {
-		switch {
-		case k.state.Load() != callFlying:
-		case hangs:
-			silent = true
-			s.giveUp(k, errHangs)
-			settled = append(settled, k)
-		case k.overdue > now || k.extend(now):
-			next = min(next, k.overdue, s.maybeProbe(k, now))
-		default:
-			silent = true
-			s.giveUp(k, errNoVerdict)
-			settled = append(settled, k)
-		}
-	}
-	for _, first := range s.releases {
-		for k := first; k != nil; {
-			after := k.next
-			switch {
-			case k.overdue > now:
-				next = min(next, k.overdue)
-			case k.deadline > now:
-				silent = true
-				s.cutRelease(k)
-				k.resent = true
-				k.repeats++
-				s.unfly(k)
-				requeue = append(requeue, k)
-			default:
-				silent = silent || now.sub(k.since) >= repeatAfter // it may have been sent at the last moment
-				s.cutRelease(k)
-				k.settle(verdictIndeterminate, errNoAnswer)
-				settled = append(settled, k)
-			}
-			k = after
-		}
-	}
-	s.live -= len(settled) + len(requeue)
-	s.load.Store(int32(s.live))
-	s.next = next
-	next = min(next, s.silence.lookAt)
-	probes := len(s.toProbe) > 0
-	s.mu.Unlock()
-	if silent {
-		reason := errSilent
-		if hangs {
-			reason = errHangs
-		}
-		s.c.withdraw(s, reason)
-		s.killIfIdle(reason)
-	}
-	if probes {
-		s.wakeWriter()
-	}
-	s.submitCancels()
-	s.c.requeue(requeue)
-	s.c.deliverAll(settled)
-	return next
-}
-
-// giveUp settles a flying acquire for its caller and keeps its owner as
-// abandoned, so that a grant which still comes is released.
-func (s *session) giveUp(k *call, cause error) {
-	s.cancelLocked(k)
-	left := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
-	left.overdue = k.overdue
-	left.state.Store(callAbandoned)
-	s.acquires[k.id] = left
-	s.abandoned++
-	k.settle(verdictIndeterminate, cause)
-}
-
-// extend puts an overdue acquire off, once, when the keeper is so late that the
-// process must have stood still. It reports whether it did.
-func (k *call) extend(now instant) bool {
-	if k.extended || now.sub(k.overdue) < stallLimit {
-		return false
-	}
-	k.extended, k.overdue = true, now.add(settleGrace)
-	return true
-}
-
-// cutRelease removes this very release from its chain.
-func (s *session) cutRelease(k *call) {
-	if s.releases[k.id] == k {
-		if k.next == nil {
-			delete(s.releases, k.id)
-		} else {
-			s.releases[k.id] = k.next
-		}
-	} else {
-		before := s.releases[k.id]
-		for before.next != k {
-			before = before.next
-		}
-		before.next = k.next
-	}
-	k.next = nil
 }

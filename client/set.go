@@ -15,18 +15,32 @@ import (
 // all are granted. It cannot be combined with Limit, Shared or Slots. A server without protocol
 // extensions gives ErrUnsupported.
 func (c *Client) AcquireSet(ctx context.Context, keys []string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
-	var t terms
-	set, err := joinSet(keys)
+	set, t, err := settleKeys(keys, minWorkBudget, opts, manner{})
 	if err == nil {
-		t, err = settleTerms(keys[0], minWorkBudget, opts)
-	}
-	if err == nil && (t.limit > 1 || t.slots > 0) {
-		err = errors.New("a key set is exclusive: it cannot have Limit, Shared or Slots")
+		err = t.checkExclusive()
 	}
 	if err != nil {
 		return nil, acquireError(set, ClassNotExecuted, err, nil)
 	}
 	return c.acquire(ctx, set, t, minWorkBudget, c.deadline(t))
+}
+
+// settleKeys is settleTerms for one key or an atomic set.
+func settleKeys(keys []string, budget time.Duration, opts []Option, m manner) (set string, t terms, err error) {
+	if set, err = joinSet(keys); err == nil {
+		t, err = settleTerms(keys[0], budget, opts, m)
+	}
+	if err == nil && len(keys) > 1 {
+		err = t.checkExclusive()
+	}
+	return set, t, err
+}
+
+func (t *terms) checkExclusive() error {
+	if t.limit > 1 || t.slots > 0 {
+		return errors.New("a key set is exclusive: it cannot have Limit, Shared or Slots")
+	}
+	return nil
 }
 
 // DoSet is Do for a key set.

@@ -38,7 +38,7 @@ func (c *Client) AcquireAll(ctx context.Context, keys []string, minWorkBudget ti
 	var t terms
 	for i, key := range sorted {
 		var err error
-		if t, err = settleTerms(key, minWorkBudget, opts); err == nil && i > 0 && key == sorted[i-1] {
+		if t, err = settleTerms(key, minWorkBudget, opts, manner{}); err == nil && i > 0 && key == sorted[i-1] {
 			err = &InvalidKeyError{Key: key, Reason: "is given twice"}
 		}
 		if err != nil {
@@ -120,7 +120,10 @@ func (all Tickets) releaseInBackground() {
 }
 
 func (t *Ticket) releaseInBackground() {
-	t.endExtension()
+	t.mu.Lock()
+	t.endExtensionLocked()
+	t.resent = true // no extension may follow the release
+	t.mu.Unlock()
 	t.c.compensate(t.key, t.token)
 }
 
@@ -130,7 +133,7 @@ func (t *Ticket) releaseInBackground() {
 func (c *Client) acquireSlot(ctx context.Context, key string, t terms, budget time.Duration, deadline instant) (*Ticket, error) {
 	n, wait := t.slots, t.wait
 	slot := func(i int) string { return key + "/" + strconv.Itoa(i+1) }
-	t.slots, t.wait = 0, 0
+	t.slots, t.wait, t.manner.nameHolder = 0, 0, false
 	var err error
 	for i, first := 0, rand.N(n); i < n; i++ {
 		var ticket *Ticket

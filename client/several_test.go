@@ -96,7 +96,6 @@ func TestClient_6_2_SlotsOfTheDead(t *testing.T) {
 }
 
 // When several slots become free at once, a client takes one and gives the others back.
-// It has all of them for a moment, because it asks for MAX_HOLD before it takes one.
 func TestClient_6_2_OneSlotOfMany(t *testing.T) {
 	const slots = 16
 	bubble(t, func(cfg *client.Config) { cfg.DialContext = slowDials(ms, cfg.DialContext) }, func(r *rig) {
@@ -109,7 +108,7 @@ func TestClient_6_2_OneSlotOfMany(t *testing.T) {
 			}
 		}
 		ticket := r.must("k", client.Slots(slots), client.Wait(60*sec), client.AutoExtend())
-		synctest.Wait()
+		time.Sleep(10 * ms) // the releases may need a new connection
 		held := 0
 		for i := range slots {
 			if r.srv.Held(fmt.Sprint("k/", i+1)) != 0 {
@@ -133,13 +132,6 @@ func TestClient_6_2_AnIndeterminateSlot(t *testing.T) {
 
 // The same while the client waits for all slots. What another slot says later does not hide it.
 func TestClient_6_2_AnIndeterminateSlotAfterAWait(t *testing.T) {
-	bubble(t, nil, func(r *rig) { // MAX_HOLD is 0
-		r.srv.Hold("k/1", 5*sec)
-		r.srv.Hold("k/2", 100*sec)
-		res := r.acquire(r.ctx, "k", client.Slots(2), client.AutoExtend())
-		wantError(t, res.err, client.ErrNoExtensions, client.ClassIndeterminate)
-		wantAt(t, res.at, 5*sec)
-	})
 	for apart := false; !apart; { // until the client waits for the two slots over two sessions
 		bubble(t, func(cfg *client.Config) { cfg.Sessions = 2 }, func(r *rig) {
 			r.srv.Hold("k/1", 5*sec)
@@ -382,7 +374,7 @@ func TestClient_6_3_ACandidacyThatIsInVain(t *testing.T) {
 		wantError(t, lead(r, "k"), client.ErrUnavailable, client.ClassNotExecuted)
 	})
 	bubble(t, nil, func(r *rig) { // MAX_HOLD is 0
-		wantError(t, lead(r, "k", client.AutoExtend()), client.ErrNoExtensions, client.ClassIndeterminate)
+		wantError(t, lead(r, "k", client.AutoExtend()), client.ErrNoExtensions, client.ClassNotExecuted)
 	})
 }
 

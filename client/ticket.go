@@ -16,10 +16,11 @@ type Ticket struct {
 	limit    uint16 // of the acquire
 	name     string // of the acquire; empty: the client's
 	lease    time.Duration
-	margin   time.Duration // the ticket ends so much earlier than the lease (Lead)
+	margin   time.Duration // the ticket ends so much earlier than the lease (Hold, Lead)
 	granted  instant       // not later than the grant
 	received instant       // not earlier than the grant
 	ends     atomic.Int64  // an instant; extensions change it
+	awaited  atomic.Bool   // Close waits for its cancelled work
 
 	mu     sync.Mutex
 	state  ticketState
@@ -27,7 +28,8 @@ type Ticket struct {
 	joined chan struct{} // made by a Release that finds another under way; closed when that ends
 	err    error         // of the last release that ended
 
-	extension *extension // nil if the lease never was extended
+	extension   *extension // nil if the lease never was extended
+	extendLater bool       // Hold starts the extension only when the work has lasted for a while
 }
 
 type ticketState uint8
@@ -130,9 +132,10 @@ func (t *Ticket) released(ctx context.Context) error {
 // settle takes over the outcome of a release, whether its caller is still
 // there or not.
 func (t *Ticket) settle(k *call) {
+	err := k.releaseResult()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.err = k.releaseResult()
+	t.err = err
 	switch k.verdict {
 	case verdictReleased:
 		t.state = ticketReleased
@@ -169,6 +172,7 @@ func (t *Ticket) endExtension() *extension {
 }
 
 func (t *Ticket) endExtensionLocked() {
+	t.extendLater = false
 	if t.extension != nil {
 		t.extension.stop(nil)
 	}

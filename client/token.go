@@ -2,25 +2,39 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"ticketing.example/codec"
 )
 
 // reservedToken reports whether a release of the token would be a probe or a hello. No grant has it.
-func reservedToken(token uint64) bool { return token == 0 || token == codec.HelloToken }
+func reservedToken(token uint64) bool {
+	return token == 0 || token == codec.HelloToken || token == codec.Hello2Token
+}
 
 // Extend sets the lease of a token that was kept elsewhere: it expires no earlier than lease
 // after the call began. ErrNotHeld means that the token does not hold the key, or that the
 // hold would exceed the server's MAX_HOLD; then the old lease stands. Without MAX_HOLD the
-// error is ErrNoExtensions. A single node that has crashed does not take such a holder back.
+// error is ErrNoExtensions.
+//
+// The extensions of one token through one client execute in the order of their calls.
 func (c *Client) Extend(ctx context.Context, key string, token uint64, lease time.Duration) error {
 	return c.ExtendSet(ctx, []string{key}, token, lease)
 }
 
 // ExtendSet is Extend for a key set.
 func (c *Client) ExtendSet(ctx context.Context, keys []string, token uint64, lease time.Duration) error {
-	set, err := joinSet(keys)
+	return c.ExtendWith(ctx, keys, token, lease)
+}
+
+// ExtendWith is ExtendSet with the options Limit, Shared and Name of the acquire. A single node
+// that has crashed needs them to take the holder back as it was; Limit(1) states an exclusive lock.
+func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, lease time.Duration, opts ...Option) error {
+	set, t, err := settleKeys(keys, 0, opts, manner{})
+	if !t.limitGiven && len(keys) == 1 {
+		t.limit = 0
+	}
 	failed := func(class Class, err, cause error) error {
 		return &CallError{Op: "extend", Key: set, Class: class, Err: err, Cause: cause}
 	}
@@ -32,22 +46,42 @@ func (c *Client) ExtendSet(ctx context.Context, keys []string, token uint64, lea
 	case reservedToken(token):
 		return failed(ClassNotGranted, ErrNotHeld, nil)
 	}
-	switch most, err := c.MaxHold(ctx); {
-	case err != nil:
-		return failed(ClassNotExecuted, ErrUnavailable, err)
-	case most == 0:
-		return failed(ClassNotExecuted, ErrNoExtensions, nil)
-	}
-	k := c.newCall(kindExtend, token, set, c.now().add(extendLimit(lease)))
-	k.seconds = uint32(ceilSeconds(lease))
-	switch _, v, cause := c.sendExtension(ctx, k); v {
-	case verdictExtended:
+	switch r := c.setLease(ctx, set, token, lease, &t); {
+	case r.verdict == verdictExtended:
 		return nil
-	case verdictNotHeld:
-		return failed(ClassNotGranted, ErrNotHeld, nil)
-	case verdictClosed, verdictRefused:
-		return failed(ClassNotExecuted, cause, nil)
+	case r.verdict == verdictNotHeld, r.verdict == verdictRefused && r.cause == errBeyondMaxHold:
+		return failed(ClassNotGranted, ErrNotHeld, r.cause)
+	case r.verdict == verdictClosed, r.verdict == verdictRefused:
+		return failed(ClassNotExecuted, r.cause, nil)
+	case r.verdict == verdictUnavailable, c.maxHold.Load() == 0 && errors.Is(r.cause, ErrNotSent):
+		return failed(ClassNotExecuted, ErrUnavailable, r.cause)
 	default:
-		return failed(ClassIndeterminate, ErrIndeterminate, cause)
+		return failed(ClassIndeterminate, ErrIndeterminate, r.cause)
 	}
+}
+
+// setLease sends an extension in its turn. It succeeds only when no copy of it can execute any
+// more, because the holder's next extension may go through another client.
+func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, t *terms) (r request) {
+	own, before := c.turns.begin(token)
+	if !c.awaitTurn(ctx, before, c.now().add(2*storeLimit)) {
+		c.turns.unref(own)
+		return request{verdict: verdictIndeterminate, cause: notSent{errLateCopy}}
+	}
+	for asked, resent := false, false; ; asked, resent = true, r.resent {
+		k := c.newExtension(key, token, lease, t.limit, t.name)
+		k.turn, k.askedHold, k.resent = c.turns.ref(own), asked, resent
+		if r = c.roundTrip(ctx, k); r.cause != errAskMaxHold {
+			break
+		}
+		if _, r.cause = c.MaxHold(ctx); r.cause != nil { // only before the first answer, so nothing was sent
+			r.verdict = verdictUnavailable
+			break
+		}
+	}
+	c.turns.unref(own)
+	if r.verdict == verdictExtended && !c.awaitTurn(ctx, own, r.deadline) {
+		r.verdict, r.cause = verdictIndeterminate, errLateCopy
+	}
+	return r
 }

@@ -37,12 +37,13 @@ func (f *faultyConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// helloSize is the length of the hello in front of p, if there is one.
+// helloSize is the length of the hellos in front of p.
 func helloSize(p []byte) int {
 	if !bytes.HasPrefix(p, []byte("R\xff")) {
 		return 0
 	}
-	return bytes.IndexByte(p, '\n') + 1
+	n := bytes.IndexByte(p, '\n') + 1
+	return n + helloSize(p[n:])
 }
 
 var errFault = errors.New("the test broke this Write")

@@ -52,8 +52,9 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	}
 	s.batch++
 	if s.name == "" {
-		out = s.appendHello(out, "")
+		out = codec.AppendHello2(s.appendHello(out, ""), s.channel, s.generation)
 	}
+	out, s.ownFrames = append(out, s.ownFrames...), nil
 	now, earliest, sent := s.c.now(), never, uint64(0)
 	for _, k := range batch {
 		if s.closing && k.kind == kindAcquire {
@@ -97,6 +98,9 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	}
 	out = s.encodeProbes(now, out)
 	s.next = min(s.next, earliest)
+	if sent > 0 && s.pings() {
+		s.silence.watch(now)
+	}
 	earliest = min(earliest, s.silence.lookAt)
 	s.load.Store(int32(s.live))
 	s.mu.Unlock()
@@ -110,47 +114,65 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 // the deadline, or of the caller's context, rounded up, and a wait of 0 stays 0.
 // The verdict is overdue a grace after a healthy server's is due (§2.7).
 func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []byte) []byte {
-	wait := int64(0)
-	if !k.immediate {
-		wait = ceilSeconds(max(0, min(left, k.until.sub(now))))
+	level := s.level.Load()
+	delayed := k.returned || k.begun < s.greeted // it belongs ahead of those that began to wait later
+	exact := level == levelOrdered && (delayed || k.manner.survives || k.manner.mixLimits)
+	wait, unit := time.Duration(0), time.Second
+	if exact {
+		unit = time.Millisecond
 	}
-	k.since, k.probeAt = now, never
+	if !k.immediate {
+		wait = (max(0, min(left, k.until.sub(now))) + unit - 1).Truncate(unit)
+	}
+	if level < levelExtended {
+		wait = min(wait, maxWait) // Hold makes further attempts
+	}
+	k.since, k.probeAt, k.firstLease = now, never, s.firstLease(k)
 	if wait > 0 {
-		k.probeAt = now.add(s.probeInterval(k.lease))
+		k.probeAt = now.add(s.probeInterval(k.firstLease))
 		s.silence.watch(now)
 	}
-	due := now.add(time.Duration(wait)*time.Second + settleGrace)
+	due := now.add(wait + settleGrace)
+	if exact && !k.immediate {
+		due = due.add(time.Second) // the most that rounding to seconds would add
+	}
 	k.overdue = max(k.deadline, due)
 	if k.immediate { // with Slots, the deadline is that of the whole wait
 		k.overdue = min(k.overdue, now.add(immediateLimit))
 	}
 	s.acquires[k.id] = k
 	out = s.appendHello(out, k.name)
-	if k.needsExtensions {
-		return codec.AppendAcquireWith(out, k.id, uint32(wait), k.lease, k.limit, k.key)
+	switch {
+	case exact:
+		a := codec.Attempt{Owner: k.id, WaitMillis: uint32(wait / unit), Limit: k.limit, LeaseSeconds: k.firstLease, MixLimits: k.manner.mixLimits}
+		if delayed {
+			a.WaitedMillis, a.ClockMillis = uint32(min(now.sub(k.begun), maxLongWait)/unit), uint32(now.sub(0)/unit)
+		}
+		return codec.AppendAttempt(out, &a, k.key)
+	case k.needsLevel >= levelExtended || wait > maxWait:
+		return codec.AppendAcquireWith(out, k.id, uint32(wait/unit), k.firstLease, k.limit, k.key)
 	}
-	return codec.AppendAcquire(out, k.id, uint8(wait), k.lease, k.key)
+	return codec.AppendAcquire(out, k.id, uint8(wait/unit), k.firstLease, k.key)
 }
 
-// encodeRelease encodes a call that may be repeated: a release, an extension or a cancellation.
+// encodeRelease encodes a call that may be repeated: any but an acquire.
 func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
-	patience := repeatAfter
-	if k.seconds > codec.MaxLease {
-		patience = storeLimit
-	} else if time.Duration(k.seconds)*time.Second >= crowdLease && s.c.expectsDelay(s.addr) {
-		patience = crowdRepeat
-	}
-	k.since, k.overdue = now, min(k.deadline, now.add(patience<<k.repeats))
+	level := s.level.Load()
+	k.since, k.pinged, k.overdue = now, 0, s.firstOverdue(k, now)
 	s.addRelease(k)
+	if k.renewal && level < levelOrdered && k.turn == nil { // this server lets it shorten the lease
+		k.turn, _ = s.c.turns.begin(k.id)
+	}
 	switch {
 	case k.kind == kindCancel:
 		return codec.AppendCancel(out, k.id, k.key)
-	case k.kind == kindExtend && s.level.Load() == levelExtended:
-		name := ""
-		if k.extends != nil {
-			name = k.extends.name
+	case k.kind == kindInspect:
+		return codec.AppendInspect(out, k.id, k.key)
+	case k.kind == kindExtend && level >= levelExtended:
+		out = s.appendHello(out, k.name) // a server that has crashed learns the holder from it
+		if k.renewal && level == levelOrdered {
+			return codec.AppendRenew(out, k.id, k.seconds, k.limit, k.key)
 		}
-		out = s.appendHello(out, name) // a server that has crashed learns the holder from it
 		return codec.AppendExtendWith(out, k.id, k.seconds, k.limit, k.keep, k.key)
 	case k.kind == kindExtend:
 		return codec.AppendExtend(out, k.id, k.seconds, k.key)

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Hold runs fn under the lock of key, however long fn takes (§8). It waits through failovers and
+// restarts, extends the lease until fn has returned or panicked, and then releases the key. The
+// options are Wait (up to 24 h), Lease, Limit, Shared, Keep and Name.
+//
+// fn's context ends with ctx, which does not unlock. It also ends if the lock is lost, shortly
+// before another client can get the key. Then the error matches ErrLeaseExpired, whatever fn returns.
+//
+// Hold needs the server's MAX_HOLD, and else fails with ErrNoExtensions before it acquires. Under a
+// context that holds the key already, it fails with ErrNested. Other errors are those of Do.
+func (c *Client) Hold(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
+	return c.HoldSet(ctx, []string{key}, fn, opts...)
+}
+
+// HoldSet is Hold for an atomic set of 1 to 16 keys.
+func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Context, *Ticket) error, opts ...Option) error {
+	key, terms, err := settleKeys(keys, 0, opts, manner{hold: true, mixLimits: true, nameHolder: true, shortLease: true})
+	if err == nil && c.heldAround(ctx, key, terms.limit) {
+		err = ErrNested
+	}
+	if err != nil {
+		return acquireError(key, ClassNotExecuted, err, nil)
+	}
+	terms.extend = false                                                   // it starts below
+	t, err := c.acquire(ctx, key, terms, terms.lease/4, c.deadline(terms)) // a later grant leaves no time to extend it
+	if err != nil {
+		return err
+	}
+	t.endEarly()
+	t.extendLater = true
+	held := &leaseContext{ticket: t, moves: true, explains: true}
+	held.init(ctx)
+	// Most jobs are short. They need no goroutine, and only this timer.
+	watch := time.AfterFunc(min(contextPoll, t.end().sub(t.received)-2*t.lease/3), func() { held.follow(t.currentExtension()) })
+	return c.run(ctx, Tickets{t}, opts, func() error {
+		defer held.expire(nil)
+		defer watch.Stop()
+		err := fn(held, t)
+		if (held.expired.Load() || c.readNow() >= t.end()) && t.unreleased() {
+			return errors.Join(t.lost(), err)
+		}
+		return err
+	})
+}
+
+// endEarly gives the work time to stop before another client can get the key.
+func (t *Ticket) endEarly() {
+	t.margin = min(t.lease/10, leadMargin)
+	t.ends.Add(-int64(t.margin))
+}
+
+// lost is ErrLeaseExpired with the key and the reason.
+func (t *Ticket) lost() error {
+	if reason := t.maxHoldReason(); reason != nil {
+		return fmt.Errorf("%w: %q: %v", ErrLeaseExpired, t.key, reason)
+	}
+	return fmt.Errorf("%w: %q was freed, or could not be extended in time", ErrLeaseExpired, t.key)
+}

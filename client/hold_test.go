@@ -1,0 +1,210 @@
+package client_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+func idle(context.Context, *client.Ticket) error { return nil }
+
+// Against both released servers, Hold waits through a lost connection, and extends until cancelled
+// work has returned.
+func TestClient_8_ALongJob(t *testing.T) {
+	for _, extensions := range []bool{false, true} {
+		bubble(t, nil, func(r *rig) {
+			if r.srv.MaxHold(time.Hour); extensions {
+				r.srv.Extensions()
+			}
+			r.srv.Hold("k", 900*sec)
+			time.AfterFunc(100*sec, func() { r.srv.Conns()[0].Cut() })
+			ctx, cancel := context.WithCancel(r.ctx)
+			defer cancel()
+			err := r.c.Hold(ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
+				own, stop := ticket.Context(r.ctx)
+				defer stop()
+				wantAt(r, r.since(), 900*sec)
+				cancel()
+				time.Sleep(600 * sec)
+				if ctx.Err() == nil || r.srv.Held("k") != ticket.Token() {
+					r.Errorf("%v; held by %d", ctx.Err(), r.srv.Held("k"))
+				}
+				return own.Err()
+			}, client.Wait(1200*sec))
+			if err != nil || r.srv.Held("k") != 0 {
+				r.Errorf("%v; held by %d", err, r.srv.Held("k"))
+			}
+		})
+	}
+}
+
+func TestClient_8_2_RefusedBeforeSending(t *testing.T) {
+	for most, keep := range map[time.Duration]time.Duration{0: 0, 100 * sec: 101 * sec} {
+		withExtensions(t, func(r *rig) {
+			r.srv.MaxHold(most)
+			for _, err := range []error{r.c.Hold(r.ctx, "k", idle, client.Keep(keep)), r.c.Do(r.ctx, "k", 0, idle, client.Keep(600*sec))} {
+				wantError(r, err, client.ErrNoExtensions, client.ClassNotExecuted)
+				if !strings.Contains(err.Error(), "MAX_HOLD") || len(r.srv.Frames()) > 0 {
+					r.Errorf("%v, after %+v", err, r.srv.Frames())
+				}
+			}
+			r.wantConns(1)
+		})
+	}
+}
+
+func TestClient_8_3_Nested(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		err := r.c.HoldSet(r.ctx, []string{"a", "b"}, func(ctx context.Context, _ *client.Ticket) error {
+			return r.c.Hold(ctx, "read", func(ctx context.Context, _ *client.Ticket) error {
+				wantError(r, r.c.Hold(ctx, "b", idle), client.ErrNested, client.ClassNotExecuted)
+				wantError(r, r.c.Hold(ctx, "read", idle), client.ErrNested, client.ClassNotExecuted)
+				wantAt(r, r.since(), 0)
+				wantError(r, r.c.Do(ctx, "a", 0, idle), client.ErrNested, client.ClassNotGranted)
+				return r.c.Hold(ctx, "read", idle, client.Shared())
+			}, client.Shared())
+		})
+		if err != nil {
+			r.Error(err)
+		}
+	})
+}
+
+func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
+	for class, cancel := range map[client.Class]scripted.Order{client.ClassNotGranted: scripted.Honest(), client.ClassIndeterminate: scripted.Silent()} {
+		withExtensions(t, func(r *rig) {
+			r.srv.Hold("k", time.Hour)
+			r.srv.Script(scripted.CutAfter())
+			r.srv.Script(cancel, scripted.Busy())
+			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+				if f.Op == codec.OpCancel {
+					return cancel
+				}
+				return scripted.Honest()
+			}))
+			err := r.c.Hold(r.ctx, "k", idle)
+			if client.ClassOf(err) != class || errors.Is(err, client.ErrHeld) != (class == client.ClassNotGranted) || r.since() < 30*sec {
+				r.Errorf("after %v: %v, want %v", r.since(), err, class)
+			}
+		})
+	}
+}
+
+func TestClient_8_5_AShortFirstLease(t *testing.T) {
+	for most, first := range map[time.Duration]uint8{time.Hour: 30, 250 * sec: 250} {
+		withExtensions(t, func(r *rig) {
+			r.srv.MaxHold(most)
+			err := r.c.Hold(r.ctx, "k", func(_ context.Context, ticket *client.Ticket) error {
+				wantAt(r, time.Until(ticket.Deadline()), 249500*ms)
+				return nil
+			}, client.Lease(250*sec))
+			if sent := r.frames(codec.OpAcquire); err != nil || sent[0].Lease != first {
+				r.Errorf("%v, %+v", err, sent)
+			}
+		})
+	}
+}
+
+func TestClient_8_HoldKeeps(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		err := r.c.Hold(r.ctx, "k", idle, client.Keep(600*sec))
+		if err != nil {
+			r.Fatal(err)
+		}
+		wantAt(r, r.acquire(r.ctx, "k", client.LongWait(time.Hour)).at, 600*sec)
+	})
+}
+
+func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
+	for reason, at := range map[string]time.Duration{"MAX_HOLD of 1h": time.Hour, "was freed": 11 * sec} {
+		withExtensions(t, func(r *rig) {
+			var cause error
+			err := r.c.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
+				if reason == "was freed" {
+					_ = r.c.Release(ctx, "k", ticket.Token())
+				}
+				<-ctx.Done()
+				cause = context.Cause(ctx)
+				return nil
+			})
+			for _, err := range []error{err, cause} {
+				if !errors.Is(err, client.ErrLeaseExpired) || !strings.Contains(err.Error(), reason) || r.since() >= at || r.since() < at-2*sec {
+					r.Errorf("after %v: %v, want %q", r.since(), err, reason)
+				}
+			}
+		})
+	}
+}
+
+func TestClient_9_5_CloseWaitsForCancelledWork(t *testing.T) {
+	for takes, released := range map[time.Duration]bool{900 * ms: true, 2 * sec: false} {
+		withExtensions(t, func(r *rig) {
+			ctx, cancel := context.WithCancel(r.ctx)
+			work := func(ctx context.Context, _ *client.Ticket) error {
+				<-ctx.Done()
+				time.Sleep(takes)
+				return nil
+			}
+			go r.c.Lead(ctx, "lead", work)
+			go r.c.Hold(ctx, "hold", work)
+			go r.c.Do(ctx, "do", 0, work)
+			r.at(5 * sec)
+			cancel()
+			r.c.Close()
+			wantAt(r, r.since(), 5*sec+min(takes, sec))
+			if got := r.released(); len(got) != map[bool]int{true: 3}[released] {
+				r.Errorf("work of %v: released %v", takes, got)
+			}
+			time.Sleep(takes)
+		})
+	}
+}
+
+func TestClient_9_6_APanicReleases(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		defer func() {
+			if recover() == nil || r.srv.Held("k") != 0 {
+				r.Errorf("held by %d", r.srv.Held("k"))
+			}
+		}()
+		_ = r.c.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error { panic("work") }, client.Keep(600*sec))
+	})
+}
+
+func TestClient_1_RangeErrorsNameTheAnswer(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		for want, err := range map[string]error{
+			"LongWait":           r.c.Do(r.ctx, "k", 0, idle, client.Wait(600*sec)),
+			"use Hold":           r.c.Do(r.ctx, "k", 600*sec, idle),
+			"use a longer lease": r.c.Do(r.ctx, "k", 31*sec, idle),
+		} {
+			if !strings.Contains(fmt.Sprint(err), want) {
+				r.Errorf("%v, want %q", err, want)
+			}
+		}
+	})
+}
+
+func TestClient_10_AnyTextAsAKey(t *testing.T) {
+	var vectors struct {
+		Keys []struct{ Text, Key string } `json:"text_keys"`
+	}
+	file, _ := os.ReadFile("../clients/vectors.json")
+	if err := json.Unmarshal(file, &vectors); err != nil || len(vectors.Keys) == 0 {
+		t.Fatal(err)
+	}
+	for _, v := range append(vectors.Keys, struct{ Text, Key string }{"a\xff\xed\xa0\x80", "a%FF%ED%A0%80"}) {
+		if got := client.Key(v.Text); got != v.Key {
+			t.Errorf("%q: %q, want %q", v.Text, got, v.Key)
+		}
+	}
+}

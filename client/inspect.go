@@ -1,0 +1,158 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+// KeyInfo is the state of a key at one moment. It is for people and dashboards: only a Ticket
+// allows work.
+type KeyInfo struct {
+	Holders      int
+	Waiters      int
+	Names        []string      // of the 16 oldest holders, without those that have no name
+	Left         time.Duration // until the last lease of those 16 expires, unless it is extended
+	Limit        int           // the smallest among the holders: 1 if exclusive; 0 for readers, and without a holder
+	LargestLimit int           // differs from Limit while limits are mixed
+	Shared       bool          // the holders are readers
+	Kept         bool          // their work is done, see Keep
+	Reserved     bool          // by a set that waits for another key; Names and Left are those of that wait
+	Own          bool          // this client is one of those holders, or has that set
+	Paused       bool          // after a crash: there may be holders that the server does not know
+}
+
+// Inspect returns who holds a key, or who leads. It changes nothing, reveals no token, and has 5 s.
+// A server of 0.2.0 or older gives ErrUnsupported.
+func (c *Client) Inspect(ctx context.Context, key string) (KeyInfo, error) {
+	failed := func(err, cause error) (KeyInfo, error) {
+		return KeyInfo{}, &CallError{Op: "inspect", Key: key, Class: ClassNotExecuted, Err: err, Cause: cause}
+	}
+	if err := checkKey(key); err != nil {
+		return failed(err, nil)
+	}
+	id, ok := c.nextOwner()
+	if !ok {
+		return failed(ErrOwnersExhausted, nil)
+	}
+	k := c.newCall(kindInspect, id, key, c.now().add(releaseLimit))
+	k.needsLevel = levelOrdered
+	switch r := c.roundTrip(ctx, k); {
+	case r.info != nil:
+		return *r.info, nil
+	case r.verdict != verdictIndeterminate, ctx.Err() != nil, errors.Is(r.cause, ErrUnavailable):
+		return failed(r.cause, nil)
+	default:
+		return failed(ErrUnavailable, r.cause)
+	}
+}
+
+func newKeyInfo(i *codec.Inspection) *KeyInfo {
+	info := &KeyInfo{
+		Holders: int(i.Holders), Waiters: int(i.Waiters), Names: i.Names, Left: time.Duration(i.LeftMillis) * time.Millisecond,
+		Shared: i.Limit == codec.LimitShared, Kept: i.Kept, Reserved: i.Reserved, Own: i.Own, Paused: i.Paused,
+	}
+	if !info.Shared {
+		info.Limit, info.LargestLimit = int(i.Limit), int(i.LargestLimit)
+	}
+	return info
+}
+
+// MarshalJSON gives the document of the HTTP API and of ticketing inspect. It leaves out Own,
+// which means nothing to another process.
+func (i KeyInfo) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{
+		"holders": i.Holders, "waiters": i.Waiters, "names": append([]string{}, i.Names...), "left_ms": i.Left.Milliseconds(),
+		"limit": i.Limit, "largest_limit": i.LargestLimit, "shared": i.Shared, "kept": i.Kept, "reserved": i.Reserved, "paused": i.Paused,
+	})
+}
+
+// String describes the holders in one line, with three names at most.
+func (i KeyInfo) String() string {
+	var names []string
+	for _, name := range i.Names[:min(len(i.Names), 3)] {
+		names = append(names, strconv.Quote(name))
+	}
+	who := strings.Join(names, ", ")
+	switch more := i.Holders - len(names); {
+	case who == "" && more > 1:
+		who = fmt.Sprintf("%d unnamed clients", more)
+	case who == "":
+		who = "an unnamed client"
+	case more > 0:
+		who += fmt.Sprintf(" and %d more", more)
+	}
+	if i.Own && i.Holders > 1 {
+		who += " (this client among them)"
+	} else if i.Own {
+		who += " (this client itself)"
+	}
+	switch {
+	case i.Reserved:
+		return "reserved by a set of " + who + " that waits for another key"
+	case i.Holders == 0 && i.Paused:
+		return "without a known holder, but the server pauses after a crash"
+	case i.Holders == 0:
+		return "free"
+	case i.Shared:
+		who += " for reading"
+	case i.LargestLimit > i.Limit:
+		who += fmt.Sprintf(" with limits %d to %d", i.Limit, i.LargestLimit)
+	case i.Limit > 1:
+		who += fmt.Sprintf(" with limit %d", i.Limit)
+	}
+	if i.Kept {
+		return "kept after finished work by " + who
+	}
+	return "held by " + who
+}
+
+// HolderError is the cause of a timeout, with the option NameHolder: who had the key right after it.
+type HolderError struct {
+	Key  string
+	Info KeyInfo
+	// OtherLimit is the caller's limit, if it could not join the holders because theirs differs. Else 0.
+	OtherLimit int
+}
+
+func (e *HolderError) Error() string {
+	text := fmt.Sprintf("%q is %v", e.Key, e.Info)
+	if e.OtherLimit > 0 {
+		text += fmt.Sprintf(", which excludes limit %d unless limits are mixed", e.OtherLimit)
+	}
+	return text
+}
+
+// holder returns who is in the way of a wait that has timed out, or nil if that is not known.
+func (w *waiter) holder(ctx context.Context) error {
+	if w.c.heldAround(ctx, w.key, w.limit) {
+		return ErrNested
+	}
+	if !w.manner.nameHolder || w.c.level.Load() != levelOrdered {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, explainLimit)
+	defer cancel()
+	for key := range strings.SplitSeq(w.key, " ") {
+		info, err := w.c.Inspect(ctx, key)
+		if err != nil {
+			break
+		}
+		if info.Holders == 0 && !info.Reserved {
+			continue
+		}
+		found, limit := &HolderError{Key: key, Info: info}, int(w.limit)
+		semaphores := info.Limit > 1 && limit > 1 && w.limit != codec.LimitShared
+		if semaphores && !w.manner.mixLimits && (info.Limit != limit || info.LargestLimit != limit) {
+			found.OtherLimit = limit
+		}
+		return found
+	}
+	return nil
+}

@@ -1,0 +1,256 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+func realClient(t testing.TB, cfg client.Config) *client.Client {
+	c, err := client.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func take(t testing.TB, c *client.Client, key string) *client.Ticket {
+	ticket, err := c.Acquire(t.Context(), key, 0, client.LongWait(time.Minute), client.Lease(250*sec))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ticket
+}
+
+func awaitWaiters(t testing.TB, c *client.Client, key string, n int) {
+	t.Helper()
+	var info client.KeyInfo
+	if !servertest.Until(func() bool { info, _ = c.Inspect(t.Context(), key); return info.Waiters == n }) {
+		t.Fatalf("%d waiters, want %d", info.Waiters, n)
+	}
+}
+
+// stuckConn is a network that keeps what is written, even after the client has closed its end.
+type stuckConn struct {
+	*net.TCPConn
+	stuck *atomic.Pointer[stuckConn]
+	kept  chan []byte
+}
+
+func (c *stuckConn) Write(p []byte) (int, error) {
+	if c.stuck.Load() != c {
+		return c.TCPConn.Write(p)
+	}
+	c.kept <- slices.Clone(p)
+	return len(p), nil
+}
+
+func (c *stuckConn) Close() error { return c.SetReadDeadline(time.Now()) }
+
+// deliver returns when the server has read what was kept, or has closed the connection.
+func (c *stuckConn) deliver() {
+	for len(c.kept) > 0 {
+		c.TCPConn.Write(<-c.kept)
+	}
+	c.CloseWrite()
+	c.SetReadDeadline(time.Now().Add(servertest.Patience))
+	io.Copy(io.Discard, c.TCPConn)
+}
+
+func TestClient_7_TheNextConnectionEndsLateCopies(t *testing.T) {
+	t.Parallel()
+	servertest.Conclusive(t, func() bool {
+		s := servertest.Start(t, "MAX_HOLD=1h")
+		var last, stuck atomic.Pointer[stuckConn]
+		c := realClient(t, client.Config{Addrs: []string{s.Client}, Sessions: 1, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+			conn, err := client.Dial(ctx, addr)
+			if err != nil {
+				return nil, err
+			}
+			context.AfterFunc(t.Context(), func() { conn.Close() })
+			last.Store(&stuckConn{conn.(*net.TCPConn), &stuck, make(chan []byte, 100)})
+			return last.Load(), nil
+		}})
+		token := take(t, c, "k").Token()
+		stuck.Store(last.Load())
+		ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
+		defer cancel()
+		_, left := c.Acquire(ctx, "left", 0)
+		if left == nil || c.Extend(t.Context(), "k", token, 100*sec) != nil || c.Extend(t.Context(), "k", token, 3000*sec) != nil {
+			return false
+		}
+		stuck.Load().deliver()
+		info, err := c.Inspect(t.Context(), "k")
+		if err == nil && info.Left < 2000*sec || s.Metrics()[`ticketing_acquires_total{result="granted"}`] != 1 {
+			t.Errorf("a late copy was executed; %v are left", info.Left)
+		}
+		return err == nil
+	})
+}
+
+func TestClient_8_6_ATimeoutNamesTheHolder(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t, "MAX_HOLD=1h")
+	c, other := realClient(t, client.Config{Addrs: []string{s.Client}}), realClient(t, client.Config{Addrs: []string{s.Client}, Name: "Jane Doe"})
+	take(t, c, "own")
+	take(t, other, "b")
+	go other.HoldSet(t.Context(), []string{"a", "b"}, idle, client.Wait(time.Hour))
+	awaitWaiters(t, c, "b", 1)
+	for key, want := range map[string]string{"own": "this client itself", "b": `held by "Jane Doe"`, "a": `reserved by a set of "Jane Doe"`} {
+		var err error
+		if !servertest.Until(func() bool {
+			err = c.Hold(t.Context(), key, idle, client.Wait(0))
+			return errors.Is(err, client.ErrHeld) && strings.Contains(err.Error(), want)
+		}) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+}
+
+func TestClient_8_4_WaitersKeepTheirOrderThroughFailovers(t *testing.T) {
+	t.Parallel()
+	const waiters = 8
+	cluster := servertest.NewCluster(t, 3, "MAX_HOLD=1h")
+	cluster.StartAll()
+	cfg := client.Config{Addrs: cluster.ClientAddrs()}
+	c := realClient(t, cfg)
+	servertest.Conclusive(t, func() bool { // a stall between client and server falsifies a waiter's age
+		held, tokens := take(t, c, "k"), make([]uint64, waiters)
+		var all sync.WaitGroup
+		for i := range waiters {
+			waiter := realClient(t, cfg)
+			all.Go(func() {
+				note := func(_ context.Context, t *client.Ticket) error { tokens[i] = t.Token(); return nil }
+				if err := waiter.Hold(t.Context(), "k", note, client.Wait(time.Hour)); tokens[i] == 0 {
+					t.Error(err)
+				}
+			})
+			awaitWaiters(t, c, "k", i+1)
+			time.Sleep(200 * ms)
+		}
+		frozen := cluster.Settled()
+		servertest.Pause(t, frozen.Pid())
+		awaitWaiters(t, c, "k", waiters)
+		frozen.Signal(syscall.SIGCONT)
+		killed := cluster.Settled()
+		killed.Kill()
+		killed.Start()
+		cluster.Run("transfer", cluster.Follower(cluster.Settled()).Name)
+		awaitWaiters(t, c, "k", waiters)
+		servertest.Until(func() bool { return !errors.Is(held.Release(t.Context()), client.ErrIndeterminate) })
+		all.Wait()
+		t.Log("tokens by arrival:", tokens)
+		return slices.IsSorted(tokens)
+	})
+}
+
+// BenchmarkWaitersReturn is the time from a fault of the leader until all waiters of one key are
+// queued at the next one.
+func BenchmarkWaitersReturn(b *testing.B) {
+	for fault, waiters := range map[string]int{"transfer": 14000, "kill": 14000, "freeze": 14} {
+		b.Run(fault, func(b *testing.B) {
+			if servertest.SmokeRun() {
+				waiters = 14
+			}
+			cluster := servertest.NewCluster(b, 3, "MAX_HOLD=1h", "MAX_WAITERS=16384")
+			cluster.StartAll()
+			var c *client.Client
+			for i := range waiters {
+				if i%(waiters/14) == 0 {
+					if c = realClient(b, client.Config{Addrs: cluster.ClientAddrs()}); i == 0 {
+						take(b, c, "k")
+					}
+				}
+				go func(c *client.Client) {
+					for errors.Is(c.Hold(context.Background(), "k", idle, client.Wait(time.Hour)), client.ErrBusy) {
+						time.Sleep(100 * ms)
+					}
+				}(c)
+			}
+			awaitWaiters(b, c, "k", waiters)
+			var took time.Duration
+			for b.Loop() {
+				leader := cluster.Settled()
+				time.Sleep(2 * sec) // the connections become idle
+				begun := time.Now()
+				switch fault {
+				case "transfer":
+					cluster.Run("transfer", cluster.Follower(leader).Name)
+				case "kill":
+					leader.Kill()
+				case "freeze":
+					leader.Signal(syscall.SIGSTOP)
+				}
+				cluster.Until("the waiters are back", func() bool {
+					return slices.ContainsFunc(cluster.Nodes, func(n *servertest.Node) bool {
+						return n != leader && n.Metrics()["ticketing_waiters"] == float64(waiters)
+					})
+				})
+				took += time.Since(begun)
+				leader.Kill()
+				leader.Start()
+			}
+			b.ReportMetric(float64(took)/float64(b.N), "ns/op")
+		})
+	}
+}
+
+// runJobs has 60 callers do b.N jobs in all.
+func runJobs(b *testing.B, job func(caller int) error) {
+	var done atomic.Int64
+	var all sync.WaitGroup
+	for caller := range 60 {
+		all.Go(func() {
+			for done.Add(1) <= int64(b.N) {
+				if err := job(caller); err != nil {
+					b.Error(err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "jobs/s")
+}
+
+// BenchmarkMixedLimits is a deployment from limit 20 to 30, with jobs of 20 ms.
+func BenchmarkMixedLimits(b *testing.B) {
+	c := realClient(b, client.Config{Addrs: []string{servertest.Start(b, "MAX_HOLD=1h").Client}})
+	work := func(context.Context, *client.Ticket) error { time.Sleep(20 * ms); return nil }
+	for _, limits := range [][2]int{{20, 20}, {20, 30}} {
+		b.Run(fmt.Sprint(limits[0], "+", limits[1]), func(b *testing.B) {
+			runJobs(b, func(caller int) error { return c.Hold(context.Background(), "k", work, client.Limit(limits[caller%2])) })
+		})
+	}
+}
+
+// BenchmarkShortJobs compares Hold with acquire and release.
+func BenchmarkShortJobs(b *testing.B) {
+	c := realClient(b, client.Config{Addrs: []string{servertest.Start(b, "MAX_HOLD=1h").Client}})
+	ctx := context.Background()
+	b.Run("Acquire", func(b *testing.B) {
+		runJobs(b, func(caller int) error {
+			ticket, err := c.Acquire(ctx, strconv.Itoa(caller), 0)
+			if err != nil {
+				return err
+			}
+			return ticket.Release(ctx)
+		})
+	})
+	b.Run("Hold", func(b *testing.B) {
+		runJobs(b, func(caller int) error { return c.Hold(ctx, strconv.Itoa(caller), idle) })
+	})
+}

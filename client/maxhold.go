@@ -1,0 +1,220 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+// MaxHoldError says that the server's MAX_HOLD is too short for Keep. It matches ErrNoExtensions.
+type MaxHoldError struct {
+	Keep  time.Duration
+	Limit time.Duration // the longest Keep that this call can have
+}
+
+func (e *MaxHoldError) Error() string {
+	return fmt.Sprintf("the key cannot stay locked for %v: the limit is %v, the longest lease or the server's MAX_HOLD", e.Keep, e.Limit)
+}
+
+// Is matches ErrNoExtensions.
+func (e *MaxHoldError) Is(target error) bool { return target == ErrNoExtensions }
+
+// anyHold is the need of a call that any MAX_HOLD but 0 satisfies.
+const anyHold time.Duration = 1
+
+// errAskMaxHold returns a call to its caller, who calls MaxHold and submits it again.
+var errAskMaxHold = errors.New("the server's MAX_HOLD is not known")
+
+// noMaxHoldAnswer is the ErrUnavailable of a call that MaxHold has failed for.
+type noMaxHoldAnswer struct{ error }
+
+func (e noMaxHoldAnswer) Unwrap() []error { return []error{e.error, ErrUnavailable} }
+
+// neededHold returns the least MAX_HOLD that allows what the options ask for.
+func (t *terms) neededHold() time.Duration {
+	switch {
+	case t.keep > t.lease:
+		return t.keep
+	case t.extend || t.manner.hold:
+		return anyHold
+	}
+	return 0
+}
+
+// checkMaxHold refuses a call that the server's MAX_HOLD does not allow, before it is sent.
+func (s *session) checkMaxHold(k *call) error {
+	if k.needsHold == 0 {
+		return nil
+	}
+	most := s.maxHold
+	if s.level.Load() == levelBasic {
+		var known bool
+		if most, known = s.c.knownMaxHold(); !k.askedHold && (!known || s.c.maxHoldStale.Load()) {
+			return errAskMaxHold
+		}
+	}
+	switch {
+	case most >= k.needsHold:
+		return nil
+	case k.needsHold == anyHold, most == 0 && k.manner.hold:
+		return ErrNoExtensions
+	}
+	return &MaxHoldError{k.needsHold, max(most, time.Duration(k.lease)*time.Second)}
+}
+
+// firstLease returns the seconds that an acquire asks for (§8.5). MAX_HOLD must have room for the
+// extension that follows a short lease.
+func (s *session) firstLease(k *call) uint8 {
+	if k.manner.shortLease && s.maxHold >= time.Duration(k.lease)*time.Second+shortLease {
+		return uint8(shortLease / time.Second)
+	}
+	return k.lease
+}
+
+// AtMaxHold reports whether an extended lease has reached the server's MAX_HOLD, which ends it.
+func (t *Ticket) AtMaxHold() bool {
+	t.mu.Lock()
+	extended := t.extension != nil
+	t.mu.Unlock()
+	most, _ := t.c.knownMaxHold()
+	return extended && t.end().add(t.margin+time.Second) >= t.granted.add(most)
+}
+
+// maxHoldReason returns an error that names MAX_HOLD if that has ended the lease, and else nil.
+func (t *Ticket) maxHoldReason() error {
+	if t == nil || t.inLease() || !t.AtMaxHold() {
+		return nil
+	}
+	most, _ := t.c.knownMaxHold()
+	return fmt.Errorf("the server's MAX_HOLD of %v has ended the lock", most)
+}
+
+// lastMaxHold is MaxHold without a question if a hello has told it. The next hello corrects it.
+func (c *Client) lastMaxHold(ctx context.Context) (time.Duration, error) {
+	if most, _ := c.knownMaxHold(); c.level.Load() >= levelExtended {
+		return most, nil
+	}
+	return c.MaxHold(ctx)
+}
+
+func (c *Client) learned(most time.Duration) {
+	c.maxHold.Store(int64(cmp.Or(most, noMaxHold)))
+	c.maxHoldStale.Store(false)
+}
+
+// MaxHold returns how long the server lets a client hold a key in all by extending
+// its lease: its setting MAX_HOLD. 0: it extends no lease, and none is longer than
+// 250 s. Unless a hello has told it, the client asks over a connection of its own
+// (§5.1), for 5 s at most, and
+// again after the server may have been restarted.
+func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
+	if most, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
+		return most, nil
+	}
+	asking, cancel := context.WithTimeout(ctx, releaseLimit)
+	defer cancel()
+	defer context.AfterFunc(c.untilClose, cancel)()
+	err := errNoAnswer
+	select {
+	case c.asking <- struct{}{}:
+		var most time.Duration
+		most, err = c.learnMaxHold(asking)
+		<-c.asking
+		if err == nil {
+			return most, nil
+		}
+	case <-asking.Done():
+	}
+	most, known := c.knownMaxHold()
+	switch {
+	case c.untilClose.Err() != nil:
+		return 0, ErrClosed
+	case known:
+		if ctx.Err() == nil {
+			c.maxHoldStale.Store(false) // the next connection is a reason to ask again
+		}
+		return most, nil
+	case ctx.Err() != nil:
+		return 0, causeOf(ctx)
+	}
+	return 0, fmt.Errorf("the server did not report its MAX_HOLD: %w", err)
+}
+
+func (c *Client) knownMaxHold() (most time.Duration, known bool) {
+	most = time.Duration(c.maxHold.Load())
+	return max(0, most), most != 0
+}
+
+// learnMaxHold asks one server after the other until ctx ends, unless another caller has
+// the answer by now.
+func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
+	if most, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
+		return most, nil
+	}
+	c.mu.Lock()
+	addr := c.route.target
+	c.mu.Unlock()
+	for place := slices.Index(c.cfg.Addrs, addr); ; {
+		most, next, err := c.askMaxHold(ctx, addr)
+		if err == nil {
+			c.learned(most)
+			return most, nil
+		}
+		if addr = next; next == "" {
+			place = (place + 1) % len(c.cfg.Addrs)
+			addr = c.cfg.Addrs[place]
+		}
+		select {
+		case <-time.After(backoffElection):
+		case <-ctx.Done():
+			return 0, err
+		}
+	}
+}
+
+// askMaxHold asks one server. next is where the leader is, if that server says so.
+func (c *Client) askMaxHold(ctx context.Context, addr string) (most time.Duration, next string, err error) {
+	s, err := c.open(ctx, addr)
+	if err != nil {
+		return 0, "", err
+	}
+	defer s.raw.Close()
+	defer context.AfterFunc(ctx, func() { s.raw.Close() })()
+	_ = s.conn.SetDeadline(time.Now().Add(greetingLimit)) // a connection without deadlines is broken, and its Read ends too
+	if _, err := s.conn.Write(codec.AppendExtend(nil, 0, 0, "max-hold")); err != nil {
+		return 0, "", brokenError(addr, err)
+	}
+	buf, have := make([]byte, 4*codec.MaxFrame), 0
+	for {
+		var r codec.Reply
+		n, err := codec.ParseReply(buf[:have], &r)
+		if err != nil {
+			return 0, "", fmt.Errorf("%s: %w", addr, err)
+		}
+		switch {
+		case n == 0:
+			more, err := s.conn.Read(buf[have:])
+			if have += more; more == 0 {
+				if ctx.Err() != nil { // which has closed the connection
+					return 0, next, fmt.Errorf("%s: %w", addr, errNoAnswer)
+				}
+				return 0, next, brokenError(addr, err)
+			}
+			continue
+		case r.Op == codec.OpExtended:
+			return time.Duration(r.Token) * time.Second, "", nil
+		case r.Op == codec.OpMoved, r.Op == codec.OpLeader:
+			next = string(r.Text)
+		case r.Op == codec.OpError && string(r.Text) == codec.ReasonBadOp.String():
+			return 0, "", nil
+		case r.Op == codec.OpError:
+			return 0, next, s.errorReply(string(r.Text)).err
+		}
+		have = copy(buf, buf[n:have])
+	}
+}

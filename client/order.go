@@ -1,0 +1,147 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Two connections have no order between them: a request that was given up on one may still
+// execute after a later request on the other. That is harmless for a release and a renewal. It
+// is not for an acquire that a cancel has overtaken, or for an extension that shortens a lease.
+
+// turn is the place of an extension among those of its token. It is over when no copy of that
+// extension, or of an earlier one, can execute any more.
+type turn struct {
+	token uint64
+	refs  int   // its call, its unanswered copies, and the turn before it
+	next  *turn // nil: it is the last
+	over  chan struct{}
+}
+
+// turns has the last turn of each token. Its lock may be taken under any other.
+type turns struct {
+	mu   sync.Mutex
+	last map[uint64]*turn
+}
+
+// begin returns a new turn with one reference, and the turn before it or nil.
+func (all *turns) begin(token uint64) (own, before *turn) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	own = &turn{token: token, refs: 1, over: make(chan struct{})}
+	if before = all.last[token]; before != nil {
+		before.next = own
+		own.refs++
+	}
+	all.last[token] = own
+	return own, before
+}
+
+func (all *turns) ref(t *turn) *turn {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	t.refs++
+	return t
+}
+
+func (all *turns) unref(t *turn) {
+	if t == nil {
+		return
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for ; t != nil; t = t.next {
+		if t.refs--; t.refs > 0 {
+			return
+		}
+		close(t.over)
+		if t.next == nil {
+			delete(all.last, t.token)
+		}
+	}
+}
+
+// awaitTurn reports whether t, which may be nil, is over by the deadline.
+func (c *Client) awaitTurn(ctx context.Context, t *turn, deadline instant) bool {
+	return t == nil || c.awaitClosed(ctx, t.over, deadline)
+}
+
+// awaitClosed reports whether done is closed before the deadline, the end of ctx and Close.
+func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline instant) bool {
+	select {
+	case <-done:
+		return true
+	default:
+	}
+	select {
+	case <-done:
+		return true
+	case <-time.After(deadline.sub(c.now())):
+	case <-ctx.Done():
+	case <-c.untilClose.Done():
+	}
+	return false
+}
+
+// unfenced is a closed connection whose requests may still reach the server. The next session
+// takes over its channel, which makes the server close it too (E8). Cancels wait for that.
+type unfenced struct {
+	channel, generation uint32
+	turns               []*turn // a reference for each unanswered extension
+}
+
+func (c *Client) noteUnfenced(u *unfenced) {
+	if u != nil {
+		c.mu.Lock()
+		c.unfenced, c.queue.holdCancels = append(c.unfenced, u), true
+		c.mu.Unlock()
+	}
+}
+
+// toFenceLocked returns an unfenced connection that something waits for and that no session has
+// taken over, or nil.
+func (c *Client) toFenceLocked() *unfenced {
+	for _, u := range c.unfenced {
+		if (len(u.turns) > 0 || c.queue.cancels.len() > 0) && !slices.ContainsFunc(c.live, u.precedes) {
+			return u
+		}
+	}
+	return nil
+}
+
+func (u *unfenced) precedes(s *session) bool {
+	return u.channel == s.channel && u.generation < s.generation
+}
+
+// assignChannelLocked never gives s the channel of a session that is merely slow: the server
+// would drop the callers that wait on that one.
+func (c *Client) assignChannelLocked(s *session) {
+	c.generation++
+	s.channel, s.generation = c.generation, c.generation
+	if u := c.toFenceLocked(); u != nil {
+		s.channel = u.channel
+	}
+}
+
+// fenced follows the answer to the hellos of s. An older server has closed nothing, but has no
+// better proof to offer.
+func (c *Client) fenced(s *session) {
+	c.mu.Lock()
+	c.unfenced = slices.DeleteFunc(c.unfenced, func(u *unfenced) bool {
+		if u.precedes(s) {
+			for _, t := range u.turns {
+				c.turns.unref(t)
+			}
+		}
+		return u.precedes(s)
+	})
+	c.queue.holdCancels = len(c.unfenced) > 0
+	surplus := len(c.live) > c.cfg.Sessions // it was opened only for this
+	c.mu.Unlock()
+	if surplus {
+		c.withdraw(s, nil)
+	}
+	s.wakeWriter()
+}

@@ -1,0 +1,102 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+)
+
+// waiter is one caller's wait for a key or a set. A plain wait is one attempt. A surviving wait,
+// that of Hold, Lead and LongWait, makes as many as its deadline allows (§8.4).
+type waiter struct {
+	terms
+	c               *Client
+	key             string
+	budget          time.Duration
+	begun, deadline instant
+
+	askedHold bool
+	returned  bool            // an attempt was repeated
+	receipts  []chan struct{} // one for each indeterminate attempt; nil if it cannot be cancelled
+	unknown   error           // of the last such attempt
+}
+
+func (w *waiter) run(ctx context.Context) (*Ticket, error) {
+	for pause, tried := time.Duration(0), w.begun; ; tried = w.c.now() {
+		lost := len(w.receipts)
+		ticket, err := w.attempt(ctx)
+		switch {
+		case err == nil:
+			return ticket, nil
+		case errors.Is(err, errAskMaxHold):
+			if _, err := w.c.MaxHold(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, ErrClosed) {
+				return nil, w.failed(ctx, acquireError(w.key, ClassNotExecuted, noMaxHoldAnswer{err}, nil))
+			}
+			w.askedHold = true
+			continue
+		case len(w.receipts) > lost:
+			w.unknown = err
+		}
+		now := w.c.now()
+		if now.sub(tried) > backoffMax {
+			pause = 0 // this is a new outage
+		}
+		if now.add(pause) >= w.deadline || !w.mayRepeat(ctx, err) {
+			return nil, w.failed(ctx, err)
+		}
+		if pause > 0 {
+			w.c.awaitClosed(ctx, nil, now.add(pause/2+rand.N(pause/2)))
+		}
+		pause, w.returned = min(max(2*pause, backoffMin), backoffMax), true
+	}
+}
+
+// mayRepeat reports whether another attempt is allowed, and may end otherwise.
+func (w *waiter) mayRepeat(ctx context.Context, err error) bool {
+	_, refused := errors.AsType[*ServerError](err) // it does not take our frames
+	short, late := errors.AsType[*InsufficientLeaseError](err)
+	switch {
+	case !w.manner.survives, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
+		return false
+	case late:
+		return w.wait > 0 && (w.manner.hold || short.Left == 0)
+	case errors.Is(err, ErrBusy): // all waiters return at once
+		return w.returned && w.wait > 0
+	case errors.Is(err, ErrHeld):
+		return w.wait > maxWait && w.c.level.Load() == levelBasic
+	case ClassOf(err) != ClassIndeterminate:
+		return false
+	}
+	return w.wait > 0 || w.cancelled(ctx, w.deadline) // an attempt that does not queue would meet its own lost grant
+}
+
+// cancelled reports whether the server confirms in time that no lost attempt holds the key.
+func (w *waiter) cancelled(ctx context.Context, deadline instant) bool {
+	for _, receipt := range w.receipts {
+		if receipt == nil || w.c.level.Load() == levelBasic || !w.c.awaitClosed(ctx, receipt, deadline) {
+			return false
+		}
+	}
+	return true
+}
+
+// failed returns the error of the whole wait, given that of its last attempt.
+func (w *waiter) failed(ctx context.Context, err error) error {
+	switch {
+	case ClassOf(err) == ClassIndeterminate:
+	case !w.cancelled(ctx, w.c.now().add(explainLimit)):
+		next := errors.New(strings.TrimPrefix(err.Error(), "ticketing: ")) // without its class
+		if ctx.Err() != nil {
+			next = causeOf(ctx)
+		} else if errors.Is(err, ErrClosed) {
+			next = ErrClosed
+		}
+		return fmt.Errorf("%w; that attempt may hold the key, and the next one failed: %w", w.unknown, next)
+	case errors.Is(err, ErrHeld):
+		return acquireError(w.key, ClassNotGranted, ErrTimeout, w.holder(ctx))
+	}
+	return err
+}
