@@ -16,6 +16,7 @@ type cli struct {
 	Lock    lockCmd    `cmd:"" help:"Acquire a key, run a command, release the key."`
 	Acquire acquireCmd `cmd:"" help:"Acquire a key and print its fencing token."`
 	Release releaseCmd `cmd:"" help:"Release a key."`
+	Inspect inspectCmd `cmd:"" help:"Show who holds a key, and how many wait for it."`
 	linuxCommands
 	Status  statusCmd  `cmd:"" help:"Show node status."`
 	Keys    keysCmd    `cmd:"" help:"List held keys, holders and queues, or free a key."`

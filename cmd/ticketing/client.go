@@ -42,6 +42,7 @@ type attemptFlags struct {
 	Lease         setting.OptionalSeconds `env:"TICKETING_LEASE" shown:"250s with lock, 30s with acquire" range:"1s..250s" placeholder:"DURATION" help:"Lease (TTL), rounded up to seconds; lock extends it if the server allows."`
 	MinWorkBudget setting.Seconds         `env:"TICKETING_MIN_WORK_BUDGET" default:"0s" range:"0s..250s" placeholder:"DURATION" help:"Minimum lease left on arrival; a grant with less is released."`
 	Limit         setting.Count           `range:"1..65534" placeholder:"N" help:"Semaphore: up to N holders, which all give the same N."`
+	MixLimits     setting.Toggle          `range:"true/false" help:"With --limit: share the key with holders of other limits, up to the smallest."`
 	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
 	Name          string                  `env:"TICKETING_NAME" shown:"host, program (CMD with lock) and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
 
@@ -158,6 +159,13 @@ func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Clien
 	if errors.Is(err, client.ErrUnsupported) {
 		err = fmt.Errorf("%w; --limit, --shared, --atomic, --name (TICKETING_NAME) and a --wait above 255s need a newer server", err)
 	}
+	if short, ok := errors.AsType[*client.MaxHoldError](err); ok {
+		return nil, setting.Refuse("TICKETING_KEEP (--keep)", short.Keep.String(),
+			fmt.Sprintf("must be at most %v, the longest lease or the server's MAX_HOLD", short.Limit))
+	}
+	if holder, ok := errors.AsType[*client.HolderError](err); ok && holder.OtherLimit > 0 {
+		err = fmt.Errorf("%w (--mix-limits)", err)
+	}
 	if call, ok := errors.AsType[*client.CallError](err); ok && errors.Is(err, client.ErrHeld) {
 		for key := range strings.SplitSeq(call.Key, " ") {
 			if slices.Contains(enclosingKeys(p.environ), key) {
@@ -171,12 +179,18 @@ func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Clien
 	return t, nil
 }
 
-// ask asks for the keys again while time is left, when the answer says nothing
-// about the key: a connection was lost, or the server is full.
+// ask waits for the keys. The client's long wait survives outages; a command also tries again
+// if the server is full, or a grant came too late for the work budget.
 func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, keys []string, opts []client.Option) (client.Tickets, error) {
 	opts = append(opts, client.Lease(time.Duration(f.Lease.Value)), client.Name(f.Name))
 	if f.Limit > 0 {
 		opts = append(opts, client.Limit(int(f.Limit)))
+	}
+	if f.Limit > 1 {
+		opts = append(opts, client.NameHolder())
+	}
+	if f.MixLimits {
+		opts = append(opts, client.MixLimits())
 	}
 	if f.Shared {
 		opts = append(opts, client.Shared())
@@ -187,7 +201,6 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 		connected = ends.Add(immediateLimit)
 	}
 	defer p.reportOutages(cl, strings.Join(keys, " "), connected)()
-	var unknown error // of an attempt that may hold the key, unseen
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		all := opts
 		if len(keys) > 1 && !f.atomic && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(ends)/10) {
@@ -195,13 +208,7 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 		}
 		all = append(all, client.LongWait(max(0, time.Until(ends))))
 		t, err := f.acquire(ctx, cl, keys, all)
-		if err != nil && callCode(err, true) == exitIndeterminate {
-			unknown = err
-		}
 		if err == nil || !mayRetry(err) || time.Until(ends) <= pause {
-			if err != nil && unknown != nil && unknown != err {
-				err = fmt.Errorf("%w; that attempt may hold the key, and the next one failed: %v", unknown, callText(err))
-			}
 			return t, err
 		}
 		select {
@@ -233,15 +240,8 @@ func serverExtends(ctx context.Context, cl *client.Client, patience time.Duratio
 
 // mayRetry reports whether another attempt may end otherwise.
 func mayRetry(err error) bool {
-	var refused *client.ServerError // it does not take our frames
-	var short *client.InsufficientLeaseError
-	switch {
-	case errors.As(err, &refused):
-		return false
-	case errors.As(err, &short):
-		return short.Budget < short.Lease
-	}
-	return errors.Is(err, client.ErrBusy) || client.ClassOf(err) == client.ClassIndeterminate
+	short, late := errors.AsType[*client.InsufficientLeaseError](err)
+	return late && short.Budget < short.Lease || errors.Is(err, client.ErrBusy)
 }
 
 // reportOutages says on stderr, once for each time without a connection, what is

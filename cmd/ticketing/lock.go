@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -104,10 +105,6 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		return endedBy(s.(syscall.Signal), "starting "+strconv.Quote(argv[0]))
 	default:
 	}
-	if err := c.checkKeep(ctx, cl, caught); err != nil {
-		releaseKey(ctx, p, t)
-		return err
-	}
 	stopExtending := c.extend(ctx, p, t)
 	report, err := g.Run(c.job(t, path, argv, p.environ), func() time.Time { return endOf(t) }, caught)
 	stopExtending()
@@ -122,6 +119,9 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		releaseKey(releasing, p, t)
 		return startFailure(argv[0], report.Failure)
 	case report.LeaseEnded:
+		if slices.ContainsFunc(t, (*client.Ticket).AtMaxHold) {
+			p.complain(errors.New("the server's MAX_HOLD has ended the lock: raise it for longer commands"))
+		}
 		t.Release(releasing) // the next client need not wait for what is left of the lease
 		return statusError(exitLeaseEnded)
 	}
@@ -166,28 +166,6 @@ func (c *lockCmd) settleKeep() error {
 
 // longestLease is the default, because lock releases the key as soon as its command ends.
 const longestLease = codec.MaxLease * time.Second
-
-// checkKeep asks for MAX_HOLD, if the key is to stay locked for longer than a lease.
-func (c *lockCmd) checkKeep(ctx context.Context, cl *client.Client, caught <-chan os.Signal) error {
-	keep := time.Duration(c.Keep)
-	if keep <= longestLease {
-		return nil
-	}
-	asking, stop := signals.Until(ctx, caught)
-	most, err := cl.MaxHold(asking)
-	stop()
-	if ended := interrupted(asking, "asking for the server's MAX_HOLD"); ended != nil {
-		return ended
-	}
-	if err != nil {
-		return &exitError{exitNoSession, callText(err)}
-	}
-	if most < keep {
-		return setting.Refuse("TICKETING_KEEP (--keep)", keep.String(),
-			fmt.Sprintf("must be at most %v, the longest lease or the server's MAX_HOLD", max(longestLease, most)))
-	}
-	return nil
-}
 
 // extendAfter is how long a command runs before the server is asked to extend the lease: most
 // are over by then. A tenth of the lease, if that is less.
@@ -240,10 +218,11 @@ func extendAll(ctx context.Context, t client.Tickets) error {
 }
 
 func (c *lockCmd) options() []client.Option {
-	if c.Slots == 0 {
-		return nil
+	opts := []client.Option{client.NameHolder(), client.ShortFirstLease(), client.Keep(time.Duration(c.Keep))}
+	if c.Slots > 0 {
+		opts = append(opts, client.Slots(int(c.Slots)))
 	}
-	return []client.Option{client.Slots(int(c.Slots))}
+	return opts
 }
 
 func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) guard.Job {

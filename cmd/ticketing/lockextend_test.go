@@ -97,7 +97,7 @@ func TestLockWhenExtensionsEnd(t *testing.T) {
 		if key == "stopped" { // the other one may have ended
 			r.Signal(syscall.SIGCONT)
 		}
-		if _, stderr := r.Exits(exitLeaseEnded); !strings.Contains(stderr, "the lease of ") {
+		if _, stderr := r.Exits(exitLeaseEnded); !strings.Contains(stderr, "the lease of ") || key == "limit" && !strings.Contains(stderr, "MAX_HOLD") {
 			t.Errorf("%s: stderr %q", key, stderr)
 		}
 	}
@@ -192,7 +192,7 @@ func TestLockKeepWithoutAnAnswer(t *testing.T) {
 	s.MaxHold(time.Hour)
 	s.Script(scripted.Honest(), scripted.Honest())
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "echo", "was run"))
-	if stdout, stderr := r.Exits(exitNoSession); stdout != "" || !strings.HasPrefix(stderr, "ticketing: the server did not report its MAX_HOLD") {
+	if stdout, stderr := r.Exits(exitNoSession); stdout != "" || !strings.Contains(stderr, ": the server did not report its MAX_HOLD") {
 		t.Errorf("stdout %q, stderr %q", stdout, stderr)
 	}
 }
@@ -202,7 +202,7 @@ func TestLockFailsIfTheKeyIsNotKept(t *testing.T) {
 	s := newPeer(t, nil, scripted.NotHeld())
 	s.Extensions()
 	s.MaxHold(time.Hour)
-	s.Script(scripted.Honest())
+	s.Script(scripted.Honest(), scripted.Honest()) // the acquire, and the extension of its first lease
 	r := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--keep=10m", "--", "true"))
 	if _, stderr := r.Exits(exitIndeterminate); !strings.Contains(stderr, "may not stay locked") {
 		t.Errorf("stderr %q", stderr)
