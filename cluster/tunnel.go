@@ -16,7 +16,7 @@ import (
 
 const (
 	tunnelPath = "/ticketing/tunnel"
-	maxTunnels = 32 // served at once; a gateway usually has two
+	maxTunnels = 32 // served at once; a gateway has one
 
 	// tunnelGrace is how long a tunnel outlives its leader's term at least, for the last replies.
 	tunnelGrace = 500 * time.Millisecond

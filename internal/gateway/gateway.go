@@ -1,7 +1,8 @@
 // Package gateway serves locks as a JSON API over HTTP.
 //
 // It translates requests into calls of the Go client and keeps no lock state, so any node can
-// answer any request. It never runs on an event loop. Package node starts it.
+// answer any request. All calls share one connection to the leader, which keeps them in order.
+// It never runs on an event loop. Package node starts it.
 package gateway
 
 import (
@@ -38,6 +39,7 @@ const (
 	writeTimeout  = 10 * time.Second
 	idleTimeout   = 2 * time.Minute // above the minute for which proxies usually keep a connection
 	shutdownGrace = 500 * time.Millisecond
+	readyTimeout  = 500 * time.Millisecond
 	redialPause   = 25 * time.Millisecond
 )
 
@@ -46,7 +48,7 @@ var openAPI []byte
 
 // Config configures a Gateway.
 type Config struct {
-	Dial        func(context.Context) (net.Conn, error) // to the server that grants locks, without TLS or secret
+	Dial        func(context.Context) (net.Conn, error) // to the server that grants locks, without TLS or secret; it closes when another one does
 	Ready       func() bool
 	Name        string        // of its connections, for operators
 	Secrets     *auth.Secrets // nil: no authentication
@@ -66,6 +68,7 @@ type Gateway struct {
 	connections *connlimit.Limiter
 	waiters     atomic.Int64
 	largeBodies atomic.Int64
+	dialFailed  atomic.Bool // the last time
 }
 
 // New returns a Gateway; Serve starts it.
@@ -91,9 +94,9 @@ func (g *Gateway) SetTLS(cfg *tls.Config) {
 }
 
 // Serve answers requests until ctx is done, then cancels those that still wait. It closes ln.
-func (g *Gateway) Serve(ctx context.Context, ln net.Listener) (err error) {
+func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	defer ln.Close()
-	if g.locks, err = client.New(client.Config{Addrs: []string{"leader:1"}, DialContext: g.dial, Name: g.cfg.Name}); err != nil {
+	if err := g.connect(); err != nil {
 		return err
 	}
 	defer g.locks.Close()
@@ -117,11 +120,17 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) (err error) {
 		return err
 	case <-ctx.Done():
 	}
-	defer time.AfterFunc(shutdownGrace, func() { cancel(errStopping) }).Stop()
-	grace, done := context.WithTimeout(context.Background(), 3*shutdownGrace)
+	defer time.AfterFunc(shutdownGrace, func() { cancel(errStopping); g.locks.Close() }).Stop()
+	grace, done := context.WithTimeout(context.Background(), 4*shutdownGrace)
 	defer done()
 	_ = server.Shutdown(grace) // Close cuts off the rest
 	return nil
+}
+
+// connect makes the client. Raft says when the leader changes, so it needs no retry timer.
+func (g *Gateway) connect() (err error) {
+	g.locks, err = client.New(client.Config{Addrs: []string{"leader:1"}, DialContext: g.dial, Name: g.cfg.Name, Sessions: 1, Supervised: true})
+	return err
 }
 
 // dial ignores the address, as the node knows its leader. It retries by itself, because the
@@ -129,7 +138,7 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) (err error) {
 func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	for {
 		conn, err := g.cfg.Dial(ctx)
-		if err == nil {
+		if g.dialFailed.Store(err != nil); err == nil {
 			return conn, nil
 		}
 		select {
@@ -138,6 +147,20 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		case <-time.After(redialPause):
 		}
 	}
+}
+
+// reachesLeader dials if the last dial has failed: a load balancer may send nothing else.
+func (g *Gateway) reachesLeader(ctx context.Context) bool {
+	if !g.dialFailed.Load() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	conn, err := g.dial(ctx, "", "")
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
 }
 
 func (g *Gateway) handle(w http.ResponseWriter, r *http.Request) {
@@ -165,6 +188,8 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request) error {
 		send(w, http.StatusOK, "application/json", openAPI)
 	case !g.cfg.Ready():
 		return unavailable.because("this node is draining, hung or without a quorum")
+	case !g.reachesLeader(r.Context()):
+		return unavailable.because("this node cannot connect to the leader")
 	default:
 		reply(w, result{})
 	}

@@ -1,13 +1,38 @@
 package gateway
 
 import (
+	"context"
+	"errors"
 	"net"
 	"net/http"
+	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/internal/connlimit"
 )
+
+// A caller whose host has vanished is found as on the main port (protocol §1.9).
+const (
+	keepAlive   = 15 * time.Second
+	userTimeout = 60 * time.Second
+)
+
+// Listen binds the port for Serve.
+func Listen(addr string) (net.Listener, error) {
+	cfg := net.ListenConfig{
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive},
+		Control: func(_, _ string, raw syscall.RawConn) (err error) {
+			failed := raw.Control(func(fd uintptr) { // accepted sockets inherit it
+				err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(userTimeout.Milliseconds()))
+			})
+			return errors.Join(failed, err)
+		},
+	}
+	cfg.SetMultipathTCP(false) // it has no user timeout
+	return cfg.Listen(context.Background(), "tcp", addr)
+}
 
 // hungUp reports whether the caller has closed its connection. A write would still succeed, and
 // net/http cancels the request only once its background read has run.

@@ -3,12 +3,15 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"time"
 
 	"ticketing.example/client"
 	"ticketing.example/codec"
+	"ticketing.example/internal/printable"
 )
 
 const (
@@ -25,14 +28,15 @@ type operation struct {
 
 var operations = map[string]operation{
 	"/v1/acquire": {
-		fields:          []string{"key", "keys", "wait_seconds", "lease_seconds", "limit", "shared", "name"},
+		fields:          []string{"key", "keys", "wait_seconds", "lease_seconds", "limit", "mix_limits", "shared", "name"},
 		maxLeaseSeconds: codec.MaxLease, run: (*Gateway).acquire,
 	},
 	"/v1/extend": {
-		fields: []string{"key", "keys", "token", "lease_seconds"}, required: []string{"token", "lease_seconds"},
+		fields: []string{"key", "keys", "token", "lease_seconds", "limit", "shared", "name"}, required: []string{"token", "lease_seconds"},
 		maxLeaseSeconds: maxExtendSeconds, run: (*Gateway).extend,
 	},
 	"/v1/release": {fields: []string{"key", "keys", "token"}, required: []string{"token"}, run: (*Gateway).release},
+	"/v1/inspect": {fields: []string{"key"}, required: []string{"key"}, run: (*Gateway).inspect},
 }
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
@@ -44,14 +48,12 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 			return busy.because("%d HTTP requests are already waiting on this node", g.cfg.Waiters)
 		}
 	}
-	options := []client.Option{
-		client.LongWait(seconds(req.waitSeconds)), client.Lease(seconds(cmp.Or(req.leaseSeconds, defaultLeaseSeconds))),
-		client.Name(cmp.Or(req.name, callerName(r))),
-	}
-	if req.shared {
-		options = append(options, client.Shared())
+	options := append(make([]client.Option, 0, 5), req.kind(), client.Name(req.holder(r)),
+		client.LongWait(seconds(req.waitSeconds)), client.Lease(seconds(cmp.Or(req.leaseSeconds, defaultLeaseSeconds))))
+	if req.mixLimits {
+		options = append(options, client.MixLimits())
 	} else if req.limit > 1 {
-		options = append(options, client.Limit(req.limit))
+		options = append(options, client.NameHolder()) // another limit may be the reason for a timeout
 	}
 	var ticket *client.Ticket
 	if len(req.keys) == 1 {
@@ -59,7 +61,9 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	} else {
 		ticket, err = g.locks.AcquireSet(r.Context(), req.keys, 0, options...)
 	}
-	if err != nil {
+	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) { // the client cancels the attempt
+		return notExecuted(errStopping)
+	} else if err != nil {
 		return err
 	}
 	if hungUp(r) {
@@ -72,8 +76,21 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	return nil
 }
 
-// callerName is the holder name of a caller that gives none.
-func callerName(r *http.Request) string {
+// kind is the option for the kind of hold, if the request states one.
+func (req *request) kind() client.Option {
+	if req.shared {
+		return client.Shared()
+	} else if req.limit > 0 {
+		return client.Limit(req.limit)
+	}
+	return client.Option{}
+}
+
+// holder is the name that operators see.
+func (req *request) holder(r *http.Request) string {
+	if req.name != "" {
+		return req.name
+	}
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		if name := r.TLS.PeerCertificates[0].Subject.CommonName + " " + host; codec.CheckName(name) {
@@ -83,19 +100,32 @@ func callerName(r *http.Request) string {
 	return "client " + host
 }
 
+// extend ignores the request's context, as release and inspect do. That context also ends for a
+// caller that has only half-closed its connection, and still reads.
 func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) error {
 	lease := seconds(req.leaseSeconds)
-	err := g.locks.ExtendSet(r.Context(), req.keys, req.token, lease)
+	err := g.locks.ExtendWith(context.Background(), req.keys, req.token, lease, req.kind(), client.Name(req.holder(r)))
 	if err == nil {
 		reply(w, result{ValidMillis: lease.Milliseconds()})
 	}
 	return err
 }
 
-func (g *Gateway) release(w http.ResponseWriter, r *http.Request, req *request) error {
-	err := g.locks.ReleaseSet(r.Context(), req.keys, req.token)
+func (g *Gateway) release(w http.ResponseWriter, _ *http.Request, req *request) error {
+	err := g.locks.ReleaseSet(context.Background(), req.keys, req.token)
 	if err == nil {
 		reply(w, result{})
+	}
+	return err
+}
+
+func (g *Gateway) inspect(w http.ResponseWriter, _ *http.Request, req *request) error {
+	info, err := g.locks.Inspect(context.Background(), req.keys[0])
+	if errors.Is(err, client.ErrUnavailable) {
+		return notExecuted(err)
+	} else if err == nil {
+		body, _ := json.Marshal(info)
+		send(w, http.StatusOK, "application/json", append(printable.JSON(body), '\n'))
 	}
 	return err
 }

@@ -22,7 +22,7 @@ type request struct {
 	keys                             []string
 	token                            uint64
 	waitSeconds, leaseSeconds, limit int
-	shared                           bool
+	shared, mixLimits                bool
 	name                             string
 }
 
@@ -56,6 +56,7 @@ func (req *request) parse(body []byte, op operation) error {
 		return badRequest.because("the body must be a JSON object")
 	}
 	var given []string
+	var emptyKeys []byte // generated clients send an unset array as []
 	for field, value := range members(body) {
 		switch {
 		case !slices.Contains(op.fields, field):
@@ -64,14 +65,26 @@ func (req *request) parse(body []byte, op operation) error {
 			return badField(field, "is given twice")
 		case !isUnicode(value):
 			return badField(field, "must be valid UTF-8")
+		case field == "keys" && value[0] == '[' && string(bytes.TrimSpace(value[1:])) == "]":
+			emptyKeys = value
 		case string(value) != "null":
-			if ok, rule := req.set(field, value, op); !ok {
-				return badField(field, fmt.Sprintf("is %.140s: must be %s", value, rule))
+			if err := req.take(field, value, op); err != nil {
+				return err
 			}
 			given = append(given, field)
 		}
 	}
+	if emptyKeys != nil && req.keys == nil {
+		return req.take("keys", emptyKeys, op)
+	}
 	return req.check(given, op)
+}
+
+func (req *request) take(field string, value []byte, op operation) error {
+	if ok, rule := req.set(field, value, op); !ok {
+		return badField(field, fmt.Sprintf("is %.140s: must be %s", value, rule))
+	}
+	return nil
 }
 
 func badKey(key string) bool { return !codec.CheckKey(key) || strings.Contains(key, "\r") }
@@ -100,6 +113,8 @@ func (req *request) set(field string, value []byte, op operation) (ok bool, rule
 		return setInteger(&req.leaseSeconds, value, codec.MinLease, op.maxLeaseSeconds)
 	case "limit":
 		return setInteger(&req.limit, value, 1, codec.MaxLimit)
+	case "mix_limits":
+		return decode(&req.mixLimits), "true or false"
 	case "shared":
 		return decode(&req.shared), "true or false"
 	default:
@@ -119,7 +134,7 @@ func setInteger(into *int, value []byte, least, most int) (ok bool, rule string)
 
 func (req *request) check(given []string, op operation) error {
 	switch {
-	case slices.Contains(given, "key") == slices.Contains(given, "keys"):
+	case slices.Contains(given, "key") == slices.Contains(given, "keys") && slices.Contains(op.fields, "keys"):
 		return badField("key", `or "keys" is required, but not both`)
 	case req.shared && (req.limit > 0 || len(req.keys) > 1):
 		return badField("shared", "cannot be combined with a limit or several keys")

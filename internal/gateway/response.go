@@ -71,7 +71,9 @@ func problemOf(err error) *problem {
 	case !ok || call.Class == client.ClassIndeterminate || call.Retried:
 		return indeterminate.because("the request may have been executed: %s", reasonOf(err, "no reply from the leader"))
 	case errors.Is(err, client.ErrHeld):
-		return timeout.because("timed out waiting for the lock")
+		return timeout.because("timed out waiting for the lock%s", holderOf(err))
+	case errors.Is(err, client.ErrNotHeld) && call.Op == "extend" && call.Cause != nil:
+		return notHeld.because("the hold would exceed MAX_HOLD; the old lease stands")
 	case errors.Is(err, client.ErrNotHeld) && call.Op == "extend":
 		return notHeld.because("the token does not hold exactly these keys, or the hold would exceed MAX_HOLD")
 	case errors.Is(err, client.ErrNotHeld):
@@ -86,13 +88,26 @@ func problemOf(err error) *problem {
 	return notExecuted(err)
 }
 
+// holderOf returns what a timeout says about the holder, if anything.
+func holderOf(err error) string {
+	holder, ok := errors.AsType[*client.HolderError](err)
+	if !ok {
+		return ""
+	}
+	holder.Info.Own = false // all callers are one client
+	if holder.OtherLimit > 0 {
+		return ": " + holder.Error() + " (mix_limits)"
+	}
+	return ": " + holder.Error()
+}
+
 func notExecuted(err error) *problem {
 	return unavailable.because("the request was not executed: %s", reasonOf(err, "no leader is reachable, or it is too old for the HTTP API"))
 }
 
 // reasonOf leaves out the client's own words, which are about connections that the caller does not know.
 func reasonOf(err error, usual string) string {
-	if errors.Is(err, errStopping) {
+	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) {
 		return errStopping.Error()
 	}
 	return usual

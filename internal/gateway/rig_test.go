@@ -36,6 +36,8 @@ type caller struct {
 type answer struct {
 	result
 	problem
+	Holders, Waiters int
+	Names            []string
 }
 
 func newCaller(t *testing.T, addr string) *caller {

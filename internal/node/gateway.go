@@ -20,7 +20,7 @@ func (n *node) bindGateway() (err error) {
 	if n.HTTP == nil {
 		return nil
 	}
-	if n.httpListener, err = net.Listen("tcp", n.HTTP.Bind); err != nil {
+	if n.httpListener, err = gateway.Listen(n.HTTP.Bind); err != nil {
 		return n.HTTP.unbound(err)
 	}
 	return nil

@@ -1,0 +1,220 @@
+package gateway
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/internal/test/servertest"
+)
+
+// withLeader runs f in virtual time, with a gateway in front of a scripted server of 0.2.0.
+func withLeader(t *testing.T, f func(t *testing.T, leader *scripted.Server, post func(op, body string) answer)) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := scripted.New()
+		defer leader.Close()
+		leader.Extensions()
+		leader.MaxHold(time.Hour)
+		g := New(Config{Connections: 100, Waiters: 100, Dial: func(ctx context.Context) (net.Conn, error) { return leader.DialContext(ctx, "", "") }})
+		if err := g.connect(); err != nil {
+			t.Fatal(err)
+		}
+		defer g.locks.Close()
+		f(t, leader, func(op, body string) (a answer) {
+			w, req := httptest.NewRecorder(), &request{arrived: time.Now()}
+			route := operations["/v1/"+op]
+			if err := errors.Join(req.parse([]byte(body), route), route.run(g, w, httptest.NewRequest("POST", "/", nil), req)); err != nil {
+				problemOf(err).write(w)
+			}
+			json.Unmarshal(w.Body.Bytes(), &a)
+			return a
+		})
+	})
+}
+
+func TestALateReplyDoesNotLengthenTheValidity(t *testing.T) {
+	withLeader(t, func(t *testing.T, leader *scripted.Server, post func(op, body string) answer) {
+		leader.Script(scripted.After(3*time.Second, scripted.Grant(7))) // the grant may have been made at once
+		if a := post("acquire", `{"key":"k","lease_seconds":9}`); a.ValidMillis != 9000 {
+			t.Errorf("%+v", a)
+		}
+	})
+}
+
+func TestASlowLeaderGetsEachRequestOnce(t *testing.T) {
+	withLeader(t, func(t *testing.T, leader *scripted.Server, post func(op, body string) answer) {
+		slow := func(n int) scripted.Order { return scripted.After(seconds(n), scripted.Honest()) }
+		leader.Script(scripted.Honest(), slow(7), slow(4), slow(4))
+		post("acquire", `{"key":"k"}`)
+		short := post("extend", `{"key":"k","token":"1","lease_seconds":9}`)
+		long := post("extend", `{"key":"k","token":"1","lease_seconds":60}`)
+		time.Sleep(50 * time.Second)
+		released := post("release", `{"key":"k","token":"1"}`)
+		if short.Code != "indeterminate" || long.Code != "" || released.Code != "" || len(leader.Frames()) != 4 || len(leader.Conns()) != 1 {
+			t.Errorf("%+v, %+v, %+v after %+v", short, long, released, leader.Frames())
+		}
+	})
+}
+
+func TestASilentConnectionIsReplaced(t *testing.T) {
+	withLeader(t, func(t *testing.T, leader *scripted.Server, post func(op, body string) answer) {
+		leader.Script(scripted.Hang())
+		if a := post("acquire", `{"key":"k","wait_seconds":15}`); a.Token == 0 {
+			t.Errorf("%+v", a)
+		}
+	})
+}
+
+// sendAndHalfClose returns the connection, to read the response from.
+func (c *caller) sendAndHalfClose(op, body string) net.Conn {
+	conn := dialWith(c.t, strings.TrimPrefix(c.url, "http://"), fmt.Sprintf("POST /v1/%s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s", op, len(body), body))
+	conn.(*net.TCPConn).CloseWrite()
+	return conn
+}
+
+func TestHalfClose(t *testing.T) {
+	s, c := start(t)
+	held := c.want("ok", "acquire", `{"key":"k","keys":[ ],"lease_seconds":250}`)
+	var gone []net.Conn
+	for range 200 {
+		gone = append(gone, c.sendAndHalfClose("acquire", `{"key":"k","wait_seconds":600}`))
+	}
+	for _, conn := range gone {
+		io.Copy(io.Discard, conn)
+	}
+	awaitWaiters(t, s, "k", 0)
+	token := fmt.Sprintf(`,"token":"%d"`, held.Token)
+	for _, call := range [][2]string{{"extend", token + `,"lease_seconds":99`}, {"inspect", ""}, {"release", token}} {
+		if got, _ := io.ReadAll(c.sendAndHalfClose(call[0], `{"key":"k"`+call[1]+"}")); !strings.HasPrefix(string(got), "HTTP/1.1 200") {
+			t.Errorf("%s: %s", call[0], got)
+		}
+	}
+}
+
+func TestHoldersExtendAfterACrash(t *testing.T) {
+	s, c := start(t, "STATE_DIR="+t.TempDir())
+	holds := map[uint64]string{}
+	for _, hold := range []string{`"key":"plain"`, `"key":"one","limit":1`, `"keys":["a","b"]`,
+		`"key":"pool","limit":2`, `"key":"pool","limit":2`, `"key":"read","shared":true,"name":"Jane"`, `"key":"read","shared":true`} {
+		holds[c.want("ok", "acquire", `{%s,"lease_seconds":250}`, hold).Token] = hold
+	}
+	s.Kill()
+	s.Again()
+	for token, hold := range holds {
+		c.want("ok", "extend", `{%s,"token":"%d","lease_seconds":250}`, hold, token)
+	}
+	if a := c.want("ok", "inspect", `{"key":"read"}`); a.Holders != 2 || !slices.Contains(a.Names, "Jane") {
+		t.Errorf("%+v", a)
+	}
+}
+
+func TestMixedLimits(t *testing.T) {
+	_, c := start(t)
+	c.want("ok", "inspect", `{"key":"k"}`)
+	c.want("bad_request", "inspect", `{}`)
+	c.want("ok", "acquire", `{"key":"k","limit":2,"lease_seconds":250}`)
+	servertest.Conclusive(t, func() bool {
+		return strings.Contains(c.want("timeout", "acquire", `{"key":"k","limit":3}`).Detail, `" with limit 2, which excludes limit 3`)
+	})
+	c.want("ok", "acquire", `{"key":"k","limit":3,"mix_limits":true,"lease_seconds":250}`)
+	c.want("timeout", "acquire", `{"key":"k","limit":3,"mix_limits":true}`)
+}
+
+func TestWaitersOnAFollower(t *testing.T) {
+	t.Parallel()
+	cluster := servertest.NewCluster(t, 3)
+	for _, n := range cluster.Nodes {
+		n.Start("HTTP_ADDR=" + n.Host + ":5270")
+	}
+	leader := cluster.Settled()
+	follower := cluster.Follower(leader)
+	c := newCaller(t, follower.Host+":5270")
+	held := c.insist(`{"key":"k","lease_seconds":250}`)
+	queued := func(n int) {
+		cluster.Until("the waiters", func() bool {
+			a := c.post(t.Context(), "inspect", `{"key":"k"}`)
+			return a.Holders == 1 && a.Waiters == n
+		})
+	}
+	survivor, _ := c.queue(`{"key":"k","wait_seconds":600,"lease_seconds":250}`)
+	queued(1)
+	leader.Kill()
+	queued(1)
+	c.post(t.Context(), "release", fmt.Sprintf(`{"key":"k","token":"%d"}`, held.Token))
+	if a := <-survivor; a.Code != "ok" {
+		t.Fatalf("after the failover: %+v", a)
+	}
+
+	leader.Start("HTTP_ADDR=" + leader.Host + ":5270")
+	leader = cluster.Settled()
+	follower = cluster.Follower(leader)
+	c = newCaller(t, leader.Host+":5270")
+	stopped, _ := newCaller(t, follower.Host+":5270").queue(`{"key":"k","wait_seconds":600}`)
+	queued(1)
+	follower.Signal(syscall.SIGTERM)
+	if a := <-stopped; a.Code != "unavailable" {
+		t.Errorf("at shutdown: %+v", a)
+	}
+	queued(0)
+}
+
+func TestNotReadyWithoutAConnectionToTheLeader(t *testing.T) {
+	s := servertest.Start(t)
+	ln, err := Listen(servertest.FreeAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var reachable atomic.Bool
+	dial := func(context.Context) (net.Conn, error) {
+		if !reachable.Load() {
+			return nil, errors.New("no tunnel is available")
+		}
+		return net.Dial("tcp", s.Client)
+	}
+	go New(Config{Dial: dial, Ready: func() bool { return true }, Connections: 16, Waiters: 1, Logger: slog.New(slog.DiscardHandler)}).Serve(t.Context(), ln)
+	c := newCaller(t, ln.Addr().String())
+	c.want("unavailable", "acquire", `{"key":"k","wait_seconds":1}`)
+	for _, want := range []int{503, 200} {
+		if resp, err := c.client.Get(c.url + "/readyz"); err != nil || resp.Body.Close() != nil || resp.StatusCode != want {
+			t.Errorf("%v, %v; want %d", resp, err, want)
+		}
+		reachable.Store(true)
+	}
+}
+
+func TestDeadPeersAreFound(t *testing.T) {
+	ln, err := Listen(servertest.FreeAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	dialWith(t, ln.Addr().String(), "")
+	conn, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	raw, _ := conn.(*net.TCPConn).SyscallConn()
+	raw.Control(func(fd uintptr) {
+		for option, want := range map[int]int{unix.TCP_KEEPIDLE: 15, unix.TCP_KEEPINTVL: 15, unix.TCP_USER_TIMEOUT: 60000} {
+			if got, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, option); got != want {
+				t.Errorf("option %d is %d, want %d: %v", option, got, want, err)
+			}
+		}
+	})
+}
