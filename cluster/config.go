@@ -26,7 +26,7 @@ type Config struct {
 	AllowInsecure             bool   // ALLOW_INSECURE: no TLS between nodes on other than loopback addresses
 
 	FirstToken uint64        // FIRST_TOKEN: of a new cluster, which takes the highest of its nodes; 0: 1
-	Slot       *uint8        // V3_SLOT; nil: a founder's position in Peers
+	Slot       *uint8        // V3_SLOT; nil: a founder's position in Peers, else a vacant slot
 	Auth       bool          // clients need a secret; members compare this and MaxHold
 	MaxHold    time.Duration // MAX_HOLD
 

@@ -79,6 +79,11 @@ func (n *Node) boot(k *storage.Kept) error {
 	if err != nil {
 		return n.disk.Fault("load the state", err)
 	}
+	notes, err := storage.ReadNotes(n.cfg.Dir, n.id)
+	if err != nil {
+		return err
+	}
+	n.peers.Store(newPeerTable(notes))
 	var boot [8]byte
 	rand.Read(boot[:])
 	n.snapshot = k.Snapshot.GetMetadata().GetIndex()

@@ -11,7 +11,7 @@
 //  1. node.go, data.go, inbox.go, view.go: the goroutine that drives a node, and how others reach it.
 //  2. hello.go, peers.go, links.go, makewire.go: how nodes find each other and connect.
 //  3. found.go, admit.go, members.go, oldcopy.go: bootstrap and membership.
-//  4. settings.go, gate.go, slots.go: what members must agree on.
+//  4. settings.go, gate.go, slots.go, notes.go: what members must agree on.
 //  5. standin.go, slowdisk.go: slow disks.
 //  6. seed.go, recover.go: a new cluster from old data.
 //  7. status.go, ready.go, operators.go, tunnel.go: what the admin and HTTP ports use.

@@ -2,12 +2,14 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 	"ticketing.example/internal/test/servertest"
@@ -99,6 +101,41 @@ func TestSlots(t *testing.T) {
 	for name, want := range map[string]uint8{"n1": 0, "n2": MaxSlot, "n3": 2} {
 		if got := r.nodes[name].Slot(); got != want {
 			t.Errorf("%s has slot %d, want %d", name, got, want)
+		}
+	}
+}
+
+func TestChoiceOfASlot(t *testing.T) {
+	n := byHand(t)
+	n.identity.Slot, n.cfg.Node = new(uint8(NoSlot)), "n3"
+	n.view.Store(&view{Members: []state.Member{{Name: "n1", ID: 1}, {Name: "n3", ID: n.id}, {Name: "n4", ID: 4}}})
+	for i, step := range []struct {
+		id     uint64
+		slot   uint8
+		chosen bool
+		want   uint8
+	}{
+		{1, 0, false, NoSlot}, // n4 may have any
+		{4, NoSlot, true, 2},  // its position in CLUSTER_PEERS
+		{4, 2, true, 2},       // n4 gives way
+		{4, 2, false, 1},
+		{4, 3, false, 1},
+		{1, 1, true, 2},
+	} {
+		n.note(fmt.Sprint("n", step.id), &helloAnswer{hello: hello{ID: step.id, Slot: &step.slot, SlotChosen: step.chosen}})
+		if n.Slot() != step.want {
+			t.Errorf("step %d: slot %d, want %d", i, n.Slot(), step.want)
+		}
+	}
+}
+
+func TestGateLearnsOfAMemberThatIsDown(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3", ID: 3})
+	for i, format := range []int{ownFormat, 0, ownFormat} {
+		n.note("n2", &helloAnswer{hello: hello{ID: 2, Format: ownFormat}, Traits: map[uint64]storage.Traits{3: {Format: format}}})
+		if n.ExtendedRecords() != (i == 0) {
+			t.Errorf("step %d: open is %v", i, i != 0)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
@@ -41,6 +42,7 @@ type hello struct {
 	Format     int               `json:"format,omitempty"` // the highest record format that it can apply
 	Settings   *replica.Settings `json:"settings,omitempty"`
 	Slot       *uint8            `json:"slot,omitempty"`
+	SlotChosen bool              `json:"slot_chosen,omitempty"` // by maybeChooseSlot
 	FirstToken uint64            `json:"first_token,string"`
 	Started    int64             `json:"started,string"` // tells its processes apart
 
@@ -60,6 +62,8 @@ type helloAnswer struct {
 	MembersAt uint64         `json:"members_at"` // the entry that they are of: Applied may be later
 	Seen      core.Position  `json:"seen"`       // how far the disk of the node that asks is at least
 
+	Traits map[uint64]storage.Traits `json:"traits,omitempty"` // of the members
+
 	Wired      []uint64              `json:"wired,omitempty"`      // members that it has a wire to
 	Reaches    map[string]netip.Addr `json:"reaches,omitempty"`    // where it reaches peers that have a DNS name
 	Unresolved bool                  `json:"unresolved,omitempty"` // its DNS does not lead to the node that asks
@@ -74,6 +78,7 @@ func (n *Node) hello() hello {
 		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
+		SlotChosen: n.givenSlot() == NoSlot,
 	}
 }
 
@@ -85,7 +90,7 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	v := n.view.Load()
-	a := helloAnswer{hello: n.hello(), Applied: n.meter.applied.Load(), Members: v.Members, MembersAt: v.At}
+	a := helloAnswer{hello: n.hello(), Applied: n.meter.applied.Load(), Members: v.Members, MembersAt: v.At, Traits: n.peers.Load().traits(v.isMember)}
 	if n.mayConnect(h.ID) {
 		n.noteTraits(&h)
 	}

@@ -41,9 +41,10 @@ type Node struct {
 	writing  diskWrite
 	newest   sync.Map // by peer ID: the *transport.Wire that was made last
 
-	lastCounts atomic.Pointer[replica.Counts] // of the last Status that the core answered; nil: none
-	space      atomic.Pointer[diskSpace]
-	peers      atomic.Pointer[peerTable]
+	lastCounts   atomic.Pointer[replica.Counts] // of the last Status that the core answered; nil: none
+	space        atomic.Pointer[diskSpace]
+	peers        atomic.Pointer[peerTable]
+	notesChanged chan struct{} // holds one
 
 	tunnels   tunnels
 	operators atomic.Pointer[http.Handler] // nil: there is no admin endpoint
@@ -84,9 +85,8 @@ func Open(cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, began: time.Now(), log: cfg.Logger, stopped: make(chan struct{})}
+	n := &Node{cfg: cfg, began: time.Now(), log: cfg.Logger, stopped: make(chan struct{}), notesChanged: make(chan struct{}, 1)}
 	n.space.Store(&diskSpace{})
-	n.peers.Store(&peerTable{map[uint64]*heard{}, map[string]uint64{}})
 	var err error
 	if n.mesh, err = transport.NewMesh(n.hooks(), n.log); err != nil {
 		return nil, err
@@ -124,6 +124,7 @@ func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	running.Go(func() { n.links.run(n.stopped) })
 	running.Go(n.watchSpace)
 	running.Go(n.standIn)
+	running.Go(n.keepNotes)
 	running.Go(func() {
 		select {
 		case <-ctx.Done():

@@ -17,6 +17,8 @@ const maxHeard = 4 * state.MaxMembers
 type peerTable struct {
 	byID      map[uint64]*heard
 	answering map[string]uint64 // by member name: the disk that last answered at its address, which may be another than the member's
+
+	slot *uint8 // that this node has chosen; nil: none
 }
 
 // heard is the last answer of one disk. It outlasts the node's outage. Its traits (format, slot and
@@ -55,14 +57,17 @@ func (n *Node) updatePeers(change func(*peerTable)) {
 	n.traits.mu.Lock()
 	defer n.traits.mu.Unlock()
 	old, v := n.peers.Load(), n.view.Load()
-	t := &peerTable{maps.Clone(old.byID), maps.Clone(old.answering)}
+	t := new(*old)
+	t.byID, t.answering = maps.Clone(t.byID), maps.Clone(t.answering)
 	if len(t.byID) >= maxHeard {
 		answering := slices.Collect(maps.Values(t.answering))
 		maps.DeleteFunc(t.byID, func(id uint64, _ *heard) bool { return !v.isMember(id) && !slices.Contains(answering, id) })
 	}
 	change(t)
-	t.edit(n.id).setTraits(&hello{Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings()})
+	n.maybeChooseSlot(t, v)
+	t.edit(n.id).setTraits(&hello{Format: ownFormat, Slot: new(n.slotIn(t)), Settings: n.cfg.settings()})
 	n.peers.Store(t)
+	n.maybeSaveNotes(old)
 	n.judgeTraits(t, v)
 }
 
@@ -87,6 +92,9 @@ func (n *Node) note(name string, a *helloAnswer) {
 		}
 		h.helloAnswer, h.at, h.greeted, h.behind = *a, now, now, n.behind(a.Applied)
 		t.answering[name] = a.ID
+		if n.view.Load().isMember(a.ID) || a.lists(n.id) {
+			t.recall(a.Traits)
+		}
 	})
 }
 

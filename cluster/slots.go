@@ -12,9 +12,13 @@ const (
 	NoSlot  = 255
 )
 
-// foundingSlot is the node's position in CLUSTER_PEERS. A node that joins has none.
+func (c *Config) position() int {
+	return slices.IndexFunc(c.Peers, func(p Peer) bool { return p.Name == c.Node })
+}
+
+// foundingSlot is the node's position in CLUSTER_PEERS. A node that joins chooses a slot later.
 func (c *Config) foundingSlot() uint8 {
-	i := slices.IndexFunc(c.Peers, func(p Peer) bool { return p.Name == c.Node })
+	i := c.position()
 	if c.Join || i < 0 || i > MaxSlot {
 		return NoSlot
 	}
@@ -22,7 +26,17 @@ func (c *Config) foundingSlot() uint8 {
 }
 
 // Slot returns this node's slot, or NoSlot.
-func (n *Node) Slot() uint8 {
+func (n *Node) Slot() uint8 { return n.slotIn(n.peers.Load()) }
+
+func (n *Node) slotIn(t *peerTable) uint8 {
+	if given := n.givenSlot(); given != NoSlot || t.slot == nil {
+		return given
+	}
+	return *t.slot
+}
+
+// givenSlot is the slot that follows from the settings, or NoSlot.
+func (n *Node) givenSlot() uint8 {
 	switch {
 	case n.cfg.Slot != nil:
 		return *n.cfg.Slot
@@ -30,6 +44,38 @@ func (n *Node) Slot() uint8 {
 		return *n.identity.Slot
 	}
 	return n.cfg.foundingSlot()
+}
+
+// maybeChooseSlot gives a member without a slot a vacant one, once it knows those of all others.
+// If two choose the same, the one whose name sorts last chooses again.
+func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
+	if n.givenSlot() != NoSlot || !v.isMember(n.id) {
+		return
+	}
+	own := n.slotIn(t)
+	needed, foundingList := own == NoSlot, false
+	var taken [NoSlot + 1]bool
+	for _, m := range v.Members {
+		if m.ID == 0 || m.ID == n.id {
+			continue
+		}
+		h := t.of(m.ID)
+		if h.Slot == nil {
+			return
+		}
+		taken[h.slot()] = true
+		needed = needed || h.slot() == own && !h.at.IsZero() && (!h.SlotChosen || m.Name < n.cfg.Node)
+		foundingList = foundingList || !h.SlotChosen && h.Peers == n.cfg.peersText()
+	}
+	// Several slots may be vacant. A replacement usually has the CLUSTER_PEERS of the node that it replaces.
+	slot := n.cfg.position()
+	if slot < 0 || slot > MaxSlot || taken[slot] || slot >= len(v.Members) && !foundingList {
+		slot = slices.Index(taken[:MaxSlot+1], false)
+	}
+	if needed && slot >= 0 {
+		t.slot = new(uint8(slot))
+		n.log.Info("took a vacant protocol 3 slot; V3_SLOT overrides it", "slot", slot)
+	}
 }
 
 // LeaderSlot returns the slot of the other node that leads, or NoSlot. It takes no lock, and is

@@ -84,7 +84,7 @@ type clusterFlags struct {
 	ClusterForceBootstrap  setting.Toggle   `name:"cluster-force-bootstrap" group:"Cluster" env:"CLUSTER_FORCE_BOOTSTRAP" default:"false" range:"true/false" help:"Bootstrap with only a quorum of CLUSTER_PEERS. Only after permanent data loss: locks on the missing nodes are lost."`
 	ClusterFound           setting.Toggle   `name:"cluster-found" group:"Cluster" env:"CLUSTER_FOUND" default:"false" range:"true/false" help:"Alias of CLUSTER_FORCE_BOOTSTRAP; either enables it."`
 
-	V3Slot *setting.Count `name:"v3-slot" group:"Cluster" env:"V3_SLOT" shown:"an initial member's position in CLUSTER_PEERS" range:"0..4" placeholder:"N" help:"Position of this node in the address list of protocol 3 clients."`
+	V3Slot *setting.Count `name:"v3-slot" group:"Cluster" env:"V3_SLOT" shown:"an initial member's position in CLUSTER_PEERS, else a vacant slot" range:"0..4" placeholder:"N" help:"Position of this node in the address list of protocol 3 clients."`
 
 	ClusterTLSCertFile setting.Text `name:"cluster-tls-cert-file" group:"Cluster" env:"CLUSTER_TLS_CERT_FILE" range:"a PEM certificate file" placeholder:"FILE" help:"Peer certificate chain for mutual TLS. Required unless CLUSTER_LISTEN is loopback."`
 	ClusterTLSKeyFile  setting.Text `name:"cluster-tls-key-file" group:"Cluster" env:"CLUSTER_TLS_KEY_FILE" range:"a PEM private key file" placeholder:"FILE" help:"Peer private key."`

@@ -39,6 +39,35 @@ func TestWipedDisk(t *testing.T) {
 	victim.Start("CLUSTER_JOIN=true")
 	c.Until("it votes again", func() bool { return strings.Join(victim.Members(), " ") == "n1 n2 n3" })
 	lock(t, dial(t, c), "k")
+	hasSlots := func() bool {
+		return strings.Contains(c.Run("status", "--admin-addr="+victim.AdminAddr()), "slots: n1=0 n2=1 n3=2")
+	}
+	c.Until("it takes the vacated slot", hasSlots)
+	stop(c.Nodes...)
+	victim.Start("CLUSTER_JOIN=true")
+	c.Until("it keeps the slot", hasSlots)
+}
+
+func stop(nodes ...*servertest.Node) {
+	for _, n := range nodes {
+		n.Signal(syscall.SIGTERM)
+		n.Exits(0)
+	}
+}
+
+func TestSemaphoresAfterARestartWithoutOneMember(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	for _, n := range c.Nodes {
+		c.Until("it has heard from all", func() bool { return n.Status().ExtendedRecords })
+	}
+	stop(c.Nodes...)
+	c.Nodes[0].Start()
+	c.Nodes[1].Start()
+	c.Until("a semaphore is granted", func() bool {
+		_, code := servertest.Output(t, "acquire", "pool", "--slots=100", "--addr="+c.Settled().ClientAddr())
+		return code == 0
+	})
 }
 
 // endsSoon starts a node that the others refuse, which may be before it serves or

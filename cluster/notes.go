@@ -1,0 +1,78 @@
+package cluster
+
+import (
+	"reflect"
+	"time"
+
+	"ticketing.example/cluster/internal/storage"
+)
+
+// The part of the peerTable that must outlast a restart is stored as storage.Notes. Members also pass
+// it on, to nodes that join while another one is down.
+
+// notesRetry is the pause after a failed write.
+const notesRetry = 5 * time.Second
+
+func newPeerTable(notes *storage.Notes) *peerTable {
+	t := &peerTable{byID: map[uint64]*heard{}, answering: map[string]uint64{}, slot: notes.Slot}
+	t.recall(notes.Peers)
+	return t
+}
+
+// recall takes second-hand traits of nodes that this process has not heard from. Of two formats the
+// lower one counts, since the node may have been downgraded.
+func (t *peerTable) recall(all map[uint64]storage.Traits) {
+	for id, traits := range all {
+		if known := t.byID[id]; known == nil || known.greeted.IsZero() && traits.Format <= known.Format {
+			h := t.edit(id)
+			if h.Format = traits.Format; h.slot() == NoSlot {
+				h.Slot = traits.Slot
+			}
+		}
+	}
+}
+
+// traits returns what is known of the disks that wanted accepts.
+func (t *peerTable) traits(wanted func(id uint64) bool) map[uint64]storage.Traits {
+	all := map[uint64]storage.Traits{}
+	for id, h := range t.byID {
+		if wanted(id) {
+			all[id] = storage.Traits{Format: h.Format, Slot: h.Slot}
+		}
+	}
+	return all
+}
+
+func (n *Node) notesOf(t *peerTable) *storage.Notes {
+	return &storage.Notes{ID: n.id, Peers: t.traits(func(id uint64) bool { return id != n.id }), Slot: t.slot}
+}
+
+// maybeSaveNotes has keepNotes write the published table if its notes differ from those of old.
+func (n *Node) maybeSaveNotes(old *peerTable) {
+	if !reflect.DeepEqual(n.notesOf(old), n.notesOf(n.peers.Load())) {
+		select {
+		case n.notesChanged <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// keepNotes writes the notes until the node stops, so that no hello waits for the disk.
+func (n *Node) keepNotes() {
+	var retry <-chan time.Time
+	for stopped := false; !stopped; {
+		select {
+		case <-n.notesChanged:
+		case <-retry:
+		case <-n.stopped:
+			if stopped = true; len(n.notesChanged) == 0 && retry == nil {
+				return
+			}
+		}
+		retry = nil
+		if err := n.notesOf(n.peers.Load()).Write(n.cfg.Dir); err != nil {
+			n.log.Warn("cannot store what is known of the peers", "error", err)
+			retry = time.After(notesRetry)
+		}
+	}
+}
