@@ -32,7 +32,14 @@ func exportFault(err error) error {
 // CheckData reports data in cfg.Dir that a node would refuse to start with. It writes nothing and
 // takes no lock, so a node may be running there.
 func CheckData(cfg *Config) error {
-	_, err := storage.Check(cfg.Dir, cfg.Cluster, cfg.Node)
+	k, err := storage.Check(cfg.Dir, cfg.Cluster, cfg.Node)
+	if err != nil || k == nil {
+		return err
+	}
+	id, err := storage.ReadIdentity(k.Metadata, cfg.Dir, cfg.Cluster, cfg.Node)
+	if err == nil {
+		_, err = readNotes(cfg.Dir, id)
+	}
 	return err
 }
 
@@ -79,7 +86,7 @@ func (n *Node) boot(k *storage.Kept) error {
 	if err != nil {
 		return n.disk.Fault("load the state", err)
 	}
-	notes, err := storage.ReadNotes(n.cfg.Dir, n.id)
+	notes, err := readNotes(n.cfg.Dir, n.identity)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,6 @@
 //  3. found.go, admit.go, members.go, oldcopy.go: bootstrap and membership.
 //  4. settings.go, gate.go, slots.go, notes.go: what members must agree on.
 //  5. standin.go, slowdisk.go: slow disks.
-//  6. seed.go, recover.go: a new cluster from old data.
+//  6. seed.go, recover.go, successor.go: a new cluster from old data.
 //  7. status.go, ready.go, operators.go, tunnel.go: what the admin and HTTP ports use.
 package cluster

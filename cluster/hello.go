@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"slices"
 	"time"
 
 	"ticketing.example/cluster/core"
@@ -46,6 +47,8 @@ type hello struct {
 	FirstToken uint64            `json:"first_token,string"`
 	Started    int64             `json:"started,string"` // tells its processes apart
 
+	Supersedes []uint64 `json:"supersedes,omitempty"` // as in storage.Notes
+
 	Sync time.Duration `json:"sync"` // how long its disk takes for a write, as a rule
 	Disk diskSpace     `json:"disk"`
 }
@@ -78,7 +81,7 @@ func (n *Node) hello() hello {
 		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
-		SlotChosen: n.givenSlot() == NoSlot,
+		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes,
 	}
 }
 
@@ -89,6 +92,7 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+	n.maybeRetire(&h)
 	v := n.view.Load()
 	a := helloAnswer{hello: n.hello(), Applied: n.meter.applied.Load(), Members: v.Members, MembersAt: v.At, Traits: n.peers.Load().traits(v.isMember)}
 	if n.mayConnect(h.ID) {
@@ -100,6 +104,8 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.Cluster != n.cfg.Cluster:
 		a.Refused = fmt.Sprintf("CLUSTER_NAME=%q, but node %s is of cluster %q", h.Cluster, n.cfg.Node, n.cfg.Cluster)
+	case slices.Contains(a.Supersedes, h.ID):
+		a.Refused, a.Final = errSuperseded("CLUSTER_DATA_DIR", n.cfg.Node).Error(), true
 	case v.Role == core.Leading: // it has applied all that was agreed on before
 		a.Refused, a.Final = n.admit(v, &h)
 	}

@@ -284,6 +284,7 @@ func (l *links) hear(a *answer) {
 	}
 	said := &a.said
 	p.heard = time.Now()
+	l.node.maybeRetire(&said.hello)
 	l.node.note(p.member.Name, said)
 	if !l.refused(p, said) {
 		l.learn(p, said)

@@ -14,7 +14,7 @@ import (
 const notesRetry = 5 * time.Second
 
 func newPeerTable(notes *storage.Notes) *peerTable {
-	t := &peerTable{byID: map[uint64]*heard{}, answering: map[string]uint64{}, slot: notes.Slot}
+	t := &peerTable{byID: map[uint64]*heard{}, answering: map[string]uint64{}, slot: notes.Slot, supersedes: notes.Supersedes}
 	t.recall(notes.Peers)
 	return t
 }
@@ -44,7 +44,8 @@ func (t *peerTable) traits(wanted func(id uint64) bool) map[uint64]storage.Trait
 }
 
 func (n *Node) notesOf(t *peerTable) *storage.Notes {
-	return &storage.Notes{ID: n.id, Peers: t.traits(func(id uint64) bool { return id != n.id }), Slot: t.slot}
+	return &storage.Notes{ID: n.id, Peers: t.traits(func(id uint64) bool { return id != n.id }),
+		Slot: t.slot, Supersedes: t.supersedes, SupersededBy: t.supersededBy}
 }
 
 // maybeSaveNotes has keepNotes write the published table if its notes differ from those of old.

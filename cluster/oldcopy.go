@@ -22,13 +22,17 @@ func (l *links) maybeTakePart() {
 	if !n.waits.Load() {
 		return
 	}
-	announced := func(p *peer) bool { return p.member.ID == 0 && len(n.view.Load().Members) != 0 }
+	// A member that has not joined knows nothing of this disk. One question shows whether it runs a rival cluster.
+	announced := func(p *peer) bool { return p.member.ID == 0 && p.silent > 0 && len(n.view.Load().Members) != 0 }
 	for _, p := range l.known {
 		switch seen := l.said(p).Seen; {
 		case l.said(p).ID == 0 && !announced(p):
 			if time.Since(p.heard) < cmp.Or(n.cfg.confirmWithin, confirmWithin) {
 				return
 			}
+		case n.isRival(&l.said(p).helloAnswer):
+			n.stop(n.errRival(&l.said(p).helloAnswer))
+			return
 		case seen.Term > n.position.Term || seen.Index > n.position.Index:
 			n.stop(fmt.Errorf("the data in %s ends at entry %d of term %d, but node %s has seen it at entry %d of term %d: "+
 				"it is an old copy, or its last writes were lost; if you have the newer data, start the node with it; else %s",

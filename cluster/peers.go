@@ -18,7 +18,9 @@ type peerTable struct {
 	byID      map[uint64]*heard
 	answering map[string]uint64 // by member name: the disk that last answered at its address, which may be another than the member's
 
-	slot *uint8 // that this node has chosen; nil: none
+	slot         *uint8   // that this node has chosen; nil: none
+	supersedes   []uint64 // as in storage.Notes
+	supersededBy string   // likewise
 }
 
 // heard is the last answer of one disk. It outlasts the node's outage. Its traits (format, slot and
@@ -94,6 +96,7 @@ func (n *Node) note(name string, a *helloAnswer) {
 		t.answering[name] = a.ID
 		if n.view.Load().isMember(a.ID) || a.lists(n.id) {
 			t.recall(a.Traits)
+			t.supersedes = union(t.supersedes, a.Supersedes)
 		}
 	})
 }

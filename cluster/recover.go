@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -77,7 +78,15 @@ func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, 
 		}
 	}
 	id := newIdentity(&Config{Cluster: old.Cluster, Node: old.Node})
-	id.Slot = old.Slot
+	id.Slot, id.Supersedes = old.Slot, old.Supersedes
+	if notes, err := storage.ReadNotes(cfg.Dir, old.ID); err == nil { // damaged notes must not prevent a recovery
+		id.Slot, id.Supersedes = cmp.Or(notes.Slot, old.Slot), union(old.Supersedes, notes.Supersedes)
+	}
+	for _, m := range machine.Members() {
+		if m.ID != 0 {
+			id.Supersedes = append(id.Supersedes, m.ID)
+		}
+	}
 	r.Backup, err = plant(cfg.Dir, id, machine.Members(), seed)
 	return r, err
 }

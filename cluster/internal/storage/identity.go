@@ -19,6 +19,8 @@ type Identity struct {
 	ID uint64 `json:"id,string"`
 	// Slot is kept, because CLUSTER_PEERS may change. Nil in data of earlier releases.
 	Slot *uint8 `json:"slot,omitempty"`
+	// Supersedes has the IDs of all members of the clusters that this data was recovered from.
+	Supersedes []uint64 `json:"supersedes,omitempty"`
 }
 
 // IdentityVersion is the version of an Identity.
@@ -28,7 +30,7 @@ const IdentityVersion = 2
 func NewIdentity(cluster, node string, slot *uint8) Identity {
 	var random [8]byte
 	rand.Read(random[:])
-	return Identity{IdentityVersion, cluster, node, UsableID(binary.BigEndian.Uint64(random[:])), slot}
+	return Identity{IdentityVersion, cluster, node, UsableID(binary.BigEndian.Uint64(random[:])), slot, nil}
 }
 
 // UsableID avoids the few IDs that mean something to raft.

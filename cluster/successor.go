@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"ticketing.example/cluster/internal/storage"
+)
+
+// Two clusters of one name would grant the same keys. A recovered cluster names the disks of its
+// predecessor in every hello, and they stop for good. Of any other two, neither is known to be
+// the right one, so a node only refuses to start beside the other cluster.
+
+func errSuperseded(dir, by string) error {
+	return fmt.Errorf("the cluster of the data in %s was replaced by `ticketing cluster recover`, as node %s has reported, "+
+		"and would grant the same keys as the new one: move CLUSTER_DATA_DIR away and start this node again; it then joins the new cluster", dir, by)
+}
+
+// readNotes returns the notes of a node that may run.
+func readNotes(dir string, id storage.Identity) (*storage.Notes, error) {
+	notes, err := storage.ReadNotes(dir, id.ID)
+	if err != nil {
+		return nil, err
+	}
+	if notes.SupersededBy != "" {
+		return nil, errSuperseded(dir, notes.SupersededBy)
+	}
+	notes.Supersedes = union(notes.Supersedes, id.Supersedes)
+	return notes, nil
+}
+
+func union(lists ...[]uint64) []uint64 {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}
+
+// maybeRetire stops the node for good if h is from a successor of its cluster. Any member's ID shows
+// that: this node may have joined after the recovered data was written.
+func (n *Node) maybeRetire(h *hello) {
+	v, own := n.view.Load(), n.peers.Load().supersedes
+	ours := func(id uint64) bool { return (id == n.id || v.isMember(id)) && !slices.Contains(own, id) }
+	if h.Cluster == n.cfg.Cluster && !v.isMember(h.ID) && slices.ContainsFunc(h.Supersedes, ours) {
+		n.updatePeers(func(t *peerTable) { t.supersededBy = fmt.Sprintf("%s at %s", h.Node, h.Peer) })
+		n.stop(errSuperseded(n.cfg.Dir, n.peers.Load().supersededBy))
+	}
+}
+
+// isRival reports whether an answer is from another cluster of this name that can grant keys.
+func (n *Node) isRival(a *helloAnswer) bool {
+	v, superseded := n.view.Load(), n.peers.Load().supersedes
+	joined := 0
+	for _, m := range a.Members {
+		if v.isMember(m.ID) || slices.Contains(superseded, m.ID) {
+			return false
+		}
+		if m.ID != 0 {
+			joined++
+		}
+	}
+	leads := a.Refused != "" // in a cluster of the same name, only the leader refuses
+	return a.Cluster == n.cfg.Cluster && len(v.Members) > 0 && !a.lists(n.id) && (leads || joined == 1)
+}
+
+func (n *Node) errRival(a *helloAnswer) error {
+	return fmt.Errorf("the data in %s is of another cluster than the one that node %s runs at %s, and both would grant the same keys; "+
+		"`ticketing cluster import` and `recover` are for one node only. Choose the cluster to keep, "+
+		"move the CLUSTER_DATA_DIR of the other one's nodes away, and start them again", n.cfg.Dir, a.Node, a.Peer)
+}
