@@ -22,6 +22,8 @@ type Config struct {
 	Join    bool   // CLUSTER_JOIN: a node without data waits to be added to a running cluster
 	Found   bool   // CLUSTER_FOUND: nodes without data found a cluster though some of Peers are missing
 
+	StateDir string // STATE_DIR: no cluster is bootstrapped while a single node has state there, or in Dir
+
 	CertFile, KeyFile, CAFile string // CLUSTER_TLS_*: all or none
 	AllowInsecure             bool   // ALLOW_INSECURE: no TLS between nodes on other than loopback addresses
 

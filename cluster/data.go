@@ -33,6 +33,9 @@ func exportFault(err error) error {
 // takes no lock, so a node may be running there.
 func CheckData(cfg *Config) error {
 	k, err := storage.Check(cfg.Dir, cfg.Cluster, cfg.Node)
+	if err == nil {
+		_, err = cfg.checkBlank(k)
+	}
 	if err != nil || k == nil {
 		return err
 	}
@@ -50,14 +53,23 @@ func newIdentity(cfg *Config) storage.Identity {
 // openData reads what was kept, or makes a disk without data.
 func (n *Node) openData() error {
 	var k *storage.Kept
-	var err error
+	lock, err := storage.Lock(n.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
 	if storage.Exists(n.cfg.Dir) {
 		if n.disk, k, err = storage.Open(n.cfg.Dir, n.log); err != nil {
 			return err
 		}
-		n.identity, err = storage.ReadIdentity(k.Metadata, n.cfg.Dir, n.cfg.Cluster, n.cfg.Node)
+		if n.identity, err = storage.ReadIdentity(k.Metadata, n.cfg.Dir, n.cfg.Cluster, n.cfg.Node); err == nil {
+			n.noBootstrap, err = n.cfg.checkBlank(k)
+		}
 		n.waits.Store(true)
 	} else {
+		if n.noBootstrap, err = n.cfg.checkBlank(nil); err != nil {
+			return err
+		}
 		n.identity = newIdentity(&n.cfg)
 		metadata, _ := json.Marshal(n.identity) // numbers and texts
 		if n.disk, err = storage.Create(n.cfg.Dir, metadata, n.log); err != nil {

@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -9,12 +11,42 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/statedir"
 )
 
 // missingAfter is how long a node must have been out of reach until
 // CLUSTER_FOUND=true founds a cluster without it.
 const missingAfter = 3 * time.Second
+
+// checkBlank guards a node that has no cluster yet against forgetting earlier locks and tokens. It
+// returns an error if the node must not start, and a reason if it may only join an existing cluster.
+func (c *Config) checkBlank(k *storage.Kept) (noBootstrap string, err error) {
+	if err := storage.CheckFinished(c.Dir, k); err != nil || !k.Blank() {
+		return "", err
+	}
+	dirs := []string{c.Dir}
+	if c.StateDir != "" { // the image sets /data, and single.yaml /data/state
+		dirs = append(dirs, c.StateDir, filepath.Join(c.StateDir, "state"))
+	}
+	for _, dir := range dirs {
+		switch {
+		case !statedir.Used(dir):
+		case !statedir.Imported(dir):
+			why := fmt.Sprintf("%s has the locks and tokens of a single node, which a new cluster would grant again: "+
+				"stop this node and run `ticketing cluster import --state-dir=%s`", dir, dir)
+			if c.Join {
+				return why, nil
+			}
+			return "", errors.New(why + "; if the cluster exists already, set CLUSTER_JOIN=true; if no client relies on that state, empty the directory")
+		case c.FirstToken == 0:
+			noBootstrap = fmt.Sprintf("%s was imported into a cluster, and %s does not have its data: "+
+				"start the nodes that have it; if all data is lost, set FIRST_TOKEN here", dir, c.Dir)
+		}
+	}
+	return noBootstrap, nil
+}
 
 // maybeFound founds a new cluster if none of CLUSTER_PEERS has data. All of them
 // must say so: one that does not answer may have the data of the cluster, and
@@ -22,6 +54,10 @@ const missingAfter = 3 * time.Second
 func (l *links) maybeFound() {
 	n := l.node
 	if n.cfg.Join || len(n.view.Load().Members) != 0 {
+		return
+	}
+	if n.noBootstrap != "" {
+		l.explain("%s", n.noBootstrap)
 		return
 	}
 	first := max(n.cfg.FirstToken, 1)
@@ -49,6 +85,9 @@ func (l *links) maybeFound() {
 			return // it is being founded, with this node
 		case !said.Empty:
 			l.explain("node %s has the data of a cluster; this node waits for its leader: start the nodes that have data", p.Name)
+			return
+		case said.NoBootstrap != "":
+			l.explain("node %s: %s", p.Name, said.NoBootstrap)
 			return
 		case said.Peers != n.cfg.peersText():
 			l.explain("CLUSTER_PEERS=%q, but node %s has CLUSTER_PEERS=%q: it must be identical on all initial members", n.cfg.peersText(), p.Name, said.Peers)

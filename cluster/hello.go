@@ -47,7 +47,8 @@ type hello struct {
 	FirstToken uint64            `json:"first_token,string"`
 	Started    int64             `json:"started,string"` // tells its processes apart
 
-	Supersedes []uint64 `json:"supersedes,omitempty"` // as in storage.Notes
+	Supersedes  []uint64 `json:"supersedes,omitempty"`   // as in storage.Notes
+	NoBootstrap string   `json:"no_bootstrap,omitempty"` // as in Node
 
 	Sync time.Duration `json:"sync"` // how long its disk takes for a write, as a rule
 	Disk diskSpace     `json:"disk"`
@@ -81,7 +82,7 @@ func (n *Node) hello() hello {
 		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
-		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes,
+		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
 	}
 }
 

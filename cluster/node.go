@@ -28,6 +28,8 @@ type Node struct {
 	id    uint64 // of the disk
 	began time.Time
 
+	noBootstrap string // why no cluster may be bootstrapped with this node; empty: one may
+
 	position core.Position // how far the disk was at the start
 	log      *slog.Logger
 	inbox    *inbox

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
 	"net"
 	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/internal/storage"
@@ -37,17 +38,17 @@ type Recovery struct {
 // lost its quorum for good. Of cfg it uses Dir, MaxHold and FirstToken. Grants pause for as long as
 // a lease that this data does not know may last, or for pause if that is not nil.
 func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
-	if !storage.Exists(cfg.Dir) {
-		return nil, fmt.Errorf("%s has no cluster data: name the CLUSTER_DATA_DIR of a surviving node, or a copy of it", cfg.Dir)
+	noData := fmt.Errorf("%s has no cluster data: name the CLUSTER_DATA_DIR of a surviving node, or a copy of it", cfg.Dir)
+	if !fileutil.Exist(cfg.Dir) {
+		return nil, noData
 	}
-	d, k, err := storage.Open(cfg.Dir, slog.New(slog.DiscardHandler))
-	if fault, ok := errors.AsType[*storage.Fault](err); ok { // its advice is for a cluster that still runs
-		return nil, fmt.Errorf("could not %s in %s: %w: recovery needs the intact data of a stopped node", fault.Doing, cfg.Dir, fault.Err)
-	} else if err != nil {
+	k, lock, err := takeData(cfg.Dir, "recovery")
+	if err != nil {
 		return nil, err
 	}
-	if err := d.Close(); err != nil {
-		return nil, err
+	defer lock.Close()
+	if k == nil {
+		return nil, noData
 	}
 	old, machine, err := replay(k)
 	if err != nil {

@@ -3,6 +3,8 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"slices"
 
 	"ticketing.example/cluster/internal/storage"
@@ -18,18 +20,44 @@ func Import(cfg Config, seed state.Seed) error {
 	if err := errors.Join(checkName("CLUSTER_NAME", cfg.Cluster), cfg.checkPeers()); err != nil {
 		return err
 	}
-	if storage.Exists(cfg.Dir) {
-		return fmt.Errorf("%s already has the data of a cluster node: import needs a CLUSTER_DATA_DIR that no node has run in", cfg.Dir)
+	k, lock, err := takeData(cfg.Dir, "import")
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if lostLog := k == nil && storage.HasSnapshots(cfg.Dir) && storage.CheckFinished(cfg.Dir, nil) == nil; lostLog || !k.Blank() {
+		return fmt.Errorf("%s already has the data of a cluster node: if an earlier import wrote it, that import is complete, and the nodes can be started; "+
+			"a cluster that was bootstrapped without the import cannot take it over. Nothing was changed", cfg.Dir)
 	}
 	var members []state.Member
 	for _, p := range cfg.Peers {
 		members = append(members, state.Member{Name: p.Name, Peer: p.Addr})
 	}
-	_, err := plant(cfg.Dir, newIdentity(&cfg), members, seed)
+	_, err = plant(cfg.Dir, newIdentity(&cfg), members, seed)
 	return err
 }
 
-// plant writes the new data beside the old, and then swaps them. It returns where the old data is.
+// takeData locks the directory of a stopped node, undoes an interrupted command, and returns the
+// data; nil if there is none.
+func takeData(dir, purpose string) (k *storage.Kept, lock io.Closer, err error) {
+	if lock, err = storage.Lock(dir); err == nil {
+		if err = storage.Rollback(dir); err == nil && storage.Exists(dir) {
+			var d *storage.Disk
+			if d, k, err = storage.Open(dir, slog.New(slog.DiscardHandler)); err == nil {
+				err = d.Close()
+			}
+		}
+		if err != nil {
+			lock.Close()
+		}
+	}
+	if f, ok := errors.AsType[*storage.Fault](err); ok { // its advice is for a cluster that still runs
+		err = fmt.Errorf("could not %s in %s: %w: %s needs the intact data of a stopped node", f.Doing, dir, f.Err, purpose)
+	}
+	return k, lock, err
+}
+
+// plant writes the new data beside the old, and then swaps them. After a recovery it returns where the old data is.
 func plant(dir string, id storage.Identity, members []state.Member, seed state.Seed) (backup string, err error) {
 	members = slices.Clone(members)
 	for i := range members {
@@ -41,6 +69,6 @@ func plant(dir string, id storage.Identity, members []state.Member, seed state.S
 	if err != nil {
 		return "", err
 	}
-	backup, err = storage.Replace(dir, id, start)
+	backup, err = storage.Replace(dir, id, start, len(id.Supersedes) > 0)
 	return backup, exportFault(err)
 }

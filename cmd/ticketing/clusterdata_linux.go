@@ -31,16 +31,16 @@ type clusterImportCmd struct {
 	ClusterName   setting.NodeName `env:"CLUSTER_NAME" default:"ticketing" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"Name of the new cluster."`
 }
 
-// Run writes the first node's data. It does not change the single node's state.
+// Run writes the first node's data. The single node's state stays, marked as imported.
 func (c *clusterImportCmd) Run(p *process) error {
 	peers, err := cluster.ParsePeers(c.ClusterPeers.Value)
 	if err != nil {
 		return settingFailed(err)
 	}
-	if _, err := os.Stat(c.StateDir.Value); err != nil { // Open would create it
+	if _, err := os.Stat(c.StateDir.Value); err != nil { // opening would create it
 		return fmt.Errorf("STATE_DIR: %w", err)
 	}
-	dir, err := statedir.Open(c.StateDir.Value)
+	dir, err := statedir.OpenForImport(c.StateDir.Value)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (c *clusterImportCmd) Run(p *process) error {
 	}
 	seed.Counter, seed.Pause = plan.Tokens, plan.Pause
 	cfg := cluster.Config{Node: string(c.ClusterNodeID), Cluster: string(c.ClusterName), Peers: peers, Dir: c.ClusterDataDir.Value}
-	if err := cluster.Import(cfg, seed); err != nil {
+	if err := dir.Import(func() error { return cluster.Import(cfg, seed) }); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(p.stdout, "%sStart %s, and the other nodes with empty data directories. Never start the single node again.\n",

@@ -355,6 +355,7 @@ func (c *serveCmd) clusterConfig(log *slog.Logger) (*cluster.Config, error) {
 		Dir: c.ClusterDataDir.Value, Join: bool(c.ClusterJoin), Found: bool(c.ClusterForceBootstrap || c.ClusterFound),
 		CertFile: c.ClusterTLSCertFile.Value, KeyFile: c.ClusterTLSKeyFile.Value, CAFile: c.ClusterTLSCAFile.Value,
 		FirstToken:    uint64(c.FirstToken),
+		StateDir:      c.StateDir.Value,
 		AllowInsecure: bool(c.AllowInsecure),
 		Loops:         int(c.Loops),
 		Logger:        log,

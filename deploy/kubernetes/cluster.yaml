@@ -71,6 +71,7 @@ spec:
             - {name: CLUSTER_LISTEN, value: "0.0.0.0:5290"}
             - {name: CLUSTER_ADVERTISE_CLIENT, value: "$(CLUSTER_NODE_ID).ticketing-nodes.$(POD_NAMESPACE).svc:5225"}
             - {name: CLUSTER_DATA_DIR, value: /data/node}
+            - {name: STATE_DIR, value: /data/state} # of single.yaml, for `cluster import`
             - {name: CLUSTER_TLS_CERT_FILE, value: /certs/$(CLUSTER_NODE_ID).crt}
             - {name: CLUSTER_TLS_KEY_FILE, value: /certs/$(CLUSTER_NODE_ID).key}
             - {name: CLUSTER_TLS_CA_FILE, value: /certs/nodes-ca.crt}

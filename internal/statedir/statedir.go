@@ -68,11 +68,16 @@ type Dir struct {
 
 // Open makes the directory if it is not there, and takes it for this process.
 func Open(path string) (*Dir, error) {
+	if err := refuseCluster(path); err != nil {
+		return nil, err
+	}
+	return OpenForImport(path)
+}
+
+// OpenForImport is Open for a directory that a cluster may have a claim on.
+func OpenForImport(path string) (*Dir, error) {
 	if err := makeDir(path); err != nil {
 		return nil, explain(path, err)
-	}
-	if _, err := os.Stat(filepath.Join(path, "wal")); err == nil {
-		return nil, explain(path, errCluster)
 	}
 	d := &Dir{path: path}
 	var err error
@@ -117,8 +122,8 @@ func makeDir(path string) error {
 // Check returns the error that a start with this directory would meet, as far as it can be
 // told without changing anything. A server may be running there.
 func Check(path string) error {
-	if _, err := os.Stat(filepath.Join(path, "wal")); err == nil {
-		return explain(path, errCluster)
+	if err := refuseCluster(path); err != nil {
+		return err
 	}
 	there := path
 	err := unix.Access(there, unix.R_OK|unix.W_OK|unix.X_OK)

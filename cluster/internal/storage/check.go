@@ -40,7 +40,10 @@ func (d *Disk) check(cluster, node string) (*Kept, error) {
 		}
 	}
 	if !Exists(d.dir) {
-		if left, _ := fileutil.ReadDir(d.snapDir()); len(left) != 0 {
+		if err := CheckFinished(d.dir, nil); err != nil {
+			return nil, err
+		}
+		if HasSnapshots(d.dir) {
 			return nil, d.Fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
 		}
 		return nil, nil

@@ -54,6 +54,9 @@ type Kept struct {
 	Entries  []*raftpb.Entry // behind the snapshot
 }
 
+// Blank reports whether the node has never been part of a cluster. k may be nil.
+func (k *Kept) Blank() bool { return k == nil || raft.IsEmptySnap(k.Snapshot) && len(k.Entries) == 0 }
+
 // Load puts what was kept into memory.
 func (k *Kept) Load() (*raft.MemoryStorage, *state.Machine, error) {
 	storage, machine := raft.NewMemoryStorage(), state.New()
@@ -80,11 +83,17 @@ func (d *Disk) snapDir() string { return filepath.Join(d.dir, "snap") }
 // Exists reports whether a node has kept anything in dir.
 func Exists(dir string) bool { return wal.Exist((&Disk{dir: dir}).walDir()) }
 
+// HasSnapshots reports whether dir has snapshots, with or without a log.
+func HasSnapshots(dir string) bool {
+	names, _ := fileutil.ReadDir((&Disk{dir: dir}).snapDir())
+	return len(names) != 0
+}
+
 // Create makes an empty log in dir, which holds none.
 func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
 	d := &Disk{dir: dir, log: log, lg: newZap(log)}
 	d.snaps = snap.New(d.lg, d.snapDir())
-	if left, _ := fileutil.ReadDir(d.snapDir()); len(left) != 0 {
+	if HasSnapshots(dir) {
 		return nil, d.Fault("find the log", fmt.Errorf("there are snapshots and no log: %w", fs.ErrNotExist))
 	}
 	err := makeDirs(d.snapDir())

@@ -3,7 +3,9 @@ package clustertest
 import (
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"ticketing.example/internal/test/servertest"
@@ -66,4 +68,64 @@ func TestRecoveryOnTwoNodes(t *testing.T) {
 		return strings.Contains(p.Log.String(), "for one node only")
 	})
 	acquire(t, c.Nodes[0].ClientAddr(), "key")
+}
+
+// usedStateDir returns the directory of a stopped single node that holds payroll.
+func usedStateDir(t *testing.T) (dir string, token uint64) {
+	dir = filepath.Join(servertest.DataDir(t), "state")
+	s := servertest.Start(t, "STATE_DIR="+dir)
+	token = acquire(t, s.Client, "payroll")
+	s.Signal(syscall.SIGTERM)
+	s.Exits(0)
+	return dir, token
+}
+
+func importOn(c *servertest.Cluster, n *servertest.Node, dir string) []string {
+	var members []*servertest.Member
+	for _, n := range c.Nodes {
+		members = append(members, &n.Member)
+	}
+	return []string{"cluster", "import", "--state-dir=" + dir, "--cluster-data-dir=" + n.Data, "--cluster-node-id=" + n.Name, "--cluster-peers=" + servertest.Peers(members...)}
+}
+
+func continues(t *testing.T, c *servertest.Cluster, token uint64) {
+	t.Helper()
+	c.StartAll()
+	notGranted(t, c, "payroll")
+	if next := acquire(t, addrs(c), "next"); next <= token {
+		t.Errorf("token %d after %d", next, token)
+	}
+}
+
+func TestForgottenImport(t *testing.T) {
+	t.Parallel()
+	for _, layout := range []string{"one directory", "two directories", "container image"} {
+		t.Run(layout, func(t *testing.T) {
+			c := servertest.NewCluster(t, 2)
+			n, other := c.Nodes[1], c.Nodes[0]
+			dir, token := usedStateDir(t)
+			setting := "STATE_DIR=" + dir
+			switch layout {
+			case "one directory":
+				n.Data, setting = dir, "STATE_DIR="
+			case "container image":
+				setting = "STATE_DIR=" + filepath.Dir(dir)
+			}
+			advice := "ticketing cluster import --state-dir=" + dir
+			contains(t, checkFails(t, n, setting), advice)
+			contains(t, servertest.Fails(t, 1, n.Command(setting)), advice)
+
+			n.Start(setting, "CLUSTER_JOIN=true") // too early: it now has a log
+			other.Start().Logs(0, advice)
+			contains(t, servertest.Run(t, 1, importOn(c, n, dir)...), "stopped node")
+			stop(n, other)
+			contains(t, servertest.Fails(t, 1, n.Command(setting)), advice)
+			servertest.Run(t, 0, importOn(c, n, dir)...)
+
+			contains(t, servertest.Run(t, 1, importOn(c, other, dir)...), "start that cluster")
+			contains(t, servertest.Fails(t, 1, servertest.Command(servertest.Program(t), "STATE_DIR="+dir)), "cluster")
+			c.Settings = []string{setting}
+			continues(t, c, token)
+		})
+	}
 }

@@ -23,7 +23,7 @@ var mayImport = map[string][]string{
 	"client":          {"codec", "auth"},
 	"client/scripted": {"codec", "auth"},
 	"cluster": {"cluster/core", "cluster/state", "cluster/replica", "internal/credentials", "internal/histogram", "internal/connlimit",
-		"cluster/internal/storage", "cluster/internal/transport"},
+		"cluster/internal/storage", "cluster/internal/transport", "internal/statedir"},
 	"cluster/core":    {"cluster/state", "cluster/replica"},
 	"cluster/state":   {"cluster/replica", "codec"},
 	"cluster/replica": {"codec", "internal/histogram"},
