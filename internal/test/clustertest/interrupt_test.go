@@ -1,0 +1,59 @@
+package clustertest
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// killedAt runs a command, and reports whether it was killed at the nth use of a system call by one thread.
+func killedAt(t *testing.T, call string, nth int, args []string) bool {
+	t.Helper()
+	cmd := exec.Command("strace", "-f", "-e", "trace="+call, "-e", fmt.Sprintf("inject=%s:error=EIO:signal=KILL:when=%d", call, nth), servertest.Program(t))
+	cmd.Args, cmd.Env = append(cmd.Args, args...), servertest.Environ()
+	out, err := cmd.CombinedOutput()
+	if err != nil && !strings.Contains(string(out), "killed by SIGKILL") {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return err != nil
+}
+
+// TEST_KILL_AT names other system calls, such as "openat write fsync mkdirat unlinkat".
+func TestInterruptedImportAndRecovery(t *testing.T) {
+	need.Tool(t, "strace")
+	t.Parallel()
+	single, token := usedStateDir(t)
+	c := servertest.NewCluster(t, 1)
+	n := c.Nodes[0]
+	refusesOrHasData := func() {
+		if _, err := os.Stat(n.Data + "/wal"); err != nil {
+			contains(t, servertest.Fails(t, 1, n.Command()), "`ticketing cluster import")
+		}
+	}
+	for call := range strings.FieldsSeq(cmp.Or(os.Getenv("TEST_KILL_AT"), "/^rename")) {
+		for nth, killed := 1, true; killed; nth++ {
+			t.Log(call, nth)
+			wipe(t, n)
+			if err := os.CopyFS(n.Data, os.DirFS(single)); err != nil {
+				t.Fatal(err)
+			}
+			killed = killedAt(t, call, nth, importOn(c, n, n.Data))
+			refusesOrHasData()
+			if out, code := servertest.Output(t, importOn(c, n, n.Data)...); code != 0 && !strings.Contains(out, "start that cluster") {
+				contains(t, out, "that import is complete")
+			}
+			for _, at := range []int{nth, 2} { // the second run may be undoing the first
+				killed = killedAt(t, call, at, recoverOn(n)) && at == nth || killed
+				refusesOrHasData()
+			}
+			contains(t, servertest.Run(t, 0, recoverOn(n)...), "Locks carried over: 1.")
+		}
+	}
+	continues(t, c, token)
+}
