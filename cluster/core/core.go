@@ -69,6 +69,9 @@ type Core struct {
 	beats []uint64        // nodes that have answered a heartbeat since the last pass
 	waits bool            // as in Config
 
+	answered map[uint64]bool     // nodes that have answered a heartbeat in this tick
+	appended map[uint64]Position // by follower: where the last entries sent to it began
+
 	voteDue uint64   // the tick until which a candidate waits for a slow voter
 	unfit   []uint64 // see SetUnfit
 
@@ -93,7 +96,8 @@ func New(cfg Config) (*Core, error) {
 		return nil, fmt.Errorf("bad config of a node: %+v", cfg)
 	}
 	c := &Core{id: cfg.ID, boot: cfg.Boot, storage: cfg.Storage, machine: cfg.Machine,
-		heard: map[uint64]uint64{}, late: map[uint64]bool{}, seen: map[uint64]Position{}, waits: cfg.Waits}
+		heard: map[uint64]uint64{}, late: map[uint64]bool{}, seen: map[uint64]Position{}, waits: cfg.Waits,
+		answered: map[uint64]bool{}, appended: map[uint64]Position{}}
 	c.clock.reading = cfg.Machine.Clock()
 	c.turns.init(cfg.Loops)
 	hard, conf, err := cfg.Storage.InitialState()
@@ -113,6 +117,7 @@ func (c *Core) Tick() {
 	}
 	c.ticks++
 	clear(c.late)
+	clear(c.answered)
 	if !c.awaitsVote() {
 		c.tickRaft()
 	}
@@ -149,12 +154,14 @@ func (c *Core) Step(m *raftpb.Message) error {
 		c.lost = 0
 	}
 	c.noteLate(m)
+	if m.GetType() == raftpb.MsgHeartbeatResp {
+		if c.isLeader && m.GetTerm() == c.term && !c.noteBeat(m.GetFrom()) {
+			return nil
+		}
+		c.noteSlowVoter(m)
+	}
 	if err := c.raft.Step(m); err != nil {
 		return fmt.Errorf("message of node %x: %w: %w", m.GetFrom(), err, ErrIgnored)
-	}
-	if m.GetType() == raftpb.MsgHeartbeatResp {
-		c.beats = append(c.beats, m.GetFrom())
-		c.noteSlowVoter(m)
 	}
 	c.witness(m)
 	c.maybeStand(m)

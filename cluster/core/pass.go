@@ -78,6 +78,7 @@ func (c *Core) Ready(now time.Duration) (*Ready, error) {
 	r.Messages = r.Messages[:0]
 	for _, m := range c.rd.Messages {
 		if !vouches(m) && !c.onlyCommits(m) {
+			c.trimProbe(m)
 			r.Messages = append(r.Messages, m)
 		}
 	}
@@ -127,11 +128,7 @@ func (c *Core) onlyCommits(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) != 0 || slices.Contains(c.beats, m.GetTo()) {
 		return false
 	}
-	inStep := false
-	c.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		inStep = inStep || id == m.GetTo() && p.State == tracker.StateReplicate
-	})
-	return inStep
+	return c.isIn(m.GetTo(), tracker.StateReplicate)
 }
 
 // vouches reports whether a message tells another node what is on this one's

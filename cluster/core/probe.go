@@ -1,0 +1,43 @@
+package core
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// Raft answers each heartbeat response of a follower that is behind with an append, in case the last
+// one was lost. Every read causes a heartbeat, and a slow disk acknowledges late. So a follower
+// would get the same entries thousands of times.
+
+// noteBeat reports whether raft is to see a heartbeat response. Only the first of a tick may cause
+// an append. A read that needs a dropped response is proved by the next tick's heartbeat.
+func (c *Core) noteBeat(from uint64) bool {
+	if !c.answered[from] {
+		c.answered[from] = true
+		c.beats = append(c.beats, from)
+		return true
+	}
+	return !c.isIn(from, tracker.StateProbe)
+}
+
+// trimProbe takes the entries out of a probe that repeats the last one. If that one was lost, they
+// follow the response to this one.
+func (c *Core) trimProbe(m *raftpb.Message) {
+	if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) == 0 {
+		return
+	}
+	at := Position{m.GetTerm(), m.GetIndex()}
+	if c.appended[m.GetTo()] == at && c.isIn(m.GetTo(), tracker.StateProbe) {
+		m.Entries = nil
+	}
+	c.appended[m.GetTo()] = at
+}
+
+// isIn reports whether this node replicates to a follower in that state.
+func (c *Core) isIn(follower uint64, want tracker.StateType) (is bool) {
+	c.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		is = is || id == follower && p.State == want
+	})
+	return is
+}
