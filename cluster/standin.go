@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -19,22 +20,24 @@ const (
 	// maxWrite is after how long a write counts as hung, and the node falls silent.
 	maxWrite = 10 * time.Second
 
-	// leaderSlack is how many times longer than its recent writes a leader's write may take. So a
-	// leader whose disk suddenly stalls is replaced, and one whose disk is always slow is not.
+	// leaderSlack is how many times longer a leader's write may take than its recent writes, and than
+	// the same write on a quorum of followers. So a leader is replaced if its disk stalls or is the only
+	// slow one, and stays if no other leader would be faster.
 	leaderSlack = 3
 )
 
 // diskWrite lends the driving goroutine's fields to the stand-in: it may use them while it holds
 // mu and began is set.
 type diskWrite struct {
-	mu    sync.Mutex
-	began time.Time
+	mu     sync.Mutex
+	began  time.Time
+	others time.Duration // that a quorum of followers took for this write; 0: they are not done
 }
 
 func (w *diskWrite) set(began time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.began = began
+	w.began, w.others = began, 0
 }
 
 // write calls f, which uses the disk and neither the core nor the wires.
@@ -64,13 +67,16 @@ func (n *Node) maybeKeepAlive() {
 	defer n.writing.mu.Unlock()
 	took := time.Since(n.writing.began)
 	if n.writing.began.IsZero() || took < standInEvery/2 || took > maxWrite ||
-		n.core.Role() != core.Follower && took > leaderSlack*slices.Max(n.meter.last[:]) {
+		n.core.Role() != core.Follower && took > leaderSlack*min(slices.Max(n.meter.last[:]), cmp.Or(n.writing.others, maxWrite)) {
 		return
 	}
 	for _, w := range n.inbox.takeWires() {
 		n.mesh.Add(w)
 	}
 	n.mesh.Drain()
+	if n.writing.others == 0 && n.core.Outrun(n.received) {
+		n.writing.others = took
+	}
 	out := n.core.KeepAlive()
 	n.received = slices.DeleteFunc(n.received, func(m *raftpb.Message) bool {
 		answer := n.core.AnswerHeartbeat(m)

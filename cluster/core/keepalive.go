@@ -1,6 +1,8 @@
 package core
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -37,6 +39,23 @@ func (c *Core) KeepAlive() (out []*raftpb.Message) {
 		}
 	}
 	return out
+}
+
+// Outrun reports whether messages that have not been stepped yet show that a quorum without this
+// leader has written the entries that it is still writing.
+func (c *Core) Outrun(received []*raftpb.Message) bool {
+	if len(c.rd.Entries) == 0 {
+		return false
+	}
+	last, done := c.rd.Entries[len(c.rd.Entries)-1].GetIndex(), 0
+	for _, id := range c.conf.GetVoters() {
+		if slices.ContainsFunc(received, func(m *raftpb.Message) bool {
+			return m.GetFrom() == id && m.GetType() == raftpb.MsgAppResp && m.GetTerm() == c.term && !m.GetReject() && m.GetIndex() >= last
+		}) {
+			done++
+		}
+	}
+	return done > len(c.conf.GetVoters())/2
 }
 
 func (c *Core) message(kind raftpb.MessageType, to uint64) *raftpb.Message {

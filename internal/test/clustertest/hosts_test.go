@@ -53,6 +53,26 @@ func TestSlowDisks(t *testing.T) {
 	lock(t, cl, "only-slow-disks")
 }
 
+// No sync takes much longer than the one before.
+func TestLeaderWhoseDiskDegradesIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	leader := c.Settled()
+	follower, began := c.Follower(leader), time.Now()
+	term := follower.Status().Term
+	for sync := 250 * time.Millisecond; follower.Status().Term == term; sync *= 2 {
+		if sync > 8*time.Second {
+			t.Fatal("it still leads")
+		}
+		end := slowDisk(t, leader, sync)
+		conn := dialRaw(t, leader)
+		conn.acquire(0, 1, sync.String())
+		conn.frame(1)
+		end()
+	}
+	t.Logf("replaced within %v", time.Since(began))
+}
+
 func TestLaggingFollowerIsNotReady(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
