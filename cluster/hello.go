@@ -16,6 +16,7 @@ import (
 	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/credentials"
 )
 
 // Nodes ask each other who they are: often, and on a new connection each time, so
@@ -50,6 +51,9 @@ type hello struct {
 	Supersedes  []uint64 `json:"supersedes,omitempty"`   // as in storage.Notes
 	NoBootstrap string   `json:"no_bootstrap,omitempty"` // as in Node
 
+	SecretShare []byte                `json:"secret_share,omitempty"` // of secrets
+	secrets     *credentials.Comparer // not sent
+
 	Sync time.Duration `json:"sync"` // how long its disk takes for a write, as a rule
 	Disk diskSpace     `json:"disk"`
 }
@@ -68,6 +72,9 @@ type helloAnswer struct {
 
 	Traits map[uint64]storage.Traits `json:"traits,omitempty"` // of the members
 
+	SecretProof  []byte `json:"secret_proof,omitempty"` // for the SecretShare of the member that asks
+	otherSecrets bool   // not sent: ask has found that the proof differs from its own
+
 	Wired      []uint64              `json:"wired,omitempty"`      // members that it has a wire to
 	Reaches    map[string]netip.Addr `json:"reaches,omitempty"`    // where it reaches peers that have a DNS name
 	Unresolved bool                  `json:"unresolved,omitempty"` // its DNS does not lead to the node that asks
@@ -77,12 +84,14 @@ type helloAnswer struct {
 func (a *helloAnswer) lists(id uint64) bool { return (&view{Members: a.Members}).isMember(id) }
 
 func (n *Node) hello() hello {
+	secrets := n.secrets.Load()
 	return hello{
 		Cluster: n.cfg.Cluster, Node: n.cfg.Node, ID: n.id, Peer: n.cfg.peerAddr(), Client: n.cfg.Client,
 		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
 		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
+		SecretShare: secrets.Share(), secrets: secrets,
 	}
 }
 
@@ -100,6 +109,7 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 		n.noteTraits(&h)
 	}
 	if m, ok := v.member(h.ID); ok {
+		a.SecretProof = a.secrets.Proof(h.SecretShare)
 		n.exchangeAddresses(v, m, &h, r.RemoteAddr, &a)
 	}
 	switch {
@@ -154,5 +164,7 @@ func ask(ctx context.Context, client *http.Client, base string, h hello) (a hell
 	if resp.StatusCode != http.StatusOK {
 		return a, fmt.Errorf("answered %s", resp.Status)
 	}
-	return a, json.NewDecoder(io.LimitReader(resp.Body, maxHello)).Decode(&a)
+	err = json.NewDecoder(io.LimitReader(resp.Body, maxHello)).Decode(&a)
+	a.otherSecrets = a.SecretProof != nil && !bytes.Equal(a.SecretProof, h.secrets.Proof(a.SecretShare))
+	return a, err
 }

@@ -20,6 +20,7 @@ import (
 	"ticketing.example/cluster/internal/transport"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/credentials"
 )
 
 // Node is one node of a cluster.
@@ -40,6 +41,7 @@ type Node struct {
 	wasReady atomic.Bool
 	meter    meter
 	traits   traits
+	secrets  atomic.Pointer[credentials.Comparer] // nil: clients need none
 	writing  diskWrite
 	newest   sync.Map // by peer ID: the *transport.Wire that was made last
 

@@ -10,6 +10,7 @@ import (
 
 	"ticketing.example/cluster/core"
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/credentials"
 )
 
 // traits is what follows from the formats, slots and settings in the peerTable.
@@ -25,6 +26,12 @@ type traits struct {
 
 func (c *Config) settings() *replica.Settings {
 	return &replica.Settings{Auth: c.Auth, MaxHoldSeconds: int64(c.MaxHold / time.Second)}
+}
+
+// CompareSecrets sets the fingerprint of the accepted client secrets, so that members with others are
+// reported. It does not leave the process.
+func (n *Node) CompareSecrets(fingerprint []byte) {
+	n.secrets.Store(credentials.NewComparer(fingerprint))
 }
 
 // judgeTraits is called with mu held.
@@ -45,7 +52,7 @@ func (n *Node) judgeTraits(peers *peerTable, v *view) {
 		t.unfit = unfit
 		n.inbox.call(func(c *core.Core) { c.SetUnfit(unfit) })
 	}
-	if now := peers.mismatches(v); !slices.Equal(now, t.logged) {
+	if now := peers.mismatches(v, n.cfg.Node); !slices.Equal(now, t.logged) {
 		if t.logged = now; len(now) > 0 {
 			n.log.Warn("settings differ between members", "mismatch", strings.Join(now, "; "))
 		} else {
@@ -87,7 +94,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 }
 
 // mismatches describes each setting that differs between members.
-func (t *peerTable) mismatches(v *view) (all []string) {
+func (t *peerTable) mismatches(v *view, self string) (all []string) {
 	compare := func(name string, show func(*replica.Settings) string) {
 		var each []string
 		values := map[string]bool{}
@@ -107,6 +114,15 @@ func (t *peerTable) mismatches(v *view) (all []string) {
 		}
 		return "unset"
 	})
+	var others []string
+	for _, m := range v.Members {
+		if h := t.of(m.ID); h.otherSecrets && time.Since(h.at) < silentFor {
+			others = append(others, m.Name)
+		}
+	}
+	if len(others) > 0 {
+		all = append(all, fmt.Sprintf("accepted secrets: those of %s differ from those of %s; give all nodes the same, and reload them", self, strings.Join(others, ", ")))
+	}
 	compare("MAX_HOLD", func(s *replica.Settings) string { return (time.Duration(s.MaxHoldSeconds) * time.Second).String() })
 	return all
 }
@@ -118,7 +134,7 @@ func (n *Node) whyUnfit(id uint64) string {
 // describeTraits adds versions and settings to a status.
 func (n *Node) describeTraits(s *replica.Status) {
 	peers, v := n.peers.Load(), n.view.Load()
-	s.Mismatches, s.ExtendedRecords = peers.mismatches(v), n.ExtendedRecords()
+	s.Mismatches, s.ExtendedRecords = peers.mismatches(v, n.cfg.Node), n.ExtendedRecords()
 	for i := range s.Members {
 		m, _ := v.named(s.Members[i].Name)
 		s.Members[i].Settings, s.Members[i].Unfit = peers.of(m.ID).Settings, peers.whyUnfit(v, m.ID)

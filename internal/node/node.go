@@ -107,6 +107,7 @@ func Run(ctx context.Context, cfg Config) error {
 		if n.member, err = cluster.Open(*cfg.Cluster); err != nil {
 			return err
 		}
+		n.member.CompareSecrets(server.Secrets.Fingerprint())
 		server.Replica = n.member
 	} else if cfg.State != "" {
 		if server.State, err = statedir.Open(cfg.State); err != nil {
@@ -334,6 +335,9 @@ func (n *node) reloadSecrets() {
 	}
 	if n.gateway != nil {
 		n.gateway.SetSecrets(secrets)
+	}
+	if n.member != nil {
+		n.member.CompareSecrets(secrets.Fingerprint())
 	}
 	n.log.Info("reload: secrets reloaded", "secrets", secrets.Len())
 }

@@ -129,3 +129,27 @@ func TestForgottenImport(t *testing.T) {
 		})
 	}
 }
+
+func TestMissedReloadIsReported(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "secrets")
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("old\n")
+	c := started(t, 3, "AUTH_SECRET_FILE="+file)
+	mismatches := func(want float64) {
+		for _, n := range c.Nodes {
+			n.AwaitMetric("ticketing_cluster_settings_mismatches", want)
+		}
+	}
+	write("new\n")
+	c.Nodes[0].Signal(syscall.SIGHUP)
+	c.Nodes[1].Signal(syscall.SIGHUP)
+	mismatches(1)
+	c.Until("the status names it", func() bool { return strings.Contains(c.Run("status"), "those of n3 differ from those of n1, n2") })
+	c.Nodes[2].Signal(syscall.SIGHUP)
+	mismatches(0)
+}
