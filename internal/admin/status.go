@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/loop"
 	"ticketing.example/shard"
@@ -36,8 +37,17 @@ func (s *Server) handleStatus(w http.ResponseWriter, r *http.Request) {
 		part := s.cluster.Status()
 		part.Hashes = nil
 		status.Cluster = &part
+		status.PausedUntil = cmp.Or(status.PausedUntil, followerPause(&part))
 	}
 	writeJSON(w, http.StatusOK, status)
+}
+
+// followerPause returns the end of the pause after a recovery, which only the leader's server knows of.
+func followerPause(c *replica.Status) time.Time {
+	if c.Serving || c.PauseSeconds == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(time.Duration(c.PauseSeconds * float64(time.Second)))
 }
 
 func makeStatus(snap *loop.Snapshot, build api.Build, queues int, now time.Time) *api.Status {

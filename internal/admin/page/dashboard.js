@@ -417,6 +417,7 @@
       setState(status.ready ? "ready" : status.draining ? "draining" : leaderless ? "leaderless" : "starting",
         !status.draining && leaderless ? (status.cluster.quorum_lost ? "quorum lost" : "no leader") : "");
     }
+    byId("pause").hidden = !(status.ready && status.paused_until);
     showCluster(status.cluster, work.cluster);
     setText(byId("about"), `${status.version} · up ${duration(status.uptime_seconds)}`);
     remember(work);

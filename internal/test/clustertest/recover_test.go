@@ -131,6 +131,11 @@ func TestRecover(t *testing.T) {
 	}
 	notGranted(t, c, "missed")
 	contains(t, c.Run("status"), "ticketing resume")
+	c.Until("a follower shows the pause, and whose figures it has", func() bool {
+		n := c.Follower(c.Settled())
+		_, status := n.Get("/status")
+		return strings.Contains(status, "paused_until") && strings.Contains(servertest.Run(t, 0, "status", "--admin-addr="+n.AdminAddr()), "of the follower "+n.Name)
+	})
 	servertest.Run(t, 0, "resume", "--admin-addr="+c.Follower(c.Settled()).AdminAddr())
 	first := acquire(t, addrs(c), "missed")
 	failOver(c)
