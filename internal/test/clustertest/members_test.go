@@ -65,7 +65,7 @@ func TestSemaphoresAfterARestartWithoutOneMember(t *testing.T) {
 	c.Nodes[0].Start()
 	c.Nodes[1].Start()
 	c.Until("a semaphore is granted", func() bool {
-		_, code := servertest.Output(t, "lock", "pool", "--slots=100", "--addr="+c.Settled().ClientAddr(), "--", "true")
+		_, code := servertest.Output(t, "lock", "pool", "--limit=100", "--addr="+c.Settled().ClientAddr(), "--", "true")
 		return code == 0
 	})
 }
