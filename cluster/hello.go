@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -19,12 +20,13 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// Nodes ask each other who they are: often, and on a new connection each time, so
-// that an answer also shows that the other can be reached.
+// Nodes ask each other who they are: often, so that an answer also shows that the other can be reached.
 
 const (
 	helloPath = "/ticketing/hello"
 	maxHello  = 64 << 10
+
+	redialEvery = 30 * time.Second // so that a bad certificate shows before a wire needs it
 )
 
 // hello is what a node says of itself.
@@ -146,6 +148,34 @@ func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string,
 	}
 }
 
+// helloClient returns a client for one peer that keeps its connection. A host that has vanished is
+// noticed as soon as by a new connection.
+func (l *links) helloClient() *http.Client {
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := l.book.Dial(ctx, network, addr)
+		if tcp, ok := conn.(*net.TCPConn); ok {
+			if raw, err := tcp.SyscallConn(); err == nil {
+				_ = setUserTimeout(raw, dialTimeout) // else deadAfter stays
+			}
+		}
+		return conn, err
+	}
+	return &http.Client{Timeout: l.client.Timeout, Transport: &http.Transport{
+		TLSClientConfig: l.tls, TLSHandshakeTimeout: wireTimeout, DialContext: dial, MaxIdleConnsPerHost: 1, IdleConnTimeout: silentFor,
+	}}
+}
+
+// maybeRedial has the next hello use a new connection, unless all is well with the peer. Only dialing
+// tries other addresses, asks DNS and checks certificates.
+func (l *links) maybeRedial(p *peer) {
+	id, addr := p.member.ID, p.member.Peer
+	steady := l.said(p).ID == id && l.node.isWired(id) && (transport.IsLiteral(addr) || l.book.InDNS(addr))
+	if !steady || time.Since(p.dialed) > redialEvery {
+		p.client.CloseIdleConnections()
+		p.dialed = time.Now()
+	}
+}
+
 // ask asks one node.
 func ask(ctx context.Context, client *http.Client, base string, h hello) (a helloAnswer, err error) {
 	body, err := json.Marshal(h)
@@ -164,7 +194,9 @@ func ask(ctx context.Context, client *http.Client, base string, h hello) (a hell
 	if resp.StatusCode != http.StatusOK {
 		return a, fmt.Errorf("answered %s", resp.Status)
 	}
-	err = json.NewDecoder(io.LimitReader(resp.Body, maxHello)).Decode(&a)
+	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxHello)); err == nil { // to its end, to keep the connection
+		err = json.Unmarshal(body, &a)
+	}
 	a.otherSecrets = a.SecretProof != nil && !bytes.Equal(a.SecretProof, h.secrets.Proof(a.SecretShare))
 	return a, err
 }

@@ -55,14 +55,16 @@ type links struct {
 // peer is another node, as this one's links see it.
 type peer struct {
 	member  state.Member
-	heard   time.Time // when it last answered; at first, when the node was asked first
-	silent  int       // questions in a row without an answer
-	lost    bool      // that was reported
-	warned  string    // the refusal that was logged last
-	asking  bool      // a hello is in flight
-	unwired time.Time // since when it answers and has no wire; zero: it has one
-	wiring  bool      // a wire is being made
-	wired   time.Time // when that was begun last
+	client  *http.Client // for hellos
+	dialed  time.Time    // when its connection was last dropped
+	heard   time.Time    // when it last answered; at first, when the node was asked first
+	silent  int          // questions in a row without an answer
+	lost    bool         // that was reported
+	warned  string       // the refusal that was logged last
+	asking  bool         // a hello is in flight
+	unwired time.Time    // since when it answers and has no wire; zero: it has one
+	wiring  bool         // a wire is being made
+	wired   time.Time    // when that was begun last
 }
 
 // said returns the last answer from a peer's address.
@@ -187,7 +189,7 @@ func (l *links) update() {
 func (l *links) link(m state.Member) {
 	p := l.known[m.Name]
 	if p == nil {
-		p = &peer{heard: time.Now()}
+		p = &peer{heard: time.Now(), client: l.helloClient()}
 		l.known[m.Name] = p
 	}
 	if p.member.ID != m.ID {
@@ -214,9 +216,10 @@ func (l *links) askAll(ctx context.Context, answers chan<- answer) {
 			continue
 		}
 		p.asking = true
+		l.maybeRedial(p)
 		base := n.cfg.scheme() + "://" + p.member.Peer
 		go func() {
-			said, err := ask(ctx, l.client, base, h)
+			said, err := ask(ctx, p.client, base, h)
 			select {
 			case answers <- answer{p, said, err}:
 			case <-ctx.Done():
@@ -358,4 +361,9 @@ func (l *links) explain(format string, args ...any) {
 func (l *links) stop() {
 	l.server.Close()
 	l.cancel()
+	for _, p := range l.known {
+		if p.client != nil {
+			p.client.CloseIdleConnections()
+		}
+	}
 }

@@ -90,6 +90,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, began: time.Now(), log: cfg.Logger, stopped: make(chan struct{}), notesChanged: make(chan struct{}, 1)}
+	n.writing.begun = make(chan struct{}, 1)
 	n.space.Store(&diskSpace{})
 	var err error
 	if n.mesh, err = transport.NewMesh(n.hooks(), n.log); err != nil {

@@ -32,6 +32,7 @@ type diskWrite struct {
 	mu     sync.Mutex
 	began  time.Time
 	others time.Duration // that a quorum of followers took for this write; 0: they are not done
+	begun  chan struct{} // holds one: a write has begun since the stand-in last looked
 }
 
 func (w *diskWrite) set(began time.Time) {
@@ -43,23 +44,38 @@ func (w *diskWrite) set(began time.Time) {
 // write calls f, which uses the disk and neither the core nor the wires.
 func (n *Node) write(f func() error) error {
 	n.writing.set(time.Now())
+	select {
+	case n.writing.begun <- struct{}{}:
+	default:
+	}
 	defer n.writing.set(time.Time{})
 	return f()
 }
 
-// standIn runs until the node stops.
+// standIn runs until the node stops. It sleeps while nothing is written.
 func (n *Node) standIn() {
 	defer n.stopOnPanic()
-	next := time.NewTicker(standInEvery)
-	defer next.Stop()
 	for {
 		select {
-		case <-next.C:
-			n.maybeKeepAlive()
+		case <-n.writing.begun:
+			for writing := true; writing; writing = n.writing.active() {
+				select {
+				case <-time.After(standInEvery):
+					n.maybeKeepAlive()
+				case <-n.stopped:
+					return
+				}
+			}
 		case <-n.stopped:
 			return
 		}
 	}
+}
+
+func (w *diskWrite) active() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.began.IsZero()
 }
 
 func (n *Node) maybeKeepAlive() {

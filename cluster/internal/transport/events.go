@@ -15,7 +15,13 @@ import (
 type events struct {
 	epoll, wake, tick int
 	ready             []unix.EpollEvent
+
+	waits   int      // since the last tick
+	parking *os.File // epoll, registered with Go's poller while the node is idle; else nil
 }
+
+// idleWaits is how often an idle node waits between two ticks at most.
+const idleWaits = 12
 
 func newEvents() (*events, error) {
 	e := &events{epoll: -1, wake: -1, tick: -1, ready: make([]unix.EpollEvent, 32)}
@@ -59,6 +65,12 @@ func (e *events) watchOutput(fd int, on bool) error {
 // wait returns the descriptors that are ready. It waits for the first of them for so many
 // milliseconds at most, and without end if they are negative.
 func (e *events) wait(millis int) ([]unix.EpollEvent, error) {
+	if e.waits++; e.waits > idleWaits {
+		e.leaveIdle()
+	}
+	if e.parking != nil && millis <= 0 {
+		return e.park(millis < 0)
+	}
 	n, err := unix.EpollWait(e.epoll, e.ready, millis)
 	if err == unix.EINTR {
 		return nil, nil
@@ -66,7 +78,57 @@ func (e *events) wait(millis int) ([]unix.EpollEvent, error) {
 	return e.ready[:max(n, 0)], os.NewSyscallError("epoll_wait", err)
 }
 
+// A busy node waits in epoll_wait, which needs no switch between threads. But each return from a
+// blocking system call wakes Go's sysmon, which then polls some sixty times before it sleeps again.
+// So an idle node parks in Go's poller, and makes only raw system calls.
+
+// takeTick reads the timer, and decides how to wait until the next tick.
+func (e *events) takeTick() {
+	var times [8]byte
+	readRaw(e.tick, times[:])
+	if e.waits <= idleWaits && e.parking == nil {
+		e.enterIdle()
+	}
+	e.waits = 0
+}
+
+// enterIdle may fail, which only costs CPU.
+func (e *events) enterIdle() {
+	fd, err := unix.FcntlInt(uintptr(e.epoll), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return
+	}
+	_ = unix.SetNonblock(fd, true)                                                               // makes NewFile register it
+	if e.parking = os.NewFile(uintptr(fd), "epoll"); e.parking.SetDeadline(time.Time{}) != nil { // not registered
+		e.leaveIdle()
+	}
+}
+
+// leaveIdle keeps further events from waking the thread of Go's poller too.
+func (e *events) leaveIdle() {
+	if e.parking != nil {
+		e.parking.Close()
+		e.parking = nil
+	}
+}
+
+func (e *events) park(wait bool) (ready []unix.EpollEvent, err error) {
+	raw, err := e.parking.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	err = raw.Read(func(fd uintptr) bool {
+		n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, fd, uintptr(unsafe.Pointer(&e.ready[0])), uintptr(len(e.ready)), 0, 0, 0)
+		if errno == 0 {
+			ready = e.ready[:n]
+		}
+		return !wait || errno != 0 || n > 0
+	})
+	return ready, err
+}
+
 func (e *events) close() {
+	e.leaveIdle()
 	for _, fd := range []int{e.epoll, e.wake, e.tick} {
 		if fd >= 0 {
 			_ = unix.Close(fd)

@@ -71,7 +71,7 @@ func (s *Mesh) Poll(wait bool) (tick bool, err error) {
 	}
 	ready, err := s.events.wait(millis)
 	now := time.Now()
-	if now.Sub(s.yielded) > yieldEvery {
+	if s.events.parking == nil && now.Sub(s.yielded) > yieldEvery {
 		s.yielded = now
 		runtime.Gosched()
 	}
@@ -82,8 +82,7 @@ func (s *Mesh) Poll(wait bool) (tick bool, err error) {
 		switch fd := int(e.Fd); fd {
 		case s.events.wake:
 		case s.events.tick:
-			var times [8]byte
-			readRaw(fd, times[:])
+			s.events.takeTick()
 			tick = true
 			s.Flush()
 		default:

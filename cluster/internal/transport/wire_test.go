@@ -235,3 +235,33 @@ func TestOnlyEntriesAreHeldBack(t *testing.T) {
 		}
 	}
 }
+
+// No event is lost while the way of waiting changes.
+func TestIdleAndBusyWaiting(t *testing.T) {
+	mesh, err := NewMesh(Hooks{}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mesh.Close()
+	e := mesh.events
+	if err := unix.TimerfdSettime(e.tick, 0, &unix.ItimerSpec{}, nil); err != nil { // the test ticks
+		t.Fatal(err)
+	}
+	for i, step := range []struct {
+		wakes int
+		idle  bool
+	}{{idleWaits, true}, {idleWaits + 1, false}, {1, false}, {1, true}} {
+		e.takeTick()
+		for range step.wakes {
+			time.AfterFunc(time.Millisecond, mesh.Wake)
+			for ready := []unix.EpollEvent(nil); len(ready) == 0; {
+				if ready, err = e.wait(-1); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if idle := e.parking != nil; idle != step.idle {
+			t.Errorf("step %d: idle is %v", i, idle)
+		}
+	}
+}
