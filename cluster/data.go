@@ -66,6 +66,9 @@ func (n *Node) openData() error {
 			n.noBootstrap, err = n.cfg.checkBlank(k)
 		}
 		n.waits.Store(true)
+		if n.cfg.Found && !k.Blank() {
+			n.log.Warn("remove CLUSTER_FORCE_BOOTSTRAP: the cluster exists, and nodes that lose their data would bootstrap a second one")
+		}
 	} else {
 		if n.noBootstrap, err = n.cfg.checkBlank(nil); err != nil {
 			return err

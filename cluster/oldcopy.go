@@ -30,15 +30,16 @@ func (l *links) maybeTakePart() {
 			if time.Since(p.heard) < cmp.Or(n.cfg.confirmWithin, confirmWithin) {
 				return
 			}
-		case n.isRival(&l.said(p).helloAnswer):
-			n.stop(n.errRival(&l.said(p).helloAnswer))
-			return
 		case seen.Term > n.position.Term || seen.Index > n.position.Index:
 			n.stop(fmt.Errorf("the data in %s ends at entry %d of term %d, but node %s has seen it at entry %d of term %d: "+
 				"it is an old copy, or its last writes were lost; if you have the newer data, start the node with it; else %s",
 				n.cfg.Dir, n.position.Index, n.position.Term, p.member.Name, seen.Index, seen.Term, storage.ReplaceNode))
 			return
 		}
+	}
+	if rival := l.rival(); rival != nil {
+		n.stop(n.errRival(rival))
+		return
 	}
 	n.waits.Store(false)
 	n.inbox.call((*core.Core).TakePart)

@@ -44,6 +44,20 @@ func (n *Node) maybeRetire(h *hello) {
 	}
 }
 
+// rival returns the answer that keeps this node from starting, or nil. If its own cluster is running
+// already, staying away would only endanger the quorum.
+func (l *links) rival() (found *helloAnswer) {
+	for _, p := range l.known {
+		switch said := &l.said(p).helloAnswer; {
+		case said.lists(l.node.id) && !said.Waits:
+			return nil
+		case l.node.isRival(said):
+			found = said
+		}
+	}
+	return found
+}
+
 // isRival reports whether an answer is from another cluster of this name that can grant keys.
 func (n *Node) isRival(a *helloAnswer) bool {
 	v, superseded := n.view.Load(), n.peers.Load().supersedes

@@ -1,0 +1,54 @@
+package cluster
+
+import (
+	"testing"
+
+	"ticketing.example/cluster/state"
+)
+
+func TestWhoIsARival(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
+	n.links.update()
+	n.updatePeers(func(t *peerTable) { t.supersedes = []uint64{9} })
+	for name, c := range map[string]struct {
+		members        []uint64 // as n3 sees them
+		refused        string
+		ownRuns, rival bool
+	}{
+		"empty":             {},
+		"imported too":      {members: []uint64{7, 0}, rival: true},
+		"a leader":          {members: []uint64{7, 8}, refused: "no member", rival: true},
+		"no leader":         {members: []uint64{7, 8}},
+		"the predecessor":   {members: []uint64{7, 9}, refused: "no member"},
+		"a former member":   {members: []uint64{7, 2}, refused: "no member"},
+		"own cluster is up": {members: []uint64{7}, ownRuns: true},
+	} {
+		other := &helloAnswer{hello: hello{Cluster: "test", ID: 7}, Refused: c.refused}
+		for _, id := range c.members {
+			other.Members = append(other.Members, state.Member{ID: id})
+		}
+		n.note("n3", other)
+		n.note("n2", &helloAnswer{hello: hello{Cluster: "test", ID: 2, Waits: !c.ownRuns}, Members: n.view.Load().Members})
+		if (n.links.rival() != nil) != c.rival {
+			t.Errorf("%s: rival is %v", name, !c.rival)
+		}
+	}
+}
+
+func TestWhoIsASuccessor(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
+	for _, h := range []hello{
+		{Cluster: "other", ID: 7, Supersedes: []uint64{n.id}},
+		{Cluster: "test", ID: 7, Supersedes: []uint64{0, 8}},
+		{Cluster: "test", ID: 2, Supersedes: []uint64{n.id}},
+	} {
+		if n.maybeRetire(&h); n.err != nil {
+			t.Fatalf("%+v: %v", h, n.err)
+		}
+	}
+	if n.maybeRetire(&hello{Cluster: "test", ID: 7, Supersedes: []uint64{2}}); n.err == nil {
+		t.Error("a node that joined after the recovered data was written goes on")
+	}
+}
