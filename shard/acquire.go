@@ -37,8 +37,9 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 			return Unavailable, 0
 		case paused && !s.budgets.Waiters.Open(now):
 			return BusyWaiters, 0
-		case !s.budgets.Keys.Take(now):
-			return BusyKeys, 0
+		}
+		if o := s.takeKey(now, a.Key); o != Granted {
+			return o, 0
 		}
 		if i, e = s.add(now, t, pos, fragment, a.Key); now < s.pausedUntil {
 			s.makeUnknown(i, e)
@@ -69,8 +70,10 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 		s.reserve(part, i, e)
 		return Granted, 0
 	}
-	if e.kind == shared && !s.chargeShare(now, e) {
-		return BusyKeys, 0
+	if e.kind == shared {
+		if o := s.chargeShare(now, e); o != Granted {
+			return o, 0
+		}
 	}
 	token, ok := s.budgets.Tokens.Next()
 	if !ok { // fail closed (§5)

@@ -22,6 +22,7 @@ type Counters struct {
 	BusyWaiters uint64 // attempts refused: the admission of waiters in all was closed
 	BusyKeys    uint64 // attempts refused: the admission of keys was closed
 	BusyTokens  uint64 // attempts refused: tokens have run out
+	BusyQuota   uint64 // attempts refused: the quota of their prefix was full
 
 	Released    uint64 // releases by the token that held
 	NotHeld     uint64 // releases by any other but 0, which is a probe
@@ -72,6 +73,8 @@ func (s *Shard) count(o Outcome, identified bool) Outcome {
 		c.BusyKeys++
 	case BusyTokens:
 		c.BusyTokens++
+	case BusyQuota:
+		c.BusyQuota++
 	}
 	return o
 }

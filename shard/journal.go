@@ -65,13 +65,14 @@ func (s *Shard) Abandon(now lease.Instant) {
 	keys, waiters := s.Keys(), s.Waiters()
 	surcharge := 0
 	s.extras.Live(0, math.MaxInt, func(i uint32) { surcharge += int(s.extras.At(i).surcharge) })
-	c, j := s.counters, *s.journal
+	s.countInQuotas(-1)
+	c, j, quotas := s.counters, *s.journal, s.quotas
 	*s = *New(Config{
 		MaxWaiters: int(s.maxWaiters), Budgets: s.budgets, Loops: len(s.sessions), MaxHold: s.maxHold,
 		Journal: true, Gate: j.gate, Index: s.self, Locator: s.locator, Observer: s.observer,
 	}, now)
 	s.sweepOne = s.sweepEntry // New has bound it to the shard that was copied from
-	s.counters = c
+	s.counters, s.quotas = c, quotas
 	s.counters.Abandoned = c.Granted + c.Loaded - c.Released - c.Expiries - c.Unknown
 	s.counters.Left += uint64(waiters)
 	s.journal.grants, s.journal.started = j.grants, j.grants

@@ -70,6 +70,7 @@ const (
 	AboveMaxHold // the token holds the key, but the extension is too long
 	NotStored    // the extension needs the state directory, which cannot be written
 	Inspected
+	BusyQuota // refused: the quota of the key's prefix is full
 )
 
 var outcomeNames = [...]string{
@@ -77,7 +78,7 @@ var outcomeNames = [...]string{
 	BusyWaiters: "busy_waiters", BusyKeys: "busy_keys", BusyTokens: "busy_tokens", BusyInFlight: "busy_in_flight", BusyState: "busy_state",
 	Released: "released", Extended: "extended", NotHeld: "not_held", Undone: "undone", MaybeDone: "maybe_done",
 	Pending: "pending", Unavailable: "unavailable", Cancelled: "cancelled", OtherKeys: "other_keys", Unsupported: "unsupported",
-	AboveMaxHold: "above_max_hold", NotStored: "not_stored", Inspected: "inspected",
+	AboveMaxHold: "above_max_hold", NotStored: "not_stored", Inspected: "inspected", BusyQuota: "busy_quota",
 }
 
 // String returns the outcome's name as metrics and logs spell it.

@@ -41,8 +41,9 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 		return s.timeoutOf(now, e, a.Limit, a.MixLimits)
 	case x.waiters >= s.maxWaiters:
 		return BusyQueue
-	case !s.budgets.Waiters.Take(now):
-		return BusyWaiters
+	}
+	if o := s.takeWaiter(now, e); o != Parked {
+		return o
 	}
 	prev := x.tail
 	if a.Waited > 0 {
@@ -127,7 +128,7 @@ func (s *Shard) removeWaiter(j uint32, w *waiter, e *entry) {
 		s.clients.release(w.client)
 	}
 	s.waiters.Free(j)
-	s.budgets.Waiters.Give(1)
+	s.giveWaiter(e)
 }
 
 // endWait reports the outcome of a waiter to its session or its set, and removes it.

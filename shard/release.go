@@ -30,8 +30,8 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 	}
 	s.endHold(now, i, e, how)
 	if e.extra == 0 && now >= s.pausedUntil {
+		s.giveKeys(e, 1)
 		s.remove(t, pos, i, e)
-		s.budgets.Keys.Give(1)
 	} else {
 		s.vacate(now, i, e)
 	}
@@ -147,7 +147,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		}
 		a := Attempt{Owner: w.owner, Connection: w.connection, Client: s.clients.get(w.client), Limit: w.limit, LeaseSeconds: w.leaseSeconds}
 		o, token := s.grant(now, &a, w.part, i, e, w.since)
-		if o == BusyKeys { // it gets the place of the next holder that leaves, or the sweep tries again
+		if o == BusyKeys || o == BusyQuota { // it gets the place of the next holder that leaves, or the sweep tries again
 			break
 		}
 		if o == Granted && w.part == 0 {
@@ -158,7 +158,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		s.endWait(j, w, e, o, token)
 	}
 	if needed := max(x.holders, 1) - 1; x.surcharge > needed {
-		s.budgets.Keys.Give(int(x.surcharge - needed))
+		s.giveKeys(e, int(x.surcharge-needed))
 		x.surcharge = needed
 	}
 	switch {
@@ -169,7 +169,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		s.makeUnknown(i, e)
 	default:
 		t, pos := s.index.locate(e.fragment, i)
+		s.giveKeys(e, 1)
 		s.remove(t, pos, i, e)
-		s.budgets.Keys.Give(1)
 	}
 }

@@ -93,6 +93,9 @@ func (s *Shard) loadKey(now lease.Instant, key []byte, hash uint64, limit uint16
 		panic("shard: a key is loaded twice")
 	}
 	s.budgets.Keys.TakeAnyway(now)
+	if q := s.quotas.Find(key); q != nil {
+		q.Holds.Add(1)
+	}
 	return i, e
 }
 

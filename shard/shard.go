@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/quota"
 	"ticketing.example/internal/slab"
 	"ticketing.example/lease"
 )
@@ -32,6 +33,7 @@ type Shard struct {
 	index      index
 	entries    entries
 	budgets    *Budgets
+	quotas     *quota.Table // nil: none
 	maxWaiters uint16
 	maxHold    time.Duration
 	observer   Observer

@@ -17,14 +17,14 @@ func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) boo
 
 // chargeShare takes a place among the active keys for one more holder, unless a holder
 // that has just left has one to pass on. promote gives back what is not needed.
-func (s *Shard) chargeShare(now lease.Instant, e *entry) bool {
+func (s *Shard) chargeShare(now lease.Instant, e *entry) Outcome {
 	if x := s.extraOf(e); x.holders > x.surcharge {
-		if !s.budgets.Keys.Take(now) {
-			return false
+		if o := s.takeKey(now, s.keys.keyOf(e)); o != Granted {
+			return o
 		}
 		x.surcharge++
 	}
-	return true
+	return Granted
 }
 
 func shareFragment(group *entry, token uint64) uint32 { return group.fragment ^ fragmentOf(token) }

@@ -16,6 +16,7 @@ import (
 	"ticketing.example/cluster/replica"
 	replicated "ticketing.example/cluster/state"
 	"ticketing.example/codec"
+	"ticketing.example/internal/quota"
 	"ticketing.example/lease"
 )
 
@@ -30,6 +31,7 @@ type world struct {
 	log     *replicated.Machine // nil: a single node
 	calls   []*call             // by owner
 	gens    [4]uint16           // by slot
+	quotas  *quota.Table
 	mistake string
 }
 
@@ -76,11 +78,34 @@ func runWorld(f failer, seed uint64, cluster bool, mistake string) {
 }
 
 func (w *world) boot(b *Budgets) {
-	w.shards = nil
+	w.shards, w.quotas = nil, nil
+	defer w.reload("")
 	for i := range worldShards {
 		w.shards = append(w.shards, New(Config{
 			MaxWaiters: 6, Budgets: b, Loops: 1, MaxHold: 1000 * time.Hour, Journal: w.log != nil, Gate: w, Index: i, Locator: w,
 		}, w.now))
+	}
+}
+
+// reload sets quotas that cover all keys, and that limit only the waiters.
+func (w *world) reload(prefixes ...string) {
+	limits := map[string]quota.Limits{}
+	for _, prefix := range prefixes {
+		limits[prefix] = quota.Limits{Holds: quota.Unlimited, Waiters: 20 / len(prefixes)}
+	}
+	w.quotas = w.quotas.With(limits)
+	for _, s := range w.shards {
+		s.SetQuotas(w.quotas)
+	}
+}
+
+func (w *world) checkQuotas(b *Budgets) {
+	keys, waiters := b.Keys.Used(), b.Waiters.Used()
+	for _, q := range w.quotas.All() {
+		keys, waiters = keys-q.Holds.Used(), waiters-q.Waiters.Used()
+	}
+	if keys != 0 || waiters != 0 {
+		w.Fatalf("the quotas miss %d keys and %d waiters", keys, waiters)
 	}
 }
 
@@ -115,6 +140,8 @@ func (w *world) step() {
 		w.gens[slot]++
 	case n < 93:
 		w.now = w.now.Add(time.Duration(w.IntN(3)) * time.Second)
+	case n < 94:
+		w.reload([][]string{{""}, {"a", "b", "c", "d", "e"}}[w.IntN(2)]...)
 	case n < 99:
 		w.pass(time.Millisecond)
 		w.inspect(one)
@@ -229,6 +256,7 @@ func (w *world) finish(s *Shard) {
 		w.mail[m.To] = append(w.mail[m.To], m)
 	}
 	checkState(w, s)
+	w.checkQuotas(s.budgets)
 }
 
 func (w *world) deliver(to int) {

@@ -1,0 +1,88 @@
+package shard
+
+import (
+	"math"
+
+	"ticketing.example/internal/quota"
+	"ticketing.example/lease"
+)
+
+// Whatever takes a place in Budgets.Keys or Budgets.Waiters also takes one in the quota of its
+// key. The quota comes first, so that a prefix at its limit cannot close an admission for all.
+
+// SetQuotas moves the shard's keys and waiters to another table, which may be nil. All of them
+// are admitted. It looks at each entry, unless the table is the same.
+func (s *Shard) SetQuotas(t *quota.Table) {
+	if t != s.quotas {
+		s.quotas = t
+		s.countInQuotas(1)
+	}
+}
+
+// countInQuotas adds all that the shard has to its quotas, or with -1 takes it out.
+func (s *Shard) countInQuotas(sign int) {
+	if s.quotas == nil {
+		return
+	}
+	s.entries.Live(0, math.MaxInt, func(i uint32) {
+		if e := s.entries.At(i); e.kind != vacant && e.kind != share {
+			if q, x := s.quotaOf(e), s.peek(e); q != nil {
+				q.Holds.Add(sign * (1 + int(x.surcharge)))
+				q.Waiters.Add(sign * int(x.waiters))
+			}
+		}
+	})
+}
+
+func (s *Shard) quotaOf(e *entry) *quota.Quota {
+	if s.quotas == nil {
+		return nil
+	}
+	return s.quotas.Find(s.keys.keyOf(e))
+}
+
+// takeKey takes the place of an active key, and returns Granted or the refusal.
+func (s *Shard) takeKey(now lease.Instant, key []byte) Outcome {
+	q := s.quotas.Find(key)
+	switch {
+	case q != nil && !q.Holds.Take():
+		return BusyQuota
+	case s.budgets.Keys.Take(now):
+		return Granted
+	case q != nil:
+		q.Holds.Add(-1)
+	}
+	return BusyKeys
+}
+
+// giveKeys gives places back, while the entry still has its key.
+func (s *Shard) giveKeys(e *entry, n int) {
+	s.budgets.Keys.Give(n)
+	if s.quotas == nil {
+		return
+	}
+	if q := s.quotas.Find(s.keys.keyOf(e)); q != nil {
+		q.Holds.Add(-n)
+	}
+}
+
+// takeWaiter takes the place of a waiter, and returns Parked or the refusal.
+func (s *Shard) takeWaiter(now lease.Instant, e *entry) Outcome {
+	q := s.quotaOf(e)
+	switch {
+	case q != nil && !q.Waiters.Take():
+		return BusyQuota
+	case s.budgets.Waiters.Take(now):
+		return Parked
+	case q != nil:
+		q.Waiters.Add(-1)
+	}
+	return BusyWaiters
+}
+
+func (s *Shard) giveWaiter(e *entry) {
+	s.budgets.Waiters.Give(1)
+	if q := s.quotaOf(e); q != nil {
+		q.Waiters.Add(-1)
+	}
+}
