@@ -39,6 +39,17 @@ func (s *Secrets) Len() int {
 	return len(s.all)
 }
 
+// Split returns each secret alone.
+func (s *Secrets) Split() (each []*Secrets) {
+	for i := range s.Len() {
+		each = append(each, &Secrets{all: s.all[i : i+1]})
+	}
+	if len(each) > 0 {
+		each[0].marked = s.marked
+	}
+	return each
+}
+
 // Format prints how many secrets there are, whatever the verb, and never a
 // secret.
 func (s Secrets) Format(f fmt.State, _ rune) {

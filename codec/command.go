@@ -68,10 +68,11 @@ const (
 	StatusBadToken
 
 	// Outcomes of level 2. Below it, the refusals of an extension are StatusNotHeld.
-	StatusWelcome2
+	StatusWelcome2 // Keys is the name of the user, if there is one
 	StatusAboveMaxHold
 	StatusNotStored
 	StatusInspected // Keys is what AppendInspection wrote
+	StatusDenied    // Tag is the Verb
 )
 
 // Result is a reply in terms that do not depend on the protocol.
@@ -183,6 +184,8 @@ var replyOps = [...]Op{
 	StatusAboveMaxHold: OpNotHeld, StatusNotStored: OpNotHeld, StatusInspected: OpInspected,
 }
 
+var requestOps = [...]Op{VerbAcquire: OpAcquire, VerbRelease: OpRelease, VerbExtend: OpExtend, VerbCancel: OpCancel, VerbInspect: OpInspect}
+
 // AppendResult appends the reply to a Command.
 func (w *Wire) AppendResult(dst []byte, r *Result) []byte {
 	switch {
@@ -195,6 +198,10 @@ func (w *Wire) AppendResult(dst []byte, r *Result) []byte {
 		return AppendRefused(dst, r.ID, OpExtend, RefusalMaxHold, r.Keys)
 	case r.Status == StatusNotStored && w.Level2:
 		return AppendRefused(dst, r.ID, OpExtend, RefusalUnavailable, r.Keys)
+	case r.Status == StatusDenied:
+		return AppendRefused(dst, r.ID, requestOps[r.Tag], RefusalDenied, r.Keys)
+	case r.Status == StatusWelcome2 && len(r.Keys) > 0:
+		return appendAnswer(dst, OpWelcome, r.ID, UserPrefix+string(r.Keys))
 	case r.Status == StatusWelcome2:
 		return appendAnswer(dst, OpWelcome, r.ID, Level2)
 	case r.Status == StatusWelcome:

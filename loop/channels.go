@@ -71,7 +71,7 @@ func (l *loop) handleHello2(s *session, m *message) bool {
 		s.tenure = &tenure{channel: channelID{s.client.ID(), number}, session: s.id, generation: generation}
 		predecessors, ok := l.srv.channels.join(s.tenure)
 		if !ok {
-			l.endSession(s, EndReplaced)
+			l.endSession(s, EndReset)
 			return true
 		}
 		if len(predecessors) > 0 {
@@ -85,7 +85,9 @@ func (l *loop) handleHello2(s *session, m *message) bool {
 		return true
 	}
 	s.tenure.served = true
-	m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
+	if m.ID, m.Keys = uint64(l.srv.cfg.MaxHold/time.Second), nil; s.user != nil {
+		m.Keys = []byte(s.user.Name)
+	}
 	return l.answerNow(s, m, codec.StatusWelcome2)
 }
 
@@ -104,7 +106,7 @@ func (l *loop) replace(predecessors []*tenure, s *session) {
 	other := l.srv.loops[id.Loop]
 	other.do(func() {
 		if former := other.lookup(id); former != nil {
-			other.endSession(former, EndReplaced)
+			other.endSession(former, EndReset)
 		}
 		other.do(func() { l.replace(predecessors[1:], s) })
 	})

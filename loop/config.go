@@ -9,6 +9,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/access"
 	"ticketing.example/internal/procs"
 	"ticketing.example/internal/statedir"
 	"ticketing.example/shard"
@@ -25,6 +26,7 @@ type Config struct {
 	MaxHold         time.Duration   // how long extensions may hold a key in all, 0..87600h in whole seconds; 0: there are none (§4.6)
 	DrainTimeout    time.Duration   // longest drain, 0..5m; 0 does not wait
 	Secrets         *auth.Secrets   // nil: no authentication
+	Access          *access.Policy  // nil: no users and no quotas. Its secrets replace Secrets
 	TLS             *tls.Config     // nil: no TLS; with a certificate, and authorities if clients must show one (§8.7)
 	Logger          *slog.Logger    // nil: silent
 	Processors      *procs.Governor // has more processors while there is work outside the loops; may be nil

@@ -20,6 +20,7 @@ type Connection struct {
 	Addr    netip.AddrPort
 	Name    string         // in the client's certificate; empty without one
 	Client  replica.Client // of its first hello; empty without one
+	User    string         // of ACCESS_FILE; empty without one
 	Started time.Time
 	Ended   time.Time // zero while it lives
 }
@@ -90,6 +91,14 @@ func (c *connections) identify(s *session) {
 	one := c.byNumber[s.number]
 	one.Client = s.client
 	c.byNumber[s.number], c.byClient[s.client.ID()] = one, s.number
+}
+
+func (c *connections) setUser(s *session, user string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	one := c.byNumber[s.number]
+	one.User = user
+	c.byNumber[s.number] = one
 }
 
 // current returns the connection that stands for a holder now: its client may have reconnected.

@@ -32,7 +32,6 @@ const (
 	EndNoLeader                          // no node is known to lead (§9)
 	EndLeadershipLost                    // requests may have been executed by a leader that lost the lead (§9)
 	EndOperator                          // an operator ended it
-	EndReplaced                          // its client has a later connection of the same channel (E8)
 	EndReasons                           // how many there are
 )
 
@@ -73,7 +72,6 @@ var endings = [EndReasons]struct {
 	EndNoLeader:         {"no_leader", codec.OpError, codec.ReasonNoLeader, unlogged, true},
 	EndLeadershipLost:   {"leadership_lost", codec.OpLeader, 0, unlogged, false},
 	EndOperator:         {"operator", nothing, 0, slog.LevelWarn, false},
-	EndReplaced:         {"replaced", nothing, 0, unlogged, false},
 }
 
 // String returns the label of the reason in metrics.

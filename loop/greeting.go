@@ -33,7 +33,8 @@ func (l *loop) greet(s *session) {
 
 // takeProof judges the proof of a client of protocol 3 and returns its length.
 func (l *loop) takeProof(s *session, b []byte) int {
-	n, verdict := l.srv.v3Node().Step(b, s.nonce, l.srv.secrets.Load())
+	node := l.srv.v3Node()
+	n, verdict := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return node.Step(b, s.nonce, secrets) })
 	switch verdict {
 	case auth.Accepted:
 		l.sendHandshake(s, []byte{auth.V3Accepted})
@@ -78,7 +79,7 @@ func (l *loop) hintLegacy(s *session, first *codec.Command) {
 // takeDigest judges the client's line (§8.2) and returns its length.
 func (l *loop) takeDigest(s *session, b []byte) int {
 	h := auth.Handshake{Nonce: [auth.NonceSize]byte(s.nonce[:])}
-	switch n, verdict := h.Step(b, l.srv.secrets.Load()); {
+	switch n, verdict := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return h.Step(b, secrets) }); {
 	case verdict == auth.Accepted:
 		s.wire.Dialect = l.srv.firstDialect()
 		l.enter(s, open)

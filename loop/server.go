@@ -43,6 +43,7 @@ type Server struct {
 	pausedUntil   atomic.Int64 // lease.Instant: no key is granted before, because the last server crashed
 
 	connections      connections
+	sharing          sharing
 	channels         channels
 	operatorReleases operatorReleases
 
@@ -94,7 +95,10 @@ func New(cfg Config) (*Server, error) {
 	if srv.log == nil {
 		srv.log = slog.New(slog.DiscardHandler)
 	}
-	srv.secrets.Store(cfg.Secrets)
+	if srv.secrets.Store(cfg.Secrets); cfg.Access != nil {
+		srv.secrets.Store(cfg.Access.Secrets)
+		srv.sharing.rules.Store(srv.newRules(cfg.Access))
+	}
 	encryption, err := prepareTLS(cfg.TLS)
 	if err != nil {
 		return nil, err
@@ -176,6 +180,7 @@ func (srv *Server) newLoop(i int) (*loop, error) {
 		cfg.Observer = l
 	}
 	l.shard = shard.New(cfg, firstInstant)
+	l.shard.SetQuotas(srv.Quotas())
 	if srv.tls.Load() != nil {
 		l.clear = make([]byte, 0, clearBuffer)
 	}
@@ -250,6 +255,7 @@ func (srv *Server) Serve(ctx context.Context) error {
 	var inBackground sync.WaitGroup
 	inBackground.Go(func() { srv.tidyMemory(background) })
 	inBackground.Go(func() { srv.balanceThreads(background) })
+	inBackground.Go(func() { srv.logFullQuotas(background) })
 	inBackground.Go(func() { srv.keeper.run(background) })
 
 	var accepting sync.WaitGroup

@@ -8,6 +8,7 @@ import (
 	"ticketing.example/auth"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/access"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
@@ -50,6 +51,9 @@ type session struct {
 	addr   netip.AddrPort
 	client replica.Client // of its last hello
 	tenure *tenure        // nil below level 2
+
+	user     *access.User // nil: it may use all keys
+	identity *identity    // nil without ACCESS_FILE
 
 	state      state
 	wire       codec.Wire
@@ -135,7 +139,8 @@ func (s *session) isFull() bool {
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
 		due -= int(s.storing)
 	}
-	return due >= maxDue || s.tls != nil && s.tls.pipe.out != nil && len(s.tls.pipe.out.B) > keptOutput
+	return due >= maxDue || s.asked > s.storing && s.user != nil && s.identity.exceedsShare(int(s.asked-s.storing)) ||
+		s.tls != nil && s.tls.pipe.out != nil && len(s.tls.pipe.out.B) > keptOutput
 }
 
 // setDeadline sets the timer of s, in place of the one it had.

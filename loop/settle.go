@@ -97,6 +97,9 @@ func (l *loop) remove(s *session) {
 	if t := s.tenure; t != nil { // as a task, because requests of s may still be in our outboxes
 		l.do(func() { l.srv.channels.leave(t) })
 	}
+	if s.user != nil {
+		s.identity.connections.Add(-1)
+	}
 	l.ended[s.end]++
 	l.placed.Add(-1)
 	l.srv.connections.end(s, l.srv.at(l.now), l.srv.longestHold())

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
 )
 
@@ -60,6 +61,8 @@ type Snapshot struct {
 	Moves        uint64       // of loops between threads
 	V3           *V3          // nil without protocol 3
 	Panics       uint64       // defects of the server that cost one session each
+	Quotas       *quota.Table // with live counts; nil without any
+	Denials      uint64       // requests for a key that their user may not use
 }
 
 // publish stores the numbers of this loop for other goroutines.
@@ -118,6 +121,8 @@ wait:
 		Stopped:      srv.isStopped(),
 		PausedUntil:  srv.PausedUntil(),
 		StateError:   srv.keeper.problem(),
+		Quotas:       srv.Quotas(),
+		Denials:      srv.sharing.denials.Load(),
 		Epoch:        srv.Leading(),
 		MaxWaiters:   srv.cfg.MaxWaiters,
 		Accepted:     srv.accepted.Load(),

@@ -97,6 +97,12 @@ func AdminToken(file setting.Text) (auth.Secret, error) {
 	return source.First()
 }
 
+// ReadText returns a regular file of at most so many bytes as UTF-8, however an editor has saved it.
+func ReadText(path string, most int) ([]byte, error) {
+	data, err := readSmall(path, most)
+	return auth.DecodeText(data), err
+}
+
 // readSmall reads a regular file of at most so many bytes. It never waits: a
 // pipe without a writer must not hold up a node that is told to read its
 // secrets again.

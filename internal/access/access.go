@@ -1,0 +1,137 @@
+// Package access owns ACCESS_FILE: which user a secret identifies, which keys that user may use,
+// and the limits of users and prefixes. It enforces nothing itself, and never prints a secret.
+// Packages loop and internal/gateway ask a Policy; a reload gives them another.
+package access
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ticketing.example/auth"
+	"ticketing.example/codec"
+	"ticketing.example/internal/quota"
+)
+
+// Policy is the rules of one reading of the file. It never changes.
+type Policy struct {
+	Users  []*User                 // by name
+	Quotas map[string]quota.Limits // by prefix
+	// Secrets are all that are accepted, those of AUTH_SECRET too; nil: clients need none. They
+	// say that a secret is required. Only Authenticate and Bearer say what it allows.
+	Secrets *auth.Secrets
+
+	logins []*Login
+	byHash map[[sha256.Size]byte]*Login
+}
+
+// User is who a secret stands for. A nil User is AUTH_SECRET, which may use all keys.
+type User struct {
+	Name           string
+	MaxConnections int // per node; quota.Unlimited if the file has none
+	prefixes       quota.Prefixes
+}
+
+// Login is one accepted secret.
+type Login struct {
+	User   *User
+	secret *auth.Secrets
+	hash   [sha256.Size]byte
+}
+
+// hashOf leaves out the blanks that an HTTP header cannot carry, and a byte order mark.
+func hashOf(secret []byte) [sha256.Size]byte {
+	return sha256.Sum256(bytes.Trim(bytes.TrimPrefix(secret, []byte("\ufeff")), " \t"))
+}
+
+// Authenticate runs a step of a handshake with each secret, whichever is right, and returns the
+// one that it accepts. Policy.Secrets must not be nil.
+func (p *Policy) Authenticate(step func(*auth.Secrets) (int, auth.Verdict)) (login *Login, used int, verdict auth.Verdict) {
+	verdict = auth.Denied
+	for _, l := range p.logins {
+		switch n, v := step(l.secret); v {
+		case auth.Accepted:
+			login, used, verdict = l, n, v
+		case auth.NeedMore, auth.TooLong:
+			return nil, 0, v
+		}
+	}
+	return login, used, verdict
+}
+
+// Bearer returns the secret that an HTTP bearer token is, or nil.
+func (p *Policy) Bearer(token string) *Login { return p.byHash[hashOf([]byte(token))] }
+
+// Current returns what a secret of an earlier policy is in this one, or nil if it was revoked.
+func (p *Policy) Current(former *Login) *Login { return p.byHash[former.hash] }
+
+// Denied returns the first of a key or key set that the user may not use, or nil.
+func (u *User) Denied(keys []byte) []byte {
+	for u != nil && len(keys) > 0 {
+		key, rest := codec.CutKey(keys)
+		if keys = rest; !u.Allows(key) {
+			return key
+		}
+	}
+	return nil
+}
+
+// Allows reports whether the user may use one key.
+func (u *User) Allows(key []byte) bool { return u == nil || u.prefixes.Find(key) >= 0 }
+
+// Covers reports whether u is the same user as former, and may use all keys that former may.
+func (u *User) Covers(former *User) bool {
+	if u == nil || former == nil {
+		return u == former
+	}
+	return u.Name == former.Name && !slices.ContainsFunc(former.prefixes.All(), func(p string) bool { return !u.Allows([]byte(p)) })
+}
+
+// Digest is equal for policies with the same users and limits, however their files are
+// written. No secret goes into it.
+func (p *Policy) Digest() string {
+	sum := sha256.New()
+	for _, u := range p.Users {
+		fmt.Fprintf(sum, "%s %d %q\n", u.Name, u.MaxConnections, u.prefixes.All())
+	}
+	fmt.Fprint(sum, p.Quotas)
+	return fmt.Sprintf("%.6x", sum.Sum(nil))
+}
+
+// Fingerprint is auth.Secrets.Fingerprint, but also depends on whose each secret is.
+func (p *Policy) Fingerprint() auth.Secret {
+	if len(p.Users) == 0 {
+		return p.Secrets.Fingerprint()
+	}
+	var lines []string
+	for _, l := range p.logins {
+		if l.User != nil {
+			lines = append(lines, fmt.Sprintf("%x %s", l.hash, l.User.Name))
+		}
+	}
+	slices.Sort(lines)
+	sum := sha256.Sum256(append(p.Secrets.Fingerprint(), strings.Join(slices.Compact(lines), "\n")...))
+	return sum[:]
+}
+
+// Gaps says where the limits of the file do not keep one user from exhausting those of the server.
+func (p *Policy) Gaps(maxKeys, maxWaiters, maxConnections int) (gaps []string) {
+	var holds, waiters, connections int
+	for _, l := range p.Quotas {
+		holds, waiters = holds+l.Holds%quota.Unlimited, waiters+l.Waiters%quota.Unlimited
+	}
+	for _, u := range p.Users {
+		connections += u.MaxConnections % quota.Unlimited
+	}
+	for _, c := range []struct {
+		field     string
+		sum, room int
+	}{{"holds", holds, (maxKeys*9 - 1) / 10}, {"waiters", waiters, (maxWaiters*9 - 1) / 10}, {"max_connections", connections, maxConnections}} {
+		if c.sum > c.room {
+			gaps = append(gaps, fmt.Sprintf("%s add up to %d, and the server has room for %d", c.field, c.sum, c.room))
+		}
+	}
+	return gaps
+}

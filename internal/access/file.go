@@ -1,0 +1,154 @@
+package access
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"ticketing.example/auth"
+	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/quota"
+	"ticketing.example/internal/setting"
+)
+
+const (
+	maxFile = 1 << 20
+
+	// maxSecrets bounds the time of a handshake, which tries each on an event loop.
+	maxSecrets = 256
+)
+
+var userName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
+
+// File is ACCESS_FILE, over all its readings.
+type File struct {
+	Path    string
+	secrets map[string]*credentials.Secrets // by path; each notices a file that is half written
+}
+
+// Load reads the file and its secret files. admin are the secrets of AUTH_SECRET, or nil.
+func (f *File) Load(admin *auth.Secrets) (*Policy, error) {
+	p, err := f.load(admin)
+	if err != nil {
+		return nil, setting.Refuse("ACCESS_FILE (--access-file)", f.Path, err.Error())
+	}
+	return p, nil
+}
+
+func (f *File) load(admin *auth.Secrets) (*Policy, error) {
+	text, err := credentials.ReadText(f.Path, maxFile)
+	if err != nil {
+		return nil, err
+	}
+	root := table{text: text}
+	if err := toml.NewDecoder(bytes.NewReader(text)).Decode(&root.fields); err != nil {
+		if at, ok := errors.AsType[*toml.DecodeError](err); ok {
+			line, _ := at.Position()
+			return nil, fmt.Errorf("line %d: %w", line, err)
+		}
+		return nil, err
+	}
+	p := &Policy{Quotas: map[string]quota.Limits{}, byHash: map[[sha256.Size]byte]*Login{}}
+	if err := cmp.Or(
+		root.allow("users", "quotas"),
+		p.addLogins(nil, admin),
+		root.each("users", func(name string, t table) error { return f.addUser(p, name, t) }),
+		root.each("quotas", p.addQuota),
+	); err != nil {
+		return nil, err
+	}
+	if len(p.Users)+len(p.Quotas) == 0 { // as a file is while an editor writes it
+		return nil, errors.New(`it is empty: must have a table [users.NAME] or [quotas."PREFIX"]`)
+	}
+	var all [][]byte
+	for _, l := range p.logins {
+		secret, _ := l.secret.First()
+		all = append(all, secret)
+	}
+	if len(all) > 0 {
+		p.Secrets, err = auth.NewSecrets(all...)
+	}
+	return p, err
+}
+
+func (f *File) addUser(p *Policy, name string, t table) error {
+	if !userName.MatchString(name) {
+		return t.fail("", "the user name %q must be 1 to 64 letters, digits and . _ -", name)
+	}
+	unknown := t.allow("secret_file", "prefixes", "max_connections")
+	prefixes, badPrefixes := t.prefixes()
+	connections, badLimit := t.limit("max_connections", 1)
+	if err := cmp.Or(unknown, badPrefixes, badLimit); err != nil {
+		return err
+	}
+	u := &User{Name: name, MaxConnections: connections, prefixes: quota.NewPrefixes(prefixes)}
+	p.Users = append(p.Users, u)
+	path, _ := t.fields["secret_file"].(string)
+	if path == "" {
+		return t.fail("secret_file", "user %s needs a secret_file: the path of a file, in quotes", name)
+	}
+	secrets, err := f.readSecrets(path)
+	if err == nil {
+		err = p.addLogins(u, secrets)
+	}
+	if err != nil {
+		return t.fail("secret_file", "user %s: %v", name, err)
+	}
+	return nil
+}
+
+func (f *File) readSecrets(path string) (*auth.Secrets, error) {
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(filepath.Dir(f.Path), path)
+	}
+	if f.secrets == nil {
+		f.secrets = map[string]*credentials.Secrets{}
+	}
+	if f.secrets[path] == nil {
+		f.secrets[path] = &credentials.Secrets{File: setting.Text{Given: true, Value: path}, FileName: "secret_file", WholeFile: true}
+	}
+	return f.secrets[path].Load()
+}
+
+func (p *Policy) addLogins(u *User, secrets *auth.Secrets) error {
+	for _, one := range secrets.Split() {
+		secret, _ := one.First()
+		l := &Login{User: u, secret: one, hash: hashOf(secret)}
+		switch other := p.byHash[l.hash]; {
+		case len(p.logins) == maxSecrets:
+			return fmt.Errorf("more than %d secrets in all, those of AUTH_SECRET included", maxSecrets)
+		case other == nil || other.User == u:
+		case other.User == nil:
+			return errors.New("duplicate secret: AUTH_SECRET has it too, and each secret must identify one user")
+		default:
+			return fmt.Errorf("duplicate secret: user %s has it too, and each secret must identify one user", other.User.Name)
+		}
+		p.logins, p.byHash[l.hash] = append(p.logins, l), l
+	}
+	return nil
+}
+
+func (p *Policy) addQuota(prefix string, t table) error {
+	holds, badHolds := t.limit("holds", 0)
+	waiters, badWaiters := t.limit("waiters", 0)
+	if err := cmp.Or(t.allow("holds", "waiters"), t.checkPrefix("", prefix), badHolds, badWaiters); err != nil {
+		return err
+	}
+	if len(p.Quotas) == quota.MaxPrefixes {
+		return t.fail("", "more than %d quotas", quota.MaxPrefixes)
+	}
+	for shorter := range p.Quotas { // they come in ascending order
+		if strings.HasPrefix(prefix, shorter) {
+			return t.fail("", "overlapping quotas: %q begins with %q, and a key must have only one quota", prefix, shorter)
+		}
+	}
+	p.Quotas[prefix] = quota.Limits{Holds: holds, Waiters: waiters}
+	return nil
+}

@@ -1,0 +1,188 @@
+package loop
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ticketing.example/auth"
+	"ticketing.example/codec"
+	"ticketing.example/internal/access"
+	"ticketing.example/internal/quota"
+	"ticketing.example/shard"
+)
+
+// rules are ACCESS_FILE as a server applies it. Only their counters change.
+type rules struct {
+	*access.Policy
+	quotas      *quota.Table
+	connections map[string]*quota.Counter // by user; a reload keeps them
+}
+
+// sharing is the part of a server that lets several teams use it.
+type sharing struct {
+	reloading              sync.Mutex
+	rules                  atomic.Pointer[rules] // nil without ACCESS_FILE
+	denials                atomic.Uint64
+	denied, crowd, revoked logLimit
+}
+
+// identity is what the secret of a session stands for.
+type identity struct {
+	*access.Login
+	connections *quota.Counter   // of its user, this one among them; nil for AUTH_SECRET
+	inFlight    *shard.Admission // of all acquires
+}
+
+// newRules takes over the counters of the present ones.
+func (srv *Server) newRules(p *access.Policy) *rules {
+	former := cmp.Or(srv.sharing.rules.Load(), &rules{})
+	r := &rules{p, former.quotas.With(p.Quotas), map[string]*quota.Counter{}}
+	for _, u := range p.Users {
+		r.connections[u.Name] = cmp.Or(former.connections[u.Name], new(quota.Counter))
+		r.connections[u.Name].SetLimit(u.MaxConnections)
+	}
+	for _, gap := range p.Gaps(srv.cfg.MaxKeys, srv.cfg.MaxTotalWaiters, srv.cfg.MaxConnections) {
+		srv.log.Warn("ACCESS_FILE does not isolate its users: lower its limits, or raise the server's", "reason", gap)
+	}
+	return r
+}
+
+// SetAccess replaces the rules of a server that was started with some, and the accepted secrets.
+// It closes the connections of users' secrets that are revoked, or that allow fewer keys than
+// before. Their locks stay held. After an error nothing has changed, unless the server has stopped.
+func (srv *Server) SetAccess(p *access.Policy) error {
+	srv.sharing.reloading.Lock()
+	defer srv.sharing.reloading.Unlock()
+	if srv.sharing.rules.Load() == nil {
+		return errors.New("ACCESS_FILE cannot be switched on while serving")
+	}
+	if err := srv.SetSecrets(p.Secrets); err != nil {
+		return err
+	}
+	r := srv.newRules(p)
+	srv.sharing.rules.Store(r)
+	return srv.onEveryLoop(func(l *loop) {
+		l.shard.SetQuotas(r.quotas)
+		for _, slot := range l.slots {
+			if s := slot.session; s != nil && s.identity != nil {
+				l.rebind(s, r)
+			}
+		}
+	})
+}
+
+func (l *loop) rebind(s *session, r *rules) {
+	switch now := r.Current(s.identity.Login); {
+	case now == nil && s.user == nil: // as without ACCESS_FILE, it stays open
+	case now == nil || !now.User.Covers(s.user):
+		l.srv.logLimited(&l.srv.sharing.revoked, slog.LevelWarn, "closing a connection: the reload has revoked its secret or some of its prefixes", "client", s.addr.String())
+		l.endSession(s, EndOperator)
+	default:
+		s.identity.Login, s.user = now, now.User
+	}
+}
+
+// Quotas returns the quotas with their live counts; nil if there are none. Only a leader counts.
+func (srv *Server) Quotas() *quota.Table {
+	return cmp.Or(srv.sharing.rules.Load(), &rules{}).quotas
+}
+
+// authenticate runs a step of the handshake, and binds s to the user of the accepted secret. If
+// that user has too many connections, it closes s and returns NeedMore.
+func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verdict)) (int, auth.Verdict) {
+	r := l.srv.sharing.rules.Load()
+	if r == nil || r.Secrets == nil {
+		return step(l.srv.secrets.Load())
+	}
+	login, n, verdict := r.Authenticate(step)
+	if verdict != auth.Accepted {
+		return n, verdict
+	}
+	id := &identity{Login: login, inFlight: l.srv.budgets.Acquires}
+	if u := login.User; u != nil {
+		if id.connections = r.connections[u.Name]; !id.connections.Take() {
+			l.srv.logLimited(&l.srv.sharing.crowd, slog.LevelWarn, "connection refused: the user has reached max_connections",
+				"user", u.Name, "limit", u.MaxConnections, "client", s.addr.String())
+			l.srv.refused.Add(1)
+			l.endSession(s, EndReset)
+			return 0, auth.NeedMore
+		}
+		l.srv.connections.setUser(s, u.Name)
+	}
+	s.identity, s.user = id, login.User
+	return n, verdict
+}
+
+// exceedsShare reports whether a session of a user must wait for some of its answers. Once a
+// quarter of the budget of acquires is in flight, each user gets one more quarter, spread
+// over its connections. Otherwise one user's pipelines would make the server busy for all.
+func (id *identity) exceedsShare(asked int) bool {
+	quarter := id.inFlight.Limit() / 4
+	return asked*id.connections.Used() > quarter && id.inFlight.Used() > quarter
+}
+
+// concernsNoLock reports whether a request is one that clients send with keys of their own (E12.3).
+func concernsNoLock(m *message) bool {
+	switch m.Verb {
+	case codec.VerbHello, codec.VerbHello2, codec.VerbMaxHold:
+		return true
+	case codec.VerbRelease:
+		return m.Token == 0
+	}
+	return false
+}
+
+// denies reports whether the user of s may not make a request.
+func (s *session) denies(m *message) bool {
+	return (!s.user.Allows(m.key()) || m.set() != nil && s.user.Denied(m.Keys) != nil) && !concernsNoLock(m)
+}
+
+func (l *loop) deny(s *session, m *message) bool {
+	if m.Verb == codec.VerbCancel && m.ID == 0 { // a client that reconnects says so with any key
+		return l.answerNow(s, m, codec.StatusCancelled)
+	}
+	l.srv.sharing.denials.Add(1)
+	if times, ok := l.srv.sharing.denied.allow(l.now); ok {
+		l.srv.log.Warn("permission denied: the key has none of the user's prefixes",
+			"user", s.user.Name, "key", string(s.user.Denied(m.Keys)), "client", s.addr.String(), "times", times)
+	}
+	switch {
+	case s.wire.FailsPerRequest():
+		return l.answerNow(s, m, codec.StatusBadKey)
+	case s.tenure != nil:
+		m.Tag = uint8(m.Verb)
+		return l.answerNow(s, m, codec.StatusDenied)
+	}
+	l.endSession(s, EndBadKey)
+	return true
+}
+
+// logFullQuotas names each quota that has refused attempts, once per second, until ctx is done.
+func (srv *Server) logFullQuotas(ctx context.Context) {
+	if srv.sharing.rules.Load() == nil {
+		return
+	}
+	logged := map[[2]string]uint64{}
+	report := func(prefix, what string, c *quota.Counter) {
+		refused, before := c.Refused(), logged[[2]string{prefix, what}]
+		if logged[[2]string{prefix, what}] = refused; refused > before {
+			srv.log.Warn("a quota is full: acquires get busy", "prefix", prefix, "quota", what, "limit", c.Limit(), "times", refused-before)
+		}
+	}
+	for tick := time.Tick(logInterval); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		for _, q := range srv.Quotas().All() {
+			report(q.Prefix, "holds", &q.Holds)
+			report(q.Prefix, "waiters", &q.Waiters)
+		}
+	}
+}
