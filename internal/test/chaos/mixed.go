@@ -18,12 +18,12 @@ const (
 )
 
 // drawMixed draws an acquire with a given first key: a lock, a set, a semaphore or a reader.
-func (w *worker) drawMixed(first int) history.Op {
+func (w *worker) drawMixed(first, of int) history.Op {
 	op := history.Op{Worker: w.id, Kind: history.Acquire, Wait: uint8(w.seconds(0, 2)), Lease: uint8(w.seconds(1, extension))}
 	op.Limit = []uint16{1, 2, 2, codec.LimitShared, 1}[w.random.IntN(5)]
 	keys := []string{fmt.Sprint("mixed", first)}
 	for op.Limit == 1 && len(keys) < 3 && w.random.IntN(4) != 0 {
-		keys = append(keys, fmt.Sprint("mixed", first+w.random.IntN(mixedKeys-first)))
+		keys = append(keys, fmt.Sprint("mixed", first+w.random.IntN(of-first)))
 	}
 	op.Key = codec.JoinKeys(keys...)
 	return op
@@ -31,7 +31,7 @@ func (w *worker) drawMixed(first int) history.Op {
 
 // mixed takes any kind of hold. It extends some, and keeps a few beyond their first lease.
 func (w *worker) mixed(ctx context.Context) {
-	t := w.attempt(ctx, w.drawMixed(w.random.IntN(mixedKeys)))
+	t := w.attempt(ctx, w.drawMixed(w.random.IntN(mixedKeys), mixedKeys))
 	if t == nil {
 		return
 	}
@@ -86,7 +86,7 @@ func (w *worker) inLine(ctx context.Context) {
 	first, sent := w.random.IntN(mixedKeys), w.load.clock.now()
 	for i := range ops {
 		op := &ops[i]
-		*op = w.drawMixed(first)
+		*op = w.drawMixed(first, mixedKeys)
 		op.Place, op.Call, op.Return, op.Outcome = i+1, sent, sent, history.Indeterminate
 		requests = codec.AppendAcquireWith(requests, uint64(i), uint32(op.Wait), op.Lease, op.Limit, op.Key)
 	}

@@ -1,0 +1,43 @@
+package history
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Claim is a hold as its caller was told it, by a library or over HTTP.
+type Claim struct {
+	Key      string // a set has spaces between its keys
+	Limit    uint16 // as in the protocol
+	Token    uint64
+	From, To Instant  // the caller could rely on the lock for this time
+	Denied   bool     // it was told "not held" within that time
+	Told     []string // each answer, for the report
+}
+
+func (c *Claim) String() string {
+	return fmt.Sprintf("\n    %q limit %d token %d from %.3f to %.3f: %s", c.Key, c.Limit, c.Token, seconds(c.From), seconds(c.To), strings.Join(c.Told, "; "))
+}
+
+// Claims checks that claims never conflict, and that "not held" was true. Unlike Intervals, it
+// takes every answer at its word.
+func Claims(claims []*Claim) (all []Violation) {
+	open := map[string][]*Claim{}
+	for _, c := range slices.SortedFunc(slices.Values(claims), func(a, b *Claim) int { return cmp.Compare(a.From, b.From) }) {
+		if c.Denied {
+			all = append(all, found("not held", nil, "a holder was told that it holds nothing:%v", c))
+		}
+		if c.To <= c.From {
+			continue
+		}
+		for key := range strings.FieldsSeq(c.Key) {
+			holders := append(slices.DeleteFunc(open[key], func(h *Claim) bool { return h.To <= c.From }), c)
+			if open[key] = holders; len(holders) > int(c.Limit) || holders[0].Limit != c.Limit {
+				all = append(all, found("claims", nil, "%q had conflicting holders: %v", key, holders))
+			}
+		}
+	}
+	return all
+}
