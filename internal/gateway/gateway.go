@@ -12,12 +12,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"ticketing.example/auth"
 	"ticketing.example/client"
+	"ticketing.example/internal/access"
 	"ticketing.example/internal/connlimit"
 	"ticketing.example/internal/procs"
 )
@@ -50,9 +50,10 @@ var openAPI []byte
 type Config struct {
 	Dial        func(context.Context) (net.Conn, error) // to the server that grants locks, without TLS or secret; it closes when another one does
 	Ready       func() bool
-	Name        string        // of its connections, for operators
-	Secrets     *auth.Secrets // nil: no authentication
-	TLS         *tls.Config   // nil: plain HTTP
+	Name        string         // of its connections, for operators
+	Secrets     *auth.Secrets  // nil: no authentication
+	Access      *access.Policy // nil: no users. Its secrets replace Secrets
+	TLS         *tls.Config    // nil: plain HTTP
 	Connections int
 	Waiters     int // acquires that may wait at once; lowered to leave an eighth of the connections to other requests
 	Processors  *procs.Governor
@@ -64,6 +65,7 @@ type Gateway struct {
 	cfg         Config
 	locks       *client.Client
 	secrets     atomic.Pointer[auth.Secrets]
+	users       users
 	tls         atomic.Pointer[tls.Config]
 	connections *connlimit.Limiter
 	waiters     atomic.Int64
@@ -76,6 +78,8 @@ func New(cfg Config) *Gateway {
 	cfg.Waiters = min(cfg.Waiters, cfg.Connections-cfg.Connections/8)
 	g := &Gateway{cfg: cfg, connections: connlimit.New(cfg.Connections, connlimit.KeepServing)}
 	g.SetSecrets(cfg.Secrets)
+	g.users.acquires = map[string]map[*request]context.CancelCauseFunc{}
+	g.SetAccess(cfg.Access)
 	if cfg.TLS != nil {
 		g.SetTLS(cfg.TLS)
 	}
@@ -202,12 +206,9 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 	if r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil {
 		return forbidden.because("requests from web pages are refused")
 	}
-	if secrets := g.secrets.Load(); secrets != nil {
-		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-		if !strings.EqualFold(scheme, "Bearer") || !secrets.AcceptsBearer(strings.TrimLeft(token, " \t")) {
-			w.Header().Set("WWW-Authenticate", "Bearer")
-			return unauthorized.because("missing or wrong secret: send the header Authorization: Bearer SECRET")
-		}
+	if !g.authenticate(r, &req) {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		return unauthorized.because("missing or wrong secret: send the header Authorization: Bearer SECRET")
 	}
 	if r.URL.RawQuery != "" {
 		return badRequest.because("query parameters are not read: put the fields in the JSON body")
@@ -215,6 +216,9 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 	body, err := g.readBody(w, r)
 	if err == nil {
 		err = req.parse(body, op)
+	}
+	if err == nil {
+		err = g.authorize(&req)
 	}
 	if err != nil {
 		return err

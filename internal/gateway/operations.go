@@ -41,7 +41,12 @@ var operations = map[string]operation{
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
-func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) (err error) {
+func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) error {
+	ctx, done, err := g.users.admit(r.Context(), req)
+	if err != nil {
+		return err
+	}
+	defer done()
 	if req.waitSeconds > 0 {
 		defer g.waiters.Add(-1)
 		if g.waiters.Add(1) > int64(g.cfg.Waiters) {
@@ -57,9 +62,9 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	}
 	var ticket *client.Ticket
 	if len(req.keys) == 1 {
-		ticket, err = g.locks.Acquire(r.Context(), req.keys[0], 0, options...)
+		ticket, err = g.locks.Acquire(ctx, req.keys[0], 0, options...)
 	} else {
-		ticket, err = g.locks.AcquireSet(r.Context(), req.keys, 0, options...)
+		ticket, err = g.locks.AcquireSet(ctx, req.keys, 0, options...)
 	}
 	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) { // the client cancels the attempt
 		return notExecuted(errStopping)
@@ -96,6 +101,9 @@ func (req *request) holder(r *http.Request) string {
 		if name := r.TLS.PeerCertificates[0].Subject.CommonName + " " + host; codec.CheckName(name) {
 			return name
 		}
+	}
+	if req.login != nil && codec.CheckName(req.login.User.Name+" "+host) {
+		return req.login.User.Name + " " + host
 	}
 	return "client " + host
 }

@@ -14,10 +14,12 @@ import (
 	"time"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/access"
 )
 
 // request is the body of any operation. A field that is absent or null is zero.
 type request struct {
+	login                            *access.Login // of a user; nil: it may use all keys
 	arrived                          time.Time
 	keys                             []string
 	token                            uint64

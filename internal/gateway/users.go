@@ -1,0 +1,113 @@
+package gateway
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"ticketing.example/internal/access"
+)
+
+// users applies ACCESS_FILE. The leader trusts the gateway's connection, so prefixes are checked here.
+type users struct {
+	policy  atomic.Pointer[access.Policy] // nil without the file; replaced under mu
+	denials atomic.Uint64
+
+	mu       sync.Mutex
+	acquires map[string]map[*request]context.CancelCauseFunc // in progress, by user
+}
+
+var errRevoked = forbidden.because("a reload has revoked the secret, or its access to these keys")
+
+// SetAccess replaces the rules and the secrets, and cancels the acquires that they no longer allow.
+func (g *Gateway) SetAccess(p *access.Policy) {
+	g.users.mu.Lock()
+	defer g.users.mu.Unlock()
+	g.users.policy.Store(p)
+	for _, acquires := range g.users.acquires {
+		for req, cancel := range acquires {
+			if req.isRevoked(p) {
+				cancel(errRevoked)
+			}
+		}
+	}
+}
+
+// Denials returns how many requests named a key that their user may not use.
+func (g *Gateway) Denials() uint64 { return g.users.denials.Load() }
+
+func (req *request) isRevoked(p *access.Policy) bool {
+	now := p.Current(req.login)
+	return now == nil || req.deniedKey(now.User) != ""
+}
+
+func (req *request) deniedKey(u *access.User) string {
+	for _, key := range req.keys {
+		if !u.Allows([]byte(key)) {
+			return key
+		}
+	}
+	return ""
+}
+
+// authenticate checks the bearer token, and notes its user if it has one.
+func (g *Gateway) authenticate(r *http.Request, req *request) bool {
+	secrets, policy := g.secrets.Load(), g.users.policy.Load()
+	if policy != nil {
+		secrets = policy.Secrets
+	}
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	switch {
+	case secrets == nil:
+		return true
+	case !strings.EqualFold(scheme, "Bearer"):
+		return false
+	case policy == nil:
+		return secrets.AcceptsBearer(strings.TrimLeft(token, " \t"))
+	}
+	login := policy.Bearer(token)
+	if login != nil && login.User != nil {
+		req.login = login
+	}
+	return login != nil
+}
+
+func (g *Gateway) authorize(req *request) error {
+	if req.login == nil {
+		return nil
+	}
+	if key := req.deniedKey(req.login.User); key != "" {
+		g.users.denials.Add(1)
+		return forbidden.because("permission denied: user %s may not use the key %q", req.login.User.Name, key)
+	}
+	return nil
+}
+
+// admit counts an acquire against max_connections of its user until done is called. Other
+// requests are short, and a holder must always be able to extend and release.
+func (u *users) admit(ctx context.Context, req *request) (_ context.Context, done func(), err error) {
+	if req.login == nil {
+		return ctx, func() {}, nil
+	}
+	user := req.login.User
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case req.isRevoked(u.policy.Load()):
+		return nil, nil, errRevoked
+	case len(u.acquires[user.Name]) >= user.MaxConnections:
+		return nil, nil, busy.because("user %s already has max_connections (%d) acquires in progress on this node", user.Name, user.MaxConnections)
+	case u.acquires[user.Name] == nil:
+		u.acquires[user.Name] = map[*request]context.CancelCauseFunc{}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	u.acquires[user.Name][req] = cancel
+	return ctx, func() {
+		cancel(nil)
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		delete(u.acquires[user.Name], req)
+	}, nil
+}

@@ -1,0 +1,62 @@
+package gateway
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+func TestUsersThroughAFollower(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write := func(name, text string) {
+		if err := os.WriteFile(dir+"/"+name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("a.secret", "old\n")
+	write("access.toml", "[users.a]\nsecret_file='a.secret'\nprefixes=['a/']\nmax_connections=1\n[quotas.'a/']\nholds=2")
+	cluster := servertest.NewCluster(t, 3, "ACCESS_FILE="+dir+"/access.toml", "AUTH_SECRET=admin", "MAX_HOLD=1h")
+	for _, n := range cluster.Nodes {
+		n.Start("HTTP_ADDR=" + n.Host + ":5270")
+	}
+	leader := cluster.Settled()
+	follower := cluster.Follower(leader)
+	as := func(secret string) *caller {
+		c := newCaller(t, follower.Host+":5270")
+		c.header.Set("Authorization", "Bearer "+secret)
+		return c
+	}
+	user, admin := as("old"), as("admin")
+	const acquire = `{"key": %q, "wait_seconds": 50, "lease_seconds": 250}`
+	other := admin.want("ok", "acquire", acquire, "b/k").Token
+	if a := user.want("forbidden", "acquire", `{"keys": ["a/k", "b/k"]}`); !strings.Contains(a.Detail, `user a may not use the key "b/k"`) {
+		t.Error(a.Detail)
+	}
+	user.want("forbidden", "release", `{"key": "b/k", "token": "%d"}`, other)
+	user.want("forbidden", "extend", `{"key": "b/k", "token": "%d", "lease_seconds": 1}`, other)
+	user.want("forbidden", "inspect", `{"key": "b/k"}`)
+	held := user.want("ok", "acquire", acquire, "a/1").Token
+	user.want("ok", "acquire", acquire, "a/2")
+	admin.want("busy", "acquire", acquire, "a/3")
+
+	waiting, _ := user.queue(`{"key": "a/1", "wait_seconds": 600}`)
+	cluster.Until("it waits", func() bool { return cluster.Settled().Metrics().Sum("ticketing_quota_waiters") == 1 })
+	user.want("busy", "acquire", acquire, "a/1")
+	user.want("ok", "extend", `{"key": "a/1", "token": "%d", "lease_seconds": 250}`, held)
+
+	write("a.secret", "admin\n")
+	follower.Signal(syscall.SIGHUP)
+	follower.Logs(0, "line 2: user a: duplicate secret")
+	user.want("ok", "inspect", `{"key": "a/1"}`)
+	write("a.secret", "new\n")
+	follower.Signal(syscall.SIGHUP)
+	if a := <-waiting; a.Code != "forbidden" {
+		t.Errorf("the waiter with a revoked secret: %+v", a)
+	}
+	user.want("unauthorized", "inspect", `{"key": "a/1"}`)
+	as("new").want("ok", "release", `{"key": "a/1", "token": "%d"}`, held)
+}
