@@ -27,6 +27,9 @@ const earlier = "testdata/earlier"
 // cluster is n1.
 const single = "single"
 
+// afterCrash is that of a single node that was killed. The oldest archives have none.
+const afterCrash = "crashed"
+
 // Each archive has what an earlier version kept on disk, and the keys that were
 // held, with their tokens. This version takes it over: the tokens release the
 // keys, and new ones are higher.
@@ -49,6 +52,9 @@ func TestDataOfEarlierVersions(t *testing.T) {
 			s := servertest.Start(t, "STATE_DIR="+filepath.Join(dir, single))
 			hasTerms(t, s, filepath.Join(dir, single))
 			takesOver(t, s.Client, filepath.Join(dir, single))
+			if _, err := os.Stat(filepath.Join(dir, afterCrash)); err == nil {
+				hasTerms(t, servertest.Start(t, "STATE_DIR="+filepath.Join(dir, afterCrash)), filepath.Join(dir, afterCrash))
+			}
 		})
 	}
 }
@@ -80,7 +86,7 @@ func takesOver(t *testing.T, addr, dir string) {
 	}
 }
 
-// holdWithTerms takes a set, a semaphore and a read lock twice each, and a kept key, all under a name.
+// holdWithTerms takes a set, a semaphore and a read lock twice each, and keeps a key and two mixed limits, all under a name.
 func holdWithTerms(t *testing.T, s *servertest.Server, where string) {
 	locks, err := client.New(client.Config{Addrs: []string{s.Client}, Name: "nightly job ü"})
 	if err != nil {
@@ -94,6 +100,11 @@ func holdWithTerms(t *testing.T, s *servertest.Server, where string) {
 	for range 2 {
 		lock(t, locks, key+"semaphore", lease, client.Limit(3))
 		lock(t, locks, key+"readers", lease, client.Shared())
+	}
+	for limit := range 2 {
+		if err := lock(t, locks, key+"mixed", client.Limit(4+limit), client.MixLimits()).Keep(t.Context(), time.Hour); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if err := lock(t, locks, key+"kept").Keep(t.Context(), time.Hour); err != nil {
 		t.Fatal(err)
@@ -162,6 +173,11 @@ func TestWriteData(t *testing.T) {
 	holdWithTerms(t, s, "alone")
 	writeFile(t, n.Data+".terms", termsOf(t, n.Server))
 	writeFile(t, filepath.Join(dir, single+".terms"), termsOf(t, s))
+	killed := servertest.Start(t, "MAX_HOLD=24h", "STATE_DIR="+filepath.Join(dir, afterCrash))
+	holdWithTerms(t, killed, "killed")
+	stored := slices.DeleteFunc(slices.Collect(strings.Lines(termsOf(t, killed))), func(line string) bool { return !strings.Contains(line, "kept true") })
+	writeFile(t, filepath.Join(dir, afterCrash+".terms"), strings.Join(stored, ""))
+	killed.Kill()
 	alone := fmt.Sprintln("alone", acquire(t, s.Client, "alone"))
 	for server, text := range map[*servertest.Server]string{n.Server: held, s: alone} {
 		server.Signal(syscall.SIGTERM)
@@ -175,7 +191,7 @@ func TestWriteData(t *testing.T) {
 		t.Fatal(err)
 	}
 	archive := filepath.Join(earlier, *writeData+".tar.gz")
-	if out, err := exec.Command("tar", "-C", dir, "-czf", archive, n.Name, n.Name+".held", single, single+".held", n.Name+".terms", single+".terms").CombinedOutput(); err != nil {
+	if out, err := exec.Command("tar", "-C", dir, "-czf", archive, n.Name, n.Name+".held", single, single+".held", n.Name+".terms", single+".terms", afterCrash, afterCrash+".terms").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
