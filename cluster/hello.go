@@ -91,7 +91,7 @@ func (n *Node) hello() hello {
 		Cluster: n.cfg.Cluster, Node: n.cfg.Node, ID: n.id, Peer: n.cfg.peerAddr(), Client: n.cfg.Client,
 		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
-		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.cfg.settings(), Started: n.began.UnixNano(),
+		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.settings(), Started: n.began.UnixNano(),
 		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
 		SecretShare: secrets.Share(), secrets: secrets,
 	}

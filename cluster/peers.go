@@ -67,7 +67,7 @@ func (n *Node) updatePeers(change func(*peerTable)) {
 	}
 	change(t)
 	n.maybeChooseSlot(t, v)
-	t.edit(n.id).setTraits(&hello{Format: ownFormat, Slot: new(n.slotIn(t)), Settings: n.cfg.settings()})
+	t.edit(n.id).setTraits(&hello{Format: ownFormat, Slot: new(n.slotIn(t)), Settings: n.settings()})
 	n.peers.Store(t)
 	n.maybeSaveNotes(old)
 	n.judgeTraits(t, v)

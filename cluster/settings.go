@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,12 +21,20 @@ type traits struct {
 	logged     []string   // mismatches
 	duplicates []string   // slots, as logged
 
-	extended atomic.Bool // extended records may be written
-	mixed    atomic.Bool // and grants beside another limit
+	access   atomic.Value // string: see CompareAccess
+	extended atomic.Bool  // extended records may be written
+	mixed    atomic.Bool  // and grants beside another limit
 }
 
-func (c *Config) settings() *replica.Settings {
-	return &replica.Settings{Auth: c.Auth, MaxHoldSeconds: int64(c.MaxHold / time.Second)}
+func (n *Node) settings() *replica.Settings {
+	access, _ := n.traits.access.Load().(string)
+	return &replica.Settings{Auth: n.cfg.Auth, MaxHoldSeconds: int64(n.cfg.MaxHold / time.Second), Access: access}
+}
+
+// CompareAccess sets the digest of the rules of ACCESS_FILE, so that members with others are reported.
+func (n *Node) CompareAccess(digest string) {
+	n.traits.access.Store(digest)
+	n.compareTraits()
 }
 
 // CompareSecrets sets the fingerprint of the accepted client secrets, so that members with others are
@@ -68,7 +77,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	if own == nil {
 		return ""
 	}
-	var unknown, auth, longer int
+	var unknown, auth, ruled, longer int
 	replaceable := false
 	for _, voter := range v.Voters {
 		other := t.of(voter)
@@ -79,14 +88,20 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 		if other.Settings.Auth {
 			auth++
 		}
+		if other.Settings.Access != "" && (other.Settings.Auth || !own.Auth) {
+			ruled++
+		}
 		if other.Settings.MaxHoldSeconds > own.MaxHoldSeconds {
 			longer++
-			replaceable = replaceable || time.Since(other.greeted) < silentFor && (other.Settings.Auth || !own.Auth)
+			replaceable = replaceable || time.Since(other.greeted) < silentFor && (other.Settings.Auth || !own.Auth) &&
+				(other.Settings.Access != "" || own.Access == "")
 		}
 	}
 	switch half := len(v.Voters) / 2; {
 	case !own.Auth && auth > 0 && auth+unknown > half:
 		return "it has no AUTH_SECRET, and the majority requires one"
+	case own.Access == "" && ruled > 0 && ruled+unknown > half:
+		return "it has no ACCESS_FILE, or is too old for it, and the majority has one"
 	case replaceable && longer+unknown > half:
 		return "its MAX_HOLD is below that of the majority"
 	}
@@ -122,6 +137,13 @@ func (t *peerTable) mismatches(v *view, self string) (all []string) {
 	}
 	if len(others) > 0 {
 		all = append(all, fmt.Sprintf("accepted secrets: those of %s differ from those of %s; give all nodes the same, and reload them", self, strings.Join(others, ", ")))
+	}
+	compare("ACCESS_FILE", func(s *replica.Settings) string { return cmp.Or(s.Access, "unset") })
+	for _, m := range v.Members {
+		own, _ := v.named(self)
+		if h, s := t.of(m.ID), t.of(own.ID).Settings; s != nil && s.Access != "" && !h.at.IsZero() && h.Format < mixedFormat {
+			all = append(all, fmt.Sprintf("ACCESS_FILE: %s runs an older release, which serves without users and quotas; upgrade it", m.Name))
+		}
 	}
 	compare("MAX_HOLD", func(s *replica.Settings) string { return (time.Duration(s.MaxHoldSeconds) * time.Second).String() })
 	return all

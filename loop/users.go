@@ -142,15 +142,17 @@ func (s *session) denies(m *message) bool {
 	return (!s.user.Allows(m.key()) || m.set() != nil && s.user.Denied(m.Keys) != nil) && !concernsNoLock(m)
 }
 
+// NoteDenial counts and logs a request for a key that its user may not use. Any goroutine may call it.
+func (srv *Server) NoteDenial(user, key, client string) {
+	srv.sharing.denials.Add(1)
+	srv.logLimited(&srv.sharing.denied, slog.LevelWarn, "permission denied: the key has none of the user's prefixes", "user", user, "key", key, "client", client)
+}
+
 func (l *loop) deny(s *session, m *message) bool {
 	if m.Verb == codec.VerbCancel && m.ID == 0 { // a client that reconnects says so with any key
 		return l.answerNow(s, m, codec.StatusCancelled)
 	}
-	l.srv.sharing.denials.Add(1)
-	if times, ok := l.srv.sharing.denied.allow(l.now); ok {
-		l.srv.log.Warn("permission denied: the key has none of the user's prefixes",
-			"user", s.user.Name, "key", string(s.user.Denied(m.Keys)), "client", s.addr.String(), "times", times)
-	}
+	l.srv.NoteDenial(s.user.Name, string(s.user.Denied(m.Keys)), s.addr.String())
 	switch {
 	case s.wire.FailsPerRequest():
 		return l.answerNow(s, m, codec.StatusBadKey)

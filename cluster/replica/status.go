@@ -62,8 +62,9 @@ type Member struct {
 
 // Settings are those that should be equal on all members.
 type Settings struct {
-	Auth           bool  `json:"auth"` // clients need a secret
-	MaxHoldSeconds int64 `json:"max_hold_seconds"`
+	Auth           bool   `json:"auth"` // clients need a secret
+	MaxHoldSeconds int64  `json:"max_hold_seconds"`
+	Access         string `json:"access,omitempty"` // a digest of the rules of ACCESS_FILE; empty: none
 }
 
 // Health is how a member does. Nodes ask each other for it all the time.

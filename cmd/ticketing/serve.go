@@ -19,6 +19,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"ticketing.example/cluster"
+	"ticketing.example/internal/access"
 	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/node"
 	"ticketing.example/internal/procs"
@@ -50,6 +51,7 @@ type serveCmd struct {
 
 	AuthSecret     setting.Secret `group:"Security" env:"AUTH_SECRET" range:"one non-empty line" placeholder:"SECRET" help:"Client secret. Flags are visible to other users: prefer the file."`
 	AuthSecretFile setting.Text   `group:"Security" env:"AUTH_SECRET_FILE" range:"a file of secrets, one per line" placeholder:"FILE" help:"Accepted client secrets. Reloaded on SIGHUP. Excludes AUTH_SECRET."`
+	AccessFile     setting.Text   `group:"Security" env:"ACCESS_FILE" range:"a TOML file of users and quotas" placeholder:"FILE" help:"Permissions and quotas by key prefix. Reloaded on SIGHUP. Must match on all nodes."`
 	AllowInsecure  setting.Toggle `group:"Security" env:"ALLOW_INSECURE" default:"false" range:"true/false" help:"Permit a LISTEN_ADDR that is not loopback without a secret, and an HTTP_ADDR or CLUSTER_LISTEN without TLS."`
 
 	TLSCertFile     setting.Text `name:"tls-cert-file" group:"Security" env:"TLS_CERT_FILE" range:"a PEM certificate file" placeholder:"FILE" help:"Server certificate chain. Enables TLS. Reloaded on SIGHUP."`
@@ -180,7 +182,10 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 		},
 	}
 	var err error
-	if cfg.Server.Secrets, err = cfg.Secrets.Load(); err != nil {
+	if c.AccessFile.Given {
+		cfg.Access = &access.File{Path: c.AccessFile.Value}
+	}
+	if cfg.Server.Secrets, cfg.Server.Access, err = cfg.LoadSecrets(); err != nil {
 		return nil, err
 	}
 	if cfg.Server.TLS, err = cfg.TLS.Load(); err != nil {

@@ -110,7 +110,7 @@ func busySnapshot(queues int) loop.Snapshot {
 			{Name: "acquires_in_flight", Used: 1024, Limit: 4096, Open: true},
 			{Name: "releases_in_flight", Used: 0, Limit: 512, Open: true},
 		},
-		MaxWaiters: 2048, Accepted: 99, Refused: 3, AcceptErrors: 5, Panics: 6, Threads: 2, Busy: 0.25, Moves: 3,
+		MaxWaiters: 2048, Accepted: 99, Refused: 3, AcceptErrors: 5, Panics: 6, Denials: 21, Threads: 2, Busy: 0.25, Moves: 3,
 		TLS: &loop.TLSSnapshot{Handshakes: 8, Full: 70, Resumed: 71, NotAfter: time.Unix(1e9, 0)},
 	}
 	snap.TLS.Ended[loop.EndTLS], snap.TLS.Ended[loop.EndPlaintext] = 1000, 2000
@@ -119,7 +119,7 @@ func busySnapshot(queues int) loop.Snapshot {
 			Connections: 20 + i, Keys: 3 + i, Waiters: 7400, BusyInFlight: 17, BusyState: 5, At: now.Add(-time.Second),
 			Shard: shard.Counters{
 				Granted: 1000, TimedOut: 200, Left: 4, Parked: 700, BusyQueue: 11, BusyWaiters: 12, BusyKeys: 13,
-				BusyTokens: 14, Released: 900, NotHeld: 30, Extended: 70, NotExtended: 8, Handovers: 500, Expiries: 60,
+				BusyTokens: 14, BusyQuota: 19, Released: 900, NotHeld: 30, Extended: 70, NotExtended: 8, Handovers: 500, Expiries: 60,
 			},
 		}
 		l.Shard.WaitNanos.Buckets[0] = 900

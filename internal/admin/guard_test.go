@@ -132,7 +132,7 @@ func TestHistory(t *testing.T) {
 	if len(h.samples) != historyLength || h.samples[0].At != started.Add(5*historyStep).UnixMilli() {
 		t.Fatalf("%d samples from %d on", len(h.samples), h.samples[0].At)
 	}
-	if one := h.samples[0]; one.Granted != 2000 || one.Expiries != 120 || one.Busy != 144 || one.Keys != 7 || one.Waiters != 14800 || one.Connections != 41 {
+	if one := h.samples[0]; one.Granted != 2000 || one.Expiries != 120 || one.Busy != 182 || one.Keys != 7 || one.Waiters != 14800 || one.Connections != 41 {
 		t.Errorf("%+v", one)
 	}
 }

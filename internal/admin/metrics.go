@@ -16,6 +16,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/histogram"
+	"ticketing.example/internal/quota"
 	"ticketing.example/loop"
 )
 
@@ -47,6 +48,12 @@ var (
 	refusalsDesc   = desc("refusals_total", "Acquires answered B and connections closed at once, by the limit that was reached.", "reason")
 	waitDesc       = desc("wait_seconds", "Time from an acquire to its grant, 0 when granted at once.")
 	holdDesc       = desc("hold_seconds", "Time from a grant to its release; an expiry counts the whole lease.")
+
+	deniedDesc        = desc("denied_total", "Requests for a key that their user may not use.")
+	quotaHoldsDesc    = desc("quota_holds", "Holds that count against the quota of a prefix.", "prefix")
+	quotaWaitersDesc  = desc("quota_waiters", "Waiters that count against the quota of a prefix.", "prefix")
+	quotaLimitDesc    = desc("quota_limit", "Limit of a quota, if it has one.", "prefix", "resource")
+	quotaRefusalsDesc = desc("quota_refusals_total", "Acquires refused because a quota was full.", "prefix", "resource")
 
 	acceptedDesc     = desc("connections_accepted_total", "Client connections accepted and served.")
 	closedDesc       = desc("connections_closed_total", "Client connections closed, by reason.", "reason")
@@ -118,6 +125,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	out.counter(lostEventsDesc, lostEvents)
 	out.counter(droppedLogDesc, c.server.dropped())
 	out.state(&snap)
+	out.access(&snap)
 	out.work(&snap, &total)
 	out.connections(&snap, &total)
 	out.loops(&snap, time.Now())
@@ -154,6 +162,19 @@ func (s sink) state(snap *loop.Snapshot) {
 	// The longest queue is not looked for at every scrape, so this row of §7
 	// has a limit only; ticketing_refusals_total says whether it is reached.
 	s.gauge(limitDesc, float64(snap.MaxWaiters), waitersPerKey)
+}
+
+func (s sink) access(snap *loop.Snapshot) {
+	s.counter(deniedDesc, snap.Denials)
+	for _, q := range snap.Quotas.All() {
+		s.gauge(quotaHoldsDesc, float64(q.Holds.Used()), q.Prefix)
+		s.gauge(quotaWaitersDesc, float64(q.Waiters.Used()), q.Prefix)
+		for resource, c := range map[string]*quota.Counter{"holds": &q.Holds, "waiters": &q.Waiters} {
+			if s.counter(quotaRefusalsDesc, c.Refused(), q.Prefix, resource); c.Limit() != quota.Unlimited {
+				s.gauge(quotaLimitDesc, float64(c.Limit()), q.Prefix, resource)
+			}
+		}
+	}
 }
 
 func (s sink) work(snap *loop.Snapshot, total *totals) {

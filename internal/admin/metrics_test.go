@@ -93,7 +93,7 @@ func TestMetricsTellTheSnapshot(t *testing.T) {
 
 		"ticketing_acquires_total{result=granted}":    2000,
 		"ticketing_acquires_total{result=timeout}":    400,
-		"ticketing_acquires_total{result=busy}":       2 * (11 + 12 + 13 + 14 + 17 + 5),
+		"ticketing_acquires_total{result=busy}":       2 * (11 + 12 + 13 + 14 + 17 + 5 + 19),
 		"ticketing_acquires_parked_total":             1400,
 		"ticketing_acquires_left_total":               8,
 		"ticketing_releases_total{result=released}":   1800,
@@ -107,6 +107,8 @@ func TestMetricsTellTheSnapshot(t *testing.T) {
 		"ticketing_refusals_total{reason=waiters}":            24,
 		"ticketing_refusals_total{reason=keys}":               26,
 		"ticketing_refusals_total{reason=tokens}":             28,
+		"ticketing_refusals_total{reason=quota}":              38,
+		"ticketing_denied_total":                              21,
 		"ticketing_refusals_total{reason=acquires_in_flight}": 34,
 		"ticketing_refusals_total{reason=state}":              10,
 		"ticketing_refusals_total{reason=connections}":        3,

@@ -52,7 +52,7 @@ func TestStatusTellsTheSnapshot(t *testing.T) {
 		total.Handovers, total.Expiries, total.Accepted, total.AcceptErrors,
 		total.Refusals["queue_full"], total.Refusals["connections"], total.Closed["slow_reader"],
 	}
-	want := []uint64{2000, 400, 144, 1400, 8, 1800, 60, 1000, 120, 99, 5, 22, 3, 2 * uint64(loop.EndSlowReader)}
+	want := []uint64{2000, 400, 182, 1400, 8, 1800, 60, 1000, 120, 99, 5, 22, 3, 2 * uint64(loop.EndSlowReader)}
 	if !slices.Equal(got, want) {
 		t.Errorf("totals: %v, want %v", got, want)
 	}

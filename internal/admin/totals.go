@@ -43,6 +43,7 @@ func (t *totals) refusals(snap *loop.Snapshot) map[string]uint64 {
 		"keys":               t.shard.BusyKeys,
 		"tokens":             t.shard.BusyTokens,
 		"acquires_in_flight": t.busyInFlight,
+		"quota":              t.shard.BusyQuota,
 		"state":              t.busyState,
 		"connections":        snap.Refused,
 	}
@@ -51,7 +52,7 @@ func (t *totals) refusals(snap *loop.Snapshot) map[string]uint64 {
 // busy returns how many acquires were answered with B, for whatever reason.
 func (t *totals) busy() uint64 {
 	c := &t.shard
-	return c.BusyQueue + c.BusyWaiters + c.BusyKeys + c.BusyTokens + t.busyInFlight + t.busyState
+	return c.BusyQueue + c.BusyWaiters + c.BusyKeys + c.BusyTokens + c.BusyQuota + t.busyInFlight + t.busyState
 }
 
 // gauge returns the row of §7 with that name, or a zero one.

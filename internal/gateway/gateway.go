@@ -50,10 +50,11 @@ var openAPI []byte
 type Config struct {
 	Dial        func(context.Context) (net.Conn, error) // to the server that grants locks, without TLS or secret; it closes when another one does
 	Ready       func() bool
-	Name        string         // of its connections, for operators
-	Secrets     *auth.Secrets  // nil: no authentication
-	Access      *access.Policy // nil: no users. Its secrets replace Secrets
-	TLS         *tls.Config    // nil: plain HTTP
+	Name        string                         // of its connections, for operators
+	Secrets     *auth.Secrets                  // nil: no authentication
+	Access      *access.Policy                 // nil: no users. Its secrets replace Secrets
+	Denied      func(user, key, client string) // counts and logs; needed with Access
+	TLS         *tls.Config                    // nil: plain HTTP
 	Connections int
 	Waiters     int // acquires that may wait at once; lowered to leave an eighth of the connections to other requests
 	Processors  *procs.Governor
@@ -218,7 +219,7 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 		err = req.parse(body, op)
 	}
 	if err == nil {
-		err = g.authorize(&req)
+		err = g.authorize(r, &req)
 	}
 	if err != nil {
 		return err

@@ -12,8 +12,7 @@ import (
 
 // users applies ACCESS_FILE. The leader trusts the gateway's connection, so prefixes are checked here.
 type users struct {
-	policy  atomic.Pointer[access.Policy] // nil without the file; replaced under mu
-	denials atomic.Uint64
+	policy atomic.Pointer[access.Policy] // nil without the file; replaced under mu
 
 	mu       sync.Mutex
 	acquires map[string]map[*request]context.CancelCauseFunc // in progress, by user
@@ -34,9 +33,6 @@ func (g *Gateway) SetAccess(p *access.Policy) {
 		}
 	}
 }
-
-// Denials returns how many requests named a key that their user may not use.
-func (g *Gateway) Denials() uint64 { return g.users.denials.Load() }
 
 func (req *request) isRevoked(p *access.Policy) bool {
 	now := p.Current(req.login)
@@ -74,12 +70,12 @@ func (g *Gateway) authenticate(r *http.Request, req *request) bool {
 	return login != nil
 }
 
-func (g *Gateway) authorize(req *request) error {
+func (g *Gateway) authorize(r *http.Request, req *request) error {
 	if req.login == nil {
 		return nil
 	}
 	if key := req.deniedKey(req.login.User); key != "" {
-		g.users.denials.Add(1)
+		g.cfg.Denied(req.login.User.Name, key, r.RemoteAddr)
 		return forbidden.because("permission denied: user %s may not use the key %q", req.login.User.Name, key)
 	}
 	return nil

@@ -36,6 +36,7 @@ func (n *node) startGateway() (stop func()) {
 		Ready: func() bool { return n.server.Ready() && !n.hung.Load() && (n.member == nil || n.member.Ready()) },
 		Name:  "all callers", Secrets: n.Server.Secrets, TLS: n.Server.TLS, Processors: n.Server.Processors, Logger: n.log,
 
+		Access: n.Server.Access, Denied: n.server.NoteDenial,
 		Connections: n.gatewayConnections(),
 		Waiters:     max(1, n.Server.MaxTotalWaiters/2), // the rest is for the binary ports
 	}

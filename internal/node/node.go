@@ -16,6 +16,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/cluster"
+	"ticketing.example/internal/access"
 	"ticketing.example/internal/admin"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/credentials"
@@ -42,6 +43,7 @@ type Config struct {
 	AdminHosts []string    // names that the admin endpoint answers to
 
 	Secrets *credentials.Secrets   // read again on SIGHUP
+	Access  *access.File           // likewise; nil: none
 	TLS     *credentials.ServerTLS // likewise
 	Build   api.Build
 	Stdout  io.Writer // is told the addresses
@@ -107,7 +109,7 @@ func Run(ctx context.Context, cfg Config) error {
 		if n.member, err = cluster.Open(*cfg.Cluster); err != nil {
 			return err
 		}
-		n.member.CompareSecrets(server.Secrets.Fingerprint())
+		n.compareWithMembers(server.Secrets, server.Access)
 		server.Replica = n.member
 	} else if cfg.State != "" {
 		if server.State, err = statedir.Open(cfg.State); err != nil {
@@ -298,13 +300,13 @@ func dashboardURL(addr net.Addr) string {
 func (n *node) reload() {
 	n.systemd.reloading()
 	defer n.systemd.ready()
-	if n.Secrets.File.Given {
+	if n.Secrets.File.Given || n.Access != nil {
 		n.reloadSecrets()
 	}
 	if n.TLS.Cert.Given {
 		n.reloadTLS()
 	}
-	if !n.Secrets.File.Given && !n.TLS.Cert.Given {
+	if !n.Secrets.File.Given && !n.TLS.Cert.Given && n.Access == nil {
 		n.log.Info("reload: neither AUTH_SECRET_FILE nor TLS_CERT_FILE is set")
 	}
 }
@@ -322,24 +324,6 @@ func (n *node) reloadTLS() {
 		n.gateway.SetTLS(encryption)
 	}
 	n.logCertificate("reload: certificates reloaded", encryption)
-}
-
-func (n *node) reloadSecrets() {
-	secrets, err := n.Secrets.Load()
-	if err == nil {
-		err = n.server.SetSecrets(secrets)
-	}
-	if err != nil {
-		n.log.Error("reload failed: keeping the previous secrets", "error", err)
-		return
-	}
-	if n.gateway != nil {
-		n.gateway.SetSecrets(secrets)
-	}
-	if n.member != nil {
-		n.member.CompareSecrets(secrets.Fingerprint())
-	}
-	n.log.Info("reload: secrets reloaded", "secrets", secrets.Len())
 }
 
 // logCertificate says which certificate is served, and warns of one that no

@@ -32,9 +32,9 @@ var mayImport = map[string][]string{
 	"cluster/sim":     {}, // tests alone
 	"bench":           {"client", "codec", "auth", "bench/engine", "internal/queue"},
 	"bench/engine":    {},
-	"internal/admin":  {"auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api", "internal/history", "internal/printable", "internal/connlimit"},
+	"internal/admin":  {"internal/quota", "auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api", "internal/history", "internal/printable", "internal/connlimit"},
 
-	"internal/gateway":    {"auth", "client", "codec", "internal/printable", "internal/procs", "internal/connlimit"},
+	"internal/gateway":    {"internal/access", "auth", "client", "codec", "internal/printable", "internal/procs", "internal/connlimit"},
 	"internal/history":    {"codec", "shard", "internal/admin/api", "internal/printable"},
 	"internal/printable":  {},
 	"internal/admin/api":  {"auth", "codec", "cluster/replica"},
@@ -62,7 +62,7 @@ var mayImport = map[string][]string{
 	"internal/setting":         {},
 	"internal/credentials":     {"auth", "internal/setting"},
 	"internal/certs":           {},
-	"internal/node": {"auth", "loop", "cluster", "cluster/replica", "internal/admin", "internal/admin/api", "internal/credentials", "internal/setting",
+	"internal/node": {"internal/access", "auth", "loop", "cluster", "cluster/replica", "internal/admin", "internal/admin/api", "internal/credentials", "internal/setting",
 		"internal/statedir", "internal/gateway", "internal/history", "internal/logbuffer"},
 	"internal/signals":    {},
 	"internal/guard":      {"internal/signals"},
