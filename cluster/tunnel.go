@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strconv"
 	"sync/atomic"
 	"time"
 )
@@ -92,10 +93,21 @@ func closeWrite(c net.Conn) error {
 	return c.Close()
 }
 
+// admitsAnyone reports whether a member's gateway would let callers bypass our users, as a release
+// that ignores ACCESS_FILE does.
+func (n *Node) admitsAnyone(member uint64) bool {
+	theirs := n.peers.Load().of(member).Settings
+	return n.cfg.Auth && n.settings().Access != "" && (theirs == nil || !theirs.Auth)
+}
+
 func (n *Node) handleTunnel(w http.ResponseWriter, r *http.Request) {
 	defer n.tunnels.open.Add(-1)
 	if n.tunnels.open.Add(1) > maxTunnels || n.tunnels.dial == nil {
 		http.Error(w, "no tunnel is available", http.StatusServiceUnavailable)
+		return
+	}
+	if from, _ := strconv.ParseUint(r.Header.Get("Ticketing-From"), 16, 64); n.admitsAnyone(from) {
+		http.Error(w, "the leader has users, and this member needs no secret", http.StatusForbidden)
 		return
 	}
 	_, member := n.acceptUpgrade(w, r)

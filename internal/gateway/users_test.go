@@ -9,17 +9,40 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-func TestUsersThroughAFollower(t *testing.T) {
-	t.Parallel()
+// accessFile returns the setting for a user a, and a function that writes a file beside it.
+func accessFile(t *testing.T) (setting string, write func(name, text string)) {
 	dir := t.TempDir()
-	write := func(name, text string) {
+	write = func(name, text string) {
 		if err := os.WriteFile(dir+"/"+name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	write("a.secret", "old\n")
 	write("access.toml", "[users.a]\nsecret_file='a.secret'\nprefixes=['a/']\nmax_connections=1\n[quotas.'a/']\nholds=2")
-	cluster := servertest.NewCluster(t, 3, "ACCESS_FILE="+dir+"/access.toml", "AUTH_SECRET=admin", "MAX_HOLD=1h")
+	return "ACCESS_FILE=" + dir + "/access.toml", write
+}
+
+func TestMemberWithoutTheRulesServesNobody(t *testing.T) {
+	t.Parallel()
+	rules, _ := accessFile(t)
+	cluster := servertest.NewCluster(t, 3)
+	odd := cluster.Nodes[0].Start("HTTP_ADDR=" + cluster.Nodes[0].Host + ":5270")
+	cluster.Nodes[1].Start(rules)
+	cluster.Nodes[2].Start(rules)
+	cluster.Until("it is reported", func() bool {
+		leader := cluster.Settled()
+		return leader != odd && strings.Contains(strings.Join(leader.Status().Mismatches, ";"), "ACCESS_FILE: n1 unset")
+	})
+	newCaller(t, odd.Host+":5270").want("unavailable", "acquire", `{"key": "a/k", "wait_seconds": 1}`)
+	odd.Kill()
+	odd.Start("AUTH_SECRET=admin")
+	cluster.Until("a secret is not enough", func() bool { return strings.Contains(cluster.Settled().Status().Members[0].Unfit, "ACCESS_FILE") })
+}
+
+func TestUsersThroughAFollower(t *testing.T) {
+	t.Parallel()
+	rules, write := accessFile(t)
+	cluster := servertest.NewCluster(t, 3, rules, "AUTH_SECRET=admin", "MAX_HOLD=1h")
 	for _, n := range cluster.Nodes {
 		n.Start("HTTP_ADDR=" + n.Host + ":5270")
 	}
