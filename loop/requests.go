@@ -66,7 +66,7 @@ func (l *loop) ask(s *session, r *request) bool {
 	case !l.member.leads():
 		l.endSession(s, EndMoved)
 		return true
-	case s.user != nil && s.denies(m):
+	case s.user != nil && (s.user.Prefixes.Find(m.Keys) < 0 || m.set() != nil) && s.denies(m):
 		return l.deny(s, m)
 	case m.Verb == codec.VerbAcquire:
 		if !l.srv.keeper.covers(m.Seconds) {

@@ -139,7 +139,7 @@ func concernsNoLock(m *message) bool {
 
 // denies reports whether the user of s may not make a request.
 func (s *session) denies(m *message) bool {
-	return (!s.user.Allows(m.key()) || m.set() != nil && s.user.Denied(m.Keys) != nil) && !concernsNoLock(m)
+	return s.user.Denied(m.Keys) != nil && !concernsNoLock(m)
 }
 
 // NoteDenial counts and logs a request for a key that its user may not use. Any goroutine may call it.

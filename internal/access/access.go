@@ -31,7 +31,7 @@ type Policy struct {
 type User struct {
 	Name           string
 	MaxConnections int // per node; quota.Unlimited if the file has none
-	prefixes       quota.Prefixes
+	Prefixes       quota.Prefixes
 }
 
 // Login is one accepted secret.
@@ -79,14 +79,14 @@ func (u *User) Denied(keys []byte) []byte {
 }
 
 // Allows reports whether the user may use one key.
-func (u *User) Allows(key []byte) bool { return u == nil || u.prefixes.Find(key) >= 0 }
+func (u *User) Allows(key []byte) bool { return u == nil || u.Prefixes.Find(key) >= 0 }
 
 // Covers reports whether u is the same user as former, and may use all keys that former may.
 func (u *User) Covers(former *User) bool {
 	if u == nil || former == nil {
 		return u == former
 	}
-	return u.Name == former.Name && !slices.ContainsFunc(former.prefixes.All(), func(p string) bool { return !u.Allows([]byte(p)) })
+	return u.Name == former.Name && !slices.ContainsFunc(former.Prefixes.All(), func(p string) bool { return !u.Allows([]byte(p)) })
 }
 
 // Digest is equal for policies with the same users and limits, however their files are
@@ -94,7 +94,7 @@ func (u *User) Covers(former *User) bool {
 func (p *Policy) Digest() string {
 	sum := sha256.New()
 	for _, u := range p.Users {
-		fmt.Fprintf(sum, "%s %d %q\n", u.Name, u.MaxConnections, u.prefixes.All())
+		fmt.Fprintf(sum, "%s %d %q\n", u.Name, u.MaxConnections, u.Prefixes.All())
 	}
 	fmt.Fprint(sum, p.Quotas)
 	return fmt.Sprintf("%.6x", sum.Sum(nil))

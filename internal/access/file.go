@@ -88,7 +88,7 @@ func (f *File) addUser(p *Policy, name string, t table) error {
 	if err := cmp.Or(unknown, badPrefixes, badLimit); err != nil {
 		return err
 	}
-	u := &User{Name: name, MaxConnections: connections, prefixes: quota.NewPrefixes(prefixes)}
+	u := &User{Name: name, MaxConnections: connections, Prefixes: quota.NewPrefixes(prefixes)}
 	p.Users = append(p.Users, u)
 	path, _ := t.fields["secret_file"].(string)
 	if path == "" {
