@@ -31,12 +31,18 @@ type clusterCmd struct {
 // the leader can answer it.
 type nodesFlags struct {
 	AdminAddr setting.Servers `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"Admin endpoints, tried in order."`
+	tokenFlag
 }
 
-// changeFlags are those of commands that change something at a node.
-type changeFlags struct {
-	nodesFlags
-	AdminTokenFile setting.Text `env:"ADMIN_TOKEN_FILE" range:"a file with the token" placeholder:"FILE" help:"Admin token file. Not needed on the node's host."`
+// tokenFlag is for every command that asks an admin endpoint.
+type tokenFlag struct {
+	AdminTokenFile setting.Text `env:"ADMIN_TOKEN_FILE" range:"a file with the token" placeholder:"FILE" help:"Admin token file. Needed for changes from other hosts, and always with ADMIN_REQUIRE_TOKEN."`
+}
+
+// readToken returns the token for a read, which usually needs none: so a file that only the server can read is no error.
+func (f *tokenFlag) readToken() []byte {
+	token, _ := credentials.AdminToken(f.AdminTokenFile)
+	return token
 }
 
 type clusterStatusCmd struct {
@@ -45,19 +51,19 @@ type clusterStatusCmd struct {
 }
 
 type clusterAddCmd struct {
-	changeFlags
+	nodesFlags
 	Name   setting.NodeName `arg:"" range:"1 to 64 letters, digits and . _ -" help:"Its CLUSTER_NODE_ID."`
 	Peer   setting.HostPort `required:"" range:"host:port" placeholder:"HOST:PORT" help:"Peer address, as in CLUSTER_PEERS."`
 	Client setting.HostPort `required:"" range:"host:port" placeholder:"HOST:PORT" help:"Client address, as in CLUSTER_ADVERTISE_CLIENT."`
 }
 
 type clusterRemoveCmd struct {
-	changeFlags
+	nodesFlags
 	Name setting.NodeName `arg:"" range:"1 to 64 letters, digits and . _ -" help:"Its CLUSTER_NODE_ID."`
 }
 
 type clusterTransferCmd struct {
-	changeFlags
+	nodesFlags
 	Name *setting.NodeName `arg:"" optional:"" range:"1 to 64 letters, digits and . _ -" help:"CLUSTER_NODE_ID of the new leader. Default: the best candidate."`
 }
 
@@ -69,7 +75,7 @@ const statusWithin = 3 * time.Second
 func (c *clusterStatusCmd) Run(ctx context.Context, p *process) error {
 	addrs := c.AdminAddr.List()
 	var failed error
-	for i, answer := range askNodes(ctx, addrs, statusWithin) {
+	for i, answer := range askNodes(ctx, addrs, c.readToken(), statusWithin) {
 		if answer.err != nil {
 			failed = &exitError{exitNoSession, fmt.Errorf("cluster status of %s: %w", addrs[i], answer.err)}
 			if len(addrs) > 1 {
@@ -102,7 +108,7 @@ type statusAnswer struct {
 }
 
 // askNodes asks all nodes at once.
-func askNodes(ctx context.Context, addrs []string, within time.Duration) []statusAnswer {
+func askNodes(ctx context.Context, addrs []string, token []byte, within time.Duration) []statusAnswer {
 	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("no answer within %v", within))
 	defer cancel()
 	all := make([]statusAnswer, len(addrs))
@@ -110,7 +116,7 @@ func askNodes(ctx context.Context, addrs []string, within time.Duration) []statu
 	for i, addr := range addrs {
 		asked.Go(func() {
 			answer := &all[i]
-			answer.body, answer.err = api.Ask(ctx, addr, nil, http.MethodGet, "/cluster", nil)
+			answer.body, answer.err = api.Ask(ctx, addr, token, http.MethodGet, "/cluster", nil)
 			if answer.err == nil && (json.Unmarshal(answer.body, &answer.status) != nil || answer.status.Node == "") {
 				answer.err = errNoNode
 			}
@@ -172,7 +178,7 @@ const (
 )
 
 // change has the leader make a change.
-func (f *changeFlags) change(ctx context.Context, what string, body *api.ClusterChange) error {
+func (f *nodesFlags) change(ctx context.Context, what string, body *api.ClusterChange) error {
 	data, err := json.Marshal(body)
 	if err != nil {
 		return err

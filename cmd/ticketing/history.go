@@ -105,7 +105,7 @@ func (c *topCmd) Run(ctx context.Context, p *process) error {
 
 func showAnswer[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
 	var answer T
-	body, err := api.AskLeader(ctx, nodes.AdminAddr.List(), nil, http.MethodGet, path, nil)
+	body, err := api.AskLeader(ctx, nodes.AdminAddr.List(), nodes.readToken(), http.MethodGet, path, nil)
 	if err == nil {
 		err = json.Unmarshal(body, &answer)
 	}

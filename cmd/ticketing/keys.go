@@ -33,7 +33,7 @@ type listKeysCmd struct {
 }
 
 type freeKeyCmd struct {
-	changeFlags
+	nodesFlags
 	Key   string `arg:"" help:"The key."`
 	Token uint64 `arg:"" optional:"" help:"Free the key only if this token holds it; required if the key has several holders."`
 }
@@ -68,7 +68,7 @@ func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 
 // readKeys asks the leader among the nodes.
 func (f *nodesFlags) readKeys(ctx context.Context, query url.Values, into *api.Keys) (body []byte, err error) {
-	body, err = api.AskLeader(ctx, f.AdminAddr.List(), nil, http.MethodGet, "/keys?"+query.Encode(), nil)
+	body, err = api.AskLeader(ctx, f.AdminAddr.List(), f.readToken(), http.MethodGet, "/keys?"+query.Encode(), nil)
 	if err == nil {
 		err = json.Unmarshal(body, into)
 	}

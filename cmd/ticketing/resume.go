@@ -13,8 +13,8 @@ import (
 
 // resumeCmd ends the pause of a single node after a crash.
 type resumeCmd struct {
-	AdminAddr      setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port" placeholder:"HOST:PORT" help:"The admin endpoint of the node."`
-	AdminTokenFile setting.Text     `env:"ADMIN_TOKEN_FILE" range:"a file with the token" placeholder:"FILE" help:"Admin token file. Not needed on the node's host."`
+	AdminAddr setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port" placeholder:"HOST:PORT" help:"The admin endpoint of the node."`
+	tokenFlag
 }
 
 // Run ends the pause.

@@ -62,6 +62,8 @@ type serveCmd struct {
 	AdminHosts     setting.Text `group:"Security" env:"ADMIN_HOSTS" range:"names, comma-separated" placeholder:"NAME,..." help:"Additional Host names that the admin endpoint accepts."`
 	AdminTokenFile setting.Text `group:"Security" env:"ADMIN_TOKEN_FILE" range:"a file with a token, one line" placeholder:"FILE" help:"Token that authorizes admin changes from other hosts."`
 
+	AdminRequireToken setting.Toggle `group:"Security" env:"ADMIN_REQUIRE_TOKEN" default:"false" range:"true/false" help:"Require the admin token for reads too, and on this host. /healthz and /readyz stay open."`
+
 	DrainTimeout setting.Span `group:"Startup and shutdown" env:"DRAIN_TIMEOUT" default:"10s" range:"0s..5m" placeholder:"DURATION" help:"Maximum drain time after SIGTERM."`
 	LogLevel     setting.Word `group:"Logging" env:"LOG_LEVEL" default:"info" range:"debug/info/warn/error" placeholder:"LEVEL" help:"Minimum log level."`
 	LogFormat    setting.Word `group:"Logging" env:"LOG_FORMAT" default:"text" range:"text/json" placeholder:"FORMAT" help:"Log format on stderr."`
@@ -196,6 +198,9 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 	}
 	if cfg.AdminToken, err = credentials.AdminToken(c.AdminTokenFile); err != nil {
 		return nil, err
+	}
+	if cfg.AdminPrivate = bool(c.AdminRequireToken); cfg.AdminPrivate && cfg.AdminToken == nil {
+		return nil, setting.Refuse("ADMIN_REQUIRE_TOKEN (--admin-require-token)", "true", "needs ADMIN_TOKEN_FILE")
 	}
 	if cfg.AdminHosts, err = hostNames(c.AdminHosts); err != nil {
 		return nil, err

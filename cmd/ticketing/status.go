@@ -16,11 +16,12 @@ import (
 type statusCmd struct {
 	AdminAddr setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port" placeholder:"HOST:PORT" help:"The admin endpoint of the node."`
 	JSON      bool             `name:"json" help:"Print JSON."`
+	tokenFlag
 }
 
 // Run prints what the node says of itself.
 func (c *statusCmd) Run(ctx context.Context, p *process) error {
-	body, err := api.Ask(ctx, string(c.AdminAddr), nil, http.MethodGet, "/status", nil)
+	body, err := api.Ask(ctx, string(c.AdminAddr), c.readToken(), http.MethodGet, "/status", nil)
 	var status api.Status
 	if err == nil && (json.Unmarshal(body, &status) != nil || status.GoVersion == "") {
 		err = errNoNode

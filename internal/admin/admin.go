@@ -70,13 +70,14 @@ type Source interface {
 
 // Config is what New needs; Cluster and Processors may be left out.
 type Config struct {
-	Source     Source
-	Cluster    Cluster // nil: a single node
-	Build      api.Build
-	Logger     *slog.Logger
-	Hosts      []string        // names by which requests may ask for this endpoint, beside those of guard.go
-	Token      auth.Secret     // allows changes from other machines; empty: there is none
-	Processors *procs.Governor // told of requests: they shall not wait for an event loop's processor
+	Source        Source
+	Cluster       Cluster // nil: a single node
+	Build         api.Build
+	Logger        *slog.Logger
+	Hosts         []string        // names by which requests may ask for this endpoint, beside those of guard.go
+	Token         auth.Secret     // allows changes from other machines; empty: there is none
+	TokenForReads bool            // every request but the health checks needs Token
+	Processors    *procs.Governor // told of requests: they shall not wait for an event loop's processor
 
 	History         *history.Recorder // nil: none is recorded
 	Hung            func() bool       // whether an event loop does not respond; nil: never
@@ -101,6 +102,7 @@ type Server struct {
 	build   api.Build
 	log     *slog.Logger
 	token   auth.Secret
+	private bool // Config.TokenForReads
 	hosts   []string
 	procs   *procs.Governor
 	hung    func() bool
@@ -126,7 +128,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		source: cfg.Source, cluster: cfg.Cluster, build: cfg.Build, log: cfg.Logger, token: cfg.Token, procs: cfg.Processors,
-		history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines,
+		private: cfg.TokenForReads, history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines,
 		hosts:   ownHosts(cfg.Hosts),
 		listing: make(chan struct{}, 1),
 		conns:   connlimit.New(MaxConnections, connlimit.EvictServing), patience: patience{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},
@@ -229,6 +231,11 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		}
 		if isCrossSite(r) {
 			http.Error(w, "requests from other sites are refused: enter this address directly, or use curl", http.StatusForbidden)
+			return
+		}
+		if why := s.refuseAnonymous(r); why != "" {
+			h.Set("WWW-Authenticate", "Bearer")
+			writeJSON(w, http.StatusUnauthorized, api.ClusterAnswer{Error: why})
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -93,6 +93,21 @@ func refuseHost(w http.ResponseWriter, r *http.Request) {
 		http.StatusMisdirectedRequest)
 }
 
+// publicPaths need no token: probes have none, and the dashboard's page has no data and asks for it.
+var publicPaths = []string{"/healthz", "/readyz", "/"}
+
+// refuseAnonymous reports why a request is not served under ADMIN_REQUIRE_TOKEN; empty: it is.
+func (s *Server) refuseAnonymous(r *http.Request) (why string) {
+	switch {
+	case !s.private || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
+	case strings.HasPrefix(r.Header.Get("Authorization"), "Bearer "):
+		_, why = s.refuseChange(r)
+	default:
+		why = "this node requires the admin token: pass a readable --admin-token-file, or send Authorization: Bearer TOKEN"
+	}
+	return why
+}
+
 // refuseChange reports why a request must not change anything; code 0: it may. With
 // the admin token a change may come from anywhere: no foreign web page knows it.
 func (s *Server) refuseChange(r *http.Request) (code int, why string) {

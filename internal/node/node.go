@@ -39,8 +39,9 @@ type Config struct {
 	History    bool
 	HistoryLog string // a file, or - for Stdout; empty: none
 
-	AdminToken auth.Secret // nil: there is none
-	AdminHosts []string    // names that the admin endpoint answers to
+	AdminToken   auth.Secret // nil: there is none
+	AdminPrivate bool        // reads need the token too
+	AdminHosts   []string    // names that the admin endpoint answers to
 
 	Secrets *credentials.Secrets   // read again on SIGHUP
 	Access  *access.File           // likewise; nil: none
@@ -143,7 +144,7 @@ func (n *node) bindAdmin() (net.Listener, error) {
 	if err != nil {
 		return nil, n.Admin.unbound(err)
 	}
-	if !n.Admin.Loopback {
+	if !n.Admin.Loopback && !n.AdminPrivate {
 		n.log.Warn("the admin endpoint is readable without authentication: restrict access to it", "addr", n.Admin.Bind)
 	}
 	return ln, nil
@@ -155,6 +156,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener) (end func(), err
 		return func() {}, nil
 	}
 	cfg := admin.Config{Source: n.server, Build: n.Build, Logger: n.log, Token: n.AdminToken, Hosts: n.AdminHosts, Processors: n.Server.Processors}
+	cfg.TokenForReads = n.AdminPrivate
 	cfg.Hung, cfg.DroppedLogLines, cfg.History = n.hung.Load, n.DroppedLogLines, n.history
 	if n.member != nil {
 		cfg.Cluster = n.member

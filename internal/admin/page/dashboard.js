@@ -146,9 +146,8 @@
     fillTable(id, rows, firstClass);
   }
 
-  // A change is made after a question. The server says when it needs the admin token,
-  // which this page keeps until it is closed.
-  let change = null, token = "";
+  // A change is made after a question. The server says when it needs the admin token.
+  let change = null;
   function propose(text, yes, path, body, done) {
     change = { path, body, done };
     setText(byId("ask-text"), text);
@@ -162,7 +161,6 @@
     e.preventDefault();
     token = byId("ask-token").value || token;
     const headers = { "Content-Type": "application/json" };
-    if (token) headers.Authorization = "Bearer " + token;
     byId("ask-yes").disabled = true;
     try {
       const answer = await ask(change.path, { method: "POST", headers, body: JSON.stringify(change.body) });
@@ -437,6 +435,9 @@
     asking = true;
     try {
       const answer = await ask("/status");
+      byId("login").hidden = answer.status !== 401;
+      document.querySelector("main").hidden = answer.status === 401;
+      if (answer.status === 401) return setState("starting", token ? "the admin token is wrong" : "this node requires the admin token");
       if (!answer.ok) throw new Error(answer.statusText);
       const status = await answer.json(), follows = status.cluster && !status.cluster.serving && status.cluster.leader;
       const leader = follows ? await ask("/status?of=leader") : null;
@@ -449,6 +450,11 @@
       timer = setTimeout(poll, pollMillis);
     }
   }
+  byId("login").addEventListener("submit", (e) => {
+    e.preventDefault();
+    token = byId("login-token").value;
+    poll();
+  });
   function openLinked() {
     let key = location.hash.slice(1);
     try { key = decodeURIComponent(key); } catch { /* typed by hand, with a %: this is the key itself */ }

@@ -30,7 +30,11 @@ function duration(seconds) {
   }).join(" ");
 }
 
-const ask = (path, options) => fetch(path, { cache: "no-store", signal: AbortSignal.timeout(10000), ...options });
+let token = ""; // of the admin endpoint; the page keeps it until it is closed
+const ask = (path, options) => fetch(path, {
+  cache: "no-store", signal: AbortSignal.timeout(10000), ...options,
+  headers: { ...options?.headers, ...token && { Authorization: "Bearer " + String.fromCharCode(...new TextEncoder().encode(token)) } },
+});
 
 /** Escapes what is invisible or would reorder a line. @param {string} text */
 const printable = (text) => text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => `\\u${c.codePointAt(0).toString(16).padStart(4, "0")}`);
