@@ -25,6 +25,17 @@ type Connection struct {
 	Ended   time.Time // zero while it lives
 }
 
+// Label names a client that gave no name; empty for the zero Connection.
+func (c *Connection) Label() string {
+	switch {
+	case c.Number == 0:
+		return ""
+	case c.Name != "":
+		return c.Name + " at " + c.Addr.String()
+	}
+	return c.Addr.String()
+}
+
 // connections names the connections that may hold a lock: those that live, and those that
 // ended while a lease of theirs could still last. So a shard keeps a number alone. Its
 // methods are for any goroutine; of requests, only a connection's first hello calls one.

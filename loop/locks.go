@@ -3,13 +3,10 @@ package loop
 import (
 	"bytes"
 	"context"
-	"errors"
 	"strings"
-	"sync"
 	"time"
 
 	"ticketing.example/cluster/replica"
-	"ticketing.example/codec"
 	"ticketing.example/shard"
 )
 
@@ -158,84 +155,5 @@ func (srv *Server) runOn(ctx context.Context, l *loop, f func()) error {
 		return ErrStopped
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-// operatorReleases are the releases that operators have asked for and that are not answered.
-type operatorReleases struct {
-	mu      sync.Mutex
-	last    uint64
-	waiting map[uint64]chan shard.Outcome
-}
-
-// Free releases a key for an operator, with all other keys of its set, if the token holds it. It reports false when the
-// token does not; then nothing has changed. The next waiter gets the key. In a cluster it
-// returns when the log has committed the release. After the error of ctx, and after
-// ErrUnknown, the release may still happen, or have happened.
-func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bool, err error) {
-	lock, _, _, err := srv.Lock(ctx, key, 0)
-	if err != nil || !codec.CheckKey(key) {
-		return false, err
-	}
-	if lock.Set != nil {
-		key = codec.JoinKeys(lock.Set...)
-	}
-	if err := srv.keeper.allowGrants(); err != nil {
-		return false, err
-	}
-	number, answer := srv.operatorReleases.begin()
-	defer srv.operatorReleases.end(number)
-	m := message{task: operatorRelease, Command: codec.Command{ID: number, Token: token}}
-	l := srv.loops[srv.address(&m, []byte(key))]
-	m.session.Loop = uint16(l.idx)
-	if !l.do(func() { l.serve(&m) }) {
-		return false, ErrStopped
-	}
-	select {
-	case outcome := <-answer:
-		switch outcome {
-		case shard.Undone:
-			return false, replica.ErrNotLeader
-		case shard.MaybeDone:
-			return false, ErrUnknown
-		}
-		if outcome == shard.Released && srv.keeper != nil && srv.runOn(ctx, l, func() {}) == nil {
-			_ = srv.keeper.write() // or a crash would bring a stored hold back; the keeper's own attempt logs a failure
-		}
-		return outcome == shard.Released, nil
-	case <-srv.stopped:
-		return false, ErrUnknown
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
-}
-
-// ErrUnknown says that a change was begun, and that its outcome is not known.
-var ErrUnknown = errors.New("this node lost leadership, and the change may have been made")
-
-func (f *operatorReleases) begin() (number uint64, answer <-chan shard.Outcome) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.waiting == nil {
-		f.waiting = make(map[uint64]chan shard.Outcome)
-	}
-	f.last++
-	c := make(chan shard.Outcome, 1)
-	f.waiting[f.last] = c
-	return f.last, c
-}
-
-func (f *operatorReleases) end(number uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.waiting, number)
-}
-
-// answer gives the outcome to its operator, if that one still waits.
-func (f *operatorReleases) answer(m *message) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if c := f.waiting[m.ID]; c != nil {
-		c <- m.outcome
 	}
 }

@@ -21,7 +21,7 @@ import (
 // keysCmd shows held keys, and frees one.
 type keysCmd struct {
 	List listKeysCmd `cmd:"" default:"withargs" help:"Show the held keys, or one with its holder and its queue."`
-	Free freeKeyCmd  `cmd:"" help:"Free a key, its whole set, or one share of it: the next waiter gets it."`
+	Free freeKeyCmd  `cmd:"" help:"Free a key, its whole set, one share of it, or all matching holds: the next waiter gets it."`
 }
 
 type listKeysCmd struct {
@@ -34,8 +34,13 @@ type listKeysCmd struct {
 
 type freeKeyCmd struct {
 	nodesFlags
-	Key   string `arg:"" help:"The key."`
+	Key   string `arg:"" optional:"" help:"The key."`
 	Token uint64 `arg:"" optional:"" help:"Free the key only if this token holds it; required if the key has several holders."`
+
+	Prefix setting.Text `placeholder:"TEXT" range:"the beginning of keys" help:"Free all holds on keys with this prefix."`
+	Holder setting.Text `placeholder:"TEXT" range:"a part of a holder's name" help:"Free all holds whose holder's name contains this."`
+	All    bool         `help:"Free all holders of the key."`
+	Yes    bool         `help:"Do not ask for a confirmation."`
 }
 
 // Run shows the keys.
@@ -81,6 +86,11 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
+	if many, err := c.selection(); err != nil {
+		return err
+	} else if many != nil {
+		return c.freeMatching(ctx, p, token, many)
+	}
 	var now api.Keys
 	if _, err := c.readKeys(ctx, url.Values{"key": {c.Key}}, &now); err != nil {
 		return err
@@ -125,7 +135,7 @@ func holdToFree(k *api.Key, shares []api.Key, token uint64) (*api.Key, error) {
 		return nil, fmt.Errorf("%s is reserved by %s, which waits for another key of the set %s; free that one",
 			k.Label, holderName(k.Name, k.Holder), oneLine(strings.Join(k.Set, " ")))
 	case token == 0 && k.Holders > 1:
-		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists", k.Label, k.Holders)
+		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists, or use --all", k.Label, k.Holders)
 	case token == 0 || token == k.Token:
 		return k, nil
 	case share >= 0:
@@ -179,7 +189,9 @@ func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 		if len(shares) > 0 {
 			row("TOKEN", "OWNER", "HELD", "LEFT", "HOLDER")
 			for _, s := range shares {
-				s.Mode, s.Holders = api.Mode{}, 0
+				if s.Holders = 0; s.Mode == k.Mode {
+					s.Mode = api.Mode{}
+				}
 				row(s.Token, owner(&s), seconds(s.HeldSeconds), seconds(s.LeftSeconds), holders(&s))
 			}
 			return

@@ -60,6 +60,8 @@ type Source interface {
 	Holders(ctx context.Context, key string, most int) ([]loop.Lock, error)
 	// Free releases a key for an operator, if the token holds it.
 	Free(ctx context.Context, key string, token uint64) (freed bool, err error)
+	// FreeAll is Free for many holds, and returns how many it has freed.
+	FreeAll(ctx context.Context, holds []loop.Lock) (int, error)
 	// Connections returns the connections that are served.
 	Connections(ctx context.Context) ([]loop.LiveConnection, error)
 	// EndConnection closes a connection, and reports whether it was there.
@@ -150,6 +152,7 @@ func New(cfg Config) (*Server, error) {
 	mux.HandleFunc("GET /history/top", s.handleTop)
 	mux.HandleFunc("GET /keys", s.onLeader(s.handleKeys))
 	mux.HandleFunc("POST /keys/free", s.onLeader(s.handleFree))
+	mux.HandleFunc("POST /keys/free-matching", s.onLeader(s.handleFreeMatching))
 	mux.HandleFunc("GET /connections", s.onLeader(s.handleConnections))
 	mux.HandleFunc("POST /connections/end", s.onLeader(s.handleEndConnection))
 	mux.Handle("GET /metrics", s.metricsHandler())

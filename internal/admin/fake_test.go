@@ -30,6 +30,10 @@ type fakeSource struct {
 	err     error // of Locks, Lock and Free
 }
 
+func (f *fakeSource) FreeAll(_ context.Context, holds []loop.Lock) (int, error) {
+	return len(holds), f.err
+}
+
 func (f *fakeSource) Locks(_ context.Context, each func(*loop.Lock)) error {
 	for i := range f.locks {
 		one := f.locks[i]

@@ -21,7 +21,7 @@ func isFromNode(r *http.Request) bool { return r.Context().Value(fromNodeKey{}) 
 var passedOn = map[string]bool{
 	"/status": true, "/history": true, "/keys": true, "/keys/free": true, "/connections": true, "/connections/end": true,
 	"/cluster/add": true, "/cluster/remove": true, "/cluster/transfer": true, "/resume": true,
-	"/history/events": true, "/history/top": true,
+	"/history/events": true, "/history/top": true, "/keys/free-matching": true,
 }
 
 // ForNodes returns the handler for requests that other nodes of the cluster pass on.

@@ -75,12 +75,6 @@ func (n *node) startHistory() (stop func()) {
 }
 
 func (n *node) addressOf(connection uint32) string {
-	c, known := n.server.Connection(connection)
-	switch {
-	case !known:
-		return ""
-	case c.Name != "":
-		return c.Name + " at " + c.Addr.String()
-	}
-	return c.Addr.String()
+	c, _ := n.server.Connection(connection)
+	return c.Label()
 }

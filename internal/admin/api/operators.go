@@ -106,6 +106,25 @@ type FreeKey struct {
 	Token uint64 `json:"token,string"` // nothing happens if another token holds the key
 }
 
+// FreeMatching is the body of POST /keys/free-matching. A hold must match each field that is given.
+type FreeMatching struct {
+	Key       string `json:"key,omitempty"`
+	Prefix    string `json:"prefix,omitempty"`
+	Holder    string `json:"holder,omitempty"`             // a part of its name, or of its address if it has none
+	UpToToken uint64 `json:"up_to_token,string,omitempty"` // LastToken of an earlier answer; 0 frees nothing
+}
+
+// Matching is the answer to a FreeMatching.
+type Matching struct {
+	Holds     int            `json:"holds"`
+	First     []Key          `json:"first"`
+	Holders   map[string]int `json:"holders"` // holds by name, for up to 1000 names
+	LastToken uint64         `json:"last_token,string"`
+	Freed     int            `json:"freed"`
+	More      bool           `json:"more,omitempty"`   // one request does not free them all: repeat it
+	Paused    bool           `json:"paused,omitempty"` // as in Keys
+}
+
 // Connections is what /connections says, as JSON.
 type Connections struct {
 	Open        int          `json:"open"`        // connections in all

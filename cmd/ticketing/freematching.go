@@ -1,0 +1,92 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/setting"
+)
+
+// selection returns the holds that the flags ask for, or nil for a single one.
+func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
+	switch many := c.Prefix.Given || c.Holder.Given || c.All; {
+	case c.Prefix.Given && c.Prefix.Value == "", c.Holder.Given && c.Holder.Value == "":
+		return nil, &setting.Error{Name: "--prefix and --holder", Problem: "must not be empty: that would match every hold"}
+	case c.Key == "" && (c.All || !many):
+		return nil, &setting.Error{Name: "<key>", Problem: "is missing: name a key, or use --prefix or --holder without --all"}
+	case !many:
+		return nil, nil
+	case c.Token != 0:
+		return nil, &setting.Error{Name: "<token>", Problem: "names one hold: it cannot be combined with --prefix, --holder or --all"}
+	}
+	return &api.FreeMatching{Key: c.Key, Prefix: c.Prefix.Value, Holder: c.Holder.Value}, nil
+}
+
+// freeMatching shows the holds that match, and frees them once the operator agrees. Later grants stay.
+func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte, want *api.FreeMatching) error {
+	ask := func() (answer api.Matching, err error) {
+		body, _ := json.Marshal(want)
+		if body, err = api.AskLeader(ctx, c.AdminAddr.List(), token, http.MethodPost, "/keys/free-matching", body); err == nil {
+			err = json.Unmarshal(body, &answer)
+		}
+		return answer, adminFailed("keys", err)
+	}
+	found, err := ask()
+	if err != nil {
+		return err
+	} else if found.Holds == 0 {
+		return errors.New("keys: nothing is freed: no hold matches")
+	}
+	writeMatching(p.stdout, &found)
+	if !c.Yes && !confirm(p, fmt.Sprintf("Free all %d? Their holders may still be working.", found.Holds)) {
+		return errors.New("keys: nothing is freed: answer y, or pass --yes")
+	}
+	want.UpToToken = found.LastToken
+	freed := 0
+	for part := (api.Matching{More: true}); part.More && err == nil; freed += part.Freed {
+		part, err = ask()
+	}
+	fmt.Fprintf(p.stdout, "freed: %d of %d\n", freed, found.Holds)
+	if found.Paused {
+		fmt.Fprintln(p.stdout, "In the pause after a crash, their keys may stay locked for unknown holders.")
+	}
+	return err
+}
+
+func writeMatching(out io.Writer, found *api.Matching) {
+	fmt.Fprintf(out, "matching holds: %d\n", found.Holds)
+	table(out, func(row func(cells ...any)) {
+		row("KEYS", "HELD", "LEFT", "HOLDER", "TOKEN")
+		for _, k := range found.First {
+			row(cmp.Or(strings.Join(k.Set, " "), k.Label), seconds(k.HeldSeconds), seconds(k.LeftSeconds), holderName(k.Name, k.Holder)+tags(&k), k.Token)
+		}
+	})
+	if more := found.Holds - len(found.First); more > 0 {
+		fmt.Fprintf(out, "and %d more\n", more)
+		table(out, func(row func(cells ...any)) {
+			row("HOLDER", "HOLDS")
+			for _, name := range slices.Sorted(maps.Keys(found.Holders)) {
+				row(cmp.Or(name, "unknown"), found.Holders[name])
+			}
+		})
+	}
+}
+
+func confirm(p *process, question string) bool {
+	fmt.Fprintf(p.stderr, "%s [y/N] ", question)
+	answer, err := bufio.NewReader(p.stdin).ReadString('\n')
+	if err != nil {
+		fmt.Fprintln(p.stderr)
+	}
+	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
+}

@@ -1,0 +1,94 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/loop"
+)
+
+const (
+	maxFreedAtOnce = 50_000 // so that a request stays within its timeout
+	freePreview    = 20     // holds that an answer shows
+)
+
+// handleFreeMatching shows the holds that match, or frees those that an earlier answer has counted.
+func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
+	if code, why := s.refuseChange(r); code != 0 {
+		writeJSON(w, code, api.ClusterAnswer{Error: why})
+		return
+	}
+	var want api.FreeMatching
+	if err := readChange(r, &want); err != nil {
+		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
+		return
+	}
+	if want.Key+want.Prefix+want.Holder == "" {
+		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: "one of key, prefix and holder is required"})
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
+	defer cancel()
+	answer, holds, err := s.matchingHolds(ctx, &want)
+	if err == nil && want.UpToToken != 0 {
+		answer.Freed, err = s.source.FreeAll(ctx, holds)
+		s.withError(err).Warn("operator request to free matching keys", "key", keyLabel(want.Key), "prefix", keyLabel(want.Prefix),
+			"holder", keyLabel(want.Holder), "freed", answer.Freed, "from", r.RemoteAddr)
+	}
+	if err != nil {
+		s.answerKeys(w, nil, err)
+		return
+	}
+	writeJSON(w, http.StatusOK, answer)
+}
+
+// matchingHolds counts the holds that match, and returns as many as one request frees. A set
+// matches by any of its keys. Reservations and the unknown holders of a pause never do.
+func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (answer api.Matching, holds []loop.Lock, err error) {
+	matches := func(key string) bool {
+		return strings.HasPrefix(key, want.Prefix) && (want.Key == "" || key == want.Key)
+	}
+	answer.Holders, answer.Paused = map[string]int{}, !s.source.PausedUntil().IsZero()
+	now := time.Now()
+	err = s.source.Locks(ctx, func(one *loop.Lock) {
+		switch {
+		case one.Reserved || one.Granted.IsZero() || want.UpToToken != 0 && one.Token > want.UpToToken:
+			return
+		case one.Set == nil && !matches(string(one.Key)):
+			return
+		case one.Set != nil && (one.Set[0] != string(one.Key) || !slices.ContainsFunc(one.Set, matches)):
+			return
+		}
+		holder := s.nameOf(one.Name, one.Connection)
+		if !strings.Contains(holder, want.Holder) {
+			return
+		}
+		answer.Holds, answer.LastToken = answer.Holds+1, max(answer.LastToken, one.Token)
+		if answer.Holders[holder] > 0 || len(answer.Holders) < maxPage {
+			answer.Holders[holder]++
+		}
+		if len(answer.First) < freePreview {
+			answer.First = append(answer.First, s.describe(one, now))
+		}
+		if answer.More = len(holds) == maxFreedAtOnce; !answer.More {
+			holds = append(holds, loop.Lock{Key: bytes.Clone(one.Key), Set: one.Set, Token: one.Token})
+		}
+	})
+	slices.SortFunc(answer.First, func(a, b api.Key) int { return cmp.Compare(a.Token, b.Token) })
+	return answer, holds, err
+}
+
+// nameOf is what --holder is compared with: the client's own name, or else its address.
+func (s *Server) nameOf(name string, connection uint32) string {
+	if name != "" {
+		return name
+	}
+	c, _ := s.source.Connection(connection)
+	return c.Label()
+}

@@ -1,0 +1,123 @@
+package loop
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/codec"
+	"ticketing.example/shard"
+)
+
+// operatorReleases are the releases that operators have asked for and that are not answered.
+type operatorReleases struct {
+	mu      sync.Mutex
+	last    uint64
+	waiting map[uint64]chan shard.Outcome
+}
+
+// Free releases a key for an operator, with all other keys of its set, if the token holds it. It reports false when the
+// token does not; then nothing has changed. The next waiter gets the key. In a cluster it
+// returns when the log has committed the release. After the error of ctx, and after
+// ErrUnknown, the release may still happen, or have happened.
+func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bool, err error) {
+	lock, _, _, err := srv.Lock(ctx, key, 0)
+	if err != nil || !codec.CheckKey(key) {
+		return false, err
+	}
+	n, err := srv.FreeAll(ctx, []Lock{{Key: []byte(key), Set: lock.Set, Token: token}})
+	return n == 1, err
+}
+
+// freePiece is how many holds the loops free in one turn: about a millisecond.
+const freePiece = 1024
+
+// FreeAll is Free for each of some holds, named by Token and by Key or Set. It returns how many it has freed.
+func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err error) {
+	if err := srv.keeper.allowGrants(); err != nil {
+		return 0, err
+	}
+	number, answers := srv.operatorReleases.begin(len(holds))
+	defer srv.operatorReleases.end(number)
+	for piece := range slices.Chunk(holds, freePiece) {
+		if err := srv.freeOnLoops(ctx, number, piece); err != nil {
+			return 0, err
+		}
+	}
+	var outcomes [256]int
+	for range holds {
+		select {
+		case outcome := <-answers:
+			outcomes[outcome]++
+		case <-srv.stopped:
+			return 0, ErrUnknown
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}
+	switch freed = outcomes[shard.Released]; {
+	case outcomes[shard.MaybeDone] > 0 || outcomes[shard.Undone] > 0 && freed > 0:
+		return freed, ErrUnknown
+	case outcomes[shard.Undone] > 0:
+		return 0, replica.ErrNotLeader
+	case freed > 0 && srv.keeper != nil:
+		_ = srv.keeper.write() // or a crash would bring a stored hold back; the keeper's own attempt logs a failure
+	}
+	return freed, nil
+}
+
+func (srv *Server) freeOnLoops(ctx context.Context, number uint64, holds []Lock) error {
+	byLoop := map[int][]message{}
+	for _, h := range holds {
+		if h.Set != nil {
+			h.Key = []byte(codec.JoinKeys(h.Set...))
+		}
+		m := message{task: operatorRelease, Command: codec.Command{ID: number, Token: h.Token}}
+		dst := srv.address(&m, h.Key)
+		m.session.Loop = uint16(dst)
+		byLoop[dst] = append(byLoop[dst], m)
+	}
+	for dst, messages := range byLoop {
+		l := srv.loops[dst]
+		if err := srv.runOn(ctx, l, func() {
+			for i := range messages {
+				l.serve(&messages[i])
+			}
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ErrUnknown says that a change was begun, and that its outcome is not known.
+var ErrUnknown = errors.New("this node lost leadership, and the change may have been made")
+
+func (f *operatorReleases) begin(answers int) (number uint64, answer <-chan shard.Outcome) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.waiting == nil {
+		f.waiting = make(map[uint64]chan shard.Outcome)
+	}
+	f.last++
+	c := make(chan shard.Outcome, answers)
+	f.waiting[f.last] = c
+	return f.last, c
+}
+
+func (f *operatorReleases) end(number uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.waiting, number)
+}
+
+// answer gives the outcome to its operator, if that one still waits.
+func (f *operatorReleases) answer(m *message) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if c := f.waiting[m.ID]; c != nil {
+		c <- m.outcome
+	}
+}
