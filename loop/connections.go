@@ -11,7 +11,6 @@ import (
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/lease"
-	"ticketing.example/shard"
 )
 
 // Connection is a client's connection as operators see it.
@@ -193,32 +192,15 @@ func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err e
 			}
 		}
 	}
-	type awaited struct {
-		connection uint32
-		key        string
-	}
-	for _, l := range srv.loops {
-		for from, begun := uint32(0), false; !begun || from != 0; begun = true {
-			var piece []awaited
-			err := srv.runOnLeader(ctx, l, func() {
-				from = l.shard.Awaited(from, shard.ListPiece, func(connection uint32, key []byte) {
-					piece = append(piece, awaited{connection, string(key)})
-				})
-			})
-			if errors.Is(err, replica.ErrNotLeader) {
-				return all, nil // clients of a follower wait for nothing
-			} else if err != nil {
-				return nil, err
-			}
-			for _, w := range piece {
-				if i, ok := at[w.connection]; ok {
-					all[i].Awaits++
-					if len(all[i].Awaited) < awaitedShown {
-						all[i].Awaited = append(all[i].Awaited, w.key)
-					}
-				}
+	err = srv.Waiters(ctx, func(key string, w *Waiting) {
+		if i, ok := at[w.Connection]; ok {
+			if all[i].Awaits++; len(all[i].Awaited) < awaitedShown {
+				all[i].Awaited = append(all[i].Awaited, key)
 			}
 		}
+	})
+	if err != nil && !errors.Is(err, replica.ErrNotLeader) { // clients of a follower wait for nothing
+		return nil, err
 	}
 	return all, nil
 }

@@ -69,6 +69,31 @@ func (srv *Server) Locks(ctx context.Context, f func(*Lock)) error {
 	return nil
 }
 
+// Waiters is Locks for the attempts in all queues.
+func (srv *Server) Waiters(ctx context.Context, f func(key string, w *Waiting)) error {
+	for _, l := range srv.loops {
+		for from, begun := uint32(0), false; !begun || from != 0; begun = true {
+			var keys []string
+			var piece []Waiting
+			if err := srv.runOnLeader(ctx, l, func() {
+				from = l.shard.ListWaiters(from, shard.ListPiece, func(key []byte, w shard.Waiting) {
+					keys, piece = append(keys, string(key)), append(piece, srv.waitingOf(&w))
+				})
+			}); err != nil {
+				return err
+			}
+			for i, key := range keys {
+				f(key, &piece[i])
+			}
+		}
+	}
+	return nil
+}
+
+func (srv *Server) waitingOf(w *shard.Waiting) Waiting {
+	return Waiting{w.Owner, w.Connection, srv.at(w.Since), srv.at(w.Deadline), w.Name, w.Limit}
+}
+
 // Lock returns a held key and the first of its waiters, up to a number of them.
 func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock, queue []Waiting, held bool, err error) {
 	dst, hash := srv.shardOf([]byte(key))
@@ -80,7 +105,7 @@ func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock
 	}
 	if err := srv.runOnLeader(ctx, l, func() {
 		seen.hold, seen.held = l.shard.Look(l.now, []byte(key), hash, waiters, func(w *shard.Waiting) {
-			seen.queue = append(seen.queue, Waiting{w.Owner, w.Connection, srv.at(w.Since), srv.at(w.Deadline), w.Name, w.Limit})
+			seen.queue = append(seen.queue, srv.waitingOf(w))
 		})
 		seen.hold.Set = bytes.Clone(seen.hold.Set)
 	}); err != nil || !seen.held {

@@ -66,7 +66,7 @@ func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f 
 	_, _, _, e := s.find(fragmentOf(hash), key)
 	for j := s.peek(e).head; j != 0 && waiters > 0; waiters-- {
 		w := s.waiters.At(j)
-		f(&Waiting{w.owner, w.connection, w.since, w.deadline, s.clients.get(w.client).Name(), int(w.limit)})
+		f(s.waitingOf(w))
 		j = w.next
 	}
 	return h, true
@@ -123,10 +123,19 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 // Awaited calls f for the next waiters, with the number of their connection and their key, as
 // List does for held keys.
 func (s *Shard) Awaited(from uint32, steps int, f func(connection uint32, key []byte)) (next uint32) {
+	return s.ListWaiters(from, steps, func(key []byte, w Waiting) { f(w.Connection, key) })
+}
+
+// ListWaiters is Awaited with all that is known of each waiter.
+func (s *Shard) ListWaiters(from uint32, steps int, f func(key []byte, w Waiting)) (next uint32) {
 	return s.waiters.Live(from, steps, func(j uint32) {
 		w := s.waiters.At(j)
-		f(w.connection, s.keys.keyOf(s.entries.At(w.entry)))
+		f(s.keys.keyOf(s.entries.At(w.entry)), *s.waitingOf(w))
 	})
+}
+
+func (s *Shard) waitingOf(w *waiter) *Waiting {
+	return &Waiting{w.owner, w.connection, w.since, w.deadline, s.clients.get(w.client).Name(), int(w.limit)}
 }
 
 // Queue is a key and how many attempts wait for it.

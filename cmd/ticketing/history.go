@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,8 +17,25 @@ import (
 	"ticketing.example/internal/setting"
 )
 
+// filterFlags narrow history and top.
+type filterFlags struct {
+	Prefix string `placeholder:"TEXT" help:"Only keys with this prefix."`
+	Holder string `placeholder:"TEXT" help:"Only clients whose name contains this."`
+}
+
+// encode leaves out filters that are not given, which older servers would refuse.
+func (f *filterFlags) encode(query url.Values) string {
+	for name, text := range map[string]string{"prefix": f.Prefix, "holder": f.Holder} {
+		if text != "" {
+			query.Set(name, text)
+		}
+	}
+	return query.Encode()
+}
+
 type historyCmd struct {
 	nodesFlags
+	filterFlags
 	Key   string        `arg:"" optional:"" help:"Only this key."`
 	At    string        `placeholder:"TIME" help:"Only holds and waits in progress at this time: 03:00 (that whole minute), '2026-01-31 03:00', RFC 3339, or 2h for two hours ago."`
 	Since string        `placeholder:"TIME" help:"Only those that ended at or after this time."`
@@ -28,6 +46,7 @@ type historyCmd struct {
 
 type topCmd struct {
 	nodesFlags
+	filterFlags
 	Limit setting.Count `default:"20" range:"1..1000" placeholder:"N" help:"Keys to show."`
 	JSON  bool          `name:"json" help:"Print JSON."`
 }
@@ -38,7 +57,7 @@ func (c *historyCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	return showAnswer(ctx, p, &c.nodesFlags, "history", "/history/events?"+query.Encode(), c.JSON, writeEvents)
+	return showAnswer(ctx, p, &c.nodesFlags, "history", "/history/events?"+c.encode(query), c.JSON, writeEvents)
 }
 
 func (c *historyCmd) query(now time.Time) (url.Values, error) {
@@ -100,7 +119,7 @@ func endOfUnit(text string, t time.Time) time.Time {
 
 // Run shows the most contended keys.
 func (c *topCmd) Run(ctx context.Context, p *process) error {
-	return showAnswer(ctx, p, &c.nodesFlags, "top", "/history/top?limit="+strconv.Itoa(int(c.Limit)), c.JSON, writeTop)
+	return showAnswer(ctx, p, &c.nodesFlags, "top", "/history/top?"+c.encode(url.Values{"limit": {strconv.Itoa(int(c.Limit))}}), c.JSON, writeTop)
 }
 
 func showAnswer[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
@@ -126,19 +145,31 @@ func writeEvents(out io.Writer, all *api.Events) {
 	if len(all.Events) < all.Matching {
 		fmt.Fprintf(out, ", shown: %d (see --limit and --until)", len(all.Events))
 	}
+	if all.MatchingInProgress > 0 {
+		fmt.Fprintf(out, "; in progress: %d", all.MatchingInProgress)
+	}
+	if len(all.InProgress) < all.MatchingInProgress {
+		fmt.Fprintf(out, ", shown: %d", len(all.InProgress))
+	}
 	fmt.Fprintln(out)
 	writeCoverage(out, all.Coverage)
-	if len(all.Events) == 0 {
+	if len(all.Events)+len(all.InProgress) == 0 {
 		return
 	}
 	table(out, func(row func(cells ...any)) {
 		row("GRANTED", "ENDED", "KEY", "WAITED", "HELD", "HOW", "MODE", "CLIENT")
-		for _, e := range all.Events {
+		for _, e := range slices.Concat(all.InProgress, all.Events) {
 			granted, held := "-", "-"
 			if !e.Granted.IsZero() {
 				granted, held = e.Granted.Local().Format(time.DateTime), seconds(e.HeldSeconds)
 			}
-			row(granted, e.Time.Local().Format(time.DateTime), e.Key, seconds(e.WaitedSeconds), held, e.Ended,
+			ended, waited := e.Time.Local().Format(time.DateTime), seconds(e.WaitedSeconds)
+			if e.Ended == "" && e.Granted.IsZero() {
+				ended, e.Ended = "-", "waiting"
+			} else if e.Ended == "" {
+				ended, waited, e.Ended = "-", "-", "holding"
+			}
+			row(granted, ended, e.Key, waited, held, e.Ended,
 				modeName(e.Mode, e.SetSize), cmp.Or(e.Name, "unknown"))
 		}
 	})
@@ -147,13 +178,13 @@ func writeEvents(out io.Writer, all *api.Events) {
 func writeTop(out io.Writer, top *api.Top) {
 	writeCoverage(out, top.Coverage)
 	if len(top.Keys) == 0 {
-		fmt.Fprintln(out, "no contention was recorded; `ticketing keys` shows current waiters")
+		fmt.Fprintln(out, "no contention was recorded, and no client waits now")
 		return
 	}
 	table(out, func(row func(cells ...any)) {
-		row("KEY", "TOTAL WAIT", "TIMEOUTS")
+		row("KEY", "TOTAL WAIT", "TIMEOUTS", "WAITING NOW")
 		for _, k := range top.Keys {
-			row(k.Key, seconds(k.WaitedSeconds), k.Timeouts)
+			row(k.Key, seconds(k.WaitedSeconds), k.Timeouts, k.Waiting)
 		}
 	})
 }

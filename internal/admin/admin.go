@@ -54,6 +54,8 @@ type Source interface {
 	Resume() (paused bool, err error)
 	// Locks calls f for every holder of every key. It never makes a loop wait for long.
 	Locks(ctx context.Context, f func(*loop.Lock)) error
+	// Waiters is Locks for the attempts in all queues.
+	Waiters(ctx context.Context, f func(key string, w *loop.Waiting)) error
 	// Lock returns a held key and the first of its waiters.
 	Lock(ctx context.Context, key string, waiters int) (lock loop.Lock, queue []loop.Waiting, held bool, err error)
 	// Holders returns the oldest holders of a key.

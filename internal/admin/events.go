@@ -21,6 +21,8 @@ const memberTimeout = 3 * time.Second
 
 var errNoHistory = errors.New("no history is recorded: HISTORY is false")
 
+var ongoingMissing = api.Coverage{Error: "the node did not list what is in progress in time"}
+
 // gather asks the other members for their part of an answer, unless a member is asking. The
 // parts are by member name.
 func gather[T any](s *Server, r *http.Request, path string) (parts map[string]T, missing []api.Coverage) {
@@ -88,13 +90,13 @@ func parseHistoryQuery(query url.Values, allowed []string) (q history.Query, err
 	if !q.Until.IsZero() && q.Since.After(q.Until) {
 		return q, errors.New("since must not be after until")
 	}
-	q.Key = query.Get("key")
+	q.Key, q.Prefix, q.Holder = query.Get("key"), query.Get("prefix"), query.Get("holder")
 	q.Limit, err = number(query, "limit", defaultKeys, 1, maxPage)
 	return q, err
 }
 
 func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
-	q, ok := s.historyQuery(w, r, "key", "since", "until", "limit")
+	q, ok := s.historyQuery(w, r, "key", "since", "until", "limit", "prefix", "holder")
 	if !ok {
 		return
 	}
@@ -103,6 +105,12 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 	for _, part := range parts {
 		all.Matching += part.Matching
 		all.Events, all.Coverage = append(all.Events, part.Events...), append(all.Coverage, part.Coverage...)
+		all.InProgress, all.MatchingInProgress = append(all.InProgress, part.InProgress...), all.MatchingInProgress+part.MatchingInProgress
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
+	defer cancel()
+	if err := s.addOngoing(ctx, &q, &all); err != nil {
+		missing = append(missing, ongoingMissing)
 	}
 	slices.SortStableFunc(all.Events, func(a, b api.Event) int { return b.Time.Compare(a.Time) })
 	all.Events, all.Coverage = all.Events[:min(q.Limit, len(all.Events))], byNode(all.Coverage, missing)
@@ -110,13 +118,23 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) handleTop(w http.ResponseWriter, r *http.Request) {
-	q, ok := s.historyQuery(w, r, "limit")
+	q, ok := s.historyQuery(w, r, "limit", "prefix", "holder")
 	if !ok {
 		return
 	}
 	// A key may lead the sum without leading on any node.
-	parts, missing := gather[api.Top](s, r, fmt.Sprint("/history/top?limit=", maxPage))
-	all := s.history.Top(time.Now(), maxPage)
+	query := r.URL.Query()
+	query.Set("limit", fmt.Sprint(maxPage))
+	parts, missing := gather[api.Top](s, r, "/history/top?"+query.Encode())
+	now := time.Now()
+	all := s.history.Top(now, history.Query{Prefix: q.Prefix, Holder: q.Holder, Limit: maxPage})
+	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
+	defer cancel()
+	if err := s.eachWait(ctx, &q, now, func(e api.Event) {
+		all.Keys = append(all.Keys, api.TopKey{Key: e.Key, WaitedSeconds: e.WaitedSeconds, Waiting: 1})
+	}); err != nil {
+		missing = append(missing, ongoingMissing)
+	}
 	for _, part := range parts {
 		all.Keys, all.Coverage = append(all.Keys, part.Keys...), append(all.Coverage, part.Coverage...)
 	}

@@ -34,6 +34,8 @@ func (f *fakeSource) FreeAll(_ context.Context, holds []loop.Lock) (int, error) 
 	return len(holds), f.err
 }
 
+func (f *fakeSource) Waiters(context.Context, func(string, *loop.Waiting)) error { return f.err }
+
 func (f *fakeSource) Locks(_ context.Context, each func(*loop.Lock)) error {
 	for i := range f.locks {
 		one := f.locks[i]

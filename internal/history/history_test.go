@@ -69,7 +69,7 @@ func TestTop(t *testing.T) {
 	}
 	r.note(300, "b", shard.Note{Waited: time.Second})
 	want := []api.TopKey{{Key: "b", WaitedSeconds: 4, Timeouts: 1}, {Key: "a", WaitedSeconds: 2}}
-	if got := r.Top(at(3670), 2); !slices.Equal(got.Keys, want) || !got.Coverage[0].Since.Equal(at(60)) {
+	if got := r.Top(at(3670), Query{Limit: 2}); !slices.Equal(got.Keys, want) || !got.Coverage[0].Since.Equal(at(60)) {
 		t.Errorf("%+v", got)
 	}
 	if got := r.Events(Query{Key: "a"}).Matching; got != 1 {
@@ -95,7 +95,7 @@ func TestEveryEventIsRecordedOrCounted(t *testing.T) {
 			for i := range 250 {
 				name := fmt.Sprint(loop, "/", i)
 				if r.Observe(loop, start, shard.Note{Keys: []byte(name), Name: name}); i%50 == 0 {
-					r.Top(start, 1)
+					r.Top(start, Query{Limit: 1})
 				}
 			}
 		})

@@ -10,6 +10,8 @@ import (
 	"encoding/json"
 	"io"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -151,12 +153,22 @@ func (r *Recorder) add(s *slot) {
 	}
 }
 
-// Query selects the events of a key whose wait or hold overlaps a period. A zero Key, Since or
-// Until does not restrict.
+// Query selects the events of a key whose wait or hold overlaps a period. A zero field but Limit
+// does not restrict.
 type Query struct {
-	Key          string
+	Key, Prefix  string
+	Holder       string // a part of the client's name
 	Since, Until time.Time
 	Limit        int
+}
+
+// Matches reports whether the query selects a client's wait and hold between two times.
+func (q *Query) Matches(key, name string, begin, end time.Time) bool {
+	return q.hasKey(key) && strings.Contains(name, q.Holder) && !end.Before(q.Since) && (q.Until.IsZero() || !begin.After(q.Until))
+}
+
+func (q *Query) hasKey(key string) bool {
+	return (q.Key == "" || key == q.Key) && strings.HasPrefix(key, q.Prefix)
 }
 
 // Events returns the newest events that match.
@@ -173,12 +185,23 @@ func (r *Recorder) Events(q Query) api.Events {
 }
 
 // Top returns the keys that were waited for longest in the hour before now.
-func (r *Recorder) Top(now time.Time, limit int) api.Top {
+func (r *Recorder) Top(now time.Time, q Query) api.Top {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.collectLocked()
-	since := now.Truncate(time.Minute).Add(-topMinutes * time.Minute)
-	return api.Top{Keys: api.Rank(r.top.rowsSince(since), limit), Coverage: r.coverage(since)}
+	q.Since = now.Truncate(time.Minute).Add(-topMinutes * time.Minute)
+	if q.Holder == "" {
+		rows := slices.DeleteFunc(r.top.rowsSince(q.Since), func(row api.TopKey) bool { return !q.hasKey(row.Key) })
+		return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(q.Since)}
+	}
+	rows := []api.TopKey{}
+	found, lost := r.store.find(q) // the sums have no names
+	for _, e := range found {
+		if row, counts := e.topRow(e.series.key); counts {
+			rows = append(rows, row)
+		}
+	}
+	return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(time.Unix(0, max(lost, q.Since.UnixNano())))}
 }
 
 func (r *Recorder) coverage(since time.Time) []api.Coverage {

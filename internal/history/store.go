@@ -106,12 +106,12 @@ func (s *store) find(q Query) (found []*entry, lost int64) {
 	lost = s.lost
 	for at := s.all.Back(); at != nil; at = at.Prev() {
 		e := entryOf(at)
-		if q.Key != "" && q.Key != e.series.key {
+		if !q.hasKey(e.series.key) {
 			continue
 		}
 		lost = max(lost, e.series.lost)
 		end := time.Unix(0, e.at)
-		if !end.Before(q.Since) && (q.Until.IsZero() || !end.Add(-e.held-e.waited).After(q.Until)) {
+		if q.Matches(e.series.key, e.name, end.Add(-e.held-e.waited), end) {
 			found = append(found, e)
 		}
 	}

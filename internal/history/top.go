@@ -19,11 +19,18 @@ type minute struct {
 	rows  []api.TopKey
 }
 
-func (t *top) add(key string, r *record) {
-	row := api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
+// topRow returns what a record adds to the sums. A wait below a second is part of a ShortWaits note.
+func (r *record) topRow(key string) (row api.TopKey, counts bool) {
+	row = api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
 	if r.ending == shard.ByTimeout {
 		row.Timeouts = 1
-	} else if r.waited < time.Second { // part of a ShortWaits note
+	}
+	return row, row.Timeouts > 0 || r.waited >= time.Second
+}
+
+func (t *top) add(key string, r *record) {
+	row, counts := r.topRow(key)
+	if !counts {
 		return
 	}
 	now := &t.current

@@ -34,6 +34,10 @@ type Events struct {
 	Matching int        `json:"matching"`
 	Events   []Event    `json:"events"` // newest first
 	Coverage []Coverage `json:"coverage"`
+
+	// InProgress are holds and then waits, oldest first. Their Time is now, and Ended is empty.
+	InProgress         []Event `json:"in_progress,omitempty"`
+	MatchingInProgress int     `json:"matching_in_progress,omitempty"`
 }
 
 // Top is the answer of /history/top.
@@ -47,6 +51,7 @@ type TopKey struct {
 	Key           string  `json:"key"`
 	WaitedSeconds float64 `json:"waited_seconds"`
 	Timeouts      int     `json:"timeouts"`
+	Waiting       int     `json:"waiting,omitempty"` // now; WaitedSeconds has their waits so far
 }
 
 // Rank adds up the rows of each key, and returns the limit keys with the longest wait. It reuses rows.
@@ -57,6 +62,7 @@ func Rank(rows []TopKey, limit int) []TopKey {
 		if last := len(sums) - 1; last >= 0 && sums[last].Key == row.Key {
 			sums[last].WaitedSeconds += row.WaitedSeconds
 			sums[last].Timeouts += row.Timeouts
+			sums[last].Waiting += row.Waiting
 		} else {
 			sums = append(sums, row)
 		}

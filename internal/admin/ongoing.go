@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/history"
+	"ticketing.example/loop"
+)
+
+// The history records a hold or a wait when it ends. Those in progress are read from the shards.
+
+// ofLeaderOnly ignores that this node does not lead: the leader's part of the answer has them.
+func ofLeaderOnly(err error) error {
+	if errors.Is(err, replica.ErrNotLeader) {
+		return nil
+	}
+	return err
+}
+
+// eachWait calls f for the waits in progress that match.
+func (s *Server) eachWait(ctx context.Context, q *history.Query, now time.Time, f func(api.Event)) error {
+	return ofLeaderOnly(s.source.Waiters(ctx, func(key string, w *loop.Waiting) {
+		if name := s.nameOf(w.Name, w.Connection); q.Matches(key, name, w.Since, now) {
+			f(api.Event{Time: now.UTC(), Key: key, Name: name, WaitedSeconds: max(0, now.Sub(w.Since).Seconds()), Mode: api.ModeOf(w.Limit)})
+		}
+	}))
+}
+
+// addOngoing adds the holds and waits in progress that match: the oldest holds, then the oldest waits.
+func (s *Server) addOngoing(ctx context.Context, q *history.Query, all *api.Events) error {
+	now := time.Now()
+	keepFirst := func() {
+		slices.SortFunc(all.InProgress, func(a, b api.Event) int {
+			return cmp.Or(cmp.Compare(b.HeldSeconds, a.HeldSeconds), cmp.Compare(b.WaitedSeconds, a.WaitedSeconds))
+		})
+		all.InProgress = all.InProgress[:min(q.Limit, len(all.InProgress))]
+	}
+	defer keepFirst()
+	add := func(e api.Event) {
+		all.MatchingInProgress++
+		if all.InProgress = append(all.InProgress, e); len(all.InProgress) >= q.Limit+maxPage {
+			keepFirst()
+		}
+	}
+	addHold := func(h *loop.Lock) {
+		if name := s.nameOf(h.Name, h.Connection); !h.Reserved && !h.Granted.IsZero() && q.Matches(string(h.Key), name, h.Granted, now) {
+			add(api.Event{
+				Time: now.UTC(), Key: string(h.Key), Name: name, Granted: h.Granted.UTC(),
+				HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set),
+			})
+		}
+	}
+	return errors.Join(ofLeaderOnly(s.eachHold(ctx, q.Key, addHold)), s.eachWait(ctx, q, now, add))
+}
+
+// eachHold calls f at least for the holds of a key; for all if it is empty.
+func (s *Server) eachHold(ctx context.Context, key string, f func(*loop.Lock)) error {
+	if key != "" {
+		if holds, err := s.source.Holders(ctx, key, maxQueue); len(holds) < maxQueue {
+			for i := range holds {
+				f(&holds[i])
+			}
+			return err
+		}
+	}
+	return s.source.Locks(ctx, f)
+}
