@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
 )
 
@@ -46,6 +47,25 @@ func TestEvictionAndCoverage(t *testing.T) {
 	}
 	check("quiet", 0, 2*maxEvents)
 	check("", maxEvents, 2*maxEvents)
+}
+
+func TestOnePrefixCannotPushAnotherOut(t *testing.T) {
+	r := newRecorder(1)
+	r.SetQuotas((*quota.Table)(nil).With(map[string]quota.Limits{"loud/": {}, "quiet/": {}}))
+	for burst := range 5 {
+		for i := range 2 * ringSlots {
+			r.Observe(0, at(60*burst), shard.Note{Keys: fmt.Append(nil, "loud/", i), Waited: time.Minute})
+		}
+		r.note(60*burst, "quiet/k", shard.Note{Waited: time.Second, Name: "cron"})
+	}
+	if got := r.Events(Query{Prefix: "quiet/"}); got.Matching != 5 || !got.Coverage[0].Since.Equal(start) || r.Events(Query{}).Matching != maxEvents {
+		t.Errorf("%+v", got)
+	}
+	for _, q := range []Query{{Prefix: "quiet/", Limit: 9}, {Holder: "cro", Limit: 9}} {
+		if got := r.Top(at(300), q).Keys; !slices.Equal(got, []api.TopKey{{Key: "quiet/k", WaitedSeconds: 5}}) {
+			t.Errorf("%+v: %+v", q, got)
+		}
+	}
 }
 
 func TestPeriodOverlapsWaitOrHold(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"ticketing.example/codec"
 	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/printable"
+	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
 )
 
@@ -48,6 +49,7 @@ type Recorder struct {
 	started time.Time
 	rings   []ring
 	dropped atomic.Uint64
+	quotas  atomic.Pointer[quota.Table]
 
 	mu    sync.Mutex // its holder is the one reader of the rings
 	store store
@@ -58,6 +60,30 @@ type Recorder struct {
 type ring struct {
 	slots         []slot
 	written, read atomic.Uint64
+
+	// The writer's: slots that each quota has taken of the second half, and read at that time.
+	taken   [1 + quota.MaxPrefixes]uint16
+	takenAt uint64
+}
+
+// admits reports whether the ring has room for a note. Its second half is divided among the
+// quotas, so that a burst of one prefix leaves room for the others.
+func (q *ring) admits(keys []byte, slots uint8, quotas *quota.Table) bool {
+	read, size := q.read.Load(), uint64(len(q.slots))
+	used := q.written.Load() + uint64(slots) - read
+	if used > size || used <= size/2 || quotas == nil {
+		return used <= size
+	}
+	if read-q.takenAt >= size/2 {
+		clear(q.taken[:])
+		q.takenAt = read
+	}
+	taken := &q.taken[1+quotas.Index(keys)]
+	if int(*taken)*(1+len(quotas.All())) >= len(q.slots)/2 {
+		return false
+	}
+	*taken += uint16(slots)
+	return true
 }
 
 type slot struct {
@@ -69,12 +95,15 @@ type slot struct {
 
 // New returns an empty Recorder whose coverage starts at now.
 func New(cfg Config, now time.Time) *Recorder {
-	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{series: map[seriesID]*series{}}}
+	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{parts: map[string]*part{}, series: map[seriesID]*series{}}}
 	for i := range r.rings {
 		r.rings[i].slots = make([]slot, ringSlots/cfg.Loops)
 	}
 	return r
 }
+
+// SetQuotas names the prefixes that must not push each other's events out.
+func (r *Recorder) SetQuotas(t *quota.Table) { r.quotas.Store(t) }
 
 // Observe implements loop.Observer.
 func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
@@ -84,7 +113,7 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 		keys: uint8(bytes.Count(n.Keys, space) + 1),
 	}
 	next, size := q.written.Load(), uint64(len(q.slots))
-	if next+uint64(rec.keys)-q.read.Load() > size {
+	if !q.admits(n.Keys, rec.keys, r.quotas.Load()) {
 		r.dropped.Add(uint64(rec.keys))
 		return
 	}
@@ -139,14 +168,18 @@ func (r *Recorder) collectLocked() {
 
 func (r *Recorder) add(s *slot) {
 	key := string(s.key[:s.keyLen])
-	r.top.add(key, &s.record)
+	r.top.add(key, &s.record, r.quotas.Load())
 	if s.ending == shard.ShortWaits {
 		return
 	}
 	if s.name == "" {
 		s.name = r.cfg.Address(s.connection)
 	}
-	r.store.add(key, s.record)
+	var prefix string
+	if q := r.quotas.Load().Find(s.key[:s.keyLen]); q != nil {
+		prefix = q.Prefix
+	}
+	r.store.add(prefix, key, s.record)
 	if r.cfg.Log != nil {
 		line, _ := json.Marshal(s.event(key, r.cfg.Node)) // every field can be encoded
 		r.cfg.Log.Write(append(printable.JSON(line), '\n'))
@@ -176,7 +209,7 @@ func (r *Recorder) Events(q Query) api.Events {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.collectLocked()
-	found, lost := r.store.find(q)
+	found, lost := r.store.find(q, r.quotas.Load())
 	answer := api.Events{Matching: len(found), Events: []api.Event{}, Coverage: r.coverage(time.Unix(0, lost))}
 	for _, e := range found[:min(len(found), q.Limit)] {
 		answer.Events = append(answer.Events, e.event(e.series.key, r.cfg.Node))
@@ -195,7 +228,7 @@ func (r *Recorder) Top(now time.Time, q Query) api.Top {
 		return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(q.Since)}
 	}
 	rows := []api.TopKey{}
-	found, lost := r.store.find(q) // the sums have no names
+	found, lost := r.store.find(q, r.quotas.Load()) // the sums have no names
 	for _, e := range found {
 		if row, counts := e.topRow(e.series.key); counts {
 			rows = append(rows, row)

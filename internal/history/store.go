@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
 )
 
@@ -44,10 +45,16 @@ func (r *record) event(key, node string) api.Event {
 
 // store keeps the newest events. A full series replaces its own oldest event, so a hot key does
 // not evict other keys, and a key's timeouts do not evict its holds.
+// Likewise, the keys of a quota lose no event to others while they have less than an equal part of the store.
 type store struct {
-	all    list.List // of *entry, oldest first
+	parts  map[string]*part // by the prefix of the quota; empty for keys without one
 	series map[seriesID]*series
-	lost   int64 // time of the newest event evicted because the store was full
+	length int
+}
+
+type part struct {
+	list.List       // of *entry, oldest first
+	lost      int64 // time of the newest event evicted because the store was full
 }
 
 type seriesID struct {
@@ -57,6 +64,7 @@ type seriesID struct {
 
 type series struct {
 	seriesID
+	part           *part
 	oldest, newest *list.Element
 	length         int
 	lost           int64 // time of its newest evicted event
@@ -70,31 +78,48 @@ type entry struct {
 
 func entryOf(e *list.Element) *entry { return e.Value.(*entry) }
 
-func (s *store) add(key string, r record) {
+func (s *store) add(prefix, key string, r record) {
 	id := seriesID{key, r.ending == shard.ByTimeout}
 	own := s.series[id]
 	if own == nil {
-		own = &series{seriesID: id}
+		if s.parts[prefix] == nil {
+			s.parts[prefix] = &part{}
+		}
+		own = &series{seriesID: id, part: s.parts[prefix]}
 		s.series[id] = own
 	}
-	e := s.all.PushBack(&entry{record: r, series: own})
+	e := own.part.PushBack(&entry{record: r, series: own})
 	if own.length++; own.length == 1 {
 		own.oldest = e
 	} else {
 		entryOf(own.newest).next = e
 	}
 	own.newest = e
-	switch first := entryOf(s.all.Front()); {
+	switch s.length++; {
 	case own.length > maxPerSeries:
 		s.evictOldest(own)
-	case s.all.Len() > maxEvents:
-		s.lost = max(s.lost, first.at)
+	case s.length > maxEvents:
+		from := s.oversized(own.part)
+		first := entryOf(from.Front())
+		from.lost = max(from.lost, first.at)
 		s.evictOldest(first.series)
 	}
 }
 
+// oversized returns a part with more than an equal share of a full store, if possible the given one.
+func (s *store) oversized(p *part) *part {
+	for _, other := range s.parts {
+		if p.Len()*len(s.parts) > maxEvents {
+			break
+		}
+		p = other
+	}
+	return p
+}
+
 func (s *store) evictOldest(of *series) {
-	e := s.all.Remove(of.oldest).(*entry)
+	s.length--
+	e := of.part.Remove(of.oldest).(*entry)
 	of.oldest, of.lost = e.next, max(of.lost, e.at)
 	if of.length--; of.length == 0 {
 		delete(s.series, of.seriesID)
@@ -102,9 +127,20 @@ func (s *store) evictOldest(of *series) {
 }
 
 // find returns all matches, newest first, and the time up to which some may have been evicted.
-func (s *store) find(q Query) (found []*entry, lost int64) {
-	lost = s.lost
-	for at := s.all.Back(); at != nil; at = at.Prev() {
+func (s *store) find(q Query, quotas *quota.Table) (found []*entry, lost int64) {
+	within := quotas.Find([]byte(cmp.Or(q.Key, q.Prefix)))
+	for prefix, p := range s.parts {
+		if within == nil || within.Prefix == prefix {
+			lost = max(lost, p.lost)
+		}
+		found, lost = p.find(&q, found, lost)
+	}
+	slices.SortStableFunc(found, func(a, b *entry) int { return cmp.Compare(b.at, a.at) })
+	return found, lost
+}
+
+func (p *part) find(q *Query, found []*entry, lost int64) ([]*entry, int64) {
+	for at := p.Back(); at != nil; at = at.Prev() {
 		e := entryOf(at)
 		if !q.hasKey(e.series.key) {
 			continue
@@ -115,6 +151,5 @@ func (s *store) find(q Query) (found []*entry, lost int64) {
 			found = append(found, e)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b *entry) int { return cmp.Compare(b.at, a.at) })
 	return found, lost
 }

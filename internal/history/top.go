@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/quota"
 	"ticketing.example/shard"
 )
 
@@ -28,20 +29,36 @@ func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	return row, row.Timeouts > 0 || r.waited >= time.Second
 }
 
-func (t *top) add(key string, r *record) {
+func (t *top) add(key string, r *record, quotas *quota.Table) {
 	row, counts := r.topRow(key)
 	if !counts {
 		return
 	}
 	now := &t.current
 	if start := time.Unix(0, r.at).Truncate(time.Minute); start.After(now.start) {
-		t.past = append(t.past, minute{now.start, slices.Clone(api.Rank(now.rows, topPerMinute))})
+		t.past = append(t.past, minute{now.start, slices.Clone(mostContended(now.rows, topPerMinute, quotas))})
 		t.past = slices.Delete(t.past, 0, max(0, len(t.past)-topMinutes))
 		*now = minute{start, now.rows[:0]}
 	}
 	if now.rows = append(now.rows, row); len(now.rows) == topRows {
-		now.rows = api.Rank(now.rows, topRows/2)
+		now.rows = mostContended(now.rows, topRows/2, quotas)
 	}
+}
+
+// mostContended sums rows and keeps a number of them: the first of each quota, then the second, and so on.
+func mostContended(rows []api.TopKey, limit int, quotas *quota.Table) []api.TopKey {
+	if quotas == nil {
+		return api.Rank(rows, limit)
+	}
+	rows = api.Rank(rows, len(rows))
+	seen, rank := map[int]int{}, map[string]int{}
+	for _, row := range rows {
+		i := quotas.Index([]byte(row.Key))
+		rank[row.Key] = seen[i]
+		seen[i]++
+	}
+	slices.SortStableFunc(rows, func(a, b api.TopKey) int { return rank[a.Key] - rank[b.Key] })
+	return rows[:min(limit, len(rows))]
 }
 
 func (t *top) rowsSince(since time.Time) []api.TopKey {

@@ -78,3 +78,10 @@ func (n *node) addressOf(connection uint32) string {
 	c, _ := n.server.Connection(connection)
 	return c.Label()
 }
+
+// divideHistory gives each quota its part of the history.
+func (n *node) divideHistory() {
+	if n.history != nil {
+		n.history.SetQuotas(n.server.Quotas())
+	}
+}

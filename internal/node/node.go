@@ -124,6 +124,7 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		return cfg.Client.unbound(err)
 	}
+	n.divideHistory()
 	if n.member != nil {
 		n.member.AcceptTunnels(n.server.Dial)
 	}

@@ -35,6 +35,7 @@ func (n *node) reloadSecrets() {
 		n.gateway.SetSecrets(secrets)
 	}
 	n.compareWithMembers(secrets, policy)
+	n.divideHistory()
 	if n.log.Info("reload: secrets reloaded", "secrets", secrets.Len()); policy != nil {
 		n.log.Info("reload: ACCESS_FILE reloaded", "users", len(policy.Users), "quotas", len(policy.Quotas))
 	}

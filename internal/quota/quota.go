@@ -99,6 +99,9 @@ func (t *Table) Find(key []byte) *Quota {
 	return nil
 }
 
+// Index returns the place in All of the quota of a key, or -1. The table must not be nil.
+func (t *Table) Index(key []byte) int { return t.prefixes.Find(key) }
+
 // All returns the quotas by ascending prefix. The caller must not change the slice.
 func (t *Table) All() []*Quota {
 	if t == nil {

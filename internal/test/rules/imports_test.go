@@ -35,7 +35,7 @@ var mayImport = map[string][]string{
 	"internal/admin":  {"internal/quota", "auth", "loop", "shard", "lease", "cluster/replica", "internal/histogram", "internal/procs", "internal/admin/api", "internal/history", "internal/printable", "internal/connlimit"},
 
 	"internal/gateway":    {"internal/access", "auth", "client", "codec", "internal/printable", "internal/procs", "internal/connlimit"},
-	"internal/history":    {"codec", "shard", "internal/admin/api", "internal/printable"},
+	"internal/history":    {"internal/quota", "codec", "shard", "internal/admin/api", "internal/printable"},
 	"internal/printable":  {},
 	"internal/admin/api":  {"auth", "codec", "cluster/replica"},
 	"perf/goredis":        {"client", "internal/test/servertest"},
