@@ -214,7 +214,9 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 	if cfg.History, cfg.HistoryLog = bool(c.History), c.HistoryLog.Value; !cfg.History && cfg.HistoryLog != "" {
 		return nil, setting.Refuse("HISTORY_LOG (--history-log)", cfg.HistoryLog, "needs HISTORY=true")
 	}
-	if err := node.CheckHistoryLog(cfg.HistoryLog); err != nil {
+	if onlyPermission, err := node.CheckHistoryLog(cfg.HistoryLog); onlyPermission && !c.Check {
+		log.Warn("HISTORY_LOG cannot be written: events are dropped", "error", err)
+	} else if err != nil {
 		return nil, err
 	}
 	moreFiles := 0

@@ -1,7 +1,10 @@
 package node
 
 import (
+	"bytes"
 	"errors"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -19,10 +22,11 @@ const (
 	toStdout        = "-"
 )
 
-// CheckHistoryLog reports why HISTORY_LOG cannot be written, without creating it.
-func CheckHistoryLog(path string) error {
+// CheckHistoryLog reports why HISTORY_LOG cannot be written, without creating it. A missing
+// permission may be the work of a rotation, and must not keep a server from starting again.
+func CheckHistoryLog(path string) (onlyPermission bool, err error) {
 	if path == "" || path == toStdout {
-		return nil
+		return false, nil
 	}
 	info, err := os.Stat(path)
 	switch {
@@ -34,22 +38,67 @@ func CheckHistoryLog(path string) error {
 		err = unix.Access(path, unix.W_OK)
 	}
 	if err != nil {
-		return setting.Refuse("HISTORY_LOG (--history-log)", path, err.Error()+"; must be a writable file, or - for stdout")
+		return errors.Is(err, os.ErrPermission), setting.Refuse("HISTORY_LOG (--history-log)", path, err.Error()+"; must be a writable file, or - for stdout")
 	}
-	return nil
+	return false, nil
 }
 
-// appendFile opens its file for each write, so rotating it needs no signal.
-type appendFile string
+// appendFile opens its file for each write, so rotating it needs no signal. One goroutine uses it.
+type appendFile struct {
+	path    string
+	log     *slog.Logger
+	failure string // of the last write
+	torn    bool   // the file may end within a line
+}
 
-// Write implements io.Writer.
-func (path appendFile) Write(lines []byte) (int, error) {
-	f, err := os.OpenFile(string(path), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+// Write implements io.Writer, and logs each new cause of a failure.
+func (a *appendFile) Write(lines []byte) (int, error) {
+	n, err := a.append(lines)
+	switch {
+	case err != nil && err.Error() != a.failure:
+		a.log.Warn("HISTORY_LOG cannot be written: events are dropped", "error", err)
+		a.failure = err.Error()
+	case err == nil && a.failure != "":
+		a.log.Info("HISTORY_LOG is written again")
+		a.failure = ""
+	}
+	return n, err
+}
+
+// append takes back the part of a line that a full disk has accepted.
+func (a *appendFile) append(lines []byte) (int, error) {
+	f, err := os.OpenFile(a.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
 	if err != nil {
 		return 0, err
 	}
 	defer f.Close()
-	return f.Write(lines)
+	if a.torn && endsWithinLine(a.path) {
+		if _, err := f.WriteString("\n"); err != nil {
+			return 0, err
+		}
+	}
+	n, err := f.Write(lines)
+	whole := bytes.LastIndexByte(lines[:n], '\n') + 1
+	if a.torn = err != nil && whole < n; !a.torn {
+		return n, err
+	}
+	if end, err := f.Seek(int64(whole-n), io.SeekCurrent); err == nil {
+		_ = f.Truncate(end) // failing that, the next write ends the line
+	}
+	return whole, err
+}
+
+func endsWithinLine(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	last := []byte{'\n'}
+	if _, err := f.Seek(-1, io.SeekEnd); err == nil {
+		_, _ = f.Read(last)
+	}
+	return last[0] != '\n'
 }
 
 // startHistory makes the server's observer, which records until stop is called.
@@ -65,7 +114,7 @@ func (n *node) startHistory() (stop func()) {
 	if n.HistoryLog == toStdout {
 		cfg.Log = n.Stdout
 	} else if n.HistoryLog != "" {
-		file := logbuffer.New(appendFile(n.HistoryLog), historyLogBytes)
+		file := logbuffer.New(&appendFile{path: n.HistoryLog, log: n.log, torn: true}, historyLogBytes)
 		cfg.Log, flush = file, func() { file.Close(historyLogFlush) }
 	}
 	n.history = history.New(cfg, time.Now())
