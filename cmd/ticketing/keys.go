@@ -185,6 +185,12 @@ func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 	if k.Reserved {
 		fmt.Fprintln(&text, "The set waits for another of its keys. HELD and LEFT are those of its wait.")
 	}
+	if k.Awaits != "" {
+		fmt.Fprintln(&text, "waits for:", oneLine(k.Awaits))
+	}
+	if k.Holder != nil && k.Holder.User != "" {
+		fmt.Fprintln(&text, "user:", oneLine(k.Holder.User))
+	}
 	table(&text, func(row func(cells ...any)) {
 		if len(shares) > 0 {
 			row("TOKEN", "OWNER", "HELD", "LEFT", "HOLDER")

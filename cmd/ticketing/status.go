@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"ticketing.example/internal/admin/api"
@@ -62,7 +63,7 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	}
 	table(&text, func(row func(cells ...any)) {
 		row("LIMIT", "USED", "OF", "ADMISSION")
-		for _, g := range s.Gauges {
+		for _, g := range slices.Concat(s.Gauges, s.Quotas) {
 			admission := "closed"
 			if g.Open {
 				admission = "open"

@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of its acquires busy; ticketing_refusals_total says which limit it is"
 
+      - alert: TicketingQuotaFull
+        expr: rate(ticketing_quota_refusals_total[5m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} answers busy for keys with the prefix {{ $labels.prefix }}: its quota of {{ $labels.resource }} is full"
+
       # Clients that come back now and then count too: hence the 15 minutes. Leave out the keys of
       # leaders, for which others wait all the time: ticketing_blocked_seconds{key!~"scheduler|..."}
       - alert: TicketingKeyBlocked

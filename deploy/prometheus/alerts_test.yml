@@ -262,3 +262,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations: {summary: "The peer certificate of a expires in 23h 50m 0s"}
+  - interval: 1m
+    input_series:
+      - {series: 'ticketing_quota_refusals_total{instance="a", prefix="billing/", resource="holds"}', values: '0+1x10'}
+      - {series: 'ticketing_quota_refusals_total{instance="a", prefix="search/", resource="holds"}', values: '9x10'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TicketingQuotaFull
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, prefix: billing/, resource: holds}
+            exp_annotations: {summary: "a answers busy for keys with the prefix billing/: its quota of holds is full"}

@@ -175,6 +175,9 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	}
 	now := time.Now()
 	one := s.describe(&lock, now)
+	if lock.Reserved {
+		one.Awaits = s.awaitedBy(ctx, &lock)
+	}
 	if lock.Holders > 0 {
 		shares, err := s.source.Holders(ctx, key, maxQueue)
 		if err != nil {
@@ -192,6 +195,16 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	}
 	answer.Held, answer.Matching, answer.Keys = 1, 1, append(answer.Keys, one)
 	return answer, nil
+}
+
+// awaitedBy returns the first key that the set of a reservation does not have yet.
+func (s *Server) awaitedBy(ctx context.Context, reservation *loop.Lock) string {
+	for _, key := range reservation.Set {
+		if l, _, _, err := s.source.Lock(ctx, key, 0); err == nil && (!l.Reserved || l.Owner != reservation.Owner || l.Connection != reservation.Connection) {
+			return key
+		}
+	}
+	return ""
 }
 
 func (s *Server) describe(lock *loop.Lock, now time.Time) api.Key {
@@ -229,7 +242,7 @@ func (s *Server) client(number uint32) *api.Client {
 }
 
 func client(c *loop.Connection) *api.Client {
-	return &api.Client{Number: c.Number, Address: c.Addr.String(), Name: c.Name, Ended: c.Ended}
+	return &api.Client{Number: c.Number, Address: c.Addr.String(), Name: c.Name, User: c.User, Ended: c.Ended}
 }
 
 // handleFree frees a key, if the token that the operator has seen still holds it.

@@ -11,6 +11,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/quota"
 	"ticketing.example/loop"
 	"ticketing.example/shard"
 )
@@ -67,6 +68,13 @@ func makeStatus(snap *loop.Snapshot, build api.Build, queues int, now time.Time)
 	}
 	for _, g := range snap.Gauges {
 		status.Gauges = append(status.Gauges, api.Gauge(g))
+	}
+	for _, q := range snap.Quotas.All() {
+		for i, c := range []*quota.Counter{&q.Holds, &q.Waiters} {
+			if name := []string{"holds of ", "waiters of "}[i] + keyLabel(cmp.Or(q.Prefix, "all keys")); c.Limit() != quota.Unlimited {
+				status.Quotas = append(status.Quotas, api.Gauge{Name: name, Used: c.Used(), Limit: c.Limit(), Open: c.Used() < c.Limit()})
+			}
+		}
 	}
 	if queues > 0 {
 		perKey := api.Gauge{Name: waitersPerKey, Limit: snap.MaxWaiters}

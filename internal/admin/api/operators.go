@@ -57,6 +57,7 @@ type Key struct {
 	Set      []string `json:"set,omitempty"`      // all keys, if it belongs to a set
 	Kept     bool     `json:"kept,omitempty"`     // the work is done, and the lease runs out on purpose
 	Reserved bool     `json:"reserved,omitempty"` // by a set that waits for another key: Token is 0, and the times are of that wait
+	Awaits   string   `json:"awaits,omitempty"`   // that key, if a single key was asked for
 }
 
 // Mode says how a key is shared. Zero means exclusive.
@@ -87,6 +88,7 @@ type Client struct {
 	Number  uint32    `json:"number"` // of the connection, in this life of the server
 	Address string    `json:"address"`
 	Name    string    `json:"name,omitempty"` // in its certificate
+	User    string    `json:"user,omitempty"` // of ACCESS_FILE
 	Ended   time.Time `json:"ended,omitzero"` // zero while it is connected
 }
 

@@ -37,6 +37,8 @@ type Status struct {
 	// Threads run the loops now; Busy is the busy fraction of the busiest.
 	Threads int     `json:"threads"`
 	Busy    float64 `json:"busy_ratio"`
+	// Quotas has the limits of ACCESS_FILE, named "holds of PREFIX" and "waiters of PREFIX".
+	Quotas []Gauge `json:"quotas,omitempty"`
 	// Queues are the longest queues, longest first.
 	Queues []QueueStatus `json:"queues"`
 	// Cluster is there in cluster mode only.

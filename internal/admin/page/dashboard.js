@@ -1,6 +1,7 @@
 // Polls the server every two seconds while the page is visible.
 (() => {
   const pollMillis = 2000, rateSpanMillis = 10000, hourMillis = 3600000, stepMillis = 10000;
+  const quotasShown = 20; // the fullest
   // Charts: counts are shown as rates, levels as they are.
   const charts = [
     ["waiters", "Waiters", "level"], ["keys", "Active keys", "level"], ["connections", "Connections", "level"],
@@ -118,6 +119,7 @@
   }
 
   function showGauges(gauges) {
+    for (const name in gaugeRows) gaugeRows[name].item.hidden = !gauges.some((g) => g.name === name);
     for (const g of gauges) {
       const row = gaugeRow(g.name), share = g.limit > 0 ? Math.min(1, g.used / g.limit) : 0;
       setText(row.numbers, `${whole.format(g.used)} of ${whole.format(g.limit)} (${number(share * 100)} %)`);
@@ -254,7 +256,10 @@
     setText(byId("one-free"), k?.set ? "Free this set…" : "Free this key…");
     byId("shares-part").hidden = shares.length === 0;
     replaceRows("shares", shares.map((s) => make("tr", "", make("td", "", clientName(s.name, s.holder) + tags({ kept: s.kept, limit: s.limit })),
-      ...[s.token, duration(s.held_seconds), duration(s.left_seconds), button("danger", "Free…", s.token, () => proposeFree(s))].map((c) => make("td", "number", c)))));
+      ...cells([
+        ["token", s.token, "number"], ["held", duration(s.held_seconds), "number"], ["left", duration(s.left_seconds), "number"],
+        ["", button("danger", "Free…", s.token, () => proposeFree(s)), "number"],
+      ]))));
     byId("queue-table").hidden = !k || !k.queue;
     if (!k) {
       setText(byId("one-key"), printable(key));
@@ -264,15 +269,15 @@
     }
     setText(byId("one-key"), k.label);
     setText(byId("one-holder"), k.reserved
-      ? `Reserved by ${clientName(k.name, k.holder)}, which waits for another key of its set. The wait times out in ${duration(k.left_seconds)}.`
+      ? `Reserved by ${clientName(k.name, k.holder)}, which waits for ${k.awaits ? printable(k.awaits) + ", " : ""}another key of its set. The wait times out in ${duration(k.left_seconds)}.`
       : shares.length ? `Held by ${holders(k)}.`
       : `Held by ${holders(k)}${k.granted ? ` for ${duration(k.held_seconds)}` : ""}${k.holder_unknown ? `: ${k.holder_unknown}` : ""}. ` +
         `${k.kept ? "The work is done, and the key is kept on purpose. " : ""}The lease expires in ${duration(k.left_seconds)}.`);
     setText(byId("one-numbers"), [
-      k.set && `Set: ${printable(k.set.join(" "))}`, !k.reserved && !shares.length && `Token ${k.token} · owner ${k.owner || "unknown"}`,
+      k.set && `Set: ${printable(k.set.join(" "))}`, !k.reserved && !shares.length && `Token ${k.token}`,
       k.waiters ? `${whole.format(k.waiters)} waiting` : "no waiters",
     ].filter(Boolean).join(" · "));
-    fillTable("queue", (k.queue || []).slice(0, 100).map((w, i) => [String(i + 1), clientName(w.name, w.client) + tags(w), w.owner, duration(w.waited_seconds), duration(w.left_seconds)]), "");
+    fillTable("queue", (k.queue || []).slice(0, 100).map((w, i) => [String(i + 1), clientName(w.name, w.client) + tags(w), duration(w.waited_seconds), duration(w.left_seconds)]), "");
   }
 
   async function showConnections() {
@@ -421,7 +426,12 @@
     remember(work);
     maybeRefreshHistory();
     showCharts(work.totals);
-    showGauges(work.gauges);
+    const quotas = (work.quotas ?? []).sort((a, b) => a.open - b.open || b.used * a.limit - a.used * b.limit).slice(0, quotasShown);
+    const full = quotas.filter((q) => !q.open && q.limit > 0).map((q) => q.name).join(", ");
+    const refusing = [full && `A quota is full, so acquires get busy: ${full}`, work.state_error && `Longer leases are refused: ${work.state_error}`];
+    setText(byId("refusing"), refusing.filter(Boolean).join(" · "));
+    byId("refusing").hidden = !refusing.some(Boolean);
+    showGauges([...work.gauges, ...quotas]);
     byId("loops-part").hidden = work.loops.length < 2;
     fillTable("loops", work.loops.map((l, i) => [String(i), ...[l.connections, l.keys, l.waiters].map(whole.format)]), "");
     showOrEmpty("refusals", Object.entries(work.totals.refusals).filter(([, n]) => n > 0)

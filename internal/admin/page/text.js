@@ -44,7 +44,7 @@ const printable = (text) => text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => `\\u${c.c
  * @param {string | undefined} name @param {{address: string, name?: string, ended?: string} | undefined} c
  */
 function clientName(name, c) {
-  const who = printable([name, c?.name].filter(Boolean).join(" as "));
+  const who = printable([name, c?.name].filter(Boolean).join(" as ") + (c?.user ? ` (user ${c.user})` : "")).trim();
   if (!c) return who || "an unknown client";
   if (c.address.endsWith(":0")) return `${who} via HTTP`;
   if (name && c.ended) return `${who}, last at ${c.address}`;
