@@ -1,0 +1,105 @@
+package clustertest
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+func clientNamed(t *testing.T, name string, addrs ...string) *client.Client {
+	locks, err := client.New(client.Config{Addrs: addrs, Name: name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { locks.Close() })
+	return locks
+}
+
+func TestIncidentThroughAFollower(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	c.Until("semaphores are granted", func() bool { return c.Settled().Status().ExtendedRecords })
+	ask := func(code int, want string, args ...string) {
+		t.Helper()
+		if out := servertest.Run(t, code, append(args, "--admin-addr="+c.Follower(c.Settled()).AdminAddr())...); !regexp.MustCompile(want).MatchString(out) {
+			t.Fatalf("%v: want %s in\n%s", args, want, out)
+		}
+	}
+	faulty, sound, long := clientNamed(t, "faulty", c.ClientAddrs()...), clientNamed(t, "sound", c.ClientAddrs()...), client.Lease(250*time.Second)
+	for i := range 30 {
+		lock(t, faulty, fmt.Sprint("b/", i), long)
+	}
+	if _, err := faulty.AcquireSet(t.Context(), []string{"a", "b/x", "b/y"}, 0, long); err != nil {
+		t.Fatal(err)
+	}
+	for _, locks := range []*client.Client{faulty, sound, sound} {
+		lock(t, locks, "pool", long, client.Limit(3))
+	}
+	granted := make(chan error, 1)
+	go func() {
+		_, err := sound.AcquireSet(t.Context(), []string{"0", "b/7"}, 0, long, client.LongWait(time.Hour))
+		granted <- err
+	}()
+	c.Until("it waits", func() bool { return c.Settled().Metrics()["ticketing_waiters"] == 1 })
+
+	ask(0, `b/7 +\S+ +0 +1\n`, "top", "--holder=sound")
+	ask(0, `no client waits now`, "top", "--prefix=c/")
+	ask(0, `holding +exclusive +faulty\n.*waiting +exclusive +sound\n`, "history", "b/7", "--at=0s")
+	ask(0, `in progress: 2\n`, "history", "--prefix=po", "--holder=sound")
+	ask(0, `events: 0\n`, "history", "--at=1h")
+	ask(0, `waits for: b/7`, "keys", "0")
+
+	ask(2, `must not be empty`, "keys", "free", "--prefix=", "--holder=sound", "--yes")
+	ask(2, `is missing`, "keys", "free", "--all", "--yes")
+	ask(1, `(?s)matching holds: 31.*faulty +31.*--yes`, "keys", "free", "--prefix=b/")
+	ask(0, `freed: 31 of 31`, "keys", "free", "--prefix=b/", "--yes")
+	if err := <-granted; err != nil {
+		t.Fatal(err)
+	}
+	ask(0, `freed: 1 of 1`, "keys", "free", "--holder=faulty", "--yes")
+	ask(0, `freed: 2 of 2`, "keys", "free", "pool", "--all", "--yes")
+	ask(0, `held keys: 2\n`, "keys")
+}
+
+func TestPrivateAdminPort(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, dir+"/right", "open sesame\n")
+	writeFile(t, dir+"/wrong", "open barley\n")
+	s := servertest.Start(t, "ADMIN_REQUIRE_TOKEN=true", "ADMIN_TOKEN_FILE="+dir+"/right")
+	for path, open := range map[string]bool{
+		"/": true, "/healthz": true, "/readyz": true, "/metrics": false, "/keys": false, "/debug/pprof/heap": false, "/healthz/../keys": false,
+	} {
+		if code, _ := s.Get(path); code != map[bool]int{true: http.StatusOK, false: http.StatusUnauthorized}[open] {
+			t.Errorf("%s: %d", path, code)
+		}
+	}
+	for _, command := range []string{"status", "keys", "history", "top", "resume"} {
+		servertest.Run(t, 0, command, "--admin-addr="+s.Admin, "--admin-token-file="+dir+"/right")
+		for _, token := range [][]string{nil, {"--admin-token-file=" + dir + "/wrong"}} {
+			if out, code := servertest.Output(t, append([]string{command, "--admin-addr=" + s.Admin}, token...)...); code == 0 || !strings.Contains(out, "admin token") {
+				t.Errorf("%s %v: exit %d: %s", command, token, code, out)
+			}
+		}
+	}
+}
+
+func TestBulkFreeSparesLaterGrants(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	shown := acquire(t, s.Client, "k/shown")
+	acquire(t, s.Client, "k/later")
+	resp, err := http.Post("http://"+s.Admin+"/keys/free-matching", "application/json", strings.NewReader(fmt.Sprintf(`{"prefix": "k/", "up_to_token": "%d"}`, shown)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if resp.Body.Close(); s.Holds("k/shown") || !s.Holds("k/later") {
+		t.Errorf("%s, and other holds are freed than were shown", resp.Status)
+	}
+}
