@@ -99,7 +99,8 @@ func TestBulkFreeSparesLaterGrants(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp.Body.Close(); s.Holds("k/shown") || !s.Holds("k/later") {
+	resp.Body.Close()
+	if _, held := s.Get("/keys"); strings.Contains(held, "k/shown") || !strings.Contains(held, "k/later") {
 		t.Errorf("%s, and other holds are freed than were shown", resp.Status)
 	}
 }
