@@ -28,7 +28,11 @@ type scraped map[string][]string
 func scrape(t *testing.T) scraped {
 	t.Helper()
 	own := servertest.NewAuthority(t).Issue("server")
-	single := start(t, servertest.Command(servertest.Program(t), "TLS_CERT_FILE="+own.CertFile, "TLS_KEY_FILE="+own.KeyFile))
+	rules := t.TempDir() + "/access.toml"
+	if err := os.WriteFile(rules, []byte("[quotas.'a/']\nholds = 1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	single := start(t, servertest.Command(servertest.Program(t), "ACCESS_FILE="+rules, "TLS_CERT_FILE="+own.CertFile, "TLS_KEY_FILE="+own.KeyFile))
 	certs := t.TempDir()
 	peer := servertest.FreeAddr()
 	servertest.Run(t, 0, "certs", "--dir="+certs, "n1="+servertest.Host)
