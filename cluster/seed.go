@@ -9,6 +9,7 @@ import (
 
 	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/statedir"
 )
 
 // Import and Recover write the data directory of a new cluster's first node. It is the only voter,
@@ -26,8 +27,8 @@ func Import(cfg Config, seed state.Seed) error {
 	}
 	defer lock.Close()
 	if lostLog := k == nil && storage.HasSnapshots(cfg.Dir) && storage.CheckFinished(cfg.Dir, nil) == nil; lostLog || !k.Blank() {
-		return fmt.Errorf("%s already has the data of a cluster node: if an earlier import wrote it, that import is complete, and the nodes can be started; "+
-			"a cluster that was bootstrapped without the import cannot take it over. Nothing was changed", cfg.Dir)
+		return fmt.Errorf("%s %w: if an earlier import wrote it, that import is complete, and the nodes can be started; "+
+			"a cluster that was bootstrapped without the import cannot take it over. That data was not changed", cfg.Dir, statedir.ErrTargetUsed)
 	}
 	var members []state.Member
 	for _, p := range cfg.Peers {

@@ -14,6 +14,9 @@ const (
 	importedFile  = "imported"
 )
 
+// ErrTargetUsed is wrapped by the error of an import into a directory that has a cluster's data.
+var ErrTargetUsed = errors.New("already has the data of a cluster node")
+
 func has(path, name string) bool {
 	_, err := os.Stat(filepath.Join(path, name))
 	return err == nil
@@ -55,7 +58,8 @@ func (d *Dir) Import(write func() error) error {
 	if err := errors.Join(os.WriteFile(d.file(importingFile), nil, 0o600), d.dir.Sync()); err != nil {
 		return explain(d.path, err)
 	}
-	if err := write(); err != nil {
+	err := write()
+	if written := err == nil || repeated && errors.Is(err, ErrTargetUsed); !written {
 		if !repeated { // else the earlier attempt may have been complete
 			_ = os.Remove(d.file(importingFile))
 		}
@@ -64,5 +68,5 @@ func (d *Dir) Import(write func() error) error {
 	if err := errors.Join(os.Rename(d.file(importingFile), d.file(importedFile)), d.dir.Sync()); err != nil {
 		return explain(d.path, err)
 	}
-	return nil
+	return err
 }

@@ -48,6 +48,8 @@ func TestInterruptedImportAndRecovery(t *testing.T) {
 			if out, code := servertest.Output(t, importOn(c, n, n.Data)...); code != 0 && !strings.Contains(out, "start that cluster") {
 				contains(t, out, "that import is complete")
 			}
+			elsewhere := append(importOn(c, n, n.Data), "--cluster-data-dir="+t.TempDir())
+			contains(t, servertest.Run(t, 1, elsewhere...), "start that cluster")
 			for _, at := range []int{nth, 2} { // the second run may be undoing the first
 				killed = killedAt(t, call, at, recoverOn(n)) && at == nth || killed
 				refusesOrHasData()
