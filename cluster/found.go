@@ -39,7 +39,8 @@ func (c *Config) checkBlank(k *storage.Kept) (noBootstrap string, err error) {
 			if c.Join {
 				return why, nil
 			}
-			return "", errors.New(why + "; if the cluster exists already, set CLUSTER_JOIN=true; if no client relies on that state, empty the directory")
+			return "", errors.New(why + "; if the cluster exists already, set CLUSTER_JOIN=true instead; " +
+				"if that state was imported before, or no client relies on it, empty the directory instead")
 		case c.FirstToken == 0:
 			noBootstrap = fmt.Sprintf("%s was imported into a cluster, and %s does not have its data: "+
 				"start the nodes that have it; if all data is lost, set FIRST_TOKEN here", dir, c.Dir)
