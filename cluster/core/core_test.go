@@ -462,7 +462,7 @@ func TestSnapshotOfAnotherVersionIsRefused(t *testing.T) {
 	for at, ignored := range map[int]bool{7: false, 20: true} { // a byte of the version, and one behind it
 		w := newNet(t, 3)
 		s := genesis(t, 3)
-		s.Data[at] += 2
+		s.Data[at] += 100
 		s.Metadata.Index = new(uint64(100))
 		err := w.nodes[2].Step(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(2)),
 			Term: new(uint64(5)), Snapshot: s})

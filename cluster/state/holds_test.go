@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/codec"
 )
 
 func grantWith(token uint64, keys string, limit uint16) replica.Record {
@@ -75,5 +76,40 @@ func TestUnknownRecordStopsTheMachine(t *testing.T) {
 	err := m.Apply(m.Index()+1, m.Term()+1, append(entryOf(grantWith(99, "new", 0)), "?future"...))
 	if !errors.Is(err, ErrVersion) || errors.Is(err, ErrMisfit) || !bytes.Equal(m.Snapshot(), before) {
 		t.Errorf("%v, want ErrVersion and no change", err)
+	}
+}
+
+func TestMixedLimits(t *testing.T) {
+	mixed := func(token uint64, key string, limit uint16) replica.Record {
+		r := grantWith(token, key, limit)
+		r.Kind = replica.RecordGrantMixed
+		return r
+	}
+	m := New()
+	for i, step := range []struct {
+		record replica.Record
+		fits   bool
+		format int
+	}{
+		{grantWith(1, "s", 5), true, 4},
+		{grantWith(2, "readers", codec.LimitShared), true, 4},
+		{mixed(3, "readers", 3), false, 4},
+		{mixed(3, "s", codec.LimitShared), false, 4},
+		{mixed(3, "s", 0), false, 4},
+		{mixed(3, "s", 3), true, 5},
+		{mixed(4, "s", 2), false, 5},
+		{mixed(4, "s", 3), true, 5},
+	} {
+		if err := m.Apply(m.Index()+1, 0, entryOf(step.record)); (err == nil) != step.fits || m.Format() != step.format {
+			t.Fatalf("step %d: %v, format %d", i, err, m.Format())
+		}
+		if loaded, err := Load(m.Snapshot()); err != nil || loaded.Hash() != m.Hash() || loaded.Format() != step.format {
+			t.Fatalf("step %d: the snapshot differs: %v", i, err)
+		}
+		seed := m.Seed()
+		slices.Reverse(seed.Holds) // an import has them in any order
+		if next, err := NewFrom(seed); err != nil || next.Len() != m.Len() || next.Format() != step.format {
+			t.Fatalf("step %d: a new cluster differs: %v", i, err)
+		}
 	}
 }
