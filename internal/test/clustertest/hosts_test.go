@@ -73,6 +73,24 @@ func TestLeaderWhoseDiskDegradesIsReplaced(t *testing.T) {
 	t.Logf("replaced within %v", time.Since(began))
 }
 
+func TestLeaderStaysWhileAllDisksAreSlow(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	cl, round := dial(t, c), 0
+	for _, n := range c.Nodes {
+		slowDisk(t, n, 1100*time.Millisecond)
+	}
+	c.Until("two grants without an election", func() bool {
+		term := c.Nodes[0].Status().Term
+		for range 2 {
+			round++
+			lock(t, cl, fmt.Sprint("key", round))
+		}
+		return c.Nodes[0].Status().Term == term
+	})
+	t.Logf("%d grants", round)
+}
+
 func TestLaggingFollowerIsNotReady(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
