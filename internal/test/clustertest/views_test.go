@@ -74,7 +74,7 @@ func TestViewsOfSetsSharesAndNames(t *testing.T) {
 	shows(t, s, "history pool --since=1h", `timeout +exclusive +`+shownName+`\n.* freed +limit 3 +second\n`)
 	shows(t, s, "history --at=1h", `^events: 0\ncovered since`)
 	shows(t, s, "history --at=noon", `--at.*must be like`)
-	shows(t, s, "top", `pool +1s +1\n`)
+	shows(t, s, "top", `pool +1s +1 +0\n`)
 	for _, path := range []string{"/keys", "/connections?text=JOB", "/history/events?key=c"} {
 		if _, body := s.Get(path); !strings.Contains(body, `name": "job \u003cb\u003e\u202e"`) {
 			t.Errorf("%s: %s", path, body)
@@ -110,7 +110,7 @@ func TestViewsAcrossLeaders(t *testing.T) {
 		c.Settled()
 	}
 	for _, n := range c.Nodes {
-		shows(t, n.Server, "history k", `^events: [2-9]\n(n\d: covered since .*\n){3}`)
+		shows(t, n.Server, "history k", `^events: [2-9]; in progress: 1\n(n\d: covered since .*\n){3}`)
 		shows(t, n.Server, "top --json", `"timeouts": [2-9]`)
 	}
 	c.Until("a follower's charts have the leader's grant", func() bool {
