@@ -59,12 +59,12 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 		in.alive = level == levelOrdered && at.sub(s.greeted) >= pingAfter
 		return
 	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2):
-		s.maxHold = time.Duration(reply.Token) * time.Second
+		s.welcomed, s.maxHold = true, time.Duration(reply.Token)*time.Second
 		s.c.learned(s.maxHold)
 		return
 	case welcome:
 		level = levelOrdered
-	case reply.Token == codec.Hello2Token:
+	case s.welcomed: // a server without extensions may answer the second hello first
 		level = levelExtended
 	default:
 		level, s.cancels = levelBasic, nil
