@@ -86,6 +86,10 @@ var (
 	// ErrNoExtensions: the server extends no lease: its MAX_HOLD is 0.
 	ErrNoExtensions = errors.New("the server's MAX_HOLD is 0: it extends no lease")
 
+	// ErrDenied: the server's access rules do not allow this client's user the key. Trying again
+	// does not help. Class: certainly not executed.
+	ErrDenied = errors.New("access denied")
+
 	// ErrNested: Hold was called under a lock of the same key, and would wait for itself. Class:
 	// certainly not executed.
 	ErrNested = errors.New("the caller holds the key itself, and locks are not reentrant")

@@ -82,7 +82,6 @@ func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
 func (t *Ticket) extendUntil(e *extension, limit instant) {
 	defer close(e.done)
 	c := t.c
-	slow := false // the last renewal got no answer
 	for next := t.end().add(-2 * t.lease / 3); ; {
 		select {
 		case <-time.After(next.sub(c.now())):
@@ -100,16 +99,12 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 			}
 			return // too late; or nothing is left of MAX_HOLD
 		}
-		k := t.newRenewal(lease, end)
-		if slow && c.level.Load() != levelOrdered { // an older server gives no sign of life while it waits for its disk
-			k.repeats = 2
-		}
-		since, err := t.extend(c.ctx, k, limit)
-		slow = errors.Is(err, errNoAnswer)
+		since, err := t.extend(c.ctx, t.newRenewal(lease, end), limit)
 		next = since.add(t.lease / 3)
 		if err == nil { // unless Keep has set another end by now
 			c.noteLease(since.add(lease))
 			t.ends.CompareAndSwap(int64(end), int64(since.add(lease-t.margin)))
+			t.renewed(since.add(lease)) // if a late answer has changed the end
 		}
 		switch server, _ := errors.AsType[*ServerError](err); {
 		case e.ctx.Err() != nil:
@@ -120,12 +115,26 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 			t.ends.Store(int64(now))
 			e.stop(ErrLeaseExpired)
 			return
+		case errors.Is(err, ErrDenied):
+			c.log.Warn("ticketing: the lease is no longer extended", "key", t.key, "reason", err)
+			return
 		case errors.Is(err, ErrNoExtensions), server != nil && server.Reason == codec.ReasonBadOp.String(): // it was restarted without MAX_HOLD
 			return
 		default:
 			c.log.Warn("ticketing: the lease is not extended yet", "key", t.key, "reason", err)
 			next = max(c.now(), now.add(backoffMax))
 		}
+	}
+}
+
+// renewed notes that a lease which is still being extended lasts at least that long. The answer to
+// a renewal that was given up counts too: an older server with a slow disk answers none in time.
+func (t *Ticket) renewed(until instant) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if end := t.end(); t.extension != nil && t.extension.ctx.Err() == nil && t.c.now() < end {
+		t.ends.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
+		t.c.noteLease(until)
 	}
 }
 

@@ -64,6 +64,7 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 		return
 	case welcome:
 		level = levelOrdered
+		_, s.user, _ = strings.Cut(string(reply.Text), "=")
 	case s.welcomed: // a server without extensions may answer the second hello first
 		level = levelExtended
 	default:

@@ -60,7 +60,7 @@ func TestClient_5_4_KeepSaysThatALateCopyMayUndoIt(t *testing.T) {
 func TestClient_5_2_ASlowDiskOnAnOlderServer(t *testing.T) {
 	withExtensions(t, func(r *rig) {
 		r.srv.Script(scripted.Honest())
-		r.srv.Otherwise(scripted.After(2400*ms, scripted.Honest()))
+		r.srv.Otherwise(late(4800 * ms))
 		ticket := r.must("k", client.Lease(21*sec), client.AutoExtend())
 		if r.at(60 * sec); !ticket.Held() {
 			r.Error("the lease has expired")

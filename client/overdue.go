@@ -141,6 +141,7 @@ func (s *session) keepWaiting(k *call, now instant) bool {
 func (s *session) leaveStray(k *call) {
 	stray := s.c.newCall(k.kind, k.id, k.key, k.deadline)
 	stray.state.Store(callAbandoned)
+	stray.extends, stray.since, stray.seconds = k.extends, k.since, k.seconds
 	if k.turn != nil {
 		stray.turn = s.c.turns.ref(k.turn)
 	}

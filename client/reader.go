@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"ticketing.example/codec"
 )
@@ -182,7 +183,7 @@ func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) endin
 	case codec.OpUnsupported:
 		k.settle(verdictRefused, errOldMember)
 	case codec.OpRefused:
-		k.settle(verdictRefused, refusalError(reply.Refusal))
+		k.settle(verdictRefused, s.refusalError(reply.Refusal))
 	}
 	in.settled = append(in.settled, k)
 	return ending{}
@@ -198,6 +199,9 @@ func (s *session) matchRelease(reply *codec.Reply2, at instant, in *inbox) {
 		return
 	}
 	if k.state.Load() == callAbandoned {
+		if k.extends != nil && reply.Op == codec.OpExtended {
+			k.extends.renewed(k.since.add(time.Duration(k.seconds) * time.Second))
+		}
 		s.forgetStray(k)
 		return
 	}
@@ -205,9 +209,9 @@ func (s *session) matchRelease(reply *codec.Reply2, at instant, in *inbox) {
 	v, cause := verdictReleased, error(nil)
 	switch {
 	case reply.Op == codec.OpRefused && k.resent: // an earlier copy may have been executed
-		v, cause = verdictIndeterminate, refusalError(reply.Refusal)
+		v, cause = verdictIndeterminate, s.refusalError(reply.Refusal)
 	case reply.Op == codec.OpRefused:
-		v, cause = verdictRefused, refusalError(reply.Refusal)
+		v, cause = verdictRefused, s.refusalError(reply.Refusal)
 	case reply.Op == codec.OpInspected:
 		k.info = newKeyInfo(reply.Inspection)
 	case reply.Op == codec.OpExtended:
@@ -221,12 +225,14 @@ func (s *session) matchRelease(reply *codec.Reply2, at instant, in *inbox) {
 	in.settled = append(in.settled, k)
 }
 
-func refusalError(why codec.Refusal) error {
+func (s *session) refusalError(why codec.Refusal) error {
 	switch why {
 	case codec.RefusalUnavailable:
 		return unstored{}
 	case codec.RefusalMaxHold:
 		return errBeyondMaxHold
+	case codec.RefusalDenied:
+		return fmt.Errorf("%w: user %q may not use this key", ErrDenied, s.user)
 	}
 	return fmt.Errorf("the server refuses the request for reason %d, which this client does not know", why)
 }

@@ -57,6 +57,7 @@ type session struct {
 	name      string        // of the last hello; empty: none was sent
 	maxHold   time.Duration // as H says
 	welcomed  bool          // the first hello was answered with H
+	user      string        // as the second H says
 	greeted   instant       // when the level became known
 	cancels   []*call       // they wait for the level, or for the end of the session
 	ownFrames []byte        // cancels and pings, for the front of the next Write

@@ -303,6 +303,8 @@ func callCode(err error, connected bool) int {
 		return exitNoSession
 	case class == client.ClassIndeterminate:
 		return exitIndeterminate
+	case errors.Is(err, client.ErrDenied):
+		return exitDenied
 	case errors.Is(err, client.ErrNotHeld):
 		return exitNotHeld
 	case errors.Is(err, client.ErrBusy):

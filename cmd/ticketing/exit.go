@@ -22,6 +22,7 @@ const (
 	exitIndeterminate = 13
 	exitNoSession     = 14  // nothing was asked of a server
 	exitLeaseEnded    = 15  // lock: the lease ended while its command still ran
+	exitDenied        = 16  // the user may not use the key
 	exitSignal        = 128 // added to the number of the signal that ended it
 )
 
