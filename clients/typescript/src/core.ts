@@ -478,7 +478,7 @@ export class Core extends Leases implements LinkOwner {
   private vacate(now: number): void {
     if (this.link?.proven && this.link.hasExtensions && now < this.heldUntil && !this.closing) {
       // Only to reconnect: operators see that the holder lives (§7.6).
-      this.submitCancel(codec.encodeOwner(0), "hello", this.heldUntil, 0);
+      this.submitCancel(codec.encodeOwner(0), "hello\r", this.heldUntil, 0);
     }
     this.link?.retire();
     this.link = undefined;

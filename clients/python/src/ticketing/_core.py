@@ -485,7 +485,8 @@ class Core(Leases):
         if link:
             link.retire()
         if link and link.proven and link.has_extensions and now < self._held_until and not self.closing:
-            self._cancel(0, b"hello", self._held_until)  # only to reconnect: operators see that the holder lives (§7.6)
+            # Only to reconnect: operators see that the holder lives (§7.6).
+            self._cancel(0, b"hello\r", self._held_until)
         self._connect_at = now + self._route.pause()
 
     def _leave_if_idle(self, link: Link, now: int) -> None:
