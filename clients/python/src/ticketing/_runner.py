@@ -3,7 +3,7 @@
 There is no thread in the background. One of the threads that wait reads for all of them, and when it has its own
 answer, another one takes over. So a single caller sends and receives by itself, which is the fastest way, and any
 number of callers share a connection. Only when something is left to be done that no caller waits for, such as the
-release of a late grant, a thread is started for it. It ends when that is done.
+release of a late grant, a thread is started for it. It ends a second after that is done.
 
 A signal handler can raise anywhere in here. Inside the mutex, `_recover` rebuilds the shared state. Then `_resume`
 gives up the roles of the interrupted thread.
@@ -47,6 +47,7 @@ class Runner(BaseRunner):
         self._unsent: dict[Link, Connection] = {}  # there is something to send
         self._reader = 0  # the thread that reads; 0: none
         self._waiting: dict[Waiter, Call] = {}  # other threads
+        self._helper: Waiter | None = None  # wakes the thread that reads when no caller does
         self._wake_at = NEVER  # the reader looks at the core then
         self._read_at = 0  # the last time
         self._connections: dict[Link, Connection] = {}
@@ -118,6 +119,7 @@ class Runner(BaseRunner):
 
     def _recover(self) -> None:
         self.core.recover(clock())
+        self._helper = None  # its start may have been interrupted
         for link in self._connections:
             link.ended = True
             self.core.changed.append(link)
@@ -170,6 +172,8 @@ class Runner(BaseRunner):
             self.core.abort(clock())
             self._turn()
             self._wake()
+            if self._helper is not None:
+                self._helper.signal()
         if interrupts:
             return
         while self._reader:  # all calls are settled, so it is about to leave
@@ -266,18 +270,36 @@ class Runner(BaseRunner):
             if not waiter.signalled:
                 waiter.signal()
                 return
-        if not self._waiting:
-            threading.Thread(target=self._read_alone, name="ticketing", daemon=True).start()
+        if self._waiting:
+            return
+        if self._helper is None:
+            self._helper = Waiter(self._runtime)
+            threading.Thread(target=self._help, args=(self._helper,), name="ticketing", daemon=True).start()
+        self._helper.signal()
+
+    def _help(self, waiter: Waiter) -> None:
+        """Read whenever asked. A thread for each short job would cost more than its requests."""
+        while True:
+            waiter.wait_a_second()
+            with self._mutex:
+                if self._helper is not waiter:
+                    return
+                if not waiter.signalled or self.core.closed:
+                    self._helper = None
+                    return
+                waiter = self._helper = Waiter(self._runtime)
+            self._read_alone()
 
     def _read_alone(self) -> None:
         """Read as long as something has to be done for which no caller waits."""
         with self._mutex:
-            if self._reader or self.core.closed:
+            if self._reader or self.core.closed or not (self.core.busy or self.core.unattended):
                 return
             self._reader = self.ident()
         try:
             self._read(lambda: not self.core.unattended and (not self.core.busy or bool(self._waiting)))
         except BaseException:  # a greenlet can be killed
+            self._helper = None
             self._resume()
             raise
 
