@@ -80,7 +80,8 @@ export class Wait {
       await Promise.allSettled(calls.map((call) => this.runner.settled(call)));
       const infos = calls.filter((call) => !call.error).map((call) => parseInfo(call.key, call.answer));
       const info = infos.find((one) => one.holders > 0 || one.reserved);
-      const text = own || info?.own ? self : error.message;
+      const other = info?.own ? "timed out waiting for the lock: this client has the key" : error.message;
+      const text = own ? self : other;
       if (info) return new WaitTimeoutError(`${text}; ${describe(info, terms.holds ? 1 : terms.holders)}`);
     }
     return own ? new WaitTimeoutError(self) : error;
