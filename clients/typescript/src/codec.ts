@@ -17,7 +17,7 @@ export const HELLO_2 = "\xffTCKEXT2";
 /** What an extension does. */
 export const [SET, KEEP, RENEW] = [0, 1, 2];
 /** Reasons of a refusal. */
-export const [CANNOT_STORE, ABOVE_MAX_HOLD] = [1, 2];
+export const [CANNOT_STORE, ABOVE_MAX_HOLD, DENIED] = [1, 2, 3];
 /** The limit of a reader. */
 export const SHARED = 65535;
 

@@ -131,6 +131,13 @@ export class RefusedError extends NotExecutedError {
   }
 }
 
+/** The user of this client's secret has no access to the key. */
+export class DeniedError extends RefusedError {
+  static {
+    identify(DeniedError, "DeniedError", "TICKETING_DENIED");
+  }
+}
+
 /** The server extends no lease, or not for that long: its setting MAX_HOLD is 0, or too small. */
 export class NoExtensionsError extends NotExecutedError {
   static {

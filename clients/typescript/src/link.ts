@@ -2,6 +2,7 @@
 import * as codec from "./codec.js";
 import {
   BusyError,
+  DeniedError,
   HandshakeError,
   IndeterminateError,
   NoExtensionsError,
@@ -144,6 +145,7 @@ export class Link {
   private pinged = false;
   /** As H has said. */
   private maxHold = 0;
+  private user = "";
   private helloBy = Infinity;
   private nudgeAt = Infinity;
   /** A reply that is not whole yet. */
@@ -555,6 +557,7 @@ export class Link {
       this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
       this.core.holdStale = false;
       if (++this.level < 2) return;
+      this.user = codec.decodeText(reply.text.slice("2=".length));
     }
     this.hasExtensions = this.level > 0;
     this.scouts = false;
@@ -652,6 +655,9 @@ export class Link {
       call.error = new kind("the server is unavailable: its disk cannot store the extension");
       if (call.extends) this.core.settle(call, call.error);
       else this.core.park(call, now + REPEAT_AFTER);
+    } else if (reason === codec.DENIED) {
+      const key = JSON.stringify(codec.decodeText(call.key));
+      this.core.settle(call, new DeniedError(`access to ${key} is denied for user ${JSON.stringify(this.user)}`));
     } else {
       this.core.settle(call, new RefusedError(`the server refuses the request, with reason ${reason}`));
     }

@@ -20,6 +20,7 @@ from ._aio import AsyncClient, AsyncTicket
 from ._errors import (
     BusyError,
     ClientClosedError,
+    DeniedError,
     HandshakeError,
     IndeterminateError,
     InsufficientLeaseError,
@@ -49,6 +50,7 @@ __all__ = [
     "BusyError",
     "Client",
     "ClientClosedError",
+    "DeniedError",
     "HandshakeError",
     "IndeterminateError",
     "InsufficientLeaseError",

@@ -17,7 +17,7 @@ SHARED = 65535  # the limit of a reader
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
 WELCOME, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
 SET, KEEP, RENEW = range(3)  # what an extension does
-CANNOT_STORE, ABOVE_MAX_HOLD = 1, 2  # reasons of a refusal
+CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons of a refusal
 NEWLINE = 10
 
 # Bytes in front of the text, by op.

@@ -66,6 +66,10 @@ class RefusedError(NotExecutedError):
     """The server refuses this request. Trying again does not help."""
 
 
+class DeniedError(RefusedError):
+    """The user of this client's secret has no access to the key."""
+
+
 class NoExtensionsError(NotExecutedError):
     """The server extends no lease, or not for that long: its setting MAX_HOLD is 0, or too small."""
 

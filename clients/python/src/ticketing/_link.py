@@ -9,6 +9,7 @@ from typing import Protocol
 from . import _codec as codec
 from ._errors import (
     BusyError,
+    DeniedError,
     HandshakeError,
     IndeterminateError,
     NoExtensionsError,
@@ -102,6 +103,7 @@ class Link:
     _pinged = False  # since something was last received
     _retired = False  # it takes no more calls
     _max_hold = 0  # as H has said
+    _user = ""  # likewise
     _hello_by = NEVER
     _nudge_at = NEVER
     _tls: Tls | None = None
@@ -406,7 +408,7 @@ class Link:
             if op in b"ATBUV":
                 self._match_acquire(op, token, owner, text, now)
             elif op == codec.WELCOME or (op == codec.NOT_HELD and token in (codec.HELLO, codec.HELLO_2)):
-                self._match_hello(op, token, now)
+                self._match_hello(op, token, text, now)
             elif op == codec.INSPECTED:
                 if call := self._take_call(op, owner, b""):
                     call.answer = text
@@ -461,11 +463,12 @@ class Link:
         unexecuted = reason in ("no_leader", "not_active")
         self._core.end(self, ConnectionError(text), now, unexecuted=unexecuted, electing=reason == "no_leader")
 
-    def _match_hello(self, op: int, max_hold: int, now: int) -> None:
+    def _match_hello(self, op: int, max_hold: int, text: bytes, now: int) -> None:
         if self.has_extensions is not None:
             return
         if op == codec.WELCOME:
             self.level, self._max_hold = self.level + 1, max_hold
+            self._user = text.partition(b"=")[2].decode(errors="replace")
             self._core.max_hold, self._core.hold_stale = max_hold, False
         if op == codec.NOT_HELD or self.level == 2:
             self.has_extensions, self.scouts = self.level > 0, False
@@ -551,7 +554,9 @@ class Link:
             call = self._take_call(op, id, b"" if op == codec.INSPECTED else key)
         if call is None:
             return
-        if call.kind is not Kind.EXTEND or reason not in (codec.CANNOT_STORE, codec.ABOVE_MAX_HOLD):
+        if reason == codec.DENIED:
+            self._core.settle(call, DeniedError(f"access to {call.key.decode()!r} is denied for user {self._user!r}"))
+        elif call.kind is not Kind.EXTEND or reason not in (codec.CANNOT_STORE, codec.ABOVE_MAX_HOLD):
             self._core.settle(call, RefusedError(f"the server refuses the request, with reason {reason}"))
         elif reason == codec.ABOVE_MAX_HOLD:
             self._above_max_hold(call, now)
