@@ -31,6 +31,10 @@ type Conn struct {
 	extended bool
 	client   [codec.ClientIDSize]byte // of the hello; under the table's lock
 
+	level2  bool
+	user    string
+	channel *channel // of the second hello, or nil; set under the table's lock
+
 	mu    sync.Mutex
 	out   []output
 	held  [][]byte      // kept back by Hold
@@ -218,7 +222,7 @@ func (c *Conn) read() {
 			c.in, greeted = c.in[n:], false
 			continue
 		case r.ID == codec.Hello2Token && codec.Op(c.in[0]) == codec.OpRelease:
-			c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, r.Keys)) // as a server without level 2
+			c.hello2(r.Keys)
 			c.in = c.in[n:]
 			continue
 		case greeted && auth.HasOpenResponse(c.in):
@@ -241,14 +245,18 @@ func (c *Conn) read() {
 
 func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 	f := Frame{Conn: c.id, At: time.Now(), Op: op, ID: r.ID, Key: string(r.Keys), Keep: r.Keep, Name: c.name}
+	waitSeconds := (r.WaitMillis + 999) / 1000
 	switch r.Verb {
 	case codec.VerbAcquire:
-		f.Op, f.Wait, f.Lease = codec.OpAcquire, uint8(min(r.WaitMillis/1000, codec.MaxWait)), uint8(r.Seconds)
+		f.Op, f.Wait, f.Lease = codec.OpAcquire, uint8(min(waitSeconds, codec.MaxWait)), uint8(r.Seconds)
 	case codec.VerbExtend:
 		f.Op, f.Seconds = codec.OpExtend, r.Seconds
 	}
 	if f.Op != op {
-		f.LongWait, f.Limit = r.WaitMillis/1000, r.Limit
+		f.LongWait, f.Limit = waitSeconds, r.Limit
+	}
+	if c.channel != nil {
+		f.Waited, f.MixLimits, f.Renew, f.Channel = time.Duration(r.WaitedMillis)*time.Millisecond, r.MixLimits, r.Renew, c.channel.number
 	}
 	return f
 }

@@ -33,7 +33,9 @@ func Honest() Order {
 		case codec.OpAcquire:
 			c.srv.table.acquire(c, f, send)
 		case codec.OpExtend:
-			c.srv.table.extend(f, send)
+			c.srv.table.extend(c, f, send)
+		case codec.OpInspect:
+			c.srv.table.inspect(c, f, send)
 		case codec.OpCancel:
 			c.srv.table.cancel(c, f, send)
 		default:

@@ -28,6 +28,12 @@ type Frame struct {
 	Limit    uint16 // of Q and X
 	Keep     bool   // of X
 	Name     string // of the last hello
+
+	// With Server.Level2. W arrives as OpAcquire.
+	Waited    time.Duration // of W
+	MixLimits bool          // of W
+	Renew     bool          // of X
+	Channel   uint32        // of the connection
 }
 
 // Server is a scripted server. Make one with New.
@@ -41,6 +47,8 @@ type Server struct {
 	secrets   *auth.Secrets
 	greeting  []byte
 	extended  bool
+	level2    bool
+	user      string
 	dials     []dialOrder
 	frames    []Frame
 	conns     []*Conn
@@ -189,7 +197,7 @@ func (s *Server) Accept(conn net.Conn) bool {
 	}
 	c := &Conn{
 		srv: s, conn: conn, id: len(s.conns) + 1,
-		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended,
+		otherwise: s.otherwise, secrets: s.secrets, greeting: s.greeting, extended: s.extended, level2: s.level2, user: s.user,
 		wake: make(chan struct{}, 1),
 		gone: make(chan struct{}), done: make(chan struct{}),
 	}

@@ -29,6 +29,7 @@ type attempt struct {
 	token   uint64 // 0: it waits
 	granted time.Time
 	timer   *time.Timer // ends the wait, then the lease
+	ends    time.Time   // when it does
 }
 
 func (f Frame) keys() []string { return strings.Split(f.Key, " ") }
@@ -89,7 +90,7 @@ func (t *table) endAfter(a *attempt, d time.Duration) {
 			t.end(a)
 		}
 	})
-	a.timer = timer
+	a.timer, a.ends = timer, time.Now().Add(d)
 }
 
 func (a *attempt) stop() {
@@ -157,16 +158,21 @@ func (t *table) release(f Frame, send func([]byte)) {
 }
 
 // extend is protocol §4.6.
-func (t *table) extend(f Frame, send func([]byte)) {
+func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a, lease := t.holder(f), time.Duration(f.Seconds)*time.Second
 	switch {
 	case f.ID == 0 && f.Seconds == 0:
 		send(codec.AppendExtended(nil, uint64(t.maxHold/time.Second), f.Key))
+	case a != nil && c.channel != nil && time.Since(a.granted) > t.maxHold-lease:
+		send(codec.AppendRefused(nil, f.ID, f.Op, codec.RefusalMaxHold, f.Key))
 	case a == nil || time.Since(a.granted) > t.maxHold-lease:
 		send(codec.AppendNotHeld(nil, f.ID, f.Key))
 	default:
+		if f.Renew {
+			lease = max(lease, time.Until(a.ends))
+		}
 		t.endAfter(a, lease)
 		send(codec.AppendExtended(nil, f.ID, f.Key))
 	}

@@ -1,0 +1,77 @@
+package scripted
+
+import (
+	"time"
+
+	"ticketing.example/codec"
+)
+
+// Level2 is Extensions with level 2: channels, renewals, refusals and inspect. The honest server
+// records Frame.Waited and Frame.MixLimits without acting on them, and rounds waits up to seconds.
+func (s *Server) Level2() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.extended, s.level2 = true, true
+}
+
+// User is named in the second H of connections made from now on.
+func (s *Server) User(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.user = name
+}
+
+// Refuse answers F with this reason.
+func Refuse(why codec.Refusal) Order {
+	return reply(func(f Frame) []byte { return codec.AppendRefused(nil, f.ID, f.Op, why, f.Key) })
+}
+
+type channel struct{ number, generation uint32 }
+
+// hello2 is E7 and E8 of the protocol extensions.
+func (c *Conn) hello2(text []byte) {
+	number, generation, _ := codec.ParseHello2(text)
+	if c.wire.Level2 = c.wire.Level2 && c.level2; !c.wire.Level2 {
+		c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, text))
+		return
+	}
+	t, others := c.srv.table, c.srv.Conns()
+	t.mu.Lock()
+	for _, other := range others {
+		switch {
+		case other.channel == nil || other.client != c.client || other.channel.number != number:
+		case other.channel.generation > generation:
+			c.Cut()
+		default:
+			other.Cut()
+		}
+	}
+	c.channel = &channel{number, generation}
+	t.mu.Unlock()
+	welcome := answer(codec.StatusWelcome2, Frame{ID: t.maxHoldSeconds()})
+	if c.user != "" {
+		welcome = append(welcome[:len(welcome)-1], "="+c.user+"\n"...)
+	}
+	c.Send(welcome)
+}
+
+// inspect is E11.
+func (t *table) inspect(c *Conn, f Frame, send func([]byte)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var found codec.Inspection
+	for _, a := range t.queues[f.Key] {
+		if a.token == 0 {
+			found.Waiters++
+			continue
+		}
+		found.Holders++
+		found.Limit, found.LargestLimit = max(a.Limit, 1), max(a.Limit, 1)
+		found.LeftMillis = max(found.LeftMillis, uint64(max(0, time.Until(a.ends).Milliseconds())))
+		found.Own = found.Own || a.conn != nil && a.conn.client == c.client
+		if a.Name != "" && found.Holders <= codec.MaxInspected {
+			found.Names = append(found.Names, a.Name)
+		}
+	}
+	send(answer(codec.StatusInspected, Frame{ID: f.ID, Key: string(codec.AppendInspection(nil, &found))}))
+}
