@@ -56,6 +56,12 @@ type report struct {
 
 	Confirmed  *bool `json:"confirmed"`  // of released
 	Extensions bool  `json:"extensions"` // of open: the client has the protocol extensions
+	Level      int   `json:"level"`      // of open: 2 if it also has their level 2, hold and inspect
+
+	// of inspect
+	Names   []string `json:"names"`
+	Holders int      `json:"holders"`
+	Waiters int      `json:"waiters"`
 }
 
 // Results of a report.

@@ -19,13 +19,7 @@ func (r *run) acquireExtended(key string, lease seconds) *call {
 func (r *run) extending(orders ...scripted.Order) *server {
 	s := r.server()
 	s.MaxHold(time.Hour)
-	var asked atomic.Int64
-	s.Otherwise(on(codec.OpExtend, scripted.Choose(func(scripted.Frame) scripted.Order {
-		if n := int(asked.Add(1)); n <= len(orders) {
-			return orders[n-1]
-		}
-		return scripted.Honest()
-	})))
+	s.Otherwise(inTurn(codec.OpExtend, orders...))
 	return s
 }
 

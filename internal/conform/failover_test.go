@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -122,4 +123,46 @@ func TestLeaderIsKilled(t *testing.T) {
 	stop.Store(true)
 	wg.Wait()
 	r.closeClient()
+}
+
+// TestLeaderIsKilledOrFrozenWhileJobsWait: no hold fails, and the waiters keep their order.
+func TestLeaderIsKilledOrFrozenWhileJobsWait(t *testing.T) {
+	t.Parallel()
+	cluster := servertest.NewCluster(t, 3, "MAX_HOLD=1h")
+	cluster.StartAll()
+	d, err := startDriver(driverArgs(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.end()
+	err = (&run{driver: d}).do(func(r *run) {
+		r.openLevel2("", cluster.ClientAddrs()...)
+		jobs := []*call{r.hold(request{}, 1200, 120)}
+		jobs[0].within(6*patience, granted)
+		allWait := func() {
+			cluster.Until("all jobs but one wait", func() bool {
+				return r.ask(request{Do: "inspect", Key: new("k")}, "inspect").report(6*patience).Waiters == len(jobs)-1
+			})
+		}
+		for range 3 {
+			jobs = append(jobs, r.hold(request{}, 1200, 120))
+			allWait()
+			time.Sleep(500 * time.Millisecond) // far more than a loaded machine delays a request
+		}
+		leader := cluster.Settled()
+		leader.Kill()
+		allWait()
+		leader.Start()
+		leader = cluster.Settled()
+		leader.Signal(syscall.SIGSTOP)
+		defer leader.Signal(syscall.SIGCONT)
+		allWait()
+		for _, job := range jobs {
+			job.within(6*patience, granted)
+			r.release(job).within(6*patience, released, indeterminate)
+		}
+	})
+	if err != nil {
+		t.Errorf("%v\n%s", err, strings.Join(d.transcript(), "\n"))
+	}
 }

@@ -42,13 +42,17 @@ type request struct {
 }
 
 type report struct {
-	ID         int    `json:"id"`
-	Result     string `json:"result"`
-	Reason     string `json:"reason,omitempty"`
-	Token      string `json:"token,omitempty"`
-	Message    string `json:"message,omitempty"`
-	Confirmed  bool   `json:"confirmed"`
-	Extensions bool   `json:"extensions,omitempty"`
+	ID         int      `json:"id"`
+	Result     string   `json:"result"`
+	Reason     string   `json:"reason,omitempty"`
+	Token      string   `json:"token,omitempty"`
+	Message    string   `json:"message,omitempty"`
+	Confirmed  bool     `json:"confirmed"`
+	Extensions bool     `json:"extensions,omitempty"`
+	Level      int      `json:"level,omitempty"`
+	Names      []string `json:"names,omitempty"`
+	Holders    int      `json:"holders,omitempty"`
+	Waiters    int      `json:"waiters,omitempty"`
 }
 
 // driver has one client at a time.
@@ -58,10 +62,11 @@ type driver struct {
 	mu      sync.Mutex // guards the rest, and stdout
 	cancels map[int]context.CancelFunc
 	tickets map[int]*client.Ticket
+	jobs    map[int]func() error // ends the work of a hold, and returns its outcome
 }
 
 func main() {
-	d := &driver{cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket)}
+	d := &driver{cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), jobs: make(map[int]func() error)}
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		var q request
@@ -113,7 +118,7 @@ func (d *driver) control(q *request) report {
 			return failed(err)
 		}
 		d.client = c
-		return report{Result: "ok", Extensions: true}
+		return report{Result: "ok", Extensions: true, Level: 2}
 	case "close":
 		d.client.Close()
 	case "cancel":
@@ -126,9 +131,22 @@ func (d *driver) control(q *request) report {
 
 func (d *driver) call(ctx context.Context, c *client.Client, q *request) report {
 	d.mu.Lock()
-	ticket := d.tickets[q.Ticket]
+	ticket, endJob := d.tickets[q.Ticket], d.jobs[q.Ticket]
 	d.mu.Unlock()
 	switch {
+	case q.Do == "hold":
+		return d.hold(ctx, c, q)
+	case q.Do == "release" && endJob != nil:
+		if err := endJob(); err != nil {
+			return report{Result: "indeterminate", Message: err.Error()}
+		}
+		return report{Result: "released"}
+	case q.Do == "inspect":
+		info, err := c.Inspect(ctx, q.Key)
+		if err != nil {
+			return failed(err)
+		}
+		return report{Result: "ok", Names: info.Names, Holders: info.Holders, Waiters: info.Waiters}
 	case q.Do == "run":
 		if err := c.DoAll(ctx, q.Keys, duration(q.Budget), func(context.Context, client.Tickets) error { return nil }, q.options()...); err != nil {
 			return failed(err)
@@ -163,6 +181,27 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 		return report{Result: "not_held"}
 	}
 	return report{Result: "unsupported"}
+}
+
+// hold reports when the work has begun.
+func (d *driver) hold(ctx context.Context, c *client.Client, q *request) report {
+	begun, stop, outcome := make(chan *client.Ticket), make(chan struct{}), make(chan error)
+	go func() {
+		outcome <- c.HoldSet(ctx, q.Keys, func(_ context.Context, t *client.Ticket) error {
+			begun <- t
+			<-stop
+			return nil
+		}, q.options()...)
+	}()
+	select {
+	case err := <-outcome:
+		return failed(err)
+	case t := <-begun:
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.tickets[q.ID], d.jobs[q.ID] = t, func() error { close(stop); return <-outcome }
+		return report{Result: "granted", Token: strconv.FormatUint(t.Token(), 10)}
+	}
 }
 
 func (q *request) acquire(ctx context.Context, c *client.Client) (*client.Ticket, error) {
