@@ -48,7 +48,7 @@ python)
 	threads=$!
 	failover "$tools/bin/python" "$PWD/tests/driver.py" asyncio &
 	failover=$!
-	run hold python -W error -m unittest tests.test_hold & # it waits most of the time
+	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
 	run ruff ruff check .
 	run scripts ruff check --isolated --select F,B,E9 --ignore B904 ../compare ../example
@@ -57,7 +57,7 @@ python)
 	run mypy mypy --cache-dir "$root/bin/mypy"
 	run twine twine check --strict "$temporary"/dist/*
 	# shellcheck disable=SC2010,SC2046 # the names are plain
-	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v test_hold)
+	run tests python -W error -m unittest $(ls tests/test_*.py | grep -v -e test_hold -e test_jobs)
 	wait $asyncio
 	wait $threads
 	wait $failover
