@@ -749,6 +749,8 @@ class ExamplesTest(unittest.TestCase):
         """Run the programs of the README as they are printed."""
         programs = (ROOT / "clients" / "python" / "README.md").read_text().split("```python\n")[1:]
         self.assertGreater(len(programs), 4)
+        server = Server(MAX_HOLD="24h")
+        self.addCleanup(server.stop)
         for program in programs:
             self.run_program("-c", program.split("```")[0].replace("127.0.0.1:5225", server.address))
 

@@ -3,7 +3,7 @@ import { Client, NotExecutedError, WaitTimeoutError } from "ticketing-client";
 const client = new Client("127.0.0.1:5225");
 
 try {
-  await client.lock("nightly-report", { budgetMs: 2000, waitMs: 0 }, () => {
+  await client.hold("nightly-report", { waitMs: 0 }, () => {
     console.log("this host writes the report");
   });
 } catch (error) {

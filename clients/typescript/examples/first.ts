@@ -2,7 +2,7 @@ import { Client } from "ticketing-client";
 
 const client = new Client("127.0.0.1:5225");
 
-await client.lock("nightly-report", { budgetMs: 2000 }, async (ticket) => {
+await client.hold("nightly-report", async (ticket) => {
   console.log("working under token", ticket.token);
 });
 

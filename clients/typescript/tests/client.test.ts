@@ -481,16 +481,18 @@ test("a client that is being closed extends no lease", () => {
 });
 
 /** Runs a compiled example, which ends by itself: an idle client does not keep it alive. */
-async function run(example: string): Promise<string> {
+async function run(example: string, address: string): Promise<string> {
   const program = readFileSync(new URL(`../examples/${example}.js`, import.meta.url), "utf8");
-  const code = program.replaceAll("127.0.0.1:5225", server.address);
+  const code = program.replaceAll("127.0.0.1:5225", address);
   const cwd = new URL("clients/typescript/", root);
   const { stdout, stderr } = await promisify(execFile)("node", ["--input-type=module", "--eval", code], { cwd });
   assert.equal(stderr, "");
   return stdout;
 }
 
-test("the README has the examples as they are", async () => {
+test("the README has the examples as they are", async (t) => {
+  const extending = await startServer({ MAX_HOLD: "24h" });
+  t.after(extending.stop);
   const readme = readFileSync(new URL("clients/typescript/README.md", root), "utf8");
   const want = {
     first: /^working under token \d+n\n$/,
@@ -501,6 +503,6 @@ test("the README has the examples as they are", async () => {
   for (const [name, output] of Object.entries(want)) {
     const text = readFileSync(new URL(`clients/typescript/examples/${name}.ts`, root), "utf8");
     assert.ok(readme.includes(`\`\`\`ts\n${text}\`\`\``), name);
-    assert.match(await run(name), output);
+    assert.match(await run(name, extending.address), output);
   }
 });
