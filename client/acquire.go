@@ -105,7 +105,11 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 // prepare gives a ticket with a short first lease the whole one, and carries out AutoExtend.
 func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
 	if t.lease < w.lease {
-		since, err := t.extend(ctx, t.newRenewal(w.lease, t.end()), never)
+		var since instant
+		err := t.whileUnstored(ctx, func() (err error) {
+			since, err = t.extend(ctx, t.newRenewal(w.lease, t.end()), never)
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("the first lease was not extended: %w", err)
 		}

@@ -184,6 +184,21 @@ func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, e
 	return 0, fmt.Errorf("%w: %w", ErrIndeterminate, r.cause)
 }
 
+// whileUnstored repeats an extension that the server's disk cannot store, for as long as one that
+// waits for the disk has, and not beyond the lease (§7.9).
+func (t *Ticket) whileUnstored(ctx context.Context, extend func() error) error {
+	for limit := t.c.now().add(3 * storeLimit); ; {
+		err := extend()
+		next := t.c.now().add(repeatAfter)
+		if !errors.Is(err, unstored{}) || next >= min(limit, t.end()) {
+			return err
+		}
+		if t.c.awaitClosed(ctx, nil, next); ctx.Err() != nil || t.c.untilClose.Err() != nil {
+			return err
+		}
+	}
+}
+
 // spawn runs f on a goroutine that Close waits for. f ends when the client's context
 // does. It reports false if the client is closing.
 func (c *Client) spawn(f func()) bool {

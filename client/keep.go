@@ -48,7 +48,12 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 	end := t.end()
 	switch {
 	case extends && c.exactNow() < end:
-		if done, err := t.extendTo(ctx, until, end, most); done {
+		var done bool
+		err := t.whileUnstored(ctx, func() (err error) {
+			done, err = t.extendTo(ctx, until, t.end(), most)
+			return err
+		})
+		if done {
 			return 0, err
 		}
 	case t.granted.add(d) > end:

@@ -80,6 +80,9 @@ var level2Cases = []Case{
 			if sent := s.all(codec.OpExtend); !sent[0].Renew || len(sent) < 4 || !sent[len(sent)-1].Keep {
 				r.fail("want a renewal and a keep, each tried twice")
 			}
+			if r.acquires("k") > 1 {
+				r.fail("the grant was given up")
+			}
 		},
 	},
 	{
