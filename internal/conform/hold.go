@@ -184,6 +184,15 @@ var holdCases = []Case{
 		},
 	},
 	{
+		Name: "hold replaces a hung connection to its only server",
+		Rule: "client-rules.md §2.12",
+		Why:  "A firewall may drop one connection silently, and there is no other server to ask.",
+		run: func(r *run) {
+			r.serveAt(2).Otherwise(once(codec.OpAcquire, scripted.Hang()))
+			r.hold(request{}, 1200, 30).within(2*patience, granted)
+		},
+	},
+	{
 		Name: "a late copy of an extension does not undo keep",
 		Rule: "client-rules.md §5.5",
 		Why:  "On an older server it shortens the lease, and the job runs again.",
@@ -201,7 +210,7 @@ var holdCases = []Case{
 					last.Store(f.Seconds)
 					return scripted.Honest()
 				})))
-				c := r.hold(request{Keep: 3000}, 30, 60)
+				c := r.hold(request{Keep: 3000}, 30, 15)
 				c.want(granted)
 				r.until("the extension is repeated or answered", func() bool { return asked.Load() > 1 || executed.Load() })
 				r.release(c).want(released)
