@@ -155,6 +155,21 @@ var holdCases = []Case{
 		},
 	},
 	{
+		Name: "hold waits again if its short first lease is lost",
+		Rule: "client-rules.md §8.5",
+		Why:  "Work that stalls its process relies on the whole lease, so it must not begin before the extension is confirmed.",
+		run: func(r *run) {
+			s := r.serveAt(2)
+			s.Otherwise(once(codec.OpExtend, scripted.NotHeld()))
+			c := r.hold(request{}, 30, 250)
+			c.want(granted)
+			if r.acquires("k") < 2 {
+				r.fail("the work has begun under the lost lease")
+			}
+			r.release(c).want(released)
+		},
+	},
+	{
 		Name: "many jobs of a new client share its connections",
 		Rule: "client-rules.md §5.1",
 		Why:  "The answer to the hello has MAX_HOLD. A connection for each question would fill the server.",

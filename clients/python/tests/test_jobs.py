@@ -173,6 +173,14 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         await self.other.acquire("resigns", budget=0, wait=10)
         await task
 
+    async def test_work_that_blocks_the_loop_has_its_whole_lease(self) -> None:
+        async def work(ticket: AsyncTicket) -> float:
+            return ticket.remaining
+
+        self.assertGreater(await self.client.lead("blocks", work, lease=250), 200)
+        async with self.client.hold("blocks", lease=250) as ticket:
+            self.assertGreater(ticket.remaining, 200)
+
     async def test_max_hold_cancels_the_task(self) -> None:
         with self.assertRaisesRegex(LeaseExpiredError, "MAX_HOLD"):
             async with AsyncClient(short.address) as client, client.hold("capped", lease=3):

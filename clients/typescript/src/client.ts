@@ -26,6 +26,8 @@ import { Wait } from "./waiting.js";
 
 /** Seconds (§8.5). */
 const FIRST_LEASE = 30;
+/** Milliseconds. */
+const POLL = 100;
 
 /**
  * A client for one Ticketing server or cluster, to be shared by the whole program. It connects when it is first used.
@@ -272,18 +274,27 @@ export class Client implements AsyncDisposable {
       throw new NoExtensionsError(`${holdLimit(maxHold)}; keepMs is ${terms.keep}`);
     }
     const [job, full] = [terms.leads || terms.holds, terms.lease];
-    if (job && full > FIRST_LEASE && full * 1000 < maxHold) terms = { ...terms, lease: FIRST_LEASE };
+    const short = job && terms.wait > 0 && full > FIRST_LEASE && (full + FIRST_LEASE) * 1000 <= maxHold;
+    if (short) terms = { ...terms, lease: FIRST_LEASE };
     const leases: Lease[] = [];
     try {
-      for (const key of keys) {
+      while (leases.length < keys.length) {
+        const key = keys[leases.length]!;
         const one = terms.slots > 0 ? this.oneOf(key, terms, deadline, signal) : undefined;
         const lease = await (one ?? this.attempt(key, terms.wait === 0, terms, deadline, signal));
         leases.push(lease);
         if (terms.extend && maxHold === 0) lease.note = `; ${holdLimit(0)}`;
         if (job) this.#core.endEarly(lease);
         if (maxHold > 0 && terms.extend) {
-          this.#core.keepExtending(lease, maxHold / 1000, full); // also while the other keys are waited for
+          this.#core.keepExtending(lease, maxHold / 1000); // also while the other keys are waited for
           this.#runner.planTurn();
+        }
+        if (short && !(await this.lengthen(lease, full, signal))) {
+          if (this.closing || now() >= deadline || this.#core.maxHold !== maxHold) {
+            throw new IndeterminateError(`the first lease was not extended${lease.note}`);
+          }
+          this.#core.giveBack(leases.pop()!, now());
+          await this.#runner.settled(this.#core.pause(now() + POLL), signal);
         }
       }
       signal?.throwIfAborted();
@@ -295,6 +306,18 @@ export class Client implements AsyncDisposable {
       throw error;
     }
     return leases.map((lease) => new Ticket(this, lease));
+  }
+
+  /** Wait until a short first lease is extended, and return whether it is. The work may block the event loop. */
+  private async lengthen(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
+    const [core, short] = [this.#core, lease.ends];
+    let call = core.lengthen(lease, seconds, now());
+    while (call) {
+      await this.#runner.settled(call, signal).catch(() => {}); // the core tries again
+      signal?.throwIfAborted();
+      call = lease.ends === short && core.isExtending(lease) ? core.pause(now() + POLL) : undefined;
+    }
+    return lease.ends > Math.max(short, now());
   }
 
   private attempt(

@@ -37,14 +37,20 @@ export abstract class Leases {
   }
 
   /** Extend the lease whenever a third of it has passed, for as long as MAX_HOLD allows. */
-  keepExtending(lease: Lease, maxHold: number, seconds = 0): void {
+  keepExtending(lease: Lease, maxHold: number): void {
     lease.limit = lease.granted + maxHold * SECOND;
     lease.due = lease.ends - Math.floor((lease.seconds * SECOND * 2) / 3);
-    if (seconds > lease.seconds) {
-      lease.seconds = seconds; // the first lease was a short one (§8.5)
-      lease.due = lease.received;
-    }
     this.lookAfter(lease);
+  }
+
+  /** Renew a short first lease at once, and from now on, by so many seconds (§8.5). */
+  lengthen(lease: Lease, seconds: number, now: number): Call | undefined {
+    lease.seconds = seconds;
+    return this.isExtending(lease) ? this.leaseDue(lease, now) : undefined;
+  }
+
+  isExtending(lease: Lease): boolean {
+    return this.leases.has(lease);
   }
 
   /** Let a leader stop before another one can begin. */
@@ -82,7 +88,7 @@ export abstract class Leases {
     }
   }
 
-  private leaseDue(lease: Lease, now: number): void {
+  private leaseDue(lease: Lease, now: number): Call | undefined {
     if (lease.releases) {
       this.leases.delete(lease);
       this.compensate(lease.key, lease.token, now);
@@ -100,6 +106,7 @@ export abstract class Leases {
     const call = this.extend(lease, seconds, now);
     call.extends = lease;
     call.limit = lease.limit;
+    return call;
   }
 
   protected extended(call: Call, lease: Lease): void {

@@ -38,6 +38,10 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
       assert.equal(await other.hold(call, { waitMs: 0 }, () => 7), 7);
     });
 
+    test(`${call}: work that blocks the event loop has its whole lease`, async () => {
+      assert.ok((await client[call](`blocks-${call}`, { leaseMs: 250_000 }, (ticket) => ticket.remainingMs)) > 200_000);
+    });
+
     test(`${call}: close waits for aborted work`, async () => {
       const [closing, stop] = [new Client(server.address), new AbortController()];
       await closing[call](`closing-${call}`, { signal: stop.signal }, () => {

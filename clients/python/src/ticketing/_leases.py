@@ -39,13 +39,19 @@ class Leases(ABC):
         self._submit(call)
         return call
 
-    def keep_extending(self, lease: Lease, max_hold: int, seconds: int = 0) -> None:
+    def keep_extending(self, lease: Lease, max_hold: int) -> None:
         """Extend the lease whenever a third of it has passed, for as long as MAX_HOLD allows."""
         lease.max_hold, lease.limit = max_hold, lease.granted + max_hold * SECOND
         lease.due = lease.ends - lease.seconds * SECOND * 2 // 3
-        if seconds > lease.seconds:  # the first lease was a short one (§8.5)
-            lease.seconds, lease.due = seconds, lease.received
         self._look_after(lease)
+
+    def lengthen(self, lease: Lease, seconds: int, now: int) -> Call | None:
+        """Renew a short first lease at once, and from now on, by so many seconds (§8.5)."""
+        lease.seconds = seconds
+        return self._lease_due(lease, now) if self.extends(lease) else None
+
+    def extends(self, lease: Lease) -> bool:
+        return lease in self._leases
 
     def end_early(self, lease: Lease) -> None:
         """Let a leader stop before another one can begin."""
@@ -94,20 +100,21 @@ class Leases(ABC):
             lease.note = "; the server's MAX_HOLD is 0 now"
         self._leases = {lease for lease in self._leases if lease.releases}
 
-    def _lease_due(self, lease: Lease, now: int) -> None:
+    def _lease_due(self, lease: Lease, now: int) -> Call | None:
         if lease.releases:
             self._leases.remove(lease)
             self.compensate(lease.key, lease.token, now)
-            return
+            return None
         seconds = min(lease.seconds, (lease.limit - now) // SECOND)
         if seconds < lease.seconds:
             lease.note = f"; the server's MAX_HOLD ends every lock after {lease.max_hold} s"
         if now >= lease.ends or now + seconds * SECOND <= lease.ends:  # too late, or nothing is left of MAX_HOLD
             self._leases.remove(lease)
-            return
+            return None
         lease.due = NEVER  # until this one is answered
         call = self.extend(lease, seconds, now)
         call.extends, call.limit = lease, lease.limit
+        return call
 
     def _extended(self, call: Call, lease: Lease) -> None:
         if lease.ends == 0:  # its loss was reported

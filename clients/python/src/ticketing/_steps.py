@@ -31,6 +31,7 @@ _Result = TypeVar("_Result")
 Steps = Generator[Call, None, _Result]
 
 _FIRST_LEASE = 30  # seconds (§8.5)
+_POLL = SECOND // 10
 
 
 @dataclass(frozen=True)
@@ -68,10 +69,11 @@ def acquire(
     """
     leases = [] if leases is None else leases
     job, full = terms.leads or terms.holds, terms.lease
-    if job and _FIRST_LEASE < full < max_hold:
+    if job and terms.wait and _FIRST_LEASE < full <= max_hold - _FIRST_LEASE:
         terms = replace(terms, lease=_FIRST_LEASE)
     try:
-        for key in keys:
+        while len(leases) < len(keys):
+            key = keys[len(leases)]
             one = _one_of(core, key, terms, deadline) if terms.slots else _wait_for(core, key, terms, deadline, caller)
             lease = yield from one
             leases.append(lease)
@@ -79,9 +81,14 @@ def acquire(
             if job:
                 core.end_early(lease)
             if terms.extend and max_hold:  # also while the other keys are waited for
-                core.keep_extending(lease, max_hold, full)
+                core.keep_extending(lease, max_hold)
             elif terms.extend:
                 lease.note = "; the server's MAX_HOLD is 0, so no lease is extended"
+            if terms.lease < full and not (yield from _lengthen(core, lease, full)):
+                if core.closing or clock() >= deadline or core.max_hold != max_hold:
+                    raise IndeterminateError(f"the first lease was not extended{lease.note}")
+                give_back(core, leases)
+                yield core.pause(clock() + _POLL)
         if len(leases) > 1 or terms.slots:
             for lease in leases:
                 core.check_budget(lease, terms.budget, clock())
@@ -89,6 +96,16 @@ def acquire(
         give_back(core, leases)
         raise
     return leases
+
+
+def _lengthen(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
+    """Wait until a short first lease is extended, and tell whether it is. Work may block whatever would do it later."""
+    short = lease.ends
+    if renewal := core.lengthen(lease, seconds, clock()):
+        yield renewal
+    while lease.ends == short and core.extends(lease):  # the core tries again
+        yield core.pause(clock() + _POLL)
+    return lease.ends > max(short, clock())
 
 
 def give_back(core: Core, leases: list[Lease]) -> None:
