@@ -255,8 +255,7 @@ export class Client implements AsyncDisposable {
     const tickets = await this.acquireAll(keys, terms, signal);
     this.#runner.beginJob();
     try {
-      const keep = () => (terms.holds && signal?.aborted ? 0 : terms.keep);
-      return await runAndRelease(tickets, keep, () => work(tickets));
+      return await runAndRelease(tickets, terms.keep, () => work(tickets));
     } finally {
       this.#runner.endJob();
     }

@@ -46,10 +46,10 @@ export async function runHeld<T>(signal: AbortSignal | undefined, ticket: Ticket
   return result;
 }
 
-/** Run work, and then release its keys, or keep them for as long as `keep` says by then. */
+/** Run work, and then release its keys, or keep them for `keep` milliseconds after success. */
 export async function runAndRelease<T>(
   tickets: readonly Ticket[],
-  keep: () => number,
+  keep: number,
   work: () => T | PromiseLike<T>,
 ): Promise<T> {
   const name = tickets.map((ticket) => ticket.key.replaceAll(" ", ", ")).join(", ");
@@ -64,7 +64,7 @@ export async function runAndRelease<T>(
     await Promise.all(held().map((ticket) => ticket.release().catch(warn)));
     throw error;
   }
-  const ends = held().map((ticket) => releaseAfterWork(name, keep() > 0 ? ticket.keep(keep()) : ticket.release()));
+  const ends = held().map((ticket) => releaseAfterWork(name, keep > 0 ? ticket.keep(keep) : ticket.release()));
   await Promise.allSettled(ends); // if one fails, the others go on
   await Promise.all(ends);
   return result;

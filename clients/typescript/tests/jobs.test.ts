@@ -69,6 +69,12 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
     ]);
   });
 
+  test("a hold that succeeds keeps its key, also after an abort", async () => {
+    const stop = new AbortController();
+    await client.hold("once", { keepMs: 600_000, signal: stop.signal }, () => stop.abort());
+    assert.ok((await other.inspect("once")).kept);
+  });
+
   test("nesting", async () => {
     const job = () =>
       client.hold(["nest-a", "nest-b"], async () => {
