@@ -159,9 +159,9 @@ func TestClient_8_4_WaitersKeepTheirOrderThroughFailovers(t *testing.T) {
 }
 
 // BenchmarkWaitersReturn is the time from a fault of the leader until all waiters of one key are
-// queued at the next one.
+// queued at the next one. Overtaken counts those served after one that came at least 50 ms later.
 func BenchmarkWaitersReturn(b *testing.B) {
-	for fault, waiters := range map[string]int{"transfer": 14000, "kill": 14000, "freeze": 14} {
+	for fault, waiters := range map[string]int{"transfer": 14000, "kill": 14000} {
 		b.Run(fault, func(b *testing.B) {
 			if servertest.SmokeRun() {
 				waiters = 14
@@ -169,17 +169,23 @@ func BenchmarkWaitersReturn(b *testing.B) {
 			cluster := servertest.NewCluster(b, 3, "MAX_HOLD=1h", "MAX_WAITERS=16384")
 			cluster.StartAll()
 			var c *client.Client
+			var held *client.Ticket
+			var all sync.WaitGroup
+			tokens, group := make([]uint64, waiters), waiters/14
 			for i := range waiters {
-				if i%(waiters/14) == 0 {
+				if i%group == 0 {
 					if c = realClient(b, client.Config{Addrs: cluster.ClientAddrs()}); i == 0 {
-						take(b, c, "k")
+						held = take(b, c, "k")
 					}
+					awaitWaiters(b, c, "k", i)
+					time.Sleep(50 * ms)
 				}
-				go func(c *client.Client) {
-					for errors.Is(c.Hold(context.Background(), "k", idle, client.Wait(time.Hour)), client.ErrBusy) {
+				own, note := c, func(_ context.Context, t *client.Ticket) error { tokens[i] = t.Token(); return nil }
+				all.Go(func() {
+					for errors.Is(own.Hold(context.Background(), "k", note, client.Wait(time.Hour)), client.ErrBusy) {
 						time.Sleep(100 * ms)
 					}
-				}(c)
+				})
 			}
 			awaitWaiters(b, c, "k", waiters)
 			var took time.Duration
@@ -192,8 +198,6 @@ func BenchmarkWaitersReturn(b *testing.B) {
 					cluster.Run("transfer", cluster.Follower(leader).Name)
 				case "kill":
 					leader.Kill()
-				case "freeze":
-					leader.Signal(syscall.SIGSTOP)
 				}
 				cluster.Until("the waiters are back", func() bool {
 					return slices.ContainsFunc(cluster.Nodes, func(n *servertest.Node) bool {
@@ -205,6 +209,21 @@ func BenchmarkWaitersReturn(b *testing.B) {
 				leader.Start()
 			}
 			b.ReportMetric(float64(took)/float64(b.N), "ns/op")
+			_ = held.Release(b.Context()) // failing that, its lease expires
+			all.Wait()
+			if slices.Contains(tokens, 0) {
+				b.Fatal("a waiter has failed")
+			}
+			overtaken := 0
+			for next := group; next < waiters; next += group {
+				first := slices.Min(tokens[next:])
+				for _, token := range tokens[next-group : next] {
+					if token > first {
+						overtaken++
+					}
+				}
+			}
+			b.ReportMetric(float64(overtaken), "overtaken")
 		})
 	}
 }
