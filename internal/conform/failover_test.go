@@ -2,9 +2,11 @@ package conform
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,7 +21,7 @@ import (
 // Go client, one argument per line. clients/check.sh sets it.
 const driverVariable = "CONFORM_DRIVER"
 
-func driverArgs(t *testing.T) []string {
+func driverArgs(t testing.TB) []string {
 	if argv := os.Getenv(driverVariable); argv != "" {
 		return strings.Split(argv, "\n")
 	}
@@ -27,7 +29,7 @@ func driverArgs(t *testing.T) []string {
 }
 
 // GoDriver builds the driver of the Go client and returns its path.
-func GoDriver(t *testing.T) string {
+func GoDriver(t testing.TB) string {
 	program := filepath.Join(t.TempDir(), "godriver")
 	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", program, "./godriver")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as everything else is built: nothing is compiled twice
@@ -165,4 +167,43 @@ func TestLeaderIsKilledOrFrozenWhileJobsWait(t *testing.T) {
 	if err != nil {
 		t.Errorf("%v\n%s", err, strings.Join(d.transcript(), "\n"))
 	}
+}
+
+// BenchmarkSilentLeader is the time from a freeze of the leader, which closes no connection, until
+// a waiting job is queued at the next one.
+func BenchmarkSilentLeader(b *testing.B) {
+	cluster := servertest.NewCluster(b, 3, "MAX_HOLD=1h")
+	cluster.StartAll()
+	d, err := startDriver(driverArgs(b))
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer d.end()
+	awaitWaiter := func(frozen *servertest.Node) {
+		cluster.Until("the job waits", func() bool {
+			return slices.ContainsFunc(cluster.Nodes, func(n *servertest.Node) bool { return n != frozen && n.Metrics()["ticketing_waiters"] == 1 })
+		})
+	}
+	if err := (&run{driver: d}).do(func(r *run) {
+		r.openLevel2("", cluster.ClientAddrs()...)
+		r.hold(request{}, 1200, 250).within(6*patience, granted)
+		r.hold(request{}, 1200, 250)
+	}); err != nil {
+		b.Fatal(err)
+	}
+	var took []time.Duration
+	for b.Loop() {
+		leader := cluster.Settled()
+		awaitWaiter(nil)
+		time.Sleep(time.Second + rand.N(time.Second)) // any phase of the client's checks
+		begun := time.Now()
+		leader.Signal(syscall.SIGSTOP)
+		awaitWaiter(leader)
+		took = append(took, time.Since(begun))
+		leader.Kill()
+		leader.Start()
+	}
+	slices.Sort(took)
+	b.ReportMetric(took[len(took)/2].Seconds(), "median-s")
+	b.ReportMetric(took[len(took)-1].Seconds(), "max-s")
 }
