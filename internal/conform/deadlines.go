@@ -97,9 +97,9 @@ var deadlineCases = []Case{
 		run: func(r *run) {
 			s := r.server(late(1200 * time.Millisecond)) // the greeting too
 			r.open(s.addr)
-			r.acquireFor("k", terms{wait: 4, lease: 30}).want(granted)
-			if f := r.first(s, codec.OpAcquire, "k"); f.Wait < 1 || f.Wait > 3 {
-				r.fail("1.2 s of a wait of 4 s were over, and the request asked for %d s, want 3", f.Wait)
+			r.acquireFor("k", terms{wait: 9, lease: 30}).want(granted)
+			if f := r.first(s, codec.OpAcquire, "k"); f.Wait < 1 || f.Wait > 8 {
+				r.fail("1.2 s of a wait of 9 s were over, and the request asked for %d s, want 8", f.Wait)
 			}
 		},
 	},

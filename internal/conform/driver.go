@@ -57,6 +57,7 @@ type report struct {
 	Confirmed  *bool `json:"confirmed"`  // of released
 	Extensions bool  `json:"extensions"` // of open: the client has the protocol extensions
 	Level      int   `json:"level"`      // of open: 2 if it also has their level 2, hold and inspect
+	MinLevel   int   `json:"min_level"`  // of open: 1 if it extends leases only on servers with the extensions
 
 	// of inspect
 	Names   []string `json:"names"`

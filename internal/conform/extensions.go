@@ -17,8 +17,7 @@ func (r *run) acquireExtended(key string, lease seconds) *call {
 // extending starts an honest server with MAX_HOLD. It answers the first extensions of
 // leases by these orders.
 func (r *run) extending(orders ...scripted.Order) *server {
-	s := r.server()
-	s.MaxHold(time.Hour)
+	s := r.serverAt(r.minLevel())
 	s.Otherwise(inTurn(codec.OpExtend, orders...))
 	return s
 }
@@ -109,8 +108,7 @@ var extensionCases = []Case{
 		Rule: "client-rules.md §5.2",
 		Why:  "Threads that share a connection read in turns. If each leaves it to the other, the lease expires during the work.",
 		run: func(r *run) {
-			s := r.server()
-			s.MaxHold(time.Hour)
+			s := r.serverAt(r.minLevel())
 			var waiting atomic.Uint64 // owner of the second acquire
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				switch {

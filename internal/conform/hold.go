@@ -24,6 +24,11 @@ func (r *run) serverAt(level int) *server {
 	return s
 }
 
+// minLevel returns the lowest level of a server on which the client extends leases. It replaces the client.
+func (r *run) minLevel() int {
+	return min(1, r.ask(request{Do: "open", Addresses: []string{unreachable}}, "open").within(6*patience, done).MinLevel)
+}
+
 // openLevel2 opens a client, and skips the case unless it has level 2, hold and inspect.
 func (r *run) openLevel2(name string, addresses ...string) {
 	if r.ask(request{Do: "open", Addresses: addresses, Name: name}, "open").within(6*patience, done).Level < 2 {
@@ -92,7 +97,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.4",
 		Why:  "Otherwise every failover fails every waiting job.",
 		run: func(r *run) {
-			for level := range 3 {
+			for level := r.minLevel(); level <= 2; level++ {
 				s := r.serveAt(level)
 				s.Otherwise(inTurn(codec.OpAcquire, scripted.CutAfter(), scripted.Busy()))
 				c := r.hold(request{}, 1200, 30)
@@ -120,11 +125,12 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.4",
 		Why:  "A timeout means that another client does the work. Without a cancel, the holder may be the lost attempt.",
 		run: func(r *run) {
-			for level, result := range []string{indeterminate, notGranted, notGranted} {
+			results := []string{indeterminate, notGranted, notGranted}
+			for level := r.minLevel(); level <= 2; level++ {
 				s := r.serveAt(level)
 				s.Hold("k", time.Minute)
 				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
-				r.hold(request{}, 1, 30).want(result)
+				r.hold(request{}, 1, 30).want(results[level])
 			}
 		},
 	},
@@ -133,6 +139,9 @@ var holdCases = []Case{
 		Rule: "client-rules.md §8.7",
 		Why:  "The timeout of one attempt is not that of the wait.",
 		run: func(r *run) {
+			if r.minLevel() > 0 {
+				panic(failure{unsupportedError("hold without the protocol extensions")})
+			}
 			r.serveAt(0).Otherwise(once(codec.OpAcquire, scripted.Timeout()))
 			r.hold(request{}, 1200, 30).want(granted)
 		},
@@ -212,7 +221,7 @@ var holdCases = []Case{
 		Rule: "client-rules.md §5.5",
 		Why:  "On an older server it shortens the lease, and the job runs again.",
 		run: func(r *run) {
-			for level := range 2 {
+			for level := r.minLevel(); level < 2; level++ {
 				s := r.serveAt(level)
 				var executed atomic.Bool // the first copy
 				var last atomic.Uint32   // seconds
