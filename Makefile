@@ -23,7 +23,7 @@ DRAWN  = ./client ./cluster/core ./cluster/sim ./cluster/state ./internal/slab .
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
 
 # Each is a directory of clients/ and a case of clients/check.sh.
-CLIENTS = $(addprefix clients/,python typescript rust)
+CLIENTS = $(addprefix clients/,java python typescript rust)
 
 SCRIPTS = $(wildcard .ci/* clients/*.sh deploy/*/*.sh release/*.sh release/*/*.sh)
 
@@ -169,4 +169,4 @@ module: ## rename the Go module: make module MODULE=github.com/you/ticketing
 		xargs -r sed -Ei "s#\b$$old\b#$(MODULE)#g; s#($(MODULE)[ @]v)[0-9]+\.0\.0\b#\1$${major:-0}.0.0#g" && go build ./...
 
 clean: ## remove what was built
-	rm -rf bin dist
+	rm -rf bin dist clients/java/target clients/java/*/target

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# check.sh python|typescript: lints, tests and packs a client, and runs the conformance kit against it.
+# check.sh python|typescript|java: lints, tests and packs a client, and runs the conformance kit against it.
 # check.sh rust: lints the program that internal/test/clustertest runs.
 # What cannot be done here is skipped, with one line. With CI set, nothing is skipped.
 set -euo pipefail
@@ -82,6 +82,19 @@ typescript)
 		--skip=suspicious/useIterableCallbackReturn ../compare/*.mjs "$root"/internal/admin/page/*.js
 	run tests node --test build/tests/*.test.js
 	wait $conform
+	wait $failover
+	;;
+java)
+	command -v mvn >/dev/null && javac --release 17 --version >/dev/null 2>&1 ||
+		skip "the Java client: Maven, or a JDK 17 or newer, is not installed"
+	quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC) # short runs need half the CPU time with these
+	MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS:-}" run tests mvn --batch-mode --quiet checkstyle:check package dependency:build-classpath
+	built=$PWD/client/target
+	# A JVM that cannot lock its file of performance counters warns on stdout, where the kit reads reports.
+	driver=(java "${quick[@]}" -XX:-UsePerfData -cp "$built/classes:$built/test-classes:$(cat "$built/classpath")" example.ticketing.Driver)
+	failover "${driver[@]}" &
+	failover=$!
+	run conform "$TICKETING" conform -- "${driver[@]}"
 	wait $failover
 	;;
 rust)

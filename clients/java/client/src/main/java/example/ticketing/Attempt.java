@@ -1,0 +1,67 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static example.ticketing.Clock.SECOND;
+
+/** One acquire under one owner. It is sent again only if the server says that it was not executed (§2.5). */
+final class Attempt extends Call {
+  private static final int FIRST_LEASE_SECONDS = 30;
+  private static final long SETTLEMENT = 250 * MILLISECOND;
+
+  final Wait wait;
+  int leaseSeconds;
+  /** An instant certainly before the grant. Probes move it forward (§2.11). */
+  long notGrantedAt;
+  /** Set if the attempt was abandoned on a server that can cancel. */
+  Call cancel;
+
+  Attempt(Wait wait, long owner) {
+    super('A', owner, wait.keys, wait.sendDeadline);
+    this.wait = wait;
+  }
+
+  @Override
+  byte[] encode(Connection server, long now) {
+    checkSupport(server);
+    int limit = wait.options.limit;
+    leaseSeconds = wait.options.leaseSeconds;
+    if (wait.holds && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
+      leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // §8.5
+    }
+    long unit = server.level == 2 ? MILLISECOND : SECOND;
+    long left = Clock.roundUp(wait.nanos - Math.max(0, now - wait.begun), unit);
+    long waited = wait.sends++ == 0 ? 0 : Math.min(now - wait.begun, wait.nanos);
+    notGrantedAt = now;
+    replyDeadline = Math.max(deadline, now + left * unit + SETTLEMENT + (wait.survives ? SECOND : 0));
+    return switch (server.level) {
+      case 0 -> Wire.acquireLevel0(left, leaseSeconds, id, keys);
+      case 1 -> Wire.acquireLevel1(left, leaseSeconds, limit, id, keys);
+      default -> Wire.acquireLevel2(left, leaseSeconds, limit, id, wait.holds && limit > 1 && limit < Wire.SHARED,
+          waited / MILLISECOND, now / MILLISECOND, keys);
+    };
+  }
+
+  @Override
+  boolean isUrgent() {
+    return wait.survives && wait.nanos == 0;
+  }
+
+  boolean needsProbe(long now, int waitingCalls) {
+    long lease = leaseSeconds * SECOND;
+    return wait.nanos > 0 && now - notGrantedAt > Math.min(lease / 3, Math.max(lease / 10, waitingCalls * MILLISECOND));
+  }
+
+  private void checkSupport(Connection server) {
+    Options options = wait.options;
+    if (wait.renews() || options.keepNanos > options.leaseSeconds * SECOND) {
+      require(server, 1, "extending a lease (MAX_HOLD)");
+      if (server.maxHoldNanos < Math.max(1, options.keepNanos)) {
+        throw Extension.aboveMaxHold(keys, server.maxHoldNanos);
+      }
+    }
+    if (options.limit > 1 || keys.contains(" ") || wait.nanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND
+        || wait.engine.settings.name() != null) {
+      require(server, 1, "a limit, a read lock, a set, a wait above 255 s or a holder name");
+    }
+  }
+}

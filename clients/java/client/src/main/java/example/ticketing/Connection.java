@@ -1,0 +1,155 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.SECOND;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.EOFException;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.net.InetSocketAddress;
+import java.net.ProtocolException;
+import java.net.Socket;
+import java.net.SocketTimeoutException;
+import java.nio.ByteBuffer;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLSocket;
+
+/** A socket and its handshake. Every method but close blocks, and is called without the engine's lock. */
+final class Connection {
+  private static final int TLS_ALERT = 0x15;
+  private static final int MAX_GREETING_BYTES = 64;
+
+  final String address;
+  final InetSocketAddress remote;
+  int level;
+  long maxHoldNanos;
+  String user = "";
+
+  private final Socket socket = new Socket();
+  private final ByteBuffer input = ByteBuffer.allocate(16_384).flip();
+  private InputStream in;
+  private OutputStream out;
+
+  /** The settings of client and server differ. */
+  static final class Mismatch extends IOException {
+    private static final long serialVersionUID = 1;
+    final boolean mayBeRotation;
+
+    Mismatch(String message, boolean mayBeRotation) {
+      super(message);
+      this.mayBeRotation = mayBeRotation;
+    }
+  }
+
+  Connection(String address, InetSocketAddress remote) {
+    this.address = address;
+    this.remote = remote;
+  }
+
+  Wire.Greeting open(SSLContext tls, int timeoutMillis) throws IOException {
+    socket.setTcpNoDelay(true);
+    socket.setKeepAlive(true);
+    socket.connect(remote, timeoutMillis / 2);
+    socket.setSoTimeout(timeoutMillis);
+    Socket stream = tls == null ? socket : secure(tls);
+    in = stream.getInputStream();
+    out = stream.getOutputStream();
+    StringBuilder line = new StringBuilder();
+    try {
+      for (int c = in.read(); c != '\n' && line.length() < MAX_GREETING_BYTES; c = in.read()) {
+        if (c < 0) {
+          throw new EOFException("closed before the greeting; the server may have reached MAX_CONNECTIONS");
+        }
+        line.append((char) c);
+      }
+    } catch (SocketTimeoutException silent) {
+      write("\n\n\n\n\n".getBytes(UTF_8)); // a TLS port is silent until it has a record header
+      socket.setSoTimeout(timeoutMillis / 10);
+      throw in.read() == TLS_ALERT ? new Mismatch("the server requires TLS", false) : silent;
+    }
+    return Wire.Greeting.parse(line.toString());
+  }
+
+  /** Proves the secret, which may be null. */
+  void authenticate(Wire.Greeting greeting, String secret) throws IOException {
+    if (greeting.wantsSecret() != (secret != null)) {
+      throw new Mismatch(secret == null ? "the server requires a secret" : "only the client has a secret", false);
+    }
+    if (secret != null) {
+      write((greeting.digest(secret) + "\n").getBytes(UTF_8));
+    }
+  }
+
+  /** Returns null once both hellos are answered, or else the M or E that turns the client away. */
+  Reply negotiate(byte[] hello, int generation) throws IOException {
+    byte[] second = Wire.secondHello(generation);
+    write(ByteBuffer.allocate(hello.length + second.length).put(hello).put(second).array());
+    int answers = 0;
+    while (answers < 2) {
+      Reply reply = read();
+      switch (reply.op()) {
+        case 'H' -> {
+          answers++;
+          level++;
+          maxHoldNanos = Math.min(reply.id(), 0xffffffffL) * SECOND;
+          user = reply.text().startsWith("2=") ? reply.text().substring(2) : "";
+        }
+        case 'N' -> answers++;
+        case 'L' -> { } // a follower goes on to answer the hello with M
+        case 'M', 'E' -> {
+          return reply;
+        }
+        default -> throw new ProtocolException("reply " + reply.op() + " to a hello");
+      }
+    }
+    socket.setSoTimeout(0);
+    return null;
+  }
+
+  Reply read() throws IOException {
+    Reply reply = Reply.parse(input);
+    while (reply == null) {
+      input.compact();
+      int count = in.read(input.array(), input.position(), input.remaining());
+      if (count < 0) {
+        throw new EOFException("the server closed the connection");
+      }
+      reply = Reply.parse(input.position(input.position() + count).flip());
+    }
+    return reply;
+  }
+
+  void write(byte[] bytes) throws IOException {
+    out.write(bytes);
+  }
+
+  void halfClose() throws IOException {
+    socket.shutdownOutput();
+  }
+
+  /** Closes below TLS, whose own close would wait for a blocked writer. */
+  void close() {
+    try {
+      socket.close();
+    } catch (IOException ignored) {
+      // The descriptor is freed anyway.
+    }
+  }
+
+  private Socket secure(SSLContext tls) throws IOException {
+    String host = Settings.parseAddress(address).getHostString();
+    SSLSocket secured = (SSLSocket) tls.getSocketFactory().createSocket(socket, host, remote.getPort(), true);
+    SSLParameters parameters = secured.getSSLParameters();
+    parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    secured.setSSLParameters(parameters);
+    try {
+      secured.startHandshake();
+    } catch (SSLException e) {
+      throw e.getCause() instanceof IOException ? e : new Mismatch("TLS handshake: " + e.getMessage(), true);
+    }
+    return secured;
+  }
+}

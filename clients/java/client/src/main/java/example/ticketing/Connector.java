@@ -1,0 +1,178 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+
+/** Finds the leader (§4), on a thread that runs while the engine has no session or a silent one. */
+final class Connector {
+  private static final int TIMEOUT_MILLIS = 3000;
+  private static final int SILENT_TIMEOUT_MILLIS = 500;
+  private static final int FREE_REDIRECTS = 3;
+  private static final int ELECTION_ROUNDS = 30;
+  private static final int MISMATCH_ROUNDS = 6;
+
+  /** Why there is no session. */
+  volatile String problem = "no server has answered yet";
+
+  private final Engine engine;
+  private final Settings settings;
+
+  // Under the engine's lock.
+  private final Map<String, Integer> mismatches = new HashMap<>(); // consecutive, by address
+  private Thread thread;
+  private Connection opening;
+  private String leader; // to try next, or null
+  private int cursor;
+  private int dials; // this and the next two count from the last answered request
+  private int redirects;
+  private boolean electing;
+
+  // The thread's own.
+  private int generation;
+  private int spelling;
+
+  private record Step(String address, long pause) {}
+
+  Connector(Engine engine, Settings settings) {
+    this.engine = engine;
+    this.settings = settings;
+  }
+
+  void maybeStart() {
+    if (thread == null && engine.needsSession()) {
+      Thread started = Threads.create("connector", this::run);
+      started.start();
+      thread = started;
+    }
+  }
+
+  void stop() {
+    if (thread != null) {
+      thread.interrupt();
+    }
+    if (opening != null) {
+      opening.close();
+    }
+  }
+
+  void resetBackoff() {
+    dials = 0;
+    redirects = 0;
+    electing = false;
+  }
+
+  /** Takes note of an M, L or E. */
+  void handleNotice(String from, Reply notice) {
+    leader = notice.op() == 'E' ? null : notice.text();
+    electing |= leader != null || notice.text().equals("no_leader");
+    problem = from + (leader == null ? " answered " : " redirected to ") + notice.text();
+  }
+
+  private void run() {
+    for (Step step = engine.get(this::next); step != null; step = engine.get(this::next)) {
+      String address = step.address();
+      Threads.backOff(step.pause());
+      try {
+        dial(address);
+        engine.run(() -> mismatches.remove(address));
+      } catch (IOException | RuntimeException e) {
+        engine.run(() -> handleFailure(address, e));
+      }
+    }
+  }
+
+  private Step next() {
+    if (!engine.needsSession()) {
+      thread = null;
+      return null;
+    }
+    int count = settings.addresses().size();
+    String address = leader;
+    leader = null;
+    if (address == null) {
+      address = settings.addresses().get(cursor);
+      cursor = (cursor + 1) % count;
+    } else if (++redirects <= FREE_REDIRECTS) {
+      return new Step(address, 0);
+    }
+    int round = dials / count;
+    boolean pauses = dials++ % count == 0 && round > 0;
+    long capMillis = electing && round <= ELECTION_ROUNDS ? 100 : engine.session() != null ? 250 : 1000;
+    return new Step(address, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
+  }
+
+  private void dial(String address) throws IOException {
+    InetSocketAddress named = Settings.parseAddress(address);
+    IOException failure = null;
+    for (InetAddress host : InetAddress.getAllByName(named.getHostString())) {
+      Connection connection = new Connection(address, new InetSocketAddress(host, named.getPort()));
+      boolean adopted = false;
+      try {
+        int timeoutMillis = engine.get(() -> prepare(connection));
+        if (timeoutMillis > 0) {
+          adopted = shakeHands(connection, timeoutMillis);
+          return;
+        }
+      } catch (IOException e) {
+        failure = failure instanceof Connection.Mismatch ? failure : e;
+      } finally {
+        if (!adopted) {
+          connection.close();
+        }
+      }
+    }
+    if (failure != null) {
+      throw failure;
+    }
+  }
+
+  /** Returns the timeout of each step of the handshake, or 0 to skip this server. */
+  private int prepare(Connection connection) {
+    opening = connection;
+    Session silent = engine.session();
+    if (!engine.needsSession()) {
+      return 0;
+    }
+    if (silent != null && silent.connection.remote.equals(connection.remote)) {
+      return silent.isUrgent() ? SILENT_TIMEOUT_MILLIS : 0;
+    }
+    return TIMEOUT_MILLIS;
+  }
+
+  private boolean shakeHands(Connection connection, int timeoutMillis) throws IOException {
+    Wire.Greeting greeting = connection.open(settings.tls(), timeoutMillis);
+    if (engine.get(() -> engine.session() != null && !engine.needsSession())) {
+      return false; // the silent session has recovered, and a hello would close it
+    }
+    List<String> secrets = settings.secrets();
+    connection.authenticate(greeting, secrets.isEmpty() ? null : secrets.get(spelling % secrets.size()));
+    Reply refusal = connection.negotiate(engine.hello, ++generation);
+    if (refusal == null) {
+      return engine.get(() -> engine.adopt(connection));
+    }
+    if (refusal.text().equals("auth_failed")) {
+      spelling ^= 1;
+      throw new Connection.Mismatch("the server rejects the secret", true);
+    }
+    engine.run(() -> handleNotice(connection.address, refusal));
+    return false;
+  }
+
+  private void handleFailure(String address, Exception failure) {
+    problem = address + ": " + failure.getMessage();
+    if (failure instanceof Connection.Mismatch mismatch) {
+      mismatches.merge(address, mismatch.mayBeRotation ? 1 : MISMATCH_ROUNDS, Integer::sum);
+    } else {
+      mismatches.remove(address);
+    }
+    if (settings.addresses().stream().allMatch(each -> mismatches.getOrDefault(each, 0) >= MISMATCH_ROUNDS)) {
+      engine.refuseQueued(problem);
+    }
+  }
+}

@@ -1,0 +1,309 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static example.ticketing.Clock.SECOND;
+
+import java.security.SecureRandom;
+import java.util.ArrayList;
+import java.util.HexFormat;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
+
+/**
+ * Routes calls to the one current session, and keeps their time. One lock guards the engine with its sessions, calls
+ * and leases; nothing blocks or runs users' code under it. Enter through run, get, submit, schedule and close.
+ */
+final class Engine {
+  static final long TICK = 50 * MILLISECOND;
+
+  private static final String CLOSED = "the client is closed";
+
+  final Settings settings;
+  final byte[] hello;
+  final Connector connector;
+  final Nesting nesting = new Nesting();
+  /** Tickets that are being released or kept. */
+  final AtomicInteger finishing = new AtomicInteger();
+
+  private final ReentrantLock lock = new ReentrantLock();
+  private final AtomicLong ids = new AtomicLong();
+  private final ScheduledThreadPoolExecutor timer =
+      new ScheduledThreadPoolExecutor(1, body -> Threads.create("timer", body));
+  private final List<Call> queued = new ArrayList<>();
+  private final Set<Lease> leases = new LinkedHashSet<>();
+  /** The current session, and retired ones that still expect replies. */
+  private final List<Session> sessions = new ArrayList<>();
+  private Session current;
+  private State state = State.OPEN;
+  private boolean ticking;
+
+  /** A closing client takes no acquires, but still releases. */
+  private enum State { OPEN, CLOSING, CLOSED }
+
+  Engine(Settings settings) {
+    this.settings = settings;
+    byte[] id = new byte[16];
+    new SecureRandom().nextBytes(id);
+    hello = Wire.hello(HexFormat.of().formatHex(id), settings.holderName());
+    connector = new Connector(this, settings);
+    timer.setRemoveOnCancelPolicy(true);
+  }
+
+  void run(Runnable action) {
+    lock.lock();
+    try {
+      action.run();
+    } finally {
+      lock.unlock();
+    }
+  }
+
+  <T> T get(Supplier<T> action) {
+    lock.lock();
+    try {
+      return action.get();
+    } finally {
+      lock.unlock();
+    }
+  }
+
+  long nextId() {
+    return ids.incrementAndGet();
+  }
+
+  <C extends Call> C submit(C call) {
+    boolean alone;
+    Session session;
+    lock.lock();
+    try {
+      alone = current != null && current.isIdle();
+      route(call);
+      session = call.session;
+    } finally {
+      lock.unlock();
+    }
+    if (session != null && alone) {
+      session.outbox.flushHere();
+    } else if (session != null) {
+      session.outbox.flushSoon();
+    }
+    return call;
+  }
+
+  /** Runs the action under the lock at this instant. Returns null if the client is closed. */
+  Future<?> schedule(long at, Runnable action) {
+    return get(() -> state == State.CLOSED ? null
+        : timer.schedule(() -> run(action), at - Clock.now(), TimeUnit.NANOSECONDS));
+  }
+
+  void close() {
+    run(() -> {
+      state = state == State.OPEN ? State.CLOSING : state;
+      failAll(Attempt.class::isInstance);
+    });
+    long deadline = Clock.now() + SECOND;
+    while (get(this::hasWork) && Clock.now() < deadline) {
+      Threads.backOffUninterruptibly(5 * MILLISECOND);
+    }
+    run(() -> {
+      state = State.CLOSED;
+      List.copyOf(leases).stream().filter(Lease::renews).forEach(lease -> lease.lose(CLOSED));
+      failAll(call -> true);
+      List.copyOf(sessions).forEach(session -> session.close(CLOSED, true));
+      connector.stop();
+      timer.shutdownNow();
+    });
+  }
+
+  /** Submit, for code that has the lock. */
+  void enqueue(Call call) {
+    route(call);
+    if (call.session != null) {
+      call.session.outbox.flushSoon();
+    }
+  }
+
+  /** Releases a grant that no caller has. */
+  void compensate(long token, String keys) {
+    enqueue(new Call('R', token, keys, Clock.now() + Call.TIMEOUT));
+  }
+
+  /** Undoes an attempt whose caller leaves without a ticket. */
+  void withdraw(Attempt attempt) {
+    giveUp(attempt, "interrupted");
+    if (attempt.reply != null && attempt.reply.op() == 'A') {
+      compensate(attempt.reply.token(), attempt.keys);
+    }
+  }
+
+  /** Fails a call, and cancels it if it is an attempt that may have been sent (§7.3). */
+  void giveUp(Call call, String why) {
+    if (call.isDone()) {
+      return;
+    }
+    call.fail(why);
+    if (call instanceof Attempt attempt && attempt.copies > 0) {
+      cancel(attempt, attempt.session);
+    }
+  }
+
+  void refuseQueued(String why) {
+    takeQueued().forEach(call -> refuse(call, why));
+  }
+
+  void watch(Lease lease) {
+    if (state == State.OPEN) {
+      leases.add(lease);
+      maybeTick();
+    } else {
+      lease.lose(CLOSED);
+    }
+  }
+
+  void unwatch(Lease lease) {
+    leases.remove(lease);
+  }
+
+  /** The session that takes new calls, or null. */
+  Session session() {
+    return current;
+  }
+
+  /** A holder reconnects without a call, so that operators see it as connected (§7.6). */
+  boolean needsSession() {
+    return state != State.CLOSED && (current == null ? !queued.isEmpty() || !leases.isEmpty() : current.isSuspect());
+  }
+
+  boolean adopt(Connection connection) {
+    if (state == State.CLOSED) {
+      return false;
+    }
+    if (current != null && current.connection.level < 2 && current.connection.remote.equals(connection.remote)) {
+      retire(current); // without channels, its requests can still execute
+    } else if (current != null) {
+      current.close("silent, while " + connection.address + " answers", true);
+    }
+    current = new Session(this, connection);
+    sessions.add(current);
+    takeQueued().forEach(this::enqueue);
+    return true;
+  }
+
+  void retire(Session session) {
+    if (current == session) {
+      current = null;
+    }
+    maybeTick();
+  }
+
+  void forget(Session session, String problem) {
+    if (current == session) {
+      connector.problem = problem;
+    }
+    retire(session);
+    sessions.remove(session);
+  }
+
+  private void route(Call call) {
+    if (call.isDone()) {
+      return;
+    }
+    long now = Clock.now();
+    call.session = null;
+    if (state == State.CLOSED || state == State.CLOSING && call instanceof Attempt) {
+      refuse(call, CLOSED);
+    } else if (now >= call.deadline) {
+      call.fail(current == null ? connector.problem : "timed out");
+    } else if (current == null || mustWait(call)) {
+      queued.add(call);
+      connector.maybeStart();
+    } else {
+      current.send(call, now);
+    }
+    maybeTick();
+  }
+
+  private boolean mustWait(Call call) {
+    return call instanceof Extension next && next.mode != Wire.Mode.RENEW
+        && sessions.stream().anyMatch(session -> session.couldUndo(next));
+  }
+
+  private void cancel(Attempt attempt, Session session) {
+    if (session.connection.level == 0) {
+      if (session.isWritable() && session.liveCalls().isEmpty()) {
+        retire(session); // its half-close removes the waiter
+      }
+      return;
+    }
+    long now = Clock.now();
+    long deadline = now + Math.max(Call.TIMEOUT, attempt.leaseSeconds * SECOND);
+    if (session.isWritable()) {
+      attempt.cancel = new Call('C', attempt.id, attempt.keys, deadline);
+      session.send(attempt.cancel, now);
+      session.outbox.flushSoon();
+    } else { // the caller may wait on through a long outage, and needs the confirmation then
+      attempt.cancel = new Call('C', attempt.id, attempt.keys, Math.max(deadline, attempt.deadline));
+      enqueue(attempt.cancel);
+    }
+  }
+
+  /** Fails a call for a reason that no retry changes. */
+  private void refuse(Call call, String why) {
+    if (call.copies == 0) {
+      call.finish(null, new NotExecutedException(call + " was not executed: " + why));
+    } else {
+      giveUp(call, why);
+    }
+  }
+
+  private void failAll(Predicate<Call> which) {
+    List<Call> calls = new ArrayList<>(queued);
+    sessions.forEach(session -> calls.addAll(session.liveCalls()));
+    calls.stream().filter(which).forEach(call -> refuse(call, CLOSED));
+    queued.removeIf(Call::isDone);
+  }
+
+  private List<Call> takeQueued() {
+    List<Call> calls = List.copyOf(queued);
+    queued.clear();
+    return calls;
+  }
+
+  private boolean hasWork() {
+    return finishing.get() > 0 || !queued.isEmpty() || !sessions.stream().allMatch(Session::isIdle)
+        || leases.stream().anyMatch(Lease::renews);
+  }
+
+  private void maybeTick() {
+    if (!ticking) {
+      long due = Clock.now() + TICK;
+      schedule(due, () -> tick(due));
+      ticking = true;
+    }
+  }
+
+  /** One scan for all deadlines, so that a short call costs no timer. An idle client does not tick. */
+  private void tick(long due) {
+    try {
+      long now = Clock.now();
+      List.copyOf(sessions).forEach(session -> session.tick(now, now - due >= TICK));
+      takeQueued().forEach(this::enqueue);
+      List.copyOf(leases).forEach(lease -> lease.tick(now));
+      connector.maybeStart();
+    } finally {
+      ticking = false;
+      if (!leases.isEmpty() || hasWork() || sessions.stream().anyMatch(session -> session != current)) {
+        maybeTick();
+      }
+    }
+  }
+}

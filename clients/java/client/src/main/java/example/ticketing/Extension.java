@@ -1,0 +1,62 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static example.ticketing.Clock.SECOND;
+
+/** One change of a lease (§5). Each copy asks for the seconds that are right when it is written. */
+final class Extension extends Call {
+  static final long TOTAL_TIME = 15 * SECOND;
+  static final long RETRY_PAUSE = 100 * MILLISECOND;
+
+  final Wire.Mode mode;
+  /** Of the latest copy. */
+  long seconds;
+  /** After a K, the lease lasts until this instant, whichever copy was executed last. */
+  long promised = Long.MAX_VALUE;
+
+  private final Lease lease;
+  private final long until;
+  private final long maxSeconds;
+
+  /** A renewal ignores until, and asks for maxSeconds. */
+  Extension(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
+    super('K', lease.token, lease.keys, deadline);
+    this.lease = lease;
+    this.mode = mode;
+    this.until = until;
+    this.maxSeconds = maxSeconds;
+  }
+
+  static UnsupportedException aboveMaxHold(String keys, long maxHoldNanos) {
+    return new UnsupportedException(maxHoldNanos == 0
+        ? "cannot hold \"" + keys + "\" beyond one lease: set MAX_HOLD on the server, such as MAX_HOLD=24h"
+        : "cannot hold \"" + keys + "\" longer than the server's MAX_HOLD of " + maxHoldNanos / SECOND + " s");
+  }
+
+  @Override
+  byte[] encode(Connection server, long now) {
+    boolean renews = mode == Wire.Mode.RENEW;
+    long latest = (renews ? lease.notGrantedAt : lease.arrivedAt) + server.maxHoldNanos;
+    long wanted = renews ? maxSeconds : Math.max(1, Clock.roundUp(until - now, SECOND));
+    seconds = Math.min(Math.min(wanted, maxSeconds), (latest - now) / SECOND);
+    long end = now + seconds * SECOND;
+    boolean pointless = seconds < 1 || (renews || seconds < wanted) && end < lease.expires();
+    if (pointless || !renews && until > latest + SECOND) {
+      throw aboveMaxHold(keys, server.maxHoldNanos);
+    }
+    promised = Math.min(promised, end);
+    return Wire.extend(id, seconds, lease.options.limit, renews && server.level < 2 ? Wire.Mode.SET : mode, keys);
+  }
+
+  @Override
+  long patience() {
+    return seconds > Wire.MAX_LEASE_SECONDS ? TIMEOUT : SECOND;
+  }
+
+  /** Whether fewer seconds may succeed. Below level 2, N does not say why. */
+  boolean askedTooMuch() {
+    Connection server = session.connection;
+    return reply.refuses(Reply.ABOVE_MAX_HOLD) || reply.op() == 'N' && server.level < 2
+        && Clock.now() + seconds * SECOND > lease.notGrantedAt + server.maxHoldNanos;
+  }
+}

@@ -1,0 +1,149 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.SECOND;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.Lock;
+
+/**
+ * A fair distributed lock, reentrant per thread across all instances with the same client and key. The lease is
+ * extended until the last unlock. A tryLock returns false only if the key is held; any other failure is a
+ * {@link TicketingException}.
+ */
+public final class FencedLock implements Lock {
+  private static final long MAX_WAIT = Wire.MAX_WAIT_SECONDS * SECOND;
+
+  private final Engine engine;
+  private final Map<Owner, Entry> entries;
+  private final String key;
+  private final Options options;
+
+  record Owner(Thread thread, String key) {}
+
+  record Entry(Ticket ticket, int count) {}
+
+  FencedLock(Engine engine, Map<Owner, Entry> entries, String key, Options options) {
+    this.engine = engine;
+    this.entries = entries;
+    this.key = key;
+    this.options = options;
+  }
+
+  @Override
+  public void lock() {
+    boolean locked = false;
+    while (!locked) {
+      locked = tryUninterruptibly(MAX_WAIT);
+    }
+  }
+
+  @Override
+  public void lockInterruptibly() throws InterruptedException {
+    tryLock(Long.MAX_VALUE, TimeUnit.NANOSECONDS); // 292 years
+  }
+
+  @Override
+  public boolean tryLock() {
+    return tryUninterruptibly(0);
+  }
+
+  @Override
+  public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+    long left = Math.max(0, unit.toNanos(time));
+    do {
+      try {
+        return reenter() || enter(waitFor(Math.min(left, MAX_WAIT)).run());
+      } catch (WaitTimeoutException e) {
+        left -= MAX_WAIT;
+      }
+    } while (left > 0);
+    return false;
+  }
+
+  /**
+   * Undoes one lock call. The last one releases the key, and throws NotHeldException if the lock was lost.
+   *
+   * @throws IllegalMonitorStateException if this thread has not locked
+   */
+  @Override
+  public void unlock() {
+    Entry entry = entry();
+    if (entry.count() > 1) {
+      entries.put(owner(), new Entry(entry.ticket(), entry.count() - 1));
+    } else {
+      entries.remove(owner());
+      entry.ticket().close();
+    }
+  }
+
+  /**
+   * The fencing token of this thread's lock. Reentering does not change it.
+   *
+   * @throws IllegalMonitorStateException if this thread has not locked
+   */
+  public long token() {
+    return entry().ticket().token();
+  }
+
+  /** Whether this thread has locked, and its lease is certainly valid. */
+  public boolean isHeldByCurrentThread() {
+    Entry entry = entries.get(owner());
+    return entry != null && entry.ticket().isHeld();
+  }
+
+  @Override
+  public Condition newCondition() {
+    throw new UnsupportedOperationException("a distributed lock has no conditions");
+  }
+
+  private boolean tryUninterruptibly(long nanos) {
+    try {
+      return reenter() || enter(waitFor(nanos).runUninterruptibly());
+    } catch (WaitTimeoutException e) {
+      return false;
+    }
+  }
+
+  private Wait waitFor(long nanos) {
+    return Wait.toHold(engine, key, options.waitUpTo(Duration.ofNanos(nanos)));
+  }
+
+  private boolean enter(Ticket ticket) {
+    ticket.lease.threadBound = true;
+    entries.put(owner(), new Entry(ticket, 1));
+    return true;
+  }
+
+  private boolean reenter() {
+    Entry entry = entries.get(owner());
+    if (entry == null) {
+      return false;
+    }
+    if (!entry.ticket().isHeld()) {
+      throw entry.ticket().notHeld();
+    }
+    if (entry.ticket().lease.options.limit != 1 && entry.ticket().lease.options.limit != options.limit) {
+      throw new NotExecutedException("this thread shares \"" + key + "\", and cannot change its kind of lock");
+    }
+    entries.put(owner(), new Entry(entry.ticket(), Math.incrementExact(entry.count())));
+    return true;
+  }
+
+  private Entry entry() {
+    Entry entry = entries.get(owner());
+    if (entry == null) {
+      throw new IllegalMonitorStateException("this thread has not locked \"" + key + "\"");
+    }
+    return entry;
+  }
+
+  private Owner owner() {
+    return new Owner(Thread.currentThread(), key);
+  }
+}

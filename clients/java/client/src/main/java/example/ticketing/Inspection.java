@@ -1,0 +1,42 @@
+package example.ticketing;
+
+import java.nio.ByteBuffer;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
+
+/**
+ * Who holds a key.
+ *
+ * @param names of the 16 oldest holders
+ * @param limit the smallest limit among the holders: 1 if exclusive, 65535 for readers, 0 without a holder
+ * @param left until the last of their leases expires
+ * @param kept their work is done, and the lease runs out on purpose
+ * @param reserved the key has no holder, but is reserved by a set that waits for another key
+ * @param own this client is among the holders, or has that set
+ * @param paused the server is recovering from a crash, so there may be unknown holders
+ */
+public record Inspection(List<String> names, int holders, int waiters, int limit, int largestLimit, Duration left,
+    boolean kept, boolean reserved, boolean own, boolean paused) {
+
+  static Inspection of(Reply reply) {
+    ByteBuffer h = reply.header();
+    int flags = h.get(24);
+    List<String> names = Arrays.stream(reply.text().split(" "))
+        .filter(name -> !name.isEmpty()).map(name -> name.replace('\t', ' ')).toList();
+    return new Inspection(names, h.getChar(8), h.getChar(10), h.getChar(12), h.getChar(14),
+        Duration.ofMillis(h.getLong(16)), (flags & 1) != 0, (flags & 2) != 0, (flags & 4) != 0, (flags & 8) != 0);
+  }
+
+  /** Explains a timeout to a caller with this limit (§8.6). */
+  String explain(int callerLimit) {
+    String who = (names.isEmpty() ? "an unnamed client" : String.join(", ", names)) + (own ? " (this client)" : "");
+    if (reserved) {
+      return "reserved by a waiting set of " + who;
+    }
+    boolean otherLimit = limit > 1 && limit < Wire.SHARED && limit != callerLimit;
+    String asked = callerLimit == Wire.SHARED ? "is a reader" : "has limit " + callerLimit;
+    return (kept ? "kept by " : "held by ") + who
+        + (otherLimit ? " with limit " + limit + ", and this call " + asked : "");
+  }
+}

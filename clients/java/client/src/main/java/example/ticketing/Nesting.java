@@ -1,0 +1,34 @@
+package example.ticketing;
+
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** Which thread holds which keys, to refuse a hold that would wait for itself (§8.3). */
+final class Nesting {
+  private final Map<Claim, Holds> claims = new ConcurrentHashMap<>();
+
+  private record Claim(Thread thread, String key) {}
+
+  private record Holds(int count, boolean exclusive) {
+    Holds plus(Holds other) {
+      return count + other.count == 0 ? null : new Holds(count + other.count, exclusive);
+    }
+  }
+
+  void check(String keys, int limit) {
+    for (String key : keys.split(" ")) {
+      Holds outer = claims.get(new Claim(Thread.currentThread(), key));
+      if (outer != null && (outer.exclusive() || limit == 1)) {
+        throw new NotExecutedException(
+            "this thread already holds \"" + key + "\", and would wait for itself; only FencedLock is reentrant");
+      }
+    }
+  }
+
+  /** Counts a hold in with 1, and out with -1. */
+  void add(Thread thread, String keys, int limit, int change) {
+    for (String key : keys.split(" ")) {
+      claims.merge(new Claim(thread, key), new Holds(change, limit == 1), Holds::plus);
+    }
+  }
+}

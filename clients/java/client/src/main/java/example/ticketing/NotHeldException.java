@@ -1,0 +1,10 @@
+package example.ticketing;
+
+/** The lock was lost, so the work was not protected to its end. */
+public final class NotHeldException extends NotGrantedException {
+  private static final long serialVersionUID = 1;
+
+  NotHeldException(String message) {
+    super(message);
+  }
+}

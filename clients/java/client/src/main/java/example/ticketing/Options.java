@@ -1,0 +1,114 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.SECOND;
+
+import java.time.Duration;
+import java.util.Objects;
+
+/** How to take a lock. Immutable: each method returns a copy, or throws IllegalArgumentException. */
+public final class Options {
+  private static final long UNSET = -1;
+  private static final long DEFAULT_WAIT = 30 * SECOND;
+  private static final Options DEFAULTS = new Options(UNSET, false, 30, 1, 0, false, null);
+
+  final boolean longWait;
+  final int leaseSeconds;
+  final int limit;
+  final long keepNanos;
+  final boolean autoExtend;
+  final Runnable onLost;
+  private final long wait;
+
+  private Options(
+      long wait, boolean longWait, int leaseSeconds, int limit, long keepNanos, boolean autoExtend, Runnable onLost) {
+    this.wait = wait;
+    this.longWait = longWait;
+    this.leaseSeconds = leaseSeconds;
+    this.limit = limit;
+    this.keepNanos = keepNanos;
+    this.autoExtend = autoExtend;
+    this.onLost = onLost;
+  }
+
+  /** An exclusive lock, with a wait and a lease of 30 s. */
+  public static Options defaults() {
+    return DEFAULTS;
+  }
+
+  /** How long to wait for the key: up to 24 h in hold, and 255 s in acquire. Zero tries once. */
+  public Options waitUpTo(Duration time) {
+    return withWait(time, false);
+  }
+
+  /** For acquire: a wait of up to 24 h that survives failovers, as that of hold does. */
+  public Options longWait(Duration time) {
+    return withWait(time, true);
+  }
+
+  /** How long a dead holder blocks the key: 1..250 s, rounded up. */
+  public Options lease(Duration time) {
+    if (time.isNegative() || time.isZero() || time.compareTo(Duration.ofSeconds(Wire.MAX_LEASE_SECONDS)) > 0) {
+      throw new IllegalArgumentException("lease is " + time + ", must be 1..250 s; hold extends it for longer work");
+    }
+    int seconds = (int) Clock.roundUp(time.toNanos(), SECOND);
+    return new Options(wait, longWait, seconds, limit, keepNanos, autoExtend, onLost);
+  }
+
+  /** A semaphore with 1..65534 holders. */
+  public Options limit(int holders) {
+    if (holders < 1 || holders >= Wire.SHARED) {
+      throw new IllegalArgumentException("limit is " + holders + ", must be 1..65534");
+    }
+    return withLimit(holders);
+  }
+
+  /** A read lock. A plain lock on the same key is the writer. */
+  public Options shared() {
+    return withLimit(Wire.SHARED);
+  }
+
+  /** Leaves the key locked until this long after the grant. The default wait is then at most a third of it. */
+  public Options keep(Duration time) {
+    return new Options(wait, longWait, leaseSeconds, limit, holdNanos("keep", time), autoExtend, onLost);
+  }
+
+  /** For acquire: extends the lease until the release, as hold does. */
+  public Options autoExtend() {
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, true, onLost);
+  }
+
+  /** Runs on a new thread if the lock is lost, and should stop the work. It replaces the logged warning. */
+  public Options onLost(Runnable callback) {
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, Objects.requireNonNull(callback));
+  }
+
+  long waitNanos() {
+    if (wait != UNSET) {
+      return wait;
+    }
+    return keepNanos == 0 ? DEFAULT_WAIT : Math.min(DEFAULT_WAIT, keepNanos / 3 / SECOND * SECOND);
+  }
+
+  static long holdNanos(String what, Duration time) {
+    return nanos(what, time, 0xffffffffL, "");
+  }
+
+  static long nanos(String what, Duration time, long maxSeconds, String advice) {
+    if (time.isNegative() || time.compareTo(Duration.ofSeconds(maxSeconds)) > 0) {
+      throw new IllegalArgumentException(what + " is " + time + ", must be 0.." + maxSeconds + " s" + advice);
+    }
+    return time.toNanos();
+  }
+
+  private Options withWait(Duration time, boolean survives) {
+    long nanos = nanos("wait", time, Wire.MAX_WAIT_SECONDS, "; lead and FencedLock.lock wait without a limit");
+    return new Options(nanos, survives, leaseSeconds, limit, keepNanos, autoExtend, onLost);
+  }
+
+  private Options withLimit(int holders) {
+    if (limit > 1 && (limit == Wire.SHARED) != (holders == Wire.SHARED)) {
+      throw new IllegalArgumentException("limit and shared exclude each other");
+    }
+    return new Options(wait, longWait, leaseSeconds, holders, keepNanos, autoExtend, onLost);
+  }
+}

@@ -1,0 +1,86 @@
+package example.ticketing;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.locks.ReentrantLock;
+
+/** Writes a connection's frames in order and in batches. Only its own thread ever blocks on a full socket. */
+final class Outbox {
+  private final Connection connection;
+  private final ByteArrayOutputStream frames = new ByteArrayOutputStream();
+  private final ReentrantLock writing = new ReentrantLock();
+  private final Thread thread = Threads.create("writer", this::run);
+  private volatile boolean closed;
+
+  Outbox(Connection connection) {
+    this.connection = connection;
+    thread.start();
+  }
+
+  /** The frame leaves with the next flush. */
+  void add(byte[] frame) {
+    frames.writeBytes(frame);
+  }
+
+  void flushSoon() {
+    LockSupport.unpark(thread);
+  }
+
+  /** Saves a thread switch. For a caller that knows the socket buffer to be empty. */
+  void flushHere() {
+    if (writing.tryLock()) {
+      try {
+        write(4096);
+      } finally {
+        writing.unlock();
+      }
+    } else {
+      flushSoon();
+    }
+  }
+
+  /** Writes what is left, and half-closes. */
+  void close() {
+    closed = true;
+    flushSoon();
+  }
+
+  private void run() {
+    boolean last = false;
+    while (!last) {
+      if (!closed && frames.size() == 0) {
+        LockSupport.park(this);
+      }
+      last = closed;
+      writing.lock();
+      try {
+        write(Integer.MAX_VALUE);
+      } finally {
+        writing.unlock();
+      }
+    }
+    try {
+      connection.halfClose();
+    } catch (IOException ignored) {
+      // It is closed already.
+    }
+  }
+
+  private void write(int maxBytes) {
+    byte[] batch;
+    synchronized (frames) {
+      if (frames.size() > maxBytes) {
+        flushSoon();
+        return;
+      }
+      batch = frames.toByteArray();
+      frames.reset();
+    }
+    try {
+      connection.write(batch);
+    } catch (IOException ignored) {
+      // The reader fails too, but may first learn that nothing was executed (§2.5).
+    }
+  }
+}

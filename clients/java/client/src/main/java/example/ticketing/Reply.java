@@ -1,0 +1,79 @@
+package example.ticketing;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.net.ProtocolException;
+import java.nio.ByteBuffer;
+import java.util.Arrays;
+
+/** A frame from the server. */
+record Reply(char op, ByteBuffer header, String text) {
+  static final int UNAVAILABLE = 1;
+  static final int ABOVE_MAX_HOLD = 2;
+  static final int DENIED = 3;
+
+  private static final int MAX_NOTICE_BYTES = 192;
+  private static final int MAX_BYTES = 2080;
+
+  /** Consumes one frame, or returns null if it is incomplete. */
+  static Reply parse(ByteBuffer in) throws ProtocolException {
+    while (in.hasRemaining() && in.get(in.position()) == '\n') {
+      in.get();
+    }
+    if (!in.hasRemaining()) {
+      return null;
+    }
+    int start = in.position();
+    char op = (char) (in.get(start) & 0xff);
+    int headerSize = switch (op) {
+      case 'M', 'L', 'E' -> 0;
+      case 'T', 'B', 'R', 'K', 'N', 'H', 'C', 'U', 'V' -> 8;
+      case 'F' -> 10;
+      case 'A' -> 16;
+      case 'I' -> 25;
+      default -> throw new ProtocolException("reply with unknown op " + (int) op);
+    };
+    int text = start + 1 + headerSize;
+    for (int end = text; end < in.limit(); end++) {
+      if (in.get(end) == '\n') {
+        if (end == text && op != 'I' || op == 'A' && in.getLong(start + 1) == 0) {
+          throw new ProtocolException("malformed reply " + op);
+        }
+        in.position(end + 1);
+        ByteBuffer header = ByteBuffer.wrap(Arrays.copyOfRange(in.array(), start + 1, text));
+        return new Reply(op, header, new String(in.array(), text, end - text, UTF_8));
+      }
+      if (end - start >= (headerSize == 0 ? MAX_NOTICE_BYTES : MAX_BYTES)) {
+        throw new ProtocolException("reply " + op + " is too long");
+      }
+    }
+    return null;
+  }
+
+  /** The owner, token or id of the request. */
+  long id() {
+    return header.getLong(op == 'A' ? 8 : 0);
+  }
+
+  long token() {
+    return header.getLong(0);
+  }
+
+  boolean refuses(int reason) {
+    return op == 'F' && reason() == reason;
+  }
+
+  int reason() {
+    return header.get(9) & 0xff;
+  }
+
+  /** Whether this can answer a kind of request: A, R, K, C or I. */
+  boolean answers(char kind) {
+    return switch (op) {
+      case 'F' -> kind == header.get(8);
+      case 'N' -> kind == 'R' || kind == 'K';
+      case 'T', 'B', 'U', 'V' -> kind == 'A';
+      default -> kind == op;
+    };
+  }
+}

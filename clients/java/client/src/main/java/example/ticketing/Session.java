@@ -1,0 +1,264 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static example.ticketing.Clock.SECOND;
+
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/** A connection past its hellos, with its unanswered calls. All but the reader's loop runs under the engine's lock. */
+final class Session {
+  private static final long HUNG = 10 * SECOND;
+  private static final long LINGER = 30 * SECOND;
+  private static final long STALL_GRACE = 250 * MILLISECOND;
+
+  final Connection connection;
+  final Outbox outbox;
+
+  private final Engine engine;
+  /** In the order sent. A call that was given up stays, so that its reply is never taken for a later call's. */
+  private final Map<Long, List<Call>> unanswered = new LinkedHashMap<>();
+  /** By keys: the one probe in flight. */
+  private final Map<String, Probe> probes = new HashMap<>();
+  /** Counted in ticks, so that a pause of this process does not count as the server's silence. */
+  private long silence;
+  /** The silence at which a ping was sent, or 0. */
+  private long pingedAt;
+  private long lingered;
+  private boolean urgent;
+  private boolean hasWaiters;
+  private boolean closed;
+
+  private record Probe(long sentAt, List<Attempt> attempts) {}
+
+  Session(Engine engine, Connection connection) {
+    this.engine = engine;
+    this.connection = connection;
+    outbox = new Outbox(connection);
+    Threads.create("reader", this::read).start();
+  }
+
+  boolean isIdle() {
+    return unanswered.isEmpty();
+  }
+
+  boolean isWritable() {
+    return !closed && lingered == 0;
+  }
+
+  boolean isUrgent() {
+    return urgent;
+  }
+
+  /** Whether to look for a replacement (§2.13, §7.8). That would cost the waiters their attempts, so they delay it. */
+  boolean isSuspect() {
+    return pingedAt > 0 && silence - pingedAt >= (hasWaiters ? SECOND : SECOND / 2) && (urgent || inCluster());
+  }
+
+  List<Call> liveCalls() {
+    return unanswered.values().stream().flatMap(List::stream)
+        .filter(call -> !call.isDone() && call.session == this).toList();
+  }
+
+  /** Whether an earlier extension could still execute after this one. Level 2 rules that out (§5.5). */
+  boolean couldUndo(Extension next) {
+    return connection.level < 2
+        && unanswered.getOrDefault(next.id, List.of()).stream().anyMatch(call -> call.kind == 'K' && call != next);
+  }
+
+  void send(Call call, long now) {
+    try {
+      outbox.add(call.encode(connection, now));
+    } catch (UnsupportedException e) {
+      call.finish(null, e);
+      return;
+    }
+    call.session = this;
+    call.sentAt = now;
+    call.copies++;
+    unanswered.computeIfAbsent(call.id, id -> new ArrayList<>(2)).add(call);
+  }
+
+  void tick(long now, boolean stalled) {
+    List<Call> live = liveCalls();
+    urgent = live.stream().anyMatch(Call::isUrgent);
+    hasWaiters = live.stream().anyMatch(Attempt.class::isInstance);
+    if (live.isEmpty()) {
+      if (engine.session() != this) {
+        linger();
+      }
+      return;
+    }
+    for (Call call : live) {
+      tick(call, now, stalled, live.size());
+    }
+    silence += Engine.TICK;
+    if (silence >= HUNG) {
+      close("silent for 10 s", true);
+    } else if (pingedAt == 0 && silence >= (urgent ? SECOND / 2 : inCluster() ? SECOND : HUNG / 2)) {
+      pingedAt = silence;
+      outbox.add(engine.hello);
+      outbox.flushSoon();
+    }
+  }
+
+  private void tick(Call call, long now, boolean stalled, int waitingCalls) {
+    if (now >= call.replyDeadline && stalled && !call.stallForgiven) {
+      call.stallForgiven = true;
+      call.replyDeadline = now + STALL_GRACE;
+    } else if (now >= call.replyDeadline) {
+      engine.giveUp(call, "no reply from " + connection.address);
+    } else if (call instanceof Attempt attempt) {
+      if (attempt.needsProbe(now, waitingCalls)) {
+        probes.computeIfAbsent(attempt.keys, keys -> sendProbe(keys, now));
+      }
+      Probe probe = probes.get(attempt.keys);
+      if (probe != null && probe.sentAt() == now) {
+        probe.attempts().add(attempt);
+      }
+    } else if (connection.level < 2 && !stalled && now - call.sentAt >= call.patience()) {
+      engine.retire(this);
+      engine.enqueue(call);
+    }
+  }
+
+  void close(String why, boolean mayHaveExecuted) {
+    if (closed) {
+      return;
+    }
+    closed = true;
+    connection.close();
+    outbox.close();
+    String problem = connection.address + ": " + why;
+    engine.forget(this, problem);
+    for (Call call : liveCalls()) {
+      if (!mayHaveExecuted) {
+        call.copies--;
+      }
+      if (mayHaveExecuted && call instanceof Attempt) {
+        engine.giveUp(call, problem);
+      } else {
+        engine.enqueue(call);
+      }
+    }
+    unanswered.clear();
+  }
+
+  private boolean inCluster() {
+    List<String> addresses = engine.settings.addresses();
+    return addresses.size() > 1 || !addresses.contains(connection.address);
+  }
+
+  private Probe sendProbe(String keys, long now) {
+    outbox.add(Wire.request('R', 0, keys));
+    outbox.flushSoon();
+    return new Probe(now, new ArrayList<>());
+  }
+
+  /** A retired session reads on, because late grants must be released (§2.7). */
+  private void linger() {
+    outbox.close();
+    lingered += Engine.TICK;
+    if (isIdle() || lingered >= LINGER) {
+      close("replaced", true);
+    }
+  }
+
+  private void read() {
+    try {
+      while (true) {
+        Reply reply = connection.read();
+        engine.run(() -> handle(reply));
+      }
+    } catch (IOException e) {
+      engine.run(() -> close(e.getMessage(), true));
+    }
+  }
+
+  private void handle(Reply reply) {
+    if (closed) {
+      return;
+    }
+    silence = 0;
+    pingedAt = 0;
+    switch (reply.op()) {
+      case 'H' -> { } // answers a ping
+      case 'L', 'M', 'E' -> handleNotice(reply);
+      default -> {
+        engine.connector.resetBackoff();
+        if (reply.op() == 'N' && reply.id() == 0) {
+          handleProbe(probes.remove(reply.text()));
+        } else {
+          handleAnswer(take(reply), reply);
+        }
+      }
+    }
+  }
+
+  private void handleNotice(Reply notice) {
+    if (engine.session() == this) {
+      engine.connector.handleNotice(connection.address, notice);
+    }
+    if (notice.op() == 'M') {
+      close("redirected to " + notice.text(), false);
+    } else if (notice.op() == 'E') {
+      close(notice.text(), !Set.of("no_leader", "not_active", "auth_failed").contains(notice.text()));
+    } else if (!notice.text().equals(connection.address)) {
+      engine.retire(this);
+    }
+  }
+
+  private void handleProbe(Probe probe) {
+    for (Attempt attempt : probe == null ? List.<Attempt>of() : probe.attempts()) {
+      if (!attempt.isDone()) {
+        attempt.notGrantedAt = probe.sentAt();
+      }
+    }
+  }
+
+  /** Removes and returns the oldest call that the reply answers, or null. */
+  private Call take(Reply reply) {
+    List<Call> calls = unanswered.getOrDefault(reply.id(), List.of());
+    for (Call call : calls) {
+      if (reply.answers(call.kind) && (call.kind == 'I' || call.keys.equals(reply.text()))) {
+        calls.remove(call);
+        if (calls.isEmpty()) {
+          unanswered.remove(reply.id());
+        }
+        return call;
+      }
+      if (reply.op() == 'A' && call.kind == 'A') {
+        close("a grant for the wrong key", true);
+        break;
+      }
+    }
+    return null;
+  }
+
+  private void handleAnswer(Call call, Reply reply) {
+    if (call == null) {
+      return;
+    }
+    if (call.isDone()) {
+      if (reply.op() == 'A') {
+        engine.compensate(reply.token(), call.keys);
+      }
+      return;
+    }
+    call.session = this;
+    if (reply.refuses(Reply.DENIED)) {
+      call.finish(null, new DeniedException(
+          "user \"" + connection.user + "\" may not " + call + "; see the prefixes in the server's ACCESS_FILE"));
+    } else if (reply.op() != 'F'
+        || call.kind == 'K' && (reply.refuses(Reply.UNAVAILABLE) || reply.refuses(Reply.ABOVE_MAX_HOLD))) {
+      call.finish(reply, null);
+    } else {
+      call.finish(null, new NotExecutedException("the server refuses to " + call + ", reason " + reply.reason()));
+    }
+  }
+}

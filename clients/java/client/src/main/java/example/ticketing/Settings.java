@@ -1,0 +1,102 @@
+package example.ticketing;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.net.InetSocketAddress;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.Certificate;
+import java.security.cert.CertificateFactory;
+import java.util.Arrays;
+import java.util.List;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
+
+/**
+ * What a client connects with.
+ *
+ * @param secrets the spellings of the secret; empty without one
+ * @param tls null for plaintext
+ * @param name null for the default
+ */
+record Settings(List<String> addresses, List<String> secrets, SSLContext tls, String name) {
+  private static final int MAX_NAME_BYTES = 96;
+  private static final String BYTE_ORDER_MARK = "\ufeff";
+  private static final Pattern ADDRESS = Pattern.compile("(?:\\[(.+)]|([^:/\\s]+)):(\\d{1,5})");
+
+  static InetSocketAddress parseAddress(String address) {
+    Matcher parts = ADDRESS.matcher(address);
+    int port = parts.matches() ? Integer.parseInt(parts.group(3)) : 0;
+    if (port < 1 || port > 65535) {
+      throw new IllegalArgumentException("address \"" + address + "\" must be host:port, such as 127.0.0.1:5225");
+    }
+    return InetSocketAddress.createUnresolved(parts.group(parts.group(1) == null ? 2 : 1), port);
+  }
+
+  static List<String> parseSecret(String file) {
+    if (file == null || file.isEmpty()) {
+      return List.of();
+    }
+    List<String> lines = Arrays.stream(file.replaceFirst("^" + BYTE_ORDER_MARK, "").split("\r*(\n|\\z)"))
+        .filter(line -> !line.matches("[ \t\r]*")).toList();
+    String secret = lines.stream().filter(line -> lines.size() == 1 || !line.matches("(?s)[ \t]*#.*")).findFirst()
+        .orElseThrow(() -> new IllegalArgumentException("secret has only blank lines and comments"));
+    String marked = BYTE_ORDER_MARK + secret; // as older servers read such a file
+    return file.startsWith(marked) ? List.of(secret, marked) : List.of(secret);
+  }
+
+  static SSLContext trusting(Path pem) {
+    try (InputStream in = Files.newInputStream(pem)) {
+      KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
+      store.load(null, null);
+      for (Certificate certificate : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
+        store.setCertificateEntry("ca" + store.size(), certificate);
+      }
+      if (store.size() == 0) {
+        throw new IllegalArgumentException(pem + " has no PEM certificate");
+      }
+      TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+      trust.init(store);
+      SSLContext context = SSLContext.getInstance("TLS");
+      context.init(null, trust.getTrustManagers(), null);
+      return context;
+    } catch (IOException | GeneralSecurityException e) {
+      throw new IllegalArgumentException("cannot read CA certificates from " + pem + ": " + e, e);
+    }
+  }
+
+  static String checkName(String name) {
+    if (!name.equals(legalName(name))) {
+      throw new IllegalArgumentException(
+          "name \"" + name + "\" must be at most 96 bytes of UTF-8 without control characters");
+    }
+    return name;
+  }
+
+  String holderName() {
+    if (name != null) {
+      return name;
+    }
+    String program = System.getProperty("sun.java.command", "java").split(" ", 2)[0]
+        .replaceFirst("\\.jar$", "").replaceFirst(".*([/\\\\]|\\.(?=[A-Z][a-z]))", "");
+    long pid = ProcessHandle.current().pid();
+    return legalName(Keys.prefix(host(), 48) + " " + Keys.prefix(program, 34) + "[" + pid + "]");
+  }
+
+  private static String legalName(String text) {
+    return Keys.prefix(text.replaceAll("\\p{Cc}", ""), MAX_NAME_BYTES);
+  }
+
+  /** InetAddress.getLocalHost would wait for DNS. */
+  private static String host() {
+    try {
+      return Files.readString(Path.of("/proc/sys/kernel/hostname")).strip();
+    } catch (IOException notLinux) {
+      return System.getenv().getOrDefault("HOSTNAME", System.getenv().getOrDefault("COMPUTERNAME", "unknown"));
+    }
+  }
+}

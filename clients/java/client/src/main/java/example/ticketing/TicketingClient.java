@@ -1,0 +1,201 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.SECOND;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
+import javax.net.ssl.SSLContext;
+
+/**
+ * A client of a Ticketing server or cluster. Create one per process and share it between threads. It connects on
+ * first use. An interrupt cancels a wait. Invalid input is an IllegalArgumentException, and every other failure a
+ * {@link TicketingException}.
+ */
+public final class TicketingClient implements AutoCloseable {
+  private final Engine engine;
+  private final Map<FencedLock.Owner, FencedLock.Entry> locks = new ConcurrentHashMap<>();
+
+  private TicketingClient(Settings settings) {
+    engine = new Engine(settings);
+  }
+
+  /** A client without a secret or TLS. Each argument is host:port, or a comma-separated list of them. */
+  public static TicketingClient create(String... addresses) {
+    return builder(addresses).build();
+  }
+
+  /** Like {@link #create}, with more settings. */
+  public static Builder builder(String... addresses) {
+    return new Builder(addresses);
+  }
+
+  /** Holds a key with the default options. */
+  public Ticket hold(String key) throws InterruptedException {
+    return hold(key, Options.defaults());
+  }
+
+  /**
+   * Waits for a key through any failover, and extends the lease until the ticket is closed. Needs MAX_HOLD.
+   *
+   * @throws WaitTimeoutException if the key was held for the whole wait
+   */
+  public Ticket hold(String key, Options options) throws InterruptedException {
+    return await(Wait.toHold(engine, Keys.check(key), options));
+  }
+
+  /** Holds an atomic set of 1..16 keys under one token. */
+  public Ticket hold(Collection<String> keys, Options options) throws InterruptedException {
+    return await(Wait.toHold(engine, Keys.join(keys), options));
+  }
+
+  /** Holds a key while the work runs on this thread. Keep applies only if the work returns normally. */
+  public <E extends Exception> void hold(String key, Options options, Work<E> work) throws E, InterruptedException {
+    hold(key, options).run(work);
+  }
+
+  /** Holds an atomic set while the work runs on this thread. */
+  public <E extends Exception> void hold(Collection<String> keys, Options options, Work<E> work)
+      throws E, InterruptedException {
+    hold(keys, options).run(work);
+  }
+
+  /** Acquires a key with the default options. */
+  public Ticket acquire(String key, Duration budget) throws InterruptedException {
+    return acquire(key, budget, Options.defaults());
+  }
+
+  /**
+   * The lower level, for short work: one attempt and one lease. Needs no MAX_HOLD.
+   *
+   * @param budget the time that the work needs; the ticket has at least this much lease left
+   */
+  public Ticket acquire(String key, Duration budget, Options options) throws InterruptedException {
+    return Wait.toAcquire(engine, Keys.check(key), options, budget).run();
+  }
+
+  /** Acquires an atomic set of 1..16 keys under one token. */
+  public Ticket acquire(Collection<String> keys, Duration budget, Options options) throws InterruptedException {
+    return Wait.toAcquire(engine, Keys.join(keys), options, budget).run();
+  }
+
+  /** Leads with the default options. */
+  public <E extends Exception> void lead(String key, Work<E> work) throws E, InterruptedException {
+    lead(key, Options.defaults(), work);
+  }
+
+  /**
+   * Waits without a limit to become leader, and runs the work on a new thread. If leadership is lost, the work is
+   * interrupted, and runs again after the next election. Returns or throws when the work does so as leader.
+   * An interrupt is passed on to the work, which stays leader until it returns.
+   */
+  public <E extends Exception> void lead(String key, Options options, Work<E> work) throws E, InterruptedException {
+    Candidacy.run(engine, Keys.check(key), options, work);
+  }
+
+  /** Returns a reentrant lock for a key, without locking it. */
+  public FencedLock getLock(String key) {
+    return getLock(key, Options.defaults());
+  }
+
+  /** Returns a reentrant lock with these options. Its methods decide the wait. */
+  public FencedLock getLock(String key, Options options) {
+    return new FencedLock(engine, locks, Keys.check(key), Objects.requireNonNull(options));
+  }
+
+  /** Tells who holds a key, or who leads. */
+  public Inspection inspect(String key) {
+    return inspect(Keys.check(key), Clock.now() + Call.TIMEOUT);
+  }
+
+  private Inspection inspect(String key, long deadline) {
+    return Inspection.of(engine.submit(new Call('I', engine.nextId(), key, deadline)).await());
+  }
+
+  /**
+   * Releases a key by its token, which may be another process's.
+   *
+   * @throws NotHeldException if the token does not hold the key
+   */
+  public void release(String key, long token) {
+    Call call = new Call('R', token, Keys.check(key), Clock.now() + Call.TIMEOUT);
+    if (token <= 0 || engine.submit(call).await().op() != 'R') { // those would be probes or hellos
+      throw Ticket.notHeld(call);
+    }
+  }
+
+  /** Fails all waits, and gives running work 1 s to release. Other leases are no longer extended, and expire. */
+  @Override
+  public void close() {
+    engine.close();
+  }
+
+  private Ticket await(Wait wait) throws InterruptedException {
+    try {
+      return wait.run();
+    } catch (WaitTimeoutException timeout) {
+      throw new WaitTimeoutException(timeout.getMessage() + describeHolder(wait));
+    }
+  }
+
+  private String describeHolder(Wait wait) {
+    long deadline = Clock.now() + SECOND / 2;
+    try {
+      for (String key : wait.keys.split(" ")) {
+        Inspection found = inspect(key, deadline);
+        if (found.holders() > 0 || found.reserved()) {
+          return (key.equals(wait.keys) ? ": " : ": \"" + key + "\" is ") + found.explain(wait.options.limit);
+        }
+      }
+    } catch (TicketingException ignored) {
+      // It is a timeout all the same (§8.6).
+    }
+    return "";
+  }
+
+  /** The settings of a client. */
+  public static final class Builder {
+    private final List<String> addresses;
+    private List<String> secrets = List.of();
+    private SSLContext tls;
+    private String name;
+
+    private Builder(String... given) {
+      addresses = Arrays.stream(String.join(",", given).split(",", -1)).map(String::strip).distinct().toList();
+      addresses.forEach(Settings::parseAddress);
+    }
+
+    /** The secret, or the contents of a secret file. Null or empty means none. */
+    public Builder secret(String secret) {
+      secrets = Settings.parseSecret(secret);
+      return this;
+    }
+
+    /** Enables TLS, trusting the CA certificates in a PEM file. */
+    public Builder tls(Path caFile) {
+      return tls(Settings.trusting(caFile));
+    }
+
+    /** Enables TLS with this context, such as SSLContext.getDefault(). The server's host name is always verified. */
+    public Builder tls(SSLContext context) {
+      tls = Objects.requireNonNull(context);
+      return this;
+    }
+
+    /** The holder name that operators and inspect see. The default is host, program and pid. */
+    public Builder name(String holder) {
+      name = Settings.checkName(holder);
+      return this;
+    }
+
+    /** Creates the client, without connecting. */
+    public TicketingClient build() {
+      return new TicketingClient(new Settings(addresses, secrets, tls, name));
+    }
+  }
+}

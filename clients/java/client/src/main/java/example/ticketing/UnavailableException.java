@@ -1,0 +1,10 @@
+package example.ticketing;
+
+/** No server could decide the request in time. A retry may succeed. */
+public final class UnavailableException extends NotExecutedException {
+  private static final long serialVersionUID = 1;
+
+  UnavailableException(String message) {
+    super(message);
+  }
+}

@@ -1,0 +1,10 @@
+package example.ticketing;
+
+/** The call needs a newer server, or a larger MAX_HOLD. */
+public final class UnsupportedException extends NotExecutedException {
+  private static final long serialVersionUID = 1;
+
+  UnsupportedException(String message) {
+    super(message);
+  }
+}

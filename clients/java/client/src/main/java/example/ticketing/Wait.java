@@ -1,0 +1,160 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static example.ticketing.Clock.SECOND;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+
+/** One caller's wait for a lock: a single attempt (§2), or as many as failovers require (§8.4). */
+final class Wait {
+  final Engine engine;
+  final String keys;
+  final Options options;
+  /** The rules of hold apply, not those of acquire. */
+  final boolean holds;
+  final boolean survives;
+  final long nanos;
+  final long begun = Clock.now();
+  /** Later than the end of a very short wait, which still needs time to connect. */
+  final long sendDeadline;
+  int sends;
+
+  private final long budget;
+  private final List<Attempt> abandoned = new ArrayList<>();
+
+  private Wait(Engine engine, String keys, Options options, boolean holds, long budget) {
+    this.engine = engine;
+    this.keys = keys;
+    this.options = options;
+    this.holds = holds;
+    this.budget = budget;
+    survives = holds || options.longWait;
+    nanos = survives ? options.waitNanos() : Clock.roundUp(options.waitNanos(), SECOND) * SECOND;
+    sendDeadline = begun + (nanos == 0 ? Call.TIMEOUT : Math.max(nanos, SECOND));
+    if (!survives && nanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND) {
+      throw new IllegalArgumentException("wait is " + nanos / SECOND + " s, must be 0..255 s; use hold or longWait");
+    }
+    if (options.limit > 1 && keys.contains(" ")) {
+      throw new IllegalArgumentException("a set of several keys cannot have a limit or be shared");
+    }
+  }
+
+  static Wait toHold(Engine engine, String keys, Options options) {
+    return new Wait(engine, keys, options, true, 0);
+  }
+
+  static Wait toAcquire(Engine engine, String keys, Options options, Duration budget) {
+    long nanos = Options.nanos("budget", budget, options.leaseSeconds, "; lengthen the lease, or use hold");
+    return new Wait(engine, keys, options, false, nanos);
+  }
+
+  boolean renews() {
+    return holds || options.autoExtend;
+  }
+
+  Ticket runUninterruptibly() {
+    try {
+      return run(false);
+    } catch (InterruptedException e) {
+      throw new AssertionError(e);
+    }
+  }
+
+  Ticket run() throws InterruptedException {
+    return run(true);
+  }
+
+  private Ticket run(boolean interruptible) throws InterruptedException {
+    if (holds) {
+      engine.nesting.check(keys, options.limit);
+    }
+    while (true) {
+      if (interruptible && Thread.interrupted()) {
+        throw new InterruptedException();
+      }
+      Attempt attempt = new Attempt(this, engine.nextId());
+      try {
+        return new Ticket(engine, attempt(attempt, interruptible));
+      } catch (TicketingException e) {
+        if (attempt.failure instanceof IndeterminateException) {
+          abandoned.add(attempt);
+        }
+        boolean busy = e instanceof BusyException && sends > 1;
+        boolean lost = e instanceof IndeterminateException && (holds || attempt.reply == null);
+        if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
+          throw verdict(e);
+        }
+        if (busy) {
+          Threads.backOffUninterruptibly(100 * MILLISECOND);
+        }
+      }
+    }
+  }
+
+  private Lease attempt(Attempt attempt, boolean interruptible) throws InterruptedException {
+    engine.submit(attempt);
+    Lease lease = null;
+    boolean delivered = false;
+    try {
+      await(attempt.done, interruptible);
+      checkGranted(attempt.await());
+      lease = new Lease(engine, attempt);
+      if (!survives && Clock.now() > sendDeadline) {
+        throw new IndeterminateException(attempt + " was granted after its deadline, and is being released");
+      }
+      if (lease.remaining() <= budget) {
+        throw new IndeterminateException(
+            attempt + " was granted with too little lease left, and is being released; lengthen the lease");
+      }
+      engine.run(lease::start);
+      await(lease.settled, interruptible);
+      delivered = engine.get(lease::deliver);
+      if (!delivered) {
+        throw new IndeterminateException(attempt + " was granted, but lost before the work began");
+      }
+      return lease;
+    } finally {
+      if (!delivered) {
+        if (lease != null) {
+          engine.run(lease::end);
+        }
+        engine.run(() -> engine.withdraw(attempt));
+      }
+    }
+  }
+
+  private void checkGranted(Reply reply) {
+    switch (reply.op()) {
+      case 'A' -> { }
+      case 'T' -> throw new WaitTimeoutException("timed out waiting for \"" + keys + "\"");
+      case 'B' -> throw new BusyException("cannot acquire \"" + keys + "\": the server has reached a limit or a quota");
+      case 'V' -> throw new UnsupportedException("sets, limits and read locks need every cluster member upgraded");
+      default -> throw new UnavailableException("cannot acquire \"" + keys + "\": the server pauses after a crash");
+    }
+  }
+
+  /** The last attempt's error is the whole truth only if no earlier one can hold the key. */
+  private TicketingException verdict(TicketingException last) {
+    if (last instanceof IndeterminateException
+        || engine.get(() -> abandoned.stream().allMatch(each -> each.cancel != null && each.cancel.reply != null))) {
+      return last;
+    }
+    return new IndeterminateException(last.getMessage() + "; an earlier attempt may have been granted");
+  }
+
+  private static void await(CompletableFuture<Void> event, boolean interruptible) throws InterruptedException {
+    try {
+      if (interruptible) {
+        event.get();
+      } else {
+        event.join();
+      }
+    } catch (ExecutionException e) {
+      throw new AssertionError(e);
+    }
+  }
+}

@@ -1,0 +1,10 @@
+package example.ticketing;
+
+/** The key was held for the whole wait. */
+public final class WaitTimeoutException extends NotGrantedException {
+  private static final long serialVersionUID = 1;
+
+  WaitTimeoutException(String message) {
+    super(message);
+  }
+}

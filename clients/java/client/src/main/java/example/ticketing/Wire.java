@@ -1,0 +1,87 @@
+package example.ticketing;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.net.ProtocolException;
+import java.nio.ByteBuffer;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.util.Base64;
+import java.util.HexFormat;
+
+/** Encodes requests, and the handshake. */
+final class Wire {
+  static final long HELLO = 0xff54434b45585431L;
+  static final long SECOND_HELLO = 0xff54434b45585432L;
+  static final int SHARED = 65535;
+  static final int MAX_LEASE_SECONDS = 250;
+  static final int MAX_PLAIN_WAIT_SECONDS = 255;
+  static final int MAX_WAIT_SECONDS = 86_400;
+
+  private Wire() {}
+
+  /** The kinds of extension, in the order of their values in the field keep. */
+  enum Mode { SET, KEEP, RENEW }
+
+  record Greeting(boolean wantsSecret, String nonce) {
+    static Greeting parse(String line) throws ProtocolException {
+      if (!line.matches("(none|SHA-256) [A-Za-z0-9_-]{8}")) {
+        throw new ProtocolException("unexpected greeting \"" + line.strip() + "\"");
+      }
+      return new Greeting(line.startsWith("SHA"), line.substring(line.indexOf(' ') + 1));
+    }
+
+    String digest(String secret) {
+      return Base64.getUrlEncoder().withoutPadding().encodeToString(sha256(secret + nonce));
+    }
+  }
+
+  static byte[] hello(String clientId, String name) {
+    return request('R', HELLO, clientId + name.replace(' ', '\t'));
+  }
+
+  /** The channel, in the upper half, is always 0. */
+  static byte[] secondHello(int generation) {
+    return request('R', SECOND_HELLO, HexFormat.of().toHexDigits(Integer.toUnsignedLong(generation)));
+  }
+
+  /** A release, cancel or inspect. */
+  static byte[] request(char op, long id, String keys) {
+    return frame(op, 8, keys).putLong(id).array();
+  }
+
+  static byte[] acquireLevel0(long waitSeconds, int lease, long owner, String key) {
+    return frame('A', 10, key).put((byte) waitSeconds).put((byte) lease).putLong(owner).array();
+  }
+
+  static byte[] acquireLevel1(long waitSeconds, int lease, int limit, long owner, String keys) {
+    return frame('Q', 15, keys).putInt((int) waitSeconds).put((byte) lease).putShort((short) limit).putLong(owner)
+        .array();
+  }
+
+  static byte[] acquireLevel2(
+      long waitMillis, int lease, int limit, long owner, boolean mix, long waitedMillis, long clock, String keys) {
+    return frame('W', 24, keys).putInt((int) waitMillis).put((byte) lease).putShort((short) limit).putLong(owner)
+        .put((byte) (mix ? 1 : 0)).putInt((int) waitedMillis).putInt((int) clock).array();
+  }
+
+  static byte[] extend(long token, long seconds, int limit, Mode mode, String keys) {
+    return frame('X', 15, keys).putLong(token).putInt((int) seconds).putShort((short) limit).put((byte) mode.ordinal())
+        .array();
+  }
+
+  static byte[] sha256(String text) {
+    try {
+      return MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8));
+    } catch (NoSuchAlgorithmException e) {
+      throw new AssertionError("every JVM has SHA-256", e);
+    }
+  }
+
+  /** Returns a frame that is positioned at its empty fixed header. */
+  private static ByteBuffer frame(char op, int headerSize, String text) {
+    byte[] bytes = text.getBytes(UTF_8);
+    int end = 1 + headerSize + bytes.length;
+    return ByteBuffer.allocate(end + 1).put((byte) op).put(1 + headerSize, bytes).put(end, (byte) '\n');
+  }
+}

@@ -1,0 +1,7 @@
+/**
+ * The Java client of the Ticketing lock server. Start at {@link example.ticketing.TicketingClient}.
+ *
+ * <p>Inside, a Wait submits Attempts to the Engine, which sends them over the Session that the Connector has found.
+ * A grant becomes a Lease, which the caller sees as a Ticket. The § marks cite docs/reference/client-rules.md.
+ */
+package example.ticketing;

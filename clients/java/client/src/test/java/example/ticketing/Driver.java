@@ -1,0 +1,153 @@
+package example.ticketing;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** The driver for ticketing conform; see docs/guide/write-a-client.md. */
+public final class Driver {
+  private final PrintStream out = new PrintStream(System.out, true, UTF_8);
+  private final Gson gson = new Gson();
+  private final Map<Integer, Thread> calls = new ConcurrentHashMap<>();
+  private final Map<Integer, Ticket> tickets = new ConcurrentHashMap<>();
+  private final Set<Integer> jobs = ConcurrentHashMap.newKeySet();
+  private volatile TicketingClient client;
+
+  public static void main(String[] args) throws IOException {
+    Driver driver = new Driver();
+    new BufferedReader(new InputStreamReader(System.in, UTF_8)).lines()
+        .forEach(line -> driver.start(JsonParser.parseString(line).getAsJsonObject()));
+  }
+
+  private void start(JsonObject request) {
+    int id = request.get("id").getAsInt();
+    if (Set.of("open", "close", "cancel").contains(text(request, "do"))) {
+      report(id, request);
+    } else {
+      Thread thread = Threads.create("driver", () -> report(id, request));
+      calls.put(id, thread);
+      thread.start();
+    }
+  }
+
+  private void report(int id, JsonObject request) {
+    Map<String, Object> report = new HashMap<>(Map.of("id", id, "result", "ok"));
+    try {
+      report.putAll(execute(id, request));
+    } catch (NotGrantedException e) {
+      String reason = e instanceof BusyException ? "busy" : e instanceof NotHeldException ? "not_held" : "timeout";
+      report.putAll(Map.of("result", "not_granted", "reason", reason, "message", e.toString()));
+    } catch (NotExecutedException | IllegalArgumentException e) {
+      report.putAll(Map.of("result", "not_executed", "message", e.toString()));
+    } catch (IndeterminateException | InterruptedException e) {
+      report.putAll(Map.of("result", "indeterminate", "message", e.toString()));
+    }
+    if (report.containsKey("message") && request.has("ticket") && jobs.contains(request.get("ticket").getAsInt())) {
+      report.put("result", "indeterminate");
+    }
+    calls.remove(id);
+    out.println(gson.toJson(report));
+  }
+
+  private Map<String, Object> execute(int id, JsonObject q) throws InterruptedException {
+    Ticket ticket = q.has("ticket") ? tickets.get(q.get("ticket").getAsInt()) : null;
+    List<String> keys = q.has("key") ? List.of(text(q, "key")) : texts(q, "keys");
+    switch (text(q, "do")) {
+      case "open" -> {
+        open(q);
+        return Map.of("extensions", true, "level", 2, "min_level", 1);
+      }
+      case "acquire" -> {
+        return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
+      }
+      case "hold" -> {
+        jobs.add(id);
+        return granted(id, client.hold(keys, options(q)));
+      }
+      case "release" -> {
+        if (ticket == null) {
+          client.release(keys.get(0), Long.parseUnsignedLong(text(q, "token")));
+        } else {
+          ticket.close();
+        }
+        return Map.of("result", "released", "confirmed", ticket == null || ticket.releaseConfirmed());
+      }
+      case "held" -> {
+        return Map.of("result", ticket.isHeld() ? "held" : "not_held");
+      }
+      case "inspect" -> {
+        Inspection found = client.inspect(keys.get(0));
+        return Map.of("holders", found.holders(), "waiters", found.waiters(), "names", found.names());
+      }
+      case "run" -> {
+        if (keys.size() > 1) { // one by one, as only servers without sets need
+          return Map.of("result", "unsupported");
+        }
+        client.acquire(keys, time(q, "budget"), options(q)).close();
+      }
+      case "cancel" -> Optional.ofNullable(calls.get(q.get("call").getAsInt())).ifPresent(Thread::interrupt);
+      case "close" -> Optional.ofNullable(client).ifPresent(TicketingClient::close);
+      default -> {
+        return Map.of("result", "unsupported");
+      }
+    }
+    return Map.of();
+  }
+
+  private Map<String, Object> granted(int id, Ticket ticket) {
+    tickets.put(id, ticket);
+    return Map.of("result", "granted", "token", Long.toString(ticket.token()));
+  }
+
+  private void open(JsonObject q) {
+    Optional.ofNullable(client).ifPresent(TicketingClient::close);
+    var builder = TicketingClient.builder(String.join(",", texts(q, "addresses"))).secret(text(q, "secret"));
+    Optional.ofNullable(text(q, "ca")).map(Path::of).ifPresent(builder::tls);
+    Optional.ofNullable(text(q, "name")).ifPresent(builder::name);
+    client = builder.build();
+  }
+
+  private static Options options(JsonObject q) {
+    Options options = Options.defaults();
+    for (String field : q.keySet()) {
+      options = switch (field) {
+        case "wait" -> options.waitUpTo(time(q, field));
+        case "long_wait" -> options.longWait(time(q, field));
+        case "lease" -> options.lease(time(q, field));
+        case "keep" -> options.keep(time(q, field));
+        case "limit" -> options.limit(q.get(field).getAsInt());
+        case "shared" -> options.shared();
+        case "extend" -> options.autoExtend();
+        default -> options;
+      };
+    }
+    return options.onLost(() -> { });
+  }
+
+  static String text(JsonObject q, String field) {
+    return q.has(field) ? q.get(field).getAsString() : null;
+  }
+
+  private static List<String> texts(JsonObject q, String field) {
+    return q.has(field) ? q.getAsJsonArray(field).asList().stream().map(JsonElement::getAsString).toList() : List.of();
+  }
+
+  private static Duration time(JsonObject q, String field) {
+    return Duration.ofNanos(Math.round(q.get(field).getAsDouble() * 1e9));
+  }
+}

@@ -1,0 +1,115 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
+import org.junit.jupiter.api.Test;
+
+class FencedLockTest extends Rig {
+  private final FencedLock lock = client.getLock("k", LONG);
+
+  @Test
+  void isReentrantPerThread() throws Exception {
+    lock.lock();
+    long token = lock.token();
+    assertTrue(client.getLock("k").tryLock());
+    assertEquals(token, lock.token());
+    assertFalse(new Task<>(lock::tryLock).get());
+    assertInstanceOf(IllegalMonitorStateException.class, new Task<>(Executors.callable(lock::unlock)).failure());
+    lock.unlock();
+    assertEquals(1, holders());
+    lock.unlock();
+    assertEquals(0, holders());
+    assertThrows(IllegalMonitorStateException.class, lock::token);
+  }
+
+  @Test
+  void threadsExcludeEachOtherInTokenOrder() throws Exception {
+    AtomicLong last = new AtomicLong();
+    List<Task<Void>> tasks = new ArrayList<>();
+    for (int i = 0; i < 8; i++) {
+      FencedLock own = (i % 2 == 0 ? client : other).getLock("k");
+      tasks.add(new Task<>(() -> {
+        for (int turn = 0; turn < 25; turn++) {
+          own.lock();
+          assertTrue(last.getAndSet(own.token()) < own.token());
+          Thread.yield();
+          assertEquals(own.token(), last.get());
+          own.unlock();
+        }
+        return null;
+      }));
+    }
+    for (Task<Void> task : tasks) {
+      task.get();
+    }
+  }
+
+  @Test
+  void shortWaitIsNotRoundedToSeconds() throws Exception {
+    try (Ticket held = other.hold("k", LONG)) {
+      long took;
+      do { // a loaded machine may delay any single try
+        long begun = System.nanoTime();
+        assertFalse(lock.tryLock(100, TimeUnit.MILLISECONDS));
+        took = System.nanoTime() - begun;
+        assertTrue(took >= 100 * MILLISECOND);
+      } while (took >= 900 * MILLISECOND);
+    }
+  }
+
+  @Test
+  void onlyLockInterruptiblyLeavesTheQueue() throws Exception {
+    lock.lock();
+    var stays = new Task<>(() -> {
+      lock.lock();
+      lock.unlock();
+      return Thread.interrupted();
+    });
+    var leaves = new Task<>(() -> {
+      lock.lockInterruptibly();
+      return null;
+    });
+    awaitWaiters(2);
+    stays.thread.interrupt();
+    leaves.thread.interrupt();
+    assertInstanceOf(InterruptedException.class, leaves.failure());
+    awaitWaiters(1);
+    lock.unlock();
+    assertTrue(stays.get());
+  }
+
+  @Test
+  void lostLockCannotBeReentered() {
+    client.getLock("k", SHORT.onLost(() -> { })).lock();
+    other.release("k", lock.token());
+    Server.until(() -> !lock.isHeldByCurrentThread());
+    assertThrows(NotHeldException.class, lock::lock);
+    assertThrows(NotHeldException.class, lock::unlock);
+    assertTrue(lock.tryLock());
+    lock.unlock();
+  }
+
+  @Test
+  void readerDoesNotReenterAsWriter() {
+    client.getLock("k", LONG.shared()).lock();
+    assertThrows(NotExecutedException.class, lock::lock);
+    lock.unlock();
+  }
+
+  @Test
+  void lockOfDeadThreadExpires() throws Exception {
+    new Task<>(Executors.callable(client.getLock("k", LONG.lease(ofSeconds(2)).onLost(() -> { }))::lock)).get();
+    Server.until(() -> holders() == 0);
+  }
+}

@@ -1,0 +1,159 @@
+package example.ticketing;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.time.Duration.ZERO;
+import static java.time.Duration.ofHours;
+import static java.time.Duration.ofMillis;
+import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.locks.LockSupport;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+class HoldTest extends Rig {
+  @Test
+  void interruptedWorkKeepsItsSetUntilItReturns() throws Exception {
+    try (Ticket ticket = client.hold(List.of("k", "a"), SHORT)) {
+      assertEquals(List.of("a", "k"), ticket.keys());
+      Thread.currentThread().interrupt();
+      awaitRenewal(ticket);
+      assertEquals(1, holders());
+    }
+    assertTrue(Thread.interrupted());
+    assertEquals(0, holders());
+  }
+
+  @Test
+  void interruptsAtAnyMomentLeaveNothingBehind() throws Exception {
+    for (int i = 0; i < 50; i++) {
+      var task = new Task<>(() -> {
+        while (true) {
+          client.hold("k", LONG).close();
+        }
+      });
+      LockSupport.parkNanos(i * 40_000L);
+      task.thread.interrupt();
+      assertInstanceOf(InterruptedException.class, task.failure());
+      assertEquals(0, client.inspect("k").holders());
+    }
+  }
+
+  @Test
+  void nestedHoldFailsUnlessBothShare() throws Exception {
+    try (Ticket outer = client.hold("k", LONG.shared())) {
+      client.hold("k", LONG.shared()).close();
+      assertSays("already holds", assertThrows(NotExecutedException.class, () -> client.hold(List.of("a", "k"), LONG)));
+    }
+    client.hold("k").close();
+  }
+
+  @Test
+  void onlySuccessfulWorkIsKeptAndKeepMayEqualMaxHold() throws Exception {
+    Options kept = LONG.keep(ofHours(1));
+    assertThrows(IOException.class, () -> client.hold("k", kept, ticket -> {
+      throw new IOException();
+    }));
+    assertSays("MAX_HOLD", assertThrows(UnsupportedException.class, () -> client.hold("k", LONG.keep(ofHours(2)))));
+    assertEquals(0, holders());
+    client.hold("k", kept, ticket -> { });
+    client.close();
+    assertTrue(other.inspect("k").kept());
+    assertTrue(other.inspect("k").left().toMinutes() >= 58);
+  }
+
+  @Test
+  void timerEndsWhatTheServerCannotShorten() throws Exception {
+    try (Server plain = new Server()) {
+      TicketingClient own = plain.client();
+      own.acquire("k", ZERO, LONG).expireAfter(ofMillis(50));
+      Server.until(() -> own.inspect("k").holders() == 0);
+    }
+  }
+
+  @Test
+  void maxHoldEndsTheLockAndIsNamed() throws Exception {
+    try (Server strict = new Server("MAX_HOLD=5s")) {
+      var lost = new CountDownLatch(1);
+      Ticket ticket = strict.client().hold("k", SHORT.onLost(lost::countDown));
+      lost.await();
+      assertFalse(ticket.isHeld());
+      assertSays("MAX_HOLD", assertThrows(NotHeldException.class, ticket::close));
+    }
+  }
+
+  @Test
+  void holderAndWaiterSurviveCrash(@TempDir Path state) throws Exception {
+    try (Server stored = new Server("MAX_HOLD=1h", "STATE_DIR=" + state, "LISTEN_ADDR=127.0.0.44:0")) {
+      TicketingClient own = stored.client();
+      Ticket ticket = own.hold("k", LONG.lease(ofSeconds(18)).limit(2));
+      var waiter = new Task<>(() -> own.hold("k", SHORT));
+      Server.until(() -> own.inspect("k").waiters() == 1);
+      stored.kill();
+      stored.start();
+      awaitRenewal(ticket);
+      Server.until(() -> own.inspect("k").waiters() == 1);
+      assertEquals(2, own.inspect("k").limit());
+      assertFalse(waiter.isDone());
+      ticket.close();
+    }
+  }
+
+  @Test
+  void closeFailsWaitersAndLeavesRunningWorkLocked() throws Exception {
+    var lost = new CountDownLatch(1);
+    client.hold("k", LONG.onLost(lost::countDown));
+    var waiter = new Task<>(() -> client.hold("k", LONG));
+    awaitWaiters(1);
+    client.close();
+    assertSays("closed", waiter.failure());
+    lost.await();
+    awaitWaiters(0);
+    assertEquals(1, holders());
+  }
+
+  @Test
+  void denialNamesUserAndKey(@TempDir Path dir) throws Exception {
+    Files.writeString(dir.resolve("s"), "0123456789abcdefghij\n");
+    Path rules = Files.writeString(dir.resolve("a"), "[users.billing]\nsecret_file = 's'\nprefixes = ['b/']\n");
+    try (Server shared = new Server("MAX_HOLD=1h", "ACCESS_FILE=" + rules);
+        var own = TicketingClient.builder(shared.address).secret(Files.readString(dir.resolve("s"))).build()) {
+      assertSays("\"billing\" may not acquire \"k\"", assertThrows(DeniedException.class, () -> own.lead("k", null)));
+      own.hold("b/1").close();
+    }
+  }
+
+  @Test
+  void badSettingsAreRefused() {
+    for (String address : List.of("", "host", "host:0", "host:65536", "http://host:1", "::1:5225", "a:1,")) {
+      assertSays("host:port", assertThrows(IllegalArgumentException.class, () -> TicketingClient.create(address)));
+    }
+    var builder = TicketingClient.builder("[::1]:65535, a:1").name("é".repeat(48));
+    assertThrows(IllegalArgumentException.class, () -> builder.name("é".repeat(48) + "x"));
+    assertThrows(IllegalArgumentException.class, () -> builder.name("a\nb"));
+    assertThrows(IllegalArgumentException.class, () -> builder.secret("\n"));
+    assertThrows(IllegalArgumentException.class, () -> builder.tls(Path.of("pom.xml")));
+    assertThrows(IllegalArgumentException.class, () -> LONG.keep(ofSeconds(Long.MAX_VALUE)));
+  }
+
+  @Test
+  void readmeRunsAndTheJvmExitsWithAnOpenClient(@TempDir Path dir) throws Exception {
+    String source = Files.readString(Path.of("../README.md")).split("```java\n")[1].split("```")[0];
+    assertTrue(source.contains("127.0.0.1:5225"));
+    Path file = Files.writeString(dir.resolve("Main.java"), source.replace("127.0.0.1:5225", server.address));
+    Process java = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1",
+        "-cp", "target/classes", file.toString()).redirectErrorStream(true).start();
+    String output = new String(java.getInputStream().readAllBytes(), UTF_8);
+    assertEquals(0, java.waitFor(), output);
+    assertTrue(output.contains("locked, token "), output);
+  }
+}
