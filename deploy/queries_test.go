@@ -29,7 +29,7 @@ func scrape(t *testing.T) scraped {
 	t.Helper()
 	own := servertest.NewAuthority(t).Issue("server")
 	rules := t.TempDir() + "/access.toml"
-	if err := os.WriteFile(rules, []byte("[quotas.'a/']\nholds = 1"), 0o600); err != nil {
+	if err := os.WriteFile(rules, []byte("[quotas.'a/']\nholds = 1\nwaiters = 1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	single := start(t, servertest.Command(servertest.Program(t), "ACCESS_FILE="+rules, "TLS_CERT_FILE="+own.CertFile, "TLS_KEY_FILE="+own.KeyFile))
