@@ -18,6 +18,7 @@
 
   <modules>
     <module>client</module>
+    <module>shedlock</module>
   </modules>
 
   <dependencies>

@@ -1,0 +1,100 @@
+package example.ticketing.shedlock;
+
+import example.ticketing.Keys;
+import example.ticketing.NotHeldException;
+import example.ticketing.Options;
+import example.ticketing.Ticket;
+import example.ticketing.TicketingClient;
+import example.ticketing.TicketingException;
+import example.ticketing.WaitTimeoutException;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.AbstractSimpleLock;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+
+/**
+ * ShedLock on Ticketing. The server's MAX_HOLD must be at least lockAtMostFor. An empty result always means that the
+ * lock is held; every other failure is a {@link TicketingException}.
+ */
+public final class TicketingLockProvider implements ExtensibleLockProvider {
+  /** A long wait of zero tries once, but repeats an attempt that a failover cuts off. */
+  private static final Options TRY_ONCE = Options.defaults().longWait(Duration.ZERO).autoExtend();
+
+  private final TicketingClient client;
+  private final String prefix;
+
+  /** Uses the key prefix "shedlock/". */
+  public TicketingLockProvider(TicketingClient client) {
+    this(client, "shedlock/");
+  }
+
+  /** The key of a lock is Keys.of(prefix + name). The caller closes the client. */
+  public TicketingLockProvider(TicketingClient client, String prefix) {
+    this.client = Objects.requireNonNull(client);
+    this.prefix = Objects.requireNonNull(prefix);
+  }
+
+  @Override
+  public Optional<SimpleLock> lock(LockConfiguration configuration) {
+    String key = Keys.of(prefix + configuration.getName());
+    Ticket ticket;
+    try {
+      // With keep, the client checks MAX_HOLD before it acquires, so that every node reports a value that is too low.
+      ticket = client.acquire(key, Duration.ZERO, TRY_ONCE.keep(configuration.getLockAtMostFor()));
+    } catch (WaitTimeoutException held) {
+      return Optional.empty();
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw new IllegalStateException("interrupted while locking \"" + key + "\"", e);
+    }
+    try {
+      return Optional.of(new HeldLock(configuration, ticket).start());
+    } catch (TicketingException failure) {
+      try {
+        ticket.release();
+      } catch (TicketingException e) {
+        failure.addSuppressed(e);
+      }
+      throw failure;
+    }
+  }
+
+  private static final class HeldLock extends AbstractSimpleLock {
+    private final Ticket ticket;
+    /** Times count from here, not from the tick: a failover delays every node's attempt, and could use them up. */
+    private final long lockedAt = System.nanoTime();
+
+    HeldLock(LockConfiguration configuration, Ticket ticket) {
+      super(configuration);
+      this.ticket = ticket;
+    }
+
+    HeldLock start() {
+      ticket.expireAfter(lockConfiguration.getLockAtMostFor());
+      return this;
+    }
+
+    @Override
+    protected void doUnlock() {
+      Duration rest = lockConfiguration.getLockAtLeastFor().minusNanos(System.nanoTime() - lockedAt);
+      try {
+        ticket.keepFor(rest.isNegative() ? Duration.ZERO : rest);
+      } catch (NotHeldException e) { // ShedLock lets a task outlast its lock
+        System.getLogger(TicketingLockProvider.class.getName()).log(System.Logger.Level.WARNING,
+            e.getMessage() + "; lockAtMostFor is " + lockConfiguration.getLockAtMostFor());
+      }
+    }
+
+    @Override
+    protected Optional<SimpleLock> doExtend(LockConfiguration configuration) {
+      try {
+        return Optional.of(new HeldLock(configuration, ticket).start());
+      } catch (NotHeldException lost) {
+        return Optional.empty();
+      }
+    }
+  }
+}

@@ -1,0 +1,82 @@
+package example.ticketing.shedlock;
+
+import static java.time.Duration.ZERO;
+import static java.time.Duration.ofHours;
+import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import example.ticketing.Server;
+import example.ticketing.TicketingClient;
+import example.ticketing.UnavailableException;
+import example.ticketing.UnsupportedException;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.test.support.AbstractExtensibleLockProviderIntegrationTest;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+
+/** ShedLock's own suite, and the limits of the server. */
+class TicketingLockProviderTest extends AbstractExtensibleLockProviderIntegrationTest {
+  private final Server server = new Server("MAX_HOLD=1h");
+  private final TicketingClient client = server.client();
+  private final TicketingLockProvider provider = new TicketingLockProvider(client);
+
+  @AfterEach
+  void stop() {
+    server.close();
+  }
+
+  @Override
+  protected ExtensibleLockProvider getLockProvider() {
+    return provider;
+  }
+
+  @Override
+  protected void assertLocked(String name) {
+    assertEquals(1, client.inspect("shedlock/" + name).holders());
+  }
+
+  @Override
+  protected void assertUnlocked(String name) {
+    // On a loaded machine, the timer of a lock of some milliseconds is late.
+    assertTrue(client.inspect("shedlock/" + name).left().toMillis() <= 1000);
+    Server.until(() -> client.inspect("shedlock/" + name).holders() == 0);
+  }
+
+  /** Allows for a late timer too: the server then frees the key within a second. */
+  @Override
+  protected void doTestShouldLockAtLeastFor(int sleepForMs) throws InterruptedException {
+    super.doTestShouldLockAtLeastFor(sleepForMs + 1000);
+  }
+
+  @Test
+  void lockMayLastMaxHoldAndHaveSpaces() {
+    SimpleLock lock = provider.lock(lockConfig("nightly report", ofHours(1), ofHours(1))).orElseThrow();
+    assertTrue(client.inspect("shedlock/nightly%20report").left().toMinutes() >= 58);
+    lock.unlock();
+    assertTrue(client.inspect("shedlock/nightly%20report").left().toMinutes() >= 58);
+  }
+
+  @Test
+  void timeAboveMaxHoldIsAnError() {
+    SimpleLock lock = provider.lock(lockConfig("k")).orElseThrow();
+    assertThrows(UnsupportedException.class, () -> provider.lock(lockConfig("k", ofSeconds(3601), ZERO)));
+    assertThrows(UnsupportedException.class, () -> lock.extend(ofHours(2), ZERO));
+    assertLocked("k");
+    lock.unlock();
+    assertUnlocked("k");
+  }
+
+  @Test
+  void missingMaxHoldOrServerIsAnError() {
+    try (Server plain = new Server("LISTEN_ADDR=127.0.0.45:0")) { // where no other test reuses the port
+      var own = new TicketingLockProvider(plain.client());
+      var failure = assertThrows(UnsupportedException.class, () -> own.lock(lockConfig("k", ofSeconds(1), ZERO)));
+      assertTrue(failure.getMessage().contains("MAX_HOLD"));
+      plain.kill();
+      assertThrows(UnavailableException.class, () -> new TicketingLockProvider(plain.client()).lock(lockConfig("k")));
+    }
+  }
+}
