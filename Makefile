@@ -46,7 +46,7 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system once bench compare-once compare profile \
+.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system once bench compare-once compare profile \
 	compare-client soak chaos chaos-broken failover fuzz dist upgrade baseline module clean
 
 help: ## show this help
@@ -134,6 +134,10 @@ compare-clients: build ## the clients for Python and TypeScript compared with re
 	cd clients/typescript && npm ci --silent && npm run --silent build
 	cd clients/compare && npm ci --silent
 	bin/compare-clients/bin/python clients/compare/run.py $(ONLY)
+
+compare-java: build ## the Java client compared with Redisson (needs Maven and redis-server)
+	mvn -f clients/java --batch-mode --quiet -Pcompare -DskipTests package dependency:build-classpath
+	cd clients/java/compare && java -cp "target/classes:$$(cat target/classpath)" example.ticketing.compare.Compare
 
 chaos: ## inject faults into a loaded cluster for CHAOS (5m) and check the history; SEED=n sets the seed
 	go run ./internal/test/chaos/run -for $(CHAOS) $(if $(SEED),-seed $(SEED))

@@ -88,7 +88,7 @@ java)
 	command -v mvn >/dev/null && javac --release 17 --version >/dev/null 2>&1 ||
 		skip "the Java client: Maven, or a JDK 17 or newer, is not installed"
 	quick=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC) # short runs need half the CPU time with these
-	MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS:-}" run tests mvn --batch-mode --quiet checkstyle:check package dependency:build-classpath
+	MAVEN_OPTS="${quick[*]} ${MAVEN_OPTS:-}" run tests mvn --batch-mode --quiet -Pcompare checkstyle:check package dependency:build-classpath
 	built=$PWD/client/target
 	# A JVM that cannot lock its file of performance counters warns on stdout, where the kit reads reports.
 	driver=(java "${quick[@]}" -XX:-UsePerfData -cp "$built/classes:$built/test-classes:$(cat "$built/classpath")" example.ticketing.Driver)

@@ -21,6 +21,13 @@
     <module>shedlock</module>
   </modules>
 
+  <profiles>
+    <profile>
+      <id>compare</id>
+      <modules><module>compare</module></modules>
+    </profile>
+  </profiles>
+
   <dependencies>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
