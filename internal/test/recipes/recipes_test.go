@@ -22,6 +22,7 @@ import (
 // TestMain has PATH lead to the program.
 func TestMain(m *testing.M) {
 	servertest.AddToPath()
+	servertest.Together(5)
 	os.Exit(m.Run())
 }
 

@@ -1,0 +1,111 @@
+package recipes
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// scheduler is an example of docs/guide/schedulers.md. Its harness in testdata includes the example, runs three
+// schedulers 300 ms apart, and prints for each tick how often the job ran.
+type scheduler struct {
+	language, harness string
+	tools             []string
+	client            string    // the source to copy, below clients
+	faster            [2]string // replaces the example's period or keep time
+	install, build    string
+	run               string
+}
+
+var schedulers = map[string]scheduler{
+	"gocron": {
+		language: "go", harness: "gocron.go", faster: [2]string{"30 * time.Second", "keep"},
+		install: `go mod init program.example && go get github.com/go-co-op/gocron/v2@v2.23.2`,
+		build: `go mod edit -require=ticketing.example@v0.0.0 -replace=ticketing.example="$CLONE" &&
+			go build -mod=mod -trimpath -buildvcs=false -o program`,
+		run: "./program",
+	},
+	"node-cron": {
+		language: "js", harness: "cron.mjs", faster: [2]string{"0 3 * * *", "* * * * * *"},
+		tools: []string{"npm"}, client: "typescript/src",
+		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund node-cron@4.6.0 typescript@5.9.3`,
+		build: `node_modules/.bin/tsc --noCheck --target es2022 --module es2022 --rewriteRelativeImportExtensions \
+			--outDir node_modules/ticketing-client/dist src/*.ts &&
+			cp "$CLONE/clients/typescript/package.json" node_modules/ticketing-client`,
+		run: "node cron.mjs",
+	},
+	"Celery": {
+		language: "python", harness: "tasks.py", faster: [2]string{"keep=30", "keep=KEEP"},
+		tools: []string{"python3", "redis-server"}, client: "python/src",
+		install: `python3 -m venv env && env/bin/pip install --no-compile --disable-pip-version-check 'celery[redis]==5.7.0' kombu==5.7.0 redis==8.2.1`,
+		run:     "PYTHONPATH=src env/bin/python tasks.py",
+	},
+}
+
+func TestTenTicksGiveTenRuns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("installs three frameworks")
+	}
+	t.Parallel()
+	for name, s := range schedulers {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for _, tool := range s.tools {
+				need.Tool(t, tool)
+			}
+			shell := s.prepare(t, servertest.Start(t, "MAX_HOLD=1h").Client)
+			if out, err := shell(s.install).CombinedOutput(); err != nil {
+				need.Missing(t, "cannot install %s: %v: %s", name, err, out)
+			}
+			if out, err := shell(s.build).CombinedOutput(); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			cmd := shell(s.run)
+			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+			job := servertest.StartJob(t, cmd)
+			defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the harness and its children
+			for ticks := 1; ticks <= 10; ticks++ {
+				for range 3 { // a framework starts slowly on a loaded machine
+					servertest.Until(func() bool { return strings.Count(job.Out.String(), "\n") >= ticks })
+				}
+				if !strings.HasPrefix(job.Out.String(), strings.Repeat("1\n", ticks)) {
+					t.Fatalf("tick %d did not give one run", ticks)
+				}
+			}
+		})
+	}
+}
+
+// prepare writes the program into a new directory, and returns a shell for it.
+func (s scheduler) prepare(t *testing.T, addr string) func(script string) *exec.Cmd {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir := t.TempDir()
+	clone, err := filepath.Abs("../../..")
+	must(err)
+	page, err := os.ReadFile(filepath.Join(clone, "docs/guide/schedulers.md"))
+	must(err)
+	harness, err := os.ReadFile(filepath.Join("testdata", s.harness))
+	must(err)
+	example := strings.Replace(blocks(string(page), s.language)[0], s.faster[0], s.faster[1], 1)
+	program := strings.Replace(string(harness), "EXAMPLE", "\n"+example, 1)
+	writeFile(t, filepath.Join(dir, s.harness), strings.ReplaceAll(program, "127.0.0.1:5225", addr))
+	if s.client != "" {
+		must(os.CopyFS(filepath.Join(dir, "src"), os.DirFS(filepath.Join(clone, "clients", s.client))))
+	}
+	return func(script string) *exec.Cmd {
+		cmd := exec.Command("sh", "-c", script)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone, "BROKER="+servertest.FreeAddr())
+		return cmd
+	}
+}
