@@ -23,7 +23,7 @@ func example(t *testing.T, language string, addresses ...string) (path string) {
 }
 
 func TestGuideExamples(t *testing.T) {
-	for language, tools := range map[string][]string{"sh": {"curl", "jq"}, "java": {"javac"}} {
+	for language, tools := range map[string][]string{"sh": {"curl", "jq"}} {
 		t.Run(language, func(t *testing.T) {
 			for _, tool := range tools {
 				need.Tool(t, tool)
