@@ -13,7 +13,7 @@ import (
 
 // backlog is how many connections may wait to be accepted by the server: what
 // the kernel says of a duplicate of its listening socket.
-func (n *node) backlog(t *testing.T) int {
+func (n *node) backlog(t *testing.T, address string) int {
 	t.Helper()
 	pid := n.Pid()
 	process, err := unix.PidfdOpen(pid, 0)
@@ -39,12 +39,12 @@ func (n *node) backlog(t *testing.T) int {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		unix.Close(fd)
 		if in4, ok := addr.(*unix.SockaddrInet4); ok && listens == 1 && err == nil {
-			if netip.AddrPortFrom(netip.AddrFrom4(in4.Addr), uint16(in4.Port)).String() == n.Client {
+			if netip.AddrPortFrom(netip.AddrFrom4(in4.Addr), uint16(in4.Port)).String() == address {
 				return int(info.Sacked) // of a listening socket: the length of its queue
 			}
 		}
 	}
-	t.Fatalf("no descriptor of %d listens on %s", pid, n.Client)
+	t.Fatalf("no descriptor of %d listens on %s", pid, address)
 	return 0
 }
 

@@ -134,7 +134,8 @@ func (c *cell) command(t *testing.T) *exec.Cmd {
 // The server does all its work under the limits of the unit: it starts, tells
 // systemd, authenticates, grants, is scraped, reloads, drains, and is restarted.
 func TestServerInItsCell(t *testing.T) {
-	c := newCell(t, readUnit(t))
+	c, httpAddr := newCell(t, readUnit(t)), servertest.FreeAddr()
+	c.Env = append(c.Env, "HTTP_ADDR="+httpAddr)
 	m := newManager(t, c.Run)
 	n := start(t, c.command(t))
 	m.awaits("READY=1")
@@ -164,8 +165,10 @@ func TestServerInItsCell(t *testing.T) {
 	m.awaits("READY=1")
 	n.login(t, "hushhush")
 
-	if backlog, allowed := n.backlog(t), somaxconn(t); backlog != allowed {
-		t.Errorf("the queue of connections holds %d, the kernel allows %d", backlog, allowed)
+	for _, address := range []string{n.Client, httpAddr} {
+		if backlog, allowed := n.backlog(t, address), somaxconn(t); backlog != allowed {
+			t.Errorf("the queue of connections to %s holds %d, the kernel allows %d", address, backlog, allowed)
+		}
 	}
 	n.isConfined(t)
 	n.Signal(syscall.SIGTERM)

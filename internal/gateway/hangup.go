@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
 	"net/http"
 	"syscall"
@@ -31,7 +32,26 @@ func Listen(addr string) (net.Listener, error) {
 		},
 	}
 	cfg.SetMultipathTCP(false) // it has no user timeout
-	return cfg.Listen(context.Background(), "tcp", addr)
+	ln, err := cfg.Listen(context.Background(), "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	if err := raiseBacklog(ln.(*net.TCPListener)); err != nil {
+		ln.Close()
+		return nil, err
+	}
+	return ln, nil
+}
+
+// raiseBacklog asks for the longest accept queue that the kernel allows. Go settles for 128 where
+// a sandbox hides net.core.somaxconn, as the systemd unit does.
+func raiseBacklog(ln *net.TCPListener) error {
+	raw, err := ln.SyscallConn()
+	if err != nil {
+		return err
+	}
+	failed := raw.Control(func(fd uintptr) { err = unix.Listen(int(fd), math.MaxUint16) })
+	return errors.Join(failed, err)
 }
 
 // hungUp reports whether the caller has closed its connection. A write would still succeed, and
