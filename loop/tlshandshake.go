@@ -49,9 +49,13 @@ var errNotTLS = errors.New("the first byte is not TLS")
 // executed.
 var alertNotTLS = []byte{21, 3, 3, 0, 2, 2, 70}
 
+// usableCPUs follows a container's CPU quota, unlike runtime.NumCPU. It is read at startup,
+// because procs.Governor changes GOMAXPROCS later.
+var usableCPUs = min(runtime.GOMAXPROCS(0), runtime.NumCPU())
+
 // newHandshakes leaves the processors of the loops to the loops.
 func newHandshakes(loops int) *handshakes {
-	n := max(1, runtime.NumCPU()-loops)
+	n := max(1, usableCPUs-loops)
 	return &handshakes{slots: turnstile{free: n}, running: make(map[*handshake]struct{})}
 }
 
