@@ -22,7 +22,8 @@ func TestFirewallLoads(t *testing.T) {
 	if err != nil && strings.Contains(err.Error(), "operation not permitted") {
 		need.Missing(t, "no network namespaces here: the rules were not loaded")
 	}
-	if err != nil || strings.Count(string(out), "tcp dport 5225") != 4 || strings.Count(string(out), "tcp dport 5290 drop") != 2 {
+	if err != nil || strings.Count(string(out), "tcp dport 5225") != 4 || strings.Count(string(out), "tcp dport 5270") != 4 ||
+		strings.Count(string(out), "tcp dport 5290 drop") != 2 {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
