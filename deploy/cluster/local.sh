@@ -4,7 +4,8 @@
 #   make cluster                 starts n1, n2 and n3; Ctrl-C ends them
 #   deploy/cluster/local.sh n2   starts one of them again, in the foreground
 #
-# All are at HOST (127.0.0.1): clients on 5225, 5226 and 5227, the admin endpoints
+# All are at HOST (127.0.0.1): clients on 5225, 5226 and 5227, the HTTP API on 5270 to 5272
+# (only if HOST is a loopback address, because it needs TLS elsewhere), the admin endpoints
 # on 5280 to 5282, the ports for the other nodes on 5290 to 5292. DIR is where the
 # data goes (./cluster-data), BIN the program (bin/ticketing). Other settings, such
 # as AUTH_SECRET_FILE, are taken from the environment by all three.
@@ -17,14 +18,16 @@ nodes="n1 n2 n3"
 
 [ -x "$bin" ] || { echo "$bin is not there: make build" >&2; exit 1; }
 
-# client NODE and admin NODE print where a node listens.
+# client NODE, http NODE and admin NODE print where a node listens.
 client() { echo "$host:$((5224 + ${1#n}))"; }
+http() { case $host in 127.* | localhost | '[::1]') echo "$host:$((5269 + ${1#n}))" ;; esac; }
 admin() { echo "$host:$((5279 + ${1#n}))"; }
 
 # settings NODE prints the settings of a node, one a line.
 settings() {
 	cat <<-END
 		LISTEN_ADDR=$(client "$1")
+		HTTP_ADDR=$(http "$1")
 		ADMIN_ADDR=$(admin "$1")
 		MAX_HOLD=${MAX_HOLD:-24h}
 		CLUSTER_NODE_ID=$1
@@ -85,6 +88,9 @@ A leader is there. In another terminal:
   $bin lock hello --addr=$clients -- sh -c 'echo "token \$TICKETING_TOKEN"; sleep 5'
   $bin cluster transfer --admin-addr=$admins
   $bin bench --addr=$clients --duration=5s
+END
+[ -z "$(http n1)" ] || echo "  curl http://$(http n1)/v1/acquire --json '{\"key\": \"hello-http\", \"wait_seconds\": 60}'"
+cat <<END
 
 Kill a node and start it again:  kill -9 PROCESS;  $0 NODE
 Ctrl-C here ends all three. The data is in $dir: the next start goes on with it.

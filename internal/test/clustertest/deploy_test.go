@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -22,6 +23,7 @@ const localScript = "../../../deploy/cluster/local.sh"
 // ends them all.
 func TestQuickStart(t *testing.T) {
 	t.Parallel()
+	need.Tool(t, "curl")
 	dir := t.TempDir()
 	here, err := os.Getwd()
 	if err != nil {
@@ -63,10 +65,10 @@ func TestQuickStart(t *testing.T) {
 			commands = append(commands, command)
 		}
 	}
-	if len(commands) != 4 {
+	if len(commands) != 5 {
 		t.Fatalf("it told of %d commands: %q\n%s", len(commands), told, errs)
 	}
-	for i, want := range []string{" leads, term ", "token [1-9]", "leadership transferred", "granted"} {
+	for i, want := range []string{" leads, term ", "token [1-9]", "leadership transferred", "granted", `"token":"[1-9]`} {
 		for try := 1; ; try++ { // again, with another key, if the leader has changed meanwhile
 			command := strings.NewReplacer("sleep 5", "true", " -- ", " --keep=1h -- ", "--duration=5s", "--ops=200 --warmup=0s", "hello", fmt.Sprint("hello", try)).Replace(commands[i])
 			got, err := exec.Command("sh", "-c", command).CombinedOutput()
