@@ -5,14 +5,12 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"os/exec"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -25,20 +23,12 @@ func (c *caller) insist(body string) (a answer) {
 	return a
 }
 
-func TestFailoverBehindHAProxy(t *testing.T) {
-	haproxy, front := need.Tool(t, "haproxy"), servertest.FreeAddr()
-	cluster, addresses := servertest.NewCluster(t, 3), []string{"10.0.0.9:5270", front}
-	for i, n := range cluster.Nodes {
-		n.Start("HTTP_ADDR=" + n.Host + ":5270")
-		addresses = append(addresses, fmt.Sprint("10.0.0.", i+1), n.Host)
-	}
+func TestFailoverBehindHAProxy(t *testing.T) { testFailoverBehind(t, "haproxy") }
+func TestFailoverBehindNginx(t *testing.T)   { testFailoverBehind(t, "nginx") }
+
+func testFailoverBehind(t *testing.T, proxy string) {
+	cluster, c := startBehind(t, proxy)
 	leader := cluster.Settled()
-	proxy, err := servertest.LaunchAt(front, exec.Command(haproxy, "-db", "-n", "100", "-f", example(t, "haproxy", addresses...)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer proxy.Kill()
-	c := newCaller(t, front)
 	held := c.insist(`{"key":"held","lease_seconds":250}`)
 	for range cluster.Nodes {
 		_, disconnect := c.queue(`{"key":"held","wait_seconds":600}`)
