@@ -20,4 +20,5 @@ jobs:
         with:
           node-version: 20 # the oldest that the client supports
       - run: sudo git config --system --add safe.directory "$PWD"
-      - run: sudo env "PATH=$PATH" .ci/run # root, for namespaces and loop devices
+      # Root is needed for namespaces and loop devices. sudo changes HOME, where rustup looks for its toolchains.
+      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" .ci/run
