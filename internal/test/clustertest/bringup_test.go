@@ -58,11 +58,17 @@ func TestBringUp(t *testing.T) {
 		code, body := last.Get("/readyz")
 		return code == 503 && strings.Contains(body, "no leader")
 	})
-	r := dialRaw(t, last)
-	r.acquire(0, 8, "k")
-	if got := r.rest(); got != "Eno_leader\n" {
-		t.Errorf("a node that is alone answers %q", got)
-	}
+	c.Until("a node that is alone answers E no_leader", func() bool {
+		r := dialRaw(t, last)
+		r.acquire(0, 8, "k")
+		got := r.rest()
+		// The loops learn of the loss after /readyz does, and name the former leader until then.
+		former := leader.ClientAddr() + "\n"
+		if end := strings.TrimPrefix(got, "L"+former); end != "Eno_leader\n" && end != "M"+former {
+			t.Fatalf("a node that is alone answers %q", got)
+		}
+		return got == "Eno_leader\n"
+	})
 
 	// All end and come back; the lock is held as before.
 	last.Signal(syscall.SIGTERM)
