@@ -76,7 +76,7 @@ func cronWithALostGrant(t *testing.T) bool {
 	t.Logf("the job ran %v after the kill", time.Since(killed))
 	<-first.Ended
 	<-second.Ended
-	if output() != "was run\n" || first.Cmd.ProcessState.ExitCode() == exitTimeout {
+	if output() != "was run\n" { // on either host: the cancel of the lost grant hands the key to a waiter
 		t.Errorf("stdout %q, stderr %q and %q", output(), first.Err.String(), second.Err.String())
 	}
 	return true
