@@ -59,6 +59,9 @@ func (c *Client) run(ctx context.Context, all Tickets, opts []Option, work func(
 
 // finish releases the keys after the work of Do, at once or as the option Keep says.
 func (all Tickets) finish(ctx context.Context, succeeded bool, opts []Option) error {
+	if all[0].ofHold && all[0].kept.Load() {
+		return nil
+	}
 	keep := time.Duration(0)
 	for _, o := range opts {
 		if o.field == optionKeep {

@@ -9,7 +9,7 @@ import (
 
 // Hold runs fn under the lock of key, however long fn takes (§8). It waits through failovers and
 // restarts, extends the lease until fn has returned or panicked, and then releases the key. The
-// options are Wait (up to 24 h), Lease, Limit, Shared, Keep and Name.
+// options are Wait (up to 24 h), Lease, Limit, Shared, Keep and Name. fn may also call Ticket.Keep.
 //
 // fn's context ends with ctx, which does not unlock. It also ends if the lock is lost, shortly
 // before another client can get the key. Then the error matches ErrLeaseExpired, whatever fn returns.
@@ -35,7 +35,7 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 		return err
 	}
 	t.endEarly()
-	t.extendLater = true
+	t.extendLater, t.ofHold = true, true
 	held := &leaseContext{ticket: t, moves: true, explains: true}
 	held.init(ctx)
 	// Most jobs are short. They need no goroutine, and only this timer.

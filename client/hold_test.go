@@ -103,11 +103,12 @@ func TestClient_8_5_AShortFirstLease(t *testing.T) {
 	for most, first := range map[time.Duration]uint8{time.Hour: 30, 250 * sec: 250} {
 		withExtensions(t, func(r *rig) {
 			r.srv.MaxHold(most)
-			err := r.c.Hold(r.ctx, "k", func(_ context.Context, ticket *client.Ticket) error {
+			work := func(_ context.Context, ticket *client.Ticket) error {
 				wantAt(r, time.Until(ticket.Deadline()), 249500*ms)
 				return nil
-			}, client.Lease(250*sec))
-			if sent := r.frames(codec.OpAcquire); err != nil || sent[0].Lease != first {
+			}
+			err := errors.Join(r.c.Hold(r.ctx, "k", work, client.Lease(250*sec)), r.c.Lead(r.ctx, "k", work, client.Lease(250*sec)))
+			if sent := r.frames(codec.OpAcquire); err != nil || sent[0].Lease != first || sent[1].Lease != first {
 				r.Errorf("%v, %+v", err, sent)
 			}
 		})
@@ -121,6 +122,27 @@ func TestClient_8_HoldKeeps(t *testing.T) {
 			r.Fatal(err)
 		}
 		wantAt(r, r.acquire(r.ctx, "k", client.LongWait(time.Hour)).at, 600*sec)
+	})
+}
+
+func TestClient_9_2_HoldDoesNotReleaseWhatItsWorkHasKept(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		err := r.c.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error { return ticket.Keep(ctx, 600*sec) })
+		if err != nil {
+			r.Fatal(err)
+		}
+		wantAt(r, r.acquire(r.ctx, "k", client.LongWait(time.Hour)).at, 600*sec)
+	})
+}
+
+func TestClient_8_2_AKeepThatFitsInTheLease(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		r.srv.MaxHold(10 * sec)
+		wantError(r, r.c.Hold(r.ctx, "k", idle, client.Keep(31*sec)), client.ErrNoExtensions, client.ClassNotExecuted)
+		if err := r.c.Hold(r.ctx, "k", idle, client.Keep(30*sec)); err != nil {
+			r.Fatal(err)
+		}
+		wantAt(r, r.acquire(r.ctx, "k", client.LongWait(time.Hour)).at, 30*sec)
 	})
 }
 

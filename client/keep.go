@@ -20,6 +20,9 @@ func (t *Ticket) Keep(ctx context.Context, d time.Duration) error {
 	if left > 0 {
 		return t.releaseAfter(ctx, left)
 	}
+	if err == nil {
+		t.kept.Store(true)
+	}
 	return err
 }
 
@@ -56,7 +59,7 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 		if done {
 			return 0, err
 		}
-	case t.granted.add(d) > end:
+	case t.granted.add(d) > end.add(t.margin):
 		if extends {
 			err = ErrNotHeld // it must not be extended any more (protocol.md §3.11)
 		} else if err == nil {
@@ -64,7 +67,7 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 		}
 		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: err}
 	}
-	if until >= end { // the lease lasts for d after the grant, and ends before a release would arrive
+	if until >= end.add(t.margin) { // the lease lasts for d after the grant, and ends before a release would arrive
 		return 0, nil
 	}
 	return max(1, until.sub(c.now())), nil // d may be over by now

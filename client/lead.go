@@ -17,7 +17,7 @@ import (
 // Without the server's MAX_HOLD, it is also how long each lead lasts. Wait and Keep mean
 // nothing here.
 func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
-	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0), Option{field: optionSurvive})
+	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0), ShortFirstLease(), Option{field: optionSurvive})
 	for {
 		t, err := c.Acquire(ctx, key, 0, opts...)
 		switch {

@@ -90,7 +90,7 @@ func NameHolder() Option { return Option{field: optionNameHolder} }
 
 // ShortFirstLease has a caller wait with a lease of 30 s at most, and extend it right after the
 // grant, if the server's MAX_HOLD allows that. Then a waiter whose host has died blocks the key
-// only that long. Hold always does it.
+// only that long. Hold and Lead always do it.
 func ShortFirstLease() Option { return Option{field: optionShortLease} }
 
 // manner is how a caller waits.

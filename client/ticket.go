@@ -21,6 +21,8 @@ type Ticket struct {
 	received instant       // not earlier than the grant
 	ends     atomic.Int64  // an instant; extensions change it
 	awaited  atomic.Bool   // Close waits for its cancelled work
+	ofHold   bool          // Hold, unlike Do, does not release a key that its work has kept
+	kept     atomic.Bool   // a call of Keep has succeeded
 
 	mu     sync.Mutex
 	state  ticketState
