@@ -22,14 +22,21 @@ final class Candidacy {
         }
       }));
       try {
-        ticket.run(held -> serve(engine, held, over, work));
-        return;
-      } catch (NotHeldException e) {
-        if (ticket.lease.loss == null) {
-          throw e;
-        }
-        Lease.warn(ticket.lease.loss);
+        serve(engine, ticket, over, work);
+      } finally {
+        resign(ticket);
       }
+      if (ticket.lease.loss == null) {
+        return;
+      }
+    }
+  }
+
+  private static void resign(Ticket ticket) {
+    try {
+      ticket.release();
+    } catch (TicketingException e) {
+      Lease.warn(e.getMessage()); // the lock was lost, or its lease frees the key
     }
   }
 

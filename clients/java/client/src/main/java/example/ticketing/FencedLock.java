@@ -78,7 +78,7 @@ public final class FencedLock implements Lock {
       entries.put(owner(), new Entry(entry.ticket(), entry.count() - 1));
     } else {
       entries.remove(owner());
-      entry.ticket().close();
+      entry.ticket().releaseOrKeep();
     }
   }
 

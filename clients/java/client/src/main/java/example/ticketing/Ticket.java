@@ -80,10 +80,18 @@ public final class Ticket implements AutoCloseable {
   /**
    * Releases the key, or keeps it if the options say so.
    *
-   * @throws NotHeldException if the lock was lost
+   * @throws ReleaseException if that fails, or the lock was lost
    */
   @Override
   public void close() {
+    try {
+      releaseOrKeep();
+    } catch (TicketingException e) {
+      throw new ReleaseException(e);
+    }
+  }
+
+  void releaseOrKeep() {
     finish(lease.arrivedAt + lease.options.keepNanos);
   }
 

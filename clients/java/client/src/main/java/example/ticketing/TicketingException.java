@@ -1,6 +1,6 @@
 package example.ticketing;
 
-/** A failed call: not granted, not executed, or indeterminate. */
+/** A failed call: not granted, not executed, indeterminate, or a {@link ReleaseException}. */
 public abstract class TicketingException extends RuntimeException {
   private static final long serialVersionUID = 1;
 

@@ -54,11 +54,8 @@ public final class Driver {
       report.putAll(Map.of("result", "not_granted", "reason", reason, "message", e.toString()));
     } catch (NotExecutedException | IllegalArgumentException e) {
       report.putAll(Map.of("result", "not_executed", "message", e.toString()));
-    } catch (IndeterminateException | InterruptedException e) {
+    } catch (IndeterminateException | ReleaseException | InterruptedException e) {
       report.putAll(Map.of("result", "indeterminate", "message", e.toString()));
-    }
-    if (report.containsKey("message") && request.has("ticket") && jobs.contains(request.get("ticket").getAsInt())) {
-      report.put("result", "indeterminate");
     }
     calls.remove(id);
     out.println(gson.toJson(report));
@@ -82,8 +79,10 @@ public final class Driver {
       case "release" -> {
         if (ticket == null) {
           client.release(keys.get(0), Long.parseUnsignedLong(text(q, "token")));
-        } else {
+        } else if (jobs.contains(q.get("ticket").getAsInt())) {
           ticket.close();
+        } else {
+          ticket.release();
         }
         return Map.of("result", "released", "confirmed", ticket == null || ticket.releaseConfirmed());
       }

@@ -58,6 +58,15 @@ class HoldTest extends Rig {
   }
 
   @Test
+  void failureAfterTheWorkHasNoClassThatInvitesARetry() throws Exception {
+    Throwable freed = assertThrows(ReleaseException.class,
+        () -> client.hold("k", LONG, ticket -> other.release("k", ticket.token())));
+    assertInstanceOf(NotHeldException.class, freed.getCause());
+    Throwable unanswered = assertThrows(ReleaseException.class, () -> client.hold("k", LONG, ticket -> client.close()));
+    assertSays("the work has run", unanswered);
+  }
+
+  @Test
   void onlySuccessfulWorkIsKeptAndKeepMayEqualMaxHold() throws Exception {
     Options kept = LONG.keep(ofHours(1));
     assertThrows(IOException.class, () -> client.hold("k", kept, ticket -> {
@@ -87,7 +96,7 @@ class HoldTest extends Rig {
       Ticket ticket = strict.client().hold("k", SHORT.onLost(lost::countDown));
       lost.await();
       assertFalse(ticket.isHeld());
-      assertSays("MAX_HOLD", assertThrows(NotHeldException.class, ticket::close));
+      assertSays("MAX_HOLD", assertThrows(ReleaseException.class, ticket::close));
     }
   }
 

@@ -48,6 +48,11 @@ class LeadTest extends Rig {
   }
 
   @Test
+  void failedReleaseDoesNotFailFinishedWork() throws Exception {
+    client.lead("k", LONG, ticket -> other.release("k", ticket.token()));
+  }
+
+  @Test
   void outcomeOfTheWorkEndsTheCandidacy() throws Exception {
     candidate(ticket -> { }).get();
     assertSays("already holds", candidate(ticket -> client.hold("k")).failure());
