@@ -31,6 +31,8 @@ final class Engine {
   final byte[] hello;
   final Connector connector;
   final Nesting nesting = new Nesting();
+  /** The same for acquire. Its tickets often move to another thread, so they only explain a timeout. */
+  final Nesting acquired = new Nesting();
   /** Tickets that are being released or kept. */
   final AtomicInteger finishing = new AtomicInteger();
 

@@ -21,7 +21,7 @@ final class Lease {
 
   private final Engine engine;
   private final Thread thread = Thread.currentThread();
-  private final boolean holds;
+  private final Nesting claims;
   private volatile long expires;
   /** How early the work is told to stop (§6.3). */
   private volatile long margin;
@@ -39,12 +39,12 @@ final class Lease {
     keys = grant.keys;
     token = grant.reply.token();
     options = grant.wait.options;
-    holds = grant.wait.holds;
+    claims = grant.wait.holds ? engine.nesting : engine.acquired;
     renews = grant.wait.renews();
     notGrantedAt = grant.notGrantedAt;
     expires = notGrantedAt + grant.leaseSeconds * SECOND;
     renewSeconds = options.leaseSeconds;
-    margin = holds ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
+    margin = grant.wait.holds ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
     if (grant.leaseSeconds == options.leaseSeconds) {
       renewAt = notGrantedAt + renewSeconds * SECOND / 3;
       settled.complete(null);
@@ -71,8 +71,8 @@ final class Lease {
   /** Gives the lease to its caller, unless it is already lost. */
   boolean deliver() {
     delivered = remaining() > 0;
-    if (delivered && holds) {
-      engine.nesting.add(thread, keys, options.limit, 1);
+    if (delivered) {
+      claims.add(thread, keys, options.limit, 1);
     }
     return delivered;
   }
@@ -124,8 +124,8 @@ final class Lease {
 
   /** The work is over, so a later loss is nothing to report. */
   void dismiss() {
-    if (delivered && holds) {
-      engine.nesting.add(thread, keys, options.limit, -1);
+    if (delivered) {
+      claims.add(thread, keys, options.limit, -1);
     }
     delivered = false;
   }

@@ -1,5 +1,6 @@
 package example.ticketing;
 
+import java.util.Arrays;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
@@ -23,6 +24,10 @@ final class Nesting {
             "this thread already holds \"" + key + "\", and would wait for itself; only FencedLock is reentrant");
       }
     }
+  }
+
+  boolean hasAny(String keys) {
+    return Arrays.stream(keys.split(" ")).anyMatch(key -> claims.containsKey(new Claim(Thread.currentThread(), key)));
   }
 
   /** Counts a hold in with 1, and out with -1. */

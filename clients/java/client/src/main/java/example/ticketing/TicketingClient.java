@@ -76,12 +76,12 @@ public final class TicketingClient implements AutoCloseable {
    * @param budget the time that the work needs; the ticket has at least this much lease left
    */
   public Ticket acquire(String key, Duration budget, Options options) throws InterruptedException {
-    return Wait.toAcquire(engine, Keys.check(key), options, budget).run();
+    return await(Wait.toAcquire(engine, Keys.check(key), options, budget));
   }
 
   /** Acquires an atomic set of 1..16 keys under one token. */
   public Ticket acquire(Collection<String> keys, Duration budget, Options options) throws InterruptedException {
-    return Wait.toAcquire(engine, Keys.join(keys), options, budget).run();
+    return await(Wait.toAcquire(engine, Keys.join(keys), options, budget));
   }
 
   /** Leads with the default options. */
@@ -139,11 +139,16 @@ public final class TicketingClient implements AutoCloseable {
     try {
       return wait.run();
     } catch (WaitTimeoutException timeout) {
-      throw new WaitTimeoutException(timeout.getMessage() + describeHolder(wait));
+      boolean nested = engine.nesting.hasAny(wait.keys) || engine.acquired.hasAny(wait.keys);
+      throw new WaitTimeoutException(
+          timeout.getMessage() + describeHolder(wait) + (nested ? "; this thread holds the key itself" : ""));
     }
   }
 
   private String describeHolder(Wait wait) {
+    if (!wait.holds && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
+      return ""; // a plain try-lock spends no round trip on it
+    }
     long deadline = Clock.now() + SECOND / 2;
     try {
       for (String key : wait.keys.split(" ")) {

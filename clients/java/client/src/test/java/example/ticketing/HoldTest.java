@@ -58,6 +58,21 @@ class HoldTest extends Rig {
   }
 
   @Test
+  void timeoutOfAcquireNamesTheCallerAndBothLimits() throws Exception {
+    Options once = LONG.waitUpTo(ZERO);
+    try (Ticket acquired = client.acquire("a", ZERO, LONG.limit(20)); Ticket held = client.hold("k", LONG)) {
+      for (String key : List.of("a", "k")) {
+        assertSays("this thread", assertThrows(WaitTimeoutException.class, () -> client.acquire(key, ZERO, once)));
+      }
+      Server.until(() -> assertThrows(WaitTimeoutException.class, () -> other.acquire("a", ZERO, once.limit(30)))
+          .getMessage().contains("with limit 20, and this call has limit 30"));
+    }
+    other.hold("a", LONG);
+    assertEquals("timed out waiting for \"a\"",
+        assertThrows(WaitTimeoutException.class, () -> client.acquire("a", ZERO, once)).getMessage());
+  }
+
+  @Test
   void failureAfterTheWorkHasNoClassThatInvitesARetry() throws Exception {
     Throwable freed = assertThrows(ReleaseException.class,
         () -> client.hold("k", LONG, ticket -> other.release("k", ticket.token())));
