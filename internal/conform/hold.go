@@ -245,4 +245,21 @@ var holdCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "the cancel of a waiting job outlasts a long outage",
+		Rule: "client-rules.md §7.3",
+		Why:  "Without its confirmation, a timeout long after the outage would be indeterminate.",
+		run: func(r *run) {
+			s := r.serveAt(2)
+			s.Hold("k", time.Hour)
+			over := time.Now().Add(6 * time.Second) // the cancel of a plain acquire has 5 s
+			s.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
+				if time.Now().Before(over) {
+					return scripted.CutAfter()
+				}
+				return scripted.Honest()
+			}))
+			r.hold(request{}, 9, 1).within(2*patience, notGranted)
+		},
+	},
 }

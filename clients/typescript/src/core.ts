@@ -283,9 +283,9 @@ export class Core extends Leases implements LinkOwner {
     this.submit(call);
   }
 
-  /** Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3). */
+  /** Withdraw a sent acquire, for as long as an unseen grant would block its key, or its caller may wait (§7.3). */
   cancel(call: Call, now: number): void {
-    const deadline = now + Math.max(RELEASE_LIMIT, call.lease * SECOND);
+    const deadline = Math.max(now + Math.max(RELEASE_LIMIT, call.lease * SECOND), call.survives ? call.deadline : 0);
     call.cancellation = this.submitCancel(call.id, call.key, deadline, now + RELEASE_LIMIT);
     call.cancellation.path = call.path;
   }

@@ -308,8 +308,9 @@ class Core(Leases):
         self._submit(call)
 
     def cancel(self, call: Call, now: int) -> None:
-        """Withdraw a sent acquire, for as long as an unseen grant would block its key (§7.3)."""
-        call.cancellation = self._cancel(call.id, call.key, now + max(RELEASE_LIMIT, call.lease * SECOND))
+        """Withdraw a sent acquire, while an unseen grant would block its key or its caller may wait (§7.3)."""
+        deadline = max(now + max(RELEASE_LIMIT, call.lease * SECOND), call.deadline if call.survives else 0)
+        call.cancellation = self._cancel(call.id, call.key, deadline)
         call.cancellation.path = call.path
 
     def _cancel(self, owner: int, key: bytes, deadline: int) -> Call:
