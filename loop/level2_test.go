@@ -195,6 +195,28 @@ func TestFailingDiskIsNotALostLock(t *testing.T) {
 	p.do(codec.AppendRenew(nil, token, 600, 1, "k"), codec.OpExtended)
 }
 
+func TestRefusedExtensionLeavesAHoldKept(t *testing.T) {
+	path := stateDir(t)
+	srv := startOn(t, path)
+	p := dial2(t, srv, "a", 0, 1)
+	kept, working := p.token(0, 200, "kept"), p.token(0, 200, "working")
+	p.do(codec.AppendExtendWith(nil, kept, 3000, 1, true, "kept"), codec.OpExtended)
+	failDisk(t, path)
+	srv.keeper.writing.Lock()
+	srv.keeper.failing.Store(false) // an earlier write may have met the failure
+	for key, token := range map[string]uint64{"kept": kept, "working": working} {
+		p.do(codec.AppendExtendWith(nil, token, 6000, 1, true, key))
+		p.inspect(key)
+	}
+	srv.keeper.writing.Unlock()
+	p.wantRefusal(codec.RefusalUnavailable)
+	p.wantRefusal(codec.RefusalUnavailable)
+	dialAs(t, srv, "a").do(codec.AppendExtendWith(nil, kept, 100, 1, false, "kept"), codec.OpExtended) // a late renewal
+	if got := p.inspect("kept"); !got.Kept || got.LeftMillis < 2000_000 || got.LeftMillis > 3000_000 || p.inspect("working").Kept {
+		t.Errorf("%+v, or the other hold is kept", got)
+	}
+}
+
 func TestRequestsWaitWhileTheirSetComesBack(t *testing.T) {
 	path := stateDir(t)
 	srv := startOn(t, path)

@@ -78,11 +78,12 @@ func (s *Shard) renews(i uint32, e *entry, x *Extension) bool {
 func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
 	former, deadline, keep, store := e.deadline, now.Add(lease.Seconds(x.Seconds)), x.Keep, x.Store
+	wasKept := e.flags&kept != 0
 	if s.renews(i, e, x) {
 		// A renewal that changes nothing is stored and recorded all the same, so that its answer
 		// waits for the longer extension that it relies on.
 		store = store || former > deadline && e.flags&stored != 0
-		deadline, keep = max(deadline, former), e.flags&kept != 0
+		deadline, keep = max(deadline, former), wasKept
 	}
 	if e.flags = e.flags&^(kept|restored) | extended; keep {
 		e.flags |= kept
@@ -91,7 +92,7 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 		s.setDeadline(i, e, deadline)
 	}
 	if store {
-		s.store(i, e, former)
+		s.store(i, e, former, wasKept)
 	} else {
 		s.longestLease = max(s.longestLease, uint8(min(x.Seconds, replica.MaxLease)))
 		s.unstore(e)

@@ -72,7 +72,7 @@ func (s *Shard) load(now lease.Instant, a *Attempt, r *Restored) {
 	e.granted = now.Add(-r.Elapsed)
 	s.setDeadline(i, e, e.granted.Add(r.Lease))
 	if r.Store {
-		s.store(i, e, e.deadline)
+		s.store(i, e, e.deadline, r.Terms.Kept)
 	} else {
 		s.longestLease = max(s.longestLease, e.leaseSeconds)
 	}

@@ -17,6 +17,7 @@ type Change struct {
 	Terms    replica.Terms
 	Deadline lease.Instant // 0: the hold is not stored any more
 	Former   lease.Instant // the deadline before
+	WasKept  bool
 }
 
 // Changes returns the changes since the last TakeChanges, in order.
@@ -33,16 +34,18 @@ func (s *Shard) TakeChanges() []Change {
 func (s *Shard) Revert(now lease.Instant, c *Change) {
 	a := s.attemptOn(c.Keys)
 	if _, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token); i != 0 && e.deadline == c.Deadline {
-		e.flags &^= kept
+		if e.flags &^= kept; c.WasKept {
+			e.flags |= kept
+		}
 		s.setDeadline(i, e, c.Former)
-		s.store(i, e, c.Former)
+		s.store(i, e, c.Former, c.WasKept)
 	}
 }
 
-func (s *Shard) store(i uint32, e *entry, former lease.Instant) {
+func (s *Shard) store(i uint32, e *entry, former lease.Instant, wasKept bool) {
 	e.flags |= stored
 	s.watch(i, e)
-	s.changes = append(s.changes, Change{e.token, bytes.Clone(s.keysOf(e)), s.termsOf(i, e), e.deadline, former})
+	s.changes = append(s.changes, Change{e.token, bytes.Clone(s.keysOf(e)), s.termsOf(i, e), e.deadline, former, wasKept})
 }
 
 func (s *Shard) unstore(e *entry) {
