@@ -82,6 +82,19 @@ func TestSecondCrashHasTheRestOfThePause(t *testing.T) {
 	}
 }
 
+// A holder that comes back would otherwise wait for a countdown's write and then for its own.
+func TestCountdownLeavesASlowDiskToHolders(t *testing.T) {
+	path := stateDir(t)
+	dial(t, startOn(t, path)).token(0, 200, "k")
+	srv := startOn(t, crashed(t, path))
+	for took, atLeast := range map[time.Duration]time.Duration{0: 0, 2400 * time.Millisecond: 15 * time.Second, 30 * time.Second: 0} {
+		k, left := &keeper{srv: srv, took: took}, srv.pauseLeft()
+		if next := k.nextCountdown(); next < atLeast || next > max(rewriteEvery, min(8*took, left-2*took)) {
+			t.Errorf("writes of %v, %v left: the next one in %v", took, left, next)
+		}
+	}
+}
+
 func TestPauseFollowsTheLeasesOfTheLastMinutes(t *testing.T) {
 	path := stateDir(t)
 	srv := startOn(t, path)

@@ -2,6 +2,7 @@ package loop
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/internal/access"
+	"ticketing.example/internal/quota"
 )
 
 // policyOf reads rules in which user NAME has the secret NAME and the prefix NAME/. AUTH_SECRET is "admin".
@@ -101,6 +103,40 @@ func TestReloadClosesRevokedConnectionsAndKeepsTheirLocks(t *testing.T) {
 	a.Close()
 	eventually(t, "its place is free", func() bool { return srv.sharing.rules.Load().connections["a"].Used() == 1 })
 	logIn2(t, srv, "a")
+}
+
+func TestReloadChangesThePrefixesOfOpenConnections(t *testing.T) {
+	srv := startServer(t, func(c *Config) { c.Access = policyOf(t, "", "a") })
+	p := logIn2(t, srv, "a")
+	p.do(acquireWith(1, 0, 1, "new/k"), codec.OpRefused)
+	wider := policyOf(t, "", "a")
+	wider.Users[0].Prefixes = quota.NewPrefixes([]string{"a/", "new/", "shared/"})
+	if err := srv.SetAccess(wider); err != nil {
+		t.Fatal(err)
+	}
+	p.do(acquireWith(2, 0, 1, "new/k"), codec.OpGranted)
+	p.do(acquireWith(3, 600, 1, "new/k"))
+	wantWaiters(t, srv, 1)
+	if err := srv.SetAccess(policyOf(t, "", "a")); err != nil {
+		t.Fatal(err)
+	}
+	wantWaiters(t, srv, 0) // or it would be granted a key that it may not use
+	p.wantEnd()
+	logIn2(t, srv, "admin").do(acquireWith(4, 0, 1, "new/k"), codec.OpTimeout)
+}
+
+func TestOperatorsLearnOfDenialsAndFullQuotas(t *testing.T) {
+	log := &logLines{}
+	srv := startServer(t, func(c *Config) {
+		c.Access, c.Logger = policyOf(t, "[quotas.'a/']\nholds = 0", "a"), slog.New(slog.NewTextHandler(log, nil))
+	})
+	p := logIn2(t, srv, "a")
+	p.do(acquireWith(1, 0, 1, "a/k b/k"), codec.OpRefused)
+	p.do(acquireWith(2, 0, 1, "a/k"), codec.OpBusy)
+	if n := srv.Snapshot(t.Context(), 0).Denials; n != 1 || !strings.Contains(log.text(), "user=a key=b/k") {
+		t.Errorf("%d denials, and the log says %s", n, log.text())
+	}
+	eventually(t, "the log names the quota", func() bool { return strings.Contains(log.text(), "prefix=a/ quota=holds limit=0 times=1") })
 }
 
 func TestFullQuotaRefusesOnlyAcquiresOfItsPrefix(t *testing.T) {

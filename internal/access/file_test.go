@@ -57,6 +57,22 @@ func TestFileAsEditorsSaveIt(t *testing.T) {
 	}
 }
 
+func TestMembersCanTellEveryDifference(t *testing.T) {
+	digests := map[string]bool{}
+	for _, edit := range [][2]string{{}, {"users.billing", "users.web"}, {"shared/", "common/"}, {"200\n", "201\n"}, {"10000", "9"}, {"2000", "9"}, {`."billing/"`, `."b"`}} {
+		p, err := load(t, strings.Replace(example, edit[0], edit[1], 1), "hush")
+		if err != nil || digests[p.Digest()] {
+			t.Fatalf("%q: %v, or the digest of another file", edit, err)
+		}
+		digests[p.Digest()] = true
+	}
+	ofBilling, _ := load(t, example, "hush")
+	ofWeb, _ := load(t, strings.Replace(example, "users.billing", "users.web", 1), "hush")
+	if string(ofBilling.Fingerprint()) == string(ofWeb.Fingerprint()) {
+		t.Error("the fingerprint does not depend on whose a secret is")
+	}
+}
+
 func TestMistakesNameLineAndCause(t *testing.T) {
 	secrets := func(n int) (all string) {
 		for i := range n {

@@ -31,6 +31,9 @@ type fakeSource struct {
 }
 
 func (f *fakeSource) FreeAll(_ context.Context, holds []loop.Lock) (int, error) {
+	for _, one := range holds {
+		f.freed = append(f.freed, string(one.Key))
+	}
 	return len(holds), f.err
 }
 

@@ -111,6 +111,19 @@ func TestChangesFromBrowsers(t *testing.T) {
 	}
 }
 
+func TestReadsThatNeedTheToken(t *testing.T) {
+	s := newServer(t, newFake())
+	s.token, s.private = []byte("s3cret"), true
+	for header, want := range map[string]int{"": 401, "Bearer ": 401, "Bearer wrong": 401, "s3cret": 401, "Bearer s3cret": 200} {
+		r, w := httptest.NewRequest("GET", "/keys", nil), httptest.NewRecorder()
+		r.RemoteAddr = "127.0.0.1:5000"
+		r.Header.Set("Authorization", header)
+		if s.Handler().ServeHTTP(w, r); w.Code != want {
+			t.Errorf("%q: %d %s", header, w.Code, w.Body)
+		}
+	}
+}
+
 // By default, nginx sends requests over HTTP/1.0 and adds no header that shows a proxy.
 func TestChangeByHTTP10(t *testing.T) {
 	s := newServer(t, newFake())

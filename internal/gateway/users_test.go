@@ -39,6 +39,22 @@ func TestMemberWithoutTheRulesServesNobody(t *testing.T) {
 	cluster.Until("a secret is not enough", func() bool { return strings.Contains(cluster.Settled().Status().Members[0].Unfit, "ACCESS_FILE") })
 }
 
+func TestReloadCancelsAWaitForALostPrefix(t *testing.T) {
+	rules, write := accessFile(t)
+	s, c := start(t, rules)
+	c.header.Set("Authorization", "Bearer old")
+	c.want("ok", "acquire", `{"key": "a/k", "lease_seconds": 250}`)
+	waiting, _ := c.queue(`{"key": "a/k", "wait_seconds": 600}`)
+	awaitWaiters(t, s, "a/k", 1)
+	write("access.toml", "[users.a]\nsecret_file='a.secret'\nprefixes=['b/']")
+	s.Signal(syscall.SIGHUP)
+	if a := <-waiting; a.Code != "forbidden" {
+		t.Errorf("%+v", a)
+	}
+	awaitWaiters(t, s, "a/k", 0)
+	c.want("ok", "acquire", `{"key": "b/k"}`)
+}
+
 func TestUsersThroughAFollower(t *testing.T) {
 	t.Parallel()
 	rules, write := accessFile(t)

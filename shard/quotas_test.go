@@ -1,0 +1,44 @@
+package shard
+
+import (
+	"testing"
+
+	"ticketing.example/codec"
+	"ticketing.example/internal/quota"
+)
+
+// withQuota gives the prefix q/ a quota.
+func withQuota(s *Shard, limits quota.Limits) *quota.Quota {
+	table := (*quota.Table)(nil).With(map[string]quota.Limits{"q/": limits})
+	s.SetQuotas(table)
+	return table.All()[0]
+}
+
+func TestRefusalByTheServerLeavesNothingInAQuota(t *testing.T) {
+	s := newShard(10, 1, 1)
+	q := withQuota(s, quota.Limits{Holds: 5, Waiters: 5})
+	expect(t, s, start, attempt("q/1"), Granted)
+	expect(t, s, start, attempt("q/1"), Parked)
+	expect(t, s, start, attempt("q/2"), BusyKeys)
+	expect(t, s, start, attempt("q/1"), BusyWaiters)
+	if q.Holds.Used() != 1 || q.Waiters.Used() != 1 {
+		t.Errorf("%d holds and %d waiters", q.Holds.Used(), q.Waiters.Used())
+	}
+}
+
+func TestQueuedReadersWaitForRoomInTheirQuota(t *testing.T) {
+	s := newShard(10, 100, 100)
+	withQuota(s, quota.Limits{Holds: 1, Waiters: 5})
+	writer, reader := expect(t, s, start, attempt("q/k"), Granted), attempt("q/k")
+	reader.Limit = codec.LimitShared
+	expect(t, s, start, reader, Parked)
+	expect(t, s, start, reader, Parked)
+	releases(t, s, start, "q/k", writer, true)
+	if len(s.Events()) != 1 || s.Waiters() != 1 {
+		t.Fatalf("with room for one reader: %s", outcomes(s))
+	}
+	releases(t, s, start, "q/k", s.Events()[0].Token, true)
+	if e := s.Events(); len(e) != 2 || e[1].Kind != Granted {
+		t.Errorf("after the first reader: %s", outcomes(s))
+	}
+}
