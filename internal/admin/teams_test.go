@@ -1,0 +1,86 @@
+package admin
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/quota"
+	"ticketing.example/loop"
+)
+
+// sharedSource is a server with a full quota, on which a set of a user has reserved a key.
+type sharedSource struct{ *fakeSource }
+
+func newShared() sharedSource {
+	quotas := (*quota.Table)(nil).With(map[string]quota.Limits{"billing/": {Holds: 2, Waiters: quota.Unlimited}})
+	q := quotas.All()[0]
+	for range 5 {
+		q.Holds.Take()
+	}
+	q.Waiters.Take()
+	source := newFake()
+	source.snap = func(queues int) loop.Snapshot {
+		snap := busySnapshot(queues)
+		snap.Quotas = quotas
+		return snap
+	}
+	source.locks = []loop.Lock{
+		{Key: []byte("billing/a"), Connection: 1, Granted: time.Now(), Set: []string{"billing/a", "billing/b"}, Reserved: true},
+		{Key: []byte("billing/b"), Connection: 3, Granted: time.Now(), Token: 7},
+	}
+	return sharedSource{source}
+}
+
+func (s sharedSource) Connection(number uint32) (loop.Connection, bool) {
+	c, known := s.fakeSource.Connection(number)
+	c.User = "billing"
+	return c, known
+}
+
+func TestQuotaMetrics(t *testing.T) {
+	samples, _ := scrape(t, newServer(t, newShared()))
+	for name, want := range map[string]float64{
+		"ticketing_quota_holds{prefix=billing/}":                         2,
+		"ticketing_quota_waiters{prefix=billing/}":                       1,
+		"ticketing_quota_limit{prefix=billing/,resource=holds}":          2,
+		"ticketing_quota_limit{prefix=billing/,resource=waiters}":        0,
+		"ticketing_quota_refusals_total{prefix=billing/,resource=holds}": 3,
+	} {
+		if samples[name] != want {
+			t.Errorf("%s is %v, want %v", name, samples[name], want)
+		}
+	}
+}
+
+func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
+	path, s := chromium(t), newServer(t, newShared())
+	s.token, s.private = []byte("sésame"), true
+	const signIn = `<script>setTimeout(() => {
+	  document.getElementById("login-token").value = "sésame";
+	  document.querySelector("#login:not([hidden]) button").click();
+	}, 1000)</script>`
+	typist := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/" {
+			s.Handler().ServeHTTP(w, r)
+			return
+		}
+		page := httptest.NewRecorder() // without its headers, which forbid further scripts
+		s.Handler().ServeHTTP(page, r)
+		w.Write([]byte(strings.Replace(page.Body.String(), "</body>", signIn+"</body>", 1)))
+	}))
+	defer typist.Close()
+	dom := browse(t, path, typist.URL+"/#billing/a", "--dump-dom")
+	for _, pattern := range []string{
+		`<form id="login" class="tools" hidden`,
+		`role="alert">A quota is full, so acquires get busy: holds of billing/<`,
+		`Reserved by reports \(user billing\) at [^,]*, which waits for billing/b,`,
+	} {
+		if !regexp.MustCompile(pattern).MatchString(dom) {
+			t.Errorf("the page lacks %s", pattern)
+		}
+	}
+}
