@@ -89,7 +89,7 @@ check: ## quick check: build, vet, and the tests of the packages that changed, w
 
 vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 	@bad=$$(gofmt -l .); [ -z "$$bad" ] || { echo "not gofmt-ed: $$bad"; exit 1; }
-	$(NICE) go build -o bin/staticcheck honnef.co/go/tools/cmd/staticcheck
+	$(NICE) go -C release/lint build -o "$(CURDIR)/bin/staticcheck" honnef.co/go/tools/cmd/staticcheck
 	for module in . perf/compare perf/goredis release; do \
 		(cd $$module && $(NICE) go vet ./... && $(NICE) "$(CURDIR)/bin/staticcheck" ./...) || exit; done
 	$(NICE) go vet -tags debug $(DEBUG)
