@@ -67,9 +67,11 @@ test: ## check everything that this machine has the tools for, and list what was
 	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (make deps installs the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
 	else echo "Nothing was skipped."; fi; exit $$status
 
-dist: ## build what a release publishes into dist, and test it: packages, container image, checksums
-	release/dist.sh
-	cd release && go vet ./... && go test -count=1 -timeout=30m ./...
+dist: ## build what a release publishes into dist, and test it: packages, container image, clients, manifests
+	@export TEST_SKIPPED=$$(mktemp) && trap 'rm -f "$$TEST_SKIPPED"' EXIT; \
+	release/dist.sh && cd release && go vet ./... && go test -count=1 -timeout=45m ./...; status=$$?; \
+	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (CONTRIBUTING.md lists the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
+	else echo "Nothing was skipped."; fi; exit $$status
 
 upgrade: ## against each release, or FROM: a rolling upgrade and back, and each version's clients with the other's server
 	release/upgrade.sh

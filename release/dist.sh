@@ -1,13 +1,13 @@
 #!/bin/sh
 # Builds what a release publishes into dist/: archives, packages, a container
-# image, a bill of materials, and the checksums of all of them.
+# image, the clients, a bill of materials, and the checksums of all of them.
 #
-# The version is that of the commit: its tag, or what Go makes of the last tag.
-# The same commit and the same Go give the same files, byte for byte.
+# version.sh gives the version. The same commit and the same tools give the same files, byte for byte.
 set -eu
 cd "$(dirname "$0")/.."
 [ -d .git ] || { echo "run this in a clone: without it, or in a worktree, Go finds no version" >&2; exit 1; }
 
+version=$(release/version.sh)
 dist=$PWD/dist
 work=$dist/parts # removed at the end
 rm -rf "$dist"
@@ -31,7 +31,6 @@ for platform in $platforms; do
 	GOOS=${platform%_*} GOARCH=${platform#*_} go build -buildvcs=auto -ldflags='-s -w' -o "$work/$platform/" ./cmd/ticketing
 done
 host=$work/$(go env GOHOSTOS)_$(go env GOHOSTARCH)/ticketing
-version=$("$host" version | sed -n '1s/^ticketing v*//p')
 
 echo "licences, manual page and completions of $version"
 GOROOT=$(go env GOROOT) "$work/tools/go-licenses" save ./cmd/ticketing --ignore "$(go list -m)" --save_path "$work/licences" 2>"$work/go-licenses.log" ||
@@ -68,6 +67,8 @@ done
 echo "container image"
 "$work/tools/image" -out "$work/image" -version "$version" -licences "$work/common" "$work/linux_amd64/ticketing" "$work/linux_arm64/ticketing"
 tar -C "$work/image" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -cf "$dist/ticketing_${version}_image.tar" .
+
+release/clients.sh "$work/clients" "$dist"
 
 echo "bill of materials"
 "$work/tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "v$version" \

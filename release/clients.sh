@@ -1,0 +1,39 @@
+#!/bin/sh
+# clients.sh WORK DIST: builds the wheel, the npm tarball and the jars into DIST. dist.sh calls it.
+# A client whose tools are missing is skipped.
+set -eu
+cd "$(dirname "$0")/.."
+work=$1 dist=$2
+
+# A copy has nothing that an earlier build left behind.
+mkdir "$work"
+git ls-files -z clients/python clients/typescript clients/java | tar --null -T - -cf - | tar -C "$work" --no-same-permissions -xf -
+
+quietly() {
+	"$@" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
+}
+
+if python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
+	echo "wheel"
+	quietly python3 -m venv "$work/venv"
+	quietly "$work/venv/bin/pip" install --constraint clients/python/tools.txt hatchling
+	quietly "$work/venv/bin/pip" wheel --no-deps --no-build-isolation --wheel-dir "$dist" "$work/clients/python"
+else
+	.ci/skip "the wheel: Python 3.10 or newer, with venv, is not installed"
+fi
+
+if command -v npm >/dev/null; then
+	echo "npm tarball"
+	quietly npm --prefix "$work/clients/typescript" ci --ignore-scripts --no-audit --no-fund
+	quietly npm pack --pack-destination "$dist" "$work/clients/typescript"
+else
+	.ci/skip "the npm tarball: npm is not installed"
+fi
+
+if command -v mvn >/dev/null && javac --release 17 --version >/dev/null 2>&1; then
+	echo "jars"
+	quietly mvn -f "$work/clients/java" --batch-mode -DskipTests -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH" package
+	cp "$work"/clients/java/*/target/ticketing-*-"$(cat release/VERSION)".jar "$dist"
+else
+	.ci/skip "the jars: Maven, or a JDK 17 or newer, is not installed"
+fi
