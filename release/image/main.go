@@ -104,11 +104,12 @@ func newImage(binary, version, licences string, created time.Time) (v1.Image, *v
 	}
 	layer, err := tarball.LayerFromOpener(
 		func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files)), nil },
-		tarball.WithMediaType(types.OCILayer))
+		tarball.WithMediaType(types.DockerLayer))
 	if err != nil {
 		return nil, nil, err
 	}
-	image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	// The OCI format has no health check, so Podman reads one only from an image in Docker's format.
+	image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.DockerManifestSchema2), types.DockerConfigJSON)
 	image, err = mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{
 		Created: v1.Time{Time: created}, CreatedBy: "make dist", Comment: "ticketing " + version,
 	}})
