@@ -1,24 +1,34 @@
-# A cluster of three nodes as containers. Each service stands for one host; on
-# three hosts, run one service on each, with the hosts' names in place of n1, n2
-# and n3 (in CLUSTER_PEERS, CLUSTER_ADVERTISE_CLIENT and the certificates) and
-# with the ports 5225 and 5290 published.
+# A cluster of three nodes as containers, for Docker, or podman-compose as root. Each service
+# stands for one host. On three hosts, run one service on each, publish the ports 5225, 5270 and
+# 5290, and use the hosts' names in place of n1, n2 and n3: in CLUSTER_PEERS,
+# CLUSTER_ADVERTISE_CLIENT and the certificates.
 #
-# Before the first start, in this directory:
+# Before the first start, in this directory, build and load the image:
 #
-#   make -C ../.. dist && docker load -i ../../dist/ticketing_*_image.tar
-#   docker run --rm -u $(id -u) -v .:/here -w /here ticketing certs n1=n1 n2=n2 n3=n3
-#   head -c 32 /dev/urandom | base64 > secrets
-#   for n in n1 n2 n3; do mkdir -p $n; cp secrets certs/nodes-ca.crt $n; cp certs/$n.crt $n/node.crt; cp certs/$n.key $n/node.key; done
-#   chmod 600 secrets && sudo chown -R 65532 n? && sudo chmod -R go= n?
+#   make -C ../.. dist
+#   docker load -i ../../dist/ticketing_*_image.tar
 #
-# certs/nodes-ca.key can make certificates for new members: keep it somewhere else.
-# To renew a certificate, replace node.crt and node.key in the node's directory, with the same
-# owner. Directories are mounted because a mounted file would keep its old content.
-# Then:
+# Create certificates and a secret, and a directory for each node:
+#
+#   docker run --rm -u $(id -u) -v "$PWD":/here -w /here ticketing certs n1=n1 n2=n2 n3=n3 --server=n1=n1,localhost --server=n2=n2,localhost --server=n3=n3,localhost
+#   (umask 077; head -c 32 /dev/urandom | base64 > secrets)
+#   for n in n1 n2 n3; do mkdir -p $n; cp secrets certs/*-ca.crt $n; for f in crt key; do cp certs/$n.$f $n/node.$f; cp certs/$n-server.$f $n/server.$f; done; done
+#   sudo chown -R 65532 n? && sudo chmod -R go= n?
+#
+# Turn on TLS for clients and the HTTP API. Compose reads compose.override.yaml by itself:
+#
+#   cp tls.yaml compose.override.yaml
+#
+# Start the nodes, and take a lock with the command and over HTTP (curl 7.82 or later):
 #
 #   docker compose up -d
-#   docker compose exec n1 /ticketing cluster status
 #   docker compose exec n1 /ticketing lock hello --addr=n1:5225,n2:5225,n3:5225 -- /ticketing version
+#   docker compose exec n1 /ticketing cluster status
+#   curl -fsS --cacert certs/clients-ca.crt -H "Authorization: Bearer $(cat secrets)" https://localhost:5271/v1/acquire --json '{"key": "hello"}'
+#
+# The files certs/*-ca.key can sign new certificates: keep them somewhere else.
+# To renew a certificate, replace it and its key in the node's directory, with the same owner, and
+# restart that node. Directories are mounted because a mounted file would keep its old content.
 
 x-node: &node
   image: ticketing
