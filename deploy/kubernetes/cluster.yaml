@@ -1,4 +1,5 @@
 # A cluster of three nodes. docs/operating/kubernetes.md says how to install it.
+# Apply later changes with rollout.sh, which keeps the quorum.
 #
 # Clients connect to all three: ticketing-0.ticketing-nodes.NAMESPACE.svc:5225 and so on.
 apiVersion: v1
@@ -13,6 +14,16 @@ spec:
   ports:
     - {name: client, port: 5225}
     - {name: nodes, port: 5290}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: ticketing-http # answers once settings.yaml is applied
+  labels: {app: ticketing}
+spec:
+  selector: {app: ticketing}
+  ports:
+    - {name: http, port: 5270}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -55,6 +66,8 @@ spec:
       containers:
         - name: ticketing
           image: ticketing:latest # where you pushed it, and the version
+          envFrom:
+            - configMapRef: {name: ticketing-settings, optional: true} # settings.yaml
           env:
             - name: CLUSTER_NODE_ID
               valueFrom:
@@ -78,6 +91,7 @@ spec:
             - {name: GOMEMLIMIT, value: 900MiB} # nine tenths of the limit
           ports:
             - {name: client, containerPort: 5225}
+            - {name: http, containerPort: 5270}
             - {name: admin, containerPort: 5280}
             - {name: nodes, containerPort: 5290}
           livenessProbe:
@@ -96,10 +110,13 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: server-certs, mountPath: /server-certs, readOnly: true}
             - {name: certs, mountPath: /certs, readOnly: true}
       volumes:
         - name: secrets
           secret: {secretName: ticketing, defaultMode: 0440}
+        - name: server-certs
+          secret: {secretName: ticketing-server-certs, defaultMode: 0440, optional: true}
         - name: certs
           secret: {secretName: ticketing-certs, defaultMode: 0440}
   volumeClaimTemplates:
@@ -110,7 +127,7 @@ spec:
         resources:
           requests: {storage: 2Gi}
 ---
-# Clients reach 5225, the nodes reach each other, and nothing else gets in: the
+# Clients reach 5225 and 5270, the nodes reach each other, and nothing else gets in: the
 # admin endpoint asks for no password. Add the pods of your monitoring.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -123,8 +140,11 @@ spec:
   ingress:
     - ports:
         - {port: client}
+        - {port: http}
     - ports:
         - {port: nodes}
       from:
         - podSelector:
             matchLabels: {app: ticketing}
+        - podSelector: # recover.yaml checks that no node is running
+            matchLabels: {app: ticketing-recover}

@@ -9,6 +9,16 @@ spec:
   ports:
     - {name: client, port: 5225}
 ---
+apiVersion: v1
+kind: Service
+metadata:
+  name: ticketing-http # answers once settings.yaml is applied
+  labels: {app: ticketing}
+spec:
+  selector: {app: ticketing}
+  ports:
+    - {name: http, port: 5270}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -34,16 +44,24 @@ spec:
       containers:
         - name: ticketing
           image: ticketing:latest # where you pushed it, and the version
+          envFrom:
+            - configMapRef: {name: ticketing-settings, optional: true} # settings.yaml
           env:
             - {name: LISTEN_ADDR, value: "0.0.0.0:5225"}
             - {name: ADMIN_ADDR, value: "0.0.0.0:5280"}
             - {name: MAX_HOLD, value: 24h}
             - {name: AUTH_SECRET_FILE, value: /secrets/secrets}
             - {name: STATE_DIR, value: /data/state} # a restart keeps all locks
-            - {name: GOMEMLIMIT, value: 450MiB} # nine tenths of the limit
+            - {name: MAX_KEYS, value: "524288"} # what fits the memory limit: docs/operating/capacity.md
+            - {name: GOMEMLIMIT, value: 1800MiB} # nine tenths of the limit
           ports:
             - {name: client, containerPort: 5225}
+            - {name: http, containerPort: 5270}
             - {name: admin, containerPort: 5280}
+          startupProbe: # the admin port opens only after the locks are restored
+            httpGet: {path: /healthz, port: admin}
+            periodSeconds: 1
+            failureThreshold: 600
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             periodSeconds: 5
@@ -52,7 +70,7 @@ spec:
             periodSeconds: 2
           resources:
             requests: {cpu: 250m, memory: 128Mi}
-            limits: {memory: 512Mi}
+            limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -60,9 +78,12 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: server-certs, mountPath: /server-certs, readOnly: true}
       volumes:
         - name: secrets
           secret: {secretName: ticketing, defaultMode: 0440}
+        - name: server-certs
+          secret: {secretName: ticketing-server-certs, defaultMode: 0440, optional: true}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -83,3 +104,4 @@ spec:
   ingress:
     - ports:
         - {port: client}
+        - {port: http}
