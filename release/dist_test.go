@@ -2,6 +2,7 @@ package release
 
 import (
 	"archive/tar"
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
@@ -12,11 +13,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 )
 
 // dist is where dist.sh puts its files.
@@ -71,6 +76,82 @@ func archive(t *testing.T, platform string) map[string][]byte {
 		t.Fatal(err)
 	}
 	return unpack(t, unzipped)
+}
+
+// program returns the path of the released program for this machine.
+func program(t *testing.T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "ticketing")
+	if err := os.WriteFile(path, archive(t, "linux_"+runtime.GOARCH)["ticketing"], 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// output runs a command that must succeed.
+func output(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%q: %v\n%s", cmd.Args, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// serve starts a server that ends with the test, and returns the addresses that it prints.
+func serve(t *testing.T, cmd *exec.Cmd) map[string]string {
+	t.Helper()
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	background(t, cmd)
+	addresses := map[string]string{}
+	for lines := bufio.NewScanner(out); addresses["client"] == ""; { // printed last
+		if !lines.Scan() {
+			t.Fatalf("the server has exited: %v", cmd.Wait())
+		}
+		port, address, _ := strings.Cut(lines.Text(), " ")
+		addresses[port] = address
+	}
+	return addresses
+}
+
+// background starts a command that ends with the test. If the test fails, it shows the end of the command's log.
+func background(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	log := &bytes.Buffer{}
+	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+		if t.Failed() {
+			t.Logf("%s: %s", cmd.Args[0], log.Bytes()[max(0, log.Len()-1500):])
+		}
+	})
+}
+
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().String()
+}
+
+// eventually waits until a condition holds.
+func eventually(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(3 * time.Minute); !holds(); time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
 }
 
 // Each archive has a program for its platform that needs no library, licences,
@@ -226,5 +307,22 @@ func missing(t *testing.T, reason string) {
 	if os.Getenv("CI") != "" {
 		t.Fatal(reason)
 	}
+	if path := os.Getenv("TEST_SKIPPED"); path != "" {
+		list, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer list.Close()
+		fmt.Fprintf(list, "%s: %s\n", t.Name(), reason)
+	}
 	t.Skip(reason)
+}
+
+func needTools(t *testing.T, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			missing(t, name+" is not installed")
+		}
+	}
 }

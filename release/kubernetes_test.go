@@ -3,6 +3,7 @@ package release
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -32,7 +33,7 @@ func TestKubernetesSchemas(t *testing.T) {
 	}
 	for _, version := range []string{"1.27", "1.30"} {
 		dir := filepath.Join(module.Dir, "pkg/openapiclient/builtins", version)
-		for _, file := range []string{"single.yaml", "cluster.yaml"} {
+		for _, file := range []string{"single.yaml", "cluster.yaml", "settings.yaml", "import.yaml", "recover.yaml"} {
 			text, err := os.ReadFile(filepath.Join(manifests, file))
 			if err != nil {
 				t.Fatal(err)
@@ -41,7 +42,7 @@ func TestKubernetesSchemas(t *testing.T) {
 				t.Errorf("%s, Kubernetes %s: %v", file, version, err)
 			}
 			for right, wrong := range map[string]string{"replicas: ": "replicas: x", "readinessProbe:": "readyProbe:", "podSelector:": "pods:"} {
-				if fits(dir, strings.Replace(string(text), right, wrong, 1)) == nil {
+				if strings.Contains(string(text), right) && fits(dir, strings.Replace(string(text), right, wrong, 1)) == nil {
 					t.Errorf("%s: %q fits the schemas", file, wrong)
 				}
 			}
@@ -99,51 +100,84 @@ func fits(dir, manifest string) error {
 	return nil
 }
 
-// statefulSet is what the test needs to know of one.
-type statefulSet struct {
-	Kind     string
-	Metadata struct{ Name string }
-	Spec     struct {
+// released is the commit of the last release whose installations the manifests must update.
+const released = "a4bcbb9"
+
+// source returns a file of the repository as it is in a commit, or with "" as it is now.
+func source(t *testing.T, commit, path string) string {
+	t.Helper()
+	if commit != "" {
+		return output(t, exec.Command("git", "show", commit+":"+path))
+	}
+	text, err := os.ReadFile(filepath.Join("..", path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// object is what the tests need to know of a StatefulSet, a Job or a ConfigMap.
+type object struct {
+	Kind string
+	Data map[string]string
+	Spec struct {
 		Replicas int
 		Template struct {
 			Spec struct {
 				SecurityContext struct{ RunAsUser, RunAsGroup int }
-				Containers      []struct {
-					Env []struct {
-						Name, Value string
-						ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+				Containers      []container
+				Volumes         []struct {
+					Name   string
+					Secret struct {
+						SecretName string
+						Optional   bool
 					}
-					ReadinessProbe, LivenessProbe struct{ HTTPGet struct{ Path string } }
+					PersistentVolumeClaim struct{ ClaimName string }
 				}
 			}
 		}
 	}
 }
 
-func readStatefulSet(t *testing.T, file string) (s statefulSet) {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(manifests, file))
-	if err != nil {
-		t.Fatal(err)
+type container struct {
+	Args    []string
+	EnvFrom []struct{ ConfigMapRef struct{ Name string } }
+	Env     []struct {
+		Name, Value string
+		ValueFrom   struct{ FieldRef struct{ FieldPath string } }
 	}
-	for document := range strings.SplitSeq(string(text), "\n---\n") {
-		s = statefulSet{}
-		if err := yaml.Unmarshal([]byte(document), &s); err != nil {
-			t.Fatal(err)
-		}
-		if s.Kind == "StatefulSet" {
-			return s
-		}
-	}
-	t.Fatalf("no StatefulSet in %s", file)
-	return s
+	ReadinessProbe, LivenessProbe struct{ HTTPGet struct{ Path string } }
+	Resources                     struct{ Limits struct{ Memory string } }
+	VolumeMounts                  []struct{ Name, MountPath string }
 }
 
-// environment is that of one pod, as Kubernetes makes it.
-func (s *statefulSet) environment(t *testing.T, pod string) (env []string) {
+// readObject returns the StatefulSet, Job or ConfigMap of a manifest.
+func readObject(t *testing.T, commit, file string) *object {
 	t.Helper()
-	known := map[string]string{}
-	for _, e := range s.Spec.Template.Spec.Containers[0].Env {
+	for document := range strings.SplitSeq(source(t, commit, "deploy/kubernetes/"+file), "\n---\n") {
+		o := &object{}
+		if err := yaml.Unmarshal([]byte(document), o); err != nil {
+			t.Fatal(err)
+		}
+		if o.Kind == "StatefulSet" || o.Kind == "Job" || o.Kind == "ConfigMap" {
+			return o
+		}
+	}
+	t.Fatalf("nothing to run in %s", file)
+	return nil
+}
+
+func (o *object) container() *container { return &o.Spec.Template.Spec.Containers[0] }
+
+// environment is that of one pod in the namespace "locks", as Kubernetes makes it. Settings
+// are those of the ConfigMap, or nil without one.
+func (o *object) environment(t *testing.T, pod string, settings map[string]string) map[string]string {
+	t.Helper()
+	env := map[string]string{}
+	if len(o.container().EnvFrom) > 0 {
+		maps.Copy(env, settings)
+	}
+	for _, e := range o.container().Env {
 		switch e.ValueFrom.FieldRef.FieldPath {
 		case "metadata.name":
 			e.Value = pod
@@ -153,68 +187,23 @@ func (s *statefulSet) environment(t *testing.T, pod string) (env []string) {
 		default:
 			t.Fatalf("%s comes from %s", e.Name, e.ValueFrom.FieldRef.FieldPath)
 		}
-		known[e.Name] = regexp.MustCompile(`\$\((\w+)\)`).ReplaceAllStringFunc(e.Value, func(name string) string {
-			return known[name[2:len(name)-1]]
+		env[e.Name] = regexp.MustCompile(`\$\((\w+)\)`).ReplaceAllStringFunc(e.Value, func(name string) string {
+			return env[name[2:len(name)-1]]
 		})
-		env = append(env, e.Name+"="+known[e.Name])
 	}
 	return env
 }
 
-// Both manifests run: their settings, with the secret and the certificates that
-// the guide makes, give nodes whose probes succeed and that grant a lock. Each pod
-// is a service with an address of its own on one machine.
-func TestKubernetesManifestsRun(t *testing.T) {
-	guide, err := os.ReadFile("../docs/operating/kubernetes.md")
-	if err != nil {
-		t.Fatal(err)
+// codeBlocks returns the blocks in one language that follow a heading of a page, up to the next heading.
+func codeBlocks(t *testing.T, page, heading, language string) (blocks []string) {
+	t.Helper()
+	_, section, _ := strings.Cut(page, heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, m[1])
 	}
-	for file, count := range map[string]int{"single.yaml": 1, "cluster.yaml": 3} {
-		t.Run(file, func(t *testing.T) {
-			set := readStatefulSet(t, file)
-			if set.Spec.Replicas != count {
-				t.Fatalf("%d replicas", set.Spec.Replicas)
-			}
-			m := boot(t)
-			program := filepath.Join(t.TempDir(), "ticketing")
-			if err := os.WriteFile(program, archive(t, "linux_"+debianArchitecture(t))["ticketing"], 0o755); err != nil {
-				t.Fatal(err)
-			}
-			m.put(program, "/usr/bin/ticketing")
-			m.run("chmod", "755", "/usr/bin/ticketing")
-			for _, command := range regexp.MustCompile(`(?m)^   (head|ticketing certs|mv) .*$`).FindAllString(string(guide), -1) {
-				m.run("sh", "-c", "cd /tmp && "+command)
-			}
-			m.run("sh", "-c", "mkdir /secrets && mv /tmp/secrets /secrets && mv /tmp/certs /certs && chown -R 65532 /secrets /certs")
-
-			user := set.Spec.Template.Spec.SecurityContext
-			m.run("groupadd", fmt.Sprintf("--gid=%d", user.RunAsGroup), "pod") // systemd wants them to have names
-			m.run("useradd", fmt.Sprintf("--uid=%d", user.RunAsUser), "--gid=pod", "pod")
-			container := set.Spec.Template.Spec.Containers[0]
-			var clients []string
-			for i := range count {
-				pod, address := fmt.Sprintf("%s-%d", set.Metadata.Name, i), fmt.Sprintf("127.0.1.%d", i+1)
-				name := pod + ".ticketing-nodes"
-				clients = append(clients, name+":5225")
-				m.run("sh", "-c", fmt.Sprintf("echo %s %s >>/etc/hosts; mkdir -m 770 /data%d; chgrp %d /data%d", address, name+" "+name+".locks.svc", i, user.RunAsGroup, i))
-				args := []string{"systemd-run", "--quiet", "--unit=" + pod,
-					fmt.Sprintf("--uid=%d", user.RunAsUser), fmt.Sprintf("--gid=%d", user.RunAsGroup), "--property=BindPaths=" + fmt.Sprintf("/data%d:/data", i)}
-				for _, e := range set.environment(t, pod) {
-					args = append(args, "--setenv="+strings.Replace(e, "0.0.0.0:", address+":", 1))
-				}
-				m.run(append(args, "/usr/bin/ticketing", "serve")...)
-			}
-			for i := range count {
-				for _, path := range []string{container.LivenessProbe.HTTPGet.Path, container.ReadinessProbe.HTTPGet.Path} {
-					m.run("curl", "--silent", "--show-error", "--fail", "--retry", "30", "--retry-delay", "1", "--retry-all-errors", fmt.Sprintf("http://127.0.1.%d:5280%s", i+1, path))
-				}
-			}
-			m.run("env", "AUTH_SECRET_FILE=/secrets/secrets", "TICKETING_ADDR="+strings.Join(clients, ","), "ticketing", "lock", "hello", "--keep=1h", "--", "true")
-			if count > 1 {
-				if status := m.run("curl", "--silent", "http://127.0.1.1:5280/cluster"); !strings.Contains(status, ".ticketing-nodes.locks.svc:5225") {
-					t.Errorf("clients in other namespaces cannot resolve the leader: %s", status)
-				}
-			}
-		})
+	if blocks == nil {
+		t.Fatalf("no %s block under %q", language, heading)
 	}
+	return blocks
 }

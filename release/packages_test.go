@@ -201,6 +201,20 @@ func TestDebianPackage(t *testing.T) {
 	m.fails("test", "-e", "/var/lib/ticketing")
 }
 
+// The commands of the manual install a server from the archive.
+func TestInstallFromArchive(t *testing.T) {
+	m := boot(t)
+	archive := built(t, "*_linux_"+debianArchitecture(t)+".tar.gz")
+	m.put(archive, "/tmp/archive.tar.gz")
+	for _, file := range []string{"ticketing.service", "ticketing.sysusers", "ticketing.env"} {
+		m.put("../deploy/systemd/"+file, "/tmp/"+file)
+	}
+	steps := strings.Join(codeBlocks(t, source(t, "", "docs/operating/install.md"), "## Archive", "sh"), "")
+	steps = strings.NewReplacer("sudo ", "", "ticketing_VERSION_linux_amd64.tar.gz", "archive.tar.gz",
+		"ticketing_VERSION_linux_amd64", strings.TrimSuffix(filepath.Base(archive), ".tar.gz")).Replace(steps)
+	m.run("sh", "-ec", "cd /tmp; PATH=$PATH:/usr/local/bin\n"+steps+"ticketing lock nightly --keep=1h -- true")
+}
+
 // In a container without systemd, the package has the program and starts nothing.
 func TestPackageScriptsWithoutSystemd(t *testing.T) {
 	for _, script := range [][]string{

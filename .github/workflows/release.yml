@@ -20,13 +20,23 @@ jobs:
         with:
           go-version: 1.26.x # not that of go.mod, which is the oldest that works
           check-latest: true
-      - run: sudo apt-get update && sudo apt-get install -y rpm
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - run: sudo env "PATH=$PATH" make deps
+      - run: sudo apt-get update && sudo apt-get install -y rpm podman podman-compose runc netavark aardvark-dns iptables skopeo
+      - run: |
+          for tool in kube-apiserver kube-controller-manager kubectl; do
+            sudo curl -fsSL -o "/usr/local/bin/$tool" "https://dl.k8s.io/release/v1.34.3/bin/linux/amd64/$tool"
+            sudo chmod 755 "/usr/local/bin/$tool"
+          done
+      - run: sudo git config --system --add safe.directory '*' # root clones the checkout
       - run: sudo env "PATH=$PATH" CI=true make dist
       - run: gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --generate-notes
         env:
           GH_TOKEN: ${{ github.token }}
       - run: >
           skopeo copy --all --dest-creds "$GITHUB_ACTOR:$GH_TOKEN"
-          oci-archive:$(ls dist/*_image.tar) docker://ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
+          "oci-archive:$(ls dist/*_image.tar)" "docker://ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
         env:
           GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,69 @@
+package release
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Each client installs outside the checkout, from its file in dist and by the commands of its README.
+// It then has the version of the release, and runs the first program of the README.
+func TestClientsInstall(t *testing.T) {
+	root, err := filepath.Abs("..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	version := strings.TrimSpace(source(t, "", "release/VERSION"))
+	server := exec.Command(program(t), "serve", "--listen-addr=127.0.0.1:0", "--admin-addr=", "--max-hold=1h")
+	address := serve(t, server)["client"]
+	for _, c := range []struct {
+		name, language, file string
+		tools                []string
+		artifact, install    string // $0 is the artifact
+		run                  string // prints the version, then the program's output
+	}{
+		{"python", "python", "first.py", []string{"python3"},
+			"*.whl", `python3 -m venv .venv && .venv/bin/pip install --no-index "$0"`,
+			`.venv/bin/python -c 'import importlib.metadata as m; print(m.version("ticketing-client"))' && .venv/bin/python first.py`},
+		{"typescript", "ts", "first.mjs", []string{"npm"},
+			"*.tgz", `npm install "$0"`,
+			`node -p 'require("./node_modules/ticketing-client/package.json").version' && node first.mjs`},
+		{"java", "java", "Main.java", []string{"mvn", "javac"},
+			"ticketing-client-*.jar", `cp "$0" . && jar -tf "$(echo "$0" | sed 's/-client-/-shedlock-/')" | grep -q TicketingLockProvider.class`,
+			`jar=$(find . -name 'ticketing-client-*[0-9].jar') && echo "$jar" | sed 's/.*-//; s/.jar$//' && java -cp "$jar" Main.java`},
+	} {
+		readme := source(t, "", "clients/"+c.name+"/README.md")
+		block := func(language string) string {
+			_, rest, _ := strings.Cut(readme, "```"+language+"\n")
+			text, _, _ := strings.Cut(rest, "```")
+			return text
+		}
+		for from, install := range map[string]string{"dist": c.install, "README": block("sh")} {
+			t.Run(c.name+" from "+from, func(t *testing.T) {
+				needTools(t, c.tools...)
+				project := filepath.Join(t.TempDir(), "project")
+				shell := func(script string) string {
+					cmd := exec.Command("sh", "-ec", script, built(t, c.artifact))
+					cmd.Dir = project
+					cmd.Env = append(os.Environ(), "REPOSITORY=file://"+root, "npm_config_audit=false",
+						"MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" -Dmaven.repo.local="+project+"/maven") // not the user's
+					return output(t, cmd)
+				}
+				if err := os.Mkdir(project, 0o755); err != nil {
+					t.Fatal(err)
+				}
+				for file, text := range map[string]string{"package.json": "{}", c.file: strings.ReplaceAll(block(c.language), "127.0.0.1:5225", address)} {
+					if err := os.WriteFile(filepath.Join(project, file), []byte(text), 0o644); err != nil {
+						t.Fatal(err)
+					}
+				}
+				shell(install)
+				if out := shell(c.run); !strings.Contains("\n"+out, "\n"+version+"\n") || !strings.Contains(out, " token ") {
+					t.Errorf("want version %s and a token:\n%s", version, out)
+				}
+			})
+		}
+	}
+}
