@@ -29,10 +29,14 @@ TEST_PREVIOUS=$old/bin/ticketing go test -vet=off -count=1 -v -run TestUpgrade .
 
 go test -vet=off -c -o "$old/conform.test" ./internal/conform
 
+# The test of waiting jobs needs protocol level 2 on both sides, which 0.1.0 and 0.2.0 do not have.
+tests='TestLeaderIsKilled|TestRealServer'
+grep -rq TestLeaderIsKilledOrFrozen "$old/internal/conform" || tests="^($tests)\$"
+
 # drive NAME DRIVER ARG...: runs a conformance driver against the server in TEST_BINARY.
 drive() {
 	printf '  %s: ' "$1"
-	CONFORM_DRIVER=$(printf '%s\n' "${@:2}") "$old/conform.test" -test.run 'TestLeaderIsKilled|TestRealServer'
+	CONFORM_DRIVER=$(printf '%s\n' "${@:2}") "$old/conform.test" -test.run "$tests"
 }
 
 # clients TREE: runs each client of that tree.
