@@ -79,18 +79,62 @@ func TestClient_8_3_Nested(t *testing.T) {
 	})
 }
 
+func TestClient_8_3_NotNested(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		r.other.MaxHold(time.Hour)
+		elsewhere, err := client.New(client.Config{Addrs: []string{"b:1"}, DialContext: r.addresses.DialContext})
+		if err != nil {
+			r.Fatal(err)
+		}
+		defer elsewhere.Close()
+		err = r.c.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
+			return errors.Join(elsewhere.Hold(ctx, "k", idle), ticket.Release(ctx), r.c.Hold(ctx, "k", idle))
+		})
+		if err != nil {
+			r.Error(err)
+		}
+	})
+}
+
+func TestClient_8_4_AttemptsThatAreNotRepeated(t *testing.T) {
+	for name, c := range map[string]struct {
+		first scripted.Order
+		wait  time.Duration
+		want  error
+		class client.Class
+	}{
+		"the first is refused":        {scripted.Busy(), 30 * sec, client.ErrBusy, client.ClassNotGranted},
+		"little of its lease is left": {scripted.After(3500*ms, scripted.Honest()), 0, client.ErrIndeterminate, client.ClassIndeterminate},
+		"its cancel is unanswered":    {scripted.CutAfter(), 0, client.ErrIndeterminate, client.ClassIndeterminate},
+	} {
+		withExtensions(t, func(r *rig) {
+			r.srv.Script(c.first)
+			r.srv.Otherwise(only(codec.OpCancel, scripted.Silent()))
+			wantError(r, r.c.Hold(r.ctx, "k", idle, client.Wait(c.wait), client.Lease(4*sec)), c.want, c.class)
+			if n := len(r.frames(codec.OpAcquire)); n != 1 {
+				r.Errorf("%s: %d attempts", name, n)
+			}
+		})
+	}
+}
+
+// only answers one kind of request by this order, and all others honestly.
+func only(op codec.Op, order scripted.Order) scripted.Order {
+	return scripted.Choose(func(f scripted.Frame) scripted.Order {
+		if f.Op == op {
+			return order
+		}
+		return scripted.Honest()
+	})
+}
+
 func TestClient_8_4_ATimeoutIsPlainOnlyIfTheCancelIsConfirmed(t *testing.T) {
 	for class, cancel := range map[client.Class]scripted.Order{client.ClassNotGranted: scripted.Honest(), client.ClassIndeterminate: scripted.Silent()} {
 		withExtensions(t, func(r *rig) {
 			r.srv.Hold("k", time.Hour)
 			r.srv.Script(scripted.CutAfter())
 			r.srv.Script(cancel, scripted.Busy())
-			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-				if f.Op == codec.OpCancel {
-					return cancel
-				}
-				return scripted.Honest()
-			}))
+			r.srv.Otherwise(only(codec.OpCancel, cancel))
 			err := r.c.Hold(r.ctx, "k", idle)
 			if client.ClassOf(err) != class || errors.Is(err, client.ErrHeld) != (class == client.ClassNotGranted) || r.since() < 30*sec {
 				r.Errorf("after %v: %v, want %v", r.since(), err, class)
@@ -113,6 +157,15 @@ func TestClient_8_5_AShortFirstLease(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestClient_8_5_AFirstLeaseThatIsNotExtendedIsReleased(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		r.srv.Otherwise(only(codec.OpExtend, scripted.NotHeld()))
+		if res := r.acquire(r.ctx, "k", client.Lease(250*sec), client.ShortFirstLease()); res.err == nil || len(r.released()) != 1 {
+			r.Errorf("%v; released %v", res.err, r.released())
+		}
+	})
 }
 
 func TestClient_8_HoldKeeps(t *testing.T) {
@@ -165,6 +218,33 @@ func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestClient_9_3_ALockThatCancelledWorkLosesFailsHold(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		ctx, cancel := context.WithCancel(r.ctx)
+		defer cancel()
+		err := r.c.Hold(ctx, "k", func(_ context.Context, ticket *client.Ticket) error {
+			cancel()
+			defer time.Sleep(11 * sec)
+			return r.c.Release(r.ctx, "k", ticket.Token())
+		})
+		if !errors.Is(err, client.ErrLeaseExpired) {
+			r.Error(err)
+		}
+	})
+}
+
+func TestClient_9_5_CloseDoesNotWaitForOtherWork(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		_ = r.c.Hold(r.ctx, "k", func(ctx context.Context, _ *client.Ticket) error {
+			r.c.Close()
+			wantAt(r, r.since(), 0)
+			<-ctx.Done()
+			wantAt(r, r.since(), 29500*ms)
+			return nil
+		})
+	})
 }
 
 func TestClient_9_5_CloseWaitsForCancelledWork(t *testing.T) {

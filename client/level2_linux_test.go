@@ -119,6 +119,16 @@ func TestClient_8_6_ATimeoutNamesTheHolder(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
+	if _, err := other.Acquire(t.Context(), "pool", 0, client.Limit(20), client.Lease(250*sec)); err != nil {
+		t.Fatal(err)
+	}
+	var err error
+	if !servertest.Until(func() bool {
+		_, err = c.Acquire(t.Context(), "pool", 0, client.Limit(30), client.Wait(0), client.NameHolder())
+		return strings.Contains(fmt.Sprint(err), "with limit 20, which excludes limit 30")
+	}) {
+		t.Errorf("%v, want both limits", err)
+	}
 }
 
 func TestClient_8_4_WaitersKeepTheirOrderThroughFailovers(t *testing.T) {
