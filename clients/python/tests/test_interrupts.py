@@ -8,6 +8,7 @@ import unittest
 import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from types import FrameType
 
 from ticketing import Client
@@ -80,6 +81,15 @@ class InterruptTest(unittest.TestCase):
                 pass
 
         self.check(job, beside_another=True)
+
+    def test_an_interrupted_release_can_be_repeated(self) -> None:
+        self.addCleanup(self.client.close)
+        with self.assertLogs("ticketing"):  # some are not confirmed
+            for at in itertools.count():
+                ticket = self.client.acquire("k", budget=0, lease=250)
+                if not interrupt(at, partial(lambda held, _: held.release(), ticket), "k")[0]:
+                    break
+                ticket.release()
 
     def test_lead(self) -> None:
         self.check(lambda key: self.client.lead(key, lambda _: None))

@@ -46,6 +46,7 @@ class BaseTicket:
         self._lease = lease
         self._release: Call | None = None  # the last one
         self._kept = False
+        self._compensated = False  # it is released without a caller that waits
         self._pid = os.getpid()
 
     @property
@@ -61,7 +62,7 @@ class BaseTicket:
     @property
     def given_back(self) -> bool:
         """Whether it was released, or left to stay locked. In a forked child it is true: the key is the parent's."""
-        return self._release is not None or self._kept or self._pid != os.getpid()
+        return self._release is not None or self._kept or self._compensated or self._pid != os.getpid()
 
     @property
     def release_confirmed(self) -> bool:
@@ -95,7 +96,7 @@ class BaseTicket:
         call = self._release
         if call is None or isinstance(call.error, IndeterminateError):
             core.forget(self._lease)
-            resent = call is not None
+            resent = call is not None or self._compensated
             call = self._release = core.release(self._lease.key, self.token, self._lease.ends, resent, clock())
             call.note = self._lease.note
         return call
@@ -103,7 +104,7 @@ class BaseTicket:
     def _give_back(self, core: Core) -> None:
         """Release the key without waiting for it."""
         core.give_back(self._lease, clock())
-        self._kept = True
+        self._compensated = True
 
     def _expired(self, names: str) -> LeaseExpiredError:
         return LeaseExpiredError(f"the lease of {names} expired before the block did{self._lease.note}")
