@@ -110,6 +110,15 @@ var holdCases = []Case{
 		},
 	},
 	{
+		Name: "hold fails if the server is too busy for its first attempt",
+		Rule: "client-rules.md §8.4",
+		Why:  "A full queue or quota must reach the caller. Retries would add to the load.",
+		run: func(r *run) {
+			r.serveAt(2).Otherwise(once(codec.OpAcquire, scripted.Busy()))
+			r.hold(request{}, 30, 30).because("busy")
+		},
+	},
+	{
 		Name: "a long wait cancels a lost grant, and tries again",
 		Rule: "client-rules.md §8.4",
 		Why:  "It would wait behind its own grant for a whole lease.",

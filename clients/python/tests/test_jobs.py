@@ -56,6 +56,11 @@ class ThreadsTest(unittest.TestCase):
                 self.client.acquire("nest-a", budget=0, wait=0)
         with self.client.hold("nest-a", wait=0) as ticket:
             self.assertTrue(ticket.held)
+            self.assertRaises(WaitTimeoutError, self.other.hold("nest-a", wait=0).__enter__)
+
+    def test_work_is_stopped_before_the_lease_expires(self) -> None:
+        with self.client.hold("margin", lease=30) as ticket:
+            self.assertLessEqual(ticket.remaining, 29.5)
 
     def test_who_holds_a_key(self) -> None:
         self.assertEqual(self.other.inspect("pool").holders, 0)
@@ -185,6 +190,19 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         with self.assertRaisesRegex(LeaseExpiredError, "MAX_HOLD"):
             async with AsyncClient(short.address) as client, client.hold("capped", lease=3):
                 await asyncio.sleep(30)
+
+    async def test_a_lost_lock_fails_work_that_ignores_the_cancellation(self) -> None:
+        with self.assertRaises(LeaseExpiredError):
+            async with self.client.hold("ignores", lease=4) as ticket:
+                await self.other.release("ignores", ticket.token)
+                with self.assertRaises(asyncio.CancelledError):
+                    await asyncio.sleep(30)
+
+    async def test_failed_work_is_not_kept(self) -> None:
+        with self.assertRaises(KeyError):
+            async with self.client.hold("fails", keep=600):
+                raise KeyError
+        self.assertEqual((await self.other.inspect("fails")).holders, 0)
 
     async def test_another_task_is_not_nested(self) -> None:
         async def job() -> None:

@@ -42,6 +42,10 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
       assert.ok((await client[call](`blocks-${call}`, { leaseMs: 250_000 }, (ticket) => ticket.remainingMs)) > 200_000);
     });
 
+    test(`${call}: work is stopped before the lease expires`, async () => {
+      assert.ok((await client[call](`margin-${call}`, { leaseMs: 30_000 }, (ticket) => ticket.remainingMs)) <= 29_500);
+    });
+
     test(`${call}: close waits for aborted work`, async () => {
       const [closing, stop] = [new Client(server.address), new AbortController()];
       await closing[call](`closing-${call}`, { signal: stop.signal }, () => {
@@ -73,6 +77,12 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
     const stop = new AbortController();
     await client.hold("once", { keepMs: 600_000, signal: stop.signal }, () => stop.abort());
     assert.ok((await other.inspect("once")).kept);
+  });
+
+  test("failed work is not kept", async () => {
+    const fail = () => Promise.reject(new RangeError());
+    await assert.rejects(client.hold("fails", { keepMs: 600_000 }, fail), RangeError);
+    assert.equal((await other.inspect("fails")).holders, 0);
   });
 
   test("nesting", async () => {

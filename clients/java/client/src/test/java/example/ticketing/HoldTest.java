@@ -96,6 +96,14 @@ class HoldTest extends Rig {
   }
 
   @Test
+  void ticketPromisesLessThanTheServer() throws Exception {
+    Ticket ticket = client.hold("k");
+    assertTrue(ticket.remaining().compareTo(ofMillis(29_500)) <= 0);
+    ticket.expireAfter(ofSeconds(20));
+    assertTrue(ticket.remaining().compareTo(ofSeconds(20)) <= 0);
+  }
+
+  @Test
   void timerEndsWhatTheServerCannotShorten() throws Exception {
     try (Server plain = new Server()) {
       TicketingClient own = plain.client();
@@ -138,7 +146,9 @@ class HoldTest extends Rig {
     client.hold("k", LONG.onLost(lost::countDown));
     var waiter = new Task<>(() -> client.hold("k", LONG));
     awaitWaiters(1);
+    long begun = System.nanoTime();
     client.close();
+    assertTrue(System.nanoTime() - begun >= 900 * Clock.MILLISECOND, "the work has had no time to return");
     assertSays("closed", waiter.failure());
     lost.await();
     awaitWaiters(0);
