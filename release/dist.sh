@@ -28,7 +28,7 @@ platforms="linux_amd64 linux_arm64 darwin_amd64 darwin_arm64 windows_amd64"
 for platform in $platforms; do
 	echo "ticketing for $platform"
 	mkdir "$work/$platform"
-	GOOS=${platform%_*} GOARCH=${platform#*_} go build -buildvcs=auto -ldflags='-s -w' -o "$work/$platform/" ./cmd/ticketing
+	GOOS=${platform%_*} GOARCH=${platform#*_} go build -buildvcs=auto -ldflags="-s -w -X main.releaseVersion=v$version" -o "$work/$platform/" ./cmd/ticketing
 done
 host=$work/$(go env GOHOSTOS)_$(go env GOHOSTARCH)/ticketing
 

@@ -266,7 +266,7 @@ func TestReproducible(t *testing.T) {
 	if out, err := exec.Command("git", "clone", "--quiet", root, clone).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	cmd := exec.Command("go", "build", "-buildvcs=auto", "-ldflags=-s -w", "-o", "ticketing", "./cmd/ticketing")
+	cmd := exec.Command("go", "build", "-buildvcs=auto", "-ldflags=-s -w -X main.releaseVersion=v"+output(t, exec.Command("./version.sh")), "-o", "ticketing", "./cmd/ticketing")
 	cmd.Dir = clone
 	cmd.Env = append(os.Environ(), "GOFLAGS=-trimpath", "CGO_ENABLED=0", "GOOS=linux", "GOARCH=amd64")
 	if out, err := cmd.CombinedOutput(); err != nil {

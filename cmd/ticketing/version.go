@@ -1,12 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
 
 	"ticketing.example/internal/admin/api"
 )
+
+// releaseVersion is set by release/dist.sh through the linker, and is empty in other builds.
+var releaseVersion string
 
 type versionCmd struct{}
 
@@ -29,7 +33,7 @@ func build() api.Build {
 // buildOf takes the version from the tag of the commit, as v1.2.3. Without a tag
 // the Go tool makes one of the last tag, the time and the commit.
 func buildOf(info *debug.BuildInfo) api.Build {
-	b := api.Build{Version: info.Main.Version, Commit: "unknown", GoVersion: runtime.Version()}
+	b := api.Build{Version: cmp.Or(releaseVersion, info.Main.Version), Commit: "unknown", GoVersion: runtime.Version()}
 	if b.Version == "" || b.Version == "(devel)" {
 		b.Version = "devel"
 	}
