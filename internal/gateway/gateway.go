@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -105,17 +106,30 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 		return err
 	}
 	defer g.locks.Close()
+	bell, err := newDoorbell()
+	if err != nil {
+		return err
+	}
+	defer bell.close()
+	bell.watch(ln)
 	if g.cfg.TLS != nil {
 		ln = tls.NewListener(ln, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return g.tls.Load(), nil }})
 	}
 	requests, cancel := context.WithCancelCause(context.Background())
+	var ringing sync.WaitGroup
+	defer ringing.Wait()
 	defer cancel(nil)
+	ringing.Go(func() { bell.run(requests, func() { g.cfg.Processors.Enter(); g.cfg.Processors.Leave() }) })
 	server := &http.Server{
 		Handler: http.HandlerFunc(g.handle), MaxHeaderBytes: maxHeaderBytes,
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ErrorLog:    slog.NewLogLogger(g.cfg.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return requests },
-		ConnContext: connlimit.ConnContext, ConnState: g.connections.ConnState,
+		ConnState:   g.connections.ConnState,
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			bell.watch(connlimit.BeneathTLS(conn))
+			return connlimit.ConnContext(ctx, conn)
+		},
 	}
 	defer server.Close()
 	failed := make(chan error, 1)

@@ -23,9 +23,9 @@ import (
 	"time"
 )
 
-// quiet is how long after the last work the spare processors are kept: each
+// Quiet is how long after the last work the spare processors are kept: each
 // change stops the world for some tens of microseconds.
-const quiet = 200 * time.Millisecond
+const Quiet = 200 * time.Millisecond
 
 // Governor decides how many processors there are. A nil Governor leaves the
 // number alone. Its methods may be called from any goroutine but an event loop's.
@@ -47,7 +47,7 @@ type Governor struct {
 func New(loops, writers int) *Governor {
 	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
 	g.AddThreads(loops + writers)
-	g.lower = time.AfterFunc(quiet, g.settle)
+	g.lower = time.AfterFunc(Quiet, g.settle)
 	return g
 }
 
@@ -93,7 +93,7 @@ func (g *Governor) Leave() {
 	defer g.mu.Unlock()
 	g.active--
 	if g.active == 0 {
-		g.lower.Reset(quiet)
+		g.lower.Reset(Quiet)
 	}
 }
 
