@@ -21,6 +21,8 @@ type Client struct {
 	log   *slog.Logger
 	epoch time.Time // instant 0
 
+	sessionCalls int // unanswered calls per session beyond which another is opened
+
 	id        [codec.ClientIDSize]byte // lets this client, and no other, cancel its attempts
 	name      string                   // never empty
 	heldUntil atomic.Int64             // an instant: no ticket outlasts it
@@ -85,6 +87,10 @@ const (
 // New checks cfg and returns a client that connects when it is first used.
 // Every client must be closed: it has two goroutines of its own.
 func New(cfg Config) (*Client, error) {
+	sessionCalls := 1
+	if cfg.Sessions == 0 {
+		sessionCalls = defaultSessionCalls
+	}
 	cfg, err := cfg.validate()
 	if err != nil {
 		return nil, err
@@ -93,6 +99,8 @@ func New(cfg Config) (*Client, error) {
 		cfg:   cfg,
 		log:   cfg.Logger,
 		epoch: time.Now(),
+
+		sessionCalls: sessionCalls,
 
 		asking:   make(chan struct{}, 1),
 		kick:     make(chan struct{}, 1),
@@ -240,7 +248,7 @@ func (c *Client) mayDialLocked() bool {
 }
 
 // wantDialLocked reports whether another session would help: there is none, or
-// there are more unanswered calls than sessions.
+// each has more unanswered calls than it should.
 func (c *Client) wantDialLocked() bool {
 	if !c.mayDialLocked() {
 		return false
@@ -252,10 +260,7 @@ func (c *Client) wantDialLocked() bool {
 	for _, s := range c.live {
 		calls += int(s.load.Load())
 	}
-	if calls > len(c.live) && c.inCrowd() {
-		return calls > crowdCalls*len(c.live)
-	}
-	return calls > len(c.live)
+	return calls > c.sessionCalls*len(c.live) && (calls > crowdCalls*len(c.live) || !c.inCrowd())
 }
 
 // wake tells the session's writer and the connector, if any, that they are

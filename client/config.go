@@ -26,8 +26,8 @@ type Config struct {
 	// TLS wraps the connections. Nil: plaintext. An empty ServerName is filled
 	// in from the address.
 	TLS *tls.Config
-	// Sessions is the most pipelined connections to an address; 0 means 2. The
-	// second and further ones are opened when calls overlap.
+	// Sessions is the most pipelined connections to an address; the second and further
+	// ones are opened when calls overlap. 0 means 2, the second only beyond 256 calls at once.
 	Sessions int
 	// DialContext opens a connection. Nil: a net.Dialer that finds a dead peer
 	// within half a minute. It must return when its context is done. The

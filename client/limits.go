@@ -96,6 +96,9 @@ const (
 	// defaultSessions and maxSessions bound Config.Sessions.
 	defaultSessions = 2
 	maxSessions     = 1024
+	// defaultSessionCalls is how many calls one session has, by default, before a second is opened.
+	// Calls that two sessions share reach a cluster apart, and wait for two commits instead of one.
+	defaultSessionCalls = batchFrames
 )
 
 // Sizes of the session's buffers.

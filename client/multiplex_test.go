@@ -232,3 +232,17 @@ func TestClient_4_ASecondSessionIsOpenedWhenCallsOverlap(t *testing.T) {
 		}
 	})
 }
+
+func TestClient_4_ByDefaultASecondConnectionNeedsManyCalls(t *testing.T) {
+	bubble(t, func(cfg *client.Config) { cfg.Sessions = 0 }, func(r *rig) {
+		r.must("held", client.Lease(250*sec))
+		for range 256 {
+			r.call(r.ctx, "held", client.Wait(100*sec))
+		}
+		r.at(sec)
+		r.wantConns(1)
+		r.call(r.ctx, "held", client.Wait(100*sec))
+		r.at(2 * sec)
+		r.wantConns(2)
+	})
+}
