@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,8 +33,13 @@ const (
 const (
 	maxHeaderBytes = 8 << 10
 	maxBodyBytes   = 64 << 10
+	usualBodyBytes = 512     // allocated before the body has arrived
 	smallBodyBytes = 4 << 10 // enough for the largest key set
 	maxLargeBodies = 64      // read at once, which bounds the memory of slow senders
+
+	// ballastBytes are allocated and never touched, so they are not resident. Without them, the heap of a
+	// server with few locks is so small that it is collected every few hundred requests.
+	ballastBytes = 16 << 20
 
 	headerTimeout = 5 * time.Second  // also for the TLS handshake
 	readTimeout   = 10 * time.Second // for the whole request
@@ -106,6 +112,7 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 		return err
 	}
 	defer g.locks.Close()
+	defer runtime.KeepAlive(make([]byte, ballastBytes))
 	bell, err := newDoorbell()
 	if err != nil {
 		return err

@@ -28,8 +28,17 @@ type request struct {
 	name                             string
 }
 
+var errShortBody = badRequest.because("the body is incomplete, or took more than %v", readTimeout)
+
 // readBody reads to the end, from where on net/http notices a caller that disconnects.
 func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	if r.ContentLength >= 0 && r.ContentLength <= usualBodyBytes {
+		body := make([]byte, r.ContentLength)
+		if _, err := io.ReadFull(r.Body, body); err != nil {
+			return nil, errShortBody
+		}
+		return body, nil
+	}
 	all := http.MaxBytesReader(w, r.Body, maxBodyBytes)
 	body, err := io.ReadAll(io.LimitReader(all, smallBodyBytes))
 	if err == nil && len(body) == smallBodyBytes {
@@ -42,7 +51,7 @@ func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request) ([]byte, erro
 	if _, exceeded := errors.AsType[*http.MaxBytesError](err); exceeded {
 		return nil, tooLarge.because("the body must be at most %d bytes", maxBodyBytes)
 	} else if err != nil {
-		return nil, badRequest.because("the body is incomplete, or took more than %v", readTimeout)
+		return nil, errShortBody
 	}
 	return body, nil
 }
