@@ -276,7 +276,7 @@ func modeName(m api.Mode, setSize int) string {
 }
 
 // holderName names a client by the name that it gave, and its connection. A named client is never
-// called disconnected: a live one reconnects only for its next request.
+// called disconnected: it may hold its lock over another connection.
 func holderName(name string, c *api.Client) string {
 	switch {
 	case c == nil:
