@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"ticketing.example/internal/signals"
 )
 
 // watch stands over a command while it runs under a lock. The guard runs it.
@@ -201,10 +203,14 @@ func (w *watch) pass(s syscall.Signal) {
 	if s == syscall.SIGCONT {
 		w.tty.lendAgain()
 	}
-	if w.gone {
-		w.signalAll(s)
-	} else {
+	if !w.gone {
 		w.child.signal(s)
+		return
+	}
+	names := descendantNames()
+	w.signalAll(s)
+	if w.state == watchRunning && len(names) > 0 && slices.Contains(signals.Ending, s) {
+		w.warn(fmt.Errorf("passing %s to processes that CMD left running: %s", signals.Name(s), strings.Join(names, ", ")))
 	}
 }
 
