@@ -36,7 +36,8 @@ func TestCrate(t *testing.T) {
 		need.Missing(t, "Rust 1.90 or newer is not installed")
 	}
 	readFile(t, crateDir+"src/main.rs") // a change invalidates the cached result
-	build := exec.Command("nice", "cargo", "build", "--locked", "--bins", "--examples", "--target-dir=target")
+	// Like the Makefile's compilers. With the default of nice, it would get almost no CPU beside other tests.
+	build := exec.Command("nice", "-n", "4", "cargo", "build", "--locked", "--bins", "--examples", "--target-dir=target")
 	build.Dir = crateDir
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
