@@ -60,7 +60,8 @@ func TestLeaderWhoseDiskDegradesIsReplaced(t *testing.T) {
 	leader := c.Settled()
 	follower, began := c.Follower(leader), time.Now()
 	term := follower.Status().Term
-	for sync := 250 * time.Millisecond; follower.Status().Term == term; sync *= 2 {
+	leads := func() bool { s := follower.Status(); return s.Term == term && s.Leader == leader.Name }
+	for sync := 250 * time.Millisecond; leads(); sync *= 2 {
 		if sync > 8*time.Second {
 			t.Fatal("it still leads")
 		}

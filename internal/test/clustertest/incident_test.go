@@ -23,30 +23,41 @@ func clientNamed(t *testing.T, name string, addrs ...string) *client.Client {
 
 func TestIncidentThroughAFollower(t *testing.T) {
 	t.Parallel()
-	c := started(t, 3)
+	undisturbed(t, func(c *servertest.Cluster) (uint64, error) { return 0, incident(t, c) })
+}
+
+// incident may fail if the leader changes, because waits and their history are the leader's.
+func incident(t *testing.T, c *servertest.Cluster) (err error) {
 	c.Until("semaphores are granted", func() bool { return c.Settled().Status().ExtendedRecords })
 	ask := func(code int, want string, args ...string) {
-		t.Helper()
-		if out := servertest.Run(t, code, append(args, "--admin-addr="+c.Follower(c.Settled()).AdminAddr())...); !regexp.MustCompile(want).MatchString(out) {
-			t.Fatalf("%v: want %s in\n%s", args, want, out)
+		if err != nil {
+			return
+		}
+		out, got := servertest.Output(t, append(args, "--admin-addr="+c.Follower(c.Settled()).AdminAddr())...)
+		if got != code || !regexp.MustCompile(want).MatchString(out) {
+			err = fmt.Errorf("%v: exit code %d, want %d and %s in\n%s", args, got, code, want, out)
 		}
 	}
 	faulty, sound, long := clientNamed(t, "faulty", c.ClientAddrs()...), clientNamed(t, "sound", c.ClientAddrs()...), client.Lease(250*time.Second)
 	for i := range 30 {
-		lock(t, faulty, fmt.Sprint("b/", i), long)
+		if _, err := faulty.Acquire(t.Context(), fmt.Sprint("b/", i), 0, long); err != nil {
+			return err
+		}
 	}
 	if _, err := faulty.AcquireSet(t.Context(), []string{"a", "b/x", "b/y"}, 0, long); err != nil {
-		t.Fatal(err)
+		return err
 	}
 	for _, locks := range []*client.Client{faulty, sound, sound} {
-		lock(t, locks, "pool", long, client.Limit(3))
+		if _, err := locks.Acquire(t.Context(), "pool", 0, long, client.Limit(3)); err != nil {
+			return err
+		}
 	}
 	granted := make(chan error, 1)
 	go func() {
 		_, err := sound.AcquireSet(t.Context(), []string{"0", "b/7"}, 0, long, client.LongWait(time.Hour))
 		granted <- err
 	}()
-	c.Until("it waits", func() bool { return c.Settled().Metrics()["ticketing_waiters"] == 1 })
+	c.Until("it waits", func() bool { return len(granted) > 0 || c.Settled().Metrics()["ticketing_waiters"] == 1 })
 
 	ask(0, `b/7 +\S+ +0 +1\n`, "top", "--holder=sound")
 	ask(0, `no client waits now`, "top", "--prefix=c/")
@@ -59,12 +70,13 @@ func TestIncidentThroughAFollower(t *testing.T) {
 	ask(2, `is missing`, "keys", "free", "--all", "--yes")
 	ask(1, `(?s)matching holds: 31.*faulty +31.*--yes`, "keys", "free", "--prefix=b/")
 	ask(0, `freed: 31 of 31`, "keys", "free", "--prefix=b/", "--yes")
-	if err := <-granted; err != nil {
-		t.Fatal(err)
+	if err == nil {
+		err = <-granted
 	}
 	ask(0, `freed: 1 of 1`, "keys", "free", "--holder=faulty", "--yes")
 	ask(0, `freed: 2 of 2`, "keys", "free", "pool", "--all", "--yes")
 	ask(0, `held keys: 2\n`, "keys")
+	return err
 }
 
 func TestPrivateAdminPort(t *testing.T) {

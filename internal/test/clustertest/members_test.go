@@ -40,7 +40,8 @@ func TestWipedDisk(t *testing.T) {
 	c.Until("it votes again", func() bool { return strings.Join(victim.Members(), " ") == "n1 n2 n3" })
 	lock(t, dial(t, c), "k")
 	hasSlots := func() bool {
-		return strings.Contains(c.Run("status", "--admin-addr="+victim.AdminAddr()), "slots: n1=0 n2=1 n3=2")
+		status, _ := servertest.Output(t, "cluster", "status", "--admin-addr="+victim.AdminAddr())
+		return strings.Contains(status, "slots: n1=0 n2=1 n3=2")
 	}
 	c.Until("it takes the vacated slot", hasSlots)
 	stop(c.Nodes...)
