@@ -1,15 +1,64 @@
 package cluster
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
+	"time"
 
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/credentials"
 	"ticketing.example/internal/test/servertest"
 )
+
+func (n *Node) answers(t *testing.T, h hello) (a helloAnswer) {
+	t.Helper()
+	body, _ := json.Marshal(h)
+	w := httptest.NewRecorder()
+	n.handleHello(w, httptest.NewRequest(http.MethodPost, helloPath, bytes.NewReader(body)))
+	if err := json.Unmarshal(w.Body.Bytes(), &a); err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+func TestOnlyMembersCompareSecrets(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
+	n.CompareSecrets([]byte("secret"))
+	share := credentials.NewComparer([]byte("guess")).Share()
+	for id, member := range map[uint64]bool{0: false, 2: true, 7: false} {
+		if a := n.answers(t, hello{Cluster: "test", ID: id, SecretShare: share}); (a.SecretProof != nil) != member {
+			t.Errorf("disk %d gets the proof %x", id, a.SecretProof)
+		}
+	}
+}
+
+func TestHellosKeepTheirConnection(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 2)
+	n := r.leader()
+	other := r.other(n)
+	member, _ := n.view.Load().member(other.id)
+	p := &peer{member: member, client: n.links.helloClient()}
+	kept := func(age time.Duration) bool {
+		dialed := time.Now().Add(-age)
+		p.dialed = dialed
+		n.links.maybeRedial(p)
+		return p.dialed.Equal(dialed)
+	}
+	if !servertest.Until(func() bool { return kept(0) }) {
+		t.Error("each hello dials")
+	}
+	if kept(2 * redialEvery) {
+		t.Error("a certificate is never checked again")
+	}
+	if p.member.ID++; kept(0) {
+		t.Error("a connection to another disk is kept")
+	}
+}
 
 // A node that is not among the members that another knows at a later index was removed, and
 // stops. So a node must not name an index that its members are not of.
@@ -20,13 +69,7 @@ func TestMembersAreOfTheIndexThatIsNamed(t *testing.T) {
 	}
 	defer n.close()
 	n.meter.applied.Store(4) // and the view is not published yet
-	w := httptest.NewRecorder()
-	n.handleHello(w, httptest.NewRequest(http.MethodPost, helloPath, strings.NewReader(`{"id":"1"}`)))
-	var a helloAnswer
-	if err := json.Unmarshal(w.Body.Bytes(), &a); err != nil {
-		t.Fatal(err)
-	}
-	if len(a.Members) == 0 && a.MembersAt != 0 {
+	if a := n.answers(t, hello{ID: 1}); len(a.Members) == 0 && a.MembersAt != 0 {
 		t.Errorf("there are no members at entry %d", a.MembersAt)
 	}
 }

@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,6 +50,80 @@ func TestImportAndRecoveryKeepHoldsWhole(t *testing.T) {
 		}
 		if got := m.Seed(); !slices.Equal(got.Holds, holds) || got.Pause != pause {
 			t.Errorf("%s: %+v", dir, got)
+		}
+	}
+}
+
+func identityIn(t *testing.T, cfg Config) storage.Identity {
+	t.Helper()
+	k, err := storage.Check(cfg.Dir, cfg.Cluster, cfg.Node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	id, err := storage.ReadIdentity(k.Metadata, cfg.Dir, cfg.Cluster, cfg.Node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
+func TestRecoveriesKeepTheSlotAndAllPredecessors(t *testing.T) {
+	cfg := loneNode(t)
+	if err := Import(cfg, state.Seed{}); err != nil {
+		t.Fatal(err)
+	}
+	want := []uint64{9}
+	notes := storage.Notes{ID: identityIn(t, cfg).ID, Slot: new(uint8(3)), Supersedes: want}
+	if err := notes.Write(cfg.Dir); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		want = union(want, []uint64{identityIn(t, cfg).ID})
+		if _, err := Recover(t.Context(), cfg, nil); err != nil {
+			t.Fatal(err)
+		}
+		if id := identityIn(t, cfg); *id.Slot != 3 || !slices.Equal(union(id.Supersedes), want) {
+			t.Errorf("slot %d and predecessors %v, want 3 and %v", *id.Slot, id.Supersedes, want)
+		}
+	}
+}
+
+func TestOneCommandAtATime(t *testing.T) {
+	cfg := loneNode(t)
+	lock, err := storage.Lock(cfg.Dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	if err := Import(cfg, state.Seed{}); err == nil || storage.Exists(cfg.Dir) {
+		t.Errorf("an import beside another command: %v", err)
+	}
+}
+
+func TestWhenABlankNodeMayBootstrap(t *testing.T) {
+	for _, c := range []struct {
+		files            string
+		firstToken       uint64
+		starts, mayFound bool
+	}{
+		{"", 0, true, true},
+		{"state", 0, false, false},
+		{"state", 7, false, false},
+		{"state importing", 7, false, false},
+		{"state imported", 0, true, false},
+		{"state imported", 7, true, true},
+		{"staged.tmp", 7, false, false},
+	} {
+		cfg := Config{Dir: t.TempDir(), FirstToken: c.firstToken}
+		for name := range strings.FieldsSeq(c.files) {
+			if err := os.WriteFile(filepath.Join(cfg.Dir, name), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, k := range []*storage.Kept{nil, {}} { // no log, and an empty one
+			if why, err := cfg.checkBlank(k); (err == nil) != c.starts || (err == nil && why == "") != c.mayFound {
+				t.Errorf("%+v: %q, %v", c, why, err)
+			}
 		}
 	}
 }
