@@ -61,7 +61,7 @@ func (n *Node) judgeTraits(peers *peerTable, v *view) {
 		t.unfit = unfit
 		n.inbox.call(func(c *core.Core) { c.SetUnfit(unfit) })
 	}
-	if now := peers.mismatches(v, n.cfg.Node); !slices.Equal(now, t.logged) {
+	if now := n.mismatches(peers, v); !slices.Equal(now, t.logged) {
 		if t.logged = now; len(now) > 0 {
 			n.log.Warn("settings differ between members", "mismatch", strings.Join(now, "; "))
 		} else {
@@ -108,8 +108,13 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	return ""
 }
 
-// mismatches describes each setting that differs between members.
-func (t *peerTable) mismatches(v *view, self string) (all []string) {
+// mismatches describes all that members disagree on.
+func (n *Node) mismatches(t *peerTable, v *view) []string {
+	return append(n.otherClusters(t, v), t.otherSettings(v, n.cfg.Node)...)
+}
+
+// otherSettings describes each setting that differs between members.
+func (t *peerTable) otherSettings(v *view, self string) (all []string) {
 	compare := func(name string, show func(*replica.Settings) string) {
 		var each []string
 		values := map[string]bool{}
@@ -156,7 +161,7 @@ func (n *Node) whyUnfit(id uint64) string {
 // describeTraits adds versions and settings to a status.
 func (n *Node) describeTraits(s *replica.Status) {
 	peers, v := n.peers.Load(), n.view.Load()
-	s.Mismatches, s.ExtendedRecords = peers.mismatches(v, n.cfg.Node), n.ExtendedRecords()
+	s.Mismatches, s.ExtendedRecords = n.mismatches(peers, v), n.ExtendedRecords()
 	for i := range s.Members {
 		m, _ := v.named(s.Members[i].Name)
 		s.Members[i].Settings, s.Members[i].Unfit = peers.of(m.ID).Settings, peers.whyUnfit(v, m.ID)

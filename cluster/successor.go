@@ -3,13 +3,14 @@ package cluster
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"ticketing.example/cluster/internal/storage"
 )
 
 // Two clusters of one name would grant the same keys. A recovered cluster names the disks of its
 // predecessor in every hello, and they stop for good. Of any other two, neither is known to be
-// the right one, so a node only refuses to start beside the other cluster.
+// the right one, so a node refuses to start beside the other cluster, and reports one that appears later.
 
 func errSuperseded(dir, by string) error {
 	return fmt.Errorf("the cluster of the data in %s was replaced by `ticketing cluster recover`, as node %s has reported, "+
@@ -78,4 +79,20 @@ func (n *Node) errRival(a *helloAnswer) error {
 	return fmt.Errorf("the data in %s is of another cluster than the one that node %s runs at %s, and both would grant the same keys; "+
 		"`ticketing cluster import` and `recover` are for one node only. Choose the cluster to keep, "+
 		"move the CLUSTER_DATA_DIR of the other one's nodes away, and start them again", n.cfg.Dir, a.Node, a.Peer)
+}
+
+// otherClusters describes the nodes of other clusters of this name that answer at members' addresses.
+func (n *Node) otherClusters(t *peerTable, v *view) (all []string) {
+	for _, m := range v.Members {
+		switch h := t.named(m.Name); {
+		case time.Since(h.at) >= silentFor:
+		case slices.Contains(t.supersedes, h.ID): // release 0.2.0 does not stop by itself
+			all = append(all, fmt.Sprintf("CLUSTER_DATA_DIR: %s runs with data from before the recovery, and may grant the same keys; "+
+				"stop it, and start it with an empty directory", m.Name))
+		case n.isRival(&h.helloAnswer):
+			all = append(all, fmt.Sprintf("CLUSTER_DATA_DIR: %s belongs to another cluster of this name, and both grant the same keys; "+
+				"choose the cluster to keep, and restart the nodes of the other with empty directories and CLUSTER_JOIN=true", m.Name))
+		}
+	}
+	return all
 }

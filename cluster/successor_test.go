@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"ticketing.example/cluster/state"
 )
@@ -33,6 +35,31 @@ func TestWhoIsARival(t *testing.T) {
 		if (n.links.rival() != nil) != c.rival {
 			t.Errorf("%s: rival is %v", name, !c.rival)
 		}
+	}
+}
+
+func TestOtherClustersAreReported(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
+	n.updatePeers(func(t *peerTable) { t.supersedes = []uint64{9} })
+	for id, want := range map[uint64]string{7: "n3 belongs to another cluster", 9: "n3 runs with data from before"} {
+		n.note("n3", &helloAnswer{hello: hello{Cluster: "test", ID: id}, Members: []state.Member{{ID: id}}})
+		age := func(by time.Duration) { n.updatePeers(func(t *peerTable) { t.edit(id).at = time.Now().Add(-by) }) }
+		if age(-time.Hour); !strings.Contains(strings.Join(n.mismatches(n.peers.Load(), n.view.Load()), ""), want) {
+			t.Errorf("not reported: %s", want)
+		}
+		if age(silentFor); len(n.mismatches(n.peers.Load(), n.view.Load())) != 0 {
+			t.Errorf("reported after it has stopped: %s", want)
+		}
+	}
+}
+
+// Release 0.2.0 does not stop by itself, and logs the refusal.
+func TestPredecessorIsRefused(t *testing.T) {
+	n := byHand(t)
+	n.updatePeers(func(t *peerTable) { t.supersedes = []uint64{9} })
+	if a := n.answers(t, hello{Cluster: "test", ID: 9}); !strings.Contains(a.Refused, "cluster recover") {
+		t.Errorf("refused with %q", a.Refused)
 	}
 }
 

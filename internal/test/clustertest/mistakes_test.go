@@ -68,6 +68,15 @@ func TestRecoveryOnTwoNodes(t *testing.T) {
 		return strings.Contains(p.Log.String(), "for one node only")
 	})
 	acquire(t, c.Nodes[0].ClientAddr(), "key")
+
+	// It starts while it cannot reach the first.
+	servertest.Pause(t, c.Nodes[0].Pid())
+	awaitReadiness(c, c.Nodes[1].Start(), http.StatusOK, "ready")
+	c.Nodes[0].Signal(syscall.SIGCONT)
+	for i, n := range c.Nodes {
+		n.AwaitMetric("ticketing_cluster_settings_mismatches", 1)
+		shows(t, n.Server, "cluster status", c.Nodes[1-i].Name+" belongs to another cluster")
+	}
 }
 
 // usedStateDir returns the directory of a stopped single node that holds payroll.
@@ -149,7 +158,7 @@ func TestMissedReloadIsReported(t *testing.T) {
 	c.Nodes[0].Signal(syscall.SIGHUP)
 	c.Nodes[1].Signal(syscall.SIGHUP)
 	mismatches(1)
-	c.Until("the status names it", func() bool { return strings.Contains(c.Run("status"), "those of n3 differ from those of n1, n2") })
+	shows(t, c.Nodes[2].Server, "cluster status", "those of n3 differ from those of n1, n2")
 	c.Nodes[2].Signal(syscall.SIGHUP)
 	mismatches(0)
 }
