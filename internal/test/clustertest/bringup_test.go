@@ -3,6 +3,7 @@ package clustertest
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,9 +20,7 @@ func TestBringUp(t *testing.T) {
 	c := undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
 		leader = c.Settled()
 		for _, n := range c.Nodes {
-			if code, body := n.Get("/readyz"); code != 200 {
-				return 0, fmt.Errorf("%s: /readyz is %d %s", n.Name, code, body)
-			}
+			awaitReadiness(c, n, 200, "ready")
 			if got := strings.Join(n.Members(), " "); got != "n1 n2 n3" {
 				return 0, fmt.Errorf("%s: members %s", n.Name, got)
 			}
@@ -62,9 +61,8 @@ func TestBringUp(t *testing.T) {
 		r := dialRaw(t, last)
 		r.acquire(0, 8, "k")
 		got := r.rest()
-		// The loops learn of the loss after /readyz does, and name the former leader until then.
-		former := leader.ClientAddr() + "\n"
-		if end := strings.TrimPrefix(got, "L"+former); end != "Eno_leader\n" && end != "M"+former {
+		// The loops learn of the loss after /readyz does, and name a former leader until then.
+		if !regexp.MustCompile(`^(L\S+\n)*(Eno_leader|M\S+)\n$`).MatchString(got) {
 			t.Fatalf("a node that is alone answers %q", got)
 		}
 		return got == "Eno_leader\n"

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -22,9 +23,9 @@ func BenchmarkLaggingFollower(b *testing.B) {
 	}
 	for b.Loop() {
 		c := servertest.NewCluster(b, 3)
-		leader := c.StartAll()
-		n := c.Follower(leader)
-		locks, err := client.New(client.Config{Addrs: []string{leader.ClientAddr()}})
+		n := c.Follower(c.StartAll())
+		others := slices.DeleteFunc(slices.Clone(c.Nodes), func(o *servertest.Node) bool { return o == n })
+		locks, err := client.New(client.Config{Addrs: []string{others[0].ClientAddr(), others[1].ClientAddr()}})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -35,12 +36,12 @@ func BenchmarkLaggingFollower(b *testing.B) {
 		}
 		n.Kill()
 		for i := range missed {
-			if err := try(i); err != nil {
-				b.Fatal(err)
-			}
+			c.Until("the key is held", func() bool { // an election may leave the first outcome unknown
+				err := try(i)
+				return err == nil || errors.Is(err, client.ErrNotGranted)
+			})
 		}
 		// Nothing must arrive before the disk is slow.
-		others := slices.DeleteFunc(slices.Clone(c.Nodes), func(o *servertest.Node) bool { return o == n })
 		servertest.Pause(b, others[0].Pid(), others[1].Pid())
 		end, err := n.Start().SlowDisk(time.Second)
 		need.Require(b, err)
