@@ -101,7 +101,7 @@ rust)
 	[ "$(cargo --version 2>/dev/null | cut -d. -f2)" -ge 90 ] 2>/dev/null && cargo clippy --version >/dev/null && cargo fmt --version >/dev/null ||
 		skip "the Rust program: Rust 1.90 or newer, with clippy and rustfmt, is not installed"
 	run format cargo fmt --check
-	run clippy nice cargo clippy --locked --all-targets -- -D warnings
+	run clippy nice -n 4 cargo clippy --locked --all-targets -- -D warnings
 	;;
 esac
 echo "ok  	clients/$client"
