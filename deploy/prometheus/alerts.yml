@@ -176,7 +176,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} sees members with different AUTH_SECRET or MAX_HOLD: run ticketing cluster status"
+          summary: "{{ $labels.instance }} sees members with different AUTH_SECRET or MAX_HOLD, other access rules or a second cluster: run ticketing cluster status"
 
       - alert: TicketingPeerCertificateExpires
         expr: ticketing_cluster_certificate_not_after_timestamp_seconds - time() < 14 * 86400

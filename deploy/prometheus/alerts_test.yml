@@ -256,7 +256,7 @@ tests:
         alertname: TicketingSettingsMismatch
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a sees members with different AUTH_SECRET or MAX_HOLD: run ticketing cluster status"}
+            exp_annotations: {summary: "a sees members with different AUTH_SECRET or MAX_HOLD, other access rules or a second cluster: run ticketing cluster status"}
       - eval_time: 70m
         alertname: TicketingPeerCertificateExpires
         exp_alerts:

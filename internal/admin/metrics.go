@@ -289,7 +289,7 @@ var (
 	stateKeysDesc     = desc("cluster_keys", "Keys that are held in the replicated state.")
 	lastTokenDesc     = desc("cluster_last_token", "The last token that was granted.")
 
-	mismatchesDesc = desc("cluster_settings_mismatches", "Settings that differ between members: AUTH_SECRET (set or not, and the accepted secrets) and MAX_HOLD.")
+	mismatchesDesc = desc("cluster_settings_mismatches", "Settings that differ between members: AUTH_SECRET (set or not, and the accepted secrets) and MAX_HOLD. Also nodes of another cluster at a member's address.")
 	peerCertDesc   = desc("cluster_certificate_not_after_timestamp_seconds", "When this node's peer certificate, or its CA, expires.")
 
 	membersDesc      = desc("cluster_members", "Members by their vote: voter, or learner while they catch up.", "vote")
