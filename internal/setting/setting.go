@@ -84,6 +84,8 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 		problem = "the unit is missing, as in " + given + "s; " + problem
 	} else if _, err := parseDuration(text); err != nil && isDurations(allowed) {
 		problem += "; the units are ms, s, m, h, d and w"
+	} else if advice := ctx.Value.Tag.Get("advice"); advice != "" {
+		problem += "; " + advice
 	}
 	return Refuse(nameOf(ctx.Value), given, problem)
 }
