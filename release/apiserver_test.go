@@ -93,7 +93,8 @@ func TestKubernetesAPIServer(t *testing.T) {
 	a.await("kubectl get pods -o name | wc -l", "3")
 	a.run("kubectl delete -f single.yaml -f import.yaml -f recover.yaml && kubectl delete pods --all") // no garbage collector runs
 
-	a.run("kubectl apply -f old-cluster.yaml")
+	// An operator had added a strategy. kubectl apply resets a field that has left the manifest.
+	a.run("sed 's/^  replicas: 3.*/&\\n  updateStrategy: {type: RollingUpdate}/' old-cluster.yaml | kubectl apply -f -")
 	a.await(images, "latest latest latest")
 	a.setReady(0, "False")
 	a.setReady(1, "True")

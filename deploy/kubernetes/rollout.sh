@@ -33,6 +33,12 @@ evict() {
 		{ k create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" -f - >/dev/null; } 2>&1
 }
 
+# If the last manifest had a strategy, applying one without it would turn rolling updates on again.
+if k apply view-last-applied statefulset/ticketing 2>/dev/null | grep -q '^  updateStrategy'; then
+	k apply view-last-applied statefulset/ticketing |
+		k patch --local -f - --type=merge -p '{"spec": {"updateStrategy": null}}' -o json |
+		k apply set-last-applied -f - >/dev/null
+fi
 strategy OnDelete
 if [ $# = 1 ]; then k apply -f "$1"; else k rollout restart statefulset/ticketing; fi
 k wait statefulset/ticketing --timeout=60s --for="jsonpath={.status.observedGeneration}=$(field .metadata.generation)" >/dev/null
