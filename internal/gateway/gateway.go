@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,10 +37,6 @@ const (
 	usualBodyBytes = 512     // allocated before the body has arrived
 	smallBodyBytes = 4 << 10 // enough for the largest key set
 	maxLargeBodies = 64      // read at once, which bounds the memory of slow senders
-
-	// ballastBytes are allocated and never touched, so they are not resident. Without them, the heap of a
-	// server with few locks is so small that it is collected every few hundred requests.
-	ballastBytes = 16 << 20
 
 	headerTimeout = 5 * time.Second  // also for the TLS handshake
 	readTimeout   = 10 * time.Second // for the whole request
@@ -105,6 +102,10 @@ func (g *Gateway) SetTLS(cfg *tls.Config) {
 	g.tls.Store(cfg)
 }
 
+// ballastBytes are allocated and never touched, so they are not resident. Without them, the heap of a server
+// with few locks is so small that it is collected every few hundred requests. They do count towards GOMEMLIMIT.
+func ballastBytes() int64 { return min(16<<20, debug.SetMemoryLimit(-1)/64) }
+
 // Serve answers requests until ctx is done, then cancels those that still wait. It closes ln.
 func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	defer ln.Close()
@@ -112,7 +113,7 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 		return err
 	}
 	defer g.locks.Close()
-	defer runtime.KeepAlive(make([]byte, ballastBytes))
+	defer runtime.KeepAlive(make([]byte, ballastBytes()))
 	bell, err := newDoorbell()
 	if err != nil {
 		return err

@@ -255,3 +255,13 @@ func TestExposedAddressNeedsSecretAndTLS(t *testing.T) {
 		}
 	}
 }
+
+// A heap that cannot get below GOMEMLIMIT is collected without a break.
+func TestBallastFitsASmallMemoryLimit(t *testing.T) {
+	s, c := start(t, "GOMEMLIMIT=16MiB")
+	c.want("ok", "acquire", `{"key": "a"}`)
+	m, err := s.ReadMetrics()
+	if heap := m["go_memstats_heap_inuse_bytes"]; err != nil || heap == 0 || heap >= 16<<20 {
+		t.Errorf("%.0f bytes of heap: %v", heap, err)
+	}
+}
