@@ -27,6 +27,7 @@ const (
 	writerDir = "STATEDIR_TEST_DIR"  // where; unset: this is no writer
 	writerEnd = "STATEDIR_TEST_END"  // "kill": it kills itself while it writes the second state
 	liveDir   = "STATEDIR_TEST_LIVE" // where it starts and stops instead
+	heapDir   = "STATEDIR_TEST_HEAP" // where it measures its heap instead
 )
 
 func TestMain(m *testing.M) {
@@ -35,9 +36,14 @@ func TestMain(m *testing.M) {
 	}
 	if path := os.Getenv(liveDir); path != "" {
 		runtime.LockOSThread() // strace counts system calls by thread
+		stageSize = 1
 		if err := live(path); err != nil {
 			panic(err)
 		}
+		return
+	}
+	if path := os.Getenv(heapDir); path != "" {
+		fmt.Println(heapPerLease(path))
 		return
 	}
 	os.Exit(m.Run())

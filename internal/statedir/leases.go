@@ -1,11 +1,12 @@
 package statedir
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -17,13 +18,20 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// The file "leases" is a bbolt database with one bucket. Numbers are big-endian:
+// The file "leases" is a bbolt database with the bucket "leases". Numbers are big-endian:
 //
 //	token(8) keys → expires(8) terms   a stored lease
 //	0x00          → now(8)             the server's clock at the last write; both in nanoseconds
 //
 // bbolt has no checksum of its data, so the bucket's sequence is the sum of the hashes of all pairs.
 var bucketName = []byte("leases")
+
+// A transaction keeps several copies of its pairs in memory. So a start with more than stageSize leases
+// writes them in parts, to a bucket inside "staging", which no reader looks at, and moves that into place.
+var (
+	stagingName = []byte("staging")
+	stageSize   = 16384 // tests lower it
+)
 
 const clockKey = "\x00"
 
@@ -37,22 +45,32 @@ type Lease struct {
 
 // leases is the database of a running server.
 type leases struct {
-	db        *bolt.DB          // nil before the first write, and after a failed one
-	unwritten map[string][]byte // changes of pairs; nil deletes one
-	begun     bool              // the leases of the last server are replaced
-	some      bool              // the file has leases
+	db        *bolt.DB // nil before the first write, and after a failed one
+	unwritten []Lease  // one change for each hold, in the order of the database: any other takes quadratic time
+	begun     bool     // the leases of the last server are replaced
+	some      bool     // the file has leases
 }
 
+// note adds to the unwritten changes. Of several changes of one hold, the last counts.
 func (l *leases) note(changes []Lease) {
-	if l.unwritten == nil {
-		l.unwritten = map[string][]byte{}
+	if len(l.unwritten) > 0 {
+		changes = slices.Concat(l.unwritten, changes)
 	}
-	for _, c := range changes {
-		var value []byte
-		if c.Expires != 0 {
-			value = replica.AppendTerms(binary.BigEndian.AppendUint64(nil, uint64(c.Expires)), &c.Terms)
+	compare := func(i, j int) int {
+		if a, b := changes[i].Token, changes[j].Token; a != b {
+			return cmp.Compare(a, b)
 		}
-		l.unwritten[string(append(binary.BigEndian.AppendUint64(nil, c.Token), c.Key...))] = value
+		return bytes.Compare(changes[i].Key, changes[j].Key)
+	}
+	order := make([]int, len(changes))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(i, j int) int { return cmp.Or(compare(i, j), j-i) }) // the last change first
+	order = slices.CompactFunc(order, func(i, j int) bool { return compare(i, j) == 0 })
+	l.unwritten = make([]Lease, len(order))
+	for to, from := range order {
+		l.unwritten[to] = changes[from]
 	}
 }
 
@@ -69,8 +87,7 @@ func (l *leases) write(path string, now time.Duration) (err error) {
 			return err
 		}
 	}
-	l.unwritten[clockKey] = binary.BigEndian.AppendUint64(nil, uint64(now))
-	if err := l.db.Update(l.apply); err != nil {
+	if err := l.commit(now); err != nil {
 		return errors.Join(err, l.close()) // only the file knows whether that commit stands
 	}
 	l.unwritten, l.begun = nil, true
@@ -80,30 +97,92 @@ func (l *leases) write(path string, now time.Duration) (err error) {
 // readerPatience is how long a starting server waits for a Check that reads the database.
 const readerPatience = 30 * time.Second
 
-func (l *leases) apply(tx *bolt.Tx) error {
-	if !l.begun && tx.Bucket(bucketName) != nil {
-		if err := tx.DeleteBucket(bucketName); err != nil {
+// commit writes the changes. They all take effect in its last transaction.
+func (l *leases) commit(now time.Duration) error {
+	rest, staged := l.unwritten, false
+	for ; !l.begun && len(rest) > stageSize; rest, staged = rest[stageSize:], true {
+		if err := l.db.Update(func(tx *bolt.Tx) error { return stage(tx, rest[:stageSize], !staged) }); err != nil {
 			return err
 		}
 	}
-	b, err := tx.CreateBucketIfNotExists(bucketName)
-	if err != nil {
-		return err
-	}
-	sum := b.Sequence()
-	for _, name := range slices.Sorted(maps.Keys(l.unwritten)) { // in any other order, a large transaction takes quadratic time
-		key, value := []byte(name), l.unwritten[name]
-		if sum += hashPair(key, value) - hashPair(key, b.Get(key)); value == nil {
-			err = b.Delete(key)
-		} else {
-			err = b.Put(key, value)
+	return l.db.Update(func(tx *bolt.Tx) error {
+		if !l.begun {
+			if err := replaceLeases(tx, staged); err != nil {
+				return err
+			}
 		}
+		b, err := tx.CreateBucketIfNotExists(bucketName)
 		if err != nil {
 			return err
 		}
+		clock := binary.BigEndian.AppendUint64(nil, uint64(now))
+		err = cmp.Or(setPair(b, []byte(clockKey), clock), apply(b, rest))
+		l.some = b.Sequence() != hashPair([]byte(clockKey), clock)
+		return err
+	})
+}
+
+// stage adds to the staged leases. The first part drops what an interrupted start has left there.
+func stage(tx *bolt.Tx, part []Lease, first bool) error {
+	if first {
+		if err := dropBucket(tx, stagingName); err != nil {
+			return err
+		}
 	}
-	l.some = sum != hashPair([]byte(clockKey), l.unwritten[clockKey])
-	return b.SetSequence(sum)
+	b, err := tx.CreateBucketIfNotExists(stagingName)
+	if err == nil {
+		b, err = b.CreateBucketIfNotExists(bucketName)
+	}
+	if err != nil {
+		return err
+	}
+	b.FillPercent = 1 // new leases have higher tokens, so none goes between these
+	return apply(b, part)
+}
+
+// replaceLeases drops the leases of the last server, and puts the staged ones in their place.
+func replaceLeases(tx *bolt.Tx, staged bool) error {
+	err := dropBucket(tx, bucketName)
+	if err == nil && staged {
+		err = tx.MoveBucket(bucketName, tx.Bucket(stagingName), nil)
+	}
+	if err != nil {
+		return err
+	}
+	return dropBucket(tx, stagingName)
+}
+
+func dropBucket(tx *bolt.Tx, name []byte) error {
+	if tx.Bucket(name) == nil {
+		return nil
+	}
+	return tx.DeleteBucket(name)
+}
+
+func apply(b *bolt.Bucket, changes []Lease) error {
+	var key []byte // bbolt copies keys, but not values
+	for _, c := range changes {
+		var value []byte
+		if c.Expires != 0 {
+			value = replica.AppendTerms(binary.BigEndian.AppendUint64(nil, uint64(c.Expires)), &c.Terms)
+		}
+		key = append(binary.BigEndian.AppendUint64(key[:0], c.Token), c.Key...)
+		if err := setPair(b, key, value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setPair changes a pair and the checksum. A nil value deletes it.
+func setPair(b *bolt.Bucket, key, value []byte) error {
+	if err := b.SetSequence(b.Sequence() + hashPair(key, value) - hashPair(key, b.Get(key))); err != nil {
+		return err
+	}
+	if value == nil {
+		return b.Delete(key)
+	}
+	return b.Put(key, value)
 }
 
 func hashPair(key, value []byte) uint64 {

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	bolt "go.etcd.io/bbolt"
 	"pgregory.net/rapid"
 
 	"ticketing.example/cluster/replica"
@@ -31,7 +33,9 @@ func kept(token int) Lease {
 
 func TestLeasesAreThoseOfTheLastUpdate(t *testing.T) {
 	path := servertest.StateDir(t)
+	defer func(size int) { stageSize = size }(stageSize)
 	rapid.Check(t, func(rt *rapid.T) { // each run replaces the leases of the one before
+		stageSize = rapid.IntRange(1, 5).Draw(rt, "stageSize")
 		d, now, expires := open(t, path), time.Duration(0), [6]time.Duration{}
 		defer d.Close()
 		for range rapid.IntRange(1, 5).Draw(rt, "updates") {
@@ -108,9 +112,11 @@ func live(path string) error {
 func TestKillDuringTheMigrationLosesNothing(t *testing.T) {
 	need.Tool(t, "strace")
 	self, _ := os.Executable()
-	for _, lock := range []Lock{{Key: []byte("plain"), Token: 1, Lease: 600}, {Key: []byte("a b"), Token: 1, Lease: 600, Terms: kept(1).Terms}} {
+	plain := func(token uint64) Lock { return Lock{Key: fmt.Append(nil, "plain", token), Token: token, Lease: 600} }
+	set := Lock{Key: []byte("a b"), Token: 1, Lease: 600, Terms: kept(1).Terms}
+	for _, locks := range [][]Lock{{plain(1)}, {set}, {set, plain(2), plain(3)}} { // the last are staged
 		d := open(t, servertest.StateDir(t))
-		write(t, d, Plan{Tokens: 9}, lock)
+		write(t, d, Plan{Tokens: 9}, locks...)
 		d.Close()
 		for _, call := range []string{"pwrite64", "fdatasync", "fsync", "/^rename", "unlinkat"} {
 			for n, killed := 1, true; killed; n++ {
@@ -121,10 +127,35 @@ func TestKillDuringTheMigrationLosesNothing(t *testing.T) {
 					t.Fatalf("%s %d: %v: %s", call, n, err, out)
 				}
 				err = live(d.path)
-				if p, got, _, _ := read(d); err != nil || p.Tokens != 9 || fmt.Sprint(got) != fmt.Sprint([]Lock{lock}) {
+				if p, got, _, _ := read(d); err != nil || p.Tokens != 9 || fmt.Sprint(got) != fmt.Sprint(locks) {
 					t.Fatalf("killed at %s %d: %v %v, %v", call, n, p, got, err)
 				}
 			}
+		}
+	}
+}
+
+// A start that stops between two parts leaves the former leases, and the next start drops its parts.
+func TestInterruptedStagingIsDropped(t *testing.T) {
+	defer func(size int) { stageSize = size }(stageSize)
+	stageSize = 200 // several pages
+	path := servertest.StateDir(t)
+	for _, count := range []int{1000, 401, 400, 201, 200, 0} {
+		var all []Lease
+		for token := range count {
+			all = append(all, kept(1+token))
+		}
+		d := open(t, path)
+		update(t, d, 0, all...)
+		if err := d.leases.db.View(func(tx *bolt.Tx) error { return <-tx.Check() }); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.leases.db.Update(func(tx *bolt.Tx) error { return stage(tx, []Lease{kept(9999)}, true) }); err != nil {
+			t.Fatal(err)
+		}
+		d.Close()
+		if _, got, _, err := read(d); err != nil || len(got) != count {
+			t.Fatalf("%d leases of %d, error %v", len(got), count, err)
 		}
 	}
 }
@@ -168,4 +199,39 @@ func bytesWritten(b *testing.B) (n int) {
 		b.Skip(err)
 	}
 	return n
+}
+
+// heapPerLease stores many of the largest leases as a starting server does, and returns by how many
+// bytes the heap has grown for each.
+func heapPerLease(path string) (uint64, error) {
+	d, err := Open(path)
+	if err != nil {
+		return 0, err
+	}
+	defer d.Close()
+	all := make([]Lease, 200_000)
+	for i := range all {
+		all[i] = kept(1 + i)
+		all[i].Key, all[i].Client = fmt.Appendf(nil, "%0128d", i), replica.NewClient([16]byte{1}, fmt.Sprintf("%096d", i))
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	err = d.Update(Plan{Tokens: 1 << 40}, 0, all)
+	runtime.ReadMemStats(&after)
+	return (after.Sys - before.Sys) / uint64(len(all)), err
+}
+
+// A server that could hold its leases must have the memory to start with them.
+func TestStartDoesNotHoldTheDatabaseInMemory(t *testing.T) {
+	path := servertest.StateDir(t)
+	for _, former := range []string{"no database", "a database"} {
+		cmd := exec.Command("/proc/self/exe")
+		cmd.Env = append(os.Environ(), heapDir+"="+path, "GOGC=25", "GODEBUG=gcstoptheworld=2") // so that timing does not matter
+		out, err := cmd.CombinedOutput()
+		var grown int
+		if _, failed := fmt.Sscanf(string(out), "%d <nil>", &grown); err != nil || failed != nil || grown > 700 {
+			t.Errorf("after %s: %v; bytes per lease, and error: %s", former, err, out)
+		}
+		t.Logf("after %s: %d bytes per lease", former, grown)
+	}
 }

@@ -189,7 +189,8 @@ func (d *Dir) Write(p Plan, locks iter.Seq[Lock]) error {
 
 // Update is Write for a running server, at a cost that depends only on the changes. The first
 // call replaces all stored locks. The plan and the changes reach the disk independently, so
-// neither may rely on the other. After an error, the next call writes these changes too.
+// neither may rely on the other. After an error, the next call writes these changes too,
+// so their keys must not be modified.
 func (d *Dir) Update(p Plan, now time.Duration, changes []Lease) error {
 	d.leases.note(changes)
 	if err := d.update(p, now); err != nil {
