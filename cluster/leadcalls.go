@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ticketing.example/cluster/core"
@@ -20,6 +21,8 @@ type leadCalls struct {
 	server replica.Server
 	failed func(error)
 	epoch  uint64 // of the lead that the server was given last; 0: it was deposed. For the goroutine of run
+
+	served atomic.Bool // the server has taken over the keys at least once
 
 	mu    sync.Mutex
 	queue []func() error
@@ -46,7 +49,12 @@ func (l *leadCalls) add(n core.Notice, c *core.Core) {
 			keys = append(keys, replica.Held{Key: held.Key, Token: held.Token, Lease: held.Lease, Elapsed: held.Lease - left, Terms: held.Terms})
 		}
 		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys), Pause: pause}
-		f = func() error { l.epoch = n.Epoch; return l.server.Lead(n.Epoch, s) }
+		f = func() error {
+			l.epoch = n.Epoch
+			err := l.server.Lead(n.Epoch, s)
+			l.served.Store(err == nil)
+			return err
+		}
 	case core.NoticeDepose:
 		f = func() error {
 			l.epoch = 0

@@ -27,6 +27,9 @@ func (n *Node) whyNotReady() string {
 		return "this node has no vote yet"
 	}
 	starting, applied := !n.wasReady.Load(), n.meter.applied.Load()
+	if starting && v.Lead == n.id && !n.calls.served.Load() {
+		return "this node was elected, and is still loading the locks"
+	}
 	for _, m := range v.Members {
 		h := n.peers.Load().named(m.Name)
 		if h.ID != m.ID || time.Since(h.at) > silentFor {
