@@ -285,6 +285,8 @@ func clusterWarnings(s *replica.Status) (lines []string) {
 	switch {
 	case s.QuorumLost:
 		lines = append(lines, "quorum lost: start the missing nodes or repair the network; if their data is gone for good, run `ticketing cluster recover`")
+	case len(s.Members) == 0 && s.Leader == "":
+		lines = append(lines, "no cluster yet: a new one bootstraps once every node of CLUSTER_PEERS is reachable, and a joining node needs a running member; see the log")
 	case s.NotReady != "" && s.Leader != "":
 		lines = append(lines, "not ready: "+s.NotReady)
 	}

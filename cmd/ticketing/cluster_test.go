@@ -177,6 +177,16 @@ n4      awaited   10.0.0.4:5290  10.0.0.4:5225  never        -               -  
 	}
 }
 
+func TestClusterStatusSaysWhatANewNodeWaitsFor(t *testing.T) {
+	for _, members := range [][]replica.Member{nil, {{Name: "n1", ID: "1"}}} {
+		var out bytes.Buffer
+		err := writeCluster(&out, &replica.Status{Cluster: "shop", Node: "n1", NotReady: "no leader is known", Members: members})
+		if says := strings.Contains(out.String(), "every node of CLUSTER_PEERS"); err != nil || says != (members == nil) {
+			t.Errorf("with %d members: %v\n%s", len(members), err, &out)
+		}
+	}
+}
+
 // All nodes are asked at once, and one that hangs takes its own time alone.
 func TestClusterStatusAsksAllAtOnce(t *testing.T) {
 	var asked sync.WaitGroup // each answers when all are asked
