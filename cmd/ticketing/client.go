@@ -282,6 +282,9 @@ func (p *process) reportOutages(cl *client.Client, key string, ends time.Time) (
 
 // callFailed turns the error of a call on c into the command's own.
 func callFailed(c *client.Client, err error) error {
+	if bad, ok := errors.AsType[*client.InvalidKeyError](err); ok && bad.Reason != "is given twice" {
+		err = fmt.Errorf("%w; a key must be 1..128 bytes of UTF-8 without spaces or line breaks", err)
+	}
 	return &exitError{callCode(err, c.Stats().Connects > 0), callText(err)}
 }
 
