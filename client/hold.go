@@ -27,12 +27,12 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 		err = ErrNested
 	}
 	if err != nil {
-		return acquireError(key, ClassNotExecuted, err, nil)
+		return withAdvice(acquireError(key, ClassNotExecuted, err, nil))
 	}
 	terms.extend = false                                                   // it starts below
 	t, err := c.acquire(ctx, key, terms, terms.lease/4, c.deadline(terms)) // a later grant leaves no time to extend it
 	if err != nil {
-		return err
+		return withAdvice(err)
 	}
 	t.endEarly()
 	t.extendLater, t.ofHold = true, true
@@ -49,6 +49,20 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 		}
 		return err
 	})
+}
+
+// withAdvice says what to do about the two refusals that a first Hold commonly meets.
+func withAdvice(err error) error {
+	call, ok := err.(*CallError)
+	if !ok || call.Cause != nil {
+		return err
+	}
+	if bad, ok := call.Err.(*InvalidKeyError); ok && checkKey(bad.Key) != nil {
+		call.Cause = errors.New("client.Key makes a key of any text")
+	} else if call.Err == ErrNoExtensions {
+		call.Cause = errors.New("set it, such as MAX_HOLD=24h, or use Do")
+	}
+	return call
 }
 
 // endEarly gives the work time to stop before another client can get the key.

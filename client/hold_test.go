@@ -296,6 +296,21 @@ func TestClient_1_RangeErrorsNameTheAnswer(t *testing.T) {
 	})
 }
 
+func TestClient_8_RefusalsNameTheAnswer(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		r.srv.MaxHold(0)
+		for want, err := range map[string]error{
+			"set it, such as MAX_HOLD=24h, or use Do": r.c.Hold(r.ctx, "k", idle),
+			"client.Key makes a key of any text":      r.c.Hold(r.ctx, "Jane Doe", idle),
+			"given twice (certainly not executed)":    r.c.HoldSet(r.ctx, []string{"k", "k"}, idle),
+		} {
+			if !strings.HasSuffix(fmt.Sprint(err), want) || client.ClassOf(err) != client.ClassNotExecuted {
+				r.Errorf("%v, want %q", err, want)
+			}
+		}
+	})
+}
+
 func TestClient_10_AnyTextAsAKey(t *testing.T) {
 	var vectors struct {
 		Keys []struct{ Text, Key string } `json:"text_keys"`
