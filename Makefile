@@ -92,7 +92,7 @@ check: ## quick check: build, vet, and the tests of the packages that changed, w
 vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 	@bad=$$(gofmt -l .); [ -z "$$bad" ] || { echo "not gofmt-ed: $$bad"; exit 1; }
 	$(NICE) go -C release/lint build -o "$(CURDIR)/bin/staticcheck" honnef.co/go/tools/cmd/staticcheck
-	for module in . perf/compare perf/goredis release; do \
+	for module in . perf/compare release; do \
 		(cd $$module && $(NICE) go vet ./... && $(NICE) "$(CURDIR)/bin/staticcheck" ./...) || exit; done
 	$(NICE) go vet -tags debug $(DEBUG)
 	$(NICE) bin/staticcheck -tags debug $(DEBUG)
@@ -120,16 +120,19 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 $(CLIENTS): build
 	@clients/check.sh $(@F)
 
-compare: build ## compare with Redis, memcached, etcd and the bare loop; rewrites docs/reference/performance.md. QUICK=1: prints only
+compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites docs/reference/performance.md. QUICK=1: prints only
 	-cd clients/rust && cargo build --quiet --locked --release --target-dir=target
-	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE))
+	go build -C perf/compare -o ../../bin/etcd go.etcd.io/etcd/server/v3
+	PATH="$(CURDIR)/bin:$$PATH" bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE)) $(if $(ONLY),-only $(ONLY))
 
-profile: build ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1
-	cd perf/compare && go build -o ../../bin/compare . && cd ../.. && \
-		bin/compare -profiles $(or $(PROFILES),bin/profiles) $(if $(LOOPS),-loops $(LOOPS))
+bin/compare: build
+	go build -C perf/compare -o ../../$@ .
 
-compare-client: build ## the Go client compared with go-redis (needs redis-server)
-	cd perf/goredis && go build -o ../../bin/goredis . && cd ../.. && bin/goredis -ticketing bin/ticketing
+profile: bin/compare ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1
+	bin/compare -profiles $(or $(PROFILES),bin/profiles) $(if $(LOOPS),-loops $(LOOPS))
+
+compare-client: bin/compare ## the Go client compared with go-redis (needs redis-server)
+	bin/compare -only client
 
 compare-clients: build ## the clients for Python and TypeScript compared with redis-py and ioredis (needs redis-server)
 	python3 -m venv bin/compare-clients && bin/compare-clients/bin/pip install -q -r clients/compare/requirements.txt

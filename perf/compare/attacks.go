@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -25,86 +26,44 @@ var attacks = []attack{
 	{"floods and reads nothing", time.Hour, false, false},
 }
 
-// attackSection is what the other clients of a server notice of an attack, and what they
-// notice when another server is attacked: the attacker uses the processors in both cases.
-type attackSection struct {
-	ID     string  `json:"id"`
-	Title  string  `json:"title"`
-	Attack string  `json:"attack"`
-	Here   figures `json:"attacked"`
-	There  figures `json:"other_attacked"`
-	Growth float64 `json:"growth_bytes"` // of the attacked server's resident memory, at most
-}
-
-// measureAttacks measures the latency of 16 modest clients, in turns.
-func measureAttacks(o *options) (all []attackSection, err error) {
-	turns := *o
-	turns.slice, turns.starts = o.slice*5/2, 1 // floods are long
-	for _, s := range []subject{ticketing(1), ticketing(2)} {
-		for _, a := range attacks {
-			one, err := measureAttack(&turns, s, a)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", a.title, err)
-			}
-			o.say("%-38s %-65s p50 %.0f of %.0f  p99 %.0f of %.0f µs  memory %+.1f MB", s.title, a.title,
-				one.Here.P50, one.There.P50, one.Here.P99, one.There.P99, one.Growth/1e6)
-			all = append(all, one)
+// measureAttacks compares the latency of 16 modest clients while their server is attacked with that
+// while another server is: the attacker uses the CPUs in both cases.
+func measureAttacks(o *options, out *figures) error {
+	long := o.longer(3)
+	long.starts = 1
+	for _, a := range attacks {
+		all, err := compete(long, a.beside(true), a.beside(false))
+		if err != nil {
+			return fmt.Errorf("%s: %w", a.title, err)
 		}
+		ratio := all[0].latencyMillis(.99).Median / all[1].latencyMillis(.99).Median
+		out.note("p99 while a client "+a.title+", relative to an attack on another server", spreadOf(ratio)).atMost(2)
 	}
-	return all, nil
+	return nil
 }
 
-func measureAttack(o *options, s subject, a attack) (one attackSection, err error) {
-	other, err := s.start(o)
-	if err != nil {
-		return one, err
-	}
-	defer other.stop()
-	open := opener(o, s, workload{connections: 16, depth: 1, lease: 250})
-	here, there := &attacked{attack: a}, &attacked{attack: a, target: other}
-	beside := func(id string, on *attacked) *contestant {
-		return &contestant{id: id, title: id, open: func() (*process, load, func(), error) {
-			p, l, also, err := open()
-			on.load = l
-			if on.target == nil {
-				on.target = p
-			}
-			return p, on, also, err
-		}}
-	}
-	both := []*contestant{beside("attacked", here), beside("other attacked", there)}
-	if err := compete(o, both); err != nil {
-		return one, err
-	}
-	f := figuresOf(both, both[1].id)
-	return attackSection{s.id, s.title, a.title, f[0], f[1], float64(here.most - here.before)}, nil
-}
-
-// attacked is a load beside which a server is attacked.
-type attacked struct {
-	load
-	attack
-	target       *process
-	before, most int64 // resident memory of the target
-}
-
-func (a *attacked) run(settle, d time.Duration) (slice, error) {
-	if a.before == 0 { // the first turn only warms up
-		if _, err := a.load.run(settle, d); err != nil {
-			return slice{}, err
+// beside returns modest clients, during whose turns their own server is attacked, or another.
+func (a *attack) beside(own bool) contestant {
+	return func(r *rig) (load, error) {
+		s := ticketing(1)
+		target, err := s.start(r)
+		if err != nil {
+			return nil, err
 		}
-		a.before = a.target.resident()
+		var modest load
+		if w := (shape{16, 1}).work(); own {
+			modest, err = r.generate(target, s, w)
+		} else {
+			modest, err = s.under(w)(r)
+		}
+		return func(settle, d time.Duration) (*turn, error) {
+			over, ended := make(chan struct{}), make(chan error, 1)
+			go func() { ended <- a.run(target.Client, over) }()
+			t, err := modest(settle, d)
+			close(over)
+			return t, errors.Join(err, <-ended)
+		}, err
 	}
-	over := make(chan struct{})
-	ended := make(chan error, 1)
-	go func() { ended <- a.attack.run(a.target.Client, over) }()
-	m, err := a.load.run(settle, d)
-	a.most = max(a.most, a.target.resident())
-	close(over)
-	if failed := <-ended; err == nil {
-		err = failed
-	}
-	return m, err
 }
 
 // run attacks until over is closed, by one connection after another.

@@ -1,19 +1,13 @@
-// Command compare measures a Ticketing server beside its peers, in turns and in
-// one run, on the machine it runs on, and writes docs/reference/performance.md's tables,
-// its plots and the figures behind them. It is a module of its own so that what
-// only comparisons need stays out of the server's.
+// Command compare measures Ticketing beside other lock servers on the machine it runs on. It
+// prints every figure with its target, and writes the tables of docs/reference/performance.md.
+// It is a module of its own, so that the other servers' libraries stay out of ours.
 //
-//	make compare           # everything, within ten minutes
-//	make compare QUICK=1   # a minute, prints only
+//	make compare           # everything
+//	make compare QUICK=1   # shorter turns; prints only
 //
-// It owns the processes of the servers (process.go), one load generator for all
-// text protocols (generator.go, on package bench/engine), a driver for each peer,
-// and the judgement of the targets (targets.go). It never measures two servers at
-// the same time: all are up, one is driven for a fifth of a second while the others
-// sleep, then the next, round after round, so that what drifts on the machine hits
-// all alike.
+// It never measures two servers at once. All are up, and one at a time is under load for a turn,
+// round after round, so that drift of the machine affects all alike.
 //
-// The generator is one thread with one epoll, the same for all but etcd. What a
-// server costs is read from the CPU clock of its process, so the generator's own
-// share does not matter to it.
+// Read main.go (the parts), figure.go (their results) and turns.go first. Loads come from
+// generator.go, which speaks wire protocols on one thread, or from callers.go, which calls libraries.
 package main

@@ -5,29 +5,12 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"time"
 
 	"ticketing.example/bench/engine"
 	"ticketing.example/internal/test/servertest"
 )
-
-// load drives one server for a while, again and again.
-type load interface {
-	// run drives it for settle and then measures for d. Between two calls nothing
-	// is sent or read.
-	run(settle, d time.Duration) (slice, error)
-	// latencies are those of all measured acquires: from before the request is
-	// written to when its grant is read.
-	latencies() *histogram
-	close()
-}
-
-// slice is what one turn of a server has measured.
-type slice struct {
-	wall, cpu, own time.Duration // own: CPU of the generator
-	longest        int64         // acquire, ns; not measured of etcd
-	pairs          int64         // acquires with their releases; hand-overs where keys are contended
-}
 
 // task is what slots do.
 type task uint8
@@ -68,16 +51,35 @@ type generator struct {
 	begun     bool
 	broken    error // a connection ended or got a wrong reply
 	pairs     int64
-	asked     int // acquires
-	filled    int // grants that are kept
-	latency   histogram
-	longest   int64 // of this turn
+	asked     int       // acquires
+	filled    int       // grants that are kept
+	latency   histogram // of this turn
 
 	// With contended keys:
 	holder []int32 // slot of all, for each key; -1: none
 	last   []int32 // the one before
 	grants []int64 // by connection
 	passed int64   // grants to another slot than the last holder
+}
+
+// generate returns a load on a running subject.
+func (r *rig) generate(p *process, s subject, w workload) (load, error) {
+	g, err := newGenerator(p, s.proto(), w)
+	if err != nil {
+		return nil, err
+	}
+	r.onClose(g.close)
+	return g.run, nil
+}
+
+// fill acquires so many keys. They stay held after the connections have closed.
+func fill(p *process, s subject, keys int, lease uint8) error {
+	g, err := newGenerator(p, s.proto(), workload{connections: 16, depth: 64, task: filling, lease: lease, fill: keys})
+	if err != nil {
+		return err
+	}
+	defer g.close()
+	return g.hold()
 }
 
 // newGenerator dials. prepare is done first.
@@ -150,45 +152,44 @@ var epoch = time.Now()
 
 func nanotime() int64 { return int64(time.Since(epoch)) }
 
-// run is load's.
-func (g *generator) run(settle, d time.Duration) (slice, error) {
+// run is a load.
+func (g *generator) run(settle, d time.Duration) (*turn, error) {
 	g.now = nanotime()
-	g.since, g.recording = g.now, false
+	g.since, g.recording, g.latency = g.now, false, histogram{}
 	start, end := g.now+int64(settle), int64(0)
 	cpu := g.server.CPU()
 	g.begin()
-	var m slice
-	var acquires uint64
-	for patience := start + int64(d+servertest.Patience); g.now < patience; {
+	var t *turn
+	for {
 		if !g.recording && g.now >= start {
-			m = slice{wall: time.Duration(-g.now), cpu: -g.server.CPU(), own: -ownCPU(), pairs: -g.done()}
-			g.recording, g.longest, end, acquires = true, 0, g.now+int64(d), g.latency.n
+			t = &turn{wall: time.Duration(-g.now), cpu: -g.server.CPU(), own: -ownCPU(), pairs: -g.done()}
+			g.recording, end = true, g.now+int64(d)
 		}
 		// On a busy machine a turn may be too short for the server to get a processor. One
 		// that answers what was asked before the turn has measured no acquire yet.
-		if g.recording && g.now >= end && g.done()+m.pairs > 0 && m.cpu+g.server.CPU() > 0 && (g.latency.n > acquires || g.contended > 0) {
+		if g.recording && g.now >= end && g.done()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.n > 0 {
 			break
+		}
+		if g.now > start+int64(d+servertest.Patience) {
+			return nil, fmt.Errorf("%s: nothing done within %v", g.server.name, servertest.Patience)
 		}
 		for g.halfLoad && 2*int64(g.server.CPU()-cpu) > nanotime()-g.since { // a sleep would be too coarse
 			runtime.Gosched()
 		}
 		if err := g.round(int(max(start, end)-g.now)/int(time.Millisecond) + 1); err != nil {
-			return slice{}, fmt.Errorf("%s: %w", g.server.name, err)
+			return nil, fmt.Errorf("%s: %w", g.server.name, err)
 		}
 	}
-	m.cpu += g.server.CPU()
-	m.own += ownCPU()
-	m.pairs += g.done()
-	m.wall += time.Duration(g.now)
-	m.longest = g.longest
-	g.recording = false
-	if m.pairs == 0 {
-		return slice{}, fmt.Errorf("%s: nothing done within %v", g.server.name, m.wall)
-	}
-	return m, nil
+	t.cpu += g.server.CPU()
+	t.own += ownCPU()
+	t.pairs += g.done()
+	t.wall += time.Duration(g.now)
+	t.latency, g.recording = g.latency, false
+	t.unfairness = float64(slices.Max(g.grants)) / float64(max(1, slices.Min(g.grants)))
+	return t, nil
 }
 
-// done counts what a slice is measured by.
+// done counts what a turn is measured by.
 func (g *generator) done() int64 {
 	if g.contended > 0 {
 		return g.passed
@@ -242,8 +243,6 @@ func (g *generator) hold() error {
 	}
 	return nil
 }
-
-func (g *generator) latencies() *histogram { return &g.latency }
 
 func (g *generator) close() {
 	g.engine.Close()

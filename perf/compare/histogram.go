@@ -2,7 +2,6 @@ package main
 
 import (
 	"math/bits"
-	"slices"
 	"time"
 )
 
@@ -50,19 +49,3 @@ func (h *histogram) quantile(q float64) float64 {
 }
 
 func micros(ns int64) float64 { return float64(ns) / float64(time.Microsecond) }
-
-// spread is the middle of some figures with the least and the greatest.
-type spread struct {
-	Median float64 `json:"median"`
-	Min    float64 `json:"min"`
-	Max    float64 `json:"max"`
-}
-
-func spreadOf(values []float64) spread {
-	if len(values) == 0 {
-		return spread{}
-	}
-	sorted := slices.Sorted(slices.Values(values))
-	n := len(sorted)
-	return spread{(sorted[(n-1)/2] + sorted[n/2]) / 2, sorted[0], sorted[n-1]}
-}

@@ -2,14 +2,12 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"os/exec"
 	"time"
 
 	"ticketing.example/internal/test/servertest"
@@ -21,16 +19,15 @@ type httpConn struct {
 	in *bufio.Reader
 }
 
-// httpReply has the fields of both servers that a next request needs.
-type httpReply struct{ Token, ID, Key string }
+// httpReply has what a release needs.
+type httpReply struct{ Token string }
 
-// dialHTTP returns a connection that is closed when ctx is done.
-func dialHTTP(ctx context.Context, addr string) (*httpConn, error) {
+func (r *rig) dialHTTP(addr string) (*httpConn, error) {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	context.AfterFunc(ctx, func() { c.Close() })
+	r.onClose(func() { c.Close() })
 	return &httpConn{c, bufio.NewReader(c)}, nil
 }
 
@@ -53,105 +50,119 @@ func (c *httpConn) post(path, format string, args ...any) (reply httpReply, err 
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return reply, errors.Join(fmt.Errorf("%s: %s %s", path, resp.Status, body), err)
 	}
-	err = json.Unmarshal(body, &reply)
+	if len(body) > 0 { // the floor sends none
+		err = json.Unmarshal(body, &reply)
+	}
 	return reply, err
 }
 
-// startGateway returns a server whose Client is the address of its HTTP API.
-func startGateway(o *options, settings ...string) (*process, error) {
-	addr := servertest.FreeAddr()
-	p, err := ticketing(1, append(settings, "HTTP_ADDR="+addr)...).start(o)
-	if err == nil {
-		p.Client = addr
-	}
-	return p, err
+func (r *rig) startGateway(settings ...string) (p *process, addr string, err error) {
+	addr = servertest.FreeAddr()
+	p, err = ticketing(1, append(settings, "HTTP_ADDR="+addr)...).start(r)
+	return p, addr, err
 }
 
-func gatewayPair(c *httpConn) (pairFunc, error) {
+func (r *rig) gatewayPair(addr string) (pairFunc, error) {
+	c, err := r.dialHTTP(addr)
 	return func(key string, granted func()) error {
 		grant, err := c.post("/v1/acquire", `{"key":%q}`, key)
 		if granted(); err == nil {
 			_, err = c.post("/v1/release", `{"key":%q,"token":%q}`, key, grant.Token)
 		}
 		return err
-	}, nil
-}
-
-// etcdGatewayPair uses one lease per connection. Our keys are valid base64 as they are.
-func etcdGatewayPair(c *httpConn) (pairFunc, error) {
-	lease, err := c.post("/v3/lease/grant", `{"TTL":%d}`, leaseSeconds)
-	return func(key string, granted func()) error {
-		lock, err := c.post("/v3/lock/lock", `{"name":%q,"lease":%q}`, key, lease.ID)
-		if granted(); err == nil {
-			_, err = c.post("/v3/lock/unlock", `{"key":%q}`, lock.Key)
-		}
-		return err
 	}, err
 }
 
-func httpContestant(start func() (*process, error), prepare func(*httpConn) (pairFunc, error)) *contestant {
-	return &contestant{open: func() (*process, load, func(), error) {
-		p, err := start()
-		if err != nil {
-			return nil, nil, nil, err
-		}
-		l, err := newCallLoad(p, 64, 1, func(ctx context.Context) (pairFunc, error) {
-			c, err := dialHTTP(ctx, p.Client)
-			if err != nil {
-				return nil, err
-			}
-			return prepare(c)
-		})
-		if err != nil {
-			return nil, nil, nil, errors.Join(err, p.stop())
-		}
-		return p, l, nil, nil
-	}}
-}
-
-// measureHTTP weighs waiting requests, and compares with etcd's lock service over its HTTP gateway.
-func measureHTTP(o *options) ([]finding, error) {
-	memory, err := weighHTTPWaiters(o)
-	if _, missing := exec.LookPath("etcd"); err != nil || missing != nil {
-		return memory, err
-	}
-	ours := httpContestant(func() (*process, error) { return startGateway(o) }, gatewayPair)
-	etcd := httpContestant(func() (*process, error) { return startEtcd(o) }, etcdGatewayPair)
-	if err := compete(o, []*contestant{ours, etcd}); err != nil {
-		return nil, err
-	}
-	rate := func(_ int, m slice) float64 { return float64(m.pairs) / m.wall.Seconds() / 1000 }
-	gain := ours.each(func(i int, m slice) float64 { return rate(i, m) / rate(i, etcd.slices[i]) })
-	return append([]finding{
-		{What: "Ticketing, 1000 pairs/s", Value: ours.each(rate)},
-		{What: "etcd, 1000 pairs/s", Value: etcd.each(rate)},
-		{What: "relative to etcd", Value: gain, Bound: 3, Least: true},
-	}, memory...), nil
-}
-
-func weighHTTPWaiters(o *options) ([]finding, error) {
-	const keys = 10 // the first request for each is granted
-	waiters := map[bool]int{false: 5000, true: 200}[o.quick]
-	p, err := startGateway(o)
+func gatewayCallers(r *rig) (load, error) {
+	p, addr, err := r.startGateway()
 	if err != nil {
 		return nil, err
 	}
-	defer p.stop()
-	ctx, hangUp := context.WithCancel(context.Background())
-	defer hangUp()
+	return callers(p, 64, 64, func() (pairFunc, error) { return r.gatewayPair(addr) })
+}
+
+func emptyHandlerCallers(r *rig) (load, error) {
+	p, err := r.startSelf(floorVariable + "=http")
+	if err != nil {
+		return nil, err
+	}
+	return callers(p, 64, 64, func() (pairFunc, error) { return r.gatewayPair(p.Client) })
+}
+
+// measureHTTP has 64 keep-alive connections on uncontended keys.
+func measureHTTP(o *options, out *figures) error {
+	const row = "HTTP API"
+	all, err := compete(o, gatewayCallers, emptyHandlerCallers)
+	if err != nil {
+		return err
+	}
+	for i, row := range []string{row, "empty `net/http` handler"} {
+		out.cell(row, "pairs/s", all[i].of(rate))
+		out.cell(row, "server CPU per pair, µs", all[i].of(serverCPU))
+		out.cell(row, "p99, ms", all[i].latencyMillis(.99))
+	}
+	out.note("CPU relative to the empty handler", all[0].relativeTo(all[1], serverCPU)).atMost(1.5)
+
+	if all, err = compete(o.longer(2), occasionalRequest(false), occasionalRequest(true)); err != nil {
+		return err
+	}
+	busy := all[1].of(p50)
+	out.note("a request beside binary load while another one waits, µs", busy)
+	out.note("an occasional request beside binary load, µs", all[0].of(p50)).atMost(busy.Median + 1000)
+
+	return o.withRig(func(r *rig) error {
+		waiters := o.size(5000, 200)
+		p, addr, err := r.startGateway()
+		if err == nil {
+			err = r.queueHTTP(p, addr, waiters)
+		}
+		if err == nil {
+			out.note(fmt.Sprintf("server RSS with %d waiting requests, MB", waiters), spreadOf(float64(p.settled(5*o.slice))/1e6)).atMost(250)
+		}
+		return err
+	})
+}
+
+// queueHTTP leaves so many requests waiting.
+func (r *rig) queueHTTP(p *process, addr string, waiters int) error {
+	keys := min(waiters, 10) // the first request for each is granted
 	for i := range keys + waiters {
-		c, err := dialHTTP(ctx, p.Client)
+		c, err := r.dialHTTP(addr)
 		if err == nil {
 			err = c.send("/v1/acquire", `{"key":"k%d","wait_seconds":200,"lease_seconds":250}`, i%keys)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
-	var m servertest.Metrics
-	if !servertest.Until(func() bool { m, _ = p.ReadMetrics(); return m.Sum("ticketing_waiters") == float64(waiters) }) {
-		return nil, fmt.Errorf("%v of %d HTTP requests wait", m.Sum("ticketing_waiters"), waiters)
+	return awaitWaiters(p, waiters)
+}
+
+// occasionalRequest times one HTTP acquire near the end of each turn of binary load. A request that
+// waits all the while is the control: it keeps processors available to the gateway.
+func occasionalRequest(besideWaiter bool) contestant {
+	return func(r *rig) (load, error) {
+		p, addr, err := r.startGateway()
+		if err == nil && besideWaiter {
+			err = r.queueHTTP(p, addr, 1)
+		}
+		if err != nil {
+			return nil, err
+		}
+		binary, err := r.generate(p, ticketing(1), shape{64, 1}.work())
+		if err != nil {
+			return nil, err
+		}
+		pair, err := r.gatewayPair(addr)
+		return func(settle, d time.Duration) (*turn, error) {
+			var t turn
+			done := make(chan error, 1)
+			time.AfterFunc(settle+d*3/4, func() {
+				asked := nanotime()
+				done <- pair("occasional", func() { t.latency.add(nanotime() - asked) })
+			})
+			_, err := binary(settle, d)
+			return &t, errors.Join(err, <-done)
+		}, err
 	}
-	megabytes := spreadOf([]float64{float64(p.settled(5*o.slice)) / 1e6})
-	return []finding{{What: fmt.Sprintf("server RSS with %d waiting requests, MB", waiters), Value: megabytes, Bound: 250}}, nil
 }

@@ -3,105 +3,37 @@ package main
 import (
 	"bufio"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"slices"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"ticketing.example/auth"
 	"ticketing.example/codec"
 )
 
-// lateness is how long after an end its consequence is received, in µs.
-type lateness struct {
-	ID    string  `json:"id"`
-	Title string  `json:"title"`
-	What  string  `json:"what"`
-	Count int     `json:"count"`
-	Min   float64 `json:"min_us"` // below 0: early
-	P50   float64 `json:"p50_us"`
-	P99   float64 `json:"p99_us"`
-	Max   float64 `json:"max_us"`
-}
-
-const (
-	leaseEnds = "A of the first waiter, after the lease's end"
-	waitEnds  = "T, after the wait's end"
-	timerEnds = "a thread that waits for a timer, at the same time"
-)
-
-// measureLateness has leases and waits of one second end, some every millisecond.
-func measureLateness(o *options) (all []lateness, err error) {
-	n := 2000
-	if o.quick {
-		n = 300
-	}
-	for _, s := range []subject{ticketing(1), ticketing(2)} {
-		p, err := s.start(o)
+// measureLateness has leases expire and waits time out after one second, two every millisecond.
+func measureLateness(o *options, out *figures) error {
+	return o.withRig(func(r *rig) error {
+		p, err := ticketing(1).start(r)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		var alone []time.Duration
-		timers := make(chan error, 1)
-		go func() {
-			var err error
-			alone, err = lateTimers(n)
-			timers <- err
-		}()
-		leases, waits, err := lateBy(p, n)
-		err = errors.Join(err, <-timers)
-		if ended := p.stop(); err == nil {
-			err = ended
-		}
+		leases, waits, err := lateBy(p, o.size(2000, 300))
 		if err != nil {
-			return nil, fmt.Errorf("lateness: %w", err)
+			return err
 		}
-		for _, l := range []lateness{latenessOf(s, leaseEnds, leases), latenessOf(s, waitEnds, waits), latenessOf(s, timerEnds, alone)} {
-			o.say("%-30s %-45s min %.0f p50 %.0f p99 %.0f max %.0f µs", l.Title, l.What, l.Min, l.P50, l.P99, l.Max)
-			all = append(all, l)
+		for i, late := range [][]time.Duration{leases, waits} {
+			slices.Sort(late)
+			row := []string{"a lease expires, until the next waiter has its grant", "a wait times out, until the caller is told"}[i]
+			at := func(q float64) spread { return spreadOf(micros(int64(late[int(q*float64(len(late)-1))]))) }
+			out.cell(row, "least, µs", at(0)).atLeast(0)
+			out.cell(row, "p50, µs", at(.5)).atMost(500)
+			out.cell(row, "p99, µs", at(.99)).atMost(1500)
 		}
-	}
-	return all, nil
-}
-
-// lateTimers is how late the kernel wakes a thread that only waits for a timerfd. No
-// server on this machine can be better.
-func lateTimers(n int) ([]time.Duration, error) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC)
-	if err != nil {
-		return nil, err
-	}
-	defer unix.Close(fd)
-	const every = 1500 * time.Microsecond // n of them take as long as lateBy
-	late, fired := make([]time.Duration, n), make([]byte, 8)
-	begin := time.Now()
-	for i := range late {
-		due := time.Duration(i+1) * every
-		if rest := due - time.Since(begin); rest > 0 { // else the last one was late by more
-			err := unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(rest))}, nil)
-			if err == nil {
-				_, err = unix.Read(fd, fired)
-			}
-			if err != nil {
-				return nil, err
-			}
-		}
-		late[i] = time.Since(begin) - due
-	}
-	return late, nil
-}
-
-func latenessOf(s subject, what string, late []time.Duration) lateness {
-	slices.Sort(late)
-	at := func(q float64) float64 { return micros(int64(late[int(q*float64(len(late)-1))])) }
-	return lateness{s.id, s.title, what, len(late), at(0), at(.5), at(.99), at(1)}
+		return nil
+	})
 }
 
 // What the owners of the probe say: two low bits for the role of an attempt, the

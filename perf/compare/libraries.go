@@ -2,15 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"ticketing.example/auth"
@@ -18,192 +14,184 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-var deploymentNames = map[int]string{1: "one node", 3: "three nodes"}
+// library starts its servers, and returns what gives each caller its pair.
+type library func(*rig) (newPair func() (pairFunc, error), err error)
 
-// measureClientCost compares the CPU of all nodes for a plain lock with that of the earlier binary.
-func measureClientCost(o *options) (all []finding, err error) {
-	if o.before == "" {
-		return nil, nil
-	}
-	old := *o
-	old.binary = o.before
-	plain := func(d *deployment) load { return goCalls{d, 64} }
-	for _, nodes := range []int{1, 3} {
-		both := []*contestant{{id: "before", open: openDeployment(&old, nodes, plain)}, {open: openDeployment(o, nodes, plain)}}
-		if err := compete(o, both); err != nil {
-			return nil, err
-		}
-		all = append(all, finding{What: deploymentNames[nodes], Value: figuresOf(both, "before")[1].Ratio, Bound: 1.1})
-	}
-	for _, sh := range []shape{{64, 1}, {16, 64}} {
-		frames := func(d *deployment) load {
-			d.work = workload{connections: sh.Connections, depth: sh.Depth, lease: 250}
-			return rawCalls{d}
-		}
-		both := []*contestant{{id: "before", open: openDeployment(&old, 3, frames)}, {open: openDeployment(o, 3, frames)}}
-		if err := compete(o, both); err != nil {
-			return nil, err
-		}
-		all = append(all, finding{What: fmt.Sprint("three nodes, anonymous protocol 1 at ", sh), Value: figuresOf(both, "before")[1].Ratio})
-	}
-	return all, nil
-}
-
-// measureLibraries has 64 concurrent calls contend for 32 keys.
-func measureLibraries(o *options) (all []finding, err error) {
-	_, noCrate := os.Stat(o.crate)
-	if noCrate != nil {
-		o.say("the Rust crate is left out: %v", noCrate)
-	}
-	for _, nodes := range []int{1, 3} {
-		libraries := []*contestant{{title: "Go client", open: openDeployment(o, nodes, func(d *deployment) load { return goCalls{d, 32} })}}
-		if noCrate == nil {
-			libraries = append(libraries, &contestant{title: "Rust crate", open: openDeployment(o, nodes, func(d *deployment) load { return crateCalls{d, o.crate} })})
-		}
-		if err := compete(o, libraries); err != nil {
-			return nil, err
-		}
-		for _, c := range libraries {
-			rate := c.each(func(_ int, m slice) float64 { return float64(m.pairs) / m.wall.Seconds() / 1000 })
-			all = append(all, finding{What: c.title + ", " + deploymentNames[nodes], Value: rate})
-		}
-	}
-	return all, nil
-}
-
-// deployment is a single node or a cluster on disk, with a Go client.
-type deployment struct {
-	clusterLoad
-	locks   *client.Client
-	v3Addrs []string
-	dir     string
-}
-
-// deploy returns a deployment that serves. It is to be closed, after an error too.
-func deploy(o *options, nodes int) (d *deployment, err error) {
-	d = &deployment{}
-	if nodes == 1 {
-		d.v3Addrs = []string{servertest.FreeAddr()}
-		p, err := ticketing(usualLoops(), "V3_ADDR="+d.v3Addrs[0]).start(o)
+func (l library) calledBy(count, keys int) contestant {
+	return func(r *rig) (load, error) {
+		newPair, err := l(r)
 		if err != nil {
-			return d, err
+			return nil, err
 		}
-		d.nodes = []*process{p}
-		d.locks, err = client.New(client.Config{Addrs: []string{p.Client}})
-		return d, err
+		return callers(nil, count, keys, newPair)
 	}
-	if d.dir, err = os.MkdirTemp(filepath.Dir(os.Args[0]), "compare-cluster-"); err != nil {
-		return d, err
-	}
-	if d.nodes, err = startNodes(o, d.dir); err != nil {
-		return d, err
-	}
-	var addrs []string
-	for _, p := range d.nodes {
-		host, _, _ := net.SplitHostPort(p.Client)
-		addrs, d.v3Addrs = append(addrs, p.Client), append(d.v3Addrs, host+v3Port)
-	}
-	d.locks, err = client.New(client.Config{Addrs: addrs})
-	return d, errors.Join(err, d.find())
 }
 
-func openDeployment(o *options, nodes int, calls func(*deployment) load) func() (*process, load, func(), error) {
-	return func() (*process, load, func(), error) {
-		d, err := deploy(o, nodes)
+// measureLibraries compares what an application would choose between, each through its usual Go library.
+func measureLibraries(o *options, out *figures) error {
+	var titles []string
+	var libraries []library
+	for _, l := range []struct {
+		title, program string
+		library
+	}{
+		{"Ticketing, three nodes", o.binary, goClient(3, hold)},
+		{"etcd, three nodes", "etcd", etcdMutex},
+		{"Ticketing, one node", o.binary, goClient(1, hold)},
+		{"Redis, redsync", "redis-server", redsyncMutex},
+		{"PostgreSQL, advisory locks", postgresProgram("initdb"), advisoryLock},
+	} {
+		if o.has(l.program) {
+			titles, libraries = append(titles, l.title), append(libraries, l.library)
+		}
+	}
+	long := o.longer(5) // redsync retries after up to 250 ms
+	long.starts = 1
+	for _, use := range []struct {
+		title       string
+		count, keys int
+	}{{"1 caller", 1, 1}, {"64 on 64 keys", 64, 64}, {"64 on one key", 64, 1}} {
+		var contestants []contestant
+		for _, l := range libraries {
+			contestants = append(contestants, l.calledBy(use.count, use.keys))
+		}
+		all, err := compete(long, contestants...)
 		if err != nil {
-			d.close()
+			return fmt.Errorf("%s: %w", use.title, err)
 		}
-		return nil, calls(d), nil, err
-	}
-}
-
-func (*deployment) latencies() *histogram { return new(histogram) }
-
-func (d *deployment) close() {
-	d.drop()
-	if d.locks != nil {
-		d.locks.Close()
-	}
-	for _, p := range d.nodes {
-		p.Kill()
-	}
-	os.RemoveAll(d.dir)
-}
-
-// together runs callers until each has returned false or an error.
-func together(callers int, call func(caller int) (again bool, err error)) error {
-	var all sync.WaitGroup
-	errs := make([]error, callers)
-	for i := range callers {
-		all.Go(func() {
-			for again := true; again && errs[i] == nil; {
-				again, errs[i] = call(i)
+		for i, title := range titles {
+			out.cell(title, use.title+": pairs/s", all[i].of(rate))
+			out.cell(title, use.title+": p99, ms", all[i].latencyMillis(.99))
+			if use.count > use.keys {
+				out.cell(title, "longest wait, ms", all[i].latencyMillis(1))
 			}
-		})
+		}
 	}
-	all.Wait()
-	return errors.Join(errs...)
+	return nil
 }
 
-// job holds a key for a time.
-func job(locks *client.Client, key string, d time.Duration, options ...client.Option) error {
-	t, err := locks.Acquire(context.Background(), key, 0, options...)
+// measureGoClient compares Hold with the calls below it, and those with go-redis.
+func measureGoClient(o *options, out *figures) error {
+	for _, nodes := range []int{1, 3} {
+		for _, count := range []int{1, 64} {
+			all, err := compete(o, goClient(nodes, hold).calledBy(count, count), goClient(nodes, acquire).calledBy(count, count))
+			if err != nil {
+				return err
+			}
+			what := fmt.Sprintf("pairs/s of Hold relative to acquire and release, %d callers, %d nodes", count, nodes)
+			out.note(what, all[0].relativeTo(all[1], rate)).atLeast(.9)
+		}
+	}
+	if !o.has("redis-server") {
+		return nil
+	}
+	all, err := compete(o, goClient(1, acquire).calledBy(64, 64), library(redisSetNX).calledBy(64, 64))
+	for i := range all {
+		name := []string{"Go client, acquire and release", "go-redis, SET NX PX and DEL"}[i]
+		out.note(name+", 64 callers, pairs/s", all[i].of(rate))
+		out.note(name+", client CPU per pair, µs", all[i].of(clientCPU))
+	}
+	return err
+}
+
+// measureCrate compares the Go client with the Rust crate: 64 concurrent calls on 32 keys.
+func measureCrate(o *options, out *figures) error {
+	if !o.has(o.crate) {
+		return nil
+	}
+	for _, nodes := range []int{1, 3} {
+		all, err := compete(o.longer(2), goClient(nodes, acquire).calledBy(64, 32), crate(nodes))
+		if err != nil {
+			return err
+		}
+		out.note(fmt.Sprintf("pairs/s of the Rust crate, %d nodes", nodes), all[1].of(rate))
+		out.note(fmt.Sprintf("Go client relative to it, %d nodes", nodes), all[0].relativeTo(all[1], rate)).atLeast(.9)
+	}
+	return nil
+}
+
+// deploy starts one node with STATE_DIR, or a cluster, with the MAX_HOLD of the packages.
+func (r *rig) deploy(nodes int) ([]*process, error) {
+	if nodes > 1 {
+		c, err := r.startCluster(r.binary, "MAX_HOLD=24h")
+		if err != nil {
+			return nil, err
+		}
+		return c.nodes, nil
+	}
+	dir, err := r.dataDir()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	time.Sleep(d)
-	return t.Release(context.Background())
+	host := servertest.FreeNetwork() + ".1"
+	p, err := ticketing(usualLoops(), "MAX_HOLD=24h", "STATE_DIR="+dir, "LISTEN_ADDR="+host+":5225", "V3_ADDR="+host+v3Port).start(r)
+	return []*process{p}, err
 }
 
-// goCalls are 64 concurrent calls of the Go client on some keys.
-type goCalls struct {
-	*deployment
-	keys int
-}
-
-func (g goCalls) run(settle, d time.Duration) (m slice, err error) {
-	cpu := func() time.Duration { return g.nodes[g.leader].CPU() + g.cpuBehind() }
-	for _, d := range []time.Duration{settle, d} {
-		var pairs atomic.Int64
-		began, before := time.Now(), cpu()
-		err = errors.Join(err, together(64, func(i int) (bool, error) {
-			err := job(g.locks, "key-"+letters[i%g.keys:][:1], 0)
-			if errors.Is(err, client.ErrIndeterminate) && time.Since(began) < servertest.Patience {
-				return true, nil // a leader change on a busy machine
-			}
-			pairs.Add(1)
-			return time.Since(began) < d, err
-		}))
-		m = slice{wall: time.Since(began), cpu: cpu() - before, pairs: pairs.Load()}
+func (r *rig) connect(cfg client.Config, nodes ...*process) (*client.Client, error) {
+	for _, p := range nodes {
+		cfg.Addrs = append(cfg.Addrs, p.Client)
 	}
-	return m, err
-}
-
-// rawCalls are those of the generator, which sends no hello.
-type rawCalls struct{ *deployment }
-
-func (r rawCalls) run(settle, d time.Duration) (slice, error) {
-	m, followerMicros, err := r.clusterLoad.run(settle, d)
-	m.cpu += time.Duration(followerMicros * 1e3 * float64(m.pairs) * float64(len(r.nodes)-1))
-	return m, err
-}
-
-// crateCalls runs the program of clients/rust for each turn.
-type crateCalls struct {
-	*deployment
-	program string
-}
-
-func (c crateCalls) run(settle, d time.Duration) (slice, error) {
-	cmd := exec.Command(c.program, "pairs", fmt.Sprint(settle.Seconds()), fmt.Sprint(d.Seconds()))
-	cmd.Env, cmd.Stderr = []string{"ADDRS=" + strings.Join(c.v3Addrs, ",")}, os.Stderr
-	if len(c.nodes) > 1 {
-		cmd.Env = append(cmd.Env, fmt.Sprintf("FINGERPRINT=%x", auth.V3Member("compare", 0).Fingerprint))
-	}
-	m := slice{wall: d}
-	out, err := cmd.Output()
+	locks, err := client.New(cfg)
 	if err == nil {
-		_, err = fmt.Sscan(string(out), &m.pairs)
+		r.onClose(func() { locks.Close() })
 	}
-	return m, err
+	return locks, err
+}
+
+// goClient has all callers share one client.
+func goClient(nodes int, calls func(*client.Client) pairFunc) library {
+	return func(r *rig) (func() (pairFunc, error), error) {
+		servers, err := r.deploy(nodes)
+		if err != nil {
+			return nil, err
+		}
+		locks, err := r.connect(client.Config{}, servers...)
+		return func() (pairFunc, error) { return calls(locks), nil }, err
+	}
+}
+
+func hold(locks *client.Client) pairFunc {
+	return func(key string, granted func()) error {
+		return locks.Hold(context.Background(), key, func(context.Context, *client.Ticket) error { granted(); return nil })
+	}
+}
+
+func acquire(locks *client.Client) pairFunc {
+	return func(key string, granted func()) error {
+		t, err := locks.Acquire(context.Background(), key, 0)
+		if err != nil {
+			return err
+		}
+		granted()
+		return t.Release(context.Background())
+	}
+}
+
+// crate runs the program of clients/rust for each turn.
+func crate(nodes int) contestant {
+	return func(r *rig) (load, error) {
+		servers, err := r.deploy(nodes)
+		if err != nil {
+			return nil, err
+		}
+		var addrs []string
+		for _, p := range servers {
+			host, _, _ := net.SplitHostPort(p.Client)
+			addrs = append(addrs, host+v3Port)
+		}
+		return func(settle, d time.Duration) (*turn, error) {
+			cmd := exec.Command(r.crate, "pairs", fmt.Sprint(settle.Seconds()), fmt.Sprint(d.Seconds()))
+			cmd.Env, cmd.Stderr = []string{"ADDRS=" + strings.Join(addrs, ",")}, os.Stderr
+			if nodes > 1 {
+				cmd.Env = append(cmd.Env, fmt.Sprintf("FINGERPRINT=%x", auth.V3Member("compare", 0).Fingerprint))
+			}
+			t := &turn{wall: d}
+			out, err := cmd.Output()
+			if err == nil {
+				_, err = fmt.Sscan(string(out), &t.pairs)
+			}
+			return t, err
+		}, nil
+	}
 }

@@ -12,29 +12,21 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// measureLostGrants reports the worst of several leader kills. The earlier binary, which
-// cannot cancel, shows that grants do get lost.
-func measureLostGrants(o *options) (all []finding, err error) {
-	for _, c := range []struct {
-		what, binary string
-		kills        int
-		bound        float64
-	}{{"worst", o.binary, o.rounds, 2000}, {"the last release, worst", o.before, 2, 0}} {
-		if c.binary == "" {
-			continue
-		}
-		with, worst := *o, time.Duration(0)
-		with.binary = c.binary
-		for range c.kills {
-			took, err := blockedAfterKill(&with)
-			if err != nil {
-				return nil, err
-			}
+// measureLostGrants reports the worst of several leader kills.
+func measureLostGrants(o *options, out *figures) error {
+	var worst time.Duration
+	for range o.rounds {
+		err := o.withRig(func(r *rig) error {
+			took, err := blockedAfterKill(r)
 			worst = max(worst, took)
+			return err
+		})
+		if err != nil {
+			return err
 		}
-		all = append(all, finding{What: fmt.Sprintf("%s of %d kills, ms", c.what, c.kills), Value: spreadOf([]float64{1000 * worst.Seconds()}), Bound: c.bound})
 	}
-	return all, nil
+	out.note("until keys with a lost grant are granted again, ms", spreadOf(1000*worst.Seconds())).atMost(2000)
+	return nil
 }
 
 // deafConn loses what it reads once deaf is set. So the last grant of each key is committed and
@@ -54,31 +46,26 @@ func (c deafConn) Read(b []byte) (int, error) {
 
 // blockedAfterKill is the time from the new leader's first grant until it has granted each of
 // 8 contended keys. One more caller takes fresh keys, in case all 8 are blocked.
-func blockedAfterKill(o *options) (time.Duration, error) {
+func blockedAfterKill(r *rig) (time.Duration, error) {
 	const keys = 8
-	d, err := deploy(o, 3)
-	defer d.close()
+	c, err := r.startCluster(r.binary)
 	if err != nil {
 		return 0, err
 	}
 	var deaf atomic.Bool
-	locks, err := client.New(client.Config{
-		Addrs: []string{d.nodes[0].Client, d.nodes[1].Client, d.nodes[2].Client},
-		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-			if err == nil && addr == d.nodes[d.leader].Client {
-				conn = deafConn{conn, &deaf}
-			}
-			return conn, err
-		},
-	})
+	locks, err := r.connect(client.Config{DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err == nil && addr == c.leader.Client {
+			conn = deafConn{conn, &deaf}
+		}
+		return conn, err
+	}}, c.nodes...)
 	if err != nil {
 		return 0, err
 	}
-	defer locks.Close()
 	time.AfterFunc(400*time.Millisecond, func() { deaf.Store(true) })
 	killed, began := make(chan struct{}), time.Now()
-	time.AfterFunc(500*time.Millisecond, func() { d.nodes[d.leader].Kill(); close(killed) })
+	time.AfterFunc(500*time.Millisecond, func() { c.leader.Kill(); close(killed) })
 	var mu sync.Mutex
 	var first, last time.Time
 	err = together(4*keys+1, func(i int) (bool, error) {

@@ -2,10 +2,10 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -17,62 +17,47 @@ import (
 	"ticketing.example/perf/compare/logfloor"
 )
 
-// floorVariable, when set, makes this process the floor.
-const floorVariable = "COMPARE_FLOOR"
-
-func main() {
-	if os.Getenv(floorVariable) != "" {
-		fail(floor.Serve())
-		return
-	}
-	if os.Getenv(logfloor.Role) != "" {
-		fail(logfloor.Serve())
-		return
-	}
-	runtime.LockOSThread() // servers die with the thread that started them
-	binary := flag.String("ticketing", "bin/ticketing", "the server's binary")
-	quick := flag.Bool("quick", false, "a minute instead of all, and print only")
-	docs := flag.String("docs", "docs/reference", "the directory of performance.md")
-	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead")
-	loops := flag.Int("loops", usualLoops(), "LOOPS of the server whose profiles are captured")
-	only := flag.String("only", "", "one part of all: "+strings.Join(partNames(), ", ")+"; prints only")
-	servers := flag.String("servers", "", "only these servers, separated by commas, such as ticketing-1,floor,redis-set-del; prints only")
-	before := flag.String("before", "", "an earlier binary of the server, as before-1 and before-2 among the servers")
-	shape := flag.String("shape", "", "with -servers: only this shape, such as 16x64")
-	rounds := flag.Int("rounds", 0, "turns of each server; 0: as many as usual")
-	update := flag.Bool("update", false, "with -only: put that part into the docs, beside what was measured before")
-	flag.Parse()
-	o := newOptions(*binary, *quick)
-	o.only = *only
-	o.before, o.shape, o.rounds = *before, *shape, cmp.Or(*rounds, o.rounds)
-	if *servers != "" {
-		o.only, o.servers = "pairs", strings.Split(*servers, ",")
-	}
-	if *profiles != "" {
-		fail(profile(o, *loops, *profiles))
-		return
-	}
-	r := newResult(o)
-	if *only != "" && *update {
-		fail(r.read(*docs))
-	}
-	fail(measure(o, r))
-	switch {
-	case *only != "" && *update && *servers == "":
-		fail(r.writePart(*docs, *only))
-	case !*quick && *only == "" && *servers == "":
-		fail(r.write(*docs))
-	}
-	for _, t := range targetsOf(r) {
-		o.say("%-70s %s", t.what, t.verdict())
-	}
+// parts are what there is to measure. The table of a part has its name.
+var parts = []struct {
+	name    string
+	measure func(*options, *figures) error
+}{
+	{"libraries", measureLibraries},
+	{"client", measureGoClient},
+	{"crate", measureCrate},
+	{"pairs", measurePairs},
+	{"hand-overs", measureHandOvers},
+	{"cluster", measureCluster},
+	{"cluster-floor", measureClusterFloor},
+	{"http", measureHTTP},
+	{"memory", measureMemory},
+	{"before", measureAgainstBefore},
+	{"threads", measureThreads},
+	{"crowd", measureCrowd},
+	{"protocols", measureProtocols},
+	{"history", measureHistory},
+	{"growth", measureGrowth},
+	{"sweep", measureSweep},
+	{"lateness", measureLateness},
+	{"attacks", measureAttacks},
+	{"semaphores", measureSemaphores},
+	{"lost-grants", measureLostGrants},
+	{"bench", measureBench},
 }
 
-func fail(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "compare:", err)
-		os.Exit(1)
-	}
+// options are the command line and what follows from it.
+type options struct {
+	binary  string
+	before  string // an earlier binary, or empty
+	crate   string // the program of clients/rust
+	quick   bool
+	servers []string      // the servers whose pairs are measured; nil: all
+	shape   string        // the only shape; empty: all
+	settle  time.Duration // of a turn, before it is measured
+	slice   time.Duration // of a turn, measured
+	rounds  int           // turns of each server after it was started
+	starts  int           // how often all servers are started
+	say     func(format string, args ...any)
 }
 
 func newOptions(binary string, quick bool) *options {
@@ -87,82 +72,108 @@ func newOptions(binary string, quick bool) *options {
 	return o
 }
 
-// parts are what there is to measure.
-var parts = []struct {
-	name    string
-	measure func(*options, *result) error
-}{
-	{"pairs", func(o *options, r *result) (err error) {
-		subjects, _ := installed(pairSubjects())
-		if o.before != "" && o.servers != nil {
-			subjects = append(subjects, earlier(o.before, 1), earlier(o.before, 2))
-		}
-		if o.servers != nil {
-			subjects = slices.DeleteFunc(subjects, func(s subject) bool { return !slices.Contains(o.servers, s.id) })
-		}
-		chosen := slices.DeleteFunc(slices.Clone(shapes), func(s shape) bool {
-			return o.shape != "" && o.shape != fmt.Sprintf("%dx%d", s.Connections, s.Depth)
-		})
-		r.Pairs, err = measurePairs(o, subjects, chosen)
-		return err
-	}},
-	{"http", findings("http", measureHTTP)},
-	{"history", findings("history", measureHistory)},
-	{"threads", findings("threads", measureThreads)},
-	{"crowd", findings("crowd", measureCrowd)},
-	{"protocols", findings("protocols", measureProtocols)},
-	{"client-cost", findings("client-cost", measureClientCost)},
-	{"libraries", findings("libraries", measureLibraries)},
-	{"semaphores", findings("semaphores", measureSemaphores)},
-	{"lost-grants", findings("lost-grants", measureLostGrants)},
-	{"hand-overs", func(o *options, r *result) (err error) {
-		if _, err := exec.LookPath("redis-server"); err != nil {
-			return nil // they are compared with Redis alone
-		}
-		r.HandOvers, err = measureHandOvers(o)
-		return err
-	}},
-	{"bench", func(o *options, r *result) (err error) { r.Bench, err = measureBench(o); return err }},
-	{"lateness", func(o *options, r *result) (err error) { r.Lateness, err = measureLateness(o); return err }},
-	{"held", func(o *options, r *result) (err error) { r.Held, err = measureHeld(o); return err }},
-	{"connected", func(o *options, r *result) (err error) { r.Connected, err = measureConnected(o); return err }},
-	{"sweep", func(o *options, r *result) (err error) { r.Sweep, err = measureSweep(o); return err }},
-	{"attacks", func(o *options, r *result) (err error) { r.Attacks, err = measureAttacks(o); return err }},
-	{"memory", func(o *options, r *result) (err error) { r.Memory, err = measureMemory(o); return err }},
-	{"cluster", func(o *options, r *result) (err error) { r.Cluster, err = measureCluster(o); return err }},
+// longer returns options whose turns take so many times as long.
+func (o options) longer(times time.Duration) *options {
+	o.settle, o.slice = times*o.settle, times*o.slice
+	return &o
 }
 
-func partNames() (names []string) {
+// size chooses between the full size of a measurement and that of a quick run.
+func (o *options) size(full, quick int) int {
+	if o.quick {
+		return quick
+	}
+	return full
+}
+
+func main() {
+	serveAsFloor()
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, "compare:", err)
+		os.Exit(1)
+	}
+}
+
+// floorVariable makes this process a floor: "poller" or "http".
+const floorVariable = "COMPARE_FLOOR"
+
+// serveAsFloor exits the process instead of returning, if the environment makes it a floor.
+func serveAsFloor() {
+	serve := map[string]func() error{"poller": floor.Serve, "http": floor.ServeHTTP}[os.Getenv(floorVariable)]
+	if os.Getenv(logfloor.Role) != "" {
+		serve = logfloor.Serve
+	}
+	if serve != nil {
+		fmt.Fprintln(os.Stderr, "floor:", serve())
+		os.Exit(1)
+	}
+}
+
+func run() error {
+	runtime.LockOSThread() // servers die with the thread that started them
+	var names []string
 	for _, part := range parts {
 		names = append(names, part.name)
 	}
-	return names
+	binary := flag.String("ticketing", "bin/ticketing", "the server's binary")
+	quick := flag.Bool("quick", false, "short turns; prints only")
+	docs := flag.String("docs", "docs/reference", "the directory of performance.md")
+	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead")
+	loops := flag.Int("loops", usualLoops(), "LOOPS of the server whose profiles are captured")
+	only := flag.String("only", "", "some parts, separated by commas: "+strings.Join(names, ", ")+"; prints only")
+	servers := flag.String("servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
+	before := flag.String("before", "", "an earlier binary to compare with; among the servers, before-1 and before-2")
+	shape := flag.String("shape", "", "only this shape, such as 16x64; prints only")
+	rounds := flag.Int("rounds", 0, "turns of each server; 0: as many as usual")
+	update := flag.Bool("update", false, "with -only: put those parts into the docs")
+	flag.Parse()
+	o := newOptions(*binary, *quick)
+	o.before, o.shape, o.rounds = *before, *shape, cmp.Or(*rounds, o.rounds)
+	if *servers != "" {
+		*only, o.servers = "pairs", strings.Split(*servers, ",")
+	}
+	if *profiles != "" {
+		return o.withRig(func(r *rig) error { return profile(r, *loops, *profiles) })
+	}
+	if *quick || *servers != "" || *shape != "" || *only != "" && !*update {
+		*docs = ""
+	}
+	chosen := names
+	if *only != "" {
+		chosen = strings.Split(*only, ",")
+	}
+	for _, name := range chosen {
+		if !slices.Contains(names, name) {
+			return fmt.Errorf("-only: no part is called %q: must be one of %s", name, strings.Join(names, ", "))
+		}
+	}
+	return measure(o, chosen, *docs)
 }
 
-func newResult(o *options) *result {
-	return &result{Machine: thisMachine(), Started: time.Now().UTC().Format(time.DateOnly), Versions: versions(o), Quick: o.quick}
-}
-
-// measure does all there is to measure, or the one part that is asked for.
-func measure(o *options, r *result) error {
+// measure runs some parts. Unless docs is empty, it writes their tables there.
+func measure(o *options, chosen []string, docs string) error {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err == nil {
 		files.Cur = files.Max
-		_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &files)
-	}
-	_, missing := installed(pairSubjects())
-	for _, name := range missing {
-		o.say("%s is not installed and is left out", name)
+		_ = unix.Setrlimit(unix.RLIMIT_NOFILE, &files) // for the other servers too
 	}
 	for _, part := range parts {
-		if o.only != "" && o.only != part.name {
+		if !slices.Contains(chosen, part.name) {
 			continue
 		}
-		began := time.Now()
-		if err := part.measure(o, r); err != nil {
-			return err
+		o.say("\n%s", part.name)
+		var all figures
+		if err := part.measure(o, &all); err != nil {
+			return fmt.Errorf("%s: %w", part.name, err)
 		}
-		o.say("  (%.0f s)", time.Since(began).Seconds())
+		for _, f := range all {
+			o.say("  %v", f)
+		}
+		if table := all.table(); docs != "" && table != "" {
+			if err := errors.Join(publish(docs, part.name, table), publish(docs, "machine", machine())); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -16,20 +17,11 @@ import (
 	"ticketing.example/bench/engine"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
-	"ticketing.example/perf/compare/floor"
-	"ticketing.example/perf/compare/logfloor"
 )
 
 // The test binary is the floor when it is asked to be, as compare is.
 func TestMain(m *testing.M) {
-	if os.Getenv(floorVariable) != "" {
-		fmt.Fprintln(os.Stderr, floor.Serve())
-		os.Exit(1)
-	}
-	if os.Getenv(logfloor.Role) != "" {
-		fmt.Fprintln(os.Stderr, logfloor.Serve())
-		os.Exit(1)
-	}
+	serveAsFloor()
 	os.Exit(m.Run())
 }
 
@@ -51,170 +43,75 @@ func shortOptions(t *testing.T) *options {
 	return o
 }
 
-// Every server that is there answers what its driver asks, every reply is judged,
-// and what comes of it is whole.
+// Every part gets answers from every server, and the page has a place for each table.
 func TestCompare(t *testing.T) {
-	o := shortOptions(t)
-	subjects, missing := installed(pairSubjects())
 	t.Run("competitors", func(t *testing.T) {
-		if len(missing) > 0 {
-			need.Missing(t, "not installed: %v", missing)
+		for _, program := range []string{"redis-server", "memcached", "etcd", postgresProgram("initdb")} {
+			need.Tool(t, program)
 		}
-		need.Tool(t, "etcd")
 	})
-	r := &result{Machine: thisMachine(), Versions: versions(o)}
-	var err error
-	if r.Pairs, err = measurePairs(o, subjects, []shape{{16, 16}}); err != nil {
-		t.Fatal(err)
-	}
-	if len(missing) == 0 {
-		if r.HandOvers, err = measureHandOvers(o); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, p := range r.Pairs {
-		if len(p.Figures) != len(subjects) {
-			t.Errorf("%v: %d of %d servers", p.Shape, len(p.Figures), len(subjects))
-		}
-		for _, f := range p.Figures {
-			if f.CPU.Median <= 0 || f.Rate.Median <= 0 || f.P99 < f.P50 {
-				t.Errorf("%v: %s: %+v", p.Shape, f.Title, f)
-			}
-		}
-	}
-	for name, measure := range map[string]func(*options) ([]finding, error){
-		"threads": measureThreads, "crowd": measureCrowd, "protocols": measureProtocols,
-		"libraries": measureLibraries, "semaphores": measureSemaphores, "lost-grants": measureLostGrants,
-		"http": measureHTTP, "history": measureHistory} {
-		if err := findings(name, measure)(o, r); err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range r.Findings[name] {
-			if !(f.Value.Median > 0) {
-				t.Errorf("%+v", f)
-			}
-		}
-	}
-	if r.Cluster, err = measureCluster(o); err != nil {
-		t.Fatal(err)
-	}
-	checkCluster(t, r.Cluster, len(missing) == 0)
-	if r.Attacks, err = measureAttacks(o); err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range r.Attacks {
-		if a.Here.P50 <= 0 || a.There.P50 <= 0 {
-			t.Errorf("%s: %+v", a.Attack, a)
-		}
-	}
-	for _, h := range r.HandOvers {
-		for _, f := range h.Figures {
-			if f.CPU.Median <= 0 || f.P50 <= 0 {
-				t.Errorf("%s: %s: %+v", h.Title, f.Title, f)
-			}
-		}
-	}
-	checkWritten(t, r)
-}
-
-// checkCluster looks for all that the page and the targets need.
-func checkCluster(t *testing.T, s *clusterSection, withEtcd bool) {
-	t.Helper()
-	rows := len(clusterShapes)
-	if withEtcd {
-		rows++
-		if s.ByEtcd.Median <= 0 {
-			t.Error("the cluster is not compared with etcd")
-		}
-	}
-	if len(s.Rows) != rows || s.Fdatasync <= 0 {
-		t.Errorf("%d rows, want %d; fdatasync %v µs", len(s.Rows), rows, s.Fdatasync)
-	}
-	for _, r := range s.Rows {
-		f := r.Figures
-		if f.CPU.Median <= 0 || f.Rate.Median <= 0 || f.P50 <= 0 {
-			t.Errorf("%v: %s: %+v", r.Shape, f.Title, f)
-		}
-		if f.ID == clusterID && (r.Follower.Median <= 0 || r.Fsync <= 0 || r.Behind <= 0 || r.Entry <= 0) {
-			t.Errorf("%v: %s: %+v", r.Shape, f.Title, r)
-		}
-	}
-	if len(s.ByFloor) != len(floorLoads) {
-		t.Errorf("%d loads are compared with the floor, want %d", len(s.ByFloor), len(floorLoads))
-	}
-	for _, r := range s.ByFloor {
-		if r.P50.Min <= 0 || r.CPU.Min <= 0 || r.Rate.Min <= 0 || r.Floor.P50 <= 0 || r.Floor.CPU <= 0 || r.Floor.Rate <= 0 {
-			t.Errorf("%+v", r)
-		}
-	}
-	for _, target := range clusterTargets(s) {
-		if math.IsNaN(target.have) && withEtcd {
-			t.Errorf("not measured: %s", target.what)
-		}
-	}
-}
-
-// checkWritten writes r into a copy of the page.
-func checkWritten(t *testing.T, r *result) {
-	t.Helper()
 	page, err := os.ReadFile("../../docs/reference/performance.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	docs := t.TempDir()
-	if err := os.WriteFile(filepath.Join(docs, "performance.md"), page, 0o644); err != nil {
+	if err := errors.Join(err, os.WriteFile(filepath.Join(docs, "performance.md"), page, 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.write(docs); err != nil {
-		t.Fatal(err)
-	}
-	written, err := os.ReadFile(filepath.Join(docs, "performance.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, table := range tablesOf(r) {
-		if !strings.Contains(string(written), table) {
-			t.Errorf("the page lacks the table %s:\n%s", name, table)
+	for _, part := range parts {
+		if part.name == "sweep" || part.name == "before" { // they take many seconds, and use what the others use
+			continue
 		}
-	}
-	for name := range plotsOf(r) {
-		if !strings.Contains(string(written), "performance/"+name) {
-			t.Errorf("the page does not show %s", name)
-		}
-		svg, err := os.ReadFile(filepath.Join(docs, "performance", name))
-		if err != nil || !strings.HasSuffix(string(svg), "</svg>\n") || strings.Contains(string(svg), "NaN") {
-			t.Errorf("%s: %v\n%.400s", name, err, svg)
-		}
+		t.Run(part.name, func(t *testing.T) {
+			var all figures
+			if err := part.measure(shortOptions(t), &all); err != nil {
+				t.Fatal(err)
+			}
+			for _, f := range all {
+				if math.IsNaN(f.Median) || math.IsInf(f.Median, 0) || f.Median <= 0 && part.name != "memory" { // RSS is coarse
+					t.Error(f)
+				}
+			}
+			table := all.table()
+			if table == "" {
+				return
+			}
+			err := publish(docs, part.name, table)
+			if written, _ := os.ReadFile(filepath.Join(docs, "performance.md")); err != nil || !strings.Contains(string(written), table) {
+				t.Errorf("the page lacks its table: %v", err)
+			}
+		})
 	}
 }
 
 // A server that is not there is not measured as one that takes no time.
 func TestServerThatEnds(t *testing.T) {
 	o := shortOptions(t)
-	s := ticketing(1, "MAX_KEYS=none")
-	if _, err := s.start(o); err == nil || !strings.Contains(err.Error(), "MAX_KEYS") {
+	if _, err := race(o, pipelined.work(), ticketing(1, "MAX_KEYS=none")); err == nil || !strings.Contains(err.Error(), "MAX_KEYS") {
 		t.Errorf("starting with a wrong setting: %v", err)
 	}
-	p, err := ticketing(1).start(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	g, err := newGenerator(p, newTicketingProtocol(), workload{connections: 2, depth: 2, lease: 30})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer g.close()
-	if _, err := g.run(0, time.Millisecond); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.stop(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := g.run(0, time.Millisecond); err == nil {
-		t.Error("a turn of a server that has ended succeeds")
-	}
-	if err := p.stop(); err == nil {
-		t.Error("a server that ended by itself ends well")
+	for name, connect := range map[string]func(*rig, *process, string) (load, error){
+		"generator": func(r *rig, p *process, _ string) (load, error) {
+			return r.generate(p, ticketing(1), shape{2, 2}.work())
+		},
+		"callers": func(r *rig, p *process, addr string) (load, error) {
+			return callers(p, 2, 2, func() (pairFunc, error) { return r.gatewayPair(addr) })
+		},
+	} {
+		killed := false
+		_, err := compete(o, func(r *rig) (load, error) {
+			p, addr, err := r.startGateway()
+			if err != nil {
+				return nil, err
+			}
+			run, err := connect(r, p, addr)
+			if err == nil {
+				_, err = run(0, time.Millisecond)
+			}
+			p.Kill()
+			killed = err == nil
+			return run, err
+		})
+		if !killed || err == nil {
+			t.Errorf("%s: measured before the kill: %v; error after it: %v", name, killed, err)
+		}
 	}
 }
 
@@ -296,45 +193,34 @@ func TestQuantiles(t *testing.T) {
 	}
 }
 
-// A median of a histogram's buckets counts only what came since.
-func TestFsyncSince(t *testing.T) {
-	then := counts{fsyncs: []bucket{{.001, 100}, {.002, 100}, {math.Inf(1), 100}}}
-	now := counts{fsyncs: []bucket{{.001, 100}, {.002, 104}, {math.Inf(1), 104}}}
-	if have := now.fsyncSince(&then); math.Abs(have-1500) > 1e-6 {
-		t.Errorf("%v µs, want 1500", have)
+// The tool prints every figure with its verdict. The table has only medians of cells.
+func TestFigures(t *testing.T) {
+	var all figures
+	all.cell("a", "pairs/s", spreadOf(1234, 123456, 99999)).atLeast(99999)
+	all.cell("b", "µs", spreadOf(.5)).atMost(.4)
+	all.note("c", spreadOf(10, 20)).atLeast(15.1)
+	all.note("d", spreadOf(.4)).atMost(.4)
+	all.cell("a", "µs", spreadOf(123.4))
+	want := "[a, pairs/s: 100,000 [1,230 123,000]; target ≥ 100,000: met b, µs: 0.50; target ≤ 0.40: MISSED " +
+		"c: 15.0 [10.0 20.0]; target ≥ 15.1: MISSED d: 0.40; target ≤ 0.40: met a, µs: 123]"
+	if have := fmt.Sprint(all); have != want {
+		t.Errorf("have %s\nwant %s", have, want)
 	}
-	if have := then.fsyncSince(&then); have != 0 {
-		t.Errorf("%v µs of none", have)
-	}
-}
-
-// The bounds of a shape are its own, and a ratio to another server than Redis is no ratio to Redis.
-func TestTargetsOfOneShape(t *testing.T) {
-	ratio := spread{Median: .5, Min: .5, Max: .5}
-	for peer, want := range map[string]string{etcdLock: "not measured", setDel: "met: 0.50 of 0.88"} {
-		r := &result{Pairs: []pairSection{{shape{1, 1}, []figures{{ID: loops1, Ratio: ratio, Peer: peer}}}}}
-		all := targetsOf(r)
-		if len(all) != 1 || all[0].verdict() != want {
-			t.Errorf("compared with %s: %+v, want %q for one loop", peer, all, want)
-		}
+	want = "| | pairs/s | µs |\n|---|---:|---:|\n| a | 100,000 | 123 |\n| b |  | 0.50 |\n"
+	if have := all.table(); have != want {
+		t.Errorf("have\n%swant\n%s", have, want)
 	}
 }
 
-// A verdict says by how much.
-func TestVerdicts(t *testing.T) {
-	for _, c := range []struct {
-		t    target
-		want string
-	}{
-		{target{what: "x", bound: .4, have: .4}, "met: 0.40 of 0.40"},
-		{target{what: "x", bound: .4, have: .5}, "missed by 25 %: 0.50 of 0.40"},
-		{target{what: "x", bound: 0, have: 3, unit: "µs"}, "missed: 3 µs"},
-		{target{what: "x", bound: 1, have: of(nil, "unknown", nil)}, "not measured"},
-		{target{what: "x", bound: 1000, have: 1000, unit: "/s", least: true}, "met: 1,000/s of 1,000/s"},
-		{target{what: "x", bound: 1000, have: 900, unit: "/s", least: true}, "missed by 10 %: 900/s of 1,000/s"},
-	} {
-		if have := c.t.verdict(); have != c.want {
-			t.Errorf("%+v: %q, want %q", c.t, have, c.want)
+// A ratio compares the turns of one round, not the medians.
+func TestRatiosArePaired(t *testing.T) {
+	turns := func(pairs ...int64) (s series) {
+		for _, n := range pairs {
+			s = append(s, &turn{wall: time.Second, pairs: n})
 		}
+		return s
+	}
+	if have := turns(2, 30, 400).relativeTo(turns(1, 100, 10), rate); have != (spread{2, .3, 40}) {
+		t.Error(have)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -11,28 +12,37 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// process is a server that runs.
+// process is a running server.
 type process struct {
 	*servertest.Process
 	name string // in errors
-	dir  string // removed at the end; empty: none
 }
 
 // launch starts a server that prints its addresses.
-func launch(name string, cmd *exec.Cmd) (*process, error) {
+func (r *rig) launch(name string, cmd *exec.Cmd) (*process, error) {
 	p, err := servertest.Launch(cmd)
+	return r.adopt(name, p, err)
+}
+
+// launchAt starts a server of another project.
+func (r *rig) launchAt(addr string, cmd *exec.Cmd) (*process, error) {
+	p, err := servertest.LaunchAt(addr, cmd)
+	return r.adopt(cmd.Args[0], p, err)
+}
+
+func (r *rig) adopt(name string, p *servertest.Process, err error) (*process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	return &process{Process: p, name: name}, nil
+	r.onClose(p.Kill)
+	return &process{p, name}, nil
 }
 
-// stop ends the server; a server that had ended by itself is an error.
-func (p *process) stop() error {
-	if p.dir != "" {
-		defer os.RemoveAll(p.dir)
-	}
-	return p.Stop(3 * time.Second)
+// dataDir makes a directory beside this program. That is on a disk, which /tmp may not be.
+func (r *rig) dataDir() (string, error) {
+	dir, err := os.MkdirTemp(filepath.Dir(os.Args[0]), "compare-data-")
+	r.onClose(func() { os.RemoveAll(dir) })
+	return dir, err
 }
 
 // ownCPU is the CPU time of this process.
@@ -68,4 +78,17 @@ func (p *process) settled(still time.Duration) int64 {
 		last = now
 	}
 	return last
+}
+
+// gauge adds up a metric of a Ticketing server; 0 if it does not answer.
+func (p *process) gauge(name string) int {
+	m, _ := p.ReadMetrics()
+	return int(m.Sum("ticketing_" + name))
+}
+
+func awaitWaiters(p *process, want int) error {
+	if !servertest.Until(func() bool { return p.gauge("waiters") == want }) {
+		return fmt.Errorf("%d of %d requests wait", p.gauge("waiters"), want)
+	}
+	return nil
 }

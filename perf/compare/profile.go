@@ -25,28 +25,26 @@ var profiles = []struct{ name, path string }{
 
 // profile captures the server's profiles under load into the directory, and
 // prints the top of each.
-func profile(o *options, loops int, dir string) error {
+func profile(r *rig, loops int, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	s := ticketing(loops)
-	p, err := s.start(o)
+	s, sh := ticketing(loops), shape{16, 16}
+	p, err := s.start(r)
 	if err != nil {
 		return err
 	}
-	defer p.stop()
-	l, err := newLoad(p, s, workload{connections: 16, depth: 16, lease: 250})
+	drive, err := r.generate(p, s, sh.work())
 	if err != nil {
 		return err
 	}
-	defer l.close()
-	o.say("%s, %v, %s s", s.title, shapes[1], profileSeconds)
+	r.say("%s, %v, %s s", s.title, sh, profileSeconds)
 	captured := make(chan error, len(profiles))
 	for _, kind := range profiles {
 		go func() { captured <- capture(p, kind.path, filepath.Join(dir, kind.name+".pprof")) }()
 	}
 	for missing := len(profiles); missing > 0; {
-		if _, err := l.run(0, 50*time.Millisecond); err != nil {
+		if _, err := drive(0, 50*time.Millisecond); err != nil {
 			return err
 		}
 		select {
@@ -60,14 +58,14 @@ func profile(o *options, loops int, dir string) error {
 	}
 	for _, kind := range profiles {
 		file := filepath.Join(dir, kind.name+".pprof")
-		o.say("\n== %s: %s", kind.name, file)
-		top, err := exec.Command("go", "tool", "pprof", "-top", "-nodecount=15", o.binary, file).CombinedOutput()
+		r.say("\n== %s: %s", kind.name, file)
+		top, err := exec.Command("go", "tool", "pprof", "-top", "-nodecount=15", r.binary, file).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("go tool pprof: %w\n%s", err, top)
 		}
-		o.say("%s", top)
+		r.say("%s", top)
 	}
-	o.say("go tool pprof -http=: %s %s", o.binary, filepath.Join(dir, "cpu.pprof"))
+	r.say("go tool pprof -http=: %s %s", r.binary, filepath.Join(dir, "cpu.pprof"))
 	return nil
 }
 

@@ -14,25 +14,33 @@ import (
 )
 
 // measureSemaphores uses jobs as long as a turn, 200 ms.
-func measureSemaphores(o *options) ([]finding, error) {
-	d, err := deploy(o, 1)
-	defer d.close()
+func measureSemaphores(o *options, out *figures) error {
+	return o.withRig(func(r *rig) error {
+		p, err := ticketing(usualLoops()).start(r)
+		if err != nil {
+			return err
+		}
+		far, err := r.connect(client.Config{DialContext: dialFar}, p)
+		if err != nil {
+			return err
+		}
+		plain, plainErr := jobRate(func(i int) error { return job(far, fmt.Sprint("plain-", i%32), o.slice) })
+		limited, limitErr := jobRate(func(int) error { return job(far, "semaphore", o.slice, client.Limit(32)) })
+		waiters, crowdErr := waitersPerCaller(p, far)
+		out.note("jobs/s of 100 callers on Limit(32), relative to 32 plain keys", spreadOf(limited/plain)).atLeast(.95)
+		out.note("500 callers on Limit(50), none refused: waiters per blocked caller", spreadOf(waiters)).atMost(1)
+		return errors.Join(plainErr, limitErr, crowdErr)
+	})
+}
+
+// job holds a key for a time.
+func job(locks *client.Client, key string, d time.Duration, options ...client.Option) error {
+	t, err := locks.Acquire(context.Background(), key, 0, options...)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	far, err := client.New(client.Config{Addrs: []string{d.nodes[0].Client}, DialContext: dialFar})
-	if err != nil {
-		return nil, err
-	}
-	defer far.Close()
-	plain, plainErr := jobRate(func(i int) error { return job(far, fmt.Sprint("plain-", i%32), o.slice) })
-	limited, limitErr := jobRate(func(int) error { return job(far, "semaphore", o.slice, client.Limit(32)) })
-	waiters, crowdErr := waitersPerCaller(d)
-	return []finding{
-		{What: "jobs/s of 100 callers on 32 plain keys", Value: spreadOf([]float64{plain})},
-		{What: "on `Limit(32)`, relative to that", Value: spreadOf([]float64{limited / plain}), Bound: 0.95, Least: true},
-		{What: "500 callers on `Limit(50)`, none refused: waiters per blocked caller", Value: spreadOf([]float64{waiters}), Bound: 1},
-	}, errors.Join(plainErr, limitErr, crowdErr)
+	time.Sleep(d)
+	return t.Release(context.Background())
 }
 
 // jobRate times a whole number of waves of 32 jobs.
@@ -51,21 +59,21 @@ func jobRate(job func(caller int) error) (perSecond float64, err error) {
 }
 
 // waitersPerCaller fails if a caller, or one on an unrelated key, is refused.
-func waitersPerCaller(d *deployment) (float64, error) {
+func waitersPerCaller(p *process, locks *client.Client) (float64, error) {
 	const callers, limit = 500, 50
 	counted, ended := make(chan struct{}), make(chan error)
 	hold := func(context.Context, *client.Ticket) error { <-counted; return nil }
 	go func() {
 		ended <- together(callers, func(int) (bool, error) {
-			return false, d.locks.Do(context.Background(), "crowded", 0, hold, client.Limit(limit))
+			return false, locks.Do(context.Background(), "crowded", 0, hold, client.Limit(limit))
 		})
 	}()
 	waiters := func() float64 {
-		m, _ := d.nodes[0].ReadMetrics()
+		m, _ := p.ReadMetrics()
 		return m.Sum("ticketing_waiters") / (callers - limit)
 	}
 	servertest.Until(func() bool { return waiters() >= 1 })
-	err := together(2, func(int) (bool, error) { return false, job(d.locks, "unrelated", 100*time.Millisecond) })
+	err := together(2, func(int) (bool, error) { return false, job(locks, "unrelated", 100*time.Millisecond) })
 	each := waiters()
 	close(counted)
 	return each, errors.Join(err, <-ended)

@@ -16,55 +16,44 @@ import (
 )
 
 // measureThreads compares the configurations of larger hosts with one loop.
-func measureThreads(o *options) (all []finding, err error) {
-	for i, sh := range []shape{{64, 1}, {16, 16}, {16, 64}} {
-		f, err := race(o, workload{connections: sh.Connections, depth: sh.Depth, lease: 250}, ticketing(1), ticketing(8), ticketing(2, "LOOP_THREADS=2"))
+func measureThreads(o *options, out *figures) error {
+	for i, sh := range []shape{{64, 1}, {16, 16}, pipelined} {
+		all, err := race(o, sh.work(), ticketing(1), ticketing(8), ticketing(2, "LOOP_THREADS=2"))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		all = append(all,
-			finding{What: fmt.Sprint("`LOOPS=8`, ", sh), Value: f[1].Ratio, Bound: []float64{1.15, 1.25, 1.35}[i]},
-			finding{What: fmt.Sprint("two loops on two threads, ", sh), Value: f[2].Ratio, Bound: 1.35})
+		out.cell("`LOOPS=8`", sh.String(), all[1].relativeTo(all[0], serverCPU)).atMost([]float64{1.15, 1.25, 1.35}[i])
+		out.cell("`LOOPS=2 LOOP_THREADS=2`", sh.String(), all[2].relativeTo(all[0], serverCPU)).atMost(1.35)
 	}
 	for _, cpus := range []string{"GOMAXPROCS=16", "GOMAXPROCS=64"} {
-		defaults := subject{proto: newTicketingProtocol, start: func(o *options) (*process, error) {
-			return launch(cpus, servertest.Command(o.binary, cpus))
+		defaults := subject{proto: newTicketingProtocol, start: func(r *rig) (*process, error) {
+			return r.launch(cpus, servertest.Command(o.binary, cpus))
 		}}
-		f, err := race(o, workload{connections: 16, depth: 4, lease: 250, halfLoad: true}, ticketing(1), defaults)
+		all, err := race(o, workload{connections: 16, depth: 4, lease: 250, halfLoad: true}, ticketing(1), defaults)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		what := fmt.Sprintf("defaults with `%s`, 16×4 at %.0f %% of a core", cpus, f[0].CPU.Median*f[0].Rate.Median/1e4)
-		all = append(all, finding{What: what, Value: f[1].Ratio, Bound: 1.2})
+		out.note("CPU per pair with "+cpus+", 16×4 at half of a core", all[1].relativeTo(all[0], serverCPU)).atMost(1.2)
 	}
-	one, two := &contestant{open: openSaturation(o, 1)}, &contestant{open: openSaturation(o, 2)}
-	if err := compete(o, []*contestant{one, two}); err != nil {
-		return nil, err
+	all, err := compete(o, saturated(1), saturated(2))
+	if err == nil {
+		out.note("throughput of a saturated server, two threads relative to one", all[1].relativeTo(all[0], rate)).atLeast(1)
 	}
-	rate := func(m slice) float64 { return float64(m.pairs) / m.wall.Seconds() }
-	gain := two.each(func(i int, m slice) float64 { return rate(m) / rate(one.slices[i]) })
-	return append(all, finding{What: "throughput of a saturated server, two threads relative to one", Value: gain, Bound: 1, Least: true}), nil
+	return err
 }
 
 // measureCrowd compares with Redis at the limit of connections, all of them active.
-func measureCrowd(o *options) ([]finding, error) {
-	redis, _ := installed([]subject{{id: setDel, start: startRedis, proto: newSetDel}})
-	if len(redis) == 0 {
-		return nil, nil
+func measureCrowd(o *options, out *figures) error {
+	if !o.has(redisSetDel.program) {
+		return nil
 	}
-	long, connections := *o, 8192
-	long.settle, long.slice = 2*o.slice, 4*o.slice // one request on each connection takes some 50 ms
-	if o.quick {
-		connections = 512
+	sh := shape{o.size(8192, 512), 1}
+	all, err := race(o.longer(5), sh.work(), ticketing(8, roomy...), redisSetDel) // one request on each connection takes some 50 ms
+	if err == nil {
+		out.note(fmt.Sprint(sh, ", CPU per pair relative to Redis"), all[0].relativeTo(all[1], serverCPU)).atMost(1)
+		out.note(fmt.Sprint(sh, ", p99, ms"), all[0].latencyMillis(.99)).atMost(all[1].latencyMillis(.99).Median)
 	}
-	f, err := race(&long, workload{connections: connections, depth: 1, lease: 250}, redis[0], ticketing(8, "MAX_CONNECTIONS=8192"))
-	if err != nil {
-		return nil, err
-	}
-	return []finding{
-		{What: "CPU per pair", Value: f[1].Ratio, Bound: 1},
-		{What: "acquire p99", Value: spreadOf([]float64{f[1].P99 / f[0].P99}), Bound: 1},
-	}, nil
+	return err
 }
 
 // saturation is a load that costs its generator far less than the server: the same acquires of held
@@ -77,18 +66,15 @@ type saturation struct {
 
 const saturationBatch = 1024 // requests in one write; their replies fit into the socket buffers
 
-func openSaturation(o *options, threads int) func() (*process, load, func(), error) {
-	return func() (*process, load, func(), error) {
-		p, err := ticketing(2, fmt.Sprint("LOOP_THREADS=", threads)).start(o)
+func saturated(threads int) contestant {
+	return func(r *rig) (load, error) {
+		p, err := ticketing(2, fmt.Sprint("LOOP_THREADS=", threads)).start(r)
 		if err != nil {
-			return nil, nil, nil, err
+			return nil, err
 		}
 		s := &saturation{server: p}
-		if err := s.prepare(map[bool]int{false: 512, true: 8}[o.quick]); err != nil {
-			s.close()
-			return nil, nil, nil, errors.Join(err, p.stop())
-		}
-		return p, s, nil, nil
+		r.onClose(s.close)
+		return s.run, s.prepare(r.size(512, 8))
 	}
 }
 
@@ -131,7 +117,7 @@ func exchange(c net.Conn, requests, replies []byte, want codec.Op) error {
 	return err
 }
 
-func (s *saturation) run(_, d time.Duration) (slice, error) {
+func (s *saturation) run(_, d time.Duration) (*turn, error) {
 	var clients sync.WaitGroup
 	var done atomic.Int64
 	errs, began := make([]error, len(s.conns)), time.Now()
@@ -145,10 +131,8 @@ func (s *saturation) run(_, d time.Duration) (slice, error) {
 		})
 	}
 	clients.Wait()
-	return slice{wall: time.Since(began), pairs: done.Load()}, errors.Join(errs...)
+	return &turn{wall: time.Since(began), pairs: done.Load()}, errors.Join(errs...)
 }
-
-func (s *saturation) latencies() *histogram { return new(histogram) }
 
 func (s *saturation) close() {
 	for _, c := range s.conns {

@@ -9,34 +9,22 @@ import (
 )
 
 // measureProtocols compares the server's CPU for protocol 1, protocol 3 and key sets, on one loop.
-func measureProtocols(o *options) (all []finding, err error) {
-	type pairing struct {
-		what        string
-		shape       shape
-		base, other subject
-		bound       float64
+func measureProtocols(o *options, out *figures) error {
+	all, err := race(o, pipelined.work(), ticketingV3(1), ticketing(1))
+	if err != nil {
+		return err
 	}
-	pairings := []pairing{
-		{"protocol 3 relative to protocol 1", shape{16, 64}, ticketing(1), ticketingV3(1), 1.1},
-		{"a free set of 4 keys relative to one key", shape{64, 1}, ticketingV3(1), ticketingV3(4), 1.5},
+	out.note("protocol 3 relative to protocol 1, 16×64", all[0].relativeTo(all[1], serverCPU)).atMost(1.1)
+	if all, err = race(o, shape{64, 1}.work(), ticketingV3(4), ticketingV3(1)); err == nil {
+		out.note("a free set of 4 keys relative to one key, 64×1", all[0].relativeTo(all[1], serverCPU)).atMost(1.5)
 	}
-	if o.before != "" {
-		pairings = append(pairings, pairing{"protocol 1 relative to the last release", shape{16, 64}, earlier(o.before, 1), ticketing(1), 1.05})
-	}
-	for _, p := range pairings {
-		f, err := race(o, workload{connections: p.shape.Connections, depth: p.shape.Depth, lease: 250}, p.base, p.other)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, finding{What: p.what + ", " + p.shape.String(), Value: f[1].Ratio, Bound: p.bound})
-	}
-	return all, nil
+	return err
 }
 
 func ticketingV3(setSize int) subject {
-	return subject{proto: func() protocol { return &v3Protocol{setSize: setSize} }, start: func(o *options) (*process, error) {
+	return subject{proto: func() protocol { return &v3Protocol{setSize: setSize} }, start: func(r *rig) (*process, error) {
 		addr := servertest.FreeAddr()
-		p, err := ticketing(1, "V3_ADDR="+addr).start(o)
+		p, err := ticketing(1, "V3_ADDR="+addr).start(r)
 		if err == nil {
 			p.Client = addr
 		}

@@ -38,7 +38,6 @@ var mayImport = map[string][]string{
 	"internal/history":    {"internal/quota", "codec", "shard", "internal/admin/api", "internal/printable"},
 	"internal/printable":  {},
 	"internal/admin/api":  {"auth", "codec", "cluster/replica"},
-	"perf/goredis":        {"client", "internal/test/servertest"},
 	"deploy":              {}, // tests alone, as are the others without sources
 	"internal/test/e2e":   {"internal/test/need", "internal/test/seed", "internal/test/servertest"},
 	"internal/test/soak":  {},

@@ -12,7 +12,7 @@ import (
 // they build, with another Go than the release.
 func TestModulesAskForOneGo(t *testing.T) {
 	versions := map[string]string{}
-	for _, dir := range []string{".", "release", "release/lint", "perf/compare", "perf/goredis"} {
+	for _, dir := range []string{".", "release", "release/lint", "perf/compare"} {
 		path := filepath.Join(root, dir, "go.mod")
 		data, err := os.ReadFile(path)
 		if err != nil {

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// pairFunc acquires a key, calls granted, and releases the key.
+type pairFunc func(key string, granted func()) error
+
+// together runs callers until each has returned false or an error.
+func together(callers int, call func(caller int) (again bool, err error)) error {
+	var all sync.WaitGroup
+	errs := make([]error, callers)
+	for i := range callers {
+		all.Go(func() {
+			for again := true; again && errs[i] == nil; {
+				again, errs[i] = call(i)
+			}
+		})
+	}
+	all.Wait()
+	return cmp.Or(errs...)
+}
+
+// callers returns a load of goroutines that share some keys. Each repeats the pair that newPair
+// has given it. The turn has the CPU of server, unless that is nil.
+func callers(server *process, count, keys int, newPair func() (pairFunc, error)) (load, error) {
+	all := make([]caller, count)
+	for i := range all {
+		pair, err := newPair()
+		if err != nil {
+			return nil, err
+		}
+		all[i] = caller{pair: pair, key: fmt.Sprintf("compareCallerKey%08d", i%keys)} // valid base64 of keySize bytes
+	}
+	cpu := func() time.Duration { return 0 }
+	if server != nil {
+		cpu = server.CPU
+	}
+	return func(settle, d time.Duration) (*turn, error) {
+		var p progress
+		failed := make(chan error, 1)
+		go func() { failed <- together(count, func(i int) (bool, error) { return false, all[i].run(&p) }) }()
+		time.Sleep(settle)
+		p.recording.Store(true)
+		began := time.Now()
+		t := &turn{cpu: -cpu(), own: -ownCPU(), pairs: -p.pairs.Load()}
+		time.Sleep(d)
+		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
+		t.wall, t.cpu, t.own, t.pairs = time.Since(began), t.cpu+cpu(), t.own+ownCPU(), t.pairs+p.pairs.Load()
+		p.over.Store(true)
+		if err := <-failed; err != nil {
+			return nil, fmt.Errorf("%w: %w", errDisturbed, err)
+		}
+		for i := range all {
+			t.latency.merge(&all[i].latency)
+		}
+		return t, nil
+	}, nil
+}
+
+// progress is what the callers of a turn share.
+type progress struct {
+	recording, over atomic.Bool
+	pairs           atomic.Int64
+}
+
+type caller struct {
+	pair    pairFunc
+	key     string
+	latency histogram
+}
+
+// run also records the acquire that is granted after the turn is over: an unfair lock starves some callers until then.
+func (c *caller) run(p *progress) error {
+	c.latency = histogram{}
+	var asked int64
+	granted := func() {
+		if p.recording.Load() {
+			c.latency.add(nanotime() - asked)
+		}
+	}
+	for !p.over.Load() {
+		asked = nanotime()
+		if err := c.pair(c.key, granted); err != nil {
+			p.over.Store(true)
+			return err
+		}
+		p.pairs.Add(1)
+	}
+	return nil
+}

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// figure is one result. With a column it is a cell of its part's table; without, only the tool prints it.
+type figure struct {
+	Row    string
+	Column string // names the unit
+	spread
+
+	target float64
+	sign   string // "≤" or "≥"; empty: it has no target
+}
+
+func (f *figure) atMost(target float64)  { f.sign, f.target = "≤", target }
+func (f *figure) atLeast(target float64) { f.sign, f.target = "≥", target }
+
+func (f *figure) String() string {
+	text := strings.TrimSuffix(f.Row+", "+f.Column, ", ") + ": " + brief(f.Median)
+	if f.Min != f.Max {
+		text += fmt.Sprintf(" [%s %s]", brief(f.Min), brief(f.Max))
+	}
+	if f.sign == "" {
+		return text
+	}
+	verdict := "MISSED"
+	if f.sign == "≤" && f.Median <= f.target || f.sign == "≥" && f.Median >= f.target {
+		verdict = "met"
+	}
+	return fmt.Sprintf("%s; target %s %s: %s", text, f.sign, brief(f.target), verdict)
+}
+
+// figures are the results of one part.
+type figures []*figure
+
+// cell adds a figure to the table.
+func (all *figures) cell(row, column string, value spread) *figure {
+	f := &figure{Row: row, Column: column, spread: value}
+	*all = append(*all, f)
+	return f
+}
+
+// note adds a figure for developers, which the page leaves out.
+func (all *figures) note(what string, value spread) *figure { return all.cell(what, "", value) }
+
+// table has the medians of the cells in Markdown, with rows and columns in order of appearance.
+func (all figures) table() string {
+	var rows, columns []string
+	medians := map[[2]string]string{}
+	for _, f := range all {
+		if f.Column == "" {
+			continue
+		}
+		if !slices.Contains(rows, f.Row) {
+			rows = append(rows, f.Row)
+		}
+		if !slices.Contains(columns, f.Column) {
+			columns = append(columns, f.Column)
+		}
+		medians[[2]string{f.Row, f.Column}] = brief(f.Median)
+	}
+	if rows == nil {
+		return ""
+	}
+	text := "| | " + strings.Join(columns, " | ") + " |\n|---" + strings.Repeat("|---:", len(columns)) + "|\n"
+	for _, row := range rows {
+		text += "| " + row
+		for _, column := range columns {
+			text += " | " + medians[[2]string{row, column}]
+		}
+		text += " |\n"
+	}
+	return text
+}
+
+// brief rounds to about three significant digits.
+func brief(v float64) string {
+	switch {
+	case v < 10:
+		return fmt.Sprintf("%.2f", v)
+	case v < 100:
+		return fmt.Sprintf("%.1f", v)
+	}
+	unit := 1.0
+	for v/unit >= 1000 {
+		unit *= 10
+	}
+	return thousands(int(float64(int(v/unit+.5)) * unit))
+}
+
+func thousands(n int) string {
+	s := fmt.Sprint(n)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+// spread is the median of some values, with the least and the greatest.
+type spread struct{ Median, Min, Max float64 }
+
+func spreadOf(values ...float64) spread {
+	sorted := slices.Sorted(slices.Values(values))
+	n := len(sorted)
+	return spread{(sorted[(n-1)/2] + sorted[n/2]) / 2, sorted[0], sorted[n-1]}
+}

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// publish puts a text between the markers of its name in performance.md.
+func publish(docs, name, text string) error {
+	path := filepath.Join(docs, "performance.md")
+	page, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	begin, end := "<!-- compare:"+name+":begin -->\n", "<!-- compare:"+name+":end -->\n"
+	before, rest, _ := strings.Cut(string(page), begin)
+	_, after, found := strings.Cut(rest, end)
+	if !found {
+		return fmt.Errorf("%s has no place for the table %s: add %q and %q", path, name, begin, end)
+	}
+	return os.WriteFile(path, []byte(before+begin+text+end+after), 0o644)
+}
+
+// machine says when and where this run is, and against which versions.
+func machine() string {
+	info, _ := os.ReadFile("/proc/cpuinfo")
+	cpu := "unknown CPU"
+	if m := regexp.MustCompile(`model name\s*: (.*)`).FindSubmatch(info); m != nil {
+		cpu = string(m[1])
+	}
+	var system unix.Utsname
+	_ = unix.Uname(&system)
+	number := regexp.MustCompile(`\d+(\.\d+)+`)
+	facts := []string{"Linux " + number.FindString(string(system.Release[:])), "Go " + number.FindString(runtime.Version())}
+	for _, server := range [][2]string{{"etcd", "etcd"}, {"Redis", "redis-server"}, {"PostgreSQL", postgresProgram("postgres")}, {"memcached", "memcached"}} {
+		if out, err := exec.Command(server[1], "--version").Output(); err == nil {
+			facts = append(facts, server[0]+" "+string(number.Find(out)))
+		}
+	}
+	return fmt.Sprintf("Measured on %s with %d CPUs (%s), %s.\n", time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), cpu, strings.Join(facts, ", "))
+}

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+)
+
+// shape is connections × requests in flight on each.
+type shape struct{ connections, depth int }
+
+func (s shape) String() string { return fmt.Sprintf("%d×%d", s.connections, s.depth) }
+
+// work is acquire and release of keys that no other client wants.
+func (s shape) work() workload {
+	return workload{connections: s.connections, depth: s.depth, lease: 250}
+}
+
+var pipelined = shape{16, 64}
+
+// shapes are the usual ones, or the one that the command line names.
+func (o *options) shapes() []shape {
+	return slices.DeleteFunc([]shape{{1, 1}, {64, 1}, {16, 16}, pipelined}, func(s shape) bool {
+		return o.shape != "" && o.shape != fmt.Sprintf("%dx%d", s.connections, s.depth)
+	})
+}
+
+// race measures subjects under one workload.
+func race(o *options, w workload, subjects ...subject) ([]series, error) {
+	var all []contestant
+	for _, s := range subjects {
+		all = append(all, s.under(w))
+	}
+	return compete(o, all...)
+}
+
+// measurePairs compares the servers themselves: one generator speaks each one's wire protocol.
+func measurePairs(o *options, out *figures) error {
+	subjects := o.installed(ticketing(1), bareLoop, redisSetDel, redisLua, memcached)
+	if o.servers != nil {
+		subjects = append(subjects, ticketing(2, "LOOP_THREADS=2"), ticketing(8), earlier(o.before, 1), earlier(o.before, 2))
+		subjects = slices.DeleteFunc(subjects, func(s subject) bool { return !slices.Contains(o.servers, s.id) })
+	}
+	index := func(id string) int { return slices.IndexFunc(subjects, func(s subject) bool { return s.id == id }) }
+	targets := map[shape]float64{{1, 1}: .88, {64, 1}: .88, {16, 16}: .41, pipelined: .23}
+	for _, sh := range o.shapes() {
+		all, err := race(o, sh.work(), subjects...)
+		if err != nil {
+			return fmt.Errorf("%v: %w", sh, err)
+		}
+		base := index(redisSetDel.id)
+		if base < 0 {
+			base = len(subjects) - 1
+		}
+		for i, s := range subjects {
+			out.cell(s.title, fmt.Sprint(sh, ", µs"), all[i].of(serverCPU))
+			if sh == pipelined {
+				out.cell(s.title, fmt.Sprint(sh, ", pairs/s"), all[i].of(rate))
+				out.cell(s.title, fmt.Sprint(sh, ", p99, ms"), all[i].latencyMillis(.99))
+			}
+			if i == base {
+				continue
+			}
+			f := out.note(fmt.Sprintf("%s, %v, CPU relative to %s", s.title, sh, subjects[base].id), all[i].relativeTo(all[base], serverCPU))
+			if s.id == ticketing(1).id && subjects[base].id == redisSetDel.id {
+				f.atMost(targets[sh])
+			}
+		}
+	}
+	return nil
+}
+
+// measureHandOvers has many clients wait for few keys. A waiter of BLPOP needs a connection of its own.
+func measureHandOvers(o *options, out *figures) error {
+	if len(o.installed(redisBlpop)) == 0 {
+		return nil
+	}
+	for _, c := range []struct {
+		title       string
+		keys, depth int
+		target      float64
+	}{{"64 waiters on one key", 1, 1, .75}, {"4,096 waiters on 16 keys", 16, 64, .5}} {
+		ours := workload{connections: 64, depth: c.depth, wait: 255, lease: 250, contended: c.keys}
+		theirs := ours
+		theirs.connections, theirs.depth = 64*c.depth, 1
+		all, err := compete(o, ticketing(1).under(ours), redisBlpop.under(theirs))
+		if err != nil {
+			return err
+		}
+		for i, name := range []string{"Ticketing", "Redis"} {
+			out.cell(c.title, name+", hand-overs/s", all[i].of(rate))
+			out.cell(c.title, name+", CPU, µs", all[i].of(serverCPU))
+		}
+		out.note(c.title+", CPU relative to Redis", all[0].relativeTo(all[1], serverCPU)).atMost(c.target)
+		out.note(c.title+", most grants of a connection relative to fewest", spreadOf(all[0][len(all[0])-1].unfairness)).atMost(1.05)
+	}
+	return nil
+}
+
+// measureAgainstBefore looks for what has become more expensive since an earlier binary.
+func measureAgainstBefore(o *options, out *figures) error {
+	if o.before == "" {
+		return nil
+	}
+	now, before := ticketing(1), earlier(o.before, 1)
+	for _, sh := range o.shapes() {
+		all, err := race(o, sh.work(), now, before)
+		if err != nil {
+			return err
+		}
+		out.note(fmt.Sprint("one node, CPU per pair, ", sh), all[0].relativeTo(all[1], serverCPU)).atMost(1.05)
+	}
+	for _, sh := range []shape{{64, 1}, pipelined} {
+		all, err := compete(o, threeNodes(o.binary, sh.work()), threeNodes(o.before, sh.work()))
+		if err != nil {
+			return err
+		}
+		out.note(fmt.Sprint("three nodes, CPU per pair, ", sh), all[0].relativeTo(all[1], totalCPU)).atMost(1.1)
+	}
+	ours, err := weighLocks(o, ticketing(1, roomy...))
+	if err != nil {
+		return err
+	}
+	theirs, err := weighLocks(o, earlier(o.before, 1, roomy...))
+	out.note("memory per held lock", spreadOf(ours/theirs)).atMost(1.05)
+	return err
+}

@@ -1,0 +1,176 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/go-redsync/redsync/v4"
+	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"github.com/jackc/pgx/v5"
+	"github.com/redis/go-redis/v9"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.uber.org/zap"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// bounded makes a pair of a lock and its unlock, which fails if the server hangs.
+func bounded(lock, unlock func(ctx context.Context, key string) error) pairFunc {
+	return func(key string, granted func()) error {
+		ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
+		defer cancel()
+		if err := lock(ctx, key); err != nil {
+			return err
+		}
+		granted()
+		return unlock(ctx, key)
+	}
+}
+
+// etcdMutex is three members with their logs on the disk. Each caller has a session: mutexes of one do not exclude each other.
+func etcdMutex(r *rig) (func() (pairFunc, error), error) {
+	dir, err := r.dataDir()
+	if err != nil {
+		return nil, err
+	}
+	var endpoints, members []string
+	for i := range 3 {
+		members = append(members, fmt.Sprintf("n%d=http://%s", i, servertest.FreeAddr()))
+	}
+	for _, member := range members {
+		name, peer, _ := strings.Cut(member, "=")
+		addr := servertest.FreeAddr()
+		_, err := r.launchAt(addr, exec.Command("etcd", "--name", name, "--data-dir", filepath.Join(dir, name),
+			"--listen-client-urls", "http://"+addr, "--advertise-client-urls", "http://"+addr, "--listen-peer-urls", peer,
+			"--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","), "--log-level", "error", "--logger", "zap"))
+		if err != nil {
+			return nil, err
+		}
+		endpoints = append(endpoints, addr)
+	}
+	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+	if err != nil {
+		return nil, err
+	}
+	r.onClose(func() { c.Close() })
+	return func() (pairFunc, error) {
+		var session *concurrency.Session
+		var m *concurrency.Mutex
+		servertest.Until(func() bool { session, err = concurrency.NewSession(c); return err == nil }) // until a leader is elected
+		return bounded(
+			func(ctx context.Context, key string) error {
+				m = concurrency.NewMutex(session, key)
+				return m.Lock(ctx)
+			},
+			func(ctx context.Context, _ string) error { return m.Unlock(ctx) }), err
+	}, nil
+}
+
+func (r *rig) connectRedis() (*redis.Client, error) {
+	p, err := startRedis(r)
+	if err != nil {
+		return nil, err
+	}
+	c := redis.NewClient(&redis.Options{Addr: p.Client, PoolSize: 64})
+	r.onClose(func() { c.Close() })
+	return c, nil
+}
+
+// redsyncMutex has the library's defaults, but does not give up after 32 tries.
+func redsyncMutex(r *rig) (func() (pairFunc, error), error) {
+	c, err := r.connectRedis()
+	return func() (pairFunc, error) {
+		locks := redsync.New(goredis.NewPool(c))
+		var m *redsync.Mutex
+		return bounded(
+			func(ctx context.Context, key string) error {
+				m = locks.NewMutex(key, redsync.WithTries(math.MaxInt))
+				return m.LockContext(ctx)
+			},
+			func(ctx context.Context, _ string) error { _, err := m.UnlockContext(ctx); return err }), nil
+	}, err
+}
+
+// redisSetNX is the least that a lock costs with go-redis. It neither waits nor checks the owner.
+func redisSetNX(r *rig) (func() (pairFunc, error), error) {
+	c, err := r.connectRedis()
+	pair := func(key string, granted func()) error {
+		if ok, err := c.SetNX(context.Background(), key, "holder", 30*time.Second).Result(); !ok {
+			return fmt.Errorf("%s is not granted: %v", key, err)
+		}
+		granted()
+		return c.Del(context.Background(), key).Err()
+	}
+	return func() (pairFunc, error) { return pair, nil }, err
+}
+
+// postgresProgram also looks where Debian installs PostgreSQL.
+func postgresProgram(name string) string {
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name)
+	return append(found, name)[0]
+}
+
+// advisoryLock gives each caller a connection, because a lock belongs to its session. Such locks never touch the disk.
+func advisoryLock(r *rig) (func() (pairFunc, error), error) {
+	addr, err := r.startPostgres()
+	return func() (pairFunc, error) {
+		var c *pgx.Conn
+		if !servertest.Until(func() bool {
+			c, err = pgx.Connect(context.Background(), "postgres://compare@"+addr+"/postgres")
+			return err == nil
+		}) {
+			return nil, err
+		}
+		r.onClose(func() { c.Close(context.Background()) })
+		call := func(function string) func(context.Context, string) error {
+			query := "SELECT " + function + "(hashtextextended($1, 0))"
+			return func(ctx context.Context, key string) error { _, err := c.Exec(ctx, query, key); return err }
+		}
+		return bounded(call("pg_advisory_lock"), call("pg_advisory_unlock")), nil
+	}, err
+}
+
+func (r *rig) startPostgres() (addr string, err error) {
+	dir, err := os.MkdirTemp("/tmp", "compare-postgres-") // where another user can reach it
+	if err != nil {
+		return "", err
+	}
+	r.onClose(func() { os.RemoveAll(dir) })
+	var as *syscall.Credential
+	if os.Getuid() == 0 { // it refuses to run as root
+		owner, err := user.Lookup("nobody")
+		if err != nil {
+			return "", err
+		}
+		uid, _ := strconv.Atoi(owner.Uid)
+		gid, _ := strconv.Atoi(owner.Gid)
+		if err := os.Chown(dir, uid, gid); err != nil {
+			return "", err
+		}
+		as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+	}
+	command := func(name string, args ...string) *exec.Cmd {
+		cmd := exec.Command(postgresProgram(name), append(args, "-D", filepath.Join(dir, "data"))...)
+		cmd.Dir, cmd.Env, cmd.SysProcAttr = dir, servertest.Environ("LC_ALL=C"), &syscall.SysProcAttr{Credential: as}
+		return cmd
+	}
+	if out, err := command("initdb", "-U", "compare", "-A", "trust", "--no-sync").CombinedOutput(); err != nil {
+		return "", fmt.Errorf("initdb: %w\n%s", err, out)
+	}
+	addr = servertest.FreeAddr()
+	p, err := r.launchAt(addr, command("postgres", "-h", servertest.Host, "-p", portOf(addr), "-k", dir))
+	if err == nil {
+		r.onClose(func() { _ = p.Stop(servertest.Patience) }) // a kill would leave its shared memory behind
+	}
+	return addr, err
+}
