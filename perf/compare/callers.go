@@ -55,8 +55,13 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
 		t.wall, t.cpu, t.own, t.pairs = time.Since(began), t.cpu+cpu(), t.own+ownCPU(), t.pairs+p.pairs.Load()
 		p.over.Store(true)
-		if err := <-failed; err != nil {
-			return nil, fmt.Errorf("%w: %w", errDisturbed, err)
+		select {
+		case err := <-failed:
+			if err != nil {
+				return nil, fmt.Errorf("%w: %w", errDisturbed, err)
+			}
+		case <-time.After(servertest.Patience):
+			return nil, fmt.Errorf("a caller still waits %v after its turn", servertest.Patience)
 		}
 		for i := range all {
 			t.latency.merge(&all[i].latency)

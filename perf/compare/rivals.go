@@ -24,11 +24,10 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// bounded makes a pair of a lock and its unlock, which fails if the server hangs.
-func bounded(lock, unlock func(ctx context.Context, key string) error) pairFunc {
+// pairOf joins a lock and its unlock. They get no deadline, as ours get none: watching it costs a library up to a tenth of its rate.
+func pairOf(lock, unlock func(ctx context.Context, key string) error) pairFunc {
 	return func(key string, granted func()) error {
-		ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
-		defer cancel()
+		ctx := context.Background()
 		if err := lock(ctx, key); err != nil {
 			return err
 		}
@@ -67,12 +66,19 @@ func etcdMutex(r *rig) (func() (pairFunc, error), error) {
 		var session *concurrency.Session
 		var m *concurrency.Mutex
 		servertest.Until(func() bool { session, err = concurrency.NewSession(c); return err == nil }) // until a leader is elected
-		return bounded(
+		// An election can leave the key behind, and its session keeps it alive.
+		abandonOn := func(failed error) error {
+			if failed != nil {
+				servertest.Until(func() bool { _, err := c.Delete(c.Ctx(), m.Key()); return err == nil || c.Ctx().Err() != nil })
+			}
+			return failed
+		}
+		return pairOf(
 			func(ctx context.Context, key string) error {
 				m = concurrency.NewMutex(session, key)
-				return m.Lock(ctx)
+				return abandonOn(m.Lock(ctx))
 			},
-			func(ctx context.Context, _ string) error { return m.Unlock(ctx) }), err
+			func(ctx context.Context, _ string) error { return abandonOn(m.Unlock(ctx)) }), err
 	}, nil
 }
 
@@ -92,7 +98,7 @@ func redsyncMutex(r *rig) (func() (pairFunc, error), error) {
 	return func() (pairFunc, error) {
 		locks := redsync.New(goredis.NewPool(c))
 		var m *redsync.Mutex
-		return bounded(
+		return pairOf(
 			func(ctx context.Context, key string) error {
 				m = locks.NewMutex(key, redsync.WithTries(math.MaxInt))
 				return m.LockContext(ctx)
@@ -136,7 +142,7 @@ func advisoryLock(r *rig) (func() (pairFunc, error), error) {
 			query := "SELECT " + function + "(hashtextextended($1, 0))"
 			return func(ctx context.Context, key string) error { _, err := c.Exec(ctx, query, key); return err }
 		}
-		return bounded(call("pg_advisory_lock"), call("pg_advisory_unlock")), nil
+		return pairOf(call("pg_advisory_lock"), call("pg_advisory_unlock")), nil
 	}, err
 }
 
