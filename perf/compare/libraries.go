@@ -27,10 +27,8 @@ func (l library) calledBy(count, keys int) contestant {
 	}
 }
 
-// measureLibraries compares what an application would choose between, each through its usual Go library.
-func measureLibraries(o *options, out *figures) error {
-	var titles []string
-	var libraries []library
+// libraries are what an application would choose between, as far as their servers are installed.
+func (o *options) libraries() (titles []string, libraries []library) {
 	for _, l := range []struct {
 		title, program string
 		library
@@ -45,6 +43,12 @@ func measureLibraries(o *options, out *figures) error {
 			titles, libraries = append(titles, l.title), append(libraries, l.library)
 		}
 	}
+	return titles, libraries
+}
+
+// measureLibraries calls each server through its usual Go library.
+func measureLibraries(o *options, out *figures) error {
+	titles, libraries := o.libraries()
 	long := o.longer(5) // redsync retries after up to 250 ms
 	long.starts = 1
 	for _, use := range []struct {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,6 +79,36 @@ func TestCompare(t *testing.T) {
 				t.Errorf("the page lacks its table: %v", err)
 			}
 		})
+	}
+}
+
+// What is measured as a lock is one: two callers of a library never hold a key together.
+func TestLibrariesExclude(t *testing.T) {
+	o := shortOptions(t)
+	o.rounds = 1
+	titles, libraries := o.libraries()
+	for i, open := range libraries {
+		var holders atomic.Int32
+		var overlapped atomic.Bool
+		var watched library = func(r *rig) (func() (pairFunc, error), error) {
+			newPair, err := open(r)
+			return func() (pairFunc, error) {
+				pair, err := newPair()
+				return func(key string, granted func()) error {
+					return pair(key, func() {
+						granted()
+						if holders.Add(1) > 1 {
+							overlapped.Store(true)
+						}
+						time.Sleep(50 * time.Millisecond)
+						holders.Add(-1)
+					})
+				}, err
+			}, err
+		}
+		if _, err := compete(o, watched.calledBy(2, 1)); err != nil || overlapped.Load() {
+			t.Errorf("%s: two holders: %v; error: %v", titles[i], overlapped.Load(), err)
+		}
 	}
 }
 
