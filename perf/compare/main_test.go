@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -57,7 +58,7 @@ func TestCompare(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, part := range parts {
-		if part.name == "sweep" || part.name == "before" { // they take many seconds, and use what the others use
+		if slices.Contains([]string{"sweep", "before", "crate"}, part.name) { // they need many seconds, or another program
 			continue
 		}
 		t.Run(part.name, func(t *testing.T) {
