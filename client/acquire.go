@@ -74,14 +74,14 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 		c.free(k)
 		return nil, acquireError(key, ClassNotExecuted, ErrClosed, nil)
 	}
-	if !k.await(ctx) {
+	if !c.await(ctx, k) {
 		switch c.leave(k) {
 		case leftUnsent:
 			return nil, contextEnded(ctx, key)
 		case leftSent:
 			return nil, acquireError(key, ClassIndeterminate, ErrIndeterminate, causeOf(ctx))
 		}
-		<-k.done // a verdict was quicker
+		c.collect(k) // a verdict was quicker
 	}
 	w.returned = k.returned
 	if k.verdict == verdictIndeterminate && t.manner.survives {

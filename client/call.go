@@ -175,18 +175,43 @@ func (c *Client) free(k *call) {
 }
 
 // await waits for the verdict, or for the end of ctx, which it reports by false.
-func (k *call) await(ctx context.Context) bool {
+func (c *Client) await(ctx context.Context, k *call) bool {
 	ended := ctx.Done()
 	if ended == nil { // a select costs as much again as the rest of the wait
-		<-k.done
+		c.collect(k)
 		return true
 	}
 	select {
 	case <-k.done:
+		c.resumed()
 		return true
 	case <-ended:
 		return false
 	}
+}
+
+// collect waits for the verdict.
+func (c *Client) collect(k *call) {
+	<-k.done
+	c.resumed()
+}
+
+// resume wakes the caller of k.
+func (c *Client) resume(k *call) {
+	c.resuming.Add(1)
+	k.done <- struct{}{}
+}
+
+// resumed wakes a writer when the last caller that had a verdict runs. Callers that were answered
+// together often call again at once. In one Write, their calls share a cluster's commit.
+func (c *Client) resumed() {
+	if c.resuming.Add(-1) > 0 {
+		return
+	}
+	c.mu.Lock()
+	s := c.pickLocked()
+	c.mu.Unlock()
+	c.wake(s, false)
 }
 
 // roundTrip submits an extension or an inspect, waits for its verdict and frees it.
@@ -196,11 +221,11 @@ func (c *Client) roundTrip(ctx context.Context, k *call) request {
 		c.free(k)
 		return request{verdict: verdictClosed, cause: ErrClosed}
 	}
-	if !k.await(ctx) {
+	if !c.await(ctx, k) {
 		if k.present.CompareAndSwap(true, false) {
 			return request{verdict: verdictIndeterminate, cause: causeOf(ctx)}
 		}
-		<-k.done // the answer was quicker
+		c.collect(k) // the answer was quicker
 	}
 	defer c.free(k)
 	return k.request
@@ -216,7 +241,7 @@ func (k *call) settle(v verdict, cause error) {
 // deliver hands a settled call to its caller, if that still waits. No lock is held.
 func (c *Client) deliver(k *call) {
 	if k.kind == kindAcquire {
-		k.done <- struct{}{}
+		c.resume(k)
 		return
 	}
 	if k.kind == kindCompensation {
@@ -232,7 +257,7 @@ func (c *Client) deliver(k *call) {
 	c.turns.unref(k.turn)
 	waits := k.present.CompareAndSwap(true, false)
 	if waits {
-		k.done <- struct{}{}
+		c.resume(k)
 	} else {
 		c.free(k)
 	}
@@ -240,6 +265,10 @@ func (c *Client) deliver(k *call) {
 }
 
 func (c *Client) deliverAll(calls []*call) {
+	if len(calls) > 1 { // the first caller may run before the second is woken
+		c.resuming.Add(1)
+		defer c.resumed()
+	}
 	for _, k := range calls {
 		c.deliver(k)
 	}

@@ -36,6 +36,8 @@ type Client struct {
 	secrets  []auth.Secret // see readSecret
 	spelling atomic.Int32  // which of them the next session uses
 
+	resuming atomic.Int64 // callers that were woken and have not run yet
+
 	owner atomic.Uint64 // the last owner given out (§2.2)
 	calls sync.Pool     // of *call; per client, so that a synctest bubble keeps its own
 
@@ -212,9 +214,9 @@ func (c *Client) endQueued(k *call, v verdict, cause error) bool {
 }
 
 // pickLocked chooses a writer to wake for what is queued, the one with the
-// fewest unanswered calls; nil when those that are awake will do.
+// fewest unanswered calls; nil when those that are awake will do, or resumed will wake one.
 func (c *Client) pickLocked() *session {
-	if n := c.queue.len(); n == 0 || n <= c.waking*wakeFrames {
+	if n := c.queue.len(); n <= c.waking*wakeFrames || n < batchFrames && c.resuming.Load() > 0 {
 		return nil
 	}
 	var best *session

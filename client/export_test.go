@@ -17,6 +17,13 @@ func Dial(ctx context.Context, addr string) (net.Conn, error) {
 // SetLastOwner makes last the last owner given out.
 func (c *Client) SetLastOwner(last uint64) { c.owner.Store(last) }
 
+// SlowCaller acts as a caller that has its verdict and does not run until run is called.
+func (c *Client) SlowCaller() (run func()) {
+	k := c.newCall(kindAcquire, 1, "slow", never)
+	c.resume(k)
+	return func() { c.collect(k) }
+}
+
 // Gate puts a call with a matched grant before the gate that hands out
 // tickets: sent `age` ago, with `left` until its deadline.
 func (c *Client) Gate(key string, token uint64, age, left, lease, budget time.Duration) (*Ticket, error) {

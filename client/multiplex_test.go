@@ -246,3 +246,25 @@ func TestClient_4_ByDefaultASecondConnectionNeedsManyCalls(t *testing.T) {
 		r.wantConns(2)
 	})
 }
+
+func TestClient_4_CallersThatWereAnsweredTogetherShareAWrite(t *testing.T) {
+	for calls, early := range map[int]uint64{255: 0, 256: 1} { // a full batch does not wait
+		bubble(t, nil, func(r *rig) {
+			r.must("warm")
+			r.at(sec) // the writer is idle
+			before, run := r.c.Stats().Writes, r.c.SlowCaller()
+			for i := range calls {
+				r.call(r.ctx, fmt.Sprint("key", i))
+			}
+			r.at(2 * sec)
+			if writes := r.c.Stats().Writes - before; writes != early {
+				t.Errorf("%d calls: %d writes before the last caller ran, want %d", calls, writes, early)
+			}
+			run()
+			r.at(3 * sec)
+			if st := r.c.Stats(); st.Writes-before != 1 || st.Queued != 0 {
+				t.Errorf("%d calls: %+v", calls, st)
+			}
+		})
+	}
+}

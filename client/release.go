@@ -32,11 +32,11 @@ func (c *Client) release(ctx context.Context, key string, token uint64, t *Ticke
 		}
 		return err
 	}
-	if !k.await(ctx) {
+	if !c.await(ctx, k) {
 		if k.present.CompareAndSwap(true, false) {
 			return releaseError(key, ClassIndeterminate, ErrIndeterminate, causeOf(ctx))
 		}
-		<-k.done // the answer was quicker
+		c.collect(k) // the answer was quicker
 	}
 	if k.verdict == verdictUnconfirmed {
 		c.log.Warn("ticketing: the release is not confirmed: a reply was lost, or the server lost the lock", "key", key)
