@@ -53,7 +53,7 @@ type connKey struct{}
 
 // ConnContext is an http.Server's ConnContext.
 func ConnContext(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, BeneathTLS(conn))
+	return context.WithValue(ctx, connKey{}, beneathTLS(conn))
 }
 
 // Conn returns the connection of a request, beneath TLS; nil without ConnContext.
@@ -62,8 +62,8 @@ func Conn(r *http.Request) net.Conn {
 	return conn
 }
 
-// BeneathTLS returns a connection that closes at once. Closing TLS sends an alert, which can block.
-func BeneathTLS(conn net.Conn) net.Conn {
+// beneathTLS returns a connection that closes at once. Closing TLS sends an alert, which can block.
+func beneathTLS(conn net.Conn) net.Conn {
 	if encrypted, ok := conn.(*tls.Conn); ok {
 		return encrypted.NetConn()
 	}
@@ -75,7 +75,7 @@ func (l *Limiter) ConnState(conn net.Conn, state http.ConnState) {
 	if state == http.StateActive { // the rest of the request may never come
 		return
 	}
-	if evicted := l.update(BeneathTLS(conn), state); evicted != nil {
+	if evicted := l.update(beneathTLS(conn), state); evicted != nil {
 		evicted.Close()
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"net/http"
 	"runtime"
 	"runtime/debug"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,6 +44,7 @@ const (
 	shutdownGrace = 500 * time.Millisecond
 	readyTimeout  = 500 * time.Millisecond
 	redialPause   = 25 * time.Millisecond
+	spareTime     = 15 * time.Minute // after a request, for which the next one finds a processor
 )
 
 //go:embed openapi.json
@@ -114,30 +114,17 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	defer g.locks.Close()
 	defer runtime.KeepAlive(make([]byte, ballastBytes()))
-	bell, err := newDoorbell()
-	if err != nil {
-		return err
-	}
-	defer bell.close()
-	bell.watch(ln)
 	if g.cfg.TLS != nil {
 		ln = tls.NewListener(ln, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return g.tls.Load(), nil }})
 	}
 	requests, cancel := context.WithCancelCause(context.Background())
-	var ringing sync.WaitGroup
-	defer ringing.Wait()
 	defer cancel(nil)
-	ringing.Go(func() { bell.run(requests, func() { g.cfg.Processors.Enter(); g.cfg.Processors.Leave() }) })
 	server := &http.Server{
 		Handler: http.HandlerFunc(g.handle), MaxHeaderBytes: maxHeaderBytes,
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ErrorLog:    slog.NewLogLogger(g.cfg.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return requests },
-		ConnState:   g.connections.ConnState,
-		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			bell.watch(connlimit.BeneathTLS(conn))
-			return connlimit.ConnContext(ctx, conn)
-		},
+		ConnContext: connlimit.ConnContext, ConnState: g.connections.ConnState,
 	}
 	defer server.Close()
 	failed := make(chan error, 1)
@@ -192,7 +179,7 @@ func (g *Gateway) reachesLeader(ctx context.Context) bool {
 
 func (g *Gateway) handle(w http.ResponseWriter, r *http.Request) {
 	g.cfg.Processors.Enter()
-	defer g.cfg.Processors.Leave()
+	defer g.cfg.Processors.LeaveSpare(spareTime)
 	if err := g.route(w, r); err != nil {
 		problemOf(err).write(w)
 	}

@@ -11,7 +11,8 @@
 // 20 µs in a system call. That costs each fdatasync several switches between threads.
 //
 // Everything that is not a loop (accepting, HTTP, handshakes) would wait for a loop to
-// sleep, so it announces itself and gets processors of its own for as long as it works.
+// sleep, so it announces itself and gets processors of its own for as long as it works. Until it
+// has, Go notices input for it only every 10 ms. So the HTTP API leaves a spare processor behind.
 //
 // The package never looks at what the process does; loop and admin tell it.
 package procs
@@ -23,9 +24,9 @@ import (
 	"time"
 )
 
-// Quiet is how long after the last work the spare processors are kept: each
+// quiet is how long after the last work the spare processors are kept: each
 // change stops the world for some tens of microseconds.
-const Quiet = 200 * time.Millisecond
+const quiet = 200 * time.Millisecond
 
 // Governor decides how many processors there are. A nil Governor leaves the
 // number alone. Its methods may be called from any goroutine but an event loop's.
@@ -35,10 +36,11 @@ type Governor struct {
 
 	mu        sync.Mutex
 	threads   int // of loops and writers
-	few, many int // GOMAXPROCS with only the loops at work, and otherwise
+	many      int // GOMAXPROCS while more than the loops are at work
 	active    int // callers between Enter and Leave
 	raised    bool
 	lower     *time.Timer
+	spareEnds time.Time // until then there is a spare processor in any case
 }
 
 // New returns a Governor for a process with that many threads of event loops, and of goroutines
@@ -47,7 +49,7 @@ type Governor struct {
 func New(loops, writers int) *Governor {
 	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
 	g.AddThreads(loops + writers)
-	g.lower = time.AfterFunc(Quiet, g.settle)
+	g.lower = time.AfterFunc(quiet, g.settle)
 	return g
 }
 
@@ -62,11 +64,19 @@ func (g *Governor) AddThreads(n int) {
 	if !g.capped {
 		g.many = max(g.many, g.threads+1)
 	}
-	g.few = min(g.threads+g.spare, g.many)
-	if g.raised {
+	g.apply()
+}
+
+// apply sets the number. The caller holds mu.
+func (g *Governor) apply() {
+	switch {
+	case g.raised:
 		runtime.GOMAXPROCS(g.many)
-	} else {
-		runtime.GOMAXPROCS(g.few)
+	case time.Now().Before(g.spareEnds):
+		runtime.GOMAXPROCS(min(g.threads+1, g.many))
+		g.lower.Reset(time.Until(g.spareEnds))
+	default:
+		runtime.GOMAXPROCS(min(g.threads+g.spare, g.many))
 	}
 }
 
@@ -85,15 +95,21 @@ func (g *Governor) Enter() {
 }
 
 // Leave ends what Enter began.
-func (g *Governor) Leave() {
+func (g *Governor) Leave() { g.LeaveSpare(0) }
+
+// LeaveSpare is Leave for work that may come again: one spare processor stays for so long.
+func (g *Governor) LeaveSpare(d time.Duration) {
 	if g == nil {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if d > 0 {
+		g.spareEnds = time.Now().Add(d)
+	}
 	g.active--
 	if g.active == 0 {
-		g.lower.Reset(Quiet)
+		g.lower.Reset(quiet)
 	}
 }
 
@@ -105,8 +121,8 @@ func (g *Governor) Close() {
 func (g *Governor) settle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.active == 0 && g.raised {
+	if g.active == 0 {
 		g.raised = false
-		runtime.GOMAXPROCS(g.few)
+		g.apply()
 	}
 }

@@ -75,6 +75,23 @@ func TestGovernorWithAWriter(t *testing.T) {
 	g.Close()
 }
 
+func TestSpareProcessorStaysForItsTime(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "")
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8))
+	g := New(1, 0)
+	defer g.Close()
+	g.Enter()
+	g.LeaveSpare(time.Hour)
+	g.Enter()
+	g.Leave()
+	eventually(t, 2)
+	g.AddThreads(1)
+	eventually(t, 3)
+	g.Enter()
+	g.LeaveSpare(2 * quiet)
+	eventually(t, 2)
+}
+
 func TestOperatorSetsTheMost(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "3")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(3))
