@@ -10,7 +10,7 @@ import (
 
 // measureCluster loads three nodes that share the disk and the CPUs of this machine.
 func measureCluster(o *options, out *figures) error {
-	for _, sh := range []shape{{1, 1}, {64, 1}, pipelined} {
+	for _, sh := range []shape{{64, 1}, pipelined} {
 		all, err := compete(o.longer(2), threeNodes(o.binary, sh.work()))
 		if err != nil {
 			return fmt.Errorf("%v: %w", sh, err)

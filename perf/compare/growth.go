@@ -29,8 +29,8 @@ func measureGrowth(o *options, out *figures) error {
 		after(func(_ *rig, p *process, s subject) error { return fill(p, s, keys, 250) }, w),
 		after(func(r *rig, p *process, _ subject) error { return r.dialIdle(p, connections) }, w))
 	if err == nil {
-		out.cell(thousands(keys)+" held keys", "CPU per pair", all[1].relativeTo(all[0], serverCPU)).atMost(1.2)
-		out.cell(thousands(connections)+" idle connections", "CPU per pair", all[2].relativeTo(all[0], serverCPU)).atMost(1.2)
+		out.note("CPU per pair with "+thousands(keys)+" held keys, relative to 1,000", all[1].relativeTo(all[0], serverCPU)).atMost(1.2)
+		out.note("CPU per pair with "+thousands(connections)+" idle connections, relative to none", all[2].relativeTo(all[0], serverCPU)).atMost(1.2)
 	}
 	return err
 }

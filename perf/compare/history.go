@@ -1,6 +1,6 @@
 package main
 
-import "time"
+import "ticketing.example/internal/test/servertest"
 
 // measureHistory compares a server that records history with one that does not.
 func measureHistory(o *options, out *figures) error {
@@ -17,18 +17,18 @@ func measureHistory(o *options, out *figures) error {
 		return nil
 	}
 	return o.withRig(func(r *rig) error {
-		without, err := residentAfterExpiries(r, "HISTORY=false")
+		without, err := heapAfterExpiries(r, "HISTORY=false")
 		if err != nil {
 			return err
 		}
-		with, err := residentAfterExpiries(r, "HISTORY=true")
-		out.note("added RSS, MB", spreadOf(float64(with-without)/1e6)).atMost(16)
+		with, err := heapAfterExpiries(r, "HISTORY=true")
+		out.note("added heap, MB", spreadOf(float64(with-without)/1e6)).atMost(16)
 		return err
 	})
 }
 
-// residentAfterExpiries fills the history three times with the longest keys and names, all different.
-func residentAfterExpiries(r *rig, setting string) (int64, error) {
+// heapAfterExpiries fills the history three times with the longest keys and names, all different.
+func heapAfterExpiries(r *rig, setting string) (int, error) {
 	p, addr, err := r.startGateway(setting)
 	if err != nil {
 		return 0, err
@@ -37,5 +37,10 @@ func residentAfterExpiries(r *rig, setting string) (int64, error) {
 	for i := 0; i < 36_000 && err == nil; i++ {
 		_, err = c.post("/v1/acquire", `{"key":"%0128d","name":"%096d","lease_seconds":1}`, i, i)
 	}
-	return p.settled(2 * time.Second), err
+	if err != nil {
+		return 0, err
+	}
+	servertest.Until(func() bool { return p.gauge("keys") == 0 })
+	used, err := p.Footprint()
+	return used.Heap, err
 }

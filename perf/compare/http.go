@@ -154,6 +154,9 @@ func occasionalRequest(besideWaiter bool) contestant {
 			return nil, err
 		}
 		pair, err := r.gatewayPair(addr)
+		if err == nil {
+			err = pair("first", func() {})
+		}
 		return func(settle, d time.Duration) (*turn, error) {
 			var t turn
 			done := make(chan error, 1)
