@@ -75,7 +75,7 @@ func (s *Server) handleEndConnection(w http.ResponseWriter, r *http.Request) {
 	if err == nil && !ended {
 		err = errors.New("nothing is closed: that connection is already closed")
 	}
-	s.log.Warn("operator request to close a connection", "client", c.Addr.String(), "ended", ended, "from", r.RemoteAddr, "error", err)
+	s.withError(err).Warn("operator request to close a connection", "client", c.Addr.String(), "ended", ended, "from", r.RemoteAddr)
 	code, answer := s.outcome(err)
 	writeJSON(w, code, answer)
 }

@@ -23,7 +23,7 @@ func (s *Server) handleResume(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	paused, err := s.source.Resume()
-	s.log.Warn("crash pause cancelled by an operator", "paused", paused, "from", r.RemoteAddr, "error", err)
+	s.withError(err).Warn("crash pause cancelled by an operator", "paused", paused, "from", r.RemoteAddr)
 	if err != nil {
 		writeJSON(w, http.StatusServiceUnavailable, api.ResumeAnswer{Error: err.Error()})
 		return
