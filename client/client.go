@@ -216,7 +216,7 @@ func (c *Client) endQueued(k *call, v verdict, cause error) bool {
 // pickLocked chooses a writer to wake for what is queued, the one with the
 // fewest unanswered calls; nil when those that are awake will do, or resumed will wake one.
 func (c *Client) pickLocked() *session {
-	if n := c.queue.len(); n <= c.waking*wakeFrames || n < batchFrames && c.resuming.Load() > 0 {
+	if n := c.queue.len(); n <= c.waking*wakeFrames || n < batchFrames && !c.queue.urgent && c.resuming.Load() > 0 {
 		return nil
 	}
 	var best *session

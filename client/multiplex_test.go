@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
@@ -267,4 +268,24 @@ func TestClient_4_CallersThatWereAnsweredTogetherShareAWrite(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A busy process, or a logger that blocks, can keep an answered caller from running for long.
+func TestClient_4_ARenewalWaitsForNoOtherCaller(t *testing.T) {
+	bubble(t, nil, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		ticket := r.must("k", client.AutoExtend())
+		r.at(sec) // the writer is idle
+		defer r.c.SlowCaller()()
+		r.at(45 * sec)
+		if at, _ := r.extensions(); len(at) != 4 || !ticket.Held() {
+			t.Errorf("extended at %v; held: %v", at, ticket.Held())
+		}
+		before := r.c.Stats().Writes
+		r.call(r.ctx, "other")
+		r.at(46 * sec)
+		if r.c.Stats().Writes != before {
+			t.Error("after a renewal, other calls no longer wait to share a write")
+		}
+	})
 }

@@ -11,6 +11,7 @@ type queue struct {
 	next     instant // no entry's deadline is earlier; never when empty
 
 	holdCancels bool // they could overtake their acquires (order.go)
+	urgent      bool // releases may hold an extension, which must not wait to share a Write
 }
 
 func (q *queue) len() int { return q.releases.len() + q.cancels.len() + q.acquires.len() }
@@ -30,6 +31,7 @@ func (q *queue) lineOf(k *call) *fifo {
 func (q *queue) push(k *call) {
 	q.lineOf(k).push(k)
 	q.next = min(q.next, k.deadline)
+	q.urgent = q.urgent || k.kind == kindExtend
 }
 
 // pushFront puts calls that were taken before back, in their order.
@@ -39,6 +41,7 @@ func (q *queue) pushFront(calls []*call) {
 		for _, k := range calls {
 			if q.lineOf(k) == line {
 				own, q.next = append(own, k), min(q.next, k.deadline)
+				q.urgent = q.urgent || k.kind == kindExtend
 			}
 		}
 		line.pushFront(own)
@@ -48,6 +51,7 @@ func (q *queue) pushFront(calls []*call) {
 // take appends up to n calls to batch.
 func (q *queue) take(batch []*call, n int) []*call {
 	batch = q.releases.take(batch, n)
+	q.urgent = q.urgent && q.releases.len() > 0
 	if !q.holdCancels {
 		batch = q.cancels.take(batch, n-len(batch))
 	}
