@@ -11,12 +11,14 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/procs"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -263,5 +265,17 @@ func TestBallastFitsASmallMemoryLimit(t *testing.T) {
 	m, err := s.ReadMetrics()
 	if heap := m["go_memstats_heap_inuse_bytes"]; err != nil || heap == 0 || heap >= 16<<20 {
 		t.Errorf("%.0f bytes of heap: %v", heap, err)
+	}
+}
+
+func TestARequestLeavesASpareProcessor(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "")
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8))
+	processors := procs.New(1, 0)
+	defer processors.Close()
+	New(Config{Processors: processors, Connections: MinConnections}).handle(httptest.NewRecorder(), httptest.NewRequest("GET", "/v1/openapi.json", nil))
+	servertest.Until(func() bool { return runtime.GOMAXPROCS(0) < 8 })
+	if n := runtime.GOMAXPROCS(0); n != 2 {
+		t.Errorf("%d processors, want the loop's and a spare one", n)
 	}
 }

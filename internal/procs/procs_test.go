@@ -103,3 +103,14 @@ func TestOperatorSetsTheMost(t *testing.T) {
 	g.AddThreads(-7)
 	eventually(t, 1)
 }
+
+func TestSpareProcessorIsWithinTheOperatorsMost(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "2")
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	g := New(2, 0)
+	defer g.Close()
+	g.Enter()
+	g.LeaveSpare(time.Hour)
+	g.settle()
+	eventually(t, 2)
+}
