@@ -289,3 +289,31 @@ func TestClient_4_ARenewalWaitsForNoOtherCaller(t *testing.T) {
 		}
 	})
 }
+
+// endsWithTheAnswer is a context that is seen to be done only when the answer is there too.
+type endsWithTheAnswer struct{ context.Context }
+
+func (endsWithTheAnswer) Done() <-chan struct{} {
+	time.Sleep(ms)
+	done := make(chan struct{})
+	close(done)
+	return done
+}
+
+// A caller that takes its answer after its context has ended must not hold up later calls.
+func TestClient_4_AnAnswerAndTheEndOfAContextCoincide(t *testing.T) {
+	bubble(t, nil, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		r.must("warm", client.AutoExtend())
+		ctx := endsWithTheAnswer{r.ctx}
+		for range 40 { // a select takes either
+			ticket, err := r.c.Acquire(ctx, "k", 0)
+			if err == nil {
+				err = errors.Join(r.c.Extend(ctx, "k", ticket.Token(), time.Minute), ticket.Release(ctx))
+			}
+			if err != nil {
+				r.Fatal(err)
+			}
+		}
+	})
+}
