@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -170,7 +169,11 @@ func measure(o *options, chosen []string, docs string) error {
 			o.say("  %v", f)
 		}
 		if table := all.table(); docs != "" && table != "" {
-			if err := errors.Join(publish(docs, part.name, table), publish(docs, "machine", machine())); err != nil {
+			err := publish(docs, part.name, table)
+			if err == nil && part.name == "libraries" { // the only part that runs etcd: a run of another may find a different one
+				err = publish(docs, "machine", machine())
+			}
+			if err != nil {
 				return err
 			}
 		}
