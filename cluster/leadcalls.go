@@ -22,7 +22,8 @@ type leadCalls struct {
 	failed func(error)
 	epoch  uint64 // of the lead that the server was given last; 0: it was deposed. For the goroutine of run
 
-	served atomic.Bool // the server has taken over the keys at least once
+	queued uint64        // epoch of the latest Lead that was added; 0: it was deposed. For the goroutine of add
+	served atomic.Uint64 // epoch in which the server took over the keys last; 0: it never did
 
 	mu    sync.Mutex
 	queue []func() error
@@ -49,13 +50,17 @@ func (l *leadCalls) add(n core.Notice, c *core.Core) {
 			keys = append(keys, replica.Held{Key: held.Key, Token: held.Token, Lease: held.Lease, Elapsed: held.Lease - left, Terms: held.Terms})
 		}
 		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys), Pause: pause}
+		l.queued = n.Epoch
 		f = func() error {
 			l.epoch = n.Epoch
 			err := l.server.Lead(n.Epoch, s)
-			l.served.Store(err == nil)
+			if err == nil {
+				l.served.Store(n.Epoch)
+			}
 			return err
 		}
 	case core.NoticeDepose:
+		l.queued = 0
 		f = func() error {
 			l.epoch = 0
 			l.server.Depose(n.Epoch, replica.Deposed{Proposed: n.Proposed, Leader: n.Leader})
@@ -74,6 +79,10 @@ func (l *leadCalls) add(n core.Notice, c *core.Core) {
 	default:
 	}
 }
+
+// serves reports whether the server has taken over the keys of the current lead. It is
+// called on the goroutine of add.
+func (l *leadCalls) serves() bool { return l.queued != 0 && l.served.Load() == l.queued }
 
 // giveUp ends the lead of a node that fails, after run has returned. The other nodes may still agree on
 // any turn that was submitted.

@@ -27,7 +27,7 @@ func (n *Node) whyNotReady() string {
 		return "this node has no vote yet"
 	}
 	starting, applied := !n.wasReady.Load(), n.meter.applied.Load()
-	if starting && v.Lead == n.id && !n.calls.served.Load() {
+	if starting && v.Lead == n.id && n.calls.served.Load() == 0 {
 		return "this node was elected, and is still loading the locks"
 	}
 	for _, m := range v.Members {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"ticketing.example/cluster/core"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -16,5 +17,31 @@ func TestStartingLeaderIsReadyOnceItServes(t *testing.T) {
 	go n.calls.run(t.Context().Done())
 	if !servertest.Until(n.Ready) {
 		t.Error("not ready:", n.whyNotReady())
+	}
+}
+
+// Every term begins like that, and requests to the admin endpoint are refused meanwhile.
+func TestLeaderReportsServingOnceItHasTheLocks(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	serving := func() bool { return n.status(n.core).Serving }
+	if serving() {
+		t.Error("serving before the server has the locks")
+	}
+	go n.calls.run(t.Context().Done())
+	if !servertest.Until(serving) {
+		t.Fatal("not serving")
+	}
+
+	loading := &n.server.(*server).mu
+	loading.Lock()
+	n.calls.add(core.Notice{Kind: core.NoticeDepose, Epoch: 1}, n.core)
+	n.calls.add(core.Notice{Kind: core.NoticeLead, Epoch: 2}, n.core)
+	if serving() {
+		t.Error("serving with the locks of the term before")
+	}
+	loading.Unlock()
+	if !servertest.Until(serving) {
+		t.Error("not serving in the second term")
 	}
 }

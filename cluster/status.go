@@ -26,7 +26,7 @@ func (n *Node) Status() replica.Status {
 	defer cancel()
 	s := replica.Status{Role: "follower", Members: []replica.Member{}}
 	asked := make(chan replica.Status, 1)
-	if n.do(ctx, func(c *core.Core) error { asked <- n.ask(c); return nil }) == nil {
+	if n.do(ctx, func(c *core.Core) error { asked <- n.status(c); return nil }) == nil {
 		s = <-asked
 		counts := s.Counts
 		n.lastCounts.Store(&counts)
@@ -45,6 +45,13 @@ func (n *Node) Status() replica.Status {
 	s.NotReady, s.QuorumLost, s.CertificateExpires = n.whyNotReady(), n.quorumLost(), n.cfg.certificatesExpire()
 	s.Cluster, s.Node = n.cfg.Cluster, n.cfg.Node
 	s.Counts.Leaders, s.Counts.Snapshots, s.Fsync = n.meter.leaders.Load(), n.meter.snapshots.Load(), n.meter.histogram()
+	return s
+}
+
+// status is ask, but a leader serves only when its server has loaded the locks.
+func (n *Node) status(c *core.Core) replica.Status {
+	s := n.ask(c)
+	s.Serving = s.Serving && n.calls.serves()
 	return s
 }
 

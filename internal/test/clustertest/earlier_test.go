@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -114,7 +115,7 @@ func holdWithTerms(t *testing.T, s *servertest.Server, where string) {
 // termsOf lists the holds of holdWithTerms as an operator sees them.
 func termsOf(t *testing.T, s *servertest.Server) string {
 	get := func(query string) (page api.Keys) {
-		if _, body := s.Get("/keys" + query); json.Unmarshal([]byte(body), &page) != nil {
+		if status, body := s.Get("/keys" + query); status != http.StatusOK || json.Unmarshal([]byte(body), &page) != nil {
 			t.Fatal(body)
 		}
 		return page
