@@ -234,7 +234,10 @@ func TestSettingsMismatch(t *testing.T) {
 
 			restart(c.Nodes[2])
 			c.Until("the majority is without it", func() bool { return c.Settled().Status().Members[0].Unfit == "" && odd.Status().Members[0].Unfit == "" })
-			c.Run("transfer", odd.Name)
+			c.Until("it leads", func() bool {
+				c.Run("transfer", odd.Name)
+				return c.Settled() == odd
+			})
 			acquire(t, odd.ClientAddr(), "key")
 			restart(c.Nodes[2], setting)
 			c.Until("it gives up leadership", func() bool { return c.Settled() != odd })
