@@ -66,10 +66,10 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 	if err := syscall.Mkfifo(dir+"/state.new", 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for s.Running() {
-		_ = s.Process.Signal(syscall.SIGTERM) // it may have ended
-		time.Sleep(100 * time.Millisecond)
-	}
+	s.Signal(syscall.SIGTERM)
+	s.Logs(0, "draining")
+	time.Sleep(repeatedSignal)
+	s.Signal(syscall.SIGTERM)
 	s.Exits(1)
 	s.Logs(0, "ticketing: second signal")
 }
