@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/cluster/core"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -143,8 +145,17 @@ func (r *rig) stopByWork(victim *running) (n int) {
 			return n
 		case <-time.After(200 * time.Microsecond): // so that not all are one entry
 		}
+		victim.awaitSnapshot() // or the log could fill up before a slow snapshot fails
 		r.leader().submit(fmt.Sprintf("key-%0110d", n))
 	}
 	r.t.Fatalf("it takes %d entries", n)
 	return n
+}
+
+// awaitSnapshot returns when the node writes no snapshot, or has stopped.
+func (n *running) awaitSnapshot() {
+	servertest.Until(func() bool {
+		making := make(chan bool, 1)
+		return n.do(context.Background(), func(*core.Core) error { making <- n.making; return nil }) != nil || !<-making
+	})
 }
