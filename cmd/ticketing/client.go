@@ -285,6 +285,9 @@ func callFailed(c *client.Client, err error) error {
 	if bad, ok := errors.AsType[*client.InvalidKeyError](err); ok && bad.Reason != "is given twice" {
 		err = fmt.Errorf("%w; a key must be 1..128 bytes of UTF-8 without spaces or line breaks", err)
 	}
+	if errors.Is(err, client.ErrBusy) {
+		err = fmt.Errorf("%w; a full quota, or a full or slow disk, can also cause this: see `ticketing status`", err)
+	}
 	return &exitError{callCode(err, c.Stats().Connects > 0), callText(err)}
 }
 

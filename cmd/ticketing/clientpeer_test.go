@@ -78,6 +78,7 @@ func TestExitCodesOfCalls(t *testing.T) {
 		{"refused", scripted.Error("auth_failed"), "acquire k", exitNoSession, "auth_failed"},
 		{"too late", scripted.Grant(1), "acquire k --wait=200s --lease=1s --min-work-budget=1s", exitTimeout, "less than the min work budget"},
 		{"locked", scripted.Busy(), "lock k --wait=0s -- echo was run", exitBusy, "a limit of the server is reached"},
+		{"causes of busy", scripted.Busy(), "lock k --wait=0s -- echo was run", exitBusy, "(not granted); a full quota, or a full or slow disk, can also cause this"},
 		{"limit and shared", scripted.Busy(), "acquire k --limit=2 --shared", exitSetting, "--limit and --shared cannot"},
 		{"shared and slots", scripted.Busy(), "lock k --shared --slots=2 -- true", exitSetting, "--shared and --slots (TICKETING_SLOTS) cannot"},
 		{"shared set", scripted.Busy(), "lock k --also=l --atomic --shared -- true", exitSetting, "--shared and --atomic cannot"},
