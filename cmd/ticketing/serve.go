@@ -199,6 +199,7 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 	if cfg.AdminToken, err = credentials.AdminToken(c.AdminTokenFile); err != nil {
 		return nil, err
 	}
+	cfg.WarnIfUserIsAdmin(cfg.Server.Access)
 	if cfg.AdminPrivate = bool(c.AdminRequireToken); cfg.AdminPrivate && cfg.AdminToken == nil {
 		return nil, setting.Refuse("ADMIN_REQUIRE_TOKEN (--admin-require-token)", "true", "needs ADMIN_TOKEN_FILE")
 	}

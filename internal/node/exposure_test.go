@@ -4,6 +4,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"ticketing.example/internal/test/servertest"
 )
 
 // An admin endpoint that other machines reach is said aloud, and one that they
@@ -45,5 +47,38 @@ func TestAdminTellsNoSecret(t *testing.T) {
 				t.Errorf("%s: %d, tells the secret: %v", page, code, strings.Contains(body, secret))
 			}
 		}
+	}
+}
+
+// A user whose secret is the admin token can free every key.
+func TestAdminTokenOfAUserIsReported(t *testing.T) {
+	t.Parallel()
+	const token, warning = "correct-horse", `level=WARN msg="the admin token is also a secret in ACCESS_FILE`
+	dir := t.TempDir()
+	writeFile(t, dir+"/token", token+"\n")
+	writeFile(t, dir+"/access.toml", `users.billing = {secret_file = "billing", prefixes = ["billing/"]}`)
+	environ := []string{"ACCESS_FILE=" + dir + "/access.toml", "ADMIN_TOKEN_FILE=" + dir + "/token"}
+	expect := func(when, log string, want int) {
+		t.Helper()
+		if strings.Count(log, warning) != want || strings.Count(log, "user=billing") != want || strings.Contains(log, token) {
+			t.Errorf("%s: want %d warnings that name the user, and no secret:\n%s", when, want, log)
+		}
+	}
+	for _, c := range []struct {
+		atStart, atReload string
+		checked, served   int
+	}{
+		{"other\n" + token + "\n", "other\n", 1, 1},
+		{token + "s\n", "other\n" + token + "\n", 0, 1},
+	} {
+		writeFile(t, dir+"/billing", c.atStart)
+		_, log := servertest.StartJob(t, command(t, environ, "--check")).Exits(0)
+		expect("--check", log, c.checked)
+
+		s := start(t, command(t, environ))
+		writeFile(t, dir+"/billing", c.atReload)
+		s.Signal(syscall.SIGHUP)
+		s.Logs(0, "reload: ACCESS_FILE reloaded")
+		expect("start and reload", s.Log.String(), c.served)
 	}
 }

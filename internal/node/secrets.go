@@ -18,6 +18,17 @@ func (c *Config) LoadSecrets() (*auth.Secrets, *access.Policy, error) {
 	return policy.Secrets, policy, nil
 }
 
+// WarnIfUserIsAdmin reports a user of the policy, which may be nil, whose secret is the admin token.
+func (c *Config) WarnIfUserIsAdmin(policy *access.Policy) {
+	if policy == nil || c.AdminToken == nil {
+		return
+	}
+	if login := policy.Bearer(string(c.AdminToken)); login != nil && login.User != nil {
+		c.Logger.Warn("the admin token is also a secret in ACCESS_FILE, so that user can use the admin API and free every key: "+
+			"put a new token in ADMIN_TOKEN_FILE and restart", "user", login.User.Name)
+	}
+}
+
 // reloadSecrets replaces secrets and rules together, because a secret may move between their files.
 func (n *node) reloadSecrets() {
 	secrets, policy, err := n.LoadSecrets()
@@ -36,6 +47,7 @@ func (n *node) reloadSecrets() {
 	}
 	n.compareWithMembers(secrets, policy)
 	n.divideHistory()
+	n.WarnIfUserIsAdmin(policy)
 	if n.log.Info("reload: secrets reloaded", "secrets", secrets.Len()); policy != nil {
 		n.log.Info("reload: ACCESS_FILE reloaded", "users", len(policy.Users), "quotas", len(policy.Quotas))
 	}
