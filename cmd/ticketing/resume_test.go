@@ -21,6 +21,10 @@ func TestResume(t *testing.T) {
 		t.Errorf("status: %s", out)
 	}
 	waiting := servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=200s"))
+	s.AwaitMetric("ticketing_waiters", 1)
+	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "k")).Exits(exitDone); !strings.Contains(out, "it may be free") {
+		t.Errorf("keys: %s", out)
+	}
 	for _, want := range []string{"keys are granted again\n", "there was no pause: keys are granted\n"} {
 		if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "resume")).Exits(exitDone); out != want {
 			t.Errorf("resume: %q, want %q", out, want)

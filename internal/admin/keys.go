@@ -219,6 +219,8 @@ func (s *Server) describe(lock *loop.Lock, now time.Time) api.Key {
 	}
 	switch {
 	case k.Holder != nil || k.Name != "":
+	case lock.Granted.IsZero():
+		k.HolderUnknown = "it may be free, but in the pause after a crash any key may have a holder that the server does not know"
 	case lock.Connection == 0:
 		k.HolderUnknown = "the key was granted before this server started or became leader"
 	default:
