@@ -15,6 +15,7 @@ type Lock struct {
 	Key          []byte // valid during the call that gives it
 	Token        uint64
 	Owner        uint64
+	OwnerLost    bool      // the hold came back after a crash, without its owner
 	Connection   uint32    // the holder's number, for Server.Connection; 0: not known
 	Granted      time.Time // zero: held by an unknown client, in the pause after a crash
 	Ends         time.Time
@@ -137,7 +138,7 @@ func (srv *Server) Holders(ctx context.Context, key string, most int) ([]Lock, e
 
 func (srv *Server) lockOf(h *shard.Hold) Lock {
 	lock := Lock{
-		Key: h.Key, Token: h.Token, Owner: h.Owner, Connection: srv.connections.current(h.Connection, h.Client),
+		Key: h.Key, Token: h.Token, Owner: h.Owner, OwnerLost: h.OwnerLost, Connection: srv.connections.current(h.Connection, h.Client),
 		Granted: srv.at(h.Granted), Ends: srv.at(h.Deadline),
 		Waiters: h.Waiters, WaitingSince: srv.at(h.WaitingSince), GaveUp: srv.at(h.GaveUp),
 		Name: h.Client.Name(), Limit: h.Limit, Holders: h.Holders, Kept: h.Kept, Reserved: h.Reserved,

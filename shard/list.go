@@ -18,6 +18,7 @@ type Hold struct {
 	Key          []byte // the shard's, valid during the call
 	Token        uint64
 	Owner        uint64        // 0: not known
+	OwnerLost    bool          // the hold came back after a crash, without its owner
 	Connection   uint32        // the number of the holder's; 0: not known, because the hold is older than the server's life or lead
 	Granted      lease.Instant // for a hold of an unknown client (Pause): 0
 	Deadline     lease.Instant
@@ -106,9 +107,6 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 	case e.isHold():
 		by := s.entries.holders.At(i)
 		h.Owner, h.Connection, h.Client, h.Granted = by.owner, by.connection, s.clients.get(by.client), e.granted
-		if by.owner >= lostOwner && e.token < s.formerTokens {
-			h.Owner = 0
-		}
 	case e.kind == reserved:
 		h.Owner, h.Connection, h.Client = st.Owner, st.Connection, st.Client
 		if h.Token = st.token.Load(); h.Token != 0 {
@@ -116,6 +114,9 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 		} else {
 			h.Granted, h.Deadline, h.Reserved = st.since, st.since.Add(st.Wait), true
 		}
+	}
+	if st != nil && st.adoption != nil || h.Owner >= lostOwner && (h.Token < s.formerTokens || h.Connection == 0) {
+		h.Owner, h.OwnerLost = 0, true
 	}
 	return h, now < h.Deadline && h.Deadline != lease.Never
 }

@@ -39,7 +39,7 @@ func (r *runner) compareList() {
 			if h.Token != k.token || h.Granted != k.ends.Add(-k.lease) {
 				r.Fatalf("%.4s is listed as %+v, not as %+v", key, *h, *k)
 			}
-			if h.Connection != 0 && (h.Owner != r.holders[h.Token] || h.Connection != connectionOf(h.Owner)) {
+			if h.Connection != 0 && (h.OwnerLost || h.Owner != r.holders[h.Token] || h.Connection != connectionOf(h.Owner)) {
 				r.Fatalf("%.4s is listed as %+v, and %d holds it", key, *h, r.holders[h.Token])
 			}
 			if h.Connection == 0 && r.model.loaded == 0 {

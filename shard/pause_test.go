@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -88,6 +89,28 @@ func TestNoCancelReleasesAHoldThatCameBack(t *testing.T) {
 				if s.Deliver(start); s.Cancel(start, &a) || !s.Holds(start, a.Key, a.Hash, 7) {
 					t.Errorf("%s: a cancel of owner %d releases it", keys, a.Owner)
 				}
+			}
+		}
+	}
+}
+
+func TestNoKeyOfAHoldThatCameBackIsListedWithAnOwner(t *testing.T) {
+	for keys, limit := range map[string]uint16{"a": 1, "d": 2, "a d": 1} {
+		paused, restarted := pausedWorld(t).home([]byte(keys)), &world{failer: t, now: start}
+		restarted.boot(NewBudgets(100, 100))
+		next := restarted.home([]byte(keys))
+		comeBack(paused, keys, 7, limit)
+		paused.Save(start, func(r Restored) { next.Restore(start, &r) })
+		next.Deliver(start)
+		for when, s := range map[string]*Shard{"in the pause": paused, "after a planned restart": next} {
+			listed := 0
+			s.List(start, 0, ListPiece, func(h *Hold) {
+				if listed++; h.Owner != 0 || !h.OwnerLost {
+					t.Errorf("%s, %s: %s has the owner %d", keys, when, h.Key, h.Owner)
+				}
+			})
+			if listed != len(strings.Fields(keys)) {
+				t.Errorf("%s, %s: %d keys are listed", keys, when, listed)
 			}
 		}
 	}

@@ -17,8 +17,9 @@ import (
 type set struct {
 	// Any shard reads these; they do not change until the set is used again.
 	Attempt
-	parts []part
-	since lease.Instant
+	parts    []part
+	since    lease.Instant
+	adoption *Extension // not nil: no acquire, but a holder that comes back after a crash
 
 	// The hold as the home last published it, for the shards of the other keys.
 	token             atomic.Uint64 // 0: none
@@ -30,8 +31,7 @@ type set struct {
 	asked      int  // parts that were asked to reserve, and have not confirmed their drop
 	answered   bool // the request has had its first event
 	departure  departure
-	adoption   *Extension // not nil: no acquire, but a holder that comes back after a crash
-	next, prev *set       // in the list of its session, while reserving and present
+	next, prev *set // in the list of its session, while reserving and present
 }
 
 type setState uint8

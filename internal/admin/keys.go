@@ -214,7 +214,7 @@ func (s *Server) describe(lock *loop.Lock, now time.Time) api.Key {
 		Granted: lock.Granted, GaveUp: lock.GaveUp, LeftSeconds: max(0, lock.Ends.Sub(now).Seconds()), Waiters: lock.Waiters,
 		Name: lock.Name, Mode: api.ModeOf(lock.Limit), Holders: lock.Holders, Set: lock.Set, Kept: lock.Kept, Reserved: lock.Reserved,
 	}
-	if lock.Connection != 0 || lock.Name != "" {
+	if !lock.OwnerLost && (lock.Connection != 0 || lock.Name != "") {
 		k.Owner = &lock.Owner
 	}
 	switch {

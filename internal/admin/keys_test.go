@@ -185,6 +185,15 @@ func TestConnections(t *testing.T) {
 }
 
 // A key is blocked if one client holds it for long and others want it: they wait for it, or ask again and again.
+// A client may choose the owner 0.
+func TestLostOwnerIsLeftOut(t *testing.T) {
+	source := newFake()
+	source.locks = []loop.Lock{{Key: []byte("lost"), Name: "job", OwnerLost: true}, {Key: []byte("zero"), Name: "job"}}
+	if keys := readKeys(t, newServer(t, source), "/keys").Keys; len(keys) != 2 || keys[0].Owner != nil || keys[1].Owner == nil {
+		t.Errorf("%+v", keys)
+	}
+}
+
 func TestBlockedKeys(t *testing.T) {
 	source, now := newFake(), time.Now()
 	source.locks = []loop.Lock{
