@@ -87,7 +87,9 @@ func (o *options) size(full, quick int) int {
 
 func main() {
 	serveAsFloor()
-	if err := run(); err != nil {
+	beforeExit := cleanUpOnSignal()
+	err := run()
+	if beforeExit(); err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
 		os.Exit(1)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -21,9 +22,13 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// The test binary is the floor when it is asked to be, as compare is.
+// The test binary is the floor when it is asked to be, as compare is. Under the name compare, it is compare.
 func TestMain(m *testing.M) {
 	serveAsFloor()
+	if filepath.Base(os.Args[0]) == "compare" {
+		main()
+		return
+	}
 	os.Exit(m.Run())
 }
 
@@ -143,6 +148,33 @@ func TestServerThatEnds(t *testing.T) {
 		})
 		if !killed || err == nil {
 			t.Errorf("%s: measured before the kill: %v; error after it: %v", name, killed, err)
+		}
+	}
+}
+
+func TestSignalLeavesNothingBehind(t *testing.T) {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range []unix.Signal{unix.SIGINT, unix.SIGTERM} {
+		dir := servertest.DataDir(t)
+		cmd := exec.Command(self, "-ticketing", servertest.Program(t), "-only", "cluster", "-rounds", "1000")
+		cmd.Args[0], cmd.SysProcAttr = filepath.Join(dir, "compare"), &unix.SysProcAttr{Setpgid: true}
+		job := servertest.StartJob(t, cmd)
+		if !servertest.Until(func() bool {
+			nodes, _ := filepath.Glob(dir + "/compare-data-*/*")
+			return len(nodes) >= 2
+		}) {
+			t.Fatal("no second node has started")
+		}
+		job.Signal(s)
+		job.Exits(128 + int(s))
+		if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
+			t.Errorf("after %v: left behind: %v, %v", s, left, err)
+		}
+		if err := unix.Kill(-cmd.Process.Pid, 0); err != unix.ESRCH {
+			t.Errorf("after %v: a server is left in the process group: %v", s, err)
 		}
 	}
 }

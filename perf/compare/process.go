@@ -20,28 +20,35 @@ type process struct {
 
 // launch starts a server that prints its addresses.
 func (r *rig) launch(name string, cmd *exec.Cmd) (*process, error) {
-	p, err := servertest.Launch(cmd)
-	return r.adopt(name, p, err)
+	return r.own(name, func() (*servertest.Process, error) { return servertest.Launch(cmd) }, (*servertest.Process).Kill)
 }
 
 // launchAt starts a server of another project.
 func (r *rig) launchAt(addr string, cmd *exec.Cmd) (*process, error) {
-	p, err := servertest.LaunchAt(addr, cmd)
-	return r.adopt(cmd.Args[0], p, err)
+	return r.own(cmd.Args[0], func() (*servertest.Process, error) { return servertest.LaunchAt(addr, cmd) }, (*servertest.Process).Kill)
 }
 
-func (r *rig) adopt(name string, p *servertest.Process, err error) (*process, error) {
-	if err != nil {
+// own starts a server that is stopped with the rig.
+func (r *rig) own(name string, start func() (*servertest.Process, error), stop func(*servertest.Process)) (*process, error) {
+	p := &process{name: name}
+	if err := r.create(func() (_ func(), err error) {
+		p.Process, err = start()
+		return func() { stop(p.Process) }, err
+	}); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	r.onClose(p.Kill)
-	return &process{p, name}, nil
+	return p, nil
 }
 
 // dataDir makes a directory beside this program. That is on a disk, which /tmp may not be.
-func (r *rig) dataDir() (string, error) {
-	dir, err := os.MkdirTemp(filepath.Dir(os.Args[0]), "compare-data-")
-	r.onClose(func() { os.RemoveAll(dir) })
+func (r *rig) dataDir() (string, error) { return r.tempDir(filepath.Dir(os.Args[0]), "compare-data-") }
+
+// tempDir makes a directory that is removed with the rig.
+func (r *rig) tempDir(parent, prefix string) (dir string, err error) {
+	err = r.create(func() (_ func(), err error) {
+		dir, err = os.MkdirTemp(parent, prefix)
+		return func() { os.RemoveAll(dir) }, err
+	})
 	return dir, err
 }
 

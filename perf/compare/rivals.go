@@ -147,11 +147,10 @@ func advisoryLock(r *rig) (func() (pairFunc, error), error) {
 }
 
 func (r *rig) startPostgres() (addr string, err error) {
-	dir, err := os.MkdirTemp("/tmp", "compare-postgres-") // where another user can reach it
+	dir, err := r.tempDir("/tmp", "compare-postgres-") // where another user can reach it
 	if err != nil {
 		return "", err
 	}
-	r.onClose(func() { os.RemoveAll(dir) })
 	var as *syscall.Credential
 	if os.Getuid() == 0 { // it refuses to run as root
 		owner, err := user.Lookup("nobody")
@@ -170,13 +169,19 @@ func (r *rig) startPostgres() (addr string, err error) {
 		cmd.Dir, cmd.Env, cmd.SysProcAttr = dir, servertest.Environ("LC_ALL=C"), &syscall.SysProcAttr{Credential: as}
 		return cmd
 	}
-	if out, err := command("initdb", "-U", "compare", "-A", "trust", "--no-sync").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("initdb: %w\n%s", err, out)
-	}
 	addr = servertest.FreeAddr()
-	p, err := r.launchAt(addr, command("postgres", "-h", servertest.Host, "-p", portOf(addr), "-k", dir))
-	if err == nil {
-		r.onClose(func() { _ = p.Stop(servertest.Patience) }) // a kill would leave its shared memory behind
-	}
+	_, err = r.own("postgres", func() (*servertest.Process, error) {
+		if out, err := command("initdb", "-U", "compare", "-A", "trust", "--no-sync").CombinedOutput(); err != nil {
+			return nil, fmt.Errorf("initdb: %w\n%s", err, out)
+		}
+		return servertest.LaunchAt(addr, command("postgres", "-h", servertest.Host, "-p", portOf(addr), "-k", dir))
+	}, stopPostgres)
 	return addr, err
+}
+
+// stopPostgres uses SIGINT: a kill would leave shared memory behind, and SIGTERM waits for the clients.
+func stopPostgres(p *servertest.Process) {
+	_ = p.Signal(syscall.SIGINT) // it may have exited
+	_ = p.Wait(servertest.Patience)
+	p.Kill()
 }
