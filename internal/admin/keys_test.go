@@ -184,7 +184,6 @@ func TestConnections(t *testing.T) {
 	}
 }
 
-// A key is blocked if one client holds it for long and others want it: they wait for it, or ask again and again.
 // A client may choose the owner 0.
 func TestLostOwnerIsLeftOut(t *testing.T) {
 	source := newFake()
@@ -194,6 +193,7 @@ func TestLostOwnerIsLeftOut(t *testing.T) {
 	}
 }
 
+// A key is blocked if one client holds it for long and others want it: they wait for it, or ask again and again.
 func TestBlockedKeys(t *testing.T) {
 	source, now := newFake(), time.Now()
 	source.locks = []loop.Lock{
