@@ -205,6 +205,11 @@ export class Core extends Leases implements LinkOwner {
     );
   }
 
+  override forget(lease: Lease): void {
+    super.forget(lease);
+    if (lease.renewal) this.queue.delete(lease.renewal); // it may outlast the release (§5.3)
+  }
+
   /** Release a grant without waiting for it. */
   giveBack(lease: Lease, now: number): void {
     this.forget(lease);

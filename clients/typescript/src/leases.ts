@@ -106,6 +106,7 @@ export abstract class Leases {
     const call = this.extend(lease, seconds, now);
     call.extends = lease;
     call.limit = lease.limit;
+    lease.renewal = call;
     return call;
   }
 

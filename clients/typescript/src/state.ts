@@ -117,6 +117,8 @@ export class Lease {
   received: number;
   /** Why it is not extended in full, as the end of a message. */
   note = "";
+  /** Its latest automatic extension. */
+  renewal: Call | undefined;
   /** Is called when the server says that it is lost. */
   onLost: (() => void) | undefined;
 
