@@ -532,14 +532,18 @@ export class Core extends Leases implements LinkOwner {
         call.repeated ||= link.level === 2 || call.survives;
         this.watch(call.deadline);
       }
-      this.queue = new Set([...link.acquires.values(), ...this.queue]); // in front: they came first
+      // In front: they came first. An acquire must not pass the cancel or release of an earlier grant of its key.
+      const later = this.queue;
+      this.queue = new Set();
+      for (const calls of link.releases.values()) this.again(calls, now, false);
+      for (const call of [...link.acquires.values(), ...later]) this.queue.add(call);
     } else {
       for (const call of link.acquires.values()) {
         if (link.hasExtensions !== false) this.cancel(call, now);
         this.settle(call, new IndeterminateError(`the connection closed without an answer: ${error.message}`), error);
       }
+      for (const calls of link.releases.values()) this.again(calls, now, !how.unexecuted);
     }
-    for (const calls of link.releases.values()) this.again(calls, now, !how.unexecuted);
     if (!this.link && this.route.refused()) this.refuse(error);
   }
 
