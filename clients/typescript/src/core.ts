@@ -170,7 +170,7 @@ export class Core extends Leases implements LinkOwner {
   }
 
   protected submit(call: Call): void {
-    if (this.closed && call.kind !== "compensation" && call.kind !== "cancel") this.checkOpen();
+    if (this.closed) this.checkOpen();
     this.queue.add(call);
     this.watch(call.deadline);
   }
@@ -279,7 +279,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** Release a grant that no caller gets (§3.3). */
   compensate(key: string, token: string, now: number): void {
-    if (this.compensations === MAX_COMPENSATIONS) {
+    if (this.closed || this.compensations === MAX_COMPENSATIONS) {
       this.dropped++;
       return;
     }
@@ -299,7 +299,7 @@ export class Core extends Leases implements LinkOwner {
     const cancel = new Call("cancel", owner, key, deadline);
     cancel.needsExtensions = true;
     cancel.urgentUntil = urgentUntil;
-    if (this.cancels < MAX_CANCELS) {
+    if (!this.closed && this.cancels < MAX_CANCELS) {
       this.cancels++;
       this.submit(cancel);
     }
