@@ -27,7 +27,7 @@ import {
   type TicketingError,
   UnavailableError,
 } from "./errors.js";
-import { parseAddress } from "./inputs.js";
+import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
 import { Route } from "./route.js";
@@ -78,7 +78,7 @@ export class Core extends Leases implements LinkOwner {
   /** On their way. */
   private compensations = 0;
   private cancels = 0;
-  /** Of the last tick. */
+  /** Of the last advance. */
   private time = 0;
 
   constructor(
@@ -263,7 +263,7 @@ export class Core extends Leases implements LinkOwner {
   /** Whether calls are under way, or grants may come that are to be released. */
   get busy(): boolean {
     for (const call of this.queue) if (this.time < call.urgentUntil) return true;
-    for (const link of this.links) if (link.busy) return true;
+    for (const link of this.links) if (link.busy && this.time < link.urgentUntil) return true;
     return this.parked.size > 0;
   }
 
@@ -338,6 +338,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** End what is overdue, and send what is queued. */
   advance(now: number): void {
+    this.time = now;
     if (now >= this.next) this.tick(now);
     if (this.queue.size > 0) this.flush(now);
     if (this.withdrawals.size > 0) this.checkWithdrawals(now);
@@ -357,7 +358,6 @@ export class Core extends Leases implements LinkOwner {
   }
 
   private tick(now: number): void {
-    this.time = now;
     this.next = Infinity;
     for (const call of this.queue) {
       if (call.deadline <= now) {
@@ -501,6 +501,8 @@ export class Core extends Leases implements LinkOwner {
     }
     link.left = link.shut = true; // closing our side makes the server drop what is still in its queue
     link.deadline = Math.max(now + LINGER_LIMIT, link.waitsUntil);
+    // A wait may have hours left. With extensions, its cancel releases a late grant.
+    link.urgentUntil = now + (link.hasExtensions ? RELEASE_LIMIT : MAX_WAIT);
     this.watch(link.deadline);
     this.changed.push(link);
   }

@@ -134,6 +134,8 @@ export class Link {
   readonly abandoned = new Map<string, string>();
   /** The last wait of an abandoned attempt is over at the server. */
   waitsUntil = 0;
+  /** Once it is left, it keeps the process alive until then. */
+  urgentUntil = Infinity;
   /** Unanswered, by token and key; extensions too. */
   readonly releases = new Map<string, Call[]>();
 
