@@ -19,13 +19,15 @@ export class Wait {
 
   async acquire(key: string, immediate: boolean): Promise<Lease> {
     const { core, runner, terms, signal } = this;
+    // A later grant leaves a job no time to extend its lease.
+    const budget = terms.holds || terms.leads ? (terms.lease * SECOND) / 4 : terms.budget;
     let unsure: Call[] = []; // attempts that may have been granted
     for (let repeated = false; ; repeated = true) {
       signal?.throwIfAborted();
       const call = this.attempt(key, immediate, repeated);
       try {
         await runner.settled(call, signal);
-        if (!signal?.aborted) return core.collect(call, terms.budget, now());
+        if (!signal?.aborted) return core.collect(call, budget, now());
         core.leave(call, now());
         throw signal.reason;
       } catch (error) {
