@@ -159,7 +159,7 @@ export class Client implements AsyncDisposable {
           (kind) => error instanceof kind,
         );
         if (final || signal?.aborted) throw error;
-        await new Promise((resolve) => setTimeout(resolve, 500 + Math.random() * 500));
+        if (!this.closing) await this.#runner.settled(this.#core.pause(now() + 500 + Math.random() * 500), signal);
         continue;
       }
       this.#runner.beginJob();
@@ -309,6 +309,7 @@ export class Client implements AsyncDisposable {
 
   /** Wait until a short first lease is extended, and return whether it is. The work may block the event loop. */
   private async lengthen(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
+    signal?.throwIfAborted();
     const [core, short] = [this.#core, lease.ends];
     let call = core.lengthen(lease, seconds, now());
     while (call) {

@@ -128,7 +128,7 @@ export class Core extends Leases implements LinkOwner {
     return call;
   }
 
-  /** Return a call that is settled then. */
+  /** Return a call that is settled then, or by close. */
   pause(until: number): Call {
     const call = new Call("group", "", "", until);
     this.park(call, until);
@@ -220,6 +220,7 @@ export class Core extends Leases implements LinkOwner {
   leave(call: Call, now: number): void {
     call.waiter = undefined;
     if (call.kind === "maxHold" || call.kind === "inspect") this.queue.delete(call);
+    if (call.kind === "group") this.parked.delete(call);
     if (call.kind !== "acquire") return;
     const link = [...this.links].find((one) => one.acquires.has(call.id));
     if (call.settled) {
@@ -241,6 +242,11 @@ export class Core extends Leases implements LinkOwner {
       if (!withoutEffect(call) && !call.extends && call.urgentUntil > 0) continue;
       this.queue.delete(call);
       this.settle(call, new ClientClosedError("the client was closed"));
+    }
+    for (const call of this.parked) {
+      if (call.kind !== "group") continue;
+      this.parked.delete(call);
+      this.settle(call);
     }
     for (const link of this.links) {
       for (const call of link.acquires.values()) {
