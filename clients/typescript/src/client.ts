@@ -162,14 +162,15 @@ export class Client implements AsyncDisposable {
         if (!this.closing) await this.#runner.settled(this.#core.pause(now() + 500 + Math.random() * 500), signal);
         continue;
       }
+      const done = () => ticket.held || ticket.staysLocked || signal?.aborted;
       this.#runner.beginJob();
       try {
         const result = await runUntil(signal, ticket, work);
-        if (ticket.held || signal?.aborted) return result;
+        if (done()) return result;
       } catch (error) {
-        if (ticket.held || signal?.aborted) throw error;
+        if (done()) throw error;
       } finally {
-        await ticket.release().catch(() => {}); // the lease ends it
+        if (!ticket.staysLocked) await ticket.release().catch(() => {}); // the lease ends it
         this.#runner.endJob();
       }
     }

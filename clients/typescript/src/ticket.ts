@@ -154,6 +154,11 @@ export class Ticket implements AsyncDisposable {
     this.expiry.abort(reason);
   }
 
+  /** @internal Whether `keep` has left the key locked. */
+  get staysLocked(): boolean {
+    return this.kept;
+  }
+
   /** @internal Whether the key was released, or left locked by `keep`. */
   get givenBack(): boolean {
     return this.kept || this.released !== undefined;
