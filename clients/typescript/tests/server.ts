@@ -27,30 +27,52 @@ export async function startServer(more = {}): Promise<{ address: string; stop: (
   return { address: line.split(" ")[1]!, stop };
 }
 
+export interface Relay {
+  address: string;
+  /** Close all connections, and lead new ones to this server. */
+  to: (address?: string) => void;
+  /** From the first request that matches, deliver nothing and close nothing, as a frozen server does. */
+  freezeAt: (request: RegExp) => Promise<void>;
+  stop: () => void;
+}
+
 /** An address that leads to a server, and then to another one: as if a server was restarted. At first there is none. */
-export async function startRelay(): Promise<{ address: string; to: (address?: string) => void; stop: () => void }> {
+export async function startRelay(): Promise<Relay> {
   const sockets = new Set<Socket>();
   let port = 0;
-  const relay = createServer((socket) => {
+  let frozen = false;
+  let watch = (_request: string) => {};
+  const relay = createServer({ allowHalfOpen: true }, (socket) => {
     sockets.add(socket);
     socket.on("error", () => {}).on("close", () => sockets.delete(socket));
+    if (frozen) return;
     if (port === 0) {
       socket.destroy();
       return;
     }
     const server = connect(port, "127.0.0.1").on("error", () => {});
-    server.on("close", () => socket.destroy());
-    socket.on("close", () => server.destroy());
-    socket.pipe(server).pipe(socket);
+    server.on("data", (data) => frozen || socket.write(data)).on("close", () => frozen || socket.destroy());
+    socket.on("end", () => frozen || server.end()).on("close", () => server.destroy());
+    socket.on("data", (data) => {
+      watch(data.toString("latin1"));
+      if (!frozen) server.write(data);
+    });
   });
   await once(relay.listen(0, "127.0.0.1"), "listening");
   const to = (address = ":0") => {
     port = Number(address.split(":")[1]);
     for (const socket of sockets) socket.destroy();
   };
+  const freezeAt = (request: RegExp) =>
+    new Promise<void>((resolve) => {
+      watch = (data) => {
+        frozen ||= request.test(data);
+        if (frozen) resolve();
+      };
+    });
   const stop = () => {
     to();
     relay.close();
   };
-  return { address: `127.0.0.1:${(relay.address() as AddressInfo).port}`, to, stop };
+  return { address: `127.0.0.1:${(relay.address() as AddressInfo).port}`, to, freezeAt, stop };
 }
