@@ -1,9 +1,9 @@
 /**
  * A client for the Ticketing lock server.
  *
- * For readers: `core.ts` is the client without I/O, a state machine, and `link.ts` is its part for one connection.
- * `runner.ts` connects them to sockets, and `client.ts` has the calls. `codec.ts` has the frames, and `route.ts` chooses
- * the server.
+ * For readers: `core.ts` is the client without I/O, a state machine. `connection.ts` is the handshake of one connection,
+ * `link.ts` adds the calls on it, and `outcomes.ts` interprets their replies. `runner.ts` connects them to sockets, and
+ * `client.ts` has the calls. `codec.ts` has the frames, and `route.ts` chooses the server.
  */
 export { Client } from "./client.js";
 export * from "./errors.js";

@@ -1,33 +1,18 @@
-/** One connection without I/O: the greeting, what was sent, and the answers. */
+/** The calls on one connection, without I/O: what was sent, what is overdue, and which call a reply answers. */
 import * as codec from "./codec.js";
-import {
-  BusyError,
-  DeniedError,
-  HandshakeError,
-  IndeterminateError,
-  NoExtensionsError,
-  NotHeldError,
-  PausedError,
-  RefusedError,
-  TicketingError,
-  UnavailableError,
-  UnsupportedError,
-  WaitTimeoutError,
-} from "./errors.js";
+import { Connection, type ConnectionOwner } from "./connection.js";
+import { HandshakeError, IndeterminateError, NoExtensionsError, TicketingError, UnsupportedError } from "./errors.js";
 import { MAX_LEASE, MAX_WAIT } from "./inputs.js";
+import { type Settler, settleAcquire, settleRefused, settleRepeatable } from "./outcomes.js";
 import { acquireRequest, repeatableRequest } from "./requests.js";
-import { Call, IMMEDIATE_LIMIT, type Kind, SECOND, STORE_LIMIT } from "./state.js";
+import { Call, IMMEDIATE_LIMIT, type Kind, REPEAT_AFTER, SECOND, STORE_LIMIT } from "./state.js";
 
 /** An answer of the server may come this late (§2.7). */
 const GRACE = 250;
 /** When the client notices so late that time is up, the whole process stood still (§2.7). */
 const STALL = 50;
-/** A release without an answer is sent again, then after twice that (§3.4). */
-const REPEAT_AFTER = SECOND;
-const GREETING_LIMIT = 3 * SECOND;
 /** For the answer to a hello, if a call depends on that. */
 const HELLO_LIMIT = 3 * SECOND;
-const NUDGE_AFTER = 250;
 /** Between probes when many calls wait (§2.11). */
 const PROBE_SPACING = 1;
 /** Between looks whether a server hangs, while calls wait (§2.12). */
@@ -72,21 +57,11 @@ export interface End {
 }
 
 /** What a link reports to. */
-export interface LinkOwner {
-  readonly changed: Link[];
-  readonly secrets: Uint8Array[];
-  readonly tls: boolean;
-  readonly hello: string;
-  maxHold: number;
-  holdStale: boolean;
-  watch(time: number): void;
-  settle(call: Call, error?: TicketingError): void;
-  again(calls: Call[], now: number, resent: boolean): void;
+export interface LinkOwner extends ConnectionOwner, Settler {
   compensate(key: string, token: string, now: number): void;
   cancel(call: Call, now: number): void;
   stopExtending(): void;
   races(call: Call, own: Link): boolean;
-  park(call: Call, until: number): void;
   others(link: Link): string[];
   suspect(link: Link, now: number): void;
   welcomed(link: Link, now: number): void;
@@ -97,26 +72,12 @@ export interface LinkOwner {
   end(link: Link, error: Error, now: number, how?: End): void;
 }
 
-/** One connection. The front end calls begin, received and lost, and sends what take returns. */
-export class Link {
-  /** The front end looks up its host. */
-  resolving = false;
-  connected = false;
-  /** It was greeted: requests may be sent. */
-  open = false;
+/** The front end calls begin, received and lost, and sends what take returns. */
+export class Link extends Connection {
   /** It is only read until the server closes. */
   left = false;
-  ended = false;
-  /** Close the sending side when everything is sent. */
-  shut = false;
   /** It has answered a request. */
   proven = false;
-  /** Undefined: its hellos are not answered yet. */
-  hasExtensions: boolean | undefined;
-  /** Of the extensions. */
-  level = 0;
-  channel = 0; // §7.7
-  generation = 0;
   /** It only waits for the answer to its hello (§2.13). */
   scouts = false;
   /** A scout follows one redirect. */
@@ -145,34 +106,16 @@ export class Link {
   private retired = false;
   /** Since something was last received. */
   private pinged = false;
-  /** As H has said. */
-  private maxHold = 0;
-  private user = "";
   private helloBy = Infinity;
-  private nudgeAt = Infinity;
-  /** A reply that is not whole yet. */
-  private rest = "";
-  private out = "";
   /** When sent, and for which calls, by key. */
   private readonly probes = new Map<string, { sent: number; calls: Call[] }>();
 
   constructor(
-    private readonly core: LinkOwner,
-    readonly address: string,
-    /** Of connecting, of the greeting, or of lingering. */
-    public deadline: number,
-  ) {}
-
-  // The connection
-
-  /** It is connected, and its TLS handshake is done. The server speaks first. */
-  begin(now: number): void {
-    this.connected = true;
-    this.deadline = now + GREETING_LIMIT;
-    if (!this.core.tls && this.core.secrets.length === 0) {
-      this.nudgeAt = now + NUDGE_AFTER;
-      this.core.watch(this.nudgeAt);
-    }
+    protected override readonly core: LinkOwner,
+    address: string,
+    deadline: number,
+  ) {
+    super(core, address, deadline);
   }
 
   /** The connection has ended, or could not be made. */
@@ -183,26 +126,6 @@ export class Link {
       error = new Error(`${this.address}: ${why}`, { cause: error });
     }
     this.core.end(this, error, now);
-  }
-
-  /** Return what keeps the link from opening. */
-  timeout(): Error {
-    let why = "the connection was not established in time";
-    if (this.resolving) why = "the DNS look-up has not finished in time";
-    if (this.connected) why = "the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server";
-    return new Error(`${this.address}: ${why}`);
-  }
-
-  /** Return what is to be sent now. */
-  take(): string {
-    const data = this.out;
-    this.out = "";
-    return data;
-  }
-
-  private write(data: string): void {
-    this.out += data;
-    this.core.changed.push(this);
   }
 
   // Calls
@@ -319,20 +242,9 @@ export class Link {
 
   /** End what is overdue, and send probes. */
   tick(now: number): void {
-    if (this.open && !this.left && !this.scouts) {
-      this.sweep(now);
-      return;
-    }
-    if (this.deadline <= now) {
-      this.core.end(this, this.timeout(), now);
-      return;
-    }
-    if (this.nudgeAt <= now) {
-      // A server that speaks TLS waits for the client to begin. Empty frames make it refuse the client.
-      this.nudgeAt = Infinity;
-      this.write("\n".repeat(5));
-    }
-    this.core.watch(Math.min(this.nudgeAt, this.deadline));
+    if (this.open && !this.left && !this.scouts) this.sweep(now);
+    else if (this.deadline <= now) this.core.end(this, this.timeout(), now);
+    else this.maybeNudge(now);
   }
 
   private sweep(now: number): void {
@@ -449,7 +361,7 @@ export class Link {
     this.suspected = this.pinged = false;
     this.silentLooks = 0;
     try {
-      this.read(this.rest + data, now);
+      this.read(data, now);
     } catch (error) {
       if (!(error instanceof codec.MalformedError)) throw error;
       const kind = this.open ? Error : HandshakeError;
@@ -458,38 +370,7 @@ export class Link {
     this.core.answered(this, now);
   }
 
-  private read(data: string, now: number): void {
-    let at = this.open ? 0 : this.greeted(data);
-    while (this.open && at < data.length && !this.ended) {
-      const reply = codec.parseReply(data, at, this.hasExtensions !== false);
-      if (!reply) break;
-      at = reply.end;
-      this.match(reply, now);
-    }
-    this.rest = data.slice(at);
-  }
-
-  /** Answer the greeting once it is whole, and return where the replies begin. */
-  private greeted(data: string): number {
-    if (data.startsWith("\x15")) throw new codec.MalformedError("the server requires TLS"); // a TLS alert
-    const end = data.indexOf("\n");
-    if (end < 0 && data.length < 256) return 0;
-    const { required, nonce } = codec.parseGreeting(data.slice(0, Math.max(end, 0)));
-    const [secret] = this.core.secrets;
-    if (required && !secret) {
-      throw new codec.MalformedError("the server requires a secret and the client has none");
-    }
-    if (secret && !required) {
-      throw new codec.MalformedError("the client has a secret and the server has none");
-    }
-    if (secret) this.write(`${codec.digest(secret, nonce)}\n`);
-    this.write(this.core.hello + codec.channelFrame(this.channel, this.generation));
-    this.open = true;
-    this.nudgeAt = Infinity;
-    return end + 1;
-  }
-
-  private match(reply: codec.Reply, now: number): void {
+  protected match(reply: codec.Reply, now: number): void {
     switch (reply.op) {
       case "A":
       case "T":
@@ -554,14 +435,7 @@ export class Link {
   }
 
   private matchHello(reply: codec.Reply, now: number): void {
-    if (this.hasExtensions !== undefined) return;
-    if (reply.op === "H") {
-      this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
-      this.core.holdStale = false;
-      if (++this.level < 2) return;
-      this.user = codec.decodeText(reply.text.slice("2=".length));
-    }
-    this.hasExtensions = this.level > 0;
+    if (!this.learnLevel(reply)) return;
     this.scouts = false;
     this.core.welcomed(this, now);
   }
@@ -579,18 +453,7 @@ export class Link {
     if (call.key !== reply.text) throw new codec.MalformedError("the server answered an attempt with another key");
     this.acquires.delete(reply.owner);
     this.prove();
-    if (reply.op === "A") {
-      call.token = reply.token;
-      this.core.settle(call);
-    } else if (reply.op === "T") {
-      this.core.settle(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
-    } else if (reply.op === "U") {
-      this.core.settle(call, new PausedError("the server is unavailable: paused after a crash or recovery"));
-    } else if (reply.op === "V") {
-      this.core.settle(call, new UnsupportedError("the server does not support this until every member is upgraded"));
-    } else {
-      this.core.settle(call, new BusyError("a limit of the server is reached"));
-    }
+    settleAcquire(this.core, call, reply);
   }
 
   /** Return the oldest call that this reply answers, unless it was given up. */
@@ -611,58 +474,14 @@ export class Link {
       return;
     }
     const call = this.takeCall(reply.op, reply.token || reply.owner, reply.text);
-    if (!call) return;
-    call.token = reply.token;
-    call.confirmed = reply.op !== "N";
-    if (call.kind === "cancel") {
-      // On another channel of the same server, it may have overtaken its acquire.
-      call.confirmed = call.path?.address !== this.address || call.path.channel === this.channel;
-      this.core.settle(call);
-    } else if (call.confirmed && call.racing) {
-      call.resent = true;
-      call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
-      this.core.park(call, now);
-    } else if (call.confirmed || (call.resent && now < call.ends)) {
-      this.core.settle(call); // with N, an earlier one has probably released it (§3.2)
-    } else if (call.kind === "extend" && this.level < 2 && now + call.seconds * SECOND > call.limit) {
-      this.aboveMaxHold(call, now); // the key may be held (§5.3)
-    } else {
-      const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
-      this.core.settle(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
-    }
-  }
-
-  private aboveMaxHold(call: Call, now: number): void {
-    const shorter = call.seconds - 1 - Math.floor((now - call.since) / SECOND);
-    if (now + call.seconds * SECOND <= call.limit) {
-      this.core.settle(call, new NoExtensionsError(`the server's MAX_HOLD is ${this.maxHold / SECOND} s now`));
-    } else if (!call.extends && shorter > 0) {
-      call.seconds = shorter; // keep takes what MAX_HOLD still allows
-      this.core.again([call], now, false);
-    } else {
-      const text = "the server refuses an extension, which may have come too late for its MAX_HOLD";
-      this.core.settle(call, new IndeterminateError(text));
-    }
+    if (call) settleRepeatable(this.core, this, call, reply, now);
   }
 
   private matchRefusal({ owner: id, text }: codec.Reply, now: number): void {
     const [op, reason] = [text[0]!, text.charCodeAt(1)];
     const call = op === "A" ? this.acquires.get(id) : this.takeCall(op, id, op === "I" ? "" : text.slice(2));
     if (op === "A") for (const attempts of [this.acquires, this.abandoned]) attempts.delete(id);
-    if (!call) return;
-    if (call.kind === "extend" && reason === codec.ABOVE_MAX_HOLD) {
-      this.aboveMaxHold(call, now);
-    } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
-      const kind = call.resent ? IndeterminateError : UnavailableError;
-      call.error = new kind("the server is unavailable: its disk cannot store the extension");
-      if (call.extends) this.core.settle(call, call.error);
-      else this.core.park(call, now + REPEAT_AFTER);
-    } else if (reason === codec.DENIED) {
-      const key = JSON.stringify(codec.decodeText(call.key));
-      this.core.settle(call, new DeniedError(`access to ${key} is denied for user ${JSON.stringify(this.user)}`));
-    } else {
-      this.core.settle(call, new RefusedError(`the server refuses the request, with reason ${reason}`));
-    }
+    if (call) settleRefused(this.core, this, call, reason, now);
   }
 
   private prove(): void {

@@ -1,0 +1,137 @@
+/** One connection without I/O, and without its calls: the greeting, the hellos, and the bytes in both directions. */
+import * as codec from "./codec.js";
+import { SECOND } from "./state.js";
+
+const GREETING_LIMIT = 3 * SECOND;
+const NUDGE_AFTER = 250;
+
+/** What a connection needs of its client. */
+export interface ConnectionOwner {
+  readonly changed: Connection[];
+  readonly secrets: Uint8Array[];
+  readonly tls: boolean;
+  readonly hello: string;
+  maxHold: number;
+  holdStale: boolean;
+  watch(time: number): void;
+}
+
+export abstract class Connection {
+  /** The front end looks up its host. */
+  resolving = false;
+  connected = false;
+  /** It was greeted: requests may be sent. */
+  open = false;
+  ended = false;
+  /** Close the sending side when everything is sent. */
+  shut = false;
+  /** Undefined: its hellos are not answered yet. */
+  hasExtensions: boolean | undefined;
+  /** Of the extensions. */
+  level = 0;
+  channel = 0; // §7.7
+  generation = 0;
+  /** As H has said. */
+  maxHold = 0;
+  user = "";
+
+  /** To be sent. */
+  protected out = "";
+  /** A reply that is not whole yet. */
+  private rest = "";
+  private nudgeAt = Infinity;
+
+  constructor(
+    protected readonly core: ConnectionOwner,
+    readonly address: string,
+    /** Of connecting, of the greeting, or of lingering. */
+    public deadline: number,
+  ) {}
+
+  protected abstract match(reply: codec.Reply, now: number): void;
+
+  /** It is connected, and its TLS handshake is done. The server speaks first. */
+  begin(now: number): void {
+    this.connected = true;
+    this.deadline = now + GREETING_LIMIT;
+    if (!this.core.tls && this.core.secrets.length === 0) {
+      this.nudgeAt = now + NUDGE_AFTER;
+      this.core.watch(this.nudgeAt);
+    }
+  }
+
+  protected maybeNudge(now: number): void {
+    if (this.nudgeAt <= now) {
+      // A server that speaks TLS waits for the client to begin. Empty frames make it refuse the client.
+      this.nudgeAt = Infinity;
+      this.write("\n".repeat(5));
+    }
+    this.core.watch(Math.min(this.nudgeAt, this.deadline));
+  }
+
+  /** Return what keeps the link from opening. */
+  timeout(): Error {
+    let why = "the connection was not established in time";
+    if (this.resolving) why = "the DNS look-up has not finished in time";
+    if (this.connected) why = "the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server";
+    return new Error(`${this.address}: ${why}`);
+  }
+
+  /** Return what is to be sent now. */
+  take(): string {
+    const data = this.out;
+    this.out = "";
+    return data;
+  }
+
+  protected write(data: string): void {
+    this.out += data;
+    this.core.changed.push(this);
+  }
+
+  /** Pass each whole reply to match, or throw a `MalformedError`. */
+  protected read(more: string, now: number): void {
+    const data = this.rest + more;
+    let at = this.open ? 0 : this.greeted(data);
+    while (this.open && at < data.length && !this.ended) {
+      const reply = codec.parseReply(data, at, this.hasExtensions !== false);
+      if (!reply) break;
+      at = reply.end;
+      this.match(reply, now);
+    }
+    this.rest = data.slice(at);
+  }
+
+  /** Answer the greeting once it is whole, and return where the replies begin. */
+  private greeted(data: string): number {
+    if (data.startsWith("\x15")) throw new codec.MalformedError("the server requires TLS"); // a TLS alert
+    const end = data.indexOf("\n");
+    if (end < 0 && data.length < 256) return 0;
+    const { required, nonce } = codec.parseGreeting(data.slice(0, Math.max(end, 0)));
+    const [secret] = this.core.secrets;
+    if (required && !secret) {
+      throw new codec.MalformedError("the server requires a secret and the client has none");
+    }
+    if (secret && !required) {
+      throw new codec.MalformedError("the client has a secret and the server has none");
+    }
+    if (secret) this.write(`${codec.digest(secret, nonce)}\n`);
+    this.write(this.core.hello + codec.channelFrame(this.channel, this.generation));
+    this.open = true;
+    this.nudgeAt = Infinity;
+    return end + 1;
+  }
+
+  /** Take the answer to a hello, and return whether it has decided the level (§7.7). */
+  protected learnLevel(reply: codec.Reply): boolean {
+    if (this.hasExtensions !== undefined) return false;
+    if (reply.op === "H") {
+      this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
+      this.core.holdStale = false;
+      if (++this.level < 2) return false;
+      this.user = codec.decodeText(reply.text.slice("2=".length));
+    }
+    this.hasExtensions = this.level > 0;
+    return true;
+  }
+}

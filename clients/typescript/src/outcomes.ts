@@ -1,0 +1,92 @@
+/** What a reply means for the call that it answers: a result, an error, or another try. */
+import * as codec from "./codec.js";
+import type { Connection } from "./connection.js";
+import {
+  BusyError,
+  DeniedError,
+  IndeterminateError,
+  NoExtensionsError,
+  NotHeldError,
+  PausedError,
+  RefusedError,
+  type TicketingError,
+  UnavailableError,
+  UnsupportedError,
+  WaitTimeoutError,
+} from "./errors.js";
+import { type Call, REPEAT_AFTER, SECOND } from "./state.js";
+
+/** Ends calls, or sends them again. */
+export interface Settler {
+  settle(call: Call, error?: TicketingError): void;
+  again(calls: Call[], now: number, resent: boolean): void;
+  park(call: Call, until: number): void;
+}
+
+/** The reply is A, T, B, U or V. */
+export function settleAcquire(core: Settler, call: Call, reply: codec.Reply): void {
+  if (reply.op === "A") {
+    call.token = reply.token;
+    core.settle(call);
+  } else if (reply.op === "T") {
+    core.settle(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
+  } else if (reply.op === "U") {
+    core.settle(call, new PausedError("the server is unavailable: paused after a crash or recovery"));
+  } else if (reply.op === "V") {
+    core.settle(call, new UnsupportedError("the server does not support this until every member is upgraded"));
+  } else {
+    core.settle(call, new BusyError("a limit of the server is reached"));
+  }
+}
+
+/** The reply is R, N, K or C. */
+export function settleRepeatable(core: Settler, link: Connection, call: Call, reply: codec.Reply, now: number): void {
+  call.token = reply.token;
+  call.confirmed = reply.op !== "N";
+  if (call.kind === "cancel") {
+    // On another channel of the same server, it may have overtaken its acquire.
+    call.confirmed = call.path?.address !== link.address || call.path.channel === link.channel;
+    core.settle(call);
+  } else if (call.confirmed && call.racing) {
+    call.resent = true;
+    call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
+    core.park(call, now);
+  } else if (call.confirmed || (call.resent && now < call.ends)) {
+    core.settle(call); // with N, an earlier one has probably released it (§3.2)
+  } else if (call.kind === "extend" && link.level < 2 && now + call.seconds * SECOND > call.limit) {
+    aboveMaxHold(core, link, call, now); // the key may be held (§5.3)
+  } else {
+    const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
+    core.settle(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
+  }
+}
+
+/** The reply is F (§7.9). */
+export function settleRefused(core: Settler, link: Connection, call: Call, reason: number, now: number): void {
+  if (call.kind === "extend" && reason === codec.ABOVE_MAX_HOLD) {
+    aboveMaxHold(core, link, call, now);
+  } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
+    const kind = call.resent ? IndeterminateError : UnavailableError;
+    call.error = new kind("the server is unavailable: its disk cannot store the extension");
+    if (call.extends) core.settle(call, call.error);
+    else core.park(call, now + REPEAT_AFTER);
+  } else if (reason === codec.DENIED) {
+    const key = JSON.stringify(codec.decodeText(call.key));
+    core.settle(call, new DeniedError(`access to ${key} is denied for user ${JSON.stringify(link.user)}`));
+  } else {
+    core.settle(call, new RefusedError(`the server refuses the request, with reason ${reason}`));
+  }
+}
+
+function aboveMaxHold(core: Settler, link: Connection, call: Call, now: number): void {
+  const shorter = call.seconds - 1 - Math.floor((now - call.since) / SECOND);
+  if (now + call.seconds * SECOND <= call.limit) {
+    core.settle(call, new NoExtensionsError(`the server's MAX_HOLD is ${link.maxHold / SECOND} s now`));
+  } else if (!call.extends && shorter > 0) {
+    call.seconds = shorter; // keep takes what MAX_HOLD still allows
+    core.again([call], now, false);
+  } else {
+    const text = "the server refuses an extension, which may have come too late for its MAX_HOLD";
+    core.settle(call, new IndeterminateError(text));
+  }
+}
