@@ -57,3 +57,76 @@ test("a cancel stays in front of the next attempt when both are redirected", () 
       .startsWith(`${codec.cancelFrame(lost.id, "k")}W`),
   );
 });
+
+test("a connection on which callers wait keeps its channel, so a cancel on another one is not final", () => {
+  const core = newCore("a:1");
+  const [gone, stays] = [wait(core, "a"), wait(core, "b")];
+  const old = connect(core, 0);
+  core.silent(old, 100);
+  core.leave(gone, 100);
+  const next = connect(core, 200);
+  assert.notEqual(next.channel, old.channel);
+  next.received(codec.cancelFrame(gone.id, "a"), 200);
+  assert.deepEqual([gone.cancellation?.settled, gone.cancellation?.confirmed, stays.settled], [true, false, false]);
+});
+
+test("a grant just after the deadline is taken only by a wait that survives", () => {
+  const core = newCore("a:1");
+  const [plain, job] = [core.acquire("a", false, 30, 1000), core.acquire("b", false, 30, 1000)];
+  job.survives = true;
+  connect(core, 0).received(`A${TOKEN}${plain.id}a\nA${TOKEN}${job.id}b\n`, 1000);
+  assert.throws(() => core.collect(plain, 0, 1000), /after the deadline/);
+  assert.equal(core.collect(job, 0, 1000).token, TOKEN);
+});
+
+test("a release is resent once a ping is unanswered, and not before", () => {
+  const core = newCore("a:1");
+  const release = core.release("k", TOKEN, 30_000, false, 0);
+  const link = connect(core, 0);
+  link.take();
+  core.advance(500);
+  assert.equal(link.take(), core.hello);
+  link.received(`H${codec.encodeToken(3600n)}1\n`, 600);
+  core.advance(1000);
+  assert.ok(!release.resent);
+  core.advance(1500);
+  assert.equal(connect(core, 1600).take().slice(0, 11), codec.releaseFrame(TOKEN, "k"));
+});
+
+test("a waiter that is redirected says how long it has waited", () => {
+  const core = newCore("a:1");
+  const call = core.acquire("k", false, 30, 60_000);
+  connect(core, 0).received("Mb:1\n", 2000);
+  assert.equal(connect(core, 2000).take(), codec.waitFrame(call.id, 58_000, 30, 1, false, 2000, 2000, "k"));
+});
+
+/** Let time pass in the steps of a timer that is never late. */
+function pass(core: Core, from: number, until: number): void {
+  for (let now = from; now <= until; now += 10) core.advance(now);
+}
+
+test("a silent leader is left only for a server that has answered since", () => {
+  const core = newCore("a:1", "b:1");
+  const call = wait(core, "k");
+  const leader = connect(core, 0);
+  pass(core, 0, 2000);
+  leader.received("\n", 2000);
+  connect(core, 2000); // the scout has an answer from b, whose leadership is over
+  pass(core, 2000, 4500);
+  assert.ok(!call.settled);
+  connect(core, 4500);
+  assert.match(String(call.error), /another one leads/);
+});
+
+test("a scout follows a redirect to a leader that is not among the addresses", () => {
+  const core = newCore("a:1", "b:1");
+  const call = wait(core, "k");
+  connect(core, 0);
+  pass(core, 0, 2000);
+  const scout = core.changed.findLast((one) => one.scouts)!;
+  scout.begin(2000);
+  scout.received("none 12345678\nMc:1\n", 2000);
+  assert.equal(connect(core, 2000).address, "c:1");
+  assert.match(String(call.error), /another one leads/);
+  assert.equal(core.addresses[0], "c:1");
+});
