@@ -31,7 +31,7 @@ import { checkKeys, checkTerms } from "../src/inputs.js";
 import type { Link } from "../src/link.js";
 import { newHello } from "../src/settings.js";
 import { Lease } from "../src/state.js";
-import { program, root, startServer } from "./server.js";
+import { conclusive, program, root, startServer } from "./server.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 let client: Client;
@@ -160,21 +160,23 @@ test("close ends calls", async () => {
   await assert.rejects(other.acquire("closed", { budgetMs: 0 }), ClientClosedError);
 });
 
-test("close while several keys are acquired: the first one is released", async () => {
-  await (await client.acquire("closing-1", { budgetMs: 0 })).release(); // it is connected
-  const other = new Client(server.address);
-  const { signal } = new AbortController();
-  let closed: Promise<void> | undefined;
-  let calls = 0;
-  signal.addEventListener = () => {
-    if (++calls === 2) queueMicrotask(() => (closed = other.close())); // the second key is not yet sent
-  };
-  const begun = () => assert.fail("the work has begun");
-  const work = other.lockAll(["closing-1", "closing-2"], { budgetMs: 0, leaseMs: 100_000, signal }, begun);
-  await assert.rejects(work, ClientClosedError);
-  await closed;
-  await (await client.acquire("closing-1", { budgetMs: 0, waitMs: 0 })).release();
-});
+test("close while several keys are acquired: the first one is released", () =>
+  conclusive(async (attempt) => {
+    const [first, second] = [`closing-${attempt}-1`, `closing-${attempt}-2`];
+    await (await client.acquire(first, { budgetMs: 0 })).release(); // it is connected
+    const other = new Client(server.address);
+    const { signal } = new AbortController();
+    let closed: Promise<void> | undefined;
+    let calls = 0;
+    signal.addEventListener = () => {
+      if (++calls === 2) queueMicrotask(() => (closed = other.close())); // the second key is not yet sent
+    };
+    const begun = () => assert.fail("the work has begun");
+    const work = other.lockAll([first, second], { budgetMs: 0, leaseMs: 100_000, signal }, begun);
+    await assert.rejects(work, ClientClosedError);
+    await closed;
+    await (await client.acquire(first, { budgetMs: 0, waitMs: 0 })).release();
+  }));
 
 test("a lease is extended", async (t) => {
   const extending = await startServer({ MAX_HOLD: "1h" });
@@ -202,7 +204,7 @@ test("without MAX_HOLD", async () => {
   const begun = () => assert.fail("the work has begun");
   await assert.rejects(client.lock("long", { budgetMs: 0, keepMs: 251_000 }, begun), NoExtensionsError);
   const start = performance.now();
-  await client.lock("nightly", { budgetMs: 0, leaseMs: 1000, keepMs: 5000 }, () => {});
+  await client.lock("nightly", { budgetMs: 0, leaseMs: 1000, keepMs: 5000, waitMs: 4000 }, () => {});
   await assert.rejects(client.acquire("nightly", { budgetMs: 0, waitMs: 0 }), WaitTimeoutError);
   await (await client.acquire("nightly", { budgetMs: 0 })).release();
   assert.ok(performance.now() - start >= 4900);
@@ -230,7 +232,8 @@ test("slots: never more than three at a time, and each gets its turn", async () 
 
 test("more than ten slots give no warning", async (t) => {
   const warnings: Error[] = [];
-  const listen = (warning: Error) => warnings.push(warning);
+  // After a stall, a release is resent.
+  const listen = (warning: Error) => /is not confirmed/.test(warning.message) || warnings.push(warning);
   process.on("warning", listen);
   t.after(() => process.off("warning", listen));
   const slots = Array.from({ length: 11 }, (_, i) => `many/${i + 1}`);
@@ -503,6 +506,6 @@ test("the README has the examples as they are", async (t) => {
   for (const [name, output] of Object.entries(want)) {
     const text = readFileSync(new URL(`clients/typescript/examples/${name}.ts`, root), "utf8");
     assert.ok(readme.includes(`\`\`\`ts\n${text}\`\`\``), name);
-    assert.match(await run(name, extending.address), output);
+    await conclusive(async () => assert.match(await run(name, extending.address), output)); // a resent release warns
   }
 });

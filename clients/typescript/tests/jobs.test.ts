@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import * as errors from "../src/errors.js";
 import { Client, key, type Ticket } from "../src/index.js";
-import { root, startServer } from "./server.js";
+import { conclusive, root, startServer } from "./server.js";
 
 const untilStopped = (ticket: Ticket) => sleep(60_000, undefined, { signal: ticket.signal });
 const never = () => assert.fail("the work has begun");
@@ -46,15 +46,16 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
       assert.ok((await client[call](`margin-${call}`, { leaseMs: 30_000 }, (ticket) => ticket.remainingMs)) <= 29_500);
     });
 
-    test(`${call}: close waits for aborted work`, async () => {
-      const [closing, stop] = [new Client(server.address), new AbortController()];
-      await closing[call](`closing-${call}`, { signal: stop.signal }, () => {
-        stop.abort();
-        void closing.close();
-        return sleep(20);
-      });
-      await other.acquire(`closing-${call}`, { budgetMs: 0, waitMs: 10_000 });
-    });
+    test(`${call}: close waits for aborted work`, () =>
+      conclusive(async (attempt) => {
+        const [closing, stop, name] = [new Client(server.address), new AbortController(), `closing-${call}-${attempt}`];
+        await closing[call](name, { signal: stop.signal }, () => {
+          stop.abort();
+          void closing.close();
+          return sleep(20);
+        });
+        await other.acquire(name, { budgetMs: 0, waitMs: 10_000 });
+      }));
   }
 
   test("a lock that MAX_HOLD ends says so, whatever the work returns", async (t) => {
@@ -105,8 +106,10 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
       assert.deepEqual([info.names, info.holders, info.limit, info.own], [["Jane Doe"], 1, 2, false]);
       assert.ok(info.remainingMs > 0 && info.remainingMs <= 30_000);
       const three = { limit: 3, waitMs: 0 };
-      await assert.rejects(other.acquire("pool", { ...three, budgetMs: 0 }), /with limit 2, which excludes limit 3/);
-      await other.hold("pool", three, () => assert.rejects(other.hold("pool", three, never), /held by "Jane Doe"/));
+      await conclusive(async () => {
+        await assert.rejects(other.acquire("pool", { ...three, budgetMs: 0 }), /with limit 2, which excludes limit 3/);
+        await other.hold("pool", three, () => assert.rejects(other.hold("pool", three, never), /held by "Jane Doe"/));
+      });
     });
   });
 

@@ -97,7 +97,7 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
   test("keep without an answer: the key is free when its lease ends", async () => {
     await using client = new Client(extending.address);
     await using other = new Client(extending.address);
-    const options = { budgetMs: 0, leaseMs: 3000, extend: true, keepMs: 5000 };
+    const options = { budgetMs: 0, leaseMs: 3000, extend: true, keepMs: 5000, waitMs: 4000 };
     const work = client.lock("kept-away", options, () => {
       client.maxHoldMs = () => Promise.reject(new UnavailableError("away"));
     });

@@ -31,7 +31,7 @@ test("work that blocks the event loop has one slot", async () => {
     for (const { key } of free) execFileSync(program, ["acquire", key, "--wait=10s", `--addr=${server.address}`]);
     return free.length;
   });
-  await sleep(300);
+  for (const { key } of held) while ((await other.inspect(key)).waiters === 0) await sleep(10);
   await Promise.allSettled(held.map((ticket) => ticket.release()));
   assert.equal(await working, 3);
   await Promise.all([taken.release(), waiting]);

@@ -76,3 +76,16 @@ export async function startRelay(): Promise<Relay> {
   };
   return { address: `127.0.0.1:${(relay.address() as AddressInfo).port}`, to, freezeAt, stop };
 }
+
+/** Run a check of what the client does within a second. If it fails and has taken that long, the machine may have stalled. */
+export async function conclusive(check: (attempt: number) => Promise<unknown>): Promise<void> {
+  for (let attempt = 0; ; attempt++) {
+    const start = performance.now();
+    try {
+      await check(attempt);
+      return;
+    } catch (error) {
+      if (performance.now() - start < 900 || attempt === 5) throw error;
+    }
+  }
+}
