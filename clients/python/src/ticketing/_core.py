@@ -189,6 +189,12 @@ class Core(Leases):
                 "lengthen the lease, or use hold(), which needs no budget"
             )
 
+    def forget(self, lease: Lease) -> None:
+        super().forget(lease)
+        if lease.renewal is not None and lease.renewal in self._queue:  # it could outlast the release (§5.3)
+            del self._queue[lease.renewal]
+            self._unsettled.pop(lease.renewal, None)
+
     def give_back(self, lease: Lease, now: int) -> None:
         """Release a grant without waiting for it."""
         self.forget(lease)

@@ -30,12 +30,14 @@ class Leases(ABC):
     @abstractmethod
     def _submit(self, call: Call) -> None: ...
 
-    def extend(self, lease: Lease, seconds: int, now: int) -> Call:
+    def extend(self, lease: Lease, seconds: int, now: int, renews: bool = False) -> Call:
         """Have the lease end so many seconds from now."""
         limit = 3 * STORE_LIMIT if seconds > MAX_LEASE or self.level == 2 else RELEASE_LIMIT
         call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.ends, now + limit))
         call.seconds, call.holders, call.began = seconds, lease.holders, now
         call.needs_extensions |= lease.holders > 1
+        if renews:  # before it is queued: after an interruption it would pass for a keep
+            call.extends, call.limit, lease.renewal = lease, lease.limit, call
         self._submit(call)
         return call
 
@@ -112,9 +114,7 @@ class Leases(ABC):
             self._leases.remove(lease)
             return None
         lease.due = NEVER  # until this one is answered
-        call = self.extend(lease, seconds, now)
-        call.extends, call.limit = lease, lease.limit
-        return call
+        return self.extend(lease, seconds, now, renews=True)
 
     def _extended(self, call: Call, lease: Lease) -> None:
         if lease.ends == 0:  # its loss was reported

@@ -86,6 +86,7 @@ class Lease:
     margin = 0  # ends is so much earlier than the server's lease
     due = NEVER  # when it is to be extended, or released
     releases = False  # it is released then
+    renewal: Call | None = None  # the latest one
     max_hold = 0  # seconds, if it is extended
     note = ""  # why it is not extended in full, as the end of a message
     caller: object = None  # the thread or task that acquired it

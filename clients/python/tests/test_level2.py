@@ -1,0 +1,66 @@
+"""The client without I/O, with a server of level 2."""
+
+from __future__ import annotations
+
+import itertools
+import unittest
+from functools import partial
+from unittest import mock
+
+from ticketing import IndeterminateError
+from ticketing._codec import inspect_frame
+from ticketing._core import Core
+from ticketing._inputs import SECOND
+from ticketing._link import Link
+from ticketing._settings import Settings
+from ticketing._state import Kind, Lease
+from ticketing._ticket import BaseTicket
+
+from .test_core import reply
+from .test_interrupts import interrupt
+
+
+def new_core() -> Core:
+    return Settings(("a:1",), None, None).core()
+
+
+def connect(core: Core, now: int) -> Link:
+    """Return the newest connection. Its hellos are answered, and it has taken what was queued."""
+    core.advance(now)
+    link = next(link for link in reversed(core.changed) if not link.connected and not link.ended)
+    link.begin(now)
+    link.received(b"none 12345678\n", now)
+    link.take()
+    link.received(reply(b"H", 3600, key=b"1") + reply(b"H", 3600, key=b"2"), now)
+    core.advance(now)
+    return link
+
+
+class RenewalTest(unittest.TestCase):
+    def held(self) -> tuple[Core, Lease]:
+        core, lease = new_core(), Lease(b"k", 7, 30, 0)
+        core.level = 2
+        core.keep_extending(lease, 3600)
+        return core, lease
+
+    def test_a_queued_renewal_does_not_outlast_a_failed_release(self) -> None:
+        core, lease = self.held()
+        core.advance(10 * SECOND)
+        with mock.patch("ticketing._ticket.clock", return_value=10 * SECOND):
+            release = BaseTicket(lease)._next_release(core)
+        core.advance(15 * SECOND)
+        self.assertIsInstance(release.error, IndeterminateError)
+        inspect = core.inspect(b"other", 20 * SECOND)
+        self.assertEqual(connect(core, 16 * SECOND).take(), inspect_frame(inspect.id, b"other"))
+
+    def test_an_interrupted_renewal_ends_with_its_lock(self) -> None:
+        for at in itertools.count():
+            core, lease = self.held()
+            place, _ = interrupt(at, partial(lambda core, _: core.advance(10 * SECOND), core), "")
+            if not place:
+                break
+            core.recover(10 * SECOND)
+            core.advance(10 * SECOND)
+            core.forget(lease)
+            self.assertNotIn(Kind.EXTEND, [call.kind for call in [*core._queue, *core._unsettled]], place)
+        self.assertGreater(at, 10)
