@@ -8,12 +8,12 @@ from functools import partial
 from unittest import mock
 
 from ticketing import IndeterminateError
-from ticketing._codec import inspect_frame
+from ticketing._codec import cancel_frame, inspect_frame
 from ticketing._core import Core
 from ticketing._inputs import SECOND
 from ticketing._link import Link
 from ticketing._settings import Settings
-from ticketing._state import Kind, Lease
+from ticketing._state import Call, Kind, Lease
 from ticketing._ticket import BaseTicket
 
 from .test_core import reply
@@ -34,6 +34,13 @@ def connect(core: Core, now: int) -> Link:
     link.received(reply(b"H", 3600, key=b"1") + reply(b"H", 3600, key=b"2"), now)
     core.advance(now)
     return link
+
+
+def wait(core: Core, immediate: bool = False) -> Call:
+    """Begin an attempt of a wait that survives for an hour."""
+    call = core.acquire(b"k", immediate, 30, 3600 * SECOND)
+    call.survives = True
+    return call
 
 
 class RenewalTest(unittest.TestCase):
@@ -64,3 +71,15 @@ class RenewalTest(unittest.TestCase):
             core.forget(lease)
             self.assertNotIn(Kind.EXTEND, [call.kind for call in [*core._queue, *core._unsettled]], place)
         self.assertGreater(at, 10)
+
+
+class RedirectTest(unittest.TestCase):
+    def test_a_cancel_stays_in_front_of_the_next_attempt(self) -> None:
+        """Otherwise the attempt meets its own lost grant, and times out as if another program had the key."""
+        core = new_core()
+        lost = wait(core, immediate=True)
+        connect(core, 0).lost(None, 0)
+        wait(core, immediate=True)
+        connect(core, SECOND).received(b"Mb:1\n", SECOND)
+        expected = cancel_frame(lost.id, b"k") + b"W"
+        self.assertEqual(connect(core, 2 * SECOND).take()[: len(expected)], expected)

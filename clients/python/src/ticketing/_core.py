@@ -544,18 +544,21 @@ class Core(Leases):
                 check_address(leader)
                 self._dial(leader, now, scouts=True).follows = False
         acquires = list(link.acquires.values())
+        releases = [call for calls in link.releases.values() for call in calls]
         if unexecuted and not self.closing:
             for call in acquires:
                 call.repeated |= link.level == 2 or call.survives
                 self.watch(call.deadline)
-            self._queue = {**dict.fromkeys(acquires), **self._queue}  # in front: they came first
+            # In front: they came first. An acquire must not pass the cancel or release of an earlier grant of its key.
+            later, self._queue = self._queue, {}
+            self.again(releases, now, resent=False)
+            self._queue |= dict.fromkeys(acquires) | later
         else:
             for call in acquires:
                 if link.has_extensions is not False:
                     self.cancel(call, now)
                 self.settle(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
-        for calls in link.releases.values():
-            self.again(calls, now, resent=not unexecuted)
+            self.again(releases, now, resent=not unexecuted)
         if self._link is None and self._route.refused():
             self._refuse(error)
 
