@@ -14,6 +14,8 @@ from ticketing._inputs import SECOND
 from ticketing._link import Link
 from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
+from ticketing._steps import acquire
+from ticketing._terms import hold_terms
 from ticketing._ticket import BaseTicket
 
 from .test_core import reply
@@ -83,3 +85,23 @@ class RedirectTest(unittest.TestCase):
         connect(core, SECOND).received(b"Mb:1\n", SECOND)
         expected = cancel_frame(lost.id, b"k") + b"W"
         self.assertEqual(connect(core, 2 * SECOND).take()[: len(expected)], expected)
+
+
+class CloseTest(unittest.TestCase):
+    def test_a_closed_client_opens_no_connection(self) -> None:
+        """The extension of a first lease is unanswered, so the hold ends only when the second of close is over."""
+        core = new_core()
+        with mock.patch("ticketing._steps.clock", return_value=0):
+            steps = acquire(core, *hold_terms("k", 60, 250, 0, None, False), 60 * SECOND, 3600)
+            call = next(steps)
+            connect(core, 0).received(reply(b"A", 7, call.id), 0)
+            next(steps)
+            core.advance(0)
+            core.close(0)
+            core.abort(SECOND)
+            self.assertRaises(IndeterminateError, next, steps)
+        core.cancel(call, SECOND)
+        core.advance(2 * SECOND)
+        self.assertEqual([link.address for link in core.changed if not link.ended], [])
+        self.assertFalse(core.busy or core.unattended)
+        self.assertEqual(core.dropped, 1)

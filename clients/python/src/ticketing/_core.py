@@ -157,7 +157,7 @@ class Core(Leases):
             raise ClientClosedError("the client is closed")
 
     def _submit(self, call: Call) -> None:
-        if self.closed and call.kind not in (Kind.COMPENSATION, Kind.CANCEL):
+        if self.closed:
             self.check_open()
         self._unsettled[call] = None
         self._queue[call] = None
@@ -306,7 +306,7 @@ class Core(Leases):
 
     def compensate(self, key: bytes, token: int, now: int) -> None:
         """Release a grant that no caller gets (§3.3)."""
-        if self._compensations == _MAX_COMPENSATIONS:
+        if self.closed or self._compensations == _MAX_COMPENSATIONS:
             self.dropped += 1
             return
         self._compensations += 1
@@ -322,7 +322,7 @@ class Core(Leases):
     def _cancel(self, owner: int, key: bytes, deadline: int) -> Call:
         cancel = Call(Kind.CANCEL, owner, key, deadline)
         cancel.needs_extensions = True
-        if self._cancels < _MAX_CANCELS:
+        if not self.closed and self._cancels < _MAX_CANCELS:
             self._cancels += 1
             self._submit(cancel)
         return cancel
