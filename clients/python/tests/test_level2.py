@@ -105,3 +105,15 @@ class CloseTest(unittest.TestCase):
         self.assertEqual([link.address for link in core.changed if not link.ended], [])
         self.assertFalse(core.busy or core.unattended)
         self.assertEqual(core.dropped, 1)
+
+    def test_close_waits_only_briefly_for_a_frozen_server(self) -> None:
+        for seconds, waits in ((4, True), (5, False)):
+            core = new_core()
+            call = wait(core)
+            frozen = connect(core, 0)
+            frozen.give_up("the server is silent, and another one leads", 0)
+            connect(core, SECOND).received(reply(b"C", call.id), SECOND)
+            core.advance(seconds * SECOND)
+            self.assertFalse(frozen.ended)  # an open client reads on (§2.7)
+            core.close(seconds * SECOND)
+            self.assertEqual(core.busy, waits)

@@ -256,6 +256,8 @@ class Core(Leases):
                 link.abandon(call, now)
                 self.settle(call, IndeterminateError("the client was closed"))
             self._leave_if_idle(link, now)
+            if link.has_extensions and not link.releases and now >= link.left_at + RELEASE_LIMIT:
+                self._close(link)  # its cancels release a late grant
 
     def abort(self, now: int) -> None:
         """End everything."""
@@ -509,7 +511,7 @@ class Core(Leases):
                 self._close(link)
             return
         link.left = link.shut = True  # closing our side makes the server drop what is still in its queue
-        link.deadline = max(now + _LINGER_LIMIT, link.waits_until)
+        link.left_at, link.deadline = now, max(now + _LINGER_LIMIT, link.waits_until)
         self.watch(link.deadline)
         self.changed.append(link)
 

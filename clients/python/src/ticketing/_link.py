@@ -86,6 +86,7 @@ class Link:
     connected = False
     open = False  # it was greeted: requests may be sent
     left = False  # it is only read until the server closes
+    left_at = NEVER
     ended = False
     shut = False  # close the sending side when everything is sent
     proven = False  # it has answered a request
