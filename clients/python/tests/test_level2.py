@@ -8,14 +8,14 @@ from functools import partial
 from unittest import mock
 
 from ticketing import IndeterminateError
-from ticketing._codec import cancel_frame, inspect_frame
+from ticketing._codec import cancel_frame, inspect_frame, release_frame
 from ticketing._core import Core
 from ticketing._inputs import SECOND
 from ticketing._link import Link
 from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
-from ticketing._steps import acquire
-from ticketing._terms import hold_terms
+from ticketing._steps import Terms, acquire
+from ticketing._terms import hold_terms, make_terms
 from ticketing._ticket import BaseTicket
 
 from .test_core import reply
@@ -117,3 +117,43 @@ class CloseTest(unittest.TestCase):
             self.assertFalse(frozen.ended)  # an open client reads on (§2.7)
             core.close(seconds * SECOND)
             self.assertEqual(core.busy, waits)
+
+
+class StallTest(unittest.TestCase):
+    """The process stalls before it reads an answer. A job needs a quarter of its lease, or it waits again."""
+
+    def begins(self, terms: Terms, stall: float) -> bool:
+        core, now = new_core(), round(stall * SECOND)
+        with mock.patch("ticketing._steps.clock", return_value=0) as time:
+            steps = acquire(core, [b"k"], terms, 255 * SECOND, 3600)
+            call = next(steps)
+            link, answer = connect(core, 0), reply(b"A", 7, call.id)
+            if terms.lease > call.lease:
+                link.received(answer, 0)
+                next(steps)
+                core.advance(0)
+                answer = reply(b"K", 7)
+            link.take()
+            time.return_value = now
+            link.received(answer, now)
+            if next((call for call in steps if call.kind is Kind.ACQUIRE), None) is None:
+                return True
+            core.advance(now)
+            self.assertIn(release_frame(7, b"k") + b"W", link.take())
+            return False
+
+    def test_a_late_answer(self) -> None:
+        for lease, stall, begins in (
+            (30, 22, True),
+            (30, 23, False),
+            (30, 29.6, False),
+            (200, 149, True),
+            (200, 151, False),
+        ):
+            hold = hold_terms("k", 255, lease, 0, None, False)[1]
+            for terms in (hold, make_terms(0, 255, lease, extend=True, leads=True)):
+                with self.subTest(lease=lease, stall=stall, leads=terms.leads):
+                    self.assertEqual(self.begins(terms, stall), begins)
+
+    def test_a_plain_acquire_needs_only_its_budget(self) -> None:
+        self.assertTrue(self.begins(make_terms(0, 255, 30, extend=True), 29.6))

@@ -105,7 +105,12 @@ def _lengthen(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
         yield renewal
     while lease.ends == short and core.extends(lease):  # the core tries again
         yield core.pause(clock() + _POLL)
-    return lease.ends > max(short, clock())
+    return lease.ends > max(short, clock() + _job_budget(seconds))
+
+
+def _job_budget(lease: int) -> int:
+    """Return how much of a lease must be left when a job begins. With less, there is no time to extend it."""
+    return lease * SECOND // 4
 
 
 def give_back(core: Core, leases: list[Lease]) -> None:
@@ -182,7 +187,7 @@ def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> 
 def _outcome(core: Core, call: Call, terms: Terms) -> Steps[Lease]:
     try:
         yield call
-        return core.collect(call, terms.budget, clock())
+        return core.collect(call, _job_budget(terms.lease) if terms.leads or terms.holds else terms.budget, clock())
     except TicketingError:
         raise
     except BaseException:
