@@ -7,7 +7,9 @@ import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
+from unittest import mock
 
 from ticketing import (
     AsyncClient,
@@ -18,15 +20,22 @@ from ticketing import (
     LeaseExpiredError,
     NestedHoldError,
     NoExtensionsError,
+    NotHeldError,
     ReleaseError,
     Ticket,
     WaitTimeoutError,
 )
+from ticketing._inputs import SECOND
 
 from .server import Server
 
 server: Server
 short: Server  # MAX_HOLD ends its locks soon
+
+# A busy machine may stall for longer than these limits of a second.
+slow_close = mock.patch("ticketing._runner.CLOSE_LIMIT", 60 * SECOND)
+slow_async_close = mock.patch("ticketing._aio_runner.CLOSE_LIMIT", 60 * SECOND)
+slow_explanation = mock.patch("ticketing._steps._EXPLAIN_LIMIT", 60 * SECOND)
 
 
 def setUpModule() -> None:
@@ -62,6 +71,7 @@ class ThreadsTest(unittest.TestCase):
         with self.client.hold("margin", lease=30) as ticket:
             self.assertLessEqual(ticket.remaining, 29.5)
 
+    @slow_explanation
     def test_who_holds_a_key(self) -> None:
         self.assertEqual(self.other.inspect("pool").holders, 0)
         with self.client.hold("pool", limit=2):
@@ -73,6 +83,7 @@ class ThreadsTest(unittest.TestCase):
             with self.other.hold("pool", limit=3, wait=0), self.assertRaisesRegex(WaitTimeoutError, "Jane Doe"):
                 self.other.hold("pool", limit=3, wait=0).__enter__()
 
+    @slow_explanation
     def test_a_waiting_set_is_named(self) -> None:
         with ThreadPoolExecutor() as threads, self.other.hold("set-b"):
             threads.submit(self.client.acquire_set, ["set-a", "set-b"], budget=0)
@@ -108,12 +119,14 @@ class ThreadsTest(unittest.TestCase):
     def test_the_release_after_max_hold_names_it(self) -> None:
         with (
             Client(short.address) as client,
-            self.assertLogs("ticketing"),
+            self.assertLogs("ticketing", "WARNING") as logs,
             self.assertRaisesRegex(ReleaseError, "MAX_HOLD"),
             client.lock("outlasted", budget=0, lease=3, extend=True),
         ):
             client.acquire("outlasted", budget=0)
-            time.sleep(0.5)
+            deadline = time.monotonic() + 30
+            while not logs.output and time.monotonic() < deadline:  # another thread reports the loss
+                time.sleep(0.01)
 
     def test_a_freed_key_fails_the_hold(self) -> None:
         lost = threading.Event()
@@ -122,9 +135,11 @@ class ThreadsTest(unittest.TestCase):
             self.assertRaises(LeaseExpiredError),
             self.client.hold("freed", lease=4, on_lost=lost.set) as ticket,
         ):
-            self.other.release("freed", ticket.token)
+            with suppress(NotHeldError):  # after a stall, the release is sent twice
+                self.other.release("freed", ticket.token)
             self.assertTrue(lost.wait(30))
 
+    @slow_close
     def test_close_waits_for_work_that_ends(self) -> None:
         closing = threading.Thread(target=self.client.close)
 
@@ -172,6 +187,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def test_cancelled_work_keeps_its_lock(self) -> None:
         self.assertTrue(await (await self.cancelled_leader("slow", 5, 5.5)))
 
+    @slow_async_close
     async def test_close_waits_for_cancelled_work(self) -> None:
         task = await self.cancelled_leader("resigns", 30, 0.02)
         await self.client.close()
@@ -194,8 +210,9 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def test_a_lost_lock_fails_work_that_ignores_the_cancellation(self) -> None:
         with self.assertRaises(LeaseExpiredError):
             async with self.client.hold("ignores", lease=4) as ticket:
-                await self.other.release("ignores", ticket.token)
                 with self.assertRaises(asyncio.CancelledError):
+                    with suppress(NotHeldError):  # after a stall, the release is sent twice
+                        await self.other.release("ignores", ticket.token)
                     await asyncio.sleep(30)
 
     async def test_failed_work_is_not_kept(self) -> None:

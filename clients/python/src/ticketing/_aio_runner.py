@@ -14,7 +14,7 @@ from ._inputs import SECOND
 from ._link import Link
 from ._net import STALE_AFTER, Resolver, tune
 from ._process import BaseRunner
-from ._state import NEVER, Call, Kind, Lease
+from ._state import CLOSE_LIMIT, NEVER, Call, Kind, Lease
 from ._steps import Steps
 
 
@@ -55,7 +55,7 @@ class AsyncRunner(BaseRunner):
             await asyncio.sleep(0)  # an acquire of several keys that has ended gives back those that it has
             self._closer, self._drained = asyncio.current_task(), self._drained or loop.create_future()
             self._turn()
-            await asyncio.wait([self._drained], timeout=1)
+            await asyncio.wait([self._drained], timeout=CLOSE_LIMIT / SECOND)
         finally:
             self.core.abort(clock())
             self._turn()

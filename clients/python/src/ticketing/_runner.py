@@ -28,7 +28,7 @@ from ._link import Link
 from ._net import Resolver, tune
 from ._process import BaseRunner
 from ._sockets import Connection, connect, poll
-from ._state import NEVER, Call, Lease
+from ._state import CLOSE_LIMIT, NEVER, Call, Lease
 from ._steps import Steps
 from ._sync import Mutex, Runtime, Waiter
 
@@ -149,7 +149,7 @@ class Runner(BaseRunner):
             raise
 
     def _close(self) -> None:
-        limit, me = clock() + SECOND, self.ident()
+        limit, me = clock() + CLOSE_LIMIT, self.ident()
         interrupts = self._reader == me  # this is a signal handler, and the reader goes on after it
         with self._mutex:
             if self.core.closed and not self._wakers:  # it was closed before

@@ -32,6 +32,7 @@ Steps = Generator[Call, None, _Result]
 
 _FIRST_LEASE = 30  # seconds (§8.5)
 _POLL = SECOND // 10
+_EXPLAIN_LIMIT = SECOND  # a timeout is reported so much later at most, to name the holder
 
 
 @dataclass(frozen=True)
@@ -168,7 +169,7 @@ def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitT
         and not terms.leads
         and (terms.holds or terms.wait or 1 < terms.holders < SHARED)
     ):
-        for call in [core.inspect(key, clock() + SECOND) for key in keys.split(b" ")]:
+        for call in [core.inspect(key, clock() + _EXPLAIN_LIMIT) for key in keys.split(b" ")]:
             yield call
             if call.error is None and ((info := parse_info(call.key, call.answer)).holders or info.reserved):
                 if info.own and not own:
