@@ -6,7 +6,7 @@ import asyncio
 import threading
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 from unittest import mock
@@ -15,6 +15,7 @@ from ticketing import (
     AsyncClient,
     AsyncTicket,
     Client,
+    ClientClosedError,
     InsufficientLeaseError,
     InvalidInputError,
     LeaseExpiredError,
@@ -23,9 +24,11 @@ from ticketing import (
     NotHeldError,
     ReleaseError,
     Ticket,
+    UnavailableError,
     WaitTimeoutError,
 )
 from ticketing._inputs import SECOND
+from ticketing._runner import Runner
 
 from .server import Server
 
@@ -46,6 +49,12 @@ def setUpModule() -> None:
 def tearDownModule() -> None:
     server.stop()
     short.stop()
+
+
+async def turns(count: int) -> None:
+    """Let the loop do what needs no timer and no I/O."""
+    for _ in range(count):
+        await asyncio.sleep(0)
 
 
 class ThreadsTest(unittest.TestCase):
@@ -152,6 +161,47 @@ class ThreadsTest(unittest.TestCase):
         closing.join()
         self.other.acquire("closing", budget=0, wait=10)
 
+    def candidate(self, key: str) -> Future[None]:
+        """Begin a lead on a thread that does not keep a failed test from exiting."""
+        end: Future[None] = Future()
+
+        def lead() -> None:
+            try:
+                end.set_result(self.client.lead(key, lambda _: None))
+            except Exception as error:
+                end.set_exception(error)
+
+        threading.Thread(target=lead, daemon=True).start()
+        return end
+
+    @slow_close
+    def test_close_ends_a_waiting_candidate_without_a_pause(self) -> None:
+        with self.other.hold("candidate"), mock.patch("random.uniform", return_value=60):
+            end = self.candidate("candidate")
+            while not self.other.inspect("candidate").waiters:
+                time.sleep(0.01)
+            self.client.close()
+            self.assertIsInstance(end.exception(20), ClientClosedError)
+
+    @slow_close
+    def test_close_ends_the_pause_of_a_candidate(self) -> None:
+        pausing, poll = threading.Event(), Runner._poll
+
+        def pause(*_: float) -> float:
+            pausing.set()
+            return 60
+
+        self.client.max_hold()  # it is connected, as after a failed attempt
+        with (
+            mock.patch.object(Client, "_ask_max_hold", side_effect=[UnavailableError("away"), 3600]),
+            mock.patch.object(Runner, "_poll", lambda runner, seconds: poll(runner, 60 * seconds)),  # it must be woken
+            mock.patch("random.uniform", pause),
+        ):
+            end = self.candidate("pauses")
+            self.assertTrue(pausing.wait(30))
+            threading.Thread(target=self.client.close, daemon=True).start()
+            self.assertIsInstance(end.exception(20), ClientClosedError)
+
     def test_work_that_outlives_its_client_is_stopped(self) -> None:
         lost = threading.Event()
         with (
@@ -193,6 +243,32 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         await self.client.close()
         await self.other.acquire("resigns", budget=0, wait=10)
         await task
+
+    async def test_close_ends_a_waiting_candidate_without_a_pause(self) -> None:
+        async with self.other.hold("async-candidate"):
+            with mock.patch("random.uniform", return_value=60):
+                task = asyncio.create_task(self.client.lead("async-candidate", mock.AsyncMock()))
+                while not (await self.other.inspect("async-candidate")).waiters:
+                    pass
+                await self.client.close()
+            with self.assertRaises(ClientClosedError):
+                await asyncio.wait_for(task, 20)
+
+    async def test_close_and_cancellation_end_the_pause_of_a_candidate(self) -> None:
+        with (
+            mock.patch.object(AsyncClient, "_ask_max_hold", side_effect=UnavailableError("away")),
+            mock.patch("random.uniform", return_value=60),
+        ):
+            cancelled, closed = (asyncio.create_task(self.client.lead("pauses", mock.AsyncMock())) for _ in range(2))
+            await turns(5)
+            cancelled.cancel()
+            await turns(5)
+            self.assertTrue(cancelled.cancelled())
+            self.assertFalse(closed.done())
+            closing = asyncio.create_task(self.client.close())
+            await turns(20)
+            self.assertIsInstance(closed.exception(), ClientClosedError)
+            self.assertIsNone(closing.result())
 
     async def test_work_that_blocks_the_loop_has_its_whole_lease(self) -> None:
         async def work(ticket: AsyncTicket) -> float:

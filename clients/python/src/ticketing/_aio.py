@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 import sys
 from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
@@ -17,7 +16,7 @@ from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, chec
 from ._inspect import KeyInfo, parse_info
 from ._process import BaseClient
 from ._state import RELEASE_LIMIT, Lease
-from ._steps import Terms, acquire
+from ._steps import Terms, acquire, back_off
 from ._terms import check_keys, check_set, hold_terms, make_terms
 from ._ticket import BaseTicket, Tickets, check_hold, check_nesting, enter, learn_max_hold, leave, log, passes
 
@@ -192,7 +191,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
                         if not passes(error):
                             raise
                         log.info("not leading %r yet: %s", key, error)
-                        await asyncio.sleep(random.uniform(0.5, 1))
+                        await self._runner.drive(back_off(self._runner.core))
                         continue
                     result = await work(ticket)
                     done = True

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import socket
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from ._clock import clock
 from ._core import Core
@@ -14,8 +14,10 @@ from ._inputs import SECOND
 from ._link import Link
 from ._net import STALE_AFTER, Resolver, tune
 from ._process import BaseRunner
-from ._state import CLOSE_LIMIT, NEVER, Call, Kind, Lease
+from ._state import CLOSE_LIMIT, NEVER, Call, Kind
 from ._steps import Steps
+
+_Result = TypeVar("_Result")
 
 
 class AsyncRunner(BaseRunner):
@@ -29,14 +31,14 @@ class AsyncRunner(BaseRunner):
         self._drained: asyncio.Future[None] | None = None  # close waits for it
         self._closer: object = None  # its task
 
-    async def drive(self, steps: Steps[list[Lease]]) -> list[Lease]:
+    async def drive(self, steps: Steps[_Result]) -> _Result:
         """Run the steps of an acquire."""
         loop = self.running()
         try:
             while True:
                 await self.settled(next(steps), loop)
         except StopIteration as done:
-            return list(done.value)
+            return cast(_Result, done.value)
         finally:
             steps.close()
             if self.core.wants_turn:

@@ -139,7 +139,8 @@ class Core(Leases):
         return call
 
     def pause(self, until: int) -> Call:
-        """Return a call that is settled then."""
+        """Return a call that is settled then, or by close."""
+        self.check_open()
         call = Call(Kind.GROUP, 0, b"", until)
         self._unsettled[call] = None
         self.park(call, until)
@@ -251,6 +252,9 @@ class Core(Leases):
         for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.extends or not call.id]:
             del self._queue[call]
             self.settle(call, ClientClosedError("the client was closed"))
+        for call in [call for call in self._parked if call.kind is Kind.GROUP]:
+            self._parked.remove(call)
+            self.settle(call)
         for link in list(self._links):
             for call in list(link.acquires.values()):
                 link.abandon(call, now)

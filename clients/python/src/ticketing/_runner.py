@@ -28,7 +28,7 @@ from ._link import Link
 from ._net import Resolver, tune
 from ._process import BaseRunner
 from ._sockets import Connection, connect, poll
-from ._state import CLOSE_LIMIT, NEVER, Call, Lease
+from ._state import CLOSE_LIMIT, NEVER, Call
 from ._steps import Steps
 from ._sync import Mutex, Runtime, Waiter
 
@@ -54,7 +54,7 @@ class Runner(BaseRunner):
         self._wakers: list[socket.socket] = []  # the reader's end and the other one; made for the first link
         self._ended: list[socket.socket] = []  # to close when the reader does not poll them
 
-    def drive(self, steps: Steps[list[Lease]]) -> None:
+    def drive(self, steps: Steps[object]) -> None:
         """Run the steps of an acquire."""
         me = self.ident()
         call: Call | None = None
@@ -156,6 +156,7 @@ class Runner(BaseRunner):
                 return
             self.core.close(clock())
             self._turn()
+            self._wake()  # the call of the reader may have ended
         while clock() < limit:
             with self._mutex:
                 callers, busy = self._callers - {me} or self.core.holdings.others_work(me), self.core.busy

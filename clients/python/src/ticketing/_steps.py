@@ -114,6 +114,12 @@ def _job_budget(lease: int) -> int:
     return lease * SECOND // 4
 
 
+def back_off(core: Core) -> Steps[None]:
+    """Pause before the next attempt to lead."""
+    yield core.pause(clock() + round(random.uniform(0.5, 1) * SECOND))
+    core.check_open()
+
+
 def give_back(core: Core, leases: list[Lease]) -> None:
     while leases:
         core.give_back(leases[-1], clock())

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-import random
 import threading
-import time
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TypeVar
@@ -19,7 +17,7 @@ from ._interrupts import GuardedExit
 from ._process import BaseClient
 from ._runner import Runner
 from ._state import RELEASE_LIMIT, Lease
-from ._steps import Terms, acquire, give_back
+from ._steps import Terms, acquire, back_off, give_back
 from ._terms import check_keys, check_set, hold_terms, make_terms
 from ._ticket import BaseTicket, Tickets, check_hold, check_nesting, enter, learn_max_hold, leave, log, passes
 
@@ -209,7 +207,7 @@ class Client(BaseClient[Runner]):
             except Exception as error:
                 if ticket is None and isinstance(error, TicketingError) and passes(error):
                     log.info("not leading %r yet: %s", key, error)
-                    time.sleep(random.uniform(0.5, 1))
+                    self._runner.drive(back_off(self._runner.core))
                 elif not lost:
                     raise
                 continue
