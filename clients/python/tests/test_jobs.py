@@ -8,6 +8,7 @@ import time
 import unittest
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from unittest import mock
 
@@ -118,6 +119,17 @@ class ThreadsTest(unittest.TestCase):
 
         for function in (work, lambda ticket: work(ticket)):
             self.assertRaisesRegex(InvalidInputError, "AsyncClient", self.client.lead, "async", function)
+
+    def test_a_leader_that_keeps_its_key_is_done(self) -> None:
+        def work(seconds: int, ticket: Ticket) -> None:
+            tickets.append(ticket)
+            self.assertEqual(len(tickets), 1)
+            ticket.keep(seconds)
+
+        for seconds, holders in ((0, 0), (600, 1)):  # 0: the work took longer than the keep time
+            tickets: list[Ticket] = []
+            self.client.lead("keeps", partial(work, seconds))
+            self.assertEqual(self.other.inspect("keeps").holders, holders)
 
     def test_max_hold_stops_a_blocking_leader(self) -> None:
         stop = threading.Event()
@@ -269,6 +281,10 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             await turns(20)
             self.assertIsInstance(closed.exception(), ClientClosedError)
             self.assertIsNone(closing.result())
+
+    async def test_a_leader_that_keeps_its_key_is_done(self) -> None:
+        await self.client.lead("async-keeps", lambda ticket: ticket.keep(600))
+        self.assertEqual((await self.other.inspect("async-keeps")).holders, 1)
 
     async def test_work_that_blocks_the_loop_has_its_whole_lease(self) -> None:
         async def work(ticket: AsyncTicket) -> float:

@@ -203,7 +203,7 @@ class Client(BaseClient[Runner]):
                     try:
                         result = work(ticket)
                     finally:
-                        lost = not ticket.held
+                        lost = not ticket.held and not ticket._kept
             except Exception as error:
                 if ticket is None and isinstance(error, TicketingError) and passes(error):
                     log.info("not leading %r yet: %s", key, error)

@@ -45,7 +45,7 @@ class BaseTicket:
         protects, and let the store refuse a lower one than it has seen."""
         self._lease = lease
         self._release: Call | None = None  # the last one
-        self._kept = False
+        self._kept = False  # keep was called in time, so the work is done
         self._compensated = False  # it is released without a caller that waits
         self._pid = os.getpid()
 
@@ -114,7 +114,9 @@ class BaseTicket:
         lease, now, duration = self._lease, clock(), round(seconds * SECOND)
         until = lease.received + duration  # from the answer on, so that the key is never free too early
         if until <= now:
-            return self._next_release(core)
+            release = self._next_release(core)
+            self._kept |= now < lease.ends
+            return release
         core.forget(lease)
         if now >= lease.ends:  # after a crash, the server could accept an extension (protocol.md §3.11)
             raise NotHeldError("the lease has expired" + lease.note)
