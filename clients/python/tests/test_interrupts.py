@@ -75,6 +75,13 @@ class InterruptTest(unittest.TestCase):
 
         self.check(job)
 
+    def test_a_short_first_lease(self) -> None:
+        def job(key: str) -> None:
+            with self.client.hold(key, lease=250):
+                pass
+
+        self.check(job)
+
     def test_several_keys(self) -> None:
         def job(key: str) -> None:
             with self.client.lock_all([key, key + "-2"], budget=0, extend=True):

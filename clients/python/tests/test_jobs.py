@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import threading
 import time
 import unittest
@@ -30,6 +31,7 @@ from ticketing import (
 )
 from ticketing._inputs import SECOND
 from ticketing._runner import Runner
+from ticketing._state import Call, Kind
 
 from .server import Server
 
@@ -285,6 +287,58 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def test_a_leader_that_keeps_its_key_is_done(self) -> None:
         await self.client.lead("async-keeps", lambda ticket: ticket.keep(600))
         self.assertEqual((await self.other.inspect("async-keeps")).holders, 1)
+
+    async def cancel_behind(self, answer: Kind, delay: int, key: str, lease: int, leads: bool) -> bool:
+        """Cancel a job so many turns after this answer was read. Return whether its work has begun."""
+        core, begun = self.client._runner.core, False
+        loop, settle, cancelled = asyncio.get_running_loop(), core.settle, asyncio.Event()
+
+        async def work(_: AsyncTicket) -> None:
+            nonlocal begun
+            self.assertFalse(cancelled.is_set())
+            begun = True
+            await asyncio.sleep(60)
+
+        async def hold() -> None:
+            async with self.client.hold(key, lease=lease) as ticket:
+                await work(ticket)
+
+        def cancel(delay: int) -> None:
+            if delay:
+                loop.call_soon(cancel, delay - 1)
+            elif not cancelled.is_set():
+                cancelled.set()
+                task.cancel()
+
+        def settled(call: Call, *outcome: Any) -> None:
+            settle(call, *outcome)
+            if call.kind is answer and call.key == key.encode() and call.error is None:
+                cancel(delay)
+
+        with mock.patch.object(core, "settle", settled):
+            task = asyncio.create_task(self.client.lead(key, work, lease=lease) if leads else hold())
+            with self.assertRaises(asyncio.CancelledError):
+                await task
+        async with self.other.hold(key, wait=20):  # less than the lease
+            return begun
+
+    async def test_a_cancellation_between_grant_and_work_releases_the_key(self) -> None:
+        """A long lease is confirmed by an extension, and the work begins after that."""
+        for leads, (answer, lease) in itertools.product((False, True), ((Kind.ACQUIRE, 30), (Kind.EXTEND, 250))):
+            delay = 0
+            while not await self.cancel_behind(answer, delay, f"moment-{leads}-{lease}-{delay}", lease, leads):
+                delay += 1
+            self.assertGreater(delay, 0)
+
+    async def test_a_cancellation_does_not_wait_for_the_extension_of_a_first_lease(self) -> None:
+        unanswered = asyncio.Event()
+        with mock.patch("ticketing._link.Link._send_repeatable", side_effect=lambda *_: unanswered.set()):
+            task = asyncio.create_task(self.client.lead("first-lease", mock.AsyncMock(), lease=250))
+            await unanswered.wait()
+        task.cancel()
+        await turns(5)
+        self.assertTrue(task.cancelled())
+        await self.other.acquire("first-lease", budget=0, wait=20)
 
     async def test_work_that_blocks_the_loop_has_its_whole_lease(self) -> None:
         async def work(ticket: AsyncTicket) -> float:
