@@ -1,5 +1,6 @@
 package example.ticketing;
 
+import static java.time.Duration.ofMinutes;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -50,6 +51,16 @@ class LeadTest extends Rig {
   @Test
   void failedReleaseDoesNotFailFinishedWork() throws Exception {
     client.lead("k", LONG, ticket -> other.release("k", ticket.token()));
+  }
+
+  @Test
+  void leaderThatKeepsItsKeyIsDoneAndTheKeyStaysLocked() throws Exception {
+    client.lead("k", LONG, ticket -> {
+      terms.add(ticket);
+      assertEquals(1, terms.size());
+      ticket.keepFor(ofMinutes(10));
+    });
+    assertTrue(other.inspect("k").kept());
   }
 
   @Test

@@ -1,0 +1,95 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.SECOND;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.net.InetSocketAddress;
+import java.util.List;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+
+/** Faults at exact moments. While a test has the engine's lock, the client handles no reply and no deadline. */
+class MomentsTest extends Rig {
+  private Engine engine = engineFor(server);
+
+  @AfterEach
+  void closeEngine() {
+    engine.close();
+  }
+
+  @Test
+  void queuedRenewalEndsWithItsLease() throws Exception {
+    Lease lease = Wait.toHold(engine, "k", LONG).run().lease;
+    long now = Clock.now();
+    engine.submit(new Extension(lease, Wire.Mode.SET, now + 100 * SECOND, 100, now + 60 * SECOND)).await();
+    engine.run(() -> {
+      engine.session().close("outage", true);
+      lease.tick(lease.expires() - SECOND);
+      lease.end(); // as a release that never reaches the server does
+    });
+    Inspection found = Inspection.of(engine.submit(new Call('I', engine.nextId(), "k", now + 60 * SECOND)).await());
+    assertTrue(found.left().toSeconds() <= 100, found.toString());
+  }
+
+  @Test
+  void closedClientOpensNoConnectionToGiveAGrantBack() {
+    engine.close();
+    engine.run(() -> {
+      engine.compensate(7, "k");
+      assertFalse(engine.needsSession());
+    });
+  }
+
+  @Test
+  void connectionToASilentLeaderIsClosedForItsSuccessor() throws Exception {
+    Ticket holder = other.hold("k", LONG);
+    var waiter = new Task<>(() -> Wait.toHold(engine, "k", LONG).run());
+    try (Server successor = new Server("MAX_HOLD=1h")) {
+      whileWaiting(attempt -> {
+        engine.adopt(connect(successor));
+        awaitWaiters(0);
+      });
+      holder.release(); // a stall may send the waiter back
+      assertTrue(waiter.get().isHeld());
+    }
+  }
+
+  private static Engine engineFor(Server server) {
+    return new Engine(new Settings(List.of(server.address), List.of(), null, null));
+  }
+
+  /** Acts under the engine's lock, once an attempt is queued at the server. */
+  private Attempt whileWaiting(Consumer<Attempt> action) {
+    var found = new AtomicReference<Attempt>();
+    Server.until(() -> engine.get(() -> {
+      Session session = engine.session();
+      if (session == null || session.liveCalls().isEmpty() || !(session.liveCalls().get(0) instanceof Attempt first)) {
+        return false;
+      }
+      try (var observer = TicketingClient.create(session.connection.address)) {
+        Server.until(() -> observer.inspect("k").waiters() == 1);
+      }
+      action.accept(first);
+      found.set(first);
+      return true;
+    }));
+    return found.get();
+  }
+
+  private Connection connect(Server to) {
+    var named = Settings.parseAddress(to.address);
+    var connection = new Connection(to.address, new InetSocketAddress(named.getHostString(), named.getPort()));
+    try {
+      connection.open(null, 60_000);
+      connection.negotiate(engine.hello, 0);
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+    return connection;
+  }
+}
