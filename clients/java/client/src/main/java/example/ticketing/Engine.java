@@ -154,6 +154,7 @@ final class Engine {
     }
     call.fail(why);
     if (call instanceof Attempt attempt && attempt.copies > 0) {
+      attempt.wait.abandoned.add(attempt);
       cancel(attempt, attempt.session);
     }
   }
@@ -235,6 +236,10 @@ final class Engine {
   }
 
   private boolean mustWait(Call call) {
+    if (call instanceof Attempt attempt) { // one that does not queue could meet its own lost grant
+      return attempt.wait.nanos == 0
+          && attempt.wait.abandoned.stream().anyMatch(each -> each.cancel != null && !each.cancel.isDone());
+    }
     return call instanceof Extension next && next.mode != Wire.Mode.RENEW
         && sessions.stream().anyMatch(session -> session.couldUndo(next));
   }

@@ -21,10 +21,11 @@ final class Wait {
   final long begun = Clock.now();
   /** Later than the end of a very short wait, which still needs time to connect. */
   final long sendDeadline;
+  /** Attempts that may have been granted. Under the engine's lock. */
+  final List<Attempt> abandoned = new ArrayList<>();
   int sends;
 
   private final long budget;
-  private final List<Attempt> abandoned = new ArrayList<>();
 
   private Wait(Engine engine, String keys, Options options, boolean holds, long budget) {
     this.engine = engine;
@@ -80,9 +81,6 @@ final class Wait {
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
       } catch (TicketingException e) {
-        if (attempt.failure instanceof IndeterminateException) {
-          abandoned.add(attempt);
-        }
         boolean busy = e instanceof BusyException && sends > 1;
         boolean lost = e instanceof IndeterminateException && (holds || attempt.reply == null);
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {

@@ -1,6 +1,8 @@
 package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
+import static java.time.Duration.ZERO;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -56,6 +58,32 @@ class MomentsTest extends Rig {
       });
       holder.release(); // a stall may send the waiter back
       assertTrue(waiter.get().isHeld());
+    }
+  }
+
+  @Test
+  void attemptWithoutAWaitDoesNotPassItsCancelAfterARedirect() throws Exception {
+    try (Server former = new Server("MAX_HOLD=1h")) {
+      for (boolean announced : List.of(false, true)) {
+        Wait.toHold(engine, "connect", LONG).run().release();
+        Connection connection = connect(former);
+        Wait wait = Wait.toHold(engine, "k", LONG.waitUpTo(ZERO));
+        Attempt next = engine.get(() -> {
+          engine.submit(new Attempt(wait, engine.nextId()));
+          Server.until(() -> holders() == 1);
+          engine.session().close("the grant is lost", true);
+          engine.adopt(connection); // it gets the cancel
+          Session redirected = engine.session();
+          if (announced) {
+            engine.retire(redirected); // L
+          }
+          Attempt attempt = engine.submit(new Attempt(wait, engine.nextId()));
+          redirected.close("redirected", false); // M
+          return attempt;
+        });
+        assertEquals('A', next.await().op(), "announced: " + announced);
+        other.release("k", next.reply.token());
+      }
     }
   }
 
