@@ -104,7 +104,8 @@ final class Wait {
       if (!survives && Clock.now() > sendDeadline) {
         throw new IndeterminateException(attempt + " was granted after its deadline, and is being released");
       }
-      if (lease.remaining() <= budget) {
+      // A later grant leaves a job no time to extend its lease.
+      if (lease.remaining() <= (holds ? attempt.leaseSeconds * SECOND / 4 : budget)) {
         throw new IndeterminateException(
             attempt + " was granted with too little lease left, and is being released; lengthen the lease");
       }

@@ -87,6 +87,25 @@ class MomentsTest extends Rig {
     }
   }
 
+  @Test
+  void jobNeedsAQuarterOfItsLease() throws Exception {
+    for (int secondsLeft : List.of(62, 100)) {
+      try (Server strict = new Server("MAX_HOLD=260s")) { // no room for a short first lease
+        engine.close();
+        engine = engineFor(strict);
+        Ticket holder = strict.client().hold("k", LONG);
+        var waiter = new Task<>(() -> Wait.toHold(engine, "k", LONG).run());
+        Attempt first = whileWaiting(attempt -> {
+          attempt.notGrantedAt = Clock.now() - (250 - secondsLeft) * SECOND; // as if the process had stalled
+          holder.release();
+        });
+        try (Ticket ticket = waiter.get()) {
+          assertEquals(secondsLeft == 100, ticket.token() == first.reply.token());
+        }
+      }
+    }
+  }
+
   private static Engine engineFor(Server server) {
     return new Engine(new Settings(List.of(server.address), List.of(), null, null));
   }
