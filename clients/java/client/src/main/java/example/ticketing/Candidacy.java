@@ -45,7 +45,7 @@ final class Candidacy {
       try {
         return Wait.toHold(engine, key, options).run();
       } catch (NotGrantedException | UnavailableException | IndeterminateException passing) {
-        Threads.backOff(SECOND / 4);
+        engine.pause(SECOND / 4);
       }
     }
   }

@@ -9,6 +9,7 @@ import java.util.HexFormat;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -37,6 +38,7 @@ final class Engine {
   final AtomicInteger finishing = new AtomicInteger();
 
   private final ReentrantLock lock = new ReentrantLock();
+  private final CountDownLatch closing = new CountDownLatch(1);
   private final AtomicLong ids = new AtomicLong();
   private final ScheduledThreadPoolExecutor timer =
       new ScheduledThreadPoolExecutor(1, body -> Threads.create("timer", body));
@@ -107,9 +109,15 @@ final class Engine {
         : timer.schedule(() -> run(action), at - Clock.now(), TimeUnit.NANOSECONDS));
   }
 
+  /** Sleeps between half of this time and all of it, or until close. Call it without the lock. */
+  void pause(long nanos) throws InterruptedException {
+    closing.await(Threads.jitter(nanos), TimeUnit.NANOSECONDS);
+  }
+
   void close() {
     run(() -> {
       state = state == State.OPEN ? State.CLOSING : state;
+      closing.countDown();
       failAll(Attempt.class::isInstance);
     });
     long deadline = Clock.now() + SECOND;

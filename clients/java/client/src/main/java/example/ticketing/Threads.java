@@ -13,10 +13,14 @@ final class Threads {
     return thread;
   }
 
+  static long jitter(long nanos) {
+    return ThreadLocalRandom.current().nextLong(nanos / 2, nanos + 1);
+  }
+
   /** Sleeps between half of this time and all of it, or until an interrupt, which stays set. */
   static void backOff(long nanos) {
     try {
-      TimeUnit.NANOSECONDS.sleep(ThreadLocalRandom.current().nextLong(nanos / 2, nanos + 1));
+      TimeUnit.NANOSECONDS.sleep(jitter(nanos));
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }

@@ -86,7 +86,9 @@ final class Wait {
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
           throw verdict(e);
         }
-        if (busy) {
+        if (busy && interruptible) {
+          engine.pause(100 * MILLISECOND);
+        } else if (busy) {
           Threads.backOffUninterruptibly(100 * MILLISECOND);
         }
       }

@@ -4,6 +4,7 @@ import static example.ticketing.Clock.SECOND;
 import static java.time.Duration.ZERO;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
@@ -104,6 +105,21 @@ class MomentsTest extends Rig {
         }
       }
     }
+  }
+
+  @Test
+  void candidateDoesNotPauseAfterClose() throws Exception {
+    other.hold("k", LONG);
+    var candidate = new Task<>(() -> {
+      Candidacy.run(engine, "k", LONG, ticket -> { });
+      return null;
+    });
+    whileWaiting(attempt -> engine.close()); // its cancel stays unconfirmed, which alone is no reason to give up
+    while (!candidate.isDone()) {
+      assertNotEquals(Thread.State.TIMED_WAITING, candidate.thread.getState());
+      Thread.yield();
+    }
+    assertSays("closed", candidate.failure());
   }
 
   private static Engine engineFor(Server server) {
