@@ -74,9 +74,7 @@ final class Wait {
       engine.nesting.check(keys, options.limit);
     }
     while (true) {
-      if (interruptible && Thread.interrupted()) {
-        throw new InterruptedException();
-      }
+      checkInterrupt(interruptible);
       Attempt attempt = new Attempt(this, engine.nextId());
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
@@ -113,6 +111,7 @@ final class Wait {
       }
       engine.run(lease::start);
       await(lease.settled, interruptible);
+      checkInterrupt(interruptible); // a future that is complete ignores it
       delivered = engine.get(lease::deliver);
       if (!delivered) {
         throw new IndeterminateException(attempt + " was granted, but lost before the work began");
@@ -145,6 +144,12 @@ final class Wait {
       return last;
     }
     return new IndeterminateException(last.getMessage() + "; an earlier attempt may have been granted");
+  }
+
+  private static void checkInterrupt(boolean interruptible) throws InterruptedException {
+    if (interruptible && Thread.interrupted()) {
+      throw new InterruptedException();
+    }
   }
 
   private static void await(CompletableFuture<Void> event, boolean interruptible) throws InterruptedException {

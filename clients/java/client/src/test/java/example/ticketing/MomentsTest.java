@@ -2,8 +2,10 @@ package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
 import static java.time.Duration.ZERO;
+import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -120,6 +122,18 @@ class MomentsTest extends Rig {
       Thread.yield();
     }
     assertSays("closed", candidate.failure());
+  }
+
+  @Test
+  void interruptRightBehindTheGrantReleasesIt() throws Exception {
+    for (Options options : List.of(LONG, LONG.lease(ofSeconds(30)))) { // with and without a short first lease
+      Ticket holder = other.hold("k", LONG);
+      var waiter = new Task<>(() -> Wait.toHold(engine, "k", options).run());
+      whileWaiting(attempt -> attempt.done.thenRun(waiter.thread::interrupt));
+      holder.release();
+      assertInstanceOf(InterruptedException.class, waiter.failure());
+      other.hold("k", LONG.waitUpTo(ofSeconds(20))).close(); // sooner than the lease expires
+    }
   }
 
   private static Engine engineFor(Server server) {
