@@ -34,7 +34,7 @@ final class Engine {
   final Nesting nesting = new Nesting();
   /** The same for acquire. Its tickets often move to another thread, so they only explain a timeout. */
   final Nesting acquired = new Nesting();
-  /** Tickets that are being released or kept. */
+  /** Callers that close waits for: they may have to return a grant, or they release or keep a ticket. */
   final AtomicInteger finishing = new AtomicInteger();
 
   private final ReentrantLock lock = new ReentrantLock();

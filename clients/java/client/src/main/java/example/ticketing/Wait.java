@@ -76,6 +76,7 @@ final class Wait {
     while (true) {
       checkInterrupt(interruptible);
       Attempt attempt = new Attempt(this, engine.nextId());
+      engine.finishing.incrementAndGet();
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
       } catch (TicketingException e) {
@@ -89,6 +90,8 @@ final class Wait {
         } else if (busy) {
           Threads.backOffUninterruptibly(100 * MILLISECOND);
         }
+      } finally {
+        engine.finishing.decrementAndGet();
       }
     }
   }

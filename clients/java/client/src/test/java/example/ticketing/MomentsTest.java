@@ -13,6 +13,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.InetSocketAddress;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.AfterEach;
@@ -134,6 +135,21 @@ class MomentsTest extends Rig {
       assertInstanceOf(InterruptedException.class, waiter.failure());
       other.hold("k", LONG.waitUpTo(ofSeconds(20))).close(); // sooner than the lease expires
     }
+  }
+
+  @Test
+  void closeWaitsForAGrantThatItsCallerHasNotSeenYet() throws Exception {
+    Ticket holder = other.hold("k", LONG);
+    var waiter = new Task<>(() -> Wait.toHold(engine, "k", LONG).run());
+    var took = new CompletableFuture<Long>();
+    whileWaiting(attempt -> attempt.done.thenRun(() -> engine.run(() -> {
+      long begun = System.nanoTime();
+      engine.close();
+      took.complete(System.nanoTime() - begun);
+    })));
+    holder.release();
+    assertTrue(took.get() >= 900 * Clock.MILLISECOND, "the caller has had no time to release");
+    assertSays("closed", waiter.failure());
   }
 
   private static Engine engineFor(Server server) {
