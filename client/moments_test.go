@@ -1,0 +1,119 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+// jobs are the calls that run work under a lock which they extend.
+var jobs = map[string]func(*client.Client, context.Context, string, func(context.Context, *client.Ticket) error, ...client.Option) error{
+	"Hold": (*client.Client).Hold,
+	"Lead": (*client.Client).Lead,
+}
+
+func atLevel2(t *testing.T, f func(r *rig)) {
+	withExtensions(t, func(r *rig) {
+		r.srv.Level2()
+		f(r)
+	})
+}
+
+// A renewal has 15 s, and a release 5 s. The server returns between the two.
+func TestClient_5_3_AQueuedRenewalEndsWithAFailedRelease(t *testing.T) {
+	atLevel2(t, func(r *rig) {
+		ticket := r.must("k", client.AutoExtend())
+		r.at(9 * sec)
+		r.srv.HangDials(2) // for 5 s each
+		r.srv.Conns()[0].Cut()
+		r.at(10100 * ms)
+		if err := ticket.Release(r.ctx); !errors.Is(err, client.ErrIndeterminate) {
+			r.Fatal(err)
+		}
+		r.at(24 * sec)
+		if r.wantOpen(1); len(r.frames(codec.OpExtend)) > 0 {
+			r.Errorf("extended: %+v", r.frames(codec.OpExtend))
+		}
+	})
+}
+
+// Behind its own lost grant, it would time out as if another program had the key.
+func TestClient_8_4_AnAttemptDoesNotPassItsCancelAfterARedirect(t *testing.T) {
+	atLevel2(t, func(r *rig) {
+		r.addresses["leader:1"] = r.srv
+		r.srv.Script(scripted.CutReply(0, scripted.Honest()))
+		r.srv.Script(scripted.After(100*ms, scripted.Moved("leader:1")), scripted.Silent())
+		if err := r.c.Hold(r.ctx, "k", idle, client.Wait(0)); err != nil {
+			r.Error(err)
+		}
+		r.wantConns(3)
+	})
+}
+
+func TestClient_2_13_AFrozenFormerLeaderKeepsNothingWaiting(t *testing.T) {
+	bubble(t, func(cfg *client.Config) { cfg.Addrs = []string{"a:1", "b:1"} }, func(r *rig) {
+		for _, srv := range r.addresses {
+			srv.Level2()
+			srv.MaxHold(time.Hour)
+		}
+		r.srv.Script(scripted.Hang())
+		if err := r.c.Hold(r.ctx, "k", idle, client.Wait(time.Hour)); err != nil {
+			r.Fatal(err)
+		}
+		done, sessions := r.since(), r.c.Stats().Sessions
+		r.c.Close()
+		if wantAt(r, r.since(), done); sessions != 1 {
+			r.Errorf("%d sessions were open", sessions)
+		}
+	})
+}
+
+func TestClient_9_6_ACancellationBetweenGrantAndWorkReleases(t *testing.T) {
+	for _, job := range jobs {
+		for _, lease := range []time.Duration{30 * sec, 250 * sec} {
+			for asked := range 8 {
+				atLevel2(t, func(r *rig) {
+					_ = job(r.c, &endsWhenAsked{r.ctx, asked}, "k", idle, client.Lease(lease))
+					if r.at(0); r.srv.Held("k") != 0 {
+						r.Errorf("lease %v, cancelled after %d calls of Err: the key stays locked", lease, asked)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestClient_8_5_ACancellationDoesNotWaitForTheFirstExtension(t *testing.T) {
+	for _, job := range jobs {
+		atLevel2(t, func(r *rig) {
+			ctx, cancel := context.WithCancel(r.ctx)
+			defer cancel()
+			r.srv.Otherwise(only(codec.OpExtend, scripted.Func(func(*scripted.Conn, scripted.Frame) { cancel() })))
+			err := job(r.c, ctx, "k", idle, client.Lease(250*sec))
+			wantAt(r, r.since(), 0)
+			if r.at(0); !errors.Is(err, context.Canceled) || r.srv.Held("k") != 0 {
+				r.Errorf("%v; held by %d", err, r.srv.Held("k"))
+			}
+		})
+	}
+}
+
+func TestClient_9_2_LeadRunsOnceAndReleasesWhatItsWorkHasKept(t *testing.T) {
+	atLevel2(t, func(r *rig) {
+		runs := 0
+		err := r.c.Lead(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
+			if runs++; runs > 1 {
+				return nil
+			}
+			return ticket.Keep(ctx, 600*sec)
+		})
+		if err != nil || runs != 1 || r.srv.Held("k") != 0 {
+			r.Errorf("%v after %d runs; held by %d", err, runs, r.srv.Held("k"))
+		}
+	})
+}
