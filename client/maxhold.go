@@ -116,6 +116,9 @@ func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 	if most, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
 		return most, nil
 	}
+	if c.untilClose.Err() != nil {
+		return 0, ErrClosed
+	}
 	asking, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
 	defer context.AfterFunc(c.untilClose, cancel)()

@@ -3,6 +3,8 @@ package client_test
 import (
 	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -114,6 +116,30 @@ func TestClient_9_2_LeadRunsOnceAndReleasesWhatItsWorkHasKept(t *testing.T) {
 		})
 		if err != nil || runs != 1 || r.srv.Held("k") != 0 {
 			r.Errorf("%v after %d runs; held by %d", err, runs, r.srv.Held("k"))
+		}
+	})
+}
+
+func TestClient_4_AClosedClientOpensNoConnection(t *testing.T) {
+	var dials atomic.Int32
+	count := func(cfg *client.Config) {
+		dial := cfg.DialContext
+		cfg.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			dials.Add(1)
+			return dial(ctx, network, addr)
+		}
+	}
+	bubble(t, count, func(r *rig) {
+		ticket := r.must("k")
+		r.c.Close()
+		_, asked := r.c.MaxHold(r.ctx)
+		for _, err := range []error{asked, ticket.AutoExtend(r.ctx), ticket.Keep(r.ctx, 600*sec), ticket.Release(r.ctx)} {
+			if !errors.Is(err, client.ErrClosed) {
+				r.Errorf("%v, want ErrClosed", err)
+			}
+		}
+		if r.at(sec); dials.Load() != 1 {
+			r.Errorf("%d dials after Close", dials.Load()-1)
 		}
 	})
 }
