@@ -26,6 +26,8 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 				t.releaseInBackground()
 			}
 			return context.Cause(ctx)
+		case err == nil && t.checkBudget(t.lease/4) != nil: // no time is left to extend it
+			t.releaseInBackground()
 		case err == nil:
 			if again, err := t.lead(ctx, fn); !again {
 				return err

@@ -143,3 +143,17 @@ func TestClient_4_AClosedClientOpensNoConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestClient_8_5_AJobNeedsAQuarterOfItsLease(t *testing.T) {
+	for name, job := range jobs {
+		for delay, attempts := range map[time.Duration]int{2900 * ms: 1, 3100 * ms: 2} {
+			withExtensions(t, func(r *rig) {
+				r.srv.Script(late(delay))
+				err := job(r.c, r.ctx, "k", idle, client.Lease(4*sec))
+				if n := len(r.frames(codec.OpAcquire)); err != nil || n != attempts || r.since() != delay {
+					r.Errorf("%s, grant after %v: %v after %d attempts and %v", name, delay, err, n, r.since())
+				}
+			})
+		}
+	}
+}
