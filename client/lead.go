@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"time"
 )
 
 // Lead runs fn while this process leads: of all that call Lead with the same key, one
@@ -36,10 +35,7 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 			return err
 		default:
 			c.log.Warn("ticketing: still a candidate", "key", key, "reason", err)
-			select {
-			case <-time.After(backoffMax/2 + rand.N(backoffMax/2)):
-			case <-ctx.Done():
-			}
+			c.awaitClosed(ctx, nil, c.now().add(backoffMax/2+rand.N(backoffMax/2)))
 		}
 	}
 }

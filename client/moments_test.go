@@ -157,3 +157,15 @@ func TestClient_8_5_AJobNeedsAQuarterOfItsLease(t *testing.T) {
 		}
 	}
 }
+
+func TestClient_6_3_CloseEndsACandidateAtOnce(t *testing.T) {
+	for _, order := range []scripted.Order{scripted.Honest(), scripted.Busy()} { // it waits, or it pauses
+		bubble(t, nil, func(r *rig) {
+			r.srv.Hold("k", time.Hour)
+			r.srv.Script(order)
+			time.AfterFunc(100*ms, func() { r.c.Close() })
+			wantError(r, r.c.Lead(r.ctx, "k", idle), client.ErrClosed, client.ClassNotExecuted)
+			wantAt(r, r.since(), 100*ms)
+		})
+	}
+}
