@@ -61,7 +61,11 @@ class FencedLockTest extends Rig {
       long took;
       do { // a loaded machine may delay any single try
         long begun = System.nanoTime();
-        assertFalse(lock.tryLock(100, TimeUnit.MILLISECONDS));
+        try {
+          assertFalse(lock.tryLock(100, TimeUnit.MILLISECONDS));
+        } catch (UnavailableException | IndeterminateException stalled) {
+          assertTrue(System.nanoTime() - begun >= Clock.SECOND, stalled.toString());
+        }
         took = System.nanoTime() - begun;
         assertTrue(took >= 100 * MILLISECOND);
       } while (took >= 900 * MILLISECOND);
