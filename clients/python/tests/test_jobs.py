@@ -133,6 +133,21 @@ class ThreadsTest(unittest.TestCase):
             self.client.lead("keeps", partial(work, seconds))
             self.assertEqual(self.other.inspect("keeps").holders, holders)
 
+    def test_a_leader_whose_keep_finds_the_lock_lost_is_a_candidate_again(self) -> None:
+        def work(seconds: int, ticket: Ticket) -> None:
+            tickets.append(ticket)
+            if len(tickets) == 1:
+                with suppress(NotHeldError):  # after a stall, the release is sent twice
+                    self.other.release(ticket.key, ticket.token)
+                ticket.keep(seconds)
+                tickets.append(ticket)  # and then N passes for a success (§3.2)
+                self.assertTrue(ticket._release and ticket._release.resent)
+
+        for seconds in (0, 600):
+            tickets: list[Ticket] = []
+            self.client.lead("lost-before-keep", partial(work, seconds))
+            self.assertEqual(len(tickets), 2)
+
     def test_max_hold_stops_a_blocking_leader(self) -> None:
         stop = threading.Event()
         with Client(short.address) as client, self.assertLogs("ticketing") as logs:

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TypeVar
 
 from ._clock import clock
-from ._errors import InvalidInputError, ReleaseError, TicketingError, UnsupportedError
+from ._errors import InvalidInputError, NotHeldError, ReleaseError, TicketingError, UnsupportedError
 from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
 from ._inspect import KeyInfo, parse_info
 from ._interrupts import GuardedExit
@@ -203,7 +203,7 @@ class Client(BaseClient[Runner]):
                     try:
                         result = work(ticket)
                     finally:
-                        lost = not ticket.held and not ticket._kept
+                        lost = not ticket.held and not ticket._finished
             except Exception as error:
                 if ticket is None and isinstance(error, TicketingError) and passes(error):
                     log.info("not leading %r yet: %s", key, error)
@@ -300,9 +300,11 @@ class Ticket(BaseTicket):
         try:
             max_hold = self._client.max_hold()
             self._runner.release(lambda: self._keep(self._runner.core, seconds, max_hold))
-        except BaseException:
+        except BaseException as error:
             # Else the lease would be extended up to MAX_HOLD.
             self._runner.soon(lambda: self._runner.core.forget(self._lease))
+            if isinstance(error, NotHeldError):
+                self._finished = False
             raise
 
 

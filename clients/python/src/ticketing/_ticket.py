@@ -45,7 +45,8 @@ class BaseTicket:
         protects, and let the store refuse a lower one than it has seen."""
         self._lease = lease
         self._release: Call | None = None  # the last one
-        self._kept = False  # keep was called in time, so the work is done
+        self._kept = False
+        self._finished = False  # keep was called while the key was held, so a leader's work is done
         self._compensated = False  # it is released without a caller that waits
         self._pid = os.getpid()
 
@@ -114,15 +115,14 @@ class BaseTicket:
         lease, now, duration = self._lease, clock(), round(seconds * SECOND)
         until = lease.received + duration  # from the answer on, so that the key is never free too early
         if until <= now:
-            release = self._next_release(core)
-            self._kept |= now < lease.ends
-            return release
+            self._finished |= now < lease.ends
+            return self._next_release(core)
         core.forget(lease)
         if now >= lease.ends:  # after a crash, the server could accept an extension (protocol.md §3.11)
             raise NotHeldError("the lease has expired" + lease.note)
         if seconds > max_hold and lease.granted + duration > lease.ends:
             raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {hold_limit(max_hold)}")
-        self._kept = True
+        self._kept = self._finished = True
         whole = min(-(-(until - now) // SECOND), (lease.received + max_hold * SECOND - now) // SECOND)
         if seconds > max_hold or whole == 0:
             core.release_later(lease, until)
