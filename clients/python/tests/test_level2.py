@@ -7,7 +7,7 @@ import unittest
 from functools import partial
 from unittest import mock
 
-from ticketing import IndeterminateError
+from ticketing import IndeterminateError, InsufficientLeaseError
 from ticketing._codec import cancel_frame, inspect_frame, release_frame
 from ticketing._core import Core
 from ticketing._inputs import SECOND
@@ -154,6 +154,17 @@ class StallTest(unittest.TestCase):
             for terms in (hold, make_terms(0, 255, lease, extend=True, leads=True)):
                 with self.subTest(lease=lease, stall=stall, leads=terms.leads):
                     self.assertEqual(self.begins(terms, stall), begins)
+
+    def test_a_hold_whose_last_grant_is_too_late_names_neither_a_budget_nor_hold(self) -> None:
+        core = new_core()
+        with mock.patch("ticketing._steps.clock", return_value=0) as time:
+            steps = acquire(core, *hold_terms("k", 0, 30, 0, None, False), 5 * SECOND, 3600)
+            call = next(steps)
+            time.return_value = 23 * SECOND
+            connect(core, 0).received(reply(b"A", 7, call.id), 23 * SECOND)
+            with self.assertRaisesRegex(InsufficientLeaseError, "a job needs a quarter") as failure:
+                next(steps)
+        self.assertNotRegex(str(failure.exception), r"budget|hold\(\)")
 
     def test_a_plain_acquire_needs_only_its_budget(self) -> None:
         self.assertTrue(self.begins(make_terms(0, 255, 30, extend=True), 29.6))

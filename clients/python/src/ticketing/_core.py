@@ -174,21 +174,26 @@ class Core(Leases):
         try:
             if now >= call.deadline and not call.survives:
                 raise IndeterminateError("the grant came after the deadline and is being released")
-            self.check_budget(lease, budget, now)
+            self.check_budget(lease, budget, now, call.job)
         except IndeterminateError:
             self.give_back(lease, now)
             raise
         self.holdings.add(lease, now)
         return lease
 
-    def check_budget(self, lease: Lease, budget: int, now: int) -> None:
+    def check_budget(self, lease: Lease, budget: int, now: int, job: bool = False) -> None:
         left = lease.ends - now
-        if left < max(budget, 1):
-            raise InsufficientLeaseError(
-                f"{max(left, 0) / SECOND:.3f} s are left of a lease of {lease.seconds} s, "
+        if left >= max(budget, 1):
+            return
+        text = f"{max(left, 0) / SECOND:.3f} s are left of a lease of {lease.seconds} s, "
+        if job:
+            text += "and a job needs a quarter to start: the grant is being released; lengthen the lease or the wait"
+        else:
+            text += (
                 f"which is less than the budget of {budget / SECOND:g} s: the grant is being released; "
                 "lengthen the lease, or use hold(), which needs no budget"
             )
+        raise InsufficientLeaseError(text)
 
     def forget(self, lease: Lease) -> None:
         super().forget(lease)

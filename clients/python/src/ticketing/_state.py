@@ -49,6 +49,7 @@ class Call:
     token = 0  # of the grant
     survives = False  # another attempt follows if this one is lost (§8.4)
     mixes = False  # with other limits
+    job = False  # an acquire of hold or lead
     repeated = False  # its caller has had a place in the queue
     partial = False  # the server took only a part of the wait
     left = False  # its caller has left, and that is dealt with

@@ -187,14 +187,14 @@ def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitT
 def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Call:
     began, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
     call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long)
-    call.began = began
+    call.began, call.job = began, terms.leads or terms.holds
     return call
 
 
 def _outcome(core: Core, call: Call, terms: Terms) -> Steps[Lease]:
     try:
         yield call
-        return core.collect(call, _job_budget(terms.lease) if terms.leads or terms.holds else terms.budget, clock())
+        return core.collect(call, _job_budget(terms.lease) if call.job else terms.budget, clock())
     except TicketingError:
         raise
     except BaseException:
