@@ -21,6 +21,7 @@ final class Lease {
 
   private final Engine engine;
   private final Thread thread = Thread.currentThread();
+  private final boolean holds;
   private final Nesting claims;
   private volatile long expires;
   /** How early the work is told to stop (§6.3). */
@@ -39,16 +40,22 @@ final class Lease {
     keys = grant.keys;
     token = grant.reply.token();
     options = grant.wait.options;
-    claims = grant.wait.holds ? engine.nesting : engine.acquired;
+    holds = grant.wait.holds;
+    claims = holds ? engine.nesting : engine.acquired;
     renews = grant.wait.renews();
     notGrantedAt = grant.notGrantedAt;
     expires = notGrantedAt + grant.leaseSeconds * SECOND;
     renewSeconds = options.leaseSeconds;
-    margin = grant.wait.holds ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
+    margin = holds ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
     if (grant.leaseSeconds == options.leaseSeconds) {
       renewAt = notGrantedAt + renewSeconds * SECOND / 3;
       settled.complete(null);
     }
+  }
+
+  /** How much of its lease a job needs to start. With less, there is no time to extend it (§8.4). */
+  static long jobBudget(long leaseSeconds) {
+    return leaseSeconds * SECOND / 4;
   }
 
   long expires() {
@@ -68,9 +75,9 @@ final class Lease {
     tick(Clock.now());
   }
 
-  /** Gives the lease to its caller, unless it is already lost. */
+  /** Gives the lease to its caller, unless it is already lost, or too little of it is left for a job. */
   boolean deliver() {
-    delivered = remaining() > 0;
+    delivered = remaining() > (holds ? jobBudget(options.leaseSeconds) : 0);
     if (delivered) {
       claims.add(thread, keys, options.limit, 1);
     }

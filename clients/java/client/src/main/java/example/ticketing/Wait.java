@@ -107,8 +107,7 @@ final class Wait {
       if (!survives && Clock.now() > sendDeadline) {
         throw new IndeterminateException(attempt + " was granted after its deadline, and is being released");
       }
-      // A later grant leaves a job no time to extend its lease.
-      if (lease.remaining() <= (holds ? attempt.leaseSeconds * SECOND / 4 : budget)) {
+      if (lease.remaining() <= (holds ? Lease.jobBudget(attempt.leaseSeconds) : budget)) {
         throw new IndeterminateException(
             attempt + " was granted with too little lease left, and is being released; lengthen the lease");
       }

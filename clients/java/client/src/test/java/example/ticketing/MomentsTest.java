@@ -111,6 +111,19 @@ class MomentsTest extends Rig {
   }
 
   @Test
+  void jobNeedsAQuarterOfALeaseThatAnExtensionHasConfirmed() {
+    for (int secondsLeft : List.of(62, 100)) {
+      Attempt attempt = engine.submit(new Attempt(Wait.toHold(engine, "k" + secondsLeft, LONG), engine.nextId()));
+      assertEquals('A', attempt.await().op());
+      Lease lease = new Lease(engine, attempt);
+      engine.run(() -> {
+        lease.confirm(Clock.now() + secondsLeft * SECOND); // as if the process had stalled
+        assertEquals(secondsLeft == 100, lease.deliver());
+      });
+    }
+  }
+
+  @Test
   void candidateDoesNotPauseAfterClose() throws Exception {
     other.hold("k", LONG);
     var candidate = new Task<>(() -> {
