@@ -162,7 +162,7 @@ export class Client implements AsyncDisposable {
         if (!this.closing) await this.#runner.settled(this.#core.pause(now() + 500 + Math.random() * 500), signal);
         continue;
       }
-      const done = () => ticket.held || ticket.staysLocked || signal?.aborted;
+      const done = () => ticket.held || ticket.finished || signal?.aborted;
       this.#runner.beginJob();
       try {
         const result = await runUntil(signal, ticket, work);

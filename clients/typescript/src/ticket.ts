@@ -35,6 +35,7 @@ export class Ticket implements AsyncDisposable {
   private released: Promise<void> | undefined;
   private resent = false;
   private kept = false;
+  private keptInTime = false;
   private confirmed = false;
   private expiry: AbortController | undefined;
 
@@ -159,6 +160,11 @@ export class Ticket implements AsyncDisposable {
     return this.kept;
   }
 
+  /** @internal Whether `keep` was called while the key was held, so that a leader's work is done. */
+  get finished(): boolean {
+    return this.keptInTime;
+  }
+
   /** @internal Whether the key was released, or left locked by `keep`. */
   get givenBack(): boolean {
     return this.kept || this.released !== undefined;
@@ -167,8 +173,20 @@ export class Ticket implements AsyncDisposable {
   /** Leave the key locked until so long after its grant, and then free. */
   async keep(ms: number): Promise<void> {
     checkKeep(ms);
+    try {
+      await this.keepOrRelease(ms);
+    } catch (error) {
+      if (error instanceof NotHeldError) this.keptInTime = false;
+      throw error;
+    }
+  }
+
+  private async keepOrRelease(ms: number): Promise<void> {
     const lease = this.#lease;
-    if (lease.received + ms <= now()) return this.release();
+    if (lease.received + ms <= now()) {
+      this.keptInTime ||= now() < lease.ends;
+      return this.release();
+    }
     const most = await this.#client.maxHoldMs().finally(() => {
       this.#client.forget(lease); // else it would be extended up to MAX_HOLD
     });
@@ -177,7 +195,7 @@ export class Ticket implements AsyncDisposable {
     if (ms > most && lease.granted + ms > lease.ends) {
       throw new NoExtensionsError(`the key cannot stay locked for ${ms} ms: ${holdLimit(most)}`);
     }
-    this.kept = true;
+    this.kept = this.keptInTime = true;
     await this.#client.keepLocked(lease, ms, most);
   }
 

@@ -8,9 +8,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { promisify } from "node:util";
 
 import { Core } from "../src/core.js";
-import { Client, ClientClosedError, IndeterminateError, type Ticket } from "../src/index.js";
+import { Client, ClientClosedError, IndeterminateError, InsufficientLeaseError, type Ticket } from "../src/index.js";
 import type { Call, Kind } from "../src/state.js";
-import { root, startRelay, startServer } from "./server.js";
+import { conclusive, root, startRelay, startServer } from "./server.js";
 
 const server = await startServer({ MAX_HOLD: "1h" });
 const [client, other] = [new Client(server.address), new Client(server.address)];
@@ -104,6 +104,27 @@ test("a leader that keeps its key is done, and the key stays locked", async () =
   await client.lead("keeps", {}, (ticket) => (++runs === 1 ? ticket.keep(600_000) : undefined));
   assert.equal(runs, 1);
   assert.ok((await other.inspect("keeps")).kept);
+});
+
+test("a leader whose keep time has passed is done, and the key is free", async () => {
+  let runs = 0;
+  await client.lead("kept-briefly", {}, (ticket) => (++runs === 1 ? ticket.keep(0) : undefined));
+  assert.equal(runs, 1);
+  assert.equal((await other.inspect("kept-briefly")).holders, 0);
+});
+
+test("a leader whose keep finds the lock lost is a candidate again", async () => {
+  for (const keepMs of [0, 600_000]) {
+    await conclusive(async () => {
+      let runs = 0;
+      await client.lead("lost-before-keep", {}, async (ticket) => {
+        if (++runs > 1) return;
+        await other.release(ticket.key, ticket.token);
+        await ticket.keep(keepMs);
+      });
+      assert.equal(runs, 2); // a resent release would pass for a success
+    });
+  }
 });
 
 test("close ends a waiting candidate at once", async () => {
