@@ -20,7 +20,7 @@ import { checkNesting, runAndRelease, runHeld, runUntil, type Work } from "./job
 import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
 import { newHello, readAddresses, readSecret, readTls } from "./settings.js";
-import { type Call, IMMEDIATE_LIMIT, type Lease, RELEASE_LIMIT } from "./state.js";
+import { type Call, IMMEDIATE_LIMIT, jobBudget, type Lease, RELEASE_LIMIT } from "./state.js";
 import { byKey, holdLimit, Ticket, type Tickets } from "./ticket.js";
 import { Wait } from "./waiting.js";
 
@@ -318,7 +318,7 @@ export class Client implements AsyncDisposable {
       signal?.throwIfAborted();
       call = lease.ends === short && core.isExtending(lease) ? core.pause(now() + POLL) : undefined;
     }
-    return lease.ends > Math.max(short, now());
+    return lease.ends > Math.max(short, now() + jobBudget(seconds));
   }
 
   private attempt(

@@ -186,7 +186,7 @@ export class Core extends Leases implements LinkOwner {
       if (now >= call.deadline && !call.survives) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
       }
-      this.checkBudget(lease, budget, now);
+      this.checkBudget(lease, budget, now, call.job);
     } catch (error) {
       this.giveBack(lease, now);
       throw error;
@@ -195,14 +195,14 @@ export class Core extends Leases implements LinkOwner {
     return lease;
   }
 
-  checkBudget(lease: Lease, budget: number, now: number): void {
+  checkBudget(lease: Lease, budget: number, now: number, job = false): void {
     const left = lease.ends - now;
     if (left >= Math.max(budget, 1)) return;
-    throw new InsufficientLeaseError(
-      `${Math.max(left, 0)} ms are left of a lease of ${lease.seconds} s, ` +
-        `which is less than the budget of ${budget} ms: the grant is being released; ` +
-        "lengthen the lease, or use hold(), which needs no budget",
-    );
+    const why = job
+      ? "and a job needs a quarter to start: the grant is being released; lengthen the lease or the wait"
+      : `which is less than the budget of ${budget} ms: the grant is being released; ` +
+        "lengthen the lease, or use hold(), which needs no budget";
+    throw new InsufficientLeaseError(`${Math.max(left, 0)} ms are left of a lease of ${lease.seconds} s, ${why}`);
   }
 
   override forget(lease: Lease): void {

@@ -7,6 +7,8 @@ export const RELEASE_LIMIT = 5 * SECOND; // §3.1
 export const REPEAT_AFTER = SECOND;
 /** An acquire with wait 0 has this to reach a server, and for its answer (§2.4). */
 export const IMMEDIATE_LIMIT = 5 * SECOND;
+/** Return how much of its lease a job needs to start. With less, there is no time to extend it (§8.4). */
+export const jobBudget = (leaseSeconds: number): number => (leaseSeconds * SECOND) / 4;
 /** For the answer to an extension above 250 s, which the server writes to disk first. */
 export const STORE_LIMIT = 5 * SECOND;
 
@@ -60,6 +62,8 @@ export class Call {
   survives = false;
   /** With other limits. */
   mixes = false;
+  /** An acquire of hold or lead. */
+  job = false;
   /** Its caller has had a place in the queue. */
   repeated = false;
   /** The server took only a part of the wait. */

@@ -6,7 +6,7 @@ import { BusyError, IndeterminateError, InsufficientLeaseError, WaitTimeoutError
 import { MAX_WAIT, type Terms } from "./inputs.js";
 import { describe, parseInfo } from "./inspect.js";
 import type { Runner } from "./runner.js";
-import { type Call, IMMEDIATE_LIMIT, type Lease, SECOND } from "./state.js";
+import { type Call, IMMEDIATE_LIMIT, jobBudget, type Lease, SECOND } from "./state.js";
 
 export class Wait {
   constructor(
@@ -19,15 +19,13 @@ export class Wait {
 
   async acquire(key: string, immediate: boolean): Promise<Lease> {
     const { core, runner, terms, signal } = this;
-    // A later grant leaves a job no time to extend its lease.
-    const budget = terms.holds || terms.leads ? (terms.lease * SECOND) / 4 : terms.budget;
     let unsure: Call[] = []; // attempts that may have been granted
     for (let repeated = false; ; repeated = true) {
       signal?.throwIfAborted();
       const call = this.attempt(key, immediate, repeated);
       try {
         await runner.settled(call, signal);
-        if (!signal?.aborted) return core.collect(call, budget, now());
+        if (!signal?.aborted) return core.collect(call, call.job ? jobBudget(terms.lease) : terms.budget, now());
         core.leave(call, now());
         throw signal.reason;
       } catch (error) {
@@ -52,6 +50,7 @@ export class Wait {
     call.began = deadline - (terms.wait * SECOND || IMMEDIATE_LIMIT);
     call.survives = terms.survives && terms.slots === 0;
     call.mixes = terms.holds;
+    call.job = terms.holds || terms.leads;
     call.repeated = repeated;
     return call;
   }

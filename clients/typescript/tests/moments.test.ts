@@ -97,7 +97,34 @@ for (const call of ["hold", "lead"] as const) {
     assert.equal(tickets.length, 1);
     assert.ok(tickets[0]!.token > Buffer.from(late, "latin1").readBigUInt64BE());
   });
+
+  test(`${call}: the work needs a quarter of a lease that was confirmed by an extension`, async (t) => {
+    for (const leftMs of [62_000, 100_000]) {
+      let first = 0n;
+      onAnswer(t, "extend", (extension) => {
+        extension.extends!.ends -= 250_000 - leftMs; // as if the process had stalled
+        first = Buffer.from(extension.id, "latin1").readBigUInt64BE();
+      });
+      const token = await client[call](`${call}-late-extension`, { leaseMs: 250_000 }, (ticket) => ticket.token);
+      assert.equal(token === first, leftMs === 100_000);
+    }
+  });
 }
+
+test("a hold whose last grant is too late names neither a budget nor hold()", async (t) => {
+  const { collect } = Core.prototype;
+  t.mock.method(Core.prototype, "collect", function (this: Core, ...args: Parameters<Core["collect"]>) {
+    args[0].since -= 23_000; // as if the process had stalled, beyond the wait too
+    args[0].survives = false;
+    return collect.apply(this, args);
+  });
+  await assert.rejects(client.hold("too-late", {}, never), (error: Error) => {
+    assert.ok(error instanceof InsufficientLeaseError);
+    assert.match(error.message, /a job needs a quarter/);
+    assert.doesNotMatch(error.message, /budget|hold\(\)/);
+    return true;
+  });
+});
 
 test("a leader that keeps its key is done, and the key stays locked", async () => {
   let runs = 0;
@@ -175,6 +202,7 @@ test("a program exits after its job, although its first server is still frozen",
     import { Client } from "ticketing-client";
     await new Client("${relay.address},${server.address}").hold("exits", { waitMs: 3_600_000 }, () => console.log("done"));`;
   const options = { cwd: new URL("clients/typescript", root), timeout: 90_000 };
-  const output = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script], options);
+  const flags = ["--no-warnings", "--input-type=module"]; // after a stall, a resent release warns
+  const output = await promisify(execFile)(process.execPath, [...flags, "--eval", script], options);
   assert.deepEqual({ ...output }, { stdout: "done\n", stderr: "" });
 });
