@@ -18,6 +18,7 @@ from ticketing._steps import Terms, acquire
 from ticketing._terms import hold_terms, make_terms
 from ticketing._ticket import BaseTicket
 
+from .test_client import connect as connect_level0
 from .test_core import reply
 from .test_interrupts import interrupt
 
@@ -86,6 +87,14 @@ class RedirectTest(unittest.TestCase):
         expected = cancel_frame(lost.id, b"k") + b"W"
         self.assertEqual(connect(core, 2 * SECOND).take()[: len(expected)], expected)
 
+    def test_a_redirected_attempt_stays_in_front_of_a_later_one(self) -> None:
+        core = new_core()
+        first = wait(core)
+        link = connect(core, 0)
+        second = wait(core)
+        link.received(b"Mb:1\n", 0)
+        self.assertEqual(list(connect(core, SECOND).acquires.values()), [first, second])
+
 
 class CloseTest(unittest.TestCase):
     def test_a_closed_client_opens_no_connection(self) -> None:
@@ -117,6 +126,14 @@ class CloseTest(unittest.TestCase):
             self.assertFalse(frozen.ended)  # an open client reads on (§2.7)
             core.close(seconds * SECOND)
             self.assertEqual(core.busy, waits)
+
+    def test_close_waits_for_a_late_grant_that_no_cancel_can_release(self) -> None:
+        core = new_core()
+        call = wait(core)
+        connect_level0(core, 0)
+        core.leave(call, 0)
+        core.close(10 * SECOND)
+        self.assertTrue(core.busy)
 
 
 class StallTest(unittest.TestCase):

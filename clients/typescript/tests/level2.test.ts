@@ -100,6 +100,27 @@ test("a waiter that is redirected says how long it has waited", () => {
   assert.equal(connect(core, 2000).take(), codec.waitFrame(call.id, 58_000, 30, 1, false, 2000, 2000, "k"));
 });
 
+test("a connection that was left keeps the process alive for 5 s", () => {
+  const core = newCore("a:1");
+  const call = wait(core, "k");
+  const frozen = connect(core, 0);
+  core.silent(frozen, 0);
+  core.leave(call, 0);
+  connect(core, 1000).received(codec.cancelFrame(call.id, "k"), 1000);
+  core.advance(4999);
+  assert.ok(core.busy);
+  core.advance(5000);
+  assert.ok(!core.busy && !frozen.ended);
+});
+
+test("a pause that its caller has left does not keep the process alive", () => {
+  const core = newCore("a:1");
+  const pause = core.pause(1000);
+  assert.ok(core.busy);
+  core.leave(pause, 0);
+  assert.ok(!core.busy);
+});
+
 /** Let time pass in the steps of a timer that is never late. */
 function pass(core: Core, from: number, until: number): void {
   for (let now = from; now <= until; now += 10) core.advance(now);
