@@ -67,7 +67,9 @@ func TestClient_2_13_AFrozenFormerLeaderKeepsNothingWaiting(t *testing.T) {
 		if err := r.c.Hold(r.ctx, "k", idle, client.Wait(time.Hour)); err != nil {
 			r.Fatal(err)
 		}
-		done, sessions := r.since(), r.c.Stats().Sessions
+		done := r.since()
+		r.at(done) // the old connection closes on its own goroutine
+		sessions := r.c.Stats().Sessions
 		r.c.Close()
 		if wantAt(r, r.since(), done); sessions != 1 {
 			r.Errorf("%d sessions were open", sessions)
