@@ -146,7 +146,7 @@ func TestClient_4_AClosedClientOpensNoConnection(t *testing.T) {
 	})
 }
 
-func TestClient_8_5_AJobNeedsAQuarterOfItsLease(t *testing.T) {
+func TestClient_8_4_AJobNeedsAQuarterOfItsLease(t *testing.T) {
 	for name, job := range jobs {
 		for delay, attempts := range map[time.Duration]int{2900 * ms: 1, 3100 * ms: 2} {
 			withExtensions(t, func(r *rig) {
