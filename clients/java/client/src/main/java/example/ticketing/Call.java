@@ -2,8 +2,6 @@ package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
 
-import java.util.concurrent.CompletableFuture;
-
 /**
  * A request, from its submission to its outcome. This class is one that is safe to repeat: a release, cancel or
  * inspect. Its fields belong to the engine's lock until it is done, and then to the caller.
@@ -16,7 +14,7 @@ class Call {
   final String keys;
   /** It is not sent after this instant. */
   final long deadline;
-  final CompletableFuture<Void> done = new CompletableFuture<>();
+  final Event done = new Event();
 
   /** Where the latest copy is, or null while the call is queued. */
   Session session;
@@ -57,14 +55,14 @@ class Call {
   }
 
   final boolean isDone() {
-    return done.isDone();
+    return reply != null || failure != null;
   }
 
   final void finish(Reply answer, TicketingException error) {
     if (!isDone()) {
       reply = answer;
       failure = error;
-      done.complete(null);
+      done.set();
     }
   }
 
@@ -77,7 +75,7 @@ class Call {
 
   /** Waits for the reply, whatever interrupts arrive. The engine's deadlines bound the wait. */
   final Reply await() {
-    done.join();
+    done.awaitUninterruptibly();
     if (failure != null) {
       failure.fillInStackTrace(); // it was made on one of the client's threads
       throw failure;

@@ -3,8 +3,7 @@ package example.ticketing;
 import static example.ticketing.Clock.SECOND;
 
 import java.time.Duration;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicReference;
 
 /** Leader election (§6.3). The work has its own thread, so a lost term and the caller's interrupt never mix. */
 final class Candidacy {
@@ -14,9 +13,9 @@ final class Candidacy {
       throws E, InterruptedException {
     Options waiting = options.waitUpTo(Duration.ofSeconds(Wire.MAX_WAIT_SECONDS));
     while (true) {
-      CountDownLatch over = new CountDownLatch(1);
+      Event over = new Event();
       Ticket ticket = elect(engine, key, waiting.onLost(() -> {
-        over.countDown();
+        over.set();
         if (options.onLost != null) {
           options.onLost.run();
         }
@@ -51,29 +50,30 @@ final class Candidacy {
   }
 
   @SuppressWarnings("unchecked") // the cast is erased, and the work throws only what this method declares
-  private static <E extends Exception> void serve(Engine engine, Ticket ticket, CountDownLatch over, Work<E> work)
+  private static <E extends Exception> void serve(Engine engine, Ticket ticket, Event over, Work<E> work)
       throws E, InterruptedException {
     Lease lease = ticket.lease;
-    CompletableFuture<Throwable> outcome = new CompletableFuture<>();
+    AtomicReference<Throwable> outcome = new AtomicReference<>();
+    Event returned = new Event();
     Thread worker = Threads.create("leader", () -> {
       try {
         work.run(ticket);
-        outcome.complete(null);
       } catch (Throwable e) {
-        outcome.complete(e);
+        outcome.set(e);
       }
-      over.countDown();
+      returned.set();
+      over.set();
     });
     engine.nesting.add(worker, lease.keys, lease.options.limit, 1);
     worker.start();
-    Throwable failure;
     try {
       over.await();
     } finally {
       worker.interrupt();
-      failure = outcome.join(); // the lease is extended meanwhile (§9.1)
+      returned.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
       engine.nesting.add(worker, lease.keys, lease.options.limit, -1);
     }
+    Throwable failure = outcome.get();
     if (failure instanceof Error error) {
       throw error;
     }

@@ -2,8 +2,6 @@ package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
 
-import java.util.concurrent.CompletableFuture;
-
 /** What the client knows of one grant, and its renewals (§5, §9). It changes only under the engine's lock. */
 final class Lease {
   final String keys;
@@ -12,8 +10,8 @@ final class Lease {
   /** The grant lies between these two instants. */
   final long notGrantedAt;
   final long arrivedAt = Clock.now();
-  /** Completes when the lease has its full length (§8.5), or has ended. */
-  final CompletableFuture<Void> settled = new CompletableFuture<>();
+  /** Set when the lease has its full length (§8.5), or has ended. */
+  final Event settled = new Event();
   /** Why the lock was lost, or null. */
   volatile String loss;
   /** Only the thread that took the lock can release it, so renewals stop if it dies. */
@@ -49,7 +47,7 @@ final class Lease {
     margin = holds ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
     if (grant.leaseSeconds == options.leaseSeconds) {
       renewAt = notGrantedAt + renewSeconds * SECOND / 3;
-      settled.complete(null);
+      settled.set();
     }
   }
 
@@ -92,7 +90,7 @@ final class Lease {
         return;
       }
       renewal = new Extension(this, Wire.Mode.RENEW, 0, renewSeconds, Math.min(expires, now + Extension.TOTAL_TIME));
-      renewal.done.thenRun(this::handleRenewal);
+      renewal.done.onSet(this::handleRenewal);
       engine.enqueue(renewal);
     }
   }
@@ -142,7 +140,7 @@ final class Lease {
     dismiss();
     stopRenewing();
     engine.unwatch(this);
-    settled.complete(null);
+    settled.set();
   }
 
   static void warn(String message) {
@@ -173,7 +171,7 @@ final class Lease {
       renewSeconds = call.seconds;
       renewAt = call.promised - call.seconds * SECOND * 2 / 3;
       confirm(call.promised);
-      settled.complete(null);
+      settled.set();
     } else if (call.askedTooMuch()) {
       trouble = "it reached the server's MAX_HOLD";
       renewSeconds = call.seconds - 1;

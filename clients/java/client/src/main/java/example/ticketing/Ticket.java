@@ -146,7 +146,7 @@ public final class Ticket implements AutoCloseable {
       lease.end();
     });
     Call call = engine.submit(new Call('R', lease.token, lease.keys, Clock.now() + Call.TIMEOUT));
-    call.done.join();
+    call.done.awaitUninterruptibly();
     if (lease.loss != null) {
       throw notHeld();
     }

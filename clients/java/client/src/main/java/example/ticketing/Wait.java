@@ -6,8 +6,6 @@ import static example.ticketing.Clock.SECOND;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutionException;
 
 /** One caller's wait for a lock: a single attempt (§2), or as many as failovers require (§8.4). */
 final class Wait {
@@ -113,7 +111,7 @@ final class Wait {
       }
       engine.run(lease::start);
       await(lease.settled, interruptible);
-      checkInterrupt(interruptible); // a future that is complete ignores it
+      checkInterrupt(interruptible); // an event that is set ignores it
       delivered = engine.get(lease::deliver);
       if (!delivered) {
         throw new IndeterminateException(attempt + " was granted, but lost before the work began");
@@ -154,15 +152,11 @@ final class Wait {
     }
   }
 
-  private static void await(CompletableFuture<Void> event, boolean interruptible) throws InterruptedException {
-    try {
-      if (interruptible) {
-        event.get();
-      } else {
-        event.join();
-      }
-    } catch (ExecutionException e) {
-      throw new AssertionError(e);
+  private static void await(Event event, boolean interruptible) throws InterruptedException {
+    if (interruptible) {
+      event.await();
+    } else {
+      event.awaitUninterruptibly();
     }
   }
 }

@@ -143,7 +143,7 @@ class MomentsTest extends Rig {
     for (Options options : List.of(LONG, LONG.lease(ofSeconds(30)))) { // with and without a short first lease
       Ticket holder = other.hold("k", LONG);
       var waiter = new Task<>(() -> Wait.toHold(engine, "k", options).run());
-      whileWaiting(attempt -> attempt.done.thenRun(waiter.thread::interrupt));
+      whileWaiting(attempt -> attempt.done.onSet(waiter.thread::interrupt));
       holder.release();
       assertInstanceOf(InterruptedException.class, waiter.failure());
       other.hold("k", LONG.waitUpTo(ofSeconds(20))).close(); // sooner than the lease expires
@@ -155,7 +155,7 @@ class MomentsTest extends Rig {
     Ticket holder = other.hold("k", LONG);
     var waiter = new Task<>(() -> Wait.toHold(engine, "k", LONG).run());
     var took = new CompletableFuture<Long>();
-    whileWaiting(attempt -> attempt.done.thenRun(() -> engine.run(() -> {
+    whileWaiting(attempt -> attempt.done.onSet(() -> engine.run(() -> {
       long begun = System.nanoTime();
       engine.close();
       took.complete(System.nanoTime() - begun);
