@@ -3,6 +3,7 @@ package example.ticketing;
 import static example.ticketing.Clock.SECOND;
 
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
@@ -23,7 +24,16 @@ public final class FencedLock implements Lock {
 
   record Owner(Thread thread, String key) {}
 
-  record Entry(Ticket ticket, int count) {}
+  /** A thread's one ticket for a key. Only that thread uses it. */
+  static final class Entry {
+    private final Ticket ticket;
+    /** Lock calls that are not undone yet, by the limit of their kind of lock. No count is 0. */
+    private final Map<Integer, Integer> counts = new HashMap<>(2);
+
+    private Entry(Ticket ticket) {
+      this.ticket = ticket;
+    }
+  }
 
   FencedLock(Engine engine, Map<Owner, Entry> entries, String key, Options options) {
     this.engine = engine;
@@ -67,18 +77,18 @@ public final class FencedLock implements Lock {
   }
 
   /**
-   * Undoes one lock call. The last one releases the key, and throws NotHeldException if the lock was lost.
+   * Undoes one lock call of this kind. The last one of all kinds releases the key, and throws NotHeldException if
+   * the lock was lost.
    *
    * @throws IllegalMonitorStateException if this thread has not locked
    */
   @Override
   public void unlock() {
     Entry entry = entry();
-    if (entry.count() > 1) {
-      entries.put(owner(), new Entry(entry.ticket(), entry.count() - 1));
-    } else {
+    entry.counts.compute(options.limit, (kind, count) -> count == 1 ? null : count - 1);
+    if (entry.counts.isEmpty()) {
       entries.remove(owner());
-      entry.ticket().releaseOrKeep();
+      entry.ticket.releaseOrKeep();
     }
   }
 
@@ -88,13 +98,13 @@ public final class FencedLock implements Lock {
    * @throws IllegalMonitorStateException if this thread has not locked
    */
   public long token() {
-    return entry().ticket().token();
+    return entry().ticket.token();
   }
 
-  /** Whether this thread has locked, and its lease is certainly valid. */
+  /** Whether this thread has taken this kind of lock, and its lease is certainly valid. */
   public boolean isHeldByCurrentThread() {
     Entry entry = entries.get(owner());
-    return entry != null && entry.ticket().isHeld();
+    return entry != null && entry.counts.containsKey(options.limit) && entry.ticket.isHeld();
   }
 
   @Override
@@ -116,7 +126,9 @@ public final class FencedLock implements Lock {
 
   private boolean enter(Ticket ticket) {
     ticket.lease.threadBound = true;
-    entries.put(owner(), new Entry(ticket, 1));
+    Entry entry = new Entry(ticket);
+    entry.counts.put(options.limit, 1);
+    entries.put(owner(), entry);
     return true;
   }
 
@@ -125,19 +137,19 @@ public final class FencedLock implements Lock {
     if (entry == null) {
       return false;
     }
-    if (!entry.ticket().isHeld()) {
-      throw entry.ticket().notHeld();
+    if (!entry.ticket.isHeld()) {
+      throw entry.ticket.notHeld();
     }
-    if (entry.ticket().lease.options.limit != 1 && entry.ticket().lease.options.limit != options.limit) {
+    if (entry.ticket.lease.options.limit != 1 && entry.ticket.lease.options.limit != options.limit) {
       throw new NotExecutedException("this thread shares \"" + key + "\", and cannot change its kind of lock");
     }
-    entries.put(owner(), new Entry(entry.ticket(), Math.incrementExact(entry.count())));
+    entry.counts.merge(options.limit, 1, Math::addExact);
     return true;
   }
 
   private Entry entry() {
     Entry entry = entries.get(owner());
-    if (entry == null) {
+    if (entry == null || !entry.counts.containsKey(options.limit)) {
       throw new IllegalMonitorStateException("this thread has not locked \"" + key + "\"");
     }
     return entry;

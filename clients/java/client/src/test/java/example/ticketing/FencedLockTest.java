@@ -105,10 +105,16 @@ class FencedLockTest extends Rig {
   }
 
   @Test
-  void readerDoesNotReenterAsWriter() {
-    client.getLock("k", LONG.shared()).lock();
+  void semaphoreIsReenteredWithoutAFurtherPermit() {
+    FencedLock permit = client.getLock("k", LONG.limit(2));
+    permit.lock();
+    permit.lock();
+    assertEquals(1, holders());
     assertThrows(NotExecutedException.class, lock::lock);
-    lock.unlock();
+    assertThrows(IllegalMonitorStateException.class, lock::token);
+    permit.unlock();
+    permit.unlock();
+    assertEquals(0, holders());
   }
 
   @Test
