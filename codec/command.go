@@ -112,6 +112,9 @@ func TagFailsPerRequest(tag uint8) bool { return tag != 0 }
 
 // Parse reads the frame at the front of b, with the three outcomes of [ParseRequest].
 // c.Keys aliases b, or bytes that Parse has appended to *scratch.
+//
+// A hello and the first acquire change w. A caller that may parse a frame again, or that answers
+// earlier frames later, parses with a copy and keeps the copy once the frame is served.
 func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	if w.Protocol == Protocol3 && len(b) > 0 {
 		return parseV3(b, c, scratch)

@@ -37,10 +37,15 @@ func (l *loop) handleInput(s *session) {
 	default:
 		l.now = l.srv.clock() // as in receive: a request may have been sent after this turn began
 		l.receive()           // the client may have seen the end of a key set whose mail is still here
-		begin := l.in.read - s.rest.Buffered()
-		_, _ = s.rest.Read(l.in.buf[begin:l.in.read])
-		l.takeInput(s, l.in.buf[begin:l.in.read+n])
+		l.takeRead(s, n)
 	}
+}
+
+// takeRead serves the n bytes that were read, behind the rest of the earlier input of s.
+func (l *loop) takeRead(s *session, n int) {
+	begin := l.in.read - s.rest.Buffered()
+	_, _ = s.rest.Read(l.in.buf[begin:l.in.read])
+	l.takeInput(s, l.in.buf[begin:l.in.read+n])
 }
 
 // resume serves input that had to wait.
@@ -111,12 +116,22 @@ func (l *loop) takeFrames(s *session, b []byte) int {
 			}
 			l.hintTLS(s, b[used:])
 			l.endSession(s, end)
-		}
-		if len(some) < parsedTogether {
+		} else if l.wire != s.wire {
+			l.changeWire(s, &some[len(some)-1].Command)
+		} else if len(some) < parsedTogether {
 			break
 		}
 	}
 	return used
+}
+
+// changeWire makes a served frame take effect on the frames behind it. Nothing else changes
+// s.wire of an open session, so a frame that had to wait means the same when it is parsed again.
+func (l *loop) changeWire(s *session, served *codec.Command) {
+	decidesDialect := s.wire.Dialect == codec.PreferStandard && served.Verb == codec.VerbAcquire
+	if s.wire = l.wire; decidesDialect {
+		l.hintLegacy(s, served)
+	}
 }
 
 // parsedTogether is how many frames are parsed before the first is served. With very
@@ -128,22 +143,24 @@ const parsedTogether = 12
 const cachedKeys = 8192
 
 // parse parses whole frames at the front of b, at most parsedTogether, and returns
-// them with the error behind them.
+// them with the error behind them. A frame that changes the dialect or the level is the
+// last one, and only l.wire has that change.
 func (l *loop) parse(s *session, b []byte) ([]request, codec.Reason) {
 	l.parsing = true
 	some, off, reason := l.parsed[:0], 0, codec.ReasonNone
+	l.wire = s.wire
 	l.keySets = l.keySets[:0]
 	for off < len(b) && len(some) < parsedTogether {
-		r, dialect := &l.parsed[len(some)], s.wire.Dialect
-		if r.size, reason = s.wire.Parse(b[off:], &r.Command, &l.keySets); r.size == 0 {
+		r := &l.parsed[len(some)]
+		if r.size, reason = l.wire.Parse(b[off:], &r.Command, &l.keySets); r.size == 0 {
 			break
-		}
-		if dialect == codec.PreferStandard && r.Verb == codec.VerbAcquire {
-			l.hintLegacy(s, &r.Command)
 		}
 		r.dst, r.hash = l.srv.shardOf(r.key())
 		some = l.parsed[:len(some)+1]
 		off += r.size
+		if l.wire.Dialect != s.wire.Dialect || r.Verb > codec.VerbRelease && l.wire != s.wire { // cheaper than to compare all for each frame
+			break
+		}
 	}
 	if len(some) > 1 && l.shard.Keys()*len(l.srv.loops) > cachedKeys {
 		t := l.thread.Load()

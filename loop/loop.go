@@ -7,6 +7,7 @@ import (
 	"github.com/panjf2000/gnet/v2/pkg/netpoll"
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/codec"
 	"ticketing.example/internal/queue"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
@@ -37,9 +38,10 @@ type loop struct {
 	in      input
 	clear   []byte // TLS: where records are decrypted
 	parsed  [parsedTogether]request
-	keySets []byte // of parsed, where a protocol writes them in another way
-	fetched uint64 // without meaning: it keeps the compiler from leaving out Shard.Fetch
-	parsing bool   // looks at bytes of a client: a panic now is about that client alone
+	wire    codec.Wire // of the session, as it will be when parsed is served
+	keySets []byte     // of parsed, where a protocol writes them in another way
+	fetched uint64     // without meaning: it keeps the compiler from leaving out Shard.Fetch
+	parsing bool       // looks at bytes of a client: a panic now is about that client alone
 
 	// Answers.
 	answering bool        // answerWaiters is running
