@@ -82,7 +82,7 @@ func TestASilentConnectionIsReplaced(t *testing.T) {
 
 // sendAndHalfClose returns the connection, to read the response from.
 func (c *caller) sendAndHalfClose(op, body string) net.Conn {
-	conn := dialWith(c.t, strings.TrimPrefix(c.url, "http://"), fmt.Sprintf("POST /v1/%s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s", op, len(body), body))
+	conn := dialWith(c.t, strings.TrimPrefix(c.url, "http://"), rawRequest(op, body))
 	conn.(*net.TCPConn).CloseWrite()
 	return conn
 }

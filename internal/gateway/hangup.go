@@ -6,6 +6,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"sync"
 	"syscall"
 	"time"
 
@@ -54,19 +55,89 @@ func raiseBacklog(ln *net.TCPListener) error {
 	return errors.Join(failed, err)
 }
 
+// onSocket calls f with the descriptor of a request's connection, if that is TCP. It fails if
+// the connection is closed.
+func onSocket(r *http.Request, f func(fd int)) error {
+	socket, ok := connlimit.Conn(r).(*net.TCPConn)
+	if !ok {
+		return nil
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Control(func(fd uintptr) { f(int(fd)) })
+}
+
 // hungUp reports whether the caller has closed its connection. A write would still succeed, and
 // net/http cancels the request only once its background read has run.
 func hungUp(r *http.Request) (closed bool) {
-	socket, ok := connlimit.Conn(r).(*net.TCPConn)
-	if !ok {
-		return false
-	}
-	raw, err := socket.SyscallConn()
-	if err == nil {
-		err = raw.Control(func(fd uintptr) {
-			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-			closed = n > 0
-		})
-	}
+	err := onSocket(r, func(fd int) {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		closed = n > 0
+	})
 	return closed || err != nil
+}
+
+const (
+	// A waiting caller is looked at every lookPause, plus lookPausePerWaiter for each one that
+	// waits. That bounds the work at 4,000 looks per second.
+	lookPause          = 100 * time.Millisecond
+	lookPausePerWaiter = 250 * time.Microsecond
+
+	// maxPipelined is how many unread bytes may follow a waiting request. It is far below a socket's
+	// buffer, because a FIN cannot arrive while that is full.
+	maxPipelined = 16 << 10
+)
+
+// watchCaller returns a context that ends when the caller has hung up. That of the request is not
+// enough: net/http stops watching a connection at the first byte behind the body.
+// The handler must call stop before it responds.
+func (g *Gateway) watchCaller(ctx context.Context, w http.ResponseWriter, r *http.Request) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	pause := func() time.Duration { return lookPause + time.Duration(g.waiters.Load())*lookPausePerWaiter }
+	var mu sync.Mutex
+	var next *time.Timer
+	var discarded bool
+	mu.Lock()
+	defer mu.Unlock()
+	next = time.AfterFunc(pause(), func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if ctx.Err() != nil {
+			return
+		}
+		discarded = discardExcess(r) || discarded
+		if hungUp(r) {
+			cancel()
+		} else {
+			next.Reset(pause())
+		}
+	})
+	return ctx, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		cancel()
+		if next.Stop(); discarded {
+			w.Header().Set("Connection", "close") // so the caller sends its pipelined requests again
+		}
+	}
+}
+
+// discardExcess drops the unread input of a connection if it exceeds maxPipelined, and reports whether it did.
+func discardExcess(r *http.Request) (discarded bool) {
+	_ = onSocket(r, func(fd int) { // hungUp reports a closed one
+		if unread, _ := unix.IoctlGetInt(fd, unix.TIOCINQ); unread <= maxPipelined {
+			return
+		}
+		discarded = true
+		const reads = 256 // of 16 KiB: the largest send buffer of Linux
+		buf := make([]byte, maxPipelined)
+		for range reads {
+			if n, _ := unix.Read(fd, buf); n <= 0 {
+				return
+			}
+		}
+	})
+	return discarded
 }

@@ -47,11 +47,13 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 		return err
 	}
 	defer done()
+	stopWatching := func() {}
 	if req.waitSeconds > 0 {
 		defer g.waiters.Add(-1)
 		if g.waiters.Add(1) > int64(g.cfg.Waiters) {
 			return busy.because("%d HTTP requests are already waiting on this node", g.cfg.Waiters)
 		}
+		ctx, stopWatching = g.watchCaller(ctx, w, r)
 	}
 	options := append(make([]client.Option, 0, 5), req.kind(), client.Name(req.holder(r)),
 		client.LongWait(seconds(req.waitSeconds)), client.Lease(seconds(cmp.Or(req.leaseSeconds, defaultLeaseSeconds))))
@@ -66,6 +68,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	} else {
 		ticket, err = g.locks.AcquireSet(ctx, req.keys, 0, options...)
 	}
+	stopWatching()
 	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) { // the client cancels the attempt
 		return notExecuted(errStopping)
 	} else if err != nil {

@@ -1,0 +1,87 @@
+package gateway
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+func rawRequest(op, body string) string {
+	return fmt.Sprintf("POST /v1/%s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s", op, len(body), body)
+}
+
+// eachTransport runs a test without and with TLS. wait queues a writer for a key that a reader holds.
+func eachTransport(t *testing.T, f func(t *testing.T, s *servertest.Server, c *caller, wait func(key, behind string) (net.Conn, uint64))) {
+	for _, scheme := range []string{"http", "https"} {
+		t.Run(scheme, func(t *testing.T) {
+			t.Parallel()
+			ca := servertest.NewAuthority(t)
+			var settings []string
+			if cert := ca.Issue("server"); scheme == "https" {
+				settings = []string{"TLS_CERT_FILE=" + cert.CertFile, "TLS_KEY_FILE=" + cert.KeyFile}
+			}
+			s, c := start(t, settings...)
+			addr := strings.TrimPrefix(c.url, "http://")
+			if scheme == "https" {
+				c.useTLS(ca)
+			}
+			f(t, s, c, func(key, behind string) (net.Conn, uint64) {
+				reader := c.want("ok", "acquire", `{"key":%q,"shared":true,"lease_seconds":250}`, key)
+				conn := dialWith(t, addr, "")
+				if host, _, _ := net.SplitHostPort(addr); scheme == "https" {
+					conn = tls.Client(conn, &tls.Config{RootCAs: ca.Pool, ServerName: host})
+				}
+				io.WriteString(conn, rawRequest("acquire", fmt.Sprintf(`{"key":%q,"wait_seconds":600}`, key)))
+				awaitWaiters(t, s, key, 1)
+				if _, err := io.WriteString(conn, behind); err != nil {
+					t.Fatalf("sending %d bytes behind the request: %v", len(behind), err)
+				}
+				return conn, reader.Token
+			})
+		})
+	}
+}
+
+var (
+	pipelined = rawRequest("inspect", `{"key":"k"}`)
+	flood     = strings.Repeat(pipelined, 1<<20/len(pipelined)) // more than the socket takes, so a FIN cannot follow
+)
+
+func TestGoneCallerLeavesWhateverItSent(t *testing.T) {
+	eachTransport(t, func(t *testing.T, s *servertest.Server, c *caller, wait func(key, behind string) (net.Conn, uint64)) {
+		for key, behind := range map[string]string{"crlf": "\r\n", "pipelined": pipelined, "flood": flood} {
+			conn, _ := wait(key, behind)
+			conn.Close()
+			awaitWaiters(t, s, key, 0)
+			c.want("ok", "acquire", `{"key":%q,"shared":true}`, key)
+		}
+	})
+}
+
+func TestPresentCallerStaysWhateverItSent(t *testing.T) {
+	eachTransport(t, func(t *testing.T, s *servertest.Server, c *caller, wait func(key, behind string) (net.Conn, uint64)) {
+		for key, behind := range map[string]string{"pipelined": "\r\n" + pipelined, "flood": strings.Repeat(flood, 16)} {
+			conn, token := wait(key, behind)
+			gone, _ := wait(key+"-gone", "\r\n") // its departure shows that the callers were looked at
+			gone.Close()
+			awaitWaiters(t, s, key+"-gone", 0)
+			c.want("ok", "release", `{"key":%q,"token":"%d"}`, key, token)
+			responses := bufio.NewReader(conn)
+			for more, n := true, 0; more && n < 2; n++ {
+				resp, err := http.ReadResponse(responses, nil)
+				if err != nil || resp.StatusCode != http.StatusOK || resp.Close != (key == "flood") {
+					t.Fatalf("%s: response %d: %+v, %v", key, n, resp, err)
+				}
+				io.Copy(io.Discard, resp.Body)
+				more = !resp.Close
+			}
+		}
+	})
+}
