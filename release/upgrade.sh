@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-untagged_releases="a4bcbb9 3d719dd" # 0.2.0 and 0.1.0
+untagged_releases="2b963cf a4bcbb9 3d719dd" # 0.3.0, 0.2.0 and 0.1.0
 if [ -z "${FROM:-}" ]; then
 	for release in $(git tag --list 'v*' --merged HEAD^) $untagged_releases; do
 		FROM=$release release/upgrade.sh
@@ -22,6 +22,7 @@ git archive "$commit" | tar -x -C "$old"
 for tree in "$old" "$new"; do
 	go -C "$tree" build -o bin/ ./cmd/ticketing ./internal/conform/godriver
 	(cd "$tree/clients/typescript" && npm ci --ignore-scripts --no-audit --no-fund --silent && npm run --silent build && npx tsc)
+	[ ! -d "$old/clients/java" ] || mvn -f "$tree/clients/java" --batch-mode --quiet -pl client -DskipTests package dependency:build-classpath
 done
 
 echo "rolling upgrade from $from, and back"
@@ -46,6 +47,9 @@ clients() {
 		PYTHONPATH=$1/clients/python/src drive "Python, $style" python3 -B "$1/clients/python/tests/driver.py" $style
 	done
 	drive TypeScript node "$1/clients/typescript/build/tests/driver.js"
+	local built=$1/clients/java/client/target
+	[ ! -d "$old/clients/java" ] ||
+		drive Java java -XX:-UsePerfData -cp "$built/classes:$built/test-classes:$(cat "$built/classpath")" example.ticketing.Driver
 }
 
 echo "clients of $from, today's server"

@@ -27,7 +27,7 @@ func TestSurfaceOfCommands(t *testing.T) {
 	for name, code := range map[string]int{
 		"done": exitDone, "environment": exitEnvironment, "setting": exitSetting, "timeout": exitTimeout, "busy": exitBusy,
 		"not held": exitNotHeld, "indeterminate": exitIndeterminate, "no session": exitNoSession, "lease ended": exitLeaseEnded,
-		"signal": exitSignal, "violations": exitViolations,
+		"denied": exitDenied, "signal": exitSignal, "violations": exitViolations,
 	} {
 		facts = append(facts, fmt.Sprintf("exit %d: %s", code, name))
 	}
@@ -70,7 +70,7 @@ func TestSurfaceOfJSON(t *testing.T) {
 		"status": api.Status{}, "history": api.History{}, "keys": api.Keys{}, "keys/free": api.FreeKey{},
 		"connections": api.Connections{}, "connections/end": api.EndConnection{}, "resume": api.ResumeAnswer{},
 		"cluster": replica.Status{}, "change": api.ClusterChange{}, "answer": api.ClusterAnswer{}, "bench": bench.Result{},
-		"history/events": api.Events{}, "history/top": api.Top{},
+		"history/events": api.Events{}, "history/top": api.Top{}, "keys/free-matching": api.FreeMatching{}, "matching": api.Matching{},
 	} {
 		facts = append(facts, jsonFacts(name, reflect.TypeOf(document))...)
 	}

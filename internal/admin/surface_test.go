@@ -34,7 +34,7 @@ func TestSurfaceOfRoutes(t *testing.T) {
 		"GET": `/ /healthz /readyz /metrics /status /history /history/events /history/top /keys /connections /cluster
 			/debug/pprof/ /debug/pprof/cmdline
 			/debug/pprof/heap /debug/pprof/goroutine /debug/pprof/block /debug/pprof/mutex /debug/pprof/profile /debug/pprof/trace`,
-		"POST": "/resume /keys/free /connections/end /cluster/add /cluster/remove /cluster/transfer",
+		"POST": "/resume /keys/free /keys/free-matching /connections/end /cluster/add /cluster/remove /cluster/transfer",
 	} {
 		for path := range strings.FieldsSeq(paths) {
 			w := httptest.NewRecorder()

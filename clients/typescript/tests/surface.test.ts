@@ -10,6 +10,8 @@ type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
 type Terms = { waitMs: number; extend: boolean; slots: number; longWaitMs: number; limit: number; shared: boolean };
 type LockOptions = LeadOptions & { budgetMs: number } & Optional<Terms>;
 type WorkOptions = LockOptions & Optional<{ keepMs: number }>;
+type HoldTerms = Optional<{ waitMs: number; limit: number; shared: boolean; keepMs: number }>;
+type HoldOptions = LeadOptions & HoldTerms;
 type Work<A, T> = (held: A) => T | PromiseLike<T>;
 
 interface Ticket extends AsyncDisposable {
@@ -28,7 +30,19 @@ interface Tickets extends ReadonlyArray<Ticket> {
   get: (key: string) => Ticket;
 }
 
+interface KeyInfo
+  extends Record<"holders" | "waiters" | "remainingMs" | "limit" | "largestLimit", number>,
+    Record<"shared" | "kept" | "reserved" | "own" | "paused", boolean> {
+  key: string;
+  names: string[];
+}
+
 interface Client extends AsyncDisposable {
+  hold: {
+    <T>(key: string | readonly string[], work: Work<Ticket, T>): Promise<T>;
+    <T>(key: string | readonly string[], options: HoldOptions, work: Work<Ticket, T>): Promise<T>;
+  };
+  inspect: (key: string) => Promise<KeyInfo>;
   acquire: (key: string, options: LockOptions) => Promise<Ticket>;
   lock: <T>(key: string, options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
   lockAll: <T>(keys: readonly string[], options: WorkOptions, work: Work<Tickets, T>) => Promise<T>;
@@ -45,10 +59,13 @@ api.Client satisfies new (
   options?: ClientOptions,
 ) => Client;
 api.Ticket.prototype satisfies Ticket;
+api.key satisfies (text: string) => string;
 
 // A value with extra properties is still assignable, so the names of options are checked separately.
 export type OptionNames = [
   Pick<api.ClientOptions, keyof ClientOptions>,
+  Pick<api.HoldOptions, keyof HoldOptions>,
+  Pick<api.KeyInfo, keyof KeyInfo>,
   Pick<api.LeadOptions, keyof LeadOptions>,
   Pick<api.LockOptions, keyof LockOptions>,
   Pick<api.Tickets, "get">,
@@ -62,7 +79,8 @@ test("the released errors keep their base classes", () => {
     [api.TicketingError, api.LeaseExpiredError, api.ReleaseError],
     [api.NotGrantedError, api.WaitTimeoutError, api.BusyError, api.NotHeldError],
     [api.NotExecutedError, api.UnavailableError, api.ClientClosedError, api.InvalidInputError, api.NoExtensionsError],
-    [api.NotExecutedError, api.UnsupportedError],
+    [api.NotExecutedError, api.UnsupportedError, api.NestedHoldError, api.RefusedError],
+    [api.RefusedError, api.DeniedError],
     [api.UnavailableError, api.HandshakeError, api.PausedError],
     [api.IndeterminateError, api.InsufficientLeaseError],
   ] as const) {
