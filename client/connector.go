@@ -169,7 +169,11 @@ func (c *Client) sessionEnded(s *session, requeue []*call) {
 	s.mu.Lock()
 	end, proven := s.end, s.proven
 	s.mu.Unlock()
-	c.log.Info("ticketing: session closed", "addr", s.addr, "reason", end.err)
+	if end.kind == endRefused {
+		c.log.Warn("ticketing: session closed", "addr", s.addr, "reason", end.err)
+	} else {
+		c.log.Info("ticketing: session closed", "addr", s.addr, "reason", end.err)
+	}
 
 	c.mu.Lock()
 	c.removeLocked(s)

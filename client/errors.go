@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ticketing.example/codec"
 )
 
 // Class answers "did it happen?". Every error of a call has exactly one.
@@ -248,7 +250,13 @@ func (e *InvalidKeyError) As(target any) bool { return fill(*e, target) }
 // ServerError: the server ended the session with E and this reason (protocol §6).
 type ServerError struct{ Reason string }
 
-func (e ServerError) Error() string { return "the server says " + strconv.Quote(e.Reason) }
+func (e ServerError) Error() string {
+	text := "the server says " + strconv.Quote(e.Reason)
+	if e.Reason == codec.ReasonAuthFailed.String() {
+		text += ": the secret is wrong"
+	}
+	return text
+}
 
 // As fills in a target of the value type.
 func (e *ServerError) As(target any) bool { return fill(*e, target) }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -22,6 +23,7 @@ type route struct {
 	election int      // the round, from 1, in which it showed that the leader is missing; 0: it has not, since there was service
 	reason   error    // why the last connection came to nothing; what is under way when none has yet
 	failed   bool     // reason is a failure
+	refusal  error    // the last one since there was service; a server that is down must not hide it
 }
 
 func (r *route) init(addrs []string) { r.addrs, r.target = addrs, addrs[0] }
@@ -59,8 +61,12 @@ func (r *route) miss(turn int, err error) {
 	}
 	if n := refusalsOf(err); n > 0 {
 		r.refusals += n
+		r.refusal = err
 	} else {
 		r.refusals = 0
+		if r.refusal != nil {
+			err = fmt.Errorf("%w; before that: %v", err, r.refusal)
+		}
 	}
 	r.fail(err)
 	r.place = (r.place + 1) % len(r.addrs)
@@ -95,7 +101,7 @@ func (r *route) fail(err error) { r.reason, r.failed = err, true }
 // proved notes that the target answers requests.
 func (r *route) proved() {
 	r.misses, r.refusals, r.steers, r.election = 0, 0, 0, 0
-	r.reason, r.failed = nil, false
+	r.reason, r.failed, r.refusal = nil, false, nil
 }
 
 // isNoLeader reports whether a server said that no leader is known.

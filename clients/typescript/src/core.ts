@@ -381,7 +381,9 @@ export class Core extends Leases implements LinkOwner {
   settleUnsent(call: Call): void {
     const reason = this.route.error ?? (this.link?.open ? undefined : this.link?.timeout());
     if (withoutEffect(call)) {
-      const why = reason ? `: ${reason.message}` : "";
+      const { refusal } = this.route;
+      let why = reason ? `: ${reason.message}` : "";
+      if (refusal && refusal !== reason) why += `; before that: ${refusal.message}`;
       const kind = reason instanceof HandshakeError ? HandshakeError : UnavailableError;
       this.settle(call, new kind(`no server could be reached in time${why}`), reason);
     } else {

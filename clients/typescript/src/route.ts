@@ -19,6 +19,9 @@ export class Route {
   target: string;
   /** Why the last connection came to nothing. */
   error: Error | undefined;
+  /** The last one since there was service. */
+  refusal: HandshakeError | undefined;
+  private allRefusals = 0;
   /** Of the address that was tried last. */
   private place = 0;
   /** The round in which the leader turned out to be missing. */
@@ -34,8 +37,8 @@ export class Route {
 
   /** The target has answered a request. */
   proved(): void {
-    this.error = this.election = undefined;
-    this.misses = this.refusals = this.steers = 0;
+    this.error = this.refusal = this.election = undefined;
+    this.misses = this.refusals = this.allRefusals = this.steers = 0;
   }
 
   /** A connection came to nothing: the next address is tried. */
@@ -44,6 +47,13 @@ export class Route {
     if (this.steers > 0 || noLeader) this.election ??= this.round();
     this.refusals = error instanceof HandshakeError ? this.refusals + 1 : 0;
     this.error = error;
+    if (error instanceof HandshakeError) {
+      this.refusal = error;
+      if (++this.allRefusals === REFUSAL_ROUNDS && this.refusals < REFUSAL_ROUNDS) {
+        // No call fails early, so nobody would know.
+        process.emitWarning(`${error.message}; still trying the other addresses`, "TicketingWarning");
+      }
+    }
     this.place = (this.place + 1) % this.addresses.length;
     this.target = this.addresses[this.place]!;
   }

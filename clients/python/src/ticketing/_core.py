@@ -399,6 +399,8 @@ class Core(Leases):
             reason = self._link.timeout()
         if call.kind in _WITHOUT_EFFECT:
             why = f": {reason}" if reason else ""
+            if self._route.refusal not in (None, reason):
+                why += f"; before that: {self._route.refusal}"
             kind = HandshakeError if isinstance(reason, HandshakeError) else UnavailableError
             self.settle(call, kind("no server could be reached in time" + why), reason)
         else:  # an earlier connection may have sent it, so it is never certain (§3.2)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import random
 
 from ._errors import HandshakeError
@@ -26,15 +27,17 @@ class Route:
         self.addresses = addresses
         self.target = addresses[0]  # not one of addresses when an M or L has named it
         self.error: Exception | None = None  # why the last connection came to nothing
+        self.refusal: HandshakeError | None = None  # the last one since there was service
+        self._all_refusals = 0  # likewise
         self._place = 0  # of the address that was tried last
         self._election: int | None = None  # the round in which the leader turned out to be missing
         self._misses = self._refusals = self._steers = 0  # in a row
 
     def proved(self) -> None:
         """The target has answered a request."""
-        self.error = None
+        self.error = self.refusal = None
         self._election = None
-        self._misses = self._refusals = self._steers = 0
+        self._misses = self._refusals = self._all_refusals = self._steers = 0
 
     def missed(self, error: Exception, no_leader: bool = False) -> None:
         """A connection came to nothing: the next address is tried."""
@@ -43,6 +46,11 @@ class Route:
             self._election = self._round()
         self._refusals = self._refusals + 1 if isinstance(error, HandshakeError) else 0
         self.error = error
+        if isinstance(error, HandshakeError):
+            self.refusal = error
+            self._all_refusals += 1
+            if self._refusals < self._all_refusals == _REFUSAL_ROUNDS:  # no call fails early, so nobody would know
+                logging.getLogger("ticketing").warning("%s; still trying the other addresses", error)
         self._place = (self._place + 1) % len(self.addresses)
         self.target = self.addresses[self._place]
 
