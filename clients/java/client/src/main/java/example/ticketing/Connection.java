@@ -4,6 +4,7 @@ import static example.ticketing.Clock.SECOND;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.EOFException;
+import java.io.FilterOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -28,7 +29,7 @@ final class Connection {
   long maxHoldNanos;
   String user = "";
 
-  private final Socket socket = new Socket();
+  private final Socket socket = new ReadOnSocket();
   private final ByteBuffer input = ByteBuffer.allocate(16_384).flip();
   private InputStream in;
   private OutputStream out;
@@ -41,6 +42,26 @@ final class Connection {
     Mismatch(String message, boolean mayBeRotation) {
       super(message);
       this.mayBeRotation = mayBeRotation;
+    }
+  }
+
+  /**
+   * Hides a failed write, even from TLS. The next read fails too, but may first learn why the server has closed: that
+   * nothing was executed (§2.5), or that it refuses the client's certificate.
+   */
+  private static final class ReadOnSocket extends Socket {
+    @Override
+    public OutputStream getOutputStream() throws IOException {
+      return new FilterOutputStream(super.getOutputStream()) {
+        @Override
+        public void write(byte[] bytes, int offset, int length) {
+          try {
+            out.write(bytes, offset, length);
+          } catch (IOException ignored) {
+            // The reader reports it.
+          }
+        }
+      };
     }
   }
 
@@ -65,6 +86,8 @@ final class Connection {
         }
         line.append((char) c);
       }
+    } catch (SSLException e) { // TLS 1.3 refuses a client's certificate after the client's handshake
+      throw classify(e);
     } catch (SocketTimeoutException silent) {
       write("\n\n\n\n\n".getBytes(UTF_8)); // a TLS port is silent until it has a record header
       socket.setSoTimeout(timeoutMillis / 10);
@@ -148,8 +171,17 @@ final class Connection {
     try {
       secured.startHandshake();
     } catch (SSLException e) {
-      throw e.getCause() instanceof IOException ? e : new Mismatch("TLS handshake: " + e.getMessage(), true);
+      throw classify(e);
     }
     return secured;
+  }
+
+  private static IOException classify(SSLException e) {
+    if (e.getCause() instanceof IOException) {
+      return e;
+    }
+    boolean ours = String.valueOf(e.getMessage()).matches(".*Received fatal alert: .*(certificate|_ca|handshake).*");
+    return new Mismatch(
+        "TLS handshake: " + e.getMessage() + (ours ? "; the server may require a valid client certificate" : ""), true);
   }
 }

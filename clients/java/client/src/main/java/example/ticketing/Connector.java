@@ -5,9 +5,9 @@ import static example.ticketing.Clock.MILLISECOND;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
 
 /** Finds the leader (§4), on a thread that runs while the engine has no session or a silent one. */
 final class Connector {
@@ -17,14 +17,12 @@ final class Connector {
   private static final int ELECTION_ROUNDS = 30;
   private static final int MISMATCH_ROUNDS = 6;
 
-  /** Why there is no session. */
-  volatile String problem = "no server has answered yet";
-
   private final Engine engine;
   private final Settings settings;
 
   // Under the engine's lock.
-  private final Map<String, Integer> mismatches = new HashMap<>(); // consecutive, by address
+  private final Map<String, Refusal> refusals = new TreeMap<>(); // by address
+  private String problem = "no server has answered yet";
   private Thread thread;
   private Connection opening;
   private String leader; // to try next, or null
@@ -38,6 +36,9 @@ final class Connector {
   private int spelling;
 
   private record Step(String address, long pause) {}
+
+  /** The latest of an address's consecutive mismatches. */
+  private record Refusal(String problem, int rounds) {}
 
   Connector(Engine engine, Settings settings) {
     this.engine = engine;
@@ -61,6 +62,16 @@ final class Connector {
     }
   }
 
+  /** Why there is no session. A server that is down does not hide one that refuses this client. */
+  String problem() {
+    return refusals.values().stream().map(Refusal::problem).filter(each -> !each.equals(problem)).limit(1)
+        .reduce(problem, (last, refusal) -> last + "; before that: " + refusal);
+  }
+
+  void handleLoss(String why) {
+    problem = why;
+  }
+
   void resetBackoff() {
     dials = 0;
     redirects = 0;
@@ -80,7 +91,7 @@ final class Connector {
       Threads.backOff(step.pause());
       try {
         dial(address);
-        engine.run(() -> mismatches.remove(address));
+        engine.run(() -> refusals.remove(address));
       } catch (IOException | RuntimeException e) {
         engine.run(() -> handleFailure(address, e));
       }
@@ -166,13 +177,20 @@ final class Connector {
 
   private void handleFailure(String address, Exception failure) {
     problem = address + ": " + failure.getMessage();
-    if (failure instanceof Connection.Mismatch mismatch) {
-      mismatches.merge(address, mismatch.mayBeRotation ? 1 : MISMATCH_ROUNDS, Integer::sum);
-    } else {
-      mismatches.remove(address);
+    if (!(failure instanceof Connection.Mismatch mismatch)) {
+      refusals.remove(address);
+      return;
     }
-    if (settings.addresses().stream().allMatch(each -> mismatches.getOrDefault(each, 0) >= MISMATCH_ROUNDS)) {
+    int before = rounds(address);
+    refusals.put(address, new Refusal(problem, mismatch.mayBeRotation ? before + 1 : MISMATCH_ROUNDS));
+    if (settings.addresses().stream().allMatch(each -> rounds(each) >= MISMATCH_ROUNDS)) {
       engine.refuseQueued(problem);
+    } else if (before < MISMATCH_ROUNDS && rounds(address) >= MISMATCH_ROUNDS) {
+      engine.warn(problem + "; still trying the other addresses");
     }
+  }
+
+  private int rounds(String address) {
+    return refusals.containsKey(address) ? refusals.get(address).rounds() : 0;
   }
 }

@@ -114,6 +114,11 @@ final class Engine {
     closing.await(Threads.jitter(nanos), TimeUnit.NANOSECONDS);
   }
 
+  /** Logs on another thread, because a log handler may block, or use the client. */
+  void warn(String message) {
+    Threads.create("log", () -> Lease.warn(message)).start();
+  }
+
   void close() {
     run(() -> {
       state = state == State.OPEN ? State.CLOSING : state;
@@ -218,7 +223,7 @@ final class Engine {
 
   void forget(Session session, String problem) {
     if (current == session) {
-      connector.problem = problem;
+      connector.handleLoss(problem);
     }
     retire(session);
     sessions.remove(session);
@@ -233,7 +238,7 @@ final class Engine {
     if (state == State.CLOSED || state == State.CLOSING && call instanceof Attempt) {
       refuse(call, CLOSED);
     } else if (now >= call.deadline) {
-      call.fail(current == null ? connector.problem : "timed out");
+      call.fail(current == null ? connector.problem() : "timed out");
     } else if (current == null || mustWait(call)) {
       queued.add(call);
       connector.maybeStart();

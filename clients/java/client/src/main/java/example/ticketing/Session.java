@@ -57,7 +57,7 @@ final class Session {
 
   /** Whether to look for a replacement (§2.13, §7.8). That would cost the waiters their attempts, so they delay it. */
   boolean isSuspect() {
-    return pingedAt > 0 && silence - pingedAt >= (hasWaiters ? SECOND : SECOND / 2) && (urgent || inCluster());
+    return isSilent() && (urgent || inCluster());
   }
 
   List<Call> liveCalls() {
@@ -89,6 +89,9 @@ final class Session {
     urgent = live.stream().anyMatch(Call::isUrgent);
     hasWaiters = live.stream().anyMatch(Attempt.class::isInstance);
     if (live.isEmpty()) {
+      if (isSilent()) {
+        engine.retire(this); // no call is left for which to find a replacement
+      }
       if (engine.session() != this) {
         linger();
       }
@@ -147,6 +150,10 @@ final class Session {
       }
     }
     unanswered.clear();
+  }
+
+  private boolean isSilent() {
+    return pingedAt > 0 && silence - pingedAt >= (hasWaiters ? SECOND : SECOND / 2);
   }
 
   private boolean inCluster() {
