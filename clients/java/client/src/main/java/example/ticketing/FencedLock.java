@@ -12,7 +12,8 @@ import java.util.concurrent.locks.Lock;
 /**
  * A fair distributed lock, reentrant per thread across all instances with the same client and key. The lease is
  * extended until the last unlock. A tryLock returns false only if the key is held; any other failure is a
- * {@link TicketingException}.
+ * {@link TicketingException}. If the lock is lost, the thread's next lock call throws NotHeldException, and later ones
+ * lock afresh.
  */
 public final class FencedLock implements Lock {
   private static final long MAX_WAIT = Wire.MAX_WAIT_SECONDS * SECOND;
@@ -29,6 +30,10 @@ public final class FencedLock implements Lock {
     private final Ticket ticket;
     /** Lock calls that are not undone yet, by the limit of their kind of lock. No count is 0. */
     private final Map<Integer, Integer> counts = new HashMap<>(2);
+    /** A lock call has thrown for the loss of the ticket, so the next one locks afresh. */
+    private boolean reported;
+    /** The reported entry that this one has replaced, or null. Its unlock calls may still come. */
+    private Entry replaced;
 
     private Entry(Ticket ticket) {
       this.ticket = ticket;
@@ -86,10 +91,14 @@ public final class FencedLock implements Lock {
   public void unlock() {
     Entry entry = entry();
     entry.counts.compute(options.limit, (kind, count) -> count == 1 ? null : count - 1);
-    if (entry.counts.isEmpty()) {
-      entries.remove(owner());
-      entry.ticket.releaseOrKeep();
+    if (!entry.counts.isEmpty()) {
+      return;
     }
+    entries.compute(owner(), (owner, latest) -> latest == entry ? entry.replaced : withoutReplaced(latest));
+    if (entry.reported) {
+      throw entry.ticket.notHeld();
+    }
+    entry.ticket.releaseOrKeep();
   }
 
   /**
@@ -128,16 +137,18 @@ public final class FencedLock implements Lock {
     ticket.lease.threadBound = true;
     Entry entry = new Entry(ticket);
     entry.counts.put(options.limit, 1);
-    entries.put(owner(), entry);
+    entry.replaced = withoutReplaced(entries.put(owner(), entry));
     return true;
   }
 
   private boolean reenter() {
     Entry entry = entries.get(owner());
-    if (entry == null) {
+    if (entry == null || entry.reported) {
       return false;
     }
     if (!entry.ticket.isHeld()) {
+      entry.reported = true;
+      entry.ticket.release(); // the server's lease may last longer, and would block the next call
       throw entry.ticket.notHeld();
     }
     if (entry.ticket.lease.options.limit != 1 && entry.ticket.lease.options.limit != options.limit) {
@@ -149,8 +160,19 @@ public final class FencedLock implements Lock {
 
   private Entry entry() {
     Entry entry = entries.get(owner());
-    if (entry == null || !entry.counts.containsKey(options.limit)) {
+    while (entry != null && !entry.counts.containsKey(options.limit)) {
+      entry = entry.replaced;
+    }
+    if (entry == null) {
       throw new IllegalMonitorStateException("this thread has not locked \"" + key + "\"");
+    }
+    return entry;
+  }
+
+  /** A thread that never unlocks its lost locks must not collect them. */
+  private static Entry withoutReplaced(Entry entry) {
+    if (entry != null) {
+      entry.replaced = null;
     }
     return entry;
   }

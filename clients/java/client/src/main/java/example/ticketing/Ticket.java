@@ -146,9 +146,8 @@ public final class Ticket implements AutoCloseable {
       lease.end();
     });
     Call call = engine.submit(new Call('R', lease.token, lease.keys, Clock.now() + Call.TIMEOUT));
-    call.done.awaitUninterruptibly();
     if (lease.loss != null) {
-      throw notHeld();
+      throw notHeld(); // no answer would change that, and a successor may be at work already
     }
     releaseConfirmed = call.await().op() == 'R';
     if (!releaseConfirmed && (call.copies == 1 || Clock.now() >= lease.expires())) {

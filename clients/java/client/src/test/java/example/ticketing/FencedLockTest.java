@@ -105,6 +105,22 @@ class FencedLockTest extends Rig {
   }
 
   @Test
+  void lossIsReportedOnceToAThreadThatNeverUnlocksIt() {
+    for (int losses = 0; losses < 2; losses++) {
+      assertTrue(client.getLock("k", SHORT.onLost(() -> { })).tryLock());
+      other.release("k", lock.token());
+      Server.until(() -> !lock.isHeldByCurrentThread());
+      assertThrows(NotHeldException.class, lock::tryLock);
+    }
+    assertTrue(lock.tryLock());
+    assertTrue(lock.isHeldByCurrentThread());
+    lock.unlock();
+    assertEquals(0, holders());
+    assertThrows(NotHeldException.class, lock::unlock); // an enclosing block was not protected
+    assertThrows(IllegalMonitorStateException.class, lock::unlock);
+  }
+
+  @Test
   void semaphoreIsReenteredWithoutAFurtherPermit() {
     FencedLock permit = client.getLock("k", LONG.limit(2));
     permit.lock();

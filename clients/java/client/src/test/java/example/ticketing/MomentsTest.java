@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
@@ -40,6 +41,16 @@ class MomentsTest extends Rig {
     });
     Inspection found = Inspection.of(engine.submit(new Call('I', engine.nextId(), "k", now + 60 * SECOND)).await());
     assertTrue(found.left().toSeconds() <= 100, found.toString());
+  }
+
+  @Test
+  void releaseOfALostLockDoesNotWaitForTheServer() throws Exception {
+    Ticket ticket = Wait.toHold(engine, "k", LONG.onLost(() -> { })).run();
+    engine.run(() -> {
+      ticket.lease.lose("cut off");
+      assertThrows(NotHeldException.class, ticket::release);
+    });
+    Server.until(() -> holders() == 0);
   }
 
   @Test
