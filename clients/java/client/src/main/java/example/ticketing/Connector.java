@@ -47,7 +47,7 @@ final class Connector {
 
   void maybeStart() {
     if (thread == null && engine.needsSession()) {
-      Thread started = Threads.create("connector", this::run);
+      Thread started = engine.threads.createOwn("connector", this::run);
       started.start();
       thread = started;
     }

@@ -8,7 +8,9 @@ import java.util.ArrayList;
 import java.util.HexFormat;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
@@ -31,9 +33,11 @@ final class Engine {
   final Settings settings;
   final byte[] hello;
   final Connector connector;
+  final Threads threads = new Threads();
   final Nesting nesting = new Nesting();
   /** The same for acquire. Its tickets often move to another thread, so they only explain a timeout. */
   final Nesting acquired = new Nesting();
+  final Map<FencedLock.Owner, FencedLock.Entry> locks = new ConcurrentHashMap<>();
   /** Callers that close waits for: they may have to return a grant, or they release or keep a ticket. */
   final AtomicInteger finishing = new AtomicInteger();
 
@@ -41,7 +45,7 @@ final class Engine {
   private final CountDownLatch closing = new CountDownLatch(1);
   private final AtomicLong ids = new AtomicLong();
   private final ScheduledThreadPoolExecutor timer =
-      new ScheduledThreadPoolExecutor(1, body -> Threads.create("timer", body));
+      new ScheduledThreadPoolExecutor(1, body -> threads.createOwn("timer", body));
   private final List<Call> queued = new ArrayList<>();
   private final Set<Lease> leases = new LinkedHashSet<>();
   /** The current session, and retired ones that still expect replies. */
@@ -116,7 +120,7 @@ final class Engine {
 
   /** Logs on another thread, because a log handler may block, or use the client. */
   void warn(String message) {
-    Threads.create("log", () -> Lease.warn(message)).start();
+    threads.createOwn("log", () -> Lease.warn(message)).start();
   }
 
   void close() {
@@ -137,6 +141,7 @@ final class Engine {
       connector.stop();
       timer.shutdownNow();
     });
+    threads.join(Clock.now() + SECOND); // a servlet container reports those that outlive their application
   }
 
   /** Submit, for code that has the lock. */
@@ -300,7 +305,7 @@ final class Engine {
 
   private boolean hasWork() {
     return finishing.get() > 0 || !queued.isEmpty() || !sessions.stream().allMatch(Session::isIdle)
-        || leases.stream().anyMatch(Lease::renews);
+        || leases.stream().anyMatch(lease -> lease.guardsWork);
   }
 
   private void maybeTick() {
@@ -318,6 +323,7 @@ final class Engine {
       List.copyOf(sessions).forEach(session -> session.tick(now, now - due >= TICK));
       takeQueued().forEach(this::enqueue);
       List.copyOf(leases).forEach(lease -> lease.tick(now));
+      locks.keySet().removeIf(owner -> !owner.thread().isAlive());
       connector.maybeStart();
     } finally {
       ticking = false;

@@ -40,9 +40,9 @@ public final class FencedLock implements Lock {
     }
   }
 
-  FencedLock(Engine engine, Map<Owner, Entry> entries, String key, Options options) {
+  FencedLock(Engine engine, String key, Options options) {
     this.engine = engine;
-    this.entries = entries;
+    this.entries = engine.locks;
     this.key = key;
     this.options = options;
   }

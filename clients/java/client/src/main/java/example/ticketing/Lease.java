@@ -7,6 +7,8 @@ final class Lease {
   final String keys;
   final long token;
   final Options options;
+  /** Its caller asked for renewals, and so means to end it, even after expireAfter. Close waits for that (§9.5). */
+  final boolean guardsWork;
   /** The grant lies between these two instants. */
   final long notGrantedAt;
   final long arrivedAt = Clock.now();
@@ -40,7 +42,8 @@ final class Lease {
     options = grant.wait.options;
     holds = grant.wait.holds;
     claims = holds ? engine.nesting : engine.acquired;
-    renews = grant.wait.renews();
+    guardsWork = grant.wait.renews();
+    renews = guardsWork;
     notGrantedAt = grant.notGrantedAt;
     expires = notGrantedAt + grant.leaseSeconds * SECOND;
     renewSeconds = options.leaseSeconds;
@@ -122,8 +125,10 @@ final class Lease {
     boolean tells = delivered && (renews || options.onLost != null);
     loss = "lost the lock on \"" + keys + "\": " + why;
     end();
-    if (tells) {
-      Threads.create("lost", options.onLost == null ? () -> warn(loss) : options.onLost).start();
+    if (tells && options.onLost == null) {
+      engine.warn(loss);
+    } else if (tells) {
+      Threads.create("lost", options.onLost).start();
     }
   }
 

@@ -10,11 +10,12 @@ final class Outbox {
   private final Connection connection;
   private final ByteArrayOutputStream frames = new ByteArrayOutputStream();
   private final ReentrantLock writing = new ReentrantLock();
-  private final Thread thread = Threads.create("writer", this::run);
+  private final Thread thread;
   private volatile boolean closed;
 
-  Outbox(Connection connection) {
+  Outbox(Connection connection, Threads threads) {
     this.connection = connection;
+    thread = threads.createOwn("writer", this::run);
     thread.start();
   }
 

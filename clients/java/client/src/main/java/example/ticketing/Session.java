@@ -39,8 +39,8 @@ final class Session {
   Session(Engine engine, Connection connection) {
     this.engine = engine;
     this.connection = connection;
-    outbox = new Outbox(connection);
-    Threads.create("reader", this::read).start();
+    outbox = new Outbox(connection, engine.threads);
+    engine.threads.createOwn("reader", this::read).start();
   }
 
   boolean isIdle() {

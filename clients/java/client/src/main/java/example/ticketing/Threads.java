@@ -1,11 +1,29 @@
 package example.ticketing;
 
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
 /** The client's threads are daemons, so they never keep the JVM alive. */
 final class Threads {
-  private Threads() {}
+  private final Set<Thread> own = ConcurrentHashMap.newKeySet();
+
+  /** Creates a thread that close waits for, so it must not run users' work or callbacks. */
+  Thread createOwn(String job, Runnable body) {
+    own.removeIf(thread -> thread.getState() == Thread.State.TERMINATED);
+    Thread thread = create(job, body);
+    own.add(thread);
+    return thread;
+  }
+
+  /** Waits for the client's own threads, whatever interrupts arrive. A DNS look-up can outlast the deadline. */
+  void join(long deadline) {
+    while (own.stream().anyMatch(thread -> thread.isAlive() && thread != Thread.currentThread())
+        && Clock.now() < deadline) {
+      backOffUninterruptibly(Clock.MILLISECOND);
+    }
+  }
 
   static Thread create(String job, Runnable body) {
     Thread thread = new Thread(body, "ticketing-" + job);

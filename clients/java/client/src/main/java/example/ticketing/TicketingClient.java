@@ -7,9 +7,7 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
-import java.util.concurrent.ConcurrentHashMap;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -19,7 +17,6 @@ import javax.net.ssl.SSLContext;
  */
 public final class TicketingClient implements AutoCloseable {
   private final Engine engine;
-  private final Map<FencedLock.Owner, FencedLock.Entry> locks = new ConcurrentHashMap<>();
 
   private TicketingClient(Settings settings) {
     engine = new Engine(settings);
@@ -105,7 +102,7 @@ public final class TicketingClient implements AutoCloseable {
 
   /** Returns a reentrant lock with these options. Its methods decide the wait. */
   public FencedLock getLock(String key, Options options) {
-    return new FencedLock(engine, locks, Keys.check(key), Objects.requireNonNull(options));
+    return new FencedLock(engine, Keys.check(key), Objects.requireNonNull(options));
   }
 
   /** Tells who holds a key, or who leads. */
@@ -129,7 +126,10 @@ public final class TicketingClient implements AutoCloseable {
     }
   }
 
-  /** Fails all waits, and gives running work 1 s to release. Other leases are no longer extended, and expire. */
+  /**
+   * Fails all waits, and gives running work 1 s to release. Other leases are no longer extended, and expire. It then
+   * waits up to 1 s for the client's threads, but not for those that run the work of lead or an onLost callback.
+   */
   @Override
   public void close() {
     engine.close();

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.lang.ref.WeakReference;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executors;
@@ -134,8 +135,15 @@ class FencedLockTest extends Rig {
   }
 
   @Test
-  void lockOfDeadThreadExpires() throws Exception {
-    new Task<>(Executors.callable(client.getLock("k", LONG.lease(ofSeconds(2)).onLost(() -> { }))::lock)).get();
+  void lockOfDeadThreadExpiresAndIsForgotten() throws Exception {
+    var task = new Task<>(Executors.callable(client.getLock("k", LONG.lease(ofSeconds(2)).onLost(() -> { }))::lock));
+    task.get();
+    var thread = new WeakReference<>(task.thread);
+    task = null;
     Server.until(() -> holders() == 0);
+    Server.until(() -> {
+      System.gc();
+      return thread.get() == null;
+    });
   }
 }

@@ -10,12 +10,16 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -153,6 +157,25 @@ class HoldTest extends Rig {
     lost.await();
     awaitWaiters(0);
     assertEquals(1, holders());
+  }
+
+  @Test
+  void closeEndsItsOwnThreadsAndLeavesACallbackRunning() throws Exception {
+    var group = new ThreadGroup("application"); // threads inherit it
+    var finish = new Semaphore(0);
+    var left = new FutureTask<>(() -> {
+      client.hold("k", LONG.onLost(finish::acquireUninterruptibly));
+      client.hold("logged", LONG);
+      client.close();
+      Thread[] threads = new Thread[16];
+      return Arrays.stream(threads, 0, group.enumerate(threads)).map(Thread::getName).sorted().toList();
+    });
+    long begun = System.nanoTime();
+    new Thread(group, left, "main").start();
+    List<String> names = left.get();
+    finish.release();
+    assumeTrue(System.nanoTime() - begun < 2 * Clock.SECOND || names.size() == 2, "close has stalled to its limit");
+    assertEquals(List.of("main", "ticketing-lost"), names);
   }
 
   @Test

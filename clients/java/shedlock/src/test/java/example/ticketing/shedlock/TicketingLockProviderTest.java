@@ -70,6 +70,14 @@ class TicketingLockProviderTest extends AbstractExtensibleLockProviderIntegratio
   }
 
   @Test
+  void closeGivesAJobASecondToUnlock() {
+    provider.lock(lockConfig("k")).orElseThrow();
+    long begun = System.nanoTime();
+    client.close();
+    assertTrue(System.nanoTime() - begun >= 900_000_000, "the job has had no time to return");
+  }
+
+  @Test
   void missingMaxHoldOrServerIsAnError() {
     try (Server plain = new Server("LISTEN_ADDR=127.0.0.45:0")) { // where no other test reuses the port
       var own = new TicketingLockProvider(plain.client());
