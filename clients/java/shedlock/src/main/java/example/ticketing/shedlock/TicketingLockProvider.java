@@ -1,27 +1,32 @@
 package example.ticketing.shedlock;
 
+import example.ticketing.IndeterminateException;
 import example.ticketing.Keys;
 import example.ticketing.NotHeldException;
 import example.ticketing.Options;
 import example.ticketing.Ticket;
 import example.ticketing.TicketingClient;
 import example.ticketing.TicketingException;
+import example.ticketing.UnavailableException;
+import example.ticketing.UnsupportedException;
 import example.ticketing.WaitTimeoutException;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.locks.LockSupport;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 
 /**
- * ShedLock on Ticketing. The server's MAX_HOLD must be at least lockAtMostFor. An empty result always means that the
- * lock is held; every other failure is a {@link TicketingException}.
+ * ShedLock on Ticketing. The server's MAX_HOLD must be at least lockAtMostFor. An empty result of lock always means
+ * that the lock is held; every other failure is a {@link TicketingException}.
  */
 public final class TicketingLockProvider implements ExtensibleLockProvider {
   /** A long wait of zero tries once, but repeats an attempt that a failover cuts off. */
   private static final Options TRY_ONCE = Options.defaults().longWait(Duration.ZERO).autoExtend();
+  private static final Duration RETRY_PAUSE = Duration.ofMillis(100);
 
   private final TicketingClient client;
   private final String prefix;
@@ -83,18 +88,49 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
       try {
         ticket.keepFor(rest.isNegative() ? Duration.ZERO : rest);
       } catch (NotHeldException e) { // ShedLock lets a task outlast its lock
-        System.getLogger(TicketingLockProvider.class.getName()).log(System.Logger.Level.WARNING,
-            e.getMessage() + "; lockAtMostFor is " + lockConfiguration.getLockAtMostFor());
+        warn(e.getMessage() + "; lockAtMostFor is " + lockConfiguration.getLockAtMostFor());
       }
     }
 
+    /**
+     * Logs every failure, because an exception silently ends the schedule of KeepAliveLockProvider. An empty result
+     * of doExtend would forbid the unlock that follows, although the key may still be held.
+     */
+    @Override
+    public Optional<SimpleLock> extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
+      try {
+        return super.extend(lockAtMostFor, lockAtLeastFor);
+      } catch (TicketingException e) {
+        warn("cannot extend \"" + lockConfiguration.getName() + "\", so another run may start in "
+            + ticket.remaining().toSeconds() + " s: " + e.getMessage());
+        if (e instanceof NotHeldException || e instanceof UnsupportedException || isOutage(e)) {
+          return Optional.empty();
+        }
+        throw e;
+      }
+    }
+
+    /** Retries an outage while the lock lasts, or until an interrupt. */
     @Override
     protected Optional<SimpleLock> doExtend(LockConfiguration configuration) {
-      try {
-        return Optional.of(new HeldLock(configuration, ticket).start());
-      } catch (NotHeldException lost) {
-        return Optional.empty();
+      while (true) {
+        try {
+          return Optional.of(new HeldLock(configuration, ticket).start());
+        } catch (TicketingException e) {
+          if (!isOutage(e) || !ticket.isHeld() || Thread.currentThread().isInterrupted()) {
+            throw e;
+          }
+          LockSupport.parkNanos(RETRY_PAUSE.toNanos());
+        }
       }
+    }
+
+    private static boolean isOutage(TicketingException e) {
+      return e instanceof UnavailableException || e instanceof IndeterminateException;
+    }
+
+    private static void warn(String message) {
+      System.getLogger(TicketingLockProvider.class.getName()).log(System.Logger.Level.WARNING, message);
     }
   }
 }

@@ -7,15 +7,22 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import example.ticketing.Log;
 import example.ticketing.Server;
 import example.ticketing.TicketingClient;
 import example.ticketing.UnavailableException;
 import example.ticketing.UnsupportedException;
+import java.nio.file.Path;
+import java.util.Optional;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.test.support.AbstractExtensibleLockProviderIntegrationTest;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 
 /** ShedLock's own suite, and the limits of the server. */
 class TicketingLockProviderTest extends AbstractExtensibleLockProviderIntegrationTest {
@@ -63,10 +70,30 @@ class TicketingLockProviderTest extends AbstractExtensibleLockProviderIntegratio
   void timeAboveMaxHoldIsAnError() {
     SimpleLock lock = provider.lock(lockConfig("k")).orElseThrow();
     assertThrows(UnsupportedException.class, () -> provider.lock(lockConfig("k", ofSeconds(3601), ZERO)));
-    assertThrows(UnsupportedException.class, () -> lock.extend(ofHours(2), ZERO));
+    try (Log log = new Log()) {
+      assertEquals(Optional.empty(), lock.extend(ofHours(2), ZERO));
+      log.await("cannot extend \"k\".*MAX_HOLD");
+    }
     assertLocked("k");
     lock.unlock();
     assertUnlocked("k");
+  }
+
+  @Test
+  void extensionOutlastsAnOutageWhileTheLockLasts(@TempDir Path state) throws Exception {
+    try (Server stored = new Server("MAX_HOLD=1h", "STATE_DIR=" + state, "LISTEN_ADDR=127.0.0.46:0")) {
+      var own = new TicketingLockProvider(stored.client());
+      SimpleLock lock = own.lock(lockConfig("long", ofSeconds(600), ZERO)).orElseThrow();
+      SimpleLock brief = own.lock(lockConfig("brief", ofSeconds(5), ZERO)).orElseThrow();
+      stored.kill();
+      var extension = new FutureTask<>(() -> lock.extend(ofSeconds(1200), ZERO));
+      new Thread(extension).start();
+      assertEquals(Optional.empty(), brief.extend(ofSeconds(5), ZERO));
+      assertThrows(TimeoutException.class, () -> extension.get(11, TimeUnit.SECONDS)); // one try takes 15 s
+      stored.start();
+      assertTrue(extension.get().isPresent());
+      assertTrue(stored.client().inspect("shedlock/long").left().toSeconds() > 900);
+    }
   }
 
   @Test
