@@ -21,7 +21,8 @@ final class Nesting {
       Holds outer = claims.get(new Claim(Thread.currentThread(), key));
       if (outer != null && (outer.exclusive() || limit == 1)) {
         throw new NotExecutedException(
-            "this thread already holds \"" + key + "\", and would wait for itself; only FencedLock is reentrant");
+            "this thread already holds \"" + key + "\", and would wait for itself; only FencedLock is reentrant"
+                + "; for a ticket that moves to another thread, use acquire with autoExtend and longWait");
       }
     }
   }

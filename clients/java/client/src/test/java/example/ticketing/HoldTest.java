@@ -62,6 +62,21 @@ class HoldTest extends Rig {
   }
 
   @Test
+  void nestedHoldNamesTheCallForATicketThatMoves() throws Exception {
+    Ticket held = client.hold("k", LONG);
+    assertSays("use acquire", assertThrows(NotExecutedException.class, () -> client.hold("k", LONG)));
+    held.close();
+    Options moving = LONG.autoExtend().longWait(ofSeconds(200));
+    Ticket moved = client.acquire("k", ZERO, moving);
+    new Task<>(() -> {
+      awaitWaiters(1);
+      moved.close();
+      return null;
+    });
+    client.acquire("k", ZERO, moving).close();
+  }
+
+  @Test
   void timeoutOfAcquireNamesTheCallerAndBothLimits() throws Exception {
     Options once = LONG.waitUpTo(ZERO);
     try (Ticket acquired = client.acquire("a", ZERO, LONG.limit(20)); Ticket held = client.hold("k", LONG)) {
