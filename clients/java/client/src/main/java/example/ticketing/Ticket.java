@@ -153,6 +153,9 @@ public final class Ticket implements AutoCloseable {
     if (!releaseConfirmed && (call.copies == 1 || Clock.now() >= lease.expires())) {
       throw notHeld(call);
     }
+    if (!releaseConfirmed) {
+      Lease.warn(call + " is not confirmed: a reply was lost, or the server lost the lock");
+    }
   }
 
   private void expireAt(long until, Wire.Mode mode) {

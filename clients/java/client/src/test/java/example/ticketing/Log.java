@@ -2,8 +2,8 @@ package example.ticketing;
 
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.logging.Logger;
 import java.util.logging.LogRecord;
+import java.util.logging.Logger;
 import java.util.logging.StreamHandler;
 
 /** The warnings of all clients in this JVM, so a test looks for a key or an address of its own. */

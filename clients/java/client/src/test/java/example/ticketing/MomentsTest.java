@@ -1,6 +1,7 @@
 package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -12,7 +13,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.ServerSocket;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
@@ -51,6 +54,24 @@ class MomentsTest extends Rig {
       assertThrows(NotHeldException.class, ticket::release);
     });
     Server.until(() -> holders() == 0);
+  }
+
+  @Test
+  void unconfirmedReleaseIsLogged() throws Exception {
+    Ticket ticket = Wait.toHold(engine, "unconfirmed", LONG).run();
+    other.release("unconfirmed", ticket.token());
+    try (Log log = new Log(); var mute = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+      var connection = new Connection("mute:1", (InetSocketAddress) mute.getLocalSocketAddress());
+      var greeted = new Task<>(() -> connection.open(null, 60_000));
+      try (var peer = mute.accept()) {
+        peer.getOutputStream().write("none no_nonce\n".getBytes(UTF_8));
+        greeted.get();
+        engine.run(() -> engine.adopt(connection)); // it gets the first copy
+        ticket.release();
+      }
+      assertFalse(ticket.releaseConfirmed());
+      log.await("release \"unconfirmed\" is not confirmed");
+    }
   }
 
   @Test
