@@ -1,20 +1,14 @@
 package example.ticketing;
 
 import java.io.IOException;
-import java.io.InputStream;
 import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.security.GeneralSecurityException;
-import java.security.KeyStore;
-import java.security.cert.Certificate;
-import java.security.cert.CertificateFactory;
 import java.util.Arrays;
 import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.TrustManagerFactory;
 
 /**
  * What a client connects with.
@@ -47,26 +41,6 @@ record Settings(List<String> addresses, List<String> secrets, SSLContext tls, St
         .orElseThrow(() -> new IllegalArgumentException("secret has only blank lines and comments"));
     String marked = BYTE_ORDER_MARK + secret; // as older servers read such a file
     return file.startsWith(marked) ? List.of(secret, marked) : List.of(secret);
-  }
-
-  static SSLContext trusting(Path pem) {
-    try (InputStream in = Files.newInputStream(pem)) {
-      KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
-      store.load(null, null);
-      for (Certificate certificate : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
-        store.setCertificateEntry("ca" + store.size(), certificate);
-      }
-      if (store.size() == 0) {
-        throw new IllegalArgumentException(pem + " has no PEM certificate");
-      }
-      TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-      trust.init(store);
-      SSLContext context = SSLContext.getInstance("TLS");
-      context.init(null, trust.getTrustManagers(), null);
-      return context;
-    } catch (IOException | GeneralSecurityException e) {
-      throw new IllegalArgumentException("cannot read CA certificates from " + pem + ": " + e, e);
-    }
   }
 
   static String checkName(String name) {

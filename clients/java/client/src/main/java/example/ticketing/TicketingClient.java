@@ -183,7 +183,12 @@ public final class TicketingClient implements AutoCloseable {
 
     /** Enables TLS, trusting the CA certificates in a PEM file. */
     public Builder tls(Path caFile) {
-      return tls(Settings.trusting(caFile));
+      return tls(Pem.context(caFile, null));
+    }
+
+    /** Enables mutual TLS with PEM files, such as those of ticketing certs. They are read once, now. */
+    public Builder tls(Path caFile, Path certFile, Path keyFile) {
+      return tls(Pem.context(caFile, Pem.identity(certFile, keyFile)));
     }
 
     /** Enables TLS with this context, such as SSLContext.getDefault(). The server's host name is always verified. */

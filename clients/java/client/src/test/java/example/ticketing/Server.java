@@ -12,6 +12,8 @@ import java.util.function.BooleanSupplier;
 
 /** A real server on a free port, and the clients made for it. TICKETING names the program. */
 public final class Server implements AutoCloseable {
+  static final String PROGRAM = System.getenv().getOrDefault("TICKETING", "../../../bin/ticketing");
+
   public final String address;
 
   private final List<String> settings = new ArrayList<>(
@@ -31,7 +33,7 @@ public final class Server implements AutoCloseable {
   }
 
   public String start() {
-    var builder = new ProcessBuilder(System.getenv().getOrDefault("TICKETING", "../../../bin/ticketing"), "serve");
+    var builder = new ProcessBuilder(PROGRAM, "serve");
     builder.environment().clear();
     settings.forEach(each -> builder.environment().put(each.split("=")[0], each.split("=", 2)[1]));
     try {

@@ -1,0 +1,107 @@
+package example.ticketing;
+
+import static example.ticketing.Rig.LONG;
+import static example.ticketing.Rig.assertSays;
+import static java.nio.charset.StandardCharsets.UTF_16BE;
+import static java.nio.charset.StandardCharsets.UTF_16LE;
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertThrowsExactly;
+
+import java.nio.charset.Charset;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.Arrays;
+import java.util.Base64;
+import java.util.List;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** Mutual TLS with the files that ticketing certs writes. */
+class TlsTest {
+  @TempDir
+  Path dir;
+  private Path ca;
+  private Path cert;
+  private Path key;
+  private Server server;
+
+  @BeforeEach
+  void start() throws Exception {
+    var certs = new ProcessBuilder(Server.PROGRAM, "certs", "--dir=" + dir, "--server=s=127.0.0.1", "--client=c");
+    assertEquals(0, certs.start().waitFor());
+    ca = dir.resolve("clients-ca.crt");
+    cert = dir.resolve("c-client.crt");
+    key = dir.resolve("c-client.key");
+    server = new Server("MAX_HOLD=1h", "TLS_CERT_FILE=" + dir.resolve("s-server.crt"),
+        "TLS_KEY_FILE=" + dir.resolve("s-server.key"), "TLS_CLIENT_CA_FILE=" + ca);
+  }
+
+  @AfterEach
+  void stop() {
+    server.close();
+  }
+
+  @Test
+  void filesWorkHoweverTheyWereSavedOrJoined() throws Exception {
+    lock(builder().tls(ca, cert, key));
+    for (Charset charset : List.of(UTF_8, UTF_16LE, UTF_16BE)) {
+      for (String mark : List.of("", "\ufeff")) {
+        String joined = "";
+        for (Path each : List.of(cert, key, ca)) {
+          joined += mark + Files.readString(each).strip().replace("\n", "\r\n");
+        }
+        Path all = Files.writeString(dir.resolve("all.pem"), joined, charset);
+        lock(builder().tls(all, all, all));
+      }
+    }
+    byte[] der = Base64.getMimeDecoder().decode(Files.readString(ca).split("-----")[2]);
+    lock(builder().tls(Files.write(dir.resolve("ca.der"), der), cert, key));
+  }
+
+  @Test
+  void keyMayHaveTheOlderEncoding() throws Exception {
+    byte[] pkcs8 = Base64.getMimeDecoder().decode(Files.readString(key).split("-----")[2]);
+    String sec1 = Base64.getEncoder().encodeToString(Arrays.copyOfRange(pkcs8, 29, pkcs8.length));
+    Files.writeString(key, "-----BEGIN EC PRIVATE KEY-----\n" + sec1 + "\n-----END EC PRIVATE KEY-----\n");
+    lock(builder().tls(ca, cert, key));
+  }
+
+  @Test
+  void wrongFilesAreNamed() {
+    assertSays("s-server.key is not the key",
+        assertThrows(IllegalArgumentException.class, () -> builder().tls(ca, cert, dir.resolve("s-server.key"))));
+    assertSays("c-client.crt has no unencrypted",
+        assertThrows(IllegalArgumentException.class, () -> builder().tls(ca, cert, cert)));
+    assertSays("c-client.key", assertThrows(IllegalArgumentException.class, () -> builder().tls(ca, key, key)));
+  }
+
+  @Test
+  void missingCertificateEndsAWaitWithoutALimit() {
+    try (var client = builder().tls(ca).build()) {
+      assertSays("client certificate", assertThrowsExactly(NotExecutedException.class, client.getLock("k")::lock));
+      assertThrowsExactly(NotExecutedException.class, () -> client.lead("k", null));
+    }
+  }
+
+  @Test
+  void refusalIsLoggedWhileAnotherAddressIsDown() {
+    try (Log log = new Log(); var client = TicketingClient.builder(server.address, "127.0.0.1:1").tls(ca).build()) {
+      new Task<>(() -> client.hold("k", LONG));
+      log.await(server.address + ".*client certificate; still trying");
+    }
+  }
+
+  private TicketingClient.Builder builder() {
+    return TicketingClient.builder(server.address);
+  }
+
+  private static void lock(TicketingClient.Builder builder) throws InterruptedException {
+    try (var client = builder.build()) {
+      client.hold("k", LONG).close();
+    }
+  }
+}
