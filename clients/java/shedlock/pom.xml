@@ -37,5 +37,12 @@
       <version>6.6.1</version>
       <scope>test</scope>
     </dependency>
+    <!-- For the example in docs/guide/schedulers.md. -->
+    <dependency>
+      <groupId>org.springframework.integration</groupId>
+      <artifactId>spring-integration-core</artifactId>
+      <version>7.0.0</version>
+      <scope>test</scope>
+    </dependency>
   </dependencies>
 </project>
