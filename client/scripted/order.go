@@ -44,6 +44,14 @@ func Honest() Order {
 	})
 }
 
+// Freed frees the hold that the frame names, as an operator would, and then answers honestly.
+func Freed() Order {
+	return whole(func(c *Conn, f Frame, send func([]byte)) {
+		c.srv.table.release(f, func([]byte) {})
+		Honest().act(c, f, send)
+	})
+}
+
 // Grant answers A with this token.
 func Grant(token uint64) Order {
 	return reply(func(f Frame) []byte { return codec.AppendGranted(nil, token, f.ID, f.Key) })
