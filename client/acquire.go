@@ -106,7 +106,7 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
 	if t.lease < w.lease {
 		var since instant
-		err := t.whileUnstored(ctx, func() (err error) {
+		err := t.whileUnstored(ctx, 0, func() (err error) {
 			since, err = t.extend(ctx, t.newRenewal(w.lease, t.end()), never)
 			return err
 		})
@@ -120,9 +120,7 @@ func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
 	if err := t.checkBudget(w.budget); err != nil || !w.extend {
 		return err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.startExtendingLocked()
+	return t.beginRenewals()
 }
 
 // checkBudget looks whether the rest of the lease covers the min work budget (§2.10).

@@ -41,8 +41,11 @@ func (kind callKind) answeredBy(op codec.Op) bool {
 
 // outlastsClose reports whether k is still accepted while Close waits.
 func (k *call) outlastsClose() bool {
-	t := cmp.Or(k.ticket, k.extends)
-	return k.kind.unattended() || t != nil && t.awaited.Load()
+	if t := cmp.Or(k.ticket, k.extends); t != nil {
+		j := t.job.Load()
+		return j != nil && j.awaited.Load()
+	}
+	return k.kind.unattended()
 }
 
 // callState says who owns a call and what may happen to it. The package

@@ -126,7 +126,7 @@ func New(cfg Config) (*Client, error) {
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.untilClose, c.closeBegan = context.WithCancel(c.ctx)
 	c.queue.next = never
-	c.jobs.running = make(map[*Ticket]context.Context)
+	c.jobs.running = make(map[*job]struct{})
 	c.turns.last = make(map[uint64]*turn)
 	c.next.Store(int64(never))
 	c.route.init(cfg.Addrs)

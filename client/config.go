@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"ticketing.example/auth"
 )
@@ -47,6 +48,9 @@ type Config struct {
 	// replaced, as behind a proxy that follows the leader. Then a slow answer is waited for: only a
 	// connection that is silent for 10 s is given up.
 	Supervised bool
+	// RenewInterval is the most time between two automatic extensions, and so how late a holder learns
+	// that an operator has freed its key. 0 means a third of the lease, which is also the upper limit.
+	RenewInterval time.Duration
 }
 
 // validate returns a copy with the defaults filled in.
@@ -70,6 +74,9 @@ func (cfg Config) validate() (Config, error) {
 		cfg.Sessions = defaultSessions
 	case cfg.Sessions < 0 || cfg.Sessions > maxSessions:
 		return cfg, fmt.Errorf("ticketing: Config.Sessions is %d, must be 0..%d", cfg.Sessions, maxSessions)
+	}
+	if cfg.RenewInterval < 0 {
+		return cfg, fmt.Errorf("ticketing: Config.RenewInterval is %v, must not be negative", cfg.RenewInterval)
 	}
 	if err := checkName(cfg.Name); err != nil {
 		return cfg, fmt.Errorf("ticketing: Config.Name: %w", err)

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"time"
 )
 
@@ -22,62 +21,5 @@ func (c *Client) Do(ctx context.Context, key string, minWorkBudget time.Duration
 	if err != nil {
 		return err
 	}
-	return c.do(ctx, Tickets{t}, func(ctx context.Context) error { return fn(ctx, t) }, opts)
-}
-
-// do runs fn while the tickets are held.
-func (c *Client) do(ctx context.Context, all Tickets, fn func(context.Context) error, opts []Option) error {
-	return c.run(ctx, all, opts, func() error {
-		held, cancel := all.Context(ctx)
-		defer cancel()
-		return fn(held)
-	})
-}
-
-// run runs work, and then releases or keeps the keys (§9).
-func (c *Client) run(ctx context.Context, all Tickets, opts []Option, work func() error) (err error) {
-	c.beginJob(ctx, all)
-	defer c.endJob(all)
-	succeeded := false // not after a panic
-	defer func() {
-		released := all.finish(context.Background(), succeeded, opts)
-		if released == nil {
-			return
-		}
-		released = &ReleaseError{Err: released}
-		c.log.Warn("ticketing: release failed", "key", all[0].key, "reason", released)
-		if err == nil {
-			err = released
-		} else {
-			err = errors.Join(err, released)
-		}
-	}()
-	err = work()
-	succeeded = err == nil
-	return err
-}
-
-// finish releases the keys after the work of Do, at once or as the option Keep says.
-func (all Tickets) finish(ctx context.Context, succeeded bool, opts []Option) error {
-	if all[0].ofHold && all[0].kept.Load() {
-		return nil
-	}
-	keep := time.Duration(0)
-	for _, o := range opts {
-		if o.field == optionKeep {
-			keep = o.value
-		}
-	}
-	if !succeeded || keep == 0 {
-		return all.Release(ctx)
-	}
-	var failed error
-	for _, t := range all {
-		left, err := t.keepLocked(ctx, keep)
-		if left > 0 {
-			t.c.spawn(func() { _ = t.releaseAfter(ctx, left) }) // if the client is closed: the lease ends it
-		}
-		failed = errors.Join(failed, err)
-	}
-	return failed
+	return c.beginJob(ctx, formDo, Tickets{t}).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, t) })
 }

@@ -11,8 +11,8 @@ import (
 
 // extension is the work of extending one ticket's lease again and again.
 type extension struct {
-	ctx  context.Context // ends when no more extensions are to be sent; with the cause ErrLeaseExpired if the key is lost
-	stop context.CancelCauseFunc
+	ctx  context.Context // ends when no more extensions are to be sent
+	stop context.CancelFunc
 	done chan struct{} // closed when the last one is answered, or given up
 }
 
@@ -36,29 +36,48 @@ func (t *Ticket) startExtending(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.startExtendingLocked()
+	return t.beginRenewals()
 }
 
-// currentExtension returns the ticket's extension, or nil. It starts one that Hold has put off.
-func (t *Ticket) currentExtension() *extension {
+func (t *Ticket) beginRenewals() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.extendLater {
-		_ = t.startExtendingLocked() // if the client is closed, the lease stands
+	t.renews = true
+	return t.maybeRenewLocked()
+}
+
+// maybeRenew starts renewals that Hold has put off. It reports whether the lease is one that is renewed.
+func (t *Ticket) maybeRenew() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_ = t.maybeRenewLocked() // if the client is closed, the lease stands
+	return t.renews
+}
+
+// endRenewals lets the lease end as it stands.
+func (t *Ticket) endRenewals() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.renews = false
+	t.pauseRenewalsLocked()
+}
+
+// pauseRenewalsLocked is for a ticket that leaves the state ticketHeld, or is lost.
+func (t *Ticket) pauseRenewalsLocked() {
+	if t.extension != nil {
+		t.extension.stop()
 	}
-	return t.extension
 }
 
-func (t *Ticket) startExtendingLocked() error {
-	if t.extension != nil || t.state != ticketHeld {
+func (t *Ticket) maybeRenewLocked() error {
+	if !t.renews || t.state != ticketHeld || t.loss != nil || t.extension != nil && t.extension.ctx.Err() == nil {
 		return nil
 	}
 	most, _ := t.c.knownMaxHold()
 	e := &extension{done: make(chan struct{})}
-	e.ctx, e.stop = context.WithCancelCause(t.c.ctx)
+	e.ctx, e.stop = context.WithCancel(t.c.ctx)
 	if !t.c.spawn(func() { t.extendUntil(e, t.granted.add(most)) }) {
+		e.stop()
 		return ErrClosed
 	}
 	t.extension = e
@@ -82,7 +101,7 @@ func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
 func (t *Ticket) extendUntil(e *extension, limit instant) {
 	defer close(e.done)
 	c := t.c
-	for next := t.end().add(-2 * t.lease / 3); ; {
+	for next := t.end().add(t.renewalInterval() - t.lease); ; {
 		select {
 		case <-time.After(next.sub(c.now())):
 		case <-e.ctx.Done():
@@ -100,21 +119,17 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 			return // too late; or nothing is left of MAX_HOLD
 		}
 		since, err := t.extend(c.ctx, t.newRenewal(lease, end), limit)
-		next = since.add(t.lease / 3)
-		if err == nil { // unless Keep has set another end by now
-			c.noteLease(since.add(lease))
-			t.ends.CompareAndSwap(int64(end), int64(since.add(lease-t.margin)))
-			t.renewed(since.add(lease)) // if a late answer has changed the end
-		}
+		next = since.add(t.renewalInterval())
+		t.noteRenewal(end, since.add(lease), err)
 		switch server, _ := errors.AsType[*ServerError](err); {
+		case errors.Is(err, ErrNotHeld):
+			if t.lose(errFreed) != nil {
+				c.log.Warn("ticketing: the lease was lost before its expiry", "key", t.key, "reason", errFreed)
+			}
+			return
 		case e.ctx.Err() != nil:
 			return
 		case err == nil:
-		case errors.Is(err, ErrNotHeld):
-			c.log.Warn("ticketing: the lease was lost before its expiry", "key", t.key)
-			t.ends.Store(int64(now))
-			e.stop(ErrLeaseExpired)
-			return
 		case errors.Is(err, ErrDenied):
 			c.log.Warn("ticketing: the lease is no longer extended", "key", t.key, "reason", err)
 			return
@@ -127,14 +142,36 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 	}
 }
 
-// renewed notes that a lease which is still being extended lasts at least that long. The answer to
-// a renewal that was given up counts too: an older server with a slow disk answers none in time.
+func (t *Ticket) renewalInterval() time.Duration {
+	if most := t.c.cfg.RenewInterval; most > 0 {
+		return min(most, t.lease/3)
+	}
+	return t.lease / 3
+}
+
+// noteRenewal takes the outcome of a renewal that was sent while the ticket had this end.
+func (t *Ticket) noteRenewal(end, until instant, err error) {
+	t.mu.Lock()
+	if !errors.Is(err, errNoAnswer) || t.trouble == nil { // a refusal says more
+		t.trouble = err
+	}
+	if err == nil && t.inLease() { // also for a keep that waits for this answer, unless it has set another end
+		t.ends.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
+	}
+	t.mu.Unlock()
+	if err == nil {
+		t.renewed(until) // if a late answer has changed the end
+	}
+}
+
+// renewed notes that a lease lasts at least that long. The answer to a renewal that was given up
+// counts too: an older server with a slow disk answers none in time.
 func (t *Ticket) renewed(until instant) {
+	t.c.noteLease(until)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if end := t.end(); t.extension != nil && t.extension.ctx.Err() == nil && t.c.now() < end {
-		t.ends.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
-		t.c.noteLease(until)
+	if t.state == ticketHeld && t.renews && t.inLease() {
+		t.ends.Store(int64(max(t.end(), until.add(-t.margin))))
 	}
 }
 
@@ -185,12 +222,12 @@ func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, e
 }
 
 // whileUnstored repeats an extension that the server's disk cannot store, for as long as one that
-// waits for the disk has, and not beyond the lease (§7.9).
-func (t *Ticket) whileUnstored(ctx context.Context, extend func() error) error {
+// waits for the disk has, and while more than reserve is left of the lease (§7.9).
+func (t *Ticket) whileUnstored(ctx context.Context, reserve time.Duration, extend func() error) error {
 	for limit := t.c.now().add(3 * storeLimit); ; {
 		err := extend()
 		next := t.c.now().add(repeatAfter)
-		if !errors.Is(err, unstored{}) || next >= min(limit, t.end()) {
+		if !errors.Is(err, unstored{}) || next >= min(limit, t.end().add(-reserve)) {
 			return err
 		}
 		if t.c.awaitClosed(ctx, nil, next); ctx.Err() != nil || t.c.untilClose.Err() != nil {

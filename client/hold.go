@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 )
 
@@ -29,27 +28,18 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 	if err != nil {
 		return withAdvice(acquireError(key, ClassNotExecuted, err, nil))
 	}
-	terms.extend = false                                                   // it starts below
-	t, err := c.acquire(ctx, key, terms, terms.lease/4, c.deadline(terms)) // a later grant leaves no time to extend it
+	terms.extend = false // it starts below
+	t, err := c.acquire(ctx, key, terms, jobBudget(terms.lease), c.deadline(terms))
 	if err != nil {
 		return withAdvice(err)
 	}
 	t.endEarly()
-	t.extendLater, t.ofHold = true, true
-	held := &leaseContext{ticket: t, moves: true, explains: true}
-	held.init(ctx)
-	// Most jobs are short. They need no goroutine, and only this timer.
-	watch := time.AfterFunc(min(contextPoll, t.end().sub(t.received)-2*t.lease/3), func() { held.follow(t.currentExtension()) })
-	return c.run(ctx, Tickets{t}, opts, func() error {
-		defer held.expire(nil)
-		defer watch.Stop()
-		err := fn(held, t)
-		if (held.expired.Load() || c.readNow() >= t.end()) && t.unreleased() {
-			return errors.Join(t.lost(), err)
-		}
-		return err
-	})
+	t.renews = true // once the work has lasted for a while
+	return c.beginJob(ctx, formHold, Tickets{t}).run(terms.keep, func(ctx context.Context) error { return fn(ctx, t) })
 }
+
+// jobBudget is how much of its lease a job needs to begin. With less, there is no time to extend it (§8.4).
+func jobBudget(lease time.Duration) time.Duration { return lease / 4 }
 
 // withAdvice says what to do about the two refusals that a first Hold commonly meets.
 func withAdvice(err error) error {
@@ -69,12 +59,4 @@ func withAdvice(err error) error {
 func (t *Ticket) endEarly() {
 	t.margin = min(t.lease/10, leadMargin)
 	t.ends.Add(-int64(t.margin))
-}
-
-// lost is ErrLeaseExpired with the key and the reason.
-func (t *Ticket) lost() error {
-	if reason := t.maxHoldReason(); reason != nil {
-		return fmt.Errorf("%w: %q: %v", ErrLeaseExpired, t.key, reason)
-	}
-	return fmt.Errorf("%w: %q was freed, or could not be extended in time", ErrLeaseExpired, t.key)
 }

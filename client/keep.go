@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -14,34 +15,98 @@ import (
 // releases the key, unless the lease ends then; if ctx ends before, the key is free at the
 // end of its lease. After an error, the key may be free before d is over.
 //
+// While the work of Hold, Lead or Do runs, an error of the class "certainly not executed" changes
+// nothing: the lease is still renewed, and Keep may be called again. ErrNotHeld means that the
+// lock is lost, or was released.
+//
 // d is 10 years at most.
 func (t *Ticket) Keep(ctx context.Context, d time.Duration) error {
-	left, err := t.keepLocked(ctx, d)
+	left, err := t.keep(ctx, d)
 	if left > 0 {
 		return t.releaseAfter(ctx, left)
-	}
-	if err == nil {
-		t.kept.Store(true)
 	}
 	return err
 }
 
-// keepLocked has the server keep the key locked until d after its grant. If the caller
+func (t *Ticket) keepError(class Class, err error) error {
+	return &CallError{Op: "keep", Key: t.key, Class: class, Err: err}
+}
+
+// keep has the server keep the key locked until d after its grant. If the caller
 // has to do it, it returns for how long.
-func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration, error) {
+func (t *Ticket) keep(ctx context.Context, d time.Duration) (left time.Duration, err error) {
+	j := t.job.Load()
+	if j == nil {
+		defer t.endRenewals() // its caller may never release it, and the key would stay locked up to MAX_HOLD
+	}
 	if d > maxKeep {
-		t.endExtension()
-		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted,
-			Err: &UnsupportedDurationError{Field: "keep", Value: d, Min: 0, Max: maxKeep}}
+		return 0, t.keepError(ClassNotExecuted, &UnsupportedDurationError{Field: "keep", Value: d, Min: 0, Max: maxKeep})
 	}
-	c := t.c
-	until := t.received.add(d)
-	if until <= c.exactNow() {
-		return 0, t.Release(ctx)
+	if t.received.add(d) <= t.c.exactNow() {
+		held := t.Held()
+		if err = t.Release(ctx); j != nil && held && !errors.Is(err, ErrNotHeld) {
+			j.done.Store(true)
+		}
+		return 0, err
 	}
-	most, err := c.lastMaxHold(ctx)
-	extends := err == nil && d <= most
-	e := t.endExtension() // otherwise the key would stay locked up to MAX_HOLD
+	most, unknown := t.c.lastMaxHold(ctx)
+	t.keeps.Lock()
+	defer t.keeps.Unlock()
+	before, ok := t.beginKeep()
+	if !ok {
+		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: ErrNotHeld, Cause: t.lossText()}
+	}
+	left, err = t.sendKeep(ctx, d, most, unknown)
+	t.endKeep(before, err)
+	return left, err
+}
+
+// beginKeep returns the state before. It fails if the ticket is lost or released: after a crash,
+// the server could accept the extension (protocol.md §3.11).
+func (t *Ticket) beginKeep() (before ticketState, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if before = t.state; before >= ticketReleasing || t.loss != nil {
+		return before, false
+	}
+	t.state = ticketKeeping
+	t.pauseRenewalsLocked()
+	return before, true
+}
+
+// endKeep is the rows of §9.1 for a keep.
+func (t *Ticket) endKeep(before ticketState, err error) {
+	j, class := t.job.Load(), ClassOf(err)
+	if class == ClassNotGranted {
+		_ = t.lose(errFreed)
+	}
+	if j != nil && (err == nil || class == ClassIndeterminate) {
+		j.done.Store(true)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.state != ticketKeeping: // a release has begun
+	case err == nil || before == ticketKept:
+		t.state = ticketKept
+	case class == ClassIndeterminate:
+		t.state = ticketKeepDoubtful
+	default:
+		if t.state = before; j != nil {
+			_ = t.maybeRenewLocked() // if the client is closed, the lease stands
+		}
+	}
+}
+
+// sendKeep does what MAX_HOLD allows. unknown says why that is not known.
+func (t *Ticket) sendKeep(ctx context.Context, d, most time.Duration, unknown error) (time.Duration, error) {
+	c, until, extends := t.c, t.received.add(d), unknown == nil && d <= most
+	t.mu.Lock()
+	e, reserve := t.extension, time.Duration(0)
+	if t.renews && t.job.Load() != nil {
+		reserve = t.lease / 3 // for the renewal that follows a refusal
+	}
+	t.mu.Unlock()
 	if extends && e != nil {
 		select {
 		case <-e.done: // if the server got that extension after ours, it would shorten the lease
@@ -51,21 +116,25 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 	end := t.end()
 	switch {
 	case extends && c.exactNow() < end:
-		var done bool
-		err := t.whileUnstored(ctx, func() (err error) {
-			done, err = t.extendTo(ctx, until, t.end(), most)
-			return err
-		})
-		if done {
-			return 0, err
+		var doubtful bool
+		err := t.whileUnstored(ctx, reserve, func() error { return t.extendTo(ctx, until, most, &doubtful) })
+		switch {
+		case err == nil:
+			return 0, nil
+		case errors.Is(err, ErrNotHeld):
+			return 0, t.keepError(ClassNotGranted, err)
+		case errors.Is(err, errBeyondMaxHold) && t.granted.add(d) <= end.add(t.margin+2*time.Second):
+			// MAX_HOLD leaves no whole second, and the lease lasts about as long.
+		case doubtful:
+			return 0, t.keepError(ClassIndeterminate, err)
+		default:
+			return 0, t.keepError(ClassNotExecuted, err)
 		}
 	case t.granted.add(d) > end.add(t.margin):
 		if extends {
-			err = ErrNotHeld // it must not be extended any more (protocol.md §3.11)
-		} else if err == nil {
-			err = &MaxHoldError{d, max(maxLease, most)}
+			unknown = ErrNotHeld // it must not be extended any more (protocol.md §3.11)
 		}
-		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: err}
+		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](unknown, &MaxHoldError{d, max(maxLease, most)}))
 	}
 	if until >= end.add(t.margin) { // the lease lasts for d after the grant, and ends before a release would arrive
 		return 0, nil
@@ -74,8 +143,9 @@ func (t *Ticket) keepLocked(ctx context.Context, d time.Duration) (time.Duration
 }
 
 // extendTo has the server end the lease at until, or up to a second earlier if MAX_HOLD ends then.
-// done is false if MAX_HOLD leaves no whole second.
-func (t *Ticket) extendTo(ctx context.Context, until, end instant, most time.Duration) (done bool, err error) {
+// It sets doubtful if a request that failed may have been executed.
+func (t *Ticket) extendTo(ctx context.Context, until instant, most time.Duration, doubtful *bool) error {
+	end := t.end()
 	own, before := t.c.turns.begin(t.token)
 	defer t.c.turns.unref(own)
 	// If an earlier extension stays unanswered, this one is still worth sending, but proves nothing.
@@ -83,22 +153,30 @@ func (t *Ticket) extendTo(ctx context.Context, until, end instant, most time.Dur
 	now := t.c.now()
 	lease := time.Duration(ceilSeconds(max(0, until.sub(now)))) * time.Second
 	lease = min(lease, t.received.add(most).sub(now).Truncate(time.Second))
-	for ; lease > 0; lease -= time.Second {
-		now = t.c.now()
-		t.ends.Store(int64(min(end, now.add(lease)))) // the ticket ends no later than the key is free
+	err := errBeyondMaxHold
+	for ; lease > 0 && errors.Is(err, errBeyondMaxHold); lease -= time.Second {
+		t.moveEnd(min(end, t.c.now().add(lease))) // the ticket ends no later than the key is free
 		k := t.newRenewal(lease, end)
 		k.renewal, k.keep, k.turn = false, true, t.c.turns.ref(own)
 		if _, err = t.extend(ctx, k, t.granted.add(most)); err == nil && !inOrder {
-			err = errLateCopy
+			*doubtful = true
+			return errLateCopy
 		}
-		if err == nil {
-			return true, nil
-		}
-		if !errors.Is(err, errBeyondMaxHold) {
-			return true, &CallError{Op: "keep", Key: t.key, Class: ClassIndeterminate, Err: err}
-		}
+		*doubtful = *doubtful || errors.Is(err, ErrIndeterminate)
 	}
-	return false, nil
+	if err != nil && !*doubtful {
+		t.moveEnd(end)
+	}
+	return err
+}
+
+// moveEnd sets the end of a lease that has not ended.
+func (t *Ticket) moveEnd(to instant) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.inLease() {
+		t.ends.Store(int64(to))
+	}
 }
 
 func (t *Ticket) releaseAfter(ctx context.Context, d time.Duration) error {

@@ -10,7 +10,7 @@ import (
 // does. When fn's context ends, the lead is lost, and fn must return; then this process
 // is a candidate again. The context ends a tenth of the lease before another process can
 // lead, half a second at most. Lead returns what fn returns while it leads, the end of
-// ctx, or an error that no waiting cures.
+// ctx, or an error that no waiting cures. It never repeats work that has called Ticket.Keep with success.
 //
 // The lease, 30 s unless given, is how long there may be no leader after one has died.
 // Without the server's MAX_HOLD, it is also how long each lead lasts. Wait and Keep mean
@@ -25,7 +25,7 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 				t.releaseInBackground()
 			}
 			return context.Cause(ctx)
-		case err == nil && t.checkBudget(t.lease/4) != nil: // no time is left to extend it
+		case err == nil && t.checkBudget(jobBudget(t.lease)) != nil:
 			t.releaseInBackground()
 		case err == nil:
 			if again, err := t.lead(ctx, fn); !again {
@@ -42,24 +42,24 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 
 // lead runs fn for as long as the lead lasts. again is true if it was lost.
 func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) error) (again bool, err error) {
-	t.c.beginJob(ctx, Tickets{t})
-	defer t.c.endJob(Tickets{t})
+	j := t.c.beginJob(ctx, formLead, Tickets{t})
 	t.endEarly()
 	asking, stop := context.WithTimeout(ctx, t.end().sub(t.c.now())/2) // the rest is for fn
 	if err := t.startExtending(asking); err != nil && !errors.Is(err, ErrNoExtensions) {
 		t.c.log.Warn("ticketing: leadership lasts for one lease", "key", t.key, "reason", err)
 	}
 	stop()
-	held, cancel := t.Context(ctx)
-	defer func() {
-		cancel()
-		_ = t.Release(context.WithoutCancel(ctx)) // otherwise the lease ends it
-	}()
-	if !t.Held() { // this process stood still
-		return true, nil
+	err = j.run(0, func(held context.Context) error {
+		if !t.Held() { // this process was paused
+			return context.Cause(ctx) // nil: it is a candidate again
+		}
+		return fn(held, t)
+	})
+	if j.loss == nil || j.done.Load() || ctx.Err() != nil {
+		return false, err
 	}
-	err = fn(held, t)
-	return held.Err() != nil && ctx.Err() == nil, err
+	t.c.log.Warn("ticketing: no longer the leader", "key", t.key, "reason", j.loss)
+	return true, nil
 }
 
 // passes reports whether an acquire may end otherwise later.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 )
 
@@ -16,52 +15,68 @@ type leaseContext struct {
 	outer    *leaseContext // the parent, if it is the context of another ticket
 	ticket   *Ticket
 	expire   context.CancelCauseFunc
-	moves    bool        // the lease is extended
-	explains bool        // the cause wraps ErrLeaseExpired, and says why
-	expired  atomic.Bool // it was ended because of the lease
+	next     *leaseContext // in the ticket's list, under its lock
+	moves    bool          // the lease is extended: the context has no deadline, and polls at the end that the lease has by then
+	explains bool          // the cause wraps ErrLeaseExpired, and says why
+	timer    *time.Timer   // of the first poll
 }
 
 func (l *leaseContext) init(parent context.Context) {
 	l.outer, _ = parent.(*leaseContext)
 	l.Context, l.expire = context.WithCancelCause(parent)
+	t := l.ticket
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l.next, t.contexts = t.contexts, l
+}
+
+func (l *leaseContext) cancel() {
+	l.timer.Stop()
+	l.expire(nil)
+	t := l.ticket
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for link := &t.contexts; *link != nil; link = &(*link).next {
+		if *link == l {
+			*link = l.next
+			return
+		}
+	}
 }
 
 func newLeaseContext(parent context.Context, t *Ticket) (context.Context, context.CancelFunc) {
-	l := &leaseContext{ticket: t}
+	l := &leaseContext{ticket: t, moves: t.maybeRenew()}
 	l.init(parent)
-	if extension := t.currentExtension(); extension != nil {
-		l.moves = true
-		l.follow(extension)
-		return l, func() { l.expire(nil) }
+	if l.moves {
+		l.timer = time.AfterFunc(l.pause(), l.poll)
+		_ = l.Err() // the lease may have ended
+		return l, l.cancel
 	}
 	held, cancel := context.WithDeadlineCause(l.Context, t.Deadline(), ErrLeaseExpired)
 	l.Context = held
-	poll := time.AfterFunc(contextPoll, l.poll)
+	l.timer = time.AfterFunc(contextPoll, l.poll)
 	return l, func() {
-		poll.Stop()
 		cancel()
-		l.expire(nil)
+		l.cancel()
 	}
 }
 
-// follow is for a lease whose end moves: the context has no deadline, and polls at
-// the end that the lease has by then. e is nil if extending has not begun, and never will.
-func (l *leaseContext) follow(e *extension) {
-	if e != nil {
-		stop := context.AfterFunc(e.ctx, func() {
-			if context.Cause(e.ctx) == ErrLeaseExpired {
-				l.lose()
-			}
-		})
-		context.AfterFunc(l.Context, func() { stop() })
-	}
-	l.poll()
+// newHoldContext starts the renewals only when the work has lasted for a while. Most jobs are short:
+// they need no goroutine, and only this timer.
+func newHoldContext(parent context.Context, t *Ticket) *leaseContext {
+	l := &leaseContext{ticket: t, moves: true, explains: true}
+	l.init(parent)
+	l.timer = time.AfterFunc(min(contextPoll, t.end().sub(t.received)+t.renewalInterval()-t.lease), func() {
+		t.maybeRenew()
+		l.poll()
+	})
+	return l
 }
 
-func (l *leaseContext) lose() {
-	l.expired.Store(true)
-	if l.explains {
-		l.expire(l.ticket.lost())
+// end ends the context because of the lease. loss is nil if the ticket was released before.
+func (l *leaseContext) end(loss error) {
+	if l.explains && loss != nil {
+		l.expire(l.ticket.lossError(loss))
 	} else {
 		l.expire(ErrLeaseExpired)
 	}
@@ -102,7 +117,7 @@ func (l *leaseContext) Err() error {
 	}
 	if l.Context.Err() == nil && !l.ticket.inLease() {
 		if deadline, _ := l.Deadline(); l.moves || time.Now().Before(deadline) {
-			l.lose() // there is no timer, or the machine was suspended
+			l.end(l.ticket.lost()) // there is no timer, or the machine was suspended
 		} else {
 			<-l.Done() // the timer is about to fire
 		}
@@ -115,9 +130,12 @@ func (l *leaseContext) poll() {
 	if l.Err() != nil {
 		return
 	}
-	pause := contextPoll
+	time.AfterFunc(l.pause(), l.poll)
+}
+
+func (l *leaseContext) pause() time.Duration {
 	if l.moves {
-		pause = min(pause, l.ticket.end().sub(l.ticket.c.now()))
+		return min(contextPoll, l.ticket.end().sub(l.ticket.c.now()))
 	}
-	time.AfterFunc(pause, l.poll)
+	return contextPoll
 }

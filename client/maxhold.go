@@ -87,11 +87,17 @@ func (t *Ticket) AtMaxHold() bool {
 
 // maxHoldReason returns an error that names MAX_HOLD if that has ended the lease, and else nil.
 func (t *Ticket) maxHoldReason() error {
-	if t == nil || t.inLease() || !t.AtMaxHold() {
+	if t.inLease() || !t.AtMaxHold() {
 		return nil
 	}
 	most, _ := t.c.knownMaxHold()
-	return fmt.Errorf("the server's MAX_HOLD of %v has ended the lock", most)
+	return maxHoldReached(most)
+}
+
+type maxHoldReached time.Duration
+
+func (e maxHoldReached) Error() string {
+	return fmt.Sprintf("the server's MAX_HOLD of %v has ended the lock", time.Duration(e))
 }
 
 // lastMaxHold is MaxHold without a question if a hello has told it. The next hello corrects it.

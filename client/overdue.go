@@ -27,7 +27,7 @@ func (s *session) sweep(now instant) instant {
 		case hangs:
 			s.giveUp(k, errHangs)
 			settled = append(settled, k)
-		case k.overdue > now || k.extend(now):
+		case k.overdue > now || s.checksByPing(k) && s.keepWaiting(k, now) || k.extend(now):
 			next = min(next, k.overdue, s.maybeProbe(k, now))
 		default:
 			silent = silent || !s.pings() // else its cancel finds out
@@ -79,6 +79,12 @@ func (s *session) sweep(now instant) instant {
 	s.c.requeue(requeue)
 	s.c.deliverAll(settled)
 	return next
+}
+
+// checksByPing reports whether an acquire is given up as soon as a ping is unanswered, like a release. An
+// attempt with wait 0 then has time for another one, if its idle connection was dropped silently (§8.4).
+func (s *session) checksByPing(k *call) bool {
+	return k.immediate && k.manner.survives && !k.returned && k.deadline <= k.since.add(immediateLimit) && s.pings() && !s.c.cfg.Supervised
 }
 
 // giveUp settles a flying acquire for its caller and keeps its owner as

@@ -54,7 +54,7 @@ func (k *call) releaseResult() error {
 	case verdictRefused:
 		return releaseError(k.key, ClassNotExecuted, k.cause, nil)
 	case verdictNotHeld:
-		return &CallError{Op: "release", Key: k.key, Class: ClassNotGranted, Err: ErrNotHeld, Cause: k.ticket.maxHoldReason(), Retried: k.resent}
+		return &CallError{Op: "release", Key: k.key, Class: ClassNotGranted, Err: ErrNotHeld, Cause: k.ticket.lossText(), Retried: k.resent}
 	}
 	return releaseError(k.key, ClassIndeterminate, ErrIndeterminate, k.cause)
 }

@@ -72,7 +72,7 @@ func (c *Client) DoAll(ctx context.Context, keys []string, minWorkBudget time.Du
 	if err != nil {
 		return err
 	}
-	return c.do(ctx, all, func(ctx context.Context) error { return fn(ctx, all) }, opts)
+	return c.beginJob(ctx, formDo, all).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, all) })
 }
 
 // Release releases the keys, the last one first, and returns what went wrong. It has 5 s
@@ -121,8 +121,8 @@ func (all Tickets) releaseInBackground() {
 
 func (t *Ticket) releaseInBackground() {
 	t.mu.Lock()
-	t.endExtensionLocked()
-	t.resent = true // no extension may follow the release
+	t.pauseRenewalsLocked()
+	t.state = ticketReleaseDoubtful // no extension may follow the release
 	t.mu.Unlock()
 	t.c.compensate(t.key, t.token)
 }

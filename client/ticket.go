@@ -16,32 +16,45 @@ type Ticket struct {
 	limit    uint16 // of the acquire
 	name     string // of the acquire; empty: the client's
 	lease    time.Duration
-	margin   time.Duration // the ticket ends so much earlier than the lease (Hold, Lead)
-	granted  instant       // not later than the grant
-	received instant       // not earlier than the grant
-	ends     atomic.Int64  // an instant; extensions change it
-	awaited  atomic.Bool   // Close waits for its cancelled work
-	ofHold   bool          // Hold, unlike Do, does not release a key that its work has kept
-	kept     atomic.Bool   // a call of Keep has succeeded
+	margin   time.Duration       // the ticket ends so much earlier than the lease (Hold, Lead)
+	granted  instant             // not later than the grant
+	received instant             // not earlier than the grant
+	ends     atomic.Int64        // an instant; extensions change it
+	job      atomic.Pointer[job] // nil: its caller ends it
 
-	mu     sync.Mutex
-	state  ticketState
-	resent bool          // a release was sent and its answer never seen
-	joined chan struct{} // made by a Release that finds another under way; closed when that ends
-	err    error         // of the last release that ended
+	keeps sync.Mutex // one keep at a time
 
-	extension   *extension // nil if the lease never was extended
-	extendLater bool       // Hold starts the extension only when the work has lasted for a while
+	mu       sync.Mutex
+	state    ticketState
+	loss     error         // why the lock was lost, or nil. A lost ticket can still be released
+	contexts *leaseContext // a list of those that are not cancelled
+	joined   chan struct{} // made by a Release that finds another in flight; closed when that ends
+	err      error         // of the last release that ended
+
+	renews    bool       // the lease is renewed whenever the state is ticketHeld
+	extension *extension // the last one; nil if none has begun
+	trouble   error      // why the last renewal failed, or nil
 }
 
+// ticketState is a state of §9. Release leaves each one before ticketReleasing, for good.
 type ticketState uint8
 
 const (
-	ticketHeld      ticketState = iota // not released, as far as known
-	ticketReleasing                    // a release is under way, with or without its caller
-	ticketReleased                     // the server said R. Final.
-	ticketNotHeld                      // the server said N. Final.
+	ticketHeld            ticketState = iota
+	ticketKeeping                     // a keep is in flight; if it is refused, the state before returns
+	ticketKept                        // a keep has succeeded
+	ticketKeepDoubtful                // a keep may have been executed
+	ticketReleasing                   // a release is in flight, with or without its caller
+	ticketReleaseDoubtful             // a release has failed, and may have been executed. Release sends another
+	ticketReleased                    // the server said R. Final.
+	ticketNotHeld                     // the server said N. Final.
 )
+
+func (t *Ticket) is(state ticketState) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.state == state
+}
 
 // Key returns the key; of a set, its keys with spaces between them.
 func (t *Ticket) Key() string { return t.key }
@@ -54,13 +67,17 @@ func (t *Ticket) Token() uint64 { return t.token }
 // Held reports whether the key is certainly this ticket's: no release was called,
 // and the lease has not ended. It is right in the first statement after a pause,
 // also when the process was stopped or the machine suspended.
-func (t *Ticket) Held() bool { return t.unreleased() && t.inLease() }
+func (t *Ticket) Held() bool {
+	t.mu.Lock() // a renewal never revives a lease that was seen to have ended
+	defer t.mu.Unlock()
+	return t.state < ticketReleasing && t.inLease()
+}
 
 // unreleased reports whether no release can have been sent.
 func (t *Ticket) unreleased() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.state == ticketHeld && !t.resent
+	return t.state < ticketReleasing
 }
 
 func (t *Ticket) inLease() bool { return t.c.exactNow() < t.end() }
@@ -88,14 +105,17 @@ func (t *Ticket) Context(parent context.Context) (context.Context, context.Cance
 // return nil and send nothing. A call while another is under way waits for that
 // one's result; after a release that got no answer, the next call sends another.
 func (t *Ticket) Release(ctx context.Context) error {
+	if t.job.Load() != nil {
+		_ = t.lost() // the release does not undo a loss that nobody has noticed
+	}
 	t.mu.Lock()
-	if t.state != ticketHeld {
+	resent := t.state == ticketReleaseDoubtful
+	if t.state >= ticketReleasing && !resent {
 		t.mu.Unlock()
 		return t.released(ctx)
 	}
 	t.state = ticketReleasing
-	t.endExtensionLocked()
-	resent := t.resent
+	t.pauseRenewalsLocked()
 	t.mu.Unlock()
 	return t.c.release(ctx, t.key, t.token, t, resent)
 }
@@ -104,9 +124,7 @@ func (t *Ticket) Release(ctx context.Context) error {
 // its release. It is false after a successful release that had to be sent again and found
 // the key gone: either the first one was executed, or the server lost the lock in a restart.
 func (t *Ticket) ReleaseConfirmed() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.state == ticketReleased
+	return t.is(ticketReleased)
 }
 
 // released returns the result of the last release, and waits for it if that is under way.
@@ -141,11 +159,14 @@ func (t *Ticket) settle(k *call) {
 	switch k.verdict {
 	case verdictReleased:
 		t.state = ticketReleased
-	case verdictNotHeld, verdictUnconfirmed:
+	case verdictUnconfirmed:
 		t.state = ticketNotHeld
+	case verdictNotHeld: // the error of the release tells the work
+		if t.state = ticketNotHeld; t.loss == nil {
+			t.loss = ErrNotHeld
+		}
 	default:
-		t.state = ticketHeld
-		t.resent = true
+		t.state = ticketReleaseDoubtful
 	}
 	t.wakeJoined()
 }
@@ -154,7 +175,7 @@ func (t *Ticket) settle(k *call) {
 func (t *Ticket) reopen(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.err, t.state = err, ticketHeld
+	t.err, t.state = err, ticketReleaseDoubtful
 	t.wakeJoined()
 }
 
@@ -162,20 +183,5 @@ func (t *Ticket) wakeJoined() {
 	if t.joined != nil {
 		close(t.joined)
 		t.joined = nil
-	}
-}
-
-// endExtension lets the lease end as it stands. It returns what it has ended, if anything.
-func (t *Ticket) endExtension() *extension {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.endExtensionLocked()
-	return t.extension
-}
-
-func (t *Ticket) endExtensionLocked() {
-	t.extendLater = false
-	if t.extension != nil {
-		t.extension.stop(nil)
 	}
 }

@@ -140,6 +140,9 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	if k.immediate { // with Slots, the deadline is that of the whole wait
 		k.overdue = min(k.overdue, now.add(immediateLimit))
 	}
+	if s.checksByPing(k) {
+		k.overdue = s.firstOverdue(k, now)
+	}
 	s.acquires[k.id] = k
 	out = s.appendHello(out, k.name)
 	switch {

@@ -1,0 +1,106 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+)
+
+var (
+	errFreed     = errors.New("the server no longer has the lock; an operator may have freed it")
+	errNoRenewal = errors.New("no renewal was confirmed: the server was silent, or this process was paused")
+)
+
+// lost returns why the lock was lost, or nil: its lease has expired before a release, or the server
+// has said that it is not held. A loss is final.
+func (t *Ticket) lost() error {
+	t.mu.Lock()
+	loss, unreleased := t.loss, t.state < ticketReleasing
+	t.mu.Unlock()
+	if loss == nil && unreleased && t.c.readNow() >= t.end() {
+		return t.lose(t.expiryCause())
+	}
+	return loss
+}
+
+// lose ends the ticket and its contexts, unless it is released or lost already. It returns the loss.
+func (t *Ticket) lose(cause error) error {
+	t.mu.Lock()
+	if t.loss != nil || t.state >= ticketReleasing {
+		defer t.mu.Unlock()
+		return t.loss
+	}
+	t.loss = cause
+	t.ends.Store(int64(min(t.end(), t.c.now())))
+	t.pauseRenewalsLocked()
+	var contexts []*leaseContext
+	for l := t.contexts; l != nil; l = l.next {
+		contexts = append(contexts, l)
+	}
+	t.mu.Unlock()
+	for _, l := range contexts {
+		l.end(cause)
+	}
+	return cause
+}
+
+// lossError is ErrLeaseExpired with the key and the cause.
+func (t *Ticket) lossError(cause error) error {
+	if _, atMaxHold := cause.(maxHoldReached); atMaxHold {
+		return fmt.Errorf("%w: %q: %v", ErrLeaseExpired, t.key, cause)
+	}
+	return fmt.Errorf("%w: %q was freed, or could not be extended in time: %v", ErrLeaseExpired, t.key, cause)
+}
+
+// lossText is the cause for the error of a call on a lost ticket, or nil. It has nothing for errors.Is.
+func (t *Ticket) lossText() error {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	loss := t.loss
+	t.mu.Unlock()
+	if loss == nil || loss == ErrNotHeld {
+		return t.maxHoldReason()
+	}
+	return errors.New(loss.Error())
+}
+
+// expiryCause says why a lease that has expired was not extended (§9.4).
+func (t *Ticket) expiryCause() error {
+	if cause := t.RenewalErr(); cause != nil {
+		return cause
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.state == ticketKept:
+		return errors.New("the time of Keep is over")
+	case t.state != ticketHeld:
+		return errors.New("renewals stopped for a Keep that was not answered")
+	case !t.renews:
+		return errors.New("the lease is not extended automatically")
+	}
+	return errNoRenewal
+}
+
+// RenewalErr says why the lock was lost, or why its automatic extension is failing: it was freed,
+// MAX_HOLD is reached, the server rejects the secret, no server is reachable. It is nil while
+// nothing is known to be wrong. The error is for messages: match ErrLeaseExpired and the errors of calls instead.
+func (t *Ticket) RenewalErr() error {
+	t.mu.Lock()
+	loss, trouble, renewing := t.loss, t.trouble, t.renews && t.state == ticketHeld
+	t.mu.Unlock()
+	switch {
+	case loss != nil || !renewing:
+		return loss
+	case t.AtMaxHold():
+		most, _ := t.c.knownMaxHold()
+		return maxHoldReached(most)
+	case t.c.untilClose.Err() != nil:
+		return ErrClosed
+	}
+	if outage := t.c.Unavailable(); outage != nil {
+		return outage
+	}
+	return trouble
+}
