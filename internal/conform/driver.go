@@ -39,6 +39,9 @@ type request struct {
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"`
 
+	Form string `json:"form,omitempty"` // job, beside those of hold
+	Step string `json:"step,omitempty"` // step, with the id of the job as Call
+
 	Ticket int    `json:"ticket,omitempty"` // release, held: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
 	Call   int    `json:"call,omitempty"`   // cancel: the id of the call
@@ -58,6 +61,15 @@ type report struct {
 	Extensions bool  `json:"extensions"` // of open: the client has the protocol extensions
 	Level      int   `json:"level"`      // of open: 2 if it also has their level 2, hold and inspect
 	MinLevel   int   `json:"min_level"`  // of open: 1 if it extends leases only on servers with the extensions
+
+	// of open
+	Jobs        bool     `json:"jobs"` // the driver has the requests job and step
+	Differences []string `json:"differences"`
+
+	// of the step look
+	Run  int  `json:"run"` // of the work, from 1
+	Held bool `json:"held"`
+	Told int  `json:"told"` // how often this run was told to stop
 
 	// of inspect
 	Names   []string `json:"names"`

@@ -18,7 +18,7 @@ var refusalCases = []Case{
 			for _, version := range []uint16{tls.VersionTLS13, tls.VersionTLS12} {
 				config := &tls.Config{Certificates: []tls.Certificate{a.server}, ClientAuth: tls.RequireAnyClientCert, MaxVersion: version}
 				s := r.server(func(conn net.Conn) net.Conn { return tls.Server(conn, config) })
-				r.openWith(request{Addresses: []string{s.addr}, CA: ca})
+				r.openJobs(request{Addresses: []string{s.addr}, CA: ca})
 				r.acquireFor("k", terms{wait: 250, lease: 30}).want(notExecuted)
 				r.nothingSent(s)
 			}
@@ -32,7 +32,7 @@ var refusalCases = []Case{
 			s := r.server()
 			r.secret(s, "right")
 			for _, addresses := range [][]string{{s.addr, unreachable}, {unreachable, s.addr}} {
-				r.openWith(request{Addresses: addresses, Secret: "wrong"})
+				r.openJobs(request{Addresses: addresses, Secret: "wrong"})
 				c := r.acquireFor("k", terms{wait: 2, lease: 30})
 				message := c.want(notExecuted).Message
 				if message == "" {
@@ -63,7 +63,7 @@ var refusalCases = []Case{
 					s.Accept(muted{conn.(*net.TCPConn), &down})
 				}
 			}
-			r.open(r.listen(accept), r.listen(accept))
+			r.openJobs(request{Addresses: []string{r.listen(accept), r.listen(accept)}})
 			c := r.lock("k", terms{wait: 0, lease: 4}) // until it expires, the client may reconnect as a holder (§7.6)
 			down.Store(true)
 			r.release(c).within(2*patience, indeterminate, notGranted)

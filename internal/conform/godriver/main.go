@@ -39,20 +39,27 @@ type request struct {
 	Limit     *int     `json:"limit"`
 	Shared    bool     `json:"shared"`
 	LongWait  float64  `json:"long_wait"`
+	Form      string   `json:"form"`
+	Step      string   `json:"step"`
 }
 
 type report struct {
-	ID         int      `json:"id"`
-	Result     string   `json:"result"`
-	Reason     string   `json:"reason,omitempty"`
-	Token      string   `json:"token,omitempty"`
-	Message    string   `json:"message,omitempty"`
-	Confirmed  bool     `json:"confirmed"`
-	Extensions bool     `json:"extensions,omitempty"`
-	Level      int      `json:"level,omitempty"`
-	Names      []string `json:"names,omitempty"`
-	Holders    int      `json:"holders,omitempty"`
-	Waiters    int      `json:"waiters,omitempty"`
+	ID          int      `json:"id"`
+	Result      string   `json:"result"`
+	Reason      string   `json:"reason,omitempty"`
+	Token       string   `json:"token,omitempty"`
+	Message     string   `json:"message,omitempty"`
+	Confirmed   bool     `json:"confirmed"`
+	Extensions  bool     `json:"extensions,omitempty"`
+	Level       int      `json:"level,omitempty"`
+	Names       []string `json:"names,omitempty"`
+	Holders     int      `json:"holders,omitempty"`
+	Waiters     int      `json:"waiters,omitempty"`
+	Jobs        bool     `json:"jobs,omitempty"`
+	Differences []string `json:"differences,omitempty"`
+	Run         int      `json:"run,omitempty"`
+	Held        bool     `json:"held,omitempty"`
+	Told        int      `json:"told,omitempty"`
 }
 
 // driver has one client at a time.
@@ -62,11 +69,12 @@ type driver struct {
 	mu      sync.Mutex // guards the rest, and stdout
 	cancels map[int]context.CancelFunc
 	tickets map[int]*client.Ticket
-	jobs    map[int]func() error // ends the work of a hold, and returns its outcome
+	jobs    map[int]func() error  // ends the work of a hold, and returns its outcome
+	steps   map[int]chan *request // of each job
 }
 
 func main() {
-	d := &driver{cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), jobs: make(map[int]func() error)}
+	d := &driver{cancels: make(map[int]context.CancelFunc), tickets: make(map[int]*client.Ticket), jobs: make(map[int]func() error), steps: make(map[int]chan *request)}
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		var q request
@@ -77,12 +85,20 @@ func main() {
 		switch q.Do {
 		case "open", "close", "cancel": // in their order
 			d.report(q.ID, d.control(&q))
+		case "step":
+			d.mu.Lock()
+			steps := d.steps[q.Call]
+			d.mu.Unlock()
+			steps <- &q
 		default:
 			ctx, cancel := context.WithCancel(context.Background())
 			d.mu.Lock()
 			d.cancels[q.ID] = cancel
+			if q.Do == "job" {
+				d.steps[q.ID] = make(chan *request, 16)
+			}
 			d.mu.Unlock()
-			go func() { d.report(q.ID, d.call(ctx, d.client, &q)) }()
+			go func(c *client.Client) { d.report(q.ID, d.call(ctx, c, &q)) }(d.client)
 		}
 	}
 }
@@ -118,7 +134,7 @@ func (d *driver) control(q *request) report {
 			return failed(err)
 		}
 		d.client = c
-		return report{Result: "ok", Extensions: true, Level: 2}
+		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, Differences: differences}
 	case "close":
 		d.client.Close()
 	case "cancel":
@@ -134,6 +150,8 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 	ticket, endJob := d.tickets[q.Ticket], d.jobs[q.Ticket]
 	d.mu.Unlock()
 	switch {
+	case q.Do == "job":
+		return d.job(ctx, c, q)
 	case q.Do == "hold":
 		return d.hold(ctx, c, q)
 	case q.Do == "release" && endJob != nil:

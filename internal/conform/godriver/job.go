@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"ticketing.example/client"
+)
+
+var differences = []string{"held_after_keep", "releases_kept_key", "releases_after_doubt", "lock_repeats_error"}
+
+var errWork = errors.New("the work has failed")
+
+// job makes the call, with work that takes the kit's steps.
+func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
+	d.mu.Lock()
+	steps := d.steps[q.ID]
+	d.mu.Unlock()
+	run := 0
+	work := func(ctx context.Context, t *client.Ticket) error {
+		for run++; ; {
+			switch step := <-steps; step.Step {
+			case "return":
+				return nil
+			case "fail":
+				return errWork
+			case "stop":
+				return ctx.Err()
+			default:
+				r := step.take(ctx, c, t)
+				r.Run = run
+				d.report(step.ID, r)
+			}
+		}
+	}
+	switch q.Form {
+	case "lead":
+		return outcome(c.Lead(ctx, q.Keys[0], work, q.options()...))
+	case "lock":
+		return outcome(c.Do(ctx, q.Keys[0], 0, work, append(q.options(), client.AutoExtend())...))
+	}
+	return outcome(c.HoldSet(ctx, q.Keys, work, q.options()...))
+}
+
+func (q *request) take(ctx context.Context, c *client.Client, t *client.Ticket) report {
+	var err error
+	switch q.Step {
+	case "look":
+		r := report{Result: "ok", Token: strconv.FormatUint(t.Token(), 10), Held: t.Held()}
+		select {
+		case <-ctx.Done(): // as work sees it that does not poll
+			r.Told = 1
+		default:
+		}
+		return r
+	case "keep":
+		err = t.Keep(context.Background(), duration(q.Keep))
+	case "release":
+		err = t.Release(context.Background())
+	case "sleep":
+		time.Sleep(duration(*q.Wait))
+	case "hold":
+		err = c.HoldSet(ctx, q.Keys, func(context.Context, *client.Ticket) error { return nil }, client.Wait(duration(*q.Wait)))
+	}
+	if err != nil {
+		return failed(err)
+	}
+	return report{Result: "ok"}
+}
+
+func outcome(err error) report {
+	if err == nil {
+		return report{Result: "ok"}
+	}
+	r := failed(err)
+	switch _, unreleased := errors.AsType[*client.ReleaseError](err); {
+	case errors.Is(err, errWork):
+		r.Result = "failed"
+	case errors.Is(err, client.ErrLeaseExpired):
+		r.Result = "expired"
+	case errors.Is(err, context.Canceled):
+		r.Result = "cancelled"
+	case unreleased:
+		r.Result = "release_failed"
+	}
+	return r
+}

@@ -1,0 +1,228 @@
+package conform
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+const (
+	// shortLease is for jobs whose renewals or expiry a case waits for.
+	shortLease seconds = 3
+	keepTime   seconds = 600
+)
+
+// renewal is the kind of a request, like stepKeep and stepRelease.
+const renewal = "renewal"
+
+// kindOf returns stepKeep, stepRelease, renewal, or nothing for any other request.
+func kindOf(f scripted.Frame) string {
+	switch {
+	case f.ID == 0:
+		return ""
+	case f.Op == codec.OpRelease:
+		return stepRelease
+	case f.Op == codec.OpExtend && f.Renew:
+		return renewal
+	case f.Op == codec.OpExtend:
+		return stepKeep
+	}
+	return ""
+}
+
+// openJobs opens a client, and skips the case unless the driver steers jobs.
+func (r *run) openJobs(q request) differences {
+	q.Do = "open"
+	rep := r.ask(q, "open").within(6*patience, done)
+	if !rep.Jobs {
+		panic(failure{unsupportedError("jobs")})
+	}
+	for _, name := range rep.Differences {
+		if !slices.Contains(knownDifferences, name) {
+			r.fail("the driver declares the difference %q, must be one of %s", name, strings.Join(knownDifferences, ", "))
+		}
+	}
+	return rep.Differences
+}
+
+// job is work that a case steers step by step, with a client and a server of its own.
+type job struct {
+	*call
+	model
+	server *server
+	token  string
+	seen   int // requests that sent has returned
+
+	mu      sync.Mutex
+	answers map[string][]scripted.Order // by kind of request; the last one repeats
+}
+
+// newJob opens the client. The job has not begun.
+func (r *run) newJob(f form) *job {
+	j := &job{server: r.serverAt(2), model: model{form: f, state: stateHeld}, answers: map[string][]scripted.Order{}}
+	j.server.Otherwise(scripted.Choose(j.nextAnswer))
+	j.differences = r.openJobs(request{Addresses: []string{j.server.addr}})
+	j.call = &call{r: r}
+	return j
+}
+
+// startJob returns a job under the key k whose work has begun.
+func (r *run) startJob(f form, lease seconds) *job {
+	j := r.newJob(f)
+	j.begin(request{}, lease)
+	j.look()
+	return j
+}
+
+// begin makes the call, with the keys and the kind of hold of q.
+func (j *job) begin(q request, lease seconds) {
+	q.Do, q.Form, q.Lease = "job", j.form.call, &lease
+	if q.Keys == nil {
+		q.Keys = []string{"k"}
+	}
+	if q.Wait == nil {
+		q.Wait = new(seconds(30))
+	}
+	if j.keeps {
+		q.Keep = keepTime
+	}
+	j.call = j.r.ask(q, j.form.String())
+}
+
+// answer decides the answers to one kind of request from now on.
+func (j *job) answer(kind string, orders ...scripted.Order) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.answers[kind] = orders
+}
+
+func (j *job) nextAnswer(f scripted.Frame) scripted.Order {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	orders := j.answers[kindOf(f)]
+	if len(orders) == 0 {
+		return scripted.Honest()
+	}
+	if len(orders) > 1 {
+		j.answers[kindOf(f)] = orders[1:]
+	}
+	return orders[0]
+}
+
+// sent returns the kinds of the requests that have arrived since it was last called.
+func (j *job) sent() (kinds []string) {
+	frames := j.server.Frames()
+	for _, f := range frames[j.seen:] {
+		kinds = append(kinds, kindOf(f))
+	}
+	j.seen = len(frames)
+	return kinds
+}
+
+// awaitSent waits for a request of this kind.
+func (j *job) awaitSent(kind string) {
+	j.r.until("a "+kind+" arrives", func() bool { return slices.Contains(j.sent(), kind) })
+}
+
+// queue gives the work a step.
+func (j *job) queue(q request) *call {
+	q.Do, q.Call = "step", j.id
+	return j.r.ask(q, "the work's "+q.Step)
+}
+
+// await waits for the report of a step. It returns false if the job has ended instead.
+func (j *job) await(step *call) (report, bool) {
+	select {
+	case rep := <-step.ch:
+		return rep, true
+	case j.rep = <-j.ch:
+		j.done = true
+	case <-j.r.over:
+		j.r.fail("%s: the driver exited without a report", step.what)
+	case <-time.After(2 * patience):
+		j.r.late("%s: no report after %v", step.what, 2*patience)
+	}
+	return report{}, false
+}
+
+// step has the work take a step, and returns its report.
+func (j *job) step(q request) report {
+	rep, ok := j.await(j.queue(q))
+	if !ok {
+		j.r.fail("%s has ended with %q (%s) while its work should run", j.what, j.rep.Result, j.rep.Message)
+	}
+	if rep.Reason == notHeld {
+		rep.Result = notHeld
+	}
+	return rep
+}
+
+// wantStep is step for a call whose result is known.
+func (j *job) wantStep(q request, result string) {
+	if rep := j.step(q); rep.Result != result {
+		j.r.fail("the work's %s reports %q (%s), want %s", q.Step, rep.Result, rep.Message, result)
+	}
+}
+
+// look compares what the work sees with the model. A notice may take a moment.
+func (j *job) look() {
+	rep := j.step(request{Step: stepLook})
+	if j.notices > 0 && rep.Told == 0 {
+		j.r.until("the work is told to stop", func() bool { return j.step(request{Step: stepLook}).Told > 0 })
+		rep = j.step(request{Step: stepLook})
+	}
+	if j.token = rep.Token; rep.Told > j.notices {
+		j.r.fail("the work was told to stop %d times, want %d", rep.Told, j.notices)
+	}
+	if rep.Held != j.held() {
+		j.r.fail("held is %v in the state %s", rep.Held, j.state)
+	}
+}
+
+// end lets the work end, and demands the job's result.
+func (j *job) end(how, result string) {
+	j.queue(request{Step: how})
+	rep, again := j.await(j.queue(request{Step: stepLook}))
+	got := j.rep.Result
+	if again {
+		got = candidateAgain
+	}
+	if got != result {
+		j.r.fail("%s ends with %q (%s), want %s", j.what, got, j.rep.Message, result)
+	}
+	if again {
+		if rep.Run != 2 || rep.Token == j.token || !rep.Held || rep.Told > 0 {
+			j.r.fail("run %d has token %s after %s; held is %v, and told %d", rep.Run, rep.Token, j.token, rep.Held, rep.Told)
+		}
+		j.end(stepReturn, done)
+	}
+}
+
+// wantRenewals waits for a renewal of a short lease, or for longer than one would take to come.
+func (j *job) wantRenewals(goOn bool) {
+	if j.sent(); goOn {
+		j.awaitSent(renewal)
+		return
+	}
+	time.Sleep(shortLease.duration() * 4 / 10)
+	if slices.Contains(j.sent(), renewal) {
+		j.r.fail("the lease is still renewed")
+	}
+}
+
+// unlessStalled runs f with a short lease. A stall can let that expire, so a failure after so long is worth a retry.
+func (r *run) unlessStalled(f func()) {
+	begun := time.Now()
+	err := r.do(func(*run) { f() })
+	if _, skipped := err.(unsupportedError); err != nil && !skipped && time.Since(begun) > shortLease.duration()/2 {
+		r.late("%v", err)
+	} else if err != nil {
+		panic(failure{err})
+	}
+}
+
+func (s seconds) duration() time.Duration { return time.Duration(s * seconds(time.Second)) }

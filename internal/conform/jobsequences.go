@@ -1,0 +1,225 @@
+package conform
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+var (
+	denied = scripted.Refuse(codec.RefusalDenied)
+	// A lost copy and a refused one leave the client in doubt, and take no time.
+	unanswered = []scripted.Order{scripted.CutAfter(), denied}
+)
+
+// calls says how the kit brings about the events that are a call of the work.
+var calls = map[event]struct {
+	step    string
+	keep    seconds
+	answers []scripted.Order // nil: the answer does not matter
+}{
+	keepConfirmed:     {stepKeep, keepTime, []scripted.Order{scripted.Honest()}},
+	keepTooLong:       {stepKeep, 7200, nil},
+	keepRefused:       {stepKeep, keepTime, []scripted.Order{denied}},
+	keepNotHeld:       {stepKeep, keepTime, []scripted.Order{scripted.Freed()}},
+	keepUnanswered:    {stepKeep, keepTime, unanswered},
+	keepUnsent:        {stepKeep, keepTime, nil},
+	releaseConfirmed:  {stepRelease, 0, []scripted.Order{scripted.Honest()}},
+	releaseResent:     {stepRelease, 0, []scripted.Order{scripted.CutReply(0, scripted.Honest()), scripted.Honest()}},
+	releaseNotHeld:    {stepRelease, 0, []scripted.Order{scripted.Freed()}},
+	releaseUnanswered: {stepRelease, 0, unanswered},
+	releaseAgain:      {stepRelease, 0, nil},
+}
+
+// happen brings an event about, and checks its row of the table.
+func (j *job) happen(e event) {
+	before := j.model
+	next, result := before.after(e)
+	j.sent()
+	switch c := calls[e]; e {
+	case cancellation:
+		j.r.cancel(j.call)
+	case renewalNotHeld:
+		j.answer(renewal, scripted.Freed())
+		j.awaitSent(renewal)
+	case expiry:
+		j.expire()
+	default:
+		if c.answers != nil {
+			j.answer(c.step, c.answers...)
+		}
+		j.wantStep(request{Step: c.step, Keep: c.keep}, result)
+		if c.answers != nil {
+			j.answer(c.step)
+		}
+		if e != keepTooLong {
+			j.wantSent(before, c.step, c.answers != nil && !before.ignores())
+		}
+	}
+	j.model = next
+	j.look()
+}
+
+// expire refuses renewals until the ticket must have expired. The server's lease lasts a moment longer, so it
+// confirms a release.
+func (j *job) expire() {
+	j.answer(renewal, scripted.Refuse(codec.RefusalUnavailable))
+	j.answer(stepRelease, scripted.Then(scripted.Hold(scripted.Honest()), scripted.Released()))
+	frames := j.server.Frames()
+	lease := shortLease.duration()
+	if j.form != formLock {
+		lease -= lease / 10
+	}
+	time.Sleep(time.Until(frames[len(frames)-1].At.Add(lease)))
+	if j.step(request{Step: stepLook}).Held {
+		j.r.fail("the ticket is held %v after its last renewal, with a lease of %v", lease, shortLease.duration())
+	}
+}
+
+// wantSent demands a keep or a release, or neither. A lost lock may always be released.
+func (j *job) wantSent(m model, kind string, sends bool) {
+	sent := j.sent()
+	for _, other := range []string{stepKeep, stepRelease} {
+		got, want := slices.Contains(sent, other), sends && other == kind
+		if got != want && (m.state != stateLost || other != stepRelease) {
+			j.r.fail("in the state %s, a %s was sent: %v, want %v", m.state, other, got, want)
+		}
+	}
+}
+
+// sequence is up to two events, and the end of the work as the third.
+type sequence struct {
+	events []event
+	end    string
+	final  event // the answer to the job's own keep or release, if that fails
+}
+
+func (s sequence) String() string {
+	var words []string
+	for _, e := range slices.Concat(s.events, []event{event(s.end), s.final}) {
+		if e != "" {
+			words = append(words, e.String())
+		}
+	}
+	return strings.Join(words, ", then ")
+}
+
+func (e event) String() string { return strings.ReplaceAll(string(e), "`", "") }
+
+func (s sequence) waits() bool {
+	return slices.Contains(s.events, expiry) || slices.Contains(s.events, renewalNotHeld)
+}
+
+// sequences returns those that begin with this event. With none, the job's final request fails instead.
+func sequences(m model, first event) (all []sequence) {
+	if first == "" {
+		for _, end := range m.ends() {
+			all = append(all, sequence{end: end})
+			for _, final := range m.events() {
+				if _, result := m.after(final); result != done && calls[final].answers != nil && calls[final].step == m.finalRequest(end) {
+					all = append(all, sequence{end: end, final: final})
+				}
+			}
+		}
+		return all
+	}
+	if !slices.Contains(m.events(), first) {
+		return nil
+	}
+	m, _ = m.after(first)
+	for _, end := range m.ends() {
+		all = append(all, sequence{events: []event{first}, end: end})
+	}
+	for _, second := range m.events() {
+		next, _ := m.after(second)
+		for _, end := range next.ends() {
+			// Each wait costs seconds. How the other forms and ends follow it is tested above.
+			if s := (sequence{events: []event{first, second}, end: end}); !s.waits() || end == stepReturn && (m.form == formHold || m.form == formLead) {
+				all = append(all, s)
+			}
+		}
+	}
+	return all
+}
+
+// kindsOfHold take turns, so that each meets every row.
+var kindsOfHold = []request{{}, {Limit: new(2)}, {Shared: true}, {Keys: []string{"a", "b"}}}
+
+func (r *run) play(f form, kind request, s sequence) {
+	j := r.newJob(f)
+	// Whether renewals go on depends on the events alone. After the job, they stop whatever the server said.
+	during := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waits()
+	after := f.call == formHold.call && s.end == stepReturn && len(s.events) == 0
+	lease := seconds(30)
+	if during || after || s.waits() {
+		lease = shortLease
+	}
+	j.begin(kind, lease)
+	j.look()
+	for _, e := range s.events {
+		j.happen(e)
+	}
+	if during {
+		j.wantRenewals(j.state == stateHeld)
+	}
+	final, result := j.finalRequest(s.end), j.outcome(s.end, s.final != "")
+	if s.final != "" {
+		j.answer(final, calls[s.final].answers...)
+	}
+	j.sent()
+	j.end(s.end, result)
+	switch {
+	case result == candidateAgain:
+	case j.expired && !slices.Contains(s.events, releaseAgain):
+		j.r.until("the key is released, so that the next holder need not wait", func() bool {
+			return slices.ContainsFunc(j.server.Frames(), func(f scripted.Frame) bool { return kindOf(f) == stepRelease })
+		})
+	default:
+		j.wantSent(j.model, final, true)
+	}
+	if after {
+		j.wantRenewals(false)
+	}
+}
+
+// tableCases has one case for each form and first event.
+func tableCases() (all []Case) {
+	for _, f := range forms {
+		start := model{form: f, state: stateHeld}
+		for _, first := range append([]event{""}, start.events()...) {
+			name := fmt.Sprintf("%v ends by the table after %q", f, first)
+			if first == "" {
+				name = fmt.Sprintf("%v ends by the table, whatever the server answers at its end", f)
+			}
+			all = append(all, Case{
+				Name: name,
+				Rule: "client-rules.md §9",
+				Why:  "Work would run unprotected or twice, or its caller would get a result that is not true.",
+				run:  func(r *run) { r.playAll(start, first) },
+			})
+		}
+	}
+	return all
+}
+
+func (r *run) playAll(m model, first event) {
+	m.differences = r.openJobs(request{Addresses: []string{unreachable}})
+	if m.form == formLock && m.has(noLockForm) {
+		return
+	}
+	for i, s := range sequences(m, first) {
+		var kind request
+		if m.call == formHold.call {
+			kind = kindsOfHold[i/2%len(kindsOfHold)]
+		}
+		r.begin() // a failure shows this sequence alone
+		r.servers = nil
+		if err := r.do(func(*run) { r.unlessStalled(func() { r.play(m.form, kind, s) }) }); err != nil {
+			r.fail("%v: %w", s, err)
+		}
+	}
+}

@@ -1,0 +1,253 @@
+package conform
+
+import "slices"
+
+// This file is the table of client-rules.md §9. A test checks that the page agrees with it.
+
+// state is that of a job's ticket between two calls of its work.
+type state string
+
+const (
+	stateHeld            state = "held"
+	stateKept            state = "kept"
+	stateDoubtfulKeep    state = "doubtful keep"
+	stateReleased        state = "released"
+	stateDoubtfulRelease state = "doubtful release"
+	stateLost            state = "lost"
+	stateSame            state = "" // as the next state
+)
+
+// event is a call of the work together with the server's answer, or something that happens to the work.
+type event string
+
+const (
+	keepConfirmed     event = "keep: confirmed"
+	keepTooLong       event = "keep: above `MAX_HOLD`"
+	keepRefused       event = "keep: refused"
+	keepNotHeld       event = "keep: `N`"
+	keepUnanswered    event = "keep: no answer"
+	keepUnsent        event = "keep"
+	releaseConfirmed  event = "release: confirmed"
+	releaseResent     event = "release: `N` to a resent copy"
+	releaseNotHeld    event = "release: `N`"
+	releaseUnanswered event = "release: no answer"
+	releaseAgain      event = "release"
+	renewalNotHeld    event = "renewal: `N`"
+	expiry            event = "expiry"
+	cancellation      event = "cancel"
+)
+
+// transition is a row of the table.
+type transition struct {
+	from   []state
+	events []event
+	result string // of the work's call; empty: there is none
+	next   state
+	tells  bool
+}
+
+var (
+	unreleased = []state{stateHeld, stateKept, stateDoubtfulKeep}
+	protected  = []state{stateHeld, stateDoubtfulKeep} // the work relies on its lock
+	releasable = append(slices.Clip(unreleased), stateDoubtfulRelease)
+	allStates  = append(slices.Clip(releasable), stateReleased, stateLost)
+)
+
+var transitions = []transition{
+	{unreleased, []event{keepConfirmed}, done, stateKept, false},
+	{unreleased, []event{keepTooLong, keepRefused}, notExecuted, stateSame, false},
+	{protected, []event{keepUnanswered}, indeterminate, stateDoubtfulKeep, false},
+	{[]state{stateKept}, []event{keepUnanswered}, indeterminate, stateSame, false},
+	{protected, []event{keepNotHeld}, notHeld, stateLost, true},
+	{[]state{stateKept}, []event{keepNotHeld}, notHeld, stateLost, false},
+	{[]state{stateDoubtfulRelease, stateReleased, stateLost}, []event{keepUnsent}, notHeld, stateSame, false},
+	{releasable, []event{releaseConfirmed, releaseResent}, done, stateReleased, false},
+	{releasable, []event{releaseUnanswered}, indeterminate, stateDoubtfulRelease, false},
+	{unreleased, []event{releaseNotHeld}, notHeld, stateLost, false},
+	{[]state{stateDoubtfulRelease}, []event{releaseNotHeld}, done, stateReleased, false},
+	{[]state{stateReleased}, []event{releaseAgain}, done, stateSame, false},
+	{[]state{stateLost}, []event{releaseAgain}, notHeld, stateSame, false},
+	{[]state{stateHeld}, []event{renewalNotHeld}, "", stateLost, true},
+	{protected, []event{expiry}, "", stateLost, true},
+	{allStates, []event{cancellation}, "", stateSame, true},
+}
+
+// What a driver can declare. Each is released behaviour whose result is true, too.
+const (
+	heldAfterKeep       = "held_after_keep"
+	releasesKeptKey     = "releases_kept_key"
+	releasesAfterDoubt  = "releases_after_doubt"
+	lockRepeatsError    = "lock_repeats_error"
+	repeatsReleasedLead = "repeats_released_lead"
+	cancelEndsHeld      = "cancel_ends_held"
+	stopsByException    = "stops_by_exception"
+	noCancel            = "no_cancel"
+	noLockForm          = "no_lock_form"
+	firstEndCounts      = "first_end_counts"
+	releaseReportsLoss  = "release_reports_loss"
+	interruptEndsLead   = "interrupt_ends_lead"
+)
+
+var knownDifferences = []string{
+	heldAfterKeep, releasesKeptKey, releasesAfterDoubt, lockRepeatsError, repeatsReleasedLead, cancelEndsHeld,
+	stopsByException, noCancel, noLockForm, firstEndCounts, releaseReportsLoss, interruptEndsLead,
+}
+
+// differences are those that a driver has declared.
+type differences []string
+
+func (d differences) has(name string) bool { return slices.Contains(d, name) }
+
+// form is the call that runs the work.
+type form struct {
+	call  string
+	keeps bool // it has the keep option
+}
+
+var (
+	formHold     = form{call: "hold"}
+	formHoldKeep = form{call: "hold", keeps: true}
+	formLock     = form{call: "lock"}
+	formLead     = form{call: "lead"}
+	forms        = []form{formHold, formHoldKeep, formLock, formLead}
+)
+
+func (f form) String() string {
+	if f.keeps {
+		return f.call + " with keep"
+	}
+	return f.call
+}
+
+// Steps of the work. The last three end it.
+const (
+	stepLook    = "look"
+	stepKeep    = "keep"
+	stepRelease = "release"
+	stepSleep   = "sleep"
+	stepHold    = "hold"
+	stepReturn  = "return"
+	stepFail    = "fail"
+	stepStop    = "stop"
+)
+
+// Results of a job, beside done and the classes of errors.
+const (
+	workFailed     = "failed"
+	leaseExpired   = "expired"
+	releaseFailed  = "release_failed"
+	cancelled      = "cancelled"
+	candidateAgain = "a second run" // no driver reports it
+)
+
+// model is what the table says of a job.
+type model struct {
+	form
+	differences
+	state state
+
+	notices   int  // how often the work may have been told
+	cancelled bool // by its caller
+	workDone  bool // a keep may have succeeded
+	expired   bool // it was lost by the client's clock, and the server would confirm a release
+	reported  bool // the work's own release has reported the loss
+}
+
+// events returns what can happen next.
+func (m model) events() (all []event) {
+	for _, t := range transitions {
+		if slices.Contains(t.from, m.state) {
+			all = append(all, t.events...)
+		}
+	}
+	return slices.DeleteFunc(all, func(e event) bool { return e == cancellation && (m.cancelled || m.has(noCancel)) })
+}
+
+// ignores reports whether the work's calls have no effect.
+func (m model) ignores() bool {
+	return m.has(firstEndCounts) && (m.state == stateKept || m.state == stateReleased)
+}
+
+// after returns the job after an event, and the result of the work's call.
+func (m model) after(e event) (model, string) {
+	t := transitions[slices.IndexFunc(transitions, func(t transition) bool {
+		return slices.Contains(t.from, m.state) && slices.Contains(t.events, e)
+	})]
+	switch {
+	case t.result != "" && m.ignores():
+		return m, done
+	case e == releaseAgain && m.expired && !m.has(releaseReportsLoss):
+		return m, done
+	case t.tells, e == keepNotHeld && m.has(heldAfterKeep):
+		m.notices++
+	}
+	if t.next != stateSame {
+		m.state = t.next
+	}
+	m.cancelled = m.cancelled || e == cancellation
+	m.workDone = m.workDone || e == keepConfirmed || e == keepUnanswered
+	m.expired = m.expired || e == expiry
+	m.reported = m.reported || t.result == notHeld && (e == releaseNotHeld || e == releaseAgain)
+	return m, t.result
+}
+
+// held is what the ticket says.
+func (m model) held() bool {
+	if m.cancelled && m.has(cancelEndsHeld) && m.form != formLock {
+		return false
+	}
+	return m.state == stateHeld || m.has(heldAfterKeep) && slices.Contains(unreleased, m.state)
+}
+
+// ends returns how the work can end. It can stop only if it was told to, for one reason.
+func (m model) ends() []string {
+	if m.notices == 1 && m.cancelled != (m.state == stateLost) && (m.cancelled || m.form != formLock && !m.workDone) {
+		return []string{stepReturn, stepFail, stepStop}
+	}
+	return []string{stepReturn, stepFail}
+}
+
+// finalRequest returns what the client sends when the work has ended: stepKeep, stepRelease or nothing.
+func (m model) finalRequest(end string) string {
+	switch {
+	case m.keeps && end == stepReturn && slices.Contains(protected, m.state):
+		return stepKeep
+	case m.state == stateHeld, m.state == stateDoubtfulRelease,
+		m.state == stateKept && m.has(releasesKeptKey) && m.call != formHold.call,
+		m.state == stateDoubtfulKeep && m.has(releasesAfterDoubt):
+		return stepRelease
+	}
+	return ""
+}
+
+// outcome returns the result of the job. The final request has succeeded, unless failed says otherwise.
+func (m model) outcome(end string, failed bool) string {
+	lost := m.state == stateLost
+	switch {
+	case m.form == formLead && m.leadsAgain(end):
+		return candidateAgain
+	case m.cancelled && (end == stepStop || m.form == formLead && m.has(interruptEndsLead)):
+		return cancelled
+	case end == stepFail:
+		return workFailed
+	case m.form == formLead:
+		return done
+	case lost && m.form == formLock && (m.expired || m.reported && !m.has(lockRepeatsError)):
+		return done
+	case lost && m.form != formLock && !m.has(releaseReportsLoss):
+		return leaseExpired
+	case lost || failed:
+		return releaseFailed
+	}
+	return done
+}
+
+func (m model) leadsAgain(end string) bool {
+	switch {
+	case m.cancelled || m.workDone:
+		return false
+	case m.state == stateLost:
+		return end == stepStop || !m.has(stopsByException)
+	}
+	return m.has(repeatsReleasedLead) && (m.state == stateReleased || m.state == stateDoubtfulRelease)
+}
