@@ -62,6 +62,30 @@ func TestExtendToAnEarlierEnd(t *testing.T) {
 	}
 }
 
+// A short renewal leaves a long lease as it is, which the pause after a crash would not cover.
+// Its change makes the answer wait for the write of that lease.
+func TestRenewalKeepsAHoldStored(t *testing.T) {
+	s, a := newExtending(24*time.Hour), attempt("k")
+	token := expect(t, s, start, a, Granted)
+	end := start.Add(time.Hour)
+	for _, step := range []struct {
+		after time.Duration
+		x     Extension
+		want  lease.Instant // the stored deadline
+	}{
+		{0, Extension{Seconds: 3600, Store: true}, end},
+		{time.Second, Extension{Seconds: 30, Renew: true}, end},
+		{3570*time.Second - 1, Extension{Seconds: 30, Renew: true}, end},
+		{3570 * time.Second, Extension{Seconds: 30, Renew: true}, 0}, // now the pause covers it
+	} {
+		step.x.Attempt, step.x.Token, step.x.Level2 = *a, token, true
+		outcome := s.ExtendWith(start.Add(step.after), &step.x)
+		if changes := s.TakeChanges(); outcome != Extended || len(changes) != 1 || changes[0].Deadline != step.want {
+			t.Errorf("after %v: %v with %+v, want the deadline %v", step.after, outcome, changes, step.want)
+		}
+	}
+}
+
 // MaxHold counts from the grant, over all extensions and a change of the leader.
 func TestMaxHold(t *testing.T) {
 	const most = 600 * time.Second
