@@ -37,7 +37,17 @@ type Recovery struct {
 // Recover turns the data of a stopped member into the start of a new cluster, after the old one has
 // lost its quorum for good. Of cfg it uses Dir, MaxHold and FirstToken. Grants pause for as long as
 // a lease that this data does not know may last, or for pause if that is not nil.
+// It refuses data whose cluster an earlier recovery has replaced.
 func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
+	return recoverData(ctx, cfg, pause, false)
+}
+
+// RecoverReplaced is Recover that also takes data of a replaced cluster. The successor must be lost for good.
+func RecoverReplaced(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
+	return recoverData(ctx, cfg, pause, true)
+}
+
+func recoverData(ctx context.Context, cfg Config, pause *time.Duration, successorLost bool) (*Recovery, error) {
 	noData := fmt.Errorf("%s has no cluster data: name the CLUSTER_DATA_DIR of a surviving node, or a copy of it", cfg.Dir)
 	if !fileutil.Exist(cfg.Dir) {
 		return nil, noData
@@ -56,6 +66,15 @@ func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, 
 	}
 	if _, ok := machine.Named(old.Node); !ok {
 		return nil, fmt.Errorf("by the data in %s, node %s never joined or was removed: use the data of a member", cfg.Dir, old.Node)
+	}
+	notes, err := storage.ReadNotes(cfg.Dir, old.ID)
+	if err != nil { // damaged notes must not prevent a recovery
+		notes = &storage.Notes{}
+	}
+	if notes.SupersededBy != "" && !successorLost {
+		return nil, fmt.Errorf("the cluster of the data in %s was replaced by an earlier recovery, as node %s has reported: "+
+			"start that node's cluster, or recover from its data; only if all of its data is lost for good, "+
+			"pass --successor-lost. Nothing was changed", cfg.Dir, notes.SupersededBy)
 	}
 	if err := refuseRunning(ctx, machine.Members()); err != nil {
 		return nil, err
@@ -79,10 +98,7 @@ func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, 
 		}
 	}
 	id := newIdentity(&Config{Cluster: old.Cluster, Node: old.Node})
-	id.Slot, id.Supersedes = old.Slot, old.Supersedes
-	if notes, err := storage.ReadNotes(cfg.Dir, old.ID); err == nil { // damaged notes must not prevent a recovery
-		id.Slot, id.Supersedes = cmp.Or(notes.Slot, old.Slot), union(old.Supersedes, notes.Supersedes)
-	}
+	id.Slot, id.Supersedes = cmp.Or(notes.Slot, old.Slot), union(old.Supersedes, notes.Supersedes)
 	for _, m := range machine.Members() {
 		if m.ID != 0 {
 			id.Supersedes = append(id.Supersedes, m.ID)

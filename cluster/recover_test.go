@@ -88,6 +88,32 @@ func TestRecoveriesKeepTheSlotAndAllPredecessors(t *testing.T) {
 	}
 }
 
+func TestRecoveryOfAReplacedDisk(t *testing.T) {
+	cfg := loneNode(t)
+	if err := Import(cfg, state.Seed{}); err != nil {
+		t.Fatal(err)
+	}
+	notes := storage.Notes{ID: identityIn(t, cfg).ID, SupersededBy: "n3 at 127.0.0.1:5290"}
+	if err := notes.Write(cfg.Dir); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Recover(t.Context(), cfg, nil); err == nil || !strings.Contains(err.Error(), notes.SupersededBy) || identityIn(t, cfg).ID != notes.ID {
+		t.Fatalf("a replaced disk: %v", err)
+	}
+	if _, err := RecoverReplaced(t.Context(), cfg, nil); err != nil || CheckData(&cfg) != nil {
+		t.Fatalf("the successor is lost: %v, %v", err, CheckData(&cfg))
+	}
+	if _, err := Recover(t.Context(), cfg, nil); err != nil {
+		t.Errorf("a rerun: %v", err)
+	}
+	if err := os.WriteFile(filepath.Join(cfg.Dir, "notes.json"), []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Recover(t.Context(), cfg, nil); err != nil {
+		t.Errorf("damaged notes: %v", err)
+	}
+}
+
 func TestOneCommandAtATime(t *testing.T) {
 	cfg := loneNode(t)
 	lock, err := storage.Lock(cfg.Dir)

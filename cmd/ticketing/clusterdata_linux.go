@@ -71,12 +71,18 @@ type clusterRecoverCmd struct {
 	MaxHold    setting.Span  `env:"MAX_HOLD" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"The cluster's MAX_HOLD, if higher than the data directory has recorded."`
 	Pause      *setting.Span `shown:"250s or MAX_HOLD, whichever is longer" range:"0s..87600h" placeholder:"DURATION" help:"How long no key is granted. Must cover every lease that may still run."`
 	FirstToken setting.Count `env:"FIRST_TOKEN" range:"1..9000000000000000000" placeholder:"N" help:"Lower bound for the next token."`
+
+	SuccessorLost bool `help:"Accept data of a cluster that an earlier recovery has replaced. Only if all data of the newer cluster is lost."`
 }
 
 // Run rewrites the data directory, and says how to go on.
 func (c *clusterRecoverCmd) Run(ctx context.Context, p *process) error {
 	cfg := cluster.Config{Dir: c.ClusterDataDir.Value, MaxHold: time.Duration(c.MaxHold), FirstToken: uint64(c.FirstToken)}
-	r, err := cluster.Recover(ctx, cfg, (*time.Duration)(c.Pause))
+	recoverData := cluster.Recover
+	if c.SuccessorLost {
+		recoverData = cluster.RecoverReplaced
+	}
+	r, err := recoverData(ctx, cfg, (*time.Duration)(c.Pause))
 	if err != nil {
 		return fmt.Errorf("cluster recover: %w", err)
 	}
