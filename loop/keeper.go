@@ -24,6 +24,9 @@ type keeper struct {
 	srv *Server
 	dir *statedir.Dir
 
+	unused      bool   // no earlier server has granted a key with this directory
+	startTokens uint64 // the last token when this server started
+
 	longest atomic.Uint32         // lease in seconds that acquires may ask for; while granting, the disk knows of it
 	wanted  atomic.Uint32         // the longest lease that was asked for; at least longest
 	failing atomic.Bool           // the disk does not take the state, or is slow
@@ -52,8 +55,8 @@ const (
 	// they last for more than an hour.
 	tokenBlock = 1 << 32
 
-	// tokenLook is how often the keeper looks whether half of the block is used, and
-	// whether the pause can be shorter.
+	// tokenLook is how often the keeper writes unasked. That reserves tokens, shortens the pause, lets
+	// stored leases run on, repairs a file that was removed, and finds a full disk before a client does.
 	tokenLook = time.Minute
 
 	// leaseLooks is how many of those looks outlast every short lease.
@@ -103,8 +106,8 @@ func (k *keeper) run(ctx context.Context) {
 		case <-k.work:
 		case <-countdown:
 		case <-look.C:
-			if !k.forgetLeases(ctx) && k.srv.budgets.Tokens.Left() > tokenBlock/2 {
-				continue
+			if !k.forgetLeases(ctx) {
+				return
 			}
 		}
 		paused = k.srv.pauseLeft() > 0
@@ -131,8 +134,7 @@ func (k *keeper) nextCountdown() time.Duration {
 // grantsAhead is how long before the end of the pause the disk is prepared for grants.
 func (k *keeper) grantsAhead() time.Duration { return 2 * (rewriteEvery + k.took) }
 
-// forgetLeases lowers the longest lease to that of the last minutes. It reports whether the
-// state is out of date: by that, or because the leases of stored holds have run on.
+// forgetLeases lowers the longest lease to that of the last minutes. It is false if the server stops.
 func (k *keeper) forgetLeases(ctx context.Context) bool {
 	wanted := k.wanted.Load()
 	var newest uint32
@@ -145,13 +147,11 @@ func (k *keeper) forgetLeases(ctx context.Context) bool {
 	defer k.writing.Unlock()
 	copy(k.recent[1:], k.recent[:])
 	k.recent[0] = newest
-	needed, former := slices.Max(k.recent[:]), k.former
-	if !k.wanted.CompareAndSwap(wanted, needed) { // a client has just asked for more
-		return k.dir.HasLeases()
+	if needed := slices.Max(k.recent[:]); k.wanted.CompareAndSwap(wanted, needed) { // else a client has just asked for more
+		k.former = wanted
+		k.longest.Store(min(needed, k.longest.Load()))
 	}
-	k.former = wanted
-	k.longest.Store(min(needed, k.longest.Load()))
-	return former > wanted || k.dir.HasLeases()
+	return true
 }
 
 // allowGrants prepares the disk for grants before the pause is over.
@@ -180,6 +180,7 @@ func (k *keeper) write() error {
 	if k.mustGrant = k.mustGrant || plan.Pause <= k.grantsAhead(); k.mustGrant {
 		plan.Pause = max(plan.Pause, lease.Seconds(max(longest, k.former)))
 	}
+	fallback := k.dir.Fallback()
 	written := make(chan error, 1)
 	go func() { written <- k.dir.Update(plan, time.Duration(now), changes) }()
 	var err error
@@ -199,7 +200,19 @@ func (k *keeper) write() error {
 		k.longest.Store(longest)
 	}
 	k.report(&counts, err)
+	k.logFallback(fallback)
 	return err
+}
+
+// logFallback says when the directory has lost its database, or got it back.
+func (k *keeper) logFallback(before error) {
+	switch why := k.dir.Fallback(); {
+	case why != nil && before == nil:
+		k.srv.log.Warn("STATE_DIR cannot use its database: each change of a lease above 250 s rewrites all of them, "+
+			"which is safe but slower", "error", why)
+	case why == nil && before != nil:
+		k.srv.log.Info("STATE_DIR uses its database again")
+	}
 }
 
 // submit takes the changes of a loop's stored holds.

@@ -1,10 +1,10 @@
 package loop
 
 import (
-	"bytes"
 	"context"
 	"hash/maphash"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,16 +60,19 @@ func crashed(t *testing.T, path string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"state", "leases"} {
-		var data, before []byte
-		for first := true; first || !bytes.Equal(data, before); first = false { // a commit may run meanwhile
-			before = data
-			data, err = os.ReadFile(filepath.Join(path, name))
+	var files, before map[string]string
+	for before == nil || !maps.Equal(files, before) { // a write may run meanwhile
+		files, before = map[string]string{}, files
+		for _, name := range []string{"state", "leases"} {
+			if data, err := os.ReadFile(filepath.Join(path, name)); err == nil {
+				files[name] = string(data)
+			} else if name == "state" || !os.IsNotExist(err) {
+				t.Fatal(err)
+			}
 		}
-		if err == nil {
-			err = os.WriteFile(filepath.Join(left, name), data, 0o600)
-		}
-		if err != nil && (name == "state" || !os.IsNotExist(err)) {
+	}
+	for name, data := range files {
+		if err := os.WriteFile(filepath.Join(left, name), []byte(data), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

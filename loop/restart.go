@@ -28,11 +28,14 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 	}
 	srv.keeper = newKeeper(srv, dir)
 	plan, found, err := dir.Read(func(statedir.Lock) {}) // no lock of a damaged file is loaded
-	if err != nil || !found {
+	if err != nil {
 		return err
 	}
-	tokens = max(tokens, plan.Tokens+1) // one that is not the token of any client (Shard.Pause)
-	srv.budgets.Tokens.Reset(tokens)
+	if found {
+		tokens = max(tokens, plan.Tokens+1) // one that is not the token of any client (Shard.Pause)
+		srv.budgets.Tokens.Reset(tokens)
+	}
+	srv.keeper.unused, srv.keeper.startTokens = !found || plan.Unused, tokens
 	if plan.Pause > 0 {
 		until := firstInstant.Add(plan.Pause)
 		srv.pausedUntil.Store(int64(until))
@@ -42,7 +45,7 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 	}
 	locks := 0
 	_, _, err = dir.Read(func(lock statedir.Lock) {
-		store := lock.Stored || lock.Lease > codec.MaxLease || lock.Kept || plan.Pause > 0
+		store := lock.StaysStored(plan)
 		if !store && lock.Lease > srv.keeper.wanted.Load() {
 			srv.keeper.wanted.Store(lock.Lease)
 		}
@@ -111,7 +114,9 @@ func (k *keeper) end() error {
 	k.writing.Lock()
 	defer k.writing.Unlock()
 	locks := 0
-	err := k.dir.Write(statedir.Plan{Tokens: srv.budgets.Tokens.Last(), Pause: srv.pauseLeft()}, srv.locks(&locks))
+	plan := statedir.Plan{Tokens: srv.budgets.Tokens.Last(), Pause: srv.pauseLeft()}
+	plan.Unused = k.unused && plan.Tokens == k.startTokens
+	err := k.dir.Write(plan, srv.locks(&locks))
 	if err == nil {
 		srv.log.Info("the locks are saved for the next start", "locks", locks, "took", time.Since(begun))
 	}

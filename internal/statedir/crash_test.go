@@ -36,7 +36,6 @@ func TestMain(m *testing.M) {
 	}
 	if path := os.Getenv(liveDir); path != "" {
 		runtime.LockOSThread() // strace counts system calls by thread
-		stageSize = 1
 		if err := live(path); err != nil {
 			panic(err)
 		}
@@ -182,19 +181,12 @@ func TestFullDisk(t *testing.T) {
 	t.Cleanup(func() { unix.Unmount(path, unix.MNT_DETACH) })
 	d := open(t, path)
 	write(t, d, Plan{Tokens: 7})
-	for name, locks := range map[string]iter.Seq[Lock]{"large": many(100_000), "small": nil} {
-		filler := filepath.Join(path, "filler")
-		if name == "small" {
-			fill(t, filler)
-		}
-		err := d.Write(Plan{Tokens: 200_000}, locks)
-		if !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "free up space") {
-			t.Errorf("a %s state on a full disk: %v", name, err)
-		}
-		if p, _, _, err := read(d); err != nil || p.Tokens != 7 {
-			t.Errorf("the former state: %+v, error %v", p, err)
-		}
-		os.Remove(filler)
+	err := d.Write(Plan{Tokens: 200_000}, many(100_000))
+	if !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "free up space") {
+		t.Errorf("a large state on a full disk: %v", err)
+	}
+	if p, _, _, err := read(d); err != nil || p.Tokens != 7 {
+		t.Errorf("the former state: %+v, error %v", p, err)
 	}
 	write(t, d, Plan{Tokens: 8})
 	if p, _, _, err := read(d); err != nil || p.Tokens != 8 {
@@ -206,7 +198,7 @@ func TestFullDisk(t *testing.T) {
 	for token := range 1000 {
 		leases = append(leases, kept(1+token))
 	}
-	if err := d.Update(Plan{}, 0, leases); !errors.Is(err, unix.ENOSPC) {
+	if err := d.Update(Plan{Tokens: 1000}, 0, leases); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("leases on a full disk: %v", err)
 	}
 	os.Remove(path + "/filler")

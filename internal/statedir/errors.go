@@ -32,7 +32,7 @@ var advice = []struct {
 }{
 	{errInUse, "stop that server, or use another directory"},
 	{errCluster, "set CLUSTER_NODE_ID to start that node, or use another directory"},
-	{unix.ENOSPC, "free up space on its file system"},
+	{unix.ENOSPC, "free up space on its file system, but remove no file from this directory"},
 	{unix.EDQUOT, "raise the quota of its file system"},
 	{unix.EROFS, "mount its file system for writing, or use another directory"},
 	{unix.ENOTDIR, "use a directory"},

@@ -26,7 +26,12 @@ const (
 	extendedVersion = "2"
 	databaseVersion = "3" // only while a server runs, and after its crash
 
-	bufferSize = 1 << 20
+	databaseTitle = title + databaseVersion + "\n"
+
+	// frameSize is the most that a state has beside its locks.
+	frameSize = int64(len(databaseTitle + "tokens 9223372036854775807\npause 4294967295\nend 01234567\n"))
+
+	bufferSize = 64 << 10
 )
 
 func newSum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
@@ -42,7 +47,7 @@ func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock]) error {
 	w := bufio.NewWriterSize(io.MultiWriter(out, sum), size)
 	line := append([]byte(title+version+"\ntokens "), strconv.FormatUint(p.Tokens, 10)...)
 	line = append(line, "\npause "...)
-	line = strconv.AppendInt(line, int64((p.Pause+time.Second-1)/time.Second), 10)
+	line = strconv.AppendInt(line, wholeSeconds(p.Pause), 10)
 	line = append(line, '\n')
 	_, _ = w.Write(line) // Flush returns the error
 	if locks != nil {

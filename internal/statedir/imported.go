@@ -22,10 +22,10 @@ func has(path, name string) bool {
 	return err == nil
 }
 
-// Used reports whether a single node has left state in a directory.
+// Used reports whether a single node has left state in a directory that clients or a cluster may rely on.
 func Used(path string) bool {
 	info, err := os.Stat(filepath.Join(path, stateFile))
-	return err == nil && !info.IsDir()
+	return err == nil && !info.IsDir() && (!isUnused(path) || has(path, importingFile) || Imported(path))
 }
 
 // Imported reports whether a cluster has taken over the state in a directory.
@@ -68,5 +68,6 @@ func (d *Dir) Import(write func() error) error {
 	if err := errors.Join(os.Rename(d.file(importingFile), d.file(importedFile)), d.dir.Sync()); err != nil {
 		return explain(d.path, err)
 	}
+	_ = os.Remove(d.file(reserveFile)) // no single node starts here again
 	return err
 }

@@ -1,21 +1,18 @@
 package statedir
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"os"
 	"runtime/debug"
 	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	bolt "go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
-
-	"ticketing.example/cluster/replica"
 )
 
 // The file "leases" is a bbolt database with the bucket "leases". Numbers are big-endian:
@@ -24,243 +21,184 @@ import (
 //	0x00          → now(8)             the server's clock at the last write; both in nanoseconds
 //
 // bbolt has no checksum of its data, so the bucket's sequence is the sum of the hashes of all pairs.
-var bucketName = []byte("leases")
-
-// A transaction keeps several copies of its pairs in memory. So a start with more than stageSize leases
-// writes them in parts, to a bucket inside "staging", which no reader looks at, and moves that into place.
-var (
-	stagingName = []byte("staging")
-	stageSize   = 16384 // tests lower it
+//
+// bbolt's two meta pages name its last two commits, and nothing tells a damaged page from a torn one.
+// So an empty commit follows each real one before that is confirmed. Then either page has all that
+// was confirmed. The sequence of markBucket says so: it is the number of the last real commit.
+const (
+	leasesBucket = "leases"
+	markBucket   = "staging" // release 0.3.0 makes no empty commits, and drops this bucket when it starts
+	clockKey     = "\x00"
 )
 
-const clockKey = "\x00"
+const (
+	// fillStep is how many leases a transaction adds to a new database. It keeps several copies of them in memory.
+	fillStep = 16384
 
-// Lease is the new state of a hold that is stored with its key.
-type Lease struct {
-	Key     []byte // or a key set
-	Token   uint64
-	Expires time.Duration // on the clock that Update is given; 0: it is no longer stored
-	replica.Terms
+	// readerPatience is how long a server waits for a Check that reads the database.
+	readerPatience = 30 * time.Second
+
+	// secondMetaPatience is how long a commit waits for the sync of its second meta page. On a
+	// slower disk, a third sync in a row would make requests time out, so it ends in the background.
+	secondMetaPatience = 100 * time.Millisecond
+)
+
+var errDisturbed = errors.New("its file \"leases\" was removed or changed by another program")
+
+// database is the file "leases" of a running server. bbolt trusts its pages, and a bad one can
+// end the process. So it only gets a file that it has just created, and loses it at the first doubt.
+type database struct {
+	path     string
+	db       *bolt.DB
+	file     *os.File    // not bbolt's, whose syncs must see every write error
+	left     fs.FileInfo // the file as the last commit has left it
+	empty    bool        // it has no leases
+	panicked bool        // bbolt may still hold its mutexes
 }
 
-// leases is the database of a running server.
-type leases struct {
-	db        *bolt.DB // nil before the first write, and after a failed one
-	unwritten []Lease  // one change for each hold, in the order of the database: any other takes quadratic time
-	begun     bool     // the leases of the last server are replaced
-	some      bool     // the file has leases
-}
-
-// note adds to the unwritten changes. Of several changes of one hold, the last counts.
-func (l *leases) note(changes []Lease) {
-	if len(l.unwritten) > 0 {
-		changes = slices.Concat(l.unwritten, changes)
+// createDatabase writes all leases to a new file.
+func createDatabase(path string, s *stored, now time.Duration) (_ *database, err error) {
+	b := &database{path: path}
+	if b.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600); err != nil {
+		return nil, err
 	}
-	compare := func(i, j int) int {
-		if a, b := changes[i].Token, changes[j].Token; a != b {
-			return cmp.Compare(a, b)
+	if err := b.guard(func() error { return b.fill(s, now) }); err != nil {
+		b.close()
+		_ = os.Remove(path)
+		return nil, err
+	}
+	return b, nil
+}
+
+func (b *database) fill(s *stored, now time.Duration) (err error) {
+	// Without a stored list of free pages, a commit does not grow with their number. On Linux,
+	// the commit's own sync covers a new file size.
+	options := bolt.Options{Timeout: readerPatience, NoFreelistSync: true, FreelistType: bolt.FreelistMapType, NoGrowSync: true, NoSync: true}
+	if b.db, err = bolt.Open(b.path, 0o600, &options); err != nil {
+		return fmt.Errorf("opening and memory-mapping %s: %w", b.path, err)
+	}
+	ids := slices.AppendSeq(make([]leaseID, 0, len(s.all)), maps.Keys(s.all))
+	slices.SortFunc(ids, leaseID.compare)
+	for first := true; first || len(ids) > 0; first = false {
+		n := min(fillStep, len(ids))
+		if err := b.put(s, ids[:n], now, 1); err != nil { // new leases have higher tokens, so few go between these
+			return err
 		}
-		return bytes.Compare(changes[i].Key, changes[j].Key)
+		ids = ids[n:]
 	}
-	order := make([]int, len(changes))
-	for i := range order {
-		order[i] = i
+	if err := b.repeatMeta(); err != nil {
+		return err
 	}
-	slices.SortFunc(order, func(i, j int) int { return cmp.Or(compare(i, j), j-i) }) // the last change first
-	order = slices.CompactFunc(order, func(i, j int) bool { return compare(i, j) == 0 })
-	l.unwritten = make([]Lease, len(order))
-	for to, from := range order {
-		l.unwritten[to] = changes[from]
+	if err := b.file.Sync(); err != nil {
+		return err
 	}
+	b.left, err = b.file.Stat()
+	return err
 }
 
-// write commits what was noted. After an error, the next call tries it again.
-func (l *leases) write(path string, now time.Duration) (err error) {
-	if l.begun && !l.some && len(l.unwritten) == 0 {
+// commit writes the changes of some leases. After an error, the database must be closed.
+func (b *database) commit(s *stored, changed []leaseID, now time.Duration) error {
+	if !isUnchanged(b.path, b.left) {
+		return errDisturbed
+	}
+	if b.empty && len(changed) == 0 {
 		return nil
 	}
-	if l.db == nil {
-		// Without a stored list of free pages, a commit does not grow with their number. On Linux,
-		// the commit's own sync covers a new file size.
-		options := bolt.Options{Timeout: readerPatience, NoFreelistSync: true, FreelistType: bolt.FreelistMapType, NoGrowSync: true}
-		if l.db, err = bolt.Open(path, 0o600, &options); err != nil {
+	slices.SortFunc(changed, leaseID.compare)
+	err := b.guard(func() error {
+		if err := b.put(s, slices.Compact(changed), now, bolt.DefaultFillPercent); err != nil {
 			return err
 		}
-	}
-	if err := l.commit(now); err != nil {
-		return errors.Join(err, l.close()) // only the file knows whether that commit stands
-	}
-	l.unwritten, l.begun = nil, true
-	return nil
-}
-
-// readerPatience is how long a starting server waits for a Check that reads the database.
-const readerPatience = 30 * time.Second
-
-// commit writes the changes. They all take effect in its last transaction.
-func (l *leases) commit(now time.Duration) error {
-	rest, staged := l.unwritten, false
-	for ; !l.begun && len(rest) > stageSize; rest, staged = rest[stageSize:], true {
-		if err := l.db.Update(func(tx *bolt.Tx) error { return stage(tx, rest[:stageSize], !staged) }); err != nil {
-			return err
-		}
-	}
-	return l.db.Update(func(tx *bolt.Tx) error {
-		if !l.begun {
-			if err := replaceLeases(tx, staged); err != nil {
-				return err
-			}
-		}
-		b, err := tx.CreateBucketIfNotExists(bucketName)
-		if err != nil {
-			return err
-		}
-		clock := binary.BigEndian.AppendUint64(nil, uint64(now))
-		err = cmp.Or(setPair(b, []byte(clockKey), clock), apply(b, rest))
-		l.some = b.Sequence() != hashPair([]byte(clockKey), clock)
-		return err
+		return b.repeatMeta()
 	})
-}
-
-// stage adds to the staged leases. The first part drops what an interrupted start has left there.
-func stage(tx *bolt.Tx, part []Lease, first bool) error {
-	if first {
-		if err := dropBucket(tx, stagingName); err != nil {
-			return err
-		}
-	}
-	b, err := tx.CreateBucketIfNotExists(stagingName)
-	if err == nil {
-		b, err = b.CreateBucketIfNotExists(bucketName)
-	}
 	if err != nil {
 		return err
 	}
-	b.FillPercent = 1 // new leases have higher tokens, so none goes between these
-	return apply(b, part)
+	if b.left, err = b.file.Stat(); err != nil {
+		return err
+	}
+	synced := make(chan error, 1)
+	go func() { synced <- b.file.Sync() }()
+	select {
+	case err = <-synced:
+	case <-time.After(secondMetaPatience):
+	}
+	return err
 }
 
-// replaceLeases drops the leases of the last server, and puts the staged ones in their place.
-func replaceLeases(tx *bolt.Tx, staged bool) error {
-	err := dropBucket(tx, bucketName)
-	if err == nil && staged {
-		err = tx.MoveBucket(bucketName, tx.Bucket(stagingName), nil)
-	}
+// put commits the present state of some leases.
+func (b *database) put(s *stored, ids []leaseID, now time.Duration, fill float64) error {
+	tx, err := b.db.Begin(true) // after a panic, DB.Update would walk all pages on a goroutine of its own
 	if err != nil {
 		return err
 	}
-	return dropBucket(tx, stagingName)
-}
-
-func dropBucket(tx *bolt.Tx, name []byte) error {
-	if tx.Bucket(name) == nil {
-		return nil
+	defer tx.Rollback()
+	mark, err := tx.CreateBucketIfNotExists([]byte(markBucket))
+	if err != nil {
+		return err
 	}
-	return tx.DeleteBucket(name)
-}
-
-func apply(b *bolt.Bucket, changes []Lease) error {
+	leases, err := tx.CreateBucketIfNotExists([]byte(leasesBucket))
+	if err != nil {
+		return err
+	}
+	leases.FillPercent = fill
+	clock := binary.BigEndian.AppendUint64(nil, uint64(now))
+	err = errors.Join(mark.SetSequence(uint64(tx.ID())), leases.Put([]byte(clockKey), clock),
+		leases.SetSequence(s.sum+hashPair([]byte(clockKey), clock)))
 	var key []byte // bbolt copies keys, but not values
-	for _, c := range changes {
-		var value []byte
-		if c.Expires != 0 {
-			value = replica.AppendTerms(binary.BigEndian.AppendUint64(nil, uint64(c.Expires)), &c.Terms)
-		}
-		key = append(binary.BigEndian.AppendUint64(key[:0], c.Token), c.Key...)
-		if err := setPair(b, key, value); err != nil {
-			return err
+	for i := 0; i < len(ids) && err == nil; i++ {
+		key = ids[i].appendKey(key[:0])
+		if l, ok := s.all[ids[i]]; ok {
+			err = leases.Put(key, l.appendValue(nil))
+		} else {
+			err = leases.Delete(key)
 		}
 	}
-	return nil
-}
-
-// setPair changes a pair and the checksum. A nil value deletes it.
-func setPair(b *bolt.Bucket, key, value []byte) error {
-	if err := b.SetSequence(b.Sequence() + hashPair(key, value) - hashPair(key, b.Get(key))); err != nil {
+	if err != nil {
 		return err
 	}
-	if value == nil {
-		return b.Delete(key)
+	b.empty = len(s.all) == 0
+	return tx.Commit()
+}
+
+// repeatMeta makes the empty commit, and does not sync it. The next real commit is synced.
+func (b *database) repeatMeta() error {
+	tx, err := b.db.Begin(true)
+	if err != nil {
+		return err
 	}
-	return b.Put(key, value)
+	defer tx.Rollback()
+	b.db.NoSync = true
+	defer func() { b.db.NoSync = false }()
+	return tx.Commit()
+}
+
+// guard turns a panic of bbolt, or a fault in its memory map, into an error.
+func (b *database) guard(f func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil {
+			b.panicked, err = true, fmt.Errorf("%w (%v)", errLeasesDamaged, p)
+		}
+	}()
+	return f()
+}
+
+func (b *database) close() {
+	switch {
+	case b.db == nil:
+	case b.panicked:
+		go b.db.Close() // it may never return
+	default:
+		_ = b.db.Close() // every commit was synced
+	}
+	_ = b.file.Close()
 }
 
 func hashPair(key, value []byte) uint64 {
-	if value == nil {
-		return 0
-	}
-	return xxhash.Sum64(slices.Concat(key, value))
-}
-
-func (l *leases) close() error {
-	db := l.db
-	if l.db = nil; db == nil {
-		return nil
-	}
-	return db.Close()
-}
-
-// readLeases calls restore for each lease that had not expired at the last write.
-func readLeases(path string, restore func(Lock)) error {
-	locks, err := loadLeases(path)
-	switch {
-	case errors.Is(err, bolterrors.ErrTimeout):
-		return errInUse
-	case errors.Is(err, fs.ErrPermission):
-		return err
-	case err != nil:
-		return fmt.Errorf("%w (%v)", errLeasesDamaged, err)
-	}
-	for _, l := range locks {
-		restore(l)
-	}
-	return nil
-}
-
-func loadLeases(path string) (locks []Lock, err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() { // bbolt trusts its pages
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%v", p)
-		}
-	}()
-	db, err := bolt.Open(path, 0, &bolt.Options{ReadOnly: true, Timeout: time.Millisecond})
-	if err != nil {
-		return nil, err
-	}
-	defer db.Close()
-	err = db.View(func(tx *bolt.Tx) error {
-		b := tx.Bucket(bucketName)
-		if b == nil {
-			return bolterrors.ErrBucketNotFound
-		}
-		locks, err = parseLeases(b)
-		return err
-	})
-	return locks, err
-}
-
-func parseLeases(b *bolt.Bucket) (locks []Lock, err error) {
-	var parser replica.Parser
-	c := b.Cursor()
-	key, value := c.First()
-	if string(key) != clockKey || len(value) != 8 {
-		return nil, errors.New("no clock")
-	}
-	now, sum := time.Duration(binary.BigEndian.Uint64(value)), hashPair(key, value)
-	for key, value = c.Next(); key != nil; key, value = c.Next() {
-		terms, rest, ok := parser.Terms(value[min(8, len(value)):])
-		if !ok || len(rest) != 0 || len(key) <= 8 || !terms.Allow(key[8:]) {
-			return nil, errors.New("invalid lease")
-		}
-		sum += hashPair(key, value)
-		if left := time.Duration(binary.BigEndian.Uint64(value)) - now; left > 0 {
-			seconds := uint32((left + time.Second - 1) / time.Second)
-			locks = append(locks, Lock{Key: slices.Clone(key[8:]), Token: binary.BigEndian.Uint64(key), Lease: seconds, Terms: terms, Stored: true})
-		}
-	}
-	if sum != b.Sequence() {
-		return nil, bolterrors.ErrChecksum
-	}
-	return locks, nil
+	var d xxhash.Digest
+	d.Reset()
+	_, _ = d.Write(key)
+	_, _ = d.Write(value)
+	return d.Sum64()
 }

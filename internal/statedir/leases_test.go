@@ -31,11 +31,16 @@ func kept(token int) Lease {
 	return Lease{Key: fmt.Appendf(nil, "key-%020d", token), Token: uint64(token), Expires: time.Hour, Terms: terms}
 }
 
+func keptRange(first, last int) (all []Lease) {
+	for token := first; token <= last; token++ {
+		all = append(all, kept(token))
+	}
+	return all
+}
+
 func TestLeasesAreThoseOfTheLastUpdate(t *testing.T) {
 	path := servertest.StateDir(t)
-	defer func(size int) { stageSize = size }(stageSize)
 	rapid.Check(t, func(rt *rapid.T) { // each run replaces the leases of the one before
-		stageSize = rapid.IntRange(1, 5).Draw(rt, "stageSize")
 		d, now, expires := open(t, path), time.Duration(0), [6]time.Duration{}
 		defer d.Close()
 		for range rapid.IntRange(1, 5).Draw(rt, "updates") {
@@ -114,7 +119,7 @@ func TestKillDuringTheMigrationLosesNothing(t *testing.T) {
 	self, _ := os.Executable()
 	plain := func(token uint64) Lock { return Lock{Key: fmt.Append(nil, "plain", token), Token: token, Lease: 600} }
 	set := Lock{Key: []byte("a b"), Token: 1, Lease: 600, Terms: kept(1).Terms}
-	for _, locks := range [][]Lock{{plain(1)}, {set}, {set, plain(2), plain(3)}} { // the last are staged
+	for _, locks := range [][]Lock{{plain(1)}, {set}, {set, plain(2), plain(3)}} {
 		d := open(t, servertest.StateDir(t))
 		write(t, d, Plan{Tokens: 9}, locks...)
 		d.Close()
@@ -135,22 +140,13 @@ func TestKillDuringTheMigrationLosesNothing(t *testing.T) {
 	}
 }
 
-// A start that stops between two parts leaves the former leases, and the next start drops its parts.
-func TestInterruptedStagingIsDropped(t *testing.T) {
-	defer func(size int) { stageSize = size }(stageSize)
-	stageSize = 200 // several pages
+// A new database is written in parts.
+func TestLargeDatabase(t *testing.T) {
 	path := servertest.StateDir(t)
-	for _, count := range []int{1000, 401, 400, 201, 200, 0} {
-		var all []Lease
-		for token := range count {
-			all = append(all, kept(1+token))
-		}
+	for _, count := range []int{fillStep + 1, fillStep, 0} {
 		d := open(t, path)
-		update(t, d, 0, all...)
-		if err := d.leases.db.View(func(tx *bolt.Tx) error { return <-tx.Check() }); err != nil {
-			t.Fatal(err)
-		}
-		if err := d.leases.db.Update(func(tx *bolt.Tx) error { return stage(tx, []Lease{kept(9999)}, true) }); err != nil {
+		update(t, d, 0, keptRange(1, count)...)
+		if err := d.database.db.View(func(tx *bolt.Tx) error { return <-tx.Check() }); err != nil {
 			t.Fatal(err)
 		}
 		d.Close()

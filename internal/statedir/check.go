@@ -1,0 +1,87 @@
+package statedir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// Check returns the error that a start with this directory would meet, as far as it can be
+// told without changing anything. A server may be running there.
+func Check(path string) error {
+	if err := refuseCluster(path); err != nil {
+		return err
+	}
+	d := &Dir{path: path}
+	existing, err := d.checkAccess()
+	if err != nil {
+		return explain(path, err)
+	}
+	for {
+		before, missing := os.Stat(d.file(stateFile))
+		err := d.checkStart(existing)
+		if err == nil || errors.Is(err, errInUse) {
+			return nil
+		}
+		if missing != nil || isUnchanged(d.file(stateFile), before) { // else a server has written meanwhile
+			return err
+		}
+	}
+}
+
+// checkAccess returns the directory, or its nearest parent if Open would have to make it.
+func (d *Dir) checkAccess() (existing string, err error) {
+	existing = d.path
+	err = unix.Access(existing, unix.R_OK|unix.W_OK|unix.X_OK)
+	for errors.Is(err, fs.ErrNotExist) && filepath.Dir(existing) != existing {
+		existing = filepath.Dir(existing)
+		err = unix.Access(existing, unix.W_OK|unix.X_OK)
+	}
+	if info, failed := os.Stat(existing); failed == nil && !info.IsDir() {
+		err = unix.ENOTDIR
+	}
+	if err != nil {
+		return "", err
+	}
+	for _, name := range []string{lockFile, newFile} {
+		err := unix.Access(d.file(name), unix.W_OK)
+		if info, failed := os.Stat(d.file(name)); failed == nil && info.IsDir() {
+			err = unix.EISDIR
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", &fs.PathError{Op: "open", Path: d.file(name), Err: err}
+		}
+	}
+	return existing, nil
+}
+
+// checkStart reads the state, and looks for the room to replace it. That is all that a start needs.
+func (d *Dir) checkStart(existing string) error {
+	var all, long int64
+	var line []byte
+	p, _, err := d.Read(func(l Lock) {
+		line = appendLock(line[:0], &l)
+		if all += int64(len(line)); l.StaysStored(Plan{}) {
+			long += int64(len(line))
+		}
+	})
+	if err != nil {
+		return err
+	}
+	need := long + frameSize
+	if p.Pause > 0 {
+		need = all + frameSize
+	}
+	for _, name := range []string{reserveFile, newFile} {
+		need -= (sizeOf(d.file(name)) + blockSize - 1) / blockSize * blockSize
+	}
+	if need > 0 {
+		if err := probeRoom(existing, need); err != nil {
+			return explain(d.path, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+package clustertest
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// The directory of a single node that was only tried out blocks a new cluster
+// unless planned stops have recorded that no key was ever granted.
+func TestBootstrapAfterASingleNode(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		lives      []string
+		bootstraps bool
+	}{
+		"started once":       {[]string{"idle"}, true},
+		"started twice":      {[]string{"idle", "idle"}, true},
+		"used later":         {[]string{"idle", "grant"}, false},
+		"used earlier":       {[]string{"grant", "idle"}, false},
+		"crashed":            {[]string{"idle", "crash"}, false},
+		"crashed earlier":    {[]string{"crash", "idle"}, false},
+		"an older one since": {[]string{"idle", "older"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster := servertest.NewCluster(t, 1)
+			n := cluster.Nodes[0]
+			for _, life := range c.lives {
+				mark, _ := os.ReadFile(filepath.Join(n.Data, "unused"))
+				s := servertest.Start(t, "STATE_DIR="+n.Data)
+				if life == "grant" {
+					acquire(t, s.Client, "payroll")
+				}
+				if life == "crash" {
+					s.Kill()
+					continue
+				}
+				s.Signal(syscall.SIGTERM)
+				s.Exits(0)
+				if life == "older" { // it neither writes nor removes the mark
+					if err := os.WriteFile(filepath.Join(n.Data, "unused"), mark, 0o600); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			if setting := "STATE_DIR=" + n.Data; c.bootstraps {
+				awaitReadiness(cluster, n.Start(setting), http.StatusOK, "ready")
+				acquire(t, n.ClientAddr(), "payroll")
+			} else {
+				contains(t, checkFails(t, n, setting), "cluster import")
+				contains(t, servertest.Fails(t, 1, n.Command(setting)), "cluster import")
+			}
+		})
+	}
+}
