@@ -36,6 +36,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has crashed, and grants no key for {{ $value | humanizeDuration }}: `ticketing resume` cancels the pause"
 
+      # Writes succeed again whenever the refused leases are gone: hence the average.
+      - alert: TicketingStateFails
+        expr: avg_over_time(ticketing_state_failing[5m]) > 0.25
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write STATE_DIR, and refuses long leases: `ticketing status` names the cause"
+
+      - alert: TicketingStateDiskFull
+        expr: ticketing_state_disk_full == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of STATE_DIR at {{ $labels.instance }} is full: free up space, but remove no file from that directory"
+
       # A fatal error has no metric, for it ends the process: a limit of the machine,
       # and in a cluster a disk that is full or fails, or damaged data.
       - alert: TicketingEndsAgainAndAgain

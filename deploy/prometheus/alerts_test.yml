@@ -8,6 +8,9 @@ tests:
       - {series: 'ticketing_ready{instance="a"}', values: '1x20'}
       - {series: 'ticketing_ready{instance="b"}', values: '0x20'}
       - {series: 'ticketing_pause_seconds{instance="a"}', values: '0x8 90 30 0x10'}
+      - {series: 'ticketing_state_failing{instance="a"}', values: '0x8 1 0 1 1 0x10'}
+      - {series: 'ticketing_state_failing{instance="b"}', values: '0x8 1 0x13'}
+      - {series: 'ticketing_state_disk_full{instance="a"}', values: '0x8 1x3 0x10'}
       - {series: 'ticketing_blocked_seconds{instance="a", key="deploy"}', values: '3600x5 7200 _x15'}
       - {series: 'ticketing_admission_open{instance="a", resource="keys"}', values: '0x20'}
       - {series: 'ticketing_admission_open{instance="a", resource="connections"}', values: '0x20'}
@@ -48,6 +51,20 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "a has crashed, and grants no key for 1m 30s: `ticketing resume` cancels the pause"}
       - {eval_time: 11m, alertname: TicketingPaused}
+      - {eval_time: 9m, alertname: TicketingStateFails}
+      - eval_time: 11m
+        alertname: TicketingStateFails
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "a cannot write STATE_DIR, and refuses long leases: `ticketing status` names the cause"}
+      - {eval_time: 18m, alertname: TicketingStateFails}
+      - {eval_time: 10m, alertname: TicketingStateDiskFull}
+      - eval_time: 11m
+        alertname: TicketingStateDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "The disk of STATE_DIR at a is full: free up space, but remove no file from that directory"}
+      - {eval_time: 13m, alertname: TicketingStateDiskFull}
       - {eval_time: 5m, alertname: TicketingKeyBlocked}
       - eval_time: 15m
         alertname: TicketingKeyBlocked

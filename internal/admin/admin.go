@@ -86,6 +86,7 @@ type Config struct {
 	History         *history.Recorder // nil: none is recorded
 	Hung            func() bool       // whether an event loop does not respond; nil: never
 	DroppedLogLines func() uint64     // nil: none are dropped
+	StateDiskFull   func() bool       // whether STATE_DIR lacks room; nil: never
 }
 
 // Validate reports the first missing field.
@@ -111,6 +112,7 @@ type Server struct {
 	procs   *procs.Governor
 	hung    func() bool
 	dropped func() uint64
+	full    func() bool // Config.StateDiskFull
 	handler http.Handler
 	conns   *connlimit.Limiter
 	listing chan struct{} // has an item while the list of keys is read
@@ -132,7 +134,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		source: cfg.Source, cluster: cfg.Cluster, build: cfg.Build, log: cfg.Logger, token: cfg.Token, procs: cfg.Processors,
-		private: cfg.TokenForReads, history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines,
+		private: cfg.TokenForReads, history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines, full: cfg.StateDiskFull,
 		hosts:   ownHosts(cfg.Hosts),
 		listing: make(chan struct{}, 1),
 		conns:   connlimit.New(MaxConnections, connlimit.EvictServing), patience: patience{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},

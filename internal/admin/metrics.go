@@ -34,6 +34,9 @@ var (
 	waitersDesc     = desc("waiters", "Queued acquires.")
 	keysDesc        = desc("keys", "Keys that are held now, expired leases included until they are noticed.")
 
+	stateFailingDesc = desc("state_failing", "1 while writes to STATE_DIR fail or take too long, so that longer leases are refused.")
+	stateFullDesc    = desc("state_disk_full", "1 while STATE_DIR lacks room, even if its reserve still takes the writes.")
+
 	limitDesc = desc("limit", "Hard limit of a resource.", "resource")
 	inUseDesc = desc("in_use", "Use of a limited resource now.", "resource")
 	openDesc  = desc("admission_open", "1 while the resource's admission is open, 0 while it refuses.", "resource")
@@ -124,6 +127,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	out.counter(lostEventsDesc, lostEvents)
 	out.counter(droppedLogDesc, c.server.dropped())
+	out.gauge(stateFullDesc, oneIf(c.server.full != nil && c.server.full()))
 	out.state(&snap)
 	out.access(&snap)
 	out.work(&snap, &total)
@@ -151,6 +155,7 @@ func (s sink) state(snap *loop.Snapshot) {
 	s.gauge(drainingDesc, oneIf(snap.Draining))
 	s.gauge(startedDesc, float64(snap.Started.UnixMilli())/1000)
 	s.gauge(pauseDesc, max(0, time.Until(snap.PausedUntil).Seconds()))
+	s.gauge(stateFailingDesc, oneIf(snap.StateError != ""))
 	s.gauge(connectionsDesc, float64(gauge(snap, "connections").Used))
 	s.gauge(waitersDesc, float64(gauge(snap, "waiters").Used))
 	s.gauge(keysDesc, float64(gauge(snap, "keys").Used))

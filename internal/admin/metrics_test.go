@@ -69,6 +69,8 @@ func TestMetricsTellTheSnapshot(t *testing.T) {
 		"ticketing_ready":                   1,
 		"ticketing_draining":                0,
 		"ticketing_pause_seconds":           0,
+		"ticketing_state_failing":           0,
+		"ticketing_state_disk_full":         0,
 		"ticketing_start_timestamp_seconds": float64(started.UnixMilli()) / 1000,
 		"ticketing_connections":             41,
 		"ticketing_waiters":                 14800,

@@ -128,7 +128,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if n.member != nil {
 		n.member.AcceptTunnels(n.server.Dial)
 	}
-	endAdmin, err := n.startAdmin(ctx, adminListener)
+	endAdmin, err := n.startAdmin(ctx, adminListener, server.State)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (n *node) bindAdmin() (net.Listener, error) {
 }
 
 // startAdmin serves the admin endpoint until the returned func is called.
-func (n *node) startAdmin(ctx context.Context, ln net.Listener) (end func(), err error) {
+func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.Dir) (end func(), err error) {
 	if ln == nil {
 		return func() {}, nil
 	}
@@ -161,6 +161,9 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener) (end func(), err
 	cfg.Hung, cfg.DroppedLogLines, cfg.History = n.hung.Load, n.DroppedLogLines, n.history
 	if n.member != nil {
 		cfg.Cluster = n.member
+	}
+	if state != nil {
+		cfg.StateDiskFull = state.Full
 	}
 	endpoint, err := admin.New(cfg)
 	if err != nil {
