@@ -255,8 +255,8 @@ func (r *perSecond) Decode(ctx *kong.DecodeContext) error {
 }
 
 type benchCompareCmd struct {
-	A string `arg:"" name:"a.json" help:"Baseline result."`
-	B string `arg:"" name:"b.json" help:"Result to compare."`
+	A string `arg:"" name:"a.json" placeholder:"FILE" help:"Baseline result."`
+	B string `arg:"" name:"b.json" placeholder:"FILE" help:"Result to compare."`
 }
 
 // Run prints both results side by side.

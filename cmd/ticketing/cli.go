@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -41,6 +42,7 @@ func newParser(into *cli, p *process) (*kong.Kong, error) {
 		machineDefaults,
 		kong.Writers(p.stdout, p.stderr),
 		kong.Resolvers(environment(p.environ)),
+		kong.KindMapper(reflect.String, kong.MapperFunc(setting.DecodeVerbatim)),
 		kong.ValueFormatter(helpText),
 		kong.Help(helpOfDefaults),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 110}),

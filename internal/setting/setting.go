@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/alecthomas/kong"
 )
@@ -76,6 +77,9 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	if ctx.Value.Tag.PlaceHolder == "DIR" && (text != given || strings.HasPrefix(text, "~/")) {
 		return Refuse(nameOf(ctx.Value), given, "the quotes, white space or ~ would be part of the directory's name: remove them, or write ./NAME/ if they are meant")
 	}
+	if ctx.Value.Tag.PlaceHolder == "TEXT" && !utf8.ValidString(given) {
+		return Refuse(nameOf(ctx.Value), given, notUTF8)
+	}
 	if err == nil && parse(text, allowed) {
 		return nil
 	}
@@ -88,6 +92,24 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 		problem += "; " + advice
 	}
 	return Refuse(nameOf(ctx.Value), given, problem)
+}
+
+const notUTF8 = "must be UTF-8"
+
+// DecodeVerbatim replaces kong's decoder of strings, which turns bytes that are not UTF-8 into U+FFFD.
+// The words of a command and the names of files are passed on as they are. Anything else may end up
+// in JSON, and so must be UTF-8.
+func DecodeVerbatim(ctx *kong.DecodeContext, target reflect.Value) error {
+	token, err := ctx.Scan.PopValue("string")
+	if err != nil {
+		return err
+	}
+	given := fmt.Sprint(token.Value)
+	if !utf8.ValidString(given) && !ctx.Value.Passthrough && ctx.Value.Tag.PlaceHolder != "FILE" {
+		return Refuse(nameOf(ctx.Value), given, notUTF8)
+	}
+	target.SetString(given)
+	return nil
 }
 
 // isDurations reports whether a range tag is one of durations.
