@@ -77,10 +77,8 @@ func (t *Ticket) expiryCause() error {
 		return errors.New("the time of Keep is over")
 	case t.state != ticketHeld:
 		return errors.New("renewals stopped for a Keep that was not answered")
-	case !t.renews:
-		return errors.New("the lease is not extended automatically")
 	}
-	return errNoRenewal
+	return errors.New("the lease is not extended automatically")
 }
 
 // RenewalErr says why the lock was lost, or why its automatic extension is failing: it was freed,
@@ -101,6 +99,9 @@ func (t *Ticket) RenewalErr() error {
 	}
 	if outage := t.c.Unavailable(); outage != nil {
 		return outage
+	}
+	if trouble == nil && t.end().sub(t.c.now()) < t.lease/3 { // a renewal is long overdue
+		return errNoRenewal
 	}
 	return trouble
 }

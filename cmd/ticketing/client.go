@@ -40,7 +40,7 @@ type credentialFlags struct {
 type attemptFlags struct {
 	Wait          setting.OptionalSeconds `env:"TICKETING_WAIT" shown:"30s; with --keep, a third of it at most" range:"0s..24h" placeholder:"DURATION" help:"Wait timeout, including connecting, rounded up to seconds; 0s tries once."`
 	Lease         setting.OptionalSeconds `env:"TICKETING_LEASE" shown:"250s with lock, 30s with acquire" range:"1s..250s" advice:"for longer work use ticketing lock, which extends the lease until its command exits" placeholder:"DURATION" help:"Lease (TTL), rounded up to seconds; lock extends it if the server allows."`
-	MinWorkBudget setting.Seconds         `env:"TICKETING_MIN_WORK_BUDGET" default:"0s" range:"0s..250s" placeholder:"DURATION" help:"Minimum lease left on arrival; a grant with less is released."`
+	MinWorkBudget setting.Seconds         `env:"TICKETING_MIN_WORK_BUDGET" default:"0s" range:"0s..250s" placeholder:"DURATION" help:"Minimum lease left on arrival; a grant with less is released. lock also needs a quarter of the lease."`
 	Limit         setting.Count           `range:"1..65534" placeholder:"N" help:"Semaphore: up to N holders, which all give the same N."`
 	MixLimits     setting.Toggle          `range:"true/false" help:"With --limit: share the key with holders of other limits, up to the smallest."`
 	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
@@ -48,6 +48,9 @@ type attemptFlags struct {
 
 	atomic bool // the keys are one set
 }
+
+// renewInterval bounds how long a command runs on after an operator has freed its key.
+const renewInterval = 10 * time.Second
 
 // connect makes the client. It connects when it is used.
 func (f *connectFlags) connect(environ []string) (*client.Client, error) {
@@ -59,7 +62,7 @@ func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 	if marked != nil {
 		secret = marked // the client tries both spellings
 	}
-	c, err := client.New(client.Config{Addrs: f.Addr.List(), Secret: secret, TLS: encryption, Sessions: 1, Program: f.holder})
+	c, err := client.New(client.Config{Addrs: f.Addr.List(), Secret: secret, TLS: encryption, Sessions: 1, Program: f.holder, RenewInterval: renewInterval})
 	if err != nil {
 		return nil, settingFailed(err)
 	}

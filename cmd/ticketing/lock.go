@@ -69,6 +69,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return settingFailed(err)
 	}
+	c.MinWorkBudget = max(c.MinWorkBudget, setting.Seconds(c.Lease.Value.Whole()/4)) // client rules §8.4
 	for _, key := range c.Also {
 		if strings.Contains(key, ",") {
 			p.complain(fmt.Errorf("warning: --also=%q is one key with a comma in it; repeat --also for several keys", key))
@@ -119,9 +120,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		releaseKey(releasing, p, t)
 		return startFailure(argv[0], report.Failure)
 	case report.LeaseEnded:
-		if slices.ContainsFunc(t, (*client.Ticket).AtMaxHold) {
-			p.complain(errors.New("the server's MAX_HOLD has ended the lock: raise it for longer commands"))
-		}
+		explainLoss(p, t)
 		t.Release(releasing) // the next client need not wait for what is left of the lease
 		return statusError(exitLeaseEnded)
 	}
@@ -131,6 +130,19 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		return status
 	}
 	return c.keep(releasing, p, t)
+}
+
+// explainLoss says why the lease was not extended.
+func explainLoss(p *process, all client.Tickets) {
+	if slices.ContainsFunc(all, (*client.Ticket).AtMaxHold) {
+		p.complain(errors.New("the server's MAX_HOLD has ended the lock: raise it for longer commands"))
+		return
+	}
+	for _, t := range all {
+		if cause := t.RenewalErr(); cause != nil {
+			p.complain(fmt.Errorf("the lock on %q is lost: %w", t.Key(), cause))
+		}
+	}
 }
 
 // keep leaves the keys locked. If that fails, another host may run the command again.

@@ -1,0 +1,79 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+	"ticketing.example/internal/test/servertest"
+)
+
+// With the default lease of 250 s, the first renewal would come after 83 s.
+func TestLockSoonNoticesThatItsKeyWasFreed(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"MAX_HOLD=1h"})
+	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--", "sh", "-c", "echo ready; sleep 75"))
+	job.Says(0, "ready\n")
+	servertest.Run(t, 0, "keys", "free", "k", "--admin-addr="+s.Admin)
+	if _, stderr := job.Exits(exitLeaseEnded); !strings.Contains(stderr, "the server no longer has the lock; an operator may have freed it") {
+		t.Errorf("stderr %q", stderr)
+	}
+}
+
+func TestLockNamesARevokedSecret(t *testing.T) {
+	t.Parallel()
+	s := start(t, []string{"MAX_HOLD=1h", "AUTH_SECRET=the-old-secret-of-this-server"})
+	job := servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=the-old-secret-of-this-server"}, "lock", "k", "--lease=20s", "--", "sh", "-c", "echo ready; sleep 75"))
+	job.Says(0, "ready\n")
+	s.Signal(syscall.SIGKILL)
+	s.Exits(-1)
+	servertest.Start(t, "MAX_HOLD=1h", "AUTH_SECRET=the-new-secret-of-this-server", "LISTEN_ADDR="+s.Client)
+	if _, stderr := job.Exits(exitLeaseEnded); !strings.Contains(stderr, "the secret is wrong") {
+		t.Errorf("stderr %q", stderr)
+	}
+}
+
+// The server has no MAX_HOLD. A command that began with so little of its lease would be killed at once.
+func TestLockWaitsAgainAfterALateGrant(t *testing.T) {
+	t.Parallel()
+	s := newPeer(t, nil, scripted.Honest())
+	s.Script(scripted.Choose(func(scripted.Frame) scripted.Order {
+		time.Sleep(7700 * time.Millisecond)
+		return scripted.Honest()
+	}))
+	job := servertest.StartJob(t, servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + s.addr}, "lock", "k", "--lease=10s", "--wait=60s", "--", "sh", "-c", `echo "$TICKETING_TOKEN"`))
+	if stdout, _ := job.Exits(0); stdout == "1\n" || s.Frames()[0].Op != codec.OpAcquire {
+		t.Errorf("CMD ran with token %q", stdout)
+	}
+}
+
+func TestBytesArePassedOnOrRefused(t *testing.T) {
+	t.Parallel()
+	const latin1, replaced = "M\xfcller", "M\ufffdller"
+	s, dir := start(t, nil), t.TempDir()
+	addr, admin := "--addr="+s.Client, "--admin-addr="+s.Admin
+	script := filepath.Join(dir, latin1)
+	if err := os.WriteFile(script, []byte("#!/bin/sh\nprintf '%s' \"$1\"\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if got := servertest.Run(t, 0, "lock", "k", addr, "--", script, latin1); got != latin1 {
+		t.Errorf("CMD got %q", got)
+	}
+	servertest.Run(t, 0, "acquire", replaced, "--name="+replaced, "--lease=250s", addr)
+	for _, args := range [][]string{
+		{"lock", latin1, addr, "--", "true"}, {"lock", "k", "--also=" + latin1, addr, "--", "true"},
+		{"acquire", "k", "--name=" + latin1, addr}, {"release", latin1, "1", addr}, {"inspect", latin1, addr},
+		{"keys", latin1, admin}, {"history", latin1, admin}, {"keys", "free", latin1, admin},
+		{"keys", "free", "--prefix=" + latin1, admin}, {"keys", "free", "--holder=" + latin1, admin},
+	} {
+		if out := servertest.Run(t, exitSetting, args...); !strings.Contains(out, `"M\xfcller"`) || !strings.Contains(out, "UTF-8") {
+			t.Errorf("%q: %s", args, out)
+		}
+	}
+	servertest.Run(t, exitTimeout, "acquire", replaced, "--wait=0s", addr)
+}
