@@ -73,6 +73,15 @@ class Call {
         : new UnavailableException(this + " was not executed: " + why));
   }
 
+  /** Fails the call for a refusal of one copy, which says nothing about these earlier ones. */
+  final void refuse(NotExecutedException refusal, int earlierCopies) {
+    finish(null, earlierCopies > 0 && (kind == 'R' || kind == 'K') ? inDoubt(refusal) : refusal);
+  }
+
+  static IndeterminateException inDoubt(NotExecutedException refusal) {
+    return new IndeterminateException(refusal.getMessage() + "; an earlier copy may have been executed");
+  }
+
   /** Waits for the reply, whatever interrupts arrive. The engine's deadlines bound the wait. */
   final Reply await() {
     done.awaitUninterruptibly();

@@ -3,39 +3,51 @@ package example.ticketing;
 import static example.ticketing.Clock.SECOND;
 
 import java.time.Duration;
-import java.util.concurrent.atomic.AtomicReference;
 
-/** Leader election (§6.3). The work has its own thread, so a lost term and the caller's interrupt never mix. */
+/**
+ * One election and the term that follows (§6.3). The work has its own thread, so a lost term and the caller's
+ * interrupt never mix.
+ */
 final class Candidacy {
-  private Candidacy() {}
+  private static final long STOP_MILLIS = 1000;
 
+  private final Work<?> work;
+  private final Runnable onLost;
+  private final Thread worker = Threads.create("leader", this::serve);
+  private final Event elected = new Event();
+  private final Event over = new Event();
+  private volatile Ticket ticket;
+  // The worker's, until the term is over.
+  private Throwable failure;
+  private boolean cutShort;
+
+  private Candidacy(Work<?> work, Runnable onLost) {
+    this.work = work;
+    this.onLost = onLost;
+  }
+
+  @SuppressWarnings("unchecked") // the cast is erased, and the work throws only what this method declares
   static <E extends Exception> void run(Engine engine, String key, Options options, Work<E> work)
       throws E, InterruptedException {
     Options waiting = options.waitUpTo(Duration.ofSeconds(Wire.MAX_WAIT_SECONDS));
     while (true) {
-      Event over = new Event();
-      Ticket ticket = elect(engine, key, waiting.onLost(() -> {
-        over.set();
-        if (options.onLost != null) {
-          options.onLost.run();
-        }
-      }));
-      try {
-        serve(engine, ticket, over, work);
-      } finally {
-        resign(ticket);
+      Candidacy term = new Candidacy(work, options.onLost);
+      term.lead(elect(engine, key, waiting.onLost(term::handleLoss)));
+      if (term.failure instanceof Error error) {
+        throw error;
       }
-      if (ticket.lease.loss == null) {
+      if (!term.cutShort && term.failure instanceof InterruptedException && term.ticket.lease.loss() != null) {
+        throw term.ticket.notHeld(); // the interrupt was not the caller's
+      }
+      if (!term.cutShort && term.failure != null) {
+        throw (E) term.failure;
+      }
+      if (!term.cutShort) {
         return;
       }
-    }
-  }
-
-  private static void resign(Ticket ticket) {
-    try {
-      ticket.release();
-    } catch (TicketingException e) {
-      Lease.warn(e.getMessage()); // the lock was lost, or its lease frees the key
+      if (term.failure != null && !(term.failure instanceof InterruptedException)) {
+        Lease.warn("the former leader's work for \"" + key + "\" failed: " + term.failure);
+      }
     }
   }
 
@@ -49,39 +61,69 @@ final class Candidacy {
     }
   }
 
-  @SuppressWarnings("unchecked") // the cast is erased, and the work throws only what this method declares
-  private static <E extends Exception> void serve(Engine engine, Ticket ticket, Event over, Work<E> work)
-      throws E, InterruptedException {
-    Lease lease = ticket.lease;
-    AtomicReference<Throwable> outcome = new AtomicReference<>();
-    Event returned = new Event();
-    Thread worker = Threads.create("leader", () -> {
-      try {
-        work.run(ticket);
-      } catch (Throwable e) {
-        outcome.set(e);
-      }
-      returned.set();
-      over.set();
-    });
-    engine.nesting.add(worker, lease.keys, lease.options.limit, 1);
-    worker.start();
+  private void lead(Ticket granted) throws InterruptedException {
+    ticket = granted;
+    try {
+      worker.start();
+    } catch (OutOfMemoryError noThread) {
+      resign();
+      throw noThread;
+    } finally {
+      elected.set();
+    }
     try {
       over.await();
-    } finally {
+    } catch (InterruptedException e) {
       worker.interrupt();
-      returned.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
-      engine.nesting.add(worker, lease.keys, lease.options.limit, -1);
+      over.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
+      throw e;
     }
-    Throwable failure = outcome.get();
-    if (failure instanceof Error error) {
-      throw error;
+  }
+
+  private void serve() {
+    try {
+      if (ticket.beginJob()) {
+        work.run(ticket);
+      }
+    } catch (Throwable e) {
+      failure = e;
     }
-    if (failure != null && lease.loss == null) {
-      throw (E) failure;
+    try {
+      cutShort = ticket.isCutShort();
+      resign();
+    } finally {
+      over.set();
     }
-    if (failure != null && !(failure instanceof InterruptedException)) {
-      Lease.warn("the former leader's work for \"" + lease.keys + "\" failed: " + failure);
+  }
+
+  private void resign() {
+    boolean lost = ticket.lease.loss() != null;
+    try {
+      ticket.end(false);
+    } catch (TicketingException e) {
+      if (!lost) {
+        Lease.warn(e.getMessage()); // its lease frees the key
+      }
+    }
+  }
+
+  /** An interrupt does not end every wait: not that for a socket's accept, for example. */
+  private void handleLoss() {
+    elected.awaitUninterruptibly();
+    worker.interrupt();
+    if (onLost == null) {
+      Lease.warn(ticket.lease.loss());
+    } else {
+      onLost.run();
+    }
+    try {
+      worker.join(STOP_MILLIS);
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
+    if (!over.isReleasable()) {
+      Lease.warn("the former leader's work for \"" + ticket.lease.keys + "\" still runs after its interrupt, so there"
+          + " may be two leaders; stop it in onLost");
     }
   }
 }

@@ -27,8 +27,7 @@ import java.util.function.Supplier;
  */
 final class Engine {
   static final long TICK = 50 * MILLISECOND;
-
-  private static final String CLOSED = "the client is closed";
+  static final String CLOSED = "the client is closed";
 
   final Settings settings;
   final byte[] hello;
@@ -135,7 +134,7 @@ final class Engine {
     }
     run(() -> {
       state = State.CLOSED;
-      List.copyOf(leases).stream().filter(Lease::renews).forEach(lease -> lease.lose(CLOSED));
+      List.copyOf(leases).forEach(Lease::handleClose);
       failAll(call -> true);
       List.copyOf(sessions).forEach(session -> session.close(CLOSED, true));
       connector.stop();
@@ -192,6 +191,15 @@ final class Engine {
 
   void unwatch(Lease lease) {
     leases.remove(lease);
+  }
+
+  boolean isClosed() {
+    return state == State.CLOSED;
+  }
+
+  /** Why a call has no answer yet. */
+  String problem() {
+    return current == null ? connector.problem() : "no reply from " + current.connection.address;
   }
 
   /** The session that takes new calls, or null. */

@@ -95,10 +95,7 @@ public final class FencedLock implements Lock {
       return;
     }
     entries.compute(owner(), (owner, latest) -> latest == entry ? entry.replaced : withoutReplaced(latest));
-    if (entry.reported) {
-      throw entry.ticket.notHeld();
-    }
-    entry.ticket.releaseOrKeep();
+    entry.ticket.end(true);
   }
 
   /**
@@ -148,8 +145,7 @@ public final class FencedLock implements Lock {
     }
     if (!entry.ticket.isHeld()) {
       entry.reported = true;
-      entry.ticket.release(); // the server's lease may last longer, and would block the next call
-      throw entry.ticket.notHeld();
+      entry.ticket.release(); // throws, and frees what is left of the server's lease for the next call
     }
     if (entry.ticket.lease.options.limit != 1 && entry.ticket.lease.options.limit != options.limit) {
       throw new NotExecutedException("this thread shares \"" + key + "\", and cannot change its kind of lock");

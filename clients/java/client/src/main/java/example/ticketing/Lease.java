@@ -4,9 +4,13 @@ import static example.ticketing.Clock.SECOND;
 
 /** What the client knows of one grant, and its renewals (§5, §9). It changes only under the engine's lock. */
 final class Lease {
+  static final String FREED = "the server says that it is not held; an operator may have freed it";
+
   final String keys;
   final long token;
   final Options options;
+  /** The rules of hold apply, not those of acquire. */
+  final boolean holds;
   /** Its caller asked for renewals, and so means to end it, even after expireAfter. Close waits for that (§9.5). */
   final boolean guardsWork;
   /** The grant lies between these two instants. */
@@ -14,26 +18,52 @@ final class Lease {
   final long arrivedAt = Clock.now();
   /** Set when the lease has its full length (§8.5), or has ended. */
   final Event settled = new Event();
-  /** Why the lock was lost, or null. */
-  volatile String loss;
   /** Only the thread that took the lock can release it, so renewals stop if it dies. */
   volatile boolean threadBound;
 
   private final Engine engine;
   private final Thread thread = Thread.currentThread();
-  private final boolean holds;
   private final Nesting claims;
+  private volatile State state = State.HELD;
+  /** Why the lock was lost, or null. */
+  private volatile String loss;
   private volatile long expires;
   /** How early the work is told to stop (§6.3). */
   private volatile long margin;
-  private volatile boolean ended;
-  private boolean delivered;
+  /** Tells the work of a loss. Null before the work, after it, and if it has not asked. */
+  private Runnable notice;
+  /** The thread on which another hold of these keys is nested, or null. */
+  private Thread claimant;
   private boolean renews;
   private long renewAt;
   private long renewSeconds;
   private Extension renewal;
-  /** Why the last renewal failed, or null. */
+  /** Why the last extension failed, or null. */
   private String trouble;
+
+  /** The states of §9.1. */
+  enum State {
+    /** Only this state is renewed, and says that it is held. */
+    HELD,
+    /** A keep is in flight. If it is refused, the previous state returns. */
+    KEEPING,
+    KEPT,
+    /** A keep may have been executed. The earlier of both expiries counts. */
+    DOUBTFUL_KEEP,
+    RELEASING,
+    /** A release may have been executed. */
+    DOUBTFUL_RELEASE,
+    RELEASED,
+    LOST;
+
+    /** Whether work may still rely on the lock, and so must be told of a loss. */
+    boolean protects() {
+      return this == HELD || this == DOUBTFUL_KEEP;
+    }
+  }
+
+  /** What a refused change of the expiry restores. */
+  record Terms(State state, long expires, long margin, boolean renews) {}
 
   Lease(Engine engine, Attempt grant) {
     this.engine = engine;
@@ -64,11 +94,11 @@ final class Lease {
   }
 
   long remaining() {
-    return ended ? 0 : Math.max(0, expires - margin - Clock.now());
+    return state == State.HELD ? Math.max(0, expires - margin - Clock.now()) : 0;
   }
 
-  boolean renews() {
-    return renews;
+  String loss() {
+    return loss;
   }
 
   void start() {
@@ -78,15 +108,30 @@ final class Lease {
 
   /** Gives the lease to its caller, unless it is already lost, or too little of it is left for a job. */
   boolean deliver() {
-    delivered = remaining() > (holds ? jobBudget(options.leaseSeconds) : 0);
-    if (delivered) {
-      claims.add(thread, keys, options.limit, 1);
+    if (remaining() <= (holds ? jobBudget(options.leaseSeconds) : 0)) {
+      return false;
     }
-    return delivered;
+    claimFor(thread);
+    if (options.onLost != null) {
+      notice = () -> Threads.create("lost", options.onLost).start();
+    } else if (guardsWork) {
+      notice = () -> engine.warn(loss);
+    }
+    return true;
+  }
+
+  void claimFor(Thread next) {
+    if (claimant != null) {
+      claims.add(claimant, keys, options.limit, -1);
+    }
+    claimant = next;
+    if (next != null) {
+      claims.add(next, keys, options.limit, 1);
+    }
   }
 
   void tick(long now) {
-    checkExpiry();
+    refresh();
     if (renews && renewal == null && now >= renewAt) {
       if (threadBound && !thread.isAlive()) {
         lose("thread " + thread.getName() + " exited without unlocking");
@@ -98,51 +143,97 @@ final class Lease {
     }
   }
 
-  /** Every change checks this first, so that a ticket that has expired never becomes valid again. */
-  void checkExpiry() {
-    if (!ended && remaining() == 0) {
+  /** Returns the state as of now. Every change begins with this, so an expired ticket never becomes valid again. */
+  State refresh() {
+    if (state.protects() && Clock.now() >= expires - margin) {
       String why = trouble == null && renews ? "no renewal was confirmed in time" : trouble;
+      if (renewal != null && !why.contains(engine.problem())) {
+        why += "; " + engine.problem();
+      }
       lose("its lease expired" + (why == null ? "" : ": " + why));
     }
+    return state;
   }
 
-  /** Stops renewals, and lets the lease expire no later than this. */
-  void fix(long until) {
+  /** Stops renewals before a keep or expireAfter, which may end the lease at this instant. */
+  Terms beginChange(long until, Wire.Mode mode) {
+    Terms before = new Terms(state, expires, margin, renews);
     stopRenewing();
-    margin = 0;
     expires = Math.min(expires, until);
+    if (mode == Wire.Mode.KEEP) {
+      enter(State.KEEPING);
+    } else {
+      margin = 0;
+    }
+    return before;
+  }
+
+  void confirmChange(long until) {
+    if (state == State.KEEPING) {
+      enter(State.KEPT);
+    } else if (options.onLost == null) {
+      notice = null; // the caller expects this expiry
+    }
+    trouble = null;
+    confirm(until);
+  }
+
+  /** The change may have been executed. */
+  void doubtChange(String why) {
+    if (state == State.KEEPING) {
+      enter(State.DOUBTFUL_KEEP);
+    }
+    afterFailedChange(why);
+  }
+
+  /** The change was refused. Outside a job the lease still runs out, because nobody may ever end it (§9.2). */
+  void undoChange(Terms before, boolean inJob, String why) {
+    if (state == State.LOST) {
+      return;
+    }
+    enter(before.state());
+    if (inJob) {
+      expires = before.expires();
+      margin = before.margin();
+      renews = before.renews();
+    }
+    afterFailedChange(renews ? trouble : why);
   }
 
   void confirm(long until) {
-    checkExpiry();
+    refresh();
     expires = Math.max(expires, until);
   }
 
+  /** A closed client could not tell the work of an expiry later. */
+  void handleClose() {
+    if (state.protects() && (renews || guardsWork && notice != null)) {
+      lose(Engine.CLOSED);
+    }
+  }
+
   void lose(String why) {
-    if (ended) {
-      return;
-    }
-    boolean tells = delivered && (renews || options.onLost != null);
-    loss = "lost the lock on \"" + keys + "\": " + why;
-    end();
-    if (tells && options.onLost == null) {
-      engine.warn(loss);
-    } else if (tells) {
-      Threads.create("lost", options.onLost).start();
+    if (state != State.LOST) {
+      Runnable tell = notice;
+      loss = "lost the lock on \"" + keys + "\": " + why;
+      enter(State.LOST);
+      if (tell != null) {
+        tell.run();
+      }
     }
   }
 
-  /** The work is over, so a later loss is nothing to report. */
+  void enter(State next) {
+    state = next;
+    if (!next.protects() && next != State.KEEPING) {
+      dismiss();
+    }
+  }
+
+  /** No work relies on the lock any more, so a later loss is nothing to report. */
   void dismiss() {
-    if (delivered) {
-      claims.add(thread, keys, options.limit, -1);
-    }
-    delivered = false;
-  }
-
-  void end() {
-    ended = true;
-    dismiss();
+    notice = null;
+    claimFor(null);
     stopRenewing();
     engine.unwatch(this);
     settled.set();
@@ -150,6 +241,13 @@ final class Lease {
 
   static void warn(String message) {
     System.getLogger(Lease.class.getPackageName()).log(System.Logger.Level.WARNING, message);
+  }
+
+  private void afterFailedChange(String why) {
+    trouble = why;
+    if (refresh().protects() && engine.isClosed()) {
+      handleClose();
+    }
   }
 
   private void stopRenewing() {
@@ -181,7 +279,7 @@ final class Lease {
       trouble = "it reached the server's MAX_HOLD";
       renewSeconds = call.seconds - 1;
     } else if (call.reply.op() == 'N') {
-      lose("the server says that it is not held");
+      lose(FREED);
     } else {
       trouble = "the server cannot store the extension";
     }

@@ -75,7 +75,7 @@ final class Session {
     try {
       outbox.add(call.encode(connection, now));
     } catch (UnsupportedException e) {
-      call.finish(null, e);
+      call.refuse(e, call.copies);
       return;
     }
     call.session = this;
@@ -259,13 +259,15 @@ final class Session {
     }
     call.session = this;
     if (reply.refuses(Reply.DENIED)) {
-      call.finish(null, new DeniedException(
-          "user \"" + connection.user + "\" may not " + call + "; see the prefixes in the server's ACCESS_FILE"));
+      call.refuse(new DeniedException(
+          "user \"" + connection.user + "\" may not " + call + "; see the prefixes in the server's ACCESS_FILE"),
+          call.copies - 1);
     } else if (reply.op() != 'F'
         || call.kind == 'K' && (reply.refuses(Reply.UNAVAILABLE) || reply.refuses(Reply.ABOVE_MAX_HOLD))) {
       call.finish(reply, null);
     } else {
-      call.finish(null, new NotExecutedException("the server refuses to " + call + ", reason " + reply.reason()));
+      call.refuse(new NotExecutedException("the server refuses to " + call + ", reason " + reply.reason()),
+          call.copies - 1);
     }
   }
 }

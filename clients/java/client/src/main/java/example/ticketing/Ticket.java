@@ -2,10 +2,12 @@ package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
 
+import example.ticketing.Lease.State;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Future;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
 
 /** A granted lock. Any thread may use it. Its methods ignore interrupts, so that cancelled work still releases. */
 public final class Ticket implements AutoCloseable {
@@ -13,8 +15,14 @@ public final class Ticket implements AutoCloseable {
 
   private final Engine engine;
   private final ReentrantLock changing = new ReentrantLock();
-  private boolean finished;
+  /** A job's work runs, so the client will end the lease itself. */
+  private volatile boolean inJob;
+  /** A keep may have succeeded, so lead must not repeat the work. */
+  private volatile boolean workDone;
+  /** The caller has had the loss as the error of a release or keepFor. */
+  private volatile boolean lossReported;
   private Future<?> timedRelease;
+  private long releaseDue = Long.MAX_VALUE;
   private volatile boolean releaseConfirmed;
 
   Ticket(Engine engine, Lease lease) {
@@ -32,7 +40,7 @@ public final class Ticket implements AutoCloseable {
     return List.of(lease.keys.split(" "));
   }
 
-  /** Whether the lease is certainly valid now. Once false, it stays false. */
+  /** Whether the lease is certainly valid now. Once false, it stays false, unless a keepFor is then refused. */
   public boolean isHeld() {
     return lease.remaining() > 0;
   }
@@ -55,26 +63,36 @@ public final class Ticket implements AutoCloseable {
    */
   public void expireAfter(Duration time) {
     long until = Clock.now() + Options.holdNanos("time", time);
-    changing.lock();
-    try {
+    change(state -> {
+      if (state != State.HELD) {
+        throw notHeld();
+      }
       expireAt(until, Wire.Mode.SET);
-    } finally {
-      changing.unlock();
-    }
-  }
-
-  /** Like {@link #release}, but leaves the key locked for this long from now, even if the process exits. */
-  public void keepFor(Duration time) {
-    finish(Clock.now() + Options.holdNanos("keep", time));
+    });
   }
 
   /**
-   * Frees the key now, even with {@link Options#keep}. Only the first release, keepFor or close has an effect.
+   * Like {@link #release}, but leaves the key locked for this long from now, even if the process exits. After a
+   * NotExecutedException the lock is still held, but it is renewed only while the client runs the work.
+   */
+  public void keepFor(Duration time) {
+    long until = Clock.now() + Options.holdNanos("keep", time);
+    finish(state -> {
+      if (state == State.DOUBTFUL_RELEASE) {
+        throw notHeld();
+      }
+      keep(state, until);
+    });
+  }
+
+  /**
+   * Frees the key now, even with {@link Options#keep}. Once a release, keepFor or close has succeeded, further ones
+   * have no effect. One that has failed can be repeated.
    *
    * @throws NotHeldException if the lock was lost
    */
   public void release() {
-    finish(0);
+    finish(this::free);
   }
 
   /**
@@ -85,23 +103,22 @@ public final class Ticket implements AutoCloseable {
   @Override
   public void close() {
     try {
-      releaseOrKeep();
+      if (lease.holds || !lossReported) {
+        end(true);
+      }
     } catch (TicketingException e) {
       throw new ReleaseException(e);
     }
   }
 
-  void releaseOrKeep() {
-    finish(lease.arrivedAt + lease.options.keepNanos);
-  }
-
-  /** Runs the work and closes. Failed work is not kept, and its error takes precedence (§9.2). */
+  /** Runs the work and closes. Failed work is not kept, and its error takes precedence (§9.3). */
   <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
+    inJob = true;
     try {
       work.run(this);
     } catch (Throwable failure) {
       try {
-        release();
+        end(false);
       } catch (TicketingException e) {
         failure.addSuppressed(e);
       }
@@ -110,100 +127,171 @@ public final class Ticket implements AutoCloseable {
     close();
   }
 
-  private void finish(long keepUntil) {
+  /** Makes this thread that of a job, unless the lock is lost already. */
+  boolean beginJob() {
+    inJob = true;
+    return engine.get(() -> {
+      if (lease.refresh() == State.HELD) {
+        lease.claimFor(Thread.currentThread());
+      }
+      return isHeld();
+    });
+  }
+
+  /** Whether the lock was lost before the work was done, so that lead runs it again. */
+  boolean isCutShort() {
+    return engine.get(lease::refresh) == State.LOST && !workDone;
+  }
+
+  /** The work is over (§9.3). Whatever the server answers, the lease is neither renewed nor watched afterwards. */
+  void end(boolean appliesKeep) {
+    long until = lease.arrivedAt + lease.options.keepNanos;
+    change(state -> {
+      inJob = false;
+      engine.run(lease::dismiss);
+      if (appliesKeep && state.protects() && until > Clock.now()) {
+        expireAt(until, Wire.Mode.KEEP);
+      } else if (state != State.DOUBTFUL_KEEP && state != State.KEPT && state != State.RELEASED) {
+        free(state);
+      }
+    });
+  }
+
+  private void change(Consumer<State> action) {
     changing.lock();
     engine.finishing.incrementAndGet();
     try {
-      if (finished) {
-        return;
-      }
-      finished = true;
-      if (keepUntil > Clock.now() && isHeld()) {
-        keep(keepUntil);
-      } else {
-        free();
-      }
+      action.accept(engine.get(lease::refresh));
     } finally {
       engine.finishing.decrementAndGet();
       changing.unlock();
     }
   }
 
-  private void keep(long until) {
+  private void finish(Consumer<State> action) {
     try {
-      engine.run(lease::dismiss);
-      expireAt(until, Wire.Mode.KEEP);
-    } finally {
-      engine.run(lease::end);
+      change(state -> {
+        if (state != State.KEPT && state != State.RELEASED) {
+          action.accept(state);
+        }
+      });
+    } catch (NotHeldException e) {
+      lossReported = lease.loss() != null;
+      throw e;
     }
   }
 
-  private void free() {
-    engine.run(() -> {
-      cancelTimedRelease();
-      lease.dismiss();
-      lease.checkExpiry();
-      lease.end();
+  private void keep(State state, long until) {
+    if (state == State.LOST || until <= Clock.now()) {
+      try {
+        free(state);
+      } finally {
+        workDone |= lease.loss() == null;
+      }
+      return;
+    }
+    if (!inJob) {
+      engine.run(() -> lease.claimFor(null)); // whatever the answer, the caller may be done with this ticket
+    }
+    expireAt(until, Wire.Mode.KEEP);
+  }
+
+  private void free(State before) {
+    cancelTimedRelease();
+    boolean lost = engine.get(() -> {
+      if (lease.refresh() == State.LOST) {
+        return true;
+      }
+      lease.enter(State.RELEASING);
+      return false;
     });
     Call call = engine.submit(new Call('R', lease.token, lease.keys, Clock.now() + Call.TIMEOUT));
-    if (lease.loss != null) {
+    if (lost) {
       throw notHeld(); // no answer would change that, and a successor may be at work already
     }
-    releaseConfirmed = call.await().op() == 'R';
-    if (!releaseConfirmed && (call.copies == 1 || Clock.now() >= lease.expires())) {
-      throw notHeld(call);
+    try {
+      releaseConfirmed = call.await().op() == 'R';
+    } catch (TicketingException e) {
+      engine.run(() -> lease.enter(State.DOUBTFUL_RELEASE));
+      throw e;
     }
+    boolean resent = call.copies > 1 || before == State.DOUBTFUL_RELEASE;
+    if (!releaseConfirmed && (!resent || Clock.now() >= lease.expires())) {
+      NotHeldException failure = notHeld(call, resent);
+      engine.run(() -> lease.lose(failure.getMessage()));
+      throw failure;
+    }
+    engine.run(() -> lease.enter(State.RELEASED));
     if (!releaseConfirmed) {
       Lease.warn(call + " is not confirmed: a reply was lost, or the server lost the lock");
     }
   }
 
   private void expireAt(long until, Wire.Mode mode) {
-    long oldExpiry = engine.get(() -> {
-      lease.checkExpiry();
-      if (!isHeld()) {
-        throw notHeld();
-      }
-      cancelTimedRelease();
-      long expires = lease.expires();
-      lease.fix(until);
-      return expires;
-    });
+    Lease.Terms before = engine.get(() -> lease.refresh().protects() ? lease.beginChange(until, mode) : null);
+    if (before == null) {
+      throw notHeld();
+    }
+    cancelTimedRelease();
     try {
-      long promised = extend(until, mode, Math.min(oldExpiry, Clock.now() + Extension.TOTAL_TIME));
-      engine.run(() -> lease.confirm(Math.min(until, promised)));
-      if (until > oldExpiry && mode == Wire.Mode.SET && lease.loss != null) {
-        throw notHeld();
-      }
-    } catch (UnsupportedException e) {
-      if (until > oldExpiry + lease.arrivedAt - lease.notGrantedAt) { // otherwise the lease suffices (§5.4)
-        throw e;
-      }
-    } finally {
-      // The server counts whole seconds. A short lock is worth a timer for the fraction.
-      if (until - Clock.now() <= Wire.MAX_LEASE_SECONDS * SECOND) {
-        timedRelease = engine.schedule(until, () -> engine.compensate(lease.token, lease.keys));
-      }
+      long promised = extend(until, mode, before);
+      workDone |= mode == Wire.Mode.KEEP;
+      engine.run(() -> lease.confirmChange(Math.min(until, promised)));
+    } catch (NotExecutedException e) {
+      engine.run(() -> lease.undoChange(before, inJob, e.getMessage()));
+      releaseAt(inJob ? releaseDue : until);
+      throw e;
+    } catch (IndeterminateException e) {
+      workDone |= mode == Wire.Mode.KEEP;
+      engine.run(() -> lease.doubtChange(e.getMessage()));
+      releaseAt(until);
+      throw e;
+    }
+    releaseAt(until);
+    if (until > before.expires() && lease.loss() != null) {
+      throw notHeld();
     }
   }
 
-  private long extend(long until, Wire.Mode mode, long deadline) {
+  /** Returns the instant until which the server has promised the lock. */
+  private long extend(long until, Wire.Mode mode, Lease.Terms before) {
+    long deadline = Math.min(before.expires() - (inJob ? before.margin() : 0), Clock.now() + Extension.TOTAL_TIME);
+    long reserve = inJob && before.renews() ? lease.options.leaseSeconds * SECOND / 3 : 0; // for renewals to resume
+    long lastTry = Math.min(deadline, before.expires() - reserve) - 2 * Extension.RETRY_PAUSE;
     long maxSeconds = Long.MAX_VALUE;
-    while (true) {
-      Extension call = engine.submit(new Extension(lease, mode, until, maxSeconds, deadline));
-      char answer = call.await().op();
-      if (answer == 'K') {
-        return call.promised;
-      } else if (call.askedTooMuch()) {
-        maxSeconds = call.seconds - 1;
-      } else if (answer == 'N') {
-        engine.run(() -> lease.lose("the server says that it is not held"));
-        throw notHeld();
-      } else if (Clock.now() + 2 * Extension.RETRY_PAUSE >= deadline) {
-        throw new UnavailableException(call + " was not executed: the server cannot store the extension");
-      } else {
-        Threads.backOffUninterruptibly(Extension.RETRY_PAUSE);
+    boolean resent = false;
+    try {
+      while (true) {
+        Extension call = engine.submit(new Extension(lease, mode, until, maxSeconds, deadline));
+        char answer = call.await().op();
+        resent |= call.copies > 1;
+        if (answer == 'K') {
+          return call.promised;
+        } else if (call.askedTooMuch()) {
+          maxSeconds = call.seconds - 1;
+        } else if (answer == 'N') {
+          workDone |= resent && mode == Wire.Mode.KEEP;
+          engine.run(() -> lease.lose(Lease.FREED));
+          throw notHeld();
+        } else if (Clock.now() >= lastTry) {
+          throw new UnavailableException(call + " was not executed: the server cannot store the extension");
+        } else {
+          Threads.backOffUninterruptibly(Extension.RETRY_PAUSE);
+        }
       }
+    } catch (NotExecutedException e) {
+      if (e instanceof UnsupportedException && until <= before.expires() + lease.arrivedAt - lease.notGrantedAt) {
+        return lease.expires(); // the lease suffices (§5.4)
+      }
+      throw resent ? Call.inDoubt(e) : e;
+    }
+  }
+
+  /** The server counts whole seconds. A short lock is worth a timer for the fraction. */
+  private void releaseAt(long until) {
+    releaseDue = until;
+    if (until - Clock.now() <= Wire.MAX_LEASE_SECONDS * SECOND) {
+      timedRelease = engine.schedule(until, () -> engine.compensate(lease.token, lease.keys));
     }
   }
 
@@ -214,12 +302,12 @@ public final class Ticket implements AutoCloseable {
   }
 
   NotHeldException notHeld() {
-    engine.run(lease::checkExpiry);
-    return new NotHeldException(lease.loss == null ? "the ticket for \"" + lease.keys + "\" is closed" : lease.loss);
+    boolean lost = engine.get(lease::refresh) == State.LOST;
+    return new NotHeldException(lost ? lease.loss() : "the ticket for \"" + lease.keys + "\" is closed");
   }
 
-  static NotHeldException notHeld(Call release) {
+  static NotHeldException notHeld(Call release, boolean resent) {
     return new NotHeldException("token " + release.id + " does not hold \"" + release.keys + "\": its lease expired"
-        + (release.copies > 1 ? ", or an earlier copy of this release was executed" : ", or it was freed"));
+        + (resent ? ", or an earlier copy of this release was executed" : ", or it was freed"));
   }
 }

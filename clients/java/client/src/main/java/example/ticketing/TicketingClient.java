@@ -122,7 +122,7 @@ public final class TicketingClient implements AutoCloseable {
   public void release(String key, long token) {
     Call call = new Call('R', token, Keys.check(key), Clock.now() + Call.TIMEOUT);
     if (token <= 0 || engine.submit(call).await().op() != 'R') { // those would be probes or hellos
-      throw Ticket.notHeld(call);
+      throw Ticket.notHeld(call, call.copies > 1);
     }
   }
 

@@ -120,7 +120,7 @@ final class Wait {
     } finally {
       if (!delivered) {
         if (lease != null) {
-          engine.run(lease::end);
+          engine.run(lease::dismiss);
         }
         engine.run(() -> engine.withdraw(attempt));
       }

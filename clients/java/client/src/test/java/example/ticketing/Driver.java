@@ -21,12 +21,21 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /** The driver for ticketing conform; see docs/guide/write-a-client.md. */
 public final class Driver {
+  private static final List<String> DIFFERENCES =
+      List.of("no_lock_form", "first_end_counts", "release_reports_loss", "interrupt_ends_lead");
+
   private final PrintStream out = new PrintStream(System.out, true, UTF_8);
   private final Gson gson = new Gson();
   private final Map<Integer, Thread> calls = new ConcurrentHashMap<>();
   private final Map<Integer, Ticket> tickets = new ConcurrentHashMap<>();
   private final Set<Integer> jobs = ConcurrentHashMap.newKeySet();
+  private final Map<Integer, DriverJob> steered = new ConcurrentHashMap<>();
   private volatile TicketingClient client;
+
+  /** Returns the fields of a report. */
+  interface Action {
+    Map<String, Object> run() throws InterruptedException;
+  }
 
   public static void main(String[] args) throws IOException {
     Driver driver = new Driver();
@@ -36,19 +45,24 @@ public final class Driver {
 
   private void start(JsonObject request) {
     int id = request.get("id").getAsInt();
-    if (Set.of("open", "close", "cancel").contains(text(request, "do"))) {
-      report(id, request);
+    if (text(request, "do").equals("job")) {
+      steered.put(id, new DriverJob(this, client));
+    }
+    if (text(request, "do").equals("step")) {
+      steered.get(request.get("call").getAsInt()).steps.add(request);
+    } else if (Set.of("open", "close", "cancel").contains(text(request, "do"))) {
+      report(id, () -> execute(id, request));
     } else {
-      Thread thread = Threads.create("driver", () -> report(id, request));
+      Thread thread = Threads.create("driver", () -> report(id, () -> execute(id, request)));
       calls.put(id, thread);
       thread.start();
     }
   }
 
-  private void report(int id, JsonObject request) {
+  void report(int id, Action action) {
     Map<String, Object> report = new HashMap<>(Map.of("id", id, "result", "ok"));
     try {
-      report.putAll(execute(id, request));
+      report.putAll(action.run());
     } catch (NotGrantedException e) {
       String reason = e instanceof BusyException ? "busy" : e instanceof NotHeldException ? "not_held" : "timeout";
       report.putAll(Map.of("result", "not_granted", "reason", reason, "message", e.toString()));
@@ -67,7 +81,7 @@ public final class Driver {
     switch (text(q, "do")) {
       case "open" -> {
         open(q);
-        return Map.of("extensions", true, "level", 2, "min_level", 1);
+        return Map.of("extensions", true, "level", 2, "min_level", 1, "jobs", true, "differences", DIFFERENCES);
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
@@ -75,6 +89,9 @@ public final class Driver {
       case "hold" -> {
         jobs.add(id);
         return granted(id, client.hold(keys, options(q)));
+      }
+      case "job" -> {
+        return steered.get(id).run(q);
       }
       case "release" -> {
         if (ticket == null) {
@@ -121,7 +138,7 @@ public final class Driver {
     client = builder.build();
   }
 
-  private static Options options(JsonObject q) {
+  static Options options(JsonObject q) {
     Options options = Options.defaults();
     for (String field : q.keySet()) {
       options = switch (field) {
@@ -142,11 +159,11 @@ public final class Driver {
     return q.has(field) ? q.get(field).getAsString() : null;
   }
 
-  private static List<String> texts(JsonObject q, String field) {
+  static List<String> texts(JsonObject q, String field) {
     return q.has(field) ? q.getAsJsonArray(field).asList().stream().map(JsonElement::getAsString).toList() : List.of();
   }
 
-  private static Duration time(JsonObject q, String field) {
+  static Duration time(JsonObject q, String field) {
     return Duration.ofNanos(Math.round(q.get(field).getAsDouble() * 1e9));
   }
 }

@@ -115,6 +115,34 @@ class HoldTest extends Rig {
   }
 
   @Test
+  void refusedKeepOutsideAJobStopsRenewalsAndTheLossIsReported() throws Exception {
+    var lost = new CountDownLatch(1);
+    Ticket ticket = client.hold("k", SHORT.onLost(lost::countDown));
+    assertThrows(UnsupportedException.class, () -> ticket.keepFor(ofHours(2)));
+    lost.await();
+    Throwable failure = assertThrows(ReleaseException.class, ticket::close);
+    assertInstanceOf(NotHeldException.class, failure.getCause());
+    assertSays("MAX_HOLD", failure);
+
+    Ticket retried = client.hold("k", LONG);
+    assertThrows(UnsupportedException.class, () -> retried.keepFor(ofHours(2)));
+    retried.keepFor(ofSeconds(600));
+    assertTrue(other.inspect("k").kept());
+  }
+
+  @Test
+  void onlyHoldFailsAgainForALossThatItsReleaseHasReported() throws Exception {
+    Ticket acquired = client.acquire("a", ZERO, LONG);
+    Ticket held = client.hold("k", LONG);
+    for (Ticket ticket : List.of(acquired, held)) {
+      other.release(ticket.keys().get(0), ticket.token());
+      assertThrows(NotHeldException.class, ticket::release);
+    }
+    acquired.close();
+    assertThrows(ReleaseException.class, held::close);
+  }
+
+  @Test
   void ticketPromisesLessThanTheServer() throws Exception {
     Ticket ticket = client.hold("k");
     assertTrue(ticket.remaining().compareTo(ofMillis(29_500)) <= 0);

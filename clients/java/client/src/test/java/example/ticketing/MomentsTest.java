@@ -40,7 +40,7 @@ class MomentsTest extends Rig {
     engine.run(() -> {
       engine.session().close("outage", true);
       lease.tick(lease.expires() - SECOND);
-      lease.end(); // as a release that never reaches the server does
+      lease.enter(Lease.State.DOUBTFUL_RELEASE); // as a release that never reaches the server does
     });
     Inspection found = Inspection.of(engine.submit(new Call('I', engine.nextId(), "k", now + 60 * SECOND)).await());
     assertTrue(found.left().toSeconds() <= 100, found.toString());
