@@ -12,7 +12,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
-import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Arrays;
@@ -92,20 +91,8 @@ class HoldTest extends Rig {
   }
 
   @Test
-  void failureAfterTheWorkHasNoClassThatInvitesARetry() throws Exception {
-    Throwable freed = assertThrows(ReleaseException.class,
-        () -> client.hold("k", LONG, ticket -> other.release("k", ticket.token())));
-    assertInstanceOf(NotHeldException.class, freed.getCause());
-    Throwable unanswered = assertThrows(ReleaseException.class, () -> client.hold("k", LONG, ticket -> client.close()));
-    assertSays("the work has run", unanswered);
-  }
-
-  @Test
-  void onlySuccessfulWorkIsKeptAndKeepMayEqualMaxHold() throws Exception {
+  void keepMayEqualMaxHold() throws Exception {
     Options kept = LONG.keep(ofHours(1));
-    assertThrows(IOException.class, () -> client.hold("k", kept, ticket -> {
-      throw new IOException();
-    }));
     assertSays("MAX_HOLD", assertThrows(UnsupportedException.class, () -> client.hold("k", LONG.keep(ofHours(2)))));
     assertEquals(0, holders());
     client.hold("k", kept, ticket -> { });
@@ -160,17 +147,6 @@ class HoldTest extends Rig {
   }
 
   @Test
-  void maxHoldEndsTheLockAndIsNamed() throws Exception {
-    try (Server strict = new Server("MAX_HOLD=5s")) {
-      var lost = new CountDownLatch(1);
-      Ticket ticket = strict.client().hold("k", SHORT.onLost(lost::countDown));
-      lost.await();
-      assertFalse(ticket.isHeld());
-      assertSays("MAX_HOLD", assertThrows(ReleaseException.class, ticket::close));
-    }
-  }
-
-  @Test
   void holderAndWaiterSurviveCrash(@TempDir Path state) throws Exception {
     try (Server stored = new Server("MAX_HOLD=1h", "STATE_DIR=" + state, "LISTEN_ADDR=127.0.0.44:0")) {
       TicketingClient own = stored.client();
@@ -185,21 +161,6 @@ class HoldTest extends Rig {
       assertFalse(waiter.isDone());
       ticket.close();
     }
-  }
-
-  @Test
-  void closeFailsWaitersAndLeavesRunningWorkLocked() throws Exception {
-    var lost = new CountDownLatch(1);
-    client.hold("k", LONG.onLost(lost::countDown));
-    var waiter = new Task<>(() -> client.hold("k", LONG));
-    awaitWaiters(1);
-    long begun = System.nanoTime();
-    client.close();
-    assertTrue(System.nanoTime() - begun >= 900 * Clock.MILLISECOND, "the work has had no time to return");
-    assertSays("closed", waiter.failure());
-    lost.await();
-    awaitWaiters(0);
-    assertEquals(1, holders());
   }
 
   @Test

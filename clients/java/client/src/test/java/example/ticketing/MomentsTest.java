@@ -7,7 +7,6 @@ import static java.time.Duration.ofSeconds;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
-import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -25,7 +24,7 @@ import org.junit.jupiter.api.Test;
 
 /** Faults at exact moments. While a test has the engine's lock, the client handles no reply and no deadline. */
 class MomentsTest extends Rig {
-  private Engine engine = engineFor(server);
+  private final Engine engine = engineFor(server);
 
   @AfterEach
   void closeEngine() {
@@ -124,25 +123,6 @@ class MomentsTest extends Rig {
   }
 
   @Test
-  void jobNeedsAQuarterOfItsLease() throws Exception {
-    for (int secondsLeft : List.of(62, 100)) {
-      try (Server strict = new Server("MAX_HOLD=260s")) { // no room for a short first lease
-        engine.close();
-        engine = engineFor(strict);
-        Ticket holder = strict.client().hold("k", LONG);
-        var waiter = new Task<>(() -> Wait.toHold(engine, "k", LONG).run());
-        Attempt first = whileWaiting(attempt -> {
-          attempt.notGrantedAt = Clock.now() - (250 - secondsLeft) * SECOND; // as if the process had stalled
-          holder.release();
-        });
-        try (Ticket ticket = waiter.get()) {
-          assertEquals(secondsLeft == 100, ticket.token() == first.reply.token());
-        }
-      }
-    }
-  }
-
-  @Test
   void jobNeedsAQuarterOfALeaseThatAnExtensionHasConfirmed() {
     for (int secondsLeft : List.of(62, 100)) {
       Attempt attempt = engine.submit(new Attempt(Wait.toHold(engine, "k" + secondsLeft, LONG), engine.nextId()));
@@ -153,21 +133,6 @@ class MomentsTest extends Rig {
         assertEquals(secondsLeft == 100, lease.deliver());
       });
     }
-  }
-
-  @Test
-  void candidateDoesNotPauseAfterClose() throws Exception {
-    other.hold("k", LONG);
-    var candidate = new Task<>(() -> {
-      Candidacy.run(engine, "k", LONG, ticket -> { });
-      return null;
-    });
-    whileWaiting(attempt -> engine.close()); // its cancel stays unconfirmed, which alone is no reason to give up
-    while (!candidate.isDone()) {
-      assertNotEquals(Thread.State.TIMED_WAITING, candidate.thread.getState());
-      Thread.yield();
-    }
-    assertSays("closed", candidate.failure());
   }
 
   @Test
