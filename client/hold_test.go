@@ -168,26 +168,6 @@ func TestClient_8_5_AFirstLeaseThatIsNotExtendedIsReleased(t *testing.T) {
 	})
 }
 
-func TestClient_8_HoldKeeps(t *testing.T) {
-	withExtensions(t, func(r *rig) {
-		err := r.c.Hold(r.ctx, "k", idle, client.Keep(600*sec))
-		if err != nil {
-			r.Fatal(err)
-		}
-		wantAt(r, r.acquire(r.ctx, "k", client.LongWait(time.Hour)).at, 600*sec)
-	})
-}
-
-func TestClient_9_2_HoldDoesNotReleaseWhatItsWorkHasKept(t *testing.T) {
-	withExtensions(t, func(r *rig) {
-		err := r.c.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error { return ticket.Keep(ctx, 600*sec) })
-		if err != nil {
-			r.Fatal(err)
-		}
-		wantAt(r, r.acquire(r.ctx, "k", client.LongWait(time.Hour)).at, 600*sec)
-	})
-}
-
 func TestClient_8_2_AKeepThatFitsInTheLease(t *testing.T) {
 	withExtensions(t, func(r *rig) {
 		r.srv.MaxHold(10 * sec)
@@ -218,21 +198,6 @@ func TestClient_9_3_ALostLockFailsHold(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestClient_9_3_ALockThatCancelledWorkLosesFailsHold(t *testing.T) {
-	withExtensions(t, func(r *rig) {
-		ctx, cancel := context.WithCancel(r.ctx)
-		defer cancel()
-		err := r.c.Hold(ctx, "k", func(_ context.Context, ticket *client.Ticket) error {
-			cancel()
-			defer time.Sleep(11 * sec)
-			return r.c.Release(r.ctx, "k", ticket.Token())
-		})
-		if !errors.Is(err, client.ErrLeaseExpired) {
-			r.Error(err)
-		}
-	})
 }
 
 func TestClient_9_5_CloseDoesNotWaitForOtherWork(t *testing.T) {

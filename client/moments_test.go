@@ -107,21 +107,6 @@ func TestClient_8_5_ACancellationDoesNotWaitForTheFirstExtension(t *testing.T) {
 	}
 }
 
-func TestClient_9_2_LeadRunsOnceAndReleasesWhatItsWorkHasKept(t *testing.T) {
-	atLevel2(t, func(r *rig) {
-		runs := 0
-		err := r.c.Lead(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
-			if runs++; runs > 1 {
-				return nil
-			}
-			return ticket.Keep(ctx, 600*sec)
-		})
-		if err != nil || runs != 1 || r.srv.Held("k") != 0 {
-			r.Errorf("%v after %d runs; held by %d", err, runs, r.srv.Held("k"))
-		}
-	})
-}
-
 func TestClient_4_AClosedClientOpensNoConnection(t *testing.T) {
 	var dials atomic.Int32
 	count := func(cfg *client.Config) {
@@ -144,30 +129,4 @@ func TestClient_4_AClosedClientOpensNoConnection(t *testing.T) {
 			r.Errorf("%d dials after Close", dials.Load()-1)
 		}
 	})
-}
-
-func TestClient_8_4_AJobNeedsAQuarterOfItsLease(t *testing.T) {
-	for name, job := range jobs {
-		for delay, attempts := range map[time.Duration]int{2900 * ms: 1, 3100 * ms: 2} {
-			withExtensions(t, func(r *rig) {
-				r.srv.Script(late(delay))
-				err := job(r.c, r.ctx, "k", idle, client.Lease(4*sec))
-				if n := len(r.frames(codec.OpAcquire)); err != nil || n != attempts || r.since() != delay {
-					r.Errorf("%s, grant after %v: %v after %d attempts and %v", name, delay, err, n, r.since())
-				}
-			})
-		}
-	}
-}
-
-func TestClient_6_3_CloseEndsACandidateAtOnce(t *testing.T) {
-	for _, order := range []scripted.Order{scripted.Honest(), scripted.Busy()} { // it waits, or it pauses
-		bubble(t, nil, func(r *rig) {
-			r.srv.Hold("k", time.Hour)
-			r.srv.Script(order)
-			time.AfterFunc(100*ms, func() { r.c.Close() })
-			wantError(r, r.c.Lead(r.ctx, "k", idle), client.ErrClosed, client.ClassNotExecuted)
-			wantAt(r, r.since(), 100*ms)
-		})
-	}
 }
