@@ -9,6 +9,7 @@ import {
   IndeterminateError,
   InvalidInputError,
   NoExtensionsError,
+  NotExecutedError,
   NotGrantedError,
   PausedError,
   RefusedError,
@@ -16,7 +17,7 @@ import {
 } from "./errors.js";
 import { checkHold, checkKey, checkKeys, checkNames, checkSet, checkTerms, MAX_LEASE, type Terms } from "./inputs.js";
 import { type KeyInfo, parseInfo } from "./inspect.js";
-import { checkNesting, runAndRelease, runHeld, runUntil, type Work } from "./job.js";
+import { checkNesting, checkWork, runAndRelease, runHeld, runLead, type Work } from "./job.js";
 import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
 import { newHello, readAddresses, readSecret, readTls } from "./settings.js";
@@ -70,6 +71,7 @@ export class Client implements AsyncDisposable {
   async hold<T>(key: string | readonly string[], second: HoldOptions | Work<T>, third?: Work<T>): Promise<T> {
     const [options, work] = typeof second === "function" && !third ? [{}, second] : [second as HoldOptions, third];
     if (typeof work !== "function") throw new InvalidInputError("the last argument of hold must be a function");
+    checkWork(work);
     const terms = checkHold(options);
     const keys = [key].flat();
     const set = checkSet(keys, keys.length > 1 ? terms : undefined);
@@ -106,7 +108,7 @@ export class Client implements AsyncDisposable {
    * `ReleaseError`. When the work fails, the error is its own.
    */
   lock<T>(key: string, options: WorkOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
-    return this.lockKeys([key], options, ([ticket]) => work(ticket!));
+    return this.lockKeys([key], options, work, ([ticket]) => ticket!);
   }
 
   /**
@@ -120,12 +122,12 @@ export class Client implements AsyncDisposable {
     options: WorkOptions,
     work: (tickets: Tickets) => T | PromiseLike<T>,
   ): Promise<T> {
-    return this.lockKeys(keys, options, (tickets) => work(byKey(tickets)));
+    return this.lockKeys(keys, options, work, byKey);
   }
 
   /** Hold 1 to 16 keys atomically, with one token and one lease that starts when all are granted. */
   lockSet<T>(keys: readonly string[], options: WorkOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
-    return this.lockKeys(keys, options, ([ticket]) => work(ticket!), true);
+    return this.lockKeys(keys, options, work, ([ticket]) => ticket!, true);
   }
 
   /** Like `lockSet`, but return a ticket that must be released. */
@@ -143,6 +145,7 @@ export class Client implements AsyncDisposable {
    */
   async lead<T>(key: string, options: LeadOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
     checkNames(options, ["leaseMs", "signal"]);
+    checkWork(work);
     const { leaseMs, signal } = options;
     const terms = {
       ...checkTerms({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }),
@@ -162,15 +165,11 @@ export class Client implements AsyncDisposable {
         if (!this.closing) await this.#runner.settled(this.#core.pause(now() + 500 + Math.random() * 500), signal);
         continue;
       }
-      const done = () => ticket.held || ticket.finished || signal?.aborted;
       this.#runner.beginJob();
       try {
-        const result = await runUntil(signal, ticket, work);
-        if (done()) return result;
-      } catch (error) {
-        if (done()) throw error;
+        const term = await runLead(signal, ticket, work);
+        if (term) return term.result;
       } finally {
-        if (!ticket.staysLocked) await ticket.release().catch(() => {}); // the lease ends it
         this.#runner.endJob();
       }
     }
@@ -236,15 +235,17 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  private async lockKeys<T>(
+  private async lockKeys<Held, T>(
     keys: readonly string[],
     options: WorkOptions,
-    work: (tickets: readonly Ticket[]) => T | PromiseLike<T>,
+    work: (held: Held) => T | PromiseLike<T>,
+    held: (tickets: readonly Ticket[]) => Held,
     atomic = false,
   ): Promise<T> {
+    checkWork(work);
     const terms = checkTerms(options);
     const checked = atomic ? [checkSet(keys, terms)] : checkKeys(keys, terms.slots);
-    return await this.run(checked, terms, options.signal, work);
+    return await this.run(checked, terms, options.signal, (tickets) => work(held(tickets)));
   }
 
   private async run<T>(
@@ -382,8 +383,13 @@ export class Client implements AsyncDisposable {
     this.#core.forget(lease);
   }
 
-  /** @internal Leave the key locked until so long after its grant. */
-  async keepLocked(lease: Lease, ms: number, maxHoldMs: number): Promise<void> {
+  /** @internal */
+  explain(lease: Lease): string {
+    return this.#core.explain(lease);
+  }
+
+  /** @internal Leave the key locked until so long after its grant. If that is refused, renewals may resume (§9.2). */
+  async keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumes: boolean): Promise<void> {
     const time = now();
     const until = lease.received + Math.ceil(ms); // from the answer on, so that the key is never free too early
     const most = lease.received + maxHoldMs - time;
@@ -393,9 +399,15 @@ export class Client implements AsyncDisposable {
       this.#runner.planTurn();
       return;
     }
+    const resume = this.#core.pauseRenewals(lease);
     const call = this.#core.extend(lease, seconds, time);
     call.limit = lease.granted + maxHoldMs;
-    await this.#runner.settled(call);
+    if (resumes) call.retryUntil = lease.ends - (lease.seconds * 1000) / 3;
+    await this.#runner.settled(call).catch((error: unknown) => {
+      if (resumes && error instanceof NotExecutedError) resume(now());
+      this.#runner.planTurn();
+      throw error;
+    });
   }
 }
 

@@ -31,7 +31,7 @@ import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
 import { Route } from "./route.js";
-import { Call, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
+import { Call, FREED, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
 
 /** A link that was left is read for so long at least (§2.7). */
 const LINGER_LIMIT = 30 * SECOND;
@@ -203,6 +203,18 @@ export class Core extends Leases implements LinkOwner {
       : `which is less than the budget of ${budget} ms: the grant is being released; ` +
         "lengthen the lease, or use hold(), which needs no budget";
     throw new InsufficientLeaseError(`${Math.max(left, 0)} ms are left of a lease of ${lease.seconds} s, ${why}`);
+  }
+
+  /** Return the note of a lease that ends now, with the last real cause (§9.4). */
+  explain(lease: Lease): string {
+    const outage = this.link?.proven ? undefined : (this.route.refusal ?? this.route.error);
+    if (lease.note === FREED || lease.limit === 0) return lease.note;
+    return lease.note + (this.closing ? "; the client is closed" : outage ? `; ${outage.message}` : "");
+  }
+
+  override pauseRenewals(lease: Lease): (now: number) => void {
+    if (lease.renewal) this.queue.delete(lease.renewal);
+    return super.pauseRenewals(lease);
   }
 
   override forget(lease: Lease): void {

@@ -1,7 +1,7 @@
 /** Work under a lock, and how it ends (docs/reference/client-rules.md §9). */
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { NestedHoldError, NotHeldError } from "./errors.js";
+import { InvalidInputError, NestedHoldError, NotHeldError } from "./errors.js";
 import type { Lease } from "./state.js";
 import { releaseAfterWork, type Ticket } from "./ticket.js";
 
@@ -20,6 +20,13 @@ export function checkNesting(leases: readonly Lease[], holders: number): void {
   }
 }
 
+/** Throw if work would only run when its result is read, which is after the release (§9.7). */
+export function checkWork(work: unknown): void {
+  if (String((work as { [Symbol.toStringTag]?: string })?.[Symbol.toStringTag]).endsWith("GeneratorFunction")) {
+    throw new InvalidInputError("work is a generator function, so it would run after the release: iterate inside it");
+  }
+}
+
 /** Run work, and abort its ticket's signal along with the caller's. */
 export async function runUntil<T>(signal: AbortSignal | undefined, ticket: Ticket, work: Work<T>): Promise<T> {
   signal?.throwIfAborted();
@@ -34,16 +41,37 @@ export async function runUntil<T>(signal: AbortSignal | undefined, ticket: Ticke
 
 /** Run the work of a hold, which fails if its lock is lost. */
 export async function runHeld<T>(signal: AbortSignal | undefined, ticket: Ticket, work: Work<T>): Promise<T> {
-  const lost = () => ticket.remainingMs === 0 && !ticket.givenBack;
-  const outer = (enclosing.getStore() ?? []).filter((one) => !one.givenBack);
+  const outer = (enclosing.getStore() ?? []).filter((one) => one.job);
   let result: T;
   try {
     result = await enclosing.run([...outer, ticket], () => runUntil(signal, ticket, work));
   } catch (error) {
-    throw lost() && (error as Error | undefined)?.name === "AbortError" ? ticket.expire({ cause: error }) : error;
+    throw ticket.lost && (error as Error | undefined)?.name === "AbortError"
+      ? ticket.lossError({ cause: error })
+      : error;
   }
-  if (lost()) throw ticket.expire();
+  if (ticket.lost) throw ticket.lossError();
   return result;
+}
+
+/** Run the work of one term of a leader, and release its key. Return undefined if it is a candidate again. */
+export async function runLead<T>(
+  signal: AbortSignal | undefined,
+  ticket: Ticket,
+  work: Work<T>,
+): Promise<{ result: T } | undefined> {
+  const job = { done: false };
+  ticket.job = job;
+  const again = () => (ticket.lost || ticket.givenBack) && !job.done && !signal?.aborted;
+  try {
+    const result = await runUntil(signal, ticket, work);
+    return again() ? undefined : { result };
+  } catch (error) {
+    if (again()) return undefined;
+    throw error;
+  } finally {
+    await ticket.finish(0)?.catch(() => {}); // the lease ends it
+  }
 }
 
 /** Run work, and then release its keys, or keep them for `keep` milliseconds after success. */
@@ -53,7 +81,8 @@ export async function runAndRelease<T>(
   work: () => T | PromiseLike<T>,
 ): Promise<T> {
   const name = tickets.map((ticket) => ticket.key.replaceAll(" ", ", ")).join(", ");
-  const held = () => tickets.toReversed().filter((ticket) => !ticket.givenBack); // the work may have done it
+  const job = { done: false };
+  for (const ticket of tickets) ticket.job = job;
   let result: T;
   try {
     result = await work();
@@ -61,10 +90,10 @@ export async function runAndRelease<T>(
     const warn = (failed: unknown) => {
       if (!(failed instanceof NotHeldError)) process.emitWarning(`the release of ${name} failed: ${String(failed)}`);
     };
-    await Promise.all(held().map((ticket) => ticket.release().catch(warn)));
+    await Promise.all(tickets.toReversed().map((ticket) => ticket.finish(0)?.catch(warn)));
     throw error;
   }
-  const ends = held().map((ticket) => releaseAfterWork(name, keep > 0 ? ticket.keep(keep) : ticket.release()));
+  const ends = tickets.toReversed().map((ticket) => releaseAfterWork(name, ticket.finish(keep)));
   await Promise.allSettled(ends); // if one fails, the others go on
   await Promise.all(ends);
   return result;

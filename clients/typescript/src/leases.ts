@@ -2,7 +2,7 @@
 import { NoExtensionsError, NotHeldError, RefusedError } from "./errors.js";
 import { Holdings } from "./holdings.js";
 import { MAX_LEASE } from "./inputs.js";
-import { Call, Lease, RELEASE_LIMIT, SECOND, STORE_LIMIT } from "./state.js";
+import { Call, FREED, Lease, RELEASE_LIMIT, SECOND, STORE_LIMIT } from "./state.js";
 
 /** A leader stops so long before another one can begin, or a tenth of the lease before (§6). */
 const LEAD_MARGIN = 500;
@@ -73,6 +73,15 @@ export abstract class Leases {
     this.watch(lease.due);
   }
 
+  /** Send no renewal while a keep is in flight. Return what resumes them. */
+  pauseRenewals(lease: Lease): (now: number) => void {
+    const renewed = this.leases.delete(lease);
+    return (now) => {
+      if (lease.due === Infinity) lease.due = now; // its renewal may have been dropped
+      if (renewed && lease.ends > 0) this.lookAfter(lease);
+    };
+  }
+
   /** The lease is released, or ends as it stands. */
   forget(lease: Lease): void {
     this.holdings.delete(lease);
@@ -120,7 +129,7 @@ export abstract class Leases {
       lease.due = call.since + Math.floor((lease.seconds * SECOND) / 3);
     } else if (call.error instanceof NotHeldError) {
       lease.ends = 0;
-      lease.note = "; the server says that the token no longer holds the key";
+      lease.note = FREED;
       this.forget(lease);
       lease.onLost?.();
     } else if (call.error instanceof NoExtensionsError || call.error instanceof RefusedError) {

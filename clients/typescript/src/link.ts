@@ -181,7 +181,8 @@ export class Link extends Connection {
     call.overdue = Math.max(call.deadline, now + wait + GRACE);
     call.partial = wait > MAX_WAIT && !this.hasExtensions;
     // With slots, the deadline is that of the whole wait.
-    if (call.immediate) call.overdue = Math.min(call.overdue, now + IMMEDIATE_LIMIT);
+    if (this.checksByPing(call)) call.overdue = Math.min(call.deadline, now + REPEAT_AFTER / 2);
+    else if (call.immediate) call.overdue = Math.min(call.overdue, now + IMMEDIATE_LIMIT);
     else if (call.survives) call.overdue = call.deadline + SECOND + GRACE;
     if (wait > 0) {
       call.probeAt = now + this.probeInterval(call.lease);
@@ -194,6 +195,11 @@ export class Link extends Connection {
     }
     this.acquires.set(call.id, call);
     return acquireRequest(call, call.partial ? MAX_WAIT : wait, this.level, now);
+  }
+
+  /** Whether an acquire is given up as soon as a ping is unanswered, which leaves time for another one (§8.4). */
+  private checksByPing(call: Call): boolean {
+    return call.immediate && call.survives && !call.repeated && this.level === 2;
   }
 
   private takeRepeatable(call: Call, now: number): string {
@@ -252,6 +258,7 @@ export class Link extends Connection {
     let silent = this.hasExtensions === undefined && this.helloBy <= now;
     this.core.watch(this.lookAt);
     for (const call of this.acquires.values()) {
+      if (this.checksByPing(call)) this.maybeWaitLonger(call, now);
       if (call.overdue <= now && !call.extended && now - call.overdue >= STALL) {
         call.extended = true; // the answer may lie unread in the socket
         call.overdue = now + GRACE;

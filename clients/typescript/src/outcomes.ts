@@ -68,13 +68,17 @@ export function settleRefused(core: Settler, link: Connection, call: Call, reaso
   } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
     const kind = call.resent ? IndeterminateError : UnavailableError;
     call.error = new kind("the server is unavailable: its disk cannot store the extension");
-    if (call.extends) core.settle(call, call.error);
+    if (call.extends || now + REPEAT_AFTER >= call.retryUntil) core.settle(call, call.error);
     else core.park(call, now + REPEAT_AFTER);
-  } else if (reason === codec.DENIED) {
-    const key = JSON.stringify(codec.decodeText(call.key));
-    core.settle(call, new DeniedError(`access to ${key} is denied for user ${JSON.stringify(link.user)}`));
   } else {
-    core.settle(call, new RefusedError(`the server refuses the request, with reason ${reason}`));
+    const key = JSON.stringify(codec.decodeText(call.key));
+    const refusal =
+      reason === codec.DENIED
+        ? new DeniedError(`access to ${key} is denied for user ${JSON.stringify(link.user)}`)
+        : new RefusedError(`the server refuses the request, with reason ${reason}`);
+    const doubtful = call.resent && (call.kind === "release" || (call.kind === "extend" && !call.extends));
+    const text = `${refusal.message}; an earlier copy may have been executed`;
+    core.settle(call, doubtful ? new IndeterminateError(text, { cause: refusal }) : refusal);
   }
 }
 

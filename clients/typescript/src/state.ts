@@ -12,6 +12,9 @@ export const jobBudget = (leaseSeconds: number): number => (leaseSeconds * SECON
 /** For the answer to an extension above 250 s, which the server writes to disk first. */
 export const STORE_LIMIT = 5 * SECOND;
 
+/** The note of a lease that the server has answered with N. */
+export const FREED = "; the server says that the token no longer holds the key; an operator may have freed it";
+
 export type Kind =
   | "acquire"
   | "release"
@@ -82,6 +85,8 @@ export class Call {
   seconds = 0;
   /** Of an extension: the server refuses a lease that ends later, because of MAX_HOLD. */
   limit = 0;
+  /** Of a keep: the disk's refusal is final from then on. */
+  retryUntil = Infinity;
   /** In the background. */
   extends: Lease | undefined;
   /** When it was last overdue, and its link was given more time (§7.8). */

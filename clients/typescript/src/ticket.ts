@@ -3,14 +3,24 @@ import { now } from "./clock.js";
 import { decodeText, decodeToken } from "./codec.js";
 import { IndeterminateError, LeaseExpiredError, NoExtensionsError, NotHeldError, ReleaseError } from "./errors.js";
 import { checkKeep } from "./inputs.js";
-import type { Lease } from "./state.js";
+import { FREED, type Lease } from "./state.js";
 
 /** What a ticket needs of its client. */
 export interface Releaser {
   maxHoldMs(): Promise<number>;
   sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<boolean>;
   forget(lease: Lease): void;
-  keepLocked(lease: Lease, ms: number, maxHoldMs: number): Promise<void>;
+  keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumes: boolean): Promise<void>;
+  explain(lease: Lease): string;
+}
+
+/** The states of docs/reference/client-rules.md §9.1. In "keeping" and "releasing", that request is in flight. */
+type State = "held" | "keeping" | "kept" | "doubtfulKeep" | "releasing" | "doubtfulRelease" | "released" | "lost";
+
+/** @internal One run of work under its tickets. */
+export interface Job {
+  /** A keep may have succeeded, so a leader's work is not repeated. */
+  done: boolean;
 }
 
 export function holdLimit(maxHoldMs: number): string {
@@ -18,7 +28,7 @@ export function holdLimit(maxHoldMs: number): string {
 }
 
 /** Wait for a release behind work that has run: no error of the three classes may come from it. */
-export async function releaseAfterWork(key: string, release: Promise<void>): Promise<void> {
+export async function releaseAfterWork(key: string, release: Promise<void> | undefined): Promise<void> {
   try {
     await release;
   } catch (error) {
@@ -32,11 +42,16 @@ export async function releaseAfterWork(key: string, release: Promise<void>): Pro
 /** A grant. Its holder may be in the critical section until it is released, or until its lease ends. */
 export class Ticket implements AsyncDisposable {
   readonly key: string;
+  /** @internal Set while the work of a job runs. */
+  job: Job | undefined;
+  private state: State = "held";
+  /** The last release, unless it has failed without a verdict. */
   private released: Promise<void> | undefined;
-  private resent = false;
-  private kept = false;
-  private keptInTime = false;
   private confirmed = false;
+  /** The last keep. It never rejects. */
+  private keeping: Promise<void> | undefined;
+  /** A keep may have shortened the lease to this. */
+  private keptUntil = Infinity;
   private expiry: AbortController | undefined;
 
   // Not shown when the ticket is printed: the client knows the secret.
@@ -65,7 +80,7 @@ export class Ticket implements AsyncDisposable {
 
   /** Milliseconds until the lease ends; 0 afterwards. It never promises more than the server's lease has. */
   get remainingMs(): number {
-    return Math.max(0, this.#lease.ends - now());
+    return Math.max(0, Math.min(this.#lease.ends, this.keptUntil) - now());
   }
 
   /**
@@ -74,34 +89,47 @@ export class Ticket implements AsyncDisposable {
    * It is right in the first statement after a pause, also when the process was stopped or the machine suspended.
    */
   get held(): boolean {
-    return !this.released && !this.resent && !this.kept && !this.expiry?.signal.aborted && now() < this.#lease.ends;
+    return !this.lost && this.state === "held" && !this.expiry?.signal.aborted;
   }
 
   /** Is aborted when the lease ends, with a `LeaseExpiredError` as the reason. Pass it on to what you call. */
   get signal(): AbortSignal {
     if (!this.expiry) {
-      const expiry = new AbortController();
-      this.expiry = expiry;
-      this.#lease.onLost = () => queueMicrotask(() => this.watch(expiry));
-      this.watch(expiry);
+      this.expiry = new AbortController();
+      this.#lease.onLost = () => queueMicrotask(() => this.lost);
+      if (this.state === "lost") this.expiry.abort(this.lossError());
+      this.watch();
     }
     return this.expiry.signal;
   }
 
   /** The timer's clock may stand still while the machine is suspended. */
-  private watch(expiry: AbortController): void {
-    if (this.released || this.kept) return;
-    const remaining = this.remainingMs;
-    const again = () => {
-      this.watch(expiry);
-    };
-    if (remaining > 0) setTimeout(again, Math.min(remaining, 1000)).unref();
-    else expiry.abort(this.expire());
+  private watch(): void {
+    if (!this.lost && this.relied) setTimeout(() => this.watch(), Math.min(this.remainingMs, 1000)).unref();
   }
 
-  /** @internal The lease has ended, and no late answer revives it. */
-  expire(options?: ErrorOptions): LeaseExpiredError {
+  /** Whether the work relies on the lock: it has neither released nor kept it. */
+  private get relied(): boolean {
+    return this.state === "held" || this.state === "keeping" || this.state === "doubtfulKeep";
+  }
+
+  /** @internal Whether the lock is lost. It notices an expiry. */
+  get lost(): boolean {
+    if (this.relied && this.remainingMs === 0) this.lose(true);
+    return this.state === "lost";
+  }
+
+  /** A loss is final: no late answer revives the lease. */
+  private lose(tell: boolean): void {
+    this.state = "lost";
+    this.#lease.note = this.#client.explain(this.#lease);
     this.#lease.ends = 0;
+    this.#client.forget(this.#lease);
+    if (tell) this.expiry?.abort(this.lossError());
+  }
+
+  /** @internal */
+  lossError(options?: ErrorOptions): LeaseExpiredError {
     return new LeaseExpiredError(`the lease of ${JSON.stringify(this.key)} has expired${this.#lease.note}`, options);
   }
 
@@ -116,26 +144,39 @@ export class Ticket implements AsyncDisposable {
    * The error is a `NotHeldError` if the lease had ended, and an `IndeterminateError` if no answer came.
    */
   release(): Promise<void> {
+    if (this.state === "keeping") return this.keeping!.then(() => this.release()); // no keep may follow a release
     this.released ??= this.releaseOnce();
     return this.released;
   }
 
   private async releaseOnce(): Promise<void> {
-    const { key, token, ends } = this.#lease;
-    this.#client.forget(this.#lease);
+    const [lease, lost, resent] = [this.#lease, this.lost, this.state === "doubtfulRelease"];
+    const enter = (state: State) => {
+      if (!lost) this.state = state;
+    };
+    enter("releasing");
+    this.#client.forget(lease);
     try {
-      this.confirmed = await this.#client.sendRelease(key, token, ends, this.resent);
-      if (!this.confirmed) {
-        const why = "a reply was lost, or the server lost the lock";
-        process.emitWarning(`the release of ${JSON.stringify(this.key)} is not confirmed: ${why}`, "TicketingWarning");
-      }
+      this.confirmed = await this.#client.sendRelease(
+        lease.key,
+        lease.token,
+        Math.min(lease.ends, this.keptUntil),
+        resent,
+      );
     } catch (error) {
-      if (error instanceof NotHeldError) error.message += this.#lease.note;
-      if (error instanceof IndeterminateError) {
-        this.resent = true; // and the next call sends another one
-        this.released = undefined;
+      if (error instanceof NotHeldError) {
+        if (!lost) this.lose(false); // this error tells the work
+        error.message += lease.note;
+      } else {
+        enter("doubtfulRelease");
+        this.released = undefined; // the next call sends another one
       }
       throw error;
+    }
+    enter("released");
+    if (!this.confirmed) {
+      const why = "a reply was lost, or the server lost the lock";
+      process.emitWarning(`the release of ${JSON.stringify(this.key)} is not confirmed: ${why}`, "TicketingWarning");
     }
   }
 
@@ -155,53 +196,83 @@ export class Ticket implements AsyncDisposable {
     this.expiry.abort(reason);
   }
 
-  /** @internal Whether `keep` has left the key locked. */
-  get staysLocked(): boolean {
-    return this.kept;
-  }
-
-  /** @internal Whether `keep` was called while the key was held, so that a leader's work is done. */
-  get finished(): boolean {
-    return this.keptInTime;
-  }
-
-  /** @internal Whether the key was released, or left locked by `keep`. */
+  /** @internal Whether a release was called, and the lock was not lost before. */
   get givenBack(): boolean {
-    return this.kept || this.released !== undefined;
+    return this.state === "releasing" || this.state === "doubtfulRelease" || this.state === "released";
   }
 
-  /** Leave the key locked until so long after its grant, and then free. */
+  /**
+   * Leave the key locked until so long after its grant, and then free.
+   *
+   * In the work of `hold`, `lead` or `lock`, a `NotExecutedError` changes nothing: the lease is still extended, and the
+   * work may try again. A `NotHeldError` means that the lock is lost, or was released.
+   */
   async keep(ms: number): Promise<void> {
     checkKeep(ms);
+    while (this.state === "keeping") await this.keeping;
+    const { job, lost } = this;
+    const completes = job && !lost && !this.givenBack;
     try {
-      await this.keepOrRelease(ms);
+      await (this.#lease.received + ms <= now() ? this.release() : this.keepOnce(ms));
     } catch (error) {
-      if (error instanceof NotHeldError) this.keptInTime = false;
+      if (completes && error instanceof IndeterminateError) job.done = true;
       throw error;
     }
+    if (completes) job.done = true;
   }
 
-  private async keepOrRelease(ms: number): Promise<void> {
-    const lease = this.#lease;
-    if (lease.received + ms <= now()) {
-      this.keptInTime ||= now() < lease.ends;
-      return this.release();
-    }
-    const most = await this.#client.maxHoldMs().finally(() => {
-      this.#client.forget(lease); // else it would be extended up to MAX_HOLD
-    });
+  private keepOnce(ms: number): Promise<void> {
     // After a crash, the server could accept an extension (protocol.md §3.11).
+    if (this.givenBack) throw new NotHeldError("the ticket was released");
+    if (this.remainingMs === 0) throw new NotHeldError(`the lease has expired${this.#lease.note}`);
+    const [lease, before] = [this.#lease, this.state];
+    const enter = (state: State) => {
+      if (this.state === "keeping") this.state = state;
+      this.keptUntil = Math.min(this.keptUntil, lease.received + ms);
+      this.#client.forget(lease);
+    };
+    this.state = "keeping";
+    const sent = this.sendKeep(ms).then(
+      () => enter("kept"),
+      (error: unknown) => {
+        if (error instanceof IndeterminateError) {
+          enter(before === "kept" ? "kept" : "doubtfulKeep");
+        } else if (error instanceof NotHeldError) {
+          lease.note ||= FREED;
+          if (this.state === "keeping") this.lose(before !== "kept");
+        } else {
+          if (this.state === "keeping") this.state = before;
+          if (!this.job) this.#client.forget(lease); // nobody may ever release it (§9.2)
+        }
+        throw error;
+      },
+    );
+    this.keeping = sent.catch(() => {});
+    return sent;
+  }
+
+  private async sendKeep(ms: number): Promise<void> {
+    const lease = this.#lease;
+    const most = await this.#client.maxHoldMs();
     if (now() >= lease.ends) throw new NotHeldError(`the lease has expired${lease.note}`);
     if (ms > most && lease.granted + ms > lease.ends) {
       throw new NoExtensionsError(`the key cannot stay locked for ${ms} ms: ${holdLimit(most)}`);
     }
-    this.kept = this.keptInTime = true;
-    await this.#client.keepLocked(lease, ms, most);
+    await this.#client.keepLocked(lease, ms, most, this.job !== undefined);
+  }
+
+  /** @internal Send the last request of a job (§9.3): a keep for so long, or else a release. */
+  finish(keepMs: number): Promise<void> | undefined {
+    this.job = undefined;
+    if (this.state === "keeping") return this.keeping!.then(() => this.finish(keepMs));
+    if (keepMs > 0 && !this.lost && this.relied) return this.keep(keepMs);
+    const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has had the result
+    return over ? undefined : this.release();
   }
 
   /** Release the key at the end of an `await using` block. The error is a `ReleaseError`. */
   [Symbol.asyncDispose](): Promise<void> {
-    return releaseAfterWork(this.key, this.kept ? Promise.resolve() : this.release());
+    return releaseAfterWork(this.key, this.released ?? this.finish(0));
   }
 }
 

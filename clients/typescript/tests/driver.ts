@@ -5,14 +5,18 @@
  */
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { PassThrough } from "node:stream";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import {
   BusyError,
   Client,
   IndeterminateError,
+  LeaseExpiredError,
   NotExecutedError,
   NotGrantedError,
   NotHeldError,
+  ReleaseError,
   type Ticket,
   WaitTimeoutError,
   type WorkOptions,
@@ -38,6 +42,8 @@ interface Request {
   ticket?: number;
   token: string;
   call: number;
+  form: "hold" | "lead" | "lock";
+  step: string;
 }
 
 interface Report {
@@ -48,6 +54,11 @@ interface Report {
   level?: number;
   token?: string;
   message?: string;
+  jobs?: boolean;
+  differences?: string[];
+  run?: number;
+  held?: boolean;
+  told?: number;
 }
 
 let client = new Client("127.0.0.1:1");
@@ -86,7 +97,13 @@ async function control(request: Request): Promise<Report> {
     const tls = request.ca ? { ca: readFileSync(request.ca) } : undefined;
     client = new Client(request.addresses, { secret: request.secret, tls, name: request.name });
   }
-  return { result: "ok", extensions: true, level: 2 };
+  return {
+    result: "ok",
+    extensions: true,
+    level: 2,
+    jobs: true,
+    differences: ["repeats_released_lead", "cancel_ends_held"],
+  };
 }
 
 function terms(request: Request): WorkOptions {
@@ -120,6 +137,53 @@ function hold(request: Request): Promise<Report> {
   });
 }
 
+/** The steps of each job. */
+const steps = new Map<number, PassThrough>();
+
+async function take(step: Request, ticket: Ticket): Promise<Report> {
+  if (step.step === "keep") await ticket.keep(step.keep! * 1000);
+  if (step.step === "release") await ticket.release();
+  if (step.step === "sleep") await sleep(step.wait! * 1000);
+  if (step.step === "hold") await client.hold(step.keys!, { waitMs: step.wait! * 1000 }, () => {});
+  return { result: "ok", token: String(ticket.token), held: ticket.held };
+}
+
+async function job(request: Request): Promise<Report> {
+  const [queue, cancel, own] = [new PassThrough({ objectMode: true }), new AbortController(), new Error("failed")];
+  steps.set(request.id, queue);
+  cancels.set(request.id, cancel);
+  const next = queue[Symbol.asyncIterator]();
+  let run = 0;
+  const work = async (ticket: Ticket) => {
+    const signals = request.form === "lock" ? [ticket.signal, cancel.signal] : [ticket.signal];
+    for (run++; ; ) {
+      const step = (await next.next()).value as Request;
+      const told = signals.find((signal) => signal.aborted);
+      if (step.step === "return") return;
+      if (step.step === "fail") throw own;
+      if (step.step === "stop") throw told?.reason;
+      await report(step, async () => ({ ...(await take(step, ticket)), run, told: told ? 1 : 0 }));
+    }
+  };
+  const { waitMs, leaseMs, keepMs, limit, shared } = terms(request);
+  const [key, options] = [request.keys![0]!, { leaseMs, signal: cancel.signal }];
+  try {
+    if (request.form === "hold") await client.hold(request.keys!, { ...options, waitMs, keepMs, limit, shared }, work);
+    if (request.form === "lead") await client.lead(key, options, work);
+    if (request.form === "lock") await client.lock(key, { ...options, budgetMs: 0, extend: true }, work);
+    return { result: "ok" };
+  } catch (error) {
+    const kinds = {
+      failed: error === own,
+      expired: error instanceof LeaseExpiredError,
+      cancelled: error === cancel.signal.reason,
+      release_failed: error instanceof ReleaseError,
+    };
+    const [result] = Object.entries(kinds).find(([, applies]) => applies) ?? [];
+    return result ? { result, message: String(error) } : failed(error);
+  }
+}
+
 async function call(request: Request): Promise<Report> {
   const ticket = tickets.get(request.ticket ?? 0);
   switch (request.do) {
@@ -135,6 +199,8 @@ async function call(request: Request): Promise<Report> {
     }
     case "run":
       return client.lockAll(request.keys!, terms(request), () => ({ result: "ok" }));
+    case "job":
+      return job(request);
     case "hold":
       return hold(request);
     case "inspect":
@@ -157,6 +223,7 @@ async function report(request: Request, act: (request: Request) => Promise<Repor
 for await (const line of createInterface({ input: process.stdin })) {
   const request = JSON.parse(line) as Request;
   if (["open", "close", "cancel"].includes(request.do)) await report(request, control);
+  else if (request.do === "step") steps.get(request.call)?.write(request);
   else void report(request, call);
 }
 process.exit();

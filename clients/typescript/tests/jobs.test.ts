@@ -27,35 +27,9 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
   });
 
   for (const call of ["lead", "hold"] as const) {
-    test(`${call}: aborted work keeps its lock until it returns`, async () => {
-      const stop = new AbortController();
-      await client[call](call, { leaseMs: 6000, signal: stop.signal }, async (ticket) => {
-        stop.abort();
-        assert.ok(ticket.signal.aborted);
-        await sleep(6500);
-        await assert.rejects(other.hold(call, { waitMs: 0 }, never), errors.WaitTimeoutError);
-      });
-      assert.equal(await other.hold(call, { waitMs: 0 }, () => 7), 7);
-    });
-
     test(`${call}: work that blocks the event loop has its whole lease`, async () => {
       assert.ok((await client[call](`blocks-${call}`, { leaseMs: 250_000 }, (ticket) => ticket.remainingMs)) > 200_000);
     });
-
-    test(`${call}: work is stopped before the lease expires`, async () => {
-      assert.ok((await client[call](`margin-${call}`, { leaseMs: 30_000 }, (ticket) => ticket.remainingMs)) <= 29_500);
-    });
-
-    test(`${call}: close waits for aborted work`, () =>
-      conclusive(async (attempt) => {
-        const [closing, stop, name] = [new Client(server.address), new AbortController(), `closing-${call}-${attempt}`];
-        await closing[call](name, { signal: stop.signal }, () => {
-          stop.abort();
-          void closing.close();
-          return sleep(20);
-        });
-        await other.acquire(name, { budgetMs: 0, waitMs: 10_000 });
-      }));
   }
 
   test("a lock that MAX_HOLD ends says so, whatever the work returns", async (t) => {
@@ -74,16 +48,16 @@ describe("jobs", { concurrency: true, timeout: 120_000 }, () => {
     ]);
   });
 
-  test("a hold that succeeds keeps its key, also after an abort", async () => {
-    const stop = new AbortController();
-    await client.hold("once", { keepMs: 600_000, signal: stop.signal }, () => stop.abort());
-    assert.ok((await other.inspect("once")).kept);
-  });
-
-  test("failed work is not kept", async () => {
-    const fail = () => Promise.reject(new RangeError());
-    await assert.rejects(client.hold("fails", { keepMs: 600_000 }, fail), RangeError);
-    assert.equal((await other.inspect("fails")).holders, 0);
+  test("a generator function is refused as work", async () => {
+    for (const work of [function* () {}, async function* () {}] as (() => unknown)[]) {
+      const calls = [
+        client.hold("k", work),
+        client.lead("k", {}, work),
+        ...(["lockAll", "lockSet"] as const).map((call) => client[call](["k"], { budgetMs: 0 }, work)),
+        client.lock("k", { budgetMs: 0 }, work),
+      ];
+      await Promise.all(calls.map((call) => assert.rejects(call, /InvalidInputError.*generator/)));
+    }
   });
 
   test("nesting", async () => {

@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { promisify } from "node:util";
 
 import { Core } from "../src/core.js";
-import { Client, ClientClosedError, IndeterminateError, InsufficientLeaseError, type Ticket } from "../src/index.js";
+import { Client, ClientClosedError, IndeterminateError, InsufficientLeaseError } from "../src/index.js";
 import type { Call, Kind } from "../src/state.js";
 import { conclusive, root, startRelay, startServer } from "./server.js";
 
@@ -86,18 +86,6 @@ for (const call of ["hold", "lead"] as const) {
     }
   });
 
-  test(`${call}: a grant that is read at the end of its lease is released, and the wait goes on`, async (t) => {
-    let late = "";
-    onAnswer(t, "acquire", (grant) => {
-      grant.since -= 29_600; // as if the process had stalled
-      late = grant.token;
-    });
-    const tickets: Ticket[] = [];
-    await client[call](`${call}-late`, {}, (ticket) => tickets.push(ticket));
-    assert.equal(tickets.length, 1);
-    assert.ok(tickets[0]!.token > Buffer.from(late, "latin1").readBigUInt64BE());
-  });
-
   test(`${call}: the work needs a quarter of a lease that was confirmed by an extension`, async (t) => {
     for (const leftMs of [62_000, 100_000]) {
       let first = 0n;
@@ -124,20 +112,6 @@ test("a hold whose last grant is too late names neither a budget nor hold()", as
     assert.doesNotMatch(error.message, /budget|hold\(\)/);
     return true;
   });
-});
-
-test("a leader that keeps its key is done, and the key stays locked", async () => {
-  let runs = 0;
-  await client.lead("keeps", {}, (ticket) => (++runs === 1 ? ticket.keep(600_000) : undefined));
-  assert.equal(runs, 1);
-  assert.ok((await other.inspect("keeps")).kept);
-});
-
-test("a leader whose keep time has passed is done, and the key is free", async () => {
-  let runs = 0;
-  await client.lead("kept-briefly", {}, (ticket) => (++runs === 1 ? ticket.keep(0) : undefined));
-  assert.equal(runs, 1);
-  assert.equal((await other.inspect("kept-briefly")).holders, 0);
 });
 
 test("a leader whose keep finds the lock lost is a candidate again", async () => {

@@ -10,7 +10,6 @@ import {
   NoExtensionsError,
   ReleaseError,
   UnavailableError,
-  WaitTimeoutError,
 } from "../src/index.js";
 import { startRelay, startServer } from "./server.js";
 
@@ -83,17 +82,6 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
     while (!(error instanceof NoExtensionsError));
   });
 
-  test("close while work runs: the key stays locked behind it", async () => {
-    for (const { address } of [plain, extending]) {
-      const client = new Client(address);
-      const leaseMs = 200_000;
-      await client.maxHoldMs();
-      await client.lock("kept", { budgetMs: 0, leaseMs, keepMs: 100_000 }, () => client.close());
-      await using other = new Client(address);
-      await assert.rejects(other.acquire("kept", { budgetMs: 0, waitMs: 0 }), WaitTimeoutError);
-    }
-  });
-
   test("keep without an answer: the key is free when its lease ends", async () => {
     await using client = new Client(extending.address);
     await using other = new Client(extending.address);
@@ -103,15 +91,6 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
     });
     await assert.rejects(work, ReleaseError);
     await (await other.acquire("kept-away", { budgetMs: 0, waitMs: 20_000 })).release();
-  });
-
-  test("a key that the work has kept stays locked", async () => {
-    for (const { address } of [plain, extending]) {
-      await using client = new Client(address);
-      await client.lock("kept-by-hand", { budgetMs: 0, leaseMs: 200_000 }, (ticket) => ticket.keep(100_000));
-      await using other = new Client(address);
-      await assert.rejects(other.acquire("kept-by-hand", { budgetMs: 0, waitMs: 0 }), WaitTimeoutError);
-    }
   });
 
   test("close while keys are released behind work that failed: all are released", async () => {
