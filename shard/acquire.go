@@ -70,6 +70,9 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 		s.reserve(part, i, e)
 		return Granted, 0
 	}
+	if a.Limit > 1 && s.journal.barsExtended() {
+		return Unsupported, 0
+	}
 	if e.kind == shared {
 		if o := s.chargeShare(now, e); o != Granted {
 			return o, 0

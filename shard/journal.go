@@ -23,6 +23,21 @@ type journal struct {
 
 func (j *journal) isExtended() bool { return j.gate != nil && j.gate.ExtendedRecords() }
 
+// A gate can close while an attempt waits, because a member is downgraded. So it is asked before
+// each grant is decided. What is decided is recorded, whatever the gate says by then.
+
+// barsExtended reports whether the gate forbids the grant of a key set or a share now.
+func (j *journal) barsExtended() bool { return j != nil && j.gate != nil && !j.gate.ExtendedRecords() }
+
+// barsMixing reports whether the gate forbids a grant beside another limit now.
+func (j *journal) barsMixing() bool {
+	if j == nil {
+		return false
+	}
+	gate, ok := j.gate.(replica.MixingGate)
+	return ok && !gate.MixedLimits()
+}
+
 // keptRecords is how many bytes of records a burst may leave memory for.
 const keptRecords = 1 << 20
 
@@ -87,7 +102,7 @@ func (s *Shard) recordGrant(i uint32, e *entry) {
 	j.grants++
 	j.pending.Push(expiry{lease.Never, e.token, i})
 	r := replica.Record{Kind: replica.RecordGrant, Token: e.token, Lease: uint32(e.leaseSeconds), Key: s.keysOf(e), Terms: s.termsOf(i, e)}
-	// The loop refuses sets and shares while the gate is closed. A name is just left out.
+	// For a set or a share, the gate was asked before the decision. A name is just left out.
 	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.isExtended() {
 		r.Kind = replica.RecordGrantWith
 	}

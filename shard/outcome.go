@@ -65,7 +65,7 @@ const (
 	// More outcomes that a loop gives.
 	Cancelled   // the attempt, if there was one, is withdrawn
 	OtherKeys   // the token holds a named key, but was granted for other keys
-	Unsupported // refused: a member of the cluster could not apply the record
+	Unsupported // refused: a member of the cluster could not apply the record; also from the shard
 
 	AboveMaxHold // the token holds the key, but the extension is too long
 	NotStored    // the extension needs the state directory, which cannot be written

@@ -173,6 +173,10 @@ func (s *Shard) advanceSet(now lease.Instant, st *set, o Outcome) {
 }
 
 func (s *Shard) grantSet(now lease.Instant, st *set) {
+	if s.journal.barsExtended() {
+		s.refuseSet(st, Unsupported)
+		return
+	}
 	i := st.parts[0].entry
 	o, token := s.grant(now, &st.Attempt, 0, i, s.entries.At(i), st.since)
 	if o != Granted {

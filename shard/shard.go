@@ -20,7 +20,7 @@ type Config struct {
 	Loops      int           // home loops there are; Session.Loop is below it
 	MaxHold    time.Duration // how long a key is held in all, at most, by extensions; 0: there are none
 	Journal    bool          // decisions are replicated: record them, and start leases with Confirm
-	Gate       replica.Gate  // says whether the journal may record names; nil: never
+	Gate       replica.Gate  // says whether names, sets, shares and mixed limits may be recorded; nil: all but names
 	Index      int           // of this shard, as Locator and Mail name it
 	Locator    Locator       // needed for key sets, Restore and Revert
 	Observer   Observer      // may be nil

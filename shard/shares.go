@@ -12,7 +12,7 @@ import (
 // hasRoom reports whether a key can take one more holder with that limit. During a pause a
 // shared key has none, because it may have holders that are not known.
 func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) bool {
-	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit, mix)
+	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit, mix && !s.journal.barsMixing())
 }
 
 // chargeShare takes a place among the active keys for one more holder, unless a holder
