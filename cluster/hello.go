@@ -56,8 +56,9 @@ type hello struct {
 	SecretShare []byte                `json:"secret_share,omitempty"` // of secrets
 	secrets     *credentials.Comparer // not sent
 
-	Sync time.Duration `json:"sync"` // how long its disk takes for a write, as a rule
-	Disk diskSpace     `json:"disk"`
+	Sync   time.Duration `json:"sync"`             // how long its disk takes for a write, as a rule
+	Stalls bool          `json:"stalls,omitempty"` // its disk has stalled lately
+	Disk   diskSpace     `json:"disk"`
 }
 
 func (h *hello) isLegacy() bool { return h.Format == 0 }
@@ -93,7 +94,7 @@ func (n *Node) hello() hello {
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.settings(), Started: n.began.UnixNano(),
 		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
-		SecretShare: secrets.Share(), secrets: secrets,
+		SecretShare: secrets.Share(), secrets: secrets, Stalls: n.writing.stallsLately(),
 	}
 }
 

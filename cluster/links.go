@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"ticketing.example/cluster/core"
@@ -47,9 +48,10 @@ type links struct {
 	change chan struct{} // holds one: the members may have changed, or a wire has ended
 	legacy sync.Map      // by ID: *legacyPeer
 
-	known     map[string]*peer // by name
-	slower    int              // looks in a row at which another node's disk was clearly faster
-	explained string           // why there is no cluster yet, as it was logged last
+	known       map[string]*peer // by name
+	slower      int              // looks in a row at which another node's disk was clearly faster
+	handingOver atomic.Bool      // a transfer because of a slow disk is in flight
+	explained   string           // why there is no cluster yet, as it was logged last
 }
 
 // peer is another node, as this one's links see it.

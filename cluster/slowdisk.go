@@ -20,9 +20,15 @@ const (
 )
 
 // maybeHandOver gives the lead away if another node's disk has been clearly faster
-// for a while: every grant waits for the leader's disk.
+// for a while: every grant waits for the leader's disk. The median follows slowly if each write
+// takes long, so a lag of maxDiskLag is enough too.
 func (l *links) maybeHandOver() {
 	n, v := l.node, l.node.view.Load()
+	if lag := time.Duration(n.writing.lag.Load()); v.Role == core.Leading && lag >= maxDiskLag && !l.handingOver.Load() {
+		n.log.Warn("slow disk: transferring leadership", "lag", lag)
+		l.handOver("")
+		return
+	}
 	own := time.Duration(n.meter.median.Load())
 	var best *peer
 	for _, p := range l.known {
@@ -41,8 +47,15 @@ func (l *links) maybeHandOver() {
 	}
 	l.slower = 0
 	n.log.Warn("slow disk: transferring leadership", "sync", own, "node", best.member.Name, "its_sync", l.said(best).Sync)
-	name := best.member.Name
+	l.handOver(best.member.Name)
+}
+
+// handOver transfers leadership in the background; without a name, to the voter with the longest log.
+func (l *links) handOver(name string) {
+	n := l.node
+	l.handingOver.Store(true)
 	go func() {
+		defer l.handingOver.Store(false)
 		ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 		defer cancel()
 		if err := n.Transfer(ctx, name); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -24,6 +25,17 @@ const (
 	// the same write on a quorum of followers. So a leader is replaced if its disk stalls or is the only
 	// slow one, and stays if no other leader would be faster.
 	leaderSlack = 3
+
+	// A write that takes minStall is a stall: it could cause an election. If another voter has had one
+	// within stallMemory, a new leader would be no better. Then this one stays until it has lagged
+	// behind its followers for maxDiskLag.
+	minStall    = 400 * time.Millisecond
+	stallMemory = time.Minute
+	maxDiskLag  = 3 * time.Second
+
+	// maxLagGap is the longest time between two slow writes that counts as lag. So under light load, too,
+	// a slow disk is replaced in time.
+	maxLagGap = 2 * time.Second
 )
 
 // diskWrite lends the driving goroutine's fields to the stand-in: it may use them while it holds
@@ -31,24 +43,49 @@ const (
 type diskWrite struct {
 	mu     sync.Mutex
 	began  time.Time
+	ended  time.Time     // the write before
 	others time.Duration // that a quorum of followers took for this write; 0: they are not done
 	begun  chan struct{} // holds one: a write has begun since the stand-in last looked
+
+	// Any goroutine.
+	stalled atomic.Pointer[time.Time] // when a stall was last seen; nil: never
+	lag     atomic.Int64              // ns in the latest writes in a row that a quorum of followers did much faster
 }
 
-func (w *diskWrite) set(began time.Time) {
+func (w *diskWrite) begin(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.began, w.others = began, 0
+	w.began, w.others = now, 0
+}
+
+func (w *diskWrite) end(now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch took := now.Sub(w.began); {
+	case w.others == 0 || took <= leaderSlack*w.others:
+		w.lag.Store(0)
+	case w.lag.Load() > 0 && w.began.Sub(w.ended) < maxLagGap:
+		w.lag.Add(int64(now.Sub(w.ended)))
+	default:
+		w.lag.Add(int64(took))
+	}
+	w.began, w.ended = time.Time{}, now
+}
+
+// stallsLately reports whether the disk has stalled within stallMemory.
+func (w *diskWrite) stallsLately() bool {
+	at := w.stalled.Load()
+	return at != nil && time.Since(*at) < stallMemory
 }
 
 // write calls f, which uses the disk and neither the core nor the wires.
 func (n *Node) write(f func() error) error {
-	n.writing.set(time.Now())
+	n.writing.begin(time.Now())
 	select {
 	case n.writing.begun <- struct{}{}:
 	default:
 	}
-	defer n.writing.set(time.Time{})
+	defer func() { n.writing.end(time.Now()) }()
 	return f()
 }
 
@@ -78,12 +115,29 @@ func (w *diskWrite) active() bool {
 	return !w.began.IsZero()
 }
 
+// leaderPatience returns for how long a leader sends heartbeats during the present write.
+func (n *Node) leaderPatience() time.Duration {
+	patience := leaderSlack * min(slices.Max(n.meter.last[:]), cmp.Or(n.writing.others, maxWrite))
+	peers := n.peers.Load()
+	for _, id := range n.view.Load().Voters {
+		if h := peers.of(id); id != n.id && h.Stalls && time.Since(h.at) < stallMemory {
+			return max(patience, maxDiskLag-time.Duration(n.writing.lag.Load()))
+		}
+	}
+	return patience
+}
+
 func (n *Node) maybeKeepAlive() {
 	n.writing.mu.Lock()
 	defer n.writing.mu.Unlock()
+	if n.writing.began.IsZero() {
+		return
+	}
 	took := time.Since(n.writing.began)
-	if n.writing.began.IsZero() || took < standInEvery/2 || took > maxWrite ||
-		n.core.Role() != core.Follower && took > leaderSlack*min(slices.Max(n.meter.last[:]), cmp.Or(n.writing.others, maxWrite)) {
+	if took >= minStall {
+		n.writing.stalled.Store(new(time.Now()))
+	}
+	if took < standInEvery/2 || took > maxWrite || n.core.Role() != core.Follower && took > n.leaderPatience() {
 		return
 	}
 	for _, w := range n.inbox.takeWires() {

@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"ticketing.example/cluster/state"
+)
+
+func TestLeaderPatience(t *testing.T) {
+	const fast, stall = 50 * time.Millisecond, 1500 * time.Millisecond
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3", ID: 3})
+	n.meter.synced(stall)
+	now := time.Now()
+	write := func(took, others time.Duration) {
+		n.writing.begin(now)
+		n.writing.others, now = others, now.Add(took)
+		n.writing.end(now)
+	}
+	want := func(when string, patience time.Duration) {
+		t.Helper()
+		n.writing.others = fast
+		if got := n.leaderPatience(); got != patience {
+			t.Errorf("%s: %v, want %v", when, got, patience)
+		}
+	}
+	n.note("stranger", &helloAnswer{hello: hello{ID: 9, Stalls: true}})
+	want("only its own disk stalls", leaderSlack*fast)
+	n.note("n2", &helloAnswer{hello: hello{ID: 2, Stalls: true}})
+	want("another disk stalls too", maxDiskLag)
+	write(stall, fast)
+	want("after one slow write", maxDiskLag-stall)
+	write(stall, fast)
+	want("after two", leaderSlack*fast)
+	write(time.Millisecond, 0)
+	want("after a fast write", maxDiskLag)
+	write(minStall, fast)
+	now = now.Add(maxLagGap)
+	write(minStall, fast)
+	want("after two that were far apart", maxDiskLag-2*minStall)
+	now = now.Add(time.Second)
+	write(minStall, fast)
+	want("after one that followed soon", maxDiskLag-3*minStall-time.Second)
+	write(stall, stall/leaderSlack)
+	want("after a write that was slow everywhere", maxDiskLag)
+	n.peers.Load().of(2).at = time.Now().Add(-stallMemory)
+	want("the other node has gone", leaderSlack*fast)
+}
+
+func TestHelloTellsOfAStallForAWhile(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2})
+	if n.maybeKeepAlive(); n.hello().Stalls {
+		t.Error("without a write")
+	}
+	n.writing.begin(time.Now().Add(-minStall))
+	if n.maybeKeepAlive(); !n.hello().Stalls {
+		t.Error("not during the stall")
+	}
+	n.writing.stalled.Store(new(time.Now().Add(-stallMemory)))
+	if n.hello().Stalls {
+		t.Error("long after it")
+	}
+}
