@@ -246,3 +246,23 @@ func TestDrainWaitsForWithheld(t *testing.T) {
 		p.wantError("not_active")
 	})
 }
+
+// A former leader could give each of these answers from a state that is out of date.
+func TestAnswersWithoutARecordNeedProofOfLeadership(t *testing.T) {
+	srv, log := startLeader(t, 1, extending)
+	log.confirmAll()
+	p := dial2(t, srv, "a", 0, 1)
+	token := p.token(0, 200, "k")
+	for reply, request := range map[codec.Op][]byte{
+		codec.OpInspected: codec.AppendInspect(nil, 1, "k"),
+		codec.OpTimeout:   acquireWith(2, 0, 1, "k"),
+		codec.OpNotHeld:   codec.AppendRelease(nil, token+1, "k"),
+		codec.OpCancelled: codec.AppendCancel(nil, 3, "k"),
+		codec.OpRefused:   codec.AppendRenew(nil, token, 1<<31, 1, "k"),
+	} {
+		p.do(request, reply)
+		if turn := log.last(srv.loops[0]); !turn.Read || len(turn.Records) != 0 {
+			t.Errorf("%c: %+v", reply, turn)
+		}
+	}
+}
