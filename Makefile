@@ -11,14 +11,16 @@ ROUNDS    ?= 10
 export PATH := $(PATH):/usr/sbin:/sbin
 
 # Tests that run the built program, or that draw schedules on one goroutine: the
-# race detector would only slow them down. RACED are all others. The packages that take
-# longest come first.
-SYSTEM = internal/test/recipes internal/test/chaos internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node internal/gateway deploy internal/test/soak cluster/sim internal/test/servertest internal/statedir internal/test/rules internal/test/compat
-RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM)),$(shell go list ./...))
+# race detector would only slow them down. CHECKED are those among them that run with the
+# checks of debug builds, as does the program that they start. RACED are all others. The packages
+# that take longest come first.
+CHECKED = internal/test/chaos internal/test/soak cluster/sim
+SYSTEM = internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
+RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM) $(CHECKED)),$(shell go list ./...))
 
 # DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes
 # allocations, so tests whose name matches ALLOCS also run without it.
-DEBUG  = ./internal/invariants ./internal/slab ./shard
+DEBUG  = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard
 DRAWN  = ./client ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
 
@@ -46,7 +48,7 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system once bench compare-once compare profile \
+.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system checked once bench compare-once compare profile \
 	compare-client soak chaos chaos-broken failover fuzz dist upgrade baseline module clean
 
 help: ## show this help
@@ -63,7 +65,7 @@ build: ## build bin/ticketing
 
 test: ## check everything that this machine has the tools for, and list what was skipped
 	@export TEST_SKIPPED=$$(mktemp) && trap 'rm -f "$$TEST_SKIPPED"' EXIT; \
-	$(MAKE) --no-print-directory --keep-going --jobs=5 system race clients vet once compare-once; status=$$?; \
+	$(MAKE) --no-print-directory --keep-going --jobs=6 system checked race clients vet once compare-once; status=$$?; \
 	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (make deps installs the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
 	else echo "Nothing was skipped."; fi; exit $$status
 
@@ -103,7 +105,10 @@ race: ## the tests within one process, and fuzz seeds, with the race detector an
 	$(RACE) -tags debug -p 4 $(RACED)
 
 system: ## the tests that run the built program; most of them wait, so many run at once
-	go $(TEST) -p 6 $(addprefix ./,$(SYSTEM))
+	go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
+
+checked: ## the chaos, soak and simulation tests, with the checks of debug builds
+	go $(TEST) -tags debug -p 2 $(addprefix ./,$(CHECKED))
 
 once: ## without the race detector: allocation tests, and each benchmark once
 	@out=$$(go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./... 2>&1) || { echo "$$out"; exit 1; }; \
@@ -145,7 +150,7 @@ compare-java: build ## the Java client compared with Redisson (needs Maven and r
 	cd clients/java/compare && java -cp "target/classes:$$(cat target/classpath)" example.ticketing.compare.Compare
 
 chaos: ## inject faults into a loaded cluster for CHAOS (5m) and check the history; SEED=n sets the seed
-	go run ./internal/test/chaos/run -for $(CHAOS) $(if $(SEED),-seed $(SEED))
+	go run -tags debug ./internal/test/chaos/run -for $(CHAOS) $(if $(SEED),-seed $(SEED))
 
 chaos-broken: ## chaos with planted bugs: each must be detected
 	go run ./internal/test/chaos/run -broken -for $(if $(filter 5m,$(CHAOS)),25s,$(CHAOS)) $(if $(SEED),-seed $(SEED))
@@ -154,17 +159,17 @@ failover: ## kill and move the leader under load, ROUNDS (10) times, and report 
 	go run ./internal/test/chaos/run -failover $(ROUNDS)
 
 soak: ## hostile load on a real server for SOAK (10m), each race at the clock's edges a million times, the client over a bad network
-	SOAK=$(SOAK) go test -count=1 -v -timeout 0 -run 'TestEdges|TestSocketEdges' ./shard ./loop
-	SOAK=$(SOAK) go test -count=1 -v -timeout 0 -run TestBadNetwork ./client
-	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -count=1 -v -timeout 0 ./internal/test/soak
+	SOAK=$(SOAK) go test -tags debug -count=1 -v -timeout 0 -run 'TestEdges|TestSocketEdges' ./shard ./loop
+	SOAK=$(SOAK) go test -tags debug -count=1 -v -timeout 0 -run TestBadNetwork ./client
+	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -tags debug -count=1 -v -timeout 0 ./internal/test/soak
 
 fuzz: ## randomized tests with new seeds, and each fuzz target for FUZZTIME (30s)
-	SEED=$(or $(SEED),new) go $(TEST) -count=1 $(DRAWN)
+	SEED=$(or $(SEED),new) go $(TEST) -tags debug -count=1 $(DRAWN)
 	@for package in $$(go list ./...); do \
 		targets=$$(go test -vet=off -list '^Fuzz' $$package) || exit; \
 		for target in $$(echo "$$targets" | grep '^Fuzz'); do \
 			echo "$$package $$target"; \
-			go test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 2s $$package || exit; \
+			go test -tags debug -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 2s $$package || exit; \
 		done; \
 	done
 

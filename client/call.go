@@ -3,10 +3,12 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 )
 
 // callKind is what a call sends.
@@ -70,7 +72,44 @@ const (
 	callAbandoned
 	// callDropped: its caller left while it was queued. The queue owns it.
 	callDropped
+	// callFreed: in the pool. Only debug builds use it.
+	callFreed
 )
+
+// nextStates has a bit for each state that may follow a state.
+var nextStates = [...]uint8{
+	// A call that takes the place of another is abandoned at once. One that was never submitted is freed.
+	callQueued:    1<<callFlying | 1<<callSettled | 1<<callDropped | 1<<callAbandoned | 1<<callFreed,
+	callFlying:    1<<callQueued | 1<<callSettled | 1<<callAbandoned,
+	callSettled:   1<<callSettled | 1<<callFreed, // endQueued claims a call before it writes the verdict
+	callAbandoned: 1 << callFreed,
+	callDropped:   1 << callFreed,
+	callFreed:     1 << callQueued,
+}
+
+// atomicState is the state of a call. Debug builds check each transition.
+type atomicState struct{ atomic.Uint32 }
+
+func (s *atomicState) Store(next callState) {
+	if invariants.Debug {
+		checkTransition(s.Swap(next), next)
+		return
+	}
+	s.Uint32.Store(next)
+}
+
+func (s *atomicState) CompareAndSwap(from, to callState) bool {
+	if invariants.Debug {
+		checkTransition(from, to)
+	}
+	return s.Uint32.CompareAndSwap(from, to)
+}
+
+func checkTransition(from, to callState) {
+	if nextStates[from]&(1<<to) == 0 {
+		panic(invariants.Violation(fmt.Sprintf("a call cannot go from state %d to %d", from, to)))
+	}
+}
 
 // verdict is how a call ended.
 type verdict uint8
@@ -96,7 +135,7 @@ const (
 type call struct {
 	request
 
-	state   atomic.Uint32
+	state   atomicState
 	session atomic.Pointer[session] // set while flying; changes only under that session's lock
 
 	// present: a caller waits for a release. The one that swaps it to false, the
@@ -160,6 +199,9 @@ func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant)
 	k, ok := c.calls.Get().(*call)
 	if !ok {
 		k = &call{done: make(chan struct{}, 1)}
+		if invariants.Debug {
+			k.state.Store(callFreed)
+		}
 	}
 	k.kind, k.id, k.key, k.deadline = kind, id, key, deadline
 	k.state.Store(callQueued)
@@ -172,6 +214,10 @@ func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant)
 
 // free puts a call back into the pool. No other goroutine may have it.
 func (c *Client) free(k *call) {
+	if invariants.Debug {
+		k.state.Store(callFreed)
+		invariants.Assert(len(k.done) == 0, "the next caller does not get the signal of this one")
+	}
 	k.request = request{}
 	k.session.Store(nil)
 	c.calls.Put(k)
@@ -237,12 +283,18 @@ func (c *Client) roundTrip(ctx context.Context, k *call) request {
 // settle writes a verdict that is not a grant. The caller has moved k to
 // callSettled, or is about to, and calls deliver once it holds no lock.
 func (k *call) settle(v verdict, cause error) {
+	if invariants.Debug {
+		invariants.Assert(k.verdict == verdictNone && v != verdictNone, "a call gets one verdict")
+	}
 	k.verdict, k.cause = v, cause
 	k.state.Store(callSettled)
 }
 
 // deliver hands a settled call to its caller, if that still waits. No lock is held.
 func (c *Client) deliver(k *call) {
+	if invariants.Debug {
+		invariants.Assert(k.state.Load() == callSettled && k.verdict != verdictNone, "only a settled call is delivered")
+	}
 	if k.kind == kindAcquire {
 		c.resume(k)
 		return

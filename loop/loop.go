@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 	"ticketing.example/internal/queue"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
@@ -225,6 +226,11 @@ func (l *loop) survive() {
 	p := recover()
 	if p == nil {
 		return
+	}
+	if invariants.Debug {
+		if _, ok := p.(invariants.Violation); ok { // no test may miss it
+			panic(p)
+		}
 	}
 	l.srv.panics.Add(1)
 	stack := string(debug.Stack())

@@ -6,6 +6,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 	"ticketing.example/shard"
 )
 
@@ -175,6 +176,9 @@ func (l *loop) postOutboxes(all bool) {
 // postShardMail sends the mail of our shard now, ahead of the outboxes and of all replies (shard.Mail).
 func (l *loop) postShardMail() {
 	for mail := l.shard.TakeMail(); len(mail) > 0; {
+		if invariants.Debug {
+			l.checkShardMail()
+		}
 		b, to, others := newBatch(), mail[0].To, mail[:0]
 		for _, m := range mail {
 			if m.To == to {

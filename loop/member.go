@@ -7,6 +7,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 	"ticketing.example/internal/queue"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
@@ -137,6 +138,9 @@ func (m *member) submitTurn() {
 	if answers == nil && len(l.shard.Records()) == 0 {
 		return
 	}
+	if invariants.Debug {
+		m.checkTurn()
+	}
 	var next []byte
 	if n := len(m.spare); n > 0 {
 		next = m.spare[n-1]
@@ -182,6 +186,9 @@ func (m *member) postConfirmed() {
 	}
 	m.news.Store(false)
 	upTo := m.confirmed.Load()
+	if invariants.Debug {
+		m.checkConfirmed(upTo)
+	}
 	confirmed := 0
 	for confirmed < m.turns.Len() && m.turns.At(confirmed).seq <= upTo {
 		confirmed++

@@ -5,6 +5,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 	"ticketing.example/lease"
 )
 
@@ -35,6 +36,9 @@ func (l *loop) frameBuffer(s *session) *bytebufferpool.ByteBuffer {
 
 // reply appends the reply to m.
 func (l *loop) reply(s *session, m *message, status codec.Status) {
+	if invariants.Debug {
+		s.checkReply()
+	}
 	var r codec.Result // a literal would be built and then copied
 	r.Keys, r.ID, r.Token, r.Status, r.Tag = m.Keys, m.ID, m.Token, status, m.Tag
 	if status == codec.StatusMoved {
@@ -57,6 +61,9 @@ func (l *loop) reply(s *session, m *message, status codec.Status) {
 
 // sendNotice appends a frame that answers no request.
 func (l *loop) sendNotice(s *session, frame []byte) {
+	if invariants.Debug {
+		s.checkReply()
+	}
 	_, _ = l.frameBuffer(s).Write(frame)
 	s.out.replies++
 	addItem(s.out.ledger, len(frame), replyItem)

@@ -8,6 +8,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 	"ticketing.example/shard"
 )
 
@@ -50,6 +51,9 @@ func (srv *Server) address(m *message, keys []byte) (dst int) {
 // ask takes a request of s to the shard of its key. It returns false when the
 // request has to wait; s.pause then has the reason.
 func (l *loop) ask(s *session, r *request) bool {
+	if invariants.Debug {
+		s.checkRequest()
+	}
 	if s.isFull() {
 		s.pause = untilRead
 		return false
@@ -160,6 +164,9 @@ func (l *loop) answer(m *message) {
 		l.srv.operatorReleases.answer(m)
 		return
 	}
+	if invariants.Debug {
+		l.checkAnswer(m)
+	}
 	l.vacated[m.place]++
 	s := l.lookup(m.session)
 	if s == nil || s.state >= flushing {
@@ -167,6 +174,9 @@ func (l *loop) answer(m *message) {
 			l.releaseGrant(m.Keys, m.Token)
 		}
 		return
+	}
+	if invariants.Debug {
+		defer s.checkCounts()
 	}
 	if m.task != endOfWait { // that changes nothing but the output
 		l.touch(s)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 	"ticketing.example/shard"
 )
 
@@ -131,6 +132,9 @@ func (l *loop) toSession(m *message) {
 func (l *loop) deliver(m *message) {
 	if l.member.withhold(m) {
 		return
+	}
+	if invariants.Debug {
+		l.checkUnwithheld(m)
 	}
 	if home := l.neighbour(int(m.session.Loop)); home != nil {
 		home.answer(m)

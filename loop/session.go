@@ -9,6 +9,7 @@ import (
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/internal/access"
+	"ticketing.example/internal/invariants"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
@@ -104,6 +105,9 @@ const (
 
 // enter moves s into its next state. No other function changes the state.
 func (l *loop) enter(s *session, next state) {
+	if invariants.Debug {
+		s.checkEnter(next)
+	}
 	if next != flushing || s.state < halfClosed { // an end has its time in all, flushing included
 		s.since = l.now
 	}

@@ -5,6 +5,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/invariants"
 )
 
 // settle does the next step for a session that this turn changed: it sends the
@@ -51,6 +52,9 @@ func (s *session) isFlushed() bool {
 
 // appendLastFrame completes the output with the last frame that the end has.
 func (l *loop) appendLastFrame(s *session) {
+	if invariants.Debug {
+		s.checkLastFrame()
+	}
 	var frame [codec.MaxFrame + 1]byte
 	switch {
 	case s.wire.FailsPerRequest(): // it has none

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/invariants"
 )
 
 // ErrDefect is wrapped by the error of a node whose decisions do not fit the
@@ -126,6 +127,11 @@ func (c *Core) confirm() {
 	}
 	for loop, seq := range c.turns.confirm {
 		if seq != 0 {
+			if invariants.Debug {
+				invariants.Assert(c.role == Leading, "only a leader confirms")
+				invariants.Assert(c.turns.told[loop] < seq && seq <= c.turns.submitted[loop], "confirmations rise, and are of submitted turns")
+				c.turns.told[loop] = seq
+			}
 			c.notice(Notice{Kind: NoticeConfirm, Loop: loop, Seq: seq})
 			c.turns.confirm[loop] = 0
 		}

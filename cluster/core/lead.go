@@ -9,6 +9,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/invariants"
 )
 
 // changeRole follows what raft and the log say about the lead.
@@ -44,6 +45,10 @@ func (c *Core) changeRole() {
 
 // serve lets the server execute requests.
 func (c *Core) serve() {
+	if invariants.Debug {
+		invariants.Assert(c.isLeader && c.machine.Term() == c.term, "a leader serves once all earlier entries are applied")
+		invariants.Assert(c.turns.unconfirmed() == 0 && len(c.turns.queue) == 0, "no turn outlives its epoch")
+	}
 	c.role = Leading
 	c.epoch++
 	c.doubt = 0

@@ -6,6 +6,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/invariants"
 )
 
 // Submit takes a turn. It is confirmed, or a Depose comes first; a turn of an
@@ -14,6 +15,10 @@ func (c *Core) Submit(t replica.Turn) {
 	if c.role != Leading || t.Epoch != c.epoch {
 		c.counts.Dropped++
 		return
+	}
+	if invariants.Debug {
+		invariants.Assert(t.Seq > c.turns.submitted[t.Loop], "the turns of a loop are submitted in order")
+		c.turns.submitted[t.Loop] = t.Seq
 	}
 	c.turns.queue = append(c.turns.queue, t)
 }
@@ -47,11 +52,16 @@ type turns struct {
 	clockLimit time.Duration // the clock stands still here until the core has told the server of the entries in confirm
 
 	entry []byte // reused after each proposal: raft copies what it is given (TestRaftCopiesWhatIsProposed)
+
+	submitted, told []uint64 // only in debug builds; by loop: the last turn submitted, and in a NoticeConfirm
 }
 
 func (q *turns) init(loops int) {
 	q.proposed = make([]uint64, loops)
 	q.confirm = make([]uint64, loops)
+	if invariants.Debug {
+		q.submitted, q.told = make([]uint64, loops), make([]uint64, loops)
+	}
 	q.clockLimit = forever
 	q.ring = make([]batch, 64)
 	for i := range q.ring {
@@ -121,6 +131,9 @@ func (c *Core) header(seq uint64) state.Header {
 // raft dropped it.
 func (c *Core) proposeEntry() *batch {
 	q := &c.turns
+	if invariants.Debug {
+		invariants.Assert(c.isLeader && c.term == c.leadTerm, "decisions are proposed in the term that made them")
+	}
 	state.Seal(q.entry)
 	if c.raft.Propose(q.entry) != nil {
 		return nil
@@ -219,6 +232,11 @@ func (q *turns) takeDone() {
 
 // take takes the first batch out and confirms it.
 func (q *turns) take(b *batch) {
+	if invariants.Debug {
+		invariants.Assert(b == q.at(q.head), "batches are confirmed in order")
+		invariants.Assert(b.read || b.seq == q.settled, "an entry is confirmed when it is applied")
+		invariants.Assert(!b.read || b.done || q.firstEntry() != nil && q.firstEntry().seq == q.settled, "a read is confirmed by its proof, or by a later entry")
+	}
 	for loop, seq := range b.upTo {
 		q.confirm[loop] = max(q.confirm[loop], seq)
 	}

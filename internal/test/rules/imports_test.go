@@ -21,12 +21,12 @@ var mayImport = map[string][]string{
 	"shard":           {"internal/quota", "lease", "cluster/replica", "internal/histogram", "internal/invariants", "internal/queue", "internal/slab"},
 	"internal/procs":  {},
 	"internal/access": {"auth", "codec", "internal/quota", "internal/credentials", "internal/setting"},
-	"loop":            {"internal/access", "internal/quota", "codec", "auth", "shard", "lease", "cluster/replica", "internal/slab", "internal/queue", "internal/procs", "internal/statedir"},
-	"client":          {"codec", "auth"},
+	"loop":            {"internal/access", "internal/quota", "codec", "auth", "shard", "lease", "cluster/replica", "internal/invariants", "internal/slab", "internal/queue", "internal/procs", "internal/statedir"},
+	"client":          {"codec", "auth", "internal/invariants"},
 	"client/scripted": {"codec", "auth"},
 	"cluster": {"cluster/core", "cluster/state", "cluster/replica", "internal/credentials", "internal/histogram", "internal/connlimit",
 		"cluster/internal/storage", "cluster/internal/transport", "internal/statedir"},
-	"cluster/core":    {"cluster/state", "cluster/replica"},
+	"cluster/core":    {"cluster/state", "cluster/replica", "internal/invariants"},
 	"cluster/state":   {"cluster/replica", "codec"},
 	"cluster/replica": {"codec", "internal/histogram"},
 	"cluster/sim":     {}, // tests alone
@@ -57,7 +57,7 @@ var mayImport = map[string][]string{
 	"internal/test/compat":     {},
 	"internal/logbuffer":       {},
 	"internal/test/seed":       {},
-	"internal/test/servertest": {"cluster/replica", "internal/certs", "internal/signals", "internal/test/need"},
+	"internal/test/servertest": {"cluster/replica", "internal/certs", "internal/invariants", "internal/signals", "internal/test/need"},
 	"internal/setting":         {},
 	"internal/credentials":     {"auth", "internal/setting"},
 	"internal/certs":           {},
@@ -132,7 +132,7 @@ func importDirections(tr *tree) (all []violation) {
 }
 
 // withoutDependencies are the packages that a program imports with the client.
-var withoutDependencies = []string{"client", "client/scripted", "codec", "auth"}
+var withoutDependencies = []string{"client", "client/scripted", "codec", "auth", "internal/invariants"}
 
 // The client brings no other module into a program.
 func TestClientHasNoDependencies(t *testing.T) {

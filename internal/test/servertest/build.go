@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/invariants"
 )
 
 // Settings of all tests that run the program, from the environment.
@@ -45,7 +47,11 @@ var Build = sync.OnceValues(func() (path string, err error) {
 	if os.Getenv(raceVariable) != "" {
 		name, args = name+"-race", append(args, "-race")
 	}
-	if tags := os.Getenv(tagsVariable); tags != "" {
+	tags := os.Getenv(tagsVariable)
+	if tags == "" && invariants.Debug {
+		tags = "debug"
+	}
+	if tags != "" {
 		name, args = name+"-"+tags, append(args, "-tags="+tags)
 	}
 	dir := filepath.Join(root, "bin", "test")

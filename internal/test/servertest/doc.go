@@ -8,5 +8,5 @@
 //
 //	TEST_BINARY=path  the program, instead of one that is built
 //	TEST_RACE=1       it is built with the race detector
-//	TEST_TAGS=...     build tags for it, such as debug
+//	TEST_TAGS=...     build tags for it; by default debug, if the caller is built with that
 package servertest

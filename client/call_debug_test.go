@@ -1,0 +1,30 @@
+//go:build debug
+
+package client
+
+import (
+	"testing"
+
+	"ticketing.example/internal/invariants"
+)
+
+func TestDebugBites(t *testing.T) {
+	for name, mistake := range map[string]func(*Client, *call){
+		"freed twice":         func(c *Client, k *call) { c.free(k); c.free(k) },
+		"freed while flying":  func(c *Client, k *call) { k.state.Store(callFlying); c.free(k) },
+		"sent after settling": func(_ *Client, k *call) { k.settle(verdictBusy, nil); k.state.Store(callFlying) },
+		"two verdicts":        func(_ *Client, k *call) { k.settle(verdictBusy, nil); k.settle(verdictGranted, nil) },
+		"delivered unsettled": func(c *Client, k *call) { c.deliver(k) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := new(Client)
+			k := c.newCall(kindAcquire, 1, "k", never)
+			defer func() {
+				if _, ok := recover().(invariants.Violation); !ok {
+					t.Error("not found")
+				}
+			}()
+			mistake(c, k)
+		})
+	}
+}

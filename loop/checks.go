@@ -1,0 +1,61 @@
+package loop
+
+import (
+	"ticketing.example/internal/invariants"
+	"ticketing.example/shard"
+)
+
+// The checks of debug builds: what replies rely on. Each is called under "if invariants.Debug".
+
+// checkCounts checks what the end of a session relies on. Its last frame waits until asked is 0,
+// and says that nothing unanswered was executed.
+func (s *session) checkCounts() {
+	invariants.Assert(s.asked >= 0, "a request gets one answer")
+	invariants.Assert(0 <= s.storing && s.storing <= s.asked, "the requests that wait for the disk are among those that were asked")
+	invariants.Assert(s.parked >= 0, "a wait ends once, and after the answer Parked")
+}
+
+func (s *session) checkEnter(next state) {
+	invariants.Assert(next >= s.state, "the state of a session only advances")
+}
+
+func (s *session) checkRequest() {
+	invariants.Assert(s.state == open && s.pause == running, "only an open session that does not wait makes requests")
+	invariants.Assert(s.wire.Level2 == (s.tenure != nil && s.tenure.served), "level 2 begins when the predecessors are closed")
+}
+
+func (s *session) checkReply() {
+	invariants.Assert(s.state < flushing, "nothing follows the last frame")
+}
+
+func (s *session) checkLastFrame() {
+	invariants.Assert(s.asked == 0, "the last frame follows all answers")
+}
+
+func (l *loop) checkAnswer(m *message) {
+	invariants.Assert(int(m.session.Loop) == l.idx && m.outcome != 0, "an answer has an outcome, and goes to the loop of its session")
+	invariants.Assert(m.outcome != shard.Granted || m.Token != 0, "a grant has a token")
+}
+
+// checkUnwithheld checks an answer that does not wait for the log.
+func (l *loop) checkUnwithheld(m *message) {
+	invariants.Assert(!l.member.withholds() || m.outcome == shard.Undone, "in a cluster, every decision waits for its confirmation")
+}
+
+// checkShardMail checks the second rule of shard.Mail.
+func (l *loop) checkShardMail() {
+	invariants.Assert(len(l.shard.Changes()) == 0 && (!l.member.withholds() || len(l.shard.Records()) == 0),
+		"mail leaves after the records and changes that were made before it")
+}
+
+func (m *member) checkTurn() {
+	invariants.Assert(m.deciding != 0, "only a leader submits turns")
+	invariants.Assert(m.epoch == 0 || m.epoch == m.deciding, "requests are decided in the epoch that took them")
+}
+
+func (m *member) checkConfirmed(upTo uint64) {
+	invariants.Assert(upTo <= m.seq, "only submitted turns are confirmed")
+	if n := m.turns.Len(); n > 0 {
+		invariants.Assert(m.turns.At(0).seq+uint64(n-1) == m.seq, "turns are confirmed in order, without a gap")
+	}
+}
