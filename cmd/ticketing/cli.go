@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -64,13 +65,24 @@ func newParser(into *cli, p *process) (*kong.Kong, error) {
 // environment resolves a flag that was not given by its variable. A variable
 // that is set counts as given, even when it is empty.
 func environment(environ []string) kong.Resolver {
-	return kong.ResolverFunc(func(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any, error) {
+	return kong.ResolverFunc(func(ctx *kong.Context, _ *kong.Path, flag *kong.Flag) (any, error) {
+		if ignoresEnvironment(ctx) {
+			return nil, nil
+		}
 		for _, name := range flag.Envs {
 			if value, ok := lookup(environ, name); ok {
 				return value, nil
 			}
 		}
 		return nil, nil
+	})
+}
+
+// ignoresEnvironment reports whether the command is serve --throwaway, on which the settings of a real
+// server must have no effect.
+func ignoresEnvironment(ctx *kong.Context) bool {
+	return slices.ContainsFunc(ctx.Path, func(step *kong.Path) bool {
+		return step.Flag != nil && step.Flag.Name == "throwaway" && ctx.FlagValue(step.Flag) == true
 	})
 }
 
@@ -102,6 +114,9 @@ func (p *process) run(ctx context.Context, args []string) error {
 	}
 	if err != nil {
 		return plain(err)
+	}
+	if ignoresEnvironment(chosen) {
+		p.environ = nil
 	}
 	if command := chosen.Selected(); len(variablesOf(command)) > 0 {
 		if err := checkVariables(chosen.Model.Node, p.environ); err != nil {

@@ -73,6 +73,8 @@ type serveCmd struct {
 
 	Check bool `help:"Validate settings, files and limits, then exit (0 if valid). Binds no port."`
 
+	Throwaway bool `help:"Run a server for tests: free loopback ports, printed as JSON; nothing stored; no variables read. Exits when stdin closes."`
+
 	clusterFlags
 }
 
@@ -109,6 +111,11 @@ const gcPercent = 50
 // Run checks the settings against each other, then starts a node and returns
 // when it has ended. Every check is done before a port is bound.
 func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) error {
+	if c.Throwaway {
+		if err := c.makeThrowaway(command); err != nil {
+			return err
+		}
+	}
 	dropped := p.unblockOutput()
 	log := c.logger(p.stderr)
 	cfg, err := c.config(ctx, log)
@@ -143,6 +150,9 @@ func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) e
 	}
 	c.warn(log, cfg)
 	cfg.Stdout, cfg.DroppedLogLines = p.stdout, dropped
+	if c.Throwaway {
+		return runThrowaway(ctx, p, cfg)
+	}
 	return node.Run(ctx, *cfg)
 }
 

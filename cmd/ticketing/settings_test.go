@@ -31,7 +31,7 @@ func parse(t *testing.T, environ []string, args ...string) (*serveCmd, error) {
 // serveFlags returns the settings of serve that are shown to users: its flags
 // but for --check, which is none.
 func serveFlags(t *testing.T) []*kong.Flag {
-	return slices.DeleteFunc(flagsOf(t, "serve"), func(f *kong.Flag) bool { return f.Name == "check" })
+	return slices.DeleteFunc(flagsOf(t, "serve"), func(f *kong.Flag) bool { return f.Name == "check" || f.Name == "throwaway" })
 }
 
 // model returns the command line as kong sees it.

@@ -50,7 +50,16 @@ type Config struct {
 	Stdout  io.Writer // is told the addresses
 	Logger  *slog.Logger
 
-	DroppedLogLines func() uint64 // nil: none are dropped
+	DroppedLogLines func() uint64   // nil: none are dropped
+	Serving         func(Addresses) // called once, when all ports serve; may be nil
+}
+
+// Addresses are the bound ports of a node; empty: off.
+type Addresses struct {
+	Client string `json:"addr"`
+	HTTP   string `json:"http_addr"`
+	Admin  string `json:"admin_addr"`
+	V3     string `json:"v3_addr"`
 }
 
 // node is a running server with its admin endpoint, from binding the ports to
@@ -265,24 +274,28 @@ func (n *node) awaitReady(ended <-chan error) error {
 // programs, one line for each listener. The line of the client port is the last.
 func (n *node) announce(adminListener net.Listener) {
 	n.log.Info("serving", "version", n.Build.Version, "commit", n.Build.Commit, "pid", os.Getpid())
+	var addrs Addresses
 	if adminListener != nil {
-		n.listening("admin", adminListener.Addr())
+		addrs.Admin = n.listening("admin", adminListener.Addr())
 	}
 	if v3 := n.server.V3(); v3 != nil {
-		n.listening("v3", v3.Addr)
+		addrs.V3 = n.listening("v3", v3.Addr)
 		n.log.Info("protocol 3", "fingerprint", fmt.Sprintf("%x", v3.Fingerprint), "slot", v3.Slot)
 	}
 	if n.httpListener != nil {
-		n.listening("http", n.httpListener.Addr())
+		addrs.HTTP = n.listening("http", n.httpListener.Addr())
 	}
-	n.listening("client", n.server.Addr())
+	addrs.Client = n.listening("client", n.server.Addr())
+	if n.Serving != nil {
+		n.Serving(addrs)
+	}
 	if n.member != nil {
 		n.log.Info("cluster mode enabled", "cluster", n.Cluster.Cluster, "node", n.Cluster.Node,
 			"clients_come_to", n.Cluster.Client, "data", n.Cluster.Dir)
 	}
 }
 
-func (n *node) listening(what string, addr net.Addr) {
+func (n *node) listening(what string, addr net.Addr) string {
 	n.log.Info("listening", "what", what, "addr", addr.String())
 	if what == "admin" {
 		n.log.Info("dashboard available", "url", dashboardURL(addr))
@@ -290,6 +303,7 @@ func (n *node) listening(what string, addr net.Addr) {
 	if _, err := fmt.Fprintf(n.Stdout, "%s %s\n", what, addr); err != nil {
 		n.log.Debug("cannot write to stdout", "error", err)
 	}
+	return addr.String()
 }
 
 // dashboardURL is a link that works on this machine.

@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"ticketing.example/internal/node"
+	"ticketing.example/internal/setting"
+)
+
+// notThrowaway are the flags, beside those of a cluster, that would make a throwaway server
+// reachable from other hosts, store something, or print something else.
+var notThrowaway = []string{"listen-addr", "admin-addr", "http-addr", "v3-addr", "allow-insecure", "state-dir", "history-log", "check"}
+
+// makeThrowaway sets the defaults of --throwaway, and refuses the flags that contradict it.
+func (c *serveCmd) makeThrowaway(command *kong.Context) error {
+	given := map[string]bool{}
+	for _, step := range command.Path {
+		if f := step.Flag; f != nil {
+			if given[f.Name] = true; slices.Contains(notThrowaway, f.Name) || f.Tag.Get("group") == "Cluster" {
+				return &setting.Error{Name: "--" + f.Name, Problem: "cannot be used with --throwaway, which runs a single node on free loopback ports and stores nothing"}
+			}
+		}
+	}
+	const freePort = "127.0.0.1:0"
+	c.ListenAddr, c.AdminAddr, c.HTTPAddr, c.V3Addr = freePort, freePort, freePort, freePort
+	for name, set := range map[string]func(){
+		"max-hold":      func() { c.MaxHold = setting.Span(24 * time.Hour) },
+		"drain-timeout": func() { c.DrainTimeout = 0 },
+		"log-level":     func() { c.LogLevel = "error" },
+		"loops":         func() { c.Loops = 1 }, // a test suite may run one server per CPU
+	} {
+		if !given[name] {
+			set()
+		}
+	}
+	for !given["max-connections"] && c.MaxConnections > 1 && node.FitFiles(int(c.MaxConnections), int(c.Loops), node.GatewayFiles) != nil {
+		c.MaxConnections /= 2
+	}
+	return nil
+}
+
+// runThrowaway prints the addresses as JSON, and serves until stdin closes.
+func runThrowaway(ctx context.Context, p *process, cfg *node.Config) error {
+	// These belong to the service that runs the tests, if there is one.
+	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC"} {
+		os.Unsetenv(name)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	cfg.Stdout = io.Discard
+	cfg.Serving = func(addrs node.Addresses) {
+		_ = json.NewEncoder(p.stdout).Encode(addrs) // a caller that does not read has closed stdin too
+		go func() {
+			defer stop()
+			awaitEOF(p.stdin, cfg.Logger)
+		}()
+	}
+	return node.Run(ctx, *cfg)
+}
+
+func awaitEOF(stdin io.Reader, log *slog.Logger) {
+	if link, _ := os.Readlink("/proc/self/fd/0"); link == os.DevNull {
+		log.Error("--throwaway exits at once, because standard input is " + os.DevNull + ": start it with a pipe, and keep that open")
+	}
+	if _, err := io.Copy(io.Discard, stdin); err != nil {
+		log.Error("--throwaway exits, because standard input cannot be read", "error", err)
+	}
+}
