@@ -265,7 +265,7 @@ export class Ticket implements AsyncDisposable {
   finish(keepMs: number): Promise<void> | undefined {
     this.job = undefined;
     if (this.state === "keeping") return this.keeping!.then(() => this.finish(keepMs));
-    if (keepMs > 0 && !this.lost && this.relied) return this.keep(keepMs);
+    if (keepMs > 0 && (this.relied || (this.lost && !this.released))) return this.keep(keepMs);
     const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has had the result
     return over ? undefined : this.release();
   }
