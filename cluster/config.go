@@ -32,6 +32,8 @@ type Config struct {
 	Auth       bool          // clients need a secret; members compare this and MaxHold
 	MaxHold    time.Duration // MAX_HOLD
 
+	AdminRequireToken, ClientTLS string // only compared between members, as in replica.Settings
+
 	Loops         int          // loops that submit turns
 	SnapshotEvery uint64       // entries between two snapshots; 0: 20,000
 	Logger        *slog.Logger // nil: nothing is logged

@@ -52,6 +52,7 @@ type hello struct {
 
 	Supersedes  []uint64 `json:"supersedes,omitempty"`   // as in storage.Notes
 	NoBootstrap string   `json:"no_bootstrap,omitempty"` // as in Node
+	ReloadError string   `json:"reload_error,omitempty"` // see ReportReload
 
 	SecretShare []byte                `json:"secret_share,omitempty"` // of secrets
 	secrets     *credentials.Comparer // not sent
@@ -94,7 +95,7 @@ func (n *Node) hello() hello {
 		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.settings(), Started: n.began.UnixNano(),
 		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
-		SecretShare: secrets.Share(), secrets: secrets, Stalls: n.writing.stallsLately(),
+		SecretShare: secrets.Share(), secrets: secrets, ReloadError: n.reloadError(), Stalls: n.writing.stallsLately(),
 	}
 }
 

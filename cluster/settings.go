@@ -22,13 +22,31 @@ type traits struct {
 	duplicates []string   // slots, as logged
 
 	access   atomic.Value // string: see CompareAccess
+	reload   atomic.Value // string: see ReportReload
 	extended atomic.Bool  // extended records may be written
 	mixed    atomic.Bool  // and grants beside another limit
 }
 
 func (n *Node) settings() *replica.Settings {
 	access, _ := n.traits.access.Load().(string)
-	return &replica.Settings{Auth: n.cfg.Auth, MaxHoldSeconds: int64(n.cfg.MaxHold / time.Second), Access: access}
+	return &replica.Settings{
+		Auth: n.cfg.Auth, MaxHoldSeconds: int64(n.cfg.MaxHold / time.Second), Access: access,
+		AdminRequireToken: n.cfg.AdminRequireToken, ClientTLS: n.cfg.ClientTLS,
+	}
+}
+
+// maxReloadError keeps a hello far below maxHello, whatever a file's mistake quotes.
+const maxReloadError = 1000
+
+// ReportReload tells all members why this node's last reload failed; empty: it succeeded. Comparing
+// secrets is not enough: they stay equal if the reload fails everywhere.
+func (n *Node) ReportReload(why string) {
+	n.traits.reload.Store(strings.ToValidUTF8(why[:min(len(why), maxReloadError)], ""))
+}
+
+func (n *Node) reloadError() string {
+	why, _ := n.traits.reload.Load().(string)
+	return why
 }
 
 // CompareAccess sets the digest of the rules of ACCESS_FILE, so that members with others are reported.
@@ -70,6 +88,8 @@ func (n *Node) judgeTraits(peers *peerTable, v *view) {
 	}
 }
 
+const shortMaxHold = "its MAX_HOLD is below that of the majority"
+
 // whyUnfit says why a voter must not serve clients; empty: it may. Voters with unknown settings
 // count as strict, once one is known to be.
 func (t *peerTable) whyUnfit(v *view, id uint64) string {
@@ -103,7 +123,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	case own.Access == "" && ruled > 0 && ruled+unknown > half:
 		return "it has no ACCESS_FILE, or is too old for it, and the majority has one"
 	case replaceable && longer+unknown > half:
-		return "its MAX_HOLD is below that of the majority"
+		return shortMaxHold
 	}
 	return ""
 }
@@ -119,7 +139,7 @@ func (t *peerTable) otherSettings(v *view, self string) (all []string) {
 		var each []string
 		values := map[string]bool{}
 		for _, m := range v.Members {
-			if s := t.of(m.ID).Settings; s != nil {
+			if s := t.of(m.ID).Settings; s != nil && show(s) != "" {
 				values[show(s)] = true
 				each = append(each, m.Name+" "+show(s))
 			}
@@ -151,11 +171,22 @@ func (t *peerTable) otherSettings(v *view, self string) (all []string) {
 		}
 	}
 	compare("MAX_HOLD", func(s *replica.Settings) string { return (time.Duration(s.MaxHoldSeconds) * time.Second).String() })
+	compare("ADMIN_REQUIRE_TOKEN", func(s *replica.Settings) string { return s.AdminRequireToken })
+	compare("TLS for clients", func(s *replica.Settings) string { return s.ClientTLS })
 	return all
 }
 
 func (n *Node) whyUnfit(id uint64) string {
 	return n.peers.Load().whyUnfit(n.view.Load(), id)
+}
+
+// WhyUnfitForCallers says why this node must get no HTTP requests: it would refuse callers that the
+// majority accepts, or the reverse. Its MAX_HOLD does not matter, because the leader's applies.
+func (n *Node) WhyUnfitForCallers() string {
+	if why := n.whyUnfit(n.id); why != shortMaxHold {
+		return why
+	}
+	return ""
 }
 
 // describeTraits adds versions and settings to a status.
@@ -165,6 +196,9 @@ func (n *Node) describeTraits(s *replica.Status) {
 	for i := range s.Members {
 		m, _ := v.named(s.Members[i].Name)
 		s.Members[i].Settings, s.Members[i].Unfit = peers.of(m.ID).Settings, peers.whyUnfit(v, m.ID)
+		if s.Members[i].ReloadError = peers.of(m.ID).ReloadError; m.Name == n.cfg.Node {
+			s.Members[i].ReloadError = n.reloadError()
+		}
 		if slot := peers.of(m.ID).Slot; slot != nil && *slot <= MaxSlot {
 			s.Members[i].Slot = slot
 		}

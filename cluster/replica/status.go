@@ -58,6 +58,8 @@ type Member struct {
 	Slot     *uint8    `json:"slot,omitempty"`     // for protocol 3; nil: none, or not known
 	Settings *Settings `json:"settings,omitempty"` // nil: not known
 	Unfit    string    `json:"unfit,omitempty"`    // why its settings keep it from serving clients
+
+	ReloadError string `json:"reload_error,omitempty"` // why its last reload of secrets and certificates failed
 }
 
 // Settings are those that should be equal on all members.
@@ -65,6 +67,10 @@ type Settings struct {
 	Auth           bool   `json:"auth"` // clients need a secret
 	MaxHoldSeconds int64  `json:"max_hold_seconds"`
 	Access         string `json:"access,omitempty"` // a digest of the rules of ACCESS_FILE; empty: none
+
+	// These are empty for releases up to 0.3.0, and are then not compared.
+	AdminRequireToken string `json:"admin_require_token,omitempty"` // true or false; also empty without an admin port
+	ClientTLS         string `json:"client_tls,omitempty"`          // off, on or mutual
 }
 
 // Health is how a member does. Nodes ask each other for it all the time.

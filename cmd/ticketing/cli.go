@@ -24,6 +24,7 @@ type cli struct {
 	Keys    keysCmd    `cmd:"" help:"List held keys, holders and queues, or free a key."`
 	History historyCmd `cmd:"" help:"Show who held a key, and which waits timed out."`
 	Top     topCmd     `cmd:"" help:"Show the most contended keys of the last hour."`
+	Reload  reloadCmd  `cmd:"" help:"Have a node reload its secrets, access rules and certificates; fail if it cannot."`
 	Resume  resumeCmd  `cmd:"" help:"Grant keys at once after a crash, although clients may still hold locks."`
 	Cluster clusterCmd `cmd:"" help:"Manage a cluster."`
 	Certs   certsCmd   `cmd:"" help:"Generate peer, server and client certificates."`

@@ -300,6 +300,13 @@ func clusterWarnings(s *replica.Status) (lines []string) {
 		if m.Unfit != "" {
 			lines = append(lines, m.Name+" does not serve clients: "+m.Unfit)
 		}
+		if m.ReloadError != "" {
+			lines = append(lines, reloadWarning(m.Name, m.ReloadError))
+		}
 	}
 	return lines
+}
+
+func reloadWarning(node, why string) string {
+	return "reload failed on " + node + ", so previous secrets, rules or certificates are still in use: " + why
 }

@@ -62,7 +62,8 @@ type serveCmd struct {
 	AdminHosts     setting.Text `group:"Security" env:"ADMIN_HOSTS" range:"names, comma-separated" placeholder:"NAME,..." help:"Additional Host names that the admin endpoint accepts."`
 	AdminTokenFile setting.Text `group:"Security" env:"ADMIN_TOKEN_FILE" range:"a file with a token, one line" placeholder:"FILE" help:"Token that authorizes admin changes from other hosts."`
 
-	AdminRequireToken setting.Toggle `group:"Security" env:"ADMIN_REQUIRE_TOKEN" default:"false" range:"true/false" help:"Require the admin token for reads too, and on this host. /healthz and /readyz stay open."`
+	AdminRequireToken  setting.Toggle `group:"Security" env:"ADMIN_REQUIRE_TOKEN" default:"false" range:"true/false" help:"Require the admin token for reads too, and on this host. /healthz and /readyz stay open."`
+	AdminReadTokenFile setting.Text   `group:"Security" env:"ADMIN_READ_TOKEN_FILE" range:"a file with a token, one line" placeholder:"FILE" help:"Second token that only reads, for monitoring under ADMIN_REQUIRE_TOKEN."`
 
 	DrainTimeout setting.Span `group:"Startup and shutdown" env:"DRAIN_TIMEOUT" default:"10s" range:"0s..5m" placeholder:"DURATION" help:"Maximum drain time after SIGTERM."`
 	LogLevel     setting.Word `group:"Logging" env:"LOG_LEVEL" default:"info" range:"debug/info/warn/error" placeholder:"LEVEL" help:"Minimum log level."`
@@ -207,6 +208,9 @@ func (c *serveCmd) config(ctx context.Context, log *slog.Logger) (*node.Config, 
 		return nil, setting.Refuse("MAX_HOLD (--max-hold)", hold.String(), "must be a whole number of seconds")
 	}
 	if cfg.AdminToken, err = credentials.AdminToken(c.AdminTokenFile); err != nil {
+		return nil, err
+	}
+	if cfg.ReadToken, err = credentials.ReadToken(c.AdminReadTokenFile, cfg.AdminToken); err != nil {
 		return nil, err
 	}
 	cfg.WarnIfUserIsAdmin(cfg.Server.Access)

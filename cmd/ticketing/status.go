@@ -52,6 +52,9 @@ func writeStatus(out io.Writer, s *api.Status) error {
 			fmt.Fprintln(&text, oneLine(line))
 		}
 	}
+	if s.ReloadError != "" && (s.Cluster == nil || len(s.Cluster.Members) == 0) {
+		fmt.Fprintln(&text, oneLine(reloadWarning("this node", s.ReloadError)))
+	}
 	if s.StateError != "" {
 		fmt.Fprintln(&text, oneLine("the disk fails, so longer leases are refused: "+s.StateError))
 	}

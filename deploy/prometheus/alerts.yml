@@ -37,6 +37,13 @@ groups:
           summary: "{{ $labels.instance }} has crashed, and grants no key for {{ $value | humanizeDuration }}: `ticketing resume` cancels the pause"
 
       # Writes succeed again whenever the refused leases are gone: hence the average.
+      - alert: TicketingReloadFailed
+        expr: ticketing_reload_failed == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} could not reload, and may still accept revoked secrets: `ticketing status` names the cause"
+
       - alert: TicketingStateFails
         expr: avg_over_time(ticketing_state_failing[5m]) > 0.25
         labels: {severity: critical}
@@ -190,7 +197,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} sees members with different AUTH_SECRET or MAX_HOLD, other access rules or a second cluster: run ticketing cluster status"
+          summary: "{{ $labels.instance }} sees members with different secrets, access rules, MAX_HOLD, ADMIN_REQUIRE_TOKEN or TLS, or a second cluster: run ticketing cluster status"
 
       - alert: TicketingPeerCertificateExpires
         expr: ticketing_cluster_certificate_not_after_timestamp_seconds - time() < 14 * 86400

@@ -8,6 +8,7 @@ tests:
       - {series: 'ticketing_ready{instance="a"}', values: '1x20'}
       - {series: 'ticketing_ready{instance="b"}', values: '0x20'}
       - {series: 'ticketing_pause_seconds{instance="a"}', values: '0x8 90 30 0x10'}
+      - {series: 'ticketing_reload_failed{instance="a"}', values: '0x8 1x3 0x10'}
       - {series: 'ticketing_state_failing{instance="a"}', values: '0x8 1 0 1 1 0x10'}
       - {series: 'ticketing_state_failing{instance="b"}', values: '0x8 1 0x13'}
       - {series: 'ticketing_state_disk_full{instance="a"}', values: '0x8 1x3 0x10'}
@@ -51,6 +52,13 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "a has crashed, and grants no key for 1m 30s: `ticketing resume` cancels the pause"}
       - {eval_time: 11m, alertname: TicketingPaused}
+      - {eval_time: 8m, alertname: TicketingReloadFailed}
+      - eval_time: 11m
+        alertname: TicketingReloadFailed
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "a could not reload, and may still accept revoked secrets: `ticketing status` names the cause"}
+      - {eval_time: 14m, alertname: TicketingReloadFailed}
       - {eval_time: 9m, alertname: TicketingStateFails}
       - eval_time: 11m
         alertname: TicketingStateFails
@@ -273,7 +281,7 @@ tests:
         alertname: TicketingSettingsMismatch
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a sees members with different AUTH_SECRET or MAX_HOLD, other access rules or a second cluster: run ticketing cluster status"}
+            exp_annotations: {summary: "a sees members with different secrets, access rules, MAX_HOLD, ADMIN_REQUIRE_TOKEN or TLS, or a second cluster: run ticketing cluster status"}
       - eval_time: 70m
         alertname: TicketingPeerCertificateExpires
         exp_alerts:

@@ -7,6 +7,8 @@ scrape_configs:
   - job_name: ticketing
     # A scrape asks each loop between two turns and makes none wait.
     scrape_interval: 15s
+    # With ADMIN_REQUIRE_TOKEN: a copy of the nodes' ADMIN_READ_TOKEN_FILE.
+    #authorization: {credentials_file: /etc/prometheus/ticketing-read-token}
     static_configs:
-      # ADMIN_ADDR of each node. It asks for no password: only the monitoring may reach it.
+      # ADMIN_ADDR of each node. By default it asks for no token: only the monitoring may reach it.
       - targets: ["127.0.0.1:5280"]

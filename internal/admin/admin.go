@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -80,13 +81,17 @@ type Config struct {
 	Logger        *slog.Logger
 	Hosts         []string        // names by which requests may ask for this endpoint, beside those of guard.go
 	Token         auth.Secret     // allows changes from other machines; empty: there is none
-	TokenForReads bool            // every request but the health checks needs Token
+	TokenForReads bool            // every request but the health checks needs Token, or ReadToken
+	ReadToken     auth.Secret     // allows no change; empty: there is none
 	Processors    *procs.Governor // told of requests: they shall not wait for an event loop's processor
 
 	History         *history.Recorder // nil: none is recorded
 	Hung            func() bool       // whether an event loop does not respond; nil: never
 	DroppedLogLines func() uint64     // nil: none are dropped
 	StateDiskFull   func() bool       // whether STATE_DIR lacks room; nil: never
+
+	Reload      func(context.Context) error // reads secrets and certificates again; nil: there is no such route
+	ReloadError func() string               // why the last reload failed, or empty; nil: none fails
 }
 
 // Validate reports the first missing field.
@@ -107,7 +112,8 @@ type Server struct {
 	build   api.Build
 	log     *slog.Logger
 	token   auth.Secret
-	private bool // Config.TokenForReads
+	reader  auth.Secret // Config.ReadToken
+	private bool        // Config.TokenForReads
 	hosts   []string
 	procs   *procs.Governor
 	hung    func() bool
@@ -122,6 +128,9 @@ type Server struct {
 	blocked atomic.Pointer[[]blockedKey] // of watchBlocked; nil: it has not looked yet
 	gaveUp  uint64                       // attempts, at the last look of watchBlocked, which alone uses it
 	panics  atomic.Uint64                // of handlers, each a defect
+
+	reload      func(context.Context) error
+	reloadError func() string
 }
 
 // patience is how long clients may take; tests have more of it.
@@ -133,7 +142,8 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		source: cfg.Source, cluster: cfg.Cluster, build: cfg.Build, log: cfg.Logger, token: cfg.Token, procs: cfg.Processors,
+		source: cfg.Source, cluster: cfg.Cluster, build: cfg.Build, log: cfg.Logger, procs: cfg.Processors,
+		token: bytes.TrimSpace(cfg.Token), reader: bytes.TrimSpace(cfg.ReadToken), reload: cfg.Reload, reloadError: cfg.ReloadError,
 		private: cfg.TokenForReads, history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines, full: cfg.StateDiskFull,
 		hosts:   ownHosts(cfg.Hosts),
 		listing: make(chan struct{}, 1),
@@ -145,7 +155,13 @@ func New(cfg Config) (*Server, error) {
 	if s.dropped == nil {
 		s.dropped = func() uint64 { return 0 }
 	}
+	if s.reloadError == nil {
+		s.reloadError = func() string { return "" }
+	}
 	mux := http.NewServeMux()
+	if s.reload != nil {
+		mux.HandleFunc("POST /reload", s.handleReload)
+	}
 	mux.HandleFunc("GET /healthz", s.handleHealth)
 	mux.HandleFunc("GET /readyz", s.handleReady)
 	mux.HandleFunc("GET /status", s.ofLeader(s.handleStatus))
@@ -238,6 +254,10 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		}
 		if isCrossSite(r) {
 			http.Error(w, "requests from other sites are refused: enter this address directly, or use curl", http.StatusForbidden)
+			return
+		}
+		if r.Method != http.MethodGet && r.Method != http.MethodHead && bears(r, s.reader) {
+			writeJSON(w, http.StatusForbidden, api.ClusterAnswer{Error: "the read token allows no change: use the admin token"})
 			return
 		}
 		if why := s.refuseAnonymous(r); why != "" {

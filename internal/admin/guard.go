@@ -100,6 +100,7 @@ var publicPaths = []string{"/healthz", "/readyz", "/"}
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	switch {
 	case !s.private || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
+	case bears(r, s.reader): // Server.guard has refused its changes
 	case strings.HasPrefix(r.Header.Get("Authorization"), "Bearer "):
 		_, why = s.refuseChange(r)
 	default:
@@ -111,7 +112,7 @@ func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 // refuseChange reports why a request must not change anything; code 0: it may. With
 // the admin token a change may come from anywhere: no foreign web page knows it.
 func (s *Server) refuseChange(r *http.Request) (code int, why string) {
-	token, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	given := strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 	switch {
 	case isFromNode(r):
 		return 0, ""
@@ -119,10 +120,17 @@ func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 		return mayChange(r)
 	case len(s.token) == 0:
 		return http.StatusForbidden, "this node has no admin token: set ADMIN_TOKEN_FILE"
-	case subtle.ConstantTimeCompare([]byte(token), s.token) != 1:
+	case !bears(r, s.token):
 		return http.StatusForbidden, "the admin token is wrong"
 	}
 	return 0, ""
+}
+
+// bears reports whether a request carries a token. Blanks around a token do not count, because
+// HTTP drops some of them.
+func bears(r *http.Request, token []byte) bool {
+	given, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	return ok && len(token) > 0 && subtle.ConstantTimeCompare([]byte(strings.TrimSpace(given)), token) == 1
 }
 
 // mayChange reports why a request without the admin token must not change anything; code 0:

@@ -37,6 +37,8 @@ var (
 	stateFailingDesc = desc("state_failing", "1 while writes to STATE_DIR fail or take too long, so that longer leases are refused.")
 	stateFullDesc    = desc("state_disk_full", "1 while STATE_DIR lacks room, even if its reserve still takes the writes.")
 
+	reloadFailedDesc = desc("reload_failed", "1 after a failed reload, until one succeeds: previous secrets, rules or certificates are still in use.")
+
 	limitDesc = desc("limit", "Hard limit of a resource.", "resource")
 	inUseDesc = desc("in_use", "Use of a limited resource now.", "resource")
 	openDesc  = desc("admission_open", "1 while the resource's admission is open, 0 while it refuses.", "resource")
@@ -128,6 +130,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	out.counter(lostEventsDesc, lostEvents)
 	out.counter(droppedLogDesc, c.server.dropped())
 	out.gauge(stateFullDesc, oneIf(c.server.full != nil && c.server.full()))
+	out.gauge(reloadFailedDesc, oneIf(c.server.reloadError() != ""))
 	out.state(&snap)
 	out.access(&snap)
 	out.work(&snap, &total)
@@ -294,7 +297,7 @@ var (
 	stateKeysDesc     = desc("cluster_keys", "Keys that are held in the replicated state.")
 	lastTokenDesc     = desc("cluster_last_token", "The last token that was granted.")
 
-	mismatchesDesc = desc("cluster_settings_mismatches", "Settings that differ between members: AUTH_SECRET (set or not, and the accepted secrets) and MAX_HOLD. Also nodes of another cluster at a member's address.")
+	mismatchesDesc = desc("cluster_settings_mismatches", "Settings that differ between members: AUTH_SECRET (set or not, and the accepted secrets), ACCESS_FILE, MAX_HOLD, ADMIN_REQUIRE_TOKEN and TLS for clients. Also nodes of another cluster at a member's address.")
 	peerCertDesc   = desc("cluster_certificate_not_after_timestamp_seconds", "When this node's peer certificate, or its CA, expires.")
 
 	membersDesc      = desc("cluster_members", "Members by their vote: voter, or learner while they catch up.", "vote")

@@ -69,6 +69,7 @@ func TestMetricsTellTheSnapshot(t *testing.T) {
 		"ticketing_ready":                   1,
 		"ticketing_draining":                0,
 		"ticketing_pause_seconds":           0,
+		"ticketing_reload_failed":           0,
 		"ticketing_state_failing":           0,
 		"ticketing_state_disk_full":         0,
 		"ticketing_start_timestamp_seconds": float64(started.UnixMilli()) / 1000,

@@ -7,6 +7,7 @@
 package credentials
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -95,6 +96,17 @@ func (s *Secrets) ReadableByAll() bool {
 func AdminToken(file setting.Text) (auth.Secret, error) {
 	source := Secrets{File: file, FileName: "ADMIN_TOKEN_FILE (--admin-token-file)"}
 	return source.First()
+}
+
+// ReadToken reads the token of ADMIN_READ_TOKEN_FILE, which must differ from the admin token; nil
+// without an error when there is no file.
+func ReadToken(file setting.Text, admin auth.Secret) (auth.Secret, error) {
+	source := Secrets{File: file, FileName: "ADMIN_READ_TOKEN_FILE (--admin-read-token-file)"}
+	token, err := source.First()
+	if token != nil && bytes.Equal(bytes.TrimSpace(token), bytes.TrimSpace(admin)) {
+		return nil, setting.Refuse(source.FileName, file.Value, "the same token as in ADMIN_TOKEN_FILE; must be a token of its own")
+	}
+	return token, err
 }
 
 // ReadText returns a regular file of at most so many bytes as UTF-8, however an editor has saved it.

@@ -54,6 +54,7 @@ var openAPI []byte
 type Config struct {
 	Dial        func(context.Context) (net.Conn, error) // to the server that grants locks, without TLS or secret; it closes when another one does
 	Ready       func() bool
+	Unfit       func() string                  // why this node's settings keep it from serving callers, or empty; may be nil
 	Name        string                         // of its connections, for operators
 	Secrets     *auth.Secrets                  // nil: no authentication
 	Access      *access.Policy                 // nil: no users. Its secrets replace Secrets
@@ -202,6 +203,8 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request) error {
 		send(w, http.StatusOK, "application/json", openAPI)
 	case !g.cfg.Ready():
 		return unavailable.because("this node is draining, hung or without a quorum")
+	case g.cfg.Unfit != nil && g.cfg.Unfit() != "":
+		return unavailable.because("this node's settings differ from the cluster's: %s", g.cfg.Unfit())
 	case !g.reachesLeader(r.Context()):
 		return unavailable.because("this node cannot connect to the leader")
 	default:

@@ -42,6 +42,7 @@ func (n *node) startGateway() (stop func()) {
 	}
 	if n.member != nil {
 		cfg.Dial, cfg.Name = n.member.DialLeader, cfg.Name+" of "+n.Cluster.Node
+		cfg.Unfit = n.member.WhyUnfitForCallers
 	}
 	if cfg.Connections < gateway.MaxConnections {
 		n.log.Warn("RLIMIT_NOFILE limits the HTTP API", "connections", cfg.Connections)

@@ -5,12 +5,34 @@ import (
 	"errors"
 	"time"
 
+	"ticketing.example/cluster"
 	"ticketing.example/cluster/replica"
 )
 
 // handOverPatience is how long a node that ends waits for another to take the lead. After
 // that it ends anyway, and the others elect a leader.
 const handOverPatience = 3 * time.Second
+
+// memberConfig adds the settings that are not the cluster's own, and that members compare.
+func (c *Config) memberConfig() cluster.Config {
+	member := *c.Cluster
+	switch {
+	case c.Admin == nil:
+	case c.AdminPrivate:
+		member.AdminRequireToken = "true"
+	default:
+		member.AdminRequireToken = "false"
+	}
+	switch {
+	case c.TLS.ClientCA.Given:
+		member.ClientTLS = "mutual"
+	case c.TLS.Cert.Given:
+		member.ClientTLS = "on"
+	default:
+		member.ClientTLS = "off"
+	}
+	return member
+}
 
 // takePart runs the node's part in the cluster until leave is called, which
 // returns when it has ended. An error that ends it before is sent to failed.

@@ -40,6 +40,7 @@ type Config struct {
 	HistoryLog string // a file, or - for Stdout; empty: none
 
 	AdminToken   auth.Secret // nil: there is none
+	ReadToken    auth.Secret // of the admin endpoint; allows no change
 	AdminPrivate bool        // reads need the token too
 	AdminHosts   []string    // names that the admin endpoint answers to
 
@@ -72,6 +73,9 @@ type node struct {
 	member  *cluster.Node // nil: a single node
 	hung    atomic.Bool   // an event loop does not respond
 
+	reloads     chan chan<- error // requests of the admin endpoint
+	reloadError atomic.Value      // string: see lastReloadError
+
 	history      *history.Recorder // nil: off
 	gateway      *gateway.Gateway  // nil: off
 	httpListener net.Listener      // of the gateway
@@ -89,7 +93,7 @@ var errSecondSignal = errors.New("second signal: exiting before the drain comple
 // Run serves until a signal or ctx ends it. A nil error is a drain that was
 // done.
 func Run(ctx context.Context, cfg Config) error {
-	n := &node{Config: cfg, log: cfg.Logger, systemd: notifier{cfg.Logger}}
+	n := &node{Config: cfg, log: cfg.Logger, systemd: notifier{cfg.Logger}, reloads: make(chan chan<- error)}
 	// From here on a broken pipe is an error of a write, not the end of the
 	// process: the reader of the log may go away.
 	signal.Ignore(syscall.SIGPIPE)
@@ -116,7 +120,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer n.startHistory()()
 	server := n.Server
 	if cfg.Cluster != nil {
-		if n.member, err = cluster.Open(*cfg.Cluster); err != nil {
+		if n.member, err = cluster.Open(n.memberConfig()); err != nil {
 			return err
 		}
 		n.compareWithMembers(server.Secrets, server.Access)
@@ -166,7 +170,8 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.
 		return func() {}, nil
 	}
 	cfg := admin.Config{Source: n.server, Build: n.Build, Logger: n.log, Token: n.AdminToken, Hosts: n.AdminHosts, Processors: n.Server.Processors}
-	cfg.TokenForReads = n.AdminPrivate
+	cfg.TokenForReads, cfg.ReadToken = n.AdminPrivate, n.ReadToken
+	cfg.Reload, cfg.ReloadError = n.requestReload, n.lastReloadError
 	cfg.Hung, cfg.DroppedLogLines, cfg.History = n.hung.Load, n.DroppedLogLines, n.history
 	if n.member != nil {
 		cfg.Cluster = n.member
@@ -236,10 +241,12 @@ func (n *node) await(ctx context.Context, drain func(), signals <-chan os.Signal
 				continue
 			}
 			return err
+		case result := <-n.reloads:
+			result <- n.reload()
 		case s := <-signals:
 			switch {
 			case s == syscall.SIGHUP:
-				n.reload()
+				_ = n.reload() // which has logged it
 			case !draining.IsZero() && time.Since(draining) < repeatedSignal:
 			case !draining.IsZero():
 				return errSecondSignal
@@ -313,37 +320,6 @@ func dashboardURL(addr net.Addr) string {
 		host = "localhost"
 	}
 	return "http://" + net.JoinHostPort(host, port) + "/"
-}
-
-// reload reads secrets and certificates again. If either cannot be loaded, the server
-// keeps the former ones, and still replaces the other.
-func (n *node) reload() {
-	n.systemd.reloading()
-	defer n.systemd.ready()
-	if n.Secrets.File.Given || n.Access != nil {
-		n.reloadSecrets()
-	}
-	if n.TLS.Cert.Given {
-		n.reloadTLS()
-	}
-	if !n.Secrets.File.Given && !n.TLS.Cert.Given && n.Access == nil {
-		n.log.Info("reload: neither AUTH_SECRET_FILE nor TLS_CERT_FILE is set")
-	}
-}
-
-func (n *node) reloadTLS() {
-	encryption, err := n.TLS.Load()
-	if err == nil {
-		err = n.server.SetTLS(encryption)
-	}
-	if err != nil {
-		n.log.Error("reload failed: keeping the previous certificates", "error", err)
-		return
-	}
-	if n.gateway != nil {
-		n.gateway.SetTLS(encryption)
-	}
-	n.logCertificate("reload: certificates reloaded", encryption)
 }
 
 // logCertificate says which certificate is served, and warns of one that no

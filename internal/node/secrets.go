@@ -18,19 +18,23 @@ func (c *Config) LoadSecrets() (*auth.Secrets, *access.Policy, error) {
 	return policy.Secrets, policy, nil
 }
 
-// WarnIfUserIsAdmin reports a user of the policy, which may be nil, whose secret is the admin token.
+// WarnIfUserIsAdmin reports a user of the policy, which may be nil, whose secret is a token of the admin endpoint.
 func (c *Config) WarnIfUserIsAdmin(policy *access.Policy) {
-	if policy == nil || c.AdminToken == nil {
+	if policy == nil {
 		return
 	}
 	if login := policy.Bearer(string(c.AdminToken)); login != nil && login.User != nil {
 		c.Logger.Warn("the admin token is also a secret in ACCESS_FILE, so that user can use the admin API and free every key: "+
 			"put a new token in ADMIN_TOKEN_FILE and restart", "user", login.User.Name)
 	}
+	if login := policy.Bearer(string(c.ReadToken)); login != nil && login.User != nil {
+		c.Logger.Warn("the read token is also a secret in ACCESS_FILE, so that user can list every key: "+
+			"put a new token in ADMIN_READ_TOKEN_FILE and restart", "user", login.User.Name)
+	}
 }
 
 // reloadSecrets replaces secrets and rules together, because a secret may move between their files.
-func (n *node) reloadSecrets() {
+func (n *node) reloadSecrets() error {
 	secrets, policy, err := n.LoadSecrets()
 	if policy != nil {
 		err = n.server.SetAccess(policy)
@@ -38,8 +42,7 @@ func (n *node) reloadSecrets() {
 		err = n.server.SetSecrets(secrets)
 	}
 	if err != nil {
-		n.log.Error("reload failed: keeping the previous secrets", "error", err)
-		return
+		return err
 	}
 	if n.gateway != nil {
 		n.gateway.SetAccess(policy)
@@ -51,6 +54,7 @@ func (n *node) reloadSecrets() {
 	if n.log.Info("reload: secrets reloaded", "secrets", secrets.Len()); policy != nil {
 		n.log.Info("reload: ACCESS_FILE reloaded", "users", len(policy.Users), "quotas", len(policy.Quotas))
 	}
+	return nil
 }
 
 func (n *node) compareWithMembers(secrets *auth.Secrets, policy *access.Policy) {

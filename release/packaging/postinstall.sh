@@ -12,6 +12,8 @@ if ! command -v systemctl >/dev/null; then
 	exit 0
 fi
 systemd-sysusers /usr/lib/sysusers.d/ticketing.conf
+# systemd would create it at the first start, but "serve --check" runs before that, as this user.
+[ -e /var/lib/ticketing ] || install -d -m 700 -o ticketing -g ticketing /var/lib/ticketing
 # A host may need only the client commands. With a server of its own, it would lock against itself.
 if [ "$1" = 1 ] || { [ "$1" = configure ] && [ -z "$2" ]; }; then
 	echo 'To run the server on this host: systemctl enable --now ticketing'

@@ -152,6 +152,14 @@ type EndConnection struct {
 	Address string `json:"address"`
 }
 
+// Reload is the body of POST /reload.
+type Reload struct {
+	PID int `json:"pid,omitempty"` // nothing happens if the node is another process; 0: any
+}
+
+// ReloadFailed begins the error of POST /reload if the node has tried, and could not load a file.
+const ReloadFailed = "reload failed: "
+
 // ResumeAnswer is the answer to POST /resume.
 type ResumeAnswer struct {
 	Error  string `json:"error,omitempty"`

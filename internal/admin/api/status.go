@@ -27,8 +27,9 @@ type Status struct {
 	UptimeSeconds float64   `json:"uptime_seconds"`
 	Ready         bool      `json:"ready"`
 	Draining      bool      `json:"draining"`
-	PausedUntil   time.Time `json:"paused_until,omitzero"` // no key is granted before, because the last server crashed
-	StateError    string    `json:"state_error,omitempty"` // why STATE_DIR cannot be written
+	PausedUntil   time.Time `json:"paused_until,omitzero"`  // no key is granted before, because the last server crashed
+	StateError    string    `json:"state_error,omitempty"`  // why STATE_DIR cannot be written
+	ReloadError   string    `json:"reload_error,omitempty"` // why the last reload failed
 	// Gauges has every row of §7 that counts over the whole server, and
 	// waiters_per_key, whose use is the longest queue there is.
 	Gauges []Gauge      `json:"gauges"`

@@ -421,6 +421,10 @@
         !status.draining && leaderless ? (status.cluster.quorum_lost ? "quorum lost" : "no leader") : "");
     }
     byId("pause").hidden = !(status.ready && status.paused_until);
+    const stale = status.cluster?.members.length ? status.cluster.members : [{ name: "this node", reload_error: status.reload_error }];
+    const failures = stale.filter((m) => m.reload_error).map((m) => `${m.name}: ${printable(m.reload_error)}`);
+    byId("reload-failed").hidden = !failures.length;
+    setText(byId("reload-failed"), failures.length ? `A reload failed, so previous secrets, rules or certificates are still in use. ${failures.join(" · ")}` : "");
     showCluster(status.cluster, work.cluster);
     setText(byId("about"), `${status.version} · up ${duration(status.uptime_seconds)}`);
     remember(work);

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"syscall"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/setting"
+)
+
+// reloadCmd has a node read its files again. Unlike SIGHUP, it fails if the node does.
+type reloadCmd struct {
+	AdminAddr setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port" empty:"off" placeholder:"HOST:PORT" help:"The admin endpoint of the node."`
+	tokenFlag
+	PID setting.Count `name:"pid" range:"1..4194304" placeholder:"N" help:"For service managers: if the admin endpoint cannot be used, send SIGHUP to this process and run serve --check."`
+}
+
+// Run waits for the result of the reload.
+func (c *reloadCmd) Run(ctx context.Context, p *process) error {
+	err := c.ask(ctx)
+	if err == nil {
+		_, err = fmt.Fprintln(p.stdout, "reloaded")
+		return err
+	}
+	if refused, ok := errors.AsType[*api.Refusal](err); c.PID == 0 || ok && strings.HasPrefix(refused.Error(), api.ReloadFailed) {
+		return err
+	}
+	p.complain(fmt.Errorf("%w; sending SIGHUP and checking the files instead", err))
+	server, err := os.FindProcess(int(c.PID))
+	if err == nil {
+		err = server.Signal(syscall.SIGHUP)
+	}
+	if err != nil {
+		return fmt.Errorf("SIGHUP to process %d: %w", c.PID, err)
+	}
+	return p.run(ctx, []string{"serve", "--check"})
+}
+
+func (c *reloadCmd) ask(ctx context.Context) error {
+	if c.AdminAddr == "" {
+		return setting.Refuse("ADMIN_ADDR (--admin-addr)", "", "must be the host:port of the node's admin endpoint")
+	}
+	token, err := credentials.AdminToken(c.AdminTokenFile)
+	if err != nil {
+		return err
+	}
+	body, err := json.Marshal(api.Reload{PID: int(c.PID)})
+	if err != nil {
+		return err
+	}
+	_, err = api.Ask(ctx, string(c.AdminAddr), token, http.MethodPost, "/reload", body)
+	return adminFailed("node at "+string(c.AdminAddr), err)
+}

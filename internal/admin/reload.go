@@ -1,0 +1,36 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+
+	"ticketing.example/internal/admin/api"
+)
+
+// handleReload is SIGHUP with an answer. It concerns this node alone, so it is never forwarded.
+func (s *Server) handleReload(w http.ResponseWriter, r *http.Request) {
+	if code, why := s.refuseChange(r); code != 0 {
+		writeJSON(w, code, api.ClusterAnswer{Error: why})
+		return
+	}
+	var body api.Reload
+	if err := readChange(r, &body); err != nil {
+		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
+		return
+	}
+	if body.PID != 0 && body.PID != os.Getpid() {
+		writeJSON(w, http.StatusConflict, api.ClusterAnswer{Error: fmt.Sprintf("this node is not process %d", body.PID)})
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
+	defer cancel()
+	s.log.Info("reload requested by an operator", "from", r.RemoteAddr)
+	err := s.reload(ctx)
+	if err != nil {
+		err = fmt.Errorf("%s%w", api.ReloadFailed, err)
+	}
+	code, answer := s.outcome(err)
+	writeJSON(w, code, answer)
+}
