@@ -7,13 +7,19 @@ ticketing conform -- python tests/driver.py threads
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
+import logging
 import ssl
 import sys
 import threading
+import time
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import asdict
+from functools import partial
+from queue import SimpleQueue
 from typing import Any
 
 from ticketing import (
@@ -22,9 +28,11 @@ from ticketing import (
     BusyError,
     Client,
     IndeterminateError,
+    LeaseExpiredError,
     NotExecutedError,
     NotGrantedError,
     NotHeldError,
+    ReleaseError,
     Ticket,
     TicketingError,
     WaitTimeoutError,
@@ -35,6 +43,23 @@ Report = dict[str, Any]
 
 REASONS: dict[type, str] = {WaitTimeoutError: "timeout", BusyError: "busy", NotHeldError: "not_held"}
 CLASSES = {NotGrantedError: "not_granted", NotExecutedError: "not_executed", IndeterminateError: "indeterminate"}
+OPENED = {"result": "ok", "extensions": True, "level": 2, "jobs": True}
+
+
+class WorkError(Exception):
+    pass
+
+
+OUTCOMES: dict[type[BaseException], str] = {
+    WorkError: "failed",
+    LeaseExpiredError: "expired",
+    asyncio.CancelledError: "cancelled",
+    ReleaseError: "release_failed",
+}
+
+
+def looks(ticket: Ticket | AsyncTicket) -> Report:
+    return {"result": "ok", "token": str(ticket.token), "held": ticket.held}
 
 
 def failed(error: TicketingError) -> Report:
@@ -66,6 +91,7 @@ class AsyncDriver:
         self.tickets: dict[int, AsyncTicket] = {}
         self.jobs: dict[int, AsyncExitStack] = {}
         self.calls: dict[int, asyncio.Task[None]] = {}
+        self.steps: dict[int, asyncio.Queue[Request]] = defaultdict(asyncio.Queue)
 
     async def run(self) -> None:
         loop = asyncio.get_running_loop()
@@ -75,6 +101,8 @@ class AsyncDriver:
             request = json.loads(line)
             if request["do"] in ("open", "close", "cancel"):
                 await self.control(request)
+            elif request["do"] == "step":
+                self.steps[request["call"]].put_nowait(request)
             else:
                 self.calls[request["id"]] = loop.create_task(self.call(request))
 
@@ -85,7 +113,7 @@ class AsyncDriver:
             await self.client.close()
         if request["do"] == "open":
             self.client = AsyncClient(*request["addresses"], **settings(request))
-        write(request, {"result": "ok", "extensions": True, "level": 2})
+        write(request, {**OPENED, "differences": ["stops_by_exception"]})
 
     async def call(self, request: Request) -> None:
         try:
@@ -95,8 +123,55 @@ class AsyncDriver:
         except asyncio.CancelledError:
             write(request, {"result": "indeterminate", "message": "cancelled"})
 
+    async def take(self, step: Request, ticket: AsyncTicket) -> Report:
+        try:
+            if step["step"] == "keep":
+                await ticket.keep(step["keep"])
+            elif step["step"] == "release":
+                await ticket.release()
+            elif step["step"] == "sleep":
+                await asyncio.sleep(step["wait"])
+            elif step["step"] == "hold":
+                async with self.client.hold(step["keys"], wait=step["wait"]):
+                    pass
+        except TicketingError as error:
+            return failed(error)
+        return looks(ticket)
+
+    async def job(self, request: Request) -> Report:
+        runs = itertools.count(1)
+
+        async def work(ticket: AsyncTicket) -> None:
+            run, told = next(runs), 0
+            while True:
+                try:
+                    step = await self.steps[request["id"]].get()
+                except asyncio.CancelledError:
+                    told += 1
+                    continue
+                if step["step"] == "return":
+                    return
+                if step["step"] in ("fail", "stop"):
+                    raise WorkError if step["step"] == "fail" else asyncio.CancelledError
+                write(step, {**await self.take(step, ticket), "run": run, "told": told})
+
+        try:
+            if request["form"] == "lead":
+                await self.client.lead(request["keys"][0], work, lease=request["lease"])
+            elif request["form"] == "lock":
+                async with self.client.lock(request["keys"][0], budget=0, extend=True, **terms(request)) as ticket:
+                    await work(ticket)
+            else:
+                async with self.client.hold(request["keys"], **terms(request)) as ticket:
+                    await work(ticket)
+        except tuple(OUTCOMES) as error:
+            return {"result": OUTCOMES[type(error)], "message": str(error)}
+        return {"result": "ok"}
+
     async def result(self, request: Request) -> Report:
         ticket = self.tickets.get(request.get("ticket", 0))
+        if request["do"] == "job":
+            return await self.job(request)
         if request["do"] == "hold":
             job = self.jobs[request["id"]] = AsyncExitStack()
             hold = self.client.hold(request["keys"], **terms(request))
@@ -130,13 +205,26 @@ class ThreadDriver:
         self.tickets: dict[int, Ticket] = {}
         self.jobs: dict[int, ExitStack] = {}
         self.output = threading.Lock()
+        self.steps: dict[int, SimpleQueue[Request]] = {}
+        self.notices: list[None] = []  # to the work that runs
+        logging.getLogger("ticketing").addFilter(self.note_warning)
+        self.form = ""
+
+    def note_warning(self, record: logging.LogRecord) -> bool:
+        """A block of lock has no callback."""
+        if self.form == "lock" and "its work must stop" in record.getMessage():
+            self.notices.append(None)
+        return True
 
     def run(self) -> None:
         for line in sys.stdin:
             request = json.loads(line)
             if request["do"] in ("open", "close", "cancel"):
                 self.report(request, self.control)
+            elif request["do"] == "step":
+                self.steps[request["call"]].put(request)
             else:
+                self.steps[request["id"]] = SimpleQueue()
                 threading.Thread(target=self.report, args=(request, self.result), daemon=True).start()
 
     def report(self, request: Request, act: Callable[[Request], Report]) -> None:
@@ -153,10 +241,50 @@ class ThreadDriver:
         self.client.close()
         if request["do"] == "open":
             self.client = Client(*request["addresses"], **settings(request))
-        return {"result": "ok", "extensions": True, "level": 2}
+        return {**OPENED, "differences": ["repeats_released_lead", "no_cancel"]}
+
+    def take(self, ticket: Ticket, run: int, step: Request) -> Report:
+        if step["step"] == "keep":
+            ticket.keep(step["keep"])
+        elif step["step"] == "release":
+            ticket.release()
+        elif step["step"] == "sleep":
+            time.sleep(step["wait"])
+        elif step["step"] == "hold":
+            with self.client.hold(step["keys"], wait=step["wait"]):
+                pass
+        return {**looks(ticket), "run": run, "told": len(self.notices)}
+
+    def job(self, request: Request) -> Report:
+        runs, self.form = itertools.count(1), request["form"]
+
+        def on_lost() -> None:
+            self.notices.append(None)
+
+        def work(ticket: Ticket) -> None:
+            run, self.notices = next(runs), []
+            while (step := self.steps[request["id"]].get())["step"] not in ("return", "stop"):
+                if step["step"] == "fail":
+                    raise WorkError
+                self.report(step, partial(self.take, ticket, run))
+
+        try:
+            if request["form"] == "lead":
+                self.client.lead(request["keys"][0], work, lease=request["lease"], on_lost=on_lost)
+            elif request["form"] == "lock":
+                with self.client.lock(request["keys"][0], budget=0, extend=True, **terms(request)) as ticket:
+                    work(ticket)
+            else:
+                with self.client.hold(request["keys"], on_lost=on_lost, **terms(request)) as ticket:
+                    work(ticket)
+        except tuple(OUTCOMES) as error:
+            return {"result": OUTCOMES[type(error)], "message": str(error)}
+        return {"result": "ok"}
 
     def result(self, request: Request) -> Report:
         ticket = self.tickets.get(request.get("ticket", 0))
+        if request["do"] == "job":
+            return self.job(request)
         if request["do"] == "hold":
             job = self.jobs[request["id"]] = ExitStack()
             hold = self.client.hold(request["keys"], **terms(request))

@@ -569,14 +569,14 @@ class SeveralTest(unittest.TestCase):
         core.keep_extending(lease, 3600)
         self.assertEqual(connect(core, 10 * SECOND).take(), _codec.extend_frame(7, 30, b"k"))
         core.forget(lease)
-        core.extend(lease, 600, 11 * SECOND)
+        core.keep_lease(lease, 611, 3600, False, 11 * SECOND)
         core.advance(11 * SECOND)  # the first connection does not answer
         self.assertEqual(connect(core, 12 * SECOND).take(), _codec.extend_frame(7, 600, b"k"))
 
     def test_keep_for_less_than_a_second(self) -> None:
         """The client itself releases the key: the server would refuse a whole second beyond MAX_HOLD."""
         core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, clock() - 9 * SECOND - SECOND // 2)
-        self.assertIsNone(BaseTicket(lease)._keep(core, 10, max_hold=10))
+        self.assertIsNone(core.keep_lease(lease, 10, 10, False, clock()))
         self.assertFalse(core.busy)
 
     def test_an_attempt_with_wait_0_has_5_s_for_its_answer(self) -> None:

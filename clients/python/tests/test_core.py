@@ -24,7 +24,7 @@ from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
 from ticketing._steps import acquire
 from ticketing._terms import make_terms
-from ticketing._ticket import BaseTicket, learn_max_hold
+from ticketing._ticket import learn_max_hold
 
 from .test_client import connect
 
@@ -34,8 +34,7 @@ def reply(op: bytes, *numbers: int, key: bytes = b"k") -> bytes:
 
 
 def keep(core: Core, lease: Lease, seconds: int, max_hold: int, now: int) -> Call:
-    with mock.patch("ticketing._ticket.clock", return_value=now):
-        call = BaseTicket(lease)._keep(core, seconds, max_hold)
+    call = core.keep_lease(lease, seconds, max_hold, False, now)
     assert call is not None
     return call
 
@@ -94,10 +93,10 @@ class ReleaseTest(unittest.TestCase):
         self.assertIsNone(release.error)
 
     def test_a_second_release_knows_of_the_first(self) -> None:
-        ticket = BaseTicket(Lease(b"k", 7, 30, 0))
-        first = ticket._next_release(self.core)
+        lease = Lease(b"k", 7, 30, 0)
+        first = self.core.release_lease(lease, 0)
         self.core.settle(first, IndeterminateError("no answer"))
-        self.assertTrue(ticket._next_release(self.core).resent)
+        self.assertTrue(self.core.release_lease(lease, 0).resent)
 
     def test_late_grants_are_released_for_ever(self) -> None:
         """The limit is for those that are on their way."""

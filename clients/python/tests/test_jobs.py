@@ -7,10 +7,11 @@ import itertools
 import threading
 import time
 import unittest
+from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, cast
 from unittest import mock
 
 from ticketing import (
@@ -20,7 +21,6 @@ from ticketing import (
     ClientClosedError,
     InsufficientLeaseError,
     InvalidInputError,
-    LeaseExpiredError,
     NestedHoldError,
     NoExtensionsError,
     NotHeldError,
@@ -40,7 +40,6 @@ short: Server  # MAX_HOLD ends its locks soon
 
 # A busy machine may stall for longer than these limits of a second.
 slow_close = mock.patch("ticketing._runner.CLOSE_LIMIT", 60 * SECOND)
-slow_async_close = mock.patch("ticketing._aio_runner.CLOSE_LIMIT", 60 * SECOND)
 slow_explanation = mock.patch("ticketing._steps._EXPLAIN_LIMIT", 60 * SECOND)
 
 
@@ -78,10 +77,6 @@ class ThreadsTest(unittest.TestCase):
         with self.client.hold("nest-a", wait=0) as ticket:
             self.assertTrue(ticket.held)
             self.assertRaises(WaitTimeoutError, self.other.hold("nest-a", wait=0).__enter__)
-
-    def test_work_is_stopped_before_the_lease_expires(self) -> None:
-        with self.client.hold("margin", lease=30) as ticket:
-            self.assertLessEqual(ticket.remaining, 29.5)
 
     @slow_explanation
     def test_who_holds_a_key(self) -> None:
@@ -122,16 +117,13 @@ class ThreadsTest(unittest.TestCase):
         for function in (work, lambda ticket: work(ticket)):
             self.assertRaisesRegex(InvalidInputError, "AsyncClient", self.client.lead, "async", function)
 
-    def test_a_leader_that_keeps_its_key_is_done(self) -> None:
-        def work(seconds: int, ticket: Ticket) -> None:
-            tickets.append(ticket)
-            self.assertEqual(len(tickets), 1)
-            ticket.keep(seconds)
+    def test_a_generator_function_is_refused(self) -> None:
+        def work(_: Ticket) -> Iterator[None]:
+            yield
 
-        for seconds, holders in ((0, 0), (600, 1)):  # 0: the work took longer than the keep time
-            tickets: list[Ticket] = []
-            self.client.lead("keeps", partial(work, seconds))
-            self.assertEqual(self.other.inspect("keeps").holders, holders)
+        self.assertRaisesRegex(InvalidInputError, "generator", self.client.lead, "generator", work)
+        lead = AsyncClient(server.address).lead("generator", cast(Any, work))
+        self.assertRaisesRegex(InvalidInputError, "generator", asyncio.run, lead)
 
     def test_a_leader_whose_keep_finds_the_lock_lost_is_a_candidate_again(self) -> None:
         def work(seconds: int, ticket: Ticket) -> None:
@@ -141,7 +133,7 @@ class ThreadsTest(unittest.TestCase):
                     self.other.release(ticket.key, ticket.token)
                 ticket.keep(seconds)
                 tickets.append(ticket)  # and then N passes for a success (§3.2)
-                self.assertTrue(ticket._release and ticket._release.resent)
+                self.assertTrue(ticket._lease.release and ticket._lease.release.resent)
 
         for seconds in (0, 600):
             tickets: list[Ticket] = []
@@ -165,30 +157,6 @@ class ThreadsTest(unittest.TestCase):
             deadline = time.monotonic() + 30
             while not logs.output and time.monotonic() < deadline:  # another thread reports the loss
                 time.sleep(0.01)
-
-    def test_a_freed_key_fails_the_hold(self) -> None:
-        lost = threading.Event()
-        with (
-            self.assertLogs("ticketing"),
-            self.assertRaises(LeaseExpiredError),
-            self.client.hold("freed", lease=4, on_lost=lost.set) as ticket,
-        ):
-            with suppress(NotHeldError):  # after a stall, the release is sent twice
-                self.other.release("freed", ticket.token)
-            self.assertTrue(lost.wait(30))
-
-    @slow_close
-    def test_close_waits_for_work_that_ends(self) -> None:
-        closing = threading.Thread(target=self.client.close)
-
-        def work(_: Ticket) -> None:
-            closing.start()
-            while not self.client._runner.core.closing:
-                time.sleep(0.01)
-
-        self.client.lead("closing", work)
-        closing.join()
-        self.other.acquire("closing", budget=0, wait=10)
 
     def candidate(self, key: str) -> Future[None]:
         """Begin a lead on a thread that does not keep a failed test from exiting."""
@@ -231,47 +199,12 @@ class ThreadsTest(unittest.TestCase):
             threading.Thread(target=self.client.close, daemon=True).start()
             self.assertIsInstance(end.exception(20), ClientClosedError)
 
-    def test_work_that_outlives_its_client_is_stopped(self) -> None:
-        lost = threading.Event()
-        with (
-            self.assertLogs("ticketing"),
-            self.assertRaises(LeaseExpiredError),
-            self.client.hold("outlives", lease=2, on_lost=lost.set),
-        ):
-            self.client.close()
-            self.assertTrue(lost.wait(30))
-
 
 class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
         self.client, self.other = AsyncClient(server.address), AsyncClient(server.address)
         self.addAsyncCleanup(self.client.close)
         self.addAsyncCleanup(self.other.close)
-
-    async def cancelled_leader(self, key: str, lease: int, cleanup: float) -> asyncio.Task[bool]:
-        leading = asyncio.Event()
-
-        async def work(ticket: AsyncTicket) -> bool:
-            leading.set()
-            with self.assertRaises(asyncio.CancelledError):
-                await asyncio.sleep(60)
-            await asyncio.sleep(cleanup)
-            return ticket.held
-
-        task = asyncio.create_task(self.client.lead(key, work, lease=lease))
-        await leading.wait()
-        task.cancel()
-        return task
-
-    async def test_cancelled_work_keeps_its_lock(self) -> None:
-        self.assertTrue(await (await self.cancelled_leader("slow", 5, 5.5)))
-
-    @slow_async_close
-    async def test_close_waits_for_cancelled_work(self) -> None:
-        task = await self.cancelled_leader("resigns", 30, 0.02)
-        await self.client.close()
-        await self.other.acquire("resigns", budget=0, wait=10)
-        await task
 
     async def test_close_ends_a_waiting_candidate_without_a_pause(self) -> None:
         async with self.other.hold("async-candidate"):
@@ -298,10 +231,6 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             await turns(20)
             self.assertIsInstance(closed.exception(), ClientClosedError)
             self.assertIsNone(closing.result())
-
-    async def test_a_leader_that_keeps_its_key_is_done(self) -> None:
-        await self.client.lead("async-keeps", lambda ticket: ticket.keep(600))
-        self.assertEqual((await self.other.inspect("async-keeps")).holders, 1)
 
     async def cancel_behind(self, answer: Kind, delay: int, key: str, lease: int, leads: bool) -> bool:
         """Cancel a job so many turns after this answer was read. Return whether its work has begun."""
@@ -362,25 +291,6 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         self.assertGreater(await self.client.lead("blocks", work, lease=250), 200)
         async with self.client.hold("blocks", lease=250) as ticket:
             self.assertGreater(ticket.remaining, 200)
-
-    async def test_max_hold_cancels_the_task(self) -> None:
-        with self.assertRaisesRegex(LeaseExpiredError, "MAX_HOLD"):
-            async with AsyncClient(short.address) as client, client.hold("capped", lease=3):
-                await asyncio.sleep(30)
-
-    async def test_a_lost_lock_fails_work_that_ignores_the_cancellation(self) -> None:
-        with self.assertRaises(LeaseExpiredError):
-            async with self.client.hold("ignores", lease=4) as ticket:
-                with self.assertRaises(asyncio.CancelledError):
-                    with suppress(NotHeldError):  # after a stall, the release is sent twice
-                        await self.other.release("ignores", ticket.token)
-                    await asyncio.sleep(30)
-
-    async def test_failed_work_is_not_kept(self) -> None:
-        with self.assertRaises(KeyError):
-            async with self.client.hold("fails", keep=600):
-                raise KeyError
-        self.assertEqual((await self.other.inspect("fails")).holders, 0)
 
     async def test_another_task_is_not_nested(self) -> None:
         async def job() -> None:

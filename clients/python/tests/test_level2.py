@@ -16,7 +16,6 @@ from ticketing._settings import Settings
 from ticketing._state import Call, Kind, Lease
 from ticketing._steps import Terms, acquire
 from ticketing._terms import hold_terms, make_terms
-from ticketing._ticket import BaseTicket
 
 from .test_client import connect as connect_level0
 from .test_core import reply
@@ -56,8 +55,7 @@ class RenewalTest(unittest.TestCase):
     def test_a_queued_renewal_does_not_outlast_a_failed_release(self) -> None:
         core, lease = self.held()
         core.advance(10 * SECOND)
-        with mock.patch("ticketing._ticket.clock", return_value=10 * SECOND):
-            release = BaseTicket(lease)._next_release(core)
+        release = core.release_lease(lease, 10 * SECOND)
         core.advance(15 * SECOND)
         self.assertIsInstance(release.error, IndeterminateError)
         inspect = core.inspect(b"other", 20 * SECOND)

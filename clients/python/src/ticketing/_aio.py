@@ -15,10 +15,21 @@ from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingErr
 from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
 from ._inspect import KeyInfo, parse_info
 from ._process import BaseClient
-from ._state import RELEASE_LIMIT, Lease
+from ._state import RELEASE_LIMIT, Lease, State
 from ._steps import Terms, acquire, back_off
 from ._terms import check_keys, check_set, hold_terms, make_terms
-from ._ticket import BaseTicket, Tickets, check_hold, check_nesting, enter, learn_max_hold, leave, log, passes
+from ._ticket import (
+    BaseTicket,
+    Tickets,
+    check_hold,
+    check_nesting,
+    check_work,
+    enter,
+    learn_max_hold,
+    leave,
+    log,
+    passes,
+)
 
 _Result = TypeVar("_Result")
 
@@ -181,6 +192,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         has died. Without the server's MAX_HOLD, it is also how long each lead lasts.
         """
         terms, keys = make_terms(0, 255, lease, extend=True, leads=True), check_keys([key])
+        check_work(work)
         while True:
             lock, done = AsyncLock(self, keys, terms), False
             try:
@@ -196,7 +208,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
                     result = await work(ticket)
                     done = True
             except LeaseExpiredError as lost:
-                if not lock.expired:
+                if not lock.expired or ticket._lease.done:
                     raise
                 log.info("no longer leading: %s", lost)
             except ReleaseError:
@@ -265,6 +277,7 @@ class AsyncTicket(BaseTicket):
         super().__init__(lease)
         self._client: AsyncClient = client
         self._runner = client._runner
+        self._keepers = 0  # tasks that wait for the answer to a keep
 
     async def release(self) -> None:
         """Release the key. It is sent for up to 5 s, also when the task is cancelled. Calling it again is safe.
@@ -274,24 +287,33 @@ class AsyncTicket(BaseTicket):
         if self._inherited():
             return
         loop = self._runner.running()
-        await self._runner.finish(self._next_release(self._runner.core), loop)
+        await self._runner.finish(self._runner.core.release_lease(self._lease, clock()), loop)
         self._warn_if_unconfirmed()
 
     async def keep(self, seconds: Duration) -> None:
-        """Leave the key locked until so many seconds after its grant, and then free."""
-        seconds = check_keep(seconds)
+        """Leave the key locked until so many seconds after its grant, and then free.
+
+        In a block or in `lead`, a `NotExecutedError` changes nothing: the lease is still extended, and the work may
+        try again. `NotHeldError` means that the lock is lost, or was released.
+        """
+        await self._keep(check_keep(seconds), by_work=self._lease.in_block)
+
+    async def _keep(self, seconds: float, by_work: bool) -> None:
         if self._inherited():
             return
-        loop = self._runner.running()
+        loop, core = self._runner.running(), self._runner.core
+        self._keepers += 1
         try:
-            max_hold = await self._client.max_hold()
+            call = core.keep_lease(self._lease, seconds, await self._client.max_hold(), by_work, clock())
+            self._runner.plan_turn(loop)
+            if call is not None:
+                await self._runner.finish(call, loop)
         except BaseException:
-            self._runner.core.forget(self._lease)  # else it would be extended up to MAX_HOLD
+            if not by_work:  # nobody may ever release it (§9.2)
+                core.forget(self._lease)
             raise
-        call = self._keep(self._runner.core, seconds, max_hold)
-        self._runner.plan_turn(loop)
-        if call is not None:
-            await self._runner.finish(call, loop)
+        finally:
+            self._keepers -= 1
 
 
 class _AsyncHold:
@@ -329,8 +351,10 @@ class _AsyncHold:
             return
         if self._timer is not None:
             self._timer.cancel()
-        remaining = min((ticket.remaining for ticket in self._tickets if not ticket.given_back), default=None)
-        if remaining == 0:
+        remaining = min((ticket.remaining for ticket in self._tickets if ticket._relied_on), default=None)
+        if any(ticket._keepers and ticket._lease.state is State.LOST for ticket in self._tickets):
+            self._timer = asyncio.get_running_loop().call_later(0.001, self._watch)  # the keep raises its error first
+        elif remaining == 0:
             self.expired = True
             self._task.cancel()
         elif remaining is not None:
@@ -343,18 +367,17 @@ class _AsyncHold:
             self._timer.cancel()
         self._ended = True
         names, first = b", ".join(self._keys).decode(), min(self._tickets, key=lambda ticket: ticket._lease.ends)
-        unnoticed = self._terms.holds and error is None and not first.held and not first.given_back
+        unnoticed = self._terms.holds and error is None and first._lost
         if (self.expired and self._was_cancelled(kind)) or unnoticed:
             self._leave(keeps=False)
-            raise first._expired(names) from error
+            raise first._expired(first._runner.core, names) from error
         failure: TicketingError | None = None  # the first one
         for ticket in reversed(self._tickets):
-            if ticket.given_back:
-                continue
+            request = ticket._last_request(self._terms.keep > 0 and error is None)
             try:
-                if self._terms.keep and error is None:
-                    await ticket.keep(self._terms.keep)
-                else:
+                if request == "keep":
+                    await ticket._keep(self._terms.keep, by_work=False)
+                elif request == "release":
                     await ticket.release()
             except TicketingError as failed:
                 failure = failure or failed

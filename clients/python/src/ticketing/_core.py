@@ -22,6 +22,7 @@ import contextlib
 import ssl
 
 from ._codec import HELLO, HELLO_2
+from ._endings import Endings
 from ._errors import (
     ClientClosedError,
     HandshakeError,
@@ -32,10 +33,9 @@ from ._errors import (
     UnavailableError,
 )
 from ._inputs import SECOND, check_address
-from ._leases import Leases
 from ._link import Link
 from ._route import Route
-from ._state import NEVER, RELEASE_LIMIT, Call, Kind, Lease
+from ._state import FREED, GIVEN_UP, NEVER, RELEASE_LIMIT, Call, Kind, Lease
 
 _LINGER_LIMIT = 30 * SECOND  # a link that was left is read for so long at least (§2.7)
 _CONNECT_LIMIT = 5 * SECOND
@@ -46,7 +46,7 @@ _MAX_ABANDONED = 1024  # a link with so many gets no more calls: each may be in 
 _WITHOUT_EFFECT = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)  # while they are queued
 
 
-class Core(Leases):
+class Core(Endings):
     """All that a client knows. See the module for how it is used."""
 
     def __init__(
@@ -121,9 +121,9 @@ class Core(Leases):
                 del self._withdrawals[group]
                 self.settle(group)
 
-    def release(self, key: bytes, token: int, ends: int, resent: bool, now: int) -> Call:
+    def release(self, key: bytes, token: int, ends: int, resent: bool, now: int, of: Lease | None = None) -> Call:
         call = Call(Kind.RELEASE, token, key, now + RELEASE_LIMIT)
-        call.ends, call.resent = ends, resent
+        call.ends, call.resent, call.ending = ends, resent, of
         if token in (0, HELLO, HELLO_2):  # it would be a probe or a hello
             call.settled, call.error = True, NotHeldError(f"no grant has token {token}")
             self.settled.append(call)
@@ -195,8 +195,15 @@ class Core(Leases):
             )
         raise InsufficientLeaseError(text)
 
-    def forget(self, lease: Lease) -> None:
-        super().forget(lease)
+    def cause(self, lease: Lease) -> str:
+        """Return the end of a message about a lost lock, with the last real cause (§9.4)."""
+        outage = None if self._link is not None and self._link.proven else self._route.refusal or self._route.error
+        if lease.note == FREED or not lease.limit:
+            return lease.note
+        return lease.note + ("; the client is closed" if self.closing else f"; {outage}" if outage else "")
+
+    def stop_renewing(self, lease: Lease) -> None:
+        super().stop_renewing(lease)
         if lease.renewal is not None and lease.renewal in self._queue:  # it could outlast the release (§5.3)
             del self._queue[lease.renewal]
             self._unsettled.pop(lease.renewal, None)
@@ -291,6 +298,11 @@ class Core(Leases):
         return bool(self._queue or self.changed or self.settled or self._leases or self._watched)
 
     @property
+    def guards(self) -> bool:
+        """Whether leases are renewed, or watched for their loss."""
+        return bool(self._leases or self._watched)
+
+    @property
     def unattended(self) -> bool:
         """Whether something has to be done for which no caller waits."""
         return bool(self._leases or self._watched or self._compensations or self._cancels) or any(
@@ -307,6 +319,8 @@ class Core(Leases):
             self._cancels -= 1
         if call.extends is not None:
             self._extended(call, call.extends)
+        elif call.ending is not None:
+            (self._release_ended if call.kind is Kind.RELEASE else self._keep_ended)(call, call.ending)
         self.settled.append(call)
         self._unsettled.pop(call, None)
         group = call.group
@@ -414,6 +428,8 @@ class Core(Leases):
                 continue
             call.resent |= resent
             stopped = call.extends is not None and call.extends not in self._leases  # it would undo keep (§5.4)
+            if call.kind is Kind.EXTEND and call.ending is not None:  # no keep follows a release
+                stopped = call.ending.state in GIVEN_UP
             if call.deadline > now and not self.closed and not stopped:
                 self._queue[call] = None
                 self.watch(call.deadline)

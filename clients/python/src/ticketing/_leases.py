@@ -8,7 +8,7 @@ from collections.abc import Callable
 from ._errors import NoExtensionsError, NotHeldError, RefusedError
 from ._holdings import Holdings
 from ._inputs import MAX_LEASE, SECOND
-from ._state import NEVER, RELEASE_LIMIT, STORE_LIMIT, Call, Kind, Lease
+from ._state import FREED, NEVER, RELEASE_LIMIT, STORE_LIMIT, Call, Kind, Lease, State
 
 _LEAD_MARGIN = SECOND // 2
 
@@ -30,15 +30,12 @@ class Leases(ABC):
     @abstractmethod
     def _submit(self, call: Call) -> None: ...
 
-    def extend(self, lease: Lease, seconds: int, now: int, renews: bool = False) -> Call:
-        """Have the lease end so many seconds from now."""
+    def _extension(self, lease: Lease, seconds: int, now: int) -> Call:
+        """Return a call that has the lease end so many seconds from now."""
         limit = 3 * STORE_LIMIT if seconds > MAX_LEASE or self.level == 2 else RELEASE_LIMIT
         call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.ends, now + limit))
         call.seconds, call.holders, call.began = seconds, lease.holders, now
         call.needs_extensions |= lease.holders > 1
-        if renews:  # before it is queued: after an interruption it would pass for a keep
-            call.extends, call.limit, lease.renewal = lease, lease.limit, call
-        self._submit(call)
         return call
 
     def keep_extending(self, lease: Lease, max_hold: int) -> None:
@@ -71,9 +68,12 @@ class Leases(ABC):
         self._leases.add(lease)
         self.watch(lease.due)
 
+    def stop_renewing(self, lease: Lease) -> None:
+        self._leases.discard(lease)
+
     def forget(self, lease: Lease) -> None:
         """The lease is released, or ends as it stands."""
-        self._leases.discard(lease)
+        self.stop_renewing(lease)
         self._watched.pop(lease, None)
         self.holdings.discard(lease)
 
@@ -114,10 +114,13 @@ class Leases(ABC):
             self._leases.remove(lease)
             return None
         lease.due = NEVER  # until this one is answered
-        return self.extend(lease, seconds, now, renews=True)
+        call = lease.renewal = self._extension(lease, seconds, now)
+        call.extends, call.limit = lease, lease.limit
+        self._submit(call)
+        return call
 
     def _extended(self, call: Call, lease: Lease) -> None:
-        if lease.ends == 0:  # its loss was reported
+        if lease.ends == 0 or lease.state not in (State.HELD, State.KEEPING):  # a late answer revives nothing
             self._leases.discard(lease)
         elif call.error is None:
             if call.seconds == lease.seconds:
@@ -126,7 +129,7 @@ class Leases(ABC):
             self._held_until = max(self._held_until, lease.ends)
             lease.due = call.since + lease.seconds * SECOND // 3
         elif isinstance(call.error, NotHeldError):
-            lease.ends, lease.note = 0, "; the server says that the token no longer holds the key"
+            lease.ends, lease.note = 0, FREED
             self._leases.discard(lease)
             self.watch(0)
         elif isinstance(call.error, (NoExtensionsError, RefusedError)):

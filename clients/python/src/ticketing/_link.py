@@ -218,7 +218,9 @@ class Link:
         call.partial = wait > MAX_WAIT * SECOND and not self.has_extensions
         if call.partial:
             wait = MAX_WAIT * SECOND
-        if call.immediate:  # with slots, the deadline is that of the whole wait
+        if self._checks_by_ping(call):
+            call.overdue = min(call.deadline, now + _REPEAT_AFTER // 2)
+        elif call.immediate:  # with slots, the deadline is that of the whole wait
             call.overdue = min(call.overdue, now + IMMEDIATE_LIMIT)
         elif call.survives:
             call.overdue = call.deadline + SECOND + _GRACE
@@ -231,6 +233,10 @@ class Link:
         self.acquires[call.id] = call
         self._core.watch(call.overdue)
         self._out.append(acquire_request(call, wait, self.level, now))
+
+    def _checks_by_ping(self, call: Call) -> bool:
+        """Tell whether an acquire is given up once a ping is unanswered, which leaves time for another (§8.4)."""
+        return call.immediate and call.survives and not call.repeated and self.level == 2
 
     def _send_repeatable(self, call: Call, now: int) -> None:
         patience = STORE_LIMIT if call.seconds > MAX_LEASE else _REPEAT_AFTER
@@ -290,6 +296,8 @@ class Link:
         silent = self.has_extensions is None and self._hello_by <= now
         self._core.watch(self._look_at)
         for call in list(self.acquires.values()):
+            if self._checks_by_ping(call):
+                self._maybe_wait_longer(call, now)
             if call.overdue <= now and not call.extended and now - call.overdue >= _STALL:
                 call.extended, call.overdue = True, now + _GRACE  # the answer may lie unread in the socket
             if call.overdue <= now:
@@ -555,16 +563,20 @@ class Link:
             call = self._take_call(op, id, b"" if op == codec.INSPECTED else key)
         if call is None:
             return
-        if reason == codec.DENIED:
-            self._core.settle(call, DeniedError(f"access to {call.key.decode()!r} is denied for user {self._user!r}"))
-        elif call.kind is not Kind.EXTEND or reason not in (codec.CANNOT_STORE, codec.ABOVE_MAX_HOLD):
-            self._core.settle(call, RefusedError(f"the server refuses the request, with reason {reason}"))
+        if call.kind is not Kind.EXTEND or reason not in (codec.CANNOT_STORE, codec.ABOVE_MAX_HOLD):
+            refusal = RefusedError(f"the server refuses the request, with reason {reason}")
+            if reason == codec.DENIED:
+                refusal = DeniedError(f"access to {call.key.decode()!r} is denied for user {self._user!r}")
+            if call.resent and call.kind in (Kind.RELEASE, Kind.EXTEND) and call.extends is None:
+                self._core.settle(call, IndeterminateError(f"{refusal}; an earlier copy may have been executed"))
+            else:
+                self._core.settle(call, refusal)
         elif reason == codec.ABOVE_MAX_HOLD:
             self._above_max_hold(call, now)
         else:
             kind = IndeterminateError if call.resent else UnavailableError
             call.error = kind("the server is unavailable: its disk cannot store the extension")
-            if call.extends is None:
+            if call.extends is None and now + _REPEAT_AFTER < call.retry_until:
                 self._core.park(call, now + _REPEAT_AFTER)
             else:
                 self._core.settle(call, call.error)

@@ -26,6 +26,24 @@ class Kind(Enum):
     GROUP = auto()  # is never sent: it waits for other calls, or for its deadline
 
 
+class State(Enum):
+    """Of a ticket (§9.1)."""
+
+    HELD = auto()
+    KEEPING = auto()  # a keep is in flight; if it is refused, the ticket is held again
+    KEPT = auto()
+    DOUBTFUL_KEEP = auto()
+    RELEASING = auto()
+    DOUBTFUL_RELEASE = auto()
+    RELEASED = auto()
+    LOST = auto()
+
+
+RELIED_ON = (State.HELD, State.KEEPING, State.DOUBTFUL_KEEP)  # the work needs its lock, so an expiry is a loss
+GIVEN_UP = (State.RELEASING, State.DOUBTFUL_RELEASE, State.RELEASED)
+FREED = "; the server says that the token no longer holds the key; an operator may have freed it"
+
+
 class Call:
     """An acquire, a release or an extension on its way."""
 
@@ -66,6 +84,10 @@ class Call:
     extends: Lease | None = None  # in the background
     racing = False  # when it was sent, a shorter extension was unanswered on another link (§5.5)
     note = ""  # for the message if the token does not hold the key
+    ending: Lease | None = None  # of a ticket's keep or release: its outcome is the next state
+    kept_until = 0  # of a keep
+    retry_until = NEVER  # of a keep: the disk's refusal is final from then on
+    resumes = False  # of a keep: if it is refused, renewals go on
 
     def __init__(self, kind: Kind, id: int, key: bytes, deadline: int) -> None:
         self.kind = kind
@@ -83,6 +105,9 @@ class Call:
 class Lease:
     """A grant that a caller has."""
 
+    state = State.HELD
+    release: Call | None = None  # the last one
+    done = False  # a keep may have succeeded, so a leader's work is not repeated
     limit = 0  # it is extended up to this time
     holders = 1  # the limit of its acquire
     margin = 0  # ends is so much earlier than the server's lease

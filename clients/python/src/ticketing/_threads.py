@@ -10,7 +10,7 @@ from functools import partial
 from typing import TypeVar
 
 from ._clock import clock
-from ._errors import InvalidInputError, NotHeldError, ReleaseError, TicketingError, UnsupportedError
+from ._errors import InvalidInputError, ReleaseError, TicketingError, UnsupportedError
 from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
 from ._inspect import KeyInfo, parse_info
 from ._interrupts import GuardedExit
@@ -19,7 +19,18 @@ from ._runner import Runner
 from ._state import RELEASE_LIMIT, Lease
 from ._steps import Terms, acquire, back_off, give_back
 from ._terms import check_keys, check_set, hold_terms, make_terms
-from ._ticket import BaseTicket, Tickets, check_hold, check_nesting, enter, learn_max_hold, leave, log, passes
+from ._ticket import (
+    BaseTicket,
+    Tickets,
+    check_hold,
+    check_nesting,
+    check_work,
+    enter,
+    learn_max_hold,
+    leave,
+    log,
+    passes,
+)
 
 _Result = TypeVar("_Result")
 
@@ -196,6 +207,7 @@ class Client(BaseClient[Runner]):
         _check_on_lost(on_lost)
         if inspect.iscoroutinefunction(work) or inspect.isasyncgenfunction(work):
             raise InvalidInputError(_ASYNC_WORK)
+        check_work(work)
         while True:
             ticket, lost = None, False
             try:
@@ -203,7 +215,7 @@ class Client(BaseClient[Runner]):
                     try:
                         result = work(ticket)
                     finally:
-                        lost = not ticket.held and not ticket._finished
+                        lost = not ticket.held and not ticket._lease.done
             except Exception as error:
                 if ticket is None and isinstance(error, TicketingError) and passes(error):
                     log.info("not leading %r yet: %s", key, error)
@@ -229,9 +241,10 @@ class Client(BaseClient[Runner]):
         try:
             runner.drive(acquire(runner.core, keys, terms, deadline, max_hold, caller, leases))
             return [Ticket(self, lease) for lease in leases]
+        except TicketingError:
+            raise
         except BaseException:
-            if leases:
-                runner.soon(partial(give_back, runner.core, leases))
+            runner.soon(partial(give_back, runner.core, leases))  # a step may still run on another thread
             raise
 
     def release(self, key: str | list[str], token: int) -> None:
@@ -285,26 +298,31 @@ class Ticket(BaseTicket):
         try:
             if self._inherited():
                 return
-            self._runner.release(lambda: self._next_release(self._runner.core))
+            self._runner.release(lambda: self._runner.core.release_lease(self._lease, clock()))
         except BaseException:
-            if not self.given_back and not self._runner.core.closed:  # interrupted before the release began
+            if self._unreleased:  # interrupted before the release began
                 self._runner.soon(partial(self._give_back, self._runner.core))
             raise
         self._warn_if_unconfirmed()
 
     def keep(self, seconds: Duration) -> None:
-        """Leave the key locked until so many seconds after its grant, and then free."""
-        seconds = check_keep(seconds)
+        """Leave the key locked until so many seconds after its grant, and then free.
+
+        In a block or in `lead`, a `NotExecutedError` changes nothing: the lease is still extended, and the work may
+        try again. `NotHeldError` means that the lock is lost, or was released.
+        """
+        self._keep(check_keep(seconds), by_work=self._lease.in_block)
+
+    def _keep(self, seconds: float, by_work: bool) -> None:
         if self._inherited():
             return
+        core = self._runner.core
         try:
             max_hold = self._client.max_hold()
-            self._runner.release(lambda: self._keep(self._runner.core, seconds, max_hold))
-        except BaseException as error:
-            # Else the lease would be extended up to MAX_HOLD.
-            self._runner.soon(lambda: self._runner.core.forget(self._lease))
-            if isinstance(error, NotHeldError):
-                self._finished = False
+            self._runner.release(lambda: core.keep_lease(self._lease, seconds, max_hold, by_work, clock()))
+        except BaseException:
+            if not by_work:  # nobody may ever release it (§9.2)
+                self._runner.soon(partial(core.forget, self._lease))
             raise
 
 
@@ -357,17 +375,20 @@ class _Hold(GuardedExit):
 
     def _lose(self, ticket: Ticket) -> None:
         def report() -> None:
-            log.warning("the lock %r is lost, and its work must stop%s", ticket.key, ticket._lease.note)
-            if self._on_lost is not None and not ticket.given_back:
+            if not ticket._relied_on or self._ended:
+                return
+            cause = ticket._runner.core.cause(ticket._lease)
+            log.warning("the lock %r is lost, and its work must stop%s", ticket.key, cause)
+            if self._on_lost is not None:
                 self._on_lost()
 
         # After close, no thread of the client is left to wait for the end of the lease.
-        timer = threading.Timer(ticket.remaining, lambda: None if ticket.given_back or self._ended else report())
+        timer = threading.Timer(ticket.remaining, report)
         timer.daemon = True
         timer.start()
 
     def _abandon(self) -> None:
-        if not all(ticket.given_back for ticket in self._tickets):
+        if any(ticket._unreleased for ticket in self._tickets):
             runner = self._tickets[0]._runner
             runner.soon(partial(leave, runner.core, self._tickets, self._keeps))
 
@@ -375,17 +396,16 @@ class _Hold(GuardedExit):
         self._keeps = keeps = self._keeps and error is None
         self._ended = True
         names, first = b", ".join(self._keys).decode(), self._tickets[0]
-        if self._terms.holds and error is None and not first.held and not first.given_back:
+        if self._terms.holds and error is None and first._lost:
             self._keeps = False
-            raise first._expired(names)
+            raise first._expired(first._runner.core, names)
         failure: TicketingError | None = None  # the first one
         for ticket in reversed(self._tickets):
-            if ticket.given_back:
-                continue
+            request = ticket._last_request(keeps)
             try:
-                if keeps:
-                    ticket.keep(self._terms.keep)
-                else:
+                if request == "keep":
+                    ticket._keep(self._terms.keep, by_work=False)
+                elif request == "release":
                     ticket.release()
             except TicketingError as failed:
                 failure = failure or failed

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
+import inspect
 import logging
 import os
 from collections.abc import Sequence
 from contextvars import ContextVar
-from typing import SupportsIndex, TypeVar, overload
+from typing import Literal, SupportsIndex, TypeVar, overload
 
 from ._clock import clock
 from ._core import Core
+from ._endings import hold_limit, is_lost
 from ._errors import (
     ClientClosedError,
     HandshakeError,
-    IndeterminateError,
     InvalidInputError,
     LeaseExpiredError,
     NestedHoldError,
     NoExtensionsError,
-    NotHeldError,
     RefusedError,
     TicketingError,
     UnsupportedError,
@@ -27,10 +27,12 @@ from ._inputs import (
     MAX_LEASE,
     SECOND,
 )
-from ._state import Call, Lease
+from ._state import RELIED_ON, Call, Lease, State
 from ._steps import Terms
 
 log = logging.getLogger("ticketing")
+
+_NOT_REENTRANT = "locks are not reentrant; use acquire() for a ticket that moves to another thread or task"
 
 
 class BaseTicket:
@@ -44,10 +46,6 @@ class BaseTicket:
         """The fencing token: greater than that of every earlier grant. Send it along with each write that the key
         protects, and let the store refuse a lower one than it has seen."""
         self._lease = lease
-        self._release: Call | None = None  # the last one
-        self._kept = False
-        self._finished = False  # keep was called while the key was held, so a leader's work is done
-        self._compensated = False  # it is released without a caller that waits
         self._pid = os.getpid()
 
     @property
@@ -63,7 +61,8 @@ class BaseTicket:
     @property
     def given_back(self) -> bool:
         """Whether it was released, or left to stay locked. In a forked child it is true: the key is the parent's."""
-        return self._release is not None or self._kept or self._compensated or self._pid != os.getpid()
+        lease = self._lease
+        return lease.state not in (State.HELD, State.LOST) or lease.release is not None or self._pid != os.getpid()
 
     @property
     def release_confirmed(self) -> bool:
@@ -72,10 +71,11 @@ class BaseTicket:
         It is false after a successful release that had to be sent again and found the key gone: either the first
         one was executed, or the server lost the lock in a restart.
         """
-        return self._release is not None and self._release.confirmed
+        return self._lease.release is not None and self._lease.release.confirmed
 
     def _warn_if_unconfirmed(self) -> None:
-        if self._release is not None and self._release.settled and not self._release.confirmed:
+        call = self._lease.release
+        if call is not None and call.settled and not call.confirmed:
             log.warning("the release of %r is not confirmed: a reply was lost, or the server lost the lock", self.key)
 
     def _inherited(self) -> bool:
@@ -90,46 +90,43 @@ class BaseTicket:
 
         It is right in the first statement after a pause, also when the process was stopped or the machine suspended.
         """
-        return not self.given_back and clock() < self._lease.ends
+        return not self._lost and not self.given_back
 
-    def _next_release(self, core: Core) -> Call:
-        """Return the release to wait for: the last one, or a new one when there is none or its outcome is unknown."""
-        call = self._release
-        if call is None or isinstance(call.error, IndeterminateError):
-            core.forget(self._lease)
-            resent = call is not None or self._compensated
-            call = self._release = core.release(self._lease.key, self.token, self._lease.ends, resent, clock())
-            call.note = self._lease.note
-        return call
+    @property
+    def _lost(self) -> bool:
+        return self._pid == os.getpid() and is_lost(self._lease, clock())
+
+    @property
+    def _relied_on(self) -> bool:
+        """Whether the work is to be told of a loss: it has neither released nor kept the key."""
+        lease = self._lease
+        return (lease.state in RELIED_ON or lease.state is State.LOST) and lease.release is None
+
+    @property
+    def _unreleased(self) -> bool:
+        """Whether the key needs a release that has not begun. An exception can interrupt one before that."""
+        lease = self._lease
+        states = (State.HELD, State.RELEASING)
+        return lease.release is None and (lease.state in states or self._lost) and self._pid == os.getpid()
+
+    def _last_request(self, keeps: bool) -> Literal["keep", "release"] | None:
+        """Return what a job sends when its work has ended (§9.3)."""
+        if self._pid != os.getpid():
+            return None
+        if keeps and self._relied_on:
+            return "keep"
+        if self._lease.state is State.KEEPING:  # its caller has left, so no renewal may follow a refusal
+            self._lease.in_block = False
+        doubtful = self._lease.state is State.DOUBTFUL_RELEASE
+        return "release" if doubtful or self._unreleased else None
 
     def _give_back(self, core: Core) -> None:
         """Release the key without waiting for it."""
-        core.give_back(self._lease, clock())
-        self._compensated = True
+        if self._unreleased and not core.closed:
+            core.release_lease(self._lease, clock())
 
-    def _expired(self, names: str) -> LeaseExpiredError:
-        return LeaseExpiredError(f"the lease of {names} expired before the block did{self._lease.note}")
-
-    def _keep(self, core: Core, seconds: float, max_hold: int) -> Call | None:
-        """Leave the key locked until so long after its grant. Return the call to wait for, if there is one."""
-        lease, now, duration = self._lease, clock(), round(seconds * SECOND)
-        until = lease.received + duration  # from the answer on, so that the key is never free too early
-        if until <= now:
-            self._finished |= now < lease.ends
-            return self._next_release(core)
-        core.forget(lease)
-        if now >= lease.ends:  # after a crash, the server could accept an extension (protocol.md §3.11)
-            raise NotHeldError("the lease has expired" + lease.note)
-        if seconds > max_hold and lease.granted + duration > lease.ends:
-            raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {hold_limit(max_hold)}")
-        self._kept = self._finished = True
-        whole = min(-(-(until - now) // SECOND), (lease.received + max_hold * SECOND - now) // SECOND)
-        if seconds > max_hold or whole == 0:
-            core.release_later(lease, until)
-            return None
-        call = core.extend(lease, whole, now)
-        call.limit = lease.granted + max_hold * SECOND
-        return call
+    def _expired(self, core: Core, names: str) -> LeaseExpiredError:
+        return LeaseExpiredError(f"the lease of {names} expired before the block did{core.cause(self._lease)}")
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.key!r} token={self.token} remaining={self.remaining:.1f}>"
@@ -156,7 +153,7 @@ def leave(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> None:
     for ticket in tickets:
         if keeps:
             core.forget(ticket._lease)
-        elif not ticket.given_back:
+        else:
             ticket._give_back(core)
 
 
@@ -178,11 +175,13 @@ def check_nesting(client: object, keys: bytes, terms: Terms, caller: object) -> 
         lease = outer._lease
         if outer._client is client and outer.held and lease.caller == caller and 1 in (lease.holders, terms.holders):
             for key in set(outer.keys).intersection(keys.decode().split(" ")):
-                raise NestedHoldError(f"the caller already holds {key!r} in an enclosing hold: locks are not reentrant")
+                raise NestedHoldError(f"the caller already holds {key!r} in an enclosing hold: {_NOT_REENTRANT}")
 
 
-def hold_limit(max_hold: int) -> str:
-    return f"the server's MAX_HOLD is {max_hold} s" + ("" if max_hold else ", so no lease is extended")
+def check_work(work: object) -> None:
+    """Raise an error if work would only run when its result is read, which is after the release (§9.7)."""
+    if inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work):
+        raise InvalidInputError("work is a generator function, so it would run after the release: iterate inside it")
 
 
 def check_hold(max_hold: int, terms: Terms) -> None:

@@ -1,0 +1,115 @@
+"""The part of the core that keeps and releases the key of a ticket, and so changes its state (client-rules.md §9.1).
+
+The state follows the outcome of the call, whether or not its caller still waits.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+
+from ._errors import IndeterminateError, NoExtensionsError, NotHeldError
+from ._inputs import SECOND
+from ._leases import Leases
+from ._state import FREED, GIVEN_UP, NEVER, RELIED_ON, Call, Lease, State
+
+
+def is_lost(lease: Lease, now: int) -> bool:
+    """Tell whether the lock is lost. Any thread may ask, and the answer is final."""
+    if lease.state in RELIED_ON and now >= lease.ends:
+        lease.ends = 0
+        return True
+    return lease.state is State.LOST
+
+
+def hold_limit(max_hold: int) -> str:
+    return f"the server's MAX_HOLD is {max_hold} s" + ("" if max_hold else ", so no lease is extended")
+
+
+class Endings(Leases):
+    closed: bool
+
+    @abstractmethod
+    def check_open(self) -> None: ...
+    @abstractmethod
+    def release(self, key: bytes, token: int, ends: int, resent: bool, now: int, of: Lease | None = None) -> Call: ...
+    @abstractmethod
+    def cause(self, lease: Lease) -> str: ...
+
+    def release_lease(self, lease: Lease, now: int) -> Call:
+        """Return the release to wait for: the last one, or a new one if there is none or it had no verdict."""
+        call = lease.release
+        if call is not None and (call.error is None or isinstance(call.error, NotHeldError)):
+            return call
+        if self.closed:
+            self.check_open()
+        resent, lost = lease.state in GIVEN_UP, is_lost(lease, now)
+        note = self.cause(lease) if lost else lease.note or FREED
+        lease.state = State.LOST if lost else State.RELEASING
+        self.forget(lease)
+        call = lease.release = self.release(lease.key, lease.token, lease.ends, resent, now, lease)
+        call.note = note
+        return call
+
+    def keep_lease(self, lease: Lease, seconds: float, max_hold: int, by_work: bool, now: int) -> Call | None:
+        """Leave the key locked until so long after its grant. Return the call to wait for, if there is one."""
+        duration = round(seconds * SECOND)
+        until = lease.received + duration  # from the answer on, so that the key is never free too early
+        if until <= now:
+            completes = lease.state not in GIVEN_UP and not is_lost(lease, now)
+            release = self.release_lease(lease, now)
+            release.kept_until = until if completes else 0
+            return release
+        if lease.state in GIVEN_UP:
+            raise NotHeldError("the ticket was released")
+        if is_lost(lease, now) or now >= lease.ends:  # after a crash, the server could accept it (protocol.md §3.11)
+            raise NotHeldError("the lease has expired" + self.cause(lease))
+        if seconds > max_hold and lease.granted + duration > lease.ends:
+            raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {hold_limit(max_hold)}")
+        whole = min(-(-(until - now) // SECOND), (lease.received + max_hold * SECOND - now) // SECOND)
+        if seconds > max_hold or whole == 0:
+            self._kept(lease, until, State.KEPT)
+            self.release_later(lease, until)
+            return None
+        call = self._extension(lease, whole, now)
+        call.limit, call.ending, call.kept_until = lease.granted + max_hold * SECOND, lease, until
+        if by_work and self.extends(lease):
+            call.resumes, call.retry_until = True, lease.ends - lease.seconds * SECOND // 3
+        self._submit(call)
+        self.stop_renewing(lease)
+        if lease.state is State.HELD:
+            lease.state = State.KEEPING
+        return call
+
+    def _kept(self, lease: Lease, until: int, state: State) -> None:
+        lease.done, lease.state, lease.ends = True, state, min(lease.ends, until)
+        if state is State.KEPT:
+            self.forget(lease)
+        else:  # the work is still told of the expiry
+            self.stop_renewing(lease)
+            self.watch(lease.ends)
+
+    def _keep_ended(self, call: Call, lease: Lease) -> None:
+        if lease.state in GIVEN_UP or lease.state is State.LOST:
+            return
+        if isinstance(call.error, NotHeldError):
+            lease.state, lease.ends, lease.note = State.LOST, 0, FREED
+            self.watch(0)
+        elif lease.ends == 0:  # it was reported lost meanwhile
+            lease.state = State.LOST
+        elif call.error is None or isinstance(call.error, IndeterminateError):
+            certain = call.error is None or lease.state is State.KEPT
+            self._kept(lease, call.kept_until, State.KEPT if certain else State.DOUBTFUL_KEEP)
+        elif lease.state is State.KEEPING:
+            lease.state = State.HELD
+            if call.resumes and lease.in_block:
+                lease.due = call.began if lease.due == NEVER else lease.due  # its renewal may have been dropped
+                self._look_after(lease)
+
+    def _release_ended(self, call: Call, lease: Lease) -> None:
+        if lease.state is not State.RELEASING:
+            return
+        if isinstance(call.error, NotHeldError):  # that error tells the work
+            lease.state, lease.ends, lease.note = State.LOST, 0, call.note
+        else:
+            lease.state = State.RELEASED if call.error is None else State.DOUBTFUL_RELEASE
+            lease.done |= call.kept_until > 0
