@@ -55,7 +55,6 @@ class InterruptTest(unittest.TestCase):
             with self.client.hold(key, wait=20):
                 pass
 
-        threads = ThreadPoolExecutor(1)
         other = [self.client.acquire("other", budget=0, extend=True)] if beside_another else []
         for at in itertools.count():
             place, error = interrupt(at, job, f"key-{at}")
@@ -63,7 +62,9 @@ class InterruptTest(unittest.TestCase):
                 break
             self.assertIsNotNone(error, place)
             # Another thread finds the client usable and the key free, long before its lease is over.
+            threads = ThreadPoolExecutor(1)
             self.assertIsNone(threads.submit(use, f"key-{at}").exception(40), place)
+            threads.shutdown()
             self.assertEqual(self.client._runner.core._leases, {ticket._lease for ticket in other}, place)
         self.assertGreater(at, 100)
         self.client.close()
@@ -74,6 +75,12 @@ class InterruptTest(unittest.TestCase):
                 pass
 
         self.check(job)
+
+    def test_hold_beside_another_thread(self) -> None:
+        """The main thread then has others begin its calls."""
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(self.client.inspect, "k").result()
+            self.test_hold()
 
     def test_a_short_first_lease(self) -> None:
         def job(key: str) -> None:

@@ -7,10 +7,15 @@ release of a late grant, a thread is started for it. It ends a second after that
 
 A signal handler can raise anywhere in here. Inside the mutex, `_recover` rebuilds the shared state. Then `_resume`
 gives up the roles of the interrupted thread.
+
+A handler can also wait for another thread. Handlers run on the main thread, so nobody may depend on that one. While
+other threads use the client, it takes neither the mutex nor a role: `_delegate` has another thread begin its calls. If
+it was reading when the first of them came, that one takes the role away.
 """
 
 from __future__ import annotations
 
+import _thread
 import contextlib
 import os
 import socket
@@ -18,6 +23,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import TypeVar
 
 from ._clock import clock
@@ -30,7 +36,7 @@ from ._process import BaseRunner
 from ._sockets import Connection, connect, poll
 from ._state import CLOSE_LIMIT, NEVER, Call
 from ._steps import Steps
-from ._sync import Mutex, Runtime, Waiter
+from ._sync import Mutex, Runtime, Users, Waiter
 
 _Begun = TypeVar("_Begun", Call, "Call | None")
 
@@ -40,6 +46,8 @@ class Runner(BaseRunner):
         super().__init__(core, resolver)
         self._runtime = runtime = Runtime()
         self.ident = runtime.ident
+        self._main = runtime.main
+        self._users = Users()  # threads other than the main one
         self._sender = 0  # the thread that sends; 0: none
         self._callers: set[int] = set()  # threads that acquire or release
         self._deferred: deque[Callable[[], object]] = deque()  # to begin when the mutex is free
@@ -99,7 +107,11 @@ class Runner(BaseRunner):
 
     def soon(self, action: Callable[[], object]) -> None:
         """Run something under the mutex: now, or when this thread leaves it. If interrupted, it is run again."""
-        inside = self.ident() in self._mutex.threads
+        me = self.ident()
+        inside = me in self._mutex.threads
+        if me == self._main and self._users.alive:
+            self._post(action)
+            return
         try:
             self._deferred.append(action)
             self._run_deferred()
@@ -107,6 +119,25 @@ class Runner(BaseRunner):
             if not inside:
                 self._resume()
             raise
+
+    def _post(self, action: Callable[[], object]) -> None:
+        """Have another thread run something under the mutex."""
+        try:
+            self._deferred.append(action)
+            self._have_deferred_run()
+        except BaseException:
+            self._have_deferred_run()
+            raise
+
+    def _have_deferred_run(self) -> None:
+        if self._reader not in (0, self._main):
+            self._wake()  # it takes the mutex at least once more
+            return
+        try:
+            _thread.start_new_thread(self._run_deferred, ())  # a Thread would take locks that others need
+        except RuntimeError:  # the interpreter is exiting
+            self._users.alive.clear()
+            self._run_deferred()
 
     def _run_deferred(self) -> None:
         if self._deferred and self.ident() not in self._mutex.threads:
@@ -160,7 +191,7 @@ class Runner(BaseRunner):
         while clock() < limit:
             with self._mutex:
                 callers, busy = self._callers - {me} or self.core.holdings.others_work(me), self.core.busy
-                reads = busy and self._reader in (0, me)
+                reads = busy and self._reader in (0, me) and (interrupts or self._may_read(me))
                 if reads:
                     self._reader = me
             if reads:
@@ -186,11 +217,13 @@ class Runner(BaseRunner):
 
     def run(self, begin: Callable[[], _Begun]) -> _Begun:
         """Begin a call, and return it when it is settled."""
+        if self.ident() != self._main:
+            self._users.enter()
+        elif self._users.alive:
+            return self._delegate(begin)
         try:
             with self._mutex:
-                if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
-                    # A server may have closed its connection since then.
-                    self._handle([connection.socket.fileno() for connection in self._connections.values()])
+                self._catch_up()
                 try:
                     call = begin()
                 except (StopIteration, TicketingError):  # the steps are done
@@ -204,33 +237,78 @@ class Runner(BaseRunner):
                 waiter = self._enlist(call)
             while waiter is not None:
                 waiter.wait()
+                if waiter.thread == self._main and self._users.alive:
+                    self._post(partial(self._forget, waiter))
+                    break
                 with self._mutex:
-                    del self._waiting[waiter]
+                    self._forget(waiter)
                     if call.settled:
                         self._hand_over()
                         return call
                     waiter = self._enlist(call)
-            self._read(lambda: call.settled)
+            else:
+                self._read(lambda: call.settled)
         except (StopIteration, TicketingError):
             raise
         except BaseException:  # KeyboardInterrupt
             self._resume()
             raise
-        return call
+        return call if call.settled else self._delegate(lambda: call)
+
+    def _forget(self, waiter: Waiter) -> None:
+        self._waiting.pop(waiter, None)
+
+    def _catch_up(self) -> None:
+        """A server may have closed its connection while nobody read."""
+        if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
+            self._handle([connection.socket.fileno() for connection in self._connections.values()])
+
+    def _delegate(self, begin: Callable[[], _Begun]) -> _Begun:
+        """The same as run, for the main thread beside others."""
+        waiter = Waiter(self._runtime)
+        calls: list[_Begun] = []
+        errors: list[Exception] = []
+
+        def begin_there() -> None:
+            self._catch_up()
+            try:
+                calls.append(call := begin())
+            except Exception as error:
+                errors.append(error)
+                call = None
+            if call is None or call.settled:
+                waiter.signal()
+            else:
+                _notify(call, waiter)
+
+        self._post(begin_there)
+        waiter.wait()
+        if errors:
+            raise errors.pop()
+        return calls[0]
 
     def _enlist(self, call: Call) -> Waiter | None:
         """Make this thread the reader, or return what it is to wait for."""
-        if not self._reader:
-            self._reader = self.ident()
+        me = self.ident()
+        self._maybe_relieve_main()
+        if not self._reader and self._may_read(me):
+            self._reader = me
             return None
         waiter = Waiter(self._runtime)
         self._waiting[waiter] = call
-        waiters = call.waiter
-        if isinstance(waiters, list):
-            waiters.append(waiter)
-        else:
-            call.waiter = [waiter]
+        _notify(call, waiter)
+        self._hand_over()
         return waiter
+
+    def _may_read(self, thread: int) -> bool:
+        return thread != self._main or not (self._users.alive or self.core.guards)
+
+    def _maybe_relieve_main(self) -> None:
+        """Take the reader's role from the main thread if other threads have come."""
+        if self._reader == self._main and self._users.alive:
+            self._reader = 0
+            with contextlib.suppress(OSError, IndexError):  # the client was closed
+                self._wakers[0].send(b"!")  # only the main thread polls the other end
 
     def _read(self, done: Callable[[], bool], limit: int = NEVER) -> None:
         """Read for all callers until done. It is asked at the limit at the latest."""
@@ -238,6 +316,8 @@ class Runner(BaseRunner):
         while True:
             # The clock of poll may stop while the machine is suspended.
             ready = self._poll(min(max(0, min(self._wake_at, limit) - clock()) / SECOND, 1))
+            if self._reader != me:  # it was relieved
+                return
             self._read_at = clock()
             with self._mutex:
                 if self.pid != os.getpid():  # a greenlet survives a fork
@@ -258,20 +338,26 @@ class Runner(BaseRunner):
     def _poll(self, seconds: float) -> list[int]:
         with self._mutex.lock:
             connections = list(self._connections.values())
-            sockets = self._wakers[:1] + [connection.socket for connection in connections]
+            wakers = self._wakers if self.ident() == self._main else self._wakers[:1]
+            sockets = wakers + [connection.socket for connection in connections]
             writes = [connection.socket.fileno() for connection in connections if connection.blocked]
             reads = [sock.fileno() for sock in sockets]
         return [] if self.pid != os.getpid() else poll(self._runtime.select, reads, writes, seconds)
 
     def _hand_over(self) -> None:
         """If something is in flight and no thread reads, have one do it."""
+        self._maybe_relieve_main()
         if self._reader or not (self.core.busy or self.core.unattended):
             return
+        woken = False
         for waiter in self._waiting:
+            if not self._may_read(waiter.thread):
+                continue
             if not waiter.signalled:
                 waiter.signal()
                 return
-        if self._waiting:
+            woken = True
+        if woken:
             return
         if self._helper is None:
             self._helper = Waiter(self._runtime)
@@ -298,11 +384,14 @@ class Runner(BaseRunner):
                 return
             self._reader = self.ident()
         try:
-            self._read(lambda: not self.core.unattended and (not self.core.busy or bool(self._waiting)))
+            self._read(lambda: not self.core.unattended and (not self.core.busy or self._has_successor()))
         except BaseException:  # a greenlet can be killed
             self._helper = None
             self._resume()
             raise
+
+    def _has_successor(self) -> bool:
+        return any(self._may_read(waiter.thread) for waiter in self._waiting)
 
     # Events of the core. The mutex is held.
 
@@ -365,9 +454,10 @@ class Runner(BaseRunner):
 
     def _handle(self, ready: list[int]) -> None:
         """Take what has arrived."""
-        if self._wakers and self._wakers[0].fileno() in ready:
-            with contextlib.suppress(BlockingIOError):
-                self._wakers[0].recv(4096)
+        for waker in self._wakers:
+            if waker.fileno() in ready:
+                with contextlib.suppress(BlockingIOError):
+                    waker.recv(4096)
         for link, connection in self._connections.items():
             if connection.socket.fileno() not in ready:
                 continue
@@ -446,6 +536,14 @@ class Runner(BaseRunner):
             self._turn_alone()
             if self._reader:
                 self._wake()
+
+
+def _notify(call: Call, waiter: Waiter) -> None:
+    """Have the waiter signalled when the call is settled."""
+    if isinstance(call.waiter, list):
+        call.waiter.append(waiter)
+    else:
+        call.waiter = [waiter]
 
 
 def _close_all(sockets: list[socket.socket]) -> None:

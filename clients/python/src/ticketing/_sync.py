@@ -7,6 +7,7 @@ import importlib
 import select
 import socket
 import threading
+import weakref
 from collections.abc import Callable
 from types import ModuleType
 
@@ -20,10 +21,30 @@ class Runtime:
         self.ident: Callable[[], int] = threading.get_ident
         self.lock: Callable[[], threading.Lock] = threading.Lock
         self.select: ModuleType = select
+        self.main = threading.main_thread().ident or -1  # runs signal handlers; -1: callers are greenlets
+        if not socket.socket.__module__.startswith("socket"):
+            self.main = -1
         if socket.socket.__module__.startswith("gevent"):  # threading and select may be left unpatched
             thread = importlib.import_module("gevent.thread")
             self.ident, self.lock = thread.get_ident, thread.allocate_lock
             self.select = importlib.import_module("gevent.select")
+
+
+class Users:
+    """The threads that have entered, for as long as they live."""
+
+    def __init__(self) -> None:
+        self.alive: set[weakref.ref[_Mark]] = set()
+        self._local = threading.local()
+
+    def enter(self) -> None:
+        if not hasattr(self._local, "mark"):
+            self._local.mark = mark = _Mark()  # is freed when its thread exits
+            self.alive.add(weakref.ref(mark, self.alive.discard))
+
+
+class _Mark:
+    pass
 
 
 class Waiter:

@@ -1,0 +1,70 @@
+"""The main thread runs a signal handler that waits for other threads of the same client."""
+
+from __future__ import annotations
+
+import itertools
+import signal
+import sys
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from types import FrameType
+
+from ticketing import Client, Ticket
+
+from .server import Server
+
+
+class HandlerTest(unittest.TestCase):
+    def setUp(self) -> None:
+        server = Server(MAX_HOLD="1h")
+        self.addCleanup(server.stop)
+        self.client, self.other = Client(server.address), Client(server.address)
+        self.addCleanup(self.client.close)
+        self.addCleanup(self.other.close)
+        self.threads = ThreadPoolExecutor(2)
+
+    def test_a_worker_outlasts_its_lease_while_the_main_thread_is_a_candidate(self) -> None:
+        """The worker begins when the main thread reads the connection."""
+        leader, stop, main = self.other.acquire("leader", budget=0, lease=250), threading.Event(), threading.get_ident()
+        errors: list[BaseException | None] = []
+
+        def work() -> None:
+            while not self.other.inspect("leader").waiters:
+                time.sleep(0.01)
+            with self.client.hold("job", lease=5):
+                signal.pthread_kill(main, signal.SIGUSR1)
+                stop.wait()
+                time.sleep(5.5)
+
+        def handler(*_: object) -> None:
+            stop.set()
+            errors.append(worker.exception(30))
+            leader.release()
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handler))
+        worker = self.threads.submit(work)
+        self.assertIsInstance(self.client.lead("leader", lambda ticket: ticket), Ticket)
+        self.assertEqual(errors, [None])
+
+    def test_a_handler_at_any_place(self) -> None:
+        """A profile function waits for another thread's job at each place where Python runs handlers."""
+
+        def job(key: str) -> None:
+            with self.client.hold(key):
+                pass
+
+        def profile(frame: FrameType, event: str, _: object) -> None:
+            if frame.f_globals["__name__"].startswith("ticketing") and event in ("call", "c_return"):
+                next(places)
+                worker.submit(job, "worker").result(20)
+
+        places, worker = itertools.count(), ThreadPoolExecutor(1)
+        worker.submit(job, "worker").result()
+        sys.setprofile(profile)
+        try:
+            job("main")
+        finally:
+            sys.setprofile(None)
+        self.assertGreater(next(places), 100)
