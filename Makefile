@@ -81,6 +81,7 @@ upgrade: ## against each release, or FROM: a rolling upgrade and back, and each 
 baseline: ## at a release: record today's public surface as the one that must stay
 	TEST_BASELINE=1 go test -count=1 -run TestSurface ./internal/test/compat ./internal/admin ./internal/gateway ./cmd/ticketing
 	cd clients/python && TEST_BASELINE=1 PYTHONPATH=src python3 -B -m unittest tests.test_surface
+	TEST_BASELINE=1 mvn -f clients/java --batch-mode --quiet package -Dtest=SurfaceTest -Dsurefire.failIfNoSpecifiedTests=false
 
 check: ## quick check: build, vet, and the tests of the packages that changed, without the slow ones
 	go build ./...
