@@ -20,6 +20,8 @@ run() {
 	local log=$temporary/$1
 	shift
 	"$@" >"$log" 2>&1 || { grep -v '^ok ' "$log" || :; echo "failed: clients/$client: $*"; exit 1; }
+	# The kit lets other drivers skip these cases.
+	! grep 'the driver does not support jobs' "$log" || exit 1
 }
 
 # failover DRIVER ARG...: kills the leader of a cluster while the client works.
