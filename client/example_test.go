@@ -88,8 +88,8 @@ func ExampleTicket_Context() {
 	}
 }
 
-// The token goes along with every write; the store rejects one that is older
-// than the newest it has seen. docs/guide/fencing.md has the SQL.
+// The token goes along with every write, and with every read that a write depends on. The
+// store rejects one that is older than the newest it has seen. docs/guide/fencing.md has the SQL.
 func ExampleTicket_Token() {
 	srv := scripted.New()
 	defer srv.Close()

@@ -14,7 +14,7 @@ import (
 
 // fencingSQL are the statements of docs/guide/fencing.md with the parameters filled
 // in: what is documented is what is tested.
-type fencingSQL struct{ once, check, update string }
+type fencingSQL struct{ once, check, update, read string }
 
 func readFencingSQL(t *testing.T) fencingSQL {
 	t.Helper()
@@ -23,10 +23,10 @@ func readFencingSQL(t *testing.T) fencingSQL {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllSubmatch(doc, -1)
-	if len(blocks) != 3 {
-		t.Fatalf("docs/guide/fencing.md has %d blocks of SQL, want 3", len(blocks))
+	if len(blocks) != 4 {
+		t.Fatalf("docs/guide/fencing.md has %d blocks of SQL, want 4", len(blocks))
 	}
-	return fencingSQL{once: string(blocks[0][1]), check: string(blocks[1][1]), update: string(blocks[2][1])}
+	return fencingSQL{once: string(blocks[0][1]), check: string(blocks[1][1]), update: string(blocks[2][1]), read: string(blocks[3][1])}
 }
 
 func fill(statement, token string) string {

@@ -175,3 +175,40 @@ func TestClient_4_FencingOrdersTransactions(t *testing.T) {
 		t.Fatalf("the older one: %q", got)
 	}
 }
+
+// Two holders each sell one of 100. The older one has expired, and writes after the newer one has begun.
+func TestClient_4_FencingLosesNoUpdate(t *testing.T) {
+	t.Parallel()
+	docs := readFencingSQL(t)
+	pg := startPostgres(t)
+	runSQL(t, pg.psql(), docs.once+accountTable)
+	balance := func() string { return strings.TrimSpace(runSQL(t, pg.psql(), "SELECT balance FROM account;")) }
+	const read = "SELECT balance FROM account;"
+	sell := func(seen string) string { return "UPDATE account SET balance = " + strings.Fields(seen)[0] + " - 1;" }
+
+	if !strings.Contains(docs.check, "before any read") {
+		t.Fatalf("the page does not put the fence first:\n%s", docs.check)
+	}
+	older, newer := pg.begin(t), pg.begin(t)
+	older.ask(fill(docs.check, "1"))
+	older.ask(sell(older.ask(read)))
+	newer.tell(fill(docs.check, "2")) // waits for the older one's commit
+	seen := make(chan string)
+	go func() { seen <- newer.ask("\\echo read\n" + read) }()
+	older.ask("COMMIT;")
+	_, value, _ := strings.Cut(<-seen, "read\n")
+	newer.ask(sell(value) + "COMMIT;")
+	if got := balance(); got != "98" {
+		t.Errorf("two sales under the fence table leave %s of 100", got)
+	}
+
+	// A single row. Each statement is a transaction of its own.
+	write := func(token, seen string) bool {
+		update := strings.Replace(fill(docs.update, token), "balance - 10", strings.Fields(seen)[0]+" - 1", 1)
+		return strings.Contains(runSQL(t, pg.psql(), update), "UPDATE 1")
+	}
+	first, second := runSQL(t, pg.psql(), fill(docs.read, "3")), runSQL(t, pg.psql(), fill(docs.read, "4"))
+	if stale, fresh := write("3", first), write("4", second); stale || !fresh || balance() != "97" {
+		t.Errorf("accepted: the older sale %v, the newer one %v; %s of 98 are left", stale, fresh, balance())
+	}
+}

@@ -29,6 +29,12 @@ func TestFences(t *testing.T) {
 		t.Errorf("JavaScript: %q, want %q", got, want)
 	}
 
+	// Two holders read, and then both write what they have computed. Only the newer one may.
+	script = blocks(string(page), "js")[0] + `const r = {}; fence(r, "1"); fence(r, "2"); console.log(write(r, "1", 9), write(r, "2", 9))`
+	if got := output("node", "-e", script); got != "false true\n" {
+		t.Errorf("JavaScript, two sales: %q", got)
+	}
+
 	socket := t.TempDir() + "/redis"
 	servertest.StartJob(t, exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--save", ""))
 	servertest.Until(func() bool { return output("redis-cli", "-s", socket, "PING") == "PONG\n" })
@@ -38,5 +44,12 @@ func TestFences(t *testing.T) {
 	}
 	if got != want {
 		t.Errorf("Lua: %q, want %q", got, want)
+	}
+	got = ""
+	for _, args := range [][]string{{"1", "10"}, {"1"}, {"2"}, {"1", "9"}, {"2", "9"}, {"2"}} {
+		got += output("redis-cli", append([]string{"-s", socket, "EVAL", blocks(string(page), "lua")[0], "1", "stock"}, args...)...)
+	}
+	if got != "1\n10\n10\n0\n1\n9\n" {
+		t.Errorf("Lua, two sales: %q", got)
 	}
 }
