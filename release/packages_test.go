@@ -201,6 +201,32 @@ func TestDebianPackage(t *testing.T) {
 	m.fails("test", "-e", "/var/lib/ticketing")
 }
 
+// The commands that cluster prepare prints give the service files that it can read. A file that it
+// cannot read fails the documented check and the reload.
+func TestPreparedNode(t *testing.T) {
+	deb := built(t, "*_"+debianArchitecture(t)+".deb")
+	m := boot(t)
+	m.put(deb, "/tmp/ticketing.deb")
+	m.run("rm", "-f", "/var/lib/man-db/auto-update")
+	m.run("dpkg", "-i", "/tmp/ticketing.deb")
+	const follow = `cd /tmp; umask 077; ssh() { sh -c "$2"; }; ticketing cluster prepare --dir=prod n1=127.0.0.1 >out; eval "$(grep '^  ' out)"`
+	m.run("sh", "-ec", follow)
+	m.fails("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "cat", "/etc/ticketing/secrets")
+	m.run("sh", "-ec", "echo second >>/tmp/prod/secrets; "+follow)
+	m.run("sh", "-ec", "echo MAX_WAITERS=5 >>/tmp/prod/common.env; "+follow)
+
+	check := codeBlocks(t, source(t, "", "docs/operating/install.md"), "## Package", "sh")[1]
+	m.run("chgrp", "root", "/etc/ticketing/secrets")
+	m.fails("systemctl", "reload", "ticketing")
+	m.fails("sh", "-c", check)
+	if out := m.run("ticketing", "cluster", "status"); !strings.Contains(out, "permission denied") {
+		t.Errorf("the status hides the failed reload:\n%s", out)
+	}
+	m.run("chgrp", "ticketing", "/etc/ticketing/secrets")
+	m.run("systemctl", "reload", "ticketing")
+	m.run("sh", "-c", check)
+}
+
 // The commands of the manual install a server from the archive.
 func TestInstallFromArchive(t *testing.T) {
 	m := boot(t)

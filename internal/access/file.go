@@ -31,10 +31,15 @@ var userName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 type File struct {
 	Path    string
 	secrets map[string]*credentials.Secrets // by path; each notices a file that is half written
+	named   []string                        // see SecretFiles
 }
+
+// SecretFiles returns each secret_file of the last reading, as the file spells it.
+func (f *File) SecretFiles() []string { return f.named }
 
 // Load reads the file and its secret files. admin are the secrets of AUTH_SECRET, or nil.
 func (f *File) Load(admin *auth.Secrets) (*Policy, error) {
+	f.named = nil
 	p, err := f.load(admin)
 	if err != nil {
 		return nil, setting.Refuse("ACCESS_FILE (--access-file)", f.Path, err.Error())
@@ -94,6 +99,7 @@ func (f *File) addUser(p *Policy, name string, t table) error {
 	if path == "" {
 		return t.fail("secret_file", "user %s needs a secret_file: the path of a file, in quotes", name)
 	}
+	f.named = append(f.named, path)
 	secrets, err := f.readSecrets(path)
 	if err == nil {
 		err = p.addLogins(u, secrets)

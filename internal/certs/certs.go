@@ -2,8 +2,8 @@
 // authorities, and what they vouch for.
 //
 // They are two because a program with a certificate of the nodes' authority is a node: a
-// client's certificate must not be one. The package writes files and never replaces one.
-// The certs command calls it.
+// client's certificate must not be one. The package writes files, and only Update replaces one.
+// The certs command and package internal/prepare call it.
 package certs
 
 import (

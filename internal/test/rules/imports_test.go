@@ -61,6 +61,7 @@ var mayImport = map[string][]string{
 	"internal/setting":         {},
 	"internal/credentials":     {"auth", "internal/setting"},
 	"internal/certs":           {},
+	"internal/prepare":         {"auth", "cluster/state", "internal/access", "internal/certs", "internal/credentials", "internal/setting"},
 	"internal/node": {"internal/access", "auth", "loop", "cluster", "cluster/replica", "internal/admin", "internal/admin/api", "internal/credentials", "internal/setting",
 		"internal/statedir", "internal/gateway", "internal/history", "internal/logbuffer"},
 	"internal/signals":    {},

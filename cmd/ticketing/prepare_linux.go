@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	"ticketing.example/internal/prepare"
+	"ticketing.example/internal/setting"
+)
+
+// checkPrepared is serve --check for another host: it leaves out that host's names, limits and directories.
+func checkPrepared(settings prepare.Settings, complete bool) error {
+	var environ []string
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		environ = append(environ, name+"="+settings[name])
+	}
+	var commands cli
+	parser, err := newParser(&commands, &process{stdout: io.Discard, stderr: io.Discard, environ: environ})
+	if err != nil {
+		return err
+	}
+	command, err := parser.Parse([]string{"serve"})
+	if err != nil {
+		return plain(err)
+	}
+	for _, entry := range environ {
+		name, _, _ := strings.Cut(entry, "=")
+		if slices.Contains(variablesOf(command.Selected()), name) || strings.HasPrefix(name, "GO") { // of the Go runtime
+			continue
+		}
+		if similar := misspelt(command.Selected(), []string{entry}); similar != nil {
+			return fmt.Errorf("%s is no setting: did you mean %s?", name, similar[0].meant)
+		}
+		return fmt.Errorf("%s is no setting: ticketing serve --help lists them", name)
+	}
+	if !complete {
+		return nil
+	}
+	c := &commands.Serve
+	if c.History {
+		c.HistoryLog = setting.Text{}
+	}
+	for _, addr := range []*setting.HostPort{&c.ListenAddr, &c.AdminAddr, &c.HTTPAddr, &c.V3Addr} {
+		if host, port, err := net.SplitHostPort(string(*addr)); err == nil && net.ParseIP(host) == nil {
+			*addr = setting.HostPort(":" + port) // so that DNS is not asked
+		}
+	}
+	_, err = c.config(context.Background(), slog.New(slog.DiscardHandler))
+	if refused, ok := errors.AsType[*setting.Error](err); ok && refused.Machine {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,91 @@
+package certs
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+)
+
+// renewWithin is how long before its expiry Update warns of a certificate.
+const renewWithin = 30 * 24 * time.Hour
+
+// Update is Make for a directory that may have some of the certificates. It replaces those that lack
+// a host, or all with renew, but never one of another CA. It needs a CA's key only to issue one.
+func Update(dir string, all []Certificate, valid time.Duration, renew bool) (told []string, err error) {
+	d := &directory{dir: dir, now: time.Now()}
+	var wanted []Certificate
+	for _, w := range all {
+		path := d.path(w.file + ".crt")
+		leaf, err := readCertificate(path)
+		switch {
+		case errors.Is(err, os.ErrNotExist):
+		case err != nil:
+			return nil, err
+		case renew || slices.ContainsFunc(w.hosts, func(host string) bool { return leaf.VerifyHostname(host) != nil }):
+			if err := d.checkReplaceable(leaf, w); err != nil {
+				return nil, err
+			}
+		default:
+			if leaf.NotAfter.Sub(d.now) < renewWithin {
+				d.told = append(d.told, fmt.Sprintf("%s is valid only until %s: use --renew", path, day(leaf.NotAfter)))
+			}
+			continue
+		}
+		wanted = append(wanted, w)
+	}
+	made, err := d.replace(wanted, valid)
+	return append(d.told, made...), err
+}
+
+func (d *directory) checkReplaceable(leaf *x509.Certificate, w Certificate) error {
+	by, err := loadAuthority(d.path(w.by+".crt"), d.path(w.by+".key"))
+	if err != nil {
+		return fmt.Errorf("a new %s.crt needs its CA: %w", w.file, err)
+	}
+	if leaf.CheckSignatureFrom(by.Leaf) != nil {
+		return fmt.Errorf("%s must be issued anew for %v, but it is not from %s.crt: replace it yourself, or move it and its key away",
+			d.path(w.file+".crt"), w.hosts, w.by)
+	}
+	return nil
+}
+
+// replace is Make over existing files, which it restores if Make fails.
+func (d *directory) replace(all []Certificate, valid time.Duration) (made []string, err error) {
+	const aside = ".replaced"
+	for _, w := range all {
+		for _, path := range []string{d.path(w.file + ".crt"), d.path(w.file + ".key")} {
+			if os.Rename(path, path+aside) != nil {
+				break // Make refuses what is left, such as a key without its certificate
+			}
+			defer func() {
+				if err != nil {
+					os.Rename(path+aside, path)
+				} else {
+					os.Remove(path + aside)
+				}
+			}()
+		}
+	}
+	return Make(d.dir, all, valid)
+}
+
+// readCertificate returns the first certificate of a file.
+func readCertificate(path string) (*x509.Certificate, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	block, _ := pem.Decode(data)
+	if block == nil {
+		return nil, fmt.Errorf("%s: not a PEM certificate: restore it, or move it and its key away for a new one", path)
+	}
+	leaf, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return leaf, nil
+}

@@ -1,0 +1,151 @@
+package prepare
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// A folder is installed with the service's group, which must read it, as nobody else may.
+const (
+	folderMode = 0o750
+	fileMode   = 0o640
+)
+
+// writeFolders makes the folders what they should be, unless that would lose an edit. The record is
+// written last. An interrupted run can be repeated, because a file that is already right is no edit.
+func (p *preparation) writeFolders() error {
+	wanted, hashes := map[string][]byte{}, map[string]string{}
+	folders := map[string]*Folder{}
+	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
+		folders[f.Name] = f
+		for name, data := range f.files {
+			wanted[f.Name+"/"+name], hashes[f.Name+"/"+name] = data, hashOf(data)
+		}
+	}
+	outdated, err := p.findOutdated(wanted)
+	if err != nil {
+		return err
+	}
+	for _, file := range outdated {
+		folder, name, _ := strings.Cut(file, "/")
+		if data, ok := wanted[file]; ok {
+			err = p.writeDerived(file, data)
+		} else {
+			err = p.removeDerived(file)
+		}
+		if err != nil {
+			return err
+		}
+		if f := folders[folder]; f != nil {
+			f.Changed = append(f.Changed, name)
+		}
+	}
+	for file := range wanted { // version control and some copies lose modes
+		if err := p.setModes(file); err != nil {
+			return err
+		}
+	}
+	p.record.Files = hashes
+	data, err := json.MarshalIndent(p.record, "", "  ")
+	if err != nil {
+		return err
+	}
+	return writeFile(p.path(recordFile), append(data, '\n'), 0o600)
+}
+
+// findOutdated returns the files to write or remove, or an error that names the edited ones.
+func (p *preparation) findOutdated(wanted map[string][]byte) (outdated []string, err error) {
+	var edited []string
+	all := slices.Concat(slices.Collect(maps.Keys(wanted)), slices.Collect(maps.Keys(p.record.Files)))
+	slices.Sort(all)
+	for _, file := range slices.Compact(all) {
+		if !filepath.IsLocal(file) {
+			return nil, refuse("%s is damaged: %q is not in %s", p.path(recordFile), file, p.Dir)
+		}
+		want, isWanted := wanted[file]
+		switch data, err := os.ReadFile(p.path(file)); {
+		case errors.Is(err, os.ErrNotExist):
+			if isWanted {
+				outdated = append(outdated, file)
+			}
+		case err != nil:
+			return nil, err
+		case isWanted && bytes.Equal(data, want):
+		case hashOf(data) == p.record.Files[file]:
+			outdated = append(outdated, file)
+		default:
+			edited = append(edited, fmt.Sprintf("%s (its source is %s)", p.path(file), p.sourceOf(file)))
+		}
+	}
+	if edited != nil {
+		return nil, refuse("no folder was changed, because edits would be lost in %s. Move each edit to the source, delete the edited copy, and run this again",
+			strings.Join(edited, ", "))
+	}
+	return outdated, nil
+}
+
+func (p *preparation) sourceOf(file string) string {
+	switch folder, name, _ := strings.Cut(file, "/"); {
+	case name != envFile:
+		return p.path(name)
+	case folder == ClientFolder:
+		return "the list of nodes; keep your own settings in another file"
+	default:
+		return p.path(CommonFile) + " or " + p.path(folder+".env")
+	}
+}
+
+func (p *preparation) writeDerived(file string, data []byte) error {
+	if err := os.MkdirAll(filepath.Dir(p.path(file)), folderMode); err != nil {
+		return err
+	}
+	return writeFile(p.path(file), data, fileMode)
+}
+
+// removeDerived also removes the folders that become empty.
+func (p *preparation) removeDerived(file string) error {
+	if err := os.Remove(p.path(file)); err != nil {
+		return err
+	}
+	for dir := filepath.Dir(file); dir != "." && os.Remove(p.path(dir)) == nil; {
+		dir = filepath.Dir(dir)
+	}
+	return nil
+}
+
+func (p *preparation) setModes(file string) error {
+	err := os.Chmod(p.path(file), fileMode)
+	for dir := filepath.Dir(file); dir != "." && err == nil; dir = filepath.Dir(dir) {
+		err = os.Chmod(p.path(dir), folderMode)
+	}
+	return err
+}
+
+// writeFile replaces a file in one step.
+func writeFile(path string, data []byte, mode os.FileMode) error {
+	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
+}
+
+func hashOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

@@ -1,0 +1,132 @@
+package prepare
+
+import (
+	"encoding/json"
+	"errors"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"ticketing.example/cluster/state"
+	"ticketing.example/internal/setting"
+)
+
+// Node is a member of the cluster.
+type Node struct {
+	Name  string   `json:"name"`
+	Hosts []string `json:"hosts"` // the first is its address; its certificates have all
+}
+
+// record is what a run leaves for the next one.
+type record struct {
+	Format int               `json:"format"`
+	Nodes  []*member         `json:"nodes"`
+	Files  map[string]string `json:"files"` // hashes of the derived files as written, by path
+}
+
+const recordFormat = 1
+
+// member is a node as it is remembered.
+type member struct {
+	Node
+	Round int `json:"round"` // 0: it bootstraps the cluster; higher: it joins, after those with lower rounds
+	// Peers is its CLUSTER_PEERS: the nodes that there were when it was added. Later changes of
+	// the membership are in the Raft log, so they need no restart.
+	Peers []string `json:"peers"`
+}
+
+func (r *record) find(name string) *member {
+	for _, m := range r.Nodes {
+		if m.Name == name {
+			return m
+		}
+	}
+	return nil
+}
+
+func (p *preparation) readRecord() error {
+	p.record = &record{Format: recordFormat}
+	data, err := os.ReadFile(p.path(recordFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err = json.Unmarshal(data, p.record); err == nil && (p.record.Format != recordFormat || slices.ContainsFunc(p.record.Nodes, isDamaged)) {
+		err = errors.New("unknown format")
+	}
+	if err != nil {
+		return refuse("%s is damaged, or from a newer release: %w; restore it from a backup", p.path(recordFile), err)
+	}
+	return nil
+}
+
+func isDamaged(m *member) bool {
+	return m == nil || len(m.Hosts) == 0 || !setting.NodeName(m.Name).Valid()
+}
+
+// reserved matches the names whose folder or certificate could collide with another file.
+var reserved = regexp.MustCompile(`(?i)^(client|common|secrets|admin-token|read-token|.*-(ca|server)|.*\.(env|crt|key|toml|json|secret))$`)
+
+// chooseNodes applies the request to the recorded nodes.
+func (p *preparation) chooseNodes() error {
+	r, round := p.record, 0
+	for _, m := range r.Nodes {
+		round = max(round, m.Round+1)
+	}
+	for _, name := range p.Remove {
+		if r.find(name) == nil {
+			return refuse("--remove=%s: %s has no such node", name, p.Dir)
+		}
+		r.Nodes = slices.DeleteFunc(r.Nodes, func(m *member) bool { return m.Name == name })
+		p.Removed = append(p.Removed, name)
+	}
+	if len(r.Nodes) == 0 && len(p.Removed) > 0 {
+		return refuse("--remove would leave no member: for a new cluster, use a new --dir")
+	}
+	for i, n := range p.Request.Nodes {
+		sameFolder := func(other Node) bool { return strings.EqualFold(other.Name, n.Name) }
+		known := r.find(n.Name)
+		switch {
+		case reserved.MatchString(n.Name):
+			return refuse("the node name %q could collide with another file in %s: choose another", n.Name, p.Dir)
+		case slices.ContainsFunc(p.Request.Nodes[:i], sameFolder),
+			known == nil && slices.ContainsFunc(r.Nodes, func(m *member) bool { return sameFolder(m.Node) }):
+			return refuse("duplicate node name %q: names must differ in more than case", n.Name)
+		case net.ParseIP(n.Hosts[0]).IsUnspecified():
+			return refuse("%s=%s: must be an address that other hosts can connect to", n.Name, n.Hosts[0])
+		case known == nil:
+			r.Nodes = append(r.Nodes, &member{Node: n, Round: round})
+		default:
+			if known.Hosts[0] != n.Hosts[0] {
+				p.Notes = append(p.Notes, n.Name+" moves from "+known.Hosts[0]+" to "+n.Hosts[0]+" with its data. If it starts empty there, add --remove="+n.Name)
+			}
+			known.Hosts = n.Hosts
+		}
+	}
+	switch {
+	case len(r.Nodes) == 0:
+		return refuse("%s has no nodes yet: name them as NAME=HOST, such as n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3", p.Dir)
+	case len(r.Nodes) > state.MaxMembers:
+		return refuse("%d nodes: a cluster has at most %d", len(r.Nodes), state.MaxMembers)
+	}
+	return nil
+}
+
+// updatePeers gives a new node its peers, and an old one their present addresses.
+func (p *preparation) updatePeers(m *member) {
+	isNew := m.Peers == nil
+	for _, f := range p.Result.Nodes {
+		entry := f.Name + "=" + f.PeerAddr
+		i := slices.IndexFunc(m.Peers, func(peer string) bool { return strings.HasPrefix(peer, f.Name+"=") })
+		switch {
+		case isNew:
+			m.Peers = append(m.Peers, entry)
+		case i >= 0 && p.record.find(f.Name).Round <= m.Round: // else a later node has taken the name
+			m.Peers[i] = entry
+		}
+	}
+}

@@ -1,0 +1,218 @@
+package prepare
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/setting"
+)
+
+// Settings are environment variables, by name.
+type Settings map[string]string
+
+const commonTemplate = `# Settings of all nodes; "man ticketing" lists them. Those of one node go into
+# NAME.env, beside this file. After a change, run "ticketing cluster prepare" again.
+
+# How long a job may hold a lock.
+MAX_HOLD=24h
+
+LOG_FORMAT=json
+
+# For Prometheus on another host, which gets the file read-token.
+#ADMIN_ADDR=0.0.0.0:5280
+#ADMIN_REQUIRE_TOKEN=true
+`
+
+// maxSource is the size of the largest file that a server reads.
+const maxSource = 1 << 20
+
+var (
+	// derived follow from the arguments and the file of secrets.
+	derived = []string{"CLUSTER_NODE_ID", "CLUSTER_PEERS", "AUTH_SECRET", "AUTH_SECRET_FILE"}
+	// onlyCommon must be equal on all nodes, and onlyOwn concern one.
+	onlyCommon = []string{"CLUSTER_NAME", "MAX_HOLD", "ACCESS_FILE", "ADMIN_REQUIRE_TOKEN"}
+	onlyOwn    = []string{"CLUSTER_JOIN", "V3_SLOT", "CLUSTER_TLS_CERT_FILE", "CLUSTER_TLS_KEY_FILE"}
+)
+
+// configure works out the settings of each folder.
+func (p *preparation) configure() error {
+	common, err := p.readSettings(CommonFile, commonTemplate, onlyOwn, "concerns one node: put it into "+p.path("NAME.env"))
+	if err != nil {
+		return err
+	}
+	var addrs []string
+	for _, m := range p.record.Nodes {
+		own, err := p.readSettings(m.Name+".env", "", onlyCommon, "must be equal on all nodes: put it into "+p.path(CommonFile))
+		if err != nil {
+			return err
+		}
+		f, err := p.configureNode(m, common, own)
+		if err != nil {
+			return err
+		}
+		p.Result.Nodes = append(p.Result.Nodes, f)
+		if !slices.Contains(addrs, f.ClientAddr) { // a load balancer's is that of all
+			addrs = append(addrs, f.ClientAddr)
+		}
+	}
+	for i, m := range p.record.Nodes {
+		p.updatePeers(m)
+		p.Result.Nodes[i].Settings["CLUSTER_PEERS"] = strings.Join(m.Peers, ",")
+	}
+	p.Client = &Folder{Node: Node{Name: ClientFolder}, New: len(p.record.Files) == 0, Settings: Settings{
+		"TICKETING_ADDR": strings.Join(addrs, ","), "AUTH_SECRET_FILE": Etc + "/" + SecretsFile, "TICKETING_TLS_CA": Etc + "/" + ClientsCAFile,
+	}}
+	p.noteUnusedSettings()
+	return nil
+}
+
+// noteUnusedSettings tells of a file such as N1.env, which the operator may believe to apply.
+func (p *preparation) noteUnusedSettings() {
+	entries, _ := os.ReadDir(p.Dir) // it may not exist yet
+	for _, entry := range entries {
+		if node, ok := strings.CutSuffix(entry.Name(), ".env"); ok && entry.Name() != CommonFile && p.record.find(node) == nil {
+			p.Notes = append(p.Notes, p.path(entry.Name())+" is ignored: there is no node "+node)
+		}
+	}
+}
+
+func (p *preparation) configureNode(m *member, common, own Settings) (*Folder, error) {
+	s := m.defaults()
+	if exists(p.path(accessFile)) {
+		s["ACCESS_FILE"], s["ADMIN_REQUIRE_TOKEN"] = Etc+"/"+accessFile, "true" // the admin port shows every team's keys
+	}
+	maps.Copy(s, common)
+	maps.Copy(s, own)
+	addressOf := func(listener string) string {
+		_, port, _ := net.SplitHostPort(s[listener])
+		return net.JoinHostPort(m.Hosts[0], port)
+	}
+	f := &Folder{Node: m.Node, Settings: s, New: m.Peers == nil, PeerAddr: addressOf("CLUSTER_LISTEN"), ClientAddr: addressOf("LISTEN_ADDR")}
+	for _, listener := range []string{"CLUSTER_LISTEN", "LISTEN_ADDR"} {
+		if !setting.HostPort(addressOf(listener)).Connectable() {
+			return nil, refuse("%s of %s is %q: must be host:port, with a port other than 0", listener, m.Name, s[listener])
+		}
+	}
+	if advertised, given := s["CLUSTER_ADVERTISE_CLIENT"]; given {
+		if f.ClientAddr = advertised; !setting.HostPort(advertised).Connectable() {
+			return nil, refuse("CLUSTER_ADVERTISE_CLIENT of %s is %q: must be a host:port that clients can connect to", m.Name, advertised)
+		}
+	}
+	s["CLUSTER_ADVERTISE_CLIENT"] = f.ClientAddr
+	for _, other := range p.Result.Nodes {
+		if strings.EqualFold(other.PeerAddr, f.PeerAddr) {
+			return nil, refuse("duplicate address: %s and %s are both at %s; give each its own host, or use --remove=%s", other.Name, f.Name, f.PeerAddr, other.Name)
+		}
+	}
+	return f, nil
+}
+
+// defaults listen on all addresses, because a host's public one may not be its own. Nodes on
+// loopback share a machine, so each binds only its own.
+func (m *member) defaults() Settings {
+	listen, admin := "0.0.0.0", "127.0.0.1"
+	switch ip := net.ParseIP(m.Hosts[0]); {
+	case ip.IsLoopback() || m.Hosts[0] == "localhost":
+		listen, admin = m.Hosts[0], m.Hosts[0]
+	case ip != nil && ip.To4() == nil:
+		listen = "::"
+	}
+	s := Settings{
+		"LISTEN_ADDR": net.JoinHostPort(listen, "5225"), "HTTP_ADDR": net.JoinHostPort(listen, "5270"),
+		"ADMIN_ADDR": net.JoinHostPort(admin, "5280"), "CLUSTER_LISTEN": net.JoinHostPort(listen, "5290"),
+		"CLUSTER_NODE_ID": m.Name, "CLUSTER_DATA_DIR": "/var/lib/ticketing", "MAX_HOLD": "24h",
+	}
+	for variable, file := range map[string]string{
+		"AUTH_SECRET_FILE": SecretsFile, "ADMIN_TOKEN_FILE": AdminTokenFile, "ADMIN_READ_TOKEN_FILE": readTokenFile,
+		"TLS_CERT_FILE": m.Name + "-server.crt", "TLS_KEY_FILE": m.Name + "-server.key",
+		"CLUSTER_TLS_CERT_FILE": m.Name + ".crt", "CLUSTER_TLS_KEY_FILE": m.Name + ".key", "CLUSTER_TLS_CA_FILE": nodesCAFile,
+	} {
+		s[variable] = Etc + "/" + file
+	}
+	if m.Round > 0 {
+		s["CLUSTER_JOIN"] = "true"
+	}
+	return s
+}
+
+func namesFile(variable string) bool {
+	return strings.HasSuffix(variable, "_FILE") || variable == "TICKETING_TLS_CA"
+}
+
+func hostOf(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	return host
+}
+
+// assignment matches a line as a shell or systemd takes it, with an optional comment behind it.
+var assignment = regexp.MustCompile(`^(?:export\s+)?(\w+)\s*=(?:\s*"([^"']*)"|\s*'([^']*)'|([^"']*?))(?:\s+#.*)?$`)
+
+// readSettings reads an environment file, or ifMissing. The last assignment to a variable counts.
+func (p *preparation) readSettings(name, ifMissing string, misplaced []string, why string) (Settings, error) {
+	text, err := credentials.ReadText(p.path(name), maxSource)
+	if errors.Is(err, os.ErrNotExist) {
+		text, err = []byte(ifMissing), nil
+	}
+	if err != nil {
+		return nil, refuse("%s: %w", p.path(name), err)
+	}
+	s := Settings{}
+	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' || line[0] == ';' {
+			continue
+		}
+		where, parts := fmt.Sprintf("%s, line %d", p.path(name), i+1), assignment.FindStringSubmatch(line)
+		if parts == nil { // the line is not quoted: it may be a secret
+			return nil, refuse("%s: must be NAME=value, with quotes only around the whole value, or a comment that starts with #", where)
+		}
+		variable, value := parts[1], strings.TrimSpace(parts[2]+parts[3]+parts[4])
+		switch {
+		case slices.Contains(derived, variable):
+			return nil, refuse("%s: %s cannot be set: nodes come from the command's arguments, and secrets from %s", where, variable, p.path(SecretsFile))
+		case slices.Contains(misplaced, variable):
+			return nil, refuse("%s: %s %s", where, variable, why)
+		case !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl):
+			return nil, refuse("%s: the value of %s must be UTF-8 without control characters", where, variable)
+		case namesFile(variable) && value == "":
+			return nil, refuse("%s: %s is empty: must be the name of a file in %s", where, variable, p.Dir)
+		case namesFile(variable) && !path.IsAbs(value):
+			value = Etc + "/" + value
+		}
+		s[variable] = value
+	}
+	return s, nil
+}
+
+func (s Settings) names() []string { return slices.Sorted(maps.Keys(s)) }
+
+// render returns an environment file that a shell and systemd read alike.
+func (s Settings) render(folder string) []byte {
+	text := `# Written by "ticketing cluster prepare". Put changes into ` + CommonFile + " or " + folder + ".env, and run it again.\n"
+	if folder == ClientFolder {
+		text = "# Settings of the client commands, if this folder is installed as " + Etc + ".\n# Its secret opens every key: do not give it to teams.\n"
+	}
+	for _, name := range s.names() {
+		text += name + "=" + Quote(s[name]) + "\n"
+	}
+	return []byte(text)
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]*$`)
+
+// Quote makes text one word of a shell.
+func Quote(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
