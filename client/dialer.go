@@ -32,10 +32,22 @@ type dialer struct {
 }
 
 type lookup struct {
-	previous []string      // the answer before this one
+	previous []string      // the last answer before this look-up; nil if there is none, or it was "no such host"
 	done     chan struct{} // closed when found and err are set
 	found    []string
 	err      error
+}
+
+// answer returns the addresses to use after the look-up has finished, or nil. Only "no such host"
+// discards the previous ones: the host is gone, and another may have its address.
+func (l *lookup) answer() []string {
+	if l.err == nil {
+		return l.found
+	}
+	if dns, ok := errors.AsType[*net.DNSError](l.err); ok && dns.IsNotFound {
+		return nil
+	}
+	return l.previous
 }
 
 func newDialer(c *Client) *dialer {
@@ -79,10 +91,10 @@ func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	}
 	select {
 	case <-l.done:
-		if l.err != nil {
-			return nil, fmt.Errorf("the DNS look-up failed: %w", l.err)
+		if ips := l.answer(); ips != nil {
+			return ips, nil
 		}
-		return l.found, nil
+		return nil, fmt.Errorf("the DNS look-up failed: %w", l.err)
 	case <-stale:
 		return l.previous, nil
 	case <-ctx.Done():
@@ -98,7 +110,7 @@ func (d *dialer) begin(host string) *lookup {
 	if last := d.lookups[host]; last != nil {
 		select {
 		case <-last.done:
-			l.previous = last.found
+			l.previous = last.answer()
 		default:
 			return last
 		}

@@ -42,3 +42,29 @@ func TestALookUpMayTakeLongerThanAConnection(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOnlyNoSuchHostDiscardsThePreviousAnswer(t *testing.T) {
+	c, err := New(Config{Addrs: []string{"lock.test:1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	d := newDialer(c)
+	servfail := &net.DNSError{IsTemporary: true}
+	for i, step := range []struct {
+		err   error
+		found bool
+	}{{servfail, false}, {nil, true}, {servfail, true}, {&net.DNSError{IsTimeout: true}, true}, {&net.DNSError{IsNotFound: true}, false}, {servfail, false}} {
+		d.lookupHost = func(context.Context, string) ([]string, error) {
+			if step.err != nil {
+				return nil, step.err
+			}
+			return []string{"127.0.0.1"}, nil
+		}
+		<-d.begin("lock.test").done
+		if ips, err := d.resolve(t.Context(), "lock.test"); (len(ips) == 1) != step.found || (err == nil) != step.found {
+			t.Errorf("step %d: got %v, %v", i, ips, err)
+		}
+		<-d.lookups["lock.test"].done
+	}
+}
