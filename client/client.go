@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ticketing.example/auth"
 	"ticketing.example/codec"
 )
 
@@ -33,8 +32,7 @@ type Client struct {
 	suspensionMu   sync.Mutex   // held to change the two
 	wallAhead      atomic.Int64 // by how much the wall clock was ahead of the monotonic one when that was looked at
 
-	secrets  []auth.Secret // see readSecret
-	spelling atomic.Int32  // which of them the next session uses
+	secrets secrets
 
 	resuming atomic.Int64 // callers that were woken and have not run yet
 
@@ -111,7 +109,7 @@ func New(cfg Config) (*Client, error) {
 		dial:     make(chan struct{}, 1),
 		isClosed: make(chan struct{}),
 	}
-	if c.secrets, err = readSecret(cfg.Secret); err != nil {
+	if err := c.secrets.init(cfg); err != nil {
 		return nil, err
 	}
 	if cfg.DialContext == nil {

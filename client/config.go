@@ -12,8 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"ticketing.example/auth"
 )
 
 // Config says how to reach a server. Only Addrs is required. New copies it.
@@ -24,6 +22,14 @@ type Config struct {
 	// Secret is the server's secret (protocol §8), or the contents of its secret file.
 	// Empty: the server has none.
 	Secret []byte
+	// SecretFile is the path of a secret file, instead of Secret. New reads it, and each connection
+	// reads it again, so the secret can be rotated while locks are held. If a later read fails or finds
+	// no secret, the client uses the last one and logs a warning. A pipe is read only once.
+	SecretFile string
+	// SecretFunc is like SecretFile, for a secret that is kept elsewhere. It returns what Secret would be.
+	// New calls it first; later calls run on a goroutine of their own, one at a time. A slow call serves
+	// a later connection. Close cancels the context, and does not wait for the call.
+	SecretFunc func(ctx context.Context) ([]byte, error)
 	// TLS wraps the connections. Nil: plaintext. An empty ServerName is filled
 	// in from the address.
 	TLS *tls.Config
@@ -87,25 +93,6 @@ func (cfg Config) validate() (Config, error) {
 		cfg.TLS.DynamicRecordSizingDisabled = true // one record, one system call for a batch
 	}
 	return cfg, nil
-}
-
-// readSecret returns the spellings of Config.Secret that a server may know: one or two.
-func readSecret(given []byte) ([]auth.Secret, error) {
-	if len(given) == 0 {
-		return []auth.Secret{given}, nil
-	}
-	secrets, err := auth.ParseSecrets(given)
-	if err != nil {
-		return nil, fmt.Errorf("ticketing: Config.Secret: %w", err)
-	}
-	first, other := secrets.First()
-	if other == nil && !bytes.Equal(first, given) {
-		other = given // an embedded server takes any bytes for a secret
-	}
-	if other == nil {
-		return []auth.Secret{first}, nil
-	}
-	return []auth.Secret{first, other}, nil
 }
 
 // checkAddr accepts host:port with a numeric port.

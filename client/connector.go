@@ -156,6 +156,7 @@ func (c *Client) adopt(s *session) {
 
 // proved notes that a session has answered a request.
 func (c *Client) proved(s *session) {
+	c.secrets.handleAccepted(s.secret)
 	c.mu.Lock()
 	if s.addr == c.route.target {
 		c.route.proved()

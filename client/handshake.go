@@ -17,6 +17,7 @@ import (
 // open connects to addr and carries out the client's side of protocol §8. It fails
 // if ctx ends first. The session it returns is ready for requests; run has not been called.
 func (c *Client) open(ctx context.Context, addr string) (*session, error) {
+	c.secrets.refresh(ctx, c.ctx, c.log)
 	limit := connectLimit
 	if len(c.cfg.Addrs) > 1 && !c.expectsDelay(addr) {
 		limit = connectLimitMany
@@ -72,7 +73,8 @@ func (s *session) login(ctx context.Context) error {
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { s.raw.Close() })
 	defer stop()
-	if s.conn == s.raw && len(s.c.cfg.Secret) == 0 {
+	s.secret = s.c.secrets.pick()
+	if s.conn == s.raw && s.secret == nil {
 		// A server that speaks TLS waits for the client to begin. Empty frames, as
 		// long as the header of a TLS record, make it refuse the client instead.
 		nudge := time.AfterFunc(greetingPause, func() { _, _ = s.raw.Conn.Write([]byte("\n\n\n\n\n")) })
@@ -80,8 +82,7 @@ func (s *session) login(ctx context.Context) error {
 	}
 	silent := fmt.Errorf("%s: %w", s.addr, errNoGreeting)
 	s.c.progress(silent)
-	s.spelling = s.c.spelling.Load()
-	err := auth.Login(s.conn, s.c.secrets[s.spelling])
+	err := auth.Login(s.conn, s.secret)
 	switch mismatch, ok := errors.AsType[auth.MismatchError](err); {
 	case err == nil:
 		return nil

@@ -249,7 +249,7 @@ func (s *session) errorReply(reason string) ending {
 	switch word, _ := codec.ParseReason(reason); word {
 	case codec.ReasonAuthFailed:
 		end.kind = endRefused
-		s.c.spelling.Store((s.spelling + 1) % int32(len(s.c.secrets)))
+		s.c.secrets.handleRejected(s.secret)
 	case codec.ReasonNoLeader, codec.ReasonNotActive:
 		end.kind = endUnexecuted
 	}

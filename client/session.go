@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/codec"
 )
 
@@ -15,12 +16,12 @@ import (
 // connection is ready for requests, and is over when both goroutines are and
 // everything unanswered has been handed back.
 type session struct {
-	c        *Client
-	conn     net.Conn     // what frames are written to: raw, or TLS over it
-	raw      *countedConn // the transport
-	addr     string
-	turn     int   // of the route, when it was opened
-	spelling int32 // of the secret that it has used
+	c      *Client
+	conn   net.Conn     // what frames are written to: raw, or TLS over it
+	raw    *countedConn // the transport
+	addr   string
+	turn   int         // of the route, when it was opened
+	secret auth.Secret // that it has proved; nil: none
 
 	channel, generation uint32 // E8
 

@@ -142,5 +142,12 @@ func (c *Client) leads(addr string) bool {
 	if _, err = s.conn.Write(s.appendHello(nil, "")); err == nil {
 		_, err = io.ReadFull(s.conn, op[:])
 	}
+	if err == nil && codec.Op(op[0]) == codec.OpError {
+		rest, _ := io.ReadAll(io.LimitReader(s.conn, codec.MaxFrame))
+		var reply codec.Reply
+		if n, _ := codec.ParseReply(append(op[:], rest...), &reply); n > 0 {
+			s.errorReply(string(reply.Text)) // after a rejection, the next scout tries another secret
+		}
+	}
 	return err == nil && codec.Op(op[0]) == codec.OpWelcome
 }

@@ -20,27 +20,28 @@ import (
 )
 
 type request struct {
-	ID        int      `json:"id"`
-	Do        string   `json:"do"`
-	Addresses []string `json:"addresses"`
-	Secret    string   `json:"secret"`
-	CA        string   `json:"ca"`
-	Key       string   `json:"key"`
-	Keys      []string `json:"keys"`
-	Keep      float64  `json:"keep"`
-	Wait      *float64 `json:"wait"`
-	Lease     float64  `json:"lease"`
-	Budget    float64  `json:"budget"`
-	Extend    bool     `json:"extend"`
-	Ticket    int      `json:"ticket"`
-	Token     string   `json:"token"`
-	Call      int      `json:"call"`
-	Name      string   `json:"name"`
-	Limit     *int     `json:"limit"`
-	Shared    bool     `json:"shared"`
-	LongWait  float64  `json:"long_wait"`
-	Form      string   `json:"form"`
-	Step      string   `json:"step"`
+	ID         int      `json:"id"`
+	Do         string   `json:"do"`
+	Addresses  []string `json:"addresses"`
+	Secret     string   `json:"secret"`
+	SecretFile string   `json:"secret_file"`
+	CA         string   `json:"ca"`
+	Key        string   `json:"key"`
+	Keys       []string `json:"keys"`
+	Keep       float64  `json:"keep"`
+	Wait       *float64 `json:"wait"`
+	Lease      float64  `json:"lease"`
+	Budget     float64  `json:"budget"`
+	Extend     bool     `json:"extend"`
+	Ticket     int      `json:"ticket"`
+	Token      string   `json:"token"`
+	Call       int      `json:"call"`
+	Name       string   `json:"name"`
+	Limit      *int     `json:"limit"`
+	Shared     bool     `json:"shared"`
+	LongWait   float64  `json:"long_wait"`
+	Form       string   `json:"form"`
+	Step       string   `json:"step"`
 }
 
 type report struct {
@@ -120,7 +121,7 @@ func (d *driver) control(q *request) report {
 		if d.client != nil {
 			d.client.Close()
 		}
-		cfg := client.Config{Addrs: q.Addresses, Secret: []byte(q.Secret), Name: q.Name}
+		cfg := client.Config{Addrs: q.Addresses, Secret: []byte(q.Secret), SecretFile: q.SecretFile, Name: q.Name}
 		if q.CA != "" {
 			pem, err := os.ReadFile(q.CA)
 			if err != nil {
@@ -131,7 +132,7 @@ func (d *driver) control(q *request) report {
 		}
 		c, err := client.New(cfg)
 		if err != nil {
-			return failed(err)
+			return report{Result: "not_executed", Message: err.Error()}
 		}
 		d.client = c
 		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, Differences: differences}

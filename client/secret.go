@@ -1,0 +1,216 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"ticketing.example/auth"
+)
+
+const (
+	// maxSecretFile is the server's limit too.
+	maxSecretFile = 64 << 10
+	// secretWait is how long a connection waits for the source before it uses the last secret,
+	// and rejectedSecretWait how long if a server has rejected that one.
+	secretWait         = 250 * time.Millisecond
+	rejectedSecretWait = time.Second
+)
+
+// secrets chooses the secret of each connection (§4.1).
+type secrets struct {
+	source func(context.Context) ([]byte, error) // nil: the secret never changes
+	name   string                                // of the source, for messages
+
+	mu        sync.Mutex
+	spellings []auth.Secret // of the last secret; empty: the client has none
+	accepted  auth.Secret   // by a server, most recently
+	rejects   int           // since the secret has changed or was accepted
+	first     int           // the spelling to begin with
+	reading   chan struct{} // closed when the source has returned; nil: no read is in flight
+	warned    bool          // since the last read that succeeded in time
+}
+
+// init reads the first secret.
+func (s *secrets) init(cfg Config) (err error) {
+	switch {
+	case cfg.SecretFile != "" && cfg.SecretFunc != nil, len(cfg.Secret) > 0 && (cfg.SecretFile != "" || cfg.SecretFunc != nil):
+		return errors.New("ticketing: Config.Secret, SecretFile and SecretFunc exclude each other: set only one")
+	case cfg.SecretFile != "":
+		s.name = "Config.SecretFile"
+		err = s.initFile(cfg.SecretFile)
+	case cfg.SecretFunc != nil:
+		s.name, s.source = "Config.SecretFunc", cfg.SecretFunc
+		s.spellings, err = parseSecret(s.source(context.Background()))
+	case len(cfg.Secret) > 0:
+		s.name = "Config.Secret"
+		s.spellings, err = parseSecret(cfg.Secret, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("ticketing: %s: %w", s.name, err)
+	}
+	return nil
+}
+
+func (s *secrets) initFile(path string) error {
+	path, err := filepath.Abs(path) // the program may change its directory
+	if err != nil {
+		return err
+	}
+	if checkRegular(path) == nil { // a pipe can be read only once
+		s.source = func(context.Context) ([]byte, error) {
+			if err := checkRegular(path); err != nil {
+				return nil, err
+			}
+			return readSecretFile(path)
+		}
+	}
+	s.spellings, err = parseSecret(readSecretFile(path))
+	return err
+}
+
+func checkRegular(path string) error {
+	info, err := os.Stat(path)
+	if err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file", path)
+	}
+	return err
+}
+
+func readSecretFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
+	if len(data) > maxSecretFile {
+		return nil, fmt.Errorf("%s is larger than %d bytes", path, maxSecretFile)
+	}
+	return data, err
+}
+
+// parseSecret returns the spellings that a server may know of what a source has returned: one or two.
+func parseSecret(given []byte, err error) ([]auth.Secret, error) {
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := auth.ParseSecrets(given)
+	if err != nil {
+		return nil, err
+	}
+	first, other := parsed.First()
+	if other == nil && !bytes.Equal(first, given) {
+		other = bytes.Clone(given) // an embedded server takes any bytes for a secret
+	}
+	if other == nil {
+		return []auth.Secret{first}, nil
+	}
+	return []auth.Secret{first, other}, nil
+}
+
+// refresh asks the source, and waits briefly for it. A slow read serves a later connection.
+// It runs until the source returns; life, the client's context, asks it to.
+func (s *secrets) refresh(ctx, life context.Context, log *slog.Logger) {
+	if s.source == nil {
+		return
+	}
+	s.mu.Lock()
+	if s.reading == nil {
+		s.reading = make(chan struct{})
+		go s.read(life, log, s.reading)
+	}
+	done, wait := s.reading, secretWait
+	if s.rejects > 0 {
+		wait = rejectedSecretWait
+	}
+	s.mu.Unlock()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	case <-time.After(wait):
+		s.maybeWarn(log, fmt.Errorf("no result after %v", wait))
+	}
+}
+
+// read calls the source. Close does not wait for it, because the source may block or call Close.
+func (s *secrets) read(ctx context.Context, log *slog.Logger, done chan struct{}) {
+	begun := time.Now()
+	var spellings []auth.Secret
+	err := errors.New("it has not returned")
+	defer func() {
+		defer close(done)
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v", p)
+		}
+		if err != nil && ctx.Err() == nil {
+			s.maybeWarn(log, err)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.reading = nil
+		if err != nil {
+			return
+		}
+		s.warned = s.warned && time.Since(begun) >= secretWait
+		if !bytes.Equal(spellings[0], s.spellings[0]) {
+			s.first, s.rejects = 0, 0
+		}
+		s.spellings = spellings
+	}()
+	spellings, err = parseSecret(s.source(ctx))
+}
+
+func (s *secrets) maybeWarn(log *slog.Logger, err error) {
+	s.mu.Lock()
+	warned := s.warned
+	s.warned = true
+	s.mu.Unlock()
+	if !warned {
+		log.Warn("ticketing: cannot read the secret; using the last one", "source", s.name, "reason", err)
+	}
+}
+
+// pick returns the secret for a new connection, or nil if the client has none.
+func (s *secrets) pick() auth.Secret {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pickLocked()
+}
+
+func (s *secrets) pickLocked() auth.Secret {
+	all := s.spellings
+	if len(all) == 0 {
+		return nil
+	}
+	if s.accepted != nil && s.indexLocked(s.accepted) < 0 {
+		all = append(slices.Clip(all), s.accepted)
+	}
+	return all[(s.first+s.rejects)%len(all)]
+}
+
+func (s *secrets) indexLocked(secret auth.Secret) int {
+	return slices.IndexFunc(s.spellings, func(one auth.Secret) bool { return bytes.Equal(one, secret) })
+}
+
+func (s *secrets) handleAccepted(secret auth.Secret) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.accepted, s.first, s.rejects = secret, max(0, s.indexLocked(secret)), 0
+}
+
+func (s *secrets) handleRejected(secret auth.Secret) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if bytes.Equal(secret, s.pickLocked()) { // otherwise the client has moved on already
+		s.rejects++
+	}
+}

@@ -1,0 +1,96 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"ticketing.example/client"
+)
+
+// The conformance kit tests secret files.
+
+// reconnect cuts the connections, and takes a lock over a new one.
+func (r *rig) reconnect() {
+	r.Helper()
+	for _, c := range r.srv.Conns() {
+		c.Cut()
+	}
+	synctest.Wait()
+	if err := r.must("k").Release(r.ctx); err != nil {
+		r.Fatal(err)
+	}
+}
+
+// withSecretFunc runs f with a server and a client whose secret is "old". Later calls of SecretFunc go to later.
+func withSecretFunc(t *testing.T, later func(context.Context, *rig) ([]byte, error), f func(*rig)) (log string) {
+	var current atomic.Pointer[rig]
+	var out strings.Builder
+	bubble(t, func(cfg *client.Config) {
+		cfg.Logger = slog.New(slog.NewTextHandler(&out, nil))
+		cfg.SecretFunc = func(ctx context.Context) ([]byte, error) {
+			if r := current.Load(); r != nil {
+				return later(ctx, r)
+			}
+			return []byte("old"), nil
+		}
+	}, func(r *rig) {
+		r.srv.Secret([]byte("old"))
+		current.Store(r)
+		f(r)
+	})
+	return out.String()
+}
+
+func TestClient_4_1_ABrokenSecretFuncWarnsOnce(t *testing.T) {
+	for name, later := range map[string]func(context.Context, *rig) ([]byte, error){
+		"fails":  func(context.Context, *rig) ([]byte, error) { return []byte("x"), errors.New("sealed") },
+		"empty":  func(context.Context, *rig) ([]byte, error) { return nil, nil },
+		"panics": func(context.Context, *rig) ([]byte, error) { panic("sealed") },
+		"blocks": func(ctx context.Context, _ *rig) ([]byte, error) { <-ctx.Done(); return nil, ctx.Err() },
+		"calls the client": func(ctx context.Context, r *rig) ([]byte, error) {
+			_, err := r.c.Acquire(ctx, "other", 0)
+			return nil, err
+		},
+	} {
+		log := withSecretFunc(t, later, func(r *rig) {
+			for range 3 {
+				r.reconnect()
+			}
+		})
+		if strings.Count(log, "using the last one") != 1 {
+			t.Errorf("%s: want one warning:\n%s", name, log)
+		}
+	}
+}
+
+func TestClient_4_1_ASlowSecretFuncServesALaterConnection(t *testing.T) {
+	withSecretFunc(t, func(context.Context, *rig) ([]byte, error) {
+		time.Sleep(4 * sec)
+		return []byte("new\n"), nil
+	}, func(r *rig) {
+		r.srv.Secret([]byte("new"))
+		r.reconnect()
+		time.Sleep(4 * sec) // for the last call
+	})
+}
+
+func TestClient_4_1_NewNeedsOneWorkingSecret(t *testing.T) {
+	sealed := func(context.Context) ([]byte, error) { return nil, errors.New("sealed") }
+	for want, cfg := range map[string]client.Config{
+		"Config.SecretFunc: sealed": {SecretFunc: sealed},
+		"no secret":                 {SecretFunc: func(context.Context) ([]byte, error) { return nil, nil }},
+		"exclude each other":        {Secret: secret, SecretFunc: sealed},
+		"set only one":              {SecretFile: "f", SecretFunc: sealed},
+	} {
+		cfg.Addrs = []string{"a:1"}
+		if _, err := client.New(cfg); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
