@@ -58,11 +58,13 @@ func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	secret, marked := secrets.First()
-	if marked != nil {
-		secret = marked // the client tries both spellings
+	cfg := client.Config{Addrs: f.Addr.List(), TLS: encryption, Sessions: 1, Program: f.holder, RenewInterval: renewInterval}
+	if f.SecretFile.Given {
+		cfg.SecretFunc = f.rereadSecret(environ, secrets)
+	} else {
+		cfg.Secret = spelled(secrets)
 	}
-	c, err := client.New(client.Config{Addrs: f.Addr.List(), Secret: secret, TLS: encryption, Sessions: 1, Program: f.holder, RenewInterval: renewInterval})
+	c, err := client.New(cfg)
 	if err != nil {
 		return nil, settingFailed(err)
 	}
@@ -79,10 +81,14 @@ func (f *credentialFlags) read(environ []string) (secret []byte, encryption *tls
 	return secret, encryption, err
 }
 
-func (f *credentialFlags) load(environ []string) (all *auth.Secrets, encryption *tls.Config, err error) {
-	secrets := credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
+func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
+	secrets := &credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
 	secrets.Value.Value, secrets.Value.Given = lookup(environ, secretVariable)
-	if all, err = secrets.Load(); err != nil {
+	return secrets
+}
+
+func (f *credentialFlags) load(environ []string) (all *auth.Secrets, encryption *tls.Config, err error) {
+	if all, err = f.secrets(environ).Load(); err != nil {
 		return nil, nil, err
 	}
 	files := credentials.ClientTLS{CA: f.TLSCA, Cert: f.TLSCert, Key: f.TLSKey}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 
 	"ticketing.example/internal/test/servertest"
@@ -48,5 +49,28 @@ func TestClientSecrets(t *testing.T) {
 	_, stderr := servertest.StartJob(t, servertest.ClientCommand(open, []string{"AUTH_SECRET=x"}, "acquire", "k", "--wait=0s")).Exits(exitNoSession)
 	if !strings.Contains(stderr, "a secret is configured and the server has none") {
 		t.Errorf("a secret for a server without one: stderr %q", stderr)
+	}
+}
+
+func TestLockRereadsItsSecretFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, dir+"/secret", "old\n")
+	s := start(t, []string{"MAX_HOLD=1h", "STATE_DIR=" + dir + "/state", "AUTH_SECRET=old"})
+	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--secret-file="+dir+"/secret", "--",
+		"sh", "-c", `echo ready; until [ -e "$0" ]; do sleep 0.1; done`, dir+"/done"))
+	job.Says(0, "ready\n")
+	restart := func(secret string) {
+		s.Signal(syscall.SIGKILL)
+		s.Exits(-1)
+		s = servertest.Start(t, "MAX_HOLD=1h", "STATE_DIR="+dir+"/state", "AUTH_SECRET="+secret, "LISTEN_ADDR="+s.Client)
+	}
+	writeFile(t, dir+"/secret", "")
+	restart("new")
+	job.Reports("using the last secret")
+	writeFile(t, dir+"/secret", "new\n")
+	writeFile(t, dir+"/done", "")
+	if _, stderr := job.Exits(exitDone); strings.Count(stderr, "\n") != 1 {
+		t.Errorf("want one warning, and a release: stderr %q", stderr)
 	}
 }
