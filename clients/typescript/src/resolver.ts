@@ -23,9 +23,12 @@ export class Resolver {
     return new Promise((resolve, reject) => {
       dns.lookup(host, { ...options, all: true }, (error, found) => {
         if (error) {
-          this.previous.delete(host);
+          // Only "no such host" discards the previous answer: the host is gone, and another may have its address.
+          if (error.code === "ENOTFOUND") this.previous.delete(host);
+          const previous = this.previous.get(host);
           error.message = `the DNS look-up failed: ${error.message}`;
-          reject(error);
+          if (previous) resolve(previous);
+          else reject(error);
         } else {
           this.previous.set(host, found);
           resolve(found);
