@@ -20,7 +20,8 @@ import { type KeyInfo, parseInfo } from "./inspect.js";
 import { checkNesting, checkWork, runAndRelease, runHeld, runLead, type Work } from "./job.js";
 import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
-import { newHello, readAddresses, readSecret, readTls } from "./settings.js";
+import { Secrets } from "./secrets.js";
+import { newHello, readAddresses, readTls } from "./settings.js";
 import { type Call, IMMEDIATE_LIMIT, jobBudget, type Lease, RELEASE_LIMIT } from "./state.js";
 import { byKey, holdLimit, Ticket, type Tickets } from "./ticket.js";
 import { Wait } from "./waiting.js";
@@ -48,11 +49,11 @@ export class Client implements AsyncDisposable {
   private closing: Promise<void> | undefined;
 
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
-    checkNames(options, ["secret", "tls", "name"]);
+    checkNames(options, ["secret", "secretFile", "tls", "name"]);
     const tls = readTls(options.tls);
     this.#core = new Core(
       readAddresses(addresses),
-      readSecret(options.secret),
+      new Secrets(options),
       tls !== undefined,
       newHello(options.name),
       Boolean(options.name),
@@ -222,7 +223,7 @@ export class Client implements AsyncDisposable {
 
   /** A server without extensions may close the connection, so the question for MAX_HOLD has its own. */
   private async askOlderServer(deadline: number, signal?: AbortSignal): Promise<Call> {
-    const asking = new Core(this.#core.addresses, [...this.#core.secrets], this.#core.tls, newHello());
+    const asking = new Core(this.#core.addresses, this.#core.secrets, this.#core.tls, newHello());
     const other = new Runner(asking, this.#runner.tls, this.#runner.resolver);
     this.#questions.add(other);
     try {

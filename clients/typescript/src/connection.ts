@@ -1,5 +1,6 @@
 /** One connection without I/O, and without its calls: the greeting, the hellos, and the bytes in both directions. */
 import * as codec from "./codec.js";
+import type { Secrets } from "./secrets.js";
 import { SECOND } from "./state.js";
 
 const GREETING_LIMIT = 3 * SECOND;
@@ -8,7 +9,7 @@ const NUDGE_AFTER = 250;
 /** What a connection needs of its client. */
 export interface ConnectionOwner {
   readonly changed: Connection[];
-  readonly secrets: Uint8Array[];
+  readonly secrets: Secrets;
   readonly tls: boolean;
   readonly hello: string;
   maxHold: number;
@@ -35,6 +36,8 @@ export abstract class Connection {
   maxHold = 0;
   user = "";
 
+  /** That it has proved. */
+  protected secret: Buffer | undefined;
   /** To be sent. */
   protected out = "";
   /** A reply that is not whole yet. */
@@ -54,7 +57,7 @@ export abstract class Connection {
   begin(now: number): void {
     this.connected = true;
     this.deadline = now + GREETING_LIMIT;
-    if (!this.core.tls && this.core.secrets.length === 0) {
+    if (!this.core.tls && !this.core.secrets.given) {
       this.nudgeAt = now + NUDGE_AFTER;
       this.core.watch(this.nudgeAt);
     }
@@ -108,7 +111,8 @@ export abstract class Connection {
     const end = data.indexOf("\n");
     if (end < 0 && data.length < 256) return 0;
     const { required, nonce } = codec.parseGreeting(data.slice(0, Math.max(end, 0)));
-    const [secret] = this.core.secrets;
+    const secret = this.core.secrets.pick();
+    this.secret = secret;
     if (required && !secret) {
       throw new codec.MalformedError("the server requires a secret and the client has none");
     }
@@ -132,6 +136,7 @@ export abstract class Connection {
       this.user = codec.decodeText(reply.text.slice("2=".length));
     }
     this.hasExtensions = this.level > 0;
+    this.core.secrets.handleAccepted(this.secret);
     return true;
   }
 }

@@ -31,6 +31,7 @@ import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
 import { Route } from "./route.js";
+import type { Secrets } from "./secrets.js";
 import { Call, FREED, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
 
 /** A link that was left is read for so long at least (§2.7). */
@@ -83,8 +84,7 @@ export class Core extends Leases implements LinkOwner {
 
   constructor(
     addresses: readonly string[],
-    /** Spellings of one secret. The first is used. */
-    readonly secrets: Uint8Array[],
+    readonly secrets: Secrets,
     readonly tls: boolean,
     /** The frame. */
     readonly hello: string,

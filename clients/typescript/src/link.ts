@@ -422,7 +422,7 @@ export class Link extends Connection {
   private refused(reason: string, now: number): void {
     const text = `${this.address}: the server says ${JSON.stringify(reason)}`;
     if (reason === "auth_failed") {
-      this.core.secrets.reverse();
+      this.core.secrets.handleRejected(this.secret);
       this.core.end(this, new HandshakeError(`${text}: the secret is wrong`), now, { unexecuted: true });
       return;
     }

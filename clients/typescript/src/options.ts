@@ -1,8 +1,16 @@
 import type { ConnectionOptions } from "node:tls";
 
 export interface ClientOptions {
-  /** The server's secret, or the contents of its secret file. */
-  secret?: string | Uint8Array | undefined;
+  /**
+   * The server's secret, or the contents of its secret file. A function, which may be async, is called now and for each
+   * connection, like `secretFile`.
+   */
+  secret?: string | Uint8Array | (() => string | Uint8Array | PromiseLike<string | Uint8Array>) | undefined;
+  /**
+   * A secret file, instead of `secret`. It is read now and for each connection, so the secret can be rotated while locks
+   * are held. If a later read fails or finds no secret, the client uses the last one and emits a warning.
+   */
+  secretFile?: string | URL | undefined;
   /**
    * True, or options of `node:tls` such as `ca` for an authority of your own. If a certificate or a key cannot be read,
    * `new Client` throws.

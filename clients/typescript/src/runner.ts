@@ -171,10 +171,11 @@ export class Runner {
       link.begin(now());
       this.turn();
     };
-    const lost = (error?: NodeJS.ErrnoException) => {
-      link.lost(tls && error ? tlsError(link.address, error) : error, now());
+    const end = (error?: Error) => {
+      link.lost(error, now());
       this.turn();
     };
+    const lost = (error?: NodeJS.ErrnoException) => end(tls && error ? tlsError(link.address, error) : error);
     const servername = tls?.servername ?? (isIP(host) ? undefined : host);
     const socket = tls
       ? connectTls({ lookup, ...tls, servername, host, port }, connected)
@@ -183,10 +184,14 @@ export class Runner {
     socket.once("connect", () => socket.setNoDelay(true).setKeepAlive(true, 15_000));
     this.sockets.set(link, socket);
     if (!this.busy) socket.unref();
-    socket.on("data", (data: Buffer) => {
-      link.received(data.toString("latin1"), now());
-      this.turn();
-    });
+    const read = () =>
+      socket.on("data", (data: Buffer) => {
+        link.received(data.toString("latin1"), now());
+        this.turn();
+      });
+    // The greeting stays unread until the secret for its answer is known.
+    if (this.core.secrets.changes) this.core.secrets.refresh().then(read, end);
+    else read();
     socket.on("error", lost);
     for (const event of ["end", "close"]) {
       socket.on(event, () => {

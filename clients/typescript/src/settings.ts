@@ -39,8 +39,8 @@ function decode(file: string | Uint8Array): string {
 const isFile = (value: unknown): value is string | Uint8Array => typeof value === "string" || ArrayBuffer.isView(value);
 
 /** Return the spellings of a secret, or of the first one in the contents of a secret file. */
-export function readSecret(secret: ClientOptions["secret"]): Uint8Array[] {
-  if (!secret || secret.length === 0) return [];
+export function readSecret(secret: unknown): Buffer[] {
+  if (!secret || (secret as Uint8Array).length === 0) return [];
   if (!isFile(secret)) throw new TypeError(`secret is a ${typeof secret}, must be a string or a Uint8Array`);
   const lines = decode(secret)
     .split("\n")

@@ -29,6 +29,7 @@ import {
 } from "../src/index.js";
 import { checkKeys, checkTerms } from "../src/inputs.js";
 import type { Link } from "../src/link.js";
+import { Secrets } from "../src/secrets.js";
 import { newHello } from "../src/settings.js";
 import { Lease } from "../src/state.js";
 import { conclusive, program, root, startServer } from "./server.js";
@@ -331,7 +332,7 @@ function connect(core: Core, now: number): Link {
 }
 
 test("a lead that is extended ends before the lease", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   const lease = new Lease("k", encodeToken(7n), 10, 0);
   core.endEarly(lease);
   assert.equal(lease.ends, 9500);
@@ -343,7 +344,7 @@ test("a lead that is extended ends before the lease", () => {
 });
 
 test("an old extension does not undo keep", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
   core.keepExtending(lease, 3600);
@@ -355,7 +356,7 @@ test("an old extension does not undo keep", () => {
 });
 
 test("the late answer to an extension is not taken for that to the release", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
   core.keepExtending(lease, 3600);
@@ -426,7 +427,7 @@ test("a slot may be granted: the error says so, whatever the answers for the oth
 });
 
 test("an earlier copy may have released the key, also if a later one was not executed", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   const release = core.release("k", encodeToken(7n), 30_000, false, 0);
   connect(core, 0).lost(undefined, 0);
   connect(core, 1000).received("Enot_active\n", 1000);
@@ -435,7 +436,7 @@ test("an earlier copy may have released the key, also if a later one was not exe
 });
 
 test("late grants are released for ever: the limit is for those that are on their way", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   let link: Link | undefined;
   for (let i = 1n; i < 1100n; i++) {
     core.compensate("k", encodeToken(i), 0);
@@ -447,7 +448,7 @@ test("late grants are released for ever: the limit is for those that are on thei
 });
 
 test("an attempt with wait 0 has 5 s for its answer", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   const call = core.acquire("k/1", true, 30, 200_000); // the deadline of a long wait for slots
   connect(core, 0);
   core.advance(5000);
@@ -455,7 +456,7 @@ test("an attempt with wait 0 has 5 s for its answer", () => {
 });
 
 test("a lease counts from before the grant, also when the answer to a later probe is read with it", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   const call = core.acquire("k", false, 10, 60_000);
   const link = connect(core, 0);
   core.advance(1000);
@@ -465,7 +466,7 @@ test("a lease counts from before the grant, also when the answer to a later prob
 });
 
 test("an abandoned attempt is taken back when the last caller on its connection has its answer", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   const abandoned = core.acquire("a", false, 10, 60_000);
   const other = core.acquire("b", false, 10, 60_000);
   const link = connect(core, 0);
@@ -476,7 +477,7 @@ test("an abandoned attempt is taken back when the last caller on its connection 
 });
 
 test("a client that is being closed extends no lease", () => {
-  const core = new Core(["a:1"], [], false, newHello());
+  const core = new Core(["a:1"], new Secrets(), false, newHello());
   core.close(0);
   core.keepExtending(new Lease("k", encodeToken(7n), 30, 0), 3600);
   core.advance(10_000);

@@ -27,6 +27,7 @@ interface Request {
   do: string;
   addresses: string[];
   secret?: string;
+  secret_file?: string;
   ca?: string;
   key: string;
   keys?: string[];
@@ -95,7 +96,12 @@ async function control(request: Request): Promise<Report> {
   await client.close();
   if (request.do === "open") {
     const tls = request.ca ? { ca: readFileSync(request.ca) } : undefined;
-    client = new Client(request.addresses, { secret: request.secret, tls, name: request.name });
+    const { secret, secret_file: secretFile, name } = request;
+    try {
+      client = new Client(request.addresses, { secret, secretFile, tls, name });
+    } catch (error) {
+      return { result: "not_executed", message: String(error) };
+    }
   }
   return {
     result: "ok",

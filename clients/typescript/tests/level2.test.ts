@@ -5,13 +5,14 @@ import { test } from "node:test";
 import * as codec from "../src/codec.js";
 import { Core } from "../src/core.js";
 import type { Link } from "../src/link.js";
+import { Secrets } from "../src/secrets.js";
 import { newHello } from "../src/settings.js";
 import { type Call, Lease } from "../src/state.js";
 
 const TOKEN = codec.encodeToken(7n);
 const WELCOME = `H${codec.encodeToken(3600n)}1\nH${codec.encodeToken(3600n)}2\n`;
 
-const newCore = (...addresses: string[]) => new Core(addresses, [], false, newHello());
+const newCore = (...addresses: string[]) => new Core(addresses, new Secrets(), false, newHello());
 
 /** Return the newest connection, which has been answered up to its hellos and has taken what was queued. */
 function connect(core: Core, now: number): Link {

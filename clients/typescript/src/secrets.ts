@@ -1,0 +1,154 @@
+/** Chooses the secret of each connection (§4.1). */
+import { closeSync, createReadStream, openSync, readSync, statSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import { resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import { inspect } from "node:util";
+
+import { now } from "./clock.js";
+import { HandshakeError } from "./errors.js";
+import type { ClientOptions } from "./options.js";
+import { readSecret } from "./settings.js";
+
+/** Bytes. It is the server's limit too. */
+const MAX_FILE = 64 << 10;
+/** Milliseconds that a connection waits for the source before it uses the last secret. */
+const WAIT = 250;
+/** The same if a server has rejected that secret, or there is none yet. */
+const LONG_WAIT = 1000;
+
+export class Secrets {
+  /** Undefined: the secret never changes. */
+  readonly #source: (() => unknown) | undefined;
+  /** Of the source, for messages. */
+  readonly #name: string = "the secret function";
+  /** Of the last secret. Empty if the client has none, or an async function has not returned one yet. */
+  #spellings: Buffer[] = [];
+  /** By a server, most recently. */
+  #accepted: Buffer | undefined;
+  /** The spelling to begin with. */
+  #first = 0;
+  /** Since the secret has changed or was accepted. */
+  #rejects = 0;
+  /** Resolves to what went wrong, if anything. */
+  #reading: Promise<Error | undefined> | undefined;
+  /** Since the last read that succeeded in time. */
+  #warned = false;
+
+  constructor({ secret, secretFile }: ClientOptions = {}) {
+    if (secretFile !== undefined) {
+      if (secret) throw new TypeError("secret and secretFile exclude each other: give only one");
+      // The program may change its directory.
+      const path = typeof secretFile === "string" ? resolve(secretFile) : fileURLToPath(secretFile);
+      this.#name = `secretFile ${JSON.stringify(path)}`;
+      if (statSync(path).isFile()) this.#source = () => readAgain(path); // a pipe can be read only once
+      this.store(readFirst(path));
+    } else if (typeof secret === "function") {
+      this.#source = () => secret();
+      const first = secret();
+      if (typeof (first as PromiseLike<unknown> | undefined)?.then === "function") void this.read(() => first);
+      else this.store(first);
+    } else {
+      this.#spellings = readSecret(secret);
+    }
+  }
+
+  get changes(): boolean {
+    return this.#source !== undefined;
+  }
+
+  get given(): boolean {
+    return this.changes || this.#spellings.length > 0;
+  }
+
+  /** Ask the source, and wait briefly for it. A slow read serves a later connection. Reject if there is no secret. */
+  async refresh(): Promise<void> {
+    const wait = this.#rejects > 0 || this.#spellings.length === 0 ? LONG_WAIT : WAIT;
+    let timer: NodeJS.Timeout | undefined;
+    const slow = new Promise<Error>((done) => {
+      timer = setTimeout(() => done(new Error(`${this.#name} has no result after ${wait} ms`)), wait).unref();
+    });
+    const error = await Promise.race([this.#reading ?? this.read(this.#source!), slow]);
+    clearTimeout(timer);
+    if (!error) return;
+    if (this.#spellings.length === 0) throw error;
+    if (!this.#warned) process.emitWarning(`using the last secret: ${error.message}`, "TicketingWarning");
+    this.#warned = true;
+  }
+
+  /** Return the secret for a new connection. */
+  pick(): Buffer | undefined {
+    const all = [...this.#spellings];
+    if (this.#accepted && this.indexOf(this.#accepted) < 0) all.push(this.#accepted);
+    return all[(this.#first + this.#rejects) % all.length];
+  }
+
+  handleAccepted(secret: Buffer | undefined): void {
+    if (!secret) return;
+    this.#accepted = secret;
+    this.#first = Math.max(0, this.indexOf(secret));
+    this.#rejects = 0;
+  }
+
+  handleRejected(secret: Buffer | undefined): void {
+    if (secret && this.pick()?.equals(secret)) this.#rejects++; // otherwise the client has moved on already
+  }
+
+  private indexOf(secret: Buffer): number {
+    return this.#spellings.findIndex((one) => one.equals(secret));
+  }
+
+  /** The source runs after the current turn of the core, so it may call the client. */
+  private read(source: () => unknown): Promise<Error | undefined> {
+    const begun = now();
+    this.#reading = Promise.resolve()
+      .then(source)
+      .then((given) => {
+        this.store(given);
+        this.#warned &&= now() - begun >= WAIT;
+        return undefined;
+      })
+      .catch((error: unknown) => {
+        const why = error instanceof Error ? error.message : inspect(error);
+        return new HandshakeError(why.startsWith(this.#name) ? why : `${this.#name} has failed: ${why}`);
+      })
+      .finally(() => {
+        this.#reading = undefined;
+      });
+    return this.#reading;
+  }
+
+  private store(given: unknown): void {
+    const spellings = readSecret(given);
+    if (!spellings[0]) throw new TypeError(`${this.#name} gives no secret`);
+    if (!this.#spellings[0]?.equals(spellings[0])) this.#first = this.#rejects = 0;
+    this.#spellings = spellings;
+  }
+}
+
+function checkSize(path: string, data: Buffer): Buffer {
+  if (data.length > MAX_FILE)
+    throw new TypeError(`secretFile ${JSON.stringify(path)} is larger than ${MAX_FILE} bytes`);
+  return data;
+}
+
+function readFirst(path: string): Buffer {
+  const data = Buffer.alloc(MAX_FILE + 1);
+  const fd = openSync(path, "r");
+  try {
+    for (let size = 0; ; ) {
+      const more = readSync(fd, data, size, data.length - size, null);
+      size += more;
+      if (more === 0 || size === data.length) return checkSize(path, data.subarray(0, size));
+    }
+  } finally {
+    closeSync(fd);
+  }
+}
+
+async function readAgain(path: string): Promise<Buffer> {
+  if (!(await stat(path)).isFile()) throw new Error("it is no longer a regular file");
+  const chunks: Buffer[] = [];
+  for await (const chunk of createReadStream(path, { end: MAX_FILE })) chunks.push(chunk as Buffer);
+  return checkSize(path, Buffer.concat(chunks));
+}

@@ -1,0 +1,59 @@
+/** What a new connection asks for: the secret from a function, and the address. The kit tests secret files. */
+import assert from "node:assert/strict";
+import dns from "node:dns";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
+
+import { Client } from "../src/index.js";
+import { Resolver } from "../src/resolver.js";
+import { Secrets } from "../src/secrets.js";
+import { startServer } from "./server.js";
+
+const server = await startServer({ AUTH_SECRET: "s3cret" });
+after(() => server.stop());
+
+const use = (client: Client) => client.lock("k", { budgetMs: 0 }, () => {});
+const sealed = () => {
+  throw new Error("sealed");
+};
+
+test("a secret function must work at first", async () => {
+  assert.throws(() => new Client(server.address, { secret: sealed }), /sealed/);
+  assert.throws(() => new Client(server.address, { secret: () => "" }), /no secret/);
+  assert.throws(() => new Client(server.address, { secret: "a", secretFile: "b" }), /only one/);
+  await using client = new Client(server.address, { secret: async () => sealed() });
+  await assert.rejects(use(client), /sealed/);
+});
+
+test("a secret function may be slow, or call the client", async () => {
+  await using slow = new Client(server.address, { secret: () => sleep(1200, "s3cret\n") });
+  await use(slow);
+  let secret = (): string | Promise<string> => "s3cret";
+  await using client = new Client(server.address, { secret: () => secret() });
+  secret = () => use(client).then(() => "s3cret");
+  await use(client);
+  assert.doesNotMatch(inspect(client, { depth: 9 }), /s3cret/);
+});
+
+test("a secret function that fails or hangs gives one warning", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  let next = (): string | Promise<string> => "old";
+  const secrets = new Secrets({ secret: () => next() });
+  for (next of [sealed, () => "", () => new Promise<string>(() => {}), () => "never asked"]) {
+    await secrets.refresh();
+    assert.equal(String(secrets.pick()), "old");
+  }
+  assert.equal(warn.mock.calls.filter((call) => /sealed|no secret|no result/.test(`${call.arguments[0]}`)).length, 1);
+});
+
+test("only 'no such host' discards the previous answer", async (t) => {
+  const found = [{ address: "127.0.0.1", family: 4 }];
+  let code = "";
+  t.mock.method(dns, "lookup", (_host: string, _: unknown, done: (...args: unknown[]) => void) => {
+    done(code ? Object.assign(new Error(code), { code }) : null, code ? undefined : found);
+  });
+  const resolver = new Resolver();
+  for (code of ["", "EAI_AGAIN", "EAI_AGAIN"]) assert.deepEqual(await resolver.lookUp("h", {}), found);
+  for (code of ["ENOTFOUND", "EAI_AGAIN"]) await assert.rejects(resolver.lookUp("h", {}), /DNS/);
+});
