@@ -97,7 +97,7 @@ final class Connection {
   }
 
   /** Proves the secret, which may be null. */
-  void authenticate(Wire.Greeting greeting, String secret) throws IOException {
+  void authenticate(Wire.Greeting greeting, byte[] secret) throws IOException {
     if (greeting.wantsSecret() != (secret != null)) {
       throw new Mismatch(secret == null ? "the server requires a secret" : "only the client has a secret", false);
     }

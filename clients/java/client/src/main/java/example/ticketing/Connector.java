@@ -5,7 +5,6 @@ import static example.ticketing.Clock.MILLISECOND;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
-import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 
@@ -19,6 +18,7 @@ final class Connector {
 
   private final Engine engine;
   private final Settings settings;
+  private final Resolver resolver;
 
   // Under the engine's lock.
   private final Map<String, Refusal> refusals = new TreeMap<>(); // by address
@@ -33,7 +33,6 @@ final class Connector {
 
   // The thread's own.
   private int generation;
-  private int spelling;
 
   private record Step(String address, long pause) {}
 
@@ -43,6 +42,7 @@ final class Connector {
   Connector(Engine engine, Settings settings) {
     this.engine = engine;
     this.settings = settings;
+    resolver = new Resolver(engine.threads, InetAddress::getAllByName);
   }
 
   void maybeStart() {
@@ -121,7 +121,8 @@ final class Connector {
   private void dial(String address) throws IOException {
     InetSocketAddress named = Settings.parseAddress(address);
     IOException failure = null;
-    for (InetAddress host : InetAddress.getAllByName(named.getHostString())) {
+    settings.secrets().refresh(engine::warn);
+    for (InetAddress host : resolver.resolve(named.getHostString(), TIMEOUT_MILLIS)) {
       Connection connection = new Connection(address, new InetSocketAddress(host, named.getPort()));
       boolean adopted = false;
       try {
@@ -138,8 +139,12 @@ final class Connector {
         }
       }
     }
-    if (failure != null) {
+    if (failure instanceof Connection.Mismatch || failure != null && !Resolver.isName(named.getHostString())) {
       throw failure;
+    }
+    if (failure != null) {
+      throw new IOException(failure.getMessage() + " (if the server has moved, the JVM may have cached its old address:"
+          + " lower the security property networkaddress.cache.ttl)", failure);
     }
   }
 
@@ -161,14 +166,14 @@ final class Connector {
     if (engine.get(() -> engine.session() != null && !engine.needsSession())) {
       return false; // the silent session has recovered, and a hello would close it
     }
-    List<String> secrets = settings.secrets();
-    connection.authenticate(greeting, secrets.isEmpty() ? null : secrets.get(spelling % secrets.size()));
+    connection.authenticate(greeting, settings.secrets().pick());
     Reply refusal = connection.negotiate(engine.hello, ++generation);
     if (refusal == null) {
+      settings.secrets().handleAccepted();
       return engine.get(() -> engine.adopt(connection));
     }
     if (refusal.text().equals("auth_failed")) {
-      spelling ^= 1;
+      settings.secrets().handleRejected();
       throw new Connection.Mismatch("the server rejects the secret", true);
     }
     engine.run(() -> handleNotice(connection.address, refusal));

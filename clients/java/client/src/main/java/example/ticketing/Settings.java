@@ -4,7 +4,6 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.Arrays;
 import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -13,13 +12,11 @@ import javax.net.ssl.SSLContext;
 /**
  * What a client connects with.
  *
- * @param secrets the spellings of the secret; empty without one
  * @param tls null for plaintext
  * @param name null for the default
  */
-record Settings(List<String> addresses, List<String> secrets, SSLContext tls, String name) {
+record Settings(List<String> addresses, Secrets secrets, SSLContext tls, String name) {
   private static final int MAX_NAME_BYTES = 96;
-  private static final String BYTE_ORDER_MARK = "\ufeff";
   private static final Pattern ADDRESS = Pattern.compile("(?:\\[(.+)]|([^:/\\s]+)):(\\d{1,5})");
 
   static InetSocketAddress parseAddress(String address) {
@@ -29,18 +26,6 @@ record Settings(List<String> addresses, List<String> secrets, SSLContext tls, St
       throw new IllegalArgumentException("address \"" + address + "\" must be host:port, such as 127.0.0.1:5225");
     }
     return InetSocketAddress.createUnresolved(parts.group(parts.group(1) == null ? 2 : 1), port);
-  }
-
-  static List<String> parseSecret(String file) {
-    if (file == null || file.isEmpty()) {
-      return List.of();
-    }
-    List<String> lines = Arrays.stream(file.replaceFirst("^" + BYTE_ORDER_MARK, "").split("\r*(\n|\\z)"))
-        .filter(line -> !line.matches("[ \t\r]*")).toList();
-    String secret = lines.stream().filter(line -> lines.size() == 1 || !line.matches("(?s)[ \t]*#.*")).findFirst()
-        .orElseThrow(() -> new IllegalArgumentException("secret has only blank lines and comments"));
-    String marked = BYTE_ORDER_MARK + secret; // as older servers read such a file
-    return file.startsWith(marked) ? List.of(secret, marked) : List.of(secret);
   }
 
   static String checkName(String name) {

@@ -8,6 +8,7 @@ import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -166,7 +167,7 @@ public final class TicketingClient implements AutoCloseable {
   /** The settings of a client. */
   public static final class Builder {
     private final List<String> addresses;
-    private List<String> secrets = List.of();
+    private Supplier<Secrets> secrets = () -> Secrets.of(null); // each client needs its own
     private SSLContext tls;
     private String name;
 
@@ -177,7 +178,28 @@ public final class TicketingClient implements AutoCloseable {
 
     /** The secret, or the contents of a secret file. Null or empty means none. */
     public Builder secret(String secret) {
-      secrets = Settings.parseSecret(secret);
+      Secrets.of(secret); // an invalid one fails here
+      secrets = () -> Secrets.of(secret);
+      return this;
+    }
+
+    /**
+     * A secret file, instead of a fixed secret. It is read by build and for each connection, so the secret can be
+     * rotated while locks are held. If a later read fails or finds no secret, the client uses the last one and warns.
+     */
+    public Builder secretFile(Path file) {
+      Objects.requireNonNull(file);
+      secrets = () -> Secrets.fromFile(file);
+      return this;
+    }
+
+    /**
+     * Like {@link #secretFile}, for a secret that is kept elsewhere. After build, the supplier runs on a thread of its
+     * own, one call at a time. A slow call serves a later connection.
+     */
+    public Builder secretFrom(Supplier<String> supplier) {
+      Objects.requireNonNull(supplier);
+      secrets = () -> Secrets.from(supplier);
       return this;
     }
 
@@ -205,7 +227,7 @@ public final class TicketingClient implements AutoCloseable {
 
     /** Creates the client, without connecting. */
     public TicketingClient build() {
-      return new TicketingClient(new Settings(addresses, secrets, tls, name));
+      return new TicketingClient(new Settings(addresses, secrets.get(), tls, name));
     }
   }
 }

@@ -31,8 +31,10 @@ final class Wire {
       return new Greeting(line.startsWith("SHA"), line.substring(line.indexOf(' ') + 1));
     }
 
-    String digest(String secret) {
-      return Base64.getUrlEncoder().withoutPadding().encodeToString(sha256(secret + nonce));
+    String digest(byte[] secret) {
+      byte[] salt = nonce.getBytes(UTF_8);
+      byte[] both = ByteBuffer.allocate(secret.length + salt.length).put(secret).put(salt).array();
+      return Base64.getUrlEncoder().withoutPadding().encodeToString(sha256(both));
     }
   }
 
@@ -71,8 +73,12 @@ final class Wire {
   }
 
   static byte[] sha256(String text) {
+    return sha256(text.getBytes(UTF_8));
+  }
+
+  private static byte[] sha256(byte[] data) {
     try {
-      return MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8));
+      return MessageDigest.getInstance("SHA-256").digest(data);
     } catch (NoSuchAlgorithmException e) {
       throw new AssertionError("every JVM has SHA-256", e);
     }

@@ -133,6 +133,7 @@ public final class Driver {
   private void open(JsonObject q) {
     Optional.ofNullable(client).ifPresent(TicketingClient::close);
     var builder = TicketingClient.builder(String.join(",", texts(q, "addresses"))).secret(text(q, "secret"));
+    Optional.ofNullable(text(q, "secret_file")).map(Path::of).ifPresent(builder::secretFile);
     Optional.ofNullable(text(q, "ca")).map(Path::of).ifPresent(builder::tls);
     Optional.ofNullable(text(q, "name")).ifPresent(builder::name);
     client = builder.build();

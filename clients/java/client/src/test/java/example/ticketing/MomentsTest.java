@@ -163,7 +163,7 @@ class MomentsTest extends Rig {
   }
 
   private static Engine engineFor(Server server) {
-    return new Engine(new Settings(List.of(server.address), List.of(), null, null));
+    return new Engine(new Settings(List.of(server.address), Secrets.of(null), null, null));
   }
 
   /** Acts under the engine's lock, once an attempt is queued at the server. */

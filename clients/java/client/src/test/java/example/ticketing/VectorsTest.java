@@ -1,5 +1,6 @@
 package example.ticketing;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -56,7 +57,8 @@ class VectorsTest {
   @Test
   void handshake() throws IOException {
     for (JsonObject v : vectors("digests")) {
-      assertEquals(text(v, "digest"), new Wire.Greeting(true, text(v, "nonce")).digest(text(v, "secret")));
+      byte[] secret = text(v, "secret").getBytes(UTF_8);
+      assertEquals(text(v, "digest"), new Wire.Greeting(true, text(v, "nonce")).digest(secret));
     }
     for (JsonObject v : vectors("greetings")) {
       String line = text(v, "line");

@@ -1,0 +1,185 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.MILLISECOND;
+import static example.ticketing.Clock.SECOND;
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_16;
+import static java.nio.charset.StandardCharsets.UTF_16BE;
+import static java.nio.charset.StandardCharsets.UTF_16LE;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.charset.Charset;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+
+/**
+ * Chooses the secret of each connection (§4.1). It belongs to the connector's thread. A secret need not be UTF-8, so
+ * these strings have one character for each byte.
+ */
+final class Secrets {
+  private static final int MAX_FILE_BYTES = 64 << 10; // the server's limit too
+  private static final long WAIT = 250 * MILLISECOND;
+  private static final long WAIT_IF_REJECTED = SECOND;
+  private static final String BYTE_ORDER_MARK = "\u00ef\u00bb\u00bf";
+
+  private final Supplier<List<String>> source; // null if the secret never changes
+  private List<String> spellings; // of the last secret; empty if the client has none
+  private String accepted; // by a server, most recently
+  private int first; // the spelling to begin with
+  private int rejects; // since the secret has changed or was accepted
+  private FutureTask<List<String>> reading; // in flight, or finished after its connection went on
+  private boolean warned; // since the last read that succeeded in time
+
+  private Secrets(List<String> spellings, Supplier<List<String>> source) {
+    this.spellings = spellings;
+    this.source = source;
+  }
+
+  /** Null or empty means none. */
+  static Secrets of(String secret) {
+    return new Secrets(secret == null || secret.isEmpty() ? List.of() : parse(secret), null);
+  }
+
+  static Secrets from(Supplier<String> supplier) {
+    Supplier<List<String>> source = () -> parse(supplier.get());
+    return new Secrets(source.get(), source);
+  }
+
+  static Secrets fromFile(Path file) {
+    boolean regular = Files.isRegularFile(file); // a pipe can be read only once
+    return new Secrets(read(file), !regular ? null : () -> {
+      if (!Files.isRegularFile(file)) {
+        throw new IllegalArgumentException("secret file " + file + " is missing, or no longer a regular file");
+      }
+      return read(file);
+    });
+  }
+
+  /** Asks the source, and waits briefly for it. A slow read serves a later connection. */
+  void refresh(Consumer<String> warn) {
+    if (source == null) {
+      return;
+    }
+    if (reading != null && reading.isDone()) {
+      await(0, warn);
+    }
+    boolean fresh = reading == null;
+    if (fresh) {
+      reading = new FutureTask<>(source::get);
+      Threads.create("secret", reading).start(); // close does not wait for users' code
+    }
+    if (await(rejects > 0 ? WAIT_IF_REJECTED : WAIT, warn) && fresh) {
+      warned = false;
+    }
+  }
+
+  /** Returns the secret for a new connection, or null if the client has none. */
+  byte[] pick() {
+    return spellings.isEmpty() ? null : current().getBytes(ISO_8859_1);
+  }
+
+  void handleAccepted() {
+    if (!spellings.isEmpty()) {
+      accepted = current();
+      first = Math.max(0, spellings.indexOf(accepted));
+      rejects = 0;
+    }
+  }
+
+  void handleRejected() {
+    rejects++;
+  }
+
+  private String current() {
+    List<String> all = new ArrayList<>(spellings);
+    if (accepted != null && !all.contains(accepted)) {
+      all.add(accepted);
+    }
+    return all.get((first + rejects) % all.size());
+  }
+
+  /** Returns whether the read has given a secret. */
+  private boolean await(long nanos, Consumer<String> warn) {
+    String problem;
+    try {
+      List<String> found = reading.get(nanos, TimeUnit.NANOSECONDS);
+      reading = null;
+      if (!found.get(0).equals(spellings.get(0))) {
+        first = 0;
+        rejects = 0;
+      }
+      spellings = found;
+      return true;
+    } catch (InterruptedException closing) {
+      Thread.currentThread().interrupt();
+      return false;
+    } catch (ExecutionException e) {
+      reading = null;
+      problem = e.getCause().toString();
+    } catch (TimeoutException e) {
+      problem = "no result after " + nanos / MILLISECOND + " ms";
+    }
+    if (!warned) {
+      warned = true;
+      warn.accept("cannot read the secret; using the last one: " + problem);
+    }
+    return false;
+  }
+
+  private static List<String> read(Path file) {
+    try (InputStream in = Files.newInputStream(file)) {
+      byte[] data = new byte[MAX_FILE_BYTES + 1];
+      int size = in.readNBytes(data, 0, data.length);
+      if (size > MAX_FILE_BYTES) {
+        throw new IOException("larger than " + MAX_FILE_BYTES + " bytes");
+      }
+      return parse(Arrays.copyOf(data, size));
+    } catch (IOException | IllegalArgumentException e) {
+      throw new IllegalArgumentException("secret file " + file + " cannot be used: " + e, e);
+    }
+  }
+
+  private static List<String> parse(String text) {
+    if (text == null) {
+      throw new IllegalArgumentException("secret is null");
+    }
+    return spellings(bytesOf(text));
+  }
+
+  private static List<String> parse(byte[] file) {
+    String raw = new String(file, ISO_8859_1);
+    if (file.length < 4 || file.length % 2 != 0 || raw.indexOf(0) < 0) {
+      return spellings(raw);
+    }
+    if (raw.startsWith("\u00ff\u00fe") || raw.startsWith("\u00fe\u00ff")) {
+      return spellings(bytesOf(new String(file, UTF_16)));
+    }
+    Charset order = file[0] == 0 ? UTF_16BE : UTF_16LE;
+    String wide = new String(file, order);
+    return spellings(wide.chars().allMatch(c -> c > 0 && c < 0x100) ? bytesOf(wide) : raw);
+  }
+
+  private static List<String> spellings(String file) {
+    List<String> lines = Arrays.stream(file.replaceFirst("^" + BYTE_ORDER_MARK, "").split("\r*(\n|\\z)"))
+        .filter(line -> !line.matches("[ \t\r]*")).toList();
+    String secret = lines.stream().filter(line -> lines.size() == 1 || !line.matches("(?s)[ \t]*#.*")).findFirst()
+        .orElseThrow(() -> new IllegalArgumentException("secret has only blank lines and comments"));
+    String marked = BYTE_ORDER_MARK + secret; // as older servers read such a file
+    return file.startsWith(marked) ? List.of(secret, marked) : List.of(secret);
+  }
+
+  private static String bytesOf(String text) {
+    return new String(text.getBytes(UTF_8), ISO_8859_1);
+  }
+}
