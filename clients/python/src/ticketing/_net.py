@@ -13,6 +13,7 @@ from ._inputs import check_address
 
 Found = list[Any]  # as getaddrinfo returns it
 STALE_AFTER = 0.25  # seconds to wait for a look-up before the previous answer is used
+_NO_SUCH_HOST = socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)
 
 
 class Resolver:
@@ -40,10 +41,13 @@ class Resolver:
         try:
             found = self._previous[address] = socket.getaddrinfo(*check_address(address), type=socket.SOCK_STREAM)
         except Exception as error:
-            self._previous.pop(address, None)
-            self._pending.pop(address).set_exception(OSError(f"the DNS look-up failed: {error}"))
-        else:
-            self._pending.pop(address).set_result(found)
+            if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_HOST:
+                self._previous.pop(address, None)  # the host is gone, and another may have its address
+            found = self._previous.get(address, [])
+            if not found:
+                self._pending.pop(address).set_exception(OSError(f"the DNS look-up failed: {error}"))
+                return
+        self._pending.pop(address).set_result(found)
 
 
 def tune(sock: socket.socket) -> None:
