@@ -19,6 +19,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import asdict
 from functools import partial
+from pathlib import Path
 from queue import SimpleQueue
 from typing import Any
 
@@ -69,7 +70,8 @@ def failed(error: TicketingError) -> Report:
 
 def settings(request: Request) -> dict[str, Any]:
     tls = ssl.create_default_context(cafile=request["ca"]) if "ca" in request else None
-    return {"secret": request.get("secret"), "tls": tls, "name": request.get("name")}
+    secret = Path(request["secret_file"]) if "secret_file" in request else request.get("secret")
+    return {"secret": secret, "tls": tls, "name": request.get("name")}
 
 
 def terms(request: Request) -> dict[str, Any]:
@@ -112,7 +114,10 @@ class AsyncDriver:
         else:
             await self.client.close()
         if request["do"] == "open":
-            self.client = AsyncClient(*request["addresses"], **settings(request))
+            try:
+                self.client = AsyncClient(*request["addresses"], **settings(request))
+            except (OSError, ValueError) as error:
+                return write(request, {"result": "not_executed", "message": str(error)})
         write(request, {**OPENED, "differences": ["stops_by_exception"]})
 
     async def call(self, request: Request) -> None:
@@ -240,7 +245,10 @@ class ThreadDriver:
             return {"result": "unsupported"}  # a thread cannot be interrupted
         self.client.close()
         if request["do"] == "open":
-            self.client = Client(*request["addresses"], **settings(request))
+            try:
+                self.client = Client(*request["addresses"], **settings(request))
+            except (OSError, ValueError) as error:
+                return {"result": "not_executed", "message": str(error)}
         return {**OPENED, "differences": ["repeats_released_lead", "no_cancel"]}
 
     def take(self, ticket: Ticket, run: int, step: Request) -> Report:

@@ -19,7 +19,7 @@ from unittest import mock
 
 from ticketing import AsyncClient, Client, InvalidInputError, UnavailableError
 from ticketing._inputs import SECOND
-from ticketing._settings import read_secret
+from ticketing._secrets import read_secret
 
 from .server import Server
 from .test_client import refused

@@ -43,8 +43,8 @@ class AsyncClient(BaseClient[AsyncRunner]):
             async with client.hold("invoice-4711") as ticket:
                 await charge(ticket.token)
 
-    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's. `tls` is True, the
-    path of a CA file, or an `ssl.SSLContext`.
+    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's, or a `Path` or a
+    function that gives it for each connection. `tls` is True, the path of a CA file, or an `ssl.SSLContext`.
     `name` shows operators who holds a lock; the default is host, program and pid.
     """
 

@@ -14,6 +14,7 @@ from ._inputs import SECOND
 from ._link import Link
 from ._net import STALE_AFTER, Resolver, tune
 from ._process import BaseRunner
+from ._secrets import Secrets
 from ._state import CLOSE_LIMIT, NEVER, Call, Kind
 from ._steps import Steps
 
@@ -155,11 +156,20 @@ class AsyncRunner(BaseRunner):
 
     async def _dial(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
         try:
+            await _refresh_secret(self.core.secrets)
             sock = self.own(await _connect(link, self.resolver, loop))
             await loop.create_connection(lambda: _Connection(self, link), sock=sock)
         except OSError as error:
             link.lost(error, clock())
             self._turn()
+
+
+async def _refresh_secret(secrets: Secrets) -> None:
+    if (read := secrets.refresh()) is not None:
+        try:
+            await asyncio.wait_for(asyncio.wrap_future(read[0]), read[1])
+        except asyncio.TimeoutError:
+            secrets.handle_slow_read()
 
 
 async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLoop) -> socket.socket:

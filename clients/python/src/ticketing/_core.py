@@ -35,6 +35,7 @@ from ._errors import (
 from ._inputs import SECOND, check_address
 from ._link import Link
 from ._route import Route
+from ._secrets import Secrets
 from ._state import FREED, GIVEN_UP, NEVER, RELEASE_LIMIT, Call, Kind, Lease
 
 _LINGER_LIMIT = 30 * SECOND  # a link that was left is read for so long at least (§2.7)
@@ -50,7 +51,7 @@ class Core(Endings):
     """All that a client knows. See the module for how it is used."""
 
     def __init__(
-        self, addresses: list[str], secrets: list[bytes], tls: ssl.SSLContext | None, hello: bytes, named: bool
+        self, addresses: list[str], secrets: Secrets, tls: ssl.SSLContext | None, hello: bytes, named: bool
     ) -> None:
         super().__init__()
         self.settled: list[Call] = []
@@ -61,7 +62,7 @@ class Core(Endings):
         self.closed = False  # nothing is sent
         self.hold_stale = False  # a link has ended since max_hold was learnt
 
-        self.secrets = secrets  # spellings of one secret; the first is used
+        self.secrets = secrets
         self.tls = tls
         self.hello = hello  # the frame
         self._named = named  # by the caller, so the server must support names

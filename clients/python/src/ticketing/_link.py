@@ -23,6 +23,7 @@ from ._errors import (
 )
 from ._inputs import MAX_LEASE, MAX_WAIT, MILLISECOND, SECOND, check_address
 from ._requests import acquire_request, repeatable_request
+from ._secrets import Secrets
 from ._state import IMMEDIATE_LIMIT, NEVER, STORE_LIMIT, Call, Kind
 from ._tls import Tls
 
@@ -53,7 +54,7 @@ class LinkOwner(Protocol):
     """What a link reports to."""
 
     changed: list[Link]
-    secrets: list[bytes]
+    secrets: Secrets
     hello: bytes
     max_hold: int
     hold_stale: bool
@@ -82,6 +83,7 @@ class LinkOwner(Protocol):
 class Link:
     """One connection. The front end calls begin, received and lost, and sends what take returns."""
 
+    _secret = b""  # that it has proved
     resolving = False  # the front end looks up its host
     connected = False
     open = False  # it was greeted: requests may be sent
@@ -135,7 +137,7 @@ class Link:
             self.deadline = now + _TLS_LIMIT
             self._tls = Tls(self._core.tls, check_address(self.address)[0])
             self._core.changed.append(self)
-        elif not self._core.secrets:
+        elif not self._core.secrets.pick():
             self._nudge_at = now + _NUDGE_AFTER
             self._core.watch(self._nudge_at)
 
@@ -444,7 +446,7 @@ class Link:
         if end < 0 and len(data) < 256:
             return 0
         required, nonce = codec.parse_greeting(data[:end])
-        secret = self._core.secrets[0] if self._core.secrets else b""
+        secret = self._secret = self._core.secrets.pick()
         if required and not secret:
             raise codec.MalformedError("the server requires a secret and the client has none")
         if secret and not required:
@@ -460,7 +462,7 @@ class Link:
         """The server ends the connection with a reason, which says what became of the calls (protocol.md §6)."""
         text = f"{self.address}: the server says {reason!r}"
         if reason == "auth_failed":
-            self._core.secrets.reverse()
+            self._core.secrets.handle_rejected(self._secret)
             self._core.end(self, HandshakeError(text + ": the secret is wrong"), now, unexecuted=True)
             return
         if reason == "bad_op":  # it has no extensions
@@ -481,6 +483,7 @@ class Link:
             self._core.max_hold, self._core.hold_stale = max_hold, False
         if op == codec.NOT_HELD or self.level == 2:
             self.has_extensions, self.scouts = self.level > 0, False
+            self._core.secrets.handle_accepted(self._secret)
             self._core.welcomed(self, now)
 
     def _match_acquire(self, op: int, token: int, owner: int, key: bytes, now: int) -> None:

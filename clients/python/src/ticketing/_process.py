@@ -12,6 +12,7 @@ from typing import Generic, TypeVar
 
 from ._core import Core
 from ._net import Resolver
+from ._secrets import SecretSetting
 from ._settings import Addresses, Settings, TlsSetting
 
 
@@ -65,7 +66,7 @@ class BaseClient(Generic[_Runner]):
     _runner_type: type[_Runner]
 
     def __init__(
-        self, *addresses: Addresses, secret: str | bytes | None = None, tls: TlsSetting = None, name: str | None = None
+        self, *addresses: Addresses, secret: SecretSetting = None, tls: TlsSetting = None, name: str | None = None
     ) -> None:
         self._settings = Settings(addresses, secret, tls, name)
         self._runners: dict[tuple[int, type], _Runner] = {}

@@ -33,7 +33,7 @@ from ._inputs import SECOND
 from ._link import Link
 from ._net import Resolver, tune
 from ._process import BaseRunner
-from ._sockets import Connection, connect, poll
+from ._sockets import Connection, connect, poll, refresh_secret
 from ._state import CLOSE_LIMIT, NEVER, Call
 from ._steps import Steps
 from ._sync import Mutex, Runtime, Users, Waiter
@@ -518,6 +518,7 @@ class Runner(BaseRunner):
         """Connect, on a thread of its own: looking up a name can take long."""
         core, error, sock = self.core, None, None
         try:
+            refresh_secret(core.secrets)
             sock = connect(link, self.resolver)
             sock.setblocking(False)
             tune(sock)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import codecs
 import os
-import re
 import socket
 import ssl
 import sys
@@ -14,6 +12,7 @@ from pathlib import Path
 from ._codec import hello_frame
 from ._core import Core
 from ._inputs import check_address, check_name
+from ._secrets import Secrets, SecretSetting, decode_text
 
 Addresses = str | Iterable[str]
 TlsSetting = ssl.SSLContext | bool | str | os.PathLike[str] | None
@@ -21,17 +20,17 @@ TlsSetting = ssl.SSLContext | bool | str | os.PathLike[str] | None
 
 class Settings:
     def __init__(
-        self, addresses: Iterable[Addresses], secret: str | bytes | None, tls: TlsSetting, name: str | None = None
+        self, addresses: Iterable[Addresses], secret: SecretSetting | Secrets, tls: TlsSetting, name: str | None = None
     ) -> None:
         self.addresses = _read_addresses(addresses)
-        self._secrets = read_secret(secret)
+        self._secrets = secret if isinstance(secret, Secrets) else Secrets(secret)
         self._context = _read_tls(tls)
         self._name = "" if name is None else check_name(name)
-        self._given = secret, tls, name
+        self._given = self._secrets, tls, name
 
     def core(self, addresses: list[str] | None = None) -> Core:
         hello = hello_frame(os.urandom(16), self._name or _default_name())
-        return Core(addresses or self.addresses, list(self._secrets), self._context, hello, named=bool(self._name))
+        return Core(addresses or self.addresses, self._secrets, self._context, hello, named=bool(self._name))
 
     def __reduce__(self) -> tuple[object, ...]:
         if isinstance(self._given[1], ssl.SSLContext):
@@ -64,38 +63,13 @@ def _read_addresses(given: Iterable[Addresses]) -> list[str]:
     return addresses
 
 
-def _decode(data: bytes) -> bytes:
-    """Return a text file as UTF-8 without a byte order mark."""
-    if data[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) and len(data) % 2 == 0 and 0 in data:
-        return data.decode("utf-16", "replace").encode()
-    if re.fullmatch(rb"([^\0]\0){2,}|(\0[^\0]){2,}", data):
-        return data.decode("utf-16-le" if data[0] else "utf-16-be").encode()
-    return data.removeprefix(codecs.BOM_UTF8)
-
-
-def read_secret(secret: str | bytes | None) -> list[bytes]:
-    """Return the spellings of a secret, or of the first one in the contents of a secret file."""
-    if not secret:
-        return []
-    if not isinstance(secret, (str, bytes, bytearray)):
-        raise TypeError(f"secret is a {type(secret).__name__}, must be str or bytes")
-    data = secret.encode(errors="surrogateescape") if isinstance(secret, str) else bytes(secret)
-    lines = [line.rstrip(b"\r") for line in _decode(data).split(b"\n") if line.strip(b" \t\r")]
-    if len(lines) > 1:
-        lines = [line for line in lines if not line.lstrip(b" \t").startswith(b"#")]
-    if not lines:
-        raise ValueError("secret has only blank lines and comments")
-    marked = codecs.BOM_UTF8 + lines[0]  # an older server takes the mark for a part of the secret
-    return [lines[0], marked] if data.startswith(marked) else [lines[0]]
-
-
 def _read_tls(tls: TlsSetting) -> ssl.SSLContext | None:
     if not tls:
         return None
     if tls is True:
         return ssl.create_default_context()
     if isinstance(tls, (str, os.PathLike)):
-        pem = _decode(Path(tls).read_bytes()).decode("ascii", "ignore")
+        pem = decode_text(Path(tls).read_bytes()).decode("ascii", "ignore")
         if "-----BEGIN" not in pem:  # without any, the CAs of the system would be trusted
             raise ValueError(f"tls: {os.fspath(tls)!r} has no certificate in PEM")
         return ssl.create_default_context(cadata=pem)

@@ -10,6 +10,7 @@ from typing import Any
 from ._clock import clock
 from ._link import Link
 from ._net import STALE_AFTER, Resolver
+from ._secrets import Secrets
 
 
 class Connection:
@@ -47,6 +48,14 @@ def poll(select: ModuleType, reads: list[int], writes: list[int], seconds: float
     for fd in reads:
         poller.register(fd, select.POLLIN | select.POLLOUT if fd in writes else select.POLLIN)
     return [fd for fd, _ in poller.poll(seconds * 1000)]
+
+
+def refresh_secret(secrets: Secrets) -> None:
+    if (read := secrets.refresh()) is not None:
+        try:
+            read[0].result(read[1])
+        except futures.TimeoutError:
+            secrets.handle_slow_read()
 
 
 def connect(link: Link, resolver: Resolver) -> socket.socket:

@@ -46,8 +46,9 @@ class Client(BaseClient[Runner]):
             with client.hold("invoice-4711") as ticket:
                 charge(ticket.token)
 
-    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's. `tls` is True, the
-    path of a CA file, or an `ssl.SSLContext`. After a fork, parent and child can both go on using it.
+    Of several addresses (a cluster) it uses the one that leads. `secret` is the server's, or a `Path` or a
+    function that gives it for each connection. `tls` is True, the path of a CA file, or an `ssl.SSLContext`.
+    After a fork, parent and child can both go on using it.
     `name` shows operators who holds a lock; the default is host, program and pid.
     """
 

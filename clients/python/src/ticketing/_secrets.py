@@ -1,0 +1,145 @@
+"""Chooses the secret of each connection (docs/reference/client-rules.md §4.1)."""
+
+from __future__ import annotations
+
+import codecs
+import functools
+import logging
+import os
+import re
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from pathlib import Path
+
+SecretSetting = str | bytes | os.PathLike[str] | Callable[[], str | bytes] | None
+
+_MAX_FILE = 64 << 10  # the server's limit too
+# Seconds that a connection waits for the source before it uses the last secret, and if a server has rejected that one.
+_WAIT = 0.25
+_WAIT_IF_REJECTED = 1.0
+
+
+class Secrets:
+    """It has no lock, which a forked child could inherit locked. A race costs at most one rejected connection."""
+
+    def __init__(self, given: SecretSetting) -> None:
+        self._source: Callable[[], object] | None = None  # None: the secret never changes
+        if isinstance(given, os.PathLike):
+            path = Path(os.fsdecode(given)).absolute()  # a daemon changes its directory
+            if path.is_file():  # a pipe can be read only once
+                self._source = functools.partial(_read_again, path)
+            spellings = _require(_read_file(path))
+        elif callable(given):
+            self._source = given
+            spellings = _require(given())
+        else:
+            spellings = read_secret(given)
+        self._spellings = spellings  # of the last secret; empty if the client has none
+        self._accepted = b""  # by a server, most recently
+        self._first = 0  # the spelling to begin with
+        self._rejects = 0  # since the secret has changed or was accepted
+        self._reading: dict[int, Future[None]] = {}  # by pid: a forked child has no thread for its parent's read
+        self._warned = False  # since the last read that succeeded in time
+
+    def __getstate__(self) -> dict[str, object]:
+        return {**self.__dict__, "_reading": {}, "_warned": False}
+
+    def refresh(self) -> tuple[Future[None], float] | None:
+        """Ask the source, if there is one. Return the read in flight, and how long a connection waits for it."""
+        if self._source is None:
+            return None
+        new: Future[None] = Future()
+        new.set_running_or_notify_cancel()  # no waiter can cancel it
+        reading = self._reading.setdefault(os.getpid(), new)
+        if reading is new:
+            try:
+                threading.Thread(target=self._read, args=(self._source,), name="ticketing-secret", daemon=True).start()
+            except RuntimeError as error:  # the interpreter is exiting, or out of threads
+                self._maybe_warn(repr(error))
+                self._reading.pop(os.getpid()).set_result(None)
+        return reading, _WAIT_IF_REJECTED if self._rejects else _WAIT
+
+    def handle_slow_read(self) -> None:
+        """A connection goes on with the last secret. The read serves a later one."""
+        self._maybe_warn("no result in time")
+
+    def pick(self) -> bytes:
+        """Return the secret for a new connection, which is empty if the client has none."""
+        choices, accepted = self._spellings, self._accepted
+        if accepted and accepted not in choices:
+            choices = [*choices, accepted]
+        return choices[(self._first + self._rejects) % len(choices)] if choices else b""
+
+    def handle_accepted(self, secret: bytes) -> None:
+        spellings = self._spellings
+        self._accepted, self._first, self._rejects = secret, spellings.index(secret) if secret in spellings else 0, 0
+
+    def handle_rejected(self, secret: bytes) -> None:
+        if secret == self.pick():  # otherwise the client has moved on already
+            self._rejects += 1
+
+    def _read(self, source: Callable[[], object]) -> None:
+        pid, begun = os.getpid(), time.monotonic()
+        try:
+            spellings = _require(source())
+            if spellings[0] != self._spellings[0]:
+                self._first = self._rejects = 0
+            self._spellings = spellings
+            self._warned = self._warned and time.monotonic() - begun >= _WAIT
+        except BaseException as error:  # sys.exit() would end this thread silently
+            self._maybe_warn(f"{type(error).__name__}: {error}")
+        finally:
+            self._reading.pop(pid).set_result(None)
+
+    def _maybe_warn(self, why: str) -> None:
+        if not self._warned:
+            self._warned = True
+            logging.getLogger("ticketing").warning("cannot read the secret; using the last one: %s", why)
+
+
+def _require(given: object) -> list[bytes]:
+    spellings = read_secret(given)
+    if not spellings:
+        raise ValueError("the secret file or function gives no secret")
+    return spellings
+
+
+def _read_file(path: Path) -> bytes:
+    with path.open("rb") as file:
+        data = file.read(_MAX_FILE + 1)
+    if len(data) > _MAX_FILE:
+        raise ValueError(f"secret file {str(path)!r} is larger than {_MAX_FILE} bytes")
+    return data
+
+
+def _read_again(path: Path) -> bytes:
+    if not path.is_file():
+        raise OSError(f"secret file {str(path)!r} is missing, or no longer a regular file")
+    return _read_file(path)
+
+
+def decode_text(data: bytes) -> bytes:
+    """Return a text file as UTF-8 without a byte order mark."""
+    if data[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) and len(data) % 2 == 0 and 0 in data:
+        return data.decode("utf-16", "replace").encode()
+    if re.fullmatch(rb"([^\0]\0){2,}|(\0[^\0]){2,}", data):
+        return data.decode("utf-16-le" if data[0] else "utf-16-be").encode()
+    return data.removeprefix(codecs.BOM_UTF8)
+
+
+def read_secret(secret: object) -> list[bytes]:
+    """Return the spellings of a secret, or of the first one in the contents of a secret file."""
+    if not secret:
+        return []
+    if not isinstance(secret, (str, bytes, bytearray)):
+        raise TypeError(f"secret is a {type(secret).__name__}, must be str or bytes")
+    data = secret.encode(errors="surrogateescape") if isinstance(secret, str) else bytes(secret)
+    lines = [line.rstrip(b"\r") for line in decode_text(data).split(b"\n") if line.strip(b" \t\r")]
+    if len(lines) > 1:
+        lines = [line for line in lines if not line.lstrip(b" \t").startswith(b"#")]
+    if not lines:
+        raise ValueError("secret has only blank lines and comments")
+    marked = codecs.BOM_UTF8 + lines[0]  # an older server takes the mark for a part of the secret
+    return [lines[0], marked] if data.startswith(marked) else [lines[0]]
