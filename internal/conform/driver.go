@@ -18,9 +18,10 @@ type request struct {
 	Do string `json:"do"`
 
 	// open
-	Addresses []string `json:"addresses,omitempty"`
-	Secret    string   `json:"secret,omitempty"`
-	CA        string   `json:"ca,omitempty"` // path of a file in PEM
+	Addresses  []string `json:"addresses,omitempty"`
+	Secret     string   `json:"secret,omitempty"`
+	SecretFile string   `json:"secret_file,omitempty"`
+	CA         string   `json:"ca,omitempty"` // path of a file in PEM
 
 	// acquire
 	Key    *string  `json:"key,omitempty"`

@@ -1,0 +1,118 @@
+package conform
+
+import (
+	"os"
+	"syscall"
+	"time"
+)
+
+var rotationCases = []Case{
+	{
+		Name: "the secret file is read again for each connection",
+		Rule: "client-rules.md §4.1",
+		Why:  "A holder would lose its lock when the old secret is revoked.",
+		run: func(r *run) {
+			s, path := r.serveWithSecretFile("old")
+			for _, next := range []struct{ file, secret string }{
+				{"new\nold\n", "new"},
+				{"\ufeff# rotated\r\nключ\r\n", "ключ"},
+				{"\ufeffmarked\n", "\ufeffmarked"}, // as an older server reads that file
+				{"\xff\xfew\x00i\x00d\x00e\x00\n\x00", "wide"},
+				{"not \xff UTF-8", "not \xff UTF-8"},
+			} {
+				r.releaseAfterReconnect(s, func() {
+					r.check(os.Rename(r.file([]byte(next.file)), path))
+					r.secret(s, next.secret)
+				})
+			}
+		},
+	},
+	{
+		Name: "the last secret is used while the file has none",
+		Rule: "client-rules.md §4.1",
+		Why:  "A file is empty or missing for a moment while it is replaced.",
+		run: func(r *run) {
+			s, path := r.serveWithSecretFile("old")
+			r.releaseAfterReconnect(s, func() { r.write(path, "new\n"); r.secret(s, "new") })
+			r.releaseAfterReconnect(s, func() { r.write(path, "") })
+			r.releaseAfterReconnect(s, func() { r.write(path, "# only\n# comments\n") })
+			r.releaseAfterReconnect(s, func() { r.check(os.Remove(path)) })
+			r.releaseAfterReconnect(s, func() { r.check(syscall.Mkfifo(path, 0o600)) }) // opening it would block
+			r.releaseAfterReconnect(s, func() {
+				r.check(os.Rename(r.file([]byte("newer\n")), path))
+				r.secret(s, "newer")
+			})
+		},
+	},
+	{
+		Name: "if the file's secret is rejected, the last accepted one is tried",
+		Rule: "client-rules.md §4.1",
+		Why:  "The file may be half written, or updated before the server.",
+		run: func(r *run) {
+			s, path := r.serveWithSecretFile("old")
+			r.releaseAfterReconnect(s, func() { r.write(path, "ne") })
+			r.releaseAfterReconnect(s, func() { r.write(path, "new\n") })
+			r.releaseAfterReconnect(s, func() { r.secret(s, "new") })
+		},
+	},
+	{
+		Name: "a secret file that is a pipe is read once",
+		Rule: "client-rules.md §4.1",
+		Why:  "A second read of a shell's <(command) finds nothing, or blocks.",
+		run: func(r *run) {
+			s, path := r.server(), r.file(nil)
+			r.openJobs(request{Addresses: []string{s.addr}}) // a skipped case must leave no writer behind
+			r.secret(s, "piped")
+			r.check(os.Remove(path))
+			r.check(syscall.Mkfifo(path, 0o600))
+			go os.WriteFile(path, []byte("piped\n"), 0o600)
+			r.closers = append(r.closers, func() { // frees the writer if the driver has not read
+				if f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0); err == nil {
+					f.Close()
+				}
+			})
+			r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
+			r.releaseAfterReconnect(s, func() {})
+		},
+	},
+	{
+		Name: "a client cannot be created from a file without a secret",
+		Rule: "client-rules.md §4.1",
+		Why:  "A wrong path must not mean that no secret is needed.",
+		run: func(r *run) {
+			s, path := r.serveWithSecretFile("right")
+			for _, bad := range []string{path + ".missing", r.file(nil), r.file([]byte("\n")), os.TempDir(), "/dev/zero"} {
+				r.ask(request{Do: "open", Addresses: []string{s.addr}, SecretFile: bad}, "open with "+bad).want(notExecuted)
+			}
+			r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
+		},
+	},
+}
+
+// serveWithSecretFile starts a server with this secret, and gives the driver a client that reads it from a file.
+func (r *run) serveWithSecretFile(secret string) (s *server, path string) {
+	s, path = r.server(), r.file([]byte(secret+"\n"))
+	r.secret(s, secret)
+	r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
+	return s, path
+}
+
+// releaseAfterReconnect takes a lock, makes the change and cuts all connections. The release must succeed.
+func (r *run) releaseAfterReconnect(s *server, change func()) {
+	ticket := r.lock("k", usual)
+	change()
+	for _, c := range s.Conns() {
+		c.Cut()
+		<-c.Done()
+	}
+	time.Sleep(50 * time.Millisecond) // for the end of the stream to arrive
+	r.release(ticket).want(released)
+}
+
+func (r *run) write(path, content string) { r.check(os.WriteFile(path, []byte(content), 0o600)) }
+
+func (r *run) check(err error) {
+	if err != nil {
+		r.fail("%w", err)
+	}
+}
