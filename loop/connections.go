@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/lease"
@@ -22,6 +23,8 @@ type Connection struct {
 	User    string         // of ACCESS_FILE; empty without one
 	Started time.Time
 	Ended   time.Time // zero while it lives
+
+	secret *auth.Secrets // the one that was accepted; nil: none was needed
 }
 
 // Label names a client that gave no name; empty for the zero Connection.
@@ -111,6 +114,14 @@ func (c *connections) setUser(s *session, user string) {
 	c.byNumber[s.number] = one
 }
 
+func (c *connections) setSecret(s *session, secret *auth.Secrets) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	one := c.byNumber[s.number]
+	one.secret = secret
+	c.byNumber[s.number] = one
+}
+
 // current returns the connection that stands for a holder now: its client may have reconnected.
 func (c *connections) current(granted uint32, client replica.Client) uint32 {
 	if client == "" {
@@ -155,6 +166,8 @@ type LiveConnection struct {
 	Awaits  int      // attempts that wait
 	Awaited []string // their keys, the first few
 	Unread  int      // bytes of replies that the client has not acknowledged
+
+	OldSecret bool // its secret is not the first of its file, or no longer there
 }
 
 const (
@@ -185,7 +198,7 @@ func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err e
 			}
 			for _, one := range piece {
 				if known, ok := srv.connections.find(one.Number); ok { // else it has just ended
-					one.Connection = known
+					one.Connection, one.OldSecret = known, srv.usesOldSecret(&known)
 					at[one.Number] = len(all)
 					all = append(all, one)
 				}

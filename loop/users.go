@@ -97,7 +97,7 @@ func (srv *Server) Quotas() *quota.Table {
 func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verdict)) (int, auth.Verdict) {
 	r := l.srv.sharing.rules.Load()
 	if r == nil || r.Secrets == nil {
-		return step(l.srv.secrets.Load())
+		return l.authenticatePlain(s, step)
 	}
 	login, n, verdict := r.Authenticate(step)
 	if verdict != auth.Accepted {
@@ -114,8 +114,34 @@ func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verd
 		}
 		l.srv.connections.setUser(s, u.Name)
 	}
+	l.srv.connections.setSecret(s, login.Secret())
 	s.identity, s.user = id, login.User
 	return n, verdict
+}
+
+// authenticatePlain is authenticate without users. It notes which of the secrets was accepted.
+func (l *loop) authenticatePlain(s *session, step func(*auth.Secrets) (int, auth.Verdict)) (int, auth.Verdict) {
+	secrets := l.srv.secrets.Load()
+	n, verdict := step(secrets)
+	if verdict != auth.Accepted || secrets == nil {
+		return n, verdict
+	}
+	if secrets.Len() > 1 {
+		for _, one := range secrets.Split() {
+			if _, v := step(one); v == auth.Accepted {
+				secrets = one
+				break
+			}
+		}
+	}
+	l.srv.connections.setSecret(s, secrets)
+	return n, verdict
+}
+
+// usesOldSecret reports whether the secret of a connection is no longer the first of its file.
+func (srv *Server) usesOldSecret(c *Connection) bool {
+	secret, _ := c.secret.First()
+	return secret != nil && cmp.Or(srv.sharing.rules.Load(), &rules{}).IsOld(secret, srv.secrets.Load())
 }
 
 // exceedsShare reports whether a session of a user must wait for some of its answers. Once a

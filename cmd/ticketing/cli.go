@@ -20,15 +20,16 @@ type cli struct {
 	Release releaseCmd `cmd:"" help:"Release a key."`
 	Inspect inspectCmd `cmd:"" help:"Show who holds a key, and how many wait for it."`
 	linuxCommands
-	Status  statusCmd  `cmd:"" help:"Show node status."`
-	Keys    keysCmd    `cmd:"" help:"List held keys, holders and queues, or free a key."`
-	History historyCmd `cmd:"" help:"Show who held a key, and which waits timed out."`
-	Top     topCmd     `cmd:"" help:"Show the most contended keys of the last hour."`
-	Reload  reloadCmd  `cmd:"" help:"Have a node reload its secrets, access rules and certificates; fail if it cannot."`
-	Resume  resumeCmd  `cmd:"" help:"Grant keys at once after a crash, although clients may still hold locks."`
-	Cluster clusterCmd `cmd:"" help:"Manage a cluster."`
-	Certs   certsCmd   `cmd:"" help:"Generate peer, server and client certificates."`
-	Version versionCmd `cmd:"" help:"Print version, commit and Go version."`
+	Status      statusCmd      `cmd:"" help:"Show node status."`
+	Keys        keysCmd        `cmd:"" help:"List held keys, holders and queues, or free a key."`
+	Connections connectionsCmd `cmd:"" help:"List client connections, or those that still use an old secret."`
+	History     historyCmd     `cmd:"" help:"Show who held a key, and which waits timed out."`
+	Top         topCmd         `cmd:"" help:"Show the most contended keys of the last hour."`
+	Reload      reloadCmd      `cmd:"" help:"Have a node reload its secrets, access rules and certificates; fail if it cannot."`
+	Resume      resumeCmd      `cmd:"" help:"Grant keys at once after a crash, although clients may still hold locks."`
+	Cluster     clusterCmd     `cmd:"" help:"Manage a cluster."`
+	Certs       certsCmd       `cmd:"" help:"Generate peer, server and client certificates."`
+	Version     versionCmd     `cmd:"" help:"Print version, commit and Go version."`
 
 	Completion completionCmd `cmd:"" help:"Print a shell completion script."`
 	Complete   completeCmd   `cmd:"" hidden:"" help:"Print what may come next on the command line."`

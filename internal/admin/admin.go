@@ -92,6 +92,8 @@ type Config struct {
 
 	Reload      func(context.Context) error // reads secrets and certificates again; nil: there is no such route
 	ReloadError func() string               // why the last reload failed, or empty; nil: none fails
+
+	OldSecretRequests func() uint64 // of the HTTP API; nil: none
 }
 
 // Validate reports the first missing field.
@@ -131,6 +133,7 @@ type Server struct {
 
 	reload      func(context.Context) error
 	reloadError func() string
+	oldRequests func() uint64 // Config.OldSecretRequests
 }
 
 // patience is how long clients may take; tests have more of it.
@@ -154,6 +157,9 @@ func New(cfg Config) (*Server, error) {
 	}
 	if s.dropped == nil {
 		s.dropped = func() uint64 { return 0 }
+	}
+	if s.oldRequests = cfg.OldSecretRequests; s.oldRequests == nil {
+		s.oldRequests = func() uint64 { return 0 }
 	}
 	if s.reloadError == nil {
 		s.reloadError = func() string { return "" }

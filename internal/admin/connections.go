@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,16 +25,26 @@ func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
 		return
 	}
+	onlyOld, err := strconv.ParseBool(cmp.Or(query.Get("old_secret"), "false"))
+	if err != nil {
+		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: "old_secret must be true or false"})
+		return
+	}
 	all, err := s.source.Connections(ctx)
 	if err != nil {
 		code, refusal := s.outcome(err)
 		writeJSON(w, code, refusal)
 		return
 	}
-	answer := api.Connections{Open: len(all), Connections: []api.Connection{}}
+	answer := api.Connections{Open: len(all), Connections: []api.Connection{}, OldSecret: new(0)}
+	for i := range all {
+		if all[i].OldSecret {
+			*answer.OldSecret++
+		}
+	}
 	text := strings.ToLower(query.Get("text"))
 	all = slices.DeleteFunc(all, func(c loop.LiveConnection) bool {
-		return !strings.Contains(strings.ToLower(c.Client.Name()+" "+c.Name+" "+c.Addr.String()), text)
+		return onlyOld && !c.OldSecret || !strings.Contains(strings.ToLower(c.Client.Name()+" "+c.Name+" "+c.Addr.String()), text)
 	})
 	answer.Matching = len(all)
 	slices.SortFunc(all, func(a, b loop.LiveConnection) int {
@@ -43,7 +54,7 @@ func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 	for _, c := range all[:min(limit, len(all))] {
 		one := api.Connection{
 			Client: *client(&c.Connection), ClientName: c.Client.Name(), Started: c.Started, AgeSeconds: now.Sub(c.Started).Seconds(),
-			Awaits: c.Awaits, Awaited: []string{}, UnreadBytes: c.Unread,
+			Awaits: c.Awaits, Awaited: []string{}, UnreadBytes: c.Unread, OldSecret: c.OldSecret,
 		}
 		for _, key := range c.Awaited {
 			one.Awaited = append(one.Awaited, keyLabel(key))

@@ -39,6 +39,8 @@ var (
 
 	reloadFailedDesc = desc("reload_failed", "1 after a failed reload, until one succeeds: previous secrets, rules or certificates are still in use.")
 
+	oldSecretDesc = desc("http_old_secret_requests_total", "HTTP API requests whose secret is not the first of its file.")
+
 	limitDesc = desc("limit", "Hard limit of a resource.", "resource")
 	inUseDesc = desc("in_use", "Use of a limited resource now.", "resource")
 	openDesc  = desc("admission_open", "1 while the resource's admission is open, 0 while it refuses.", "resource")
@@ -131,6 +133,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	out.counter(droppedLogDesc, c.server.dropped())
 	out.gauge(stateFullDesc, oneIf(c.server.full != nil && c.server.full()))
 	out.gauge(reloadFailedDesc, oneIf(c.server.reloadError() != ""))
+	out.counter(oldSecretDesc, c.server.oldRequests())
 	out.state(&snap)
 	out.access(&snap)
 	out.work(&snap, &total)

@@ -66,9 +66,11 @@ func TestMetricsTellTheSnapshot(t *testing.T) {
 	}
 	want := map[string]float64{
 		"ticketing_build_info{commit=abc123,goversion=go1.26,version=v1.2.3}": 1,
-		"ticketing_ready":                   1,
-		"ticketing_draining":                0,
-		"ticketing_pause_seconds":           0,
+		"ticketing_ready":                          1,
+		"ticketing_draining":                       0,
+		"ticketing_pause_seconds":                  0,
+		"ticketing_http_old_secret_requests_total": 0,
+
 		"ticketing_reload_failed":           0,
 		"ticketing_state_failing":           0,
 		"ticketing_state_disk_full":         0,

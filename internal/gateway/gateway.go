@@ -59,6 +59,7 @@ type Config struct {
 	Secrets     *auth.Secrets                  // nil: no authentication
 	Access      *access.Policy                 // nil: no users. Its secrets replace Secrets
 	Denied      func(user, key, client string) // counts and logs; needed with Access
+	OldSecret   func(user, client string)      // told of each request whose secret is not the first of its file; may be nil
 	TLS         *tls.Config                    // nil: plain HTTP
 	Connections int
 	Waiters     int // acquires that may wait at once; lowered to leave an eighth of the connections to other requests

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -61,13 +62,26 @@ func (g *Gateway) authenticate(r *http.Request, req *request) bool {
 	case !strings.EqualFold(scheme, "Bearer"):
 		return false
 	case policy == nil:
-		return secrets.AcceptsBearer(strings.TrimLeft(token, " \t"))
+		accepted := secrets.AcceptsBearer(strings.TrimLeft(token, " \t"))
+		if accepted && secrets.Len() > 1 && policy.IsOld([]byte(token), secrets) {
+			g.noteOldSecret(r, nil)
+		}
+		return accepted
 	}
 	login := policy.Bearer(token)
 	if login != nil && login.User != nil {
 		req.login = login
 	}
+	if login != nil && policy.IsOld([]byte(token), nil) {
+		g.noteOldSecret(r, login.User)
+	}
 	return login != nil
+}
+
+func (g *Gateway) noteOldSecret(r *http.Request, u *access.User) {
+	if g.cfg.OldSecret != nil {
+		g.cfg.OldSecret(cmp.Or(u, &access.User{}).Name, r.RemoteAddr)
+	}
 }
 
 func (g *Gateway) authorize(r *http.Request, req *request) error {

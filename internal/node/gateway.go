@@ -37,6 +37,7 @@ func (n *node) startGateway() (stop func()) {
 		Name:  "all callers", Secrets: n.Server.Secrets, TLS: n.Server.TLS, Processors: n.Server.Processors, Logger: n.log,
 
 		Access: n.Server.Access, Denied: n.server.NoteDenial,
+		OldSecret:   func(user, client string) { n.oldSecrets.note(n.log, user, client) },
 		Connections: n.gatewayConnections(),
 		Waiters:     max(1, n.Server.MaxTotalWaiters/2), // the rest is for the binary ports
 	}

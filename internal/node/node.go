@@ -79,6 +79,7 @@ type node struct {
 	history      *history.Recorder // nil: off
 	gateway      *gateway.Gateway  // nil: off
 	httpListener net.Listener      // of the gateway
+	oldSecrets   oldSecretCallers  // likewise
 }
 
 // readyPoll is how often a server that starts is asked whether it serves.
@@ -171,6 +172,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.
 	}
 	cfg := admin.Config{Source: n.server, Build: n.Build, Logger: n.log, Token: n.AdminToken, Hosts: n.AdminHosts, Processors: n.Server.Processors}
 	cfg.TokenForReads, cfg.ReadToken = n.AdminPrivate, n.ReadToken
+	cfg.OldSecretRequests = n.oldSecrets.requests.Load
 	cfg.Reload, cfg.ReloadError = n.requestReload, n.lastReloadError
 	cfg.Hung, cfg.DroppedLogLines, cfg.History = n.hung.Load, n.DroppedLogLines, n.history
 	if n.member != nil {

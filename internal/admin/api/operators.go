@@ -132,6 +132,8 @@ type Connections struct {
 	Open        int          `json:"open"`        // connections in all
 	Matching    int          `json:"matching"`    // of them, those that contain the text that was asked for
 	Connections []Connection `json:"connections"` // the first of the matching ones: those that wait, then those that do not read
+
+	OldSecret *int `json:"old_secret,omitempty"` // open connections with an old secret; nil from releases up to 0.3.0
 }
 
 // Connection is a client that is connected.
@@ -143,6 +145,8 @@ type Connection struct {
 	Awaits      int       `json:"awaits"`       // attempts that wait
 	Awaited     []string  `json:"awaited"`      // labels of their keys, the first few
 	UnreadBytes int       `json:"unread_bytes"` // of replies that the client has not read
+
+	OldSecret bool `json:"old_secret,omitempty"` // its secret is not the first of its file, or no longer there
 }
 
 // EndConnection is the body of POST /connections/end. Nothing happens if the connection with

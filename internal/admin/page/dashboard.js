@@ -285,7 +285,8 @@
     const answer = await ask("/connections?limit=50");
     if (!answer.ok) return;
     const all = await answer.json();
-    setText(byId("connections-about"), whole.format(all.open) + of + (all.open > 1 ? "; those that wait come first" : ""));
+    setText(byId("connections-about"), whole.format(all.open) + of + (all.open > 1 ? "; those that wait come first" : "") +
+      (all.old_secret ? `; ${whole.format(all.old_secret)} with an old secret` : ""));
     const focused = document.activeElement && document.activeElement.dataset.connection;
     byId("connections").replaceChildren(...all.connections.map((c) => {
       const end = make("button", "", "Close…"), more = c.awaits - c.awaited.length;
@@ -295,7 +296,7 @@
       end.addEventListener("click", () => propose(
         `Close the connection of ${clientName(c.client_name, c)}? It leaves all queues. The locks that it holds stay until their leases expire.`,
         "Close it", "/connections/end", { number: c.number, address: c.address }, `The connection of ${clientName(c.client_name, c)} is closed.`));
-      return make("tr", "", make("td", "", clientName(c.client_name, c)), make("td", "number", duration(c.age_seconds)), make("td", "number", whole.format(c.unread_bytes)),
+      return make("tr", "", make("td", "", clientName(c.client_name, c) + (c.old_secret ? " (old secret)" : "")), make("td", "number", duration(c.age_seconds)), make("td", "number", whole.format(c.unread_bytes)),
         make("td", "key", c.awaited.join(", ") + (more > 0 ? ` and ${whole.format(more)} more` : "")), make("td", "number", end));
     }));
     if (focused) byId("connections").querySelector(`[data-connection="${focused}"]`)?.focus();

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/setting"
+)
+
+type connectionsCmd struct {
+	nodesFlags
+	Text      string        `arg:"" optional:"" help:"Only connections whose name or address contains it."`
+	OldSecret bool          `help:"Only connections whose secret is not the first of its file, as during a rotation."`
+	Limit     setting.Count `default:"100" range:"1..1000" placeholder:"N" help:"Connections to show."`
+	JSON      bool          `name:"json" help:"Print JSON."`
+}
+
+// Run lists the client connections of the server, or of the leader.
+func (c *connectionsCmd) Run(ctx context.Context, p *process) error {
+	query := url.Values{"text": {c.Text}, "limit": {strconv.Itoa(int(c.Limit))}, "old_secret": {strconv.FormatBool(c.OldSecret)}}
+	body, err := api.AskLeader(ctx, c.AdminAddr.List(), c.readToken(), http.MethodGet, "/connections?"+query.Encode(), nil)
+	var all api.Connections
+	if err == nil && (json.Unmarshal(body, &all) != nil || all.Connections == nil) {
+		err = errNoNode
+	}
+	switch {
+	case err != nil:
+		return adminFailed("connections", err)
+	case c.OldSecret && all.OldSecret == nil:
+		return settingFailed(errors.New("--old-secret: the server, or the cluster's leader, runs 0.3.0 or older, which does not record secrets: upgrade it"))
+	case c.JSON:
+		return writeJSON(p.stdout, body)
+	}
+	var text bytes.Buffer
+	fmt.Fprintf(&text, "connections: %d open, %d shown", all.Open, len(all.Connections))
+	if all.OldSecret != nil {
+		fmt.Fprintf(&text, ", %d with an old secret", *all.OldSecret)
+	}
+	fmt.Fprintln(&text)
+	if len(all.Connections) > 0 {
+		table(&text, func(row func(cells ...any)) {
+			row("CLIENT", "USER", "AGE", "WAITS FOR", "SECRET")
+			for _, one := range all.Connections {
+				secret := "-"
+				if one.OldSecret {
+					secret = "old"
+				}
+				row(holderName(one.ClientName, &one.Client), cmp.Or(one.User, "-"), seconds(one.AgeSeconds), one.Awaits, secret)
+			}
+		})
+	}
+	_, err = p.stdout.Write(text.Bytes())
+	return err
+}

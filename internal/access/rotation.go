@@ -1,0 +1,26 @@
+package access
+
+import (
+	"slices"
+
+	"ticketing.example/auth"
+)
+
+// IsOld reports whether a secret is not the first of its file, which is the one that clients use.
+// That is so for one that is being rotated out, or that a reload has removed. Without ACCESS_FILE, p
+// is nil, and plain are the accepted secrets.
+func (p *Policy) IsOld(secret []byte, plain *auth.Secrets) bool {
+	hash := hashOf(secret)
+	if p == nil {
+		first, _ := plain.First()
+		return hashOf(first) != hash
+	}
+	used := p.byHash[hash]
+	if used == nil {
+		return true
+	}
+	return p.logins[slices.IndexFunc(p.logins, func(l *Login) bool { return l.User == used.User })].hash != hash
+}
+
+// Secret returns the secret of a login.
+func (l *Login) Secret() *auth.Secrets { return l.secret }

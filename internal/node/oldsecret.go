@@ -1,0 +1,40 @@
+package node
+
+import (
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// oldSecretPause is the time between two log lines about one caller.
+	oldSecretPause = time.Minute
+	// maxOldCallers bounds the callers that are logged in that time.
+	maxOldCallers = 100
+)
+
+// oldSecretCallers reports HTTP requests with a secret that is being rotated out. They have no
+// connection that an operator could list.
+type oldSecretCallers struct {
+	requests atomic.Uint64
+
+	mu     sync.Mutex
+	logged map[[2]string]bool // user and host
+	since  time.Time          // when logged was empty
+}
+
+func (o *oldSecretCallers) note(log *slog.Logger, user, client string) {
+	o.requests.Add(1)
+	host, _, _ := net.SplitHostPort(client)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if time.Since(o.since) > oldSecretPause {
+		o.logged, o.since = map[[2]string]bool{}, time.Now()
+	}
+	if caller := [2]string{user, host}; !o.logged[caller] && len(o.logged) < maxOldCallers {
+		o.logged[caller] = true
+		log.Info("an HTTP caller uses an old secret: not the first of its file", "user", user, "client", host)
+	}
+}
