@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/client/scripted"
 )
 
 // The conformance kit tests secret files.
@@ -93,4 +94,29 @@ func TestClient_4_1_NewNeedsOneWorkingSecret(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
+}
+
+func TestClient_4_1_ASuccessorIsFoundWithTheAcceptedSecret(t *testing.T) {
+	var early atomic.Bool
+	bubble(t, func(cfg *client.Config) {
+		cfg.Addrs = []string{"a:1", "b:1"}
+		cfg.SecretFunc = func(context.Context) ([]byte, error) {
+			if early.Load() {
+				return []byte("unknown to the servers"), nil
+			}
+			return secret, nil
+		}
+	}, func(r *rig) {
+		for _, srv := range r.addresses {
+			srv.Level2()
+			srv.MaxHold(time.Hour)
+			srv.Secret(secret)
+		}
+		r.reconnect()
+		early.Store(true)
+		r.srv.Script(scripted.Hang())
+		if err := r.c.Hold(r.ctx, "k", idle, client.Wait(time.Hour)); err != nil || r.since() > 5*sec {
+			r.Fatalf("after %v: %v; want a grant long before the silent leader counts as hung", r.since(), err)
+		}
+	})
 }
