@@ -112,11 +112,14 @@ func TestClient_4_1_ASuccessorIsFoundWithTheAcceptedSecret(t *testing.T) {
 			srv.MaxHold(time.Hour)
 			srv.Secret(secret)
 		}
-		r.reconnect()
+		r.srv.Script(scripted.Honest(), scripted.Hang())
+		r.must("first")
 		early.Store(true)
-		r.srv.Script(scripted.Hang())
 		if err := r.c.Hold(r.ctx, "k", idle, client.Wait(time.Hour)); err != nil || r.since() > 5*sec {
 			r.Fatalf("after %v: %v; want a grant long before the silent leader counts as hung", r.since(), err)
+		}
+		if len(r.others()) == 0 {
+			r.Error("the successor has seen no acquire")
 		}
 	})
 }
