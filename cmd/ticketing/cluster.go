@@ -20,11 +20,11 @@ import (
 
 // clusterCmd shows and changes a cluster over the admin endpoints of its nodes.
 type clusterCmd struct {
-	Prepare  clusterPrepareCmd  `cmd:"" help:"Write the settings, certificates and secrets of all nodes, or update them."`
 	Status   clusterStatusCmd   `cmd:"" help:"Show cluster status."`
 	Add      clusterAddCmd      `cmd:"" help:"Add a member; then start it with CLUSTER_JOIN=true."`
 	Remove   clusterRemoveCmd   `cmd:"" help:"Remove a member permanently."`
 	Transfer clusterTransferCmd `cmd:"" help:"Transfer leadership to another node."`
+	Prepare  clusterPrepareCmd  `cmd:"" help:"Write the settings, certificates and secrets of all nodes, or update them."`
 	clusterDataCommands
 }
 
