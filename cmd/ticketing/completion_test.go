@@ -44,9 +44,9 @@ func TestCompletionInShells(t *testing.T) {
 
 func TestSuggestions(t *testing.T) {
 	for words, want := range map[string]string{
-		"rel":                       "release",
+		"rel":                       "release reload",
 		"comp":                      "completion",
-		"cluster ":                  "status add remove transfer import recover",
+		"cluster ":                  "status add remove transfer prepare import recover",
 		"cluster a":                 "add",
 		"release KEY ":              "",
 		"completion ":               "bash zsh fish",
