@@ -142,6 +142,7 @@ type call struct {
 	// caller that leaves or the settler, leaves it to the other to free the call.
 	present atomic.Bool
 	done    chan struct{} // capacity 1, one signal per use
+	sentOn  *session      // by its caller, who alone uses this field, and may read the reply there
 }
 
 // request is what a call asks for and what became of it. It is empty in the pool.
@@ -226,7 +227,11 @@ func (c *Client) free(k *call) {
 // await waits for the verdict, or for the end of ctx, which it reports by false.
 func (c *Client) await(ctx context.Context, k *call) bool {
 	ended := ctx.Done()
-	if ended == nil { // a select costs as much again as the rest of the wait
+	if s := k.sentOn; s != nil {
+		k.sentOn = nil
+		s.readDirect(ended, k)
+	}
+	if ended == nil || len(k.done) > 0 { // a select costs as much again as the rest of the wait
 		c.collect(k)
 		return true
 	}

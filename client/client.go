@@ -124,7 +124,7 @@ func New(cfg Config) (*Client, error) {
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.untilClose, c.closeBegan = context.WithCancel(c.ctx)
 	c.queue.next = never
-	c.jobs.running = make(map[*job]struct{})
+	c.jobs.next = never
 	c.turns.last = make(map[uint64]*turn)
 	c.next.Store(int64(never))
 	c.route.init(cfg.Addrs)
@@ -133,7 +133,7 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// submit queues a call and wakes a writer or the connector for it. It reports false when
+// submit queues a call and wakes a writer or the connector for it, or sends it at once. It reports false when
 // the client is closed; the call is the caller's own again then.
 func (c *Client) submit(k *call) bool {
 	deadline := k.deadline // k is gone once it is queued
@@ -144,6 +144,12 @@ func (c *Client) submit(k *call) bool {
 	}
 	if k.kind != kindAcquire {
 		c.pending.Add(1)
+	}
+	if s := c.claimDirectLocked(k); s != nil {
+		c.mu.Unlock()
+		k.sentOn = s
+		s.sendDirect(k)
+		return true
 	}
 	c.queue.push(k)
 	s := c.pickLocked()

@@ -21,5 +21,5 @@ func (c *Client) Do(ctx context.Context, key string, minWorkBudget time.Duration
 	if err != nil {
 		return err
 	}
-	return c.beginJob(ctx, formDo, Tickets{t}).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, t) })
+	return c.beginJob(ctx, formDo, t).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, t) })
 }

@@ -25,7 +25,8 @@
 //
 // A call is queued, and a session's writer takes all that is queued at once and
 // sends it in one Write. The session's reader matches the replies. One keeper
-// goroutine ends what is overdue, one connector goroutine opens sessions.
+// goroutine ends what is overdue, one connector goroutine opens sessions. A caller
+// that is alone does the work of writer and reader itself (direct.go).
 //
 //	          submit                encode                     reply
 //	caller ───────────▶ queued ──────────────▶ flying ──────────────────▶ settled ──▶ caller
@@ -49,7 +50,7 @@
 // (queue and waking), writer.go, reader.go, probe.go, session.go (what becomes of the
 // unanswered), order.go (late copies), overdue.go, silence.go,
 // keeper.go, connector.go and route.go (where to connect),
-// release.go, ticket.go, leasecontext.go, hold.go, do.go, extend.go, maxhold.go, keep.go, several.go,
+// release.go, ticket.go, leasecontext.go, job.go, loss.go, hold.go, do.go, extend.go, maxhold.go, keep.go, several.go,
 // hello.go, cancel.go and set.go (protocol extensions), token.go,
 // lead.go, close.go. instant.go is the clock; clock_linux.go and clock_other.go know
 // when the machine was suspended.

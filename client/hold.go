@@ -35,7 +35,7 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 	}
 	t.endEarly()
 	t.renews = true // once the work has lasted for a while
-	return c.beginJob(ctx, formHold, Tickets{t}).run(terms.keep, func(ctx context.Context) error { return fn(ctx, t) })
+	return c.beginJob(ctx, formHold, t).run(terms.keep, func(ctx context.Context) error { return fn(ctx, t) })
 }
 
 // jobBudget is how much of its lease a job needs to begin. With less, there is no time to extend it (§8.4).

@@ -26,40 +26,93 @@ type job struct {
 	awaited atomic.Bool // Close waits for it
 	done    atomic.Bool // a keep of the work may have succeeded
 	loss    error       // why the first ticket was lost before the work had ended, or nil
+
+	one  [1]*Ticket   // all, unless there are more
+	held leaseContext // of Hold
+
+	older, newer *job // under jobs.mu, as is young
+	young        bool // the keeper has not seen it yet
 }
 
 // jobs are those that run, so that Close can wait for cancelled work to return and release its keys (§9.5).
+//
+// Most jobs of Hold are short, and need neither a goroutine nor a timer. So the keeper starts their
+// renewals, for all young jobs at once, when the first of them needs it.
 type jobs struct {
-	mu      sync.Mutex
-	running map[*job]struct{}
+	mu     sync.Mutex
+	newest *job
+	next   instant // when the keeper has to see the young ones
 }
 
 // beginJob must be followed by job.run.
-func (c *Client) beginJob(ctx context.Context, form jobForm, all Tickets) *job {
-	j := &job{ctx: ctx, form: form, all: all}
+func (c *Client) beginJob(ctx context.Context, form jobForm, all ...*Ticket) *job {
+	j := &job{ctx: ctx, form: form, young: true}
+	j.all = append(j.one[:0], all...)
 	for _, t := range all {
 		t.job.Store(j)
 	}
+	due := never
+	if t := all[0]; form == formHold {
+		j.held.parent, j.held.ticket, j.held.moves, j.held.explains = ctx, t, true, true
+		j.held.enlist()
+		due = min(t.received.add(contextPoll), t.end().add(t.renewalInterval()-t.lease))
+	}
 	c.jobs.mu.Lock()
-	defer c.jobs.mu.Unlock()
-	c.jobs.running[j] = struct{}{}
+	if j.older = c.jobs.newest; j.older != nil {
+		j.older.newer = j
+	}
+	c.jobs.newest, c.jobs.next = j, min(c.jobs.next, due)
+	c.jobs.mu.Unlock()
+	if c.watch(due); c.ctx.Err() != nil { // the keeper has gone
+		c.watchYoungJobs(never)
+	}
 	return j
 }
 
 func (c *Client) endJob(j *job) {
 	c.jobs.mu.Lock()
 	defer c.jobs.mu.Unlock()
-	delete(c.jobs.running, j)
+	if j.older != nil {
+		j.older.newer = j.newer
+	}
+	if j.newer != nil {
+		j.newer.older = j.older
+	} else {
+		c.jobs.newest = j.older
+	}
+	j.older, j.newer = nil, nil // its ticket may live on
 	if j.awaited.Load() {
 		c.endPending()
 	}
+}
+
+// watchYoungJobs starts their renewals and timers if that is due. It returns when it is due next.
+func (c *Client) watchYoungJobs(now instant) instant {
+	var holds []*job
+	c.jobs.mu.Lock()
+	if next := c.jobs.next; next > now {
+		c.jobs.mu.Unlock()
+		return next
+	}
+	c.jobs.next = never
+	for j := c.jobs.newest; j != nil && j.young; j = j.older {
+		if j.young = false; j.form == formHold {
+			holds = append(holds, j)
+		}
+	}
+	c.jobs.mu.Unlock()
+	for _, j := range holds {
+		j.held.ticket.maybeRenew()
+		time.AfterFunc(0, j.held.poll) // the parent context is the user's code
+	}
+	return never
 }
 
 // awaitCancelledJobs makes them part of what Close waits for.
 func (c *Client) awaitCancelledJobs() {
 	c.jobs.mu.Lock()
 	defer c.jobs.mu.Unlock()
-	for j := range c.jobs.running {
+	for j := c.jobs.newest; j != nil; j = j.older {
 		if j.ctx.Err() != nil {
 			j.awaited.Store(true)
 			c.pending.Add(1)
@@ -89,9 +142,8 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 		}
 	}()
 	if j.form == formHold {
-		held := newHoldContext(j.ctx, first)
-		defer held.cancel()
-		err = work(held)
+		defer j.held.cancel()
+		err = work(&j.held)
 	} else {
 		held, cancel := j.all.Context(j.ctx)
 		defer cancel()

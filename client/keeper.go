@@ -51,6 +51,7 @@ func (c *Client) keep() {
 		case <-timer.C:
 		case <-c.kick:
 		case <-c.ctx.Done():
+			c.watchYoungJobs(never) // their work is still told when the lease expires
 			return
 		}
 	}
@@ -71,7 +72,7 @@ func (c *Client) sweep(now instant) {
 	for _, s := range sessions {
 		next = min(next, s.sweep(now))
 	}
-	c.lowerNext(next)
+	c.lowerNext(min(next, c.watchYoungJobs(now)))
 }
 
 // expireLocked takes the calls off the queue whose deadline has passed: they

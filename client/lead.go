@@ -42,7 +42,7 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 
 // lead runs fn for as long as the lead lasts. again is true if it was lost.
 func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) error) (again bool, err error) {
-	j := t.c.beginJob(ctx, formLead, Tickets{t})
+	j := t.c.beginJob(ctx, formLead, t)
 	t.endEarly()
 	asking, stop := context.WithTimeout(ctx, t.end().sub(t.c.now())/2) // the rest is for fn
 	if err := t.startExtending(asking); err != nil && !errors.Is(err, ErrNoExtensions) {

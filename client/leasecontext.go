@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,19 +12,46 @@ import (
 // runs. After a pause the timer is late: by an instant when the process was
 // stopped, and for good when the machine was suspended.
 type leaseContext struct {
-	context.Context
-	outer    *leaseContext // the parent, if it is the context of another ticket
-	ticket   *Ticket
-	expire   context.CancelCauseFunc
-	next     *leaseContext // in the ticket's list, under its lock
-	moves    bool          // the lease is extended: the context has no deadline, and polls at the end that the lease has by then
-	explains bool          // the cause wraps ErrLeaseExpired, and says why
-	timer    *time.Timer   // of the first poll
+	parent context.Context
+	ticket *Ticket
+	next   *leaseContext // in the ticket's list, under its lock
+	made   atomic.Pointer[cancelable]
+
+	moves    bool // the lease is extended: the context has no deadline, and polls at the end that the lease has by then
+	explains bool // the cause wraps ErrLeaseExpired, and says why
 }
 
-func (l *leaseContext) init(parent context.Context) {
-	l.outer, _ = parent.(*leaseContext)
-	l.Context, l.expire = context.WithCancelCause(parent)
+// cancelable is what a leaseContext is made of, when it is first used. Short work may never do that.
+type cancelable struct {
+	context.Context
+	cancel context.CancelCauseFunc
+}
+
+// unused stands for the cancelable of a context that was cancelled before its first use.
+var unused = &cancelable{}
+
+func (l *leaseContext) inner() *cancelable {
+	for {
+		old := l.made.Load()
+		if old != nil && old != unused {
+			return old
+		}
+		var c cancelable
+		if c.Context, c.cancel = context.WithCancelCause(l.parent); old == unused {
+			c.cancel(nil)
+		}
+		if l.made.CompareAndSwap(old, &c) {
+			return &c
+		}
+		c.cancel(nil)
+	}
+}
+
+func (l *leaseContext) Done() <-chan struct{}       { return l.inner().Done() }
+func (l *leaseContext) Deadline() (time.Time, bool) { return l.inner().Deadline() }
+
+// enlist has the ticket end the context if it is lost.
+func (l *leaseContext) enlist() {
 	t := l.ticket
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -31,8 +59,9 @@ func (l *leaseContext) init(parent context.Context) {
 }
 
 func (l *leaseContext) cancel() {
-	l.timer.Stop()
-	l.expire(nil)
+	if !l.made.CompareAndSwap(nil, unused) {
+		l.inner().cancel(nil)
+	}
 	t := l.ticket
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -45,40 +74,29 @@ func (l *leaseContext) cancel() {
 }
 
 func newLeaseContext(parent context.Context, t *Ticket) (context.Context, context.CancelFunc) {
-	l := &leaseContext{ticket: t, moves: t.maybeRenew()}
-	l.init(parent)
-	if l.moves {
-		l.timer = time.AfterFunc(l.pause(), l.poll)
-		_ = l.Err() // the lease may have ended
-		return l, l.cancel
+	l := &leaseContext{parent: parent, ticket: t, moves: t.maybeRenew()}
+	stop := func() {}
+	if c := l.inner(); !l.moves {
+		c.Context, stop = context.WithDeadlineCause(c.Context, t.Deadline(), ErrLeaseExpired)
 	}
-	held, cancel := context.WithDeadlineCause(l.Context, t.Deadline(), ErrLeaseExpired)
-	l.Context = held
-	l.timer = time.AfterFunc(contextPoll, l.poll)
+	l.enlist()
+	timer := time.AfterFunc(l.pause(), l.poll)
+	if l.moves {
+		_ = l.Err() // the lease may have ended
+	}
 	return l, func() {
-		cancel()
+		timer.Stop()
+		stop()
 		l.cancel()
 	}
-}
-
-// newHoldContext starts the renewals only when the work has lasted for a while. Most jobs are short:
-// they need no goroutine, and only this timer.
-func newHoldContext(parent context.Context, t *Ticket) *leaseContext {
-	l := &leaseContext{ticket: t, moves: true, explains: true}
-	l.init(parent)
-	l.timer = time.AfterFunc(min(contextPoll, t.end().sub(t.received)+t.renewalInterval()-t.lease), func() {
-		t.maybeRenew()
-		l.poll()
-	})
-	return l
 }
 
 // end ends the context because of the lease. loss is nil if the ticket was released before.
 func (l *leaseContext) end(loss error) {
 	if l.explains && loss != nil {
-		l.expire(l.ticket.lossError(loss))
+		l.inner().cancel(l.ticket.lossError(loss))
 	} else {
-		l.expire(ErrLeaseExpired)
+		l.inner().cancel(ErrLeaseExpired)
 	}
 }
 
@@ -89,7 +107,7 @@ func (l *leaseContext) Value(key any) any {
 	if key == (leaseContextKey{}) {
 		return l
 	}
-	return l.Context.Value(key)
+	return l.inner().Value(key)
 }
 
 // heldAround reports whether ctx derives from a ticket that an acquire would have to wait for (§8.3).
@@ -106,23 +124,23 @@ func (c *Client) heldAround(ctx context.Context, keys string, limit uint16) bool
 				}
 			}
 		}
-		ctx = l.Context
+		ctx = l.parent
 	}
 }
 
 // Err is as exact as Ticket.Held.
 func (l *leaseContext) Err() error {
-	if l.outer != nil && l.outer.Err() != nil {
+	if outer, ok := l.parent.(*leaseContext); ok && outer.Err() != nil {
 		<-l.Done() // it is about to end, too
 	}
-	if l.Context.Err() == nil && !l.ticket.inLease() {
+	if l.inner().Err() == nil && !l.ticket.inLease() {
 		if deadline, _ := l.Deadline(); l.moves || time.Now().Before(deadline) {
 			l.end(l.ticket.lost()) // there is no timer, or the machine was suspended
 		} else {
 			<-l.Done() // the timer is about to fire
 		}
 	}
-	return l.Context.Err()
+	return l.inner().Err()
 }
 
 // poll ends the context after a suspension if Err is not called.

@@ -110,6 +110,12 @@ const (
 	// wakeFrames is the backlog per woken writer beyond which another writer
 	// is woken too: below it one Write for all is cheaper than two.
 	wakeFrames = 64
+	// directBytes may be unanswered if a caller is to write itself. With the largest frames on top, they
+	// fit the smallest send buffer.
+	directBytes = 1024
+	// lendInterval is how long a caller reads for itself, and how long nobody reads between two such
+	// calls, at least; and half of the most. So late, a cancellation or a closed connection is noticed.
+	lendInterval = 2 * time.Millisecond
 	// readBuffer holds some 300 replies of usual size in one Read.
 	readBuffer = 16 << 10
 )

@@ -25,40 +25,54 @@ type grant struct {
 	token uint64
 }
 
-// read is the reader's loop: it parses replies where they lie in the buffer,
-// and returns why the session ends.
+// input belongs to the goroutine that reads the session.
+type input struct {
+	buf  []byte
+	r, w int // buf[r:w] is the beginning of a reply
+	box  inbox
+	end  ending // what reading has found
+}
+
+// read is the reader's loop. It returns why the session ends.
 func (s *session) read() ending {
-	buf := make([]byte, readBuffer)
-	r, w := 0, 0
-	var in inbox
-	var failed error
-	for at := s.c.now(); ; {
-		used, end := s.handle(buf[r:w], at, &in)
-		if end.kind != endNone {
-			return end
+	s.input.buf = make([]byte, readBuffer)
+	for s.input.end.kind == endNone {
+		if err := s.readOnce(); err != nil {
+			s.readFailed(err)
+		} else if s.input.end.kind == endNone {
+			s.maybeLend()
 		}
-		r += used
-		if failed != nil {
-			return s.broken(failed, w > r)
-		}
-		if r == w {
-			r, w = 0, 0
-		} else if len(buf)-w <= codec.MaxLevel2Frame {
-			r, w = 0, copy(buf, buf[r:w])
-		}
-		var n int
-		n, failed = s.conn.Read(buf[w:])
-		at = s.c.readNow()
-		w += n
+	}
+	return s.input.end
+}
+
+// readOnce parses the replies of one Read where they lie in the buffer.
+func (s *session) readOnce() error {
+	in := &s.input
+	if in.r == in.w {
+		in.r, in.w = 0, 0
+	} else if len(in.buf)-in.w <= codec.MaxLevel2Frame {
+		in.r, in.w = 0, copy(in.buf, in.buf[in.r:in.w])
+	}
+	n, err := s.conn.Read(in.buf[in.w:])
+	if n > 0 {
+		in.w += n
+		var used int
+		used, in.end = s.handle(in.buf[in.r:in.w], s.c.readNow(), &in.box)
+		in.r += used
+	}
+	return err
+}
+
+func (s *session) readFailed(err error) {
+	if in := &s.input; in.end.kind == endNone {
+		in.end = s.broken(err, in.w > in.r)
 	}
 }
 
 // handle takes the whole replies at the front of data. It returns how many
 // bytes they are, and why the session ends if it does.
 func (s *session) handle(data []byte, at instant, in *inbox) (used int, end ending) {
-	if len(data) == 0 {
-		return 0, end
-	}
 	*in = inbox{settled: in.settled[:0], unused: in.unused[:0], next: never}
 	var reply codec.Reply2
 	s.mu.Lock()
@@ -79,6 +93,9 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 		end = s.match(&reply, at, in)
 	}
 	s.load.Store(int32(s.live))
+	if s.live+s.abandoned+s.strays == 0 {
+		s.direct.unanswered.Store(0)
+	}
 	proven := !s.proven && (len(in.settled)+len(in.unused) > 0 || in.alive)
 	s.proven = s.proven || proven
 	s.next = min(s.next, in.next)

@@ -33,6 +33,9 @@ type session struct {
 	retired atomic.Bool  // set under Client.mu: takes no more calls, ends when no caller waits on it
 	load    atomic.Int32 // about live, for those without the lock
 
+	input  input
+	direct direct
+
 	level        atomic.Int32 // set under mu
 	helloWatched bool         // under Client.mu: helloLimit runs
 
@@ -86,7 +89,7 @@ type ending struct {
 }
 
 func newSession(c *Client, addr string, raw *countedConn, conn net.Conn) *session {
-	return &session{
+	s := &session{
 		c: c, addr: addr, raw: raw, conn: conn,
 		wake:     make(chan struct{}, 1),
 		stop:     make(chan struct{}),
@@ -96,6 +99,8 @@ func newSession(c *Client, addr string, raw *countedConn, conn net.Conn) *sessio
 		next:     never,
 		silence:  silence{lookAt: never},
 	}
+	s.direct.returned = make(chan struct{}, 1)
+	return s
 }
 
 // run is the session's life, on its reader's goroutine.
@@ -103,6 +108,7 @@ func (s *session) run() {
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		s.write()
+		s.direct.writing.Lock() // a caller's Write has returned, and no other one begins
 		s.closeWrite()
 	})
 	s.c.maxHoldStale.Store(true)
@@ -167,7 +173,7 @@ func (s *session) leave() {
 		s.raw.Close()
 		return
 	}
-	_ = s.raw.SetReadDeadline(time.Now().Add(s.lingerTime())) // a connection without deadlines is broken, and its Read ends too
+	s.readUntil(time.Now().Add(s.lingerTime()))
 	s.c.withdraw(s, nil)
 	s.submitCancels()
 }

@@ -49,7 +49,7 @@ func (c *Client) DoSet(ctx context.Context, keys []string, minWorkBudget time.Du
 	if err != nil {
 		return err
 	}
-	return c.beginJob(ctx, formDo, Tickets{t}).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, t) })
+	return c.beginJob(ctx, formDo, t).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, t) })
 }
 
 // ReleaseSet is Release for a key set. The keys must be those of the grant, in any order.

@@ -72,7 +72,7 @@ func (c *Client) DoAll(ctx context.Context, keys []string, minWorkBudget time.Du
 	if err != nil {
 		return err
 	}
-	return c.beginJob(ctx, formDo, all).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, all) })
+	return c.beginJob(ctx, formDo, all...).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, all) })
 }
 
 // Release releases the keys, the last one first, and returns what went wrong. It has 5 s

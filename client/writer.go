@@ -10,43 +10,57 @@ import (
 // write is the writer's goroutine: it takes what is queued and sends it, many
 // frames in one Write.
 func (s *session) write() {
-	var batch []*call
-	var out []byte
 	for woken := true; ; { // for the hello
-		batch = s.c.take(s, batch[:0])
-		if len(batch) == 0 && !woken {
-			select {
-			case <-s.wake:
-			case <-s.stop:
-				return
-			}
-			woken = true // there are calls to take, or probes
-			// Calls seldom come alone: the goroutines that are ready to run queue
-			// theirs first, and one Write carries them all.
-			runtime.Gosched()
+		switch sent, ok := s.flush(woken); {
+		case !ok:
+			<-s.stop
+			return
+		case sent:
+			woken = false
 			continue
 		}
-		woken = false
-		var ok bool
-		out, ok = s.encode(batch, out[:0])
-		if !ok {
-			s.c.requeue(batch)
+		select {
+		case <-s.wake:
+		case <-s.stop:
 			return
 		}
-		if len(out) > 0 && !s.send(out) {
-			return
-		}
-		clear(batch)
+		woken = true // there are calls to take, or probes
+		// Calls seldom come alone: the goroutines that are ready to run queue
+		// theirs first, and one Write carries them all.
+		runtime.Gosched()
 	}
+}
+
+// flush sends one batch, if there is one or the writer was woken. ok is false if the session writes no more.
+func (s *session) flush(woken bool) (sent, ok bool) {
+	d := &s.direct
+	d.writing.Lock()
+	defer d.writing.Unlock()
+	if d.batch = s.c.take(s, d.batch[:0]); len(d.batch) == 0 && !woken {
+		return false, true
+	}
+	defer s.wakeReader()
+	return true, s.sendBatch()
+}
+
+// sendBatch encodes and writes the batch, or puts it back if the session writes no more.
+func (s *session) sendBatch() (ok bool) {
+	d := &s.direct
+	defer clear(d.batch)
+	if d.out, ok = s.encode(d.batch, d.out[:0]); !ok {
+		s.c.requeue(d.batch)
+		return false
+	}
+	return len(d.out) == 0 || s.send(d.out)
 }
 
 // encode moves the calls of batch into the session's tables and appends their
 // frames to out. From here on a byte of them may have left. It reports false,
-// with nothing changed, when the session has ended.
+// with nothing changed, when the session has ended or a Write has failed.
 func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	var ended []*call
 	s.mu.Lock()
-	if s.end.kind != endNone {
+	if s.end.kind != endNone || s.failed != 0 {
 		s.mu.Unlock()
 		return out, false
 	}
@@ -190,6 +204,7 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 // the server said before.
 func (s *session) send(out []byte) bool {
 	before := s.raw.written.Load()
+	s.direct.unanswered.Add(int64(len(out)))
 	s.c.counts.writes.Add(1) // before a reply can come
 	n, err := s.conn.Write(out)
 	if err == nil && n == len(out) {
@@ -207,8 +222,6 @@ func (s *session) send(out []byte) bool {
 	s.mu.Lock()
 	s.failed, s.sentTo, s.writeErr = s.batch, sentTo, brokenError(s.addr, err)
 	s.mu.Unlock()
-	timer := time.AfterFunc(drainLimit, func() { s.raw.Close() })
-	defer timer.Stop()
-	<-s.stop
+	time.AfterFunc(drainLimit, func() { s.raw.Close() })
 	return false
 }

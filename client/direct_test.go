@@ -1,0 +1,125 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+// overTCP returns a client whose last caller has read its reply itself.
+func overTCP(t *testing.T, answer func(scripted.Frame) scripted.Order) (*Client, *scripted.Server, *session) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	srv := scripted.New()
+	srv.Level2()
+	srv.MaxHold(time.Hour)
+	srv.Otherwise(scripted.Choose(answer))
+	go srv.Serve(l)
+	c, err := New(Config{Addrs: []string{l.Addr().String()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close(); l.Close(); srv.Close() })
+	return c, srv, untilLent(t, c)
+}
+
+func untilLent(t *testing.T, c *Client) *session {
+	for range 10000 {
+		_, _ = c.Inspect(t.Context(), "any")
+		c.mu.Lock()
+		live := append([]*session(nil), c.live...)
+		c.mu.Unlock()
+		if len(live) == 1 && live[0].direct.reader.Load() == readerNobody {
+			return live[0]
+		}
+	}
+	t.Fatal("the connection is never lent to a lone caller")
+	return nil
+}
+
+func honest(scripted.Frame) scripted.Order { return scripted.Honest() }
+
+func TestDirect_ACallerThatReadsIsCancelledOrClosed(t *testing.T) {
+	for _, want := range []error{context.Canceled, ErrClosed} {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		arrived := make(chan struct{})
+		c, _, _ := overTCP(t, func(f scripted.Frame) scripted.Order {
+			if f.Op == codec.OpAcquire {
+				close(arrived)
+				return scripted.Silent()
+			}
+			return scripted.Honest()
+		})
+		go func() {
+			if <-arrived; want == ErrClosed {
+				c.Close()
+			} else {
+				cancel()
+			}
+		}()
+		if _, err := c.Acquire(ctx, "k", 0, Wait(255*time.Second), Lease(250*time.Second)); !errors.Is(err, want) {
+			t.Errorf("%v, want %v", err, want)
+		}
+	}
+}
+
+// No caller reads while the work runs (§7.6).
+func TestDirect_AHolderNoticesALostConnection(t *testing.T) {
+	c, srv, s := overTCP(t, honest)
+	if _, err := c.Acquire(t.Context(), "k", 0, Lease(250*time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	before := len(srv.Frames())
+	for _, conn := range srv.Conns() {
+		conn.Cut()
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := srv.Await(ctx, before+1); err != nil {
+		t.Fatalf("no reconnect: %v; the reader is %d", err, s.direct.reader.Load())
+	}
+}
+
+// Callers come and go, and some wait for longer than the connection is lent.
+func TestDirect_TheReaderChangesHands(t *testing.T) {
+	c, srv, _ := overTCP(t, honest)
+	var wg sync.WaitGroup
+	for caller := range 3 {
+		wg.Go(func() {
+			for i := range 200 {
+				err := c.Hold(t.Context(), fmt.Sprint(caller/2), func(context.Context, *Ticket) error {
+					time.Sleep(time.Duration(i%(7+caller)/6) * 3 * lendInterval)
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	if wg.Wait(); srv.Held("0")+srv.Held("1") != 0 {
+		t.Error("a key stays locked")
+	}
+	untilLent(t, c)
+}
+
+func TestHoldsContextEndsWithItsWorkAlthoughUnused(t *testing.T) {
+	c, _, _ := overTCP(t, honest)
+	var kept context.Context
+	if err := c.Hold(t.Context(), "k", func(ctx context.Context, _ *Ticket) error { kept = ctx; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	if <-kept.Done(); context.Cause(kept) != context.Canceled {
+		t.Error(context.Cause(kept))
+	}
+}
