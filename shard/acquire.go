@@ -43,10 +43,13 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		}
 		if i, e = s.add(now, t, pos, fragment, a.Key); now < s.pausedUntil {
 			s.makeUnknown(i, e)
+			e.flags |= unclaimed
 		}
 	}
 	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit, a.MixLimits)) {
-		return s.park(now, a, part, i, e), 0
+		o := s.park(now, a, part, i, e)
+		s.maybeForget(i, e)
+		return o, 0
 	}
 	o, token := s.grant(now, a, part, i, e, 0)
 	if o != Granted {

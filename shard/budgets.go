@@ -85,6 +85,16 @@ func (a *Admission) TakeAnyway(now lease.Instant) {
 	}
 }
 
+// TakeBelow takes one if fewer than level are taken, even while the admission is closed.
+func (a *Admission) TakeBelow(now lease.Instant, level int) bool {
+	for old := a.word.Load(); int(old>>1) < level; old = a.word.Load() {
+		if a.swap(old, old+2, now) {
+			return true
+		}
+	}
+	return false
+}
+
 // swap replaces old by next, which is closed if its use is 90 % of the limit. It fails, and
 // changes nothing, if another goroutine was quicker.
 func (a *Admission) swap(old, next uint64, now lease.Instant) bool {
@@ -144,10 +154,13 @@ type Lane struct {
 func NewLane(limit int) *Lane { return &Lane{limit: int64(max(limit, 1))} }
 
 // TryTake takes one, or reports false when the limit is reached.
-func (l *Lane) TryTake() bool {
+func (l *Lane) TryTake() bool { return l.TakeBelow(int(l.limit)) }
+
+// TakeBelow takes one if fewer than level are taken. The level is at most the limit.
+func (l *Lane) TakeBelow(level int) bool {
 	for {
 		used := l.used.Load()
-		if used >= l.limit {
+		if used >= int64(level) {
 			return false
 		}
 		if l.used.CompareAndSwap(used, used+1) {

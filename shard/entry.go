@@ -37,6 +37,7 @@ const (
 	barred                        // unknown: a hold has ended in this pause, so no old token gets the key back
 	cancellable                   // its client and the owner of its attempt are known (cancel.go)
 	restored                      // loaded and not extended since: in a pause, it may have had a successor
+	unclaimed                     // unknown: it has had no holder in this pause, so only its waiters need the entry
 )
 
 // entry is a key and its hold. 64 bytes, one cache line.
@@ -71,6 +72,7 @@ type extra struct {
 	limit      uint16 // share: holders at most, as it asked; shared: the smallest of those
 	holders    uint16 // shared
 	surcharge  uint16 // places of Budgets.Keys that shares take beyond the key's own
+	starved    bool   // listed in Shard.starved
 }
 
 // noExtra stands for the extra of an entry that has none. It is never written.

@@ -54,8 +54,9 @@ func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 		s.beginAdoption(now, x)
 		return Pending
 	default:
-		if i, e = s.adopt(now, x); i == 0 {
-			return s.refuseExtension(x, NotHeld)
+		var o Outcome
+		if i, e, o = s.adopt(now, x); o != Granted {
+			return s.refuseExtension(x, o)
 		}
 	}
 	s.extend(now, i, e, x)

@@ -92,10 +92,9 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 		o, _ := s.admit(now, &a, p.ref)
 		s.report(p, o)
 	case mailAdopt:
-		o := NotHeld
-		if i, e := s.claimUnknown(now, p.key, p.hash); i != 0 {
+		i, e, o := s.claimUnknown(now, p.key, p.hash)
+		if o == Granted {
 			s.reserve(p.ref, i, e)
-			o = Granted
 		}
 		s.report(p, o)
 	case mailLoad:
@@ -126,7 +125,11 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 		s.removeWaiter(p.waiter, w, s.entries.At(i))
 		s.promote(now, i, s.entries.At(i))
 	case p.entry != 0:
-		s.vacate(now, p.entry, s.entries.At(p.entry))
+		e := s.entries.At(p.entry)
+		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the set was refused
+			e.flags |= unclaimed
+			s.maybeForget(p.entry, e)
+		}
 	}
 	s.parts.remove(p.ref)
 }

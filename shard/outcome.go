@@ -68,7 +68,7 @@ const (
 	Unsupported // refused: a member of the cluster could not apply the record; also from the shard
 
 	AboveMaxHold // the token holds the key, but the extension is too long
-	NotStored    // the extension needs the state directory, which cannot be written
+	NotStored    // the extension needs the state directory, which cannot be written, or a place in a full quota
 	Inspected
 	BusyQuota // refused: the quota of the key's prefix is full
 )

@@ -15,12 +15,18 @@ const (
 	lostLimit
 )
 
+// freedHold has the first key too, because a client can claim any of its own keys with another's token.
+type freedHold struct {
+	token uint64
+	key   string
+}
+
 // Pause makes the shard grant no key before until. It is for the time after a crash:
 // clients may hold locks that the server has forgotten. So each key that is free here
 // counts as held by an unknown client until then: attempts with a wait queue for it. A client
 // with a token below formerTokens is taken for the holder when it extends its lease. formerTokens is not the token of any client.
 func (s *Shard) Pause(until lease.Instant, formerTokens uint64) {
-	s.pausedUntil, s.formerTokens, s.freed = until, formerTokens, map[uint64]bool{}
+	s.pausedUntil, s.formerTokens, s.freed = until, formerTokens, map[freedHold]bool{}
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
 		if e := s.entries.At(i); e.kind == shared {
 			s.setDeadline(i, e, until)
@@ -55,7 +61,7 @@ func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, tok
 		return false
 	}
 	if now < s.pausedUntil {
-		s.freed[token] = true
+		s.freed[freedHold{token, string(key)}] = true
 	}
 	if sole {
 		s.ResumeKey(now, key, hash)
@@ -75,6 +81,15 @@ func (s *Shard) makeUnknown(i uint32, e *entry) {
 	s.setDeadline(i, e, s.pausedUntil)
 }
 
+// maybeForget forgets a paused key that nobody has held or waits for, so that it does not count
+// against a quota. The key stays paused, as all are that have no entry.
+func (s *Shard) maybeForget(i uint32, e *entry) {
+	if e.kind == unknown && e.flags&unclaimed != 0 && s.quotas != nil && s.peek(e).waiters == 0 {
+		s.counters.Unknown++
+		s.forget(i, e)
+	}
+}
+
 // timeoutOf tells a wait that timed out behind a holder from one that only the pause blocked.
 func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
 	if at < s.pausedUntil && (e.kind == unknown || e.kind == vacant || s.isBelowLimit(e, limit, mix)) {
@@ -85,27 +100,32 @@ func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16, mix bool) Ou
 
 // mayAdopt is false in a cluster, whose log takes no grant with an old token.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
-	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && (x.Limit != 0 || x.Level2) && !s.freed[x.Token]
+	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && (x.Limit != 0 || x.Level2) && !s.freed[freedHold{x.Token, string(x.Key)}]
 }
 
-// adopt makes a token of before the crash a holder of its key, and returns its entry or 0.
+// adopt makes a token of before the crash a holder of its key, and returns its entry with Granted, or the refusal.
 // Of exclusive holders the greatest token wins. Shared ones come back up to their limit. To
 // refuse one is safe, because the pause covers the lease that it has.
-func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry) {
+func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry, Outcome) {
 	_, _, i, e := s.lookup(now, fragmentOf(x.Hash), x.Key)
 	switch {
-	case i != 0 && s.isBelowLimit(e, x.Limit, true) && s.mayLoadKey():
-		s.loadKey(now, x.Key, x.Hash, x.Limit)
+	case i != 0 && s.isBelowLimit(e, x.Limit, true):
+		if o := s.takeReturning(now, x.Key); o != Granted {
+			return 0, nil, o
+		}
+		s.extraOf(e).surcharge++
 	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil && s.entries.holders.At(i).owner != lostLimit:
 		s.counters.Unknown++
 		s.unstore(e)
 		s.clients.release(s.entries.holders.At(i).client)
 	default:
-		if i, e = s.claimUnknown(now, x.Key, x.Hash); i == 0 {
-			return 0, nil
+		var o Outcome
+		if i, e, o = s.claimUnknown(now, x.Key, x.Hash); o != Granted {
+			return 0, nil, o
 		}
 	}
-	return s.holdAdopted(now, &x.Attempt, i, e, x.Token)
+	i, e = s.holdAdopted(now, &x.Attempt, i, e, x.Token)
+	return i, e, Granted
 }
 
 func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, token uint64) (uint32, *entry) {
@@ -119,22 +139,26 @@ func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, t
 	return i, e
 }
 
-// mayLoadKey bounds the keys that clients bring back. Waiters may have used up one limit.
-func (s *Shard) mayLoadKey() bool { return s.budgets.Keys.Used() < 2*s.budgets.Keys.Limit() }
-
-// claimUnknown returns the entry of a key that only the pause locks, for a new holder, or 0.
-func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry) {
-	switch _, _, i, e := s.lookup(now, fragmentOf(hash), key); {
-	case now >= s.pausedUntil:
-	case i == 0 && s.mayLoadKey(), i != 0 && e.kind == unknown && e.flags&barred == 0:
-		return s.loadKey(now, key, hash, 0)
+// claimUnknown returns the entry of a key that only the pause locks, for a new holder, with Granted; or the refusal.
+func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry, Outcome) {
+	t, pos, i, e := s.lookup(now, fragmentOf(hash), key)
+	switch {
+	case now >= s.pausedUntil || i != 0 && (e.kind != unknown || e.flags&barred != 0):
+		return 0, nil, NotHeld
+	case i != 0: // it has its place in the budget
+		s.counters.Unknown++
+		return i, e, Granted
 	}
-	return 0, nil
+	o := s.takeReturning(now, key)
+	if o == Granted {
+		i, e = s.add(now, t, pos, fragmentOf(hash), key)
+	}
+	return i, e, o
 }
 
 func (s *Shard) beginAdoption(now lease.Instant, x *Extension) {
 	st := s.newSet(now, &x.Attempt)
-	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store, Renew: x.Renew}
+	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store, Renew: x.Renew, Level2: x.Level2}
 	s.enlist(st)
 	s.askNext(now, st, mailAdopt)
 }

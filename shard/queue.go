@@ -181,7 +181,7 @@ func (s *Shard) leave(now lease.Instant, ended Session, how departure) {
 	for of.waiters != 0 {
 		w := s.waiters.At(of.waiters)
 		checkSession(w, ended)
-		e := s.entries.At(w.entry)
+		i, e := w.entry, s.entries.At(w.entry)
 		if e.kind == shared && w.prev == 0 {
 			sharedKeys = append(sharedKeys, w.entry)
 		}
@@ -191,6 +191,7 @@ func (s *Shard) leave(now lease.Instant, ended Session, how departure) {
 		s.removeWaiter(of.waiters, w, e)
 		s.extraOf(e).gaveUp = now
 		s.counters.Left++
+		s.maybeForget(i, e)
 	}
 	for _, i := range sharedKeys {
 		s.promote(now, i, s.entries.At(i))

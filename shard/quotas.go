@@ -16,6 +16,9 @@ func (s *Shard) SetQuotas(t *quota.Table) {
 	if t != s.quotas {
 		s.quotas = t
 		s.countInQuotas(1)
+		for i := range s.starved {
+			s.starved[i].quota, s.retryAt = nil, atOnceInstant
+		}
 	}
 }
 
@@ -55,6 +58,19 @@ func (s *Shard) takeKey(now lease.Instant, key []byte) Outcome {
 	return BusyKeys
 }
 
+// takeReturning takes the place of an unstored hold that comes back after a crash, and returns
+// Granted or the refusal. It ignores the admission of keys, which waiters may have closed.
+func (s *Shard) takeReturning(now lease.Instant, key []byte) Outcome {
+	if s.budgets.Keys.Used() >= 2*s.budgets.Keys.Limit() {
+		return NotHeld
+	}
+	if q := s.quotas.Find(key); q != nil && !q.Holds.Take() {
+		return NotStored // the token may well hold the key, so its client should try again
+	}
+	s.budgets.Keys.TakeAnyway(now)
+	return Granted
+}
+
 // giveKeys gives places back, while the entry still has its key.
 func (s *Shard) giveKeys(e *entry, n int) {
 	s.budgets.Keys.Give(n)
@@ -62,7 +78,9 @@ func (s *Shard) giveKeys(e *entry, n int) {
 		return
 	}
 	if q := s.quotas.Find(s.keys.keyOf(e)); q != nil {
-		q.Holds.Add(-n)
+		if q.Holds.Add(-n); len(s.starved) != 0 && s.starvedOf(q) >= 0 {
+			s.retryAt = atOnceInstant
+		}
 	}
 }
 

@@ -147,7 +147,11 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		}
 		a := Attempt{Owner: w.owner, Connection: w.connection, Client: s.clients.get(w.client), Limit: w.limit, LeaseSeconds: w.leaseSeconds}
 		o, token := s.grant(now, &a, w.part, i, e, w.since)
-		if o == BusyKeys || o == BusyQuota { // it gets the place of the next holder that leaves, or the sweep tries again
+		if o == BusyQuota {
+			s.starve(now, i, e)
+			break
+		}
+		if o == BusyKeys { // it gets the place of the next holder that leaves, or the sweep tries again
 			break
 		}
 		if o == Granted && w.part == 0 {
@@ -165,11 +169,16 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 	case x.waiters != 0:
 		s.watch(i, e)
 	case e.kind != vacant:
+		s.maybeForget(i, e)
 	case now < s.pausedUntil && s.formerTokens != 0: // an operator has freed it: no old token gets it back
 		s.makeUnknown(i, e)
 	default:
-		t, pos := s.index.locate(e.fragment, i)
-		s.giveKeys(e, 1)
-		s.remove(t, pos, i, e)
+		s.forget(i, e)
 	}
+}
+
+func (s *Shard) forget(i uint32, e *entry) {
+	t, pos := s.index.locate(e.fragment, i)
+	s.giveKeys(e, 1)
+	s.remove(t, pos, i, e)
 }

@@ -198,8 +198,10 @@ func (s *Shard) refuseSet(st *set, o Outcome) bool {
 		return false
 	}
 	if st.adoption != nil {
-		o = NotHeld
-		s.counters.NotExtended++
+		if o != NotStored {
+			o = NotHeld
+		}
+		o = s.refuseExtension(st.adoption, o)
 	}
 	s.answerSet(st, s.count(o, st.Client != ""), 0)
 	s.delist(st)

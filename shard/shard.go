@@ -34,6 +34,8 @@ type Shard struct {
 	entries    entries
 	budgets    *Budgets
 	quotas     *quota.Table // nil: none
+	starved    []starved
+	retryAt    lease.Instant // when to look at them; Never if there are none
 	maxWaiters uint16
 	maxHold    time.Duration
 	observer   Observer
@@ -59,9 +61,9 @@ type Shard struct {
 	longestLease  uint8
 	awaitedLeases [256]uint32 // waiters, by the seconds of their lease
 
-	pausedUntil  lease.Instant   // no free key is granted before
-	formerTokens uint64          // greater than every token issued before the crash that the pause is for
-	freed        map[uint64]bool // tokens that an operator has freed in the pause
+	pausedUntil  lease.Instant      // no free key is granted before
+	formerTokens uint64             // greater than every token issued before the crash that the pause is for
+	freed        map[freedHold]bool // holds that an operator has freed in the pause
 
 	sweepAt   lease.Instant // when the next piece of the sweep is due, while there is a key
 	sweepNow  lease.Instant // of the piece that runs
@@ -83,6 +85,7 @@ func New(cfg Config, now lease.Instant) *Shard {
 	s := &Shard{
 		wheel:      lease.NewWheel(now),
 		budgets:    cfg.Budgets,
+		retryAt:    lease.Never,
 		maxWaiters: uint16(cfg.MaxWaiters),
 		maxHold:    cfg.MaxHold,
 		sessions:   make([][]attempts, cfg.Loops),

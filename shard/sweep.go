@@ -32,12 +32,12 @@ func (s *Shard) Next() lease.Instant {
 	if s.index.count == 0 {
 		return lease.Never
 	}
-	return min(s.sweepAt, s.wheel.Next(), s.expiries.next|(expiryTick-1))
+	return min(s.sweepAt, s.retryAt, s.wheel.Next(), s.expiries.next|(expiryTick-1))
 }
 
 // catchUp begins each command: it lets the waits time out and the leases expire that are due.
 func (s *Shard) catchUp(now lease.Instant) {
-	if now >= s.wheel.Next() || now >= s.expiries.next {
+	if now >= s.wheel.Next() || now >= s.expiries.next || now >= s.retryAt {
 		s.fire(now)
 	}
 }
@@ -50,7 +50,9 @@ func (s *Shard) fire(now lease.Instant) {
 		s.timeOut(j, w, e)
 		s.promote(now, i, e)
 	}
-	s.expireDue(now)
+	if s.expireDue(now); now >= s.retryAt {
+		s.retryStarved(now)
+	}
 	s.Deliver(now)
 }
 

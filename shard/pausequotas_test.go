@@ -1,0 +1,126 @@
+package shard
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/internal/quota"
+)
+
+// pausedWithQuota is the only shard of a server in its pause. Tokens below 100 are of the time before.
+func pausedWithQuota(limits quota.Limits) (*Shard, *quota.Quota) {
+	s := New(Config{MaxWaiters: 10, MaxHold: time.Hour, Loops: 1, Budgets: NewBudgets(100, 100), Locator: oneShard{}}, start)
+	s.Pause(start.Add(time.Minute), 100)
+	return s, withQuota(s, limits)
+}
+
+type oneShard struct{}
+
+func (oneShard) Locate(key []byte) (int, uint64) { return 0, attempt(string(key)).Hash }
+
+func extendOld(s *Shard, keys string, token uint64, limit uint16, level2 bool) Outcome {
+	x := Extension{Attempt: s.attemptOn([]byte(keys)), Token: token, Seconds: 60, Level2: level2}
+	x.Limit = limit
+	s.ClearEvents()
+	o := s.ExtendWith(start, &x)
+	if s.Deliver(start); o == Pending {
+		return s.Events()[0].Kind
+	}
+	return o
+}
+
+func TestReturningHoldNeedsAPlaceInItsQuota(t *testing.T) {
+	for keys, limit := range map[string]uint16{"q/N": 1, "q/pool": 9, "q/Na q/Nb": 1} {
+		s, q := pausedWithQuota(quota.Limits{Holds: 3, Waiters: 3})
+		size := len(strings.Fields(keys))
+		for i := range 6 {
+			want, level2 := Extended, i%2 == 1
+			if (i+1)*size > 3 {
+				want = map[bool]Outcome{false: NotHeld, true: NotStored}[level2]
+			}
+			if o := extendOld(s, strings.ReplaceAll(keys, "N", fmt.Sprint(i)), uint64(1+i), limit, level2); o != want {
+				t.Errorf("%s, hold %d: %v, want %v", keys, i, o, want)
+			}
+		}
+		if checkState(t, s); q.Holds.Used() != 3/size*size || s.budgets.Keys.Used() != q.Holds.Used() {
+			t.Errorf("%s: %d holds in the quota, %d active keys", keys, q.Holds.Used(), s.budgets.Keys.Used())
+		}
+		refused := attempt("q/5")
+		refused.WaitSeconds = 0
+		expect(t, s, start, refused, TimedOut)
+		s.Restore(start, &Restored{Keys: []byte("q/x q/y"), Token: 50, Lease: time.Hour})
+		if s.Deliver(start); extendOld(s, "q/x q/y", 50, 1, true) != Extended {
+			t.Errorf("%s: a stored hold does not load above the quota", keys)
+		}
+	}
+}
+
+func TestPausedKeyIsForgottenWithItsLastWaiter(t *testing.T) {
+	for name, leave := range map[string]func(*Shard, *Attempt){
+		"timeout":    func(s *Shard, _ *Attempt) { s.Advance(start.Add(2 * time.Second)) },
+		"disconnect": func(s *Shard, a *Attempt) { s.RemoveWaiters(start, a.Session) },
+		"cancel":     func(s *Shard, a *Attempt) { s.Cancel(start, a); s.Deliver(start); s.Cancel(start, a) },
+	} {
+		for _, keys := range []string{"q/k", "q/k q/l", "q/held"} {
+			s, q := pausedWithQuota(quota.Limits{Holds: 5, Waiters: 2})
+			extendOld(s, "q/held", 7, 1, true)
+			releases(t, s, start, "q/held", 7, true)
+			a := s.attemptOn([]byte(keys))
+			a.WaitSeconds, a.LeaseSeconds, a.Client = 1, 5, "0123456789abcdef"
+			for range 2 {
+				s.Acquire(start, &a)
+				s.Deliver(start)
+			}
+			expect(t, s, start, attempt("q/refused"), BusyQuota)
+			leave(s, &a)
+			s.Deliver(start)
+			if checkState(t, s); q.Holds.Used() != 1 || s.Waiters() != 0 {
+				t.Errorf("%s, %s: %d holds and %d waiters", name, keys, q.Holds.Used(), s.Waiters())
+			}
+			if extendOld(s, "q/held", 7, 1, true) != NotHeld || extendOld(s, "q/k", 8, 1, true) != Extended {
+				t.Errorf("%s, %s: the wrong holder comes back", name, keys)
+			}
+		}
+	}
+}
+
+func TestFreeingOneKeyDoesNotBarItsTokenFromAnother(t *testing.T) {
+	s, _ := pausedWithQuota(quota.Limits{Holds: 5})
+	extendOld(s, "q/k", 7, 1, true)
+	a := s.attemptOn([]byte("q/k"))
+	if !s.Free(start, a.Key, a.Hash, nil, 7) || extendOld(s, "other/k", 7, 1, true) != Extended {
+		t.Error("the real holder of the token cannot come back")
+	}
+}
+
+func TestReadersAreGrantedWhenAPlaceReturnsToTheirQuota(t *testing.T) {
+	for _, where := range []string{"this shard", "another shard", "a reload"} {
+		s := newShard(10, 100, 100)
+		q := withQuota(s, quota.Limits{Holds: 2, Waiters: 5})
+		writer, other := expect(t, s, start, attempt("q/k"), Granted), expect(t, s, start, attempt("q/other"), Granted)
+		reader := attempt("q/k")
+		reader.Limit = codec.LimitShared
+		expect(t, s, start, reader, Parked)
+		expect(t, s, start, reader, Parked)
+		releases(t, s, start, "q/k", writer, true)
+		s.Advance(start.Add(time.Millisecond))
+		switch where {
+		case "this shard":
+			releases(t, s, start.Add(time.Millisecond), "q/other", other, true)
+			expect(t, s, start.Add(time.Millisecond), attempt("q/newcomer"), BusyQuota)
+		case "another shard":
+			q.Holds.Add(-1)
+		default:
+			withQuota(s, quota.Limits{Holds: 3, Waiters: 5})
+		}
+		if next := s.Next(); next < start.Add(10*time.Millisecond) {
+			s.Advance(max(next, start.Add(time.Millisecond)))
+		}
+		if checkState(t, s); s.Waiters() != 0 || s.Next() < start.Add(time.Second) {
+			t.Errorf("%s: %d readers wait, and the shard wakes after %v", where, s.Waiters(), s.Next().Sub(start))
+		}
+	}
+}
