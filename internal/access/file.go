@@ -23,6 +23,9 @@ const (
 
 	// maxSecrets bounds the time of a handshake, which tries each on an event loop.
 	maxSecrets = 256
+
+	// maxKeys is how many keys a valid file can have, if each field is written as users.NAME.FIELD.
+	maxKeys = 3 * (3*maxSecrets + 2*quota.MaxPrefixes)
 )
 
 var userName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
@@ -50,6 +53,9 @@ func (f *File) Load(admin *auth.Secrets) (*Policy, error) {
 func (f *File) load(admin *auth.Secrets) (*Policy, error) {
 	text, err := credentials.ReadText(f.Path, maxFile)
 	if err != nil {
+		return nil, err
+	}
+	if err := checkKeyCount(text); err != nil {
 		return nil, err
 	}
 	root := table{text: text}

@@ -52,6 +52,34 @@ func lineOf(text []byte, path []string) (line int) {
 	return line
 }
 
+// checkKeyCount refuses a file whose decoding would be slow: the time grows with the square of its
+// keys. Each part of a dotted key counts. Mistakes of syntax are left to the decoder.
+func checkKeyCount(text []byte) error {
+	var parser unstable.Parser
+	keys := 0
+	var count func(*unstable.Node) error
+	count = func(n *unstable.Node) error {
+		if n.Kind == unstable.Key {
+			if keys++; keys > maxKeys {
+				return fmt.Errorf("line %d: more than %d keys: a file may have at most %d secrets and %d quotas",
+					parser.Shape(n.Raw).Start.Line, maxKeys, maxSecrets, quota.MaxPrefixes)
+			}
+		}
+		for children := n.Children(); children.Next(); {
+			if err := count(children.Node()); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	for parser.Reset(text); parser.NextExpression(); {
+		if err := count(parser.Expression()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (t table) allow(fields ...string) error {
 	for _, field := range slices.Sorted(maps.Keys(t.fields)) {
 		if !slices.Contains(fields, field) {
