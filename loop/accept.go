@@ -242,6 +242,9 @@ func (l *loop) open(s *session) {
 	}
 	l.attach(s)
 	l.srv.connections.add(s, l.srv.at(s.accepted))
+	if s.trusted && l.srv.sharing.rules.Load() != nil {
+		l.joinTeam(s, newTeam(len(l.srv.loops)))
+	}
 	if s.tls != nil {
 		s.tls.pipe.spare = &l.spare
 	}

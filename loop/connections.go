@@ -42,11 +42,13 @@ func (c *Connection) Label() string {
 // ended while a lease of theirs could still last. So a shard keeps a number alone. Its
 // methods are for any goroutine; of requests, only a connection's first hello calls one.
 type connections struct {
-	mu       sync.Mutex
-	last     uint32
-	byNumber map[uint32]Connection
-	byClient map[string]uint32 // by client id: its last connection that byNumber has
-	ended    []uint32          // in this order
+	mu        sync.Mutex
+	last      uint32
+	byNumber  map[uint32]Connection
+	byClient  map[string]uint32   // by client id: its last connection that byNumber has
+	ended     []uint32            // in this order
+	aliases   map[uint32]alias    // by numbers that no connection has (callers.go)
+	aliasesOf map[uint32][]uint32 // by the number of their connection
 }
 
 // maxEnded is how many ended connections are known. Of a holder beyond them, operators see
@@ -66,11 +68,16 @@ func (c *connections) add(s *session, started time.Time) {
 	if c.byNumber == nil {
 		c.byNumber, c.byClient = map[uint32]Connection{}, map[string]uint32{}
 	}
+	s.number = c.nextNumber()
+	s.holder = s.number
+	c.byNumber[s.number] = Connection{Number: s.number, Addr: s.addr, Name: name, Started: started}
+}
+
+func (c *connections) nextNumber() uint32 {
 	if c.last++; c.last == 0 {
 		c.last = 1
 	}
-	s.number = c.last
-	c.byNumber[s.number] = Connection{Number: s.number, Addr: s.addr, Name: name, Started: started}
+	return c.last
 }
 
 // end takes note that s has ended. If s was granted no key, it is forgotten.
@@ -95,6 +102,10 @@ func (c *connections) forget(number uint32) {
 	if id := c.byNumber[number].Client.ID(); c.byClient[id] == number {
 		delete(c.byClient, id)
 	}
+	for _, one := range c.aliasesOf[number] {
+		delete(c.aliases, one)
+	}
+	delete(c.aliasesOf, number)
 	delete(c.byNumber, number)
 }
 
@@ -122,29 +133,38 @@ func (c *connections) setSecret(s *session, secret *auth.Secrets) {
 	c.byNumber[s.number] = one
 }
 
-// current returns the connection that stands for a holder now: its client may have reconnected.
-func (c *connections) current(granted uint32, client replica.Client) uint32 {
-	if client == "" {
-		return granted
-	}
+// current returns the connection that stands for a holder now, as its client may have reconnected,
+// and the holder's user, if that is known.
+func (c *connections) current(granted uint32, client replica.Client) (number uint32, user string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if one, known := c.byNumber[granted]; known && one.Ended.IsZero() {
-		return granted
+	one, known := c.findLocked(granted)
+	if known && (one.Ended.IsZero() || client == "") {
+		return one.Number, one.User
 	}
-	return cmp.Or(c.byClient[client.ID()], granted)
+	number = cmp.Or(c.byClient[client.ID()], one.Number, granted)
+	return number, cmp.Or(one.User, c.byNumber[number].User)
 }
 
 // find returns the connection with a number, if it is still known.
 func (c *connections) find(number uint32) (Connection, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.findLocked(number)
+}
+
+func (c *connections) findLocked(number uint32) (Connection, bool) {
+	if a, ok := c.aliases[number]; ok {
+		one := c.byNumber[a.connection]
+		one.User = a.user
+		return one, true
+	}
 	one, known := c.byNumber[number]
 	return one, known
 }
 
 // Connection returns the connection with a number: one that lives, or one that ended while
-// it may still hold a lock.
+// it may still hold a lock. For the number in a shard.Note of the HTTP API, User is the caller's.
 func (srv *Server) Connection(number uint32) (Connection, bool) { return srv.connections.find(number) }
 
 // at is the time of day of an instant; zero for 0.

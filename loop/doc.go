@@ -24,7 +24,8 @@
 // session.go has the states of a session, and ends.go the table of all ways in which
 // one ends. accept.go, tlshandshake.go and greeting.go make sessions of connections, tls.go stands
 // between the socket and the frames. lane.go bounds releases, limits.go has all
-// constants with their reasons, socket.go the system calls.
+// constants with their reasons, socket.go the system calls. users.go, shares.go, surplus.go and
+// callers.go apply ACCESS_FILE.
 //
 // Cluster mode is the type member (member.go, leadership.go). On a single node it is
 // nil and does nothing. In the same way the type keeper (keeper.go, storing.go, restart.go) is nil on a server

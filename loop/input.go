@@ -37,6 +37,7 @@ func (l *loop) handleInput(s *session) {
 	default:
 		l.now = l.srv.clock() // as in receive: a request may have been sent after this turn began
 		l.receive()           // the client may have seen the end of a key set whose mail is still here
+		s.heard = l.now
 		l.takeRead(s, n)
 	}
 }
@@ -73,7 +74,7 @@ func (l *loop) takeInput(s *session, b []byte) {
 		_, _ = s.rest.Write(b[used:])
 		begun = true
 	}
-	if s.state == authenticating {
+	if s.state == authenticating || s.surplus {
 		return // it has its own deadline
 	}
 	// A frame that was begun has 5 s, from its first byte (§1.6).

@@ -7,6 +7,9 @@ package loop
 // takeReleasePlace reports whether there was a place. Without one s is put on the
 // list of sessions that wait.
 func (l *loop) takeReleasePlace(s *session) bool {
+	if s.team != nil {
+		return l.takeShare(s, releasePlace)
+	}
 	return l.srv.budgets.Releases.TryTake() || l.awaitReleasePlace(s)
 }
 
@@ -24,10 +27,15 @@ func (l *loop) awaitReleasePlace(s *session) bool {
 	return false
 }
 
-// freeReleasePlaces gives places back and wakes the loops whose sessions wait for
-// one. Usually no session waits, and this costs one load.
+// freeReleasePlaces gives places back.
 func (srv *Server) freeReleasePlaces(n int) {
 	srv.budgets.Releases.Give(n)
+	srv.wakeForPlaces()
+}
+
+// wakeForPlaces wakes the loops whose sessions wait for a place. Usually no session waits,
+// and this costs one load.
+func (srv *Server) wakeForPlaces() {
 	if !srv.laneAwaited.Load() {
 		return
 	}

@@ -87,6 +87,26 @@ const (
 	publishWait = 250 * time.Millisecond
 )
 
+// The division among teams (shares.go, surplus.go).
+const (
+	// turnPlaces is how many places a session takes in its turn, and passSessions how many sessions a
+	// loop resumes in one pass. Both are small, so that every connection gets replies with each commit.
+	turnPlaces, passSessions = 4, 8
+
+	// maxSurplus is how many connections of a user may at once try to replace another, and
+	// surplusTime how long each has for its hellos.
+	maxSurplus  = 16
+	surplusTime = 2 * time.Second
+
+	// silentAfter is when a connection counts as dead, if its client opens another. Clients that wait
+	// for a reply ping every second.
+	silentAfter = 1500 * time.Millisecond
+)
+
+// shareLevels are the uses of a budget up to which teams take places, and their first place. For
+// acquires these are the levels at which admission reopens, and the last at which it is open (§7.4).
+var shareLevels = [places]struct{ ceiling, reserve int }{acquirePlace: {3071, 3686}, releasePlace: {448, 512}}
+
 // Hard caps and ranges of the settings (§7, operations).
 const (
 	MaxLoops           = 256

@@ -24,6 +24,7 @@ type Lock struct {
 	GaveUp       time.Time // without a queue: when a client last gave up; zero: none has
 
 	Name     string   // that the holder gave itself
+	User     string   // of ACCESS_FILE, also over HTTP; empty: none, or not known after a failover
 	Set      []string // all keys, if the key belongs to a set
 	Limit    int      // of a shared key, where codec.LimitShared stands for readers; else 0
 	Holders  int      // of a shared key; else 0
@@ -38,7 +39,8 @@ type Waiting struct {
 	Since      time.Time
 	Ends       time.Time
 	Name       string
-	Limit      int // above 1 for a shared hold
+	Limit      int    // above 1 for a shared hold
+	User       string // as in Lock
 }
 
 // Locks calls f for every held key, once for each holder, on the goroutine of the caller. Each loop is asked for
@@ -84,7 +86,7 @@ func (srv *Server) Waiters(ctx context.Context, f func(key string, w *Waiting)) 
 				return err
 			}
 			for i, key := range keys {
-				f(key, &piece[i])
+				f(key, srv.resolve(&piece[i]))
 			}
 		}
 	}
@@ -92,7 +94,13 @@ func (srv *Server) Waiters(ctx context.Context, f func(key string, w *Waiting)) 
 }
 
 func (srv *Server) waitingOf(w *shard.Waiting) Waiting {
-	return Waiting{w.Owner, w.Connection, srv.at(w.Since), srv.at(w.Deadline), w.Name, w.Limit}
+	return Waiting{w.Owner, w.Connection, srv.at(w.Since), srv.at(w.Deadline), w.Name, w.Limit, ""}
+}
+
+// resolve fills in the user, and the connection that an HTTP user's number stands for. It takes a mutex, so no loop calls it.
+func (srv *Server) resolve(w *Waiting) *Waiting {
+	w.Connection, w.User = srv.connections.current(w.Connection, "")
+	return w
 }
 
 // Lock returns a held key and the first of its waiters, up to a number of them.
@@ -111,6 +119,9 @@ func (srv *Server) Lock(ctx context.Context, key string, waiters int) (lock Lock
 		seen.hold.Set = bytes.Clone(seen.hold.Set)
 	}); err != nil || !seen.held {
 		return Lock{}, nil, false, err
+	}
+	for i := range seen.queue {
+		srv.resolve(&seen.queue[i])
 	}
 	seen.hold.Key = []byte(key)
 	return srv.lockOf(&seen.hold), seen.queue, true, nil
@@ -138,11 +149,12 @@ func (srv *Server) Holders(ctx context.Context, key string, most int) ([]Lock, e
 
 func (srv *Server) lockOf(h *shard.Hold) Lock {
 	lock := Lock{
-		Key: h.Key, Token: h.Token, Owner: h.Owner, OwnerLost: h.OwnerLost, Connection: srv.connections.current(h.Connection, h.Client),
+		Key: h.Key, Token: h.Token, Owner: h.Owner, OwnerLost: h.OwnerLost,
 		Granted: srv.at(h.Granted), Ends: srv.at(h.Deadline),
 		Waiters: h.Waiters, WaitingSince: srv.at(h.WaitingSince), GaveUp: srv.at(h.GaveUp),
 		Name: h.Client.Name(), Limit: h.Limit, Holders: h.Holders, Kept: h.Kept, Reserved: h.Reserved,
 	}
+	lock.Connection, lock.User = srv.connections.current(h.Connection, h.Client)
 	if h.Set != nil {
 		lock.Set = strings.Split(string(h.Set), " ")
 	}

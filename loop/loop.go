@@ -50,13 +50,15 @@ type loop struct {
 	storing   storing
 	adoptions adoptions
 
+	shareTurns shareTurns
+
 	// Other loops.
 	outboxes     []*batch // by loop; nil when there is nothing to send
 	outgoing     []int    // loops with an outbox
 	mail         mailbox  // any goroutine
 	receiving    bool     // mail is out of the mailbox, and not all of it is handled
 	lane         []*session
-	waitsForLane atomic.Bool // any goroutine: lane may not be empty
+	waitsForLane atomic.Bool // any goroutine: lane or shareTurns may not be empty
 
 	// Its thread.
 	thread    atomic.Pointer[thread] // any goroutine

@@ -6,7 +6,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/internal/invariants"
 	"ticketing.example/shard"
@@ -59,7 +58,7 @@ func (l *loop) ask(s *session, r *request) bool {
 		return false
 	}
 	m := &r.message
-	m.task, m.outcome, m.place, m.session, m.connection, m.client = fromClient, 0, noPlace, s.id, s.number, s.client
+	m.task, m.outcome, m.place, m.session, m.connection, m.client = fromClient, 0, noPlace, s.id, s.holder, s.client
 	server := l.neighbour(r.dst)
 	atOnce := server != nil && !l.member.withholds() && m.set() == nil // answered before anything else happens: never in flight
 	switch {
@@ -70,6 +69,8 @@ func (l *loop) ask(s *session, r *request) bool {
 	case !l.member.leads():
 		l.endSession(s, EndMoved)
 		return true
+	case s.surplus:
+		return l.askSurplus(s, m)
 	case s.user != nil && (s.user.Prefixes.Find(m.Keys) < 0 || m.set() != nil) && s.denies(m):
 		return l.deny(s, m)
 	case m.Verb == codec.VerbAcquire:
@@ -83,7 +84,11 @@ func (l *loop) ask(s *session, r *request) bool {
 				return false
 			}
 		}
-		if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
+		if s.team != nil && !s.team.getsBusy {
+			if !atOnce && !l.takeShare(s, acquirePlace) {
+				return false
+			}
+		} else if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
 			l.busyInFlight++
 			return l.answerNow(s, m, codec.StatusBusy)
 		}
@@ -97,8 +102,7 @@ func (l *loop) ask(s *session, r *request) bool {
 		return l.handleHello2(s, m)
 	case m.Verb == codec.VerbHello:
 		l.identify(s, m.Keys)
-		m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
-		return l.answerNow(s, m, codec.StatusWelcome)
+		return l.welcome(s, m)
 	case m.Verb == codec.VerbMaxHold:
 		m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
 		return l.answerNow(s, m, codec.StatusExtended)
@@ -125,11 +129,26 @@ func (l *loop) ask(s *session, r *request) bool {
 
 // identify takes the client id and the name of a hello.
 func (l *loop) identify(s *session, hello []byte) {
-	id, name, _ := codec.ParseHello(hello)
-	first := s.client == ""
-	if s.client = replica.NewClient(id, name); first {
-		l.srv.connections.identify(s)
+	client := s.clientOf(hello)
+	if s.trusted && l.attribute(s, client) {
+		return
 	}
+	first := s.client == ""
+	if s.client = client; first {
+		l.register(s)
+	}
+}
+
+// register makes s known by the id of its first hello.
+func (l *loop) register(s *session) {
+	if l.srv.connections.identify(s); s.user != nil {
+		s.team.clients.add(s)
+	}
+}
+
+func (l *loop) welcome(s *session, m *message) bool {
+	m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
+	return l.answerNow(s, m, codec.StatusWelcome)
 }
 
 // answerNow answers a request that no shard has to decide.
@@ -167,7 +186,9 @@ func (l *loop) answer(m *message) {
 	if invariants.Debug {
 		l.checkAnswer(m)
 	}
-	l.vacated[m.place]++
+	if l.vacated[m.place]++; m.place != noPlace && l.slots[m.session.Slot].team != nil {
+		l.returnShare(m.session.Slot, m.place)
+	}
 	s := l.lookup(m.session)
 	if s == nil || s.state >= flushing {
 		if m.outcome == shard.Granted {
@@ -220,6 +241,7 @@ func (l *loop) notExecuted(s *session) codec.Status {
 func (l *loop) returnPlaces() {
 	if n := l.vacated[acquirePlace]; n > 0 {
 		l.srv.budgets.Acquires.Give(n)
+		l.srv.wakeForPlaces()
 	}
 	if n := l.vacated[releasePlace]; n > 0 {
 		l.srv.freeReleasePlaces(n)

@@ -49,25 +49,30 @@ type session struct {
 	id     shard.Session // slot on its loop, and generation of the slot
 	fd     int           // -1 once it is closed
 	number uint32        // for operators (connections.go)
+	holder uint32        // the number that its holds and waits get: its own, or that of an HTTP user
 	addr   netip.AddrPort
 	client replica.Client // of its last hello
 	tenure *tenure        // nil below level 2
 
 	user     *access.User // nil: it may use all keys
 	identity *identity    // nil without ACCESS_FILE
+	team     *team        // nil: it has no share of its own
+	callers  *callers     // of the HTTP API; nil until it names a user
 
-	state      state
-	wire       codec.Wire
-	end        EndReason // why the session ends; the first reason counts
-	pause      pause
-	watched    watched
-	doubt      doubt // only in a cluster
-	waits      bool  // has asked to wait, and may stand in queues
-	dismissed  bool  // its waiters are being answered, because the server shuts down
-	trusted    bool  // of this process: it needs no secret
-	granted    bool  // was granted a key, and may hold one
-	touched    bool  // on the loop's list of sessions to look at
-	backlogged bool  // in the loop's backlog
+	state       state
+	wire        codec.Wire
+	end         EndReason // why the session ends; the first reason counts
+	pause       pause
+	watched     watched
+	doubt       doubt // only in a cluster
+	waits       bool  // has asked to wait, and may stand in queues
+	dismissed   bool  // its waiters are being answered, because the server shuts down
+	trusted     bool  // of this process: it needs no secret
+	granted     bool  // was granted a key, and may hold one
+	touched     bool  // on the loop's list of sessions to look at
+	backlogged  bool  // in the loop's backlog
+	awaitsShare bool  // in a line of its team (shares.go)
+	surplus     bool  // beyond max_connections (surplus.go)
 
 	asked     int32         // requests that a shard has and that are not answered
 	storing   int32         // of them, those that wait for the disk
@@ -76,6 +81,7 @@ type session struct {
 	timer     lease.Timer   // of the state, or of a begun frame
 	since     lease.Instant // when the state began; flushing: when the end did
 	accepted  lease.Instant
+	heard     lease.Instant                               // when it was last read
 	nonce     [max(auth.NonceSize, auth.V3NonceSize)]byte // of the greeting
 
 	rest elastic.RingBuffer // input that is not a whole frame, or that has to wait
@@ -88,7 +94,7 @@ type pause uint8
 
 const (
 	running       pause = iota
-	untilRead           // 256 replies are due: until the client has read some
+	untilRead           // 256 replies are due: until the client has read some. Or its team has used its share
 	untilRelease        // the release lane is full (lane.go)
 	untilReplaced       // the former connection of its channel is being closed (channels.go)
 	untilWritten        // the disk does not know of so long a lease yet (keeper.go)
@@ -143,8 +149,7 @@ func (s *session) isFull() bool {
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
 		due -= int(s.storing)
 	}
-	return due >= maxDue || s.asked > s.storing && s.user != nil && s.identity.exceedsShare(int(s.asked-s.storing)) ||
-		s.tls != nil && s.tls.pipe.out != nil && len(s.tls.pipe.out.B) > keptOutput
+	return due >= maxDue || s.awaitsShare || s.tls != nil && s.tls.pipe.out != nil && len(s.tls.pipe.out.B) > keptOutput
 }
 
 // setDeadline sets the timer of s, in place of the one it had.
@@ -164,6 +169,8 @@ func (l *loop) clearDeadline(s *session) {
 // distinguishes messages for this session from messages for an earlier one.
 type slot struct {
 	session *session
+	team    *team // of the session, also after its end
+	owed    int32 // places that count against that team
 	gen     uint16
 }
 
@@ -178,7 +185,7 @@ func (l *loop) attach(s *session) {
 		l.slots = append(l.slots, slot{})
 	}
 	l.slots[i].gen++
-	l.slots[i].session = s
+	l.slots[i].session, l.slots[i].team = s, nil
 	s.id = shard.Session{Slot: i, Loop: uint16(l.idx), Gen: l.slots[i].gen}
 	for s.fd >= len(l.sockets) {
 		l.sockets = append(l.sockets, nil)
@@ -190,7 +197,9 @@ func (l *loop) attach(s *session) {
 // detach frees the slot of s. Messages that still name s find nothing.
 func (l *loop) detach(s *session) {
 	l.slots[s.id.Slot].session = nil
-	l.freeSlots = append(l.freeSlots, s.id.Slot)
+	if l.slots[s.id.Slot].owed == 0 { // else returnShare frees it
+		l.freeSlots = append(l.freeSlots, s.id.Slot)
+	}
 	l.sockets[s.fd], l.thread.Load().byFD[s.fd] = nil, nil
 	l.sessions--
 }

@@ -102,7 +102,7 @@ func (l *loop) remove(s *session) {
 		l.do(func() { l.srv.channels.leave(t) })
 	}
 	if s.user != nil {
-		s.identity.connections.Add(-1)
+		s.leaveUser()
 	}
 	l.ended[s.end]++
 	l.placed.Add(-1)
@@ -149,7 +149,11 @@ func (l *loop) handleDeadline(s *session) {
 	case authenticating:
 		l.endSession(s, EndHandshakeTimeout)
 	case fresh, open:
-		l.endSession(s, EndBadRequest)
+		if s.surplus {
+			l.refuseSurplus(s)
+		} else {
+			l.endSession(s, EndBadRequest)
+		}
 	case ending:
 		if s.asked == 0 { // else an answer could make the last frame untrue (§6.4)
 			l.appendLastFrame(s)

@@ -86,7 +86,7 @@ func (l *loop) awaitDisk(m *message) bool {
 	u := unwritten{message: *m}
 	if m.task == fromClient && (m.outcome == shard.Extended || m.outcome == shard.Released && !l.srv.keeper.failing.Load()) {
 		for i, c := range slices.Backward(l.shard.Changes()) {
-			if c.Token == m.Token {
+			if c.Token == m.Token && bytes.Equal(c.Keys, m.Keys) {
 				u.change, u.number = c, l.storing.submitted+uint64(i)+1
 				break
 			}
@@ -115,11 +115,12 @@ func (l *loop) submitChanges() {
 // takeBack refuses the extensions that the disk does not cover. One that shortens a lease stands,
 // because a write that seems to have failed may yet store it.
 func (l *loop) takeBack(all []unwritten) {
-	covered := map[uint64]lease.Instant{} // by token
+	covered := map[holdID]lease.Instant{}
 	for i := range all {
 		c := &all[i].change
-		until := cmp.Or(covered[c.Token], c.Former)
-		if covered[c.Token] = min(until, c.Deadline); c.Deadline > until {
+		id := holdID{c.Token, string(c.Keys)}
+		until := cmp.Or(covered[id], c.Former)
+		if covered[id] = min(until, c.Deadline); c.Deadline > until {
 			all[i].outcome = shard.NotStored
 		}
 	}

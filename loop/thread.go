@@ -103,6 +103,9 @@ func (t *thread) answerCall(l *loop) {
 	}
 	t.enlist(l, t.srv.clock())
 	l.run(l.resumeReleases)
+	if l.shareTurns.due.Len() > 0 {
+		l.run(l.serveShares)
+	}
 	for n := min(l.backlog.Len(), t.settlesPerTurn()); n > 0; n-- {
 		s := l.backlog.Pop()
 		s.backlogged = false

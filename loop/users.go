@@ -3,6 +3,7 @@ package loop
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"log/slog"
 	"sync"
@@ -10,10 +11,10 @@ import (
 	"time"
 
 	"ticketing.example/auth"
+	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/quota"
-	"ticketing.example/shard"
 )
 
 // rules are ACCESS_FILE as a server applies it. Only their counters change.
@@ -21,6 +22,7 @@ type rules struct {
 	*access.Policy
 	quotas      *quota.Table
 	connections map[string]*quota.Counter // by user; a reload keeps them
+	teams       map[string]*team          // likewise; "" is AUTH_SECRET, while there are users
 }
 
 // sharing is the part of a server that lets several teams use it.
@@ -34,21 +36,26 @@ type sharing struct {
 // identity is what the secret of a session stands for.
 type identity struct {
 	*access.Login
-	connections *quota.Counter   // of its user, this one among them; nil for AUTH_SECRET
-	inFlight    *shard.Admission // of all acquires
+	connections *quota.Counter // of its user; nil for AUTH_SECRET
+	counted     bool           // this one is among them
+	clientID    string         // in teamClients; empty: it is not there
 }
 
 // newRules takes over the counters of the present ones.
 func (srv *Server) newRules(p *access.Policy) *rules {
 	former := cmp.Or(srv.sharing.rules.Load(), &rules{})
-	r := &rules{p, former.quotas.With(p.Quotas), map[string]*quota.Counter{}}
+	r := &rules{p, former.quotas.With(p.Quotas), map[string]*quota.Counter{}, map[string]*team{}}
 	for _, u := range p.Users {
 		r.connections[u.Name] = cmp.Or(former.connections[u.Name], new(quota.Counter))
 		r.connections[u.Name].SetLimit(u.MaxConnections)
+		for _, name := range []string{u.Name, ""} {
+			if r.teams[name] = cmp.Or(r.teams[name], former.teams[name]); r.teams[name] == nil {
+				r.teams[name] = newTeam(srv.cfg.Loops)
+				r.teams[name].getsBusy = name == ""
+			}
+		}
 	}
-	for _, gap := range p.Gaps(srv.cfg.MaxKeys, srv.cfg.MaxTotalWaiters, srv.cfg.MaxConnections) {
-		srv.log.Warn("ACCESS_FILE does not isolate its users: lower its limits, or raise the server's", "reason", gap)
-	}
+	p.Warn(srv.log, access.Limits{Keys: srv.cfg.MaxKeys, Waiters: srv.cfg.MaxTotalWaiters, Connections: srv.cfg.MaxConnections})
 	return r
 }
 
@@ -93,7 +100,7 @@ func (srv *Server) Quotas() *quota.Table {
 }
 
 // authenticate runs a step of the handshake, and binds s to the user of the accepted secret. If
-// that user has too many connections, it closes s and returns NeedMore.
+// that user has too many connections and s can replace none, it closes s and returns NeedMore.
 func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verdict)) (int, auth.Verdict) {
 	r := l.srv.sharing.rules.Load()
 	if r == nil || r.Secrets == nil {
@@ -103,19 +110,22 @@ func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verd
 	if verdict != auth.Accepted {
 		return n, verdict
 	}
-	id := &identity{Login: login, inFlight: l.srv.budgets.Acquires}
-	if u := login.User; u != nil {
-		if id.connections = r.connections[u.Name]; !id.connections.Take() {
-			l.srv.logLimited(&l.srv.sharing.crowd, slog.LevelWarn, "connection refused: the user has reached max_connections",
-				"user", u.Name, "limit", u.MaxConnections, "client", s.addr.String())
-			l.srv.refused.Add(1)
-			l.endSession(s, EndReset)
+	l.srv.connections.setSecret(s, login.Secret())
+	s.identity, s.user = &identity{Login: login}, login.User
+	if s.user == nil {
+		l.joinTeam(s, r.teams[""])
+		return n, verdict
+	}
+	l.joinTeam(s, r.teams[s.user.Name])
+	s.identity.connections = r.connections[s.user.Name]
+	if s.identity.counted = s.identity.connections.Take(); !s.identity.counted {
+		if s.surplus = !s.wire.FailsPerRequest() && s.team.clients.takeSurplus(); !s.surplus {
+			l.refuseSurplus(s)
 			return 0, auth.NeedMore
 		}
-		l.srv.connections.setUser(s, u.Name)
+		l.setDeadline(s, l.now.Add(surplusTime))
 	}
-	l.srv.connections.setSecret(s, login.Secret())
-	s.identity, s.user = id, login.User
+	l.srv.connections.setUser(s, s.user.Name)
 	return n, verdict
 }
 
@@ -144,12 +154,28 @@ func (srv *Server) usesOldSecret(c *Connection) bool {
 	return secret != nil && cmp.Or(srv.sharing.rules.Load(), &rules{}).IsOld(secret, srv.secrets.Load())
 }
 
-// exceedsShare reports whether a session of a user must wait for some of its answers. Once a
-// quarter of the budget of acquires is in flight, each user gets one more quarter, spread
-// over its connections. Otherwise one user's pipelines would make the server busy for all.
-func (id *identity) exceedsShare(asked int) bool {
-	quarter := id.inFlight.Limit() / 4
-	return asked*id.connections.Used() > quarter && id.inFlight.Used() > quarter
+// leaveUser gives back what a session that has ended had of its user.
+func (s *session) leaveUser() {
+	if s.identity.clientID != "" {
+		s.team.clients.remove(s)
+	}
+	if s.identity.counted {
+		s.identity.connections.Add(-1)
+	} else if s.surplus {
+		s.team.clients.giveSurplus()
+	}
+}
+
+// clientOf returns the client that a hello names. The id of a user's client is hashed with the
+// user's name. So no user can state an id that reaches another's channels, waiters or holds.
+func (s *session) clientOf(hello []byte) replica.Client {
+	id, name, _ := codec.ParseHello(hello)
+	if s.user != nil {
+		var text [128]byte
+		sum := sha256.Sum256(append(append(text[:0], id[:]...), s.user.Name...))
+		copy(id[:], sum[:])
+	}
+	return replica.NewClient(id, name)
 }
 
 // concernsNoLock reports whether a request is one that clients send with keys of their own (E12.3).

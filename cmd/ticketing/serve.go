@@ -134,6 +134,9 @@ func (c *serveCmd) Run(ctx context.Context, p *process, command *kong.Context) e
 				return err
 			}
 		}
+		if s := &cfg.Server; s.Access != nil {
+			s.Access.Warn(log, access.Limits{Keys: s.MaxKeys, Waiters: s.MaxTotalWaiters, Connections: s.MaxConnections})
+		}
 		_, err := fmt.Fprintln(p.stdout, "ok: settings, files and limits are as they should be")
 		return err
 	}

@@ -23,8 +23,9 @@ type Policy struct {
 	// say that a secret is required. Only Authenticate and Bearer say what it allows.
 	Secrets *auth.Secrets
 
-	logins []*Login
-	byHash map[[sha256.Size]byte]*Login
+	quotaPrefixes quota.Prefixes
+	logins        []*Login
+	byHash        map[[sha256.Size]byte]*Login
 }
 
 // User is who a secret stands for. A nil User is AUTH_SECRET, which may use all keys.
@@ -33,6 +34,9 @@ type User struct {
 	MaxConnections int // per node; quota.Unlimited if the file has none
 	Prefixes       quota.Prefixes
 }
+
+// UserHello is the client id of a hello in which the HTTP API names the user of its next requests (E12.6).
+var UserHello = [codec.ClientIDSize]byte([]byte("ticketing/user/1"))
 
 // Login is one accepted secret.
 type Login struct {
@@ -114,24 +118,4 @@ func (p *Policy) Fingerprint() auth.Secret {
 	slices.Sort(lines)
 	sum := sha256.Sum256(append(p.Secrets.Fingerprint(), strings.Join(slices.Compact(lines), "\n")...))
 	return sum[:]
-}
-
-// Gaps says where the limits of the file do not keep one user from exhausting those of the server.
-func (p *Policy) Gaps(maxKeys, maxWaiters, maxConnections int) (gaps []string) {
-	var holds, waiters, connections int
-	for _, l := range p.Quotas {
-		holds, waiters = holds+l.Holds%quota.Unlimited, waiters+l.Waiters%quota.Unlimited
-	}
-	for _, u := range p.Users {
-		connections += u.MaxConnections % quota.Unlimited
-	}
-	for _, c := range []struct {
-		field     string
-		sum, room int
-	}{{"holds", holds, (maxKeys*9 - 1) / 10}, {"waiters", waiters, (maxWaiters*9 - 1) / 10}, {"max_connections", connections, maxConnections}} {
-		if c.sum > c.room {
-			gaps = append(gaps, fmt.Sprintf("%s add up to %d, and the server has room for %d", c.field, c.sum, c.room))
-		}
-	}
-	return gaps
 }

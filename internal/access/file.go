@@ -6,8 +6,10 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -78,6 +80,7 @@ func (f *File) load(admin *auth.Secrets) (*Policy, error) {
 	if len(p.Users)+len(p.Quotas) == 0 { // as a file is while an editor writes it
 		return nil, errors.New(`it is empty: must have a table [users.NAME] or [quotas."PREFIX"]`)
 	}
+	p.quotaPrefixes = quota.NewPrefixes(slices.Collect(maps.Keys(p.Quotas)))
 	var all [][]byte
 	for _, l := range p.logins {
 		secret, _ := l.secret.First()

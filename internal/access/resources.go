@@ -1,0 +1,153 @@
+package access
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+
+	"ticketing.example/internal/quota"
+)
+
+// Resource is a bounded resource or a shared table of a server.
+type Resource struct {
+	Name    string
+	Part    Part
+	Divided string // how; docs/operating/share.md repeats it
+	Shared  bool   // it is not divided, and Divided says what follows from that
+
+	gaps func(*Policy, Limits) []string // nil: no file can get it wrong
+}
+
+// Part is where a Resource is. The tests of that package have a case for each that is divided.
+type Part uint8
+
+// The parts.
+const (
+	Loops   Part = iota // package loop, with its shards
+	Gateway             // internal/gateway, and its tunnel to the leader
+)
+
+// Limits are the server's own.
+type Limits struct{ Keys, Waiters, Connections int }
+
+// Resources is the list of all. Whoever adds a limit or a table that requests reach adds a row.
+var Resources = []Resource{
+	{Name: "active keys", Divided: "by the quota `holds`", gaps: holdGaps},
+	{Name: "holds that come back after a crash", Divided: "by the quota `holds`; stored and replicated holds always load"},
+	{Name: "waiters", Divided: "by the quota `waiters`", gaps: waiterGaps},
+	{Name: "connections", Divided: "by `max_connections`", gaps: connectionGaps},
+	{Name: "acquires in flight", Divided: "per user, served in turn"},
+	{Name: "releases in flight", Divided: "per user, served in turn; extensions, cancels and inspects count too"},
+	{Name: "client ids", Divided: "per user, and with them channels and cancels"},
+	{Name: "tables by token", Divided: "by key, so a token of another user's key means nothing"},
+	{Name: "the queue of a key", Shared: true, Divided: "`MAX_WAITERS` is for all users of that key"},
+	{Name: "handshakes", Shared: true, Divided: "the user is not known yet. They count against `MAX_CONNECTIONS` for up to 10 s"},
+	{Name: "CPU, disk and tokens", Shared: true, Divided: "connections are read in turn, and one commit serves all"},
+	{Name: "the pause after a crash", Shared: true, Divided: "the longest lease of any user sets its length, up to 250 s"},
+	{Name: "closed connections", Shared: true, Divided: "the last 16,384 are remembered, only to show operators a holder's address and user"},
+
+	{Part: Gateway, Name: "HTTP waits", Divided: "by the quota `waiters`; without one, per user, out of half of `MAX_TOTAL_WAITERS`"},
+	{Part: Gateway, Name: "HTTP connections", Divided: "per user while a request is in progress; idle ones are closed to make room"},
+	{Part: Gateway, Name: "HTTP bodies above 4 KiB", Divided: "per user"},
+	{Part: Gateway, Name: "the HTTP API's connection to the leader", Divided: "a queue per user for acquires, and one for other requests"},
+	{Part: Gateway, Name: "HTTP extensions of one token", Divided: "one at a time per user"},
+	{Part: Gateway, Name: "tunnels to the leader", Shared: true, Divided: "one per member, of 32; no user can open one"},
+}
+
+// Gaps says where the limits of the file do not keep one user from exhausting those of the server.
+func (p *Policy) Gaps(maxKeys, maxWaiters, maxConnections int) (gaps []string) {
+	for _, r := range Resources {
+		if r.gaps != nil {
+			gaps = append(gaps, r.gaps(p, Limits{maxKeys, maxWaiters, maxConnections})...)
+		}
+	}
+	return gaps
+}
+
+// Warn logs the gaps, and the quotas that no user can reach.
+func (p *Policy) Warn(log *slog.Logger, server Limits) {
+	for _, gap := range p.Gaps(server.Keys, server.Waiters, server.Connections) {
+		log.Warn("ACCESS_FILE does not isolate its users: lower its limits, or raise the server's", "reason", gap)
+	}
+	for _, prefix := range slices.Sorted(maps.Keys(p.Quotas)) {
+		if len(p.Users) > 0 && !slices.ContainsFunc(p.Users, func(u *User) bool { return u.reaches(prefix) }) {
+			log.Warn("ACCESS_FILE has a quota that no user can reach: check its spelling", "prefix", prefix)
+		}
+	}
+}
+
+// reaches reports whether the user may use a key with that prefix.
+func (u *User) reaches(prefix string) bool {
+	all := u.Prefixes.All()
+	at, _ := slices.BinarySearch(all, prefix)
+	return u.Allows([]byte(prefix)) || at < len(all) && strings.HasPrefix(all[at], prefix)
+}
+
+// limitsOf returns the limits that apply to all keys with a prefix.
+func (p *Policy) limitsOf(prefix string) quota.Limits {
+	if i := p.quotaPrefixes.Find([]byte(prefix)); i >= 0 {
+		return p.Quotas[p.quotaPrefixes.All()[i]]
+	}
+	return quota.Limits{Holds: quota.Unlimited, Waiters: quota.Unlimited}
+}
+
+// BoundsWaiters reports whether quotas limit the waiters of all these keys.
+func (p *Policy) BoundsWaiters(keys []string) bool {
+	return !slices.ContainsFunc(keys, func(key string) bool { return p.limitsOf(key).Waiters == quota.Unlimited })
+}
+
+func holdGaps(p *Policy, server Limits) []string {
+	return p.quotaGaps("holds", server.Keys, func(l quota.Limits) int { return l.Holds })
+}
+
+func waiterGaps(p *Policy, server Limits) []string {
+	return p.quotaGaps("waiters", server.Waiters, func(l quota.Limits) int { return l.Waiters })
+}
+
+// quotaGaps compares with the last use at which the admission is open (§7.4).
+func (p *Policy) quotaGaps(field string, serverLimit int, limit func(quota.Limits) int) []string {
+	sum := 0
+	for _, l := range p.Quotas {
+		sum += limit(l) % quota.Unlimited
+	}
+	return p.gaps(field, sum, (serverLimit*9-1)/10, func(u *User) string {
+		for _, prefix := range u.Prefixes.All() {
+			if limit(p.limitsOf(prefix)) == quota.Unlimited {
+				return fmt.Sprintf("no quota limits the %s of user %s in %q", field, u.Name, prefix)
+			}
+		}
+		return ""
+	})
+}
+
+func connectionGaps(p *Policy, server Limits) []string {
+	sum := 0
+	for _, u := range p.Users {
+		sum += u.MaxConnections % quota.Unlimited
+	}
+	return p.gaps("max_connections", sum, server.Connections, func(u *User) string {
+		if u.MaxConnections == quota.Unlimited {
+			return fmt.Sprintf("user %s has no max_connections", u.Name)
+		}
+		return ""
+	})
+}
+
+// gaps reports a sum above the room, and the first user without a limit. A sole user needs none.
+func (p *Policy) gaps(field string, sum, room int, unlimited func(*User) string) (gaps []string) {
+	if sum > room {
+		gaps = append(gaps, fmt.Sprintf("%s add up to %d, and the server has room for %d", field, sum, room))
+	}
+	var users []string
+	for _, u := range p.Users {
+		if gap := unlimited(u); gap != "" && len(p.Users) > 1 {
+			users = append(users, gap)
+		}
+	}
+	if len(users) > 1 {
+		users[0] += fmt.Sprintf(" (%d users have this gap)", len(users))
+	}
+	return append(gaps, users[:min(1, len(users))]...)
+}

@@ -1,0 +1,187 @@
+package loop
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"ticketing.example/codec"
+	"ticketing.example/internal/access"
+)
+
+func wantNoShares(t *testing.T, srv *Server) {
+	t.Helper()
+	for name, team := range srv.sharing.rules.Load().teams {
+		eventually(t, "nothing counts against "+name, func() bool {
+			a, r := &team.shares[acquirePlace], &team.shares[releasePlace]
+			return a.used.Load()|a.waiting.Load()|r.used.Load()|r.waiting.Load() == 0
+		})
+	}
+}
+
+// commit confirms what is submitted now, and nothing later.
+func (r *heldLog) commit() {
+	for _, l := range r.srv.loops {
+		r.confirm(l)
+	}
+}
+
+func TestSharesFitTheBudgets(t *testing.T) {
+	b := startServer(t, nil).budgets
+	acquires, releases := shareLevels[acquirePlace], shareLevels[releasePlace]
+	if limit := b.Acquires.Limit(); acquires.ceiling*4 >= limit*3 || acquires.reserve*10 >= limit*9 || releases.reserve != b.Releases.Limit() {
+		t.Errorf("%+v", shareLevels)
+	}
+}
+
+func TestManyBusyUsersLeaveRoomAndAreAllServed(t *testing.T) {
+	var users []string
+	for i := range 30 {
+		users = append(users, fmt.Sprint("u", i))
+	}
+	srv, log := startLeader(t, 3, func(c *Config) { c.Access, c.Logger = policyOf(t, "", users...), nil })
+	defer log.confirmAll()
+	var busy []*peer
+	for _, user := range append(users[1:], "admin") {
+		p := logIn2(t, srv, user)
+		p.do(bytes.Repeat(codec.AppendRelease(nil, 1, "shared/"+user), 600))
+		busy = append(busy, p)
+		awaitAllPaused(t, srv)
+	}
+	before, last := srv.budgets.Releases.Used(), logIn2(t, srv, users[0])
+	last.release(1, "shared/k")
+	eventually(t, "the last user has a place", func() bool { return srv.budgets.Releases.Used() == before+1 })
+	log.confirmAll()
+	for _, p := range busy {
+		for range 600 {
+			p.want(codec.OpNotHeld)
+		}
+	}
+	wantNoShares(t, srv)
+}
+
+func TestConnectionsOfAUserAreServedInTurn(t *testing.T) {
+	srv, log := startLeader(t, 1, twoTeams(t, ""))
+	defer log.confirmAll()
+	for range 10 {
+		logIn2(t, srv, "a").do(bytes.Repeat(codec.AppendRelease(nil, 1, "a/k"), maxDue+1))
+		awaitAllPaused(t, srv)
+	}
+	late := logIn2(t, srv, "a")
+	late.release(1, "a/k")
+	awaitAllPaused(t, srv)
+	l := srv.loops[0]
+	log.commit()
+	eventually(t, "it is in the next commit", func() bool { return ask(l, func() bool { return l.slots[10].session.asked == 1 }) })
+}
+
+func TestClientsWithoutAUserStillGetBusy(t *testing.T) {
+	srv, log := startLeader(t, 1, twoTeams(t, ""))
+	defer log.confirmAll()
+	for range 15 {
+		logIn2(t, srv, "admin").do(bytes.Repeat(acquireWith(1, 0, 1, "k"), maxDue))
+	}
+	eventually(t, "admission closes", func() bool { return !srv.budgets.Acquires.Open(srv.clock()) })
+	logIn2(t, srv, "admin").do(acquireWith(1, 0, 1, "k"), codec.OpBusy)
+	b := logIn2(t, srv, "b")
+	b.do(acquireWith(1, 0, 1, "b/k"))
+	b.wantSilence(srv)
+	log.confirmAll()
+	b.want(codec.OpGranted)
+	wantNoShares(t, srv)
+}
+
+func TestLostLeadershipReturnsAllShares(t *testing.T) {
+	srv, log := startLeader(t, 3, twoTeams(t, ""))
+	for range 4 {
+		logIn2(t, srv, "a").do(bytes.Repeat(append(acquireWith(1, 5, 1, "a/k a/l"), codec.AppendRelease(nil, 1, "a/k")...), maxDue))
+		awaitAllPaused(t, srv)
+	}
+	srv.Depose(1, log.proposed("other:1"))
+	wantNoShares(t, srv)
+	wantNothingLeft(t, srv)
+}
+
+func TestClientAtMaxConnectionsReplacesItsOwn(t *testing.T) {
+	srv := startServer(t, twoTeams(t, "max_connections = 2"))
+	count := srv.sharing.rules.Load().connections["a"]
+	dead, bystander := greet(t, srv, "a", "holder", 1, 1).welcomed(), greet(t, srv, "a", "bystander", 1, 1).welcomed()
+	token := dead.token(0, 200, "a/k")
+
+	greet(t, srv, "a", "stranger", 1, 2).wantClosed()
+	greet(t, srv, "a", "holder", 1, 0).wantClosed()
+	plain := logIn(t, srv, "a")
+	_, _ = plain.Write(codec.AppendRelease(nil, token, "a/k"))
+	plain.wantClosed()
+
+	next := greet(t, srv, "a", "holder", 1, 2).welcomed()
+	dead.wantClosed()
+	next.do(codec.AppendRenew(nil, token, 200, 1, "a/k"), codec.OpExtended)
+
+	letPass(srv, silentAfter)
+	last := greet(t, srv, "a", "holder", 3, 3).welcomed() // the Go client takes a new channel for a renewal
+	next.wantClosed()
+	last.do(codec.AppendRenew(nil, token, 200, 1, "a/k"), codec.OpExtended)
+	bystander.do(codec.AppendRelease(nil, token, "a/k"), codec.OpReleased)
+	if count.Used() != 2 {
+		t.Errorf("%d connections count", count.Used())
+	}
+	last.Close()
+	bystander.Close()
+	eventually(t, "nothing is left of them", func() bool {
+		clients := &srv.sharing.rules.Load().teams["a"].clients
+		clients.mu.Lock()
+		defer clients.mu.Unlock()
+		return count.Used()+len(clients.byID)+clients.surplus == 0
+	})
+}
+
+func TestConnectionInUseIsNotReplacedFromAnotherChannel(t *testing.T) {
+	srv, log := startLeader(t, 2, twoTeams(t, "max_connections = 1"))
+	first := greet(t, srv, "a", "id", 1, 1).welcomed()
+	first.do(acquireWith(1, 0, 1, "a/k"))
+	eventually(t, "it is in flight", func() bool { return srv.budgets.Acquires.Used() == 1 })
+	letPass(srv, silentAfter)
+	greet(t, srv, "a", "id", 2, 2).wantClosed()
+	log.confirmAll()
+	first.want(codec.OpGranted)
+}
+
+func TestOnlyTheHTTPAPICanNameAUser(t *testing.T) {
+	srv := startServer(t, twoTeams(t, ""))
+	conn, err := srv.Dial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(patience))
+	api := &peer{t: t, Conn: conn, r: newPeerReader(conn), extended: true}
+	if _, err := api.r.ReadString('\n'); err != nil {
+		t.Fatal(err)
+	}
+	hello, asB := codec.AppendHello(nil, idOf("api"), "n"), codec.AppendHello(nil, access.UserHello, "b")
+	api.do(hello, codec.OpWelcome)
+	for _, c := range []struct {
+		p          *peer
+		key, user  string
+		namesUserB bool
+	}{{api, "b/k", "b", true}, {api, "k", "", false}, {logIn2(t, srv, "a"), "a/k", "a", true}} {
+		if c.namesUserB {
+			c.p.do(asB, codec.OpWelcome)
+		}
+		c.p.do(hello, codec.OpWelcome)
+		c.p.do(bytes.Repeat(acquireWith(1, 600, 1, c.key), 2), codec.OpGranted)
+		c.p.do(codec.AppendRelease(nil, 0, c.key), codec.OpNotHeld)
+		lock, queue, _, err := srv.Lock(t.Context(), c.key, 1)
+		if connection, _ := srv.Connection(lock.Connection); err != nil || lock.User != c.user || lock.Name != "n" ||
+			queue[0].User != c.user || queue[0].Connection != lock.Connection || connection.Number != lock.Connection {
+			t.Errorf("%+v, %+v, %v", lock, queue, err)
+		}
+	}
+	conn.Close()
+	wantWaiters(t, srv, 1)
+	if lock, _, _, _ := srv.Lock(t.Context(), "b/k", 0); lock.User != "b" {
+		t.Errorf("after the connection has closed: %+v", lock)
+	}
+}
