@@ -2,6 +2,7 @@
 //
 // It translates requests into calls of the Go client and keeps no lock state, so any node can
 // answer any request. All calls share one connection to the leader, which keeps them in order.
+// With ACCESS_FILE, each user has a queue in front of it (queue.go) and a part of each limit (pools.go).
 // It never runs on an event loop. Package node starts it.
 package gateway
 
@@ -19,6 +20,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/client"
+	"ticketing.example/codec"
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/connlimit"
 	"ticketing.example/internal/procs"
@@ -69,21 +71,30 @@ type Config struct {
 
 // Gateway answers HTTP requests for locks.
 type Gateway struct {
-	cfg         Config
-	locks       *client.Client
-	secrets     atomic.Pointer[auth.Secrets]
-	users       users
-	tls         atomic.Pointer[tls.Config]
-	connections *connlimit.Limiter
-	waiters     atomic.Int64
-	largeBodies atomic.Int64
-	dialFailed  atomic.Bool // the last time
+	cfg              Config
+	locks            *client.Client
+	secrets          atomic.Pointer[auth.Secrets]
+	users            users
+	holders          holders
+	tls              atomic.Pointer[tls.Config]
+	connections      *connlimit.Limiter
+	pools            pools
+	acquires, others queue
+	extensions       extensions
+	waiters          atomic.Int64
+	largeBodies      atomic.Int64
+	dialFailed       atomic.Bool // the last time
 }
 
 // New returns a Gateway; Serve starts it.
 func New(cfg Config) *Gateway {
 	cfg.Waiters = min(cfg.Waiters, cfg.Connections-cfg.Connections/8)
 	g := &Gateway{cfg: cfg, connections: connlimit.New(cfg.Connections, connlimit.KeepServing)}
+	g.pools.init(&cfg)
+	for _, q := range []*queue{&g.acquires, &g.others} {
+		q.lines, q.ask = map[string]*line{}, func(key string) { _, _ = g.locks.Inspect(context.Background(), key) }
+	}
+	g.extensions.underWay = map[extensionID]*extensionTurn{}
 	g.SetSecrets(cfg.Secrets)
 	g.users.acquires = map[string]map[*request]context.CancelCauseFunc{}
 	g.SetAccess(cfg.Access)
@@ -155,6 +166,9 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	for {
 		conn, err := g.cfg.Dial(ctx)
 		if g.dialFailed.Store(err != nil); err == nil {
+			if g.cfg.Access != nil {
+				conn = &attributing{Conn: conn, g: g, wire: codec.Wire{Extends: true}}
+			}
 			return conn, nil
 		}
 		select {
@@ -227,7 +241,7 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 	if r.URL.RawQuery != "" {
 		return badRequest.because("query parameters are not read: put the fields in the JSON body")
 	}
-	body, err := g.readBody(w, r)
+	body, err := g.readBody(w, r, &req)
 	if err == nil {
 		err = req.parse(body, op)
 	}
@@ -236,6 +250,13 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 	}
 	if err != nil {
 		return err
+	}
+	if req.divided = g.divides(); req.divided {
+		done, err := g.admitConnection(&req, g.users.policy.Load())
+		if err != nil {
+			return err
+		}
+		defer done()
 	}
 	g.connections.Serving(r)
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // send sets it after the wait

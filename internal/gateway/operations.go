@@ -50,12 +50,24 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	stopWatching := func() {}
 	if req.waitSeconds > 0 {
 		defer g.waiters.Add(-1)
-		if g.waiters.Add(1) > int64(g.cfg.Waiters) {
+		if g.waiters.Add(1) > int64(g.cfg.Waiters) && !req.divided {
 			return busy.because("%d HTTP requests are already waiting on this node", g.cfg.Waiters)
 		}
 		ctx, stopWatching = g.watchCaller(ctx, w, r)
 	}
-	options := append(make([]client.Option, 0, 5), req.kind(), client.Name(req.holder(r)),
+	begun := time.Now()
+	leave, err := g.enqueue(ctx, &g.acquires, req)
+	if err != nil {
+		stopWatching()
+		return err
+	}
+	defer leave()
+	if req.waitSeconds > 0 {
+		req.waitSeconds = max(1, req.waitSeconds-int(time.Since(begun)/time.Second))
+	}
+	name, forget := g.nameOf(r, req)
+	defer forget()
+	options := append(make([]client.Option, 0, 5), req.kind(), client.Name(name),
 		client.LongWait(seconds(req.waitSeconds)), client.Lease(seconds(cmp.Or(req.leaseSeconds, defaultLeaseSeconds))))
 	if req.mixLimits {
 		options = append(options, client.MixLimits())
@@ -114,8 +126,22 @@ func (req *request) holder(r *http.Request) string {
 // extend ignores the request's context, as release and inspect do. That context also ends for a
 // caller that has only half-closed its connection, and still reads.
 func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) error {
+	if req.divided {
+		leave, err := g.extensions.enter(extensionID{req.user(), req.token})
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
+	leave, err := g.enqueue(context.Background(), &g.others, req)
+	if err != nil {
+		return err
+	}
+	defer leave()
 	lease := seconds(req.leaseSeconds)
-	err := g.locks.ExtendWith(context.Background(), req.keys, req.token, lease, req.kind(), client.Name(req.holder(r)))
+	name, forget := g.nameOf(r, req)
+	defer forget()
+	err = g.locks.ExtendWith(context.Background(), req.keys, req.token, lease, req.kind(), client.Name(name))
 	if err == nil {
 		reply(w, result{ValidMillis: lease.Milliseconds()})
 	}
@@ -123,7 +149,12 @@ func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) e
 }
 
 func (g *Gateway) release(w http.ResponseWriter, _ *http.Request, req *request) error {
-	err := g.locks.ReleaseSet(context.Background(), req.keys, req.token)
+	leave, err := g.enqueue(context.Background(), &g.others, req)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	err = g.locks.ReleaseSet(context.Background(), req.keys, req.token)
 	if err == nil {
 		reply(w, result{})
 	}
@@ -131,6 +162,11 @@ func (g *Gateway) release(w http.ResponseWriter, _ *http.Request, req *request) 
 }
 
 func (g *Gateway) inspect(w http.ResponseWriter, _ *http.Request, req *request) error {
+	leave, err := g.enqueue(context.Background(), &g.others, req)
+	if err != nil {
+		return err
+	}
+	defer leave()
 	info, err := g.locks.Inspect(context.Background(), req.keys[0])
 	if errors.Is(err, client.ErrUnavailable) {
 		return notExecuted(err)

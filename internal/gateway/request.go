@@ -20,6 +20,7 @@ import (
 // request is the body of any operation. A field that is absent or null is zero.
 type request struct {
 	login                            *access.Login // of a user; nil: it may use all keys
+	divided                          bool          // it counts in the pools
 	arrived                          time.Time
 	keys                             []string
 	token                            uint64
@@ -31,7 +32,7 @@ type request struct {
 var errShortBody = badRequest.because("the body is incomplete, or took more than %v", readTimeout)
 
 // readBody reads to the end, from where on net/http notices a caller that disconnects.
-func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request, req *request) ([]byte, error) {
 	if r.ContentLength >= 0 && r.ContentLength <= usualBodyBytes {
 		body := make([]byte, r.ContentLength)
 		if _, err := io.ReadFull(r.Body, body); err != nil {
@@ -42,10 +43,11 @@ func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request) ([]byte, erro
 	all := http.MaxBytesReader(w, r.Body, maxBodyBytes)
 	body, err := io.ReadAll(io.LimitReader(all, smallBodyBytes))
 	if err == nil && len(body) == smallBodyBytes {
-		defer g.largeBodies.Add(-1)
-		if g.largeBodies.Add(1) > maxLargeBodies {
+		done, ok := g.admitLargeBody(req)
+		if !ok {
 			return nil, busy.because("too many bodies above %d bytes are being read", smallBodyBytes)
 		}
+		defer done()
 		body, err = io.ReadAll(io.MultiReader(bytes.NewReader(body), all))
 	}
 	if _, exceeded := errors.AsType[*http.MaxBytesError](err); exceeded {

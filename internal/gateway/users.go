@@ -35,6 +35,14 @@ func (g *Gateway) SetAccess(p *access.Policy) {
 	}
 }
 
+// user is empty for a caller that may use all keys.
+func (req *request) user() string {
+	if req.login == nil {
+		return ""
+	}
+	return req.login.User.Name
+}
+
 func (req *request) isRevoked(p *access.Policy) bool {
 	now := p.Current(req.login)
 	return now == nil || req.deniedKey(now.User) != ""

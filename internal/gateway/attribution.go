@@ -1,0 +1,92 @@
+package gateway
+
+import (
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"ticketing.example/codec"
+	"ticketing.example/internal/access"
+)
+
+// A holder's name may fill a hello, and its caller chooses it. So the user travels in a hello of its
+// own, ahead of that one (E12.6). The client knows only names. It gets a handle as the name, and the
+// connection replaces the hello that has the handle by those two.
+
+// holders are those of the requests in progress.
+type holders struct {
+	last     atomic.Uint64 // no handle is used twice: the client sends a hello only when the name changes
+	byHandle sync.Map      // of holder
+}
+
+type holder struct{ user, name string }
+
+// nameOf returns the name to give the client for a request. It is valid until done is called.
+func (g *Gateway) nameOf(r *http.Request, req *request) (name string, done func()) {
+	if g.cfg.Access == nil {
+		return req.holder(r), func() {}
+	}
+	handle := strconv.FormatUint(g.holders.last.Add(1), 10)
+	g.holders.byHandle.Store(handle, holder{req.user(), req.holder(r)})
+	return handle, func() { g.holders.byHandle.Delete(handle) }
+}
+
+// attributing is the connection to the leader on a server with ACCESS_FILE.
+type attributing struct {
+	net.Conn
+	g *Gateway
+
+	mu   sync.Mutex
+	wire codec.Wire
+	out  []byte
+}
+
+// Write implements net.Conn. The client writes whole frames.
+func (c *attributing) Write(frames []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.out = c.out[:0]
+	var command codec.Command
+	var scratch []byte
+	for rest := frames; len(rest) > 0; {
+		size, _ := c.wire.Parse(rest, &command, &scratch)
+		if size == 0 {
+			c.out = append(c.out, rest...)
+			break
+		}
+		if command.Verb == codec.VerbHello {
+			c.appendHellos(command.Keys)
+		} else {
+			c.out = append(c.out, rest[:size]...)
+		}
+		rest = rest[size:]
+	}
+	n, err := c.Conn.Write(c.out)
+	if n > 0 { // the client takes what is not counted as certainly not executed
+		n = len(frames)
+	}
+	return n, err
+}
+
+// appendHellos translates a hello. One without a handle in use is the first, or a ping.
+func (c *attributing) appendHellos(text []byte) {
+	id, handle, _ := codec.ParseHello(text)
+	h := holder{name: c.g.cfg.Name}
+	if known, ok := c.g.holders.byHandle.Load(handle); ok {
+		h = known.(holder)
+	}
+	if h.user != "" {
+		c.out = codec.AppendHello(c.out, access.UserHello, h.user)
+	}
+	c.out = codec.AppendHello(c.out, id, h.name)
+}
+
+// CloseWrite half-closes the connection.
+func (c *attributing) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return c.Close()
+}

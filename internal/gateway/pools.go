@@ -1,0 +1,94 @@
+package gateway
+
+import (
+	"slices"
+	"sync"
+
+	"ticketing.example/internal/access"
+)
+
+// pools divide the gateway's limits among users. A user takes a place while it has fewer than
+// three times as many as are free, so one user gets three quarters. Its first is never refused.
+type pools struct {
+	mu          sync.Mutex
+	waits       pool // connections of acquires that may wait
+	others      pool // connections of all other requests
+	unbounded   pool // waits that no quota counts: they must leave waiters for the binary ports
+	largeBodies pool
+}
+
+type pool struct {
+	limit  int
+	beside *pool // its places are not free either; may be nil
+	used   int
+	byUser map[string]int
+}
+
+func (p *pools) init(cfg *Config) {
+	p.waits = pool{limit: cfg.Connections - cfg.Connections/8, beside: &p.others, byUser: map[string]int{}}
+	p.others = pool{limit: cfg.Connections, beside: &p.waits, byUser: map[string]int{}}
+	p.unbounded = pool{limit: cfg.Waiters, byUser: map[string]int{}}
+	p.largeBodies = pool{limit: maxLargeBodies, byUser: map[string]int{}}
+}
+
+func (p *pool) hasRoom(user string) bool {
+	free := p.limit - p.used
+	if p.beside != nil {
+		free -= p.beside.used
+	}
+	return p.byUser[user] == 0 || p.byUser[user] < 3*free
+}
+
+// take takes a place in each of some pools, or in none.
+func (p *pools) take(user string, from ...*pool) (give func(), ok bool) {
+	add := func(n int) {
+		for _, one := range from {
+			one.used += n
+			one.byUser[user] += n
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if slices.ContainsFunc(from, func(one *pool) bool { return !one.hasRoom(user) }) {
+		return nil, false
+	}
+	add(1)
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		add(-1)
+	}, true
+}
+
+// divides reports whether the pools apply. Otherwise each limit is for all callers together.
+func (g *Gateway) divides() bool {
+	p := g.users.policy.Load()
+	return p != nil && len(p.Users) > 0
+}
+
+// admitConnection counts a request against its user's part of the connections.
+func (g *Gateway) admitConnection(req *request, policy *access.Policy) (done func(), err error) {
+	from := []*pool{&g.pools.others}
+	if req.waitSeconds > 0 {
+		if from[0] = &g.pools.waits; !policy.BoundsWaiters(req.keys) {
+			from = append(from, &g.pools.unbounded)
+		}
+	}
+	done, ok := g.pools.take(req.user(), from...)
+	if !ok {
+		return nil, busy.because("too many HTTP requests with this user's secrets are already waiting on this node")
+	}
+	return done, nil
+}
+
+// admitLargeBody counts a body above smallBodyBytes until done is called.
+func (g *Gateway) admitLargeBody(req *request) (done func(), ok bool) {
+	if g.divides() {
+		return g.pools.take(req.user(), &g.pools.largeBodies)
+	}
+	done = func() { g.largeBodies.Add(-1) }
+	if ok = g.largeBodies.Add(1) <= maxLargeBodies; !ok {
+		done()
+	}
+	return done, ok
+}
