@@ -126,7 +126,7 @@ clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 $(CLIENTS): build
 	@clients/check.sh $(@F)
 
-compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites docs/reference/performance.md. QUICK=1: prints only
+compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites performance.md and the README's table. QUICK=1: prints only
 	-cd clients/rust && cargo build --quiet --locked --release --target-dir=target
 	go build -C perf/compare -o ../../bin/etcd go.etcd.io/etcd/server/v3
 	PATH="$(CURDIR)/bin:$$PATH" bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE)) $(if $(ONLY),-only $(ONLY))
@@ -137,7 +137,7 @@ bin/compare: build
 profile: bin/compare ## CPU, block, mutex and heap profiles of a server under load, into PROFILES (bin/profiles); LOOPS=1
 	bin/compare -profiles $(or $(PROFILES),bin/profiles) $(if $(LOOPS),-loops $(LOOPS))
 
-compare-client: bin/compare ## the Go client compared with go-redis (needs redis-server)
+compare-client: bin/compare ## the Go client compared with a bare socket, rueidis and PostgreSQL
 	bin/compare -only client
 
 compare-clients: build ## the clients for Python and TypeScript compared with redis-py and ioredis (needs redis-server)

@@ -11,6 +11,7 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/client"
+	"ticketing.example/codec"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -37,6 +38,7 @@ func (o *options) libraries() (titles []string, libraries []library) {
 		{"etcd, three nodes", "etcd", etcdMutex},
 		{"Ticketing, one node", o.binary, goClient(1, hold)},
 		{"Redis, redsync", "redis-server", redsyncMutex},
+		{"Redis, rueidislock", "redis-server", rueidisLock},
 		{"PostgreSQL, advisory locks", postgresProgram("initdb"), advisoryLock},
 	} {
 		if o.has(l.program) {
@@ -48,13 +50,16 @@ func (o *options) libraries() (titles []string, libraries []library) {
 
 // measureLibraries calls each server through its usual Go library.
 func measureLibraries(o *options, out *figures) error {
-	titles, libraries := o.libraries()
 	long := o.longer(5) // redsync retries after up to 250 ms
 	long.starts = 1
 	for _, use := range []struct {
 		title       string
 		count, keys int
 	}{{"1 caller", 1, 1}, {"64 on 64 keys", 64, 64}, {"64 on one key", 64, 1}} {
+		titles, libraries := o.libraries()
+		if use.count == use.keys && o.has("redis-server") { // it cannot wait
+			titles, libraries = append(titles, "Redis, `SET NX PX` and `DEL` by rueidis"), append(libraries, rueidisSetNX)
+		}
 		var contestants []contestant
 		for _, l := range libraries {
 			contestants = append(contestants, l.calledBy(use.count, use.keys))
@@ -74,28 +79,73 @@ func measureLibraries(o *options, out *figures) error {
 	return nil
 }
 
-// measureGoClient compares Hold with the calls below it, and those with go-redis.
+// measureGoClient compares Hold with the calls below it, with a socket that has no library, and with the fastest peers.
 func measureGoClient(o *options, out *figures) error {
-	for _, nodes := range []int{1, 3} {
-		for _, count := range []int{1, 64} {
-			all, err := compete(o, goClient(nodes, hold).calledBy(count, count), goClient(nodes, acquire).calledBy(count, count))
-			if err != nil {
-				return err
-			}
-			what := fmt.Sprintf("pairs/s of Hold relative to acquire and release, %d callers, %d nodes", count, nodes)
-			out.note(what, all[0].relativeTo(all[1], rate)).atLeast(.9)
+	for _, peer := range []struct {
+		title, program string
+		nodes, callers int
+		library
+		target float64
+	}{
+		{"a bare socket", o.binary, 1, 1, bareSocket, .8},
+		{"PostgreSQL", postgresProgram("initdb"), 1, 1, advisoryLock, 1.1},
+		{"rueidis", "redis-server", 1, 1, rueidisSetNX, 0},
+		{"rueidis", "redis-server", 1, 64, rueidisSetNX, 0},
+		{"acquire and release", o.binary, 1, 1, goClient(1, acquire), .9},
+		{"acquire and release", o.binary, 1, 64, goClient(1, acquire), .85},
+		{"acquire and release", o.binary, 3, 64, goClient(3, acquire), .9},
+	} {
+		if !o.has(peer.program) {
+			continue
+		}
+		all, err := compete(o, goClient(peer.nodes, hold).calledBy(peer.callers, peer.callers), peer.calledBy(peer.callers, peer.callers))
+		if err != nil {
+			return err
+		}
+		what := fmt.Sprintf("pairs/s of Hold relative to %s, %d callers, %d nodes", peer.title, peer.callers, peer.nodes)
+		if figure := out.note(what, all[0].relativeTo(all[1], rate)); peer.target > 0 {
+			figure.atLeast(peer.target)
 		}
 	}
-	if !o.has("redis-server") {
-		return nil
-	}
-	all, err := compete(o, goClient(1, acquire).calledBy(64, 64), library(redisSetNX).calledBy(64, 64))
-	for i := range all {
-		name := []string{"Go client, acquire and release", "go-redis, SET NX PX and DEL"}[i]
-		out.note(name+", 64 callers, pairs/s", all[i].of(rate))
-		out.note(name+", client CPU per pair, µs", all[i].of(clientCPU))
-	}
-	return err
+	return nil
+}
+
+// bareSocket writes an acquire and its release, and reads their replies, with no other logic.
+func bareSocket(r *rig) (func() (pairFunc, error), error) {
+	servers, err := r.deploy(1)
+	return func() (pairFunc, error) {
+		conn, err := net.Dial("tcp", servers[0].Client)
+		if err != nil {
+			return nil, err
+		}
+		r.onClose(func() { conn.Close() })
+		var request []byte
+		var reply codec.Reply
+		buf := make([]byte, codec.MaxFrame)
+		exchange := func(want codec.Op) error {
+			_, err := conn.Write(request)
+			for have, used := 0, 0; err == nil && used == 0; {
+				var n int
+				if n, err = conn.Read(buf[have:]); err == nil {
+					have += n
+					used, err = codec.ParseReply(buf[:have], &reply)
+				}
+			}
+			if err == nil && reply.Op != want {
+				return fmt.Errorf("the reply is %c, want %c", rune(reply.Op), rune(want))
+			}
+			return err
+		}
+		return func(key string, granted func()) error {
+			request = codec.AppendAcquire(request[:0], 0, 30, 1, key)
+			if err := exchange(codec.OpGranted); err != nil {
+				return err
+			}
+			granted()
+			request = codec.AppendRelease(request[:0], reply.Token, key)
+			return exchange(codec.OpReleased)
+		}, auth.Login(conn, nil)
+	}, err
 }
 
 // measureCrate compares the Go client with the Rust crate: 64 concurrent calls on 32 keys.

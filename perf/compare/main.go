@@ -2,9 +2,11 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -173,7 +175,7 @@ func measure(o *options, chosen []string, docs string) error {
 		if table := all.table(); docs != "" && table != "" {
 			err := publish(docs, part.name, table)
 			if err == nil && part.name == "libraries" { // the only part that runs etcd: a run of another may find a different one
-				err = publish(docs, "machine", machine())
+				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)))
 			}
 			if err != nil {
 				return err

@@ -80,11 +80,24 @@ func TestCompare(t *testing.T) {
 			if table == "" {
 				return
 			}
+			if part.name == "libraries" {
+				wantHeadlines(t, all)
+			}
 			err := publish(docs, part.name, table)
 			if written, _ := os.ReadFile(filepath.Join(docs, "performance.md")); err != nil || !strings.Contains(string(written), table) {
 				t.Errorf("the page lacks its table: %v", err)
 			}
 		})
+	}
+}
+
+func wantHeadlines(t *testing.T, libraries figures) {
+	page, err := os.ReadFile("../../README.md")
+	path := filepath.Join(t.TempDir(), "README.md")
+	err = errors.Join(err, os.WriteFile(path, page, 0o644), publishIn(path, "headlines", headlines(libraries)))
+	const head = "begin -->\n| | 1 caller | 64 callers on 64 keys | 64 callers on one key |\n"
+	if written, _ := os.ReadFile(path); err != nil || !strings.Contains(string(written), head) || string(written) == string(page) {
+		t.Errorf("the README lacks its table: %v", err)
 	}
 }
 

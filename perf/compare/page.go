@@ -15,7 +15,23 @@ import (
 
 // publish puts a text between the markers of its name in performance.md.
 func publish(docs, name, text string) error {
-	path := filepath.Join(docs, "performance.md")
+	return publishIn(filepath.Join(docs, "performance.md"), name, text)
+}
+
+// headlines returns the README's table: the rates of the libraries.
+func headlines(libraries figures) string {
+	var rates figures
+	for _, f := range libraries {
+		if column, ok := strings.CutSuffix(f.Column, ": pairs/s"); ok {
+			rate := *f
+			rate.Column = strings.Replace(column, "64 on", "64 callers on", 1)
+			rates = append(rates, &rate)
+		}
+	}
+	return rates.table()
+}
+
+func publishIn(path, name, text string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err

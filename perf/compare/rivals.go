@@ -17,6 +17,8 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/jackc/pgx/v5"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+	"github.com/redis/rueidis/rueidislock"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
@@ -107,17 +109,54 @@ func redsyncMutex(r *rig) (func() (pairFunc, error), error) {
 	}, err
 }
 
-// redisSetNX is the least that a lock costs with go-redis. It neither waits nor checks the owner.
-func redisSetNX(r *rig) (func() (pairFunc, error), error) {
-	c, err := r.connectRedis()
-	pair := func(key string, granted func()) error {
-		if ok, err := c.SetNX(context.Background(), key, "holder", 30*time.Second).Result(); !ok {
-			return fmt.Errorf("%s is not granted: %v", key, err)
-		}
-		granted()
-		return c.Del(context.Background(), key).Err()
+// rueidisOption has one connection, which pipelines concurrent calls as ours does.
+func (r *rig) rueidisOption() (rueidis.ClientOption, error) {
+	p, err := startRedis(r)
+	if err != nil {
+		return rueidis.ClientOption{}, err
 	}
-	return func() (pairFunc, error) { return pair, nil }, err
+	return rueidis.ClientOption{InitAddress: []string{p.Client}, PipelineMultiplex: -1}, nil
+}
+
+// rueidisLock has one Redis key for a lock, instead of the default of three. Its unlock does not tell the outcome.
+func rueidisLock(r *rig) (func() (pairFunc, error), error) {
+	option, err := r.rueidisOption()
+	if err != nil {
+		return nil, err
+	}
+	locker, err := rueidislock.NewLocker(rueidislock.LockerOption{ClientOption: option, KeyMajority: 1, NoLoopTracking: true, KeyValidity: 30 * time.Second})
+	if err != nil {
+		return nil, err
+	}
+	r.onClose(locker.Close)
+	pair := func(key string, granted func()) error {
+		_, unlock, err := locker.WithContext(context.Background(), key)
+		if err == nil {
+			granted()
+			unlock()
+		}
+		return err
+	}
+	return func() (pairFunc, error) { return pair, nil }, nil
+}
+
+// rueidisSetNX is the least that a lock costs with Redis. It neither waits nor checks the owner.
+func rueidisSetNX(r *rig) (func() (pairFunc, error), error) {
+	option, err := r.rueidisOption()
+	if err != nil {
+		return nil, err
+	}
+	c, err := rueidis.NewClient(option)
+	if err != nil {
+		return nil, err
+	}
+	r.onClose(c.Close)
+	pair := pairOf(
+		func(ctx context.Context, key string) error {
+			return c.Do(ctx, c.B().Set().Key(key).Value("holder").Nx().PxMilliseconds(30000).Build()).Error()
+		},
+		func(ctx context.Context, key string) error { return c.Do(ctx, c.B().Del().Key(key).Build()).Error() })
+	return func() (pairFunc, error) { return pair, nil }, nil
 }
 
 // postgresProgram also looks where Debian installs PostgreSQL.
