@@ -1,5 +1,6 @@
-// Measures the TypeScript client next to ioredis. compare.sh runs it, and has the servers.
+// Measures the TypeScript client next to the mutex of redis-semaphore, on ioredis. run.py runs it, and has the servers.
 import { Redis } from "ioredis";
+import { Mutex } from "redis-semaphore";
 
 import { Client } from "../typescript/dist/index.js";
 
@@ -27,13 +28,11 @@ const client = new Client(locks);
 const other = new Redis(`redis://${redis}`);
 for (let i = 0; i < rounds; i++) {
   for (const callers of [1, 64]) {
-    await measure("ticketing, Node", callers, async (key) => {
-      const ticket = await client.acquire(key, { budgetMs: 0 });
-      await ticket.release();
-    });
-    await measure("ioredis", callers, async (key) => {
-      if ((await other.set(key, "holder", "PX", 30000, "NX")) !== "OK") throw new Error(`${key} is held`);
-      await other.del(key);
+    await measure("ticketing, Node", callers, (key) => client.hold(key, () => {}));
+    await measure("redis-semaphore's `Mutex`, ioredis", callers, async (key) => {
+      const mutex = new Mutex(other, key, { lockTimeout: 30_000 });
+      await mutex.acquire();
+      await mutex.release();
     });
   }
 }

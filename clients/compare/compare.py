@@ -1,4 +1,4 @@
-"""Measures the Python clients next to redis-py. compare.sh runs it, and has the servers."""
+"""Measures the Python clients next to redis-py. run.py runs it, and has the servers."""
 
 from __future__ import annotations
 
@@ -63,14 +63,17 @@ async def tasks(name: str, callers: int, pair: Callable[[str], Awaitable[None]])
 
 
 def ticketing_pair(client: ticketing.Client) -> Callable[[str], None]:
-    return lambda key: client.acquire(key, budget=0).release()
+    def pair(key: str) -> None:
+        with client.hold(key):
+            pass
+
+    return pair
 
 
 def redis_pair(client: redis.Redis) -> Callable[[str], None]:
     def pair(key: str) -> None:
-        if not client.set(key, "holder", nx=True, px=30000):
-            sys.exit(f"{key} is held")
-        client.delete(key)
+        with client.lock(key, timeout=30):
+            pass
 
     return pair
 
@@ -79,18 +82,18 @@ async def asynchronous(callers: int) -> None:
     async with ticketing.AsyncClient(LOCKS) as client:
 
         async def ours(key: str) -> None:
-            await (await client.acquire(key, budget=0)).release()
+            async with client.hold(key):
+                pass
 
         await tasks("ticketing, asyncio", callers, ours)
     host, port = REDIS.split(":")
     async with redis.asyncio.Redis(host=host, port=int(port), max_connections=callers) as other:
 
         async def theirs(key: str) -> None:
-            if not await other.set(key, "holder", nx=True, px=30000):
-                sys.exit(f"{key} is held")
-            await other.delete(key)
+            async with other.lock(key, timeout=30):
+                pass
 
-        await tasks("redis-py, asyncio", callers, theirs)
+        await tasks("redis-py's `Lock`, asyncio", callers, theirs)
 
 
 def main() -> None:
@@ -100,7 +103,7 @@ def main() -> None:
             with ticketing.Client(LOCKS) as client:
                 threads("ticketing, threads", callers, ticketing_pair(client))
             with redis.Redis(host=host, port=int(port)) as other:
-                threads("redis-py, threads", callers, redis_pair(other))
+                threads("redis-py's `Lock`, threads", callers, redis_pair(other))
             asyncio.run(asynchronous(callers))
 
 

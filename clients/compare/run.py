@@ -2,7 +2,7 @@
 
     make compare-clients [ONLY=clients|semaphore]
 
-A pair is an acquire and its release, or SET NX PX and DEL. The result goes into docs/reference/performance.md.
+A pair is one `hold`, or the lock and unlock of the other library. The result goes into docs/reference/performance.md.
 """
 
 from __future__ import annotations
@@ -15,22 +15,23 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from statistics import median
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 PAGE = ROOT / "docs" / "reference" / "performance.md"
-SECONDS, ROUNDS = os.environ.get("SECONDS_EACH", "1"), os.environ.get("ROUNDS", "5")
+SECONDS, ROUNDS = os.environ.get("SECONDS_EACH", "0.5"), os.environ.get("ROUNDS", "9")
 
 # What is compared with what.
 SUBJECTS = [
-    ("ticketing, threads", "redis-py, threads"),
-    ("ticketing, asyncio", "redis-py, asyncio"),
-    ("ticketing, Node", "ioredis"),
+    ("ticketing, threads", "redis-py's `Lock`, threads"),
+    ("ticketing, asyncio", "redis-py's `Lock`, asyncio"),
+    ("ticketing, Node", "redis-semaphore's `Mutex`, ioredis"),
 ]
 
 
 def start_servers() -> tuple[list[subprocess.Popen[str]], str, str]:
-    settings = {"LISTEN_ADDR": "127.0.0.1:0", "ADMIN_ADDR": "", "LOG_LEVEL": "error"}
+    settings = {"LISTEN_ADDR": "127.0.0.1:0", "ADMIN_ADDR": "", "LOG_LEVEL": "error", "MAX_HOLD": "24h"}
     program = str(ROOT / "bin" / "ticketing")
     locks = subprocess.Popen([program, "serve"], env=settings, stdout=subprocess.PIPE, text=True)
     assert locks.stdout is not None
@@ -59,19 +60,17 @@ def table(turns: dict[tuple[str, int], list[dict[str, float]]]) -> str:
     lines = ["| calls at a time | client | pairs/s | relative to Redis | client CPU of a pair | relative to Redis |", "|---:|---|---:|---:|---:|---:|"]
     for callers in (1, 64):
         for ours, theirs in SUBJECTS:
-            best = []  # what else runs on the machine can only make a round worse
-            for name in (ours, theirs):
-                rounds = turns[name, callers]
-                best.append((max(turn["pairs"] for turn in rounds), min(turn["cpu"] for turn in rounds)))
-            ratios = f"{best[0][0] / best[1][0]:.1f}", f"{best[0][1] / best[1][1]:.1f}"
-            for name, (pairs, cpu), (faster, cheaper) in ((ours, best[0], ratios), (theirs, best[1], ("", ""))):
+            rounds = list(zip(turns[ours, callers], turns[theirs, callers], strict=True))
+            ratios = [f"{median(one[what] / other[what] for one, other in rounds):.2f}" for what in ("pairs", "cpu")]
+            for name, (faster, cheaper) in ((ours, ratios), (theirs, ["", ""])):
+                pairs, cpu = (median(turn[what] for turn in turns[name, callers]) for what in ("pairs", "cpu"))
                 lines.append(f"| {callers} | {name} | {pairs:,.0f} | {faster} | {cpu:.0f} µs | {cheaper} |")
     return "\n".join(lines)
 
 
 def pairs(*addresses: str) -> str:
     node = subprocess.run(["node", "--version"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
-    when = f"{time.strftime('%Y-%m-%d')}. Python {platform.python_version()}, Node {node}, the best of {ROUNDS} rounds of {SECONDS} s."
+    when = f"{time.strftime('%Y-%m-%d')}. Python {platform.python_version()}, Node {node}, the median of {ROUNDS} paired turns of {SECONDS} s."
     return f"{when}\n\n{table(measure(*addresses))}\n"
 
 
@@ -87,6 +86,9 @@ def publish(name: str, result: str) -> None:
 
 def main() -> None:
     parts = {"clients": pairs, "semaphore": semaphore}
+    for name in sys.argv[1:]:
+        if name not in parts:
+            sys.exit(f"ONLY is {name!r}, must be one of {', '.join(parts)}")
     servers, *addresses = start_servers()
     try:
         for name in sys.argv[1:] or parts:
