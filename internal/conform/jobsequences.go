@@ -215,6 +215,8 @@ func (r *run) playAll(m model, first event) {
 		var kind request
 		if m.call == formHold.call {
 			kind = kindsOfHold[i/2%len(kindsOfHold)]
+		} else {
+			kind.Keys = []string{m.call} // a driver can tell its warnings from those of earlier cases
 		}
 		r.begin() // a failure shows this sequence alone
 		r.servers = nil

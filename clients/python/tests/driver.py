@@ -213,11 +213,11 @@ class ThreadDriver:
         self.steps: dict[int, SimpleQueue[Request]] = {}
         self.notices: list[None] = []  # to the work that runs
         logging.getLogger("ticketing").addFilter(self.note_warning)
-        self.form = ""
+        self.running = 0  # the id of the last job
 
     def note_warning(self, record: logging.LogRecord) -> bool:
         """A block of lock has no callback."""
-        if self.form == "lock" and "its work must stop" in record.getMessage():
+        if record.getMessage().startswith("the lock 'lock' is lost"):
             self.notices.append(None)
         return True
 
@@ -264,10 +264,11 @@ class ThreadDriver:
         return {**looks(ticket), "run": run, "told": len(self.notices)}
 
     def job(self, request: Request) -> Report:
-        runs, self.form = itertools.count(1), request["form"]
+        runs, self.running = itertools.count(1), request["id"]
 
         def on_lost() -> None:
-            self.notices.append(None)
+            if self.running == request["id"]:
+                self.notices.append(None)
 
         def work(ticket: Ticket) -> None:
             run, self.notices = next(runs), []
