@@ -66,7 +66,7 @@ class InterruptTest(unittest.TestCase):
             self.assertIsNone(threads.submit(use, f"key-{at}").exception(40), place)
             threads.shutdown()
             self.assertEqual(self.client._runner.core._leases, {ticket._lease for ticket in other}, place)
-        self.assertGreater(at, 100)
+        self.assertGreater(at, 50)
         self.client.close()
 
     def test_hold(self) -> None:

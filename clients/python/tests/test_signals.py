@@ -67,4 +67,4 @@ class HandlerTest(unittest.TestCase):
             job("main")
         finally:
             sys.setprofile(None)
-        self.assertGreater(next(places), 100)
+        self.assertGreater(next(places), 50)

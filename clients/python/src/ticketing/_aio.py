@@ -338,10 +338,12 @@ class _AsyncHold:
         if self._task is not None and sys.version_info >= (3, 11):
             self._cancelling = self._task.cancelling()
         enter(self._tickets, self._terms)
-        if self._terms.extend:  # the server can end such a lease early
+        runner = self._tickets[0]._runner
+        if self._terms.extend:  # the core watches such a lease, which the server can end early
             for ticket in self._tickets:
-                ticket._runner.core.on_lost(ticket._lease, self._watch)
-        self._watch()
+                runner.core.on_lost(ticket._lease, self._watch)
+        if not (self._terms.holds and runner.core.extends(self._tickets[0]._lease)):
+            self._watch()
         return self._tickets
 
     def _watch(self) -> None:

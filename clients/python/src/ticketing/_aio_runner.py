@@ -15,7 +15,7 @@ from ._link import Link
 from ._net import STALE_AFTER, Resolver, tune
 from ._process import BaseRunner
 from ._secrets import Secrets
-from ._state import CLOSE_LIMIT, NEVER, Call, Kind
+from ._state import CLOSE_LIMIT, NEVER, Call
 from ._steps import Steps
 
 _Result = TypeVar("_Result")
@@ -26,6 +26,7 @@ class AsyncRunner(BaseRunner):
         super().__init__(core, resolver)
         self._loop: asyncio.AbstractEventLoop | None = None  # set when it is first used
         self._turn_planned = False
+        self._lone = False  # the last replies were one, so no other task is likely to add a request to the next packet
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = NEVER
         self._dials: set[asyncio.Task[None]] = set()
@@ -36,13 +37,14 @@ class AsyncRunner(BaseRunner):
         """Run the steps of an acquire."""
         loop = self.running()
         try:
-            while True:
-                await self.settled(next(steps), loop)
+            await self.settled(next(steps), loop)
+            while True:  # a close or a cancellation that is due by now finds these calls unsent
+                await self.settled(next(steps), loop, at_once=False)
         except StopIteration as done:
             return cast(_Result, done.value)
         finally:
             steps.close()
-            if self.core.wants_turn:
+            if self.core.wants_turn or self.core.next < self._timer_at:
                 self.plan_turn(loop)
 
     async def close(self) -> None:
@@ -73,18 +75,20 @@ class AsyncRunner(BaseRunner):
             self._loop = loop
         return loop
 
-    async def settled(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
+    async def settled(self, call: Call, loop: asyncio.AbstractEventLoop, at_once: bool = True) -> None:
         """Wait for the outcome. Several tasks may wait for one call."""
         if call.settled:
             return
-        future = call.waiter
-        if not isinstance(future, asyncio.Future):
-            future = call.waiter = loop.create_future()
-            self.plan_turn(loop)
-        if call.kind is Kind.ACQUIRE:
-            await future
+        future = loop.create_future()  # its own, so that its cancellation concerns no other task
+        if isinstance(call.waiter, list):
+            call.waiter.append(future)
         else:
-            await asyncio.shield(future)
+            call.waiter = [future]
+            if at_once and self._lone and self.core.alone:
+                self._turn()
+            else:
+                self.plan_turn(loop)
+        await future
 
     async def finish(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
         """Wait for a release. When the task is cancelled, the release goes on."""
@@ -112,9 +116,11 @@ class AsyncRunner(BaseRunner):
         while core.changed:
             self._apply(core.changed.pop(), loop)
         if core.settled:
+            self._lone = len(core.settled) == 1
             for call in core.settled:
-                if isinstance(call.waiter, asyncio.Future) and not call.waiter.done():
-                    call.waiter.set_result(None)
+                for future in call.waiter if isinstance(call.waiter, list) else ():
+                    if not future.done():
+                        future.set_result(None)
             core.settled.clear()
         if core.next < self._timer_at:
             if self._timer is not None:

@@ -291,12 +291,22 @@ class Core(Endings):
     @property
     def busy(self) -> bool:
         """Whether calls are under way, or grants may come that are to be released."""
-        return bool(self._queue or self._parked) or any(link.busy for link in self._links)
+        if self._queue or self._parked:
+            return True
+        for link in self._links:  # noqa: SIM110 a generator costs three times as much
+            if (link.acquires or link.releases or link.left) and link.busy:
+                return True
+        return False
 
     @property
     def wants_turn(self) -> bool:
         """Whether advance has something to do now."""
-        return bool(self._queue or self.changed or self.settled or self._leases or self._watched)
+        return bool(self._queue or self.changed or self.settled)
+
+    @property
+    def alone(self) -> bool:
+        """Whether one call at most is unsettled."""
+        return len(self._unsettled) <= 1
 
     @property
     def guards(self) -> bool:
@@ -306,9 +316,12 @@ class Core(Endings):
     @property
     def unattended(self) -> bool:
         """Whether something has to be done for which no caller waits."""
-        return bool(self._leases or self._watched or self._compensations or self._cancels) or any(
-            link.left for link in self._links
-        )
+        if self._leases or self._watched or self._compensations or self._cancels:
+            return True
+        for link in self._links:  # noqa: SIM110 as in busy
+            if link.left:
+                return True
+        return False
 
     def settle(self, call: Call, error: TicketingError | None = None, cause: Exception | None = None) -> None:
         call.settled, call.error = True, error

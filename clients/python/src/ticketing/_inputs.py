@@ -39,12 +39,12 @@ def check_key(key: str) -> bytes:
         data = key.encode()
     except UnicodeEncodeError:
         raise InvalidInputError(f"key {key!r} is not valid Unicode") from None
+    if 0 < len(data) <= MAX_KEY and " " not in key and "\n" not in key and "\r" not in key:
+        return data
     for bad, name in ((b" ", "a space"), (b"\n", "a newline"), (b"\r", "a carriage return")):
         if bad in data:
             raise InvalidInputError(f"key {key!r} contains {name}{_ANY_TEXT}")
-    if not 1 <= len(data) <= MAX_KEY:
-        raise InvalidInputError(f"key {key!r} has {len(data)} bytes, must be 1 to {MAX_KEY}{_ANY_TEXT}")
-    return data
+    raise InvalidInputError(f"key {key!r} has {len(data)} bytes, must be 1 to {MAX_KEY}{_ANY_TEXT}")
 
 
 def check_duration(name: str, value: Duration, low: int, high: int, advice: str = "") -> float:

@@ -40,6 +40,8 @@ from ._sync import Mutex, Runtime, Users, Waiter
 
 _Begun = TypeVar("_Begun", Call, "Call | None")
 
+_NAP = 0.05  # seconds; a first renewal can be that late, of the two thirds of a lease that it has
+
 
 class Runner(BaseRunner):
     def __init__(self, core: Core, resolver: Resolver) -> None:
@@ -56,6 +58,7 @@ class Runner(BaseRunner):
         self._reader = 0  # the thread that reads; 0: none
         self._waiting: dict[Waiter, Call] = {}  # other threads
         self._helper: Waiter | None = None  # wakes the thread that reads when no caller does
+        self._help_until = 0  # that thread ends afterwards, unless it is needed
         self._wake_at = NEVER  # the reader looks at the core then
         self._read_at = 0  # the last time
         self._connections: dict[Link, Connection] = {}
@@ -227,7 +230,7 @@ class Runner(BaseRunner):
                 try:
                     call = begin()
                 except (StopIteration, TicketingError):  # the steps are done
-                    if self.core.wants_turn:
+                    if self.core.wants_turn or self.core.guards:
                         self._turn_alone()
                     raise
                 self._turn()
@@ -290,7 +293,8 @@ class Runner(BaseRunner):
     def _enlist(self, call: Call) -> Waiter | None:
         """Make this thread the reader, or return what it is to wait for."""
         me = self.ident()
-        self._maybe_relieve_main()
+        if self._reader == self._main:
+            self._maybe_relieve_main()
         if not self._reader and self._may_read(me):
             self._reader = me
             return None
@@ -305,7 +309,7 @@ class Runner(BaseRunner):
 
     def _maybe_relieve_main(self) -> None:
         """Take the reader's role from the main thread if other threads have come."""
-        if self._reader == self._main and self._users.alive:
+        if self._users.alive:
             self._reader = 0
             with contextlib.suppress(OSError, IndexError):  # the client was closed
                 self._wakers[0].send(b"!")  # only the main thread polls the other end
@@ -324,30 +328,34 @@ class Runner(BaseRunner):
                     self.disown()
                     self.core.close(clock())
                     self.core.abort(clock())
-                _close_all(self._ended)
+                if self._ended:
+                    _close_all(self._ended)
                 self._handle(ready)
                 self._turn()
                 if done():
-                    break
-        with self._mutex:
-            if self._reader == me:
-                self._reader = 0
-                _close_all(self._ended)
-            self._hand_over()
+                    if self._reader == me:
+                        self._reader = 0
+                        if self._ended:
+                            _close_all(self._ended)
+                    self._hand_over()
+                    return
 
     def _poll(self, seconds: float) -> list[int]:
         with self._mutex.lock:
-            connections = list(self._connections.values())
-            wakers = self._wakers if self.ident() == self._main else self._wakers[:1]
-            sockets = wakers + [connection.socket for connection in connections]
-            writes = [connection.socket.fileno() for connection in connections if connection.blocked]
-            reads = [sock.fileno() for sock in sockets]
+            reads, writes = [], []
+            for waker in self._wakers if self.ident() == self._main else self._wakers[:1]:
+                reads.append(waker.fileno())
+            for connection in self._connections.values():
+                reads.append(connection.socket.fileno())
+                if connection.blocked:
+                    writes.append(reads[-1])
         return [] if self.pid != os.getpid() else poll(self._runtime.select, reads, writes, seconds)
 
     def _hand_over(self) -> None:
         """If something is in flight and no thread reads, have one do it."""
-        self._maybe_relieve_main()
-        if self._reader or not (self.core.busy or self.core.unattended):
+        if self._reader == self._main:
+            self._maybe_relieve_main()
+        if self._reader or not ((busy := self.core.busy) or self.core.unattended):
             return
         woken = False
         for waiter in self._waiting:
@@ -362,20 +370,25 @@ class Runner(BaseRunner):
         if self._helper is None:
             self._helper = Waiter(self._runtime)
             threading.Thread(target=self._help, args=(self._helper,), name="ticketing", daemon=True).start()
-        self._helper.signal()
+        self._help_until = clock() + SECOND
+        if busy or self._waiting:  # leases can wait until it looks by itself
+            self._helper.signal()
 
     def _help(self, waiter: Waiter) -> None:
-        """Read whenever asked. A thread for each short job would cost more than its requests."""
+        """Read when asked, or when a job has outlasted a nap. To wake it for each short job would double its cost."""
         while True:
-            waiter.wait_a_second()
+            waiter.wait_for(_NAP)
             with self._mutex:
                 if self._helper is not waiter:
                     return
-                if not waiter.signalled or self.core.closed:
+                needed = self.core.busy or self.core.unattended
+                if self.core.closed or (not needed and clock() > self._help_until):
                     self._helper = None
                     return
-                waiter = self._helper = Waiter(self._runtime)
-            self._read_alone()
+                if waiter.signalled:
+                    waiter = self._helper = Waiter(self._runtime)
+            if needed:
+                self._read_alone()
 
     def _read_alone(self) -> None:
         """Read as long as something has to be done for which no caller waits."""

@@ -47,7 +47,7 @@ def poll(select: ModuleType, reads: list[int], writes: list[int], seconds: float
     poller = select.poll()
     for fd in reads:
         poller.register(fd, select.POLLIN | select.POLLOUT if fd in writes else select.POLLIN)
-    return [fd for fd, _ in poller.poll(seconds * 1000)]
+    return list(dict(poller.poll(seconds * 1000)))
 
 
 def refresh_secret(secrets: Secrets) -> None:

@@ -7,8 +7,9 @@ closed, and gives back what it has.
 from __future__ import annotations
 
 import random
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TypeVar
 
 from ._clock import clock
@@ -63,6 +64,7 @@ def acquire(
     max_hold: int,
     caller: object = None,
     leases: list[Lease] | None = None,
+    on_lost: Callable[[Lease], None] | None = None,
 ) -> Steps[list[Lease]]:
     """Acquire all of these keys or none. One deadline and one budget are for all of them together (§6).
 
@@ -93,6 +95,9 @@ def acquire(
         if len(leases) > 1 or terms.slots:
             for lease in leases:
                 core.check_budget(lease, terms.budget, clock())
+        if on_lost is not None:
+            for lease in leases:
+                core.on_lost(lease, partial(on_lost, lease))
     except BaseException:
         give_back(core, leases)
         raise

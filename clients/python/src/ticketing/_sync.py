@@ -65,10 +65,10 @@ class Waiter:
 
     def wait(self) -> None:
         while not self.signalled:
-            self.wait_a_second()  # without a timeout, gevent takes a wait for a real thread for a deadlock
+            self.wait_for(1)  # without a timeout, gevent takes a wait for a real thread for a deadlock
 
-    def wait_a_second(self) -> None:
-        self._lock.acquire(timeout=1)
+    def wait_for(self, seconds: float) -> None:
+        self._lock.acquire(timeout=seconds)
 
 
 class Mutex:

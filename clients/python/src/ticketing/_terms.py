@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Iterable
+from functools import lru_cache
 
 from ._errors import (
     InvalidInputError,
@@ -81,12 +82,23 @@ def make_terms(
     )
 
 
+def _hold(wait: Duration, lease: Duration, keep: Duration, limit: int | None, shared: bool) -> Terms:
+    return make_terms(0, wait, lease, extend=True, keep=keep, limit=limit, shared=shared, holds=True)
+
+
+_remembered_hold = lru_cache(maxsize=64, typed=True)(_hold)  # most programs give the same arguments each time
+
+
 def hold_terms(
     key: str | Iterable[str], wait: Duration, lease: Duration, keep: Duration, limit: int | None, shared: bool
 ) -> tuple[list[bytes], Terms]:
     """Check the arguments of a hold (§8.1)."""
     keys = [check_key(key)] if isinstance(key, (str, bytes)) or not isinstance(key, Iterable) else check_set(key)
-    terms = make_terms(0, wait, lease, extend=True, keep=keep, limit=limit, shared=shared, holds=True)
+    try:
+        terms = _remembered_hold(wait, lease, keep, limit, shared) if not keep else None  # a keep may warn
+    except TypeError:  # an argument has no hash
+        terms = None
+    terms = terms or _hold(wait, lease, keep, limit, shared)
     if terms.holders > 1 and b" " in keys[0]:
         raise InvalidInputError("a key set is exclusive: it cannot have limit or shared")
     return keys, terms

@@ -230,7 +230,7 @@ class Client(BaseClient[Runner]):
             if not lost:
                 return result
 
-    def _acquire(self, keys: list[bytes], terms: Terms) -> list[Ticket]:
+    def _acquire(self, keys: list[bytes], terms: Terms, on_lost: Callable[[Lease], None] | None = None) -> list[Ticket]:
         runner = self._runner
         deadline, max_hold, caller = terms.deadline(clock()), 0, runner.ident()
         if terms.holds:
@@ -240,8 +240,8 @@ class Client(BaseClient[Runner]):
             check_hold(max_hold, terms)
         leases: list[Lease] = []
         try:
-            runner.drive(acquire(runner.core, keys, terms, deadline, max_hold, caller, leases))
-            return [Ticket(self, lease) for lease in leases]
+            runner.drive(acquire(runner.core, keys, terms, deadline, max_hold, caller, leases, on_lost))
+            return [Ticket(self, lease, runner) for lease in leases]
         except TicketingError:
             raise
         except BaseException:
@@ -286,10 +286,10 @@ class Client(BaseClient[Runner]):
 class Ticket(BaseTicket):
     """A grant, from `Client.acquire` or `Client.lock`."""
 
-    def __init__(self, client: Client, lease: Lease) -> None:
+    def __init__(self, client: Client, lease: Lease, runner: Runner | None = None) -> None:
         super().__init__(lease)
         self._client: Client = client
-        self._runner = client._runner
+        self._runner = runner or client._runner
 
     def release(self) -> None:
         """Release the key. It is sent for up to 5 s. Calling it again is safe.
@@ -329,12 +329,13 @@ class Ticket(BaseTicket):
 
 def _check_on_lost(on_lost: Callable[[], object] | None) -> Callable[[], object] | None:
     """Find a mistake now, and not when the lock is lost."""
+    if on_lost is None:
+        return None
     if inspect.iscoroutinefunction(on_lost):
         raise InvalidInputError("on_lost is async, so it would never run")
     try:
-        if on_lost is not None:
-            with contextlib.suppress(ValueError):  # some built-in functions have no signature
-                inspect.signature(on_lost).bind()
+        with contextlib.suppress(ValueError):  # some built-in functions have no signature
+            inspect.signature(on_lost).bind()
     except TypeError:
         raise InvalidInputError(f"on_lost is {on_lost!r}, must be a function without arguments") from None
     return on_lost
@@ -359,22 +360,18 @@ class _Hold(GuardedExit):
             raise RuntimeError("a lock can be entered once: call the client's method again")
         try:
             self._entered = True
-            self._tickets = self._client._acquire(self._keys, self._terms)
+            self._tickets = self._client._acquire(self._keys, self._terms, self._lose if self._terms.extend else None)
             enter(self._tickets, self._terms)
-            if self._terms.extend:
-                self._tickets[0]._runner.soon(self._watch)
         except BaseException:
-            self._keeps = False
+            self._keeps, self._ended = False, True
             self._abandon()
             self._finalizer = None
             raise
         return self._tickets
 
-    def _watch(self) -> None:
-        for ticket in self._tickets:
-            ticket._runner.core.on_lost(ticket._lease, partial(self._lose, ticket))
+    def _lose(self, lease: Lease) -> None:
+        ticket = Ticket(self._client, lease)  # the block may not have its own yet
 
-    def _lose(self, ticket: Ticket) -> None:
         def report() -> None:
             if not ticket._relied_on or self._ended:
                 return
@@ -388,6 +385,10 @@ class _Hold(GuardedExit):
         timer.daemon = True
         timer.start()
 
+    @property
+    def _names(self) -> str:
+        return b", ".join(self._keys).decode()
+
     def _abandon(self) -> None:
         if any(ticket._unreleased for ticket in self._tickets):
             runner = self._tickets[0]._runner
@@ -396,10 +397,10 @@ class _Hold(GuardedExit):
     def _exit(self, error: BaseException | None) -> None:
         self._keeps = keeps = self._keeps and error is None
         self._ended = True
-        names, first = b", ".join(self._keys).decode(), self._tickets[0]
+        first = self._tickets[0]
         if self._terms.holds and error is None and first._lost:
             self._keeps = False
-            raise first._expired(first._runner.core, names)
+            raise first._expired(first._runner.core, self._names)
         failure: TicketingError | None = None  # the first one
         for ticket in reversed(self._tickets):
             request = ticket._last_request(keeps)
@@ -411,9 +412,9 @@ class _Hold(GuardedExit):
             except TicketingError as failed:
                 failure = failure or failed
                 if error is not None and not self._terms.leads:
-                    log.warning("the release of %s failed: %s", names, failed)
+                    log.warning("the release of %s failed: %s", self._names, failed)
         if failure is not None and error is None and not self._terms.leads:
-            raise ReleaseError(f"the block has run, and the release of {names} failed: {failure}") from failure
+            raise ReleaseError(f"the block has run, and the release of {self._names} failed: {failure}") from failure
 
 
 class Lock(_Hold):

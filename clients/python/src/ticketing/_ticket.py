@@ -32,6 +32,7 @@ from ._steps import Terms
 
 log = logging.getLogger("ticketing")
 
+_UNRELEASED = (State.HELD, State.RELEASING)
 _NOT_REENTRANT = "locks are not reentrant; use acquire() for a ticket that moves to another thread or task"
 
 
@@ -90,7 +91,8 @@ class BaseTicket:
 
         It is right in the first statement after a pause, also when the process was stopped or the machine suspended.
         """
-        return not self._lost and not self.given_back
+        lease = self._lease
+        return lease.state is State.HELD and not is_lost(lease, clock()) and self._pid == os.getpid()
 
     @property
     def _lost(self) -> bool:
@@ -106,8 +108,9 @@ class BaseTicket:
     def _unreleased(self) -> bool:
         """Whether the key needs a release that has not begun. An exception can interrupt one before that."""
         lease = self._lease
-        states = (State.HELD, State.RELEASING)
-        return lease.release is None and (lease.state in states or self._lost) and self._pid == os.getpid()
+        if lease.release is not None or self._pid != os.getpid():
+            return False
+        return lease.state in _UNRELEASED or is_lost(lease, clock())
 
     def _last_request(self, keeps: bool) -> Literal["keep", "release"] | None:
         """Return what a job sends when its work has ended (§9.3)."""
@@ -166,14 +169,18 @@ def enter(tickets: Sequence[BaseTicket], terms: Terms) -> None:
     for ticket in tickets:
         ticket._lease.in_block = True
     if terms.holds:
-        _enclosing.set((*(outer for outer in _enclosing.get() if outer.held), *tickets))
+        _enclosing.set(
+            (*[outer for outer in _enclosing.get() if outer._lease.release is None and outer.held], *tickets)
+        )
 
 
 def check_nesting(client: object, keys: bytes, terms: Terms, caller: object) -> None:
     """Raise an error if a hold would wait for one that encloses it (§8.3)."""
     for outer in _enclosing.get():
         lease = outer._lease
-        if outer._client is client and outer.held and lease.caller == caller and 1 in (lease.holders, terms.holders):
+        if lease.release is not None or outer._client is not client:
+            continue
+        if outer.held and lease.caller == caller and 1 in (lease.holders, terms.holders):
             for key in set(outer.keys).intersection(keys.decode().split(" ")):
                 raise NestedHoldError(f"the caller already holds {key!r} in an enclosing hold: {_NOT_REENTRANT}")
 
