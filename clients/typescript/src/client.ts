@@ -17,7 +17,7 @@ import {
 } from "./errors.js";
 import { checkHold, checkKey, checkKeys, checkNames, checkSet, checkTerms, MAX_LEASE, type Terms } from "./inputs.js";
 import { type KeyInfo, parseInfo } from "./inspect.js";
-import { checkNesting, checkWork, runAndRelease, runHeld, runLead, type Work } from "./job.js";
+import { checkNesting, checkWork, runAndRelease, runHold, runLead, type Work } from "./job.js";
 import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
 import { Runner } from "./runner.js";
 import { Secrets } from "./secrets.js";
@@ -30,6 +30,7 @@ import { Wait } from "./waiting.js";
 const FIRST_LEASE = 30;
 /** Milliseconds. */
 const POLL = 100;
+const DEFAULT_HOLD = checkHold();
 
 /**
  * A client for one Ticketing server or cluster, to be shared by the whole program. It connects when it is first used.
@@ -73,11 +74,17 @@ export class Client implements AsyncDisposable {
     const [options, work] = typeof second === "function" && !third ? [{}, second] : [second as HoldOptions, third];
     if (typeof work !== "function") throw new InvalidInputError("the last argument of hold must be a function");
     checkWork(work);
-    const terms = checkHold(options);
-    const keys = [key].flat();
-    const set = checkSet(keys, keys.length > 1 ? terms : undefined);
-    checkNesting(this.#core.holdings.of(set, now()), terms.holders);
-    return this.run([set], terms, options?.signal, ([ticket]) => runHeld(options?.signal, ticket!, work));
+    const terms = second === work ? DEFAULT_HOLD : checkHold(options);
+    const keys = Array.isArray(key) ? key : [key];
+    const set = keys.length === 1 ? checkKey(keys[0]) : checkSet(keys, keys.length > 1 ? terms : undefined);
+    checkNesting(() => this.#core.holdings.of(set, now()), terms.holders);
+    const tickets = await this.acquireAll([set], terms, options?.signal);
+    this.#runner.beginJob();
+    try {
+      return await runHold(options?.signal, tickets[0]!, terms.keep, work);
+    } finally {
+      this.#runner.endJob();
+    }
   }
 
   /** Return who holds a key, and how many wait for it. With an older server, the error is an `UnsupportedError`. */
@@ -200,9 +207,14 @@ export class Client implements AsyncDisposable {
     return this.close();
   }
 
+  private knownMaxHold(): number | undefined {
+    const core = this.#core;
+    return core.closed || (core.maxHold > 0 && (!core.holdStale || this.closing)) ? core.maxHold : undefined;
+  }
+
   private async askMaxHold(deadline: number, signal?: AbortSignal): Promise<number> {
     const core = this.#core;
-    if (core.closed || (core.maxHold > 0 && (!core.holdStale || this.closing))) return core.maxHold;
+    if (this.knownMaxHold() !== undefined) return core.maxHold;
     signal?.throwIfAborted();
     if (core.maxHold > 0) deadline = Math.min(deadline, now() + 5000); // after that, the last answer counts
     try {
@@ -246,29 +258,20 @@ export class Client implements AsyncDisposable {
     checkWork(work);
     const terms = checkTerms(options);
     const checked = atomic ? [checkSet(keys, terms)] : checkKeys(keys, terms.slots);
-    return await this.run(checked, terms, options.signal, (tickets) => work(held(tickets)));
-  }
-
-  private async run<T>(
-    keys: readonly string[],
-    terms: Terms,
-    signal: AbortSignal | undefined,
-    work: (tickets: readonly Ticket[]) => T | PromiseLike<T>,
-  ): Promise<T> {
-    const tickets = await this.acquireAll(keys, terms, signal);
+    const tickets = await this.acquireAll(checked, terms, options.signal);
     this.#runner.beginJob();
     try {
-      return await runAndRelease(tickets, terms.keep, () => work(tickets));
+      return await runAndRelease(tickets, terms.keep, () => work(held(tickets)));
     } finally {
       this.#runner.endJob();
     }
   }
 
-  /** Acquire all of these keys or none. One deadline and one budget are for all of them together (§6). */
   private async acquireAll(keys: readonly string[], terms: Terms, signal?: AbortSignal): Promise<Ticket[]> {
     if (this.closing) throw new ClientClosedError("the client is closed");
     const deadline = begin(terms);
-    const maxHold = terms.extend || terms.keep > MAX_LEASE ? await this.askMaxHold(deadline, signal) : 0;
+    const asks = terms.extend || terms.keep > MAX_LEASE;
+    const maxHold = asks ? (this.knownMaxHold() ?? (await this.askMaxHold(deadline, signal))) : 0;
     if (terms.extend && !terms.leads && maxHold === 0) {
       throw new NoExtensionsError(`${holdLimit(0)}: set it, such as MAX_HOLD=24h, or use lock() with a budget`);
     }
@@ -289,7 +292,7 @@ export class Client implements AsyncDisposable {
         if (job) this.#core.endEarly(lease);
         if (maxHold > 0 && terms.extend) {
           this.#core.keepExtending(lease, maxHold / 1000); // also while the other keys are waited for
-          this.#runner.planTurn();
+          this.#runner.planTimer();
         }
         if (short && !(await this.lengthen(lease, full, signal))) {
           if (this.closing || now() >= deadline || this.#core.maxHold !== maxHold) {

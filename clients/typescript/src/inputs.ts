@@ -19,6 +19,7 @@ const LONG_JOB = "; hold() keeps a lock for as long as the work takes";
 /** Return the key as it is sent. */
 export function checkKey(key: string): string {
   if (typeof key !== "string") throw new InvalidInputError(`key is a ${typeof key}, want a string`);
+  if (key.length <= MAX_KEY && /^[!-~]+$/.test(key)) return key; // most are ASCII
   const shown = JSON.stringify(key);
   if (/\p{Surrogate}/u.test(key)) throw new InvalidInputError(`key ${shown} is not valid Unicode`);
   const bad = / |\n|\r/.exec(key);

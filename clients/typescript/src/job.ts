@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { InvalidInputError, NestedHoldError, NotHeldError } from "./errors.js";
 import type { Lease } from "./state.js";
-import { releaseAfterWork, type Ticket } from "./ticket.js";
+import { releaseAfterWork, releaseError, type Ticket } from "./ticket.js";
 
 export type Work<T> = (ticket: Ticket) => T | PromiseLike<T>;
 
@@ -11,9 +11,9 @@ export type Work<T> = (ticket: Ticket) => T | PromiseLike<T>;
 const enclosing = new AsyncLocalStorage<readonly Ticket[]>();
 
 /** Throw if a hold with this limit would wait for an enclosing one, which has one of these leases (§8.3). */
-export function checkNesting(leases: readonly Lease[], holders: number): void {
+export function checkNesting(leases: () => readonly Lease[], holders: number): void {
   for (const outer of enclosing.getStore() ?? []) {
-    if (leases.some((lease) => outer.has(lease) && (holders === 1 || lease.holders === 1))) {
+    if (leases().some((lease) => outer.has(lease) && (holders === 1 || lease.holders === 1))) {
       const key = JSON.stringify(outer.key);
       throw new NestedHoldError(`the caller already holds ${key} in an enclosing hold: locks are not reentrant`);
     }
@@ -27,30 +27,45 @@ export function checkWork(work: unknown): void {
   }
 }
 
-/** Run work, and abort its ticket's signal along with the caller's. */
-export async function runUntil<T>(signal: AbortSignal | undefined, ticket: Ticket, work: Work<T>): Promise<T> {
-  signal?.throwIfAborted();
-  const resign = () => ticket.resign(signal?.reason);
-  signal?.addEventListener("abort", resign);
-  try {
-    return await work(ticket);
-  } finally {
-    signal?.removeEventListener("abort", resign);
-  }
+/** Abort a ticket's signal along with the caller's, until the result is called. */
+function follow(signal: AbortSignal | undefined, ticket: Ticket): (() => void) | undefined {
+  if (!signal) return undefined;
+  signal.throwIfAborted();
+  const resign = () => ticket.resign(signal.reason);
+  signal.addEventListener("abort", resign);
+  return () => signal.removeEventListener("abort", resign);
 }
 
-/** Run the work of a hold, which fails if its lock is lost. */
-export async function runHeld<T>(signal: AbortSignal | undefined, ticket: Ticket, work: Work<T>): Promise<T> {
-  const outer = (enclosing.getStore() ?? []).filter((one) => one.job);
+/**
+ * Run the work of a hold, which fails if its lock is lost. Then release its key, or keep it for so many milliseconds
+ * after success. It is one function because each promise is costly while an AsyncLocalStorage is in use.
+ */
+export async function runHold<T>(
+  signal: AbortSignal | undefined,
+  ticket: Ticket,
+  keep: number,
+  work: Work<T>,
+): Promise<T> {
+  const outer = enclosing.getStore()?.filter((one) => one.job) ?? [];
+  ticket.job = { done: false };
   let result: T;
+  let unfollow: (() => void) | undefined;
   try {
-    result = await enclosing.run([...outer, ticket], () => runUntil(signal, ticket, work));
+    unfollow = follow(signal, ticket);
+    result = await enclosing.run([...outer, ticket], work, ticket);
+    if (ticket.lost) throw ticket.lossError();
   } catch (error) {
-    throw ticket.lost && (error as Error | undefined)?.name === "AbortError"
-      ? ticket.lossError({ cause: error })
-      : error;
+    unfollow?.();
+    const stopped = ticket.lost && (error as Error | undefined)?.name === "AbortError";
+    await releaseAfterFailure([ticket]);
+    throw stopped ? ticket.lossError({ cause: error }) : error;
   }
-  if (ticket.lost) throw ticket.lossError();
+  unfollow?.();
+  try {
+    await ticket.finish(keep);
+  } catch (error) {
+    throw releaseError(namesOf([ticket]), error);
+  }
   return result;
 }
 
@@ -63,13 +78,16 @@ export async function runLead<T>(
   const job = { done: false };
   ticket.job = job;
   const again = () => (ticket.lost || ticket.givenBack) && !job.done && !signal?.aborted;
+  let unfollow: (() => void) | undefined;
   try {
-    const result = await runUntil(signal, ticket, work);
+    unfollow = follow(signal, ticket);
+    const result = await work(ticket);
     return again() ? undefined : { result };
   } catch (error) {
     if (again()) return undefined;
     throw error;
   } finally {
+    unfollow?.();
     await ticket.finish(0)?.catch(() => {}); // the lease ends it
   }
 }
@@ -80,21 +98,29 @@ export async function runAndRelease<T>(
   keep: number,
   work: () => T | PromiseLike<T>,
 ): Promise<T> {
-  const name = tickets.map((ticket) => ticket.key.replaceAll(" ", ", ")).join(", ");
   const job = { done: false };
   for (const ticket of tickets) ticket.job = job;
   let result: T;
   try {
     result = await work();
   } catch (error) {
-    const warn = (failed: unknown) => {
-      if (!(failed instanceof NotHeldError)) process.emitWarning(`the release of ${name} failed: ${String(failed)}`);
-    };
-    await Promise.all(tickets.toReversed().map((ticket) => ticket.finish(0)?.catch(warn)));
+    await releaseAfterFailure(tickets);
     throw error;
   }
-  const ends = tickets.toReversed().map((ticket) => releaseAfterWork(name, ticket.finish(keep)));
+  const ends = tickets.toReversed().map((ticket) => releaseAfterWork(namesOf(tickets), ticket.finish(keep)));
   await Promise.allSettled(ends); // if one fails, the others go on
   await Promise.all(ends);
   return result;
+}
+
+function releaseAfterFailure(tickets: readonly Ticket[]): Promise<unknown> {
+  const warn = (failed: unknown) => {
+    if (failed instanceof NotHeldError) return;
+    process.emitWarning(`the release of ${namesOf(tickets)} failed: ${String(failed)}`);
+  };
+  return Promise.all(tickets.toReversed().map((ticket) => ticket.finish(0)?.catch(warn)));
+}
+
+function namesOf(tickets: readonly Ticket[]): string {
+  return tickets.map((ticket) => ticket.key.replaceAll(" ", ", ")).join(", ");
 }

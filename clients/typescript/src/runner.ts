@@ -96,6 +96,11 @@ export class Runner {
     process.nextTick(this.turn);
   }
 
+  /** The core has something to do later. */
+  planTimer(): void {
+    if (this.core.next < this.timerAt) this.planTurn();
+  }
+
   /** Let the core go on, and carry out what it wants. */
   private readonly turn = (): void => {
     this.turnPlanned = false;

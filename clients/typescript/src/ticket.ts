@@ -32,11 +32,13 @@ export async function releaseAfterWork(key: string, release: Promise<void> | und
   try {
     await release;
   } catch (error) {
-    const { message } = error as Error;
-    throw new ReleaseError(`the work has run, and the release of ${JSON.stringify(key)} failed: ${message}`, {
-      cause: error,
-    });
+    throw releaseError(key, error);
   }
+}
+
+export function releaseError(key: string, cause: unknown): ReleaseError {
+  const { message } = cause as Error;
+  return new ReleaseError(`the work has run, and the release of ${JSON.stringify(key)} failed: ${message}`, { cause });
 }
 
 /** A grant. Its holder may be in the critical section until it is released, or until its lease ends. */
