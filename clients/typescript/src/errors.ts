@@ -46,7 +46,8 @@ export class NotExecutedError extends TicketingError {
 /**
  * It may have happened or not. Do not enter the critical section.
  *
- * A grant that still arrives is released. If none arrives, the key is free at the end of its lease.
+ * The client cancels the attempt, and releases a grant that still arrives. If the server cannot be told, the key is
+ * free at the end of its lease.
  */
 export class IndeterminateError extends TicketingError {
   static {

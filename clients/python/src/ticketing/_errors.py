@@ -12,13 +12,14 @@ class NotGrantedError(TicketingError):
 
 
 class NotExecutedError(TicketingError):
-    """Certainly nothing was done. It is safe to try again."""
+    """Certainly nothing was done. Trying again is safe, but does not cure a denial or invalid input."""
 
 
 class IndeterminateError(TicketingError):
     """It may have happened or not. Do not enter the critical section.
 
-    A grant that still arrives is released. If none arrives, the key is free at the end of its lease.
+    The client cancels the attempt, and releases a grant that still arrives. If the server cannot be told, the key is
+    free at the end of its lease.
     """
 
 
