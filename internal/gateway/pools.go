@@ -76,7 +76,7 @@ func (g *Gateway) admitConnection(req *request, policy *access.Policy) (done fun
 	}
 	done, ok := g.pools.take(req.user(), from...)
 	if !ok {
-		return nil, busy.because("too many HTTP requests with this user's secrets are already waiting on this node")
+		return nil, busy.because("this user already has too many HTTP requests in progress on this node")
 	}
 	return done, nil
 }
