@@ -71,7 +71,7 @@ func (l *loop) ask(s *session, r *request) bool {
 		return true
 	case s.surplus:
 		return l.askSurplus(s, m)
-	case s.user != nil && (s.user.Prefixes.Find(m.Keys) < 0 || m.set() != nil) && s.denies(m):
+	case s.user != nil && (!s.prefix.Matches(m.Keys) || m.set() != nil) && s.denies(m):
 		return l.deny(s, m)
 	case m.Verb == codec.VerbAcquire:
 		if !l.srv.keeper.covers(m.Seconds) {

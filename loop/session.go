@@ -10,6 +10,7 @@ import (
 	"ticketing.example/codec"
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/quota"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
@@ -54,10 +55,11 @@ type session struct {
 	client replica.Client // of its last hello
 	tenure *tenure        // nil below level 2
 
-	user     *access.User // nil: it may use all keys
-	identity *identity    // nil without ACCESS_FILE
-	team     *team        // nil: it has no share of its own
-	callers  *callers     // of the HTTP API; nil until it names a user
+	user     *access.User   // nil: it may use all keys
+	prefix   *quota.Pattern // of the last key that user was allowed; a reload that takes it away ends the session
+	identity *identity      // nil without ACCESS_FILE
+	team     *team          // nil: it has no share of its own
+	callers  *callers       // of the HTTP API; nil until it names a user
 
 	state       state
 	wire        codec.Wire

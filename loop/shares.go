@@ -64,34 +64,37 @@ func (l *loop) hasRoom(sh *share) bool {
 	return l.srv.budgets.Releases.Used() < sh.level()
 }
 
-func (l *loop) takeFromBudget(sh *share) bool {
-	if sh.place == acquirePlace {
-		return l.srv.budgets.Acquires.TakeBelow(l.now, sh.level())
-	}
-	return l.srv.budgets.Releases.TakeBelow(sh.level())
-}
-
 // takeShare takes a place for a request of s, or makes s wait for its turn.
 func (l *loop) takeShare(s *session, p place) bool {
 	sh, turns := &s.team.shares[p], &l.shareTurns
 	inTurn := turns.now == sh && turns.left > 0
-	if (inTurn || sh.waiting.Load() == 0) && l.takeFromBudget(sh) {
-		if inTurn {
-			turns.left--
-		}
-		sh.used.Add(1)
-		l.slots[s.id.Slot].owed++
-		return true
+	taken := inTurn || sh.waiting.Load() == 0
+	if level := sh.level(); p == acquirePlace {
+		taken = taken && l.srv.budgets.Acquires.TakeBelow(l.now, level)
+	} else {
+		taken = taken && l.srv.budgets.Releases.TakeBelow(level)
 	}
+	if !taken {
+		l.awaitTurn(s, sh)
+		return false
+	}
+	if inTurn {
+		turns.left--
+	}
+	sh.used.Add(1)
+	l.slots[s.id.Slot].owed++
+	return true
+}
+
+func (l *loop) awaitTurn(s *session, sh *share) {
 	line := &sh.lines[l.idx]
 	s.pause, s.awaitsShare = untilRead, true
 	line.sessions.Push(s)
 	if sh.waiting.Add(1); !line.listed {
 		line.listed = true
-		turns.due.Push(sh)
+		l.shareTurns.due.Push(sh)
 		l.awaitRoom(sh)
 	}
-	return false
 }
 
 // awaitRoom has the loop woken when a share has room. See awaitReleasePlace for the order.

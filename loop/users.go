@@ -189,8 +189,11 @@ func concernsNoLock(m *message) bool {
 	return false
 }
 
-// denies reports whether the user of s may not make a request.
+// denies reports whether the user of s may not make a request, and notes the prefix for the next one.
 func (s *session) denies(m *message) bool {
+	if s.prefix = s.user.Prefixes.Pattern(m.Keys); s.prefix != nil && m.set() == nil {
+		return false
+	}
 	return s.user.Denied(m.Keys) != nil && !concernsNoLock(m)
 }
 

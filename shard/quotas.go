@@ -14,7 +14,7 @@ import (
 // are admitted. It looks at each entry, unless the table is the same.
 func (s *Shard) SetQuotas(t *quota.Table) {
 	if t != s.quotas {
-		s.quotas = t
+		s.quotas, s.lastQuota = t, nil
 		s.countInQuotas(1)
 		for i := range s.starved {
 			s.starved[i].quota, s.retryAt = nil, atOnceInstant
@@ -41,12 +41,22 @@ func (s *Shard) quotaOf(e *entry) *quota.Quota {
 	if s.quotas == nil {
 		return nil
 	}
-	return s.quotas.Find(s.keys.keyOf(e))
+	return s.findQuota(s.keys.keyOf(e))
+}
+
+func (s *Shard) findQuota(key []byte) *quota.Quota {
+	if s.lastQuota == nil || !s.lastQuota.Pattern.Matches(key) {
+		s.lastQuota = s.quotas.Find(key)
+	}
+	return s.lastQuota
 }
 
 // takeKey takes the place of an active key, and returns Granted or the refusal.
 func (s *Shard) takeKey(now lease.Instant, key []byte) Outcome {
-	q := s.quotas.Find(key)
+	var q *quota.Quota
+	if s.quotas != nil {
+		q = s.findQuota(key)
+	}
 	switch {
 	case q != nil && !q.Holds.Take():
 		return BusyQuota
@@ -77,7 +87,7 @@ func (s *Shard) giveKeys(e *entry, n int) {
 	if s.quotas == nil {
 		return
 	}
-	if q := s.quotas.Find(s.keys.keyOf(e)); q != nil {
+	if q := s.findQuota(s.keys.keyOf(e)); q != nil {
 		if q.Holds.Add(-n); len(s.starved) != 0 && s.starvedOf(q) >= 0 {
 			s.retryAt = atOnceInstant
 		}

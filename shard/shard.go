@@ -34,6 +34,7 @@ type Shard struct {
 	entries    entries
 	budgets    *Budgets
 	quotas     *quota.Table // nil: none
+	lastQuota  *quota.Quota // that was found last; may be nil
 	starved    []starved
 	retryAt    lease.Instant // when to look at them; Never if there are none
 	maxWaiters uint16

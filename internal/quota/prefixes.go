@@ -1,6 +1,8 @@
 package quota
 
 import (
+	"encoding/binary"
+	"math"
 	"slices"
 	"strings"
 )
@@ -11,7 +13,8 @@ const MaxPrefixes = 1024
 // Prefixes finds the prefix of a key. It looks only at the bytes in which the prefixes
 // differ, and then compares the one candidate. It never changes; the zero value has none.
 type Prefixes struct {
-	all      []string // ascending; none begins with another
+	all      []string  // ascending; none begins with another
+	patterns []Pattern // as all
 	root     link
 	branches []branch
 }
@@ -29,7 +32,7 @@ func NewPrefixes(prefixes []string) Prefixes {
 	var p Prefixes
 	for _, one := range slices.Sorted(slices.Values(prefixes)) {
 		if len(p.all) == 0 || !strings.HasPrefix(one, p.all[len(p.all)-1]) {
-			p.all = append(p.all, one)
+			p.all, p.patterns = append(p.all, one), append(p.patterns, patternOf(one))
 		}
 	}
 	if len(p.all) > 0 {
@@ -54,6 +57,40 @@ func (p *Prefixes) build(from, to int) link {
 	}
 	p.branches = append(p.branches, b)
 	return link(-len(p.branches))
+}
+
+// Pattern tests for one prefix in a few instructions. Requests come in runs with the same prefix,
+// so a caller keeps the last one, and calls Find only if that does not match.
+type Pattern struct {
+	least, at   int    // length of a key; where its second word begins
+	mask        uint64 // of both words
+	first, last uint64
+}
+
+func patternOf(prefix string) Pattern {
+	if len(prefix) > 16 {
+		return Pattern{least: math.MaxInt}
+	}
+	var text [16]byte
+	copy(text[:], prefix)
+	p := Pattern{least: max(8, len(prefix)), at: max(0, len(prefix)-8), mask: 1<<(8*min(8, len(prefix))) - 1}
+	p.first, p.last = binary.LittleEndian.Uint64(text[:]), binary.LittleEndian.Uint64(text[p.at:])
+	return p
+}
+
+// Matches is true only if the key has the prefix. It is also false for a nil Pattern, a key below
+// 8 bytes, and a prefix above 16.
+func (p *Pattern) Matches(key []byte) bool {
+	return p != nil && len(key) >= p.least &&
+		binary.LittleEndian.Uint64(key)&p.mask == p.first && binary.LittleEndian.Uint64(key[p.at:])&p.mask == p.last
+}
+
+// Pattern returns that of the prefix of a key, or nil if it has none.
+func (p *Prefixes) Pattern(key []byte) *Pattern {
+	if i := p.Find(key); i >= 0 {
+		return &p.patterns[i]
+	}
+	return nil
 }
 
 // All returns the prefixes in ascending order. The caller must not change them.

@@ -53,6 +53,7 @@ func (c *Counter) Refused() uint64 { return c.refused.Load() }
 type Quota struct {
 	Holds, Waiters Counter
 	Prefix         string
+	Pattern        *Pattern // of Prefix
 }
 
 // Limits are those of a Quota.
@@ -73,8 +74,8 @@ func (t *Table) With(limits map[string]Limits) *Table {
 	next := t
 	if all := slices.Sorted(maps.Keys(limits)); t == nil || !slices.Equal(all, t.prefixes.all) {
 		next = &Table{prefixes: NewPrefixes(all)}
-		for _, prefix := range next.prefixes.all {
-			q := &Quota{Prefix: prefix}
+		for i, prefix := range next.prefixes.all {
+			q := &Quota{Prefix: prefix, Pattern: &next.prefixes.patterns[i]}
 			if former := t.Find([]byte(prefix)); former != nil && former.Prefix == prefix {
 				q.Holds.refused.Store(former.Holds.Refused())
 				q.Waiters.refused.Store(former.Waiters.Refused())
