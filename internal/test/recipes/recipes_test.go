@@ -86,6 +86,16 @@ func testRecipes(t *testing.T, way string) {
 			k.wants("begin ", 3)
 			k.atMost(1, "")
 		},
+		"Find the leader": func(t *testing.T, k *kitchen) {
+			k.holdsOn()
+			if out, err := k.command(1).CombinedOutput(); err != nil || !strings.Contains(string(out), "10.0.0.7:8080") {
+				t.Errorf("%v: %s", err, out)
+			}
+		},
+		"Free a dead holder's lock quickly": func(t *testing.T, k *kitchen) {
+			syscall.Kill(-k.holdsOn().Process.Pid, syscall.SIGSTOP)     // it releases nothing, like a dead host
+			servertest.Run(t, 0, "acquire", "thumbnails", "--wait=20s") // less than any default lease
+		},
 		"Leader election": func(t *testing.T, k *kitchen) { k.leads() },
 		"Semaphore": func(t *testing.T, k *kitchen) {
 			k.together(12)
@@ -136,7 +146,9 @@ func testRecipes(t *testing.T, way string) {
 		})
 	}
 	for title := range recipes {
-		t.Errorf("no test for the recipe %q", title)
+		if !slices.ContainsFunc(pageTests["Python"].blocks, func(b block) bool { return b.section == title }) {
+			t.Errorf("no test for the recipe %q", title)
+		}
 	}
 }
 
@@ -188,7 +200,7 @@ func buildRecipes(t *testing.T, recipes map[string]*recipe) {
 		if r.program == "" {
 			continue
 		}
-		name := strings.ToLower(strings.ReplaceAll(title, " ", "-"))
+		name := strings.ToLower(strings.NewReplacer(" ", "-", "'", "").Replace(title))
 		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -304,6 +316,20 @@ func (k *kitchen) atMost(n int, of string) {
 			return
 		}
 	}
+}
+
+// holdsOn starts the recipe, and returns when its work has begun. That lasts until the test ends.
+func (k *kitchen) holdsOn() *exec.Cmd {
+	k.lasts("600")
+	cmd := k.command(0)
+	if err := cmd.Start(); err != nil {
+		k.Fatal(err)
+	}
+	k.Cleanup(func() { syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); cmd.Wait() })
+	if !servertest.Until(func() bool { return k.count("begin ") == 1 }) {
+		k.Fatal("the work has not begun")
+	}
+	return cmd
 }
 
 // leads runs the recipe for one leader. A machine that stands still for most of a lease can lose the lead: then

@@ -1,0 +1,94 @@
+package recipes
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+)
+
+// block is the first code block of a language in a section of a page.
+type block struct{ page, section, language string }
+
+// pageTests run the fixture of each client's page in a project of its own, with the language's test runner.
+// Python's also has the recipes that are in Python. Java's is a test of that client.
+var pageTests = map[string]struct {
+	blocks        []block
+	file, harness string // the blocks replace EXAMPLE in the harness, which is a text or a file of testdata
+	tool          string
+	install, run  string
+	passed        string
+}{
+	"Go": {
+		blocks:  []block{{"docs/guide/go.md", "Testing your program", "go"}},
+		file:    "report_test.go",
+		harness: `package report; import ("context"; "encoding/json"; "os/exec"; "testing"; "ticketing.example/client"); EXAMPLE`,
+		tool:    "go",
+		install: `go mod init program.example && go mod edit -require=ticketing.example@v0.0.0 -replace=ticketing.example="$CLONE"`,
+		run:     "go test -v -vet=off -trimpath -buildvcs=false", passed: "--- PASS: TestReport",
+	},
+	"TypeScript": {
+		blocks: []block{{"clients/typescript/README.md", "Testing your program", "js"}},
+		file:   "report.test.mjs", harness: "EXAMPLE", tool: "npm",
+		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
+		run:     `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` && node --test --test-reporter=tap report.test.mjs`,
+		passed:  "# pass 1\n",
+	},
+	"Python": {
+		blocks: []block{
+			{"clients/python/README.md", "Testing your program", "py"},
+			{"docs/guide/recipes.md", "Several permits at once", "python"},
+			{"docs/guide/recipes.md", "Traces", "python"},
+		},
+		file: "test_recipes.py", tool: "python3",
+		install: `python3 -m venv env && env/bin/pip install --no-compile --disable-pip-version-check pytest==9.2.0 opentelemetry-sdk==1.46.2`,
+		run:     `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 3 passed",
+	},
+}
+
+func TestFixtures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("installs test runners")
+	}
+	t.Parallel()
+	clone, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, p := range pageTests {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			need.Tool(t, p.tool)
+			read := func(path string) string {
+				text, err := os.ReadFile(path)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return string(text)
+			}
+			example, dir := "\n", t.TempDir()
+			for _, b := range p.blocks {
+				_, section, _ := strings.Cut(read(filepath.Join(clone, b.page)), "\n## "+b.section+"\n")
+				example += blocks(section, b.language)[0]
+			}
+			if p.harness == "" {
+				p.harness = read(filepath.Join("testdata", p.file))
+			}
+			writeFile(t, filepath.Join(dir, p.file), strings.Replace(p.harness, "EXAMPLE", example, 1))
+			shell := func(script string) ([]byte, error) {
+				cmd := exec.Command("sh", "-c", script)
+				cmd.Dir, cmd.Env = dir, append(os.Environ(), "CLONE="+clone, "STATE_DIR=/of/a/real/server")
+				return cmd.CombinedOutput()
+			}
+			if out, err := shell(p.install); err != nil {
+				need.Missing(t, "cannot install the tools for %s: %v: %s", name, err, out)
+			}
+			if out, err := shell(p.run); err != nil || !strings.Contains(string(out), p.passed) {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
+	}
+}
