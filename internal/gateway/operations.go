@@ -74,11 +74,17 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	} else if req.limit > 1 {
 		options = append(options, client.NameHolder()) // another limit may be the reason for a timeout
 	}
+	attempt, stopAttempt := g.queueCancel(ctx, req)
 	var ticket *client.Ticket
 	if len(req.keys) == 1 {
-		ticket, err = g.locks.Acquire(ctx, req.keys[0], 0, options...)
+		ticket, err = g.locks.Acquire(attempt, req.keys[0], 0, options...)
 	} else {
-		ticket, err = g.locks.AcquireSet(ctx, req.keys, 0, options...)
+		ticket, err = g.locks.AcquireSet(attempt, req.keys, 0, options...)
+	}
+	stopAttempt()
+	if err == nil && context.Cause(ctx) == errRevoked { // granted while its cancel was queued
+		_ = ticket.Release(context.Background())
+		err = errRevoked
 	}
 	stopWatching()
 	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) { // the client cancels the attempt

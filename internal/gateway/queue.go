@@ -5,6 +5,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"ticketing.example/codec"
 )
 
 // The leader reads the shared connection in order, and only 256 requests ahead of its replies. So
@@ -140,6 +142,22 @@ func (g *Gateway) enqueue(ctx context.Context, q *queue, req *request) (leave fu
 		return func() {}, nil
 	}
 	return q.enter(ctx, req.user(), req.keys[0], max(queueTime, seconds(req.waitSeconds)))
+}
+
+// queueCancel returns the context for an acquire. When ctx is done the client sends a cancel, which
+// needs a place as any request does. Nothing awaits its reply, so watch takes that place back.
+func (g *Gateway) queueCancel(ctx context.Context, req *request) (_ context.Context, stop func()) {
+	if !req.divided {
+		return ctx, func() {}
+	}
+	queued, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stopWaiting := context.AfterFunc(ctx, func() {
+		if context.Cause(ctx) != errStopping {
+			_, _ = g.others.enter(queued, req.user(), req.keys[0], seconds(codec.MaxLongWait))
+		}
+		cancel(context.Cause(ctx))
+	})
+	return queued, func() { stopWaiting(); cancel(nil) }
 }
 
 // extensions lets each user have one extension of a token under way. The client sends those of a

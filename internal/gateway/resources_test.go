@@ -26,7 +26,7 @@ var isolationCases = map[string]func(*teams){
 	"HTTP waits":                              (*teams).fillWaits,
 	"HTTP connections":                        (*teams).fillConnections,
 	"HTTP bodies above 4 KiB":                 (*teams).fillLargeBodies,
-	"the HTTP API's connection to the leader": (*teams).fillLeaderConnection,
+	"the HTTP API's connection to the leader": func(w *teams) { conclusive(w.T, (*teams).fillLeaderConnection) },
 	"HTTP extensions of one token":            (*teams).stateAnothersToken,
 }
 
@@ -53,6 +53,7 @@ type teams struct {
 
 	mu      sync.Mutex
 	held    bool
+	heldAt  time.Time
 	seq     uint64
 	records string
 	notes   []shard.Note
@@ -113,7 +114,7 @@ func (w *teams) Observe(_ int, _ time.Time, n shard.Note) {
 func (w *teams) hold(held bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.held = held
+	w.held, w.heldAt = held, time.Now()
 	w.srv.Confirm(0, w.seq)
 }
 
@@ -122,6 +123,19 @@ func (w *teams) until(what string, mu *sync.Mutex, ok func() bool) {
 	if !servertest.Until(func() bool { mu.Lock(); defer mu.Unlock(); return ok() }) {
 		w.Fatalf("did not come about: %s", what)
 	}
+}
+
+// decides reports whether a key reaches the log before requests time out, which lets more of a's in.
+func (w *teams) decides(key string) (decided bool) {
+	w.until("", &w.mu, func() bool {
+		decided = strings.Contains(w.records, key)
+		return decided || time.Since(w.heldAt) > queueTime
+	})
+	return decided
+}
+
+func conclusive(t *testing.T, scenario func(*teams) bool) {
+	servertest.Conclusive(t, func() bool { return scenario(startTeams(t, MinConnections*4)) })
 }
 
 // flood returns when each of n requests of a is in progress or answered.
@@ -179,7 +193,7 @@ func (w *teams) fillLargeBodies() {
 }
 
 // fillLeaderConnection wants the requests of b in the log while none of a is committed.
-func (w *teams) fillLeaderConnection() {
+func (w *teams) fillLeaderConnection() bool {
 	token := w.b.want("ok", "acquire", `{"key": "b/held", "lease_seconds": 250}`).Token
 	w.hold(true)
 	w.until("", &w.mu, func() bool { w.records = ""; return true })
@@ -187,13 +201,16 @@ func (w *teams) fillLeaderConnection() {
 	w.flood(300, "release", `{"key": "a/k", "token": "99"}`)
 	granted, _ := w.b.queue(`{"key": "b/new", "wait_seconds": 600}`)
 	w.requests.Go(func() { w.b.post(w.Context(), "release", fmt.Sprintf(`{"key": "b/held", "token": "%d"}`, token)) })
-	w.until("the leader has decided both", &w.mu, func() bool { return strings.Contains(w.records, "b/new") && strings.Contains(w.records, "b/held") })
+	if !w.decides("b/new") || !w.decides("b/held") {
+		return false
+	}
 	if w.hold(false); (<-granted).Code != "ok" {
 		w.Error("b is refused")
 	}
 	for _, q := range []*queue{&w.acquires, &w.others} {
 		w.until("waiters do not keep their places", &q.mu, func() bool { return q.used+q.lines["a"].waiting.Len() == 0 })
 	}
+	return true
 }
 
 func (w *teams) stateAnothersToken() {
@@ -211,6 +228,39 @@ func (w *teams) stateAnothersToken() {
 	})
 	w.hold(false)
 	w.b.want("ok", "extend", extend, "b/k", token)
+}
+
+func TestCancelsOfGoneCallersQueueToo(t *testing.T) { conclusive(t, (*teams).hangUp) }
+
+func (w *teams) hangUp() bool {
+	t := w.T
+	token := w.b.want("ok", "acquire", `{"key": "b/held", "lease_seconds": 250}`).Token
+	w.a.want("ok", "acquire", `{"key": "open/k", "lease_seconds": 250}`)
+	w.until("", &w.pools.mu, func() bool { w.pools.unbounded.limit = 1000; return true })
+	const callers = 400
+	var hangUps []func()
+	for range callers {
+		_, hangUp := w.a.queue(`{"key": "open/k", "wait_seconds": 600}`)
+		hangUps = append(hangUps, hangUp)
+	}
+	waiters := func() int { lock, _, _, _ := w.srv.Lock(t.Context(), "open/k", 0); return lock.Waiters }
+	w.until("all wait", new(sync.Mutex), func() bool { return waiters() == callers })
+	w.hold(true)
+	for _, hangUp := range hangUps {
+		hangUp()
+	}
+	w.until("cancels have arrived", new(sync.Mutex), func() bool { return waiters() <= callers-queuePlaces/2 })
+	w.until("", &w.mu, func() bool { w.records = ""; return true })
+	w.until("the others are known", &w.others.mu, func() bool {
+		return w.waiters.Load() == 0 || w.others.lines["a"] != nil && w.others.lines["a"].waiting.Len() >= int(w.waiters.Load())
+	})
+	w.requests.Go(func() { w.b.post(t.Context(), "release", fmt.Sprintf(`{"key": "b/held", "token": "%d"}`, token)) })
+	if !w.decides("b/held") {
+		return false
+	}
+	w.hold(false)
+	w.until("all have left", new(sync.Mutex), func() bool { return waiters() == 0 })
+	return true
 }
 
 func TestHoldsAndNotesHaveTheCallersUser(t *testing.T) {
