@@ -66,6 +66,12 @@ class Call {
     }
   }
 
+  /** Finishes a call that is not done. Its caller sleeps on until done.wake. */
+  final void answer(Reply answer) {
+    reply = answer;
+    done.tellListener();
+  }
+
   /** Fails the call with the class that its copies allow. */
   final void fail(String why) {
     finish(null, kind == 'R' || copies > 0 && kind != 'I'

@@ -13,6 +13,8 @@ import java.net.ProtocolException;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
+import java.util.ArrayList;
+import java.util.List;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
@@ -128,21 +130,30 @@ final class Connection {
         default -> throw new ProtocolException("reply " + reply.op() + " to a hello");
       }
     }
-    socket.setSoTimeout(0);
     return null;
   }
 
-  Reply read() throws IOException {
-    Reply reply = Reply.parse(input);
-    while (reply == null) {
-      input.compact();
-      int count = in.read(input.array(), input.position(), input.remaining());
-      if (count < 0) {
-        throw new EOFException("the server closed the connection");
+  /** Returns the replies that one read completes: none if it times out. A timeout of 0 means no limit. */
+  List<Reply> readAll(int timeoutMillis) throws IOException {
+    Reply next = Reply.parse(input);
+    if (next == null) {
+      socket.setSoTimeout(timeoutMillis);
+      try {
+        fill();
+      } catch (SocketTimeoutException e) {
+        return List.of();
       }
-      reply = Reply.parse(input.position(input.position() + count).flip());
+      next = Reply.parse(input);
     }
-    return reply;
+    List<Reply> replies = new ArrayList<>();
+    try {
+      for (; next != null; next = Reply.parse(input)) {
+        replies.add(next);
+      }
+    } catch (ProtocolException ignored) {
+      // The next read meets it again, after the replies before it have been handled.
+    }
+    return replies;
   }
 
   void write(byte[] bytes) throws IOException {
@@ -160,6 +171,24 @@ final class Connection {
     } catch (IOException ignored) {
       // The descriptor is freed anyway.
     }
+  }
+
+  private Reply read() throws IOException {
+    Reply reply = Reply.parse(input);
+    while (reply == null) {
+      fill();
+      reply = Reply.parse(input);
+    }
+    return reply;
+  }
+
+  private void fill() throws IOException {
+    input.compact().flip();
+    int count = in.read(input.array(), input.limit(), input.capacity() - input.limit());
+    if (count < 0) {
+      throw new EOFException("the server closed the connection");
+    }
+    input.limit(input.limit() + count);
   }
 
   private Socket secure(SSLContext tls) throws IOException {

@@ -28,6 +28,10 @@ import java.util.function.Supplier;
 final class Engine {
   static final long TICK = 50 * MILLISECOND;
   static final String CLOSED = "the client is closed";
+  /** So many callers between two calls are worth waiting for, to write their requests together. */
+  private static final int CROWD = 4;
+  /** The frames of so many calls fit in any socket buffer, so their write cannot block. */
+  private static final int FEW_CALLS = 4;
 
   final Settings settings;
   final byte[] hello;
@@ -88,22 +92,13 @@ final class Engine {
   }
 
   <C extends Call> C submit(C call) {
-    boolean alone;
-    Session session;
-    lock.lock();
-    try {
-      alone = current != null && current.isIdle();
-      route(call);
-      session = call.session;
-    } finally {
-      lock.unlock();
-    }
-    if (session != null && alone) {
-      session.outbox.flushHere();
-    } else if (session != null) {
-      session.outbox.flushSoon();
-    }
+    send(call, false);
     return call;
+  }
+
+  /** Submit, for a caller that goes on to wait for the reply. It may block for a few milliseconds to read it. */
+  void submitAndRead(Call call) {
+    send(call, true);
   }
 
   /** Runs the action under the lock at this instant. Returns null if the client is closed. */
@@ -147,6 +142,7 @@ final class Engine {
   void enqueue(Call call) {
     route(call);
     if (call.session != null) {
+      call.session.inbox.expect();
       call.session.outbox.flushSoon();
     }
   }
@@ -240,6 +236,39 @@ final class Engine {
     }
     retire(session);
     sessions.remove(session);
+  }
+
+  private void send(Call call, boolean mayRead) {
+    Session session;
+    int inFlight;
+    int awake; // other callers, which have their reply and may soon send again
+    boolean reads = false;
+    lock.lock();
+    try {
+      route(call);
+      session = call.session;
+      if (session == null) {
+        return;
+      }
+      inFlight = session.inFlight();
+      awake = finishing.get() - inFlight;
+      if (mayRead && inFlight == 1 && awake <= 0) {
+        reads = session.inbox.claim(call);
+      } else {
+        session.inbox.expect();
+      }
+    } finally {
+      lock.unlock();
+    }
+    if (reads) {
+      session.inbox.readHere();
+    } else if (awake >= CROWD) {
+      session.outbox.flushAfterOthers();
+    } else if (inFlight == 1 || inFlight <= FEW_CALLS && awake <= 0) {
+      session.outbox.flushHere();
+    } else {
+      session.outbox.flushSoon();
+    }
   }
 
   private void route(Call call) {

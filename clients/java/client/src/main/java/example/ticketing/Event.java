@@ -19,10 +19,19 @@ final class Event implements ForkJoinPool.ManagedBlocker {
 
   void set() {
     try {
-      listener.run();
+      tellListener();
     } finally {
-      latch.countDown();
+      wake();
     }
+  }
+
+  /** The first half of set, for a thread that wakes the waiters only when it has left the engine's lock. */
+  void tellListener() {
+    listener.run();
+  }
+
+  void wake() {
+    latch.countDown();
   }
 
   /** Ignores an interrupt if the event is set. A pool gets a spare thread meanwhile, so that the holder can go on. */

@@ -12,6 +12,8 @@ final class Outbox {
   private final ReentrantLock writing = new ReentrantLock();
   private final Thread thread;
   private volatile boolean closed;
+  /** The thread has been woken, and will yield before it takes the next batch. */
+  private volatile boolean yields;
 
   Outbox(Connection connection, Threads threads) {
     this.connection = connection;
@@ -28,7 +30,15 @@ final class Outbox {
     LockSupport.unpark(thread);
   }
 
-  /** Saves a thread switch. For a caller that knows the socket buffer to be empty. */
+  /** Lets threads that are ready to run add their frames first. Fewer writes save CPU time, also on the server. */
+  void flushAfterOthers() {
+    if (!yields) {
+      yields = true;
+      flushSoon();
+    }
+  }
+
+  /** Saves a thread switch. For a caller that knows that the socket buffer has room. */
   void flushHere() {
     if (writing.tryLock()) {
       try {
@@ -50,8 +60,12 @@ final class Outbox {
   private void run() {
     boolean last = false;
     while (!last) {
-      if (!closed && frames.size() == 0) {
+      if (!closed && !yields && frames.size() == 0) {
         LockSupport.park(this);
+      }
+      if (yields) {
+        Thread.yield();
+        yields = false;
       }
       last = closed;
       writing.lock();

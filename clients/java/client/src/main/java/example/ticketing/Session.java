@@ -3,7 +3,6 @@ package example.ticketing;
 import static example.ticketing.Clock.MILLISECOND;
 import static example.ticketing.Clock.SECOND;
 
-import java.io.IOException;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -11,7 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 
-/** A connection past its hellos, with its unanswered calls. All but the reader's loop runs under the engine's lock. */
+/** A connection past its hellos, with its unanswered calls. It runs under the engine's lock. */
 final class Session {
   private static final long HUNG = 10 * SECOND;
   private static final long LINGER = 30 * SECOND;
@@ -19,12 +18,15 @@ final class Session {
 
   final Connection connection;
   final Outbox outbox;
+  final Inbox inbox;
 
   private final Engine engine;
   /** In the order sent. A call that was given up stays, so that its reply is never taken for a later call's. */
   private final Map<Long, List<Call>> unanswered = new LinkedHashMap<>();
   /** By keys: the one probe in flight. */
   private final Map<String, Probe> probes = new HashMap<>();
+  /** How many calls unanswered has. */
+  private int inFlight;
   /** Counted in ticks, so that a pause of this process does not count as the server's silence. */
   private long silence;
   /** The silence at which a ping was sent, or 0. */
@@ -40,11 +42,16 @@ final class Session {
     this.engine = engine;
     this.connection = connection;
     outbox = new Outbox(connection, engine.threads);
-    engine.threads.createOwn("reader", this::read).start();
+    inbox = new Inbox(engine, this);
+    inbox.start();
   }
 
   boolean isIdle() {
     return unanswered.isEmpty();
+  }
+
+  int inFlight() {
+    return inFlight;
   }
 
   boolean isWritable() {
@@ -82,6 +89,7 @@ final class Session {
     call.sentAt = now;
     call.copies++;
     unanswered.computeIfAbsent(call.id, id -> new ArrayList<>(2)).add(call);
+    inFlight++;
   }
 
   void tick(long now, boolean stalled) {
@@ -150,6 +158,7 @@ final class Session {
       }
     }
     unanswered.clear();
+    inFlight = 0;
   }
 
   private boolean isSilent() {
@@ -176,18 +185,8 @@ final class Session {
     }
   }
 
-  private void read() {
-    try {
-      while (true) {
-        Reply reply = connection.read();
-        engine.run(() -> handle(reply));
-      }
-    } catch (IOException e) {
-      engine.run(() -> close(e.getMessage(), true));
-    }
-  }
-
-  private void handle(Reply reply) {
+  /** Adds the call that the reply has finished, if its caller must still be woken. */
+  void handle(Reply reply, List<Call> answered) {
     if (closed) {
       return;
     }
@@ -201,7 +200,7 @@ final class Session {
         if (reply.op() == 'N' && reply.id() == 0) {
           handleProbe(probes.remove(reply.text()));
         } else {
-          handleAnswer(take(reply), reply);
+          handleAnswer(take(reply), reply, answered);
         }
       }
     }
@@ -234,6 +233,7 @@ final class Session {
     for (Call call : calls) {
       if (reply.answers(call.kind) && (call.kind == 'I' || call.keys.equals(reply.text()))) {
         calls.remove(call);
+        inFlight--;
         if (calls.isEmpty()) {
           unanswered.remove(reply.id());
         }
@@ -247,7 +247,7 @@ final class Session {
     return null;
   }
 
-  private void handleAnswer(Call call, Reply reply) {
+  private void handleAnswer(Call call, Reply reply, List<Call> answered) {
     if (call == null) {
       return;
     }
@@ -264,7 +264,8 @@ final class Session {
           call.copies - 1);
     } else if (reply.op() != 'F'
         || call.kind == 'K' && (reply.refuses(Reply.UNAVAILABLE) || reply.refuses(Reply.ABOVE_MAX_HOLD))) {
-      call.finish(reply, null);
+      answered.add(call);
+      call.answer(reply);
     } else {
       call.refuse(new NotExecutedException("the server refuses to " + call + ", reason " + reply.reason()),
           call.copies - 1);

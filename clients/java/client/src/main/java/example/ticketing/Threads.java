@@ -1,5 +1,8 @@
 package example.ticketing;
 
+import java.lang.invoke.MethodHandle;
+import java.lang.invoke.MethodHandles;
+import java.lang.invoke.MethodType;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
@@ -7,6 +10,8 @@ import java.util.concurrent.TimeUnit;
 
 /** The client's threads are daemons, so they never keep the JVM alive. */
 final class Threads {
+  private static final MethodHandle IS_VIRTUAL = findIsVirtual();
+
   private final Set<Thread> own = ConcurrentHashMap.newKeySet();
 
   /** Creates a thread that close waits for, so it must not run users' work or callbacks. */
@@ -29,6 +34,25 @@ final class Threads {
     Thread thread = new Thread(body, "ticketing-" + job);
     thread.setDaemon(true);
     return thread;
+  }
+
+  static boolean isVirtual() {
+    try {
+      return IS_VIRTUAL != null && (boolean) IS_VIRTUAL.invokeExact(Thread.currentThread());
+    } catch (RuntimeException | Error e) {
+      throw e;
+    } catch (Throwable e) {
+      throw new AssertionError("isVirtual has no checked exception", e);
+    }
+  }
+
+  /** Returns null on a Java without virtual threads. */
+  private static MethodHandle findIsVirtual() {
+    try {
+      return MethodHandles.publicLookup().findVirtual(Thread.class, "isVirtual", MethodType.methodType(boolean.class));
+    } catch (ReflectiveOperationException e) {
+      return null;
+    }
   }
 
   static long jitter(long nanos) {

@@ -205,10 +205,12 @@ public final class Ticket implements AutoCloseable {
       lease.enter(State.RELEASING);
       return false;
     });
-    Call call = engine.submit(new Call('R', lease.token, lease.keys, Clock.now() + Call.TIMEOUT));
+    Call call = new Call('R', lease.token, lease.keys, Clock.now() + Call.TIMEOUT);
     if (lost) {
+      engine.submit(call);
       throw notHeld(); // no answer would change that, and a successor may be at work already
     }
+    engine.submitAndRead(call);
     try {
       releaseConfirmed = call.await().op() == 'R';
     } catch (TicketingException e) {

@@ -95,10 +95,10 @@ final class Wait {
   }
 
   private Lease attempt(Attempt attempt, boolean interruptible) throws InterruptedException {
-    engine.submit(attempt);
     Lease lease = null;
     boolean delivered = false;
     try {
+      engine.submitAndRead(attempt);
       await(attempt.done, interruptible);
       checkGranted(attempt.await());
       lease = new Lease(engine, attempt);
