@@ -7,7 +7,7 @@
     <version>${revision}</version>
   </parent>
   <artifactId>ticketing-compare</artifactId>
-  <description>A benchmark of the Java client beside Redisson</description>
+  <description>A benchmark of the Java client beside Redisson and a bare socket</description>
 
   <properties>
     <module.name>example.ticketing.compare</module.name>

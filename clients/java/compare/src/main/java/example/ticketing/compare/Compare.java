@@ -1,6 +1,7 @@
 package example.ticketing.compare;
 
 import example.ticketing.Server;
+import example.ticketing.TicketingClient;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
@@ -12,21 +13,29 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.locks.Lock;
-import java.util.function.Function;
+import java.util.function.IntFunction;
+import java.util.function.ToDoubleFunction;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
 /**
- * Lock-unlock pairs per second beside Redisson. The contenders take short turns in rotating order, and each ratio
- * compares turns of one round, so that other load on the machine hits them alike.
+ * Pairs per second of hold and close, beside Redisson's locks and a bare socket. The contenders take short turns in
+ * rotating order, and each ratio compares turns of one round, so that other load on the machine hits them alike.
  */
 public final class Compare {
+  /** The first shape also waits for the JIT compiler. */
+  private static final int FIRST_WARM_UP_ROUNDS = 25;
   private static final int WARM_UP_ROUNDS = 5;
-  private static final int ROUNDS = 9;
-  private static final long TURN_NANOS = 350_000_000;
+  private static final int ROUNDS = 15;
+  private static final long TURN_NANOS = 200_000_000;
 
   private Compare() {}
+
+  /** Locks and unlocks one thread's key. */
+  private interface Pair {
+    void run() throws Exception;
+  }
 
   /** Starts both servers, without persistence, and prints a table of medians. */
   public static void main(String[] args) throws Exception {
@@ -44,12 +53,12 @@ public final class Compare {
       config.useSingleServer().setAddress("redis://127.0.0.1:" + port);
       RedissonClient redisson = Redisson.create(config);
       try {
-        List<Function<String, Lock>> all = List.of(server.client()::getLock, redisson::getLock, redisson::getFairLock);
-        System.out.println("| threads | keys | Ticketing | RLock | fair lock | ratio to RLock | ratio to fair lock |");
-        System.out.println("|---:|---:|---:|---:|---:|---:|---:|");
-        compare(all, 64, 64, 2 * WARM_UP_ROUNDS);
-        compare(all, 64, 1, WARM_UP_ROUNDS);
-        compare(all, 1, 1, WARM_UP_ROUNDS);
+        System.out.println("| threads | keys | `hold` | `RLock` | fair lock | bare socket"
+            + " | ratio to `RLock` | ratio to fair lock | ratio to bare socket |");
+        System.out.println("|---:".repeat(9) + "|");
+        compare(server, redisson, 64, 64, FIRST_WARM_UP_ROUNDS);
+        compare(server, redisson, 64, 1, WARM_UP_ROUNDS);
+        compare(server, redisson, 1, 1, 2 * WARM_UP_ROUNDS);
       } finally {
         redisson.shutdown();
       }
@@ -58,35 +67,51 @@ public final class Compare {
     }
   }
 
-  private static void compare(List<Function<String, Lock>> all, int threads, int keys, int warmUp) throws Exception {
-    double[][] rounds = new double[warmUp + ROUNDS][all.size()];
+  private static void compare(Server server, RedissonClient redisson, int threads, int keys, int warmUp)
+      throws Exception {
     ExecutorService pool = Executors.newFixedThreadPool(threads);
-    try {
+    int port = Integer.parseInt(server.address.substring(server.address.lastIndexOf(':') + 1));
+    try (TicketingClient client = server.client(); BareSocket bare = new BareSocket(port, threads)) {
+      List<IntFunction<Pair>> all = new ArrayList<>();
+      all.add(thread -> holding(client, "key-" + thread % keys));
+      all.add(thread -> locking(redisson.getLock("key-" + thread % keys)));
+      all.add(thread -> locking(redisson.getFairLock("key-" + thread % keys)));
+      if (keys == threads) { // the bare socket does not wait for a key
+        all.add(thread -> () -> bare.pair(thread));
+      }
+      double[][] rounds = new double[warmUp + ROUNDS][all.size()];
       for (int round = 0; round < rounds.length; round++) {
         for (int i = 0; i < all.size(); i++) {
           int who = (round + i) % all.size();
-          rounds[round][who] = turn(pool, all.get(who), threads, keys);
+          rounds[round][who] = turn(pool, all.get(who), threads);
         }
       }
+      print(threads, keys, Arrays.copyOfRange(rounds, warmUp, rounds.length));
     } finally {
       pool.shutdownNow();
     }
-    System.out.printf(Locale.ROOT, "| %d | %d | %,.0f | %,.0f | %,.0f | %.1f | %.1f |%n", threads, keys,
-        median(rounds, r -> r[0]), median(rounds, r -> r[1]), median(rounds, r -> r[2]),
-        median(rounds, r -> r[0] / r[1]), median(rounds, r -> r[0] / r[2]));
   }
 
-  private static double turn(ExecutorService pool, Function<String, Lock> locks, int threads, int keys)
-      throws Exception {
+  private static Pair holding(TicketingClient client, String key) {
+    return () -> client.hold(key).close();
+  }
+
+  private static Pair locking(Lock lock) {
+    return () -> {
+      lock.lock();
+      lock.unlock();
+    };
+  }
+
+  private static double turn(ExecutorService pool, IntFunction<Pair> contender, int threads) throws Exception {
     long begun = System.nanoTime();
     List<Future<Long>> counts = new ArrayList<>();
     for (int i = 0; i < threads; i++) {
-      Lock lock = locks.apply("key-" + i % keys);
+      Pair pair = contender.apply(i);
       counts.add(pool.submit(() -> {
         long pairs = 0;
         for (; System.nanoTime() - begun < TURN_NANOS; pairs++) {
-          lock.lock();
-          lock.unlock();
+          pair.run();
         }
         return pairs;
       }));
@@ -98,7 +123,17 @@ public final class Compare {
     return total * 1e9 / (System.nanoTime() - begun);
   }
 
-  private static double median(double[][] rounds, Function<double[], Double> figure) {
-    return Arrays.stream(rounds).skip(rounds.length - ROUNDS).map(figure).sorted().toList().get(ROUNDS / 2);
+  private static void print(int threads, int keys, double[][] rounds) {
+    boolean hasBare = rounds[0].length > 3;
+    System.out.println(String.join(" | ", "| " + threads, "" + keys,
+        median("%,.0f", rounds, r -> r[0]), median("%,.0f", rounds, r -> r[1]), median("%,.0f", rounds, r -> r[2]),
+        hasBare ? median("%,.0f", rounds, r -> r[3]) : "",
+        median("%.1f", rounds, r -> r[0] / r[1]), median("%.1f", rounds, r -> r[0] / r[2]),
+        hasBare ? median("%.2f", rounds, r -> r[0] / r[3]) : "") + " |");
+  }
+
+  private static String median(String format, double[][] rounds, ToDoubleFunction<double[]> figure) {
+    double[] sorted = Arrays.stream(rounds).mapToDouble(figure).sorted().toArray();
+    return String.format(Locale.ROOT, format, sorted[sorted.length / 2]);
   }
 }
