@@ -14,8 +14,12 @@ import (
 )
 
 const (
-	maxFreedAtOnce = 50_000 // so that a request stays within its timeout
+	maxFreedAtOnce = 50_000 // keys, so that a request stays within its timeout
 	freePreview    = 20     // holds that an answer shows
+
+	// recordTimeout is how long after its start a request waits for HISTORY_LOG. The wait keeps the
+	// next request from overrunning the log; its limit lets keys be freed while the log stalls.
+	recordTimeout = 3 * time.Second
 )
 
 // handleFreeMatching shows the holds that match, or frees those that an earlier answer has counted.
@@ -35,11 +39,16 @@ func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
+	recording, stop := context.WithTimeout(ctx, recordTimeout)
+	defer stop()
 	answer, holds, err := s.matchingHolds(ctx, &want)
 	if err == nil && want.UpToToken != 0 {
 		answer.Freed, err = s.source.FreeAll(ctx, holds)
 		s.withError(err).Warn("operator request to free matching keys", "key", keyLabel(want.Key), "prefix", keyLabel(want.Prefix),
 			"holder", keyLabel(want.Holder), "freed", answer.Freed, "from", r.RemoteAddr)
+		if s.history != nil {
+			s.history.Flush(recording)
+		}
 	}
 	if err != nil {
 		s.answerKeys(w, nil, err)
@@ -55,7 +64,7 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 		return strings.HasPrefix(key, want.Prefix) && (want.Key == "" || key == want.Key)
 	}
 	answer.Holders, answer.Paused = map[string]int{}, !s.source.PausedUntil().IsZero()
-	now := time.Now()
+	now, keys := time.Now(), 0
 	err = s.source.Locks(ctx, func(one *loop.Lock) {
 		switch {
 		case one.Reserved || one.Granted.IsZero() || want.UpToToken != 0 && one.Token > want.UpToToken:
@@ -76,7 +85,8 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 		if len(answer.First) < freePreview {
 			answer.First = append(answer.First, s.describe(one, now))
 		}
-		if answer.More = len(holds) == maxFreedAtOnce; !answer.More {
+		keys += max(1, len(one.Set))
+		if answer.More = keys > maxFreedAtOnce; !answer.More {
 			holds = append(holds, loop.Lock{Key: bytes.Clone(one.Key), Set: one.Set, Token: one.Token})
 		}
 	})

@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -142,5 +143,23 @@ func BenchmarkFull(b *testing.B) {
 		}
 		b.ReportMetric(heap()-before, "MB")
 		runtime.KeepAlive(r)
+	}
+}
+
+func TestFreedKeysPassAFullRingInOrder(t *testing.T) {
+	var log strings.Builder
+	r := newRecorder(64)
+	r.cfg.Log = &log
+	var want []string
+	for i := range 3 * len(r.rings[0].slots) {
+		if r.Observe(0, start, shard.Note{Keys: []byte("k"), Ending: shard.ByExpiry}); i < len(r.rings[0].slots) {
+			want = append(want, "expired")
+		}
+		r.Observe(0, start, shard.Note{Keys: []byte("a b"), Ending: shard.ByOperator})
+		want = append(want, "freed", "freed")
+	}
+	r.Flush(t.Context())
+	if got := regexp.MustCompile("expired|freed").FindAllString(log.String(), -1); !slices.Equal(got, want) {
+		t.Errorf("logged %v, want %v", got, want)
 	}
 }

@@ -1,7 +1,8 @@
 // Package history remembers notable holds and contended keys in bounded memory.
 //
 // Event loops put notes into rings of their own, and a goroutine moves them to the store that
-// package admin reads. It never sees a token, and never makes a loop wait or allocate.
+// package admin reads. It never sees a token, and never makes a loop wait. A loop allocates only
+// for the keys that an operator frees.
 package history
 
 import (
@@ -54,12 +55,14 @@ type Recorder struct {
 	mu    sync.Mutex // its holder is the one reader of the rings
 	store store
 	top   top
+	added uint64 // notes
 }
 
 // ring is a queue with one writer and one reader. The slots from read to written are the reader's.
 type ring struct {
 	slots         []slot
 	written, read atomic.Uint64
+	freed         freedKeys
 
 	// The writer's: slots that each quota has taken of the second half, and read at that time.
 	taken   [1 + quota.MaxPrefixes]uint16
@@ -93,6 +96,10 @@ type slot struct {
 	key        [codec.MaxKey]byte
 }
 
+func (s *slot) fill(r *record, connection uint32, key []byte) {
+	s.record, s.connection, s.keyLen = *r, connection, uint8(copy(s.key[:], key))
+}
+
 // New returns an empty Recorder whose coverage starts at now.
 func New(cfg Config, now time.Time) *Recorder {
 	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{parts: map[string]*part{}, series: map[seriesID]*series{}}}
@@ -113,15 +120,22 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 		keys: uint8(bytes.Count(n.Keys, space) + 1),
 	}
 	next, size := q.written.Load(), uint64(len(q.slots))
-	if !q.admits(n.Keys, rec.keys, r.quotas.Load()) {
+	freed := n.Ending == shard.ByOperator
+	if !freed && !q.admits(n.Keys, rec.keys, r.quotas.Load()) {
 		r.dropped.Add(uint64(rec.keys))
 		return
 	}
-	for rest := n.Keys; len(rest) > 0; next++ {
+	for rest := n.Keys; len(rest) > 0; {
 		var key []byte
 		key, rest, _ = bytes.Cut(rest, space)
-		s := &q.slots[next%size]
-		s.record, s.connection, s.keyLen = rec, n.Connection, uint8(copy(s.key[:], key))
+		if freed {
+			k := &freedKey{after: next}
+			k.fill(&rec, n.Connection, key)
+			q.freed.push(k)
+		} else {
+			q.slots[next%size].fill(&rec, n.Connection, key)
+			next++
+		}
 	}
 	q.written.Store(next)
 }
@@ -157,16 +171,25 @@ func (r *Recorder) Run(ctx context.Context) {
 func (r *Recorder) collectLocked() {
 	for i := range r.rings {
 		q := &r.rings[i]
-		for end := q.written.Load(); q.read.Load() < end; q.read.Add(1) {
-			r.add(&q.slots[q.read.Load()%uint64(len(q.slots))])
-			if q.read.Load()%collectPiece == 0 {
-				runtime.Gosched() // the loops may have no other processor
-			}
+		end := q.written.Load() // first, so that no key freed before it is left for later
+		for _, k := range q.freed.take() {
+			r.readRing(q, k.after)
+			r.add(&k.slot)
 		}
+		r.readRing(q, end)
+	}
+}
+
+func (r *Recorder) readRing(q *ring, end uint64) {
+	for ; q.read.Load() < end; q.read.Add(1) {
+		r.add(&q.slots[q.read.Load()%uint64(len(q.slots))])
 	}
 }
 
 func (r *Recorder) add(s *slot) {
+	if r.added++; r.added%collectPiece == 0 {
+		runtime.Gosched() // the loops may have no other processor
+	}
 	key := string(s.key[:s.keyLen])
 	r.top.add(key, &s.record, r.quotas.Load())
 	if s.ending == shard.ShortWaits {
@@ -180,9 +203,15 @@ func (r *Recorder) add(s *slot) {
 		prefix = q.Prefix
 	}
 	r.store.add(prefix, key, s.record)
-	if r.cfg.Log != nil {
-		line, _ := json.Marshal(s.event(key, r.cfg.Node)) // every field can be encoded
-		r.cfg.Log.Write(append(printable.JSON(line), '\n'))
+	if r.cfg.Log == nil {
+		return
+	}
+	line, _ := json.Marshal(s.event(key, r.cfg.Node)) // every field can be encoded
+	line = append(printable.JSON(line), '\n')
+	if log, ok := r.cfg.Log.(queuedLog); ok && s.ending == shard.ByOperator {
+		log.WriteReserved(line)
+	} else {
+		r.cfg.Log.Write(line)
 	}
 }
 

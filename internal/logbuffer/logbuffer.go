@@ -1,10 +1,11 @@
 // Package logbuffer decouples logging from a destination that may stall, such as a full pipe.
-// It owns a bounded buffer and never makes a caller wait for I/O: a line that does not fit is
+// It owns a bounded buffer and never makes a writer wait for I/O: a line that does not fit is
 // dropped whole and counted.
 package logbuffer
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,9 @@ import (
 
 // atomicWrite is PIPE_BUF: other writers of a pipe cannot split a write up to this size.
 const atomicWrite = 4096
+
+// reserve is the room for WriteReserved, in multiples of the limit. It is allocated only in use.
+const reserve = 64
 
 // Writer forwards lines in order from a goroutine of its own. It is safe for concurrent use.
 type Writer struct {
@@ -24,6 +28,9 @@ type Writer struct {
 	changed sync.Cond
 	pending []byte
 	closed  bool
+
+	reserved        int    // bytes of pending that do not count against limit
+	queued, written uint64 // bytes so far; written includes what the destination refused
 }
 
 // New returns a Writer that queues up to limit bytes, beside the batch that is being written.
@@ -38,13 +45,45 @@ func New(dst io.Writer, limit int) *Writer {
 func (w *Writer) Write(lines []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || len(w.pending)+len(lines) > w.limit {
+	if w.closed || len(w.pending)-w.reserved+len(lines) > w.limit {
 		w.drop(lines)
 	} else {
-		w.pending = append(w.pending, lines...)
-		w.changed.Signal()
+		w.queueLocked(lines)
 	}
 	return len(lines), nil
+}
+
+// WriteReserved is Write for rare bursts of lines that matter more. They have room of their own.
+func (w *Writer) WriteReserved(lines []byte) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed || w.reserved+len(lines) > reserve*w.limit {
+		w.drop(lines)
+	} else {
+		w.reserved += len(lines)
+		w.queueLocked(lines)
+	}
+}
+
+func (w *Writer) queueLocked(lines []byte) {
+	w.pending = append(w.pending, lines...)
+	w.queued += uint64(len(lines))
+	w.changed.Broadcast()
+}
+
+// Flush waits until the lines that are queued now have been written, or until ctx is done.
+func (w *Writer) Flush(ctx context.Context) {
+	stop := context.AfterFunc(ctx, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.changed.Broadcast()
+	})
+	defer stop()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for end := w.queued; w.written < end && ctx.Err() == nil; {
+		w.changed.Wait()
+	}
 }
 
 // Dropped returns how many lines did not fit or were refused by the destination.
@@ -54,7 +93,7 @@ func (w *Writer) Dropped() uint64 { return w.dropped.Load() }
 func (w *Writer) Close(timeout time.Duration) {
 	w.mu.Lock()
 	w.closed = true
-	w.changed.Signal()
+	w.changed.Broadcast()
 	w.mu.Unlock()
 	select {
 	case <-w.done:
@@ -84,9 +123,14 @@ func (w *Writer) forward(dst io.Writer) {
 func (w *Writer) swap(spent []byte) (batch []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.written += uint64(len(spent))
+	w.changed.Broadcast()
+	if cap(spent) > 2*w.limit { // it has grown into the reserve
+		spent = nil
+	}
 	for len(w.pending) == 0 && !w.closed {
 		w.changed.Wait()
 	}
-	batch, w.pending = w.pending, spent[:0]
+	batch, w.pending, w.reserved = w.pending, spent[:0], 0
 	return batch
 }

@@ -1,0 +1,51 @@
+package clustertest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+// The keys are more than the rings hold, and their lines more than the log queues.
+func TestEveryFreedKeyIsRecorded(t *testing.T) {
+	t.Parallel()
+	const sets, size, callers = 1200, 10, 20
+	file := filepath.Join(t.TempDir(), "history")
+	s := servertest.Start(t, "LOOPS=4", "HISTORY_LOG="+file)
+	locks, _ := namedClient(t, s.Client)
+	var acquiring sync.WaitGroup
+	for first := range callers {
+		acquiring.Go(func() {
+			for set := first; set < sets; set += callers {
+				keys := make([]string, size)
+				for i := range keys {
+					keys[i] = fmt.Sprintf("job/%0100d", set*size+i)
+				}
+				if _, err := locks.AcquireSet(t.Context(), keys, 0, client.Lease(250*time.Second)); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	acquiring.Wait()
+	shows(t, s, "keys free --prefix=job/ --yes", fmt.Sprintf("freed: %d of %[1]d", sets))
+	if out, _ := servertest.Output(t, "history", "--limit=1", "--admin-addr="+s.Admin); !strings.HasPrefix(out, fmt.Sprintf("events: %d,", sets*size)) {
+		t.Errorf("history:\n%s", out)
+	}
+	var logged int
+	if !servertest.Until(func() bool {
+		lines, _ := os.ReadFile(file)
+		logged = strings.Count(string(lines), `"ended":"freed"`)
+		return logged == sets*size || t.Failed()
+	}) {
+		t.Errorf("HISTORY_LOG has %d of %d keys", logged, sets*size)
+	}
+}
