@@ -28,7 +28,19 @@ func (srv *Server) Free(ctx context.Context, key string, token uint64) (freed bo
 		return false, err
 	}
 	n, err := srv.FreeAll(ctx, []Lock{{Key: []byte(key), Set: lock.Set, Token: token}})
+	if n == 1 && lock.Token == token && lock.Granted.IsZero() {
+		srv.noteFreed([]byte(key))
+	}
 	return n == 1, err
+}
+
+// noteFreed records a key that was locked for unknown holders. It had no hold for the shard to note.
+func (srv *Server) noteFreed(key []byte) {
+	if srv.cfg.Observer != nil {
+		dst, _ := srv.shardOf(key)
+		l := srv.loops[dst]
+		l.do(func() { l.Observe(shard.Note{Keys: key, At: l.now, Ending: shard.ByOperator}) })
+	}
 }
 
 // freePiece is how many holds the loops free in one turn: about a millisecond.

@@ -49,3 +49,15 @@ func TestEveryFreedKeyIsRecorded(t *testing.T) {
 		t.Errorf("HISTORY_LOG has %d of %d keys", logged, sets*size)
 	}
 }
+
+func TestFreedKeyOfUnknownHoldersIsRecorded(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t, "STATE_DIR="+t.TempDir())
+	servertest.Run(t, 0, "acquire", "other", "--lease=250s", "--addr="+s.Client)
+	s.Kill()
+	s = s.Again()
+	locks, _ := namedClient(t, s.Client)
+	go locks.Acquire(t.Context(), "k", 0, client.Wait(250*time.Second))
+	shows(t, s, "keys free k", "k is free.* an unknown client")
+	shows(t, s, "history k", `freed +exclusive +unknown\n`)
+}
