@@ -2,7 +2,9 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,6 +22,8 @@ const (
 	waitersPerKey = "waiters_per_key" // the row of §7 that no admission guards
 	defaultQueues = 10                // longest queues in /status unless asked otherwise
 	maxQueues     = 100               // most that /status?queues=N gives
+
+	quotasTimeout = time.Second // for the leader's figures: /status must answer without a leader
 )
 
 func (s *Server) handleStatus(w http.ResponseWriter, r *http.Request) {
@@ -40,8 +44,26 @@ func (s *Server) handleStatus(w http.ResponseWriter, r *http.Request) {
 		part.Hashes = nil
 		status.Cluster = &part
 		status.PausedUntil = cmp.Or(status.PausedUntil, followerPause(&part))
+		if !part.Serving && len(status.Quotas) > 0 {
+			status.Quotas = s.quotasOfLeader(r)
+		}
 	}
 	writeJSON(w, http.StatusOK, status)
+}
+
+// quotasOfLeader returns the use of the quotas, which only the leader counts; nil if none answers.
+func (s *Server) quotasOfLeader(r *http.Request) []api.Gauge {
+	if isFromNode(r) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), quotasTimeout)
+	defer cancel()
+	var leader api.Status
+	code, body, err := s.cluster.AskLeader(ctx, http.MethodGet, "/status?queues=0", nil)
+	if err != nil || code != http.StatusOK || json.Unmarshal(body, &leader) != nil || leader.Cluster == nil || !leader.Cluster.Serving {
+		return nil
+	}
+	return leader.Quotas
 }
 
 // followerPause returns the end of the pause after a recovery, which only the leader's server knows of.
