@@ -47,6 +47,7 @@ type connections struct {
 	byNumber  map[uint32]Connection
 	byClient  map[string]uint32   // by client id: its last connection that byNumber has
 	ended     []uint32            // in this order
+	recent    []uint32            // likewise, users' connections that were granted no key
 	aliases   map[uint32]alias    // by numbers that no connection has (callers.go)
 	aliasesOf map[uint32][]uint32 // by the number of their connection
 }
@@ -54,6 +55,10 @@ type connections struct {
 // maxEnded is how many ended connections are known. Of a holder beyond them, operators see
 // the owner number alone.
 const maxEnded = 16384
+
+// maxRecent is how many ended connections of users are known although they hold nothing. The
+// history looks up the user of a timeout a moment later, when a command has already exited.
+const maxRecent = 1024
 
 // add gives s its number.
 func (c *connections) add(s *session, started time.Time) {
@@ -80,16 +85,22 @@ func (c *connections) nextNumber() uint32 {
 	return c.last
 }
 
-// end takes note that s has ended. If s was granted no key, it is forgotten.
+// end takes note that s has ended. If s was granted no key, it is forgotten, or soon if it has a user.
 func (c *connections) end(s *session, now time.Time, longestHold time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.granted {
-		one := c.byNumber[s.number]
-		one.Ended = now
-		c.byNumber[s.number] = one
+	one := c.byNumber[s.number]
+	one.Ended = now
+	c.byNumber[s.number] = one
+	switch {
+	case s.granted:
 		c.ended = append(c.ended, s.number)
-	} else {
+	case one.User != "":
+		if c.recent = append(c.recent, s.number); len(c.recent) > maxRecent {
+			c.forget(c.recent[0])
+			c.recent = c.recent[1:]
+		}
+	default:
 		c.forget(s.number)
 	}
 	for len(c.ended) > 0 && (len(c.ended) > maxEnded || now.Sub(c.byNumber[c.ended[0]].Ended) > longestHold) {

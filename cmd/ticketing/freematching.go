@@ -65,10 +65,11 @@ func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte,
 
 func writeMatching(out io.Writer, found *api.Matching) {
 	fmt.Fprintf(out, "matching holds: %d\n", found.Holds)
-	table(out, func(row func(cells ...any)) {
-		row("KEYS", "HELD", "LEFT", "HOLDER", "TOKEN")
+	tableWithUsers(out, func(row func(cells ...any)) {
+		row("KEYS", "HELD", "LEFT", userCell("USER"), "HOLDER", "TOKEN")
 		for _, k := range found.First {
-			row(cmp.Or(strings.Join(k.Set, " "), k.Label), seconds(k.HeldSeconds), seconds(k.LeftSeconds), holderName(k.Name, k.Holder)+tags(&k), k.Token)
+			row(cmp.Or(strings.Join(k.Set, " "), label(&k)), seconds(k.HeldSeconds), seconds(k.LeftSeconds), userCell(k.User),
+				holderName(k.Name, k.Holder)+tags(&k), k.Token)
 		}
 	})
 	if more := found.Holds - len(found.First); more > 0 {

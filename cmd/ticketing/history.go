@@ -17,20 +17,20 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// filterFlags narrow history and top.
+// filterFlags narrow keys, history and top.
 type filterFlags struct {
 	Prefix string `placeholder:"TEXT" help:"Only keys with this prefix."`
 	Holder string `placeholder:"TEXT" help:"Only clients whose name contains this."`
 }
 
-// encode leaves out filters that are not given, which older servers would refuse.
-func (f *filterFlags) encode(query url.Values) string {
+// addTo leaves out filters that are not given, which older servers would refuse.
+func (f *filterFlags) addTo(query url.Values) url.Values {
 	for name, text := range map[string]string{"prefix": f.Prefix, "holder": f.Holder} {
 		if text != "" {
 			query.Set(name, text)
 		}
 	}
-	return query.Encode()
+	return query
 }
 
 type historyCmd struct {
@@ -57,7 +57,7 @@ func (c *historyCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	return showAnswer(ctx, p, &c.nodesFlags, "history", "/history/events?"+c.encode(query), c.JSON, writeEvents)
+	return showAnswer(ctx, p, &c.nodesFlags, "history", "/history/events?"+c.addTo(query).Encode(), c.JSON, writeEvents)
 }
 
 func (c *historyCmd) query(now time.Time) (url.Values, error) {
@@ -119,7 +119,7 @@ func endOfUnit(text string, t time.Time) time.Time {
 
 // Run shows the most contended keys.
 func (c *topCmd) Run(ctx context.Context, p *process) error {
-	return showAnswer(ctx, p, &c.nodesFlags, "top", "/history/top?"+c.encode(url.Values{"limit": {strconv.Itoa(int(c.Limit))}}), c.JSON, writeTop)
+	return showAnswer(ctx, p, &c.nodesFlags, "top", "/history/top?"+c.addTo(url.Values{"limit": {strconv.Itoa(int(c.Limit))}}).Encode(), c.JSON, writeTop)
 }
 
 func showAnswer[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
@@ -156,8 +156,8 @@ func writeEvents(out io.Writer, all *api.Events) {
 	if len(all.Events)+len(all.InProgress) == 0 {
 		return
 	}
-	table(out, func(row func(cells ...any)) {
-		row("GRANTED", "ENDED", "KEY", "WAITED", "HELD", "HOW", "MODE", "CLIENT")
+	tableWithUsers(out, func(row func(cells ...any)) {
+		row("GRANTED", "ENDED", "KEY", "WAITED", "HELD", "HOW", "MODE", userCell("USER"), "CLIENT")
 		for _, e := range slices.Concat(all.InProgress, all.Events) {
 			granted, held := "-", "-"
 			if !e.Granted.IsZero() {
@@ -170,7 +170,7 @@ func writeEvents(out io.Writer, all *api.Events) {
 				ended, waited, e.Ended = "-", "-", "holding"
 			}
 			row(granted, ended, e.Key, waited, held, e.Ended,
-				modeName(e.Mode, e.SetSize), cmp.Or(e.Name, "unknown"))
+				modeName(e.Mode, e.SetSize), userCell(e.User), cmp.Or(e.Name, "unknown"))
 		}
 	})
 }

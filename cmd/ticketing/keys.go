@@ -26,6 +26,7 @@ type keysCmd struct {
 
 type listKeysCmd struct {
 	nodesFlags
+	filterFlags
 	Text  *string       `arg:"" optional:"" help:"Only keys that contain it; if it is a held key, that one with its queue."`
 	Sort  setting.Word  `default:"wait" range:"wait/waiters/age/left" placeholder:"ORDER" help:"Sort by longest wait, longest queue, longest hold or earliest expiry."`
 	Limit setting.Count `default:"100" range:"1..1000" placeholder:"N" help:"Keys to show."`
@@ -45,12 +46,14 @@ type freeKeyCmd struct {
 
 // Run shows the keys.
 func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
-	query := url.Values{"sort": {string(c.Sort)}, "limit": {strconv.Itoa(int(c.Limit))}}
+	query := c.addTo(url.Values{"sort": {string(c.Sort)}, "limit": {strconv.Itoa(int(c.Limit))}})
 	var body []byte
 	var one, keys api.Keys
 	var err error
 	if c.Text != nil {
 		query.Set("text", *c.Text)
+	}
+	if c.Text != nil && c.filterFlags == (filterFlags{}) {
 		if body, err = c.readKeys(ctx, url.Values{"key": {*c.Text}}, &one); err != nil {
 			return err
 		}
@@ -113,7 +116,7 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	if held.Waiters > 0 {
 		next = "the next waiter gets it"
 	}
-	what := held.Label
+	what := label(held)
 	if held.Holders > 1 {
 		what, next = "one share of "+what, fmt.Sprintf("%d still held", held.Holders-1)
 	} else if held.Set != nil {
@@ -122,8 +125,12 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	if now.Paused {
 		next = "but in the pause after a crash the key may stay locked for unknown holders (see `ticketing keys`)"
 	}
-	_, err = fmt.Fprintf(p.stdout, "%s is free: %s; it was held by %s, token %d, for %s\n",
-		what, next, holderName(held.Name, held.Holder), held.Token, seconds(held.HeldSeconds))
+	var user string
+	if held.User != "" {
+		user = "\nuser: " + oneLine(held.User)
+	}
+	_, err = fmt.Fprintf(p.stdout, "%s is free: %s; it was held by %s, token %d, for %s%s\n",
+		what, next, holderName(held.Name, held.Holder), held.Token, seconds(held.HeldSeconds), user)
 	return err
 }
 
@@ -133,9 +140,9 @@ func holdToFree(k *api.Key, shares []api.Key, token uint64) (*api.Key, error) {
 	switch {
 	case k.Reserved:
 		return nil, fmt.Errorf("%s is reserved by %s, which waits for another key of the set %s; free that one",
-			k.Label, holderName(k.Name, k.Holder), oneLine(strings.Join(k.Set, " ")))
+			label(k), holderName(k.Name, k.Holder), oneLine(strings.Join(k.Set, " ")))
 	case token == 0 && k.Holders > 1:
-		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists, or use --all", k.Label, k.Holders)
+		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists, or use --all", label(k), k.Holders)
 	case token == 0 || token == k.Token:
 		return k, nil
 	case share >= 0:
@@ -143,7 +150,7 @@ func holdToFree(k *api.Key, shares []api.Key, token uint64) (*api.Key, error) {
 	case k.Holders > 1: // not all may be listed: the server decides
 		return &api.Key{Label: k.Label, Token: token, Holders: k.Holders}, nil
 	}
-	return nil, fmt.Errorf("the token %d holds %s, not %d", k.Token, k.Label, token)
+	return nil, fmt.Errorf("the token %d holds %s, not %d", k.Token, label(k), token)
 }
 
 // writeKeys writes held keys as a table.
@@ -158,12 +165,12 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 	}
 	fmt.Fprintln(&text)
 	if len(keys.Keys) > 0 {
-		table(&text, func(row func(cells ...any)) {
-			row("KEY", "HELD", "LEFT", "WAITERS", "LONGEST WAIT", "HOLDER", "OWNER", "TOKEN")
+		tableWithUsers(&text, func(row func(cells ...any)) {
+			row("KEY", "HELD", "LEFT", "WAITERS", "LONGEST WAIT", userCell("USER"), "HOLDER", "OWNER", "TOKEN")
 			for i := range keys.Keys {
 				k := &keys.Keys[i]
-				row(k.Label, seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds),
-					holders(k), owner(k), k.Token)
+				row(label(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds),
+					userCell(userOf(k.User, k.Holder)), holders(k), owner(k), k.Token)
 			}
 		})
 	}
@@ -174,7 +181,7 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 // writeKey writes a key with its holder and its queue. Other keys contain its name.
 func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%s is held by %s", k.Label, holders(k))
+	fmt.Fprintf(&text, "%s is held by %s", label(k), holders(k))
 	if k.HolderUnknown != "" {
 		fmt.Fprintf(&text, ": %s", oneLine(k.HolderUnknown))
 	}
@@ -188,29 +195,32 @@ func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 	if k.Awaits != "" {
 		fmt.Fprintln(&text, "waits for:", oneLine(k.Awaits))
 	}
-	if k.Holder != nil && k.Holder.User != "" {
-		fmt.Fprintln(&text, "user:", oneLine(k.Holder.User))
+	if user := userOf(k.User, k.Holder); user != "" && len(shares) == 0 {
+		fmt.Fprintln(&text, "user:", oneLine(user))
 	}
-	table(&text, func(row func(cells ...any)) {
-		if len(shares) > 0 {
-			row("TOKEN", "OWNER", "HELD", "LEFT", "HOLDER")
+	if len(shares) > 0 {
+		tableWithUsers(&text, func(row func(cells ...any)) {
+			row("TOKEN", "OWNER", "HELD", "LEFT", userCell("USER"), "HOLDER")
 			for _, s := range shares {
 				if s.Holders = 0; s.Mode == k.Mode {
 					s.Mode = api.Mode{}
 				}
-				row(s.Token, owner(&s), seconds(s.HeldSeconds), seconds(s.LeftSeconds), holders(&s))
+				row(s.Token, owner(&s), seconds(s.HeldSeconds), seconds(s.LeftSeconds), userCell(userOf(s.User, s.Holder)), holders(&s))
 			}
-			return
-		}
-		row("TOKEN", "OWNER", "HELD", "LEFT", "WAITERS", "LONGEST WAIT")
-		row(k.Token, owner(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds))
-	})
-	if len(k.Queue) > 0 {
+		})
+	} else {
 		table(&text, func(row func(cells ...any)) {
-			row("QUEUE", "CLIENT", "OWNER", "WAITED", "LEFT")
+			row("TOKEN", "OWNER", "HELD", "LEFT", "WAITERS", "LONGEST WAIT")
+			row(k.Token, owner(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds))
+		})
+	}
+	if len(k.Queue) > 0 {
+		tableWithUsers(&text, func(row func(cells ...any)) {
+			row("QUEUE", userCell("USER"), "CLIENT", "OWNER", "WAITED", "LEFT")
 			for i := range k.Queue {
 				w := &k.Queue[i]
-				row(i+1, holderName(w.Name, w.Client)+tags(&api.Key{Mode: w.Mode}), w.Owner, seconds(w.WaitedSeconds), seconds(w.LeftSeconds))
+				row(i+1, userCell(userOf(w.User, w.Client)), holderName(w.Name, w.Client)+tags(&api.Key{Mode: w.Mode}),
+					w.Owner, seconds(w.WaitedSeconds), seconds(w.LeftSeconds))
 			}
 		})
 	}
@@ -222,6 +232,17 @@ func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 	}
 	_, err := io.WriteString(out, text.String())
 	return err
+}
+
+// label is a key as it is printed.
+func label(k *api.Key) string { return unquoteBackslashes(k.Label) }
+
+// userOf falls back on the user of the connection, which is all that release 0.3.0 reports.
+func userOf(user string, c *api.Client) string {
+	if user == "" && c != nil {
+		return c.User
+	}
+	return user
 }
 
 // waiters is how many clients wait for a key. If none does, it says when one last gave up.

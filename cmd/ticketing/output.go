@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -27,6 +29,9 @@ func oneLine(text string) string {
 	return b.String()
 }
 
+// unquoteBackslashes turns a label of the admin API into what oneLine prints, so that a copied key is the key.
+func unquoteBackslashes(label string) string { return strings.ReplaceAll(label, `\\`, `\`) }
+
 // writeJSON writes a JSON document, and escapes the characters in it that a terminal could act on.
 func writeJSON(out io.Writer, document []byte) error {
 	_, err := out.Write(printable.JSON(document))
@@ -48,6 +53,26 @@ func table(out io.Writer, fill func(row func(cells ...any))) {
 		fmt.Fprintln(w)
 	})
 	w.Flush()
+}
+
+// userCell is the cell of a tableWithUsers that names a user of ACCESS_FILE, or the head of its column.
+type userCell string
+
+// tableWithUsers is table, but leaves out the column of users if no row has one. That column goes
+// before any client's name, which could imitate further columns.
+func tableWithUsers(out io.Writer, fill func(row func(cells ...any))) {
+	var rows [][]any
+	fill(func(cells ...any) { rows = append(rows, cells) })
+	column := slices.Index(rows[0], any(userCell("USER")))
+	known := slices.ContainsFunc(rows[1:], func(cells []any) bool { return cells[column] != userCell("") })
+	table(out, func(row func(cells ...any)) {
+		for _, cells := range rows {
+			if cells[column] = cmp.Or(cells[column].(userCell), "-"); !known {
+				cells = slices.Delete(cells, column, column+1)
+			}
+			row(cells...)
+		}
+	})
 }
 
 // isTerminal reports whether out is a character device: a terminal, or one that nobody reads.

@@ -63,6 +63,9 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	}
 	if c := s.Cluster; c != nil && c.Leader != "" && c.Leader != c.Node {
 		fmt.Fprintln(&text, oneLine(fmt.Sprintf("these figures are of the %s %s alone; the leader %s has the locks, which `ticketing keys` lists", c.Role, c.Node, c.Leader)))
+		if len(s.Quotas) > 0 {
+			fmt.Fprintln(&text, "the rows of quotas are the leader's")
+		}
 	}
 	table(&text, func(row func(cells ...any)) {
 		row("LIMIT", "USED", "OF", "ADMISSION")
@@ -71,7 +74,7 @@ func writeStatus(out io.Writer, s *api.Status) error {
 			if g.Open {
 				admission = "open"
 			}
-			row(g.Name, g.Used, g.Limit, admission)
+			row(unquoteBackslashes(g.Name), g.Used, g.Limit, admission)
 		}
 	})
 	t := &s.Totals
@@ -99,7 +102,7 @@ func writeStatus(out io.Writer, s *api.Status) error {
 		table(&text, func(row func(cells ...any)) {
 			row("WAITERS", "LONGEST QUEUES")
 			for _, q := range s.Queues {
-				row(q.Waiters, q.Label)
+				row(q.Waiters, unquoteBackslashes(q.Label))
 			}
 		})
 	}

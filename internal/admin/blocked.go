@@ -53,7 +53,7 @@ func (s *Server) findBlocked(ctx context.Context, now time.Time) (all []blockedK
 		return nil
 	}
 	lately := now.Add(-blockedStep - time.Second) // GaveUp is to the second
-	err := s.eachKey(ctx, func(one *loop.Lock) {
+	err := s.eachKey(ctx, func(*loop.Lock) bool { return true }, func(one *loop.Lock, _ bool) {
 		if one.Reserved || one.Kept && one.Waiters == 0 { // another key is the cause, or nothing is wrong
 			return
 		}

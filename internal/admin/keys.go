@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -78,18 +79,21 @@ func (s *Server) answerKeys(w http.ResponseWriter, answer *api.Keys, err error) 
 
 // keySearch says which held keys are shown.
 type keySearch struct {
-	text          string // in lower case
-	order         func(a, b *loop.Lock) int
-	offset, limit int
+	text           string // a part of the key, in lower case
+	search         string // a part of the key, the holder or its user, in lower case
+	prefix, holder string // as in api.FreeMatching
+	order          func(a, b *loop.Lock) int
+	offset, limit  int
 }
 
 func parseSearch(query url.Values) (k keySearch, err error) {
 	for name := range query {
-		if !slices.Contains([]string{"text", "sort", "offset", "limit"}, name) {
-			return k, fmt.Errorf("unknown parameter %q: must be key, or text, sort, offset and limit", name)
+		if !slices.Contains([]string{"text", "search", "prefix", "holder", "sort", "offset", "limit"}, name) {
+			return k, fmt.Errorf("unknown parameter %q: must be key, or text, sort, offset and limit; or the filters search, prefix and holder", name)
 		}
 	}
-	k.text = strings.ToLower(query.Get("text"))
+	k.text, k.search = strings.ToLower(query.Get("text")), strings.ToLower(query.Get("search"))
+	k.prefix, k.holder = query.Get("prefix"), query.Get("holder")
 	if k.order = keyOrders[cmp.Or(query.Get("sort"), "wait")]; k.order == nil {
 		return k, fmt.Errorf("sort is %q: must be age, left, waiters or wait", query.Get("sort"))
 	}
@@ -110,20 +114,37 @@ func number(query url.Values, name string, otherwise, least, most int) (int, err
 	return n, nil
 }
 
-// eachKey calls f once for each held key, with its oldest holder.
-func (s *Server) eachKey(ctx context.Context, f func(*loop.Lock)) error {
-	shared := map[string]*loop.Lock{}
+// selects reports whether a hold passes every filter of a search.
+func (s *Server) selects(k *keySearch, one *loop.Lock) bool {
+	has := func(text, part string) bool { return part == "" || strings.Contains(strings.ToLower(text), part) }
+	if !bytes.HasPrefix(one.Key, []byte(k.prefix)) || k.text != "" && !has(string(one.Key), k.text) {
+		return false
+	}
+	if k.holder != "" && !strings.Contains(s.nameOf(one.Name, one.Connection), k.holder) {
+		return false
+	}
+	return k.search == "" || has(string(one.Key), k.search) || has(one.Name, k.search) || has(one.User, k.search) ||
+		has(s.nameOf("", one.Connection), k.search)
+}
+
+// eachKey calls f once for each held key, with its oldest holder that matches, or else with its oldest.
+func (s *Server) eachKey(ctx context.Context, matches func(*loop.Lock) bool, f func(one *loop.Lock, matched bool)) error {
+	type holder struct {
+		loop.Lock
+		matched bool
+	}
+	shared := map[string]*holder{}
 	err := s.source.Locks(ctx, func(one *loop.Lock) {
-		switch oldest := shared[string(one.Key)]; {
-		case oldest == nil && one.Holders <= 1:
-			f(one)
-		case oldest == nil || one.Token < oldest.Token:
-			shared[string(one.Key)] = new(*one)
+		switch best, matched := shared[string(one.Key)], matches(one); {
+		case best == nil && one.Holders <= 1:
+			f(one, matched)
+		case best == nil, matched && !best.matched, matched == best.matched && one.Token < best.Token:
+			shared[string(one.Key)] = &holder{*one, matched}
 		}
 	})
-	for key, oldest := range shared {
-		oldest.Key = []byte(key)
-		f(oldest)
+	for key, best := range shared {
+		best.Key = []byte(key)
+		f(&best.Lock, best.matched)
 	}
 	return err
 }
@@ -139,9 +160,10 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 		first = first[:min(most, len(first))]
 		full = len(first) == most
 	}
-	err := s.eachKey(ctx, func(one *loop.Lock) {
+	selects := func(one *loop.Lock) bool { return s.selects(&k, one) }
+	err := s.eachKey(ctx, selects, func(one *loop.Lock, matched bool) {
 		answer.Held++
-		if k.text != "" && !strings.Contains(strings.ToLower(string(one.Key)), k.text) {
+		if !matched {
 			return
 		}
 		answer.Matching++
@@ -190,7 +212,7 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	for _, w := range queue {
 		one.Queue = append(one.Queue, api.Waiter{
 			Owner: w.Owner, Client: s.client(w.Connection), WaitedSeconds: now.Sub(w.Since).Seconds(), LeftSeconds: w.Ends.Sub(now).Seconds(),
-			Name: w.Name, Mode: api.ModeOf(w.Limit),
+			Name: w.Name, User: w.User, Mode: api.ModeOf(w.Limit),
 		})
 	}
 	answer.Held, answer.Matching, answer.Keys = 1, 1, append(answer.Keys, one)
@@ -212,7 +234,7 @@ func (s *Server) describe(lock *loop.Lock, now time.Time) api.Key {
 	k := api.Key{
 		Key: key, Label: keyLabel(key), Token: lock.Token, Holder: s.client(lock.Connection),
 		Granted: lock.Granted, GaveUp: lock.GaveUp, LeftSeconds: max(0, lock.Ends.Sub(now).Seconds()), Waiters: lock.Waiters,
-		Name: lock.Name, Mode: api.ModeOf(lock.Limit), Holders: lock.Holders, Set: lock.Set, Kept: lock.Kept, Reserved: lock.Reserved,
+		Name: lock.Name, User: lock.User, Mode: api.ModeOf(lock.Limit), Holders: lock.Holders, Set: lock.Set, Kept: lock.Kept, Reserved: lock.Reserved,
 	}
 	if !lock.OwnerLost && (lock.Connection != 0 || lock.Name != "") {
 		k.Owner = &lock.Owner
@@ -271,7 +293,7 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 		holder = c.Address
 	}
 	s.withError(err).Warn("operator request to free a key", "key", keyLabel(body.Key), "holder", holder, "freed", freed,
-		"from", r.RemoteAddr, "name", keyLabel(lock.Name), "set", keyLabel(strings.Join(lock.Set, " ")))
+		"from", r.RemoteAddr, "name", keyLabel(lock.Name), "user", lock.User, "set", keyLabel(strings.Join(lock.Set, " ")))
 	if err == nil && !freed && lock.Reserved {
 		err = errors.New("nothing is freed: the key is reserved by a set that waits for another of its keys; free that one")
 	} else if err == nil && !freed {

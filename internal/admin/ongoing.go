@@ -27,7 +27,7 @@ func ofLeaderOnly(err error) error {
 func (s *Server) eachWait(ctx context.Context, q *history.Query, now time.Time, f func(api.Event)) error {
 	return ofLeaderOnly(s.source.Waiters(ctx, func(key string, w *loop.Waiting) {
 		if name := s.nameOf(w.Name, w.Connection); q.Matches(key, name, w.Since, now) {
-			f(api.Event{Time: now.UTC(), Key: key, Name: name, WaitedSeconds: max(0, now.Sub(w.Since).Seconds()), Mode: api.ModeOf(w.Limit)})
+			f(api.Event{Time: now.UTC(), Key: key, Name: name, User: w.User, WaitedSeconds: max(0, now.Sub(w.Since).Seconds()), Mode: api.ModeOf(w.Limit)})
 		}
 	}))
 }
@@ -51,7 +51,7 @@ func (s *Server) addOngoing(ctx context.Context, q *history.Query, all *api.Even
 	addHold := func(h *loop.Lock) {
 		if name := s.nameOf(h.Name, h.Connection); !h.Reserved && !h.Granted.IsZero() && q.Matches(string(h.Key), name, h.Granted, now) {
 			add(api.Event{
-				Time: now.UTC(), Key: string(h.Key), Name: name, Granted: h.Granted.UTC(),
+				Time: now.UTC(), Key: string(h.Key), Name: name, User: h.User, Granted: h.Granted.UTC(),
 				HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set),
 			})
 		}

@@ -41,6 +41,7 @@ type Config struct {
 	Loops   int
 	Node    string                         // empty: a single node
 	Address func(connection uint32) string // names a client that gave no name
+	User    func(connection uint32) string // of ACCESS_FILE; may be nil
 	Log     io.Writer                      // gets each event as a JSON line and must not block; may be nil
 }
 
@@ -197,6 +198,9 @@ func (r *Recorder) add(s *slot) {
 	}
 	if s.name == "" {
 		s.name = r.cfg.Address(s.connection)
+	}
+	if r.cfg.User != nil {
+		s.user = r.cfg.User(s.connection)
 	}
 	var prefix string
 	if q := r.quotas.Load().Find(s.key[:s.keyLen]); q != nil {

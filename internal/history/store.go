@@ -13,7 +13,7 @@ import (
 
 // record is an event without its key.
 type record struct {
-	name         string
+	name, user   string
 	at           int64 // its end, in nanoseconds since 1970
 	waited, held time.Duration
 	limit        uint16
@@ -28,7 +28,7 @@ var endings = [...]string{
 
 func (r *record) event(key, node string) api.Event {
 	e := api.Event{
-		Time: time.Unix(0, r.at).UTC(), Key: key, Name: r.name, Ended: endings[r.ending], Node: node,
+		Time: time.Unix(0, r.at).UTC(), Key: key, Name: r.name, User: r.user, Ended: endings[r.ending], Node: node,
 		WaitedSeconds: r.waited.Seconds(), HeldSeconds: r.held.Seconds(), Mode: api.ModeOf(int(r.limit)),
 	}
 	if r.ending != shard.ByTimeout {

@@ -106,7 +106,7 @@ func (n *node) startHistory() (stop func()) {
 	if !n.History {
 		return func() {}
 	}
-	cfg := history.Config{Loops: n.Server.Loops, Address: n.addressOf}
+	cfg := history.Config{Loops: n.Server.Loops, Address: n.addressOf, User: n.userOf}
 	if n.Cluster != nil {
 		cfg.Node = n.Cluster.Node
 	}
@@ -126,6 +126,11 @@ func (n *node) startHistory() (stop func()) {
 func (n *node) addressOf(connection uint32) string {
 	c, _ := n.server.Connection(connection)
 	return c.Label()
+}
+
+func (n *node) userOf(connection uint32) string {
+	c, _ := n.server.Connection(connection)
+	return c.User
 }
 
 // divideHistory gives each quota its part of the history.

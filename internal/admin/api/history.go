@@ -11,8 +11,9 @@ import (
 type Event struct {
 	Time          time.Time `json:"time"` // when it ended
 	Key           string    `json:"key"`
-	Name          string    `json:"name"`  // of the client, else its address; empty: not known
-	Ended         string    `json:"ended"` // released, expired, kept, freed, canceled or timeout
+	Name          string    `json:"name"`           // of the client, else its address; empty: not known
+	User          string    `json:"user,omitempty"` // as in Key
+	Ended         string    `json:"ended"`          // released, expired, kept, freed, canceled or timeout
 	WaitedSeconds float64   `json:"waited_seconds"`
 	HeldSeconds   float64   `json:"held_seconds"`
 	Granted       time.Time `json:"granted,omitzero"` // zero for a timeout

@@ -27,7 +27,7 @@ type ClusterAnswer struct {
 // Keys is what /keys says, as JSON: a page of the held keys.
 type Keys struct {
 	Held     int   `json:"held"`     // keys in all
-	Matching int   `json:"matching"` // of them, those that contain the text that was asked for
+	Matching int   `json:"matching"` // of them, those that the filters select
 	Offset   int   `json:"offset"`   // of the first of Keys among the matching ones
 	Keys     []Key `json:"keys"`
 	Shares   []Key `json:"shares,omitempty"` // if one shared key was asked for: its oldest holders
@@ -52,6 +52,7 @@ type Key struct {
 	Queue              []Waiter  `json:"queue,omitempty"`  // the first waiters, if a single key was asked for
 
 	Name string `json:"name,omitempty"` // that the holder gave itself
+	User string `json:"user,omitempty"` // of ACCESS_FILE, by the holder's secret; empty: none, or not known
 	Mode
 	Holders  int      `json:"holders,omitempty"`  // of a shared key; the other fields describe the oldest
 	Set      []string `json:"set,omitempty"`      // all keys, if it belongs to a set
@@ -99,6 +100,7 @@ type Waiter struct {
 	WaitedSeconds float64 `json:"waited_seconds"`
 	LeftSeconds   float64 `json:"left_seconds"` // until its wait ends
 	Name          string  `json:"name,omitempty"`
+	User          string  `json:"user,omitempty"` // as in Key
 	Mode
 }
 
