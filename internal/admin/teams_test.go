@@ -29,7 +29,7 @@ func newShared() sharedSource {
 		return snap
 	}
 	source.locks = []loop.Lock{
-		{Key: []byte("billing/a"), Connection: 1, Granted: time.Now(), Set: []string{"billing/a", "billing/b"}, Reserved: true},
+		{Key: []byte("billing/a"), Connection: 1, User: "billing", Granted: time.Now(), Set: []string{"billing/a", "billing/b"}, Reserved: true},
 		{Key: []byte("billing/b"), Connection: 3, Granted: time.Now(), Token: 7},
 	}
 	return sharedSource{source}
@@ -59,10 +59,20 @@ func TestQuotaMetrics(t *testing.T) {
 func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	path, s := chromium(t), newServer(t, newShared())
 	s.token, s.private = []byte("sésame"), true
-	const signIn = `<script>setTimeout(() => {
-	  document.getElementById("login-token").value = "sésame";
-	  document.querySelector("#login:not([hidden]) button").click();
-	}, 1000)</script>`
+	// It signs in and reloads. Then it searches, and notes where else the token could be.
+	const signIn = `<script>(async () => {
+	  const shown = async (selector) => { while (!document.querySelector(selector)) await new Promise((r) => setTimeout(r, 50)); };
+	  if (!window.name) {
+	    await shown("#login:not([hidden])");
+	    byId("login-token").value = "sésame";
+	    document.querySelector("#login button").click();
+	    await shown("#logout:not([hidden])");
+	    window.name = "reloaded";
+	    return location.reload();
+	  }
+	  byId("search").value = "REPORTS at 10.0.0.7:1";
+	  document.body.dataset.elsewhere = window.name + localStorage.length + document.cookie;
+	})()</script>`
 	typist := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" {
 			s.Handler().ServeHTTP(w, r)
@@ -77,7 +87,12 @@ func TestPrivatePageOfTeamsInABrowser(t *testing.T) {
 	for _, pattern := range []string{
 		`<form id="login" class="tools" hidden`,
 		`role="alert">A quota is full, so acquires get busy: holds of billing/<`,
-		`Reserved by reports \(user billing\) at [^,]*, which waits for billing/b,`,
+		`Reserved by reports at [^,]*, which waits for billing/b,`,
+		`<p id="one-user">User <span class="badge">billing</span>`,
+		`data-label="user"><span class="badge">billing</span></td><td class="soft" data-label="by">reports`,
+		`<ul id="quotas" class="limits"><li data-gauge="holds of billing/" class="closed">`,
+		`id="keys-about">1 of 2<`,
+		`data-elsewhere="reloaded0"`,
 	} {
 		if !regexp.MustCompile(pattern).MatchString(dom) {
 			t.Errorf("the page lacks %s", pattern)

@@ -1,7 +1,7 @@
 // Polls the server every two seconds while the page is visible.
 (() => {
   const pollMillis = 2000, rateSpanMillis = 10000, hourMillis = 3600000, stepMillis = 10000;
-  const quotasShown = 20; // the fullest
+  const quotasShown = 4; // the fullest, until all are asked for
   // Charts: counts are shown as rates, levels as they are.
   const charts = [
     ["waiters", "Waiters", "level"], ["keys", "Active keys", "level"], ["connections", "Connections", "level"],
@@ -107,19 +107,20 @@
   const gaugeRows = {};
   function gaugeRow(name) {
     if (gaugeRows[name]) return gaugeRows[name];
-    const label = gaugeNames[name] || name;
+    const label = gaugeNames[name] || keyText(name);
     const numbers = make("span", "numbers"), fill = make("div", "fill"), track = make("div", "track", fill);
     track.setAttribute("role", "meter");
     track.setAttribute("aria-label", label);
     track.setAttribute("aria-valuemin", "0");
     const item = make("li", "", make("div", "row", make("span", "name", label), numbers), track);
     item.dataset.gauge = name;
-    byId("limits").append(item);
     return (gaugeRows[name] = { item, numbers, fill, track });
   }
 
-  function showGauges(gauges) {
-    for (const name in gaugeRows) gaugeRows[name].item.hidden = !gauges.some((g) => g.name === name);
+  /** @param {string} id of the list @param {{name: string, used: number, limit: number, open: boolean}[]} gauges */
+  function showGauges(id, gauges) {
+    const items = gauges.map((g) => gaugeRow(g.name).item), shown = byId(id).children;
+    if (items.length !== shown.length || items.some((item, i) => item !== shown[i])) byId(id).replaceChildren(...items);
     for (const g of gauges) {
       const row = gaugeRow(g.name), share = g.limit > 0 ? Math.min(1, g.used / g.limit) : 0;
       setText(row.numbers, `${whole.format(g.used)} of ${whole.format(g.limit)} (${number(share * 100)} %)`);
@@ -130,6 +131,15 @@
       row.track.setAttribute("aria-valuetext", row.numbers.textContent + (g.open ? "" : ", refusing"));
     }
   }
+
+  let quotas = [], allQuotas = false; // fullest first
+  function showQuotas() {
+    byId("quotas-section").hidden = quotas.length === 0;
+    byId("all-quotas").hidden = quotas.length <= quotasShown;
+    setText(byId("all-quotas"), allQuotas ? "Show the fullest" : `Show all ${whole.format(quotas.length)}`);
+    showGauges("quotas", allQuotas ? quotas : quotas.slice(0, quotasShown));
+  }
+  byId("all-quotas").addEventListener("click", () => { allQuotas = !allQuotas; showQuotas(); });
 
   function fillTable(id, rows, firstClass) {
     const text = JSON.stringify(rows);
@@ -149,8 +159,9 @@
   }
 
   // A change is made after a question. The server says when it needs the admin token.
-  let change = null;
-  function propose(text, yes, path, body, done) {
+  let change = null, changeToken = ""; // a token that is given for a change is never stored
+  function propose(text, yes, path, body, done, user) {
+    showUser("ask-user", user);
     change = { path, body, done };
     setText(byId("ask-text"), text);
     setText(byId("ask-yes"), yes);
@@ -161,11 +172,11 @@
   byId("ask-no").addEventListener("click", () => byId("ask").close());
   byId("ask-form").addEventListener("submit", async (e) => {
     e.preventDefault();
-    token = byId("ask-token").value || token;
+    changeToken = byId("ask-token").value || changeToken;
     const headers = { "Content-Type": "application/json" };
     byId("ask-yes").disabled = true;
     try {
-      const answer = await ask(change.path, { method: "POST", headers, body: JSON.stringify(change.body) });
+      const answer = await ask(change.path, { method: "POST", headers, body: JSON.stringify(change.body) }, changeToken || signedIn);
       if (answer.ok) {
         byId("ask").close();
         notify(change.done);
@@ -173,8 +184,8 @@
         return;
       }
       setText(byId("ask-error"), (await answer.json()).error);
-      if (answer.status === 403) {
-        token = "";
+      if (answer.status === 401 || answer.status === 403) {
+        changeToken = "";
         byId("ask-token").value = "";
         byId("ask-token-label").hidden = false;
         byId("ask-token").focus();
@@ -185,6 +196,12 @@
       byId("ask-yes").disabled = false;
     }
   });
+
+  /** @param {string} id @param {string | undefined} user */
+  function showUser(id, user) {
+    byId(id).hidden = !user;
+    byId(id).replaceChildren("User ", userBadge(user));
+  }
 
   function notify(text) {
     setText(byId("notice"), text);
@@ -221,21 +238,21 @@
     const waits = polled && pointed();
     setText(byId("keys-about"), some + of + (waits ? " · paused while you point at it" : ""));
     if (waits) return;
-    setText(byId("no-keys"), answer.held ? "No held key contains this text. Enter shows its timeline." : "No key is held.");
+    setText(byId("no-keys"), answer.held ? "No held key, holder or user contains this text. Enter shows the timeline of that key." : "No key is held.");
     byId("no-keys").hidden = answer.keys.length > 0;
     byId("keys-table").hidden = answer.keys.length === 0;
     byId("more").hidden = answer.keys.length >= Math.min(1000, answer.matching);
     const focused = document.activeElement && document.activeElement.dataset.key;
     byId("keys").replaceChildren(...answer.keys.map((k) => {
-      const open = make("button", "key", k.label);
+      const open = make("button", "key", keyText(k.label));
       open.type = "button";
       open.dataset.key = k.key;
       open.addEventListener("click", () => openKey(k.key));
       const line = make("tr", k.waiters || k.gave_up ? "waits" : "", make("td", "", open));
       line.append(...cells([
         ["waiters", whole.format(k.waiters), "number"], lateCell(k),
-        ["held", k.granted ? duration(k.held_seconds) : "–", "number"], ["left", duration(k.left_seconds), "number"], ["by", holders(k), "soft"],
-      ]));
+        ["held", k.granted ? duration(k.held_seconds) : "–", "number"], ["left", duration(k.left_seconds), "number"],
+      ]), userCell(k.user), ...cells([["by", holders(k), "soft"]]));
       return line;
     }));
     if (focused !== undefined) {
@@ -256,18 +273,20 @@
     setText(byId("one-free"), k?.set ? "Free this set…" : "Free this key…");
     byId("shares-part").hidden = shares.length === 0;
     replaceRows("shares", shares.map((s) => make("tr", "", make("td", "", clientName(s.name, s.holder) + tags({ kept: s.kept, limit: s.limit })),
+      userCell(s.user),
       ...cells([
         ["token", s.token, "number"], ["held", duration(s.held_seconds), "number"], ["left", duration(s.left_seconds), "number"],
         ["", button("danger", "Free…", s.token, () => proposeFree(s)), "number"],
       ]))));
-    byId("queue-table").hidden = !k || !k.queue;
+    byId("queue-part").hidden = !k || !k.queue;
+    showUser("one-user", shares.length ? "" : k?.user);
     if (!k) {
       setText(byId("one-key"), printable(key));
       setText(byId("one-holder"), "This key is free now.");
       setText(byId("one-numbers"), "");
       return;
     }
-    setText(byId("one-key"), k.label);
+    setText(byId("one-key"), keyText(k.label));
     setText(byId("one-holder"), k.reserved
       ? `Reserved by ${clientName(k.name, k.holder)}, which waits for ${k.awaits ? printable(k.awaits) + ", " : ""}another key of its set. The wait times out in ${duration(k.left_seconds)}.`
       : shares.length ? `Held by ${holders(k)}.`
@@ -277,7 +296,9 @@
       k.set && `Set: ${printable(k.set.join(" "))}`, !k.reserved && !shares.length && `Token ${k.token}`,
       k.waiters ? `${whole.format(k.waiters)} waiting` : "no waiters",
     ].filter(Boolean).join(" · "));
-    fillTable("queue", (k.queue || []).slice(0, 100).map((w, i) => [String(i + 1), clientName(w.name, w.client) + tags(w), duration(w.waited_seconds), duration(w.left_seconds)]), "");
+    replaceRows("queue", (k.queue || []).slice(0, 100).map((w, i) => make("tr", "",
+      make("td", "", `${i + 1}. ${clientName(w.name, w.client)}${tags(w)}`), userCell(w.user),
+      ...cells([["waited", duration(w.waited_seconds), "number"], ["times out in", duration(w.left_seconds), "number"]]))));
   }
 
   async function showConnections() {
@@ -295,9 +316,11 @@
       end.setAttribute("aria-label", `Close the connection of ${clientName(c.client_name, c)}`);
       end.addEventListener("click", () => propose(
         `Close the connection of ${clientName(c.client_name, c)}? It leaves all queues. The locks that it holds stay until their leases expire.`,
-        "Close it", "/connections/end", { number: c.number, address: c.address }, `The connection of ${clientName(c.client_name, c)} is closed.`));
-      return make("tr", "", make("td", "", clientName(c.client_name, c) + (c.old_secret ? " (old secret)" : "")), make("td", "number", duration(c.age_seconds)), make("td", "number", whole.format(c.unread_bytes)),
-        make("td", "key", c.awaited.join(", ") + (more > 0 ? ` and ${whole.format(more)} more` : "")), make("td", "number", end));
+        "Close it", "/connections/end", { number: c.number, address: c.address }, `The connection of ${clientName(c.client_name, c)} is closed.`, c.user));
+      return make("tr", "", make("td", "", clientName(c.client_name, c) + (c.old_secret ? " (old secret)" : "")), userCell(c.user), ...cells([
+        ["connected for", duration(c.age_seconds), "number"], ["unread bytes", whole.format(c.unread_bytes), "number"],
+        [c.awaits ? "waits for" : "", c.awaited.map(keyText).join(", ") + (more > 0 ? ` and ${whole.format(more)} more` : ""), "key"], ["", end, "number"],
+      ]));
     }));
     if (focused) byId("connections").querySelector(`[data-connection="${focused}"]`)?.focus();
   }
@@ -306,8 +329,9 @@
   let question = 0;
   async function searchKeys(polled) {
     const mine = ++question;
-    const query = new URLSearchParams({ text: byId("search").value, sort: byId("sort").value, limit });
-    const answer = await ask("/keys?" + query);
+    const askBy = (filter) => ask("/keys?" + new URLSearchParams({ [filter]: byId("search").value, sort: byId("sort").value, limit }));
+    let answer = await askBy("search");
+    if (answer.status === 400) answer = await askBy("text"); // a leader of release 0.3.0 or older searches only keys
     const body = await answer.json();
     if (mine !== question) return; // a later one is under way
     if (answer.ok) {
@@ -346,10 +370,11 @@
   });
   byId("one-free").addEventListener("click", () => { if (seen) proposeFree(seen); });
   function proposeFree(k) {
-    const what = k.set ? `the set ${printable(k.set.join(" "))}` : k.holders ? `one share of ${k.label}` : k.label, who = clientName(k.name, k.holder);
+    const what = k.set ? `the set ${printable(k.set.join(" "))}` : k.holders ? `one share of ${keyText(k.label)}` : keyText(k.label);
+    const who = clientName(k.name, k.holder);
     propose(`Free ${what}, held by ${who} with the token ${k.token}? ` +
       (k.kept ? "It is kept so that finished work does not run again." : "Another client can then acquire it, even if the holder is still working."),
-    "Free", "/keys/free", { key: k.key, token: k.token }, `Freed ${what}, held by ${who}.`);
+    "Free", "/keys/free", { key: k.key, token: k.token }, `Freed ${what}, held by ${who}.`, k.user);
   }
 
   let of = ""; // whose numbers these are, if not this node's
@@ -431,12 +456,15 @@
     remember(work);
     maybeRefreshHistory();
     showCharts(work.totals);
-    const quotas = (work.quotas ?? []).sort((a, b) => a.open - b.open || b.used * a.limit - a.used * b.limit).slice(0, quotasShown);
-    const full = quotas.filter((q) => !q.open && q.limit > 0).map((q) => q.name).join(", ");
+    const fullness = (q) => (q.limit > 0 ? q.used / q.limit : -1); // a limit of 0 is always reached, on purpose
+    quotas = (work.quotas ?? []).sort((a, b) => fullness(b) - fullness(a));
+    showQuotas();
+    const names = quotas.filter((q) => !q.open && q.limit > 0).map((q) => keyText(q.name));
+    const full = names.slice(0, quotasShown).join(", ") + (names.length > quotasShown ? ` and ${whole.format(names.length - quotasShown)} more` : "");
     const refusing = [full && `A quota is full, so acquires get busy: ${full}`, work.state_error && `Longer leases are refused: ${work.state_error}`];
     setText(byId("refusing"), refusing.filter(Boolean).join(" · "));
     byId("refusing").hidden = !refusing.some(Boolean);
-    showGauges([...work.gauges, ...quotas]);
+    showGauges("limits", work.gauges);
     byId("loops-part").hidden = work.loops.length < 2;
     fillTable("loops", work.loops.map((l, i) => [String(i), ...[l.connections, l.keys, l.waiters].map(whole.format)]), "");
     showOrEmpty("refusals", Object.entries(work.totals.refusals).filter(([, n]) => n > 0)
@@ -449,7 +477,10 @@
     if (asking || document.hidden) return;
     asking = true;
     try {
-      const answer = await ask("/status");
+      const token = signedIn, answer = await ask("/status");
+      if (token !== signedIn) return; // the answer is about the previous one
+      if (answer.ok || answer.status === 401) storeToken(answer.ok ? token : "");
+      byId("logout").hidden = !token || answer.status === 401;
       byId("login").hidden = answer.status !== 401;
       document.querySelector("main").hidden = answer.status === 401;
       if (answer.status === 401) return setState("starting", token ? "the admin token is wrong" : "this node requires the admin token");
@@ -467,8 +498,14 @@
   }
   byId("login").addEventListener("submit", (e) => {
     e.preventDefault();
-    token = byId("login-token").value;
+    signedIn = byId("login-token").value;
+    byId("login-token").value = "";
     poll();
+  });
+  byId("logout").addEventListener("click", () => {
+    signedIn = "";
+    storeToken("");
+    location.reload(); // which also drops what the page has read
   });
   function openLinked() {
     let key = location.hash.slice(1);

@@ -47,8 +47,10 @@ async function showTimeline(key, holds, stillOpen) {
   setText(byId("timeline-from"), clock(from));
   setText(byId("timeline-to"), clock(to));
   replaceRows("timeline", rows.map((r) => make("tr", "",
-    make("td", "", printable(r.name || "unknown") + tags(r)),
-    make("td", "", make("div", "lane", bar("wait", x(r.begin), x(r.grant)), bar(r.ended, x(r.grant), x(r.end)))),
-    make("td", "number", r.ended ? duration(r.waited_seconds) : "–"), make("td", "number", r.granted ? duration(r.held_seconds) : "–"),
-    make("td", "number", r.ended ? `${r.ended} ${clock(r.end)}` : "still held"))));
+    make("td", "", printable(r.name || "unknown") + tags(r)), userCell(r.user),
+    make("td", "axis", make("div", "lane", bar("wait", x(r.begin), x(r.grant)), bar(r.ended, x(r.grant), x(r.end)))),
+    ...cells([
+      ["waited", r.ended ? duration(r.waited_seconds) : "–", "number"], ["held", r.granted ? duration(r.held_seconds) : "–", "number"],
+      ["", r.ended ? `${r.ended} ${clock(r.end)}` : "still held", "number"],
+    ]))));
 }

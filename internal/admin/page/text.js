@@ -30,8 +30,20 @@ function duration(seconds) {
   }).join(" ");
 }
 
-let token = ""; // of the admin endpoint; the page keeps it until it is closed
-const ask = (path, options) => fetch(path, {
+// The token of the sign-in survives a reload in sessionStorage, which only this tab and this origin
+// can read. A cookie would go to every port of the host, and localStorage would outlive the tab.
+let signedIn = "";
+try { signedIn = sessionStorage.getItem("token") ?? ""; } catch { /* storage is blocked */ }
+
+/** @param {string} token that the server has accepted; empty: forget it */
+function storeToken(token) {
+  try {
+    if (token) sessionStorage.setItem("token", token);
+    else sessionStorage.removeItem("token");
+  } catch { /* storage is blocked, so a reload asks again */ }
+}
+
+const ask = (path, options, token = signedIn) => fetch(path, {
   cache: "no-store", signal: AbortSignal.timeout(10000), ...options,
   headers: { ...options?.headers, ...token && { Authorization: "Bearer " + String.fromCharCode(...new TextEncoder().encode(token)) } },
 });
@@ -39,12 +51,21 @@ const ask = (path, options) => fetch(path, {
 /** Escapes what is invisible or would reorder a line. @param {string} text */
 const printable = (text) => text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => `\\u${c.codePointAt(0).toString(16).padStart(4, "0")}`);
 
+/** Shows a label of the admin API with single backslashes, so that a copied key is the key. @param {string} label */
+const keyText = (label) => label.replaceAll("\\\\", "\\");
+
+/** The user has an element of its own, which no client's name can imitate. @param {string | undefined} user */
+const userBadge = (user) => (user ? make("span", "badge", printable(user)) : "");
+
+/** A column of these is hidden unless one has a user. @param {string | undefined} user */
+const userCell = (user) => cells([["user", userBadge(user), "user"]])[0];
+
 /**
  * A named client is never called disconnected: a live one reconnects only for its next request.
  * @param {string | undefined} name @param {{address: string, name?: string, ended?: string} | undefined} c
  */
 function clientName(name, c) {
-  const who = printable([name, c?.name].filter(Boolean).join(" as ") + (c?.user ? ` (user ${c.user})` : "")).trim();
+  const who = printable([name, c?.name].filter(Boolean).join(" as ")).trim();
   if (!c) return who || "an unknown client";
   if (c.address.endsWith(":0")) return `${who} via HTTP`;
   if (name && c.ended) return `${who}, last at ${c.address}`;
