@@ -187,7 +187,7 @@ func (l *loop) answer(m *message) {
 		l.checkAnswer(m)
 	}
 	if l.vacated[m.place]++; m.place != noPlace && l.slots[m.session.Slot].team != nil {
-		l.returnShare(m.session.Slot, m.place)
+		l.returnShare(m.session, m.place)
 	}
 	s := l.lookup(m.session)
 	if s == nil || s.state >= flushing {

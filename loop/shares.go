@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"ticketing.example/internal/queue"
+	"ticketing.example/shard"
 )
 
 // With ACCESS_FILE, the budgets of acquires and releases in flight are divided among teams. A team
@@ -107,15 +108,16 @@ func (l *loop) awaitRoom(sh *share) {
 }
 
 // returnShare takes the place of an answered request from its team. The session may be gone: its
-// slot is kept until now, or a team could shed its count by reconnecting.
-func (l *loop) returnShare(slot uint32, p place) {
-	sl := &l.slots[slot]
-	if p == acquirePlace && sl.team.getsBusy {
+// slot is kept until now, or a team could shed its count by reconnecting. So if the slot has
+// another session by now, the request counted against no team.
+func (l *loop) returnShare(asker shard.Session, p place) {
+	sl := &l.slots[asker.Slot]
+	if sl.gen != asker.Gen || p == acquirePlace && sl.team.getsBusy {
 		return
 	}
 	sl.team.shares[p].used.Add(-1)
 	if sl.owed--; sl.owed == 0 && sl.session == nil {
-		l.freeSlots = append(l.freeSlots, slot)
+		l.freeSlots = append(l.freeSlots, asker.Slot)
 	}
 }
 

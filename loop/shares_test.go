@@ -185,3 +185,18 @@ func TestOnlyTheHTTPAPICanNameAUser(t *testing.T) {
 		t.Errorf("after the connection has closed: %+v", lock)
 	}
 }
+
+// A client of AUTH_SECRET owes no team its acquires, so its slot is free before they are answered.
+func TestLateAnswerDoesNotCountForTheNextUserOfASlot(t *testing.T) {
+	srv, log := startLeader(t, 1, twoTeams(t, ""))
+	defer log.confirmAll()
+	gone := logIn2(t, srv, "admin")
+	gone.do(acquireWith(1, 0, 1, "k"))
+	eventually(t, "it is in flight", func() bool { return srv.budgets.Acquires.Used() == 1 })
+	gone.reset()
+	eventually(t, "it has gone", func() bool { return srv.live.Load() == 0 })
+	logIn2(t, srv, "a")
+	log.confirmAll()
+	eventually(t, "it is answered", func() bool { return srv.budgets.Acquires.Used() == 0 })
+	wantNoShares(t, srv)
+}
