@@ -125,7 +125,7 @@ func New(cfg Config) (*Client, error) {
 	c.untilClose, c.closeBegan = context.WithCancel(c.ctx)
 	c.queue.next = never
 	c.jobs.next = never
-	c.turns.last = make(map[uint64]*turn)
+	c.turns.last = make(map[holdID]*turn)
 	c.next.Store(int64(never))
 	c.route.init(cfg.Addrs)
 	c.wg.Go(c.keep)

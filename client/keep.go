@@ -146,7 +146,7 @@ func (t *Ticket) sendKeep(ctx context.Context, d, most time.Duration, unknown er
 // It sets doubtful if a request that failed may have been executed.
 func (t *Ticket) extendTo(ctx context.Context, until instant, most time.Duration, doubtful *bool) error {
 	end := t.end()
-	own, before := t.c.turns.begin(t.token)
+	own, before := t.c.turns.begin(holdID{t.token, t.key})
 	defer t.c.turns.unref(own)
 	// If an earlier extension stays unanswered, this one is still worth sending, but proves nothing.
 	inOrder := t.c.awaitTurn(ctx, before, end.add(-end.sub(t.c.now())/2))

@@ -11,31 +11,37 @@ import (
 // execute after a later request on the other. That is harmless for a release and a renewal. It
 // is not for an acquire that a cancel has overtaken, or for an extension that shortens a lease.
 
-// turn is the place of an extension among those of its token. It is over when no copy of that
-// extension, or of an earlier one, can execute any more.
-type turn struct {
+// holdID has the keys too: the callers of one client may be strangers, who can state each other's tokens.
+type holdID struct {
 	token uint64
-	refs  int   // its call, its unanswered copies, and the turn before it
-	next  *turn // nil: it is the last
-	over  chan struct{}
+	keys  string
 }
 
-// turns has the last turn of each token. Its lock may be taken under any other.
+// turn is the place of an extension among those of its hold. It is over when no copy of that
+// extension, or of an earlier one, can execute any more.
+type turn struct {
+	hold holdID
+	refs int   // its call, its unanswered copies, and the turn before it
+	next *turn // nil: it is the last
+	over chan struct{}
+}
+
+// turns has the last turn of each hold. Its lock may be taken under any other.
 type turns struct {
 	mu   sync.Mutex
-	last map[uint64]*turn
+	last map[holdID]*turn
 }
 
 // begin returns a new turn with one reference, and the turn before it or nil.
-func (all *turns) begin(token uint64) (own, before *turn) {
+func (all *turns) begin(hold holdID) (own, before *turn) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	own = &turn{token: token, refs: 1, over: make(chan struct{})}
-	if before = all.last[token]; before != nil {
+	own = &turn{hold: hold, refs: 1, over: make(chan struct{})}
+	if before = all.last[hold]; before != nil {
 		before.next = own
 		own.refs++
 	}
-	all.last[token] = own
+	all.last[hold] = own
 	return own, before
 }
 
@@ -58,7 +64,7 @@ func (all *turns) unref(t *turn) {
 		}
 		close(t.over)
 		if t.next == nil {
-			delete(all.last, t.token)
+			delete(all.last, t.hold)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func reservedToken(token uint64) bool {
 // hold would exceed the server's MAX_HOLD; then the old lease stands. Without MAX_HOLD the
 // error is ErrNoExtensions.
 //
-// The extensions of one token through one client execute in the order of their calls.
+// The extensions of one token and its keys through one client execute in the order of their calls.
 func (c *Client) Extend(ctx context.Context, key string, token uint64, lease time.Duration) error {
 	return c.ExtendSet(ctx, []string{key}, token, lease)
 }
@@ -63,7 +63,7 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 // setLease sends an extension in its turn. It succeeds only when no copy of it can execute any
 // more, because the holder's next extension may go through another client.
 func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, t *terms) (r request) {
-	own, before := c.turns.begin(token)
+	own, before := c.turns.begin(holdID{token, key})
 	if !c.awaitTurn(ctx, before, c.now().add(2*storeLimit)) {
 		c.turns.unref(own)
 		return request{verdict: verdictIndeterminate, cause: notSent{errLateCopy}}

@@ -178,7 +178,7 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	k.since, k.pinged, k.overdue = now, 0, s.firstOverdue(k, now)
 	s.addRelease(k)
 	if k.renewal && level < levelOrdered && k.turn == nil { // this server lets it shorten the lease
-		k.turn, _ = s.c.turns.begin(k.id)
+		k.turn, _ = s.c.turns.begin(holdID{k.id, k.key})
 	}
 	switch {
 	case k.kind == kindCancel:

@@ -27,7 +27,7 @@ var isolationCases = map[string]func(*teams){
 	"HTTP connections":                        (*teams).fillConnections,
 	"HTTP bodies above 4 KiB":                 (*teams).fillLargeBodies,
 	"the HTTP API's connection to the leader": func(w *teams) { conclusive(w.T, (*teams).fillLeaderConnection) },
-	"HTTP extensions of one token":            (*teams).stateAnothersToken,
+	"HTTP extensions of one token":            func(w *teams) { conclusive(w.T, (*teams).stateAnothersToken) },
 }
 
 func TestIsolation(t *testing.T) {
@@ -213,21 +213,18 @@ func (w *teams) fillLeaderConnection() bool {
 	return true
 }
 
-func (w *teams) stateAnothersToken() {
+// stateAnothersToken wants the extension of b in the log while those of a with its token are unanswered.
+func (w *teams) stateAnothersToken() bool {
 	token := w.b.want("ok", "acquire", `{"key": "b/k", "lease_seconds": 250}`).Token
 	const extend = `{"key": %q, "token": "%d", "lease_seconds": 250}`
 	w.b.want("ok", "extend", extend, "b/k", token)
 	w.hold(true)
+	var before uint64
+	w.until("", &w.mu, func() bool { w.records, before = "", w.seq; return true })
 	w.flood(100, "extend", fmt.Sprintf(extend, "a/k", token))
-	w.until("one is under way", &w.others.mu, func() bool {
-		line := w.others.lines["a"]
-		if line != nil && line.newer.places+line.older.places > 1 {
-			w.Error("more than one is in front of b's")
-		}
-		return line != nil
-	})
-	w.hold(false)
-	w.b.want("ok", "extend", extend, "b/k", token)
+	w.until("one has reached the leader", &w.mu, func() bool { return w.seq > before })
+	w.requests.Go(func() { w.b.post(w.Context(), "extend", fmt.Sprintf(extend, "b/k", token)) })
+	return w.decides("b/k")
 }
 
 func TestCancelsOfGoneCallersQueueToo(t *testing.T) { conclusive(t, (*teams).hangUp) }
