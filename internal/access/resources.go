@@ -46,7 +46,7 @@ var Resources = []Resource{
 	{Name: "handshakes", Shared: true, Divided: "the user is not known yet. They count against `MAX_CONNECTIONS` for up to 10 s"},
 	{Name: "CPU, disk and tokens", Shared: true, Divided: "connections are read in turn, and one commit serves all"},
 	{Name: "the pause after a crash", Shared: true, Divided: "the longest lease of any user sets its length, up to 250 s"},
-	{Name: "closed connections", Shared: true, Divided: "the last 16,384 are remembered, only to show operators a holder's address and user"},
+	{Name: "closed connections", Shared: true, Divided: "the last 16,384 that were granted a key, and 1,024 others, are remembered, only to show operators an address and a user"},
 
 	{Part: Gateway, Name: "HTTP waits", Divided: "by the quota `waiters`; without one, per user, out of half of `MAX_TOTAL_WAITERS`"},
 	{Part: Gateway, Name: "HTTP connections", Divided: "per user while a request is in progress; idle ones are closed to make room"},
