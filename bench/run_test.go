@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"strings"
 	"sync"
@@ -326,23 +325,6 @@ func tlsFront(t *testing.T, addr string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all sync.WaitGroup
-	all.Go(func() {
-		for {
-			outer, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			inner, err := net.Dial("tcp", addr)
-			if err != nil {
-				outer.Close()
-				continue
-			}
-			carry := func(dst, src net.Conn) { _, _ = io.Copy(dst, src); dst.Close(); src.Close() }
-			all.Go(func() { carry(outer, inner) })
-			all.Go(func() { carry(inner, outer) })
-		}
-	})
-	t.Cleanup(func() { ln.Close(); all.Wait() })
+	servertest.Relay(t, ln, func(int) servertest.Route { return servertest.Route{Addr: addr} })
 	return ln.Addr().String()
 }

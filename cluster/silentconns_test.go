@@ -27,7 +27,7 @@ func TestSilentPeersAreFew(t *testing.T) {
 			t.Parallel()
 			change := []func(*Config){func(c *Config) { c.requestTimeout = time.Hour }}
 			if with == "TLS" {
-				change = append(change, newAuthority(t).give)
+				change = append(change, withCertificates(t))
 			}
 			n := newRig(t, 1, change...).leader()
 			client := &http.Client{Transport: n.links.client.Transport}

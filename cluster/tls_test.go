@@ -2,18 +2,11 @@ package cluster
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
+	"cmp"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"io"
 	"log"
-	"math/big"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -24,79 +17,26 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// authority makes certificates for nodes at [servertest.Host].
-type authority struct {
-	t    *testing.T
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	file string
-}
-
-func newAuthority(t *testing.T) *authority {
-	t.Helper()
-	a := &authority{t: t, file: filepath.Join(t.TempDir(), "ca.pem")}
-	a.cert = &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "ca"}, IsCA: true,
-		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)}
-	var der []byte
-	der, a.key = a.sign(a.cert, a.cert, nil)
-	writePEM(t, a.file, "CERTIFICATE", der)
-	var err error
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
-		t.Fatal(err)
+// withCertificates gives each node a certificate of one new CA.
+func withCertificates(t *testing.T) func(*Config) {
+	ca := servertest.NewAuthority(t)
+	return func(c *Config) {
+		issued := ca.Issue(cmp.Or(c.Node, "foreign"))
+		c.CertFile, c.KeyFile, c.CAFile = issued.CertFile, issued.KeyFile, ca.File
 	}
-	return a
-}
-
-func (a *authority) sign(cert, parent *x509.Certificate, by *ecdsa.PrivateKey) ([]byte, *ecdsa.PrivateKey) {
-	a.t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	if by == nil {
-		by = key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, cert, parent, &key.PublicKey, by)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return der, key
-}
-
-func writePEM(t *testing.T, file, kind string, der []byte) {
-	t.Helper()
-	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// give makes a node's certificate and sets it.
-func (a *authority) give(c *Config) {
-	a.t.Helper()
-	der, key := a.sign(&x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: c.Node},
-		NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.ParseIP(servertest.Host)},
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}, a.cert, a.key)
-	keyDER, err := x509.MarshalECPrivateKey(key)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	dir := a.t.TempDir()
-	c.CertFile, c.KeyFile, c.CAFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), a.file
-	writePEM(a.t, c.CertFile, "CERTIFICATE", der)
-	writePEM(a.t, c.KeyFile, "EC PRIVATE KEY", keyDER)
 }
 
 // Nodes with certificates agree; who has none, or another authority's, is not
 // even heard.
 func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t)
-	r := newRig(t, 3, ca.give)
+	give := withCertificates(t)
+	r := newRig(t, 3, give)
 	n := r.grant("a")
 	r.same()
 
 	var foreign Config
-	newAuthority(t).give(&foreign)
+	withCertificates(t)(&foreign)
 	pair, err := tls.LoadX509KeyPair(foreign.CertFile, foreign.KeyFile)
 	if err != nil {
 		t.Fatal(err)
@@ -152,9 +92,9 @@ func TestCertificatesAsWindowsSavesThem(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ca := newAuthority(t)
+			give := withCertificates(t)
 			r := newRig(t, 3, func(c *Config) {
-				ca.give(c)
+				give(c)
 				for _, file := range []*string{&c.CertFile, &c.KeyFile, &c.CAFile} {
 					text, err := os.ReadFile(*file)
 					*file = filepath.Join(t.TempDir(), "saved.pem")
@@ -175,7 +115,7 @@ func TestCertificateExpiry(t *testing.T) {
 	if got := cfg.certificatesExpire(); !got.IsZero() {
 		t.Errorf("without TLS: %v", got)
 	}
-	newAuthority(t).give(&cfg)
+	withCertificates(t)(&cfg)
 	pair, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile)
 	if err != nil {
 		t.Fatal(err)

@@ -113,7 +113,7 @@ func (r *rig) wiredTo(t *testing.T, n *running, others int) {
 // is decided meanwhile is lost.
 func TestNodesHaveWires(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*Config){"plain": func(*Config) {}, "TLS": newAuthority(t).give} {
+	for name, change := range map[string]func(*Config){"plain": func(*Config) {}, "TLS": withCertificates(t)} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, 3, change)
 			for round := range 5 {

@@ -1,50 +1,30 @@
 package main
 
 import (
-	"io"
-	"net"
 	"strings"
 	"testing"
 	"time"
 
-	"ticketing.example/codec"
 	"ticketing.example/internal/test/servertest"
 )
 
 // dropGrant relays one connection to a server. It closes granted instead of passing on the
 // grant of key, and closes the connection when the server does.
 func dropGrant(t *testing.T, server, key string) (addr string, granted <-chan struct{}) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	seen := make(chan struct{})
-	go func() {
-		front, err := l.Accept()
-		if l.Close(); err != nil {
-			return
-		}
-		defer front.Close()
-		back, err := net.Dial("tcp", server)
-		if err != nil {
-			return
-		}
-		defer back.Close()
-		go io.Copy(back, front)
-		for buf := make([]byte, codec.MaxExtendedFrame); ; {
-			n, err := back.Read(buf)
-			if err != nil {
-				return
+	l, seen, dropping := servertest.Listen(t), make(chan struct{}), false
+	servertest.Relay(t, l, func(int) servertest.Route {
+		l.Close()
+		return servertest.Route{Addr: server, Drops: func(data []byte, toServer bool) bool {
+			if toServer || data == nil {
+				return false
 			}
-			if strings.Contains(string(buf[:n]), key) {
+			if !dropping && strings.Contains(string(data), key) {
+				dropping = true
 				close(seen)
-				io.Copy(io.Discard, back)
-				return
 			}
-			front.Write(buf[:n])
-		}
-	}()
+			return dropping
+		}}
+	})
 	return l.Addr().String(), seen
 }
 

@@ -2,8 +2,6 @@ package gateway
 
 import (
 	"errors"
-	"io"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,50 +20,15 @@ func TestCheckWarnsOfAnUnreachableQuota(t *testing.T) {
 	}
 }
 
-// lossyWriter drops what is written once lost is set.
-type lossyWriter struct {
-	io.Writer
-	lost *atomic.Bool
-}
-
-func (w lossyWriter) Write(b []byte) (int, error) {
-	if w.lost.Load() {
-		return len(b), nil
-	}
-	return w.Writer.Write(b)
-}
-
 func TestHolderAtMaxConnectionsSurvivesASilentLoss(t *testing.T) {
 	t.Parallel()
 	rules, _ := accessFile(t)
 	s, _ := start(t, rules)
-	proxy, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer proxy.Close()
+	proxy := servertest.Listen(t)
 	var firstLost atomic.Bool
-	go func() {
-		for lost := &firstLost; ; lost = new(atomic.Bool) {
-			from, err := proxy.Accept()
-			if err != nil {
-				return
-			}
-			defer from.Close()
-			to, err := net.Dial("tcp", s.Client)
-			if err != nil {
-				return
-			}
-			defer to.Close()
-			forward := func(to, from net.Conn, lost *atomic.Bool) {
-				if _, _ = io.Copy(lossyWriter{to, lost}, from); !lost.Load() {
-					to.Close()
-				}
-			}
-			go forward(to, from, lost)
-			go forward(from, to, lost)
-		}
-	}()
+	servertest.Relay(t, proxy, func(n int) servertest.Route {
+		return servertest.Route{Addr: s.Client, Drops: func([]byte, bool) bool { return n == 0 && firstLost.Load() }}
+	})
 	locks, err := client.New(client.Config{Addrs: []string{proxy.Addr().String()}, Secret: []byte("old")})
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func TestServeAndDrain(t *testing.T) {
 		// The server has seen the connection when it counts it.
 		s.AwaitMetric("ticketing_connections", 1)
 		s.Signal(sig)
-		if got := c.line(); got != "Enot_active" {
+		if got := c.Line(); got != "Enot_active" {
 			t.Errorf("%v: the client got %q", sig, got)
 		}
 		c.Close()
@@ -167,7 +167,7 @@ func (c *conn) authenticate(secret string) bool {
 		c.t.Fatal(err)
 	}
 	c.Write([]byte("?\n"))
-	switch got := c.line(); got {
+	switch got := c.Line(); got {
 	case "Ebad_op":
 		return true
 	case "Eauth_failed":
@@ -288,7 +288,7 @@ func TestFileLimitHoldsEveryConnection(t *testing.T) {
 	for range connections {
 		all = append(all, s.dial())
 	}
-	if _, err := s.dial().in.ReadByte(); err != io.EOF {
+	if _, err := s.dial().Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("connection %d: %v, want a close", connections+1, err)
 	}
 	for _, c := range all {

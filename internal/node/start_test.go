@@ -1,16 +1,12 @@
 package node
 
 import (
-	"bufio"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
-	"ticketing.example/auth"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -48,34 +44,13 @@ func start(t *testing.T, cmd *exec.Cmd) *server {
 // dial connects a client, which stays until the test ends.
 func (s *server) dial() *conn {
 	s.t.Helper()
-	c, err := net.Dial("tcp", s.Client)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(patience))
-	return &conn{Conn: c, t: s.t, in: bufio.NewReader(c)}
+	return &conn{servertest.DialRaw(s.t, s.Client), s.t}
 }
 
 // conn is a client's connection.
 type conn struct {
-	net.Conn
-	t  *testing.T
-	in *bufio.Reader
-}
-
-// line reads one line of text, an answer without binary fields. It passes over the
-// greeting of a server without a secret.
-func (c *conn) line() string {
-	c.t.Helper()
-	text, err := c.in.ReadString('\n')
-	if text == auth.OpenGreeting {
-		text, err = c.in.ReadString('\n')
-	}
-	if err != nil {
-		c.t.Fatalf("read %q, then %v", text, err)
-	}
-	return strings.TrimSuffix(text, "\n")
+	*servertest.Raw
+	t *testing.T
 }
 
 // refused sends a frame that no server takes and expects its error: the proof
@@ -83,7 +58,7 @@ func (c *conn) line() string {
 func (c *conn) refused() {
 	c.t.Helper()
 	fmt.Fprint(c, "?\n")
-	if got := c.line(); got != "Ebad_op" {
+	if got := c.Line(); got != "Ebad_op" {
 		c.t.Fatalf("got %q, want Ebad_op", got)
 	}
 }

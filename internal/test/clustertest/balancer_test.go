@@ -1,36 +1,12 @@
 package clustertest
 
 import (
-	"io"
 	"net"
 	"testing"
 
 	"ticketing.example/client"
 	"ticketing.example/internal/test/servertest"
 )
-
-// balance forwards each connection to the next backend, without health checks.
-func balance(ln net.Listener, backends []string) {
-	for i := 0; ; i++ {
-		front, err := ln.Accept()
-		if err != nil {
-			return
-		}
-		go func() {
-			defer front.Close()
-			back, err := net.Dial("tcp", backends[i%len(backends)])
-			if err != nil {
-				return
-			}
-			defer back.Close()
-			go func() {
-				_, _ = io.Copy(back, front)
-				_ = back.(*net.TCPConn).CloseWrite()
-			}()
-			_, _ = io.Copy(front, back)
-		}()
-	}
-}
 
 func TestBehindLoadBalancer(t *testing.T) {
 	t.Parallel()
@@ -41,7 +17,7 @@ func TestBehindLoadBalancer(t *testing.T) {
 	}
 	defer ln.Close()
 	c := started(t, 3, "CLUSTER_ADVERTISE_CLIENT="+addr)
-	go balance(ln, c.ClientAddrs())
+	servertest.Relay(t, ln, func(n int) servertest.Route { return servertest.Route{Addr: c.ClientAddrs()[n%3]} }) // without health checks
 	cl, err := client.New(client.Config{Addrs: []string{addr}})
 	if err != nil {
 		t.Fatal(err)

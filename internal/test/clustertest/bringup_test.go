@@ -26,15 +26,15 @@ func TestBringUp(t *testing.T) {
 			}
 			if n != leader {
 				r := dialRaw(t, n)
-				r.acquire(0, 7, "k")
-				if got, want := r.rest(), "L"+leader.ClientAddr()+"\nM"+leader.ClientAddr()+"\n"; got != want {
+				r.Acquire(0, 7, "k")
+				if got, want := r.Rest(), "L"+leader.ClientAddr()+"\nM"+leader.ClientAddr()+"\n"; got != want {
 					return 0, fmt.Errorf("%s, which follows, answers %q, want %q", n.Name, got, want)
 				}
 			}
 		}
 		r := dialRaw(t, leader)
-		r.acquire(0, 7, "k")
-		if got, want := r.frame(19), "A\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07k\n"; got != want {
+		r.Acquire(0, 7, "k")
+		if got, want := r.Frame(19), "A\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07k\n"; got != want {
 			return 0, fmt.Errorf("the leader answers %q, want %q", got, want)
 		}
 		out := c.Run("status", "--admin-addr="+leader.AdminAddr())
@@ -59,8 +59,8 @@ func TestBringUp(t *testing.T) {
 	})
 	c.Until("a node that is alone answers E no_leader", func() bool {
 		r := dialRaw(t, last)
-		r.acquire(0, 8, "k")
-		got := r.rest()
+		r.Acquire(0, 8, "k")
+		got := r.Rest()
 		// The loops learn of the loss after /readyz does, and name a former leader until then.
 		if !regexp.MustCompile(`^(L\S+\n)*(Eno_leader|M\S+)\n$`).MatchString(got) {
 			t.Fatalf("a node that is alone answers %q", got)

@@ -2,12 +2,9 @@ package clustertest
 
 import (
 	"errors"
-	"io"
-	"net"
 	"testing"
 	"time"
 
-	"ticketing.example/auth"
 	"ticketing.example/client"
 	"ticketing.example/internal/test/servertest"
 )
@@ -115,37 +112,7 @@ func isLocked(t *testing.T, cl *client.Client, key string) bool {
 	return err != nil
 }
 
-// raw is a connection by hand.
-type raw struct{ net.Conn }
-
-func dialRaw(t *testing.T, n *servertest.Node) *raw {
+func dialRaw(t *testing.T, n *servertest.Node) *servertest.Raw {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", n.ClientAddr(), servertest.Patience)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(servertest.Patience))
-	if err := auth.Login(conn, nil); err != nil {
-		t.Fatal(err)
-	}
-	return &raw{conn}
-}
-
-// acquire writes an acquire with a lease of 250 s. If the connection has ended, there is nothing to read.
-func (r *raw) acquire(wait byte, owner byte, key string) {
-	_, _ = r.Write(append([]byte{'A', wait, 250, 0, 0, 0, 0, 0, 0, 0, owner}, key+"\n"...))
-}
-
-// rest reads to the end of the stream.
-func (r *raw) rest() string {
-	all, _ := io.ReadAll(r)
-	return string(all)
-}
-
-// frame reads n bytes, or to the end of the stream.
-func (r *raw) frame(n int) string {
-	b := make([]byte, n)
-	n, _ = io.ReadFull(r, b)
-	return string(b[:n])
+	return servertest.DialRaw(t, n.ClientAddr()).Login("")
 }

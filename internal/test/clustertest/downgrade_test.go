@@ -35,8 +35,8 @@ func TestUpgradeAndBackWithAWaiter(t *testing.T) {
 		lock(t, cl, "pool", client.Limit(2), client.Lease(250*time.Second))
 		token = lock(t, cl, "pool", client.Limit(2), client.Lease(250*time.Second)).Token()
 	} else {
-		plain.acquire(0, 1, "pool")
-		token = binary.BigEndian.Uint64([]byte(plain.frame(22))[1:])
+		plain.Acquire(0, 1, "pool")
+		token = binary.BigEndian.Uint64([]byte(plain.Frame(22))[1:])
 	}
 	waited := make(chan error, 1)
 	go func() {
@@ -54,7 +54,7 @@ func TestUpgradeAndBackWithAWaiter(t *testing.T) {
 	}
 	conn := dialRaw(t, c.Settled())
 	_, _ = conn.Write(codec.AppendRelease(nil, token, "pool"))
-	if got := conn.frame(14); !strings.HasPrefix(got, "R") {
+	if got := conn.Frame(14); !strings.HasPrefix(got, "R") {
 		t.Fatalf("the release gets %q", got)
 	}
 	for i := range 3 { // each commit makes the followers apply the one before

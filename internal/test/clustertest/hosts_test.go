@@ -67,8 +67,8 @@ func TestLeaderWhoseDiskDegradesIsReplaced(t *testing.T) {
 		}
 		end := slowDisk(t, leader, sync)
 		conn := dialRaw(t, leader)
-		conn.acquire(0, 1, sync.String())
-		conn.frame(1)
+		conn.Acquire(0, 1, sync.String())
+		conn.Frame(1)
 		end()
 	}
 	t.Logf("replaced within %v", time.Since(began))

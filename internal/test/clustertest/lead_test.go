@@ -40,7 +40,7 @@ func TestTransfer(t *testing.T) {
 			waits <- err
 		}()
 		byHand := dialRaw(t, old)
-		byHand.acquire(200, 9, "k")
+		byHand.Acquire(200, 9, "k")
 		waiters(old, 2)
 
 		start := time.Now()
@@ -50,7 +50,7 @@ func TestTransfer(t *testing.T) {
 		if !strings.Contains(out, next.Name+" leads") {
 			return moves, errors.New(out)
 		}
-		if got, want := byHand.rest(), "M"+next.ClientAddr()+"\n"; got != want {
+		if got, want := byHand.Rest(), "M"+next.ClientAddr()+"\n"; got != want {
 			return moves, fmt.Errorf("the client that waited by hand got %q, want %q", got, want)
 		}
 		if leader := c.Settled(); leader != next {
@@ -84,13 +84,13 @@ func TestFollowersNameTheLeader(t *testing.T) {
 	undisturbed(t, func(c *servertest.Cluster) (moves uint64, err error) {
 		old := c.Settled()
 		next := c.Follower(old)
-		clients := map[*servertest.Node]*raw{}
+		clients := map[*servertest.Node]*servertest.Raw{}
 		for _, n := range c.Nodes {
 			if n == old {
 				continue
 			}
 			clients[n] = dialRaw(t, n)
-			if got, want := clients[n].frame(len(old.ClientAddr())+2), "L"+old.ClientAddr()+"\n"; got != want {
+			if got, want := clients[n].Frame(len(old.ClientAddr())+2), "L"+old.ClientAddr()+"\n"; got != want {
 				return 0, fmt.Errorf("%s says %q, want %q", n.Name, got, want)
 			}
 		}
@@ -99,11 +99,11 @@ func TestFollowersNameTheLeader(t *testing.T) {
 		lock(t, dial(t, c), "served") // the node that leads answers, too
 		for n, r := range clients {
 			if n == next {
-				r.acquire(0, 9, "k")
-				if got := r.frame(19); !strings.HasPrefix(got, "A") {
+				r.Acquire(0, 9, "k")
+				if got := r.Frame(19); !strings.HasPrefix(got, "A") {
 					return 1, fmt.Errorf("the new leader answers %q", got)
 				}
-			} else if got, want := r.frame(len(next.ClientAddr())+2), "L"+next.ClientAddr()+"\n"; got != want {
+			} else if got, want := r.Frame(len(next.ClientAddr())+2), "L"+next.ClientAddr()+"\n"; got != want {
 				return 1, fmt.Errorf("after the change %s says %q, want %q", n.Name, got, want)
 			}
 		}

@@ -57,7 +57,7 @@ var mayImport = map[string][]string{
 	"internal/test/compat":     {},
 	"internal/logbuffer":       {},
 	"internal/test/seed":       {},
-	"internal/test/servertest": {"cluster/replica", "internal/certs", "internal/invariants", "internal/signals", "internal/test/need"},
+	"internal/test/servertest": {"auth", "codec", "cluster/replica", "internal/certs", "internal/invariants", "internal/signals", "internal/test/need"},
 	"internal/setting":         {},
 	"internal/credentials":     {"auth", "internal/setting"},
 	"internal/certs":           {},

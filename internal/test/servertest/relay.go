@@ -1,0 +1,99 @@
+package servertest
+
+import (
+	"net"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Route is what a relay does with one connection.
+type Route struct {
+	Addr  string        // of the server
+	Delay time.Duration // in each direction
+	// Drops, unless it is nil, is asked about each read, and with no data about the end of the stream.
+	Drops func(data []byte, toServer bool) bool
+}
+
+// Relay forwards the connections of l until the test ends. route is called for each, counted from 0.
+func Relay(t testing.TB, l net.Listener, route func(n int) Route) {
+	var all sync.WaitGroup
+	over := make(chan struct{})
+	t.Cleanup(func() { l.Close(); close(over); all.Wait() })
+	all.Go(func() {
+		for n := 0; ; n++ {
+			front, err := l.Accept()
+			if err != nil {
+				return
+			}
+			r := route(n)
+			all.Go(func() { r.serve(front, over) })
+		}
+	})
+}
+
+func (r Route) serve(front net.Conn, over <-chan struct{}) {
+	defer front.Close()
+	back, err := net.DialTimeout("tcp", r.Addr, Patience)
+	if err != nil {
+		return
+	}
+	defer back.Close()
+	ended := make(chan bool, 2)
+	go func() { ended <- r.carry(back, front, true) }()
+	go func() { ended <- r.carry(front, back, false) }()
+	for open := 2; open > 0; {
+		select {
+		case passedOn := <-ended:
+			if passedOn {
+				open--
+			}
+		case <-over:
+			return
+		}
+	}
+}
+
+// carry copies one direction, and reports whether it has passed its end on.
+func (r Route) carry(to, from net.Conn, toServer bool) bool {
+	type chunk struct {
+		data []byte
+		due  time.Time
+	}
+	chunks := make(chan chunk, 1024)
+	go func() {
+		defer close(chunks)
+		for buf := make([]byte, 32<<10); ; {
+			n, err := from.Read(buf)
+			if n > 0 && (r.Drops == nil || !r.Drops(buf[:n], toServer)) {
+				chunks <- chunk{append([]byte(nil), buf[:n]...), time.Now().Add(r.Delay)}
+			}
+			if err != nil {
+				return
+			}
+		}
+	}()
+	for c := range chunks {
+		time.Sleep(time.Until(c.due))
+		if _, err := to.Write(c.data); err != nil {
+			from.Close() // as a peer does whose other side has gone
+		}
+	}
+	if r.Drops != nil && r.Drops(nil, toServer) {
+		return false
+	}
+	if half, ok := to.(interface{ CloseWrite() error }); !ok || half.CloseWrite() != nil {
+		to.Close()
+	}
+	return true
+}
+
+// Listen listens on a free loopback port.
+func Listen(t testing.TB) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
