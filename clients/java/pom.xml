@@ -61,6 +61,9 @@
         <version>3.5.4</version>
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+          <environmentVariables>
+            <PATH>${project.basedir}/../../../bin${path.separator}${env.PATH}</PATH>
+          </environmentVariables>
           <properties>
             <configurationParameters>
               junit.jupiter.execution.timeout.default=3m

@@ -92,3 +92,20 @@ func TestFixtures(t *testing.T) {
 		})
 	}
 }
+
+// Maven runs the fixture of the Java client's page.
+func TestJavaFixtureIsATestOfTheClient(t *testing.T) {
+	page, err := os.ReadFile("../../../clients/java/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const path = "clients/java/client/src/test/java/example/report/ReportTest.java"
+	test, err := os.ReadFile("../../../" + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "\n## Testing your program\n")
+	if !strings.Contains(string(test), blocks(section, "java")[0]) {
+		t.Errorf("the fixture of clients/java/README.md differs from %s", path)
+	}
+}
