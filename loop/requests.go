@@ -11,10 +11,11 @@ import (
 	"ticketing.example/shard"
 )
 
-// A request has one path, whatever its protocol: its session's loop asks, the loop of its
-// first key serves (serve.go), and the session's loop answers. When both share a thread,
-// the three steps follow one another at once; otherwise messages carry the request and the
-// answer (mailbox.go).
+// The path of a request does not depend on its protocol. The usual grant or release begins
+// and ends in ask: on a single node, with the key's loop on the same thread, ask executes
+// it and appends the reply. Any other takes three steps: the session's loop asks, the loop
+// of the first key serves (serve.go), and the session's loop answers. Between threads,
+// messages carry the request and the answer (mailbox.go).
 
 // request is a frame of a client, and where its key belongs.
 type request struct {
