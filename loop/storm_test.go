@@ -1,9 +1,13 @@
 package loop
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -288,4 +292,60 @@ func stormOfLeads(t *testing.T, seed uint64) {
 		eventually(t, "the sessions are gone", func() bool { return log.srv.live.Load() == 0 })
 		wantNothingLeft(t, log.srv)
 	})
+}
+
+// Users and clients without one fill both budgets, and reset their connections, while commits lag and
+// the lead changes. Every connection that stays is answered or told to move, and nothing is left.
+func TestStormOfUsers(t *testing.T) {
+	seed.Each(t, 1, func(t *testing.T, seed uint64) { eachSize(t, func(t *testing.T, loops int) { stormOfUsers(t, seed, loops) }) })
+}
+
+func stormOfUsers(t *testing.T, seed uint64, loops int) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	log := &stormLog{t: t, machine: replicated.New(), highest: make([]uint64, loops), granted: map[string]uint64{}, released: map[uint64]bool{}}
+	srv := startServer(t, func(c *Config) {
+		c.Loops, c.MaxKeys, c.Replica, c.Access, c.Logger = loops, ClusterMaxKeys, log, policyOf(t, "", "a", "b"), nil
+		c.MoveEvery = 10 * time.Millisecond
+	})
+	log.srv = srv
+	log.newLead(random)
+	var asking sync.WaitGroup
+	for i := range 24 {
+		random := rand.New(rand.NewPCG(seed, uint64(i+1)))
+		asking.Go(func() {
+			for range 8 {
+				p := logIn(t, srv, []string{"a", "a", "b", "admin"}[i%4])
+				requests := [][]byte{codec.AppendAcquire(nil, 1, 0, 1, fmt.Sprint("shared/", i)), codec.AppendRelease(nil, 1, fmt.Sprint("shared/", i))}
+				_, err := p.Write(bytes.Repeat(requests[random.IntN(2)], 300))
+				for n := 300 >> (4 * random.IntN(3)); n > 0 && err == nil; n-- {
+					_, err = p.read()
+				}
+				if errors.Is(err, os.ErrDeadlineExceeded) {
+					t.Errorf("client %d is not served", i)
+					return
+				}
+				p.reset()
+			}
+		})
+	}
+	var over atomic.Bool
+	go func() { asking.Wait(); over.Store(true) }()
+	for leads := 0; !over.Load(); {
+		time.Sleep(time.Duration(random.IntN(3000)) * time.Microsecond)
+		if log.step(random); leads < 2 && random.IntN(30) == 0 { // few, because each ends a stall
+			log.newLead(random)
+			leads++
+		}
+	}
+	eventually(t, "all is answered", func() bool {
+		log.step(random)
+		return srv.live.Load() == 0 && srv.budgets.Acquires.Used()+srv.budgets.Releases.Used() == 0
+	})
+	log.newLead(random) // the drain needs no commit then
+	wantNoShares(t, srv)
+	for _, l := range srv.loops {
+		if lost := ask(l, func() int { return len(l.slots) - len(l.freeSlots) }); lost != 0 {
+			t.Errorf("%d slots of loop %d are not free", lost, l.idx)
+		}
+	}
 }
