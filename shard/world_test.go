@@ -79,7 +79,7 @@ func runWorld(f failer, seed uint64, cluster bool, mistake string) {
 
 func (w *world) boot(b *Budgets) {
 	w.shards, w.quotas = nil, nil
-	defer w.reload("")
+	defer w.reload(quota.Unlimited, "")
 	for i := range worldShards {
 		w.shards = append(w.shards, New(Config{
 			MaxWaiters: 6, Budgets: b, Loops: 1, MaxHold: 1000 * time.Hour, Journal: w.log != nil, Gate: w, Index: i, Locator: w,
@@ -87,11 +87,11 @@ func (w *world) boot(b *Budgets) {
 	}
 }
 
-// reload sets quotas that cover all keys, and that limit only the waiters.
-func (w *world) reload(prefixes ...string) {
+// reload sets quotas that cover all keys.
+func (w *world) reload(holds int, prefixes ...string) {
 	limits := map[string]quota.Limits{}
 	for _, prefix := range prefixes {
-		limits[prefix] = quota.Limits{Holds: quota.Unlimited, Waiters: 20 / len(prefixes)}
+		limits[prefix] = quota.Limits{Holds: holds, Waiters: 20 / len(prefixes)}
 	}
 	w.quotas = w.quotas.With(limits)
 	for _, s := range w.shards {
@@ -141,7 +141,7 @@ func (w *world) step() {
 	case n < 93:
 		w.now = w.now.Add(time.Duration(w.IntN(3)) * time.Second)
 	case n < 94:
-		w.reload([][]string{{""}, {"a", "b", "c", "d", "e"}}[w.IntN(2)]...)
+		w.reload([]int{2, 5, quota.Unlimited}[w.IntN(3)], [][]string{{""}, {"a", "b", "c", "d", "e"}}[w.IntN(2)]...)
 	case n < 99:
 		w.pass(time.Millisecond)
 		w.inspect(one)
@@ -354,10 +354,15 @@ func (w *world) quiesce() {
 		w.deliver(w.IntN(worldShards))
 	}
 	for _, c := range w.calls {
-		if c.waiting && w.now >= w.shards[0].pausedUntil && !slices.ContainsFunc(c.keys, w.isBlocked) {
+		if c.waiting && w.now >= w.shards[0].pausedUntil && !slices.ContainsFunc(c.keys, w.isBlocked) && !w.isShortOfPlaces() {
 			w.Fatalf("owner %d waits for %v, which nothing blocks", c.Owner, c.keys)
 		}
 	}
+}
+
+// isShortOfPlaces reports whether a shard is about to try again for a place in a quota.
+func (w *world) isShortOfPlaces() bool {
+	return slices.ContainsFunc(w.shards, func(s *Shard) bool { return s.Next() <= w.now.Add(starvedPoll) && len(s.starved) > 0 })
 }
 
 func (w *world) isBlocked(key string) bool {
