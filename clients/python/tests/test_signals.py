@@ -10,6 +10,7 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
+from unittest import mock
 
 from ticketing import Client, Ticket
 
@@ -68,3 +69,13 @@ class HandlerTest(unittest.TestCase):
         finally:
             sys.setprofile(None)
         self.assertGreater(next(places), 50)
+
+    def test_the_main_thread_needs_no_new_thread_while_the_interpreter_exits(self) -> None:
+        """Python 3.12.0 to 3.12.2 start none in an atexit function, while daemon threads are still alive."""
+        ticket = self.threads.submit(self.client.acquire, "k", budget=0, lease=250).result()
+        while self.client._runner._helper is not None:
+            time.sleep(0.01)
+        refuse = mock.Mock(side_effect=RuntimeError("can't create new thread at interpreter shutdown"))
+        with mock.patch("_thread.start_new_thread", refuse), mock.patch("threading.Thread.start", refuse):
+            ticket.release()
+        self.assertTrue(ticket.release_confirmed)

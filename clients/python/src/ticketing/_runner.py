@@ -273,6 +273,9 @@ class Runner(BaseRunner):
         errors: list[Exception] = []
 
         def begin_there() -> None:
+            if self.ident() == self._main:  # no thread could be started, so none could read the reply either
+                waiter.signal()
+                return
             self._catch_up()
             try:
                 calls.append(call := begin())
@@ -288,7 +291,7 @@ class Runner(BaseRunner):
         waiter.wait()
         if errors:
             raise errors.pop()
-        return calls[0]
+        return calls[0] if calls else self.run(begin)
 
     def _enlist(self, call: Call) -> Waiter | None:
         """Make this thread the reader, or return what it is to wait for."""
