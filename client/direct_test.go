@@ -2,9 +2,12 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"sync"
 	"testing"
 	"time"
@@ -15,16 +18,26 @@ import (
 
 // overTCP returns a client whose last caller has read its reply itself.
 func overTCP(t *testing.T, answer func(scripted.Frame) scripted.Order) (*Client, *scripted.Server, *session) {
+	return overTransport(t, false, answer)
+}
+
+func overTransport(t *testing.T, secure bool, answer func(scripted.Frame) scripted.Order) (*Client, *scripted.Server, *session) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
+	}
+	cfg := Config{Addrs: []string{l.Addr().String()}}
+	if secure {
+		web := httptest.NewTLSServer(nil) // for its certificate
+		web.Close()
+		l, cfg.TLS = tls.NewListener(l, web.TLS), web.Client().Transport.(*http.Transport).TLSClientConfig
 	}
 	srv := scripted.New()
 	srv.Level2()
 	srv.MaxHold(time.Hour)
 	srv.Otherwise(scripted.Choose(answer))
 	go srv.Serve(l)
-	c, err := New(Config{Addrs: []string{l.Addr().String()}})
+	c, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,6 +82,39 @@ func TestDirect_ACallerThatReadsIsCancelledOrClosed(t *testing.T) {
 		}()
 		if _, err := c.Acquire(ctx, "k", 0, Wait(255*time.Second), Lease(250*time.Second)); !errors.Is(err, want) {
 			t.Errorf("%v, want %v", err, want)
+		}
+	}
+}
+
+// A caller's Read is interrupted by a deadline, which must harm neither the connection nor its TLS.
+func TestDirect_ASlowReplyComesThroughTheReadersGoroutine(t *testing.T) {
+	for _, secure := range []bool{false, true} {
+		proceed := make(chan struct{})
+		c, srv, s := overTransport(t, secure, func(f scripted.Frame) scripted.Order {
+			if f.Op == codec.OpAcquire {
+				return scripted.Func(func(conn *scripted.Conn, f scripted.Frame) {
+					go func() { <-proceed; conn.Send(codec.AppendGranted(nil, 1, f.ID, f.Key)) }()
+				})
+			}
+			return scripted.Honest()
+		})
+		for recalled := false; !recalled; { // on a slow machine, the offer may end before the call
+			untilLent(t, c)
+			frames, loans, result := len(srv.Frames()), s.direct.loans.Load(), make(chan error, 1)
+			go func() {
+				_, err := c.Acquire(t.Context(), "k", 0, Wait(255*time.Second), Lease(250*time.Second))
+				result <- err
+			}()
+			for begun := time.Now(); len(srv.Frames()) == frames || s.direct.reader.Load() != readerGoroutine; time.Sleep(lendInterval) {
+				if time.Since(begun) > time.Minute {
+					t.Fatalf("TLS %v: the caller still reads", secure)
+				}
+			}
+			recalled = s.direct.loans.Load() != loans
+			proceed <- struct{}{}
+			if err := <-result; err != nil || len(srv.Conns()) != 1 {
+				t.Fatalf("TLS %v: %v, with %d connections", secure, err, len(srv.Conns()))
+			}
 		}
 	}
 }
