@@ -135,7 +135,9 @@ func (s *session) maybeLend() {
 // recall interrupts the Read of a caller, and waits until that has left.
 func (s *session) recall() {
 	d := &s.direct
+	s.mu.Lock()                                // or readUntil could overwrite this deadline
 	_ = s.raw.SetReadDeadline(time.Unix(1, 0)) // it fails only on a closed connection, whose Read ends too
+	s.mu.Unlock()
 	<-d.returned
 	d.reader.Store(readerGoroutine)
 	s.mu.Lock()
