@@ -136,6 +136,9 @@ class Runner(BaseRunner):
         if self._reader not in (0, self._main):
             self._wake()  # it takes the mutex at least once more
             return
+        if helper := self._helper:
+            helper.signal()  # and so does this one, even if it is about to end
+            return
         try:
             _thread.start_new_thread(self._run_deferred, ())  # a Thread would take locks that others need
         except RuntimeError:  # the interpreter is exiting

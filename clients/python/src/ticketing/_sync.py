@@ -61,7 +61,10 @@ class Waiter:
     def signal(self) -> None:
         if not self.signalled:
             self.signalled = True
-            self._lock.release()
+            try:  # noqa: SIM105 suppress costs more than the rest
+                self._lock.release()
+            except RuntimeError:  # the main thread signals without the mutex, so it may have been as quick
+                pass
 
     def wait(self) -> None:
         while not self.signalled:
