@@ -80,12 +80,27 @@ class InboxTest extends Rig {
 
   /** Calls until this thread has handled its own reply. That takes one quick reply, however slow the others are. */
   private void becomeReader() {
-    var handler = new AtomicReference<Thread>();
-    while (handler.get() != Thread.currentThread()) {
-      Call call = new Call('I', engine.nextId(), "k", Clock.now() + 60 * SECOND);
-      call.done.onSet(() -> handler.set(Thread.currentThread()));
-      engine.submitAndRead(call);
-      assertEquals('I', call.await().op());
+    boolean read = false;
+    while (!read) {
+      read = readsOwnReply(engine);
     }
+  }
+
+  static void assertNeverReads(Settings settings) {
+    Engine engine = new Engine(settings);
+    try {
+      assertFalse(IntStream.range(0, 200).anyMatch(i -> readsOwnReply(engine)), "a caller has read its own reply");
+    } finally {
+      engine.close();
+    }
+  }
+
+  private static boolean readsOwnReply(Engine engine) {
+    var handler = new AtomicReference<Thread>();
+    Call call = new Call('I', engine.nextId(), "k", Clock.now() + 60 * SECOND);
+    call.done.onSet(() -> handler.set(Thread.currentThread()));
+    engine.submitAndRead(call);
+    assertEquals('I', call.await().op());
+    return handler.get() == Thread.currentThread();
   }
 }

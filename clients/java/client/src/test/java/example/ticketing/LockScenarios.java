@@ -58,11 +58,16 @@ public final class LockScenarios {
   public static void main(String[] args) throws Exception {
     try (TicketingClient client = TicketingClient.create(args[0])) {
       for (String threads : List.of(args).subList(1, args.length)) {
-        new LockScenarios(client, switch (threads) {
+        Executor executor = switch (threads) {
           case "platform" -> body -> Threads.create("test", body).start();
           case "pool" -> ForkJoinPool.commonPool();
           default -> (Executor) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
-        }).runAll();
+        };
+        new LockScenarios(client, executor).runAll();
+        if (threads.equals("virtual")) { // an interrupt would close the socket that all threads share
+          var settings = new Settings(List.of(args[0]), Secrets.of(null), null, null);
+          CompletableFuture.runAsync(() -> InboxTest.assertNeverReads(settings), executor).join();
+        }
       }
     }
   }

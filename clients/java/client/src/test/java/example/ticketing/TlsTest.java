@@ -95,6 +95,12 @@ class TlsTest {
     }
   }
 
+  @Test
+  void callerNeverReads() {
+    var tls = Pem.context(ca, Pem.identity(cert, key));
+    InboxTest.assertNeverReads(new Settings(List.of(server.address), Secrets.of(null), tls, null));
+  }
+
   private TicketingClient.Builder builder() {
     return TicketingClient.builder(server.address);
   }
