@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"ticketing.example/cluster/internal/storage"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -85,6 +87,30 @@ func TestRecoveriesKeepTheSlotAndAllPredecessors(t *testing.T) {
 		if id := identityIn(t, cfg); *id.Slot != 3 || !slices.Equal(union(id.Supersedes), want) {
 			t.Errorf("slot %d and predecessors %v, want 3 and %v", *id.Slot, id.Supersedes, want)
 		}
+	}
+}
+
+// The manual runs the command as root, and the service has a user of its own.
+func TestRecoveryByRootLeavesAllFilesToTheOwner(t *testing.T) {
+	const owner = 65534
+	cfg := loneNode(t)
+	if err := os.Chown(cfg.Dir, owner, owner); err != nil || os.Geteuid() != 0 {
+		need.Missing(t, "only root can give a directory away: %v", err)
+	}
+	if err := Import(cfg, state.Seed{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Recover(t.Context(), cfg, nil); err != nil {
+		t.Fatal(err)
+	}
+	err := filepath.Walk(cfg.Dir, func(path string, info os.FileInfo, err error) error {
+		if err == nil && info.Sys().(*syscall.Stat_t).Uid != owner {
+			t.Errorf("%s belongs to root", path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

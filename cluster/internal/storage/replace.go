@@ -66,9 +66,6 @@ func Replace(dir string, id Identity, start *raftpb.Snapshot, keep bool) (backup
 	if err := writeGenesis(staged, id, start); err != nil {
 		return "", err
 	}
-	if err := inheritOwner(dir); err != nil {
-		return "", err
-	}
 	old := filepath.Join(staged, "discarded")
 	if keep {
 		backup = backupDir(dir, newestBackup(dir)+1)
@@ -76,6 +73,14 @@ func Replace(dir string, id Identity, start *raftpb.Snapshot, keep bool) (backup
 	}
 	if err := makeDirs(old); err != nil {
 		return "", err
+	}
+	if err := inheritOwner(dir, stagedDir); err != nil {
+		return "", err
+	}
+	if keep {
+		if err := inheritOwner(dir, filepath.Base(backup)); err != nil {
+			return "", err
+		}
 	}
 	if err := move(dir, old, "wal", "snap"); err != nil {
 		return "", err
@@ -143,8 +148,8 @@ func move(from, to string, names ...string) error {
 	return nil
 }
 
-// inheritOwner gives the files that root has staged to the owner of dir, who runs the node.
-func inheritOwner(dir string) error {
+// inheritOwner gives a subdirectory that root has made to the owner of dir, who runs the node.
+func inheritOwner(dir, name string) error {
 	info, err := os.Stat(dir)
 	if err != nil || os.Geteuid() != 0 {
 		return err
@@ -158,5 +163,5 @@ func inheritOwner(dir string) error {
 	chown := func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, root.Lchown(path, int(owner.Uid), int(owner.Gid)))
 	}
-	return fs.WalkDir(root.FS(), stagedDir, chown)
+	return fs.WalkDir(root.FS(), name, chown)
 }
