@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -266,6 +267,24 @@ func TestClearlyFasterDisks(t *testing.T) {
 		n.links.slower = 0
 		if n.links.maybeHandOver(); n.links.slower != c.faster {
 			t.Errorf("%v beside %v: clearly faster at %d looks, want %d", c.other, c.own, n.links.slower, c.faster)
+		}
+	}
+}
+
+// The median of a disk whose writes take seconds follows too slowly, so the lag alone starts a transfer.
+func TestLaggingLeaderHandsOver(t *testing.T) {
+	n := byHand(t)
+	n.view.Store(&view{Role: core.Leading, Voters: []uint64{2}})
+	var log bytes.Buffer
+	n.log = slog.New(slog.NewTextHandler(&log, nil))
+	for _, lag := range []time.Duration{maxDiskLag - 1, maxDiskLag} {
+		n.writing.lag.Store(int64(lag))
+		n.links.maybeHandOver()
+		for n.links.handingOver.Load() {
+			time.Sleep(time.Millisecond)
+		}
+		if strings.Contains(log.String(), "transferring leadership") != (lag == maxDiskLag) {
+			t.Errorf("with a lag of %v it logs %q", lag, &log)
 		}
 	}
 }
