@@ -273,6 +273,23 @@ func TestPowerCut(t *testing.T) {
 		}
 		d.Close()
 	}
+
+	// Only later updates commit to the database. Each meta page on the disk has them.
+	defer func(usual time.Duration) { secondMetaPatience = usual }(secondMetaPatience)
+	secondMetaPatience = time.Hour
+	d, want := busy(t, filepath.Join(path, "dir"))
+	cutPower(t, d)
+	d.Close()
+	must(t, unix.Unmount(path, 0))
+	mount()
+	all := filesIn(t, d.path)
+	for page := range 2 {
+		all[leasesFile][page*pageSize+headerSize] ^= 1
+		if all.restore(t, d.path); !comesBack(t, "after a power cut", d.path, want) {
+			t.Errorf("meta page %d is damaged: refused", page)
+		}
+		all[leasesFile][page*pageSize+headerSize] ^= 1
+	}
 }
 
 // cutPower makes the file system forget what is not on its disk.

@@ -37,11 +37,11 @@ const (
 
 	// readerPatience is how long a server waits for a Check that reads the database.
 	readerPatience = 30 * time.Second
-
-	// secondMetaPatience is how long a commit waits for the sync of its second meta page. On a
-	// slower disk, a third sync in a row would make requests time out, so it ends in the background.
-	secondMetaPatience = 100 * time.Millisecond
 )
+
+// secondMetaPatience is how long a commit waits for the sync of its second meta page. On a slower
+// disk, a third sync in a row would make requests time out, so it ends in the background. Tests raise it.
+var secondMetaPatience = 100 * time.Millisecond
 
 var errDisturbed = errors.New("its file \"leases\" was removed or changed by another program")
 

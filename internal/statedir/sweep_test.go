@@ -221,6 +221,21 @@ func TestOneMetaPageIsEnough(t *testing.T) {
 	}
 }
 
+// The disk has lost the write of the root page. The older one there leads to intact pages of older leases.
+func TestRootPageOfAnOlderCommitIsRefused(t *testing.T) {
+	path := filepath.Join(servertest.StateDir(t), "dir")
+	d, want := busy(t, path)
+	rootOf := func(file []byte) []byte { return file[int(native.Uint64(file[headerSize+16:]))*pageSize:][:pageSize] }
+	older := rootOf(filesIn(t, path)[leasesFile])
+	update(t, d, 0, kept(61))
+	d.Close()
+	all := filesIn(t, path)
+	copy(rootOf(all[leasesFile])[8:], older[8:]) // behind the page's id
+	if all.restore(t, path); comesBack(t, "an older root", path, append(want, kept(61))) {
+		t.Error("it starts")
+	}
+}
+
 // Release 0.3.0 has its last commit in one page only, which may have been confirmed.
 func TestBadMetaPageOfRelease030IsRefused(t *testing.T) {
 	path := filepath.Join(servertest.StateDir(t), "dir")
@@ -398,7 +413,8 @@ func TestLeasesFillTheDisk(t *testing.T) {
 		t.Fatalf("%d leases fit; full: %v", count, d.Full())
 	}
 	refused := keptRange(count+1, count+9000)
-	if err := d.Update(Plan{Tokens: 1 << 40}, 0, append(released(keptRange(1, 10)), refused...)); !errors.Is(err, unix.ENOSPC) {
+	extended := keptRange(11, 20) // they were confirmed before, so they stay
+	if err := d.Update(Plan{Tokens: 1 << 40}, 0, slices.Concat(released(keptRange(1, 10)), extended, refused)); !errors.Is(err, unix.ENOSPC) {
 		t.Fatal(err)
 	}
 	if _, locks, _, err := read(d); err != nil || len(locks) != count-10 {
