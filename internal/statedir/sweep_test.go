@@ -313,6 +313,19 @@ func TestDatabaseComesBack(t *testing.T) {
 	}
 }
 
+// The keeper logs a Fallback. Without one, nobody would learn of a disk that damages files.
+func TestLossOfAnOldDatabaseIsReported(t *testing.T) {
+	d, _ := busy(t, filepath.Join(servertest.StateDir(t), "dir"))
+	defer d.Close()
+	must(t, os.Remove(d.file(leasesFile)))
+	if update(t, d, 2*rebuildEvery); !errors.Is(d.Fallback(), errDisturbed) {
+		t.Errorf("the write that meets the loss: %v", d.Fallback())
+	}
+	if update(t, d, 2*rebuildEvery); d.Fallback() != nil {
+		t.Errorf("the next write: %v", d.Fallback())
+	}
+}
+
 // volume mounts an empty file system, and returns a directory on it and a function that fills all but some blocks.
 func volume(t *testing.T, size string) (path string, fillTo func(free int)) {
 	root := servertest.StateDir(t)

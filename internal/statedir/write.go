@@ -48,6 +48,7 @@ func (d *Dir) update(p Plan, now time.Duration, changed []leaseID) error {
 			return nil
 		}
 		d.closeDatabase()
+		return d.writeLeases(p, now) // a new database now would hide the Fallback from the caller
 	}
 	if err := d.writeLeases(p, now); err != nil {
 		return err
