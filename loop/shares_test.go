@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/codec"
 	"ticketing.example/internal/access"
 )
@@ -199,4 +200,34 @@ func TestLateAnswerDoesNotCountForTheNextUserOfASlot(t *testing.T) {
 	log.confirmAll()
 	eventually(t, "it is answered", func() bool { return srv.budgets.Acquires.Used() == 0 })
 	wantNoShares(t, srv)
+}
+
+// The places return on one loop, and the session waits on another. The count survives a reload.
+func TestAcquireAboveItsShareWaitsForAnotherLoop(t *testing.T) {
+	srv, log := startLeader(t, 2, twoTeams(t, ""))
+	defer log.confirmAll()
+	key := "a/k"
+	for dst, _ := srv.shardOf([]byte(key)); dst != 1; dst, _ = srv.shardOf([]byte(key)) {
+		key += "k"
+	}
+	askOn := func(l *loop, times int) {
+		p := dialTo(t, srv, l)
+		if err := auth.Login(p.Conn, []byte("a")); err != nil {
+			t.Fatal(err)
+		}
+		p.send(bytes.Repeat(codec.AppendAcquire(nil, 1, 0, 200, key), times))
+	}
+	const share = 6 * maxDue
+	for range share / maxDue {
+		askOn(srv.loops[1], maxDue)
+	}
+	eventually(t, "a has its share", func() bool { return srv.budgets.Acquires.Used() == share })
+	if err := srv.SetAccess(srv.sharing.rules.Load().Policy); err != nil {
+		t.Fatal(err)
+	}
+	askOn(srv.loops[0], 1)
+	waiting := &srv.sharing.rules.Load().teams["a"].shares[acquirePlace].waiting
+	eventually(t, "it waits", func() bool { return waiting.Load() == 1 })
+	log.confirm(srv.loops[1])
+	eventually(t, "it is served", func() bool { return waiting.Load() == 0 })
 }
