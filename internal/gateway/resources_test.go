@@ -304,3 +304,20 @@ func TestHoldsAndNotesHaveTheCallersUser(t *testing.T) {
 		t.Errorf("the notes have the users %v", users)
 	}
 }
+
+func TestGrantThatOvertakesTheCancelOfARevokedUserIsReleased(t *testing.T) {
+	w := startTeams(t, MinConnections*4)
+	w.hold(true)
+	answer, _ := w.a.queue(`{"key": "open/k", "wait_seconds": 600, "lease_seconds": 250}`)
+	w.until("it is granted", &w.mu, func() bool { return strings.Contains(w.records, "open/k") })
+	w.flood(300, "release", `{"key": "a/k", "token": "99"}`)
+	w.SetAccess(&access.Policy{})
+	w.hold(false)
+	if a := <-answer; a.Code == "ok" {
+		t.Errorf("%+v", a)
+	}
+	w.until("the key is free", new(sync.Mutex), func() bool {
+		_, _, held, _ := w.srv.Lock(t.Context(), "open/k", 0)
+		return !held
+	})
+}
