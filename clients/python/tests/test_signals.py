@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 import unittest
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
 from unittest import mock
@@ -25,6 +26,9 @@ class HandlerTest(unittest.TestCase):
         self.addCleanup(self.client.close)
         self.addCleanup(self.other.close)
         self.threads = ThreadPoolExecutor(2)
+
+    def set_handler(self, handler: Callable[..., None] = lambda *_: None) -> None:
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handler))
 
     def test_a_worker_outlasts_its_lease_while_the_main_thread_is_a_candidate(self) -> None:
         """The worker begins when the main thread reads the connection."""
@@ -44,7 +48,7 @@ class HandlerTest(unittest.TestCase):
             errors.append(worker.exception(30))
             leader.release()
 
-        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handler))
+        self.set_handler(handler)
         worker = self.threads.submit(work)
         self.assertIsInstance(self.client.lead("leader", lambda ticket: ticket), Ticket)
         self.assertEqual(errors, [None])
@@ -63,6 +67,8 @@ class HandlerTest(unittest.TestCase):
 
         places, worker = itertools.count(), ThreadPoolExecutor(1)
         worker.submit(job, "worker").result()
+        job("main")  # before there is a handler
+        self.set_handler()
         sys.setprofile(profile)
         try:
             job("main")
@@ -70,8 +76,19 @@ class HandlerTest(unittest.TestCase):
             sys.setprofile(None)
         self.assertGreater(next(places), 50)
 
+    def test_without_a_handler_the_main_thread_begins_its_own_calls(self) -> None:
+        self.threads.submit(self.client.inspect, "k").result()
+        runner = self.client._runner
+        with mock.patch.object(runner, "_delegate", wraps=runner._delegate) as delegate:
+            self.client.inspect("k")
+            delegate.assert_not_called()
+            self.set_handler()
+            self.client.inspect("k")
+            delegate.assert_called()
+
     def test_the_main_thread_needs_no_new_thread_while_the_interpreter_exits(self) -> None:
         """Python 3.12.0 to 3.12.2 start none in an atexit function, while daemon threads are still alive."""
+        self.set_handler()
         ticket = self.threads.submit(self.client.acquire, "k", budget=0, lease=250).result()
         while self.client._runner._helper is not None:
             time.sleep(0.01)

@@ -9,8 +9,8 @@ A signal handler can raise anywhere in here. Inside the mutex, `_recover` rebuil
 gives up the roles of the interrupted thread.
 
 A handler can also wait for another thread. Handlers run on the main thread, so nobody may depend on that one. While
-other threads use the client, it takes neither the mutex nor a role: `_delegate` has another thread begin its calls. If
-it was reading when the first of them came, that one takes the role away.
+the program has a handler and other threads use the client, it takes neither the mutex nor a role: `_delegate` has
+another thread begin its calls. If it was reading when the first of them came, that one takes the role away.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class Runner(BaseRunner):
         """Run something under the mutex: now, or when this thread leaves it. If interrupted, it is run again."""
         me = self.ident()
         inside = me in self._mutex.threads
-        if me == self._main and self._users.alive:
+        if me == self._main and self._users.exclude_main():
             self._post(action)
             return
         try:
@@ -187,6 +187,8 @@ class Runner(BaseRunner):
 
     def _close(self) -> None:
         limit, me = clock() + CLOSE_LIMIT, self.ident()
+        if me == self._main:
+            self._users.exclude_main()  # decides whether it may read
         interrupts = self._reader == me  # this is a signal handler, and the reader goes on after it
         with self._mutex:
             if self.core.closed and not self._wakers:  # it was closed before
@@ -225,7 +227,7 @@ class Runner(BaseRunner):
         """Begin a call, and return it when it is settled."""
         if self.ident() != self._main:
             self._users.enter()
-        elif self._users.alive:
+        elif self._users.exclude_main():
             return self._delegate(begin)
         try:
             with self._mutex:
@@ -243,7 +245,7 @@ class Runner(BaseRunner):
                 waiter = self._enlist(call)
             while waiter is not None:
                 waiter.wait()
-                if waiter.thread == self._main and self._users.alive:
+                if waiter.thread == self._main and self._users.main_excluded:
                     self._post(partial(self._forget, waiter))
                     break
                 with self._mutex:
@@ -311,11 +313,11 @@ class Runner(BaseRunner):
         return waiter
 
     def _may_read(self, thread: int) -> bool:
-        return thread != self._main or not (self._users.alive or self.core.guards)
+        return thread != self._main or not (self._users.main_excluded or self.core.guards)
 
     def _maybe_relieve_main(self) -> None:
         """Take the reader's role from the main thread if other threads have come."""
-        if self._users.alive:
+        if self._users.main_excluded:
             self._reader = 0
             with contextlib.suppress(OSError, IndexError):  # the client was closed
                 self._wakers[0].send(b"!")  # only the main thread polls the other end

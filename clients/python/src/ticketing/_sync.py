@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import importlib
 import select
+import signal
 import socket
 import threading
 import weakref
@@ -12,6 +13,10 @@ from collections.abc import Callable
 from types import ModuleType
 
 from ._errors import TicketingError
+
+_get_handler = importlib.import_module("_signal").getsignal  # signal.getsignal takes 20 times as long
+_SIGNALS = range(1, signal.NSIG)
+_PLAIN_HANDLERS = {None, signal.SIG_DFL, signal.SIG_IGN, signal.default_int_handler}
 
 
 class Runtime:
@@ -36,11 +41,28 @@ class Users:
     def __init__(self) -> None:
         self.alive: set[weakref.ref[_Mark]] = set()
         self._local = threading.local()
+        self._handlers = True  # the program may have signal handlers of its own
+
+    def exclude_main(self) -> bool:
+        """Tell the main thread, as it enters, whether it must keep out. No other thread can set a handler meanwhile."""
+        self._handlers = not self.alive or _has_handlers()
+        return self.main_excluded
+
+    @property
+    def main_excluded(self) -> bool:
+        return self._handlers and bool(self.alive)
 
     def enter(self) -> None:
         if not hasattr(self._local, "mark"):
             self._local.mark = mark = _Mark()  # is freed when its thread exits
             self.alive.add(weakref.ref(mark, self.alive.discard))
+
+
+def _has_handlers() -> bool:
+    try:
+        return not _PLAIN_HANDLERS.issuperset(map(_get_handler, _SIGNALS))
+    except TypeError:  # a handler that cannot be hashed
+        return True
 
 
 class _Mark:
