@@ -52,7 +52,7 @@ var Resources = []Resource{
 	{Part: Gateway, Name: "HTTP connections", Divided: "per user while a request is in progress; idle ones are closed to make room"},
 	{Part: Gateway, Name: "HTTP bodies above 4 KiB", Divided: "per user"},
 	{Part: Gateway, Name: "the HTTP API's connection to the leader", Divided: "a queue per user for acquires, and one for other requests"},
-	{Part: Gateway, Name: "HTTP extensions of one token", Divided: "by key, so they wait only for those of the same hold"},
+	{Part: Gateway, Name: "HTTP extensions of one token", Divided: "one at a time per user"},
 	{Part: Gateway, Name: "tunnels to the leader", Shared: true, Divided: "one per member, of 32; no user can open one"},
 }
 

@@ -80,6 +80,7 @@ type Gateway struct {
 	connections      *connlimit.Limiter
 	pools            pools
 	acquires, others queue
+	extensions       extensions
 	waiters          atomic.Int64
 	largeBodies      atomic.Int64
 	dialFailed       atomic.Bool // the last time
@@ -93,6 +94,7 @@ func New(cfg Config) *Gateway {
 	for _, q := range []*queue{&g.acquires, &g.others} {
 		q.lines, q.ask = map[string]*line{}, func(key string) { _, _ = g.locks.Inspect(context.Background(), key) }
 	}
+	g.extensions.underWay = map[extensionID]*extensionTurn{}
 	g.SetSecrets(cfg.Secrets)
 	g.users.acquires = map[string]map[*request]context.CancelCauseFunc{}
 	g.SetAccess(cfg.Access)

@@ -132,6 +132,13 @@ func (req *request) holder(r *http.Request) string {
 // extend ignores the request's context, as release and inspect do. That context also ends for a
 // caller that has only half-closed its connection, and still reads.
 func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) error {
+	if req.divided {
+		leave, err := g.extensions.enter(extensionID{req.user(), req.token})
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
 	leave, err := g.enqueue(context.Background(), &g.others, req)
 	if err != nil {
 		return err

@@ -159,3 +159,45 @@ func (g *Gateway) queueCancel(ctx context.Context, req *request) (_ context.Cont
 	})
 	return queued, func() { stopWaiting(); cancel(nil) }
 }
+
+// extensions lets each user have one extension of a token under way. The client sends those of a
+// hold one by one. If they waited there, watch would take back their places before they are sent.
+type extensions struct {
+	mu       sync.Mutex
+	underWay map[extensionID]*extensionTurn
+}
+
+type extensionID struct {
+	user  string
+	token uint64
+}
+
+type extensionTurn struct {
+	taken    chan struct{} // has an item while one is under way
+	requests int
+}
+
+func (x *extensions) enter(id extensionID) (leave func(), err error) {
+	x.mu.Lock()
+	turn := x.underWay[id]
+	if turn == nil {
+		turn = &extensionTurn{taken: make(chan struct{}, 1)}
+		x.underWay[id] = turn
+	}
+	turn.requests++
+	x.mu.Unlock()
+	forget := func() {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		if turn.requests--; turn.requests == 0 {
+			delete(x.underWay, id)
+		}
+	}
+	select {
+	case turn.taken <- struct{}{}:
+		return func() { <-turn.taken; forget() }, nil
+	case <-time.After(2 * queueTime):
+		forget()
+		return nil, errQueued
+	}
+}

@@ -224,7 +224,14 @@ func (w *teams) stateAnothersToken() bool {
 	w.flood(100, "extend", fmt.Sprintf(extend, "a/k", token))
 	w.until("one has reached the leader", &w.mu, func() bool { return w.seq > before })
 	w.requests.Go(func() { w.b.post(w.Context(), "extend", fmt.Sprintf(extend, "b/k", token)) })
-	return w.decides("b/k")
+	decided := w.decides("b/k")
+	w.until("", &w.others.mu, func() bool {
+		if line := w.others.lines["a"]; line.newer.places+line.older.places > 1 {
+			w.Error("extensions that wait for one of the same hold have places, which they will lose before they are sent")
+		}
+		return true
+	})
+	return decided
 }
 
 func TestCancelsOfGoneCallersQueueToo(t *testing.T) { conclusive(t, (*teams).hangUp) }
