@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -738,4 +739,29 @@ func TestClient_5_3_NoExtensionAfterTheRelease(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestClient_5_4_KeepNamesItsTrueLimit(t *testing.T) {
+	for most, limit := range map[time.Duration]time.Duration{0: 30 * sec, 60 * sec: 60 * sec} {
+		bubble(t, nil, func(r *rig) {
+			r.srv.MaxHold(most)
+			var refusal *client.MaxHoldError
+			if err := r.must("k", client.Lease(30*sec)).Keep(r.ctx, 120*sec); !errors.As(err, &refusal) || refusal.Limit != limit {
+				t.Errorf("MAX_HOLD %v: %v, want a limit of %v", most, err, limit)
+			}
+		})
+	}
+}
+
+func TestClient_9_4_WorkThatOutlastsItsLeaseAfterAKeep(t *testing.T) {
+	bubble(t, nil, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		err := r.c.Hold(r.ctx, "k", func(ctx context.Context, ticket *client.Ticket) error {
+			defer func() { <-ctx.Done() }()
+			return ticket.Keep(ctx, 600*sec)
+		})
+		if !errors.Is(err, client.ErrLeaseExpired) || !strings.Contains(err.Error(), "Keep has stopped the renewals") {
+			t.Error(err)
+		}
+	})
 }

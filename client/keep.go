@@ -15,6 +15,9 @@ import (
 // releases the key, unless the lease ends then; if ctx ends before, the key is free at the
 // end of its lease. After an error, the key may be free before d is over.
 //
+// Call it last. The ticket is no longer renewed, and ends with its current lease even if the key
+// stays locked for longer. Work that still runs then is cancelled.
+//
 // While the work of Hold, Lead or Do runs, an error of the class "certainly not executed" changes
 // nothing: the lease is still renewed, and Keep may be called again. ErrNotHeld means that the
 // lock is lost, or was released.
@@ -134,7 +137,7 @@ func (t *Ticket) sendKeep(ctx context.Context, d, most time.Duration, unknown er
 		if extends {
 			unknown = ErrNotHeld // it must not be extended any more (protocol.md §3.11)
 		}
-		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](unknown, &MaxHoldError{d, max(maxLease, most)}))
+		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](unknown, &MaxHoldError{d, max(t.lease, most)}))
 	}
 	if until >= end.add(t.margin) { // the lease lasts for d after the grant, and ends before a release would arrive
 		return 0, nil

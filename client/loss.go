@@ -74,7 +74,7 @@ func (t *Ticket) expiryCause() error {
 	defer t.mu.Unlock()
 	switch {
 	case t.state == ticketKept:
-		return errors.New("the time of Keep is over")
+		return errors.New("Keep has stopped the renewals, so call it last")
 	case t.state != ticketHeld:
 		return errors.New("renewals stopped for a Keep that was not answered")
 	}
