@@ -25,7 +25,7 @@ var pageTests = map[string]struct {
 	"Go": {
 		blocks:  []block{{"docs/guide/go.md", "Testing your program", "go"}},
 		file:    "report_test.go",
-		harness: `package report; import ("context"; "encoding/json"; "os/exec"; "testing"; "ticketing.example/client"); EXAMPLE`,
+		harness: `package report; import ("context"; "encoding/json"; "os"; "os/exec"; "testing"; "ticketing.example/client"); EXAMPLE`,
 		tool:    "go",
 		install: `go mod init program.example && go mod edit -require=ticketing.example@v0.0.0 -replace=ticketing.example="$CLONE"`,
 		run:     "go test -v -vet=off -trimpath -buildvcs=false", passed: "--- PASS: TestReport",

@@ -30,3 +30,6 @@ def test_traces(locks):
     assert not locks.inspect("k").holders
     got = [(span.name, span.status.is_ok) for span in spans.get_finished_spans()]
     assert got == [("wait for lock", True), ("wait for lock", False), ("hold lock", True)]
+    with pytest.raises(ticketing.TicketingError), traced_hold("k") as ticket:
+        locks.release("k", ticket.token)  # as an operator would
+    assert not spans.get_finished_spans()[-1].status.is_ok
