@@ -117,9 +117,10 @@ func (c *clusterPrepareCmd) instruct(out io.Writer, r *prepare.Result) {
 			fmt.Fprintf(out, "\n%s:\n  %s\n", title, strings.Join(commands, "\n  "))
 		}
 	}
-	step("Remove from the cluster. Then, on the old node, run systemctl disable --now ticketing and empty its data directory", remove...)
+	step("Remove from the cluster. Then, on the old node, run systemctl disable --now ticketing, and empty "+prepare.Etc+" and its data directory", remove...)
 	if unchanged {
 		step("Nothing has changed. If an earlier change is not installed yet, copy the folders, and restart running nodes one by one", copies...)
+		fmt.Fprintln(out, "\ncluster add and cluster remove are printed only once. If cluster status lists other members, run them yourself.")
 	} else {
 		step("Copy the folders. Each node needs the ticketing package first", copies...)
 	}

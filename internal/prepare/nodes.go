@@ -71,6 +71,10 @@ func isDamaged(m *member) bool {
 // reserved matches the names whose folder or certificate could collide with another file.
 var reserved = regexp.MustCompile(`(?i)^(client|common|secrets|admin-token|read-token|.*-(ca|server)|.*\.(env|crt|key|toml|json|secret))$`)
 
+func isMistypedIP(host string) bool {
+	return strings.Trim(host, "0123456789.") == "" && net.ParseIP(host) == nil
+}
+
 // chooseNodes applies the request to the recorded nodes.
 func (p *preparation) chooseNodes() error {
 	r, round := p.record, 0
@@ -89,7 +93,7 @@ func (p *preparation) chooseNodes() error {
 	}
 	for i, n := range p.Request.Nodes {
 		sameFolder := func(other Node) bool { return strings.EqualFold(other.Name, n.Name) }
-		known := r.find(n.Name)
+		known, mistyped := r.find(n.Name), slices.IndexFunc(n.Hosts, isMistypedIP)
 		switch {
 		case reserved.MatchString(n.Name):
 			return refuse("the node name %q could collide with another file in %s: choose another", n.Name, p.Dir)
@@ -98,6 +102,8 @@ func (p *preparation) chooseNodes() error {
 			return refuse("duplicate node name %q: names must differ in more than case", n.Name)
 		case net.ParseIP(n.Hosts[0]).IsUnspecified():
 			return refuse("%s=%s: must be an address that other hosts can connect to", n.Name, n.Hosts[0])
+		case mistyped >= 0:
+			return refuse("%s=%s: neither an IP address nor a host name", n.Name, n.Hosts[mistyped])
 		case known == nil:
 			r.Nodes = append(r.Nodes, &member{Node: n, Round: round})
 		default:
