@@ -69,7 +69,7 @@ func (p *Policy) Gaps(maxKeys, maxWaiters, maxConnections int) (gaps []string) {
 // Warn logs the gaps, and the quotas that no user can reach.
 func (p *Policy) Warn(log *slog.Logger, server Limits) {
 	for _, gap := range p.Gaps(server.Keys, server.Waiters, server.Connections) {
-		log.Warn("ACCESS_FILE does not isolate its users: lower its limits, or raise the server's", "reason", gap)
+		log.Warn("ACCESS_FILE does not isolate its users: lower its limits, or raise the server's, and set those that are missing", "reason", gap)
 	}
 	for _, prefix := range slices.Sorted(maps.Keys(p.Quotas)) {
 		if len(p.Users) > 0 && !slices.ContainsFunc(p.Users, func(u *User) bool { return u.reaches(prefix) }) {
