@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -130,12 +131,17 @@ func rueidisLock(r *rig) (func() (pairFunc, error), error) {
 	}
 	r.onClose(locker.Close)
 	pair := func(key string, granted func()) error {
-		_, unlock, err := locker.WithContext(context.Background(), key)
-		if err == nil {
-			granted()
-			unlock()
+		for { // a waiter can miss the last release of its key, and would then wait forever
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			_, unlock, err := locker.WithContext(ctx, key)
+			if err == nil {
+				granted()
+				unlock()
+			}
+			if cancel(); !errors.Is(err, context.DeadlineExceeded) {
+				return err
+			}
 		}
-		return err
 	}
 	return func() (pairFunc, error) { return pair, nil }, nil
 }
