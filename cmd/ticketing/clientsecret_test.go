@@ -63,7 +63,7 @@ func TestLockRereadsItsSecretFile(t *testing.T) {
 	restart := func(secret string) {
 		s.Signal(syscall.SIGKILL)
 		s.Exits(-1)
-		s = servertest.Start(t, "MAX_HOLD=1h", "STATE_DIR="+dir+"/state", "AUTH_SECRET="+secret, "LISTEN_ADDR="+s.Client)
+		s = start(t, []string{"MAX_HOLD=1h", "STATE_DIR=" + dir + "/state", "AUTH_SECRET=" + secret, "LISTEN_ADDR=" + s.Client})
 	}
 	writeFile(t, dir+"/secret", "")
 	restart("new")
