@@ -50,10 +50,10 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 		time.Sleep(settle)
 		p.recording.Store(true)
 		began := time.Now()
-		t := &turn{cpu: -cpu(), own: -ownCPU(), pairs: -p.pairs.Load()}
+		t := &turn{cpu: -cpu(), pairs: -p.pairs.Load()}
 		time.Sleep(d)
 		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
-		t.wall, t.cpu, t.own, t.pairs = time.Since(began), t.cpu+cpu(), t.own+ownCPU(), t.pairs+p.pairs.Load()
+		t.wall, t.cpu, t.pairs = time.Since(began), t.cpu+cpu(), t.pairs+p.pairs.Load()
 		p.over.Store(true)
 		select {
 		case err := <-failed:

@@ -162,7 +162,7 @@ func (g *generator) run(settle, d time.Duration) (*turn, error) {
 	var t *turn
 	for {
 		if !g.recording && g.now >= start {
-			t = &turn{wall: time.Duration(-g.now), cpu: -g.server.CPU(), own: -ownCPU(), pairs: -g.done()}
+			t = &turn{wall: time.Duration(-g.now), cpu: -g.server.CPU(), pairs: -g.done()}
 			g.recording, end = true, g.now+int64(d)
 		}
 		// On a busy machine a turn may be too short for the server to get a processor. One
@@ -181,7 +181,6 @@ func (g *generator) run(settle, d time.Duration) (*turn, error) {
 		}
 	}
 	t.cpu += g.server.CPU()
-	t.own += ownCPU()
 	t.pairs += g.done()
 	t.wall += time.Duration(g.now)
 	t.latency, g.recording = g.latency, false

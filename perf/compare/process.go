@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -50,15 +48,6 @@ func (r *rig) tempDir(parent, prefix string) (dir string, err error) {
 		return func() { os.RemoveAll(dir) }, err
 	})
 	return dir, err
-}
-
-// ownCPU is the CPU time of this process.
-func ownCPU() time.Duration {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &ts); err != nil {
-		return 0
-	}
-	return time.Duration(ts.Nano())
 }
 
 // resident is the memory of the process in bytes, 0 if it has ended.

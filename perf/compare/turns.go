@@ -16,7 +16,6 @@ type turn struct {
 	wall      time.Duration
 	cpu       time.Duration // of the server, or of a cluster's leader
 	followers time.Duration // CPU of the other nodes together
-	own       time.Duration // CPU of this process
 	pairs     int64         // acquires with their releases; hand-overs where the generator contends for keys
 	latency   histogram     // of acquires
 
@@ -30,7 +29,6 @@ func rate(t *turn) float64        { return float64(t.pairs) / t.wall.Seconds() }
 func serverCPU(t *turn) float64   { return t.perPair(t.cpu) }
 func followerCPU(t *turn) float64 { return t.perPair(t.followers / 2) }
 func totalCPU(t *turn) float64    { return t.perPair(t.cpu + t.followers) }
-func clientCPU(t *turn) float64   { return t.perPair(t.own) }
 func p50(t *turn) float64         { return t.latency.quantile(.5) }
 
 func (t *turn) perPair(d time.Duration) float64 { return micros(int64(d)) / float64(t.pairs) }
