@@ -295,7 +295,7 @@ func stormOfLeads(t *testing.T, seed uint64) {
 }
 
 // Users and clients without one fill both budgets, and reset their connections, while commits lag and
-// the lead changes. Every connection that stays is answered or told to move, and nothing is left.
+// leadership changes. Every connection that stays is answered or told to move, and nothing is left.
 func TestStormOfUsers(t *testing.T) {
 	seed.Each(t, 1, func(t *testing.T, seed uint64) {
 		eachSize(t, func(t *testing.T, loops int) { stormOfUsers(t, seed, loops) })

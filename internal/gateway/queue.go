@@ -37,7 +37,7 @@ type queue struct {
 }
 
 type line struct {
-	newer, older *cohort   // older: ask is under way for it
+	newer, older *cohort   // older: ask is in flight for it
 	waiting      list.List // of *place
 	key          string    // of the newest place
 	watched      bool
@@ -160,7 +160,7 @@ func (g *Gateway) queueCancel(ctx context.Context, req *request) (_ context.Cont
 	return queued, func() { stopWaiting(); cancel(nil) }
 }
 
-// extensions lets each user have one extension of a token under way. The client sends those of a
+// extensions lets each user have one extension of a token in flight. The client sends those of a
 // hold one by one. If they waited there, watch would take back their places before they are sent.
 type extensions struct {
 	mu       sync.Mutex
@@ -173,7 +173,7 @@ type extensionID struct {
 }
 
 type extensionTurn struct {
-	taken    chan struct{} // has an item while one is under way
+	taken    chan struct{} // has an item while one is in flight
 	requests int
 }
 
