@@ -32,7 +32,7 @@ const (
 // Limits are the server's own.
 type Limits struct{ Keys, Waiters, Connections int }
 
-// Resources is the list of all. Whoever adds a limit or a table that requests reach adds a row.
+// Resources lists the limits and tables that users share. Add a row for each new one.
 var Resources = []Resource{
 	{Name: "active keys", Divided: "by the quota `holds`", gaps: holdGaps},
 	{Name: "holds that come back after a crash", Divided: "by the quota `holds`; stored and replicated holds always load"},
