@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -43,7 +42,7 @@ func (kind callKind) answeredBy(op codec.Op) bool {
 
 // outlastsClose reports whether k is still accepted while Close waits.
 func (k *call) outlastsClose() bool {
-	if t := cmp.Or(k.ticket, k.extends); t != nil {
+	if t := ticketOf(k); t != nil {
 		j := t.job.Load()
 		return j != nil && j.awaited.Load()
 	}

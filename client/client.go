@@ -63,6 +63,7 @@ type Client struct {
 	waking     int                   // writers that were woken and have not taken calls yet
 	dialing    bool                  // the connector is at work
 	route      route
+	fallback   fallback
 	generation uint32 // of the last session
 	unfenced   []*unfenced
 	stop       context.CancelFunc // ends the connector and the keeper
@@ -229,6 +230,9 @@ func (c *Client) pickLocked() *session {
 			best = s
 		}
 	}
+	if s := c.fallback.session; s != nil && s.idle { // there is no other
+		best = s
+	}
 	if best != nil {
 		best.idle, best.woken = false, true
 		c.waking++
@@ -290,7 +294,11 @@ func (c *Client) take(s *session, batch []*call) []*call {
 	defer c.mu.Unlock()
 	c.awakeLocked(s)
 	if !s.retired.Load() && !c.awaitsHelloLocked(s) {
-		batch = c.queue.take(batch, batchFrames)
+		if s.isFallback {
+			batch = c.takeForFallbackLocked(batch)
+		} else {
+			batch = c.queue.take(batch, batchFrames)
+		}
 		s.load.Add(int32(len(batch))) // until encode counts them: in between they are unanswered, too
 	}
 	s.idle = len(batch) == 0

@@ -29,6 +29,7 @@ func (c *Client) connect() {
 			s, err := c.open(c.ctx, addr)
 			if err != nil {
 				c.missed(addr, turn, err)
+				c.maybeFallBack(addr, err)
 			} else {
 				s.turn = turn
 				c.adopt(s)
@@ -145,6 +146,9 @@ func (c *Client) adopt(s *session) {
 	if !c.route.failed {
 		c.route.reason = nil
 	}
+	if old := c.fallback.session; old != nil {
+		c.withdrawLocked(old)
+	}
 	c.assignChannelLocked(s)
 	c.live = append(c.live, s)
 	c.all[s] = struct{}{}
@@ -158,7 +162,7 @@ func (c *Client) adopt(s *session) {
 func (c *Client) proved(s *session) {
 	c.secrets.handleAccepted(s.secret)
 	c.mu.Lock()
-	if s.addr == c.route.target {
+	if s.addr == c.route.target && !s.isFallback {
 		c.route.proved()
 	}
 	c.mu.Unlock()
@@ -224,6 +228,9 @@ func (c *Client) withdrawLocked(s *session) {
 	c.awakeLocked(s)
 	s.idle = false
 	c.dropLiveLocked(s)
+	if c.fallback.session == s {
+		c.fallback = fallback{leader: c.fallback.leader}
+	}
 }
 
 // dropLiveLocked takes s out of the sessions that get calls.
@@ -243,7 +250,11 @@ func (c *Client) dropLiveLocked(s *session) {
 // s is still answered there.
 func (c *Client) follow(s *session, leader string) {
 	c.mu.Lock()
-	c.route.steer(s.addr, leader)
+	if s.isFallback {
+		c.steerFallbackLocked(s, leader)
+	} else {
+		c.route.steer(s.addr, leader)
+	}
 	retired := c.retireLocked()
 	dial := c.claimDialLocked()
 	c.mu.Unlock()
@@ -255,6 +266,10 @@ func (c *Client) follow(s *session, leader string) {
 
 // learnLocked draws the conclusions of a session's end for the route.
 func (c *Client) learnLocked(s *session, end ending, proven bool) {
+	if s.isFallback {
+		c.steerFallbackLocked(s, end.addr)
+		return
+	}
 	r := &c.route
 	if proven && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {
 		c.crowd.Store(&crowd{s.addr, c.now().add(crowdTime)})
@@ -280,7 +295,7 @@ func (c *Client) learnLocked(s *session, end ending, proven bool) {
 // retireLocked takes the sessions out of service that are not on the target.
 func (c *Client) retireLocked() (retired []*session) {
 	for s := range c.all {
-		if s.addr != c.route.target && !s.retired.Load() {
+		if s.addr != c.route.target && !s.retired.Load() && !s.isFallback {
 			c.withdrawLocked(s)
 			retired = append(retired, s)
 		}

@@ -32,20 +32,24 @@ type dialer struct {
 }
 
 type lookup struct {
-	previous []string      // the last answer before this look-up; nil if there is none, or it was "no such host"
+	previous answer        // what was known before this look-up
 	done     chan struct{} // closed when found and err are set
 	found    []string
 	err      error
 }
 
-// answer returns the addresses to use after the look-up has finished, or nil. Only "no such host"
-// discards the previous ones: the host is gone, and another may have its address.
-func (l *lookup) answer() []string {
+type answer struct {
+	ips     []string // of the last look-up that has found any
+	unknown error    // "no such host", if a look-up has said so since: another host may have these addresses
+}
+
+// answer returns what is known after the look-up has finished.
+func (l *lookup) answer() answer {
 	if l.err == nil {
-		return l.found
+		return answer{ips: l.found}
 	}
 	if dns, ok := errors.AsType[*net.DNSError](l.err); ok && dns.IsNotFound {
-		return nil
+		return answer{l.previous.ips, l.err}
 	}
 	return l.previous
 }
@@ -86,20 +90,31 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	l := d.begin(host)
 	var stale <-chan time.Time
-	if l.previous != nil {
+	if l.previous.ips != nil && (l.previous.unknown == nil || d.c.mayHold()) {
 		stale = time.After(staleAfter)
 	}
 	select {
 	case <-l.done:
-		if ips := l.answer(); ips != nil {
-			return ips, nil
+		if a := l.answer(); a.ips != nil {
+			return d.use(a)
 		}
 		return nil, fmt.Errorf("the DNS look-up failed: %w", l.err)
 	case <-stale:
-		return l.previous, nil
+		return d.use(l.previous)
 	case <-ctx.Done():
 		return nil, errResolving
 	}
+}
+
+// use returns the addresses of a, if they are good for any request (§4.2).
+func (d *dialer) use(a answer) ([]string, error) {
+	if tls := d.c.cfg.TLS; a.unknown == nil || tls != nil && !tls.InsecureSkipVerify && d.c.mayHold() {
+		return a.ips, nil
+	}
+	return nil, unknownHostError{fmt.Errorf("the DNS look-up failed: %w", a.unknown), func(ctx context.Context, network, addr string) (net.Conn, error) {
+		_, port, _ := net.SplitHostPort(addr)
+		return d.dialFirst(ctx, network, a.ips, port)
+	}}
 }
 
 // begin returns the look-up in flight, or starts one.

@@ -25,6 +25,8 @@ type session struct {
 
 	channel, generation uint32 // E8
 
+	isFallback bool // it carries only the calls of tickets (§4.2)
+
 	wake chan struct{} // capacity 1: there are calls to take
 	stop chan struct{} // closed when the session ends
 

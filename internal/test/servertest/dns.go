@@ -17,7 +17,7 @@ type DNS struct {
 	Queries atomic.Int64
 
 	conn  net.PacketConn
-	hosts sync.Map // by name: net.IP
+	hosts sync.Map // by name: net.IP or DNSFailure
 	delay atomic.Int64
 }
 
@@ -44,7 +44,23 @@ func StartDNS(dir string) (*DNS, error) {
 func (d *DNS) Close() { d.conn.Close() }
 
 // Publish points the DNS name of a node to its present host.
-func (d *DNS) Publish(m *Member) { d.hosts.Store(m.dnsName(), net.ParseIP(m.Host).To4()) }
+func (d *DNS) Publish(m *Member) { d.Point(m.dnsName(), m.Host) }
+
+// Point gives a name an IPv4 address.
+func (d *DNS) Point(name, ip string) { d.hosts.Store(name, net.ParseIP(ip).To4()) }
+
+// DNSFailure is the response code of an answer without an address.
+type DNSFailure byte
+
+// The response codes NOERROR, SERVFAIL and NXDOMAIN.
+const (
+	NoAddress     DNSFailure = 0
+	ServerFailure DNSFailure = 2
+	NoSuchHost    DNSFailure = 3
+)
+
+// Fail makes look-ups of a name fail.
+func (d *DNS) Fail(name string, how DNSFailure) { d.hosts.Store(name, how) }
 
 // Delay sets how long answers take.
 func (d *DNS) Delay(by time.Duration) { d.delay.Store(int64(by)) }
@@ -81,9 +97,12 @@ func (d *DNS) answer(query []byte) []byte {
 		labels = append(labels, string(query[at+1:][:query[at]]))
 	}
 	out := append([]byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[header:at+5]...)
-	if ip, ok := d.hosts.Load(strings.Join(labels, ".")); ok && query[at+2] == typeA {
+	entry, _ := d.hosts.Load(strings.Join(labels, "."))
+	if failure, ok := entry.(DNSFailure); ok {
+		out[3] |= byte(failure)
+	} else if ip, ok := entry.(net.IP); ok && query[at+2] == typeA {
 		out[7] = 1
-		out = append(append(out, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 30, 0, 4), ip.(net.IP)...)
+		out = append(append(out, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 30, 0, 4), ip...)
 	}
 	return out
 }
