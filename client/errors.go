@@ -124,7 +124,8 @@ func (paused) Unwrap() error { return ErrUnavailable }
 type unstored struct{}
 
 func (unstored) Error() string {
-	return "the server is unavailable: it cannot store the extension, because its disk is full, failing or too slow"
+	return "the server is unavailable: it cannot store the extension, because its disk is full, failing or too slow; " +
+		"or, after a crash, the hold has no place in its quota"
 }
 
 func (unstored) Unwrap() error { return ErrUnavailable }
