@@ -24,9 +24,9 @@ run() {
 	! grep 'the driver does not support jobs' "$log" || exit 1
 }
 
-# failover DRIVER ARG...: kills the leader of a cluster while the client works.
+# failover DRIVER ARG...: kills the leader of a cluster while the client works, and makes DNS fail.
 failover() {
-	CONFORM_DRIVER=$(printf '%s\n' "$@") run failover go test -C "$root" -count=1 -vet=off -run TestLeaderIsKilled ./internal/conform
+	CONFORM_DRIVER=$(printf '%s\n' "$@") run failover go test -C "$root" -count=1 -vet=off -run 'TestLeaderIsKilled|TestDNSOutage' ./internal/conform
 }
 
 client=$1
@@ -50,6 +50,9 @@ python)
 	threads=$!
 	failover "$tools/bin/python" "$PWD/tests/driver.py" asyncio &
 	failover=$!
+	CONFORM_DRIVER=$(printf '%s\n' "$tools/bin/python" "$PWD/tests/driver.py" threads) \
+		run dns go test -C "$root" -count=1 -vet=off -run TestDNSOutage ./internal/conform &
+	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
 	run ruff ruff check .
@@ -63,6 +66,7 @@ python)
 	wait $asyncio
 	wait $threads
 	wait $failover
+	wait $dns
 	wait $hold
 	;;
 typescript)

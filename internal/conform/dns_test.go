@@ -3,6 +3,7 @@ package conform
 import (
 	"crypto/tls"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ func TestDNSOutage(t *testing.T) {
 	if !servertest.Isolate(t) {
 		return
 	}
+	os.Setenv("JAVA_TOOL_OPTIONS", "-Dsun.net.inetaddr.ttl=0 -Dsun.net.inetaddr.negative.ttl=1") // or its cache hides the outage
 	dns, err := servertest.StartDNS(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -40,6 +42,9 @@ func TestDNSOutage(t *testing.T) {
 	add("redirects", (*namedServer).followsRedirectsOnlyWithTickets)
 	add("idle", (*namedServer).needsATicket)
 	err = Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
+		for _, err := range o.Retried {
+			t.Logf("%s was retried: %v", o.Name, err)
+		}
 		if o.Err != nil || o.Skipped != "" {
 			t.Errorf("%s: %v%s\n\t%s", o.Name, o.Err, o.Skipped, strings.Join(o.Talk, "\n\t"))
 		}

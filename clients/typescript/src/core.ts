@@ -27,9 +27,11 @@ import {
   type TicketingError,
   UnavailableError,
 } from "./errors.js";
+import { Fallback, type FallbackOwner, isOfTicket } from "./fallback.js";
 import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
+import { UnknownHostError } from "./resolver.js";
 import { Route } from "./route.js";
 import type { Secrets } from "./secrets.js";
 import { Call, FREED, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
@@ -48,7 +50,7 @@ const MAX_ABANDONED = 1024;
 const withoutEffect = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
 
 /** All that a client knows. See the top of the file for how it is used. */
-export class Core extends Leases implements LinkOwner {
+export class Core extends Leases implements LinkOwner, FallbackOwner {
   settled: Call[] = [];
   readonly changed: Link[] = [];
   next = Infinity;
@@ -64,6 +66,7 @@ export class Core extends Leases implements LinkOwner {
   private queue = new Set<Call>();
   /** Takes calls, or is being connected for them. */
   private link: Link | undefined;
+  private readonly fallback = new Fallback(this);
   /** All that have not ended. */
   private readonly links = new Set<Link>();
   private connectAt = 0;
@@ -358,6 +361,7 @@ export class Core extends Leases implements LinkOwner {
   advance(now: number): void {
     this.time = now;
     if (now >= this.next) this.tick(now);
+    if (this.fallback.link) this.fallback.advance(this.queue, this.link?.open === true, now);
     if (this.queue.size > 0) this.flush(now);
     if (this.withdrawals.size > 0) this.checkWithdrawals(now);
   }
@@ -435,15 +439,20 @@ export class Core extends Leases implements LinkOwner {
     this.link = this.dial(this.route.target, now);
   }
 
-  private dial(address: string, now: number, scouts = false): Link {
+  /** Whether the lease of a ticket may still run. */
+  holds(now: number): boolean {
+    return !this.closed && (this.holdings.any(now) || [...this.queue].some(isOfTicket));
+  }
+
+  /** A link aside, which is a scout or the fallback, has a channel of its own. */
+  dial(address: string, now: number, aside = false): Link {
     const limit = this.route.addresses.length === 1 ? CONNECT_LIMIT : CONNECT_LIMIT_MANY;
     const link = new Link(this, address, now + limit);
     link.generation = ++this.generation;
-    link.scouts = scouts;
     // The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
     const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
-    link.channel = scouts || taken ? link.generation : this.channel;
-    if (!scouts) this.channel = link.channel;
+    link.channel = aside || taken ? link.generation : this.channel;
+    if (!aside) this.channel = link.channel;
     this.links.add(link);
     this.changed.push(link);
     this.watch(link.deadline);
@@ -462,14 +471,15 @@ export class Core extends Leases implements LinkOwner {
       link.giveUp("the server is silent, and another one leads", now);
     } else {
       const others = this.others(link);
-      this.dial(others[link.silentLooks % others.length]!, now, true);
+      this.dial(others[link.silentLooks % others.length]!, now, true).scouts = true;
     }
   }
 
   /** The link has answered its hello, as only a leader does. */
   welcomed(link: Link, now: number): void {
-    this.leader = { address: link.address, when: now };
     this.level = link.level;
+    if (link.isFallback) return;
+    this.leader = { address: link.address, when: now };
     for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
   }
 
@@ -481,6 +491,7 @@ export class Core extends Leases implements LinkOwner {
   /** A server has said where the leader is: new calls go there. */
   steer(link: Link, leader: string, now: number): void {
     if (link === this.link && this.route.steer(leader)) this.vacate(now);
+    if (link === this.fallback.link && leader !== link.address) this.fallback.replace({ leader }, now);
   }
 
   /** The server has not answered in time. The link gets no more calls. */
@@ -489,6 +500,7 @@ export class Core extends Leases implements LinkOwner {
       this.route.missed(new Error(`${link.address}: the server has not answered in time`));
       this.vacate(now);
     }
+    if (link === this.fallback.link) this.fallback.replace({}, now);
     this.leaveIfIdle(link, now);
   }
 
@@ -511,8 +523,8 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Leave a link that owes no caller an answer. It is read on if a grant may be on its way. */
-  private leaveIfIdle(link: Link, now: number): void {
-    if (link.busy || link.scouts || link.ended || !link.open) return;
+  leaveIfIdle(link: Link, now: number): void {
+    if (link.busy || link.scouts || link.ended || !link.open || link === this.fallback.link) return;
     if (link === this.link && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
     if (link === this.link) this.vacate(now);
     if (link.abandoned.size === 0) {
@@ -547,7 +559,7 @@ export class Core extends Leases implements LinkOwner {
       this.vacate(now);
     } else if (link.scouts && link.follows && how.leader && parseAddress(how.leader)) {
       const known = [...this.links].some((other) => other.address === how.leader);
-      if (!known) this.dial(how.leader, now, true).follows = false;
+      if (!known) Object.assign(this.dial(how.leader, now, true), { scouts: true, follows: false });
     }
     if (how.unexecuted && !this.closing) {
       for (const call of link.acquires.values()) {
@@ -566,6 +578,8 @@ export class Core extends Leases implements LinkOwner {
       }
       for (const calls of link.releases.values()) this.again(calls, now, !how.unexecuted);
     }
+    if (link === this.fallback.link) this.fallback.replace(how, now);
+    else if (!link.scouts && error.cause instanceof UnknownHostError) this.fallback.maybeOpen(link.address, now);
     if (!this.link && this.route.refused()) this.refuse(error);
   }
 

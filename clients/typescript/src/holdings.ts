@@ -22,6 +22,12 @@ export class Holdings {
     }
   }
 
+  /** Return whether any lease still runs. */
+  any(now: number): boolean {
+    for (const leases of this.byKey.values()) for (const lease of leases) if (now < lease.ends) return true;
+    return false;
+  }
+
   /** Return the leases that hold any key of this set. */
   of(keys: string, now: number): Lease[] {
     return keysOf(keys).flatMap((key) => [...(this.byKey.get(key) ?? [])].filter((lease) => now < lease.ends));

@@ -1,38 +1,52 @@
-/** Name look-ups. A slow one outlives its link, and serves a later one. */
+/** Name look-ups (client-rules.md §4.2). A slow one outlives its link, and serves a later one. */
 import dns, { type LookupAddress } from "node:dns";
 
 /** Milliseconds to wait for a look-up before the previous answer is used. */
 const STALE_AFTER = 250;
 
-export class Resolver {
-  private readonly pending = new Map<string, Promise<LookupAddress[]>>();
-  private readonly previous = new Map<string, LookupAddress[]>();
+/** "No such host" for a host that had addresses before. Another server may have them by now. */
+export class UnknownHostError extends Error {
+  /** It is no error of TLS. */
+  readonly syscall = "getaddrinfo";
+  readonly code = "ENOTFOUND";
 
-  lookUp(host: string, options: dns.LookupOptions): Promise<LookupAddress[]> {
-    const answer = this.pending.get(host) ?? this.ask(host, options).finally(() => this.pending.delete(host));
-    this.pending.set(host, answer);
+  constructor(
+    message: string,
+    readonly previous: LookupAddress[],
+  ) {
+    super(message);
+  }
+}
+
+type Answer = LookupAddress[] | UnknownHostError;
+
+export class Resolver {
+  private readonly pending = new Map<string, Promise<Answer>>();
+  private readonly previous = new Map<string, Answer>();
+
+  /** A client that holds a lock cannot wait for a slow look-up, even if the last one has said "no such host". */
+  async lookUp(host: string, options: dns.LookupOptions, holds = false): Promise<LookupAddress[]> {
+    const pending = this.pending.get(host) ?? this.ask(host, options).finally(() => this.pending.delete(host));
+    this.pending.set(host, pending);
+    const answers = [pending];
     const previous = this.previous.get(host);
-    if (!previous) return answer;
-    return Promise.race([
-      answer,
-      new Promise<LookupAddress[]>((use) => setTimeout(use, STALE_AFTER, previous).unref()),
-    ]);
+    if (previous && (holds || Array.isArray(previous))) {
+      answers.push(new Promise((use) => setTimeout(() => use(previous), STALE_AFTER).unref()));
+    }
+    const answer = await Promise.race(answers);
+    if (answer instanceof UnknownHostError) throw answer;
+    return answer;
   }
 
-  private ask(host: string, options: dns.LookupOptions): Promise<LookupAddress[]> {
+  private ask(host: string, options: dns.LookupOptions): Promise<Answer> {
     return new Promise((resolve, reject) => {
       dns.lookup(host, { ...options, all: true }, (error, found) => {
-        if (error) {
-          // Only "no such host" discards the previous answer: the host is gone, and another may have its address.
-          if (error.code === "ENOTFOUND") this.previous.delete(host);
-          const previous = this.previous.get(host);
-          error.message = `the DNS look-up failed: ${error.message}`;
-          if (previous) resolve(previous);
-          else reject(error);
-        } else {
-          this.previous.set(host, found);
-          resolve(found);
-        }
+        let answer = error ? this.previous.get(host) : found;
+        if (error) error.message = `the DNS look-up failed: ${error.message}`;
+        if (!answer) return reject(error);
+        if (error?.code === "ENOTFOUND" && Array.isArray(answer)) answer = new UnknownHostError(error.message, answer);
+        this.previous.set(host, answer);
+        resolve(answer);
       });
     });
   }

@@ -1,4 +1,5 @@
 /** Connects the core to sockets, timers and promises. */
+import type { LookupAddress, LookupOptions } from "node:dns";
 import { connect as connectTcp, isIP, type LookupFunction, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
 
@@ -7,7 +8,7 @@ import type { Core } from "./core.js";
 import { HandshakeError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
 import type { Link } from "./link.js";
-import { Resolver } from "./resolver.js";
+import { Resolver, UnknownHostError } from "./resolver.js";
 import type { Call } from "./state.js";
 
 export class Runner {
@@ -158,12 +159,23 @@ export class Runner {
     }
   }
 
+  /** After "no such host", only the fallback and a holder whose TLS verifies the server use the previous answer. */
+  private async lookUp(link: Link, host: string, options: LookupOptions): Promise<LookupAddress[]> {
+    try {
+      return await this.resolver.lookUp(host, options, this.core.holds(now()));
+    } catch (error) {
+      const allowed = link.isFallback || (verifiesHost(this.tls) && this.core.holds(now()));
+      if (error instanceof UnknownHostError && allowed) return error.previous;
+      throw error;
+    }
+  }
+
   private dial(link: Link): void {
     const { tls } = this;
     const { host, port } = parseAddress(link.address)!;
     const lookup: LookupFunction = (name, options, done) => {
       link.resolving = true;
-      this.resolver.lookUp(name, options).then(
+      this.lookUp(link, name, options).then(
         (found) => {
           link.resolving = false;
           if (options.all) done(null, found);
@@ -204,6 +216,12 @@ export class Runner {
       });
     }
   }
+}
+
+/** A check of the caller's own may accept any name. */
+function verifiesHost(tls: ConnectionOptions | undefined): boolean {
+  if (!tls || tls.checkServerIdentity) return false;
+  return tls.rejectUnauthorized ?? process.env.NODE_TLS_REJECT_UNAUTHORIZED !== "0";
 }
 
 /** Tell what TLS objects to, which only other settings cure, from a network that fails. */

@@ -12,7 +12,7 @@ from ._clock import clock
 from ._core import Core
 from ._inputs import SECOND
 from ._link import Link
-from ._net import STALE_AFTER, Resolver, tune
+from ._net import STALE_AFTER, Found, Resolver, UnknownHostError, tune
 from ._process import BaseRunner
 from ._secrets import Secrets
 from ._state import CLOSE_LIMIT, NEVER, Call
@@ -181,9 +181,12 @@ async def _refresh_secret(secrets: Secrets) -> None:
 async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLoop) -> socket.socket:
     """Try the addresses of the host in turn. One that does not answer leaves time for the others."""
     link.resolving = True
-    look_up, found = resolver.look_up(link.address)  # loop.getaddrinfo would queue behind the program's own work
-    with contextlib.suppress(asyncio.TimeoutError):
-        found = await asyncio.wait_for(asyncio.wrap_future(look_up), STALE_AFTER if found else None)
+    try:
+        found = await _look_up(link, resolver)
+    except UnknownHostError as unknown:
+        if not link.uses_unknown_host:
+            raise
+        found = unknown.previous
     link.resolving = False
     for i, (*kind, _, address) in enumerate(found):
         last = i == len(found) - 1  # it is tried until the link ends
@@ -194,6 +197,14 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
             if last:
                 raise
     raise OSError("the host has no address")
+
+
+async def _look_up(link: Link, resolver: Resolver) -> Found:
+    """The loop's getaddrinfo would queue behind the program's own work."""
+    look_up, has_previous = resolver.look_up(link.address, link.of_holder)
+    with contextlib.suppress(asyncio.TimeoutError):
+        return await asyncio.wait_for(asyncio.wrap_future(look_up), STALE_AFTER if has_previous else None)
+    return resolver.previous(link.address)
 
 
 async def _connect_to(kind: list[Any], address: Any, loop: asyncio.AbstractEventLoop) -> socket.socket:

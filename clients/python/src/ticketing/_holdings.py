@@ -33,6 +33,10 @@ class Holdings:
         """Return the leases that hold any key of this set."""
         return [lease for key in keys.split(b" ") for lease in self._by_key.get(key, ()) if now < lease.ends]
 
+    def any(self, now: int) -> bool:
+        """Tell whether any lease still runs."""
+        return any(now < lease.ends for leases in self._by_key.values() for lease in leases)
+
     def others_work(self, caller: object) -> bool:
         """Tell whether another thread or task is inside a block."""
         return any(lease.in_block and lease.caller != caller for lease in self._all())

@@ -96,7 +96,9 @@ class Link:
     level = 0  # of the extensions
     channel = generation = 0  # §7.7
     scouts = False  # it only waits for the answer to its hello (§2.13)
-    follows = True  # a scout follows one redirect
+    is_fallback = False  # it takes only the calls of tickets (§4.2)
+    of_holder = False  # a lease was running when it was dialled
+    follows = True  # a scout or a fallback follows one redirect
     heard = 0  # when something was last received
     silent_looks = 0  # since then; late ones do not count
     suspected = False  # another server may lead by now
@@ -129,6 +131,11 @@ class Link:
         """Return for how many seconds to try the first of these addresses of the host."""
         return max(0.1, (self.deadline - now) / SECOND / addresses)
 
+    @property
+    def uses_unknown_host(self) -> bool:
+        """Whether it may connect to the previous address after "no such host" (§4.2)."""
+        return self.is_fallback or (self.of_holder and getattr(self._core.tls, "check_hostname", False))
+
     def begin(self, now: int) -> None:
         """It is connected. The server speaks first."""
         self.connected = True
@@ -146,7 +153,8 @@ class Link:
         if error is None:
             error = ConnectionError(f"{self.address}: the server closed the connection")
         elif not isinstance(error, TicketingError):
-            error = ConnectionError(f"{self.address}: {error}")
+            cause, error = error, ConnectionError(f"{self.address}: {error}")
+            error.__cause__ = cause
         self._core.end(self, error, now)
 
     def timeout(self) -> TimeoutError:

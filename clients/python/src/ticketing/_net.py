@@ -16,38 +16,64 @@ STALE_AFTER = 0.25  # seconds to wait for a look-up before the previous answer i
 _NO_SUCH_HOST = socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)
 
 
+class UnknownHostError(OSError):
+    """The answer "no such host" for a host that had addresses before. Another server may have them by now."""
+
+    def __init__(self, message: str, previous: Found) -> None:
+        super().__init__(message)
+        self.previous = previous
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return OSError, self.args
+
+
 class Resolver:
     """Looks up names on threads of its own. A slow look-up outlives its link, and serves a later one."""
 
     def __init__(self) -> None:
         self._pending: dict[str, Future[Found]] = {}
         self._previous: dict[str, Found] = {}
+        self._unknown: dict[str, str] = {}  # the message, if a look-up has said "no such host" since
 
-    def look_up(self, address: str) -> tuple[Future[Found], Found]:
-        """Return the look-up in flight, and the previous answer if there is one."""
+    def look_up(self, address: str, holds: bool = False) -> tuple[Future[Found], bool]:
+        """Return the look-up in flight, and whether to call previous if it is slow.
+
+        A client that holds a lock cannot wait for it, even if the last one has said "no such host".
+        """
         host, port = check_address(address)
         new: Future[Found] = Future()
         new.set_running_or_notify_cancel()  # no waiter can cancel it
         with contextlib.suppress(ValueError):
             ipaddress.IPv4Address(host)
             new.set_result([(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, port))])
-            return new, []
+            return new, False
         future = self._pending.setdefault(address, new)
         if future is new:
             threading.Thread(target=self._ask, args=(address,), name="ticketing-dns", daemon=True).start()
-        return future, self._previous.get(address, [])
+        return future, address in self._previous and (holds or address not in self._unknown)
+
+    def previous(self, address: str) -> Found:
+        if unknown := self._unknown.get(address):
+            raise UnknownHostError(unknown, self._previous[address])
+        return self._previous[address]
 
     def _ask(self, address: str) -> None:
         try:
-            found = self._previous[address] = socket.getaddrinfo(*check_address(address), type=socket.SOCK_STREAM)
+            self._previous[address] = socket.getaddrinfo(*check_address(address), type=socket.SOCK_STREAM)
+            self._unknown.pop(address, None)
         except Exception as error:
-            if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_HOST:
-                self._previous.pop(address, None)  # the host is gone, and another may have its address
-            found = self._previous.get(address, [])
-            if not found:
-                self._pending.pop(address).set_exception(OSError(f"the DNS look-up failed: {error}"))
+            message = f"the DNS look-up failed: {error}"
+            if address not in self._previous:
+                self._pending.pop(address).set_exception(OSError(message))
                 return
-        self._pending.pop(address).set_result(found)
+            if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_HOST:
+                self._unknown[address] = message
+        try:
+            found = self.previous(address)
+        except UnknownHostError as unknown:
+            self._pending.pop(address).set_exception(unknown)
+        else:
+            self._pending.pop(address).set_result(found)
 
 
 def tune(sock: socket.socket) -> None:

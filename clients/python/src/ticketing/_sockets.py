@@ -9,7 +9,7 @@ from typing import Any
 
 from ._clock import clock
 from ._link import Link
-from ._net import STALE_AFTER, Resolver
+from ._net import STALE_AFTER, Found, Resolver, UnknownHostError
 from ._secrets import Secrets
 
 
@@ -61,12 +61,12 @@ def refresh_secret(secrets: Secrets) -> None:
 def connect(link: Link, resolver: Resolver) -> socket.socket:
     """Try the addresses of the host in turn. One that does not answer leaves time for the others."""
     link.resolving = True
-    look_up, found = resolver.look_up(link.address)
     try:
-        found = look_up.result(STALE_AFTER if found else link.time_share(1, clock()))
-    except futures.TimeoutError:
-        if not found:
-            raise OSError("the DNS look-up has not finished in time") from None
+        found = _look_up(link, resolver)
+    except UnknownHostError as unknown:
+        if not link.uses_unknown_host:
+            raise
+        found = unknown.previous
     link.resolving = False
     for i, (*kind, _, address) in enumerate(found):
         try:
@@ -75,6 +75,16 @@ def connect(link: Link, resolver: Resolver) -> socket.socket:
             if i == len(found) - 1:
                 raise
     raise OSError("the host has no address")
+
+
+def _look_up(link: Link, resolver: Resolver) -> Found:
+    look_up, has_previous = resolver.look_up(link.address, link.of_holder)
+    try:
+        return look_up.result(STALE_AFTER if has_previous else link.time_share(1, clock()))
+    except futures.TimeoutError:
+        if not has_previous:
+            raise OSError("the DNS look-up has not finished in time") from None
+    return resolver.previous(link.address)
 
 
 def _connect_to(kind: list[Any], address: Any, timeout: float) -> socket.socket:

@@ -24,6 +24,8 @@ class Call {
   /** When to stop waiting for the reply to a sent copy. */
   long replyDeadline;
   boolean stallForgiven;
+  /** It renews, keeps or releases a ticket whose lease may still run. */
+  boolean ofTicket;
   /** A call that is done has either a reply or a failure. */
   Reply reply;
   TicketingException failure;

@@ -90,11 +90,38 @@ final class Connector {
       String address = step.address();
       Threads.backOff(step.pause());
       try {
-        dial(address);
+        dial(address, false);
         engine.run(() -> refusals.remove(address));
       } catch (IOException | RuntimeException e) {
         engine.run(() -> handleFailure(address, e));
+        if (e instanceof Resolver.UnknownHost) {
+          fallBack(address);
+        }
       }
+    }
+  }
+
+  /** Connects to the previous address of an unknown host, or to the leader named there. The route learns nothing. */
+  private void fallBack(String first) {
+    String address = first;
+    try {
+      for (int hops = 0; address != null && hops <= FREE_REDIRECTS && engine.get(engine::needsFallback); hops++) {
+        address = dial(address, true);
+      }
+    } catch (IOException | RuntimeException ignored) {
+      // The next failed look-up tries again. It is the problem to report.
+    }
+  }
+
+  private InetAddress[] resolve(String host, boolean isFallback) throws IOException {
+    boolean holds = engine.get(engine::holds);
+    try {
+      return resolver.resolve(host, TIMEOUT_MILLIS, holds);
+    } catch (Resolver.UnknownHost unknown) {
+      if (isFallback || holds && settings.tls() != null) { // TLS always verifies the host name
+        return unknown.previous;
+      }
+      throw unknown;
     }
   }
 
@@ -118,18 +145,20 @@ final class Connector {
     return new Step(address, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
   }
 
-  private void dial(String address) throws IOException {
+  /** Returns the leader that the server names, or null. */
+  private String dial(String address, boolean isFallback) throws IOException {
     InetSocketAddress named = Settings.parseAddress(address);
     IOException failure = null;
     settings.secrets().refresh(engine::warn);
-    for (InetAddress host : resolver.resolve(named.getHostString(), TIMEOUT_MILLIS)) {
+    for (InetAddress host : resolve(named.getHostString(), isFallback)) {
       Connection connection = new Connection(address, new InetSocketAddress(host, named.getPort()));
+      connection.isFallback = isFallback;
       boolean adopted = false;
       try {
         int timeoutMillis = engine.get(() -> prepare(connection));
         if (timeoutMillis > 0) {
           adopted = shakeHands(connection, timeoutMillis);
-          return;
+          return connection.redirect;
         }
       } catch (IOException e) {
         failure = failure instanceof Connection.Mismatch ? failure : e;
@@ -146,6 +175,7 @@ final class Connector {
       throw new IOException(failure.getMessage() + " (if the server has moved, the JVM may have cached its old address:"
           + " lower the security property networkaddress.cache.ttl)", failure);
     }
+    return null;
   }
 
   /** Returns the timeout of each step of the handshake, or 0 to skip this server. */
@@ -176,7 +206,10 @@ final class Connector {
       settings.secrets().handleRejected();
       throw new Connection.Mismatch("the server rejects the secret", true);
     }
-    engine.run(() -> handleNotice(connection.address, refusal));
+    connection.redirect = refusal.op() == 'M' ? refusal.text() : null;
+    if (!connection.isFallback) {
+      engine.run(() -> handleNotice(connection.address, refusal));
+    }
     return false;
   }
 

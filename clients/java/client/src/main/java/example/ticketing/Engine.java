@@ -54,6 +54,8 @@ final class Engine {
   /** The current session, and retired ones that still expect replies. */
   private final List<Session> sessions = new ArrayList<>();
   private Session current;
+  /** Takes the calls of tickets while there is no current session and DNS does not know the host (§4.2). */
+  private Session fallback;
   private State state = State.OPEN;
   private boolean ticking;
 
@@ -208,17 +210,40 @@ final class Engine {
     return state != State.CLOSED && (current == null ? !queued.isEmpty() || !leases.isEmpty() : current.isSuspect());
   }
 
+  /** Whether the lease of a ticket may still run. */
+  boolean holds() {
+    return !leases.isEmpty() || queued.stream().anyMatch(call -> call.ofTicket)
+        || current != null && current.liveCalls().stream().anyMatch(call -> call.ofTicket);
+  }
+
+  /** A silent session counts as none: its replacement cannot be looked up. */
+  boolean needsFallback() {
+    return fallback == null && needsSession() && holds();
+  }
+
+  boolean takesCalls(Session session) {
+    return session == current || session == fallback;
+  }
+
   boolean adopt(Connection connection) {
     if (state == State.CLOSED) {
       return false;
+    }
+    if (fallback != null) {
+      fallback.close("replaced", true);
     }
     if (current != null && current.connection.level < 2 && current.connection.remote.equals(connection.remote)) {
       retire(current); // without channels, its requests can still execute
     } else if (current != null) {
       current.close("silent, while " + connection.address + " answers", true);
     }
-    current = new Session(this, connection);
-    sessions.add(current);
+    Session session = new Session(this, connection);
+    if (connection.isFallback) {
+      fallback = session;
+    } else {
+      current = session;
+    }
+    sessions.add(session);
     takeQueued().forEach(this::enqueue);
     return true;
   }
@@ -226,6 +251,8 @@ final class Engine {
   void retire(Session session) {
     if (current == session) {
       current = null;
+    } else if (fallback == session) {
+      fallback = null;
     }
     maybeTick();
   }
@@ -281,6 +308,8 @@ final class Engine {
       refuse(call, CLOSED);
     } else if (now >= call.deadline) {
       call.fail(current == null ? connector.problem() : "timed out");
+    } else if (call.ofTicket && fallback != null && !mustWait(call)) {
+      fallback.send(call, now);
     } else if (current == null || mustWait(call)) {
       queued.add(call);
       connector.maybeStart();
@@ -360,6 +389,9 @@ final class Engine {
       List.copyOf(sessions).forEach(session -> session.tick(now, now - due >= TICK));
       takeQueued().forEach(this::enqueue);
       List.copyOf(leases).forEach(lease -> lease.tick(now));
+      if (fallback != null && !holds() && fallback.isIdle()) {
+        retire(fallback);
+      }
       locks.keySet().removeIf(owner -> !owner.thread().isAlive());
       connector.maybeStart();
     } finally {

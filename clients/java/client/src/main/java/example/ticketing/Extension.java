@@ -21,6 +21,7 @@ final class Extension extends Call {
   /** A renewal ignores until, and asks for maxSeconds. */
   Extension(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
     super('K', lease.token, lease.keys, deadline);
+    ofTicket = true;
     this.lease = lease;
     this.mode = mode;
     this.until = until;

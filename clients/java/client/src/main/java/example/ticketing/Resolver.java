@@ -27,6 +27,19 @@ final class Resolver {
   private final Lookup lookup;
   private final Map<String, FutureTask<InetAddress[]>> latest = new ConcurrentHashMap<>();
   private final Map<String, InetAddress[]> previous = new ConcurrentHashMap<>();
+  /** The message, if a look-up has said "no such host" since the previous answer. */
+  private final Map<String, String> unknown = new ConcurrentHashMap<>();
+
+  /** "No such host" for a host that had addresses before. Another server may have them by now. */
+  static final class UnknownHost extends IOException {
+    private static final long serialVersionUID = 1;
+    final InetAddress[] previous;
+
+    UnknownHost(String message, InetAddress[] previous) {
+      super(message + "; the DNS look-up failed");
+      this.previous = previous;
+    }
+  }
 
   interface Lookup {
     InetAddress[] find(String host) throws UnknownHostException;
@@ -43,6 +56,11 @@ final class Resolver {
   }
 
   InetAddress[] resolve(String host, int timeoutMillis) throws IOException {
+    return resolve(host, timeoutMillis, false);
+  }
+
+  /** A client that holds a lock cannot wait for a slow look-up, even if the last one has said "no such host". */
+  InetAddress[] resolve(String host, int timeoutMillis, boolean holds) throws IOException {
     if (!isName(host)) {
       return lookup.find(host);
     }
@@ -52,9 +70,10 @@ final class Resolver {
       threads.createOwn("dns", task).start();
       latest.put(host, task);
     }
+    boolean hasPrevious = previous.containsKey(host) && (holds || !unknown.containsKey(host));
     IOException failure;
     try {
-      return task.get(previous.containsKey(host) ? STALE_AFTER_MILLIS : timeoutMillis, TimeUnit.MILLISECONDS);
+      return task.get(hasPrevious ? STALE_AFTER_MILLIS : timeoutMillis, TimeUnit.MILLISECONDS);
     } catch (InterruptedException closing) {
       Thread.currentThread().interrupt();
       throw new InterruptedIOException(Engine.CLOSED);
@@ -67,6 +86,10 @@ final class Resolver {
     if (found == null) {
       throw failure;
     }
+    String why = unknown.get(host);
+    if (why != null) {
+      throw new UnknownHost(why, found);
+    }
     return found;
   }
 
@@ -74,10 +97,11 @@ final class Resolver {
     try {
       InetAddress[] found = lookup.find(host);
       previous.put(host, found);
+      unknown.remove(host);
       return found;
     } catch (UnknownHostException e) {
       if (NO_SUCH_HOST.matcher(String.valueOf(e.getMessage())).find()) {
-        previous.remove(host); // the host is gone, and another may have its address
+        unknown.put(host, e.getMessage());
       }
       throw e;
     }

@@ -100,7 +100,7 @@ final class Session {
       if (isSilent()) {
         engine.retire(this); // no call is left for which to find a replacement
       }
-      if (engine.session() != this) {
+      if (!engine.takesCalls(this)) {
         linger();
       }
       return;
@@ -111,6 +111,8 @@ final class Session {
     silence += Engine.TICK;
     if (silence >= HUNG) {
       close("silent for 10 s", true);
+    } else if (connection.isFallback && isSilent()) {
+      close("silent", true); // no caller would lose a place in a queue
     } else if (pingedAt == 0 && silence >= (urgent ? SECOND / 2 : inCluster() ? SECOND : HUNG / 2)) {
       pingedAt = silence;
       outbox.add(engine.hello);

@@ -210,6 +210,7 @@ public final class Ticket implements AutoCloseable {
       engine.submit(call);
       throw notHeld(); // no answer would change that, and a successor may be at work already
     }
+    call.ofTicket = true;
     engine.submitAndRead(call);
     try {
       releaseConfirmed = call.await().op() == 'R';
