@@ -28,6 +28,8 @@ const (
 	writerEnd = "STATEDIR_TEST_END"  // "kill": it kills itself while it writes the second state
 	liveDir   = "STATEDIR_TEST_LIVE" // where it starts and stops instead
 	heapDir   = "STATEDIR_TEST_HEAP" // where it measures its heap instead
+
+	releaseDir = "STATEDIR_TEST_RELEASE" // where it releases all leases instead
 )
 
 func TestMain(m *testing.M) {
@@ -37,6 +39,13 @@ func TestMain(m *testing.M) {
 	if path := os.Getenv(liveDir); path != "" {
 		runtime.LockOSThread() // strace counts system calls by thread
 		if err := live(path); err != nil {
+			panic(err)
+		}
+		return
+	}
+	if path := os.Getenv(releaseDir); path != "" {
+		runtime.LockOSThread()
+		if err := releaseAll(path); err != nil {
 			panic(err)
 		}
 		return

@@ -31,28 +31,36 @@ const (
 	// frameSize is the most that a state has beside its locks.
 	frameSize = int64(len(databaseTitle + "tokens 9223372036854775807\npause 4294967295\nend 01234567\n"))
 
+	// bufferSize is also the longest line that every release reads.
 	bufferSize = 64 << 10
+
+	// linePadding is the most padding in a line. The rest is room for the largest key set and its terms.
+	linePadding = bufferSize - 4<<10
 )
 
 func newSum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
-// encode writes a state. A key has neither a space nor a newline in it, so a line
-// needs no quotes.
-func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock]) error {
+// encode writes a state, with as much of the padding as its lines can carry. A key has neither a
+// space nor a newline in it, so a line needs no quotes.
+func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock], padding int64) error {
 	sum := newSum()
 	size := bufferSize
 	if locks == nil {
 		size = 128
 	}
+	zeros := func() int {
+		n := max(0, min(padding, linePadding))
+		padding -= n
+		return int(n)
+	}
 	w := bufio.NewWriterSize(io.MultiWriter(out, sum), size)
-	line := append([]byte(title+version+"\ntokens "), strconv.FormatUint(p.Tokens, 10)...)
-	line = append(line, "\npause "...)
-	line = strconv.AppendInt(line, wholeSeconds(p.Pause), 10)
+	line := appendNumber([]byte(title+version+"\ntokens"), p.Tokens, zeros())
+	line = appendNumber(append(line, "\npause"...), uint64(wholeSeconds(p.Pause)), zeros())
 	line = append(line, '\n')
 	_, _ = w.Write(line) // Flush returns the error
 	if locks != nil {
 		for l := range locks {
-			line = appendLock(line[:0], &l)
+			line = appendLock(line[:0], &l, zeros())
 			if _, err := w.Write(line); err != nil {
 				return err
 			}
@@ -63,6 +71,30 @@ func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock]) error {
 	}
 	_, err := io.WriteString(out, endOf(sum))
 	return err
+}
+
+// measure returns the size of a state without padding, and how much padding it can carry.
+func measure(version string, p Plan, locks iter.Seq[Lock]) (size, padding int64) {
+	var c counter
+	_ = encode(&c, version, p, locks, 0)        // a counter never fails
+	return c.bytes, (c.lines - 2) * linePadding // the first and the last line carry none
+}
+
+type counter struct{ bytes, lines int64 }
+
+func (c *counter) Write(b []byte) (int, error) {
+	c.bytes += int64(len(b))
+	c.lines += int64(bytes.Count(b, []byte{'\n'}))
+	return len(b), nil
+}
+
+// appendNumber appends a space, and a number with leading zeros.
+func appendNumber(line []byte, n uint64, zeros int) []byte {
+	line = append(line, ' ')
+	for range zeros {
+		line = append(line, '0')
+	}
+	return strconv.AppendUint(line, n, 10)
 }
 
 func versionFor(locks iter.Seq[Lock]) string {
@@ -80,15 +112,14 @@ func (l *Lock) isExtended() bool {
 	return l.Terms != replica.Terms{} || bytes.IndexByte(l.Key, ' ') >= 0
 }
 
-func appendLock(line []byte, l *Lock) []byte {
+func appendLock(line []byte, l *Lock, zeros int) []byte {
 	if l.isExtended() {
 		var terms [128]byte
 		line = hex.AppendEncode(append(line, "hold "...), replica.AppendTerms(terms[:0], &l.Terms))
 	} else {
 		line = append(line, "lock"...)
 	}
-	line = strconv.AppendUint(append(line, ' '), l.Token, 10)
-	line = strconv.AppendUint(append(line, ' '), uint64(l.Lease), 10)
+	line = appendNumber(appendNumber(line, l.Token, zeros), uint64(l.Lease), 0)
 	return append(append(append(line, ' '), l.Key...), '\n')
 }
 

@@ -69,5 +69,6 @@ func (d *Dir) Import(write func() error) error {
 		return explain(d.path, err)
 	}
 	_ = os.Remove(d.file(reserveFile)) // no single node starts here again
+	_ = os.Remove(d.file(secondReserveFile))
 	return err
 }

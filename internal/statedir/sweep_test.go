@@ -450,6 +450,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 	d.Close()
 	old := filesIn(t, path)
 	delete(old, reserveFile)
+	delete(old, secondReserveFile)
 	for _, all := range []files{{}, old} {
 		started := 0
 		for free := range 8 {

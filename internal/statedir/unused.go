@@ -10,7 +10,7 @@ import (
 // own so that older releases can read the state. If one of them runs, the copy no longer matches.
 
 func (d *Dir) markUnused(p Plan) error {
-	if err := overwrite(d.file(unusedFile), version, p, nil); err != nil {
+	if err := overwrite(d.file(unusedFile), version, p, nil, 0); err != nil {
 		return err
 	}
 	return d.dir.Sync()
