@@ -57,9 +57,10 @@ type hello struct {
 	SecretShare []byte                `json:"secret_share,omitempty"` // of secrets
 	secrets     *credentials.Comparer // not sent
 
-	Sync   time.Duration `json:"sync"`             // how long its disk takes for a write, as a rule
-	Stalls bool          `json:"stalls,omitempty"` // its disk has stalled lately
-	Disk   diskSpace     `json:"disk"`
+	Sync    time.Duration  `json:"sync"`              // how long its disk takes for a write, as a rule
+	Stalls  bool           `json:"stalls,omitempty"`  // its disk has stalled lately
+	Stalled *time.Duration `json:"stalled,omitempty"` // for how long within stallMemory; nil up to release 0.4.0
+	Disk    diskSpace      `json:"disk"`
 }
 
 func (h *hello) isLegacy() bool { return h.Format == 0 }
@@ -96,6 +97,7 @@ func (n *Node) hello() hello {
 		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.settings(), Started: n.began.UnixNano(),
 		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
 		SecretShare: secrets.Share(), secrets: secrets, ReloadError: n.reloadError(), Stalls: n.writing.stallsLately(),
+		Stalled: new(n.writing.history().total(time.Now())),
 	}
 }
 

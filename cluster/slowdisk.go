@@ -19,26 +19,55 @@ const (
 	handOverTimeout = 2 * time.Second
 )
 
-// maybeHandOver gives the lead away if another node's disk has been clearly faster
+// isFaster reports whether one median sync time is clearly below another; 0 is an unknown one.
+func isFaster(sync, than time.Duration) bool {
+	return sync > 0 && sync*3 < than && sync+fasterBy < than
+}
+
+// fasterDisk returns the fastest candidate that is clearly faster than the leader, or nil. It passes
+// over one that stalls much more, which would soon hand leadership back.
+func fasterDisk(ownSync, ownStalled time.Duration, candidates []*hello) (best *hello) {
+	for _, c := range candidates {
+		if isFaster(c.Sync, ownSync) && (c.Stalled == nil || *c.Stalled < ownStalled+maxDiskLag/2) && (best == nil || c.Sync < best.Sync) {
+			best = c
+		}
+	}
+	return best
+}
+
+// candidates returns what the other voters have said that answer and are fit to lead.
+func (l *links) candidates(v *view) (all []*hello) {
+	for _, p := range l.known {
+		if said, id := l.said(p), p.member.ID; p.silent == 0 && said.ID == id && slices.Contains(v.Voters, id) && l.node.whyUnfit(id) == "" {
+			all = append(all, &said.hello)
+		}
+	}
+	return all
+}
+
+// maybeHandOver gives the lead away if another node's disk stalls clearly less, or has been clearly faster
 // for a while: every grant waits for the leader's disk. The median follows slowly if each write
 // takes long, so a lag of maxDiskLag is enough too.
 func (l *links) maybeHandOver() {
 	n, v := l.node, l.node.view.Load()
-	if lag := time.Duration(n.writing.lag.Load()); v.Role == core.Leading && lag >= maxDiskLag && !l.handingOver.Load() {
+	if v.Role != core.Leading || l.handingOver.Load() {
+		l.slower = 0
+		return
+	}
+	stalls, own, candidates := n.writing.history(), time.Duration(n.meter.median.Load()), l.candidates(v)
+	now := time.Now()
+	if best := steadierDisk(now, stalls, own, candidates); best != nil {
+		n.log.Warn("slow disk: transferring leadership", "stalled", stalls.total(now), "node", best.Node, "its_stalled", best.stalledAtMost())
+		l.handOver(best.Node)
+		return
+	}
+	if lag := time.Duration(n.writing.lag.Load()); lag >= maxDiskLag {
 		n.log.Warn("slow disk: transferring leadership", "lag", lag)
 		l.handOver("")
 		return
 	}
-	own := time.Duration(n.meter.median.Load())
-	var best *peer
-	for _, p := range l.known {
-		sync := l.said(p).Sync
-		if p.silent == 0 && sync > 0 && sync*3 < own && sync+fasterBy < own && slices.Contains(v.Voters, p.member.ID) &&
-			n.whyUnfit(p.member.ID) == "" && (best == nil || sync < l.said(best).Sync) {
-			best = p
-		}
-	}
-	if v.Role != core.Leading || best == nil {
+	best := fasterDisk(own, stalls.total(now), candidates)
+	if best == nil {
 		l.slower = 0
 		return
 	}
@@ -46,8 +75,8 @@ func (l *links) maybeHandOver() {
 		return
 	}
 	l.slower = 0
-	n.log.Warn("slow disk: transferring leadership", "sync", own, "node", best.member.Name, "its_sync", l.said(best).Sync)
-	l.handOver(best.member.Name)
+	n.log.Warn("slow disk: transferring leadership", "sync", own, "node", best.Node, "its_sync", best.Sync)
+	l.handOver(best.Node)
 }
 
 // handOver transfers leadership in the background; without a name, to the voter with the longest log.

@@ -27,8 +27,8 @@ const (
 	leaderSlack = 3
 
 	// A write that takes minStall is a stall: it could cause an election. If another voter has had one
-	// within stallMemory, a new leader would be no better. Then this one stays until it has lagged
-	// behind its followers for maxDiskLag.
+	// within stallMemory, an election may find no better leader. Then this one sends heartbeats until it
+	// has lagged behind its followers for maxDiskLag, and chooses its successor itself (slowdisk.go).
 	minStall    = 400 * time.Millisecond
 	stallMemory = time.Minute
 	maxDiskLag  = 3 * time.Second
@@ -48,8 +48,9 @@ type diskWrite struct {
 	begun  chan struct{} // holds one: a write has begun since the stand-in last looked
 
 	// Any goroutine.
-	stalled atomic.Pointer[time.Time] // when a stall was last seen; nil: never
-	lag     atomic.Int64              // ns in the latest writes in a row that a quorum of followers did much faster
+	stalled atomic.Pointer[time.Time]    // when a stall was last seen; nil: never
+	stalls  atomic.Pointer[stallHistory] // nil: none yet
+	lag     atomic.Int64                 // ns in the latest writes in a row that a quorum of followers did much faster
 }
 
 func (w *diskWrite) begin(now time.Time) {
@@ -61,6 +62,7 @@ func (w *diskWrite) begin(now time.Time) {
 func (w *diskWrite) end(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.maybeNoteStall(now)
 	switch took := now.Sub(w.began); {
 	case w.others == 0 || took <= leaderSlack*w.others:
 		w.lag.Store(0)
@@ -70,6 +72,21 @@ func (w *diskWrite) end(now time.Time) {
 		w.lag.Add(int64(took))
 	}
 	w.began, w.ended = time.Time{}, now
+}
+
+// maybeNoteStall records the present write if it is a stall by now. The caller holds mu.
+func (w *diskWrite) maybeNoteStall(now time.Time) {
+	if now.Sub(w.began) >= minStall {
+		w.stalls.Store(new(w.history().with(stall{w.began, now})))
+		w.stalled.Store(new(now))
+	}
+}
+
+func (w *diskWrite) history() stallHistory {
+	if h := w.stalls.Load(); h != nil {
+		return *h
+	}
+	return nil
 }
 
 // stallsLately reports whether the disk has stalled within stallMemory.
@@ -133,10 +150,8 @@ func (n *Node) maybeKeepAlive() {
 	if n.writing.began.IsZero() {
 		return
 	}
+	n.writing.maybeNoteStall(time.Now())
 	took := time.Since(n.writing.began)
-	if took >= minStall {
-		n.writing.stalled.Store(new(time.Now()))
-	}
 	if took < standInEvery/2 || took > maxWrite || n.core.Role() != core.Follower && took > n.leaderPatience() {
 		return
 	}

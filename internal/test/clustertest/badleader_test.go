@@ -1,0 +1,68 @@
+package clustertest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+// stallOnce has one write of a node stall.
+func stallOnce(t *testing.T, cl *client.Client, n *servertest.Node, length time.Duration) {
+	end := slowDisk(t, n, time.Minute)
+	defer end()
+	go cl.Acquire(t.Context(), fmt.Sprint(time.Now().UnixNano()), 0)
+	time.Sleep(length)
+}
+
+// One follower's sync is slow once. Then the leader's disk stalls for 2 s every 3 s.
+func TestStallingLeaderHandsOverToTheSoundDisk(t *testing.T) {
+	t.Parallel()
+	for _, followers := range []string{"this version", "0.4.0"} {
+		t.Run(followers, func(t *testing.T) {
+			previous := ""
+			if followers == "0.4.0" {
+				previous = servertest.ReleasedProgram(t, followers)
+			}
+			servertest.Conclusive(t, func() bool { return stallingLeaderHandsOver(t, previous) })
+		})
+	}
+}
+
+// stallingLeaderHandsOver returns false if the machine has caused an election.
+func stallingLeaderHandsOver(t *testing.T, followers string) bool {
+	c := started(t, 3)
+	leader := c.Settled()
+	for _, n := range c.Nodes {
+		defer func() { n.Kill() }()
+		if n != leader && followers != "" {
+			stopAsPlanned(n.Server)
+			startAs(t, n, followers)
+			c.Settled()
+		}
+	}
+	cl, hiccup := dial(t, c), c.Follower(leader)
+	term := leader.Status().Term
+	stallOnce(t, cl, hiccup, 600*time.Millisecond)
+	time.Sleep(time.Second) // for its hello
+	if c.Settled() != leader {
+		return false
+	}
+	stalls := 0
+	for ; hiccup.Status().Term == term; stalls++ {
+		if stalls == 10 {
+			t.Fatalf("%s still leads after %d stalls", leader.Name, stalls)
+		}
+		stallOnce(t, cl, leader, 2*time.Second)
+		for range 10 { // fast writes
+			go cl.Acquire(t.Context(), fmt.Sprint(time.Now().UnixNano()), 0)
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
+	next := c.Settled()
+	t.Logf("%s leads after %d stalls", next.Name, stalls)
+	return next != leader && next != hiccup && strings.Contains(leader.Log.String(), "its_stalled")
+}
