@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -27,14 +28,20 @@ func TestSurfaceOfMetrics(t *testing.T) {
 }
 
 func TestSurfaceOfRoutes(t *testing.T) {
-	s := newClusterServer(t, &fakeCluster{status: busyCluster()})
+	s, err := New(Config{
+		Source: newFake(), Cluster: &fakeCluster{status: busyCluster(), changes: make(chan string, 1)}, Hosts: []string{"example.com"},
+		Logger: slog.New(slog.DiscardHandler), Reload: func(context.Context) error { return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // profiles return at once
 	for method, paths := range map[string]string{
 		"GET": `/ /healthz /readyz /metrics /status /history /history/events /history/top /keys /connections /cluster
 			/debug/pprof/ /debug/pprof/cmdline
 			/debug/pprof/heap /debug/pprof/goroutine /debug/pprof/block /debug/pprof/mutex /debug/pprof/profile /debug/pprof/trace`,
-		"POST": "/resume /keys/free /keys/free-matching /connections/end /cluster/add /cluster/remove /cluster/transfer",
+		"POST": "/reload /resume /keys/free /keys/free-matching /connections/end /cluster/add /cluster/remove /cluster/transfer",
 	} {
 		for path := range strings.FieldsSeq(paths) {
 			w := httptest.NewRecorder()

@@ -5,7 +5,9 @@ import type { ConnectionOptions } from "node:tls";
 import * as api from "../src/index.js";
 
 type Optional<T> = { [K in keyof T]?: T[K] | undefined };
-type ClientOptions = Optional<{ secret: string | Uint8Array; tls: boolean | ConnectionOptions; name: string }>;
+type Secret = string | Uint8Array;
+type SecretOptions = { secret: Secret | (() => Secret | PromiseLike<Secret>); secretFile: string | URL };
+type ClientOptions = Optional<SecretOptions & { tls: boolean | ConnectionOptions; name: string }>;
 type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
 type Terms = { waitMs: number; extend: boolean; slots: number; longWaitMs: number; limit: number; shared: boolean };
 type LockOptions = LeadOptions & { budgetMs: number } & Optional<Terms>;
