@@ -11,6 +11,7 @@ import (
 	"ticketing.example/auth"
 	"ticketing.example/cluster/replica"
 	"ticketing.example/codec"
+	"ticketing.example/internal/socket"
 	"ticketing.example/lease"
 )
 
@@ -216,7 +217,7 @@ func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err e
 				upTo := min(from+connectionPiece, len(l.slots))
 				for _, one := range l.slots[min(from, upTo):upTo] {
 					if s := one.session; s != nil {
-						unread := unacknowledged(s.fd)
+						unread := socket.Unacknowledged(s.fd)
 						if s.out.frames != nil {
 							unread += len(s.out.frames.B) - s.out.sent
 						}

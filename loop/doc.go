@@ -1,5 +1,5 @@
 // Package loop is the server: it accepts connections, speaks the protocol with
-// clients and drives the shards. It is the only package that knows gnet.
+// clients and drives the shards. Its system calls are in internal/socket.
 //
 // A Server has N loops, and loop i has shard i. A thread, one goroutine on one epoll, runs one
 // or more loops. Only it touches their sessions, timers and shards, so they need no lock.
@@ -24,7 +24,7 @@
 // session.go has the states of a session, and ends.go the table of all ways in which
 // one ends. accept.go, tlshandshake.go and greeting.go make sessions of connections, tls.go stands
 // between the socket and the frames. lane.go bounds releases, limits.go has all
-// constants with their reasons, socket.go the system calls. users.go, shares.go, surplus.go and
+// constants with their reasons. users.go, shares.go, surplus.go and
 // callers.go apply ACCESS_FILE.
 //
 // Cluster mode is the type member (member.go, leadership.go). On a single node it is

@@ -58,18 +58,6 @@ const (
 	// crypto/tls would keep up to 64 KiB of.
 	emptyRecords = 4096
 
-	// sendBuffer is SO_SNDBUF of client connections: small, so that a client
-	// that does not read shows early.
-	sendBuffer = 64 << 10
-
-	// listenBacklog is more than Linux grants, which is net.core.somaxconn.
-	listenBacklog = 1<<16 - 1
-
-	// keepAlive is the idle time and the interval of TCP keep-alive, userTimeout
-	// how long probes and other bytes may stay unacknowledged: how dead peers are found (§1.9).
-	keepAlive   = 15 * time.Second
-	userTimeout = 60 * time.Second
-
 	// acceptRetryMin and acceptRetryMax bound the pause after a failed accept:
 	// short enough to be back within a second of a shortage of descriptors.
 	acceptRetryMin = 5 * time.Millisecond

@@ -11,6 +11,7 @@ import (
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/invariants"
 	"ticketing.example/internal/quota"
+	"ticketing.example/internal/socket"
 	"ticketing.example/lease"
 	"ticketing.example/shard"
 )
@@ -65,7 +66,7 @@ type session struct {
 	wire        codec.Wire
 	end         EndReason // why the session ends; the first reason counts
 	pause       pause
-	watched     watched
+	watched     socket.Interest
 	doubt       doubt // only in a cluster
 	waits       bool  // has asked to wait, and may stand in queues
 	dismissed   bool  // its waiters are being answered, because the server shuts down
@@ -102,15 +103,6 @@ const (
 	untilWritten        // the disk does not know of so long a lease yet (keeper.go)
 )
 
-// watched says which events of a socket the poller reports.
-type watched uint8
-
-const (
-	forInput  watched = iota
-	forBoth           // input, and room for output
-	forChange         // no input: only room for output, and the end of the connection
-)
-
 // enter moves s into its next state. No other function changes the state.
 func (l *loop) enter(s *session, next state) {
 	if invariants.Debug {
@@ -127,7 +119,7 @@ func (l *loop) enter(s *session, next state) {
 	case halfClosed, ending, flushing:
 		l.setDeadline(s, s.since.Add(closingTime))
 	case lingering:
-		shutdownWrite(s.fd)
+		socket.ShutdownWrite(s.fd)
 		l.setDeadline(s, l.now.Add(lingerTime))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/bytebufferpool"
 
 	"ticketing.example/codec"
+	"ticketing.example/internal/socket"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/shard"
 )
@@ -83,7 +84,7 @@ func TestUnsentReplies(t *testing.T) {
 		t.Fatalf("%d requests are served, want %d", n, due-more+10)
 	}
 	eventually(t, "operators see how much is not read", func() bool {
-		queued := ask(l, func() int { return unacknowledged(l.slots[0].session.fd) })
+		queued := ask(l, func() int { return socket.Unacknowledged(l.slots[0].session.fd) })
 		all, err := srv.Connections(t.Context())
 		const size = 1 + 8 + codec.MaxKey + 1
 		return err == nil && all[0].Unread > queued+(maxDue-1)*size && all[0].Unread <= queued+maxDue*size
@@ -347,7 +348,7 @@ func TestReadDuringStandstillIsNoticed(t *testing.T) {
 	for range owed - s.out.replies {
 		p.want(codec.OpTimeout)
 	}
-	eventually(t, "all is acknowledged", func() bool { return unacknowledged(s.fd) == 0 })
+	eventually(t, "all is acknowledged", func() bool { return socket.Unacknowledged(s.fd) == 0 })
 	close(goOn)
 	if !<-lives {
 		t.Error("the client is closed as a slow reader")

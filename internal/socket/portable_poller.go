@@ -1,0 +1,179 @@
+//go:build !linux || portable
+
+package socket
+
+import (
+	"errors"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// ErrStop ends Poller.Run if a handler or a task returns it.
+var ErrStop = errors.New("the poller was stopped")
+
+// Events are what a descriptor is ready for. Flags have no meaning.
+type (
+	Events struct{ readable, writable, broken bool }
+	Flags  struct{}
+)
+
+// IsReadable reports whether a Read would return input, its end, or an error.
+func IsReadable(e Events) bool { return e.readable }
+
+// IsWritable reports whether there is room for output.
+func IsWritable(e Events) bool { return e.writable }
+
+// MayBeBroken reports whether IsBroken is worth asking.
+func MayBeBroken(e Events) bool { return e.broken }
+
+// Poller stands in for an epoll. Any goroutine may call its methods.
+type Poller struct {
+	work  sync.Cond // wakes Run
+	ready []*file
+	tasks []func() error
+}
+
+// OpenPoller returns a Poller without descriptors.
+func OpenPoller() (*Poller, error) { return &Poller{work: sync.Cond{L: &table}}, nil }
+
+// report has the poller of f look at it in its next pass.
+func (f *file) report() {
+	if p := f.poller; p != nil && !f.queued {
+		f.queued, p.ready = true, append(p.ready, f)
+		p.work.Signal()
+	}
+}
+
+func (f *file) events() Events {
+	return Events{
+		readable: len(f.in) > 0 || f.eof || f.broken,
+		writable: f.interest != ForInput && f.unacknowledged() < sendBuffer,
+		broken:   f.broken,
+	}
+}
+
+// Run calls handle for each event, in passes over those that are ready, until ErrStop.
+func (p *Poller) Run(handle func(fd int, events Events, _ Flags) error) error {
+	for {
+		table.Lock()
+		for len(p.ready)+len(p.tasks) == 0 {
+			p.work.Wait()
+		}
+		ready, tasks := p.ready, p.tasks
+		p.ready, p.tasks = nil, nil
+		table.Unlock()
+		for _, f := range ready {
+			if err := p.deliver(f, handle); errors.Is(err, ErrStop) {
+				return err
+			}
+		}
+		for _, task := range tasks {
+			if err := task(); errors.Is(err, ErrStop) {
+				return err
+			}
+		}
+	}
+}
+
+// deliver handles the events of f. If some remain, f is reported again, unless only its changes are of interest.
+func (p *Poller) deliver(f *file, handle func(int, Events, Flags) error) error {
+	table.Lock()
+	if f.poller != p {
+		table.Unlock()
+		return nil
+	}
+	f.queued = false
+	events := f.events()
+	table.Unlock()
+	err := handle(f.fd, events, Flags{})
+	table.Lock()
+	defer table.Unlock()
+	if f.interest != ForChange && f.events() != (Events{}) {
+		f.report()
+	}
+	return err
+}
+
+// Trigger has Run call task between two passes. It does nothing once Run has returned.
+func (p *Poller) Trigger(task func() error) {
+	table.Lock()
+	defer table.Unlock()
+	p.tasks = append(p.tasks, task)
+	p.work.Signal()
+}
+
+// Add begins to report the events of a socket or an Alarm.
+func (p *Poller) Add(fd int, i Interest) error {
+	if fd < 0 {
+		return syscall.EBADF
+	}
+	f := lock(fd)
+	defer table.Unlock()
+	f.poller, f.interest = p, i
+	if f.conn != nil && !f.started {
+		f.started = true
+		_ = f.conn.SetDeadline(time.Time{}) // that of a Blocking
+		go f.receive()
+		go f.send()
+	}
+	f.report()
+	return nil
+}
+
+// Change replaces the interest in a socket.
+func (p *Poller) Change(fd int, i Interest) error { return p.Add(fd, i) }
+
+// Delete undoes Add.
+func (p *Poller) Delete(fd int) {
+	f := lock(fd)
+	defer table.Unlock()
+	f.poller, f.queued = nil, false
+}
+
+// Close must follow the end of Run.
+func (p *Poller) Close() {}
+
+// Signal is a descriptor that wakes a Poller.
+type Signal int
+
+// NewSignal returns a Signal that p reports.
+func (p *Poller) NewSignal() (Signal, error) {
+	fd := open(nil)
+	return Signal(fd), p.Add(fd, ForChange)
+}
+
+// Send wakes the Poller. It must not follow Close.
+func (s Signal) Send() {
+	defer table.Unlock()
+	lock(int(s)).report()
+}
+
+// Epoch is a reading of the monotonic clock, from which alarms count.
+type Epoch time.Time
+
+// Now reads the clock.
+func Now() (Epoch, error) { return Epoch(time.Now()), nil }
+
+// Alarm is a timer. Add it to a Poller with ForChange.
+type Alarm struct{ FD int }
+
+// NewAlarm returns an Alarm that is not set.
+func NewAlarm() (Alarm, error) { return Alarm{open(nil)}, nil }
+
+// Set replaces the time of the alarm. One in the past fires at once.
+func (a *Alarm) Set(from Epoch, after time.Duration) error {
+	f := lock(a.FD)
+	defer table.Unlock()
+	wait := time.Until(time.Time(from).Add(after))
+	if f.timer != nil {
+		f.timer.Reset(wait)
+		return nil
+	}
+	f.timer = time.AfterFunc(wait, func() {
+		table.Lock()
+		defer table.Unlock()
+		f.report()
+	})
+	return nil
+}
