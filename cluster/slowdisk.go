@@ -17,6 +17,10 @@ const (
 	slowFor = int(3 * time.Second / helloEvery)
 
 	handOverTimeout = 2 * time.Second
+
+	// passOverFor is how long a node is no candidate after a transfer to it has failed. It may be far
+	// behind or lack a wire, and each attempt holds up grants.
+	passOverFor = 10 * time.Second
 )
 
 // isFaster reports whether one median sync time is clearly below another; 0 is an unknown one.
@@ -37,7 +41,10 @@ func fasterDisk(ownSync, ownStalled time.Duration, candidates []*hello) (best *h
 
 // candidates returns what the other voters have said that answer and are fit to lead.
 func (l *links) candidates(v *view) (all []*hello) {
-	for _, p := range l.known {
+	for name, p := range l.known {
+		if at, failed := l.failedHandOver.Load(name); failed && time.Since(at.(time.Time)) < passOverFor {
+			continue
+		}
 		if said, id := l.said(p), p.member.ID; p.silent == 0 && said.ID == id && slices.Contains(v.Voters, id) && l.node.whyUnfit(id) == "" {
 			all = append(all, &said.hello)
 		}
@@ -88,6 +95,7 @@ func (l *links) handOver(name string) {
 		ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 		defer cancel()
 		if err := n.Transfer(ctx, name); err != nil {
+			l.failedHandOver.Store(name, time.Now())
 			n.log.Warn("leadership transfer failed", "node", name, "error", err)
 		}
 	}()

@@ -12,6 +12,7 @@ import (
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 	_ "ticketing.example/internal/test/seed"
+	"ticketing.example/internal/test/servertest"
 )
 
 var epoch = time.Unix(1e9, 0)
@@ -180,5 +181,14 @@ func TestOnlyFitVotersThatAnswerAreCandidates(t *testing.T) {
 	n.note("n4", &helloAnswer{hello: hello{Node: "n4", ID: 9}}) // its disk was replaced
 	if got := n.links.candidates(n.view.Load()); len(got) != 1 || got[0].Node != "n5" {
 		t.Errorf("%d candidates: %v", len(got), got)
+	}
+	n.stop(nil) // so that a transfer fails
+	n.links.handOver("n5")
+	if !servertest.Until(func() bool { return !n.links.handingOver.Load() }) || len(n.links.candidates(n.view.Load())) != 0 {
+		t.Error("a failed transfer is tried again at once")
+	}
+	n.links.failedHandOver.Store("n5", time.Now().Add(-passOverFor))
+	if len(n.links.candidates(n.view.Load())) != 1 {
+		t.Error("a failed transfer is never tried again")
 	}
 }
