@@ -66,3 +66,18 @@ func stallingLeaderHandsOver(t *testing.T, followers string) bool {
 	t.Logf("%s leads after %d stalls", next.Name, stalls)
 	return next != leader && next != hiccup && strings.Contains(leader.Log.String(), "its_stalled")
 }
+
+// A transfer needs the leader's disk, so only its silence helps.
+func TestLeaderWhoseWriteHangsIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := started(t, 3)
+	leader, cl := c.Settled(), dial(t, c)
+	hiccup := c.Follower(leader)
+	stallOnce(t, cl, hiccup, 600*time.Millisecond)
+	time.Sleep(time.Second) // for its hello
+	slowDisk(t, leader, time.Hour)
+	began := time.Now()
+	go cl.Acquire(t.Context(), "key", 0)
+	c.Until("another node leads", func() bool { s := hiccup.Status(); return s.Leader != "" && s.Leader != leader.Name })
+	t.Logf("replaced after %v", time.Since(began))
+}
