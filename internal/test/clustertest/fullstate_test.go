@@ -149,7 +149,7 @@ func keepMany(t *testing.T, s *servertest.Server, count int) tokens {
 	all := tokens{}
 	var keeping sync.WaitGroup
 	for i := range count {
-		ticket, err := cl.Acquire(t.Context(), fmt.Sprintf("job-%04d", i), 0, client.Lease(250*time.Second))
+		ticket, err := cl.Acquire(t.Context(), fmt.Sprintf("job-%06d", i), 0, client.Lease(250*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -264,7 +264,7 @@ func TestKeptKeysBesideARunawayLog(t *testing.T) {
 }
 
 // The directory stays on the full disk.
-func TestUpgradeAndBackBesideARunawayLog(t *testing.T) {
+func TestChangeOfVersionBesideARunawayLog(t *testing.T) {
 	if !isolateWithReleases(t) {
 		return
 	}
