@@ -67,7 +67,9 @@ export function settleRefused(core: Settler, link: Connection, call: Call, reaso
     aboveMaxHold(core, link, call, now);
   } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
     const kind = call.resent ? IndeterminateError : UnavailableError;
-    call.error = new kind("the server is unavailable: its disk cannot store the extension");
+    call.error = new kind(
+      "the server is unavailable: its disk cannot store the extension; or, after a crash, the hold has no place in its quota",
+    );
     if (call.extends || now + REPEAT_AFTER >= call.retryUntil) core.settle(call, call.error);
     else core.park(call, now + REPEAT_AFTER);
   } else {

@@ -39,6 +39,10 @@ _LOOK_INTERVAL = SECOND // 2  # between looks whether a server hangs, while call
 _SILENT_LOOKS = 10  # without a byte: then a probe is sent. After as many more, the server hangs
 _SUSPECT_LOOKS = 2  # the same in a cluster, but after as many more the others are asked who leads (§2.13)
 _STRAY_LIMIT = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
+_CANNOT_STORE = (
+    "the server is unavailable: its disk cannot store the extension"
+    "; or, after a crash, the hold has no place in its quota"
+)
 _EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)
 _DEPEND_ON_LEVEL = (*_EXTENSIONS, Kind.INSPECT)
 _ANSWERS = {
@@ -586,7 +590,7 @@ class Link:
             self._above_max_hold(call, now)
         else:
             kind = IndeterminateError if call.resent else UnavailableError
-            call.error = kind("the server is unavailable: its disk cannot store the extension")
+            call.error = kind(_CANNOT_STORE)
             if call.extends is None and now + _REPEAT_AFTER < call.retry_until:
                 self._core.park(call, now + _REPEAT_AFTER)
             else:

@@ -5,6 +5,8 @@ import static example.ticketing.Clock.SECOND;
 /** What the client knows of one grant, and its renewals (§5, §9). It changes only under the engine's lock. */
 final class Lease {
   static final String FREED = "the server says that it is not held; an operator may have freed it";
+  static final String UNSTORED =
+      "the server cannot store the extension; or, after a crash, the hold has no place in its quota";
 
   final String keys;
   final long token;
@@ -281,7 +283,7 @@ final class Lease {
     } else if (call.reply.op() == 'N') {
       lose(FREED);
     } else {
-      trouble = "the server cannot store the extension";
+      trouble = UNSTORED;
     }
   }
 }

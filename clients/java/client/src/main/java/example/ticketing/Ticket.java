@@ -277,7 +277,7 @@ public final class Ticket implements AutoCloseable {
           engine.run(() -> lease.lose(Lease.FREED));
           throw notHeld();
         } else if (Clock.now() >= lastTry) {
-          throw new UnavailableException(call + " was not executed: the server cannot store the extension");
+          throw new UnavailableException(call + " was not executed: " + Lease.UNSTORED);
         } else {
           Threads.backOffUninterruptibly(Extension.RETRY_PAUSE);
         }
