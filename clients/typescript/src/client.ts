@@ -389,7 +389,7 @@ export class Client implements AsyncDisposable {
 
   /** @internal */
   explain(lease: Lease): string {
-    return this.#core.explain(lease);
+    return this.#core.explain(lease, now());
   }
 
   /** @internal Leave the key locked until so long after its grant. If that is refused, renewals may resume (§9.2). */

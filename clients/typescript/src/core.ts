@@ -53,7 +53,6 @@ const withoutEffect = (call: Call): boolean => ["acquire", "maxHold", "inspect"]
 export class Core extends Leases implements LinkOwner, FallbackOwner {
   settled: Call[] = [];
   readonly changed: Link[] = [];
-  next = Infinity;
 
   /** Grants that no caller got and that were not released: their leases end them. */
   dropped = 0;
@@ -82,8 +81,6 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   /** On their way. */
   private compensations = 0;
   private cancels = 0;
-  /** Of the last advance. */
-  private time = 0;
 
   constructor(
     addresses: readonly string[],
@@ -209,7 +206,8 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   }
 
   /** Return the note of a lease that ends now, with the last real cause (§9.4). */
-  explain(lease: Lease): string {
+  explain(lease: Lease, now: number): string {
+    this.noteStall(lease, now);
     const outage = this.link?.proven ? undefined : (this.route.refusal ?? this.route.error);
     if (lease.note === FREED || lease.limit === 0) return lease.note;
     return lease.note + (this.closing ? "; the client is closed" : outage ? `; ${outage.message}` : "");
@@ -359,8 +357,8 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
 
   /** End what is overdue, and send what is queued. */
   advance(now: number): void {
-    this.time = now;
     if (now >= this.next) this.tick(now);
+    this.time = now;
     if (this.fallback.link) this.fallback.advance(this.queue, this.link?.open === true, now);
     if (this.queue.size > 0) this.flush(now);
     if (this.withdrawals.size > 0) this.checkWithdrawals(now);
@@ -380,6 +378,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   }
 
   private tick(now: number): void {
+    for (const lease of this.leases) this.noteStall(lease, now);
     this.next = Infinity;
     for (const call of this.queue) {
       if (call.deadline <= now) {

@@ -2,7 +2,7 @@
 import { NoExtensionsError, NotHeldError, RefusedError } from "./errors.js";
 import { Holdings } from "./holdings.js";
 import { MAX_LEASE } from "./inputs.js";
-import { Call, FREED, Lease, RELEASE_LIMIT, SECOND, STORE_LIMIT } from "./state.js";
+import { Call, FREED, Lease, RELEASE_LIMIT, SECOND, STALLED, STORE_LIMIT } from "./state.js";
 
 /** A leader stops so long before another one can begin, or a tenth of the lease before (§6). */
 const LEAD_MARGIN = 500;
@@ -19,6 +19,10 @@ export abstract class Leases {
   protected readonly leases = new Set<Lease>();
   /** No ticket outlasts it. */
   protected heldUntil = 0;
+  /** When advance is due. */
+  next = Infinity;
+  /** Of the last advance. */
+  protected time = 0;
 
   abstract watch(time: number): void;
   abstract compensate(key: string, token: string, now: number): void;
@@ -140,6 +144,12 @@ export abstract class Leases {
       lease.due = Math.max(call.since, call.began) + SECOND;
     }
     this.watch(lease.due);
+  }
+
+  /** Note it if the lease has expired while advance was overdue by a tenth of the lease or more (§9.4). */
+  protected noteStall(lease: Lease, now: number): void {
+    if (now < lease.ends || !this.leases.has(lease) || lease.note.includes(STALLED)) return;
+    if (now - Math.max(this.next, this.time) >= (lease.seconds * SECOND) / 10) lease.note += STALLED;
   }
 
   protected tickLeases(now: number): void {

@@ -15,6 +15,9 @@ export const STORE_LIMIT = 5 * SECOND;
 /** The note of a lease that the server has answered with N. */
 export const FREED = "; the server says that the token no longer holds the key; an operator may have freed it";
 
+/** The note of a lease that has expired while the client could not run. */
+export const STALLED = "; no renewal could be attempted, because the event loop was blocked or the process stalled";
+
 export type Kind =
   | "acquire"
   | "release"

@@ -58,7 +58,6 @@ class Core(Endings):
         super().__init__()
         self.settled: list[Call] = []
         self.changed: list[Link] = []
-        self.next = NEVER
 
         self.dropped = 0  # grants that no caller got and that were not released: their leases end them
         self.closed = False  # nothing is sent
@@ -199,8 +198,9 @@ class Core(Endings):
             )
         raise InsufficientLeaseError(text)
 
-    def cause(self, lease: Lease) -> str:
+    def cause(self, lease: Lease, now: int) -> str:
         """Return the end of a message about a lost lock, with the last real cause (§9.4)."""
+        self._note_stall(lease, now)
         outage = None if self._link is not None and self._link.proven else self._route.refusal or self._route.error
         if lease.note == FREED or not lease.limit:
             return lease.note
@@ -417,7 +417,9 @@ class Core(Endings):
             self.next = time
 
     def _tick(self, now: int) -> None:
-        self.next = NEVER
+        for lease in self._leases:
+            self._note_stall(lease, now)
+        self.next, self._ticked = NEVER, now
         for call in [call for call in self._queue if call.deadline <= now]:
             del self._queue[call]
             self.settle_unsent(call)

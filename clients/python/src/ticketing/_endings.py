@@ -33,7 +33,7 @@ class Endings(Leases):
     @abstractmethod
     def release(self, key: bytes, token: int, ends: int, resent: bool, now: int, of: Lease | None = None) -> Call: ...
     @abstractmethod
-    def cause(self, lease: Lease) -> str: ...
+    def cause(self, lease: Lease, now: int) -> str: ...
 
     def release_lease(self, lease: Lease, now: int) -> Call:
         """Return the release to wait for: the last one, or a new one if there is none or it had no verdict."""
@@ -43,7 +43,7 @@ class Endings(Leases):
         if self.closed:
             self.check_open()
         resent, lost = lease.state in GIVEN_UP, is_lost(lease, now)
-        note = self.cause(lease) if lost else lease.note or FREED
+        note = self.cause(lease, now) if lost else lease.note or FREED
         lease.state = State.LOST if lost else State.RELEASING
         self.forget(lease)
         call = lease.release = self.release(lease.key, lease.token, lease.ends, resent, now, lease)
@@ -62,7 +62,7 @@ class Endings(Leases):
         if lease.state in GIVEN_UP:
             raise NotHeldError("the ticket was released")
         if is_lost(lease, now) or now >= lease.ends:  # after a crash, the server could accept it (protocol.md §3.11)
-            raise NotHeldError("the lease has expired" + self.cause(lease))
+            raise NotHeldError("the lease has expired" + self.cause(lease, now))
         if seconds > max_hold and lease.granted + duration > lease.ends:
             raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {hold_limit(max_hold)}")
         whole = min(-(-(until - now) // SECOND), (lease.received + max_hold * SECOND - now) // SECOND)

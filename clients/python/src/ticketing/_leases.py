@@ -8,7 +8,7 @@ from collections.abc import Callable
 from ._errors import NoExtensionsError, NotHeldError, RefusedError
 from ._holdings import Holdings
 from ._inputs import MAX_LEASE, SECOND
-from ._state import FREED, NEVER, RELEASE_LIMIT, STORE_LIMIT, Call, Kind, Lease, State
+from ._state import FREED, NEVER, RELEASE_LIMIT, STALLED, STORE_LIMIT, Call, Kind, Lease, State
 
 _LEAD_MARGIN = SECOND // 2
 
@@ -22,6 +22,8 @@ class Leases(ABC):
         self._leases: set[Lease] = set()  # to be extended, or released later
         self._watched: dict[Lease, Callable[[], None]] = {}  # see on_lost
         self._held_until = 0  # no ticket outlasts it
+        self.next = NEVER  # when advance is due
+        self._ticked = 0  # when it last was
 
     @abstractmethod
     def watch(self, time: int) -> None: ...
@@ -81,6 +83,12 @@ class Leases(ABC):
         """Have a function called if the lease or the client ends before the lease is forgotten. It must not block."""
         self._watched[lease] = report
         self.watch(lease.ends)
+
+    def _note_stall(self, lease: Lease, now: int) -> None:
+        """Note it if the lease has expired while advance was overdue by a tenth of the lease or more (§9.4)."""
+        late = now - max(self.next, self._ticked) >= lease.seconds * SECOND // 10
+        if late and now >= lease.ends and lease in self._leases and STALLED not in lease.note:
+            lease.note += STALLED
 
     def _tick_leases(self, now: int) -> None:
         for lease in list(self._leases):

@@ -42,6 +42,7 @@ class State(Enum):
 RELIED_ON = (State.HELD, State.KEEPING, State.DOUBTFUL_KEEP)  # the work needs its lock, so an expiry is a loss
 GIVEN_UP = (State.RELEASING, State.DOUBTFUL_RELEASE, State.RELEASED)
 FREED = "; the server says that the token no longer holds the key; an operator may have freed it"
+STALLED = "; no renewal could be attempted, because the event loop was blocked or the process stalled"
 
 
 class Call:

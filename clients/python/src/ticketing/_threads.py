@@ -375,7 +375,7 @@ class _Hold(GuardedExit):
         def report() -> None:
             if not ticket._relied_on or self._ended:
                 return
-            cause = ticket._runner.core.cause(ticket._lease)
+            cause = ticket._runner.core.cause(ticket._lease, clock())
             log.warning("the lock %r is lost, and its work must stop%s", ticket.key, cause)
             if self._on_lost is not None:
                 self._on_lost()

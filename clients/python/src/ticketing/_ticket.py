@@ -129,7 +129,8 @@ class BaseTicket:
             core.release_lease(self._lease, clock())
 
     def _expired(self, core: Core, names: str) -> LeaseExpiredError:
-        return LeaseExpiredError(f"the lease of {names} expired before the block did{core.cause(self._lease)}")
+        cause = core.cause(self._lease, clock())
+        return LeaseExpiredError(f"the lease of {names} expired before the block did{cause}")
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.key!r} token={self.token} remaining={self.remaining:.1f}>"

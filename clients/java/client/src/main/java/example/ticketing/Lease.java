@@ -39,6 +39,7 @@ final class Lease {
   private boolean renews;
   private long renewAt;
   private long renewSeconds;
+  private long tickedAt = arrivedAt;
   private Extension renewal;
   /** Why the last extension failed, or null. */
   private String trouble;
@@ -134,6 +135,7 @@ final class Lease {
 
   void tick(long now) {
     refresh();
+    tickedAt = now;
     if (renews && renewal == null && now >= renewAt) {
       if (threadBound && !thread.isAlive()) {
         lose("thread " + thread.getName() + " exited without unlocking");
@@ -149,7 +151,9 @@ final class Lease {
   State refresh() {
     if (state.protects() && Clock.now() >= expires - margin) {
       String why = trouble == null && renews ? "no renewal was confirmed in time" : trouble;
-      if (renewal != null && !why.contains(engine.problem())) {
+      if (renews && Clock.now() - tickedAt >= options.leaseSeconds * SECOND / 4) {
+        why += "; no renewal could be attempted, because the process stalled";
+      } else if (renewal != null && !why.contains(engine.problem())) {
         why += "; " + engine.problem();
       }
       lose("its lease expired" + (why == null ? "" : ": " + why));
