@@ -15,7 +15,17 @@ import {
   RefusedError,
   UnsupportedError,
 } from "./errors.js";
-import { checkHold, checkKey, checkKeys, checkNames, checkSet, checkTerms, MAX_LEASE, type Terms } from "./inputs.js";
+import {
+  checkHold,
+  checkKey,
+  checkKeys,
+  checkName,
+  checkNames,
+  checkSet,
+  checkTerms,
+  MAX_LEASE,
+  type Terms,
+} from "./inputs.js";
 import { type KeyInfo, parseInfo } from "./inspect.js";
 import { checkNesting, checkWork, runAndRelease, runHold, runLead, type Work } from "./job.js";
 import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions } from "./options.js";
@@ -152,13 +162,14 @@ export class Client implements AsyncDisposable {
    * end then, and this program is a candidate again. `lead` returns what `work` returns while it leads.
    */
   async lead<T>(key: string, options: LeadOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
-    checkNames(options, ["leaseMs", "signal"]);
+    checkNames(options, ["leaseMs", "signal", "name"]);
     checkWork(work);
     const { leaseMs, signal } = options;
     const terms = {
       ...checkTerms({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }),
       leads: true,
       survives: true,
+      name: checkName(options.name),
     };
     const keys = checkKeys([key]);
     for (;;) {

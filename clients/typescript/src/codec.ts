@@ -58,6 +58,11 @@ export function helloFrame(clientId: Buffer, name: string): string {
   return releaseFrame(HELLO, clientId.toString("hex") + encodeText(name.replaceAll(" ", "\t")));
 }
 
+/** Return the same client's hello with another name. */
+export function renamed(hello: string, name: string): string {
+  return `${hello.slice(0, 1 + HELLO.length + 32)}${encodeText(name.replaceAll(" ", "\t"))}\n`;
+}
+
 export function acquireWithFrame(owner: string, wait: number, lease: number, holders: number, keys: string): string {
   return `Q${encodeWord(wait)}${String.fromCharCode(lease, holders >> 8, holders & 255)}${owner}${keys}\n`;
 }

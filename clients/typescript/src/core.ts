@@ -181,6 +181,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
     const lease = new Lease(call.key, call.token, call.lease, call.since);
     lease.received = now;
     lease.holders = call.holders;
+    lease.name = call.name;
     this.heldUntil = Math.max(this.heldUntil, lease.ends);
     try {
       if (now >= call.deadline && !call.survives) {

@@ -10,6 +10,7 @@ export const MAX_LONG_WAIT = 86_400_000;
 const MAX_SET = 16;
 export const MAX_LEASE = 250_000;
 const MAX_SLOTS = 64;
+const MAX_NAME = 96;
 /** The longest MAX_HOLD. */
 const MAX_KEEP = 87_600 * 3_600_000;
 
@@ -103,6 +104,8 @@ export interface Terms {
   holds: boolean;
   /** §8.4 */
   survives: boolean;
+  /** Of the holder. Empty: the client's. */
+  name: string;
 }
 
 /** Check the options of an acquire. */
@@ -137,14 +140,35 @@ export function checkTerms(options: WorkOptions, holds = false): Terms {
   }
   const holders = checkHolders(options);
   const survives = holds || options.longWaitMs !== undefined;
-  return { budget: budgetMs, wait, lease, extend, keep: keepMs, slots, leads: false, holders, holds, survives };
+  return {
+    budget: budgetMs,
+    wait,
+    lease,
+    extend,
+    keep: keepMs,
+    slots,
+    leads: false,
+    holders,
+    holds,
+    survives,
+    name: "",
+  };
 }
 
 /** Check the options of a hold (§8.1). */
 export function checkHold(options: HoldOptions = {}): Terms {
-  checkNames(options, ["waitMs", "leaseMs", "keepMs", "limit", "shared", "signal"]);
+  checkNames(options, ["waitMs", "leaseMs", "keepMs", "limit", "shared", "signal", "name"]);
   const { waitMs, leaseMs, keepMs, limit, shared, signal } = options;
-  return checkTerms({ waitMs, leaseMs, keepMs, limit, shared, signal, budgetMs: 0, extend: true }, true);
+  const terms = checkTerms({ waitMs, leaseMs, keepMs, limit, shared, signal, budgetMs: 0, extend: true }, true);
+  terms.name = checkName(options.name);
+  return terms;
+}
+
+export function checkName(name = ""): string {
+  if (typeof name === "string" && !/[\p{Cc}\p{Cs}]/u.test(name) && Buffer.byteLength(name) <= MAX_NAME) return name;
+  throw new InvalidInputError(
+    `name is ${JSON.stringify(name)}, must be 0..${MAX_NAME} bytes of UTF-8 without control characters`,
+  );
 }
 
 function checkHolders({ limit, shared = false, slots }: WorkOptions): number {

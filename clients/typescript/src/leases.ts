@@ -33,6 +33,7 @@ export abstract class Leases {
     const limit = seconds * SECOND > MAX_LEASE || this.level === 2 ? 3 * STORE_LIMIT : RELEASE_LIMIT;
     const call = new Call("extend", lease.token, lease.key, Math.min(lease.ends, now + limit));
     call.holders = lease.holders;
+    call.name = lease.name;
     call.needsExtensions ||= lease.holders > 1;
     call.seconds = seconds;
     call.began = now;

@@ -109,6 +109,8 @@ export class Link extends Connection {
   /** Since something was last received. */
   private pinged = false;
   private helloBy = Infinity;
+  /** Of the last hello (§7.11). Empty: the client's. */
+  private name = "";
   /** When sent, and for which calls, by key. */
   private readonly probes = new Map<string, { sent: number; calls: Call[] }>();
 
@@ -166,11 +168,19 @@ export class Link extends Connection {
         call.token = codec.encodeOwner(this.maxHold / SECOND);
         this.core.settle(call);
       } else {
+        if (call.name !== this.name && (call.kind === "acquire" || call.kind === "extend")) {
+          this.name = call.name;
+          this.out += this.hello;
+        }
         this.out += call.kind === "acquire" ? this.takeAcquire(call, now) : this.takeRepeatable(call, now);
         this.core.watch(call.overdue);
       }
     }
     this.core.changed.push(this);
+  }
+
+  private get hello(): string {
+    return this.name ? codec.renamed(this.core.hello, this.name) : this.core.hello;
   }
 
   /** Note the call as sent, and return its frame. */
@@ -296,7 +306,7 @@ export class Link extends Connection {
     if (this.level < 2 || now < call.overdue || now >= call.deadline || this.heard < call.checked) return;
     call.checked = now;
     call.overdue = Math.min(call.deadline, now + (REPEAT_AFTER / 2) * 2 ** call.repeats);
-    if (!this.pinged) this.write(this.core.hello);
+    if (!this.pinged) this.write(this.hello);
     this.pinged = true;
   }
 

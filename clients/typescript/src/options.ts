@@ -63,6 +63,8 @@ export interface HoldOptions extends Pick<WorkOptions, "shared" | "keepMs"> {
   leaseMs?: number | undefined;
   /** Make the key a semaphore of 1 to 65534 holders. Among holders with different limits, the smallest applies. */
   limit?: number | undefined;
+  /** Shows operators who holds this lock, instead of the client's name: up to 96 bytes. */
+  name?: string | undefined;
   /** Ends the waiting, or aborts `ticket.signal`. The key stays locked until the work returns. */
   signal?: AbortSignal | undefined;
 }
@@ -70,6 +72,8 @@ export interface HoldOptions extends Pick<WorkOptions, "shared" | "keepMs"> {
 export interface LeadOptions {
   /** How long there may be no leader after one has died. Without the server's MAX_HOLD, also how long each lead lasts. */
   leaseMs?: number | undefined;
+  /** Shows operators who holds this lock, instead of the client's name: up to 96 bytes. */
+  name?: string | undefined;
   /** Ends the candidacy. A leader resigns: `ticket.signal` is aborted, and the key stays locked until the work returns. */
   signal?: AbortSignal | undefined;
 }

@@ -5,12 +5,10 @@ import { basename } from "node:path";
 import { type ConnectionOptions, createSecureContext } from "node:tls";
 
 import { helloFrame } from "./codec.js";
-import { InvalidInputError } from "./errors.js";
-import { parseAddress } from "./inputs.js";
+import { checkName, parseAddress } from "./inputs.js";
 import type { ClientOptions } from "./options.js";
 
 const BOM = "\xef\xbb\xbf";
-const MAX_NAME = 96;
 
 export function readAddresses(given: string | readonly string[]): string[] {
   const all = (typeof given === "string" ? [given] : [...(given ?? [])])
@@ -69,11 +67,7 @@ export function readTls(tls: ClientOptions["tls"]): ConnectionOptions | undefine
 
 /** Return the hello of a new client. */
 export function newHello(name = ""): string {
-  if (typeof name !== "string" || /[\p{Cc}\p{Cs}]/u.test(name) || Buffer.byteLength(name) > MAX_NAME) {
-    throw new InvalidInputError(
-      `name is ${JSON.stringify(name)}, must be 0..${MAX_NAME} bytes of UTF-8 without control characters`,
-    );
-  }
+  checkName(name);
   const clip = (text: string) =>
     Buffer.from(text)
       .toString("utf8", 0, 40)

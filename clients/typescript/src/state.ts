@@ -40,6 +40,8 @@ export class Call {
   error: TicketingError | undefined;
   /** The limit of an acquire, also in its extensions. */
   holders = 1;
+  /** The holder's name in an acquire and its extensions. Empty: the client's. */
+  name = "";
   /** Only a server that has answered H can execute it. */
   needsExtensions: boolean;
   /** While it is queued, it keeps the process alive until then. */
@@ -117,6 +119,8 @@ export class Call {
 export class Lease {
   /** The limit of its acquire. */
   holders = 1;
+  /** The name of its acquire. */
+  name = "";
   /** It ends then at the earliest. */
   ends: number;
   /** It is extended up to this time. */

@@ -50,6 +50,8 @@ export class Wait {
     call.began = deadline - (terms.wait * SECOND || IMMEDIATE_LIMIT);
     call.survives = terms.survives && terms.slots === 0;
     call.mixes = terms.holds;
+    call.name = terms.name;
+    call.needsExtensions ||= terms.name !== "";
     call.job = terms.holds || terms.leads;
     call.repeated = repeated;
     return call;

@@ -17,7 +17,7 @@ from ._inspect import KeyInfo, parse_info
 from ._process import BaseClient
 from ._state import RELEASE_LIMIT, Lease, State
 from ._steps import Terms, acquire, back_off
-from ._terms import check_keys, check_set, hold_terms, make_terms
+from ._terms import check_keys, check_set, hold_terms, lead_terms, make_terms
 from ._ticket import (
     BaseTicket,
     Tickets,
@@ -59,17 +59,18 @@ class AsyncClient(BaseClient[AsyncRunner]):
         limit: int | None = None,
         shared: bool = False,
         keep: Duration = 0,
+        name: str | None = None,
     ) -> AsyncLock:
         """Hold a key, or a set of up to 16 keys, for as long as an ``async with`` block runs.
 
         It waits for up to `wait` (24 h at most), also through a failover or a restart, and then extends the lease
         until the block ends. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this
         process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key
-        stays locked after success until so long after its grant.
+        stays locked after success until so long after its grant. `name` replaces the client's for this lock.
 
         If the lock is lost, the task is cancelled, and the block raises `LeaseExpiredError`.
         """
-        return AsyncLock(self, *hold_terms(key, wait, lease, keep, limit, shared))
+        return AsyncLock(self, *hold_terms(key, wait, lease, keep, limit, shared, name))
 
     async def inspect(self, key: str) -> KeyInfo:
         """Return who holds a key, and how many wait for it. An older server raises `UnsupportedError`."""
@@ -183,7 +184,12 @@ class AsyncClient(BaseClient[AsyncRunner]):
         return (await self._acquire(check_keys([key], slots), terms))[0]
 
     async def lead(
-        self, key: str, work: Callable[[AsyncTicket], Awaitable[_Result]], *, lease: Duration = 30
+        self,
+        key: str,
+        work: Callable[[AsyncTicket], Awaitable[_Result]],
+        *,
+        lease: Duration = 30,
+        name: str | None = None,
     ) -> _Result:
         """Run `work` while this program leads: of all that call this with the same key, one does.
 
@@ -191,7 +197,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
         is a candidate again. `lead` returns what `work` returns. The lease is how long there may be no leader after one
         has died. Without the server's MAX_HOLD, it is also how long each lead lasts.
         """
-        terms, keys = make_terms(0, 255, lease, extend=True, leads=True), check_keys([key])
+        terms, keys = lead_terms(lease, name), check_keys([key])
         check_work(work)
         while True:
             lock, done = AsyncLock(self, keys, terms), False

@@ -56,6 +56,11 @@ def hello_frame(client_id: bytes, name: str) -> bytes:
     return release_frame(HELLO, (client_id.hex() + name.replace(" ", "\t")).encode())
 
 
+def renamed(hello: bytes, name: str) -> bytes:
+    """Return the same client's hello with another name."""
+    return hello_frame(bytes.fromhex(hello[9:41].decode()), name)
+
+
 def acquire_with_frame(owner: int, wait: int, lease: int, holders: int, keys: bytes) -> bytes:
     return _acquire_with(b"Q", wait, lease, holders, owner) + keys + b"\n"
 

@@ -86,13 +86,13 @@ class Core(Endings):
     # Calls
 
     def acquire(
-        self, key: bytes, immediate: bool, lease: int, deadline: int, holders: int = 1, long: bool = False
+        self, key: bytes, immediate: bool, lease: int, deadline: int, holders: int = 1, extended: bool = False
     ) -> Call:
         self.check_open()
         self._owner += 1
         call = Call(Kind.ACQUIRE, self._owner, key, deadline)
         call.lease, call.immediate, call.holders = lease, immediate, holders
-        call.needs_extensions |= holders > 1 or long or self._named
+        call.needs_extensions |= holders > 1 or extended or self._named
         self._submit(call)
         return call
 
@@ -172,7 +172,7 @@ class Core(Endings):
         if call.error is not None:
             raise call.error
         lease = Lease(call.key, call.token, call.lease, call.since)
-        lease.received, lease.holders = now, call.holders
+        lease.received, lease.holders, lease.name = now, call.holders, call.name
         self._held_until = max(self._held_until, lease.ends)
         try:
             if now >= call.deadline and not call.survives:

@@ -36,7 +36,7 @@ class Leases(ABC):
         """Return a call that has the lease end so many seconds from now."""
         limit = 3 * STORE_LIMIT if seconds > MAX_LEASE or self.level == 2 else RELEASE_LIMIT
         call = Call(Kind.EXTEND, lease.token, lease.key, min(lease.ends, now + limit))
-        call.seconds, call.holders, call.began = seconds, lease.holders, now
+        call.seconds, call.holders, call.name, call.began = seconds, lease.holders, lease.name, now
         call.needs_extensions |= lease.holders > 1
         return call
 

@@ -113,6 +113,7 @@ class Link:
     _retired = False  # it takes no more calls
     _max_hold = 0  # as H has said
     _user = ""  # likewise
+    _name = ""  # of the last hello; empty: the client's
     _hello_by = NEVER
     _nudge_at = NEVER
     _tls: Tls | None = None
@@ -246,6 +247,8 @@ class Link:
             self._core.watch(self._look_at)
         self.acquires[call.id] = call
         self._core.watch(call.overdue)
+        if call.name != self._name:
+            self._rename(call.name)
         self._out.append(acquire_request(call, wait, self.level, now))
 
     def _checks_by_ping(self, call: Call) -> bool:
@@ -260,7 +263,18 @@ class Link:
         call.racing = call.kind is Kind.EXTEND and call.extends is None and self._core.races(call, self)
         self._core.watch(call.overdue)
         self.releases.setdefault(call.slot, []).append(call)
+        if call.name != self._name and call.kind is Kind.EXTEND:
+            self._rename(call.name)
         self._out.append(repeatable_request(call, self.level))
+
+    def _rename(self, name: str) -> None:
+        """Give the acquires and extensions that follow this name (§7.11)."""
+        self._name = name
+        self._out.append(self._hello)
+
+    @property
+    def _hello(self) -> bytes:
+        return codec.renamed(self._core.hello, self._name) if self._name else self._core.hello
 
     def abandon(self, call: Call, now: int) -> None:
         """The caller has left. A grant that still comes is released (§2.7)."""
@@ -348,7 +362,7 @@ class Link:
             call.checked, call.overdue = now, min(call.deadline, now + (_REPEAT_AFTER // 2 << call.repeats))
             if not self._pinged:
                 self._pinged = True
-                self._write(self._core.hello)
+                self._write(self._hello)
 
     def _look(self, now: int) -> None:
         """Look whether something has come. If not for a while, send a probe, and act if that is in vain too."""

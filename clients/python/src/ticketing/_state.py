@@ -53,6 +53,7 @@ class Call:
     settled = False
     error: TicketingError | None = None  # settled without success
     holders = 1  # the limit of an acquire, also in its extensions
+    name = ""  # of the holder, likewise; empty: the client's
     began = 0  # when its caller began to wait
     path = ("", 0)  # address and channel of an acquire that was sent, also in its cancellation
     answer = b""  # of an inspect
@@ -111,6 +112,7 @@ class Lease:
     done = False  # a keep may have succeeded, so a leader's work is not repeated
     limit = 0  # it is extended up to this time
     holders = 1  # the limit of its acquire
+    name = ""  # likewise
     margin = 0  # ends is so much earlier than the server's lease
     due = NEVER  # when it is to be extended, or released
     releases = False  # it is released then

@@ -50,6 +50,7 @@ class Terms:
     holders: int = 1
     holds: bool = False
     survives: bool = False  # §8.4
+    name: str = ""  # of the holder; empty: the client's
 
     def deadline(self, now: int) -> int:
         """Return when a call that begins now ends. It is one for all that the call does (§2.1)."""
@@ -191,8 +192,8 @@ def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitT
 
 def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Call:
     began, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
-    call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long)
-    call.began, call.job = began, terms.leads or terms.holds
+    call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long or bool(terms.name))
+    call.began, call.job, call.name = began, terms.leads or terms.holds, terms.name
     return call
 
 

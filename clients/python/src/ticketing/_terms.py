@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import lru_cache
 
 from ._errors import (
@@ -23,6 +24,7 @@ from ._inputs import (
     check_holders,
     check_keep,
     check_key,
+    check_name,
     check_slots,
 )
 from ._steps import Terms
@@ -90,7 +92,13 @@ _remembered_hold = lru_cache(maxsize=64, typed=True)(_hold)  # most programs giv
 
 
 def hold_terms(
-    key: str | Iterable[str], wait: Duration, lease: Duration, keep: Duration, limit: int | None, shared: bool
+    key: str | Iterable[str],
+    wait: Duration,
+    lease: Duration,
+    keep: Duration,
+    limit: int | None,
+    shared: bool,
+    name: str | None = None,
 ) -> tuple[list[bytes], Terms]:
     """Check the arguments of a hold (§8.1)."""
     keys = [check_key(key)] if isinstance(key, (str, bytes)) or not isinstance(key, Iterable) else check_set(key)
@@ -101,7 +109,12 @@ def hold_terms(
     terms = terms or _hold(wait, lease, keep, limit, shared)
     if terms.holders > 1 and b" " in keys[0]:
         raise InvalidInputError("a key set is exclusive: it cannot have limit or shared")
-    return keys, terms
+    return keys, terms if name is None else replace(terms, name=check_name(name))
+
+
+def lead_terms(lease: Duration, name: str | None) -> Terms:
+    terms = make_terms(0, 255, lease, extend=True, leads=True)
+    return terms if name is None else replace(terms, name=check_name(name))
 
 
 def check_keys(keys: Iterable[str], slots: int = 0) -> list[bytes]:

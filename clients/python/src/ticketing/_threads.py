@@ -18,7 +18,7 @@ from ._process import BaseClient
 from ._runner import Runner
 from ._state import RELEASE_LIMIT, Lease
 from ._steps import Terms, acquire, back_off, give_back
-from ._terms import check_keys, check_set, hold_terms, make_terms
+from ._terms import check_keys, check_set, hold_terms, lead_terms, make_terms
 from ._ticket import (
     BaseTicket,
     Tickets,
@@ -64,18 +64,19 @@ class Client(BaseClient[Runner]):
         shared: bool = False,
         keep: Duration = 0,
         on_lost: Callable[[], object] | None = None,
+        name: str | None = None,
     ) -> Lock:
         """Hold a key, or a set of up to 16 keys, for as long as a ``with`` block runs.
 
         It waits for up to `wait` (24 h at most), also through a failover or a restart, and then extends the lease
         until the block ends. That needs the server's MAX_HOLD. `lease` is how long the key stays locked if this
         process dies. `limit=n` makes the key a semaphore, and `shared` takes it as a reader. With `keep`, the key
-        stays locked after success until so long after its grant.
+        stays locked after success until so long after its grant. `name` replaces the client's for this lock.
 
         If the lock is lost, ``on_lost()`` is called on another thread, and must stop the work. The block raises
         `LeaseExpiredError` when it ends.
         """
-        return Lock(self, *hold_terms(key, wait, lease, keep, limit, shared), _check_on_lost(on_lost))
+        return Lock(self, *hold_terms(key, wait, lease, keep, limit, shared, name), _check_on_lost(on_lost))
 
     def inspect(self, key: str) -> KeyInfo:
         """Return who holds a key, and how many wait for it. An older server raises `UnsupportedError`."""
@@ -195,6 +196,7 @@ class Client(BaseClient[Runner]):
         *,
         lease: Duration = 30,
         on_lost: Callable[[], object] | None = None,
+        name: str | None = None,
     ) -> _Result:
         """Run `work` while this program leads: of all that call this with the same key, one does.
 
@@ -204,7 +206,7 @@ class Client(BaseClient[Runner]):
 
         Work that blocks needs `on_lost`, which is called on another thread to stop it. MAX_HOLD ends every lead.
         """
-        terms, keys = make_terms(0, 255, lease, extend=True, leads=True), check_keys([key])
+        terms, keys = lead_terms(lease, name), check_keys([key])
         _check_on_lost(on_lost)
         if inspect.iscoroutinefunction(work) or inspect.isasyncgenfunction(work):
             raise InvalidInputError(_ASYNC_WORK)

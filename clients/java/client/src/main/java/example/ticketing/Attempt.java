@@ -42,6 +42,11 @@ final class Attempt extends Call {
   }
 
   @Override
+  String name() {
+    return wait.options.name;
+  }
+
+  @Override
   boolean isUrgent() {
     return wait.survives && wait.nanos == 0;
   }
@@ -60,7 +65,7 @@ final class Attempt extends Call {
       }
     }
     if (options.limit > 1 || keys.contains(" ") || wait.nanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND
-        || wait.engine.settings.name() != null) {
+        || wait.engine.settings.name() != null || !options.name.isEmpty()) {
       require(server, 1, "a limit, a read lock, a set, a wait above 255 s or a holder name");
     }
   }

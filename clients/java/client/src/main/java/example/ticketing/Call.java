@@ -46,6 +46,11 @@ class Call {
     return Wire.request(kind, id, keys);
   }
 
+  /** The holder name that the request must carry: empty for the client's, or null if it carries none. */
+  String name() {
+    return null;
+  }
+
   /** Whether the reply should come at once, so that silence justifies another connection. */
   boolean isUrgent() {
     return true;

@@ -44,6 +44,7 @@ final class Engine {
   /** Callers that close waits for: they may have to return a grant, or they release or keep a ticket. */
   final AtomicInteger finishing = new AtomicInteger();
 
+  private final String clientId;
   private final ReentrantLock lock = new ReentrantLock();
   private final CountDownLatch closing = new CountDownLatch(1);
   private final AtomicLong ids = new AtomicLong();
@@ -66,7 +67,8 @@ final class Engine {
     this.settings = settings;
     byte[] id = new byte[16];
     new SecureRandom().nextBytes(id);
-    hello = Wire.hello(HexFormat.of().formatHex(id), settings.holderName());
+    clientId = HexFormat.of().formatHex(id);
+    hello = Wire.hello(clientId, settings.holderName());
     connector = new Connector(this, settings);
     timer.setRemoveOnCancelPolicy(true);
   }
@@ -87,6 +89,11 @@ final class Engine {
     } finally {
       lock.unlock();
     }
+  }
+
+  /** An empty name means the client's. */
+  byte[] hello(String name) {
+    return name.isEmpty() ? hello : Wire.hello(clientId, name);
   }
 
   long nextId() {

@@ -50,6 +50,11 @@ final class Extension extends Call {
   }
 
   @Override
+  String name() {
+    return lease.options.name;
+  }
+
+  @Override
   long patience() {
     return seconds > Wire.MAX_LEASE_SECONDS ? TIMEOUT : SECOND;
   }

@@ -9,7 +9,7 @@ import java.util.Objects;
 public final class Options {
   private static final long UNSET = -1;
   private static final long DEFAULT_WAIT = 30 * SECOND;
-  private static final Options DEFAULTS = new Options(UNSET, false, 30, 1, 0, false, null);
+  private static final Options DEFAULTS = new Options(UNSET, false, 30, 1, 0, false, null, "");
 
   final boolean longWait;
   final int leaseSeconds;
@@ -17,10 +17,12 @@ public final class Options {
   final long keepNanos;
   final boolean autoExtend;
   final Runnable onLost;
+  /** The holder's name. Empty means the client's. */
+  final String name;
   private final long wait;
 
-  private Options(
-      long wait, boolean longWait, int leaseSeconds, int limit, long keepNanos, boolean autoExtend, Runnable onLost) {
+  private Options(long wait, boolean longWait, int leaseSeconds, int limit, long keepNanos, boolean autoExtend,
+      Runnable onLost, String name) {
     this.wait = wait;
     this.longWait = longWait;
     this.leaseSeconds = leaseSeconds;
@@ -28,6 +30,7 @@ public final class Options {
     this.keepNanos = keepNanos;
     this.autoExtend = autoExtend;
     this.onLost = onLost;
+    this.name = name;
   }
 
   /** An exclusive lock, with a wait and a lease of 30 s. */
@@ -51,7 +54,7 @@ public final class Options {
       throw new IllegalArgumentException("lease is " + time + ", must be 1..250 s; hold extends it for longer work");
     }
     int seconds = (int) Clock.roundUp(time.toNanos(), SECOND);
-    return new Options(wait, longWait, seconds, limit, keepNanos, autoExtend, onLost);
+    return new Options(wait, longWait, seconds, limit, keepNanos, autoExtend, onLost, name);
   }
 
   /** A semaphore with 1..65534 holders. */
@@ -69,17 +72,23 @@ public final class Options {
 
   /** Leaves the key locked until this long after the grant. The default wait is then at most a third of it. */
   public Options keep(Duration time) {
-    return new Options(wait, longWait, leaseSeconds, limit, holdNanos("keep", time), autoExtend, onLost);
+    return new Options(wait, longWait, leaseSeconds, limit, holdNanos("keep", time), autoExtend, onLost, name);
   }
 
   /** For acquire: extends the lease until the release, as hold does. */
   public Options autoExtend() {
-    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, true, onLost);
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, true, onLost, name);
   }
 
   /** Runs on a new thread if the lock is lost, and should stop the work. It replaces the logged warning. */
   public Options onLost(Runnable callback) {
-    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, Objects.requireNonNull(callback));
+    Objects.requireNonNull(callback);
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, callback, name);
+  }
+
+  /** The holder name that operators and inspect see for this lock, instead of the client's. */
+  public Options name(String holder) {
+    return new Options(wait, longWait, leaseSeconds, limit, keepNanos, autoExtend, onLost, Settings.checkName(holder));
   }
 
   long waitNanos() {
@@ -102,13 +111,13 @@ public final class Options {
 
   private Options withWait(Duration time, boolean survives) {
     long nanos = nanos("wait", time, Wire.MAX_WAIT_SECONDS, "; lead and FencedLock.lock wait without a limit");
-    return new Options(nanos, survives, leaseSeconds, limit, keepNanos, autoExtend, onLost);
+    return new Options(nanos, survives, leaseSeconds, limit, keepNanos, autoExtend, onLost, name);
   }
 
   private Options withLimit(int holders) {
     if (limit > 1 && (limit == Wire.SHARED) != (holders == Wire.SHARED)) {
       throw new IllegalArgumentException("limit and shared exclude each other");
     }
-    return new Options(wait, longWait, leaseSeconds, holders, keepNanos, autoExtend, onLost);
+    return new Options(wait, longWait, leaseSeconds, holders, keepNanos, autoExtend, onLost, name);
   }
 }

@@ -32,6 +32,8 @@ final class Session {
   /** The silence at which a ping was sent, or 0. */
   private long pingedAt;
   private long lingered;
+  /** The name of the last hello (§7.11). Empty means the client's. */
+  private String name = "";
   private boolean urgent;
   private boolean hasWaiters;
   private boolean closed;
@@ -80,7 +82,12 @@ final class Session {
 
   void send(Call call, long now) {
     try {
-      outbox.add(call.encode(connection, now));
+      byte[] frame = call.encode(connection, now);
+      if (call.name() != null && !call.name().equals(name)) {
+        name = call.name();
+        outbox.add(engine.hello(name));
+      }
+      outbox.add(frame);
     } catch (UnsupportedException e) {
       call.refuse(e, call.copies);
       return;
@@ -115,7 +122,7 @@ final class Session {
       close("silent", true); // no caller would lose a place in a queue
     } else if (pingedAt == 0 && silence >= (urgent ? SECOND / 2 : inCluster() ? SECOND : HUNG / 2)) {
       pingedAt = silence;
-      outbox.add(engine.hello);
+      outbox.add(engine.hello(name));
       outbox.flushSoon();
     }
   }
