@@ -31,7 +31,7 @@ type request struct {
 	Extend bool     `json:"extend,omitempty"`
 
 	// With the protocol extensions. An acquire with keys is one of a set.
-	Name     string  `json:"name,omitempty"` // open
+	Name     string  `json:"name,omitempty"` // open, hold, job
 	Limit    *int    `json:"limit,omitempty"`
 	Shared   bool    `json:"shared,omitempty"`
 	LongWait seconds `json:"long_wait,omitempty"`
@@ -66,6 +66,7 @@ type report struct {
 	// of open
 	Jobs        bool     `json:"jobs"` // the driver has the requests job and step
 	Differences []string `json:"differences"`
+	HoldNames   bool     `json:"hold_names"` // hold and lead take a name
 
 	// of the step look
 	Run  int  `json:"run"` // of the work, from 1

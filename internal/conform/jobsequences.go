@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"ticketing.example/client/scripted"
@@ -44,8 +45,7 @@ func (j *job) happen(e event) {
 	case cancellation:
 		j.r.cancel(j.call)
 	case renewalNotHeld:
-		j.answer(renewal, scripted.Freed())
-		j.awaitSent(renewal)
+		j.free()
 	case expiry:
 		j.expire()
 	default:
@@ -62,6 +62,19 @@ func (j *job) happen(e event) {
 	}
 	j.model = next
 	j.look()
+}
+
+// free answers a renewal with N, a little late, and waits until the client has taken note. Work that was
+// cancelled before may see no change, so a reply behind the N proves that it was read.
+func (j *job) free() {
+	var answered atomic.Bool
+	note := scripted.Func(func(*scripted.Conn, scripted.Frame) { answered.Store(true) })
+	j.answer(renewal, scripted.After(100*time.Millisecond, scripted.Then(scripted.Freed(), note)))
+	j.r.until("a renewal is answered", answered.Load)
+	if !j.held() {
+		j.r.ask(request{Do: "inspect", Key: new("k")}, "inspect").want(done)
+	}
+	j.r.until("the ticket is no longer held", func() bool { return !j.step(request{Step: stepLook}).Held })
 }
 
 // expire refuses renewals until the ticket must have expired. The server's lease lasts a moment longer, so it

@@ -94,6 +94,9 @@ var planted = []struct{ mistake, file, right, wrong, found string }{
 	{"a probe that is answered after a grant renews its lease", library + "/_link.py",
 		"if call.id not in self.acquires:", "if False:",
 		"a probe that is answered after a grant says nothing about that grant"},
+	{"renewals start only after 1 s", library + "/_runner.py",
+		"_NAP = 0.05", "_NAP = 1",
+		"the shortest lease is renewed in time"},
 }
 
 func TestPlantedMistakesAreFound(t *testing.T) {
@@ -146,6 +149,9 @@ func plant(t *testing.T, program, file, right, wrong string) (argv []string) {
 			t.Fatal(err)
 		}
 		argv = []string{"env", "PYTHONPATH=" + dir, program, driver, "asyncio"}
+		if filepath.Base(file) == "_runner.py" {
+			argv[len(argv)-1] = "threads"
+		}
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -44,7 +44,7 @@ Report = dict[str, Any]
 
 REASONS: dict[type, str] = {WaitTimeoutError: "timeout", BusyError: "busy", NotHeldError: "not_held"}
 CLASSES = {NotGrantedError: "not_granted", NotExecutedError: "not_executed", IndeterminateError: "indeterminate"}
-OPENED = {"result": "ok", "extensions": True, "level": 2, "jobs": True}
+OPENED = {"result": "ok", "extensions": True, "level": 2, "jobs": True, "hold_names": True}
 
 
 class WorkError(Exception):
@@ -77,7 +77,7 @@ def settings(request: Request) -> dict[str, Any]:
 def terms(request: Request) -> dict[str, Any]:
     return {
         name: request[name]
-        for name in ("wait", "lease", "budget", "extend", "keep", "limit", "shared", "long_wait")
+        for name in ("wait", "lease", "budget", "extend", "keep", "limit", "shared", "long_wait", "name")
         if name in request
     }
 
@@ -162,7 +162,7 @@ class AsyncDriver:
 
         try:
             if request["form"] == "lead":
-                await self.client.lead(request["keys"][0], work, lease=request["lease"])
+                await self.client.lead(request["keys"][0], work, lease=request["lease"], name=request.get("name"))
             elif request["form"] == "lock":
                 async with self.client.lock(request["keys"][0], budget=0, extend=True, **terms(request)) as ticket:
                     await work(ticket)
@@ -279,7 +279,9 @@ class ThreadDriver:
 
         try:
             if request["form"] == "lead":
-                self.client.lead(request["keys"][0], work, lease=request["lease"], on_lost=on_lost)
+                self.client.lead(
+                    request["keys"][0], work, lease=request["lease"], on_lost=on_lost, name=request.get("name")
+                )
             elif request["form"] == "lock":
                 with self.client.lock(request["keys"][0], budget=0, extend=True, **terms(request)) as ticket:
                     work(ticket)

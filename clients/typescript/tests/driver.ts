@@ -56,6 +56,7 @@ interface Report {
   token?: string;
   message?: string;
   jobs?: boolean;
+  hold_names?: boolean;
   differences?: string[];
   run?: number;
   held?: boolean;
@@ -108,6 +109,7 @@ async function control(request: Request): Promise<Report> {
     extensions: true,
     level: 2,
     jobs: true,
+    hold_names: true,
     differences: ["repeats_released_lead", "cancel_ends_held"],
   };
 }
@@ -138,7 +140,11 @@ function hold(request: Request): Promise<Report> {
         });
         begun({ result: "granted", token: String(ticket.token) });
       });
-    const outcome: Promise<Report> = client.hold(request.keys!, { waitMs, leaseMs, keepMs, limit, shared }, work);
+    const outcome: Promise<Report> = client.hold(
+      request.keys!,
+      { waitMs, leaseMs, keepMs, limit, shared, name: request.name },
+      work,
+    );
     outcome.catch(refused);
   });
 }
@@ -172,10 +178,12 @@ async function job(request: Request): Promise<Report> {
     }
   };
   const { waitMs, leaseMs, keepMs, limit, shared } = terms(request);
+  const { name } = request;
   const [key, options] = [request.keys![0]!, { leaseMs, signal: cancel.signal }];
   try {
-    if (request.form === "hold") await client.hold(request.keys!, { ...options, waitMs, keepMs, limit, shared }, work);
-    if (request.form === "lead") await client.lead(key, options, work);
+    if (request.form === "hold")
+      await client.hold(request.keys!, { ...options, waitMs, keepMs, limit, shared, name }, work);
+    if (request.form === "lead") await client.lead(key, { ...options, name }, work);
     if (request.form === "lock") await client.lock(key, { ...options, budgetMs: 0, extend: true }, work);
     return { result: "ok" };
   } catch (error) {

@@ -58,6 +58,7 @@ type report struct {
 	Waiters     int      `json:"waiters,omitempty"`
 	Jobs        bool     `json:"jobs,omitempty"`
 	Differences []string `json:"differences,omitempty"`
+	HoldNames   bool     `json:"hold_names,omitempty"`
 	Run         int      `json:"run,omitempty"`
 	Held        bool     `json:"held,omitempty"`
 	Told        int      `json:"told,omitempty"`
@@ -135,7 +136,7 @@ func (d *driver) control(q *request) report {
 			return report{Result: "not_executed", Message: err.Error()}
 		}
 		d.client = c
-		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, Differences: differences}
+		return report{Result: "ok", Extensions: true, Level: 2, Jobs: true, HoldNames: true, Differences: differences}
 	case "close":
 		d.client.Close()
 	case "cancel":
@@ -240,6 +241,9 @@ func (q *request) options() []client.Option {
 	}
 	if q.Limit != nil {
 		options = append(options, client.Limit(*q.Limit))
+	}
+	if q.Name != "" {
+		options = append(options, client.Name(q.Name))
 	}
 	if q.Shared {
 		options = append(options, client.Shared())

@@ -81,7 +81,8 @@ public final class Driver {
     switch (text(q, "do")) {
       case "open" -> {
         open(q);
-        return Map.of("extensions", true, "level", 2, "min_level", 1, "jobs", true, "differences", DIFFERENCES);
+        return Map.of("extensions", true, "level", 2, "min_level", 1, "jobs", true, "hold_names", true,
+            "differences", DIFFERENCES);
       }
       case "acquire" -> {
         return granted(id, client.acquire(keys, time(q, "budget"), options(q)));
@@ -148,6 +149,7 @@ public final class Driver {
         case "lease" -> options.lease(time(q, field));
         case "keep" -> options.keep(time(q, field));
         case "limit" -> options.limit(q.get(field).getAsInt());
+        case "name" -> options.name(text(q, field));
         case "shared" -> options.shared();
         case "extend" -> options.autoExtend();
         default -> options;
