@@ -24,9 +24,9 @@ run() {
 	! grep 'the driver does not support jobs' "$log" || exit 1
 }
 
-# failover DRIVER ARG...: kills the leader of a cluster while the client works, and makes DNS fail.
+# failover DRIVER ARG...: kills the leader of a cluster while the client works, makes DNS fail, and tries CA files.
 failover() {
-	CONFORM_DRIVER=$(printf '%s\n' "$@") run failover go test -C "$root" -count=1 -vet=off -run 'TestLeaderIsKilled|TestDNSOutage' ./internal/conform
+	CONFORM_DRIVER=$(printf '%s\n' "$@") run failover go test -C "$root" -count=1 -vet=off -run 'TestLeaderIsKilled|TestDNSOutage|TestCAFiles' ./internal/conform
 }
 
 client=$1

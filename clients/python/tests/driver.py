@@ -10,7 +10,6 @@ import asyncio
 import itertools
 import json
 import logging
-import ssl
 import sys
 import threading
 import time
@@ -69,9 +68,8 @@ def failed(error: TicketingError) -> Report:
 
 
 def settings(request: Request) -> dict[str, Any]:
-    tls = ssl.create_default_context(cafile=request["ca"]) if "ca" in request else None
     secret = Path(request["secret_file"]) if "secret_file" in request else request.get("secret")
-    return {"secret": secret, "tls": tls, "name": request.get("name")}
+    return {"secret": secret, "tls": request.get("ca"), "name": request.get("name")}
 
 
 def terms(request: Request) -> dict[str, Any]:

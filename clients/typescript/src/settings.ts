@@ -54,14 +54,21 @@ export function readSecret(secret: unknown): Buffer[] {
 
 function readPem<T>(value: T): T {
   if (Array.isArray(value)) return value.map(readPem) as T;
-  return isFile(value) && value.length > 0 ? (`${decode(value).replaceAll(BOM, "")}\n` as T) : value;
+  if (!isFile(value) || value.length === 0) return value;
+  return `${decode(value).replaceAll(BOM, "").replaceAll("----------BEGIN", "-----\n-----BEGIN")}\n` as T;
+}
+
+/** The command skips a damaged block. Node would ignore the rest of the file. */
+function splitPem(ca: ConnectionOptions["ca"]): ConnectionOptions["ca"] {
+  const split = (file: string | Buffer) => (typeof file === "string" ? file.split(/(?<=\n)(?=-----BEGIN)/) : [file]);
+  return ca && [ca].flat().flatMap<string | Buffer>(split);
 }
 
 /** It throws if a certificate or a key is wrong. Later, no caller could catch that. */
 export function readTls(tls: ClientOptions["tls"]): ConnectionOptions | undefined {
   if (!tls) return undefined;
   const options = typeof tls === "object" ? tls : {};
-  const files = { ca: readPem(options.ca), cert: readPem(options.cert), key: readPem(options.key) };
+  const files = { ca: splitPem(readPem(options.ca)), cert: readPem(options.cert), key: readPem(options.key) };
   return { ...options, secureContext: options.secureContext ?? createSecureContext({ ...options, ...files }) };
 }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 import ssl
 import sys
@@ -63,16 +64,27 @@ def _read_addresses(given: Iterable[Addresses]) -> list[str]:
     return addresses
 
 
+def _is_certificate(block: str) -> bool:
+    """The command skips a damaged block. OpenSSL would refuse the whole file."""
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=block)
+    except (ssl.SSLError, ValueError):
+        return False
+    return True
+
+
 def _read_tls(tls: TlsSetting) -> ssl.SSLContext | None:
     if not tls:
         return None
     if tls is True:
         return ssl.create_default_context()
     if isinstance(tls, (str, os.PathLike)):
-        pem = decode_text(Path(tls).read_bytes()).decode("ascii", "ignore")
+        text = decode_text(Path(tls).read_bytes()).decode(errors="replace").replace("\ufeff", "\n")
+        pem = text.replace("----------BEGIN", "-----\n-----BEGIN").encode("ascii", "replace").decode()
         if "-----BEGIN" not in pem:  # without any, the CAs of the system would be trusted
             raise ValueError(f"tls: {os.fspath(tls)!r} has no certificate in PEM")
-        return ssl.create_default_context(cadata=pem)
+        blocks = filter(_is_certificate, re.split("(?m)^(?=-----BEGIN)", pem))
+        return ssl.create_default_context(cadata="".join(blocks) or pem)
     if not hasattr(tls, "wrap_bio"):
         raise TypeError(f"tls is a {type(tls).__name__}, must be True, the path of a CA file or an SSLContext")
     return tls

@@ -1,27 +1,29 @@
 package example.ticketing;
 
-import static java.nio.charset.StandardCharsets.ISO_8859_1;
-
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
+import java.security.InvalidKeyException;
 import java.security.KeyFactory;
 import java.security.KeyStore;
 import java.security.PrivateKey;
 import java.security.PublicKey;
+import java.security.Security;
 import java.security.Signature;
+import java.security.SignatureException;
 import java.security.cert.Certificate;
+import java.security.cert.CertificateException;
 import java.security.cert.CertificateFactory;
+import java.security.spec.InvalidKeySpecException;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Base64;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
-import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
@@ -31,9 +33,14 @@ import javax.net.ssl.TrustManagerFactory;
 /** Reads certificate and key files, however an editor has saved or joined them. */
 final class Pem {
   private static final Map<String, String> SIGNATURES = Map.of("EC", "SHA256withECDSA", "RSA", "SHA256withRSA");
+  private static final int DER_SEQUENCE = 0x30;
   private static final char[] NO_PASSWORD = {};
 
   private Pem() {}
+
+  private interface Parser {
+    Collection<? extends Certificate> parse() throws CertificateException;
+  }
 
   /** The identity is null for a client without a certificate. */
   static SSLContext context(Path caFile, KeyManager[] identity) {
@@ -48,10 +55,9 @@ final class Pem {
 
   static KeyManager[] identity(Path certFile, Path keyFile) {
     try {
-      List<Certificate> chain = certificates(certFile);
-      PublicKey publicKey = chain.get(0).getPublicKey();
-      PrivateKey key = KeyFactory.getInstance(publicKey.getAlgorithm()).generatePrivate(readKey(keyFile, publicKey));
-      if (!match(key, publicKey)) {
+      List<Certificate> chain = certificates(certFile, true);
+      PrivateKey key = readKey(keyFile, chain.get(0).getPublicKey());
+      if (key == null) {
         throw new IllegalArgumentException(keyFile + " is not the key of the first certificate in " + certFile);
       }
       KeyStore store = emptyStore();
@@ -67,7 +73,7 @@ final class Pem {
 
   private static TrustManager[] trusting(Path caFile) throws IOException, GeneralSecurityException {
     KeyStore store = emptyStore();
-    for (Certificate certificate : certificates(caFile)) {
+    for (Certificate certificate : certificates(caFile, false)) {
       store.setCertificateEntry("ca" + store.size(), certificate);
     }
     TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
@@ -75,21 +81,36 @@ final class Pem {
     return trust.getTrustManagers();
   }
 
+  /** A PKCS #12 store would refuse a chain that is out of order, or has a certificate too many. */
   private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
-    KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
+    KeyStore store = KeyStore.getInstance(Security.getAlgorithms("KeyStore").contains("JKS") ? "JKS"
+        : KeyStore.getDefaultType());
     store.load(null, null);
     return store;
   }
 
-  private static List<Certificate> certificates(Path path) throws IOException, GeneralSecurityException {
+  /** A file in which the command finds certificates has no others here. Any other file may be DER or PKCS #7. */
+  private static List<Certificate> certificates(Path path, boolean isChain)
+      throws IOException, GeneralSecurityException {
     byte[] file = Files.readAllBytes(path);
-    List<byte[]> blocks = blocks(path, file, "(?:X509 |TRUSTED )?CERTIFICATE");
+    List<PemBlock> blocks = PemBlock.parse(file).stream().filter(block -> isChain || !block.hasHeaders()).toList();
     CertificateFactory factory = CertificateFactory.getInstance("X.509");
     List<Certificate> found = new ArrayList<>();
-    for (byte[] block : blocks) {
-      found.add(factory.generateCertificate(new ByteArrayInputStream(block)));
+    for (PemBlock block : blocks) {
+      if (block.label().equals("CERTIFICATE")) {
+        addReadable(found, () -> List.of(factory.generateCertificate(block.stream())));
+      }
     }
-    if (blocks.isEmpty()) { // DER or PKCS #7
+    if (found.isEmpty()) {
+      for (PemBlock block : blocks) {
+        if (block.label().matches("(X509|TRUSTED) CERTIFICATE")) {
+          addReadable(found, () -> List.of(factory.generateCertificate(block.stream())));
+        } else if (block.label().matches("PKCS ?#?7.*|CMS")) {
+          addReadable(found, () -> factory.generateCertificates(block.stream()));
+        }
+      }
+    }
+    if (found.isEmpty() && file.length > 0 && file[0] == DER_SEQUENCE) {
       found.addAll(factory.generateCertificates(new ByteArrayInputStream(file)));
     }
     if (found.isEmpty()) {
@@ -98,24 +119,42 @@ final class Pem {
     return found;
   }
 
-  private static PKCS8EncodedKeySpec readKey(Path path, PublicKey publicKey) throws IOException {
-    byte[] file = Files.readAllBytes(path);
-    List<byte[]> keys = blocks(path, file, "PRIVATE KEY");
-    if (!keys.isEmpty()) {
-      return new PKCS8EncodedKeySpec(keys.get(0));
+  private static void addReadable(List<Certificate> found, Parser parser) {
+    try {
+      found.addAll(parser.parse());
+    } catch (CertificateException ignored) {
+      // The command skips a damaged block too.
     }
-    keys = blocks(path, file, "(?:RSA|EC) PRIVATE KEY");
-    if (keys.isEmpty()) {
+  }
+
+  /** Returns null if the file has only other keys. Like the command, it does not trust a label to name the encoding. */
+  private static PrivateKey readKey(Path path, PublicKey publicKey) throws IOException, GeneralSecurityException {
+    List<PemBlock> blocks = PemBlock.parse(Files.readAllBytes(path)).stream()
+        .filter(block -> block.label().matches("(?!ENCRYPTED)(.* )?PRIVATE KEY") && !block.isEncrypted()).toList();
+    if (blocks.isEmpty()) {
       throw new IllegalArgumentException(path + " has no unencrypted PEM private key");
     }
-    return new PKCS8EncodedKeySpec(toPkcs8(keys.get(0), publicKey.getEncoded()));
+    KeyFactory factory = KeyFactory.getInstance(publicKey.getAlgorithm());
+    for (PemBlock block : blocks) {
+      for (byte[] encoding : List.of(block.bytes(), toPkcs8(block.bytes(), publicKey.getEncoded()))) {
+        try {
+          PrivateKey key = factory.generatePrivate(new PKCS8EncodedKeySpec(encoding));
+          if (match(key, publicKey)) {
+            return key;
+          }
+        } catch (InvalidKeySpecException | InvalidKeyException | SignatureException ignored) {
+          // It has the other encoding, or is another kind of key.
+        }
+      }
+    }
+    return null;
   }
 
   /** Java reads only PKCS #8: a version, the algorithm with which the public key begins, and the older encoding. */
   private static byte[] toPkcs8(byte[] key, byte[] publicKey) {
     int start = publicKey[1] < 0 ? 2 + (publicKey[1] & 0x7f) : 2;
     byte[] algorithm = Arrays.copyOfRange(publicKey, start, start + 2 + publicKey[start + 1]);
-    return der(0x30, der(0x02, new byte[1]), algorithm, der(0x04, key));
+    return der(DER_SEQUENCE, der(0x02, new byte[1]), algorithm, der(0x04, key));
   }
 
   private static byte[] der(int tag, byte[]... parts) {
@@ -141,16 +180,5 @@ final class Pem {
     signature.initVerify(publicKey);
     signature.update((byte) 0);
     return signature.verify(signed);
-  }
-
-  /** PEM is ASCII, so UTF-16 only adds zero bytes. Byte order marks lie between the blocks. */
-  private static List<byte[]> blocks(Path path, byte[] file, String label) {
-    String text = new String(file, ISO_8859_1).replace("\0", "");
-    try {
-      return Pattern.compile("-----BEGIN " + label + "-----([^-]*)-----END ").matcher(text).results()
-          .map(block -> Base64.getMimeDecoder().decode(block.group(1))).toList();
-    } catch (IllegalArgumentException e) {
-      throw new IllegalArgumentException(path + " has a damaged PEM block", e);
-    }
   }
 }

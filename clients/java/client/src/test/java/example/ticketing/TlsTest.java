@@ -9,9 +9,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertThrowsExactly;
 
+import java.io.ByteArrayInputStream;
 import java.nio.charset.Charset;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.security.cert.CertificateFactory;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.List;
@@ -60,6 +62,29 @@ class TlsTest {
     }
     byte[] der = Base64.getMimeDecoder().decode(Files.readString(ca).split("-----")[2]);
     lock(builder().tls(Files.write(dir.resolve("ca.der"), der), cert, key));
+  }
+
+  @Test
+  void chainMayBeOutOfOrderOrHaveOtherCertificates() throws Exception {
+    String own = Files.readString(cert);
+    String root = Files.readString(ca);
+    String other = Files.readString(dir.resolve("s-server.crt"));
+    for (String chain : List.of(own + other + root, own + root + root, own + own, "#" + other + own)) {
+      lock(builder().tls(ca, Files.writeString(dir.resolve("chain.crt"), chain), key));
+    }
+  }
+
+  @Test
+  void formsThatTheCommandDoesNotReadKeepWorking() throws Exception {
+    var factory = CertificateFactory.getInstance("X.509");
+    var root = factory.generateCertificate(new ByteArrayInputStream(Files.readAllBytes(ca)));
+    byte[] pkcs7 = factory.generateCertPath(List.of(root)).getEncoded("PKCS7");
+    lock(builder().tls(Files.write(dir.resolve("ca.p7b"), pkcs7), cert, key));
+    String pem = Files.readString(ca);
+    for (String text : List.of(pem.replace("CERT", "TRUSTED CERT"), pem.replace("CERT", "X509 CERT"),
+        "-----BEGIN PKCS7-----\n" + Base64.getMimeEncoder().encodeToString(pkcs7) + "\n-----END PKCS7-----\n")) {
+      lock(builder().tls(Files.writeString(dir.resolve("other.pem"), text), cert, key));
+    }
   }
 
   @Test

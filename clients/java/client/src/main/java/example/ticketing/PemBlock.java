@@ -1,0 +1,50 @@
+package example.ticketing;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.ByteArrayInputStream;
+import java.io.InputStream;
+import java.util.ArrayList;
+import java.util.Base64;
+import java.util.List;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** A block of a PEM file. It counts only where it does for the command, so one that is commented out does not. */
+record PemBlock(String label, String headers, byte[] bytes) {
+  private static final Pattern BLOCK = Pattern.compile(
+      "^-----BEGIN (.*)-----[ \t]*\r?\n((?:.*:.*\n)*+)([A-Za-z0-9+/= \t\r\n]*)^-----END \\1-----[ \t]*\r?$",
+      Pattern.MULTILINE | Pattern.UNIX_LINES);
+  /** Where files were joined: at a byte order mark, or without a newline. */
+  private static final Pattern JOINT =
+      Pattern.compile("\u00ef\u00bb\u00bf|\u00ff\u00fe|\u00fe\u00ff|(?<=-----)(?=-----BEGIN)");
+
+  /** Skips damaged blocks. PEM is ASCII, so UTF-16 only adds zero bytes. */
+  static List<PemBlock> parse(byte[] file) {
+    String text = JOINT.matcher(new String(file, ISO_8859_1).replace("\0", "")).replaceAll("\n");
+    List<PemBlock> blocks = new ArrayList<>();
+    for (Matcher block = BLOCK.matcher(text); block.find();) {
+      String base64 = block.group(3).replaceAll("\\s", "");
+      try {
+        if (base64.length() % 4 == 0) {
+          blocks.add(new PemBlock(block.group(1), block.group(2), Base64.getDecoder().decode(base64)));
+        }
+      } catch (IllegalArgumentException ignored) {
+        // Its padding is misplaced.
+      }
+    }
+    return blocks;
+  }
+
+  boolean hasHeaders() {
+    return !headers.isEmpty();
+  }
+
+  boolean isEncrypted() {
+    return headers.contains("ENCRYPTED");
+  }
+
+  InputStream stream() {
+    return new ByteArrayInputStream(bytes);
+  }
+}

@@ -1,0 +1,97 @@
+package conform
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// TestCAFiles gives the same CA files to the command and to a driver. Both trust the server's CA, or neither does.
+// The Go client has no reader of its own: it takes a tls.Config.
+func TestCAFiles(t *testing.T) {
+	t.Parallel()
+	authority := servertest.NewAuthority(t)
+	certificate := authority.Issue("server")
+	s := servertest.Start(t, "TLS_CERT_FILE="+certificate.CertFile, "TLS_KEY_FILE="+certificate.KeyFile)
+	read := func(path string) string {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(data)
+	}
+	ca, other := read(authority.File), read(servertest.NewAuthority(t).File)
+	prefixed := func(prefix string) string {
+		return prefix + strings.ReplaceAll(strings.TrimSpace(ca), "\n", "\n"+prefix) + "\n"
+	}
+	block := func(body string) string {
+		return "-----BEGIN CERTIFICATE-----\n" + body + "\n-----END CERTIFICATE-----\n"
+	}
+	trusted := map[string]string{
+		"plain":                      ca,
+		"second":                     other + ca,
+		"twice":                      ca + ca,
+		"CRLF":                       strings.ReplaceAll(other+ca, "\n", "\r\n"),
+		"UTF-16":                     "\xff\xfe" + strings.Join(strings.Split(ca, ""), "\x00") + "\x00",
+		"with text":                  "# Zoë's CA - 2026\nsubject=x\n" + ca + "the end",
+		"with a key":                 read(certificate.KeyFile) + ca,
+		"spaces at line ends":        strings.ReplaceAll(ca, "\n", " \n"),
+		"joined with marks":          "\ufeff" + other + "\ufeff" + ca,
+		"joined without a newline":   strings.TrimSpace(other) + strings.TrimSpace(ca),
+		"after a retired CA":         "# " + strings.ReplaceAll(other, "\n", "\n# ") + "\n" + ca,
+		"after a truncated block":    other[:200] + "\n" + ca,
+		"after bad base64":           block("A") + ca,
+		"after what is no DER":       block("AAAA") + ca,
+		"before what is no DER":      ca + block("AAAA"),
+		"after a retired first line": "#" + other + ca,
+	}
+	refused := map[string]string{
+		"another CA":               other,
+		"commented out":            other + prefixed("# "),
+		"commented out, first":     prefixed("#") + other,
+		"commented out, alone":     prefixed("# "),
+		"commented out otherwise":  other + prefixed("// "),
+		"commented out, not ASCII": other + prefixed("§"),
+		"first line commented out": other + "#" + ca,
+		"last line commented out":  other + strings.Replace(ca, "-----END", "#-----END", 1),
+		"body commented out":       other + strings.NewReplacer("#-----", "-----").Replace(prefixed("#")),
+		"indented":                 other + prefixed("  "),
+		"another label":            other + strings.ReplaceAll(ca, "CERTIFICATE", "RETIRED CERTIFICATE"),
+		"empty":                    "\n",
+	}
+	var l lane
+	defer l.end()
+	for want, files := range map[bool]map[string]string{true: trusted, false: refused} {
+		for name, content := range files {
+			path := filepath.Join(t.TempDir(), "ca.pem")
+			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if os.Getenv(driverVariable) == "" {
+				cmd := servertest.Command(servertest.Program(t))
+				cmd.Args = []string{cmd.Path, "acquire", "--addr=" + s.Client, "--tls-ca=" + path, "--shared", "k"}
+				if out, err := cmd.CombinedOutput(); (err == nil) != want {
+					t.Errorf("%s: the command trusts the CA: %v, want %v\n%s", name, err == nil, want, out)
+				}
+				continue
+			}
+			l.argv = driverArgs(t)
+			o := l.try(Case{Core: true, run: func(r *run) {
+				rep := r.ask(request{Do: "open", Addresses: []string{s.Client}, CA: path}, "open").within(6*patience, done, notExecuted)
+				if rep.Result == done {
+					rep = r.acquireWith(request{Shared: true}).within(6*patience, granted, notExecuted)
+				}
+				if (rep.Result == granted) != want {
+					t.Errorf("%s: the client trusts the CA: %v, want %v\n%s", name, !want, want, rep.Message)
+				}
+				r.open(unreachable) // there is a client to close
+			}})
+			if o.Err != nil {
+				t.Errorf("%s: %v\n%s", name, o.Err, strings.Join(o.Talk, "\n"))
+			}
+		}
+	}
+}
