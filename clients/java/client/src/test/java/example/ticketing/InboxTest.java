@@ -48,6 +48,20 @@ class InboxTest extends Rig {
     awaitWaiters(0);
   }
 
+  /** A read ignores interrupts. Nothing arrives that would end it before the first probe, after 3 s. */
+  @Test
+  void callerStopsReadingLongBeforeAnythingArrives() throws Exception {
+    other.hold("k", LONG);
+    for (int round = 0; round < 30; round++) { // a caller that is too slow does not become the reader
+      Attempt attempt = new Attempt(Wait.toHold(engine, "k", LONG), engine.nextId());
+      becomeReader();
+      long begun = Clock.now();
+      engine.submitAndRead(attempt);
+      assertTrue(Clock.now() - begun < 2 * SECOND, "the caller has read for seconds");
+      engine.run(() -> engine.withdraw(attempt));
+    }
+  }
+
   @Test
   void interruptedThreadReadsWithoutClosingTheConnection() {
     Thread.currentThread().interrupt();
