@@ -72,10 +72,12 @@ python)
 typescript)
 	[ "$(node --version 2>/dev/null | sed 's/^v\([0-9]*\).*/\1/')" -ge 20 ] 2>/dev/null ||
 		skip "the TypeScript client: Node 20 or newer is not installed"
-	if ! cmp -s package-lock.json node_modules/.installed; then
-		npm ci --ignore-scripts --no-audit --no-fund --loglevel=error &&
-			cp package-lock.json node_modules/.installed || skip "the TypeScript client: npm ci fails"
-	fi
+	for package in . tests/fake-timers; do
+		if ! cmp -s $package/package-lock.json $package/node_modules/.installed; then
+			npm ci --prefix $package --ignore-scripts --no-audit --no-fund --loglevel=error &&
+				cp $package/package-lock.json $package/node_modules/.installed || skip "the TypeScript client: npm ci fails"
+		fi
+	done
 	run build npm run build
 	run types npx tsc
 	run pack npm publish --dry-run --force --cache "$temporary/npm" --ignore-scripts --tag test # --force: do not ask the registry
@@ -87,6 +89,7 @@ typescript)
 	run scripts npx biome lint --diagnostic-level=error --skip=suspicious/noAssignInExpressions \
 		--skip=suspicious/useIterableCallbackReturn ../compare/*.mjs "$root"/internal/admin/page/*.js
 	run tests node --test build/tests/*.test.js
+	run timers npm test --prefix tests/fake-timers
 	wait $conform
 	wait $failover
 	;;

@@ -1,4 +1,5 @@
 import { uptime } from "node:os";
+import { performance } from "node:perf_hooks"; // fake timers replace the global one
 
 // Node's own clock may stand still while the machine is suspended. The wall clock does not: when the two drift apart, the
 // uptime of Linux tells whether the machine was suspended or the wall clock was set.

@@ -1,6 +1,8 @@
 /** Name look-ups (client-rules.md §4.2). A slow one outlives its link, and serves a later one. */
 import dns, { type LookupAddress } from "node:dns";
 
+import { setTimeout } from "./timers.js";
+
 /** Milliseconds to wait for a look-up before the previous answer is used. */
 const STALE_AFTER = 250;
 

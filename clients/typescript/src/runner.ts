@@ -10,6 +10,7 @@ import { parseAddress } from "./inputs.js";
 import type { Link } from "./link.js";
 import { Resolver, UnknownHostError } from "./resolver.js";
 import type { Call } from "./state.js";
+import { clearTimeout, setImmediate, setTimeout, soon } from "./timers.js";
 
 export class Runner {
   private readonly sockets = new Map<Link, Socket>();
@@ -94,7 +95,7 @@ export class Runner {
   planTurn(): void {
     if (this.turnPlanned) return;
     this.turnPlanned = true;
-    process.nextTick(this.turn);
+    soon(this.turn);
   }
 
   /** The core has something to do later. */
@@ -189,6 +190,7 @@ export class Runner {
       this.turn();
     };
     const end = (error?: Error) => {
+      if (link.ended) return; // a test runner may have torn down the clock since
       link.lost(error, now());
       this.turn();
     };

@@ -9,6 +9,7 @@ import { now } from "./clock.js";
 import { HandshakeError } from "./errors.js";
 import type { ClientOptions } from "./options.js";
 import { readSecret } from "./settings.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 
 /** Bytes. It is the server's limit too. */
 const MAX_FILE = 64 << 10;

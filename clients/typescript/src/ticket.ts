@@ -4,6 +4,7 @@ import { decodeText, decodeToken } from "./codec.js";
 import { IndeterminateError, LeaseExpiredError, NoExtensionsError, NotHeldError, ReleaseError } from "./errors.js";
 import { checkKeep } from "./inputs.js";
 import { FREED, type Lease } from "./state.js";
+import { setTimeout, soon } from "./timers.js";
 
 /** What a ticket needs of its client. */
 export interface Releaser {
@@ -98,7 +99,7 @@ export class Ticket implements AsyncDisposable {
   get signal(): AbortSignal {
     if (!this.expiry) {
       this.expiry = new AbortController();
-      this.#lease.onLost = () => queueMicrotask(() => this.lost);
+      this.#lease.onLost = () => soon(() => this.lost);
       if (this.state === "lost") this.expiry.abort(this.lossError());
       this.watch();
     }

@@ -1,0 +1,1 @@
+require("./cases.cjs")({ test, beforeAll, afterAll }, jest, () => require("../../dist/cjs/index.js"));
