@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import TypeVar
 
 from ._aio_runner import AsyncRunner
+from ._aio_timers import Timer, call_later
 from ._clock import clock
 from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingError, UnsupportedError
 from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
@@ -333,7 +334,7 @@ class _AsyncHold:
         self._terms = terms
         self._tickets: list[AsyncTicket] = []
         self._task: asyncio.Task[object] | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Timer | None = None
         self._cancelling = 0  # requests to cancel the task when the block began
 
     async def _enter(self) -> list[AsyncTicket]:
@@ -361,12 +362,12 @@ class _AsyncHold:
             self._timer.cancel()
         remaining = min((ticket.remaining for ticket in self._tickets if ticket._relied_on), default=None)
         if any(ticket._keepers and ticket._lease.state is State.LOST for ticket in self._tickets):
-            self._timer = asyncio.get_running_loop().call_later(0.001, self._watch)  # the keep raises its error first
+            self._timer = call_later(asyncio.get_running_loop(), 0.001, self._watch)  # the keep raises its error first
         elif remaining == 0:
             self.expired = True
             self._task.cancel()
         elif remaining is not None:
-            self._timer = asyncio.get_running_loop().call_later(min(remaining, 1), self._watch)
+            self._timer = call_later(asyncio.get_running_loop(), min(remaining, 1), self._watch)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

@@ -8,6 +8,7 @@ import os
 import socket
 from typing import Any, TypeVar, cast
 
+from ._aio_timers import Timer, call_later
 from ._clock import clock
 from ._core import Core
 from ._inputs import SECOND
@@ -27,7 +28,7 @@ class AsyncRunner(BaseRunner):
         self._loop: asyncio.AbstractEventLoop | None = None  # set when it is first used
         self._turn_planned = False
         self._lone = False  # the last replies were one, so no other task is likely to add a request to the next packet
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Timer | None = None
         self._timer_at = NEVER
         self._dials: set[asyncio.Task[None]] = set()
         self._drained: asyncio.Future[None] | None = None  # close waits for it
@@ -56,12 +57,16 @@ class AsyncRunner(BaseRunner):
         loop = self.running()
         self.core.close(clock())
         self._turn()
+        limit = None
         try:
             await asyncio.sleep(0)  # an acquire of several keys that has ended gives back those that it has
             self._closer, self._drained = asyncio.current_task(), self._drained or loop.create_future()
+            limit = call_later(loop, CLOSE_LIMIT / SECOND, self._end_drain)
             self._turn()
-            await asyncio.wait([self._drained], timeout=CLOSE_LIMIT / SECOND)
+            await asyncio.wait([self._drained])
         finally:
+            if limit is not None:
+                limit.cancel()
             self.core.abort(clock())
             self._turn()
 
@@ -127,13 +132,12 @@ class AsyncRunner(BaseRunner):
                 self._timer.cancel()
             self._timer_at = core.next
             # The loop's clock may stop while the machine is suspended.
-            self._timer = loop.call_later(min((core.next - now) / SECOND, 1), self._wake)
-        if (
-            self._drained is not None
-            and not self._drained.done()
-            and not core.busy
-            and not core.holdings.others_work(self._closer)
-        ):
+            self._timer = call_later(loop, min((core.next - now) / SECOND, 1), self._wake)
+        if self._drained is not None and not core.busy and not core.holdings.others_work(self._closer):
+            self._end_drain()
+
+    def _end_drain(self) -> None:
+        if self._drained is not None and not self._drained.done():
             self._drained.set_result(None)
 
     def _wake(self) -> None:
@@ -238,7 +242,7 @@ class _Connection(asyncio.Protocol):
         self._runner._turn()
 
     def data_received(self, data: bytes) -> None:
-        self._link.received(data, clock())
+        self._link.received(bytes(data), clock())  # the loop of Windows may pass a bytearray
         self._runner._turn()
 
     def connection_lost(self, error: Exception | None) -> None:

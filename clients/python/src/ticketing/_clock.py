@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-clock: Callable[[], int] = time.monotonic_ns
+clock: Callable[[], int] = partial(time.monotonic_ns)  # freezegun would find and replace a plain reference
 """Return a time in nanoseconds that goes on while the machine is suspended."""
 
 if hasattr(time, "clock_gettime_ns"):
