@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
+import signal
 import sys
 import unittest
 import warnings
@@ -11,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from types import FrameType
 
-from ticketing import Client
+from ticketing import Client, WaitTimeoutError
 
 from .server import Server
 
@@ -81,6 +83,26 @@ class InterruptTest(unittest.TestCase):
         with ThreadPoolExecutor(1) as threads:
             threads.submit(self.client.inspect, "k").result()
             self.test_hold()
+
+    def test_the_next_hold_of_the_key_is_not_nested(self) -> None:
+        """With a handler and another thread, an interrupted block leaves its release to a third one."""
+
+        def job(key: str, keep: float = 0, wait: float = 20) -> None:
+            with self.client.hold(key, keep=keep, wait=wait):
+                pass
+
+        self.addCleanup(self.client.close)
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: None))
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(self.client.inspect, "k").result()
+            for at in itertools.count():
+                if not interrupt(at, job, "k")[0]:
+                    break
+                job("k")
+                interrupt(at, partial(job, keep=60, wait=0), f"kept-{at}")
+                with contextlib.suppress(WaitTimeoutError):
+                    job(f"kept-{at}", wait=0)
+        self.assertGreater(at, 50)
 
     def test_a_short_first_lease(self) -> None:
         def job(key: str) -> None:

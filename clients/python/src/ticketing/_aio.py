@@ -25,6 +25,7 @@ from ._ticket import (
     check_hold,
     check_nesting,
     check_work,
+    end_block,
     enter,
     learn_max_hold,
     leave,
@@ -375,6 +376,7 @@ class _AsyncHold:
         if self._timer is not None:
             self._timer.cancel()
         self._ended = True
+        end_block(self._tickets)
         names, first = b", ".join(self._keys).decode(), min(self._tickets, key=lambda ticket: ticket._lease.ends)
         unnoticed = self._terms.holds and error is None and first._lost
         if (self.expired and self._was_cancelled(kind)) or unnoticed:

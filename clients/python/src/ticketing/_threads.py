@@ -25,6 +25,7 @@ from ._ticket import (
     check_hold,
     check_nesting,
     check_work,
+    end_block,
     enter,
     learn_max_hold,
     leave,
@@ -392,6 +393,7 @@ class _Hold(GuardedExit):
         return b", ".join(self._keys).decode()
 
     def _abandon(self) -> None:
+        end_block(self._tickets)
         if any(ticket._unreleased for ticket in self._tickets):
             runner = self._tickets[0]._runner
             runner.soon(partial(leave, runner.core, self._tickets, self._keeps))
@@ -399,6 +401,7 @@ class _Hold(GuardedExit):
     def _exit(self, error: BaseException | None) -> None:
         self._keeps = keeps = self._keeps and error is None
         self._ended = True
+        end_block(self._tickets)
         first = self._tickets[0]
         if self._terms.holds and error is None and first._lost:
             self._keeps = False

@@ -40,6 +40,7 @@ class BaseTicket:
     """A grant. Its holder may be in the critical section until it is released, or until its lease ends."""
 
     _client: object
+    _block_ended = False  # its release may not have begun yet
 
     def __init__(self, lease: Lease) -> None:
         self.key = lease.key.decode()
@@ -170,16 +171,20 @@ def enter(tickets: Sequence[BaseTicket], terms: Terms) -> None:
     for ticket in tickets:
         ticket._lease.in_block = True
     if terms.holds:
-        _enclosing.set(
-            (*[outer for outer in _enclosing.get() if outer._lease.release is None and outer.held], *tickets)
-        )
+        _enclosing.set((*[outer for outer in _enclosing.get() if not outer._block_ended and outer.held], *tickets))
+
+
+def end_block(tickets: Sequence[BaseTicket]) -> None:
+    """Note that a block has ended, so that no later hold counts as nested in it."""
+    for ticket in tickets:
+        ticket._block_ended = True
 
 
 def check_nesting(client: object, keys: bytes, terms: Terms, caller: object) -> None:
     """Raise an error if a hold would wait for one that encloses it (§8.3)."""
     for outer in _enclosing.get():
         lease = outer._lease
-        if lease.release is not None or outer._client is not client:
+        if outer._block_ended or outer._client is not client:
             continue
         if outer.held and lease.caller == caller and 1 in (lease.holders, terms.holders):
             for key in set(outer.keys).intersection(keys.decode().split(" ")):
