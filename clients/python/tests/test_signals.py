@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
 from unittest import mock
 
-from ticketing import Client, Ticket
+from ticketing import Client, ClientClosedError, Ticket
 
 from .server import Server
 
@@ -75,6 +75,73 @@ class HandlerTest(unittest.TestCase):
         finally:
             sys.setprofile(None)
         self.assertGreater(next(places), 50)
+
+    def test_a_handler_joins_a_thread_that_closes_the_client(self) -> None:
+        """The main thread waits for the lead. It is interrupted while it reads, or while it has the mutex."""
+        self.other.acquire("leader", budget=0, lease=250)
+        self.set_handler()
+        for place in "poll", "advance":
+            client, closed = Client(*self.other._settings.addresses), list[BaseException | None]()
+
+            def profile(frame: FrameType, event: str, _: object, place: str = place, client: Client = client) -> None:
+                if event == "call" and frame.f_code.co_name == place and self.other.inspect("leader").waiters:
+                    sys.setprofile(None)
+                    closed.append(ThreadPoolExecutor(1).submit(client.close).exception(30))  # noqa: B023
+
+            with self.subTest(place), self.assertRaises(ClientClosedError):
+                sys.setprofile(profile)
+                client.lead("leader", lambda _: None, lease=3)
+            self.assertEqual(closed, [None])
+            client.close()
+            while self.other.inspect("leader").waiters:
+                time.sleep(0.01)
+
+    def test_a_handler_at_any_place_does_not_hold_up_another_ticket(self) -> None:
+        """A profile function waits for a renewal at each place where Python runs handlers."""
+
+        def profile(frame: FrameType, event: str, _: object) -> None:
+            if frame.f_globals["__name__"].startswith("ticketing") and event in ("call", "c_return"):
+                next(places)
+                lease = outer._lease
+                renewal, lease.due, limit = lease.renewal, 0, time.monotonic() + 20
+                while lease.renewal is renewal or not (lease.renewal and lease.renewal.settled):
+                    self.assertLess(time.monotonic(), limit, f"no renewal during {frame.f_code.co_name}")
+                    runner.core.next, lease.due = 0, 0 if lease.renewal is renewal else lease.due
+                    runner._wake()
+                    time.sleep(0.002)
+
+        places, runner = itertools.count(), self.client._runner
+        self.set_handler()
+        with self.client.hold("outer") as outer:
+            sys.setprofile(profile)
+            try:
+                with self.client.hold("inner"):
+                    self.client.inspect("inner")
+            finally:
+                sys.setprofile(None)
+        self.assertGreater(next(places), 50)
+
+    def test_the_main_thread_reads_only_while_no_other_lease_is_renewed(self) -> None:
+        runner, readers = self.client._runner, list[int]()
+        poll = runner._poll
+
+        def noted_poll(seconds: float) -> list[int]:
+            readers.append(threading.get_ident())
+            return poll(seconds)
+
+        with mock.patch.object(runner, "_poll", noted_poll), self.client.hold("outer"):
+            self.assertIn(threading.get_ident(), readers)
+            readers.clear()
+            self.client.inspect("outer")  # the other thread has not begun to read yet
+            self.assertNotIn(threading.get_ident(), readers)
+
+    def test_with_a_handler_one_lock_at_a_time_needs_no_other_thread(self) -> None:
+        self.set_handler()
+        with mock.patch.object(self.client._runner, "_post") as post:
+            for keep in 0, 0, 60:
+                with self.client.hold("k", keep=keep, wait=0):
+                    pass
+        post.assert_not_called()
 
     def test_without_a_handler_the_main_thread_begins_its_own_calls(self) -> None:
         self.threads.submit(self.client.inspect, "k").result()

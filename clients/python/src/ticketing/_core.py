@@ -317,6 +317,10 @@ class Core(Endings):
         """Whether leases are renewed, or watched for their loss."""
         return bool(self._leases or self._watched)
 
+    def guards_beside(self, own: Lease | None) -> bool:
+        """The same for other leases than this one. Any thread may ask."""
+        return len(self._leases) > (own in self._leases) or len(self._watched) > (own in self._watched)
+
     @property
     def unattended(self) -> bool:
         """Whether something has to be done for which no caller waits."""

@@ -8,9 +8,10 @@ release of a late grant, a thread is started for it. It ends a second after that
 A signal handler can raise anywhere in here. Inside the mutex, `_recover` rebuilds the shared state. Then `_resume`
 gives up the roles of the interrupted thread.
 
-A handler can also wait for another thread. Handlers run on the main thread, so nobody may depend on that one. While
-the program has a handler and other threads use the client, it takes neither the mutex nor a role: `_delegate` has
-another thread begin its calls. If it was reading when the first of them came, that one takes the role away.
+A handler can also sleep or wait for a thread. Handlers run on the main thread, so nobody may depend on that one. While
+the program has a handler, and other threads or other tickets depend on the client, it takes neither the mutex nor a
+role: `_delegate` has another thread begin its calls. If it was reading when the first thread came, that one takes the
+role away.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from ._link import Link
 from ._net import Resolver, tune
 from ._process import BaseRunner
 from ._sockets import Connection, connect, poll, refresh_secret
-from ._state import CLOSE_LIMIT, NEVER, Call
+from ._state import CLOSE_LIMIT, NEVER, Call, Lease
 from ._steps import Steps
 from ._sync import Mutex, Runtime, Users, Waiter
 
@@ -50,6 +51,7 @@ class Runner(BaseRunner):
         self.ident = runtime.ident
         self._main = runtime.main
         self._users = Users()  # threads other than the main one
+        self._threadless = False  # the main thread makes a call itself, because no other can be started
         self._sender = 0  # the thread that sends; 0: none
         self._callers: set[int] = set()  # threads that acquire or release
         self._deferred: deque[Callable[[], object]] = deque()  # to begin when the mutex is free
@@ -94,7 +96,8 @@ class Runner(BaseRunner):
         finally:
             self._callers.discard(me)
 
-    def release(self, begin: Callable[[], Call | None]) -> None:
+    def release(self, begin: Callable[[], Call | None], own: Lease | None = None) -> None:
+        """Run a release or a keep. `own` is the lease that it ends."""
         me = self.ident()
         if me in self._callers or me in self._mutex.threads or me == self._reader:
             # The garbage collector can end a block on a thread that is inside this client. To wait would be a deadlock.
@@ -102,7 +105,7 @@ class Runner(BaseRunner):
             return
         try:
             self._callers.add(me)
-            call = self.run(begin)
+            call = self.run(begin, own)
         finally:
             self._callers.discard(me)
         if call is not None and call.error is not None:
@@ -112,7 +115,7 @@ class Runner(BaseRunner):
         """Run something under the mutex: now, or when this thread leaves it. If interrupted, it is run again."""
         me = self.ident()
         inside = me in self._mutex.threads
-        if me == self._main and self._users.exclude_main():
+        if me == self._main and self._exclude_main():
             self._post(action)
             return
         try:
@@ -122,6 +125,9 @@ class Runner(BaseRunner):
             if not inside:
                 self._resume()
             raise
+
+    def _exclude_main(self, own: Lease | None = None) -> bool:
+        return self._users.exclude_main(not self._threadless and self.core.guards_beside(own))
 
     def _post(self, action: Callable[[], object]) -> None:
         """Have another thread run something under the mutex."""
@@ -142,7 +148,7 @@ class Runner(BaseRunner):
         try:
             _thread.start_new_thread(self._run_deferred, ())  # a Thread would take locks that others need
         except RuntimeError:  # the interpreter is exiting
-            self._users.alive.clear()
+            self._users.clear()
             self._run_deferred()
 
     def _run_deferred(self) -> None:
@@ -188,7 +194,9 @@ class Runner(BaseRunner):
     def _close(self) -> None:
         limit, me = clock() + CLOSE_LIMIT, self.ident()
         if me == self._main:
-            self._users.exclude_main()  # decides whether it may read
+            self._exclude_main()  # decides whether it may read
+        elif not self._enter_to_close():
+            return
         interrupts = self._reader == me  # this is a signal handler, and the reader goes on after it
         with self._mutex:
             if self.core.closed and not self._wakers:  # it was closed before
@@ -196,6 +204,8 @@ class Runner(BaseRunner):
             self.core.close(clock())
             self._turn()
             self._wake()  # the call of the reader may have ended
+            if self._reader == self._main != me:
+                self._maybe_relieve_main()
         while clock() < limit:
             with self._mutex:
                 callers, busy = self._callers - {me} or self.core.holdings.others_work(me), self.core.busy
@@ -221,13 +231,29 @@ class Runner(BaseRunner):
         with self._mutex:
             _close_all(self._wakers)
 
+    def _enter_to_close(self) -> bool:
+        """A handler that waits for this thread may have interrupted the main one inside the mutex. Then that closes."""
+        self._users.enter()
+        while not self._mutex.lock.acquire(timeout=CLOSE_LIMIT / SECOND):
+            if self._main in self._mutex.threads and self._users.main_excluded:
+                self._deferred.append(self._close_at_once)
+                if self._main in self._mutex.threads:  # so it has yet to run what is deferred
+                    return False
+        self._mutex.lock.release()
+        return True
+
+    def _close_at_once(self) -> None:
+        self.core.close(clock())
+        self.core.abort(clock())
+        self._wake()
+
     # Waiting and reading
 
-    def run(self, begin: Callable[[], _Begun]) -> _Begun:
+    def run(self, begin: Callable[[], _Begun], own: Lease | None = None) -> _Begun:
         """Begin a call, and return it when it is settled."""
         if self.ident() != self._main:
             self._users.enter()
-        elif self._users.exclude_main():
+        elif self._exclude_main(own):
             return self._delegate(begin)
         try:
             with self._mutex:
@@ -296,7 +322,13 @@ class Runner(BaseRunner):
         waiter.wait()
         if errors:
             raise errors.pop()
-        return calls[0] if calls else self.run(begin)
+        if calls:
+            return calls[0]
+        try:
+            self._threadless = True
+            return self.run(begin)
+        finally:
+            self._threadless = False
 
     def _enlist(self, call: Call) -> Waiter | None:
         """Make this thread the reader, or return what it is to wait for."""

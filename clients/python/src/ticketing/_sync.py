@@ -36,21 +36,27 @@ class Runtime:
 
 
 class Users:
-    """The threads that have entered, for as long as they live."""
+    """Those who depend on the client beside the main thread: threads for as long as they live, and tickets."""
 
     def __init__(self) -> None:
         self.alive: set[weakref.ref[_Mark]] = set()
         self._local = threading.local()
+        self._tickets = False  # when the main thread last entered, other tickets than that of its call were guarded
         self._handlers = True  # the program may have signal handlers of its own
 
-    def exclude_main(self) -> bool:
+    def exclude_main(self, tickets: bool) -> bool:
         """Tell the main thread, as it enters, whether it must keep out. No other thread can set a handler meanwhile."""
-        self._handlers = not self.alive or _has_handlers()
+        self._tickets = tickets
+        self._handlers = not (self.alive or tickets) or _has_handlers()
         return self.main_excluded
 
     @property
     def main_excluded(self) -> bool:
-        return self._handlers and bool(self.alive)
+        return self._handlers and (self._tickets or bool(self.alive))
+
+    def clear(self) -> None:
+        self.alive.clear()
+        self._tickets = False
 
     def enter(self) -> None:
         if not hasattr(self._local, "mark"):

@@ -302,7 +302,7 @@ class Ticket(BaseTicket):
         try:
             if self._inherited():
                 return
-            self._runner.release(lambda: self._runner.core.release_lease(self._lease, clock()))
+            self._runner.release(lambda: self._runner.core.release_lease(self._lease, clock()), self._lease)
         except BaseException:
             if self._unreleased:  # interrupted before the release began
                 self._runner.soon(partial(self._give_back, self._runner.core))
@@ -323,7 +323,8 @@ class Ticket(BaseTicket):
         core = self._runner.core
         try:
             max_hold = self._client.max_hold()
-            self._runner.release(lambda: core.keep_lease(self._lease, seconds, max_hold, by_work, clock()))
+            own = None if by_work else self._lease  # work goes on, and may need its renewals
+            self._runner.release(lambda: core.keep_lease(self._lease, seconds, max_hold, by_work, clock()), own)
         except BaseException:
             if not by_work:  # nobody may ever release it (§9.2)
                 self._runner.soon(partial(core.forget, self._lease))
