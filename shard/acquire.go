@@ -32,16 +32,20 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		t, pos, i, e = s.lookup(now, fragment, a.Key)
 	}
 	if i == 0 {
-		switch paused := now < s.pausedUntil; {
-		case paused && a.wait() <= 0:
+		paused := now < s.pausedUntil
+		switch {
+		case !paused:
+			if o := s.takeKey(now, a.Key); o != Granted {
+				return o, 0
+			}
+		case a.wait() <= 0:
 			return Unavailable, 0
-		case paused && !s.budgets.Waiters.Open(now):
+		case !s.budgets.Waiters.Open(now):
 			return BusyWaiters, 0
+		case !s.budgets.Keys.Take(now):
+			return BusyKeys, 0
 		}
-		if o := s.takeKey(now, a.Key); o != Granted {
-			return o, 0
-		}
-		if i, e = s.add(now, t, pos, fragment, a.Key); now < s.pausedUntil {
+		if i, e = s.add(now, t, pos, fragment, a.Key); paused {
 			s.makeUnknown(i, e)
 			e.flags |= unclaimed
 		}

@@ -22,7 +22,7 @@ const (
 	// reserved: a set has the key. Left when the shard of the set says so (set.go).
 	reserved
 	// unknown: a client may hold the key from before a crash. Left when the pause is over,
-	// or when that client extends its lease (pause.go).
+	// or when that client extends its lease (pause.go). An unclaimed one then waits for a place in its quota.
 	unknown
 )
 
@@ -37,7 +37,7 @@ const (
 	barred                        // unknown: a hold has ended in this pause, so no old token gets the key back
 	cancellable                   // its client and the owner of its attempt are known (cancel.go)
 	restored                      // loaded and not extended since: in a pause, it may have had a successor
-	unclaimed                     // unknown: it has had no holder in this pause, so only its waiters need the entry
+	unclaimed                     // unknown: it has had no holder in this pause, so only its waiters need the entry, and it has no place in Holds of its quota
 )
 
 // entry is a key and its hold. 64 bytes, one cache line.
@@ -56,6 +56,9 @@ type entry struct {
 
 // isHold reports whether a known client holds the entry with its token.
 func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == share }
+
+// isUnclaimed reports whether only the waiters of a paused key need its entry.
+func (e *entry) isUnclaimed() bool { return e.kind == unknown && e.flags&unclaimed != 0 }
 
 // extra is what an uncontended exclusive lock does without.
 type extra struct {

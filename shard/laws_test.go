@@ -150,7 +150,7 @@ func checkState(f failer, s *Shard) {
 		}
 		x := s.peek(e)
 		onTime := e.deadline != lease.Never && (x.waiters != 0 || s.journal != nil || e.kind == share || x.part != 0)
-		if e.kind == vacant || (e.token == 0) != (e.kind == shared || e.kind == reserved) || e.kind == unknown && e.deadline != s.pausedUntil ||
+		if e.kind == vacant || (e.token == 0) != (e.kind == shared || e.kind == reserved) || e.kind == unknown && e.deadline != s.pausedUntil && !x.starved ||
 			onTime && !inHeap[expiry{e.deadline, e.token, i}] {
 			f.Fatalf("entry %d: %+v", i, *e)
 		}

@@ -81,10 +81,23 @@ func (s *Shard) makeUnknown(i uint32, e *entry) {
 	s.setDeadline(i, e, s.pausedUntil)
 }
 
-// maybeForget forgets a paused key that nobody has held or waits for, so that it does not count
-// against a quota. The key stays paused, as all are that have no entry.
+// awaitsPlace is for a paused key that is to go to its waiters. If its quota has no room, the key stays
+// locked until there is some, and the result is true.
+func (s *Shard) awaitsPlace(now lease.Instant, i uint32, e *entry) bool {
+	if s.claim(e) {
+		return false
+	}
+	e.flags |= barred
+	s.setDeadline(i, e, lease.Never)
+	s.starve(now, i, e)
+	s.maybeForget(i, e)
+	return true
+}
+
+// maybeForget forgets a paused key that nobody has held or waits for, so that the quota of waiters
+// bounds such keys. The key stays paused, as all are that have no entry.
 func (s *Shard) maybeForget(i uint32, e *entry) {
-	if e.kind == unknown && e.flags&unclaimed != 0 && s.quotas != nil && s.peek(e).waiters == 0 {
+	if e.isUnclaimed() && s.quotas != nil && s.peek(e).waiters == 0 {
 		s.counters.Unknown++
 		s.forget(i, e)
 	}
@@ -145,6 +158,8 @@ func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32
 	switch {
 	case now >= s.pausedUntil || i != 0 && (e.kind != unknown || e.flags&barred != 0):
 		return 0, nil, NotHeld
+	case i != 0 && !s.claim(e):
+		return 0, nil, NotStored // as in takeReturning
 	case i != 0: // it has its place in the budget
 		s.counters.Unknown++
 		return i, e, Granted

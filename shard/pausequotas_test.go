@@ -8,6 +8,7 @@ import (
 
 	"ticketing.example/codec"
 	"ticketing.example/internal/quota"
+	"ticketing.example/lease"
 )
 
 // pausedWithQuota is the only shard of a server in its pause. Tokens below 100 are of the time before.
@@ -121,6 +122,58 @@ func TestReadersAreGrantedWhenAPlaceReturnsToTheirQuota(t *testing.T) {
 		}
 		if checkState(t, s); s.Waiters() != 0 || s.Next() < start.Add(time.Second) {
 			t.Errorf("%s: %d readers wait, and the shard wakes after %v", where, s.Waiters(), s.Next().Sub(start))
+		}
+	}
+}
+
+func TestWaitersKeepNoReturningHoldOut(t *testing.T) {
+	for keys, limit := range map[string]uint16{"q/k": 1, "q/pool": 9, "q/a q/b": 1, "q/0": 1, "q/0 q/1": 1} {
+		s, q := pausedWithQuota(quota.Limits{Holds: 2, Waiters: 5})
+		for i := range 5 {
+			expect(t, s, start, attempt(fmt.Sprint("q/", i)), Parked)
+		}
+		expect(t, s, start, attempt("q/5"), BusyQuota)
+		if o := extendOld(s, keys, 7, limit, true); o != Extended || q.Holds.Used() != len(strings.Fields(keys)) {
+			t.Errorf("%s: %v, with %d holds in the quota", keys, o, q.Holds.Used())
+		}
+		extendOld(s, "q/second", 8, 1, true)
+		if o := extendOld(s, "q/4", 9, 1, true); o != NotStored || q.Holds.Used() != 2 {
+			t.Errorf("%s: a third hold: %v, with %d holds in the quota", keys, o, q.Holds.Used())
+		}
+		checkState(t, s)
+	}
+}
+
+func TestWaitersOfThePauseAreGrantedAsTheirQuotaHasRoom(t *testing.T) {
+	for name, end := range map[string]func(*Shard, lease.Instant){
+		"expiry": (*Shard).Advance,
+		"resume": (*Shard).Resume,
+		"free": func(s *Shard, now lease.Instant) {
+			for i := range 5 {
+				a := attempt(fmt.Sprint("q/", i))
+				s.Free(now, a.Key, a.Hash, nil, 100)
+			}
+			s.Resume(now)
+		},
+	} {
+		s, q := pausedWithQuota(quota.Limits{Holds: 2, Waiters: 5})
+		for i := range 5 {
+			a := attempt(fmt.Sprint("q/", i))
+			a.WaitSeconds, a.LeaseSeconds = 200, 100
+			expect(t, s, start, a, Parked)
+		}
+		now := start.Add(time.Second)
+		if name == "expiry" {
+			now = start.Add(time.Minute + time.Second)
+		}
+		end(s, now)
+		for released := range 5 {
+			if checkState(t, s); len(s.Events()) != min(released+2, 5) || q.Holds.Used() > 2 {
+				t.Fatalf("%s, after %d releases: %d holds in the quota: %s", name, released, q.Holds.Used(), outcomes(s))
+			}
+			e := &s.Events()[released]
+			releases(t, s, now, string(s.EventKey(e)), e.Token, true)
+			s.Advance(now)
 		}
 	}
 }

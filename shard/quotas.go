@@ -9,6 +9,8 @@ import (
 
 // Whatever takes a place in Budgets.Keys or Budgets.Waiters also takes one in the quota of its
 // key. The quota comes first, so that a prefix at its limit cannot close an admission for all.
+// The exception is a key that only has waiters in the pause after a crash. It takes its place in the quota
+// with its first holder (claim), so that it keeps no returning hold out.
 
 // SetQuotas moves the shard's keys and waiters to another table, which may be nil. All of them
 // are admitted. It looks at each entry, unless the table is the same.
@@ -30,7 +32,9 @@ func (s *Shard) countInQuotas(sign int) {
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
 		if e := s.entries.At(i); e.kind != vacant && e.kind != share {
 			if q, x := s.quotaOf(e), s.peek(e); q != nil {
-				q.Holds.Add(sign * (1 + int(x.surcharge)))
+				if !e.isUnclaimed() {
+					q.Holds.Add(sign * (1 + int(x.surcharge)))
+				}
 				q.Waiters.Add(sign * int(x.waiters))
 			}
 		}
@@ -81,13 +85,27 @@ func (s *Shard) takeReturning(now lease.Instant, key []byte) Outcome {
 	return Granted
 }
 
+// claim gives a paused key its place in the quota, unless it has one. It is false if there is no room.
+func (s *Shard) claim(e *entry) bool {
+	if e.isUnclaimed() {
+		if q := s.quotaOf(e); q != nil && !q.Holds.Take() {
+			return false
+		}
+		e.flags &^= unclaimed
+	}
+	return true
+}
+
 // giveKeys gives places back, while the entry still has its key.
 func (s *Shard) giveKeys(e *entry, n int) {
 	s.budgets.Keys.Give(n)
-	if s.quotas == nil {
-		return
+	if s.quotas != nil && !e.isUnclaimed() {
+		s.giveHolds(e, n)
 	}
-	if q := s.findQuota(s.keys.keyOf(e)); q != nil {
+}
+
+func (s *Shard) giveHolds(e *entry, n int) {
+	if q := s.quotaOf(e); q != nil {
 		if q.Holds.Add(-n); len(s.starved) != 0 && s.starvedOf(q) >= 0 {
 			s.retryAt = atOnceInstant
 		}

@@ -42,3 +42,15 @@ func TestQueuedReadersWaitForRoomInTheirQuota(t *testing.T) {
 		t.Errorf("after the first reader: %s", outcomes(s))
 	}
 }
+
+func TestAfterAReloadKeysCountInTheNewQuota(t *testing.T) {
+	s := newShard(10, 100, 100)
+	withQuota(s, quota.Limits{Holds: 5, Waiters: 5})
+	expect(t, s, start, attempt("q/1"), Granted)
+	q := withQuota(s, quota.Limits{Holds: 2, Waiters: 5})
+	expect(t, s, start, attempt("q/2"), Granted)
+	expect(t, s, start, attempt("q/3"), BusyQuota)
+	if q.Holds.Used() != 2 {
+		t.Errorf("%d holds in the new quota", q.Holds.Used())
+	}
+}

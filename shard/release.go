@@ -28,6 +28,9 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 		}
 		return false
 	}
+	if e.kind == unknown && s.awaitsPlace(now, i, e) {
+		return true
+	}
 	s.endHold(now, i, e, how)
 	if e.extra == 0 && now >= s.pausedUntil {
 		s.giveKeys(e, 1)
@@ -71,6 +74,9 @@ func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 	if e.kind == shared { // the pause is over
 		s.setDeadline(i, e, lease.Never)
 		s.promote(now, i, e)
+		return
+	}
+	if e.kind == unknown && s.awaitsPlace(now, i, e) {
 		return
 	}
 	s.endHold(e.deadline, i, e, ByExpiry)

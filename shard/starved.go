@@ -9,7 +9,7 @@ import (
 	"ticketing.example/lease"
 )
 
-// starved are the shared keys whose first waiter lacks only a place in a quota. A place that
+// starved are the shared keys, and those that the pause has left, whose first waiter lacks only a place in a quota. A place that
 // returns on this shard goes to them before the next command. Other shards send no word of theirs,
 // so the shard polls while it has such keys.
 type starved struct {
@@ -61,12 +61,16 @@ func (s *Shard) retryFirst(now lease.Instant, st *starved) bool {
 		return true
 	}
 	e := s.entries.At(i)
-	waits := e.kind == shared && s.peek(e).waiters != 0
+	resumed := e.isUnclaimed() && e.deadline == lease.Never
+	waits := resumed || e.kind == shared && s.peek(e).waiters != 0
 	if q := st.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
 		return false
 	}
 	st.entries.Pop()
-	if s.extraOf(e).starved = false; waits {
+	s.extraOf(e).starved = false
+	if resumed {
+		s.expire(now, i, e)
+	} else if waits {
 		s.promote(now, i, e)
 	}
 	return true

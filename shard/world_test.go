@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -103,6 +104,13 @@ func (w *world) checkQuotas(b *Budgets) {
 	keys, waiters := b.Keys.Used(), b.Waiters.Used()
 	for _, q := range w.quotas.All() {
 		keys, waiters = keys-q.Holds.Used(), waiters-q.Waiters.Used()
+	}
+	for _, s := range w.shards {
+		s.entries.Live(0, math.MaxInt, func(i uint32) {
+			if s.entries.At(i).isUnclaimed() {
+				keys--
+			}
+		})
 	}
 	if keys != 0 || waiters != 0 {
 		w.Fatalf("the quotas miss %d keys and %d waiters", keys, waiters)
