@@ -149,6 +149,9 @@ func (c *Client) nextOwner() (uint64, bool) {
 func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	verdict, cause, key, token, deadline := k.verdict, k.cause, k.key, k.token, k.deadline
 	ends, limit, name := k.since.add(lease), k.limit, k.name
+	if k.manner.survives { // a wait of 0 would still take the grant (§8.4)
+		deadline = max(deadline, k.begun.add(immediateLimit))
+	}
 	c.free(k)
 	switch verdict {
 	case verdictGranted:

@@ -72,7 +72,7 @@ type Client struct {
 	closeBegan context.CancelFunc // ends untilClose
 	dial       chan struct{}      // capacity 1: the connector is wanted
 	wg         sync.WaitGroup     // every goroutine of the client
-	closing    sync.Once
+	closing    atomic.Bool
 	isClosed   chan struct{}
 }
 
@@ -257,15 +257,13 @@ func (c *Client) mayDialLocked() bool {
 		(c.phase == phaseOpen || c.phase == phaseDraining && c.queue.len() > c.queue.acquires.len())
 }
 
-// wantDialLocked reports whether another session would help: there is none, or
-// each has more unanswered calls than it should.
+// wantDialLocked reports whether another session would help: for the calls, or to fence a channel.
 func (c *Client) wantDialLocked() bool {
-	if !c.mayDialLocked() {
-		return false
-	}
-	if c.toFenceLocked() != nil {
-		return true
-	}
+	return c.mayDialLocked() && (c.toFenceLocked() != nil || c.isOverloadedLocked())
+}
+
+// isOverloadedLocked reports whether the sessions have more unanswered calls than they should.
+func (c *Client) isOverloadedLocked() bool {
 	calls := c.queue.len()
 	for _, s := range c.live {
 		calls += int(s.load.Load())
@@ -293,7 +291,7 @@ func (c *Client) take(s *session, batch []*call) []*call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.awakeLocked(s)
-	if !s.retired.Load() && !c.awaitsHelloLocked(s) {
+	if !s.retired.Load() && !c.awaitsHelloLocked(s) && !s.onlyFences {
 		if s.isFallback {
 			batch = c.takeForFallbackLocked(batch)
 		} else {
@@ -301,7 +299,7 @@ func (c *Client) take(s *session, batch []*call) []*call {
 		}
 		s.load.Add(int32(len(batch))) // until encode counts them: in between they are unanswered, too
 	}
-	s.idle = len(batch) == 0
+	s.idle = len(batch) == 0 && !s.onlyFences
 	return batch
 }
 

@@ -12,14 +12,14 @@ import "time"
 //
 // Close always returns nil; calling it again waits for the first call.
 func (c *Client) Close() error {
-	c.closing.Do(func() {
-		defer close(c.isClosed)
+	if !c.closing.Swap(true) { // in a synctest bubble, time would stand while a second call waits for a sync.Once
 		c.awaitCancelledJobs()
 		c.endAcquires()
 		c.awaitReleases()
 		c.endAll()
 		c.wg.Wait()
-	})
+		close(c.isClosed)
+	}
 	<-c.isClosed
 	return nil
 }

@@ -138,7 +138,7 @@ func (c *Client) refuseLocked() (settled []*call) {
 // adopt puts a session to work, unless the target has changed meanwhile.
 func (c *Client) adopt(s *session) {
 	c.mu.Lock()
-	if c.phase == phaseClosed || s.addr != c.route.target {
+	if c.phase == phaseClosed || s.addr != c.route.target || s.turn < c.route.returned {
 		c.mu.Unlock()
 		s.raw.Close()
 		return
@@ -210,6 +210,9 @@ func (c *Client) withdraw(s *session, reason error) {
 	c.mu.Lock()
 	if reason != nil && !s.retired.Load() {
 		c.route.miss(s.turn, reason)
+		if reason == errSilent && s.level.Load() != levelUnknown && !s.isFallback {
+			s.silentAt = c.generation
+		}
 	}
 	c.withdrawLocked(s)
 	if reason == errHangs {
@@ -250,6 +253,7 @@ func (c *Client) dropLiveLocked(s *session) {
 // s is still answered there.
 func (c *Client) follow(s *session, leader string) {
 	c.mu.Lock()
+	s.silentAt = 0
 	if s.isFallback {
 		c.steerFallbackLocked(s, leader)
 	} else {

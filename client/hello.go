@@ -56,6 +56,7 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	level, welcome := s.level.Load(), reply.Op == codec.OpWelcome
 	switch {
 	case level != levelUnknown:
+		s.silence.reached = s.silence.asked
 		in.alive = level == levelOrdered && at.sub(s.greeted) >= pingAfter
 		return
 	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2):

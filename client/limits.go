@@ -75,6 +75,8 @@ const (
 	// many more the server hangs (§2.12).
 	lookInterval = time.Second
 	silentLooks  = 5
+	// outlastsHang is the shortest wait that has time for another attempt after that.
+	outlastsHang = 2*silentLooks*lookInterval + immediateLimit
 	// probeSpacing is the time between two probes of one connection when many calls
 	// wait, so far as their leases allow it (§2.11).
 	probeSpacing = time.Millisecond

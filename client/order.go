@@ -122,12 +122,20 @@ func (u *unfenced) precedes(s *session) bool {
 }
 
 // assignChannelLocked never gives s the channel of a session that is merely slow: the server
-// would drop the callers that wait on that one.
+// would drop the callers that wait on that one. It prefers the channel of one that has ended, which
+// the server may still count against max_connections.
 func (c *Client) assignChannelLocked(s *session) {
 	c.generation++
-	s.channel, s.generation = c.generation, c.generation
+	s.generation = c.generation
 	if u := c.toFenceLocked(); u != nil {
-		s.channel = u.channel
+		s.channel, s.onlyFences = u.channel, len(c.live) > 0 && !c.isOverloadedLocked()
+		return
+	}
+	taken := make(map[uint32]bool, len(c.all))
+	for other := range c.all {
+		taken[other.channel] = true
+	}
+	for s.channel = 1; taken[s.channel]; s.channel++ {
 	}
 }
 
@@ -144,7 +152,8 @@ func (c *Client) fenced(s *session) {
 		return u.precedes(s)
 	})
 	c.queue.holdCancels = len(c.unfenced) > 0
-	surplus := len(c.live) > c.cfg.Sessions // it was opened only for this
+	surplus := s.onlyFences && len(c.live) > 1 || len(c.live) > c.cfg.Sessions
+	s.onlyFences = surplus
 	c.mu.Unlock()
 	if surplus {
 		c.withdraw(s, nil)

@@ -10,20 +10,28 @@ import (
 // look again. A session that does not answer in time gets no more calls.
 func (s *session) sweep(now instant) instant {
 	s.mu.Lock()
-	hangs := s.hangs(now)
+	looks := s.silence.looks
+	hangs, unreached := s.hangs(now), 0
+	if s.silence.looks > looks && s.suspectLocked() {
+		unreached = s.countUnreached()
+		hangs = hangs || unreached == s.live // then its successor takes over the channel
+	}
 	defer s.maybeScout()
 	defer s.submitCancels() // and pings
-	if s.next > now && !hangs {
+	if s.next > now && !hangs && unreached == 0 {
 		next := min(s.next, s.silence.lookAt)
 		s.mu.Unlock()
 		return next
 	}
 	next := never
 	var settled, requeue []*call
-	silent := hangs
+	silent := hangs || unreached > 0
 	for _, k := range s.acquires {
 		switch {
 		case k.state.Load() != callFlying:
+		case unreached > 0 && s.isUnreached(k):
+			s.giveUp(k, errNoVerdict)
+			settled = append(settled, k)
 		case hangs:
 			s.giveUp(k, errHangs)
 			settled = append(settled, k)

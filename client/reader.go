@@ -119,7 +119,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 	if in.leader != "" {
 		s.c.follow(s, in.leader)
 	}
-	if s.retired.Load() {
+	if s.retired.Load() && (end.kind != endNone || !s.c.readmit(s)) {
 		s.killIfIdle(errRetired)
 	} else if abandoned {
 		s.killIfIdle(errAbandoned)

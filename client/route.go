@@ -17,6 +17,7 @@ type route struct {
 	target   string   // where sessions are opened; not of addrs when an M or L named it
 	place    int      // of addrs: the last one tried
 	turn     int      // counts misses and changes of target: what began in an earlier turn teaches nothing new
+	returned int      // the turn in which a silent session was last used again: older connections are not needed
 	misses   int      // connections in a row that came to nothing
 	refusals int      // of those, the last ones in a row that only other settings cure
 	steers   int      // M and L in a row
@@ -94,6 +95,16 @@ func (r *route) point(addr string) {
 		r.target = addr
 		r.turn++
 	}
+}
+
+// returnTo notes that a server answers again.
+func (r *route) returnTo(addr string) {
+	if i := slices.Index(r.addrs, addr); i >= 0 {
+		r.place = i
+	}
+	r.turn++
+	r.target, r.returned = addr, r.turn
+	r.proved()
 }
 
 func (r *route) fail(err error) { r.reason, r.failed = err, true }

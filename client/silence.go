@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ type silence struct {
 	looks    int     // since something was read
 	heard    instant // when that was
 	pinged   instant // when the last ping was sent
+	asked    uint64  // the last Write before that ping
+	reached  uint64  // the last Write before a ping that was answered
 	scouting bool    // the other servers are being asked
 	replaced bool    // one of them leads
 }
@@ -76,7 +79,7 @@ func (s *session) pings() bool {
 // ping repeats the hello, whose answer waits for neither disk nor quorum. One is in flight at most.
 func (s *session) ping(now instant) {
 	if s.silence.pinged <= s.silence.heard {
-		s.silence.pinged = now
+		s.silence.pinged, s.silence.asked = now, s.batch
 		s.ownFrames = codec.AppendHello(s.ownFrames, s.c.id, s.name)
 	}
 }
@@ -84,6 +87,66 @@ func (s *session) ping(now instant) {
 // suspectLocked reports whether a ping has been unanswered for a whole look while calls wait.
 func (s *session) suspectLocked() bool {
 	return s.silence.looks >= 2 && s.pings() && s.live > 0 && s.end.kind == endNone
+}
+
+// isUnreached reports whether k is the first attempt of a surviving wait, and not known to have reached the
+// server. On a suspect session it is given up, which leaves time for another if a NAT has dropped the connection (§8.4).
+// A wait that outlasts a hung server stays, unless the connection was idle before: a stall is more likely then.
+func (s *session) isUnreached(k *call) bool {
+	return k.manner.survives && !k.returned && k.batch > s.silence.reached && k.state.Load() == callFlying && !s.c.cfg.Supervised &&
+		(k.deadline.sub(k.since) < outlastsHang || k.since.sub(s.silence.heard) >= lookInterval)
+}
+
+func (s *session) countUnreached() (n int) {
+	for _, k := range s.acquires {
+		if s.isUnreached(k) {
+			n++
+		}
+	}
+	return n
+}
+
+// readmit gives calls again to a session that was withdrawn for silence and has answered (§3.4). The server may
+// allow no other. A session that has taken its place is withdrawn instead. It reports whether s is in use.
+func (c *Client) readmit(s *session) bool {
+	c.mu.Lock()
+	if s.silentAt == 0 || !c.mayReturnLocked(s) {
+		s.silentAt = 0
+		c.mu.Unlock()
+		return false
+	}
+	c.route.returnTo(s.addr)
+	retired := c.retireLocked()
+	successor := slices.IndexFunc(c.live, func(other *session) bool { return other.generation > s.silentAt && !other.onlyFences })
+	if successor >= 0 {
+		retired = append(retired, c.live[successor])
+		c.withdrawLocked(c.live[successor])
+	}
+	s.retired.Store(false)
+	s.turn, s.silentAt = c.route.turn, 0
+	c.live = append(c.live, s)
+	c.mu.Unlock()
+	s.wakeWriter()
+	for _, old := range retired {
+		old.killIfIdle(errRetired)
+	}
+	return true
+}
+
+// mayReturnLocked is false if s has ended, another session has its channel, or another server has answered.
+func (c *Client) mayReturnLocked(s *session) bool {
+	select {
+	case <-s.stop:
+		return false
+	default:
+	}
+	for other := range c.all {
+		if other.channel == s.channel && other.generation > s.generation ||
+			other.addr != s.addr && !other.retired.Load() && other.level.Load() != levelUnknown {
+			return false
+		}
+	}
+	return true
 }
 
 // maybeScout asks the other servers whether they lead, for as long as this one is silent. A

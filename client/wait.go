@@ -44,7 +44,9 @@ func (w *waiter) run(ctx context.Context) (*Ticket, error) {
 		if now.sub(tried) > backoffMax {
 			pause = 0 // this is a new outage
 		}
-		if now.add(pause) >= w.deadline || !w.mayRepeat(ctx, err) {
+		if over := now.add(pause) >= w.deadline; over && w.beginLastTry(ctx, err) {
+			pause = 0
+		} else if over || !w.mayRepeat(ctx, err) {
 			return nil, w.failed(ctx, err)
 		}
 		if pause > 0 {
@@ -52,6 +54,18 @@ func (w *waiter) run(ctx context.Context) (*Ticket, error) {
 		}
 		pause, w.returned = min(max(2*pause, backoffMin), backoffMax), true
 	}
+}
+
+// beginLastTry makes a short wait one of 0, if a lost attempt has used up its time. A wait of 0 has more
+// time to replace a connection, and a longer wait must not do worse (§8.4).
+func (w *waiter) beginLastTry(ctx context.Context, err error) bool {
+	limit := w.begun.add(immediateLimit)
+	unanswered := errors.Is(err, ErrIndeterminate) || errors.Is(err, errNeverSent) || errors.Is(err, ErrUnavailable) && !errors.Is(err, paused{})
+	if w.wait == 0 || len(w.receipts) == 0 || !unanswered || w.c.cfg.Supervised || !w.cancelled(ctx, limit) || w.c.now() >= limit {
+		return false
+	}
+	w.wait, w.deadline = 0, limit
+	return ctx.Err() == nil
 }
 
 // mayRepeat reports whether another attempt is allowed, and may end otherwise.
