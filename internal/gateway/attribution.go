@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"strconv"
@@ -36,17 +37,34 @@ func (g *Gateway) nameOf(r *http.Request, req *request) (name string, done func(
 // attributing is the connection to the leader on a server with ACCESS_FILE.
 type attributing struct {
 	net.Conn
-	g *Gateway
+	g      *Gateway
+	open   context.Context // done after Close
+	closed context.CancelFunc
 
-	mu   sync.Mutex
-	wire codec.Wire
-	out  []byte
+	writing chan struct{} // has an item during a write, which may block; it guards the fields below
+	wire    codec.Wire
+	out     []byte
+}
+
+func (g *Gateway) attribute(conn net.Conn) *attributing {
+	c := &attributing{Conn: conn, g: g, writing: make(chan struct{}, 1), wire: codec.Wire{Extends: true}}
+	c.open, c.closed = context.WithCancel(context.Background())
+	return c
+}
+
+func (c *attributing) lock()   { c.writing <- struct{}{} }
+func (c *attributing) unlock() { <-c.writing }
+
+// Close implements net.Conn.
+func (c *attributing) Close() error {
+	c.closed()
+	return c.Conn.Close()
 }
 
 // Write implements net.Conn. The client writes whole frames.
 func (c *attributing) Write(frames []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.lock()
+	defer c.unlock()
 	c.out = c.out[:0]
 	var command codec.Command
 	var scratch []byte
@@ -58,10 +76,13 @@ func (c *attributing) Write(frames []byte) (int, error) {
 		}
 		if command.Verb == codec.VerbHello {
 			c.appendHellos(command.Keys)
-		} else {
+		} else if !c.queueProbe(&command, rest[:size]) {
 			c.out = append(c.out, rest[:size]...)
 		}
 		rest = rest[size:]
+	}
+	if len(c.out) == 0 {
+		return len(frames), nil
 	}
 	n, err := c.Conn.Write(c.out)
 	if n > 0 { // the client takes what is not counted as certainly not executed

@@ -20,7 +20,6 @@ import (
 
 	"ticketing.example/auth"
 	"ticketing.example/client"
-	"ticketing.example/codec"
 	"ticketing.example/internal/access"
 	"ticketing.example/internal/connlimit"
 	"ticketing.example/internal/procs"
@@ -81,6 +80,7 @@ type Gateway struct {
 	pools            pools
 	acquires, others queue
 	extensions       extensions
+	awaited          awaited
 	waiters          atomic.Int64
 	largeBodies      atomic.Int64
 	dialFailed       atomic.Bool // the last time
@@ -95,6 +95,7 @@ func New(cfg Config) *Gateway {
 		q.lines, q.ask = map[string]*line{}, func(key string) { _, _ = g.locks.Inspect(context.Background(), key) }
 	}
 	g.extensions.underWay = map[extensionID]*extensionTurn{}
+	g.awaited.byKeys = map[string]awaitedKeys{}
 	g.SetSecrets(cfg.Secrets)
 	g.users.acquires = map[string]map[*request]context.CancelCauseFunc{}
 	g.SetAccess(cfg.Access)
@@ -167,7 +168,7 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := g.cfg.Dial(ctx)
 		if g.dialFailed.Store(err != nil); err == nil {
 			if g.cfg.Access != nil {
-				conn = &attributing{Conn: conn, g: g, wire: codec.Wire{Extends: true}}
+				conn = g.attribute(conn)
 			}
 			return conn, nil
 		}

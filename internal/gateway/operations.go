@@ -64,6 +64,9 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	defer leave()
 	if req.waitSeconds > 0 {
 		req.waitSeconds = max(1, req.waitSeconds-int(time.Since(begun)/time.Second))
+		if req.divided {
+			defer g.awaited.add(req)()
+		}
 	}
 	name, forget := g.nameOf(r, req)
 	defer forget()
