@@ -231,3 +231,15 @@ func TestAcquireAboveItsShareWaitsForAnotherLoop(t *testing.T) {
 	log.confirm(srv.loops[1])
 	eventually(t, "it is served", func() bool { return waiting.Load() == 0 })
 }
+
+func TestInheritedPlaceReturnsIfTheHeirHasClosed(t *testing.T) {
+	srv := startServer(t, twoTeams(t, "max_connections = 1"))
+	count := srv.sharing.rules.Load().connections["a"]
+	count.Add(1) // that of the connection which was replaced
+	l, heir := srv.loops[0], &session{state: closed, identity: &identity{connections: count}}
+	ask(l, func() bool { (&replacement{loop: l, session: heir}).finish(true); return true })
+	if count.Used() != 0 {
+		t.Errorf("%d connections count", count.Used())
+	}
+	greet(t, srv, "a", "next", 1, 1).welcomed()
+}

@@ -231,3 +231,18 @@ func TestStartDoesNotHoldTheDatabaseInMemory(t *testing.T) {
 		t.Logf("after %s: %d bytes per lease", former, grown)
 	}
 }
+
+// The text lists the leases while there is no database. One that has expired would come back for a second, or for ever.
+func TestExpiredLeasesAreNotListed(t *testing.T) {
+	var s stored
+	all := keptRange(1, 3)
+	all[0].Expires, all[1].Expires = time.Minute-time.Second, time.Minute
+	s.apply(all)
+	var tokens []uint64
+	for l := range s.locks(time.Minute, nil) {
+		tokens = append(tokens, l.Token)
+	}
+	if !slices.Equal(tokens, []uint64{3}) {
+		t.Errorf("listed: %v", tokens)
+	}
+}
