@@ -4,6 +4,7 @@ FUZZTIME  ?= 30s
 BENCHTIME ?= 1s
 SOAK      ?= 10m
 CHAOS     ?= 5m
+SIMULATE  ?= 5m
 SEED      ?=
 ROUNDS    ?= 10
 
@@ -23,6 +24,9 @@ RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %
 DEBUG  = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard
 DRAWN  = ./client ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
+
+# PORTABLE have files for the socket layer on package net.
+PORTABLE = ./internal/socket ./internal/test/whole
 
 # Each is a directory of clients/ and a case of clients/check.sh.
 CLIENTS = $(addprefix clients/,java python typescript rust)
@@ -48,7 +52,7 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system checked once bench compare-once compare profile \
+.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system checked simulation simulate once bench compare-once compare profile \
 	compare-client soak chaos chaos-broken failover fuzz dist upgrade baseline module clean
 
 help: ## show this help
@@ -65,7 +69,7 @@ build: ## build bin/ticketing
 
 test: ## check everything that this machine has the tools for, and list what was skipped
 	@export TEST_SKIPPED=$$(mktemp) && trap 'rm -f "$$TEST_SKIPPED"' EXIT; \
-	$(MAKE) --no-print-directory --keep-going --jobs=6 system checked race clients vet once compare-once; status=$$?; \
+	$(MAKE) --no-print-directory --keep-going --jobs=6 system checked simulation race clients vet once compare-once; status=$$?; \
 	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (make deps installs the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
 	else echo "Nothing was skipped."; fi; exit $$status
 
@@ -99,6 +103,8 @@ vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 		(cd $$module && $(NICE) go vet ./... && $(NICE) "$(CURDIR)/bin/staticcheck" ./...) || exit; done
 	$(NICE) go vet -tags debug $(DEBUG)
 	$(NICE) bin/staticcheck -tags debug $(DEBUG)
+	$(NICE) go vet -tags debug,portable $(PORTABLE)
+	$(NICE) bin/staticcheck -tags debug,portable $(PORTABLE)
 	$(if $(shell command -v shellcheck),shellcheck --severity=warning $(SCRIPTS),@.ci/skip "shell scripts: shellcheck is not installed")
 
 race: ## the tests within one process, and fuzz seeds, with the race detector and the checks of debug builds
@@ -110,6 +116,12 @@ system: ## the tests that run the built program; most of them wait, so many run 
 
 checked: ## the chaos, soak and simulation tests, with the checks of debug builds
 	go $(TEST) -tags debug -p 2 $(addprefix ./,$(CHECKED))
+
+simulation: ## the real server and Go client in virtual time, with fixed mixes of features and faults
+	go $(TEST) -tags debug,portable -cpu 1 ./internal/test/whole
+
+simulate: ## the same with new mixes, for SIMULATE (5m)
+	SEED=new go $(TEST) -tags debug,portable -cpu 1 -count=1 -timeout 0 -run TestAnyMix ./internal/test/whole -for $(SIMULATE)
 
 once: ## without the race detector: allocation tests, and each benchmark once
 	@out=$$(go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./... 2>&1) || { echo "$$out"; exit 1; }; \
@@ -164,7 +176,7 @@ soak: ## hostile load on a real server for SOAK (10m), each race at the clock's 
 	SOAK=$(SOAK) go test -tags debug -count=1 -v -timeout 0 -run TestBadNetwork ./client
 	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -tags debug -count=1 -v -timeout 0 ./internal/test/soak
 
-fuzz: ## randomized tests with new seeds, and each fuzz target for FUZZTIME (30s)
+fuzz: simulate ## randomized tests with new seeds, the simulation, and each fuzz target for FUZZTIME (30s)
 	SEED=$(or $(SEED),new) go $(TEST) -tags debug -count=1 $(DRAWN)
 	@for package in $$(go list ./...); do \
 		targets=$$(go test -vet=off -list '^Fuzz' $$package) || exit; \

@@ -43,12 +43,19 @@ type keeper struct {
 		counts     [MaxLoops]uint64 // by loop: changes in all
 	}
 
-	writing   sync.Mutex         // for a write, and the fields below
+	writing   diskLock           // for a write, and the fields below
 	mustGrant bool               // the pause is nearly over, or an operator cuts it short
 	took      time.Duration      // the last write
 	recent    [leaseLooks]uint32 // the longest lease at each of the last looks, the newest first
 	former    uint32             // wanted before the last look: acquires that it admitted may still be in flight
 }
+
+// diskLock is a mutex that is held across writes. It is a channel, because virtual time stands while a
+// goroutine waits for a sync.Mutex.
+type diskLock chan struct{}
+
+func (l diskLock) Lock()   { l <- struct{}{} }
+func (l diskLock) Unlock() { <-l }
 
 const (
 	// tokenBlock is how many tokens are reserved at a time. At a million grants a second
@@ -73,7 +80,7 @@ var errSlowDisk = errors.New("a write takes longer than " + diskPatience.String(
 
 func newKeeper(srv *Server, dir *statedir.Dir) *keeper {
 	srv.budgets.Tokens.Reserve(0)
-	return &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1)}
+	return &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1), writing: make(diskLock, 1)}
 }
 
 // begin replaces the state of the last server, before the first key is granted.

@@ -1,0 +1,191 @@
+//go:build linux && portable
+
+package whole
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/simnet"
+)
+
+// These tests script one case each, in the same world. Unlike a drawn run, they always fail if it is broken.
+
+// script runs f beside a single node with users, unless adjust says otherwise.
+func script(t *testing.T, adjust func(*mix), f func(w *world)) {
+	m := mix{nodes: 1, stateDir: true, sync: ms, users: true, holds: 100, waiters: 100, connections: 100, maxWaiters: 2048}
+	adjust(&m)
+	run(t, 1, m, f)
+}
+
+// onEach runs a script on a single node and on a cluster.
+func onEach(t *testing.T, connections int, f func(w *world)) {
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			script(t, func(m *mix) { m.nodes, m.stateDir, m.connections = nodes, nodes == 1, connections }, f)
+		})
+	}
+}
+
+// begin starts a Hold whose work takes d, gives it a moment, and returns a function that waits for its success.
+func (c *caller) begin(key string, d time.Duration, options ...client.Option) (succeeds func()) {
+	ended := make(chan error, 1)
+	go func() {
+		ended <- c.Hold(context.Background(), key, func(held context.Context, _ *client.Ticket) error {
+			select {
+			case <-held.Done():
+			case <-time.After(d):
+			}
+			return held.Err()
+		}, append([]client.Option{client.Lease(10 * sec), client.Wait(300 * sec)}, options...)...)
+	}()
+	time.Sleep(200 * ms)
+	return func() {
+		if err := <-ended; err != nil {
+			c.w.wrong("%s: %v", c.name, err)
+		}
+	}
+}
+
+func (c *caller) connections() []*simnet.Conn {
+	return slices.DeleteFunc(c.w.net.Open(), func(conn *simnet.Conn) bool { return conn.Name != c.name })
+}
+
+func TestHolderReturnsBesideWaitersInAFullQuota(t *testing.T) {
+	script(t, func(m *mix) { m.holds = 5 }, func(w *world) {
+		holder, others := w.newCaller("holder", otherUser), w.newCaller("others", otherUser)
+		jobs := []func(){holder.begin("shared/held", 60*sec)}
+		crashNode(w, w.members[0], ms)
+		for i := range 6 {
+			jobs = append(jobs, others.begin(fmt.Sprint("shared/", i), sec))
+		}
+		for _, succeeds := range jobs {
+			succeeds()
+		}
+	})
+}
+
+func TestOnlyConnectionIsUsedAgainAfterALateReply(t *testing.T) {
+	onEach(t, 1, func(w *world) {
+		c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
+		jobs := []func(){other.begin("own/awaited", 60*sec), c.begin("own/held", 50*sec), c.begin("own/awaited", ms), c.begin("own/short", 300*ms)}
+		c.connections()[0].Stall(1400*ms, false, true)
+		for _, succeeds := range jobs {
+			succeeds()
+		}
+	})
+}
+
+func TestConnectionThatOnlyFencesIsGivenBack(t *testing.T) {
+	onEach(t, 2, func(w *world) {
+		a, b, other := w.newCaller("a", tightUser), w.newCaller("b", tightUser), w.newCaller("other", otherUser)
+		jobs := []func(){other.begin("own/awaited", 80*sec), a.begin("own/a", 70*sec), b.begin("own/b", 70*sec), a.begin("own/awaited", ms)}
+		time.Sleep(2 * sec)
+		a.connections()[0].Drop()
+		time.Sleep(20 * sec)
+		b.connections()[0].ResetBoth()
+		w.net.Unplug(b.host, 2*sec)
+		for _, succeeds := range jobs {
+			succeeds()
+		}
+	})
+}
+
+// The server counts a dropped connection for a minute, unless its successor takes over its channel.
+func TestDroppedConnectionKeepsNoOtherClientOut(t *testing.T) {
+	onEach(t, 2, func(w *world) {
+		a, b := w.newCaller("a", tightUser), w.newCaller("b", tightUser)
+		succeeds := a.begin("own/a", 30*sec)
+		a.connections()[0].Drop()
+		time.Sleep(10 * sec)
+		b.begin("own/b", ms, client.Wait(5*sec))()
+		succeeds()
+	})
+}
+
+func TestAnyWaitGetsAFreeKeyAfterANATHasDroppedTheConnection(t *testing.T) {
+	onEach(t, 1, func(w *world) {
+		c := w.newCaller("c", tightUser)
+		c.begin("own/first", ms)()
+		for _, wait := range []time.Duration{0, 1, 2, 3, 4, 5, 8, 14, 15, 30} {
+			time.Sleep(40 * sec)
+			c.connections()[0].Drop()
+			asked := time.Now()
+			c.begin("own/free", ms, client.Wait(wait*sec))()
+			if took := time.Since(asked); took > 3*sec {
+				w.wrong("with a wait of %v it took %v", wait*sec, took)
+			}
+		}
+	})
+}
+
+func TestShortWaitTakesAGrantThatTheDiskHasDelayed(t *testing.T) {
+	script(t, func(*mix) {}, func(w *world) {
+		w.members[0].stalledUntil.Store(int64(w.now().Add(1500 * ms)))
+		w.newCaller("c", otherUser).begin("own/free", ms, client.Wait(sec))()
+	})
+}
+
+// Each waiting request with a lease of 1 s is probed three times per second.
+func TestProbesOfOneTeamHardlyDelayAnother(t *testing.T) {
+	script(t, func(m *mix) { m.nodes, m.stateDir, m.http = 3, false, true }, func(w *world) {
+		const waits = 2000
+		n, holder := w.leader().node, w.newCaller("holder", floodUser)
+		var all sync.WaitGroup
+		for i := range waits {
+			all.Go(func() {
+				_, err := holder.Acquire(context.Background(), fmt.Sprint("flood/", i), 0, client.Lease(250*sec))
+				must(err)
+			})
+		}
+		all.Wait()
+		renewal := request{Keys: []string{"own/k"}, Lease: 250}
+		granted, err := n.post(context.Background(), otherUser, "acquire", renewal)
+		must(err)
+		renewal.Token = granted.Token
+		median := func() time.Duration {
+			var times []time.Duration
+			for range 9 {
+				time.Sleep(w.upTo(100 * ms))
+				asked := time.Now()
+				_, err := n.post(context.Background(), otherUser, "extend", renewal)
+				must(err)
+				times = append(times, time.Since(asked))
+			}
+			slices.Sort(times)
+			return times[len(times)/2]
+		}
+		w.leastSync.Store(int64(100 * ms))
+		idle := median()
+		ctx, stop := context.WithCancel(context.Background())
+		for i := range waits {
+			all.Go(func() {
+				_, err := n.post(ctx, floodUser, "acquire", request{Keys: []string{fmt.Sprint("flood/", i)}, Lease: 1, Wait: 200})
+				if ctx.Err() == nil {
+					w.wrong("a wait has ended: %v", err)
+				}
+			})
+		}
+		all.Go(func() { // so that the disk is busy
+			for ctx.Err() == nil {
+				_, _ = holder.Acquire(ctx, w.newKey("flood/busy"), 0, client.Lease(sec))
+			}
+		})
+		for w.used("waiters") < waits && !w.t.Failed() {
+			time.Sleep(sec)
+		}
+		time.Sleep(2 * sec)
+		if busy := median(); busy > 3*idle {
+			w.wrong("a renewal takes %v beside the waits, and %v without", busy, idle)
+		} else {
+			w.t.Logf("a renewal takes %v beside the waits, and %v without", busy, idle)
+		}
+		stop()
+		all.Wait()
+	})
+}
