@@ -70,7 +70,7 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	token, err := ctx.Scan.PopValue(ctx.Value.Name)
 	given := fmt.Sprint(token.Value)
 	text := clean(given)
-	if ctx.Value.Target.Type() == reflect.TypeFor[Secret]() {
+	if ctx.Value.Target.Type() == reflect.TypeFor[Secret]() || ctx.Value.Tag.PlaceHolder == "TEXT" {
 		text = given
 	}
 	// A directory of the literal name may hold data from an earlier start.
