@@ -54,9 +54,19 @@ func (a *addresses) candidates() (all []netip.Addr) {
 		}
 	}
 	if i := slices.Index(all, a.wrong); i >= 0 && a.wrong != a.good {
-		return slices.Concat(all[i+1:], all[:i+1]) // each gets its turn at the front
+		all = slices.Concat(all[i+1:], all[:i+1]) // each gets its turn at the front
 	}
-	return all
+	// A peer whose name has only IPv4 addresses may connect from IPv6, or the reverse. That is no
+	// sign that it has moved, so such an address comes last even if it has worked.
+	var named, others []netip.Addr
+	for _, ip := range all {
+		if slices.ContainsFunc(a.resolved, func(r netip.Addr) bool { return r.Is4() == ip.Is4() }) {
+			named = append(named, ip)
+		} else {
+			others = append(others, ip)
+		}
+	}
+	return append(named, others...)
 }
 
 // Dial is a DialContext.

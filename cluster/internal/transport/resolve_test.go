@@ -51,3 +51,19 @@ func TestAddressBookLeavesAReusedAddress(t *testing.T) {
 	reaches(moved)
 	reaches(moved)
 }
+
+// A peer with an IPv4 name connects to IPv6 peers from an address that DNS does not have. If they
+// kept to that one, the peer would wait for DNS after each restart.
+func TestAddressBookPrefersTheFamilyOfTheName(t *testing.T) {
+	named, source := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("fd00::1")
+	for what, a := range map[string]addresses{
+		"after a restart":           {wrong: named, source: source},
+		"reached before the lookup": {good: source, source: source},
+		"reported by another":       {wrong: named, reported: source},
+	} {
+		a.resolved = []netip.Addr{named}
+		if got := a.candidates(); len(got) != 2 || got[0] != named || got[1] != source {
+			t.Errorf("%s: %v", what, got)
+		}
+	}
+}
