@@ -57,6 +57,11 @@ func (n *namedHosts) Decode(ctx *kong.DecodeContext) error {
 	return setting.Decode(ctx, func(given, _ string) bool {
 		name, hosts, ok := strings.Cut(given, "=")
 		n.name, n.hosts = name, setting.List(hosts)
+		for i, host := range n.hosts {
+			if ip := strings.Trim(host, "[]"); host == "["+ip+"]" && strings.Contains(ip, ":") {
+				n.hosts[i] = ip
+			}
+		}
 		return ok && setting.NodeName(name).Valid() && !slices.ContainsFunc(n.hosts, func(host string) bool { return !validHost(host) })
 	})
 }

@@ -233,7 +233,7 @@ func TestNamesAndHostsOfCertificates(t *testing.T) {
 	for given, ok := range map[string]bool{
 		"n1=h": true, "N-1_x.y=h": true, "n1=10.0.0.1,::1,a.b.c": true, strings.Repeat("n", 64) + "=h": true,
 		strings.Repeat("n", 65) + "=h": false, "=h": false, "n1=": false, "n1=h,": false, "../n1=h": false, "n/1=h": false,
-		".n1=h": false, "-n1=h": false, "n 1=h": false, "n1=h:5290": false, "n1=-h": false, "n1=h..x": false, "n1=[::1]": false,
+		".n1=h": false, "-n1=h": false, "n 1=h": false, "n1=h:5290": false, "n1=-h": false, "n1=h..x": false, "n1=[::1]:5290": false,
 		"n1=" + strings.Repeat("h", 63): true, "n1=" + strings.Repeat("h", 64): false, "nö=h": false,
 	} {
 		dir := t.TempDir()
