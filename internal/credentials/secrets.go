@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -89,6 +90,14 @@ func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 func (s *Secrets) ReadableByAll() bool {
 	info, err := os.Stat(s.File.Value)
 	return s.File.Given && err == nil && info.Mode().Perm()&0o004 != 0
+}
+
+// IsLikelyComment reports whether the only line of a secret file starts with "# ". That line is the
+// secret, although it is probably what was left when the secret below it was deleted.
+func IsLikelyComment(path string) bool {
+	text, _ := ReadText(path, MaxSecretFile) // whoever loads the file reports the error
+	lines := slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool { return strings.Trim(line, " \t\r") == "" })
+	return len(lines) == 1 && strings.HasPrefix(strings.TrimLeft(lines[0], " \t"), "# ")
 }
 
 // AdminToken reads the token of ADMIN_TOKEN_FILE; nil without an error when there is no

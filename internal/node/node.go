@@ -159,10 +159,15 @@ func (n *node) bindAdmin() (net.Listener, error) {
 	if err != nil {
 		return nil, n.Admin.unbound(err)
 	}
-	if !n.Admin.Loopback && !n.AdminPrivate {
-		n.log.Warn("the admin endpoint is readable without authentication: restrict access to it", "addr", n.Admin.Bind)
-	}
+	n.WarnIfAdminIsOpen()
 	return ln, nil
+}
+
+// WarnIfAdminIsOpen reports an admin endpoint that other hosts can read without a token.
+func (c *Config) WarnIfAdminIsOpen() {
+	if c.Admin != nil && !c.Admin.Loopback && !c.AdminPrivate {
+		c.Logger.Warn("the admin endpoint is readable without authentication: restrict access to it", "addr", c.Admin.Bind)
+	}
 }
 
 // startAdmin serves the admin endpoint until the returned func is called.

@@ -1,21 +1,43 @@
 package node
 
 import (
+	"path/filepath"
+
 	"ticketing.example/auth"
 	"ticketing.example/internal/access"
+	"ticketing.example/internal/credentials"
 )
 
 // LoadSecrets reads all secrets that clients may use, and the rules of ACCESS_FILE. Each is nil if there are none.
 func (c *Config) LoadSecrets() (*auth.Secrets, *access.Policy, error) {
 	secrets, err := c.Secrets.Load()
-	if err != nil || c.Access == nil {
-		return secrets, nil, err
+	if err != nil {
+		return nil, nil, err
+	}
+	c.WarnOfComments(c.Secrets.File.Value)
+	if c.Access == nil {
+		return secrets, nil, nil
 	}
 	policy, err := c.Access.Load(secrets)
 	if err != nil {
 		return nil, nil, err
 	}
+	for _, file := range c.Access.SecretFiles() {
+		if !filepath.IsAbs(file) {
+			file = filepath.Join(filepath.Dir(c.Access.Path), file)
+		}
+		c.WarnOfComments(file)
+	}
 	return policy.Secrets, policy, nil
+}
+
+// WarnOfComments reports each file whose secret looks like a comment. An empty path is no file.
+func (c *Config) WarnOfComments(paths ...string) {
+	for _, path := range paths {
+		if credentials.IsLikelyComment(path) {
+			c.Logger.Warn("the only line of a secret file looks like a comment, and is accepted as the secret: put a secret into the file", "file", path)
+		}
+	}
 }
 
 // WarnIfUserIsAdmin reports a user of the policy, which may be nil, whose secret is a token of the admin endpoint.
