@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -23,6 +24,9 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (tol
 		leaf, err := readCertificate(path)
 		switch {
 		case errors.Is(err, os.ErrNotExist):
+			if err := d.checkKey(w); err != nil {
+				return nil, err
+			}
 		case err != nil:
 			return nil, err
 		case renew || slices.ContainsFunc(w.hosts, func(host string) bool { return leaf.VerifyHostname(host) != nil }):
@@ -41,7 +45,26 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (tol
 	return append(d.told, made...), err
 }
 
+// checkKey refuses to issue a certificate from a CA whose key is kept elsewhere.
+func (d *directory) checkKey(w Certificate) error {
+	var missing []string
+	for _, ca := range []string{nodesCA, clientsCA} {
+		_, crtErr := os.Stat(d.path(ca + ".crt"))
+		if _, keyErr := os.Stat(d.path(ca + ".key")); crtErr == nil && errors.Is(keyErr, os.ErrNotExist) {
+			missing = append(missing, d.path(ca+".key"))
+		}
+	}
+	if !slices.Contains(missing, d.path(w.by+".key")) {
+		return nil
+	}
+	return fmt.Errorf("a new %s.crt needs its CA: put back %s, and run this again; afterwards the keys can go offline again",
+		w.file, strings.Join(missing, " and "))
+}
+
 func (d *directory) checkReplaceable(leaf *x509.Certificate, w Certificate) error {
+	if err := d.checkKey(w); err != nil {
+		return err
+	}
 	by, err := loadAuthority(d.path(w.by+".crt"), d.path(w.by+".key"))
 	if err != nil {
 		return fmt.Errorf("a new %s.crt needs its CA: %w", w.file, err)
