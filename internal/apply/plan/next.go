@@ -1,0 +1,258 @@
+package plan
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Action is a kind of step.
+type Action string
+
+// The actions of a node. All but Wait are requests to it.
+const (
+	Install Action = "install" // all files, and nothing else
+	Reload  Action = "reload"  // install all files but the settings, and reload if the node runs
+	Start   Action = "start"   // install the settings, start and enable; do not wait for the cluster
+	Restart Action = "restart" // the same, but put the previous settings back if it fails
+	Stop    Action = "stop"    // a node that was started and has exited; fails with the cause
+	Add     Action = "add"
+	Remove  Action = "remove"
+	Wait    Action = "wait" // observe again; after a timeout, the node is Overdue
+)
+
+// Step is an action on one node.
+type Step struct {
+	Action Action `json:"action"`
+	On     string `json:"on"`
+	Member Member `json:"member"` // to add or remove
+
+	AwaitReady  bool   `json:"await_ready"`  // a restart has failed unless the node becomes ready
+	KeepStopped bool   `json:"keep_stopped"` // systemd must not start the node once it has working files
+	Why         string `json:"-"`            // the outage of a restart, or what a wait is for
+	Brief       bool   `json:"-"`            // the wait may well be in vain
+}
+
+// Member is the subject of a change of the membership.
+type Member struct {
+	Name   string `json:"name"`
+	Peer   string `json:"peer"`
+	Client string `json:"client"`
+	ID     string `json:"id"` // no member with another id is removed
+}
+
+// Refuse returns an error if the directory is older than a node, or of another cluster.
+func Refuse(w Wanted, a Actual) error {
+	var why []string
+	for _, n := range w.Nodes {
+		switch state, r := a.Nodes[n.Name], a.Nodes[n.Name].Revision; {
+		case state.Unreachable != "" || w.AllowRollback:
+		case state.OtherCA:
+			why = append(why, n.Name+" has another CA")
+		case r.Number > len(w.Revisions):
+			why = append(why, fmt.Sprintf("%s has revision %d, which is later than %d", n.Name, r.Number, len(w.Revisions)))
+		case r.Number > 0 && w.Revisions[r.Number-1] != r.ID:
+			why = append(why, fmt.Sprintf("%s has revision %d of another copy", n.Name, r.Number))
+		}
+	}
+	if why == nil {
+		return nil
+	}
+	return errors.New(strings.Join(why, "; ") + ". Nothing was changed, because these files may be an old backup, with secrets that were removed since. " +
+		"Use the latest directory, or pass --allow-rollback")
+}
+
+// Next returns the steps to take now, all at once; nil: the run is over.
+func Next(w Wanted, a Actual) []Step {
+	s := newSituation(w, a)
+	phases := []func() []Step{s.install, s.start, s.changeMembers, s.awaitReady, s.restart, s.awaitAgreement}
+	if w.NoStart {
+		phases = phases[:1]
+	}
+	for _, phase := range phases {
+		if steps := phase(); steps != nil {
+			return steps
+		}
+	}
+	return nil
+}
+
+// isUsable reports whether steps may be taken on the node.
+func (s *State) isUsable() bool { return s.Unreachable == "" && s.Rejected == "" && s.Failed == "" }
+
+// isMember reports whether stopping the node could cost the cluster a vote.
+func (s *State) isMember() bool {
+	return s.Running && (s.HasData || s.Status != nil && len(s.Status.Members) > 0)
+}
+
+func each(names []string, step Step) (steps []Step) {
+	for _, step.On = range names {
+		steps = append(steps, step)
+	}
+	return steps
+}
+
+// install comes first, and does not depend on other nodes: it may be what revokes a secret.
+func (s *situation) install() []Step {
+	step := Step{Action: Reload}
+	if s.NoStart {
+		step.Action = Install
+	}
+	steps := each(s.those(func(_ Node, state *State) bool { return state.isUsable() && !state.Installed }), step)
+	for i, step := range steps {
+		state := s.state(step.On)
+		steps[i].KeepStopped = s.Bootstrapped && s.wanted(step.On).Founders != nil && !state.HasData && !state.Running
+	}
+	return steps
+}
+
+// start also restarts nodes that still wait for their cluster: perhaps for lack of the new settings.
+func (s *situation) start() []Step {
+	stopped := s.those(func(n Node, state *State) bool {
+		due := !state.Running || !state.isMember() && state.Outdated != nil
+		return due && state.isUsable() && !state.Started && !state.Restarted && s.obstacle(n) == ""
+	})
+	exited := s.those(func(_ Node, state *State) bool { return state.isUsable() && state.Started && !state.Running })
+	return append(each(stopped, Step{Action: Start}), each(exited, Step{Action: Stop})...)
+}
+
+func (s *situation) needsRestart(n Node, state *State) bool {
+	return state.isUsable() && state.isMember() && state.Outdated != nil && !state.Started && !state.Restarted && s.obstacle(n) == ""
+}
+
+// awaitReady waits for the nodes that can become ready by themselves.
+func (s *situation) awaitReady() (steps []Step) {
+	running := s.those(func(_ Node, state *State) bool { return state.Running })
+	for _, name := range running {
+		n, state := s.wanted(name), s.state(name)
+		step := Step{Action: Wait, On: name, Why: state.whyNotReady()}
+		switch {
+		case state.Ready || state.Overdue || s.obstacle(*n) != "":
+			continue
+		case s.needsRestart(*n, state): // which may be the cure
+			outage, _ := s.outage(name)
+			step.Brief = outage == "" || state.Status != nil && state.Status.QuorumLost
+		case state.Status != nil && state.Status.QuorumLost && (s.Alone || len(running) <= len(s.voters())/2):
+			continue
+		case s.Bootstrapped:
+		case s.Alone:
+			step.Brief = len(n.Founders) > 1
+		case slices.ContainsFunc(n.Founders, func(other string) bool { return !slices.Contains(running, other) }):
+			continue
+		}
+		steps = append(steps, step)
+	}
+	return steps
+}
+
+func (s *State) whyNotReady() string {
+	if s.Status == nil || s.Status.NotReady == "" {
+		return "its admin port does not report it as ready"
+	}
+	return s.Status.NotReady
+}
+
+// failure names a node whose failure ends the restarts, since the next node might fail alike.
+func (s *situation) failure() string {
+	for _, n := range s.Wanted.Nodes {
+		state := s.state(n.Name)
+		if state.Failed != "" || state.Rejected != "" && state.Running && state.Unreachable == "" {
+			return n.Name
+		}
+	}
+	return ""
+}
+
+// restart takes the nodes that are not ready first, and the leader last.
+func (s *situation) restart() []Step {
+	due := s.those(s.needsRestart)
+	if due == nil || s.failure() != "" {
+		return nil
+	}
+	rank := func(name string) int {
+		switch {
+		case !s.state(name).Ready:
+			return 0
+		case s.view != nil && s.view.Leader == name:
+			return 2
+		}
+		return 1
+	}
+	name := slices.MinFunc(due, func(a, b string) int { return rank(a) - rank(b) })
+	outage, recovers := s.outage(name)
+	switch {
+	case outage == "" || s.AllowOutage:
+		return []Step{{Action: Restart, On: name, AwaitReady: recovers, Why: outage}}
+	case s.Alone && len(s.voters()) >= 3 && !s.state(name).Overdue: // one late answer is no outage
+		return []Step{{Action: Wait, On: name, Why: outage, Brief: true}}
+	}
+	return nil
+}
+
+const (
+	// A member that cannot be asked counts as ready within these limits. Members greet twice a second.
+	maxSilentSeconds = 1.5
+	maxBehind        = 1000
+)
+
+// outage says why the cluster would not serve while a node restarts; empty: it would. recovers
+// is set if there is a quorum once the node is back.
+func (s *situation) outage(name string) (why string, recovers bool) {
+	voters := s.voters()
+	var absent []string
+	ready := 0
+	for _, other := range voters {
+		switch {
+		case other == name:
+		case s.isReady(other):
+			ready++
+		default:
+			absent = append(absent, other)
+		}
+	}
+	quorum := len(voters)/2 + 1
+	switch {
+	case !slices.Contains(voters, name):
+		return "", ready >= quorum
+	case len(voters) < 3:
+		why = fmt.Sprintf("a cluster of %d has no quorum while %s restarts", len(voters), name)
+	case ready < quorum:
+		why = fmt.Sprintf("there is no quorum while %s restarts (not known to be ready: %s)", name, strings.Join(absent, ", "))
+	}
+	return why, ready+1 >= quorum
+}
+
+func (s *situation) isReady(name string) bool {
+	m := s.member(name)
+	if s.wanted(name) != nil {
+		state := s.state(name)
+		return state.Unreachable == "" && state.Ready && (m == nil || state.Status == nil || m.ID == state.Disk)
+	}
+	return m.Health != nil && m.Health.SilentSeconds < maxSilentSeconds && m.Health.Behind < maxBehind
+}
+
+// awaitAgreement waits until the members have heard of each other's new settings.
+func (s *situation) awaitAgreement() (steps []Step) {
+	if !s.isSettled() {
+		return nil
+	}
+	for _, n := range s.Wanted.Nodes {
+		if state := s.state(n.Name); state.mismatch() != "" && !state.Overdue {
+			steps = append(steps, Step{Action: Wait, On: n.Name, Why: state.mismatch()})
+		}
+	}
+	return steps
+}
+
+// isSettled reports whether nothing is left that would explain a difference between members.
+func (s *situation) isSettled() bool {
+	return !s.Alone && !s.NoStart && s.unlisted() == nil && !slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return s.problem(n) != "" })
+}
+
+func (s *State) mismatch() string {
+	if s.Status == nil || len(s.Status.Mismatches) == 0 {
+		return ""
+	}
+	return "settings differ between members: " + strings.Join(s.Status.Mismatches, "; ")
+}

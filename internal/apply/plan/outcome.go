@@ -1,0 +1,148 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Outcome is the state of one node or member at the end of a run.
+type Outcome struct {
+	Name, Text string
+	OK         bool
+	Exposed    bool // it may still accept a removed secret
+}
+
+// Outcomes describes the wanted nodes, and then the members that should not be there.
+func Outcomes(w Wanted, a Actual) (all []Outcome) {
+	s := newSituation(w, a)
+	settled := s.isSettled()
+	for _, n := range w.Nodes {
+		state := s.state(n.Name)
+		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.isExposed(w.NoStart)}
+		if settled {
+			o.Text = state.mismatch()
+		}
+		if o.OK = o.Text == ""; o.OK {
+			o.Text = s.describe(state)
+		}
+		all = append(all, o)
+	}
+	if w.NoStart {
+		return all
+	}
+	for _, name := range s.unlisted() {
+		if !s.isLeaving(name) {
+			all = append(all, Outcome{Name: name, Exposed: true,
+				Text: "a member that the directory does not list, and left alone: add it with cluster prepare, or run ticketing cluster remove on a node"})
+		}
+	}
+	for _, r := range s.pendingRemovals() {
+		why := "no ready member was reached"
+		if s.targetOf(r) == targetUnknown && s.current {
+			why = "only its host can tell it from its replacement"
+		}
+		all = append(all, Outcome{Name: r.Name, Exposed: true, Text: "not removed yet: " + cmp.Or(s.Refused[r.Name], why)})
+	}
+	return all
+}
+
+func (s *State) isExposed(noStart bool) bool {
+	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets)
+}
+
+// problem says why a node does not serve with the wanted files; empty: it does.
+func (s *situation) problem(n Node) string {
+	state := s.state(n.Name)
+	now := "stopped; "
+	switch {
+	case state.Ready:
+		now = "serves; "
+	case state.Running:
+		now = "not ready; "
+	}
+	switch {
+	case state.Unreachable != "":
+		return "unreachable: " + state.Unreachable
+	case state.Rejected != "":
+		return now + "unchanged, because its check failed: " + state.Rejected
+	case state.Failed != "":
+		return now + state.Failed
+	case s.NoStart:
+		return ""
+	case s.Refused[n.Name] != "" && !s.isLeaving(n.Name):
+		return now + "not added: " + s.Refused[n.Name]
+	case s.obstacle(n) != "":
+		return now + s.obstacle(n)
+	case !state.Running:
+		return "stopped: see journalctl -u ticketing there"
+	case state.Outdated != nil:
+		return now + "needs a restart for " + strings.Join(state.Outdated, ", ") + s.whyNotRestarted(n.Name)
+	case state.Unloaded != "":
+		return now + state.Unloaded
+	case state.Changed != nil:
+		return now + "its files differ: " + strings.Join(state.Changed, ", ")
+	case !state.Ready && !s.waitsForOthers(n, state):
+		if !s.Bootstrapped {
+			return now + "the cluster bootstraps once all of " + strings.Join(n.Founders, ", ") + " run and reach each other's peer port"
+		}
+		return now + state.whyNotReady()
+	}
+	return ""
+}
+
+// waitsForOthers is no failure of a node that is installed alone: the next hosts come after it.
+func (s *situation) waitsForOthers(n Node, state *State) bool {
+	return s.Alone && (!s.Bootstrapped && len(n.Founders) > 1 || state.Status != nil && state.Status.QuorumLost)
+}
+
+func (s *situation) whyNotRestarted(name string) string {
+	if failed := s.failure(); failed != "" {
+		return ", which was not tried after the failure of " + failed
+	}
+	if outage, _ := s.outage(name); outage != "" && !s.AllowOutage {
+		return ", but " + outage + ": no lock would be granted or extended meanwhile; --allow-outage accepts that"
+	}
+	return ""
+}
+
+func (s *situation) describe(state *State) string {
+	switch {
+	case s.NoStart && state.Running:
+		return "has the files, and has not loaded them"
+	case s.NoStart:
+		return "has the files, and is not started"
+	case !state.Ready:
+		return "runs with the wanted files, and waits for the other members"
+	case state.Status == nil:
+		return "serves with the wanted files"
+	case state.Status.PauseSeconds > 0:
+		return "serves with the wanted files, but grants are paused; see " + seeRecover
+	}
+	return "serves with the wanted files, as " + state.Status.Role
+}
+
+// Record notes the result of a step. failure is empty if it has succeeded.
+func (a Actual) Record(step Step, failure string) {
+	state := a.Nodes[step.On]
+	switch {
+	case step.Action == Wait:
+		state.Overdue = true
+	case step.Action == Add || step.Action == Remove:
+		a.Refused[step.Member.Name] = failure
+	case failure != "":
+		state.Failed = failure
+	case step.Action == Stop:
+		state.Failed = "it has exited"
+	case step.Action == Install || step.Action == Reload:
+		state.Installed = true
+	default:
+		state.Started, state.Restarted = step.Action == Start, step.Action == Restart
+		state.Unloaded, state.Overdue = "", false
+	}
+	if slices.Contains([]Action{Start, Restart}, step.Action) && failure == "" {
+		for _, other := range a.Nodes { // it may be what they have waited for
+			other.Overdue = false
+		}
+	}
+}

@@ -1,0 +1,293 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"ticketing.example/cluster/replica"
+	_ "ticketing.example/internal/test/seed" // every run draws the same
+)
+
+// world is the input of the planner. All running nodes share one status.
+type world struct {
+	Wanted
+	Actual
+	status *replica.Status
+}
+
+// healthy returns a cluster of n1, n2... that n1 leads.
+func healthy(size int) *world {
+	w := &world{Wanted{Revisions: []string{"a", "b"}}, Actual{map[string]*State{}, map[string]string{}}, &replica.Status{Applied: 9, Leader: "n1"}}
+	var names []string
+	for i := range size {
+		names = append(names, fmt.Sprint("n", i+1))
+	}
+	for _, name := range names {
+		w.Wanted.Nodes = append(w.Wanted.Nodes, Node{Name: name, Peer: name + ":1", Founders: names})
+		w.status.Members = append(w.status.Members, replica.Member{Name: name, Peer: name + ":1", ID: "disk-" + name, Voter: true, Health: &replica.Health{}})
+		w.Actual.Nodes[name] = &State{Report: Report{Revision: Revision{1, "a"}, Disk: "disk-" + name, HasData: true, Running: true, Ready: true, Status: w.status}}
+	}
+	return w
+}
+
+func (w *world) node(name string) *State { return w.Actual.Nodes[name] }
+
+func (w *world) each(names string, f func(*State)) {
+	for name := range strings.FieldsSeq(names) {
+		f(w.node(name))
+	}
+}
+
+func (w *world) outdate(names string) {
+	w.each(names, func(s *State) { s.Outdated = []string{"LOOPS"} })
+}
+func (w *world) cutOff(names string) {
+	w.each(names, func(s *State) { *s = State{Unreachable: "down"} })
+}
+func (w *world) wipe(names string) { w.each(names, func(s *State) { *s = State{} }) }
+func (w *world) stop(names string) {
+	w.each(names, func(s *State) { s.Running, s.Ready, s.Status, s.Outdated = false, false, nil, nil })
+}
+
+func (w *world) drop(name string) {
+	w.Wanted.Nodes = slices.DeleteFunc(w.Wanted.Nodes, func(n Node) bool { return n.Name == name })
+}
+
+// replace has an empty host take the place of n3. id is what the directory knows of the old one.
+func (w *world) replace(peer, id string) {
+	w.Wanted.Nodes[2], w.Removals = Node{Name: "n3", Peer: peer}, []Removal{{"n3", "n3:1", id}}
+	w.wipe("n3")
+}
+
+// joined has the replacement be the member already.
+func (w *world) joined() {
+	w.status.Members[2].ID, w.status.Members[2].Peer = "second", w.Wanted.Nodes[2].Peer
+	w.node("n3").Report = Report{Disk: "second", HasData: true, Fresh: true, Running: true, Ready: true, Status: w.status}
+}
+
+func (w *world) alone() { w.Alone, w.Wanted.Nodes = true, w.Wanted.Nodes[:1] }
+
+func summary(steps []Step) string {
+	var words []string
+	for _, step := range steps {
+		switch step.Action {
+		case Reload:
+		case Add, Remove:
+			words = append(words, string(step.Action)+" "+step.Member.Name)
+		default:
+			words = append(words, string(step.Action)+" "+step.On)
+		}
+	}
+	return strings.Join(words, ", ")
+}
+
+func TestPlans(t *testing.T) {
+	const all = "n1 n2 n3"
+	for _, c := range []struct {
+		name    string
+		size    int
+		change  func(*world)
+		steps   string // after the reloads
+		problem string // a part of the outcomes; empty: success
+	}{
+		{"nothing to do", 3, func(*world) {}, "", ""},
+		{"first start", 3, func(w *world) { w.wipe(all) }, "start n1, start n2, start n3", ""},
+		{"a node waits for the first start with old settings", 3, func(w *world) { w.wipe(all); w.node("n1").Running = true; w.outdate("n1") },
+			"start n1, start n2, start n3", ""},
+		{"first start without a node", 3, func(w *world) { w.wipe(all); w.cutOff("n3") }, "start n1, start n2", "bootstraps once all"},
+		{"all are stopped", 3, func(w *world) { w.stop(all) }, "start n1, start n2, start n3", ""},
+		{"no start", 3, func(w *world) { w.wipe(all); w.NoStart = true }, "install n1, install n2, install n3", ""},
+
+		{"the leader restarts last", 3, func(w *world) { w.outdate(all); w.status.Leader = "n2" }, "restart n1, restart n3, restart n2", ""},
+		{"a stopped node starts first", 3, func(w *world) { w.outdate(all); w.stop("n3") }, "start n3, restart n2, restart n1", ""},
+		{"an unready node restarts first", 3, func(w *world) { w.outdate(all); w.node("n3").Ready = false }, "restart n3, restart n2, restart n1", ""},
+		{"members may differ meanwhile", 3, func(w *world) { w.outdate("n1"); w.status.Mismatches = []string{"MAX_HOLD"} }, "restart n1", ""},
+		{"one of three is down", 3, func(w *world) { w.outdate(all); w.cutOff("n2") }, "", "no quorum while n1 restarts (not known to be ready: n2)"},
+		{"one of three is not ready", 3, func(w *world) { w.outdate("n1 n3"); w.node("n2").Ready = false }, "", "--allow-outage"},
+		{"an outage is allowed", 3, func(w *world) { w.outdate(all); w.cutOff("n2"); w.AllowOutage = true }, "restart n3, restart n1", "n2: unreachable"},
+		{"one of five is down", 5, func(w *world) { w.outdate("n1 n3"); w.cutOff("n2") }, "restart n3, restart n1", "n2: unreachable"},
+		{"two of five are down", 5, func(w *world) { w.outdate("n1"); w.cutOff("n2 n3") }, "", "--allow-outage"},
+		{"a learner is no vote", 4, func(w *world) { w.outdate("n1"); w.cutOff("n2"); w.status.Members[3].Voter = false }, "", "--allow-outage"},
+		{"two members", 2, func(w *world) { w.outdate("n1 n2") }, "", "a cluster of 2 has no quorum"},
+		{"one member", 1, func(w *world) { w.outdate("n1"); w.AllowOutage = true }, "restart n1", ""},
+		{"a failed restart ends the others", 3, func(w *world) { w.outdate(all); w.node("n2").Failed = "port in use" }, "", "not tried after the failure of n2"},
+		{"so does a failed check", 3, func(w *world) { w.outdate(all); w.node("n2").Rejected = "bad" }, "", "not tried after the failure of n2"},
+		{"a failed reload", 3, func(w *world) { w.node("n2").Unloaded = "reload failed" }, "", "n2: serves; reload failed"},
+		{"a restart makes up for it", 3, func(w *world) { w.node("n2").Unloaded = "reload failed"; w.outdate("n2") }, "restart n2", ""},
+		{"a started node has exited", 3, func(w *world) { w.stop("n2"); w.node("n2").Started = true }, "stop n2", "n2: stopped"},
+
+		{"one disk is empty", 3, func(w *world) { w.wipe("n3") }, "", "members.md"},
+		{"the data directory has moved", 3, func(w *world) { w.outdate("n3"); w.node("n3").HasData, w.node("n3").Disk = false, "" }, "", "is empty"},
+		{"all are empty, and the directory knows", 3, func(w *world) { w.wipe(all); w.Bootstrapped = true }, "", "recover.md"},
+		{"all are empty, and a node knows", 3, func(w *world) { w.wipe(all); w.node("n2").Bootstrapped = true }, "", "recover.md"},
+		{"an empty founder that was removed by hand", 3, func(w *world) { w.wipe("n3"); w.status.Members = w.status.Members[:2] }, "", "members.md"},
+		{"the cluster awaits an empty founder, as after an import", 3, func(w *world) {
+			w.wipe("n3")
+			w.status.Members[2].ID, w.status.Members[2].Voter = "", false
+		}, "start n3", ""},
+		{"a hanging disk awaits nobody", 3, func(w *world) { w.wipe("n3"); w.status.Applied, w.status.Members[2].ID = 0, "" }, "", "is empty"},
+
+		{"a new member", 3, func(w *world) {
+			w.Wanted.Nodes, w.Actual.Nodes["n4"] = append(w.Wanted.Nodes, Node{Name: "n4"}), &State{}
+		}, "add n4, start n4", ""},
+		{"a removal", 3, func(w *world) { w.drop("n3"); w.Removals = []Removal{{"n3", "n3:1", ""}} }, "remove n3", ""},
+		{"a refused removal", 3, func(w *world) { w.replace("new:1", ""); w.Refused["n3"] = "no quorum" }, "", "not removed yet: no quorum"},
+		{"an unlisted member", 3, func(w *world) { w.drop("n3") }, "", "n3: a member that the directory does not list"},
+		{"it counts towards the quorum", 3, func(w *world) { w.drop("n3"); w.outdate("n2") }, "restart n2", "does not list"},
+		{"a later member with a removed name", 3, func(w *world) { w.drop("n3"); w.Removals = []Removal{{"n3", "n3:1", "earlier"}} }, "", "does not list"},
+		{"a replacement", 3, func(w *world) { w.replace("new:1", "disk-n3") }, "remove n3, add n3, start n3", ""},
+		{"at the same address, by an unknown id", 3, func(w *world) { w.replace("n3:1", "") }, "remove n3, add n3, start n3", ""},
+		{"while the old one still runs there", 3, func(w *world) { old := *w.node("n3"); w.replace("n3:1", ""); *w.node("n3") = old; w.outdate("n3") },
+			"remove n3", "its data is not that of a member"},
+		{"the replacement stays, by its id", 3, func(w *world) { w.replace("n3:1", "disk-n3"); w.joined() }, "", ""},
+		{"by its address", 3, func(w *world) { w.replace("new:1", ""); w.joined(); w.cutOff("n3") }, "", "n3: unreachable"},
+		{"by its host's record", 3, func(w *world) { w.replace("n3:1", ""); w.joined() }, "", ""},
+		{"and when in doubt", 3, func(w *world) { w.replace("n3:1", ""); w.joined(); w.cutOff("n3") }, "", "only its host can tell"},
+		{"it was added, and not started", 3, func(w *world) { w.replace("n3:1", ""); w.status.Members[2].ID = "" }, "start n3", ""},
+
+		{"alone: first start", 3, func(w *world) { w.wipe("n1"); w.alone() }, "start n1", ""},
+		{"alone: lost data", 3, func(w *world) { w.wipe("n1"); w.alone(); w.Bootstrapped = true }, "", "second cluster"},
+		{"alone: a restart", 3, func(w *world) { w.outdate("n1"); w.alone() }, "restart n1", ""},
+		{"alone: a member is silent", 3, func(w *world) { w.outdate("n1"); w.alone(); w.status.Members[1].Health.SilentSeconds = 2 }, "", "--allow-outage"},
+	} {
+		w := healthy(c.size)
+		c.change(w)
+		steps, outcomes := Preview(w.Wanted, w.Actual)
+		problems := ""
+		for _, o := range outcomes {
+			if !o.OK {
+				problems += o.Name + ": " + o.Text + "\n"
+			}
+		}
+		if got := summary(steps); got != c.steps || !strings.Contains(problems, c.problem) || c.problem == "" && problems != "" {
+			t.Errorf("%s: steps %q, want %q; want %q in:\n%s", c.name, got, c.steps, c.problem, problems)
+		}
+	}
+}
+
+func TestReloadsComeFirstAndExposedNodesAreNamed(t *testing.T) {
+	w := healthy(5)
+	w.outdate("n1 n2")
+	w.cutOff("n3")
+	w.node("n2").OldSecrets, w.node("n4").Rejected = true, "bad"
+	if got, want := Next(w.Wanted, w.Actual), each([]string{"n1", "n2", "n5"}, Step{Action: Reload}); !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+	_, outcomes := Preview(w.Wanted, w.Actual)
+	for i, want := range []bool{false, true, true, true, false} {
+		if outcomes[i].Exposed != want {
+			t.Errorf("%+v", outcomes[i])
+		}
+	}
+}
+
+func TestMembersMustAgreeInTheEnd(t *testing.T) {
+	w := healthy(3)
+	w.status.Mismatches = []string{"MAX_HOLD"}
+	for _, want := range []string{"", "wait n1, wait n2, wait n3", ""} {
+		steps := Next(w.Wanted, w.Actual)
+		if summary(steps) != want {
+			t.Fatalf("%v, want %s", steps, want)
+		}
+		for _, step := range steps {
+			w.Record(step, "")
+		}
+	}
+	if o := Outcomes(w.Wanted, w.Actual)[0]; o.OK || !strings.Contains(o.Text, "MAX_HOLD") {
+		t.Errorf("%+v", o)
+	}
+}
+
+func TestRefuse(t *testing.T) {
+	for want, change := range map[string]func(*Report){
+		"":                   func(r *Report) { r.Revision = Revision{2, "b"} },
+		"which is later":     func(r *Report) { r.Revision = Revision{3, "c"} },
+		"of another copy":    func(r *Report) { r.Revision = Revision{1, "x"} },
+		"n2 has another CA.": func(r *Report) { r.Revision, r.OtherCA = Revision{}, true },
+	} {
+		w := healthy(3)
+		change(&w.node("n2").Report)
+		if err := Refuse(w.Wanted, w.Actual); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+		w.AllowRollback = true
+		if err := Refuse(w.Wanted, w.Actual); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestARemovalIsKeptUntilItIsDone(t *testing.T) {
+	w := healthy(3)
+	w.replace("new:1", "disk-n3")
+	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 1 || facts.Disks["n3"] != "" || facts.Disks["n1"] != "disk-n1" || !facts.Bootstrapped {
+		t.Errorf("before: %+v", facts)
+	}
+	w.joined()
+	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 0 || facts.Disks["n3"] != "second" {
+		t.Errorf("after: %+v", facts)
+	}
+	w.cutOff("n1 n2 n3")
+	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 1 {
+		t.Errorf("without an answer: %+v", facts)
+	}
+}
+
+func TestNewFounders(t *testing.T) {
+	for name, change := range map[string]func(*world){
+		"":                          func(*world) {},
+		"the cluster was seen":      func(w *world) { w.Bootstrapped = true },
+		"a node has data":           func(w *world) { w.node("n1").HasData = true },
+		"a node cannot be asked":    func(w *world) { w.cutOff("n2") },
+		"the removed have a quorum": func(w *world) { w.drop("n2") },
+	} {
+		w := healthy(3)
+		w.wipe("n1 n2")
+		w.replace("new:1", "")
+		change(w)
+		if NeedsNewFounders(w.Wanted, w.Actual) != (name == "") {
+			t.Errorf("wrong if %q", name)
+		}
+	}
+}
+
+// From any state a plan ends, and takes no step that it must never take.
+func TestAnyState(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := healthy(rapid.IntRange(3, 5).Draw(t, "size"))
+		w.Bootstrapped = true
+		replaced := rapid.Bool().Draw(t, "replaced")
+		if replaced {
+			w.replace(rapid.SampledFrom([]string{"n3:1", "new:1"}).Draw(t, "peer"), rapid.SampledFrom([]string{"", "disk-n3"}).Draw(t, "id"))
+			w.joined()
+		}
+		usable := 0 // as voters, once they are started
+		for _, n := range w.Wanted.Nodes {
+			rapid.SampledFrom([]func(string){w.outdate, w.outdate, w.stop, w.wipe, w.cutOff}).Draw(t, n.Name)(n.Name)
+			if w.node(n.Name).HasData {
+				usable++
+			}
+		}
+		steps, outcomes := Preview(w.Wanted, w.Actual)
+		for _, step := range steps {
+			if step.Action == Add {
+				usable++
+			}
+			switch state := w.node(step.On); {
+			case step.Action == Start && !state.HasData && w.Wanted.Nodes[step.On[1]-'1'].Founders != nil:
+				t.Fatalf("an empty founder starts: %s", summary(steps))
+			case step.Action == Restart && usable-1 <= len(w.Wanted.Nodes)/2:
+				t.Fatalf("a restart costs the quorum: %s", summary(steps))
+			case step.Action == Remove && w.node("n3").Disk == "second":
+				t.Fatalf("the replacement is removed: %s", summary(steps))
+			}
+		}
+		if usable == len(w.Wanted.Nodes) && slices.ContainsFunc(outcomes, func(o Outcome) bool { return !o.OK }) {
+			t.Fatalf("a sound cluster does not converge: %+v", outcomes)
+		}
+	})
+}

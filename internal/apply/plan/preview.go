@@ -1,0 +1,77 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+
+	"ticketing.example/cluster/replica"
+)
+
+// Preview returns the steps of a run in which none fails, without the waits, and how that run ends.
+func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
+	a := Actual{Nodes: map[string]*State{}, Refused: map[string]string{}}
+	maps.Copy(a.Refused, now.Refused)
+	for name, state := range now.Nodes {
+		a.Nodes[name] = new(*state)
+	}
+	for {
+		w.Removals = Learn(w, a).Removals
+		steps := Next(w, a)
+		if steps == nil {
+			return all, Outcomes(w, a)
+		}
+		s := newSituation(w, a)
+		for _, step := range steps {
+			a.Record(step, "")
+			if step.Action != Wait {
+				all = append(all, step)
+			}
+		}
+		s.predict(steps)
+	}
+}
+
+// predict changes the reports as successful steps would.
+func (s *situation) predict(steps []Step) {
+	view := replica.Status{Applied: 1}
+	if s.view != nil {
+		view = replica.Status{Applied: s.view.Applied + 1, Leader: s.view.Leader, Members: slices.Clone(s.view.Members)}
+	}
+	for _, step := range steps {
+		state := s.state(step.On)
+		switch step.Action {
+		case Install, Reload:
+			state.Changed = nil
+		case Start, Restart:
+			state.Running, state.Outdated, state.OldSecrets = true, nil, false
+		case Add:
+			view.Members = append(view.Members, replica.Member{Name: step.Member.Name, Peer: step.Member.Peer})
+		case Remove:
+			view.Members = slices.DeleteFunc(view.Members, func(m replica.Member) bool { return m.Name == step.Member.Name })
+		}
+	}
+	running := s.those(func(_ Node, state *State) bool { return state.Running })
+	if s.view == nil { // those with data are taken for the members
+		for _, n := range s.Wanted.Nodes {
+			if state := s.state(n.Name); state.HasData || !s.Bootstrapped && n.Founders != nil {
+				view.Members = append(view.Members, replica.Member{Name: n.Name, Peer: n.Peer, ID: state.Disk, Voter: true})
+			}
+		}
+		if len(view.Members) == 0 || !s.Alone && slices.ContainsFunc(view.Members, func(m replica.Member) bool { return !slices.Contains(running, m.Name) }) {
+			return
+		}
+	}
+	s.view = &view
+	for _, name := range running {
+		state, m := s.state(name), s.member(name)
+		if m != nil && m.ID == "" && !state.HasData {
+			m.ID, state.Disk = "new", "new"
+		}
+		isMember := m != nil && m.ID == state.Disk
+		if state.Ready = isMember && (state.Ready || state.Started || state.Restarted || slices.ContainsFunc(steps, isStart)); isMember {
+			m.Voter, state.HasData, state.Status = m.Voter || state.Ready, true, &view
+		}
+	}
+}
+
+func isStart(step Step) bool { return step.Action == Start }
