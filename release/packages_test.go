@@ -201,7 +201,7 @@ func TestDebianPackage(t *testing.T) {
 	m.fails("test", "-e", "/var/lib/ticketing")
 }
 
-// The commands that cluster prepare prints give the service files that it can read. A file that it
+// cluster install gives the packaged service files that it can read. A file that it
 // cannot read fails the documented check and the reload.
 func TestPreparedNode(t *testing.T) {
 	deb := built(t, "*_"+debianArchitecture(t)+".deb")
@@ -209,7 +209,7 @@ func TestPreparedNode(t *testing.T) {
 	m.put(deb, "/tmp/ticketing.deb")
 	m.run("rm", "-f", "/var/lib/man-db/auto-update")
 	m.run("dpkg", "-i", "/tmp/ticketing.deb")
-	const follow = `cd /tmp; umask 077; ssh() { sh -c "$2"; }; ticketing cluster prepare --dir=prod n1=127.0.0.1 >out; eval "$(grep '^  ' out)"`
+	const follow = `cd /tmp; umask 077; ticketing cluster prepare --dir=prod n1=127.0.0.1; ticketing cluster install --dir=prod/n1 --allow-outage`
 	m.run("sh", "-ec", follow)
 	m.fails("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "cat", "/etc/ticketing/secrets")
 	m.run("sh", "-ec", "echo second >>/tmp/prod/secrets; "+follow)

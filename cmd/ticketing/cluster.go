@@ -25,6 +25,7 @@ type clusterCmd struct {
 	Remove   clusterRemoveCmd   `cmd:"" help:"Remove a member permanently."`
 	Transfer clusterTransferCmd `cmd:"" help:"Transfer leadership to another node."`
 	Prepare  clusterPrepareCmd  `cmd:"" help:"Write the settings, certificates and secrets of all nodes, or update them."`
+	Apply    clusterApplyCmd    `cmd:"" help:"Make the nodes match the directory of cluster prepare, over ssh."`
 	clusterDataCommands
 }
 

@@ -13,8 +13,9 @@ import (
 	"ticketing.example/internal/statedir"
 )
 
-// clusterDataCommands work on the data directory of a stopped node.
+// clusterDataCommands work on the files of the node that they run on.
 type clusterDataCommands struct {
+	Install clusterInstallCmd `cmd:"" help:"Make this host match one node's folder: check, install, and start, reload or restart."`
 	Import  clusterImportCmd  `cmd:"" help:"Prepare a new cluster with the tokens and locks of a stopped single node."`
 	Recover clusterRecoverCmd `cmd:"" help:"Rebuild a cluster that has lost its quorum for good, from one node's data."`
 }

@@ -46,8 +46,8 @@ func TestSuggestions(t *testing.T) {
 	for words, want := range map[string]string{
 		"rel":                       "release reload",
 		"comp":                      "completion",
-		"cluster ":                  "status add remove transfer prepare import recover",
-		"cluster a":                 "add",
+		"cluster ":                  "status add remove transfer prepare apply install import recover",
+		"cluster a":                 "add apply",
 		"release KEY ":              "",
 		"completion ":               "bash zsh fish",
 		"serve --log-f":             "--log-format",

@@ -2,8 +2,8 @@ package prepare
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -34,6 +34,17 @@ func (p *preparation) writeFolders() error {
 	if err != nil {
 		return err
 	}
+	if len(p.record.Revisions) == 0 || len(p.Removed) > 0 || !maps.Equal(hashes, p.record.Files) {
+		p.record.Revisions = append(p.record.Revisions, rand.Text()[:12])
+	}
+	if p.DryRun {
+		return nil
+	}
+	for _, name := range p.Removed {
+		if err := p.removeDerived(name + "/" + ManifestFile); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
 	for _, file := range outdated {
 		folder, name, _ := strings.Cut(file, "/")
 		if data, ok := wanted[file]; ok {
@@ -49,16 +60,10 @@ func (p *preparation) writeFolders() error {
 		}
 	}
 	for file := range wanted { // version control and some copies lose modes
-		if err := p.setModes(file); err != nil {
-			return err
-		}
+		p.setModes(file)
 	}
 	p.record.Files = hashes
-	data, err := json.MarshalIndent(p.record, "", "  ")
-	if err != nil {
-		return err
-	}
-	return writeFile(p.path(recordFile), append(data, '\n'), 0o600)
+	return p.save()
 }
 
 // findOutdated returns the files to write or remove, or an error that names the edited ones.
@@ -79,7 +84,8 @@ func (p *preparation) findOutdated(wanted map[string][]byte) (outdated []string,
 		case err != nil:
 			return nil, err
 		case isWanted && bytes.Equal(data, want):
-		case hashOf(data) == p.record.Files[file]:
+		case hashOf(data) == p.record.Files[file],
+			hashOf(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))) == p.record.Files[file]: // as Git checks it out on Windows
 			outdated = append(outdated, file)
 		default:
 			edited = append(edited, fmt.Sprintf("%s (its source is %s)", p.path(file), p.sourceOf(file)))
@@ -94,7 +100,7 @@ func (p *preparation) findOutdated(wanted map[string][]byte) (outdated []string,
 
 func (p *preparation) sourceOf(file string) string {
 	switch folder, name, _ := strings.Cut(file, "/"); {
-	case name != envFile:
+	case name != EnvFile:
 		return p.path(name)
 	case folder == ClientFolder:
 		return "the list of nodes; keep your own settings in another file"
@@ -121,12 +127,12 @@ func (p *preparation) removeDerived(file string) error {
 	return nil
 }
 
-func (p *preparation) setModes(file string) error {
-	err := os.Chmod(p.path(file), fileMode)
-	for dir := filepath.Dir(file); dir != "." && err == nil; dir = filepath.Dir(dir) {
-		err = os.Chmod(p.path(dir), folderMode)
+// setModes ignores failures: protectSources has closed the directory or warned, and a node sets its own modes.
+func (p *preparation) setModes(file string) {
+	_ = os.Chmod(p.path(file), fileMode)
+	for dir := filepath.Dir(file); dir != "."; dir = filepath.Dir(dir) {
+		_ = os.Chmod(p.path(dir), folderMode)
 	}
-	return err
 }
 
 // writeFile replaces a file in one step.

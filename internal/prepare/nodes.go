@@ -1,71 +1,19 @@
 package prepare
 
 import (
-	"encoding/json"
-	"errors"
 	"net"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 
 	"ticketing.example/cluster/state"
-	"ticketing.example/internal/setting"
+	"ticketing.example/internal/apply/plan"
 )
 
 // Node is a member of the cluster.
 type Node struct {
 	Name  string   `json:"name"`
 	Hosts []string `json:"hosts"` // the first is its address; its certificates have all
-}
-
-// record is what a run leaves for the next one.
-type record struct {
-	Format int               `json:"format"`
-	Nodes  []*member         `json:"nodes"`
-	Files  map[string]string `json:"files"` // hashes of the derived files as written, by path
-}
-
-const recordFormat = 1
-
-// member is a node as it is remembered.
-type member struct {
-	Node
-	Round int `json:"round"` // 0: it bootstraps the cluster; higher: it joins, after those with lower rounds
-	// Peers is its CLUSTER_PEERS: the nodes that there were when it was added. Later changes of
-	// the membership are in the Raft log, so they need no restart.
-	Peers []string `json:"peers"`
-}
-
-func (r *record) find(name string) *member {
-	for _, m := range r.Nodes {
-		if m.Name == name {
-			return m
-		}
-	}
-	return nil
-}
-
-func (p *preparation) readRecord() error {
-	p.record = &record{Format: recordFormat}
-	data, err := os.ReadFile(p.path(recordFile))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if err = json.Unmarshal(data, p.record); err == nil && (p.record.Format != recordFormat || slices.ContainsFunc(p.record.Nodes, isDamaged)) {
-		err = errors.New("unknown format")
-	}
-	if err != nil {
-		return refuse("%s is damaged, or from a newer release: %w; restore it from a backup", p.path(recordFile), err)
-	}
-	return nil
-}
-
-func isDamaged(m *member) bool {
-	return m == nil || len(m.Hosts) == 0 || !setting.NodeName(m.Name).Valid()
 }
 
 // reserved matches the names whose folder or certificate could collide with another file.
@@ -81,10 +29,21 @@ func (p *preparation) chooseNodes() error {
 	for _, m := range r.Nodes {
 		round = max(round, m.Round+1)
 	}
+	if p.NewFounders {
+		r.Removals = nil
+		for _, m := range r.Nodes {
+			m.Round, m.Peers, m.Unseen = 0, nil, false
+		}
+	}
 	for _, name := range p.Remove {
-		if r.find(name) == nil {
+		old := r.find(name)
+		if old == nil {
 			return refuse("--remove=%s: %s has no such node", name, p.Dir)
 		}
+		if old.Unseen && slices.ContainsFunc(p.Request.Nodes, func(n Node) bool { return n.Name == name && n.Hosts[0] == old.Hosts[0] }) {
+			continue // the command is repeated before its replacement has joined
+		}
+		r.Removals = append(r.Removals, plan.Removal{Name: name, Peer: old.peerAddr(), ID: old.Disk})
 		r.Nodes = slices.DeleteFunc(r.Nodes, func(m *member) bool { return m.Name == name })
 		p.Removed = append(p.Removed, name)
 	}
@@ -105,7 +64,7 @@ func (p *preparation) chooseNodes() error {
 		case mistyped >= 0:
 			return refuse("%s=%s: neither an IP address nor a host name", n.Name, n.Hosts[mistyped])
 		case known == nil:
-			r.Nodes = append(r.Nodes, &member{Node: n, Round: round})
+			r.Nodes = append(r.Nodes, &member{Node: n, Round: round, Added: len(r.Revisions) + 1, Unseen: round > 0})
 		default:
 			if known.Hosts[0] != n.Hosts[0] {
 				p.Notes = append(p.Notes, n.Name+" moves from "+known.Hosts[0]+" to "+n.Hosts[0]+" with its data. If it starts empty there, add --remove="+n.Name)

@@ -3,7 +3,7 @@
 // The top of the directory has the sources: settings, secrets, access rules and certificates. The
 // operator may edit them. Each node's folder, and that of clients, is derived from them, and is
 // only overwritten where it is still as this package left it. The package uses no network. The
-// command cluster prepare calls it.
+// commands cluster prepare and cluster apply call it.
 package prepare
 
 import (
@@ -33,8 +33,8 @@ const (
 	SecretsFile    = "secrets"
 	AdminTokenFile = "admin-token"
 	ClientsCAFile  = "clients-ca.crt"
+	EnvFile        = "ticketing.env"
 
-	envFile       = "ticketing.env"
 	accessFile    = "access.toml"
 	readTokenFile = "read-token"
 	nodesCAFile   = "nodes-ca.crt"
@@ -43,11 +43,13 @@ const (
 
 // Request says what is to change. Nodes that it does not name stay.
 type Request struct {
-	Dir    string
-	Nodes  []Node
-	Remove []string // done first, so that a name can be used again
-	Renew  bool
-	Valid  time.Duration // of new certificates
+	Dir         string
+	Nodes       []Node
+	Remove      []string // done first, so that a name can be used again
+	Renew       bool
+	Valid       time.Duration // of new certificates
+	NewFounders bool          // the cluster has never run, and all present nodes are to bootstrap it
+	DryRun      bool          // the folders are worked out, and not written
 
 	// Check judges a node's settings as the server would. Their files are named as in Dir. If
 	// complete is false, some of the files exist only on the node.
@@ -60,6 +62,9 @@ type Result struct {
 	Nodes   []*Folder
 	Client  *Folder
 	Removed []string
+
+	dir    string
+	record *record
 }
 
 // Folder is the configuration of one node, or of clients.
@@ -74,14 +79,6 @@ type Folder struct {
 	complete bool // no setting names a file outside Etc
 }
 
-// NeedsRestart reports whether a file has changed that a reload does not read.
-func (f *Folder) NeedsRestart() bool {
-	return slices.ContainsFunc(f.Changed, func(name string) bool {
-		return name == envFile || slices.ContainsFunc([]string{"ADMIN_TOKEN_FILE", "ADMIN_READ_TOKEN_FILE", "CLUSTER_TLS_CA_FILE"},
-			func(variable string) bool { return f.Settings[variable] == Etc+"/"+name })
-	})
-}
-
 // InputError is a mistake in the request or in a file.
 type InputError struct{ error }
 
@@ -91,7 +88,7 @@ func refuse(format string, args ...any) error { return InputError{fmt.Errorf(for
 type preparation struct {
 	Request
 	Result
-	record *record
+	teamsOff bool // common.env says so
 }
 
 func (p *preparation) path(names ...string) string {
@@ -101,8 +98,10 @@ func (p *preparation) path(names ...string) string {
 // Run brings the directory up to date. After a mistake in the input no folder has changed, but
 // missing sources may have been created: the result has notes about them.
 func Run(r Request) (*Result, error) {
-	p := &preparation{Request: r}
-	for _, step := range []func() error{p.readRecord, p.chooseNodes, p.configure, p.createSources, p.collectFiles, p.writeFolders} {
+	p := &preparation{Request: r, Result: Result{dir: r.Dir}}
+	for _, step := range []func() error{
+		p.readRecord, p.chooseNodes, p.checkSources, p.configure, p.checkTeams, p.createSources, p.protectSources, p.collectFiles, p.writeFolders,
+	} {
 		if err := step(); err != nil {
 			return &p.Result, err
 		}
@@ -110,14 +109,8 @@ func Run(r Request) (*Result, error) {
 	return &p.Result, nil
 }
 
-// createSources creates the sources that never existed. A new one in place of a lost one would lock
-// out every client or node.
+// createSources creates the sources that never existed.
 func (p *preparation) createSources() error {
-	for _, name := range []string{CommonFile, SecretsFile, AdminTokenFile, readTokenFile, nodesCAFile, ClientsCAFile} {
-		if !exists(p.path(name)) && p.wasUsed(name) {
-			return refuse("%s is missing, and is not generated again because nodes may depend on it: restore it from a backup or from a node's folder", p.path(name))
-		}
-	}
 	if err := os.MkdirAll(p.Dir, 0o700); err != nil {
 		return err
 	}
@@ -147,15 +140,10 @@ func (p *preparation) createSources() error {
 	return err
 }
 
-// wasUsed reports whether an earlier run has used a source, even if its record is lost.
-func (p *preparation) wasUsed(source string) bool {
-	return len(p.record.Files) > 0 || slices.ContainsFunc(p.Result.Nodes, func(f *Folder) bool { return exists(p.path(f.Name, source)) })
-}
-
 // collectFiles gives each folder the files that its settings name, and checks them.
 func (p *preparation) collectFiles() error {
 	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
-		f.files, f.complete = map[string][]byte{envFile: f.Settings.render(f.Name)}, true
+		f.files, f.complete = map[string][]byte{EnvFile: f.Settings.render(f.Name)}, true
 		local := Settings{}
 		for _, variable := range f.Settings.names() {
 			value := f.Settings[variable]
@@ -179,6 +167,13 @@ func (p *preparation) collectFiles() error {
 		if err := p.collectUsers(f); err != nil {
 			return InputError{err}
 		}
+		for _, variable := range []string{"AUTH_SECRET_FILE", "ADMIN_TOKEN_FILE", "ADMIN_READ_TOKEN_FILE"} {
+			if name, inside := strings.CutPrefix(f.Settings[variable], Etc+"/"); inside {
+				if err := p.checkComment(f, name); err != nil {
+					return err
+				}
+			}
+		}
 		if err := p.Check(local, f.complete); err != nil {
 			return refuse("settings of %s (from %s and %s): %w", f.Name, p.path(CommonFile), p.path(f.Name+".env"), err)
 		}
@@ -191,7 +186,7 @@ func (p *preparation) collect(f *Folder, namedBy, name string) error {
 	name = filepath.ToSlash(filepath.Clean(name))
 	top, _, _ := strings.Cut(name, "/")
 	switch {
-	case !filepath.IsLocal(name) || name == envFile || top == ClientFolder || p.record.find(top) != nil:
+	case !filepath.IsLocal(name) || name == EnvFile || name == ManifestFile || name == InstalledFile || top == ClientFolder || p.record.find(top) != nil:
 		return refuse("%s names %q: must be a file in %s, outside the generated folders, with a path relative to it", namedBy, name, p.Dir)
 	case strings.HasSuffix(name, "-ca.key"):
 		return refuse("%s names %q: the key of a CA must stay in %s", namedBy, name, p.Dir)
@@ -229,7 +224,11 @@ func (p *preparation) collectUsers(f *Folder) error {
 		if filepath.IsAbs(file) {
 			return refuse("%s: secret_file %q must be a path relative to this file, so that it can be copied to the nodes", rules.Path, file)
 		}
-		if err := p.collect(f, rules.Path, filepath.Join(filepath.Dir(name), file)); err != nil {
+		file = filepath.Join(filepath.Dir(name), file)
+		if err := p.collect(f, rules.Path, file); err != nil {
+			return err
+		}
+		if err := p.checkComment(f, file); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ import (
 type Settings map[string]string
 
 const commonTemplate = `# Settings of all nodes; "man ticketing" lists them. Those of one node go into
-# NAME.env, beside this file. After a change, run "ticketing cluster prepare" again.
+# NAME.env, beside this file. After a change, run "ticketing cluster apply".
 
 # How long a job may hold a lock.
 MAX_HOLD=24h
@@ -50,6 +50,8 @@ func (p *preparation) configure() error {
 	if err != nil {
 		return err
 	}
+	rules, given := common["ACCESS_FILE"]
+	p.teamsOff = given && rules == ""
 	var addrs []string
 	for _, m := range p.record.Nodes {
 		own, err := p.readSettings(m.Name+".env", "", onlyCommon, "must be equal on all nodes: put it into "+p.path(CommonFile))
@@ -88,11 +90,14 @@ func (p *preparation) noteUnusedSettings() {
 
 func (p *preparation) configureNode(m *member, common, own Settings) (*Folder, error) {
 	s := m.defaults()
-	if exists(p.path(accessFile)) {
+	if rules, given := common["ACCESS_FILE"]; exists(p.path(accessFile)) && (!given || rules != "") {
 		s["ACCESS_FILE"], s["ADMIN_REQUIRE_TOKEN"] = Etc+"/"+accessFile, "true" // the admin port shows every team's keys
 	}
 	maps.Copy(s, common)
 	maps.Copy(s, own)
+	if s["ACCESS_FILE"] == "" {
+		delete(s, "ACCESS_FILE")
+	}
 	addressOf := func(listener string) string {
 		_, port, _ := net.SplitHostPort(s[listener])
 		return net.JoinHostPort(m.Hosts[0], port)
@@ -183,6 +188,7 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 			return nil, refuse("%s: %s %s", where, variable, why)
 		case !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl):
 			return nil, refuse("%s: the value of %s must be UTF-8 without control characters", where, variable)
+		case variable == "ACCESS_FILE" && value == "": // turns teams off
 		case namesFile(variable) && value == "":
 			return nil, refuse("%s: %s is empty: must be the name of a file in %s", where, variable, p.Dir)
 		case namesFile(variable) && !path.IsAbs(value):
@@ -193,6 +199,17 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 	return s, nil
 }
 
+// ParseSettings reads an environment file that is in use, and skips the lines that it cannot read.
+func ParseSettings(text []byte) Settings {
+	s := Settings{}
+	for line := range strings.Lines(string(text)) {
+		if parts := assignment.FindStringSubmatch(strings.TrimSpace(line)); parts != nil {
+			s[parts[1]] = strings.TrimSpace(parts[2] + parts[3] + parts[4])
+		}
+	}
+	return s
+}
+
 func (s Settings) names() []string { return slices.Sorted(maps.Keys(s)) }
 
 // render returns an environment file that a shell and systemd read alike.
@@ -201,10 +218,15 @@ func (s Settings) render(folder string) []byte {
 	if folder == ClientFolder {
 		text = "# Settings of the client commands, if this folder is installed as " + Etc + ".\n# Its secret opens every key: do not give it to teams.\n"
 	}
+	return []byte(text + s.Lines())
+}
+
+// Lines returns the assignments of an environment file.
+func (s Settings) Lines() (text string) {
 	for _, name := range s.names() {
 		text += name + "=" + Quote(s[name]) + "\n"
 	}
-	return []byte(text)
+	return text
 }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]*$`)

@@ -18,6 +18,7 @@ var pure = map[string][]string{
 	"shard":               {"sync/atomic"}, // the budgets that all shards share
 	"cluster/state":       {},
 	"cluster/replica":     {},
+	"internal/apply/plan": {},
 	"internal/histogram":  {},
 	"internal/invariants": {},
 	"internal/queue":      {},

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"ticketing.example/internal/apply"
+	"ticketing.example/internal/prepare"
+	"ticketing.example/internal/setting"
+)
+
+// applyFlags are shared by cluster apply and cluster install.
+type applyFlags struct {
+	DryRun        bool         `help:"Check the nodes and print the plan; change nothing."`
+	NoStart       bool         `help:"Only install the files, as before an import."`
+	AllowOutage   bool         `help:"Restart a node even if the cluster has no quorum without it."`
+	AllowRollback bool         `help:"Install the files even if a node has a later revision or another CA."`
+	Timeout       setting.Span `default:"2m" range:"1s..1h" placeholder:"DURATION" help:"Limit for each wait, such as for a node to become ready."`
+}
+
+func (f *applyFlags) run(p *process, cfg apply.Config) error {
+	cfg.Options = apply.Options{DryRun: f.DryRun, NoStart: f.NoStart, Timeout: time.Duration(f.Timeout)}
+	cfg.Wanted.NoStart, cfg.Wanted.AllowOutage, cfg.Wanted.AllowRollback = f.NoStart, f.AllowOutage, f.AllowRollback
+	cfg.Print = func(line string) { fmt.Fprintln(p.stdout, oneLine(line)) }
+	return apply.Run(cfg)
+}
+
+type clusterApplyCmd struct {
+	Dir     setting.Text `required:"" range:"a directory of cluster prepare" placeholder:"DIR" help:"The cluster's directory. Its folders are updated first."`
+	SSHUser setting.Text `name:"ssh-user" default:"root" range:"a user name" placeholder:"USER" help:"User on the nodes. Any other than root needs sudo without a password."`
+	applyFlags
+}
+
+// reissuedValid is the lifetime of a certificate that apply has to issue, as for a new advertised name.
+const reissuedValid = 365 * 24 * time.Hour
+
+// Run updates the folders, and then the nodes.
+func (c *clusterApplyCmd) Run(p *process) error {
+	if user := c.SSHUser.Value; user == "" || strings.HasPrefix(user, "-") {
+		return setting.Refuse("--ssh-user", user, "must be a user name")
+	}
+	if !prepare.IsPrepared(c.Dir.Value) {
+		return setting.Refuse("--dir", c.Dir.Value, "must be a directory that ticketing cluster prepare has written")
+	}
+	request := prepare.Request{Dir: c.Dir.Value, Valid: reissuedValid, DryRun: c.DryRun}
+	err := c.apply(p, request)
+	if request.NewFounders = errors.Is(err, apply.ErrNewFounders); request.NewFounders {
+		fmt.Fprintln(p.stdout, err)
+		return c.apply(p, request)
+	}
+	return err
+}
+
+func (c *clusterApplyCmd) apply(p *process, request prepare.Request) error {
+	return withPrepared(p, request, func(result *prepare.Result) error {
+		bundles, hosts := map[string]*prepare.Bundle{}, map[string]string{}
+		for _, f := range result.Nodes {
+			bundles[f.Name], hosts[f.Name] = result.Bundle(f), f.Hosts[0]
+		}
+		return c.run(p, apply.Config{
+			Wanted: result.Wanted(), Bundles: bundles, Remember: result.Remember,
+			Connect: func(node string) (apply.Agent, error) { return apply.Dial(c.SSHUser.Value, hosts[node]) },
+		})
+	})
+}

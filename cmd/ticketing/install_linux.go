@@ -1,0 +1,51 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+
+	"github.com/alecthomas/kong"
+
+	"ticketing.example/internal/apply"
+	"ticketing.example/internal/apply/host"
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/prepare"
+	"ticketing.example/internal/setting"
+)
+
+type clusterInstallCmd struct {
+	Dir   setting.Text `range:"a directory" placeholder:"DIR" help:"A copy of this node's folder, such as prod/n1."`
+	Stdio bool         `help:"For cluster apply, which sends the folder and the steps on standard input."`
+	applyFlags
+}
+
+// Run makes this host match its folder.
+func (c *clusterInstallCmd) Run(p *process, command *kong.Context) error {
+	commands := command.Model.Children
+	agent := host.New(variablesOf(commands[slices.IndexFunc(commands, func(n *kong.Node) bool { return n.Name == "serve" })]))
+	defer agent.Close()
+	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost connection must not end a restart half way
+	if c.Stdio {
+		return apply.Serve(agent, p.stdin, p.stdout, agent.ShowAlive)
+	}
+	if c.Dir.Value == "" {
+		return &setting.Error{Name: "--dir", Problem: "is missing: must be a copy of this node's folder, such as prod/n1"}
+	}
+	bundle, err := prepare.ReadBundle(c.Dir.Value)
+	if err != nil {
+		return settingFailed(err)
+	}
+	if os.Geteuid() != 0 {
+		return errors.New("cluster install must run as root")
+	}
+	defer apply.Every(apply.Heartbeat, agent.ShowAlive)()
+	node := bundle.Settings().Node()
+	return c.run(p, apply.Config{
+		Wanted:  plan.Wanted{Nodes: []plan.Node{node}, Alone: true, Revisions: bundle.Manifest.Revisions, Bootstrapped: bundle.Manifest.Bootstrapped},
+		Bundles: map[string]*prepare.Bundle{node.Name: bundle},
+		Connect: func(string) (apply.Agent, error) { return agent, nil },
+	})
+}

@@ -1,0 +1,115 @@
+//go:build linux
+
+package host
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/prepare"
+)
+
+// refusalPatience is how long a refused change of the membership is repeated: one late answer of a
+// member makes the leader doubt the quorum.
+const refusalPatience = 10 * time.Second
+
+// admin is the admin endpoint of the running process.
+type admin struct {
+	addr             string // empty: there is none
+	token, readToken []byte // nil unless it requires them, since the requests come from its own host
+}
+
+func adminOf(now *observation) admin {
+	a := admin{addr: adminAddr(now.process)}
+	if private, _ := strconv.ParseBool(now.process["ADMIN_REQUIRE_TOKEN"]); private {
+		a.token, a.readToken = now.loaded.AdminToken, readToken(now.process["ADMIN_READ_TOKEN_FILE"])
+	}
+	return a
+}
+
+// adminAddr returns an IP address, because the endpoint does not answer to every name; empty: none is known.
+func adminAddr(settings prepare.Settings) string {
+	given, isSet := settings["ADMIN_ADDR"]
+	if !isSet {
+		return "127.0.0.1:5280"
+	}
+	addr, err := net.ResolveTCPAddr("tcp", given)
+	if err != nil || addr.Port == 0 {
+		return ""
+	}
+	if addr.IP == nil || addr.IP.IsUnspecified() {
+		addr.IP = net.IPv4(127, 0, 0, 1)
+	}
+	return addr.String()
+}
+
+// status falls back on /readyz, which needs no token.
+func (a admin) status() (ready bool, cluster *replica.Status) {
+	if a.addr == "" {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	for _, token := range [][]byte{a.token, a.readToken} {
+		var status api.Status
+		if body, err := api.Ask(ctx, a.addr, token, http.MethodGet, "/status", nil); err == nil && json.Unmarshal(body, &status) == nil {
+			return status.Ready && !status.Draining, status.Cluster
+		}
+	}
+	_, err := api.Ask(ctx, a.addr, nil, http.MethodGet, "/readyz", nil)
+	return err == nil, nil
+}
+
+// warnOfOldSecrets tells of the connections that a reload does not close.
+func (a admin) warnOfOldSecrets() []string {
+	var all api.Connections
+	body, err := api.Ask(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
+	if err != nil || json.Unmarshal(body, &all) != nil || all.OldSecret == nil || *all.OldSecret == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("open connections with an old or removed secret: %d. They work until they close; "+
+		"ticketing connections --old-secret lists them, and the dashboard closes them", *all.OldSecret)}
+}
+
+func (a admin) post(path string, request any) error {
+	if a.addr == "" {
+		return errors.New("the node has no admin port")
+	}
+	body, err := json.Marshal(request)
+	if err == nil {
+		_, err = api.Ask(context.Background(), a.addr, a.token, http.MethodPost, path, body)
+	}
+	return err
+}
+
+// changeMember looks at the members before each attempt, and until this node knows of the change.
+func (h *Host) changeMember(now *observation, step plan.Step) error {
+	a, m, began := adminOf(now), step.Member, time.Now()
+	h.activity.Store(fmt.Sprintf("waiting for the cluster to %s %s", step.Action, m.Name))
+	return until(h.Timeout, func() (done bool, err error) {
+		ready, status := a.status()
+		if !ready || status == nil || status.Applied == 0 {
+			return false, errors.New("the node that was to ask the leader is not ready")
+		}
+		i := slices.IndexFunc(status.Members, func(other replica.Member) bool { return other.Name == m.Name })
+		if step.Action == plan.Add && i >= 0 || step.Action == plan.Remove && (i < 0 || status.Members[i].ID != m.ID) {
+			return true, nil
+		}
+		err = a.post("/cluster/"+string(step.Action), api.ClusterChange{Name: m.Name, Peer: m.Peer, Client: m.Client})
+		if err == nil {
+			return false, errors.New("the change has not reached this node")
+		}
+		refused, ok := errors.AsType[*api.Refusal](err)
+		return ok && !refused.NotLeader && !refused.Unknown && time.Since(began) > refusalPatience, err
+	})
+}

@@ -1,0 +1,237 @@
+//go:build linux
+
+package host
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/prepare"
+)
+
+// Root owns all, and only the service's group may read it.
+const (
+	dirMode    = 0o750
+	fileMode   = 0o640
+	recordMode = 0o600
+)
+
+// record is what the node remembers, outside its data directory. Only root can read it, and its
+// digests and token never leave the node.
+type record struct {
+	Revision     plan.Revision `json:"revision"`
+	Bootstrapped bool          `json:"bootstrapped"`
+	Files        []string      `json:"files"`              // those that were installed
+	EmptyAs      int           `json:"empty_as,omitempty"` // the Manifest.Added of a folder that it got without data
+	Loaded       loaded        `json:"loaded"`
+
+	// Fallback has the settings that the member last ran with, from before a restart until that has succeeded.
+	Fallback prepare.Settings `json:"fallback,omitempty"`
+}
+
+// loaded is what one process has read at its start.
+type loaded struct {
+	Invocation string            `json:"invocation"`
+	Files      map[string]string `json:"files"`       // digests by setting; a missing one is unknown
+	AdminToken []byte            `json:"admin_token"` // the process needs it after the file is replaced
+}
+
+func inEtc(name string) string { return filepath.Join(prepare.Etc, name) }
+
+// inBundle returns the name of the folder's file that is installed at a path.
+func (h *Host) inBundle(path string) (name string, ok bool) {
+	name, inside := strings.CutPrefix(filepath.Clean(path), prepare.Etc+"/")
+	_, ok = h.bundle.Files[name]
+	return name, inside && ok
+}
+
+func installedSettings() prepare.Settings {
+	text, _ := os.ReadFile(inEtc(prepare.EnvFile)) // it is optional
+	return prepare.ParseSettings(text)
+}
+
+func readRecord() (r record, err error) {
+	data, err := os.ReadFile(inEtc(prepare.InstalledFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return r, nil
+	}
+	if err == nil && (json.Unmarshal(data, &r) != nil || slices.ContainsFunc(r.Files, func(name string) bool { return !filepath.IsLocal(name) })) {
+		err = fmt.Errorf("%s is damaged: delete it, if you are sure that your directory is the latest", inEtc(prepare.InstalledFile))
+	}
+	return r, err
+}
+
+func (h *Host) saveRecord() error {
+	data, err := json.MarshalIndent(h.record, "", "  ")
+	if err != nil {
+		return err
+	}
+	return h.writeFiles(prepare.Etc, map[string][]byte{prepare.InstalledFile: append(data, '\n')})
+}
+
+// remember records what an observation has shown, on a node that has been given a folder.
+func (h *Host) remember(now *observation, bootstrapped bool) error {
+	if h.DryRun || h.record.Revision.Number == 0 {
+		return nil
+	}
+	h.record.Bootstrapped = h.record.Bootstrapped || bootstrapped || now.HasData
+	if now.Ready {
+		h.record.Fallback = nil
+	}
+	if now.Running {
+		h.record.Loaded = now.loaded
+	}
+	return h.saveRecord()
+}
+
+func modeOf(name string) os.FileMode {
+	if name == prepare.InstalledFile {
+		return recordMode
+	}
+	return fileMode
+}
+
+func (h *Host) hasMode(path string, mode os.FileMode) bool {
+	info, err := os.Lstat(path)
+	if err != nil {
+		return false
+	}
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	return ok && info.Mode() == mode && owner.Uid == 0 && owner.Gid == h.account.Gid
+}
+
+func (h *Host) isInstalled(dir, name string, want []byte) bool {
+	path := filepath.Join(dir, name)
+	if !h.hasMode(path, modeOf(name)) {
+		return false
+	}
+	data, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(data, want)
+}
+
+func (h *Host) changedFiles() (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(h.bundle.Files)) {
+		if !h.isInstalled(prepare.Etc, name, h.bundle.Files[name]) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// install gives the node the folder's files. Without settings, the environment file keeps its text,
+// so that a crash does not put settings into effect that no restart has tried.
+func (h *Host) install(now *observation, settings bool) error {
+	m, r := &h.bundle.Manifest, &h.record
+	r.Revision = plan.Revision{Number: len(m.Revisions), ID: m.Revisions[len(m.Revisions)-1]}
+	r.Bootstrapped = r.Bootstrapped || m.Bootstrapped || now.HasData
+	r.Files = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(r.Files, maps.Keys(h.bundle.Files)))))
+	if now.Running {
+		r.Loaded = now.loaded
+	}
+	if !now.HasData {
+		r.EmptyAs = m.Added
+	}
+	if err := h.saveRecord(); err != nil {
+		return err
+	}
+	files := maps.Clone(h.bundle.Files)
+	if !settings {
+		var err error
+		if files[prepare.EnvFile], err = os.ReadFile(inEtc(prepare.EnvFile)); err != nil {
+			delete(files, prepare.EnvFile)
+		}
+	}
+	return h.writeFiles(prepare.Etc, files)
+}
+
+// prune removes the files that an earlier folder had. No process or environment file may still name them.
+func (h *Host) prune() error {
+	for _, name := range h.record.Files {
+		if _, wanted := h.bundle.Files[name]; wanted {
+			continue
+		}
+		if err := os.Remove(inEtc(name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		for dir := filepath.Dir(name); dir != "." && syscall.Rmdir(inEtc(dir)) == nil; {
+			dir = filepath.Dir(dir)
+		}
+	}
+	h.record.Files = slices.Sorted(maps.Keys(h.bundle.Files))
+	return h.saveRecord()
+}
+
+// writeFiles replaces those that differ in text, owner or mode. It writes all before it renames any,
+// so that a full disk does not part a key from its certificate.
+func (h *Host) writeFiles(dir string, files map[string][]byte) error {
+	temporary := map[string]string{} // by final path
+	for name, data := range files {
+		if err := h.makeDirs(dir, filepath.Dir(name)); err != nil {
+			return err
+		}
+		if h.isInstalled(dir, name, data) {
+			continue
+		}
+		path := filepath.Join(dir, name)
+		temporary[path] = filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
+		defer os.Remove(temporary[path])
+		if err := h.create(temporary[path], data, modeOf(name)); err != nil {
+			return err
+		}
+	}
+	for path, written := range temporary {
+		if err := os.Rename(written, path); err != nil {
+			return err
+		}
+	}
+	for path := range temporary {
+		parent, err := os.Open(filepath.Dir(path))
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// makeDirs closes each directory before it goes on to the next: others may have been able to write there.
+func (h *Host) makeDirs(root, below string) error {
+	path := root
+	if below != "." {
+		if err := h.makeDirs(root, filepath.Dir(below)); err != nil {
+			return err
+		}
+		path = filepath.Join(root, below)
+		if info, err := os.Lstat(path); err == nil && !info.IsDir() {
+			return fmt.Errorf("%s must be a directory, and no link", path)
+		}
+	}
+	if h.hasMode(path, os.ModeDir|dirMode) {
+		return nil
+	}
+	if err := os.MkdirAll(path, dirMode); err != nil {
+		return err
+	}
+	return errors.Join(os.Chown(path, 0, int(h.account.Gid)), os.Chmod(path, dirMode))
+}
+
+func (h *Host) create(path string, data []byte, mode os.FileMode) error {
+	_ = os.Remove(path) // left by a run that was killed
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, recordMode)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Chown(0, int(h.account.Gid)), f.Chmod(mode), f.Sync(), f.Close())
+}

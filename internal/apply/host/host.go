@@ -1,0 +1,191 @@
+//go:build linux
+
+// Package host is the agent of package apply: it checks and installs a node's folder, and
+// controls the systemd unit. It runs as root, on Linux.
+//
+// It judges by the running process, since files on disk may never have been loaded. It removes only
+// files that it has installed, and never writes to the data directory. Read observe.go, then service.go.
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"ticketing.example/internal/apply"
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/prepare"
+)
+
+const (
+	lockFile  = "/run/ticketing-install.lock"
+	pollEvery = 100 * time.Millisecond
+)
+
+// Host is this machine, for one run.
+type Host struct {
+	apply.Options
+	variables []string // the settings that the server reads
+	lock      atomic.Pointer[os.File]
+	activity  atomic.Value // string
+
+	bundle  *prepare.Bundle
+	wanted  prepare.Settings // those of the bundle
+	checked bool
+	account account
+	record  record
+	enabled bool      // this run has enabled the unit
+	attempt time.Time // when this run last started the node
+}
+
+// New returns the agent. variables are the names of the server's settings.
+func New(variables []string) *Host { return &Host{variables: variables} }
+
+// Do implements apply.Agent.
+func (h *Host) Do(request apply.Request) (response apply.Response, _ error) {
+	defer h.activity.Store("")
+	var err error
+	switch {
+	case request.Lock != nil:
+		h.Options = *request.Lock
+		err = h.takeLock()
+		response.Busy = errors.Is(err, errBusy)
+	case h.lock.Load() == nil:
+		return response, errors.New("a request came before the lock")
+	case request.Check != nil:
+		if err = h.open(request.Check); err == nil {
+			response.Warnings, err = h.check()
+		}
+		h.checked = err == nil
+	case request.Step != nil:
+		h.record.Bootstrapped = h.record.Bootstrapped || request.Bootstrapped
+		response.Unloaded, err = h.take(*request.Step)
+	}
+	if h.bundle != nil {
+		err = cmp.Or(h.report(request, &response), err)
+	}
+	if err != nil {
+		response.Error = err.Error()
+	}
+	return response, nil
+}
+
+// report adds the state that a request has left.
+func (h *Host) report(request apply.Request, response *apply.Response) error {
+	now, err := h.observe()
+	if err == nil && request.Check == nil { // after a check, the run may yet be refused
+		err = h.remember(now, request.Bootstrapped)
+	}
+	if err != nil {
+		return err
+	}
+	response.Report = &now.Report
+	if request.Step != nil && request.Step.Action == plan.Reload && now.Status != nil && now.Status.Serving {
+		response.Warnings = adminOf(now).warnOfOldSecrets()
+	}
+	return nil
+}
+
+func (h *Host) take(step plan.Step) (unloaded string, err error) {
+	if h.DryRun || !h.checked && step.Action != plan.Add && step.Action != plan.Remove {
+		return "", fmt.Errorf("%s needs a passed check, and no dry run", step.Action)
+	}
+	now, err := h.observe()
+	if err != nil {
+		return "", err
+	}
+	if step.KeepStopped && now.unit["ActiveState"] == "activating" {
+		if err := h.systemctl("stop"); err != nil {
+			return "", err
+		}
+	}
+	switch step.Action {
+	case plan.Install:
+		if err = h.install(now, true); err == nil && !now.unit.isActive() {
+			err = h.prune()
+		}
+	case plan.Reload:
+		return h.reload(now)
+	case plan.Start, plan.Restart:
+		err = h.restart(now, step)
+	case plan.Stop:
+		err = h.giveUp(errors.New(lastWords(h.attempt, "it has exited")))
+	case plan.Add, plan.Remove:
+		err = h.changeMember(now, step)
+	default:
+		err = fmt.Errorf("this package does not know the step %q: upgrade it", step.Action)
+	}
+	return "", err
+}
+
+// Activity implements apply.Agent.
+func (h *Host) Activity() string {
+	text, _ := h.activity.Load().(string)
+	return text
+}
+
+// Close implements apply.Agent.
+func (h *Host) Close() {
+	if lock := h.lock.Swap(nil); lock != nil {
+		lock.Close()
+	}
+}
+
+// ShowAlive tells other runs that the one with the lock has not been interrupted.
+func (h *Host) ShowAlive() {
+	if h.lock.Load() != nil {
+		_ = os.Chtimes(lockFile, time.Time{}, time.Now()) // without it, they wait for the lock
+	}
+}
+
+var errBusy = errors.New("another cluster apply or install is running there")
+
+// takeLock refuses to wait for a live run. It waits for the agent of an interrupted one, which finishes its step.
+func (h *Host) takeLock() error {
+	f, err := os.OpenFile(lockFile, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	h.activity.Store("waiting for an earlier run to finish")
+	var touched time.Time
+	signs := 0
+	err = until(4*h.Timeout+apply.MaxSilence, func() (bool, error) {
+		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
+			return true, err
+		}
+		if info, err := f.Stat(); err == nil && !info.ModTime().Equal(touched) {
+			touched = info.ModTime()
+			signs++
+		}
+		if signs > 2 { // the first is the old time, and the second may have been in flight
+			return true, errBusy
+		}
+		return false, errBusy
+	})
+	if err != nil {
+		f.Close()
+		return err
+	}
+	h.lock.Store(f)
+	return nil
+}
+
+// until polls until try is done or the time is up, and returns its last error.
+func until(within time.Duration, try func() (done bool, err error)) error {
+	for began := time.Now(); ; time.Sleep(pollEvery) {
+		if done, err := try(); done || time.Since(began) >= within {
+			return err
+		}
+	}
+}
+
+// bounded returns the context for one wait.
+func (h *Host) bounded(activity string) (context.Context, context.CancelFunc) {
+	h.activity.Store(activity)
+	return context.WithTimeoutCause(context.Background(), h.Timeout, fmt.Errorf("timed out after %v", h.Timeout))
+}

@@ -1,0 +1,216 @@
+//go:build linux
+
+package host
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+
+	"ticketing.example/auth"
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/prepare"
+	"ticketing.example/internal/setting"
+)
+
+var (
+	// startupFiles are the settings whose files a reload does not read.
+	startupFiles = []string{"ADMIN_TOKEN_FILE", "ADMIN_READ_TOKEN_FILE", "CLUSTER_TLS_CA_FILE"}
+	// accessSettings decide whom the server accepts.
+	accessSettings = append([]string{"AUTH_SECRET", "AUTH_SECRET_FILE", "ACCESS_FILE", "TLS_CLIENT_CA_FILE"}, startupFiles...)
+)
+
+// observation is the node at one moment.
+type observation struct {
+	plan.Report
+	unit    unit
+	process prepare.Settings // its environment; nil: none runs
+	target  prepare.Settings // the environment that the folder would give it
+	loaded  loaded
+
+	settingsDiffer bool
+}
+
+func (h *Host) observe() (*observation, error) {
+	u, err := showUnit()
+	if err != nil {
+		return nil, err
+	}
+	now := &observation{unit: u}
+	if now.target, err = u.environment(h.wanted); err != nil {
+		return nil, err
+	}
+	if now.process, err = environmentOf(u); err != nil {
+		return nil, err
+	}
+	now.Revision, now.OtherCA, now.Changed = h.record.Revision, h.hasOtherCA(), h.changedFiles()
+	now.Disk, now.HasData = readData(h.wanted["CLUSTER_DATA_DIR"])
+	now.Bootstrapped = h.record.Bootstrapped
+	now.Fresh = h.record.EmptyAs != 0 && h.record.EmptyAs == h.bundle.Manifest.Added
+	if now.Running = now.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]; now.Running {
+		now.loaded = h.loadedBy(now)
+		now.Ready, now.Status = adminOf(now).status()
+		h.compare(now)
+	}
+	return now, nil
+}
+
+func environmentOf(u unit) (prepare.Settings, error) {
+	if !u.isActive() {
+		return nil, nil
+	}
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", u.pid()))
+	if os.IsPermission(err) && !isZombie(u.pid()) {
+		return nil, err
+	}
+	if len(data) == 0 { // it has just exited
+		return nil, nil
+	}
+	all := prepare.Settings{}
+	for entry := range strings.SplitSeq(strings.TrimSuffix(string(data), "\x00"), "\x00") {
+		name, value, _ := strings.Cut(entry, "=")
+		all[name] = value
+	}
+	return all, nil
+}
+
+func isZombie(pid int) bool {
+	arguments, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	return len(arguments) == 0
+}
+
+// isSetting tells the variables that matter from those that systemd adds.
+func (h *Host) isSetting(name string) bool {
+	return slices.Contains(h.variables, name) || strings.HasPrefix(name, "GO") // of the Go runtime
+}
+
+// compare names what only a restart would change. It names no value: one may be a secret.
+func (h *Host) compare(now *observation) {
+	both := maps.Clone(now.process)
+	maps.Copy(both, now.target)
+	for _, name := range slices.Sorted(maps.Keys(both)) {
+		running, isSet := now.process[name]
+		wanted, isWanted := now.target[name]
+		switch {
+		case !h.isSetting(name):
+			continue
+		case running != wanted || isSet != isWanted:
+			now.Outdated, now.settingsDiffer = append(now.Outdated, name), true
+		case slices.Contains(startupFiles, name) && now.loaded.Files[name] != digest(h.wantedFile(wanted)):
+			now.Outdated = append(now.Outdated, filepath.Base(wanted))
+		default:
+			continue
+		}
+		now.OldSecrets = now.OldSecrets || isSet && slices.Contains(accessSettings, name)
+	}
+	if h.record.Fallback != nil && !now.Ready && now.Outdated == nil {
+		now.Outdated = []string{"an interrupted restart"}
+	}
+}
+
+// loadedBy returns what the process has read at its start. A file's change time shows whether it is
+// still the same: unlike the modification time, tar and cp cannot set it back.
+func (h *Host) loadedBy(now *observation) loaded {
+	if h.record.Loaded.Invocation == now.unit["InvocationID"] {
+		return h.record.Loaded
+	}
+	l := loadedNow(now)
+	maps.DeleteFunc(l.Files, func(name, _ string) bool { return !isOlder(now.process[name], now.unit.started()) })
+	return l
+}
+
+// loadedNow returns what a process has read if it has just started.
+func loadedNow(now *observation) loaded {
+	l := loaded{Invocation: now.unit["InvocationID"], Files: map[string]string{}, AdminToken: readToken(now.process["ADMIN_TOKEN_FILE"])}
+	for _, name := range startupFiles {
+		if data, err := os.ReadFile(now.process[name]); err == nil {
+			l.Files[name] = digest(data)
+		}
+	}
+	return l
+}
+
+func isOlder(path string, than time.Time) bool {
+	var file, link syscall.Stat_t
+	return syscall.Stat(path, &file) == nil && syscall.Lstat(path, &link) == nil &&
+		time.Unix(file.Ctim.Unix()).Before(than) && time.Unix(link.Ctim.Unix()).Before(than)
+}
+
+func readToken(path string) []byte {
+	token, _ := credentials.AdminToken(setting.Text{Given: path != "", Value: path}) // the server refuses a missing one
+	return token
+}
+
+func digest(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
+
+// wantedFile returns what a setting's file has once the folder is installed.
+func (h *Host) wantedFile(path string) []byte {
+	if name, ok := h.inBundle(path); ok {
+		return h.bundle.Files[name]
+	}
+	data, _ := os.ReadFile(path) // the check reports a missing file
+	return data
+}
+
+// hasOtherCA allows a file with the old and the new CA, by which a CA is replaced.
+func (h *Host) hasOtherCA() bool {
+	path := h.wanted["CLUSTER_TLS_CA_FILE"]
+	has, _ := os.ReadFile(cmp.Or(installedSettings()["CLUSTER_TLS_CA_FILE"], path)) // a new host has none
+	own, others := certificates(has), certificates(h.wantedFile(path))
+	return own != nil && !slices.ContainsFunc(own, func(der string) bool { return slices.Contains(others, der) })
+}
+
+func certificates(text []byte) (all []string) {
+	for block, rest := pem.Decode(auth.DecodeText(text)); block != nil; block, rest = pem.Decode(rest) {
+		all = append(all, string(block.Bytes))
+	}
+	return all
+}
+
+// readData returns the member id in a data directory, and whether it has the data of a cluster. Every
+// member has a snapshot, since a cluster begins with one; a node that waits for its cluster has only a log.
+func readData(dir string) (id string, hasData bool) {
+	snapshots, _ := fileutil.ReadDir(filepath.Join(dir, "snap"), fileutil.WithExt(".snap")) // the check reports damage
+	logs, _ := fileutil.ReadDir(filepath.Join(dir, "wal"), fileutil.WithExt(".wal"))
+	for _, name := range logs { // a running node may delete one, or begin another
+		if id = readID(filepath.Join(dir, "wal", name)); id != "" {
+			break
+		}
+	}
+	return id, len(snapshots) > 0
+}
+
+// readID reads the metadata, which follows a checksum at the start of each file of the log.
+func readID(path string) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	var identity struct {
+		ID uint64 `json:"id,string"`
+	}
+	var record walpb.Record
+	decoder := wal.NewDecoderAdvanced(true, fileutil.NewFileReader(f)) // the checksum continues from the file before
+	for range 2 {
+		_ = decoder.Decode(&record) // a damaged record is no metadata
+	}
+	if record.GetType() != wal.MetadataType || json.Unmarshal(record.Data, &identity) != nil {
+		return ""
+	}
+	return fmt.Sprintf("%016x", identity.ID)
+}

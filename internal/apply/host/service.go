@@ -1,0 +1,159 @@
+//go:build linux
+
+package host
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"syscall"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/prepare"
+)
+
+// reload installs the files, and has a running node load them even if none has changed.
+func (h *Host) reload(now *observation) (unloaded string, err error) {
+	if err := h.install(now, now.Running && !now.settingsDiffer); err != nil || !now.Running {
+		return "", err
+	}
+	h.activity.Store("waiting for the reload")
+	if err := adminOf(now).post("/reload", api.Reload{PID: now.unit.pid()}); err != nil {
+		if unloaded = err.Error(); !strings.HasPrefix(unloaded, api.ReloadFailed) {
+			unloaded = "the reload is not confirmed: " + unloaded
+			_, _ = query("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // the better of two bad outcomes
+		}
+	}
+	if unloaded == "" && !now.settingsDiffer {
+		if err := h.prune(); err != nil {
+			return "", err
+		}
+	}
+	return unloaded, h.enable(now.unit)
+}
+
+func (h *Host) enable(u unit) error {
+	if u["UnitFileState"] == "enabled" {
+		return nil
+	}
+	h.enabled = true
+	return h.systemctl("enable")
+}
+
+// restart puts the wanted settings into effect, on a running or a stopped node.
+func (h *Host) restart(now *observation, step plan.Step) error {
+	if step.Action == plan.Start && now.Running && now.Outdated == nil { // systemd has been faster
+		return h.enable(now.unit)
+	}
+	previous := installedSettings()
+	if step.Action == plan.Restart && now.Running && h.record.Fallback == nil {
+		fallback, err := h.ownSettings(now)
+		if err != nil {
+			return err
+		}
+		h.record.Fallback = fallback
+	}
+	if err := h.install(now, true); err != nil {
+		return err
+	}
+	cause := h.launch(step.AwaitReady)
+	switch {
+	case cause == nil:
+		h.record.Fallback = nil
+		return errors.Join(h.prune(), h.enable(now.unit))
+	case h.record.Fallback != nil:
+		return h.fallBack(cause, step.AwaitReady)
+	case previous["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]:
+		return errors.Join(h.giveUp(cause), h.restore(previous))
+	}
+	return h.giveUp(cause)
+}
+
+// ownSettings returns the process's settings that do not come from the unit. The environment file
+// would not do, because it may have changed since the start.
+func (h *Host) ownSettings(now *observation) (prepare.Settings, error) {
+	ofUnit, err := now.unit.environment(nil)
+	own := maps.Clone(now.process)
+	maps.DeleteFunc(own, func(name, value string) bool {
+		given, isSet := ofUnit[name]
+		return !h.isSetting(name) || isSet && given == value || name == "AUTH_SECRET"
+	})
+	return own, err
+}
+
+// launch replaces the process. One that exits has failed, although systemd starts it again.
+func (h *Host) launch(awaitReady bool) error {
+	h.attempt = time.Now()
+	if err := h.systemctl("restart"); err != nil {
+		return errors.New(lastWords(h.attempt, err.Error()))
+	}
+	invocation := ""
+	return until(h.Timeout, func() (done bool, err error) {
+		now, err := h.observe()
+		switch {
+		case err != nil:
+			return false, err
+		case !now.Running || invocation != "" && invocation != now.unit["InvocationID"]:
+			return true, errors.New(lastWords(h.attempt, "it has exited"))
+		}
+		invocation, h.record.Loaded = now.unit["InvocationID"], loadedNow(now)
+		if now.Ready || !awaitReady {
+			return true, nil
+		}
+		why := "its admin port does not answer"
+		if now.Status != nil {
+			why = now.Status.NotReady
+		}
+		h.activity.Store("waiting until it is ready: " + why)
+		return false, fmt.Errorf("not ready after %v: %s", h.Timeout, why)
+	})
+}
+
+// fallBack starts a member with the settings that it had before.
+func (h *Host) fallBack(cause error, awaitReady bool) error {
+	err := h.restore(h.record.Fallback)
+	if err == nil {
+		err = h.launch(awaitReady)
+	}
+	if err != nil {
+		return fmt.Errorf("the restart failed: %w; with the previous settings it failed too: %w", cause, err)
+	}
+	h.record.Fallback = nil
+	return fmt.Errorf("the restart failed, so it runs with the previous settings: %w", cause)
+}
+
+// giveUp keeps systemd from trying again, with a node that was not running as a member.
+func (h *Host) giveUp(cause error) error {
+	err := h.systemctl("stop")
+	if err == nil && h.enabled {
+		err = h.systemctl("disable")
+	}
+	if err != nil {
+		return fmt.Errorf("the start failed: %w; %w", cause, err)
+	}
+	return fmt.Errorf("the start failed, and it stays stopped: %w", cause)
+}
+
+// restore writes earlier settings. It restores no other file, so removed secrets stay removed.
+func (h *Host) restore(previous prepare.Settings) error {
+	text := "# The previous settings, put back after a failed start.\n" + withoutOldAccess(previous, h.wanted).Lines()
+	return h.writeFiles(prepare.Etc, map[string][]byte{prepare.EnvFile: []byte(text)})
+}
+
+// withoutOldAccess replaces the settings by which earlier secrets or rules would be in effect again.
+func withoutOldAccess(previous, wanted prepare.Settings) prepare.Settings {
+	s := maps.Clone(previous)
+	for _, name := range accessSettings {
+		value, isWanted := wanted[name]
+		switch _, was := previous[name]; {
+		case isWanted && (was || name == "AUTH_SECRET_FILE"):
+			s[name] = value
+		case name != "TLS_CLIENT_CA_FILE": // without it, the server would accept more
+			delete(s, name)
+		}
+	}
+	return s
+}

@@ -1,0 +1,192 @@
+//go:build linux
+
+package host
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"os/user"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/prepare"
+)
+
+const (
+	unitName     = "ticketing.service"
+	queryTimeout = 30 * time.Second
+)
+
+// command runs a tool of systemd, with output that does not depend on the user's settings.
+func command(ctx context.Context, name string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, name, args...)
+	var stderr strings.Builder
+	cmd.Env, cmd.Stderr = []string{"TZ=UTC", "LC_ALL=C"}, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		first, _, _ := strings.Cut(stderr.String(), "\n")
+		return "", fmt.Errorf("%s %s: %s", name, args[0], cmp.Or(first, cmp.Or(context.Cause(ctx), err).Error()))
+	}
+	return string(out), nil
+}
+
+func query(name string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
+	defer cancel()
+	return command(ctx, name, args...)
+}
+
+// systemctl does something to the unit.
+func (h *Host) systemctl(verb string) error {
+	ctx, cancel := h.bounded("waiting for systemctl " + verb)
+	defer cancel()
+	_, err := command(ctx, "systemctl", verb, unitName)
+	return err
+}
+
+// unit has the properties of the service. The values of a repeated one are lines.
+type unit map[string]string
+
+func showUnit() (unit, error) {
+	out, err := query("systemctl", "show", unitName, "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,InvocationID,"+
+		"User,Group,Environment,EnvironmentFiles,LimitNOFILE,ExecMainStartTimestamp,ExecMainStartTimestampMonotonic")
+	u := unit{}
+	for line := range strings.Lines(out) {
+		name, value, _ := strings.Cut(line, "=")
+		u[name] = strings.TrimSpace(u[name] + "\n" + value)
+	}
+	return u, err
+}
+
+func (u unit) pid() int {
+	pid, _ := strconv.Atoi(u["MainPID"]) // 0: none
+	return pid
+}
+
+func (u unit) isActive() bool {
+	return u.pid() != 0 && (u["ActiveState"] == "active" || u["ActiveState"] == "reloading")
+}
+
+// isChanging reports whether the process starts or stops. The pause between two attempts is neither.
+func (u unit) isChanging() bool {
+	return u["ActiveState"] == "deactivating" || u["ActiveState"] == "activating" && !strings.Contains(u["SubState"], "auto-restart")
+}
+
+// started returns a time at which the process had read no file yet. systemctl shows whole seconds; the
+// monotonic time adds the fraction, unless the clock has been set since.
+func (u unit) started() time.Time {
+	second, _ := time.Parse("Mon 2006-01-02 15:04:05 MST", u["ExecMainStartTimestamp"]) // zero: all files are newer
+	micros, _ := strconv.ParseInt(u["ExecMainStartTimestampMonotonic"], 10, 64)
+	var monotonic unix.Timespec
+	now := time.Now()
+	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &monotonic) != nil {
+		return second
+	}
+	if exact := now.Add(time.Duration(micros*1000 - monotonic.Nano())); exact.After(second) && exact.Sub(second) <= time.Second {
+		return exact
+	}
+	return second
+}
+
+var environmentWord = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\S+`)
+
+func (u unit) environmentFiles() (paths []string) {
+	for line := range strings.Lines(u["EnvironmentFiles"]) {
+		path, _, _ := strings.Cut(line, " (ignore_errors=")
+		paths = append(paths, path)
+	}
+	return paths
+}
+
+// environment returns what the process would get if the node's environment file had these settings.
+func (u unit) environment(settings prepare.Settings) (prepare.Settings, error) {
+	ofManager, err := query("systemctl", "show-environment")
+	all := prepare.ParseSettings([]byte(ofManager))
+	for _, word := range environmentWord.FindAllString(u["Environment"], -1) {
+		if plain, err := strconv.Unquote(word); err == nil {
+			word = plain
+		}
+		name, value, _ := strings.Cut(word, "=")
+		all[name] = value
+	}
+	for _, path := range u.environmentFiles() {
+		if path == inEtc(prepare.EnvFile) {
+			maps.Copy(all, settings)
+		} else if text, err := os.ReadFile(path); err == nil {
+			maps.Copy(all, prepare.ParseSettings(text))
+		}
+	}
+	return all, err
+}
+
+// account is whom the service runs as.
+type account = syscall.Credential
+
+func (u unit) account() (a account, err error) {
+	owner, err := user.Lookup(cmp.Or(u["User"], "root"))
+	if err != nil {
+		return a, err
+	}
+	gid := owner.Gid
+	if u["Group"] != "" {
+		group, err := user.LookupGroup(u["Group"])
+		if err != nil {
+			return a, err
+		}
+		gid = group.Gid
+	}
+	number := func(id string) uint32 {
+		n, _ := strconv.ParseUint(id, 10, 32) // always decimal on Linux
+		return uint32(n)
+	}
+	others, _ := owner.GroupIds() // without them, the check is only stricter
+	for _, id := range others {
+		a.Groups = append(a.Groups, number(id))
+	}
+	a.Uid, a.Gid = number(owner.Uid), number(gid)
+	return a, nil
+}
+
+// lastWords returns the error that the server has exited with since a time, or else what is known.
+func lastWords(since time.Time, known string) string {
+	_, _ = query("journalctl", "--sync") // otherwise the last lines may be missing
+	out, _ := query("journalctl", "--unit="+unitName, "--output=cat", "--lines=200", fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000))
+	warnings, fatal := parseLog(out)
+	if len(warnings) > 0 {
+		known += "; its last warning: " + warnings[len(warnings)-1]
+	}
+	return cmp.Or(fatal, known+"; see journalctl -u ticketing")
+}
+
+// parseLog returns the warnings in a server's output, and the error that it last exited with.
+func parseLog(out string) (warnings []string, fatal string) {
+	for line := range strings.Lines(out) {
+		line = strings.TrimSpace(line)
+		var entry map[string]any
+		if text, ok := strings.CutPrefix(line, "ticketing: "); ok {
+			fatal = text
+		} else if strings.Contains(line, " level=WARN ") || strings.Contains(line, " level=ERROR ") {
+			warnings = append(warnings, line)
+		} else if json.Unmarshal([]byte(line), &entry) == nil && (entry["level"] == "WARN" || entry["level"] == "ERROR") {
+			text := fmt.Sprint(entry["msg"])
+			for _, key := range slices.Sorted(maps.Keys(entry)) {
+				if key != "time" && key != "level" && key != "msg" {
+					text += fmt.Sprintf(" (%s: %v)", key, entry[key])
+				}
+			}
+			warnings = append(warnings, text)
+		}
+	}
+	return warnings, fatal
+}

@@ -1,0 +1,329 @@
+package apply
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/prepare"
+)
+
+const (
+	pollEvery     = 250 * time.Millisecond
+	progressEvery = 5 * time.Second
+	briefWait     = 5 * time.Second
+)
+
+// ErrNewFounders ends a run before any change. The caller is to make all nodes initial members, and run again.
+var ErrNewFounders = errors.New("an initial member was removed before the first start, so the present nodes bootstrap the cluster")
+
+// Config describes a run.
+type Config struct {
+	Options
+	Wanted   plan.Wanted
+	Bundles  map[string]*prepare.Bundle // by node
+	Connect  func(node string) (Agent, error)
+	Remember func(plan.Facts) error // nil: there is no directory
+	Print    func(line string)
+}
+
+type run struct {
+	Config
+	actual plan.Actual
+	agents map[string]Agent
+
+	mu      sync.Mutex // for Print, while several nodes are asked
+	waiting map[string]*wait
+}
+
+// wait is how long a node has been waited for, since the last step.
+type wait struct {
+	began, shown time.Time
+	brief        bool
+}
+
+// Run returns nil if every member serves with the wanted files, or would after a dry run's plan.
+func Run(cfg Config) error {
+	r := &run{Config: cfg, agents: map[string]Agent{}, waiting: map[string]*wait{},
+		actual: plan.Actual{Nodes: map[string]*plan.State{}, Refused: map[string]string{}}}
+	defer func() { r.onEach(func(_ string, agent Agent) { agent.Close() }) }()
+	if err := r.connect(); err != nil {
+		return err
+	}
+	r.check()
+	if err := plan.Refuse(r.Wanted, r.actual); err != nil {
+		return err
+	}
+	if plan.NeedsNewFounders(r.Wanted, r.actual) {
+		return ErrNewFounders
+	}
+	if r.DryRun {
+		return r.preview()
+	}
+	if err := r.converge(); err != nil {
+		return err
+	}
+	return r.conclude(plan.Outcomes(r.Wanted, r.actual))
+}
+
+func (r *run) printf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Print(fmt.Sprintf(format, args...))
+}
+
+// connect takes the nodes in order: so ssh asks one question at a time, and of two runs one gets all locks.
+func (r *run) connect() error {
+	var old []string
+	for _, n := range r.Wanted.Nodes {
+		state := &plan.State{}
+		r.actual.Nodes[n.Name] = state
+		stop := r.showProgress(n.Name, func() string { return "connecting" })
+		agent, err := r.Connect(n.Name)
+		stop()
+		if errors.Is(err, ErrTooOld) {
+			old = append(old, n.Name)
+			continue
+		}
+		if err != nil {
+			state.Unreachable = err.Error()
+			r.printf("%s: unreachable: %v", n.Name, err)
+			continue
+		}
+		r.agents[n.Name] = agent
+		switch response := r.ask(n.Name, Request{Lock: &r.Options}); {
+		case response.Busy:
+			return fmt.Errorf("%s: %s; nothing was changed", n.Name, response.Error)
+		case response.Error != "":
+			state.Unreachable = response.Error
+		}
+	}
+	if old != nil {
+		return fmt.Errorf("%s: %w. Nothing was changed: upgrade first, one node at a time; see docs/operating/upgrade.md", strings.Join(old, ", "), ErrTooOld)
+	}
+	return nil
+}
+
+func (r *run) showProgress(node string, activity func() string) (stop func()) {
+	began := time.Now()
+	return Every(progressEvery, func() {
+		r.printf("%s: %s (%v)", node, activity(), time.Since(began).Round(time.Second))
+	})
+}
+
+// ask notes the node's report, or that it is lost. The response then has an error.
+func (r *run) ask(node string, request Request) Response {
+	agent, state := r.agents[node], r.actual.Nodes[node]
+	if state.Unreachable != "" {
+		return Response{Error: state.Unreachable}
+	}
+	defer r.showProgress(node, func() string {
+		if activity := agent.Activity(); activity != "" {
+			return activity
+		}
+		return "waiting for its answer"
+	})()
+	type result struct {
+		Response
+		err error
+	}
+	done := make(chan result, 1)
+	go func() {
+		response, err := agent.Do(request)
+		done <- result{response, err}
+	}()
+	var got result
+	limit := 5*r.Timeout + 2*MaxSilence // a restart that is undone has four waits
+	select {
+	case got = <-done:
+	case <-time.After(limit):
+		got.err = fmt.Errorf("no result within %v", limit)
+	}
+	switch {
+	case got.err != nil:
+		got.Error, state.Unreachable = got.err.Error(), got.err.Error()
+	case got.Report != nil:
+		state.Report = *got.Report
+	case request.Lock == nil:
+		state.Unreachable = got.Error
+	}
+	return got.Response
+}
+
+func (r *run) onEach(f func(node string, agent Agent)) {
+	var all sync.WaitGroup
+	for node, agent := range r.agents {
+		all.Go(func() { f(node, agent) })
+	}
+	all.Wait()
+}
+
+// check prints each warning once, with the nodes that have it.
+func (r *run) check() {
+	var warnings []string
+	nodes := map[string][]string{}
+	r.onEach(func(node string, _ Agent) {
+		response := r.ask(node, Request{Check: r.Bundles[node]})
+		r.actual.Nodes[node].Rejected = response.Error
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for _, warning := range response.Warnings {
+			if nodes[warning] = append(nodes[warning], node); len(nodes[warning]) == 1 {
+				warnings = append(warnings, warning)
+			}
+		}
+	})
+	for _, n := range r.Wanted.Nodes {
+		if state := r.actual.Nodes[n.Name]; state.Rejected != "" {
+			r.printf("%s: check failed: %s", n.Name, state.Rejected)
+		} else if state.Unreachable == "" {
+			r.printf("%s: checked", n.Name)
+		}
+	}
+	for _, warning := range warnings {
+		slices.Sort(nodes[warning])
+		r.printf("warning of %s: %s", strings.Join(nodes[warning], ", "), warning)
+	}
+}
+
+// converge ends once two observations in a row leave no step: the nodes' reports are not of one instant.
+func (r *run) converge() error {
+	for idle := 0; ; {
+		facts := plan.Learn(r.Wanted, r.actual)
+		r.Wanted.Bootstrapped, r.Wanted.Removals = facts.Bootstrapped, facts.Removals
+		if r.Remember != nil {
+			if err := r.Remember(facts); err != nil {
+				return err
+			}
+		}
+		switch steps := plan.Next(r.Wanted, r.actual); {
+		case steps == nil:
+			if idle++; idle == 2 {
+				return nil
+			}
+			time.Sleep(pollEvery)
+		case steps[0].Action == plan.Wait:
+			idle = 0
+			r.await(steps)
+		default:
+			idle = 0
+			r.take(steps)
+		}
+		r.onEach(func(node string, _ Agent) { r.ask(node, Request{Bootstrapped: facts.Bootstrapped}) })
+	}
+}
+
+func (r *run) await(steps []plan.Step) {
+	now := time.Now()
+	for _, step := range steps {
+		if w := r.waiting[step.On]; w == nil || w.brief != step.Brief {
+			r.waiting[step.On] = &wait{now, now, step.Brief}
+		}
+		w, limit := r.waiting[step.On], r.Timeout
+		if step.Brief {
+			limit = min(limit, briefWait)
+		}
+		switch waited := now.Sub(w.began); {
+		case waited >= limit:
+			r.actual.Record(step, "")
+		case now.Sub(w.shown) >= progressEvery:
+			w.shown = now
+			r.printf("%s: waiting: %s (%v of %v)", step.On, step.Why, waited.Round(time.Second), limit)
+		}
+	}
+	time.Sleep(pollEvery)
+}
+
+func (r *run) take(steps []plan.Step) {
+	clear(r.waiting)
+	for _, step := range steps {
+		r.printf("%s", r.describe(step))
+	}
+	responses := make([]Response, len(steps))
+	var all sync.WaitGroup
+	for i, step := range steps {
+		all.Go(func() { responses[i] = r.ask(step.On, Request{Step: &step, Bootstrapped: r.Wanted.Bootstrapped}) })
+	}
+	all.Wait()
+	for i, step := range steps {
+		r.actual.Record(step, responses[i].Error)
+		if step.Action == plan.Reload {
+			r.actual.Nodes[step.On].Unloaded = responses[i].Unloaded
+		}
+		for _, warning := range responses[i].Warnings {
+			r.printf("warning of %s: %s", step.On, warning)
+		}
+		if problem := responses[i].Error + responses[i].Unloaded; problem != "" {
+			r.printf("%s: %s", step.On, problem)
+		}
+	}
+}
+
+func (r *run) describe(step plan.Step) string {
+	state, text := r.actual.Nodes[step.On], string(step.Action)
+	switch step.Action {
+	case plan.Add, plan.Remove:
+		return fmt.Sprintf("%s: %s the member, through %s", step.Member.Name, step.Action, step.On)
+	case plan.Install, plan.Reload:
+		var parts []string
+		files := slices.DeleteFunc(slices.Clone(state.Changed), func(name string) bool { return name == prepare.EnvFile && step.Action == plan.Reload })
+		if len(files) > 0 {
+			parts = append(parts, "install "+strings.Join(files, ", "))
+		}
+		if state.Running && step.Action == plan.Reload {
+			parts = append(parts, "reload")
+		}
+		if text = strings.Join(parts, "; "); text == "" {
+			text = "no file to install"
+		}
+	case plan.Restart:
+		text += " for " + strings.Join(state.Outdated, ", ")
+		if step.Why != "" {
+			text += "; outage: " + step.Why
+		}
+	}
+	return step.On + ": " + text
+}
+
+func (r *run) preview() error {
+	steps, outcomes := plan.Preview(r.Wanted, r.actual)
+	r.printf("")
+	r.printf("The plan, if no step fails. Nothing is changed now.")
+	for _, step := range steps {
+		r.printf("%s", r.describe(step))
+	}
+	if failed := slices.DeleteFunc(outcomes, func(o plan.Outcome) bool { return o.OK }); len(failed) > 0 {
+		r.printf("")
+		r.printf("It would leave:")
+		for _, o := range failed {
+			r.printf("%s: %s", o.Name, o.Text)
+		}
+		return errors.New("the plan does not bring every member to the wanted state")
+	}
+	return nil
+}
+
+func (r *run) conclude(outcomes []plan.Outcome) error {
+	var failed, exposed []string
+	r.printf("")
+	for _, o := range outcomes {
+		r.printf("%s: %s", o.Name, o.Text)
+		if !o.OK && !slices.Contains(failed, o.Name) {
+			failed = append(failed, o.Name)
+		}
+		if o.Exposed && !slices.Contains(exposed, o.Name) {
+			exposed = append(exposed, o.Name)
+		}
+	}
+	if exposed != nil {
+		r.printf("may still accept a removed secret: %s", strings.Join(exposed, ", "))
+	}
+	if failed != nil {
+		return fmt.Errorf("not as wanted: %s. Remove the cause, and run this again", strings.Join(failed, ", "))
+	}
+	return nil
+}

@@ -1,0 +1,69 @@
+package apply
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"io"
+	"time"
+)
+
+// protocol is the version of the JSON lines between cluster apply and cluster install --stdio. The
+// workstation sends requests, and empty lines as its heartbeat. Fields may be added.
+const protocol = 1
+
+// message is a line from the node: a heartbeat, unless it has a response.
+type message struct {
+	Protocol int       `json:"ticketing_apply"`
+	Activity string    `json:"activity,omitempty"`
+	Response *Response `json:"response,omitempty"`
+}
+
+// Serve answers requests until the workstation is gone, and calls heard for each sign of it. A step
+// that has begun is finished even then, so that a failed restart is still undone.
+func Serve(agent Agent, in io.Reader, out io.Writer, heard func()) error {
+	requests, beats := make(chan []byte, 1), make(chan struct{}, 1)
+	go func() {
+		defer close(requests)
+		for lines := bufio.NewReader(in); ; {
+			line, err := lines.ReadBytes('\n')
+			if err != nil {
+				return
+			}
+			heard()
+			select {
+			case beats <- struct{}{}:
+			default:
+			}
+			if len(line) > 1 {
+				requests <- line
+			}
+		}
+	}()
+	send := func(r *Response) {
+		_ = json.NewEncoder(out).Encode(message{protocol, agent.Activity(), r}) // a lost connection ends the input too
+	}
+	send(nil)
+	for {
+		select {
+		case <-beats:
+		case <-time.After(MaxSilence):
+			return errors.New("cluster apply is silent")
+		case line, open := <-requests:
+			if !open {
+				return nil
+			}
+			var request Request
+			if json.Unmarshal(line, &request) != nil { // its error could quote a secret
+				return errors.New("the input is not that of cluster apply")
+			}
+			stop := Every(Heartbeat, func() { send(nil) })
+			response, err := agent.Do(request)
+			stop()
+			if err != nil {
+				return err
+			}
+			send(&response)
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package apply
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// loginTimeout leaves time to answer a question of ssh.
+	loginTimeout = time.Minute
+	// exitTimeout is how long ssh has to exit by itself.
+	exitTimeout = 5 * time.Second
+
+	// remoteCommand is for any login shell. The full path is for sudo, whose PATH may lack /usr/local/bin.
+	remoteCommand = `sh -c 'PATH=$PATH:/usr/bin:/usr/local/bin; t=$(command -v ticketing) || { echo "the ticketing package is not installed" >&2; exit 127; }; ` +
+		`[ "$(id -u)" = 0 ] || set -- sudo -n; exec "$@" "$t" cluster install --stdio'`
+)
+
+// ErrTooOld is the error of a node whose program has no cluster install.
+var ErrTooOld = errors.New("its ticketing package is too old for cluster apply")
+
+// remote is an agent behind ssh.
+type remote struct {
+	cmd      *exec.Cmd
+	stderr   strings.Builder // may be read once exited is closed
+	exited   chan struct{}
+	messages chan message // closed when the output ends
+	activity atomic.Value // string
+
+	writing sync.Mutex
+	in      io.WriteCloser
+}
+
+// Dial starts the agent on a host.
+func Dial(user, host string) (Agent, error) {
+	r := &remote{exited: make(chan struct{}), messages: make(chan message, 16)}
+	r.cmd = exec.Command("ssh", "-T", "-o", "ConnectTimeout=15", "-l", user, host, remoteCommand)
+	out, stdout := io.Pipe()
+	r.cmd.Stdout, r.cmd.Stderr = stdout, &r.stderr
+	r.cmd.WaitDelay = time.Second // a ControlPersist master keeps the pipes open
+	var err error
+	if r.in, err = r.cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	if err := r.cmd.Start(); err != nil {
+		return nil, err
+	}
+	go func() {
+		_ = r.cmd.Wait() // whyExited reads the state
+		close(r.exited)
+		stdout.Close()
+	}()
+	go r.read(out)
+	hello, err := r.receive(loginTimeout)
+	if err == nil && hello.Protocol != protocol {
+		r.Close()
+		err = errors.New("its ticketing package is too new for this cluster apply: upgrade this program")
+	}
+	if err != nil {
+		return nil, err
+	}
+	go r.beat()
+	return r, nil
+}
+
+func (r *remote) read(out io.Reader) {
+	defer close(r.messages)
+	for lines := bufio.NewReader(out); ; {
+		line, err := lines.ReadString('\n')
+		if err != nil {
+			return
+		}
+		var m message
+		// A login script may print anything.
+		if at := strings.Index(line, `{"ticketing_apply":`); at >= 0 && json.Unmarshal([]byte(line[at:]), &m) == nil {
+			r.messages <- m
+		}
+	}
+}
+
+func (r *remote) beat() {
+	defer Every(Heartbeat, func() { r.send(nil) })()
+	<-r.exited
+}
+
+// send ignores a failure, which receive reports with its cause.
+func (r *remote) send(line []byte) {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	_, _ = r.in.Write(append(line, '\n'))
+}
+
+func (r *remote) receive(within time.Duration) (message, error) {
+	select {
+	case m, open := <-r.messages:
+		if !open {
+			return m, r.whyExited()
+		}
+		return m, nil
+	case <-time.After(within):
+		_ = r.cmd.Process.Kill() // it may just have exited
+		return message{}, fmt.Errorf("no answer over ssh within %v", within)
+	}
+}
+
+func (r *remote) whyExited() error {
+	const usageError = 2
+	lines := strings.FieldsFunc(r.stderr.String(), func(c rune) bool { return c == '\r' || c == '\n' })
+	last := strings.Join(lines[max(0, len(lines)-2):], " ")
+	switch {
+	case r.cmd.ProcessState.ExitCode() == usageError && strings.Contains(last, "ticketing: "):
+		return ErrTooOld
+	case last == "":
+		return fmt.Errorf("ssh: %v", r.cmd.ProcessState)
+	}
+	return errors.New(last)
+}
+
+// Do implements Agent.
+func (r *remote) Do(request Request) (Response, error) {
+	line, err := json.Marshal(request)
+	if err != nil {
+		return Response{}, err
+	}
+	go r.send(line) // it blocks if the connection stalls
+	defer r.activity.Store("")
+	for {
+		m, err := r.receive(MaxSilence)
+		if err != nil {
+			return Response{}, fmt.Errorf("connection lost: %w", err)
+		}
+		if m.Response != nil {
+			return *m.Response, nil
+		}
+		r.activity.Store(m.Activity)
+	}
+}
+
+// Activity implements Agent.
+func (r *remote) Activity() string {
+	text, _ := r.activity.Load().(string)
+	return text
+}
+
+// Close implements Agent.
+func (r *remote) Close() {
+	r.in.Close()
+	select {
+	case <-r.exited:
+	case <-time.After(exitTimeout):
+		_ = r.cmd.Process.Kill() // it may just have exited
+	}
+}

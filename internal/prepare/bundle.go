@@ -1,0 +1,87 @@
+package prepare
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"ticketing.example/internal/apply/plan"
+)
+
+const (
+	// ManifestFile describes a node's folder, and is not installed.
+	ManifestFile = "manifest.json"
+	// InstalledFile is where a node records what it has, in Etc.
+	InstalledFile = "installed.json"
+)
+
+// Manifest is what a node must know of the directory that its folder is from.
+type Manifest struct {
+	Revisions    []string `json:"revisions"`
+	Bootstrapped bool     `json:"bootstrapped"`
+	Added        int      `json:"added"` // the revision that added the node; it tells a member from an earlier one of its name
+	Names        []string `json:"files"`
+}
+
+// Bundle is a node's folder in memory.
+type Bundle struct {
+	Manifest Manifest          `json:"manifest"`
+	Files    map[string][]byte `json:"files"` // by path relative to Etc
+}
+
+// ReadBundle reads a copy of a node's folder.
+func ReadBundle(dir string) (*Bundle, error) {
+	b := &Bundle{Files: map[string][]byte{}}
+	data, err := os.ReadFile(filepath.Join(dir, ManifestFile))
+	if err == nil {
+		err = json.Unmarshal(data, &b.Manifest)
+	}
+	if err != nil {
+		return nil, refuse("%s must be a node's folder, such as prod/n1, that this release's cluster prepare has written or updated: %w", dir, err)
+	}
+	for _, name := range b.Manifest.Names {
+		if b.Files[name], err = os.ReadFile(filepath.Join(dir, name)); err != nil {
+			return nil, refuse("the folder is incomplete: %w", err)
+		}
+	}
+	if err := b.Validate(); err != nil {
+		return nil, refuse("%s: %w", dir, err)
+	}
+	return b, nil
+}
+
+// Validate reports a bundle that cluster prepare cannot have written.
+func (b *Bundle) Validate() error {
+	for name := range b.Files {
+		if !filepath.IsLocal(name) || name == InstalledFile {
+			return fmt.Errorf("%q cannot be installed in %s", name, Etc)
+		}
+	}
+	if b.Settings()["CLUSTER_NODE_ID"] == "" || len(b.Manifest.Revisions) == 0 {
+		return errors.New("not a node's folder: it needs a revision, and CLUSTER_NODE_ID in " + EnvFile)
+	}
+	return nil
+}
+
+// Settings returns those of the folder's environment file.
+func (b *Bundle) Settings() Settings { return ParseSettings(b.Files[EnvFile]) }
+
+// Node returns the member that the settings are of.
+func (s Settings) Node() plan.Node {
+	n := plan.Node{Name: s["CLUSTER_NODE_ID"], Client: s["CLUSTER_ADVERTISE_CLIENT"]}
+	joins, _ := strconv.ParseBool(s["CLUSTER_JOIN"])
+	for peer := range strings.SplitSeq(s["CLUSTER_PEERS"], ",") {
+		name, addr, _ := strings.Cut(peer, "=")
+		if name == n.Name {
+			n.Peer = addr
+		}
+		if !joins {
+			n.Founders = append(n.Founders, name)
+		}
+	}
+	return n
+}

@@ -1,0 +1,137 @@
+package prepare
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/setting"
+)
+
+// record is what a run leaves for the next one. Release 0.4.0 wrote the first three fields.
+type record struct {
+	Format int               `json:"format"`
+	Nodes  []*member         `json:"nodes"`
+	Files  map[string]string `json:"files"` // hashes of the derived files as written, by path
+
+	Revisions    []string       `json:"revisions"` // a random id for each change of the folders
+	Removals     []plan.Removal `json:"removals,omitempty"`
+	Bootstrapped bool           `json:"bootstrapped,omitempty"`
+	Teams        bool           `json:"teams,omitempty"` // the folders have ACCESS_FILE
+}
+
+const recordFormat = 1
+
+// member is a node as it is remembered.
+type member struct {
+	Node
+	Round int `json:"round"` // 0: it bootstraps the cluster; higher: it joins, after those with lower rounds
+	// Peers is its CLUSTER_PEERS: the nodes that there were when it was added. Later changes of
+	// the membership are in the Raft log, so they need no restart.
+	Peers  []string `json:"peers"`
+	Added  int      `json:"added,omitempty"`  // the revision that added it; 0: release 0.4.0 did
+	Disk   string   `json:"disk,omitempty"`   // its id when it was last seen in the cluster
+	Unseen bool     `json:"unseen,omitempty"` // it is to join, and has not been seen there yet
+}
+
+func (m *member) peerAddr() string {
+	for _, peer := range m.Peers {
+		if addr, ok := strings.CutPrefix(peer, m.Name+"="); ok {
+			return addr
+		}
+	}
+	return ""
+}
+
+func (r *record) find(name string) *member {
+	for _, m := range r.Nodes {
+		if m.Name == name {
+			return m
+		}
+	}
+	return nil
+}
+
+func (p *preparation) readRecord() error {
+	p.record = &record{Format: recordFormat}
+	data, err := os.ReadFile(p.path(recordFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err = json.Unmarshal(data, p.record); err == nil && (p.record.Format != recordFormat || slices.ContainsFunc(p.record.Nodes, isDamaged)) {
+		err = errors.New("unknown format")
+	}
+	if err != nil {
+		return refuse("%s is damaged, or from a newer release: %w; restore it from a backup", p.path(recordFile), err)
+	}
+	return nil
+}
+
+func isDamaged(m *member) bool {
+	return m == nil || len(m.Hosts) == 0 || !setting.NodeName(m.Name).Valid()
+}
+
+// save writes the record, and then the manifests: no node may get a revision that the record lacks.
+func (r *Result) save() error {
+	if err := saveJSON(filepath.Join(r.dir, recordFile), r.record, 0o600); err != nil {
+		return err
+	}
+	for _, f := range r.Nodes {
+		if err := saveJSON(filepath.Join(r.dir, f.Name, ManifestFile), r.Bundle(f).Manifest, fileMode); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func saveJSON(path string, value any, mode os.FileMode) error {
+	data, err := json.MarshalIndent(value, "", "  ")
+	if err != nil {
+		return err
+	}
+	data = append(data, '\n')
+	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
+		return nil
+	}
+	return writeFile(path, data, mode)
+}
+
+// Bundle returns a node's folder.
+func (r *Result) Bundle(f *Folder) *Bundle {
+	return &Bundle{Files: f.files, Manifest: Manifest{
+		Revisions: r.record.Revisions, Bootstrapped: r.record.Bootstrapped,
+		Added: r.record.find(f.Name).Added, Names: slices.Sorted(maps.Keys(f.files)),
+	}}
+}
+
+// Wanted returns the cluster that the directory describes.
+func (r *Result) Wanted() plan.Wanted {
+	w := plan.Wanted{Removals: r.record.Removals, Revisions: r.record.Revisions, Bootstrapped: r.record.Bootstrapped}
+	for _, f := range r.Nodes {
+		w.Nodes = append(w.Nodes, f.Settings.Node())
+	}
+	slices.SortFunc(w.Nodes, func(a, b plan.Node) int { return strings.Compare(a.Name, b.Name) })
+	return w
+}
+
+// Remember stores what has been learnt from the nodes.
+func (r *Result) Remember(facts plan.Facts) error {
+	r.record.Bootstrapped, r.record.Removals = facts.Bootstrapped, facts.Removals
+	for name, disk := range facts.Disks {
+		m := r.record.find(name)
+		m.Disk, m.Unseen = disk, false
+	}
+	return r.save()
+}
+
+// IsPrepared reports whether a run has completed in a directory.
+func IsPrepared(dir string) bool { return dir != "" && exists(filepath.Join(dir, recordFile)) }

@@ -1,0 +1,157 @@
+package prepare
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+
+	"ticketing.example/internal/credentials"
+)
+
+// checkSources refuses to go on without a source that was in use. A new one in place of a lost one
+// would lock out every client or node.
+func (p *preparation) checkSources() error {
+	for _, name := range []string{CommonFile, SecretsFile, AdminTokenFile, readTokenFile, nodesCAFile, ClientsCAFile} {
+		copied := p.findCopy(name)
+		if exists(p.path(name)) || len(p.record.Files) == 0 && copied == "" {
+			continue
+		}
+		advice := " or from " + Etc + " on a host that has it"
+		switch {
+		case name == CommonFile:
+			advice = p.adviseOnCommon()
+		case copied != "":
+			advice = " or from " + copied
+		}
+		return refuse("%s is missing, and is not generated again because nodes may depend on it: restore it from a backup%s", p.path(name), advice)
+	}
+	return nil
+}
+
+// findCopy returns the path of a source's copy in a folder; empty: there is none.
+func (p *preparation) findCopy(source string) string {
+	folders := []string{ClientFolder}
+	for _, m := range p.record.Nodes {
+		folders = append(folders, m.Name)
+	}
+	for _, folder := range folders {
+		if exists(p.path(folder, source)) {
+			return p.path(folder, source)
+		}
+	}
+	return ""
+}
+
+// lastSettings returns those in a node's folder, as an earlier run has left them.
+func (p *preparation) lastSettings(m *member) Settings {
+	text, _ := os.ReadFile(p.path(m.Name, EnvFile)) // a new node has none
+	return ParseSettings(text)
+}
+
+// adviseOnCommon works out what a lost common.env had, since no folder has a copy of it.
+func (p *preparation) adviseOnCommon() string {
+	common := Settings{}
+	for _, m := range p.record.Nodes {
+		text, _ := credentials.ReadText(p.path(m.Name+".env"), maxSource) // it is optional
+		own, defaults := ParseSettings(text), m.defaults()
+		defaults["CLUSTER_ADVERTISE_CLIENT"] = ""
+		if exists(p.path(accessFile)) {
+			defaults["ACCESS_FILE"], defaults["ADMIN_REQUIRE_TOKEN"] = Etc+"/"+accessFile, "true"
+		}
+		last := p.lastSettings(m)
+		maps.DeleteFunc(last, func(variable, value string) bool {
+			_, isOwn := own[variable]
+			usual, hasDefault := defaults[variable]
+			return isOwn || hasDefault && value == usual || slices.Contains(derived, variable) || slices.Contains(onlyOwn, variable) ||
+				variable == "CLUSTER_ADVERTISE_CLIENT" && hostOf(value) == m.Hosts[0]
+		})
+		maps.Copy(common, last)
+	}
+	if len(common) == 0 {
+		return ", or create it with the settings that you need; an empty file gives the defaults"
+	}
+	return ", or create it with the settings of the nodes' folders, one per line: " + strings.ReplaceAll(strings.TrimSpace(common.Lines()), "\n", " ")
+}
+
+// checkTeams refuses to drop the access rules unless the operator says so.
+func (p *preparation) checkTeams() error {
+	had := p.record.Teams || slices.ContainsFunc(p.record.Nodes, func(m *member) bool {
+		return p.record.Files[m.Name+"/"+accessFile] != "" || p.lastSettings(m)["ACCESS_FILE"] != ""
+	})
+	p.record.Teams = p.Result.Nodes[0].Settings["ACCESS_FILE"] != ""
+	switch {
+	case had && !p.record.Teams && !p.teamsOff:
+		return refuse("the nodes have access rules, but %s is missing and %s names no other file. That would lock out the teams, and open the admin port: "+
+			"restore it from a backup or from a node's folder. To turn teams off on purpose, put the line ACCESS_FILE= into %[2]s",
+			p.path(accessFile), p.path(CommonFile))
+	case p.teamsOff && exists(p.path(accessFile)):
+		p.Notes = append(p.Notes, p.path(accessFile)+" is ignored: "+p.path(CommonFile)+" has ACCESS_FILE=")
+	}
+	return nil
+}
+
+// checkComment refuses a secret file of which only a comment is left. If a node has it already,
+// clients may use that text, and so it only warns.
+func (p *preparation) checkComment(f *Folder, name string) error {
+	name = filepath.ToSlash(filepath.Clean(name))
+	if !credentials.IsLikelyComment(p.path(name)) {
+		return nil
+	}
+	problem := p.path(name) + ": its only line starts with # and looks like a comment, but the only line of a file is its secret"
+	if !slices.ContainsFunc(p.record.Nodes, func(m *member) bool {
+		copied, _ := os.ReadFile(p.path(m.Name, name))
+		return bytes.Equal(copied, f.files[name]) || p.record.Files[m.Name+"/"+name] == hashOf(f.files[name])
+	}) {
+		return refuse("%s. Put a secret into the file; to lock a team out, remove its user from the access rules", problem)
+	}
+	if note := "warning: " + problem + ". Replace it"; !slices.Contains(p.Notes, note) {
+		p.Notes = append(p.Notes, note)
+	}
+	return nil
+}
+
+// private matches the sources that only their owner may use. The mode of the directory protects the rest.
+var private = regexp.MustCompile(`^(secrets|admin-token|read-token|prepared\.json|.*\.(key|secret))$`)
+
+// protectSources repairs modes, which version control and some copies lose.
+func (p *preparation) protectSources() error {
+	if runtime.GOOS == "windows" {
+		p.Notes = append(p.Notes, "warning: Windows has no file modes: make sure that only you can open "+p.Dir)
+		return nil
+	}
+	entries, err := os.ReadDir(p.Dir)
+	if err != nil || p.DryRun {
+		return err
+	}
+	paths := []string{p.Dir}
+	for _, entry := range entries {
+		if private.MatchString(entry.Name()) {
+			paths = append(paths, p.path(entry.Name()))
+		}
+	}
+	var repaired, open []string
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		if err != nil || info.Mode().Perm()&0o077 == 0 {
+			continue
+		}
+		_ = os.Chmod(path, info.Mode().Perm()&0o700) // some file systems ignore it without an error
+		if info, err = os.Stat(path); err == nil && info.Mode().Perm()&0o077 == 0 {
+			repaired = append(repaired, path)
+		} else {
+			open = append(open, path)
+		}
+	}
+	if repaired != nil {
+		p.Notes = append(p.Notes, "made private, because other users had access: "+strings.Join(repaired, ", "))
+	}
+	if open != nil {
+		p.Notes = append(p.Notes, "warning: other users have access, and the modes cannot be changed: "+strings.Join(open, ", "))
+	}
+	return nil
+}
