@@ -16,7 +16,7 @@ export PATH := $(PATH):/usr/sbin:/sbin
 # checks of debug builds, as does the program that they start. RACED are all others. The packages
 # that take longest come first.
 CHECKED = internal/test/chaos internal/test/soak cluster/sim
-SYSTEM = internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
+SYSTEM = internal/test/hoststest internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
 RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM) $(CHECKED)),$(shell go list ./...))
 
 # DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes

@@ -1,6 +1,6 @@
 #!/bin/sh
 # boot.sh DIR: become systemd, as the first process of a machine that is a copy of
-# this one. packages_test.go runs it in new namespaces.
+# this one. packages_test.go and internal/test/hoststest run it in new namespaces.
 #
 # What this machine has is the lower layer of the copy and is never written to:
 # the old root is detached before systemd starts. /tmp, /run and /dev are new.

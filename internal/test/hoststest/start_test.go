@@ -1,0 +1,171 @@
+package hoststest
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestFirstStartAndLostData(t *testing.T) {
+	s := newSite(t, 1, 2, 3)
+	// The directory has come through Git or from Windows, and is edited before all nodes have started.
+	s.run(prepare + " n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.9")
+	s.fails(apply+" --dry-run", "^n3: unreachable")
+	s.run(prepare + " --remove=n3 n3=10.0.0.3; echo MAX_WAITERS=7 >>prod/common.env; " + prepare + "; chmod -R a+rwX prod")
+	s.run(apply+" --dry-run", "^n1: start$", "^n3: start$")
+	s.each(first, isStopped+"; ls /etc/ticketing", `\Ainactive\nticketing.env\z`)
+	s.hosts[3].occupy(5270)
+	s.fails(apply, "^n3: stopped; the start failed, and it stays stopped: .*in use", "^n1: not ready; the cluster bootstraps once all of n1, n2, n3 run")
+	s.hosts[3].run(isStopped + "; systemctl stop squatter")
+	s.run("echo CLUSTER_LISTEN=0.0.0.0:5291 >>prod/common.env; "+apply, allServe)
+	s.each(first, "systemctl is-enabled ticketing")
+	s.checkModes()
+	s.run("stat -c %a prod prod/*-ca.key", `\A700\n600\n600\z`)
+
+	// One member loses its disk, and is replaced on the same host.
+	s.hosts[3].run(wipe)
+	s.fails(apply, "^n3: stopped; its data directory is empty.*members.md")
+	s.hosts[3].run(isStopped)
+	s.run(prepare+" --remove=n3 n3=10.0.0.3; "+apply, allServe)
+
+	// A replacement must not start with the data of the member that it replaces.
+	s.fails(prepare+" --remove=n2 n2=10.0.0.2; "+apply, "^n2: remove the member", "^n2: .*its data is not that of a member", "!add the member")
+	s.hosts[2].run("ls /var/lib/ticketing/snap/*.snap; " + wipe)
+	s.run(apply, allServe, "!remove the member")
+
+	// The quorum is lost, and recovered from n1.
+	s.each([]int{2, 3}, wipe)
+	s.hosts[1].run("systemctl stop ticketing; " + blocks(t, "recover.md", "Lost quorum")[0])
+	s.run(apply, allServe)
+
+	// All data is lost. Either the directory or the nodes remember that there was a cluster.
+	s.each(first, wipe)
+	s.run(`cp -a prod forgetful; sed -i '/"bootstrapped"/s/true/false/' forgetful/prepared.json`)
+	s.hosts[1].run("rm /etc/ticketing/secrets; systemctl start ticketing || true") // systemd tries until the file is back
+	s.fails("ticketing cluster apply --dir=forgetful", "^n1: stopped; .*second cluster.*recover.md", "!: start$")
+	s.each(first, isStopped)
+	s.each(first, "rm -r /etc/ticketing")
+	s.fails(apply, "^n1: stopped; .*second cluster.*recover.md", "!: start$")
+	s.run("tar -C prod -c n1 | ssh root@10.0.0.1 tar -x")
+	s.hosts[1].fails("ticketing cluster install --dir=n1", "second cluster")
+	s.each(first, isStopped+"; [ ! -e /var/lib/ticketing/wal ]")
+
+	s.each(first, "rm /etc/ticketing/installed.json")
+	s.run("rm -r prod/prepared.json prod/n? prod/client; echo FIRST_TOKEN=5000 >>prod/common.env; "+prepare+three+"; "+apply, allServe)
+	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client + " | grep '^50'")
+}
+
+func (s *site) checkModes() {
+	s.t.Helper()
+	s.each(first, `cd /etc/ticketing; stat -c '%U:%G %a' . ticketing.env secrets n?.key installed.json`,
+		`\Aroot:ticketing 750\n(root:ticketing 640\n){3}root:ticketing 600\z`)
+}
+
+// The nodes are set up with the commands that release 0.4.0 printed. TEST_PREVIOUS may name its
+// binary; otherwise today's writes the folders and serves, and a script stands for the old package.
+func TestTakeOver(t *testing.T) {
+	s := newSite(t, 1, 2, 3)
+	previous := os.Getenv("TEST_PREVIOUS")
+	if previous != "" {
+		s.put(previous, "/tmp/ticketing")
+		s.run("/tmp/" + prepare + three)
+	} else {
+		s.run(prepare + three + `; rm prod/*/manifest.json; sed -i 's/"revisions"/"x"/; s/"added"/"y"/' prod/prepared.json`)
+	}
+	for _, n := range first {
+		s.hosts[n].run("cp /usr/bin/ticketing /tmp/new")
+		if previous != "" {
+			s.hosts[n].put(previous, "/usr/bin/ticketing")
+		}
+	}
+	s.run(`chmod -R a+rwX prod; for n in 1 2 3; do tar -C prod/n$n -cf - . |
+		ssh root@10.0.0.$n 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl enable --now ticketing'; done`)
+	s.each([]int{1, 3}, "mv /tmp/new /usr/bin/ticketing")
+	if previous == "" {
+		s.hosts[2].run(`rm /usr/bin/ticketing; printf '#!/bin/sh\necho "ticketing: unexpected argument install" >&2; exit 2' >/usr/bin/ticketing; chmod +x /usr/bin/ticketing`)
+	}
+	s.fails(apply, "n2: its ticketing package is too old.*Nothing was changed")
+	s.each(first, "stat -c %a /etc/ticketing/ticketing.env", "666")
+
+	s.hosts[2].run("mv /tmp/new /usr/bin/ticketing")
+	s.run(apply, allServe, noRestart)
+	s.checkModes()
+	s.run(apply, allServe, noRestart)
+
+	s.hosts[1].eventually("ticketing cluster transfer n3")
+	s.run(prepare+" --remove=n3; "+apply, "^n3: remove the member")
+	s.fails("echo MAX_WAITERS=5 >>prod/common.env; "+apply, "a cluster of 2 has no quorum while n. restarts.*--allow-outage", "!^n.: restart")
+	s.run(apply+" --allow-outage", "^n1: restart for MAX_WAITERS; outage: a cluster of 2")
+}
+
+func TestInterruptedRestarts(t *testing.T) {
+	s := newSite(t, 1, 2, 3)
+	s.run(prepare+three+"; "+apply+"; cp prod/common.env good.env", allServe)
+	applyEnded := `[ "$(systemctl show -P ActiveState apply)" = failed ]`
+
+	// The network fails, so that neither end sees the connection close.
+	s.run("echo MAX_WAITERS=5 >>prod/common.env")
+	held := s.applyUntilHeld()
+	link := "ip link set to" + strings.TrimPrefix(held.name, "host ")
+	s.run(link + " down")
+	s.eventually(applyEnded)
+	s.eventually("journalctl -u apply | grep 'unreachable: connection lost'")
+	s.run(link + " up")
+	s.each(first, "rm /run/hold")
+	s.eventually("ssh root@10.0.0." + strings.TrimPrefix(held.name, "host ") + " true")
+	s.run(apply, allServe)
+
+	// The command on the node is killed, and leaves a member with settings that cannot work.
+	for _, n := range first {
+		s.hosts[n].occupy(8080)
+	}
+	s.run("echo HTTP_ADDR=0.0.0.0:8080 >>prod/common.env")
+	held = s.applyUntilHeld()
+	held.run("systemctl kill --signal=KILL testssh")
+	s.eventually(applyEnded)
+	s.each(first, "rm /run/hold")
+	held.startSSH()
+	s.fails(apply, `^n\d: serves; the restart failed, so it runs with the previous settings: .*in use`, "!^n.: (stopped|not ready);")
+
+	// With a new setting, n1 starts and reaches no peer. The admin token is replaced in the same run.
+	s.hosts[1].run(`printf '[Service]\nExecStartPre=\nExecStartPre=+sh /root/routes\n' >/etc/systemd/system/ticketing.service.d/routes.conf; systemctl daemon-reload
+		echo 'ip route flush type unreachable; [ "$LOOPS" != 2 ] || for n in 2 3; do ip route add unreachable 10.0.0.$n; done' >routes`)
+	s.run("cp good.env prod/common.env; echo MAX_WAITERS=5 >>prod/common.env; echo LOOPS=2 >prod/n1.env; cp prod/admin-token old; echo new >prod/admin-token")
+	s.fails(apply+" --timeout=30s", "^n1: waiting until it is ready", "^n1: serves; the restart failed, so it runs with the previous settings: not ready after 30s")
+	s.run("ssh root@10.0.0.1 'cat >old' <old")
+	s.hosts[1].fails("ticketing reload --admin-token-file=old", "the admin token is wrong")
+	s.run("rm prod/n1.env; "+apply, allServe, "!^n1: restart")
+}
+
+// n1 has an IPv4 name, and reaches its peers over IPv6.
+func TestImportAndInstallHostByHost(t *testing.T) {
+	s := newSite(t, 1, 2, 3)
+	s.hosts[1].run("systemctl enable --now ticketing")
+	token := s.hosts[1].run("ticketing acquire held --lease=250s")
+	s.run(`echo '10.0.0.1 one.test' >/etc/hosts; sed -i 's/^10.0.0.1,/one.test,&/' .ssh/known_hosts; ` + prepare + " n1=one.test,10.0.0.1 'n2=[fd00::2]' n3=fd00::3")
+	s.fails(apply+" --dry-run", "^n1: .*a single server runs here")
+	s.hosts[1].run("systemctl stop ticketing")
+	s.run(apply+" --no-start", "^n1: has the files, and is not started$")
+	s.each(first, isStopped)
+	s.hosts[1].run(blocks(t, "cluster.md", "From a single server")[0])
+	s.run(apply, allServe)
+	s.hosts[2].eventually("ticketing keys held | grep -w " + token)
+
+	install := func(patterns ...string) {
+		t.Helper()
+		s.run(prepare + `; for n in 1 2 3; do tar -C prod/n$n -c . | ssh root@10.0.0.$n 'rm -rf n1; mkdir n1; tar -C n1 -x; chmod -R a+rwX n1'; done`)
+		s.each(first, blocks(t, "cluster.md", "With Ansible or the like")[0], patterns...)
+	}
+	s.run("echo MAX_WAITERS=5 >>prod/common.env")
+	install("restart for MAX_WAITERS", "serves with the wanted files", `!in DNS yet \(55s\)`)
+	install(noRestart, "serves with the wanted files")
+	s.checkModes()
+	s.each(first, "systemctl stop ticketing")
+	install(": start$")
+
+	s.each(first, wipe+"; rm -r /etc/ticketing; systemctl disable ticketing")
+	s.run("rm -r prod; " + prepare + three)
+	install(": start$")
+	s.each(first, "systemctl is-enabled ticketing")
+	s.eventually("ticketing acquire k --secret-file=prod/secrets" + client)
+}
