@@ -50,12 +50,19 @@ type keeper struct {
 	former    uint32             // wanted before the last look: acquires that it admitted may still be in flight
 }
 
-// diskLock is a mutex that is held across writes. It is a channel, because virtual time stands while a
-// goroutine waits for a sync.Mutex.
-type diskLock chan struct{}
+// diskLock is a mutex that is held across writes. It waits on a channel, because virtual time stands
+// while a goroutine waits for a sync.Mutex.
+type diskLock struct {
+	init sync.Once
+	held chan struct{}
+}
 
-func (l diskLock) Lock()   { l <- struct{}{} }
-func (l diskLock) Unlock() { <-l }
+func (l *diskLock) Lock() {
+	l.init.Do(func() { l.held = make(chan struct{}, 1) })
+	l.held <- struct{}{}
+}
+
+func (l *diskLock) Unlock() { <-l.held }
 
 const (
 	// tokenBlock is how many tokens are reserved at a time. At a million grants a second
@@ -80,7 +87,7 @@ var errSlowDisk = errors.New("a write takes longer than " + diskPatience.String(
 
 func newKeeper(srv *Server, dir *statedir.Dir) *keeper {
 	srv.budgets.Tokens.Reserve(0)
-	return &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1), writing: make(diskLock, 1)}
+	return &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1)}
 }
 
 // begin replaces the state of the last server, before the first key is granted.
