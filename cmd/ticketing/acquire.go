@@ -28,6 +28,7 @@ func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 		return err
 	}
 	defer cl.Close()
+	p.keyboard.Watch()
 	caught, stop := signals.Catch(signals.Ending)
 	defer stop()
 	t, err := c.attempt(ctx, p, cl, []string{c.Key}, caught)

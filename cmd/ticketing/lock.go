@@ -89,9 +89,10 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		return err
 	}
 	defer cl.Close()
+	p.keyboard.Watch()
 	caught, stop := signals.Catch(signals.Ending)
 	defer stop()
-	g, err := guard.Start(p.environ, p.complain)
+	g, err := guard.Start(p.environ, &p.keyboard, p.complain)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,9 @@ import (
 func main() {
 	p := &process{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ()}
 	code := p.main(context.Background(), os.Args[1:])
-	if code == exitSignal+int(syscall.SIGINT) {
+	interrupted := code == exitSignal+int(syscall.SIGINT)
+	p.keyboard.StopScript(!interrupted)
+	if interrupted {
 		signals.InterruptShell()
 	}
 	os.Exit(code)
@@ -29,6 +31,7 @@ type process struct {
 	stdout, stderr io.Writer
 	environ        []string            // "NAME=value"
 	buffers        []*logbuffer.Writer // flushed before the process exits
+	keyboard       guard.Keyboard      // watched by the commands that wait for a key
 }
 
 const (

@@ -12,6 +12,8 @@
 // the key. So the guard stays until ticketing lock has released the key. When the
 // guard is killed, or does not end the command in time, ticketing lock does.
 //
+// On a terminal, each of the two also has a lock-witness, which watches for Ctrl-C (keyboard.go, witness.go).
+//
 // There are no control groups. The guard is given every process that loses its parent, and
 // kills until none is left. A program that forks and exits in a loop, in a session of its own,
 // did not escape this. A control group would not find more, may be made by few users, and takes

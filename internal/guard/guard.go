@@ -19,6 +19,7 @@ import (
 // Guard is the process lock-guard as ticketing lock sees it.
 type Guard struct {
 	warn   func(error)
+	keys   *Keyboard
 	pid    int
 	lock   net.Conn
 	out    *gob.Encoder
@@ -33,13 +34,14 @@ const extensionPoll = time.Second
 // got, or when the lease ends now.
 type relayed struct {
 	Signal syscall.Signal
+	Typed  bool // the signal is Ctrl-C
 	Ends   time.Duration
 }
 
 // Start starts a guard before the key is granted: it is ready when the key is. What a
 // person should know goes to warn.
-func Start(environ []string, warn func(error)) (*Guard, error) {
-	g := &Guard{warn: warn}
+func Start(environ []string, keys *Keyboard, warn func(error)) (*Guard, error) {
+	g := &Guard{warn: warn, keys: keys}
 	if hasChildren() {
 		all, err := descendants(nil)
 		if err != nil {
@@ -134,11 +136,12 @@ func (g *Guard) Run(job Job, ends func() time.Time, caught chan os.Signal) (Repo
 				waiting = append(waiting, relayed{Ends: end})
 			}
 		case s := <-caught:
-			waiting = append(waiting, relayed{Signal: s.(syscall.Signal)})
+			waiting = append(waiting, relayed{Signal: s.(syscall.Signal), Typed: s == syscall.SIGINT && g.keys.typed()})
 		case report, ok := <-reports:
 			if !ok {
 				return g.killed()
 			}
+			g.keys.missed = report.Interrupted
 			return report, nil
 		case <-alarm.rings:
 			g.killAll()

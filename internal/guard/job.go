@@ -20,9 +20,10 @@ type Job struct {
 
 // Report says how the command has ended.
 type Report struct {
-	Failure    syscall.Errno // it could not be started
-	Status     syscall.WaitStatus
-	LeaseEnded bool // before the command did
+	Failure     syscall.Errno // it could not be started
+	Status      syscall.WaitStatus
+	LeaseEnded  bool // before the command did
+	Interrupted bool // Ctrl-C was typed while the command had the foreground
 }
 
 // order is a job with the end of its lease, by bootTime; extensions move it.

@@ -76,7 +76,7 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 		return err
 	}
 	out.Encode(report) // it fails if ticketing lock was killed, which news says
-	succeeded := report == Report{}
+	succeeded := report == Report{Interrupted: report.Interrupted}
 	if !lockIsKilled(news, job.Ends) || succeeded && job.Keep {
 		return nil
 	}
@@ -119,12 +119,17 @@ func watchCommand(job *order, warn func(error), direct <-chan os.Signal, news <-
 		warn(fmt.Errorf("the lease of %q expired before CMD started", job.Key))
 		return Report{LeaseEnded: true}, nil
 	}
+	if w.tty.fd >= 0 {
+		w.witness.start()
+		defer w.witness.finish()
+	}
 	w.child, err = startChild(job.Path, job.Argv, job.Environ, w.tty)
 	if err != nil {
 		errno := syscall.EINVAL
 		errors.As(err, &errno)
 		return Report{Failure: errno}, nil
 	}
+	w.witness.join(w.child.pid)
 	signal.Ignore(syscall.SIGTTOU) // "stty tostop" does not stop a guard that writes to stderr
 	return w.run(), nil
 }

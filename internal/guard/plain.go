@@ -17,6 +17,15 @@ import (
 // the command goes on. The tag plainlock builds this for Linux, for tests.
 type Guard struct{ warn func(error) }
 
+// Keyboard does nothing: the command is in the group of ticketing lock, which Ctrl-C reaches.
+type Keyboard struct{}
+
+// Watch does nothing.
+func (*Keyboard) Watch() {}
+
+// StopScript does nothing.
+func (*Keyboard) StopScript(bool) {}
+
 // IsMain reports false: no process is a guard.
 func IsMain() bool { return false }
 
@@ -26,7 +35,7 @@ func Main(context.Context, []string, func(error), func(context.Context, []string
 }
 
 // Start starts nothing.
-func Start(_ []string, warn func(error)) (*Guard, error) { return &Guard{warn}, nil }
+func Start(_ []string, _ *Keyboard, warn func(error)) (*Guard, error) { return &Guard{warn}, nil }
 
 // Close does nothing.
 func (g *Guard) Close() {}

@@ -37,6 +37,7 @@ func probe() {
 	if len(os.Args) < 2 {
 		os.Exit(98)
 	}
+	awaitWitness()
 	switch os.Args[1] {
 	case "signals":
 		probeSignals(slices.Concat(signals.Ending, besides), os.Args[2], os.Args[3])
@@ -83,6 +84,19 @@ func probe() {
 	}
 }
 
+// awaitWitness returns when the guard's witness is in the command's group. It joins right after the
+// start, but a test on a loaded machine could type faster than that.
+func awaitWitness() {
+	for _, pid := range readChildren(os.Getppid()) {
+		for {
+			if group, _ := unix.Getpgid(pid); group != os.Getppid() || pid == os.Getpid() || unix.Getpgrp() != os.Getpid() {
+				break
+			}
+			time.Sleep(time.Millisecond)
+		}
+	}
+}
+
 func probeSignals(caught []syscall.Signal, number, code string) {
 	n, _ := strconv.Atoi(number)
 	exit, _ := strconv.Atoi(code)
@@ -117,7 +131,7 @@ func probeReads() {
 // probeFloods is ticketing lock with a guard that reads nothing. The lease ends when the guard
 // has been sent far more signals than a socket holds.
 func probeFloods() {
-	g, err := Start(os.Environ(), func(error) {})
+	g, err := Start(os.Environ(), &Keyboard{}, func(error) {})
 	if err != nil {
 		panic(err)
 	}

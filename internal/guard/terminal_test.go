@@ -22,6 +22,7 @@ func TestLockOnATerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, keyboard := servertest.StartOnTerminal(t, s, `
+		trap 'echo interrupted' INT
 		ticketing lock k -- probe reads; echo "code $?"
 		ticketing lock k -- probe signals 2 5; echo "code $?"
 		ticketing lock k -- probe stays; echo "code $?"
@@ -38,10 +39,10 @@ func TestLockOnATerminal(t *testing.T) {
 	at = r.Says(at, "SIGINT\n")
 	keyboard.Type(ctrlBackslash)
 	at = r.Says(at, "SIGQUIT\n")
-	at = r.Says(at, "code 5\n")
+	at = r.Says(at, "interrupted\ncode 130\n")
 	at = r.Says(at, "ready\n")
 	keyboard.Type(ctrlC)
-	at = r.Says(at, "code 130\n")
+	at = r.Says(at, "interrupted\ncode 130\n")
 	keyboard.Type("well\n")
 	at = r.Says(at, "read well\n")
 	at = r.Says(at, "exec format error\ncode 2\n")

@@ -28,6 +28,7 @@ type watch struct {
 	job     *order
 	child   *child
 	tty     *terminal
+	witness witness // in the command's group, while the command lives
 	alarm   *alarm
 	relayed <-chan relayed   // what ticketing lock gets; closed when it has ended
 	direct  <-chan os.Signal // what the guard itself gets
@@ -64,7 +65,7 @@ func (w *watch) run() Report {
 		case e, more := <-w.child.events:
 			switch {
 			case !more:
-				return Report{Status: w.status, LeaseEnded: w.leaseEnded}
+				return Report{Status: w.status, LeaseEnded: w.leaseEnded, Interrupted: w.witness.saw}
 			case e.stopped != 0:
 				w.stopped(e.stopped)
 			default:
@@ -78,6 +79,9 @@ func (w *watch) run() Report {
 			case r.Ends != 0:
 				w.extended(r.Ends)
 			default:
+				if r.Typed && !w.gone {
+					tellWitnesses(w.child.pid)
+				}
 				w.passing.relay(r.Signal, time.Now())
 			}
 		case s := <-w.direct:
@@ -147,6 +151,7 @@ func (w *watch) ended(status syscall.WaitStatus) {
 		w.warn(fmt.Errorf("the lease of %q expired before %s saw CMD exit", w.job.Key, guardName))
 	}
 	w.tty.takeBack()
+	w.witness.finish()
 	if w.lingerEnds = now; !status.Signaled() {
 		w.lingerEnds += w.job.Linger
 	}

@@ -1,0 +1,125 @@
+//go:build linux && !plainlock
+
+package guard
+
+import (
+	"os"
+	"runtime"
+	"strconv"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// witness is a process that finds out whether Ctrl-C reached its process group. Only the sender
+// tells Ctrl-C from another SIGINT, and Go does not reveal the sender of a signal. So a witness is a
+// fork without a runtime, which blocks all signals and takes them with sigtimedwait(2).
+//
+// It has no exit signal, so a wait for any child overlooks it. It dies with its parent.
+type witness struct {
+	pid int // 0: it has exited, or could not be started
+	saw bool
+}
+
+const witnessName = "lock-witness\x00"
+
+// A process takes its pending signals in the order of their numbers, so witnessExit comes last.
+const (
+	witnessTold = syscall.Signal(63) // counts as Ctrl-C: see tellWitnesses
+	witnessExit = syscall.Signal(64)
+)
+
+const (
+	sawCtrlC   = 1    // the exit code of a witness
+	fromKernel = 0x80 // SI_KERNEL, the sender of a terminal's signals
+	sigsetSize = 8
+)
+
+// start starts the witness in the group of this process. If that fails, it sees nothing.
+func (w *witness) start() {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var all, before unix.Sigset_t
+	for i := range all.Val {
+		all.Val[i] = ^all.Val[i]
+	}
+	if unix.PthreadSigmask(unix.SIG_SETMASK, &all, &before) == nil {
+		w.pid = forkWitness(uintptr(os.Getpid()))
+		unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil)
+	}
+}
+
+// forkWitness returns only in the parent. The child must not enter Go's runtime: it may not
+// allocate, grow its stack, or call anything but raw system calls.
+//
+//go:nosplit
+//go:norace
+func forkWitness(parent uintptr) int {
+	// With a table of files of its own, the child would keep open what the parent closes.
+	pid, _, errno := syscall.RawSyscall6(unix.SYS_CLONE, unix.CLONE_FILES, 0, 0, 0, 0, 0)
+	if errno != 0 {
+		return 0
+	}
+	if pid != 0 {
+		return int(pid)
+	}
+	syscall.RawSyscall6(unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, uintptr(syscall.SIGKILL), 0, 0, 0, 0)
+	syscall.RawSyscall6(unix.SYS_PRCTL, unix.PR_SET_NAME, uintptr(unsafe.Pointer(unsafe.StringData(witnessName))), 0, 0, 0, 0)
+	if now, _, _ := syscall.RawSyscall6(unix.SYS_GETPPID, 0, 0, 0, 0, 0, 0); now != parent {
+		syscall.RawSyscall6(unix.SYS_EXIT, 0, 0, 0, 0, 0, 0)
+	}
+	awaited := uint64(1<<(syscall.SIGINT-1) | 1<<(witnessTold-1) | 1<<(witnessExit-1))
+	var info unix.Siginfo
+	for {
+		got, _, errno := syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&awaited)), uintptr(unsafe.Pointer(&info)), 0, sigsetSize, 0, 0)
+		switch s := syscall.Signal(got); {
+		case errno == syscall.EINTR: // it was stopped and continued
+		case errno != 0, s == witnessExit:
+			syscall.RawSyscall6(unix.SYS_EXIT, 0, 0, 0, 0, 0, 0)
+		case s == witnessTold, info.Code == fromKernel:
+			syscall.RawSyscall6(unix.SYS_EXIT, sawCtrlC, 0, 0, 0, 0, 0)
+		}
+	}
+}
+
+// join moves the witness to another group.
+func (w *witness) join(group int) {
+	if w.pid != 0 {
+		syscall.Setpgid(w.pid, group) // it fails if that group is gone
+	}
+}
+
+// finish has the witness exit, and reports whether it has ever seen Ctrl-C.
+func (w *witness) finish() bool {
+	if w.pid == 0 {
+		return w.saw
+	}
+	syscall.Kill(w.pid, witnessExit)
+	for {
+		syscall.Kill(w.pid, syscall.SIGCONT)
+		var status syscall.WaitStatus
+		_, err := syscall.Wait4(w.pid, &status, unix.WALL|unix.WUNTRACED, nil)
+		if err != syscall.EINTR && !status.Stopped() {
+			w.pid, w.saw = 0, status.ExitStatus() == sawCtrlC
+			return w.saw
+		}
+	}
+}
+
+// tellWitnesses tells the witnesses of other locks in a group that the next SIGINT stands for
+// Ctrl-C. That carries it through nested locks.
+func tellWitnesses(group int) {
+	byParent, _ := scanChildren()
+	delete(byParent, os.Getpid())
+	for _, children := range byParent {
+		for _, pid := range children {
+			if found, err := syscall.Getpgid(pid); err != nil || found != group {
+				continue
+			}
+			if name, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/comm"); string(name) == witnessName[:len(witnessName)-1]+"\n" {
+				syscall.Kill(pid, witnessTold)
+			}
+		}
+	}
+}
