@@ -28,6 +28,7 @@ func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 		return err
 	}
 	defer cl.Close()
+	c.observer = c.config
 	p.keyboard.Watch()
 	caught, stop := signals.Catch(signals.Ending)
 	defer stop()

@@ -25,7 +25,8 @@ type connectFlags struct {
 	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster."`
 	credentialFlags
 
-	holder string // the program in the default holder name; empty: this one
+	holder string        // the program in the default holder name; empty: this one
+	config client.Config // of the client, with the secret as it was first read; connect sets it
 }
 
 // credentialFlags prove the identity of the client, and say which servers it trusts.
@@ -46,7 +47,9 @@ type attemptFlags struct {
 	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
 	Name          string                  `env:"TICKETING_NAME" shown:"host, program (CMD with lock) and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
 
-	atomic bool // the keys are one set
+	atomic   bool          // the keys are one set
+	slots    bool          // the key stands for KEY/1..KEY/N
+	observer client.Config // for a second client, which asks who holds the key
 }
 
 // renewInterval bounds how long a command runs on after an operator has freed its key.
@@ -59,10 +62,10 @@ func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 		return nil, err
 	}
 	cfg := client.Config{Addrs: f.Addr.List(), TLS: encryption, Sessions: 1, Program: f.holder, RenewInterval: renewInterval}
+	cfg.Secret = spelled(secrets)
+	f.config = cfg
 	if f.SecretFile.Given {
-		cfg.SecretFunc = f.rereadSecret(environ, secrets)
-	} else {
-		cfg.Secret = spelled(secrets)
+		cfg.Secret, cfg.SecretFunc = nil, f.rereadSecret(environ, secrets)
 	}
 	c, err := client.New(cfg)
 	if err != nil {
@@ -147,10 +150,6 @@ const (
 	// immediateLimit is what an attempt with wait 0 has to reach the server
 	// (client-rules.md §2.4).
 	immediateLimit = 5 * time.Second
-	// outageLimit is how long there is no connection before stderr says so.
-	outageLimit = time.Second
-	// outagePoll is how often the connection is looked at.
-	outagePoll = 100 * time.Millisecond
 )
 
 // attempt waits for the keys. A signal ends the waiting; a grant that comes
@@ -176,10 +175,15 @@ func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Clien
 		err = fmt.Errorf("%w (--mix-limits)", err)
 	}
 	if call, ok := errors.AsType[*client.CallError](err); ok && errors.Is(err, client.ErrHeld) {
+		nested := false
 		for key := range strings.SplitSeq(call.Key, " ") {
 			if slices.Contains(enclosingKeys(p.environ), key) {
 				err = fmt.Errorf("%w; the caller holds %q itself, in an enclosing ticketing lock", err, key)
+				nested = true
 			}
+		}
+		if !nested {
+			return nil, heldError{callFailed(cl, err)}
 		}
 	}
 	if err != nil {
@@ -209,7 +213,7 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 	if f.Wait.Value == 0 {
 		connected = ends.Add(immediateLimit)
 	}
-	defer p.reportOutages(cl, strings.Join(keys, " "), connected)()
+	defer f.reportWait(p, cl, keys, connected)()
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		all := opts
 		if len(keys) > 1 && !f.atomic && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(ends)/10) {
@@ -251,42 +255,6 @@ func serverExtends(ctx context.Context, cl *client.Client, patience time.Duratio
 func mayRetry(err error) bool {
 	short, late := errors.AsType[*client.InsufficientLeaseError](err)
 	return late && short.Budget < short.Lease || errors.Is(err, client.ErrBusy)
-}
-
-// reportOutages says on stderr, once for each time without a connection, what is
-// in the way and until when it is tried, until stop is called. On a terminal it also
-// says once that the key is waited for.
-func (p *process) reportOutages(cl *client.Client, key string, ends time.Time) (stop func()) {
-	quit, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		poll := time.NewTicker(outagePoll)
-		defer poll.Stop()
-		var since time.Time // when there was no connection first; zero: there is one
-		said := false
-		begun, announce := time.Now(), isTerminal(p.stderr)
-		for {
-			select {
-			case now := <-poll.C:
-				switch reason := cl.Unavailable(); {
-				case reason == nil:
-					since, said = time.Time{}, false
-					if announce && now.Sub(begun) >= outageLimit {
-						announce = false
-						p.complain(fmt.Errorf("waiting for %q until %s", key, ends.Format(time.TimeOnly)))
-					}
-				case since.IsZero():
-					since = now
-				case !said && now.Sub(since) >= outageLimit:
-					said = true
-					p.complain(fmt.Errorf("waiting for %q: no connection yet: %w; trying until %s", key, reason, ends.Format(time.TimeOnly)))
-				}
-			case <-quit:
-				return
-			}
-		}
-	}()
-	return func() { close(quit); <-done }
 }
 
 // callFailed turns the error of a call on c into the command's own.

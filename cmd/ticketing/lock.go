@@ -44,6 +44,8 @@ type lockCmd struct {
 	Keep   setting.Span   `env:"TICKETING_KEEP" default:"0s" range:"0s..87600h" placeholder:"DURATION" help:"After success, keep the key locked until this long after its grant, so that no other host runs CMD again. Above 250s needs the server's MAX_HOLD."`
 	Grace  setting.Span   `env:"TICKETING_GRACE" default:"5s" range:"0s..5m" placeholder:"DURATION" help:"Send SIGTERM this long before the lease expires (at most 1/4 of it). SIGKILL follows 0.5s before expiry (at most 1/10)."`
 	Linger setting.Span   `default:"10s" range:"0s..24h" placeholder:"DURATION" help:"How long descendants may run on under the lock after CMD has exited. Then they are terminated."`
+
+	Conflict optionalCode `name:"conflict-exit-code" short:"E" shown:"10, with a message" range:"0..255" placeholder:"CODE" help:"If another client held the key, exit silently with this code. Other failures are still reported."`
 }
 
 // Help is shown by --help.
@@ -55,13 +57,13 @@ func (*lockCmd) Help() string {
 
 // Run acquires the key, runs the command, and releases the key.
 func (c *lockCmd) Run(ctx context.Context, p *process) error {
-	c.atomic = bool(c.Atomic)
+	c.atomic, c.slots = bool(c.Atomic), c.Slots > 0
 	path, argv, err := c.program()
 	if err == nil && c.Slots > 0 && len(c.Also) > 0 {
 		err = errors.New("--slots (TICKETING_SLOTS) and --also cannot be used together: run one `ticketing lock` inside another")
 	}
 	if err == nil {
-		err = c.checkKind(c.Slots > 0)
+		err = c.checkKind(c.slots)
 	}
 	if err == nil {
 		err = c.settleKeep()
@@ -89,6 +91,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		return err
 	}
 	defer cl.Close()
+	c.observer = c.config
 	p.keyboard.Watch()
 	caught, stop := signals.Catch(signals.Ending)
 	defer stop()
@@ -99,7 +102,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	defer func() { cl.Close(); g.Close() }() // the guard last: until then it releases the keys if this process is killed
 	t, err := c.attempt(ctx, p, cl, append(c.Also, c.Key), caught, c.options()...)
 	if err != nil {
-		return err
+		return c.skipQuietly(ctx, cl, err)
 	}
 	select {
 	case s := <-caught: // just before there was a command to pass it on to
