@@ -80,6 +80,7 @@ func testRecipes(t *testing.T, way string) {
 		"Cron on several hosts": func(t *testing.T, k *kitchen) {
 			k.together(2)
 			k.wants("begin ", 1)
+			k.skipsQuietly(string(page))
 		},
 		"A migration during a deployment": func(t *testing.T, k *kitchen) {
 			k.together(3)
@@ -146,7 +147,7 @@ func testRecipes(t *testing.T, way string) {
 		})
 	}
 	for title := range recipes {
-		if !slices.ContainsFunc(pageTests["Python"].blocks, func(b block) bool { return b.section == title }) {
+		if title != followTitle && !slices.ContainsFunc(pageTests["Python"].blocks, func(b block) bool { return b.section == title }) {
 			t.Errorf("no test for the recipe %q", title)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // scheduler is an example of docs/guide/schedulers.md. Its harness in testdata includes the example, runs three
-// schedulers 300 ms apart, and prints for each tick how often the job ran.
+// schedulers 300 ms apart, and prints for each tick how often the job ran. In Celery's last tick, the worker is killed.
 type scheduler struct {
 	language, harness string
 	tools             []string
@@ -41,7 +41,7 @@ var schedulers = map[string]scheduler{
 		run: "node cron.mjs",
 	},
 	"Celery": {
-		language: "python", harness: "tasks.py", faster: [2]string{"keep=30", "keep=KEEP"},
+		language: "python", harness: "tasks.py", faster: [2]string{"wait=10, lease=5, keep=30", "**terms(wait=10, lease=5, keep=30)"},
 		tools: []string{"python3", "redis-server"}, client: "python/src",
 		install: `python3 -m venv env && env/bin/pip install --no-compile --disable-pip-version-check 'celery[redis]==5.7.0' kombu==5.7.0 redis==8.2.1`,
 		run:     "PYTHONPATH=src env/bin/python tasks.py",

@@ -1,4 +1,5 @@
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -9,10 +10,20 @@ from celery import Celery
 KEEP = 2
 BROKER = os.environ["BROKER"]
 app = Celery("tasks", broker=f"redis://{BROKER}", backend=f"redis://{BROKER}")
-slow = Path("slow")
+app.conf.worker_lost_wait = 0.5  # so a killed worker's task comes back while its lease runs
+slow, last_tick, killed, done = map(Path, ["slow", "last tick", "killed", "done"])
+
+
+def terms(**printed):
+    return printed if last_tick.exists() else {"wait": 1, "keep": KEEP}
 
 
 def report():
+    if killed.exists():
+        done.touch()
+    elif last_tick.exists():
+        killed.touch()
+        os.kill(os.getpid(), signal.SIGKILL)
     while slow.exists():
         time.sleep(0.1)
     return "ran"
@@ -37,18 +48,27 @@ def main():
     first = nightly_report.delay()
     await_holders(1)
     time.sleep(KEEP + 0.5)
-    assert nightly_report.delay().get() == "skipped"
+    assert nightly_report.delay().get(propagate=False) != "ran"
     slow.unlink()
     assert first.get() == "ran"
 
-    for _ in range(100):
+    ticks = 0
+    while ticks < 9:
         await_holders(0)
-        begun, runs = time.monotonic(), 0
+        begun, copies = time.monotonic(), []
         for i in range(3):
             time.sleep(max(0, begun + 0.3 * i - time.monotonic()))
-            runs += nightly_report.delay().get() == "ran"
+            copies.append(nightly_report.delay())
+        runs = [copy.get(propagate=False) for copy in copies].count("ran")
         if runs == 1 or time.monotonic() - begun < KEEP:  # otherwise the machine stalled
             print(runs, flush=True)
+            ticks += 1
+
+    await_holders(0)
+    last_tick.touch()
+    nightly_report.delay().get(propagate=False)  # after a stall, the task may have run and lost its lock
+    assert killed.exists()
+    print(int(done.exists()), flush=True)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,99 @@
+package recipes
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+const pythonClient = "../../../clients/python/src"
+
+// section returns the code blocks of a language in a section of a page of the guide.
+func section(t *testing.T, page, title, language string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../../docs/guide/" + page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(text), "\n## "+title+"\n")
+	rest, _, _ = strings.Cut(rest, "\n## ")
+	found := blocks(rest, language)
+	if len(found) == 0 {
+		t.Fatalf("%s has no %s under %q", page, language, title)
+	}
+	return strings.Join(found, "\n\n")
+}
+
+// Each harness in testdata includes its examples, and runs them with the real framework or store.
+func TestPythonExamples(t *testing.T) {
+	if testing.Short() {
+		t.Skip("installs Django, FastAPI and boto3")
+	}
+	t.Parallel()
+	need.Tool(t, "python3")
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(pythonClient)); err != nil {
+		t.Fatal(err)
+	}
+	install := exec.Command("sh", "-c", "python3 -m venv env && env/bin/pip install --no-compile "+
+		"--disable-pip-version-check pytest==9.2.0 django==5.2.20 asgiref==3.14.0 fastapi==0.168.5 starlette==1.11.2 uvicorn==0.58.0 boto3==1.45.8")
+	install.Dir = dir
+	if out, err := install.CombinedOutput(); err != nil {
+		need.Missing(t, "cannot install the frameworks: %v: %s", err, out)
+	}
+	write := func(t *testing.T, harness, example string) {
+		text, err := os.ReadFile(filepath.Join("testdata", harness))
+		if err != nil {
+			t.Fatal(err)
+		}
+		writeFile(t, filepath.Join(dir, harness), strings.Replace(string(text), "# EXAMPLE", example, 1))
+	}
+	write(t, "web.py", "")
+	for _, c := range []struct{ harness, example, tool, passed string }{
+		{"test_django.py", section(t, "frameworks.md", "Django", "python"), "python3", "1 passed"},
+		{"test_fastapi.py", section(t, "frameworks.md", "FastAPI", "python"), "python3", "3 passed"},
+		{"test_s3.py", section(t, "fencing.md", "Fence an object store", "python") + "\n\n" + section(t, "fencing.md", "Test your fence", "python"), "minio", "4 passed"},
+	} {
+		t.Run(c.harness, func(t *testing.T) {
+			need.Tool(t, c.tool)
+			addr := servertest.Start(t, "MAX_HOLD=1h").Client
+			write(t, c.harness, strings.ReplaceAll(c.example, "127.0.0.1:5225", addr))
+			cmd := exec.Command(filepath.Join(dir, "env/bin/python"), "-m", "pytest", c.harness)
+			cmd.Dir, cmd.Env = dir, append(os.Environ(), "TICKETING_ADDR="+addr, "S3_ADDR="+servertest.FreeAddr())
+			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), c.passed) {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
+	}
+}
+
+const followTitle = "Follow the leader"
+
+func TestFollowTheLeader(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "python3")
+	s := servertest.Start(t, "STATE_DIR="+servertest.StateDir(t))
+	cmd := exec.Command("python3", "-Buc", "import sys, time, ticketing\nclient = ticketing.Client(sys.argv[1])\n"+
+		section(t, "recipes.md", followTitle, "python")+"for leader in leaders('api'): print(leader)", s.Client)
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+pythonClient)
+	follower := servertest.StartJob(t, cmd)
+	at := follower.Says(0, "nobody\n")
+	servertest.Run(t, 0, "acquire", "api", "--name=10.0.0.7:8080", "--lease=250s", "--addr="+s.Client)
+	led := follower.Says(at, "10.0.0.7:8080\n")
+	s.Kill()
+	s = s.Again()
+	at = len(follower.Out.String())
+	for range 3 {
+		at = follower.Says(at, "unknown\n")
+	}
+	if seen := follower.Out.String()[led:]; strings.Contains(seen, "nobody") {
+		t.Errorf("in the pause after a crash: %q", seen)
+	}
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "resume")).Exits(0)
+	follower.Says(at, "nobody\n")
+}
