@@ -44,8 +44,7 @@ var pageTests = map[string]struct {
 			{"docs/guide/recipes.md", "Traces", "python"},
 		},
 		file: "test_recipes.py", tool: "python3",
-		install: `python3 -m venv env && env/bin/pip install --no-compile --disable-pip-version-check pytest==9.2.0 opentelemetry-sdk==1.46.2`,
-		run:     `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 3 passed",
+		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 3 passed",
 	},
 }
 
@@ -70,6 +69,9 @@ func TestFixtures(t *testing.T) {
 				return string(text)
 			}
 			example, dir := "\n", t.TempDir()
+			if p.tool == "python3" {
+				linkPython(t, dir)
+			}
 			for _, b := range p.blocks {
 				_, section, _ := strings.Cut(read(filepath.Join(clone, b.page)), "\n## "+b.section+"\n")
 				example += blocks(section, b.language)[0]

@@ -11,8 +11,6 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-const pythonClient = "../../../clients/python/src"
-
 // section returns the code blocks of a language in a section of a page of the guide.
 func section(t *testing.T, page, title, language string) string {
 	t.Helper()
@@ -35,17 +33,11 @@ func TestPythonExamples(t *testing.T) {
 		t.Skip("installs Django, FastAPI and boto3")
 	}
 	t.Parallel()
-	need.Tool(t, "python3")
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(pythonClient)); err != nil {
 		t.Fatal(err)
 	}
-	install := exec.Command("sh", "-c", "python3 -m venv env && env/bin/pip install --no-compile "+
-		"--disable-pip-version-check pytest==9.2.0 django==5.2.20 asgiref==3.14.0 fastapi==0.168.5 starlette==1.11.2 uvicorn==0.58.0 boto3==1.45.8")
-	install.Dir = dir
-	if out, err := install.CombinedOutput(); err != nil {
-		need.Missing(t, "cannot install the frameworks: %v: %s", err, out)
-	}
+	linkPython(t, dir)
 	write := func(t *testing.T, harness, example string) {
 		text, err := os.ReadFile(filepath.Join("testdata", harness))
 		if err != nil {

@@ -23,7 +23,8 @@ import (
 func TestMain(m *testing.M) {
 	servertest.AddToPath()
 	servertest.Together(5)
-	os.Exit(m.Run())
+	m.Run()
+	os.RemoveAll(pythonEnv)
 }
 
 // recipe is a section of docs/guide/recipes.md with its blocks as they are printed.

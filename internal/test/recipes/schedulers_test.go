@@ -43,8 +43,7 @@ var schedulers = map[string]scheduler{
 	"Celery": {
 		language: "python", harness: "tasks.py", faster: [2]string{"wait=10, lease=5, keep=30", "**terms(wait=10, lease=5, keep=30)"},
 		tools: []string{"python3", "redis-server"}, client: "python/src",
-		install: `python3 -m venv env && env/bin/pip install --no-compile --disable-pip-version-check 'celery[redis]==5.7.0' kombu==5.7.0 redis==8.2.1`,
-		run:     "PYTHONPATH=src env/bin/python tasks.py",
+		run: "PYTHONPATH=src env/bin/python tasks.py",
 	},
 }
 
@@ -91,6 +90,9 @@ func (s scheduler) prepare(t *testing.T, addr string) func(script string) *exec.
 		}
 	}
 	dir := t.TempDir()
+	if s.language == "python" {
+		linkPython(t, dir)
+	}
 	clone, err := filepath.Abs("../../..")
 	must(err)
 	page, err := os.ReadFile(filepath.Join(clone, "docs/guide/schedulers.md"))
