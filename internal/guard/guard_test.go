@@ -54,6 +54,9 @@ func guardOf(t *testing.T, r *servertest.Job) int {
 	return 0
 }
 
+// withoutWitness leaves out the witness that a guard has if the tests run on a terminal.
+func withoutWitness(pids []int) []int { return slices.DeleteFunc(pids, isWitness) }
+
 func awaitEndOfCommand(t *testing.T, guard int) {
 	t.Helper()
 	if !servertest.Until(func() bool { return len(readChildren(guard)) == 0 }) {
@@ -143,7 +146,7 @@ func TestLockIsKilledAfterItsCommand(t *testing.T) {
 		r := lockUp(t, s, []string{"--keep=" + c.keep}, "probe", "signals", "1", c.code)
 		guard := guardOf(t, r)
 		servertest.Pause(t, r.Cmd.Process.Pid)
-		syscall.Kill(readChildren(guard)[0], syscall.SIGUSR1)
+		syscall.Kill(withoutWitness(readChildren(guard))[0], syscall.SIGUSR1)
 		awaitEndOfCommand(t, guard)
 		r.Signal(syscall.SIGKILL)
 		if !servertest.Until(func() bool { p, err := readProcess(guard); return err != nil || p.ended() }) {
@@ -236,7 +239,7 @@ func TestLockInAUnitPassesSignalsOnOnce(t *testing.T) {
 	s := servertest.Start(t)
 	r := lockUp(t, s, nil, "probe", "signals", "99", "0")
 	guard := guardOf(t, r)
-	children := readChildren(guard)
+	children := withoutWitness(readChildren(guard))
 	if len(children) != 1 {
 		t.Fatalf("the guard has the children %v, want 1", children)
 	}

@@ -114,12 +114,14 @@ func tellWitnesses(group int) {
 	delete(byParent, os.Getpid())
 	for _, children := range byParent {
 		for _, pid := range children {
-			if found, err := syscall.Getpgid(pid); err != nil || found != group {
-				continue
-			}
-			if name, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/comm"); string(name) == witnessName[:len(witnessName)-1]+"\n" {
+			if found, err := syscall.Getpgid(pid); err == nil && found == group && isWitness(pid) {
 				syscall.Kill(pid, witnessTold)
 			}
 		}
 	}
+}
+
+func isWitness(pid int) bool {
+	name, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/comm")
+	return string(name) == witnessName[:len(witnessName)-1]+"\n"
 }
