@@ -36,7 +36,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has crashed, and grants no key for {{ $value | humanizeDuration }}: `ticketing resume` cancels the pause"
 
-      # Writes succeed again whenever the refused leases are gone: hence the average.
       - alert: TicketingReloadFailed
         expr: ticketing_reload_failed == 1
         for: 1m
@@ -44,6 +43,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not reload, and may still accept revoked secrets: `ticketing status` names the cause"
 
+      # Writes succeed again whenever the refused leases are gone: hence the average.
       - alert: TicketingStateFails
         expr: avg_over_time(ticketing_state_failing[5m]) > 0.25
         labels: {severity: critical}
