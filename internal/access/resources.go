@@ -14,7 +14,7 @@ import (
 type Resource struct {
 	Name    string
 	Part    Part
-	Divided string // how; docs/operating/share.md repeats it
+	Divided string // how; docs/internals/sharing.md repeats it
 	Shared  bool   // it is not divided, and Divided says what follows from that
 
 	gaps func(*Policy, Limits) []string // nil: no file can get it wrong

@@ -72,7 +72,7 @@ func TestTooManyKeysAreRefusedBeforeDecoding(t *testing.T) {
 }
 
 func TestTheManualListsEveryResource(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operating/share.md")
+	page, err := os.ReadFile("../../docs/internals/sharing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestTheManualListsEveryResource(t *testing.T) {
 			r.Divided = "not divided: " + r.Divided
 		}
 		if row := fmt.Sprintf("| %s | %s |\n", r.Name, r.Divided); !strings.Contains(string(page), row) {
-			t.Errorf("share.md lacks the row %s", row)
+			t.Errorf("sharing.md lacks the row %s", row)
 		}
 	}
 }
