@@ -43,12 +43,13 @@ func (s *session) sweep(now instant) instant {
 			settled = append(settled, k)
 		}
 	}
+	resendAll := hangs || s.isLost(now)
 	for _, first := range s.releases {
 		for k := first; k != nil; {
 			after := k.next
 			switch {
 			case k.state.Load() == callAbandoned:
-			case !hangs && (k.overdue > now || s.keepWaiting(k, now)):
+			case !resendAll && (k.overdue > now || s.keepWaiting(k, now)):
 				next = min(next, k.overdue)
 			case k.deadline > now:
 				silent = true
@@ -87,6 +88,27 @@ func (s *session) sweep(now instant) instant {
 	s.c.requeue(requeue)
 	s.c.deliverAll(settled)
 	return next
+}
+
+// isLost reports whether a request is to be resent for an unanswered ping, and no acquire is in flight. The other
+// requests then go with it, so that the session ends and its successor takes over the channel (§7.7).
+func (s *session) isLost(now instant) bool {
+	if !s.pings() {
+		return false
+	}
+	for _, k := range s.acquires {
+		if k.state.Load() == callFlying {
+			return false
+		}
+	}
+	for _, k := range s.releases {
+		for ; k != nil; k = k.next {
+			if k.state.Load() != callAbandoned && k.overdue <= now && now < k.deadline && s.silence.heard < k.pinged {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // checksByPing reports whether an acquire is given up as soon as a ping is unanswered, like a release. An
