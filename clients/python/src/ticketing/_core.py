@@ -75,6 +75,7 @@ class Core(Endings):
         self._connect_at = 0
         self._generation = 0  # of the last link
         self._channel = 0  # of the last link that took calls
+        self._unfenced: set[int] = set()  # channels of silent links that were given up (§7.7)
         self._leader = ("", 0)  # the address that has last answered a hello, and when
         self._unsettled: dict[Call, None] = {}  # wherever they are; see recover
         self._parked: set[Call] = set()  # see park
@@ -327,7 +328,7 @@ class Core(Endings):
         if self._leases or self._watched or self._compensations or self._cancels or self._fallback.link:
             return True
         for link in self._links:  # noqa: SIM110 as in busy
-            if link.left:
+            if link.left or link.scouts:
                 return True
         return False
 
@@ -518,6 +519,8 @@ class Core(Endings):
         if link.is_fallback:
             return
         self._leader = link.address, now
+        if link is self._link:
+            self._fence(now)
         for other in [other for other in self._links if other.suspected and other.address != link.address]:
             self.suspect(other, now)
 
@@ -528,6 +531,7 @@ class Core(Endings):
 
     def steer(self, link: Link, leader: str, now: int) -> None:
         """A server has said where the leader is: new calls go there."""
+        link.silenced = False
         if link is self._link and self._route.steer(leader):
             self._vacate(now)
         elif link is self._fallback.link and leader != link.address:
@@ -537,15 +541,53 @@ class Core(Endings):
         """The server has not answered in time. The link gets no more calls."""
         if link is self._link:
             self._route.missed(TimeoutError(f"{link.address}: the server has not answered in time"))
+            link.silenced = link.level == 2
             self._vacate(now)
         elif link is self._fallback.link:
             self._fallback.replace(link, "", False, now)
         self.leave_if_idle(link, now)
 
     def answered(self, link: Link, now: int) -> None:
-        """The link may have nothing left to do."""
+        """The link may be of use again, or have nothing left to do."""
+        if link.silenced:
+            link.silenced = False
+            self._maybe_reinstate(link, now)
         if link is not self._link or ((self.closing or link.abandoned) and not self._queue):
             self.leave_if_idle(link, now)
+
+    def _maybe_reinstate(self, link: Link, now: int) -> None:
+        """Use a silent link again if callers keep it open, because the server may allow no other (§3.4).
+
+        No later link has its channel then (see dial).
+        """
+        if not link.acquires or link.ended or link.shut or self._leader[0] != link.address:
+            return
+        successor, self._link, self._channel = self._link, link, link.channel
+        link.reinstate()
+        self._route.steer(link.address)
+        self._route.proved()
+        if successor and successor.open:
+            successor.retire()
+            self.leave_if_idle(successor, now)
+        elif successor:
+            self._close(successor)
+
+    def _give_up_channel(self, link: Link, now: int) -> None:
+        """The link is not used any more. If it was dropped, the server will not see it close."""
+        if link.silenced:
+            link.silenced = False
+            self._unfenced.add(link.channel)
+            self._fence(now)
+
+    def _fence(self, now: int) -> None:
+        """Make the server close the links that were given up: they count against max_connections (§7.7)."""
+        link = self._link
+        if link is None or link.has_extensions is None or self.closing:
+            return
+        for channel in self._unfenced - {other.channel for other in self._links if other is link or other.acquires}:
+            scout = self.dial(link.address, now, aside=True)
+            scout.channel, scout.scouts, scout.follows = channel, True, False
+        self._unfenced.clear()
 
     def interrupted(self, link: Link, now: int) -> None:
         """The link cannot send any more, and gets no more calls."""
@@ -575,6 +617,7 @@ class Core(Endings):
             if link.has_extensions and self._queue:  # it sends the cancellations itself
                 return
             self._vacate(now)
+        self._give_up_channel(link, now)
         if not link.abandoned:
             if not link.releases:  # stray extensions
                 self._close(link)
@@ -604,6 +647,7 @@ class Core(Endings):
             return
         self.hold_stale |= not link.left  # the server may have been restarted with another MAX_HOLD
         self._close(link)
+        self._give_up_channel(link, now)
         if link is self._link:
             if (leader and self._route.steer(leader)) or (link.proven and not unexecuted):
                 self._route.error = error  # another connection is tried at once

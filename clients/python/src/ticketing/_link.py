@@ -38,6 +38,7 @@ _PROBE_SPACING = MILLISECOND  # between probes when many calls wait (§2.11)
 _LOOK_INTERVAL = SECOND // 2  # between looks whether a server hangs, while calls wait (§2.12)
 _SILENT_LOOKS = 10  # without a byte: then a probe is sent. After as many more, the server hangs
 _SUSPECT_LOOKS = 2  # the same in a cluster, but after as many more the others are asked who leads (§2.13)
+_OUTLASTS_HANG = 15 * SECOND  # such a wait has time for another attempt after that of a hung server (§8.4)
 _STRAY_LIMIT = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
 _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
@@ -106,6 +107,7 @@ class Link:
     heard = 0  # when something was last received
     silent_looks = 0  # since then; late ones do not count
     suspected = False  # another server may lead by now
+    silenced = False  # it was retired for silence, and has not answered since (§3.4)
     transport: object = None  # the front end's
 
     _look_at = NEVER  # NEVER: no call waits
@@ -239,6 +241,12 @@ class Link:
             call.overdue = min(call.overdue, now + IMMEDIATE_LIMIT)
         elif call.survives:
             call.overdue = call.deadline + SECOND + _GRACE
+            if self.level == 2:  # it does no worse than a wait of 0 (§8.4)
+                call.overdue = max(call.overdue, call.began + IMMEDIATE_LIMIT)
+                call.check_at = NEVER
+                if not call.repeated and (wait < _OUTLASTS_HANG or now - self.heard >= SECOND):
+                    call.check_at = now + SECOND
+                    self._core.watch(call.check_at)
         if wait:
             call.probe_at = now + self._probe_interval(call.lease)
             self._core.watch(call.probe_at)
@@ -292,6 +300,10 @@ class Link:
         for owner in self.abandoned:
             self._cancel_here(owner)
 
+    def reinstate(self) -> None:
+        """It takes calls again."""
+        self._retired = False
+
     def _cancel_here(self, owner: int) -> None:
         """A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3)."""
         if self.has_extensions and not self.ended and not self.shut:
@@ -328,14 +340,16 @@ class Link:
                 self._maybe_wait_longer(call, now)
             if call.overdue <= now and not call.extended and now - call.overdue >= _STALL:
                 call.extended, call.overdue = True, now + _GRACE  # the answer may lie unread in the socket
-            if call.overdue <= now:
+            if call.check_at <= now:
+                self._check_reached(call, now)
+            if call.overdue <= now or call.unreached:
                 silent = True
                 self.abandon(call, now)
                 self._core.settle(call, IndeterminateError("the server has not answered in time"))
                 continue
             if call.probe_at <= now + self._probe_interval(call.lease) // 4:
                 self._probe(call, now)
-            self._core.watch(min(call.overdue, call.probe_at))
+            self._core.watch(min(call.overdue, call.probe_at, call.check_at))
         for id, calls in list(self.releases.items()):
             for call in calls:
                 self._maybe_wait_longer(call, now)
@@ -360,9 +374,24 @@ class Link:
         """A server that answers a hello is only waiting for its disk (§7.8)."""
         if self.level == 2 and call.overdue <= now < call.deadline and self.heard >= call.checked:
             call.checked, call.overdue = now, min(call.deadline, now + (_REPEAT_AFTER // 2 << call.repeats))
-            if not self._pinged:
-                self._pinged = True
-                self._write(self._hello)
+            self._ping()
+
+    def _check_reached(self, call: Call, now: int) -> None:
+        """Ping behind a first attempt, and give it up if nothing comes: a NAT may have dropped the link (§8.4)."""
+        if not call.checked:
+            call.checked, call.check_at = now, now + SECOND
+            self._ping()
+        elif self.heard >= call.checked:
+            call.check_at = NEVER
+        elif now - call.check_at >= _STALL and not call.extended:  # the answer may lie unread in the socket
+            call.extended, call.check_at = True, now + _GRACE
+        else:
+            call.unreached = True
+
+    def _ping(self) -> None:
+        if not self._pinged:
+            self._pinged = True
+            self._write(self._hello)
 
     def _look(self, now: int) -> None:
         """Look whether something has come. If not for a while, send a probe, and act if that is in vain too."""

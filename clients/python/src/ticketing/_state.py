@@ -71,6 +71,8 @@ class Call:
     mixes = False  # with other limits
     job = False  # an acquire of hold or lead
     repeated = False  # its caller has had a place in the queue
+    check_at = NEVER  # when to check next that it has reached the server (§8.4)
+    unreached = False  # it was given up by that check
     partial = False  # the server took only a part of the wait
     left = False  # its caller has left, and that is dealt with
     cancellation: Call | None = None

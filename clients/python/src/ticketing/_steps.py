@@ -22,6 +22,7 @@ from ._errors import (
     NotGrantedError,
     PausedError,
     TicketingError,
+    UnavailableError,
     WaitTimeoutError,
 )
 from ._inputs import MAX_WAIT, SECOND
@@ -135,9 +136,11 @@ def give_back(core: Core, leases: list[Lease]) -> None:
 def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: object) -> Steps[Lease]:
     """Acquire a key or a set, in as many attempts as the terms allow (§8.4)."""
     unsure: list[Call] = []  # attempts that may have been granted
-    attempts = 0
+    attempts, wait, limit = 0, terms.wait, deadline
+    began = deadline - terms.deadline(0)
     while True:
-        call = _attempt(core, key, terms, terms.wait, deadline)
+        call = _attempt(core, key, terms, wait, deadline)
+        call.began = began
         call.survives, call.mixes, call.repeated = terms.survives, terms.holds, attempts > 0
         attempts += 1
         try:
@@ -145,19 +148,27 @@ def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: objec
         except TicketingError as failed:
             error = failed
         unsure = [one for one in unsure if not (one.cancellation and one.cancellation.confirmed)]
-        if not terms.survives or core.closing or clock() >= deadline or not _is_transient(call, error, terms):
+        if call.unreached:  # a wait of 0 would have this time
+            limit = max(limit, began + IMMEDIATE_LIMIT)
+        if deadline <= clock() < limit and _is_unanswered(call) and not core.closing:
+            wait, deadline = 0, limit
+        elif not terms.survives or core.closing or clock() >= deadline or not _is_transient(call, error, terms):
             break
         if isinstance(call.error, IndeterminateError):
             unsure.append(call)
         if attempts > 1 and clock() < call.since + SECOND:
             yield core.pause(min(deadline, clock() + random.randrange(SECOND // 20, SECOND // 5)))
-        if core.closing or clock() >= deadline:
+        if core.closing or clock() >= limit:
             break
     if unsure and not isinstance(error, IndeterminateError):
         raise IndeterminateError(f"an earlier attempt may have been granted; then: {error}") from error
     if isinstance(error, WaitTimeoutError):
         error = yield from _explain(core, key, terms, caller, error)
     raise error
+
+
+def _is_unanswered(call: Call) -> bool:
+    return isinstance(call.error, (IndeterminateError, UnavailableError)) and not isinstance(call.error, PausedError)
 
 
 def _is_transient(call: Call, error: TicketingError, terms: Terms) -> bool:
