@@ -73,6 +73,8 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   private generation = 0;
   /** Of the last link that took calls. */
   private channel = 0;
+  /** The channels of silent links that were given up (§7.7). */
+  private readonly unfenced = new Set<number>();
   /** The server that has last answered a hello. */
   private leader = { address: "", when: 0 };
   private readonly parked = new Set<Call>();
@@ -480,6 +482,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
     this.level = link.level;
     if (link.isFallback) return;
     this.leader = { address: link.address, when: now };
+    if (link === this.link) this.fence(now);
     for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
   }
 
@@ -490,6 +493,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
 
   /** A server has said where the leader is: new calls go there. */
   steer(link: Link, leader: string, now: number): void {
+    link.silenced = false;
     if (link === this.link && this.route.steer(leader)) this.vacate(now);
     if (link === this.fallback.link && leader !== link.address) this.fallback.replace({ leader }, now);
   }
@@ -498,17 +502,61 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   silent(link: Link, now: number): void {
     if (link === this.link) {
       this.route.missed(new Error(`${link.address}: the server has not answered in time`));
+      link.silenced = link.level === 2;
       this.vacate(now);
     }
     if (link === this.fallback.link) this.fallback.replace({}, now);
     this.leaveIfIdle(link, now);
   }
 
-  /** The link may have nothing left to do. */
+  /** The link may be of use again, or have nothing left to do. */
   answered(link: Link, now: number): void {
+    if (link.silenced) {
+      link.silenced = false;
+      this.maybeReinstate(link, now);
+    }
     if (link !== this.link || ((this.closing || link.abandoned.size > 0) && this.queue.size === 0)) {
       this.leaveIfIdle(link, now);
     }
+  }
+
+  /**
+   * Use a silent link again if callers keep it open, because the server may allow no other (§3.4). No later link has
+   * its channel then (see dial).
+   */
+  private maybeReinstate(link: Link, now: number): void {
+    if (link.acquires.size === 0 || link.ended || this.leader.address !== link.address) return;
+    const successor = this.link;
+    this.link = link;
+    this.channel = link.channel;
+    link.reinstate();
+    this.route.steer(link.address);
+    this.route.proved();
+    if (successor?.open) {
+      successor.retire();
+      this.leaveIfIdle(successor, now);
+    } else if (successor) {
+      this.discard(successor);
+    }
+  }
+
+  /** The link is not used any more. If it was dropped, the server will not see it close. */
+  private giveUpChannel(link: Link, now: number): void {
+    if (!link.silenced) return;
+    link.silenced = false;
+    this.unfenced.add(link.channel);
+    this.fence(now);
+  }
+
+  /** Make the server close the links that were given up: they count against max_connections (§7.7). */
+  private fence(now: number): void {
+    const { link } = this;
+    if (link?.hasExtensions === undefined || this.closing) return;
+    for (const other of this.links) if (other === link || other.acquires.size > 0) this.unfenced.delete(other.channel);
+    for (const channel of this.unfenced) {
+      Object.assign(this.dial(link.address, now, true), { channel, scouts: true, follows: false });
+    }
+    this.unfenced.clear();
   }
 
   /** The link that takes calls takes no more. Another one is connected when there are calls. */
@@ -527,6 +575,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
     if (link.busy || link.scouts || link.ended || !link.open || link === this.fallback.link) return;
     if (link === this.link && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
     if (link === this.link) this.vacate(now);
+    this.giveUpChannel(link, now);
     if (link.abandoned.size === 0) {
       if (link.releases.size === 0) this.discard(link); // otherwise it has stray extensions
       return;
@@ -550,6 +599,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
     if (link.ended) return;
     if (!link.left) this.holdStale = true; // the server may have been restarted with another MAX_HOLD
     this.discard(link);
+    this.giveUpChannel(link, now);
     if (link === this.link) {
       if ((how.leader && this.route.steer(how.leader)) || (link.proven && !how.unexecuted)) {
         this.route.error = error; // another connection is tried at once

@@ -21,6 +21,8 @@ const LOOK_INTERVAL = SECOND / 2;
 const SILENT_LOOKS = 10;
 /** The same in a cluster, but after as many more the others are asked who leads (§2.13). */
 const SUSPECT_LOOKS = 2;
+/** Such a wait has time for another attempt after that of a hung server (§8.4). */
+const OUTLASTS_HANG = 15 * SECOND;
 /** By then the server has closed a connection that delivers nothing (protocol.md §1.9). */
 const STRAY_LIMIT = 60 * SECOND;
 
@@ -90,6 +92,8 @@ export class Link extends Connection {
   silentLooks = 0;
   /** Another server may lead by now. */
   suspected = false;
+  /** It was retired for silence, and has not answered since (§3.4). */
+  silenced = false;
 
   /** Unanswered, by owner. */
   readonly acquires = new Map<string, Call>();
@@ -196,6 +200,13 @@ export class Link extends Connection {
     if (this.checksByPing(call)) call.overdue = Math.min(call.deadline, now + REPEAT_AFTER / 2);
     else if (call.immediate) call.overdue = Math.min(call.overdue, now + IMMEDIATE_LIMIT);
     else if (call.survives) call.overdue = call.deadline + SECOND + GRACE;
+    call.checkAt = Infinity;
+    if (call.survives && !call.immediate && this.level === 2) {
+      // It does no worse than a wait of 0 (§8.4).
+      call.overdue = Math.max(call.overdue, call.began + IMMEDIATE_LIMIT);
+      if (!call.repeated && (wait < OUTLASTS_HANG || now - this.heard >= SECOND)) call.checkAt = now + SECOND;
+      this.core.watch(call.checkAt);
+    }
     if (wait > 0) {
       call.probeAt = now + this.probeInterval(call.lease);
       this.core.watch(call.probeAt);
@@ -243,6 +254,11 @@ export class Link extends Connection {
     for (const [owner, key] of this.abandoned) this.cancelHere(owner, key);
   }
 
+  /** It takes calls again. */
+  reinstate(): void {
+    this.retired = false;
+  }
+
   /** A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3). */
   private cancelHere(owner: string, key: string): void {
     if (this.hasExtensions && !this.ended) this.write(codec.cancelFrame(owner, key));
@@ -275,14 +291,15 @@ export class Link extends Connection {
         call.extended = true; // the answer may lie unread in the socket
         call.overdue = now + GRACE;
       }
-      if (call.overdue <= now) {
+      if (call.checkAt <= now) this.checkReached(call, now);
+      if (call.overdue <= now || call.unreached) {
         silent = true;
         this.abandon(call, now);
         this.core.settle(call, new IndeterminateError("the server has not answered in time"));
         continue;
       }
       if (call.probeAt <= now + this.probeInterval(call.lease) / 4) this.probe(call, now);
-      this.core.watch(Math.min(call.overdue, call.probeAt));
+      this.core.watch(Math.min(call.overdue, call.probeAt, call.checkAt));
     }
     for (const [id, calls] of this.releases) {
       for (const call of calls) this.maybeWaitLonger(call, now);
@@ -306,6 +323,26 @@ export class Link extends Connection {
     if (this.level < 2 || now < call.overdue || now >= call.deadline || this.heard < call.checked) return;
     call.checked = now;
     call.overdue = Math.min(call.deadline, now + (REPEAT_AFTER / 2) * 2 ** call.repeats);
+    this.ping();
+  }
+
+  /** Ping behind a first attempt, and give it up if nothing comes: a NAT may have dropped the link (§8.4). */
+  private checkReached(call: Call, now: number): void {
+    if (call.checked === 0) {
+      call.checked = now;
+      call.checkAt = now + SECOND;
+      this.ping();
+    } else if (this.heard >= call.checked) {
+      call.checkAt = Infinity;
+    } else if (now - call.checkAt >= STALL && !call.extended) {
+      call.extended = true; // the answer may lie unread in the socket
+      call.checkAt = now + GRACE;
+    } else {
+      call.unreached = true;
+    }
+  }
+
+  private ping(): void {
     if (!this.pinged) this.write(this.hello);
     this.pinged = true;
   }

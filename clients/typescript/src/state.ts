@@ -74,6 +74,10 @@ export class Call {
   job = false;
   /** Its caller has had a place in the queue. */
   repeated = false;
+  /** When to check next that it has reached the server (§8.4). */
+  checkAt = Infinity;
+  /** It was given up by that check. */
+  unreached = false;
   /** The server took only a part of the wait. */
   partial = false;
   cancellation: Call | undefined;

@@ -2,11 +2,21 @@
 import { now } from "./clock.js";
 import { SHARED } from "./codec.js";
 import type { Core } from "./core.js";
-import { BusyError, IndeterminateError, InsufficientLeaseError, WaitTimeoutError } from "./errors.js";
+import {
+  BusyError,
+  IndeterminateError,
+  InsufficientLeaseError,
+  PausedError,
+  UnavailableError,
+  WaitTimeoutError,
+} from "./errors.js";
 import { MAX_WAIT, type Terms } from "./inputs.js";
 import { describe, parseInfo } from "./inspect.js";
 import type { Runner } from "./runner.js";
 import { type Call, IMMEDIATE_LIMIT, jobBudget, type Lease, SECOND } from "./state.js";
+
+const isUnanswered = ({ error }: Call): boolean =>
+  error instanceof IndeterminateError || (error instanceof UnavailableError && !(error instanceof PausedError));
 
 export class Wait {
   constructor(
@@ -20,9 +30,11 @@ export class Wait {
   async acquire(key: string, immediate: boolean): Promise<Lease> {
     const { core, runner, terms, signal } = this;
     let unsure: Call[] = []; // attempts that may have been granted
+    let { deadline } = this;
+    let dropped = false;
     for (let repeated = false; ; repeated = true) {
       signal?.throwIfAborted();
-      const call = this.attempt(key, immediate, repeated);
+      const call = this.attempt(key, immediate, repeated, deadline);
       try {
         await runner.settled(call, signal);
         if (!signal?.aborted) return core.collect(call, call.job ? jobBudget(terms.lease) : terms.budget, now());
@@ -33,7 +45,13 @@ export class Wait {
         signal?.throwIfAborted();
         unsure = unsure.filter((one) => !one.cancellation?.confirmed);
         if (call.error instanceof IndeterminateError) unsure.push(call);
+        dropped ||= call.unreached;
         if (call.survives && this.isTransient(call, error) && (await this.pause(call, repeated))) continue;
+        const limit = call.began + IMMEDIATE_LIMIT;
+        if (dropped && deadline <= now() && now() < limit && isUnanswered(call) && !core.closing) {
+          [immediate, deadline] = [true, limit]; // a wait of 0 would still have time
+          continue;
+        }
         if (unsure.length > 0 && !(error instanceof IndeterminateError)) {
           const { message } = error as Error;
           throw new IndeterminateError(`an earlier attempt may have been granted; then: ${message}`, { cause: error });
@@ -43,11 +61,11 @@ export class Wait {
     }
   }
 
-  private attempt(key: string, immediate: boolean, repeated: boolean): Call {
-    const { terms, deadline } = this;
+  private attempt(key: string, immediate: boolean, repeated: boolean, deadline: number): Call {
+    const { terms } = this;
     const long = terms.wait * SECOND > MAX_WAIT && !terms.holds;
     const call = this.core.acquire(key, immediate, terms.lease, deadline, terms.holders, long);
-    call.began = deadline - (terms.wait * SECOND || IMMEDIATE_LIMIT);
+    call.began = this.deadline - (terms.wait * SECOND || IMMEDIATE_LIMIT);
     call.survives = terms.survives && terms.slots === 0;
     call.mixes = terms.holds;
     call.name = terms.name;
@@ -66,10 +84,10 @@ export class Wait {
   /** Pause between attempts that fail quickly. Return whether there is time for another. */
   private async pause(last: Call, repeated: boolean): Promise<boolean> {
     if (repeated && now() < last.since + SECOND && !this.core.closing) {
-      const until = Math.min(this.deadline, now() + 50 + Math.random() * 150);
+      const until = Math.min(last.deadline, now() + 50 + Math.random() * 150);
       await this.runner.settled(this.core.pause(until), this.signal);
     }
-    return !this.core.closing && now() < this.deadline;
+    return !this.core.closing && now() < last.deadline;
   }
 
   /** Add to a timeout who has the key (§8.6). A plain try-lock spends no round trip on it. */
