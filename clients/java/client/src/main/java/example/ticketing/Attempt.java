@@ -7,6 +7,8 @@ import static example.ticketing.Clock.SECOND;
 final class Attempt extends Call {
   private static final int FIRST_LEASE_SECONDS = 30;
   private static final long SETTLEMENT = 250 * MILLISECOND;
+  /** Such a wait has time for another attempt after that of a hung server (§8.4). */
+  private static final long OUTLASTS_HANG = 15 * SECOND;
 
   final Wait wait;
   int leaseSeconds;
@@ -14,6 +16,8 @@ final class Attempt extends Call {
   long notGrantedAt;
   /** Set if the attempt was abandoned on a server that can cancel. */
   Call cancel;
+  /** It was given up because its session did not answer a ping. */
+  boolean unreached;
 
   Attempt(Wait wait, long owner) {
     super('A', owner, wait.keys, wait.sendDeadline);
@@ -33,6 +37,9 @@ final class Attempt extends Call {
     long waited = wait.sends++ == 0 ? 0 : Math.min(now - wait.begun, wait.nanos);
     notGrantedAt = now;
     replyDeadline = Math.max(deadline, now + left * unit + SETTLEMENT + (wait.survives ? SECOND : 0));
+    if (wait.survives && server.level == 2) { // it does no worse than a wait of 0 (§8.4)
+      replyDeadline = Math.max(replyDeadline, wait.begun + TIMEOUT);
+    }
     return switch (server.level) {
       case 0 -> Wire.acquireLevel0(left, leaseSeconds, id, keys);
       case 1 -> Wire.acquireLevel1(left, leaseSeconds, limit, id, keys);
@@ -49,6 +56,12 @@ final class Attempt extends Call {
   @Override
   boolean isUrgent() {
     return wait.survives && wait.nanos == 0;
+  }
+
+  /** Whether the session must show that this attempt has reached the server, or be replaced (§8.4). */
+  boolean needsCheck(Connection server, boolean wasIdle) {
+    return wait.survives && wait.nanos > 0 && wait.sends == 1 && server.level == 2
+        && (wait.nanos < OUTLASTS_HANG || wasIdle);
   }
 
   boolean needsProbe(long now, int waitingCalls) {

@@ -328,7 +328,7 @@ final class Engine {
 
   private boolean mustWait(Call call) {
     if (call instanceof Attempt attempt) { // one that does not queue could meet its own lost grant
-      return attempt.wait.nanos == 0
+      return attempt.wait.isOver()
           && attempt.wait.abandoned.stream().anyMatch(each -> each.cancel != null && !each.cancel.isDone());
     }
     return call instanceof Extension next && next.mode != Wire.Mode.RENEW

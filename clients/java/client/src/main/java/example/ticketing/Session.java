@@ -32,8 +32,12 @@ final class Session {
   /** The silence at which a ping was sent, or 0. */
   private long pingedAt;
   private long lingered;
+  /** When the last call was sent. */
+  private long usedAt = Clock.now();
   /** The name of the last hello (§7.11). Empty means the client's. */
   private String name = "";
+  /** The latest attempt that needs a check, until something is received. */
+  private Attempt unchecked;
   private boolean urgent;
   private boolean hasWaiters;
   private boolean closed;
@@ -92,6 +96,10 @@ final class Session {
       call.refuse(e, call.copies);
       return;
     }
+    if (call instanceof Attempt attempt && attempt.needsCheck(connection, isIdle() && now - usedAt >= SECOND)) {
+      unchecked = attempt;
+    }
+    usedAt = now;
     call.session = this;
     call.sentAt = now;
     call.copies++;
@@ -101,7 +109,7 @@ final class Session {
 
   void tick(long now, boolean stalled) {
     List<Call> live = liveCalls();
-    urgent = live.stream().anyMatch(Call::isUrgent);
+    urgent = unchecked != null && !unchecked.isDone() || live.stream().anyMatch(Call::isUrgent);
     hasWaiters = live.stream().anyMatch(Attempt.class::isInstance);
     if (live.isEmpty()) {
       if (isSilent()) {
@@ -160,7 +168,8 @@ final class Session {
       if (!mayHaveExecuted) {
         call.copies--;
       }
-      if (mayHaveExecuted && call instanceof Attempt) {
+      if (mayHaveExecuted && call instanceof Attempt attempt) {
+        attempt.unreached = isSilent();
         engine.giveUp(call, problem);
       } else {
         engine.enqueue(call);
@@ -201,6 +210,7 @@ final class Session {
     }
     silence = 0;
     pingedAt = 0;
+    unchecked = null;
     switch (reply.op()) {
       case 'H' -> { } // answers a ping
       case 'L', 'M', 'E' -> handleNotice(reply);

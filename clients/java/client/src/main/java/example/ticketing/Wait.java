@@ -18,7 +18,7 @@ final class Wait {
   final long nanos;
   final long begun = Clock.now();
   /** Later than the end of a very short wait, which still needs time to connect. */
-  final long sendDeadline;
+  long sendDeadline;
   /** Attempts that may have been granted. Under the engine's lock. */
   final List<Attempt> abandoned = new ArrayList<>();
   int sends;
@@ -55,6 +55,11 @@ final class Wait {
     return holds || options.autoExtend;
   }
 
+  /** Whether the wait is 0 or used up, so that an attempt does not queue. */
+  boolean isOver() {
+    return Clock.now() - begun >= nanos;
+  }
+
   Ticket runUninterruptibly() {
     try {
       return run(false);
@@ -80,6 +85,9 @@ final class Wait {
       } catch (TicketingException e) {
         boolean busy = e instanceof BusyException && sends > 1;
         boolean lost = e instanceof IndeterminateException && (holds || attempt.reply == null);
+        if (survives && attempt.unreached) { // a wait of 0 would have this time (§8.4)
+          sendDeadline = Math.max(sendDeadline, begun + Call.TIMEOUT);
+        }
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
           throw verdict(e);
         }
