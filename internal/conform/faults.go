@@ -1,0 +1,150 @@
+package conform
+
+import (
+	"time"
+
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
+)
+
+// faultCases are mild faults of one connection, which must cost no job its lock and no waiter its place.
+var faultCases = []Case{
+	{
+		Name: "the only connection that a server allows is used again after a late reply",
+		Rule: "client-rules.md §3.4",
+		Why:  "A waiter keeps it open, so the server refuses another. No renewal could be sent, and the lock would be lost.",
+		run: func(r *run) {
+			s, network := r.serveRelayed()
+			holder, other := r.lock("k", usual), r.lock("other", usual)
+			waiter := r.hold(request{}, 1200, 30)
+			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
+			network.fill()
+			network.stall(1500 * time.Millisecond)
+			r.release(other).want(released)
+			r.release(holder).want(released)
+			waiter.want(granted)
+			r.keptPlace(s.all(codec.OpAcquire)[1:])
+		},
+	},
+	{
+		Name: "after a late reply a client returns to one connection, and its waiter keeps its place",
+		Rule: "client-rules.md §3.4",
+		Why:  "A second one would take the place of another client under max_connections.",
+		run: func(r *run) {
+			s, network := r.serveRelayed()
+			holder, other := r.lock("k", usual), r.lock("other", usual)
+			waiter := r.hold(request{}, 1200, 30)
+			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
+			network.stall(1500 * time.Millisecond)
+			r.release(other).want(released)
+			r.untilOneConnection(network)
+			r.release(holder).want(released)
+			waiter.want(granted)
+			r.keptPlace(s.all(codec.OpAcquire)[1:])
+		},
+	},
+	{
+		Name: "a connection that replaces a dropped one takes over its channel",
+		Rule: "client-rules.md §7.7",
+		Why:  "Otherwise the server counts both against max_connections for a minute, and keeps another client out.",
+		run: func(r *run) {
+			_, network := r.serveRelayed()
+			for _, fault := range []func(){network.drop, network.resetClient} {
+				holder := r.lock("k", usual)
+				fault()
+				r.release(holder).want(released)
+				r.untilOneConnection(network)
+			}
+			holder, other := r.lock("k", usual), r.lock("other", usual)
+			network.drop()
+			first := r.release(holder)
+			time.Sleep(700 * time.Millisecond) // the second release is still in flight when the first is resent
+			r.release(other).want(released)
+			first.want(released)
+			r.untilOneConnection(network)
+		},
+	},
+	{
+		Name: "a dropped connection is fenced when its last waiter has left, and no second connection stays",
+		Rule: "client-rules.md §7.7",
+		Why:  "Either would keep another client out under max_connections. Closing the one in use would fail its waiters.",
+		run: func(r *run) {
+			s, network := r.serveRelayed()
+			holder, other := r.lock("k", usual), r.lock("other", usual)
+			s.Hold("taken", time.Hour)
+			lost := r.acquireFor("taken", terms{wait: 3, lease: 30})
+			r.first(s, codec.OpAcquire, "taken")
+			network.drop()
+			r.release(other).want(released)
+			waiter := r.acquire("k")
+			lost.want(indeterminate)
+			r.untilOneConnection(network)
+			r.release(holder).want(released)
+			waiter.want(granted)
+		},
+	},
+	{
+		Name: "hold with a short wait gets a free key after its idle connection was dropped",
+		Rule: "client-rules.md §8.4",
+		Why:  "A NAT forgets idle connections. A wait of 0 survives that, and a longer one must not do worse.",
+		run: func(r *run) {
+			_, network := r.serveRelayed()
+			for _, wait := range []seconds{30, 1, 2, 8} { // the first one connects
+				network.drop()
+				r.release(r.holdFreeKey(wait)).want(released)
+			}
+		},
+	},
+	{
+		Name: "hold with a short wait takes a grant that the disk has delayed",
+		Rule: "client-rules.md §8.4",
+		Why:  "A wait of 0 has 5 s for its reply, and a longer one must not do worse.",
+		run: func(r *run) {
+			for _, delay := range []time.Duration{1500 * time.Millisecond, 3 * time.Second} {
+				r.serveAt(2).Otherwise(inTurn(codec.OpAcquire, scripted.Honest(), scripted.After(delay, scripted.Honest())))
+				r.release(r.holdFreeKey(30)).want(released) // connects
+				r.holdFreeKey(1)
+			}
+		},
+	},
+	{
+		Name: "hold with a short wait fails in time if the server is down",
+		Rule: "client-rules.md §8.4",
+		Why:  "Only a silent connection justifies more time than the caller has allowed.",
+		run: func(r *run) {
+			_, network := r.serveRelayed()
+			r.release(r.lock("k", usual)).want(released)
+			network.shutDown()
+			time.Sleep(200 * time.Millisecond)
+			r.hold(request{}, 1, 30).within(4*time.Second, notExecuted, indeterminate)
+			r.openLevel2("", unreachable)
+			r.hold(request{}, 1, 30).within(4*time.Second, notExecuted)
+		},
+	},
+}
+
+// holdFreeKey starts a job under k. On a busy machine, a short wait may be over before its attempt is sent.
+func (r *run) holdFreeKey(wait seconds) *call {
+	before := r.acquires("k")
+	c := r.hold(request{}, wait, 30)
+	c.key, c.before = new("k"), before
+	c.want(granted)
+	return c
+}
+
+// untilOneConnection waits until the server counts one connection, which was not dropped.
+func (r *run) untilOneConnection(network *relay) {
+	r.until("the server counts only the connection in use", func() bool {
+		open := network.counted()
+		return len(open) == 1 && !open[0].dropped.Load()
+	})
+}
+
+// keptPlace demands that each repeated attempt of one waiter claims the place of the first.
+func (r *run) keptPlace(attempts []scripted.Frame) {
+	for _, f := range attempts[1:] {
+		if since := f.At.Sub(attempts[0].At); f.Waited < since-shortestDeadline {
+			r.late("a repeated attempt says that it has waited %v, after %v", f.Waited, since)
+		}
+	}
+}

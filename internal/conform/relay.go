@@ -1,0 +1,154 @@
+package conform
+
+import (
+	"bytes"
+	"encoding/binary"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+// relay is the network in front of a server. It delays or drops connections, and applies max_connections.
+type relay struct {
+	mu    sync.Mutex
+	conns []*relayed
+	full  bool // a connection stays only if it takes over the channel of another (E12.4)
+	down  bool
+}
+
+// relayed is the server's side of one connection.
+type relayed struct {
+	net.Conn
+	relay *relay
+
+	hellos  []byte // what was read until the second hello; the reader's
+	channel string // empty until the connection is admitted; under relay.mu
+
+	dropped    atomic.Bool  // nothing passes in either direction, not even a close
+	stallUntil atomic.Int64 // replies wait until this Unix time in nanoseconds
+	closed     chan struct{}
+	closeOnce  sync.Once
+}
+
+// serveRelayed is serveAt(2) behind a relay.
+func (r *run) serveRelayed() (*server, *relay) {
+	n := &relay{}
+	r.closers = append(r.closers, n.shutDown)
+	s := r.server(n.wrap)
+	s.MaxHold(time.Hour)
+	s.Level2()
+	r.openLevel2("", s.addr)
+	return s, n
+}
+
+func (n *relay) wrap(conn net.Conn) net.Conn {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	c := &relayed{Conn: conn, relay: n, closed: make(chan struct{})}
+	n.conns = append(n.conns, c)
+	if n.down {
+		conn.Close()
+	}
+	return c
+}
+
+// counted returns the connections that the server has not closed.
+func (n *relay) counted() []*relayed {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(n.conns), func(c *relayed) bool {
+		select {
+		case <-c.closed:
+			return true
+		default:
+			return false
+		}
+	})
+}
+
+// drop makes the open connections silent, as a NAT does that has forgotten them.
+func (n *relay) drop() {
+	for _, c := range n.counted() {
+		c.dropped.Store(true)
+	}
+}
+
+// resetClient is drop, but the client sees its connections close.
+func (n *relay) resetClient() {
+	for _, c := range n.counted() {
+		c.dropped.Store(true)
+		c.Conn.Close()
+	}
+}
+
+// stall delays the replies on the open connections until d has passed.
+func (n *relay) stall(d time.Duration) {
+	for _, c := range n.counted() {
+		c.stallUntil.Store(time.Now().Add(d).UnixNano())
+	}
+}
+
+// fill lowers max_connections to the connections that are open.
+func (n *relay) fill() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.full = true
+}
+
+// shutDown closes all connections, also future ones.
+func (n *relay) shutDown() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.down = true
+	for _, c := range n.conns {
+		c.Conn.Close()
+	}
+}
+
+func (n *relay) admit(c *relayed, channel string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.full && !slices.ContainsFunc(n.conns, func(other *relayed) bool { return other.channel == channel }) {
+		return false
+	}
+	c.channel = channel
+	return true
+}
+
+func (c *relayed) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.dropped.Load() {
+		<-c.closed
+		return 0, net.ErrClosed
+	}
+	if c.channel == "" {
+		const digits = 8
+		c.hellos = append(c.hellos, p[:n]...)
+		_, text, _ := bytes.Cut(c.hellos, binary.BigEndian.AppendUint64(nil, codec.Hello2Token))
+		if len(text) >= digits && !c.relay.admit(c, string(text[:digits])) {
+			c.Close()
+			return 0, net.ErrClosed
+		}
+	}
+	return n, err
+}
+
+func (c *relayed) Write(p []byte) (int, error) {
+	time.Sleep(time.Until(time.Unix(0, c.stallUntil.Load())))
+	if c.dropped.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *relayed) Close() error {
+	c.closeOnce.Do(func() { close(c.closed) })
+	if c.dropped.Load() {
+		return c.SetReadDeadline(time.Now()) // ends a Read, and the client sees nothing
+	}
+	return c.Conn.Close()
+}
