@@ -26,6 +26,7 @@ func (s *session) sweep(now instant) instant {
 	next := never
 	var settled, requeue []*call
 	silent := hangs || unreached > 0
+	dropped := unreached > 0
 	for _, k := range s.acquires {
 		switch {
 		case k.state.Load() != callFlying:
@@ -39,6 +40,7 @@ func (s *session) sweep(now instant) instant {
 			next = min(next, k.overdue, s.maybeProbe(k, now))
 		default:
 			silent = silent || !s.pings() // else its cancel finds out
+			dropped = dropped || s.checksByPing(k) && s.silence.heard < k.pinged
 			s.giveUp(k, errNoVerdict)
 			settled = append(settled, k)
 		}
@@ -73,6 +75,9 @@ func (s *session) sweep(now instant) instant {
 	next = min(next, s.silence.lookAt)
 	probes := len(s.toProbe) > 0
 	s.mu.Unlock()
+	if dropped {
+		s.c.closeIdleBeside(s)
+	}
 	if silent {
 		reason := errSilent
 		if hangs {

@@ -106,6 +106,20 @@ func (s *session) countUnreached() (n int) {
 	return n
 }
 
+// closeIdleBeside closes the other sessions that have no call in flight. A NAT that has dropped s may
+// have dropped them too, and a repeated attempt has no time to find that out (§8.4).
+func (c *Client) closeIdleBeside(s *session) {
+	c.mu.Lock()
+	idle := slices.DeleteFunc(slices.Clone(c.live), func(other *session) bool {
+		return other == s || other.load.Load() > 0 || other.level.Load() == levelUnknown
+	})
+	c.mu.Unlock()
+	for _, other := range idle {
+		c.withdraw(other, nil)
+		other.killIfIdle(errRetired)
+	}
+}
+
 // readmit gives calls again to a session that was withdrawn for silence and has answered (§3.4). The server may
 // allow no other. A session that has taken its place is withdrawn instead. It reports whether s is in use.
 func (c *Client) readmit(s *session) bool {

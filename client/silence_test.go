@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -157,4 +158,34 @@ func TestClient_2_7_ALeftSessionIsReadUntilTheWaitIsOver(t *testing.T) {
 			t.Fatalf("%d sessions are open", n)
 		}
 	})
+}
+
+func TestClient_8_4_AnyWaitSurvivesSeveralDroppedSessions(t *testing.T) {
+	for _, wait := range []time.Duration{0, sec, 7 * sec} {
+		bubble(t, func(cfg *client.Config) { cfg.Sessions = 3 }, func(r *rig) {
+			var dropped atomic.Int64 // the connections up to this one
+			r.srv.Level2()
+			r.srv.MaxHold(time.Hour)
+			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+				if int64(f.Conn) <= dropped.Load() {
+					return scripted.Hang()
+				}
+				return scripted.Honest()
+			}))
+			var calls []<-chan result
+			for _, key := range []string{"a", "b", "c"} {
+				r.srv.Hold(key, sec)
+				calls = append(calls, r.call(r.ctx, key))
+			}
+			for _, ended := range calls {
+				<-ended
+			}
+			r.wantConns(3)
+			time.Sleep(time.Minute)
+			dropped.Store(3)
+			if err := r.c.Hold(r.ctx, "k", func(context.Context, *client.Ticket) error { return nil }, client.Wait(wait)); err != nil {
+				t.Errorf("with a wait of %v: %v", wait, err)
+			}
+		})
+	}
 }
