@@ -26,12 +26,7 @@ func (h *Host) open(bundle *prepare.Bundle) error {
 	if err := bundle.Validate(); err != nil {
 		return err
 	}
-	var u unit
-	h.activity.Store("waiting for the service to start or stop")
-	err := until(h.Timeout, func() (done bool, err error) {
-		u, err = showUnit()
-		return err != nil || !u.isChanging(), err
-	})
+	u, err := h.awaitUnit()
 	switch {
 	case err != nil:
 		return err

@@ -17,8 +17,20 @@ import (
 
 // reload installs the files, and has a running node load them even if none has changed.
 func (h *Host) reload(now *observation) (unloaded string, err error) {
-	if err := h.install(now, now.Running && !now.settingsDiffer); err != nil || !now.Running {
+	if err := h.install(now, now.Running && !now.settingsDiffer); err != nil {
 		return "", err
+	}
+	if !now.Running { // but a process that is starting may have read the old files
+		u, err := h.awaitUnit()
+		if err != nil {
+			return "", err
+		}
+		if u.isChanging() {
+			return "the reload is not confirmed: the service is still " + u["ActiveState"], nil
+		}
+		if now, err = h.observe(); err != nil || !now.Running {
+			return "", err
+		}
 	}
 	h.activity.Store("waiting for the reload")
 	if err := adminOf(now).post("/reload", api.Reload{PID: now.unit.pid()}); err != nil {
@@ -27,7 +39,7 @@ func (h *Host) reload(now *observation) (unloaded string, err error) {
 			_, _ = query("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // the better of two bad outcomes
 		}
 	}
-	if unloaded == "" && !now.settingsDiffer {
+	if unloaded == "" && !now.settingsDiffer && h.record.Fallback == nil {
 		if err := h.prune(); err != nil {
 			return "", err
 		}
@@ -46,9 +58,16 @@ func (h *Host) enable(u unit) error {
 // restart puts the wanted settings into effect, on a running or a stopped node.
 func (h *Host) restart(now *observation, step plan.Step) error {
 	if step.Action == plan.Start && now.Running && now.Outdated == nil { // systemd has been faster
-		return h.enable(now.unit)
+		unloaded, err := h.reload(now)
+		if unloaded != "" {
+			return errors.New(unloaded)
+		}
+		return err
 	}
 	previous := installedSettings()
+	if step.Action == plan.Start && !now.HasData { // they may be a founder's, which would bootstrap a second cluster
+		previous, h.record.Fallback = nil, nil
+	}
 	if step.Action == plan.Restart && now.Running && h.record.Fallback == nil {
 		fallback, err := h.ownSettings(now)
 		if err != nil {

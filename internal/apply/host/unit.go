@@ -69,6 +69,16 @@ func showUnit() (unit, error) {
 	return u, err
 }
 
+// awaitUnit returns the unit once it neither starts nor stops, or the time is up.
+func (h *Host) awaitUnit() (u unit, err error) {
+	h.activity.Store("waiting for the service to start or stop")
+	err = until(h.Timeout, func() (done bool, err error) {
+		u, err = showUnit()
+		return err != nil || !u.isChanging(), err
+	})
+	return u, err
+}
+
 func (u unit) pid() int {
 	pid, _ := strconv.Atoi(u["MainPID"]) // 0: none
 	return pid

@@ -89,7 +89,11 @@ func (s *situation) obstacle(n Node) string {
 	case state.HasData:
 		return ""
 	case m != nil && (m.ID == "" || m.ID == state.Disk): // the cluster waits for it
-		return ""
+		if n.Founders == nil || slices.ContainsFunc(n.Founders, s.hindersBootstrap) {
+			return ""
+		}
+		return "its data directory is empty, and it could bootstrap a second cluster, since no initial member runs with data: " +
+			"replace the member, at the same address if you like; see " + seeMembers
 	case m != nil || n.Founders != nil && s.current:
 		return "its data directory is empty, and the cluster exists: put its data back, or replace the member; see " + seeMembers
 	case n.Founders != nil && s.Bootstrapped:
@@ -105,6 +109,11 @@ func (s *situation) obstacle(n Node) string {
 			strings.Join(gone, ", "))
 	}
 	return ""
+}
+
+// hindersBootstrap reports whether a founder runs with data: the other founders then wait for the leader.
+func (s *situation) hindersBootstrap(name string) bool {
+	return s.wanted(name) != nil && s.state(name).Unreachable == "" && s.state(name).isMember()
 }
 
 func (s *situation) goneFounders(n Node) []string {

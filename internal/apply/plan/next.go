@@ -83,7 +83,7 @@ func (s *State) isUsable() bool { return s.Unreachable == "" && s.Rejected == ""
 
 // isMember reports whether stopping the node could cost the cluster a vote.
 func (s *State) isMember() bool {
-	return s.Running && (s.HasData || s.Status != nil && len(s.Status.Members) > 0)
+	return s.Running && (s.Ready || s.HasData || s.Status != nil && len(s.Status.Members) > 0)
 }
 
 func each(names []string, step Step) (steps []Step) {
@@ -102,7 +102,7 @@ func (s *situation) install() []Step {
 	steps := each(s.those(func(_ Node, state *State) bool { return state.isUsable() && !state.Installed }), step)
 	for i, step := range steps {
 		state := s.state(step.On)
-		steps[i].KeepStopped = s.Bootstrapped && s.wanted(step.On).Founders != nil && !state.HasData && !state.Running
+		steps[i].KeepStopped = s.Bootstrapped && !state.HasData && !state.Running
 	}
 	return steps
 }

@@ -69,6 +69,20 @@ func (w *world) joined() {
 	w.node("n3").Report = Report{Disk: "second", HasData: true, Fresh: true, Running: true, Ready: true, Status: w.status}
 }
 
+// recovered has the last node be the only one with data, after the first nodes have founded the cluster.
+func (w *world) recovered(founders int) {
+	for i := range w.Wanted.Nodes {
+		n, m := &w.Wanted.Nodes[i], &w.status.Members[i]
+		if n.Founders = n.Founders[:founders]; i >= founders {
+			n.Founders = nil
+		}
+		if i < len(w.Wanted.Nodes)-1 {
+			w.wipe(n.Name)
+			m.ID, m.Voter = "", false
+		}
+	}
+}
+
 func (w *world) alone() { w.Alone, w.Wanted.Nodes = true, w.Wanted.Nodes[:1] }
 
 func summary(steps []Step) string {
@@ -129,6 +143,13 @@ func TestPlans(t *testing.T) {
 			w.wipe("n3")
 			w.status.Members[2].ID, w.status.Members[2].Voter = "", false
 		}, "start n3", ""},
+		{"or after a recovery", 3, func(w *world) { w.recovered(3) }, "start n1, start n2", ""},
+		{"but all founders are empty, and would bootstrap", 5, func(w *world) { w.recovered(3) }, "start n4", "n3: stopped; its data directory is empty, and it could bootstrap"},
+		{"as would the only one", 3, func(w *world) { w.recovered(1) }, "start n2", "second cluster"},
+		{"so it is replaced, and joins", 3, func(w *world) {
+			w.recovered(1)
+			w.Wanted.Nodes[0].Founders, w.Removals = nil, []Removal{{"n1", "n1:1", "disk-n1"}}
+		}, "start n1, start n2", ""},
 		{"a hanging disk awaits nobody", 3, func(w *world) { w.wipe("n3"); w.status.Applied, w.status.Members[2].ID = 0, "" }, "", "is empty"},
 
 		{"a new member", 3, func(w *world) {
@@ -151,6 +172,11 @@ func TestPlans(t *testing.T) {
 
 		{"alone: first start", 3, func(w *world) { w.wipe("n1"); w.alone() }, "start n1", ""},
 		{"alone: lost data", 3, func(w *world) { w.wipe("n1"); w.alone(); w.Bootstrapped = true }, "", "second cluster"},
+		{"alone: it serves from another data directory, and tells no status", 3, func(w *world) {
+			w.outdate("n1")
+			w.alone()
+			w.Wanted.Nodes[0].Founders, w.node("n1").HasData, w.node("n1").Status = nil, false, nil
+		}, "", "--allow-outage"},
 		{"alone: a restart", 3, func(w *world) { w.outdate("n1"); w.alone() }, "restart n1", ""},
 		{"alone: a member is silent", 3, func(w *world) { w.outdate("n1"); w.alone(); w.status.Members[1].Health.SilentSeconds = 2 }, "", "--allow-outage"},
 	} {
@@ -181,6 +207,19 @@ func TestReloadsComeFirstAndExposedNodesAreNamed(t *testing.T) {
 	for i, want := range []bool{false, true, true, true, false} {
 		if outcomes[i].Exposed != want {
 			t.Errorf("%+v", outcomes[i])
+		}
+	}
+}
+
+// Even a host that is to join may still have the settings of a founder.
+func TestSystemdMustNotStartAnEmptyNode(t *testing.T) {
+	w := healthy(4)
+	w.replace("n3:1", "")
+	w.wipe("n2")
+	w.stop("n4")
+	for i, step := range Next(w.Wanted, w.Actual) {
+		if step.KeepStopped != (i == 1 || i == 2) {
+			t.Errorf("%+v", step)
 		}
 	}
 }

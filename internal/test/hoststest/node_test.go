@@ -1,0 +1,69 @@
+package hoststest
+
+import (
+	"encoding/json"
+	"fmt"
+	"testing"
+
+	agent "ticketing.example/internal/apply"
+	"ticketing.example/internal/apply/plan"
+	folder "ticketing.example/internal/prepare"
+)
+
+// What needs no peer is tested on a cluster of one.
+func TestOneNode(t *testing.T) {
+	s := newSite(t, 1)
+	s.run(prepare + " n1=10.0.0.1; " + apply)
+	for _, stage := range []func(*site){(*site).keepOldConnection, (*site).revokeDuringStart, (*site).failWithoutData} {
+		stage(s)
+	}
+}
+
+const replaceSecret = "cp prod/secrets leaked; head -c 24 /dev/urandom | base64 >prod/secrets; "
+
+// A reload does not close the connections of AUTH_SECRET_FILE.
+func (s *site) keepOldConnection() {
+	s.run("cp prod/secrets job.secret; systemd-run --unit=job --same-dir ticketing lock job --lease=200s --secret-file=job.secret" +
+		" --addr=10.0.0.1:5225 --tls-ca=prod/clients-ca.crt -- sh -c 'touch began; sleep infinity'")
+	s.eventually("[ -e began ]")
+	s.run(replaceSecret+apply, "^warning of n1: open connections with an old or removed secret: 1", "^may still accept a removed secret: n1$")
+	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply+" --allow-outage", "!may still accept")
+	s.run("systemctl kill --signal=KILL job")
+}
+
+// The process has read the old secrets, and systemd does not call it active until the new ones are installed.
+func (s *site) revokeDuringStart() {
+	h := s.hosts[1]
+	h.run(`systemctl stop ticketing; mkdir -p /etc/systemd/system/ticketing.service.d
+		printf '[Service]\nExecStartPost=+sh -c "while [ -e /run/hold ]; do sleep 0.1; done"\n' >/etc/systemd/system/ticketing.service.d/hold.conf
+		systemctl daemon-reload; touch /run/hold`)
+	s.run(replaceSecret + prepare + "; ssh root@10.0.0.1 'cat >new' <prod/secrets")
+	bundle, err := folder.ReadBundle("/proc/" + s.pid + "/root/root/prod/n1")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	for i, request := range []agent.Request{{Lock: &agent.Options{Timeout: patience}}, {Check: bundle}, {Step: &plan.Step{Action: plan.Reload}}} {
+		line, _ := json.Marshal(request)
+		h.write(append(line, '\n'), fmt.Sprint("cat >request", i))
+	}
+	h.run(`beat() { until eval "$1"; do echo; sleep 0.1; done; }; answers() { [ "$(grep -c '"response"' out)" = $1 ]; }; : >out
+		{ cat request0 request1; beat 'answers 2'
+		  systemctl start --no-block ticketing; beat '[ "$(systemctl show -P SubState ticketing)" = start-post ]'
+		  cat request2; beat 'cmp -s new /etc/ticketing/secrets'; rm /run/hold; beat 'answers 3'
+		} | ticketing cluster install --stdio >out; cat out`, `!"error"|"unloaded"`)
+	if s.accepts(1, "leaked") || !s.accepts(1, "prod/secrets") {
+		s.t.Error("the node has the wrong secrets")
+	}
+}
+
+// A founder is left with the settings of a restart that has failed twice. Then it loses its data, and is to join.
+func (s *site) failWithoutData() {
+	h := s.hosts[1]
+	h.run(`printf '[Service]\nExecStartPre=+test ! -e /run/broken\n' >/etc/systemd/system/ticketing.service.d/hold.conf; systemctl daemon-reload; touch /run/broken`)
+	s.fails("echo MAX_WAITERS=6 >>prod/common.env; "+apply+" --allow-outage", "with the previous settings it failed too")
+	h.run(wipe + "; rm /run/broken")
+	h.occupy(8080)
+	s.run("echo HTTP_ADDR=0.0.0.0:8080 >>prod/common.env; " + prepare + " n2=10.0.0.2; " + prepare + " --remove=n1 n1=10.0.0.1; tar -C prod -c n1 | ssh root@10.0.0.1 tar -x")
+	h.fails("ticketing cluster install --dir=n1", "the start failed, and it stays stopped: .*in use")
+	h.run(isStopped+"; [ ! -e /var/lib/ticketing/snap/*.snap ]; cat /etc/ticketing/ticketing.env", "^CLUSTER_JOIN=true$")
+}
