@@ -44,6 +44,8 @@ type Response struct {
 	Unloaded string       `json:"unloaded,omitempty"` // the files are installed, and the reload has failed
 	Warnings []string     `json:"warnings,omitempty"`
 	Report   *plan.Report `json:"report,omitempty"` // nil: the node cannot be observed
+
+	OldConnections int `json:"old_connections,omitempty"` // after a reload, those with an old or removed secret
 }
 
 const (

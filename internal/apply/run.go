@@ -252,10 +252,12 @@ func (r *run) take(steps []plan.Step) {
 	for i, step := range steps {
 		r.actual.Record(step, responses[i].Error)
 		if step.Action == plan.Reload {
-			r.actual.Nodes[step.On].Unloaded = responses[i].Unloaded
+			state := r.actual.Nodes[step.On]
+			state.Unloaded, state.OldConnections = responses[i].Unloaded, responses[i].OldConnections
 		}
-		for _, warning := range responses[i].Warnings {
-			r.printf("warning of %s: %s", step.On, warning)
+		if open := responses[i].OldConnections; open > 0 {
+			r.printf("warning of %s: open connections with an old or removed secret: %d. They work until they close; "+
+				"ticketing connections --old-secret lists them, and the dashboard closes them", step.On, open)
 		}
 		if problem := responses[i].Error + responses[i].Unloaded; problem != "" {
 			r.printf("%s: %s", step.On, problem)

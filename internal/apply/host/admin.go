@@ -70,15 +70,14 @@ func (a admin) status() (ready bool, cluster *replica.Status) {
 	return err == nil, nil
 }
 
-// warnOfOldSecrets tells of the connections that a reload does not close.
-func (a admin) warnOfOldSecrets() []string {
+// oldConnections counts those with an old or removed secret, which a reload has not closed.
+func (a admin) oldConnections() int {
 	var all api.Connections
 	body, err := api.Ask(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
-	if err != nil || json.Unmarshal(body, &all) != nil || all.OldSecret == nil || *all.OldSecret == 0 {
-		return nil
+	if err != nil || json.Unmarshal(body, &all) != nil || all.OldSecret == nil {
+		return 0
 	}
-	return []string{fmt.Sprintf("open connections with an old or removed secret: %d. They work until they close; "+
-		"ticketing connections --old-secret lists them, and the dashboard closes them", *all.OldSecret)}
+	return *all.OldSecret
 }
 
 func (a admin) post(path string, request any) error {

@@ -86,7 +86,7 @@ func (h *Host) report(request apply.Request, response *apply.Response) error {
 	}
 	response.Report = &now.Report
 	if request.Step != nil && request.Step.Action == plan.Reload && now.Status != nil && now.Status.Serving {
-		response.Warnings = adminOf(now).warnOfOldSecrets()
+		response.OldConnections = adminOf(now).oldConnections()
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 }
 
 func (s *State) isExposed(noStart bool) bool {
-	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets)
+	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets || s.OldConnections > 0)
 }
 
 // problem says why a node does not serve with the wanted files; empty: it does.
@@ -138,7 +138,7 @@ func (a Actual) Record(step Step, failure string) {
 		state.Installed = true
 	default:
 		state.Started, state.Restarted = step.Action == Start, step.Action == Restart
-		state.Unloaded, state.Overdue = "", false
+		state.Unloaded, state.OldConnections, state.Overdue = "", 0, false
 	}
 	if slices.Contains([]Action{Start, Restart}, step.Action) && failure == "" {
 		for _, other := range a.Nodes { // it may be what they have waited for

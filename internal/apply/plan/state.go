@@ -71,6 +71,8 @@ type State struct {
 	Failed      string // why a step on it has failed
 	Unloaded    string // why its reload has failed
 
+	OldConnections int // those with an old or removed secret that its reload has left open
+
 	Installed bool // it has been given its secrets, access rules and certificates
 	Started   bool // from standstill
 	Restarted bool
