@@ -140,7 +140,9 @@ func (p *preparation) protectSources() error {
 		if err != nil || info.Mode().Perm()&0o077 == 0 {
 			continue
 		}
-		_ = os.Chmod(path, info.Mode().Perm()&0o700) // some file systems ignore it without an error
+		if info.Mode()&os.ModeSticky == 0 { // else it is shared on purpose, as /tmp is
+			_ = os.Chmod(path, info.Mode().Perm()&0o700) // some file systems ignore it without an error
+		}
 		if info, err = os.Stat(path); err == nil && info.Mode().Perm()&0o077 == 0 {
 			repaired = append(repaired, path)
 		} else {
