@@ -134,6 +134,12 @@ func NeedsNewFounders(w Wanted, a Actual) bool {
 	})
 }
 
+// isNeeded reports whether a removal would give up a vote, with nothing to take its place.
+func (s *situation) isNeeded(r Removal) bool {
+	m := s.member(r.Name)
+	return s.targetOf(r) == targetPresent && m.Voter && isSound(m) && s.wanted(r.Name) != nil && !s.state(r.Name).isUsable()
+}
+
 // changeMembers removes before it adds, so that a lost member no longer counts towards the quorum.
 func (s *situation) changeMembers() []Step {
 	if s.Alone || !s.current {
@@ -143,7 +149,7 @@ func (s *situation) changeMembers() []Step {
 		return s.those(func(n Node, state *State) bool { return state.Ready && state.Status != nil && n.Name != other })
 	}
 	for _, r := range s.Removals {
-		if on := through(r.Name); s.targetOf(r) == targetPresent && s.Refused[r.Name] == "" && on != nil {
+		if on := through(r.Name); s.targetOf(r) == targetPresent && !s.isNeeded(r) && s.Refused[r.Name] == "" && on != nil {
 			return []Step{{Action: Remove, On: on[0], Member: Member{Name: r.Name, ID: s.member(r.Name).ID}}}
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ticketing.example/cluster/replica"
 )
 
 // Action is a kind of step.
@@ -229,6 +231,10 @@ func (s *situation) isReady(name string) bool {
 		state := s.state(name)
 		return state.Unreachable == "" && state.Ready && (m == nil || state.Status == nil || m.ID == state.Disk)
 	}
+	return isSound(m)
+}
+
+func isSound(m *replica.Member) bool {
 	return m.Health != nil && m.Health.SilentSeconds < maxSilentSeconds && m.Health.Behind < maxBehind
 }
 

@@ -41,6 +41,8 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 		why := "no ready member was reached"
 		if s.targetOf(r) == targetUnknown && s.current {
 			why = "only its host can tell it from its replacement"
+		} else if s.isNeeded(r) {
+			why = "it still works, and its replacement cannot be installed"
 		}
 		all = append(all, Outcome{Name: r.Name, Exposed: true, Text: "not removed yet: " + cmp.Or(s.Refused[r.Name], why)})
 	}

@@ -161,6 +161,9 @@ func TestPlans(t *testing.T) {
 		{"it counts towards the quorum", 3, func(w *world) { w.drop("n3"); w.outdate("n2") }, "restart n2", "does not list"},
 		{"a later member with a removed name", 3, func(w *world) { w.drop("n3"); w.Removals = []Removal{{"n3", "n3:1", "earlier"}} }, "", "does not list"},
 		{"a replacement", 3, func(w *world) { w.replace("new:1", "disk-n3") }, "remove n3, add n3, start n3", ""},
+		{"a sound member stays while its replacement is down", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.cutOff("n3") },
+			"", "not removed yet: it still works"},
+		{"a lost one does not", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.cutOff("n3"); w.status.Members[2].Health = nil }, "remove n3", "unreachable"},
 		{"at the same address, by an unknown id", 3, func(w *world) { w.replace("n3:1", "") }, "remove n3, add n3, start n3", ""},
 		{"while the old one still runs there", 3, func(w *world) { old := *w.node("n3"); w.replace("n3:1", ""); *w.node("n3") = old; w.outdate("n3") },
 			"remove n3", "its data is not that of a member"},
@@ -178,6 +181,7 @@ func TestPlans(t *testing.T) {
 			w.Wanted.Nodes[0].Founders, w.node("n1").HasData, w.node("n1").Status = nil, false, nil
 		}, "", "--allow-outage"},
 		{"alone: a restart", 3, func(w *world) { w.outdate("n1"); w.alone() }, "restart n1", ""},
+		{"alone: a member is far behind", 3, func(w *world) { w.outdate("n1"); w.alone(); w.status.Members[1].Health.Behind = maxBehind }, "", "--allow-outage"},
 		{"alone: a member is silent", 3, func(w *world) { w.outdate("n1"); w.alone(); w.status.Members[1].Health.SilentSeconds = 2 }, "", "--allow-outage"},
 	} {
 		w := healthy(c.size)
@@ -221,6 +225,59 @@ func TestSystemdMustNotStartAnEmptyNode(t *testing.T) {
 		if step.KeepStopped != (i == 1 || i == 2) {
 			t.Errorf("%+v", step)
 		}
+	}
+}
+
+func TestAFailedReloadLeavesANodeExposed(t *testing.T) {
+	w := healthy(3)
+	w.outdate("n3")
+	w.node("n1").Unloaded, w.node("n2").OldConnections, w.node("n3").OldConnections = "failed", 1, 1
+	_, outcomes := Preview(w.Wanted, w.Actual)
+	if !outcomes[0].Exposed || !outcomes[1].Exposed || outcomes[2].Exposed {
+		t.Errorf("%+v", outcomes)
+	}
+}
+
+func TestARestartAwaitsReadinessIfThereCanBeAQuorum(t *testing.T) {
+	for down, want := range map[string]bool{"": true, "n2": true, "n2 n3": false} {
+		w := healthy(3)
+		w.outdate("n1")
+		w.cutOff(down)
+		w.AllowOutage = true
+		if steps, _ := Preview(w.Wanted, w.Actual); summary(steps) != "restart n1" || steps[len(steps)-1].AwaitReady != want {
+			t.Errorf("without %q: %+v", down, steps)
+		}
+	}
+}
+
+// n1 has missed the replacement of n3, and would take the removal of the new member for done.
+func TestAnOutdatedNodeDecidesNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		ready   bool
+		stopped string
+	}{"it is cut off": {}, "it lags": {ready: true}, "no other runs": {stopped: "n2"}} {
+		w := healthy(3)
+		w.node("n1").Ready, w.node("n1").Status = c.ready, &replica.Status{Applied: 5, Members: slices.Clone(w.status.Members)}
+		w.status.Members[2].ID = "second"
+		w.replace("new:1", "second")
+		w.stop(c.stopped)
+		want := targetPresent
+		if c.stopped != "" {
+			want = targetUnknown
+		}
+		if got := newSituation(w.Wanted, w.Actual).targetOf(w.Removals[0]); got != want {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestAReadyNodeOfAnotherClusterIsNoVote(t *testing.T) {
+	w := healthy(3)
+	w.outdate("n1")
+	w.each("n1 n2 n3", func(s *State) { s.Installed = true })
+	w.node("n2").Disk = "other"
+	if steps := Next(w.Wanted, w.Actual); steps != nil {
+		t.Errorf("%+v", steps)
 	}
 }
 
