@@ -1,0 +1,54 @@
+//go:build linux
+
+package host
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/prepare"
+)
+
+func TestWhatARestartWouldChange(t *testing.T) {
+	type settings = prepare.Settings
+	h := New([]string{"ACCESS_FILE", "ADMIN_TOKEN_FILE", "LOOPS"})
+	h.bundle = &prepare.Bundle{Files: map[string][]byte{"token": []byte("new")}}
+	token := settings{"ADMIN_TOKEN_FILE": inEtc("token")}
+	for name, c := range map[string]struct {
+		process, target settings
+		loadedToken     string
+		outdated        []string
+		oldSecrets      bool
+	}{
+		"a variable of systemd":   {process: settings{"INVOCATION_ID": "1"}},
+		"an empty value":          {target: settings{"LOOPS": ""}, outdated: []string{"LOOPS"}},
+		"teams are turned on":     {target: settings{"ACCESS_FILE": "a"}, outdated: []string{"ACCESS_FILE"}},
+		"off, with other changes": {settings{"ACCESS_FILE": "a", "LOOPS": "1"}, nil, "", []string{"ACCESS_FILE", "LOOPS"}, true},
+		"the same token":          {token, token, "new", nil, false},
+		"another token":           {token, token, "old", []string{"token"}, true},
+	} {
+		now := &observation{process: settings{}, target: c.target, loaded: loaded{Files: map[string]string{"ADMIN_TOKEN_FILE": digest([]byte(c.loadedToken))}}}
+		if c.process != nil {
+			now.process = c.process
+		}
+		if h.compare(now); !slices.Equal(now.Outdated, c.outdated) || now.OldSecrets != c.oldSecrets {
+			t.Errorf("%s: outdated %v, old secrets %v", name, now.Outdated, now.OldSecrets)
+		}
+	}
+}
+
+func TestACopyWithAnOldModificationTimeIsNew(t *testing.T) {
+	path, now := filepath.Join(t.TempDir(), "token"), time.Now()
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chtimes(path, now, now.Add(-48*time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	if isOlder(path, now.Add(-24*time.Hour)) || !isOlder(path, now.Add(24*time.Hour)) {
+		t.Error("the change time does not decide")
+	}
+}
