@@ -15,6 +15,7 @@ import (
 type clock struct {
 	reading time.Duration // of the cluster's clock at now
 	now     time.Duration // of this process's clock, at the last pass
+	resumes time.Duration // of this process's clock: the reading stands still until then (early.go)
 	entry   uint64        // the tick at which this node proposed its last entry
 }
 
@@ -26,7 +27,7 @@ const forever = time.Duration(math.MaxInt64)
 func (c *Core) advance(now time.Duration) {
 	k := &c.clock
 	passed := now - k.now
-	k.reading += passed
+	k.reading += max(0, now-max(k.now, k.resumes))
 	k.now = now
 	if c.role == Leading && passed > sureFor && (c.doubt == 0 || now-c.asked > sureFor) {
 		c.doubtLead()
@@ -37,8 +38,8 @@ func (c *Core) advance(now time.Duration) {
 	k.reading = min(k.reading, c.turns.clockLimit)
 }
 
-// Clock returns what the cluster's clock read at the last pass.
-func (c *Core) Clock() time.Duration { return c.clock.reading }
+// Clock returns what the cluster's clock read at the last pass, less the time for which it is yet to stand still.
+func (c *Core) Clock() time.Duration { return c.clock.reading - max(0, c.clock.resumes-c.clock.now) }
 
 // timeIsDue reports whether the others must be told the time: keys are held, and
 // no entry has said it for a while.

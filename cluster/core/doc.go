@@ -51,5 +51,5 @@
 //
 // Where to read on: turns.go is the queue, pass.go is Ready and Persisted,
 // apply.go is what an entry does, lead.go is how roles change, clock.go is what
-// leases are measured by.
+// leases are measured by, and succession.go and early.go replace a lost leader.
 package core

@@ -121,7 +121,9 @@ func (c *Core) propose() {
 
 // proposes reports whether this node proposes now. While it doubts its lead, it does not: each write
 // to a slow disk would be a reason for the next doubt, and nothing would ever be confirmed.
-func (c *Core) proposes() bool { return c.role == Leading && c.transfer.to == 0 && c.doubt == 0 }
+func (c *Core) proposes() bool {
+	return c.role == Leading && (c.transfer.to == 0 || c.keepsMargin()) && c.doubt == 0
+}
 
 func (c *Core) header(seq uint64) state.Header {
 	return state.Header{Proposer: c.id, Boot: c.boot, Seq: seq, Clock: c.clock.reading}

@@ -69,7 +69,7 @@ type Held struct {
 	Key     string // a key set has spaces between its keys
 	Token   uint64
 	Lease   time.Duration // in all, from the grant to the end
-	Elapsed time.Duration // of the lease; it may have ended
+	Elapsed time.Duration // of the lease; it may have ended. Negative: it may have yet to begin
 	Terms
 }
 

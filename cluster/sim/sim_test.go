@@ -33,6 +33,8 @@ func TestSchedules(t *testing.T) { runSchedules(t, mistakes{}) }
 
 func TestMixedSchedules(t *testing.T) { runSchedules(t, mistakes{mixed: true}) }
 
+func TestAmbushes(t *testing.T) { runSchedules(t, mistakes{ambushes: true}) }
+
 func runSchedules(t *testing.T, load mistakes) {
 	seeds := seed.All(t, schedules()/2)
 	grants, answers := 0, 0
@@ -79,6 +81,7 @@ func TestMistakesAreNoticed(t *testing.T) {
 		"mail posted before records":         {mistakes{mailBeforeRecords: true, mixed: true}, 1},
 		"one record per key":                 {mistakes{recordPerKey: true, mixed: true}, 1},
 		"a new leader ends every lease":      {mistakes{leasesEnd: true}, 1},
+		"an early winner without its margin": {mistakes{noMargin: true, ambushes: true}, 1},
 		"a vote after the loss of a disk":    {mistakes{voteAfterLoss: true}, 1},
 		"expiry without a look at the token": {mistakes{expireAnyToken: true}, 1},
 		"N and T without proof of the lead":  {mistakes{readWithoutProof: true, cutsOnly: true}, 25},

@@ -13,6 +13,7 @@ var faults = []fault{
 	{name: "cut both ways", wire: true, inject: cutBothWays},
 	{name: "bridge", wire: true, inject: bridge},
 	{name: "one-way partition", wire: true, inject: deafOrDumb},
+	{name: "rejecting firewall", wire: true, inject: rejectingFirewall},
 	{name: "clients cut", single: true, wire: true, inject: clientsCut},
 	{name: "loss", wire: true, inject: lossBetweenNodes},
 	{name: "client loss", single: true, wire: true, inject: lossToClients},
@@ -85,6 +86,21 @@ func deafOrDumb(_ context.Context, n *nemesis) (string, func() error, error) {
 		return one.Name + " hears no node", heal, err
 	}
 	return one.Name + " reaches no node", heal, err
+}
+
+// rejectingFirewall makes one node refuse some or all of the others, as if it had died. Clients still reach it.
+func rejectingFirewall(_ context.Context, n *nemesis) (string, func() error, error) {
+	one := n.victim()
+	others := n.others(one)
+	if n.random.IntN(3) == 0 {
+		others = []*node{n.but(one)}
+	}
+	var rules []rule
+	for _, m := range others {
+		rules = append(rules, both(one.Host, m.Host, reject)...)
+	}
+	heal, err := n.cluster.net.add(rules...)
+	return fmt.Sprintf("%s refuses %d nodes", one.Name, len(others)), heal, err
 }
 
 // clientsCut parts one node from half of the clients, one way or both.

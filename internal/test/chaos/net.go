@@ -25,7 +25,10 @@ type rule struct {
 func newNetwork() *network { return &network{rules: map[rule]int{}} }
 
 // The ways packets are treated.
-const dropAll = "drop"
+const (
+	dropAll = "drop"
+	reject  = "tcp flags & rst == 0 reject with tcp reset" // the resets themselves pass
+)
 
 // dropShare loses a share of the packets at random.
 func dropShare(percent int) string { return fmt.Sprintf("numgen random mod 100 < %d drop", percent) }

@@ -164,7 +164,17 @@ func (p *process) disconnect() {
 	for _, n := range p.w.members {
 		if n != p.node {
 			p.reach(n, func(to *process) { to.core.Disconnected(p.id) })
+			p.refuse(n)
 		}
+	}
+}
+
+// refuse stands in for the dials of cluster/refusal.go.
+func (p *process) refuse(n *node) {
+	for i := range 10 {
+		time.AfterFunc(time.Duration(i+1)*5*ms, func() {
+			p.reach(n, func(to *process) { _ = to.core.Step(&raftpb.Message{Type: raftpb.MsgForgetLeader.Enum(), From: &p.id}) })
+		})
 	}
 }
 
@@ -184,7 +194,7 @@ func (p *process) hear(n core.Notice) {
 		p.w.trace("n%d leads", p.id)
 		var keys []replica.Held
 		for h := range c.Machine().Held {
-			left := min(max(0, h.Ends-c.Clock()), h.Lease)
+			left := max(0, h.Ends-c.Clock())
 			keys = append(keys, replica.Held{Key: h.Key, Token: h.Token, Lease: h.Lease, Elapsed: h.Lease - left, Terms: h.Terms})
 		}
 		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys)}

@@ -1,0 +1,194 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+const earlyElection = "the leader refuses connections"
+
+// electedEarly counts the nodes that have seen their leader refuse.
+func electedEarly(c *servertest.Cluster) (nodes int) {
+	for _, n := range c.Nodes {
+		if strings.Contains(n.Log.String(), earlyElection) {
+			nodes++
+		}
+	}
+	return nodes
+}
+
+func TestCrashedLeaderIsReplacedEarly(t *testing.T) {
+	t.Parallel()
+	servertest.Conclusive(t, func() bool {
+		c := started(t, 3)
+		leader := c.Settled()
+		token := acquire(t, leader.ClientAddr(), "held")
+		leader.Kill()
+		servertest.Run(t, 0, "release", "held", fmt.Sprint(token), "--addr="+c.Settled().ClientAddr())
+		return electedEarly(c) == 2 // on a busy machine, the silence may be over first
+	})
+}
+
+// proxy passes connections on until it is stopped, and then resets them and refuses new ones.
+type proxy struct {
+	net.Listener
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+func startProxy(t *testing.T, addr, behind string) *proxy {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &proxy{Listener: l}
+	servertest.Relay(t, p, func(int) servertest.Route { return servertest.Route{Addr: behind} })
+	return p
+}
+
+func (p *proxy) Accept() (net.Conn, error) {
+	conn, err := p.Listener.Accept()
+	if err == nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.conns = append(p.conns, conn)
+	}
+	return conn, err
+}
+
+func (p *proxy) stop() {
+	p.Close()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, conn := range p.conns {
+		conn.Close()
+	}
+}
+
+// A leader whose peer address refuses for a moment still serves its clients.
+func TestRestartOfAProxyCausesNoEarlyElection(t *testing.T) {
+	t.Parallel()
+	c := servertest.NewCluster(t, 3)
+	behind := func(n *servertest.Node) string { return net.JoinHostPort(n.Host, "5291") }
+	proxies := map[*servertest.Node]*proxy{}
+	for _, n := range c.Nodes {
+		proxies[n] = startProxy(t, n.PeerAddr(), behind(n))
+		n.Start("CLUSTER_LISTEN=" + behind(n))
+	}
+	for range 3 {
+		c.Settled()
+		for _, p := range proxies { // all, because either end may have opened a wire
+			p.stop()
+		}
+		time.Sleep(100 * time.Millisecond)
+		for n := range proxies {
+			proxies[n] = startProxy(t, n.PeerAddr(), behind(n))
+		}
+		time.Sleep(time.Second)
+	}
+	if n := electedEarly(c); n > 0 {
+		t.Errorf("%d nodes have taken the leader for dead", n)
+	}
+}
+
+// BenchmarkFailover measures from a fault of the leader to the next grant, in turns with release 0.4.0. The targets
+// are ratios of at most 0.1 for three nodes, 0.3 for five, and 1 for a frozen leader, which is also how a lost host looks.
+func BenchmarkFailover(b *testing.B) {
+	if servertest.SmokeRun() {
+		b.Skip("it takes minutes")
+	}
+	for _, f := range []failover{
+		{"three nodes", 3, false, syscall.SIGKILL}, {"three nodes with TLS", 3, true, syscall.SIGKILL},
+		{"five nodes", 5, false, syscall.SIGKILL}, {"frozen leader", 3, false, syscall.SIGSTOP},
+	} {
+		b.Run(f.name, func(b *testing.B) {
+			before, now := f.prepare(b, servertest.ReleasedProgram(b, "0.4.0")), f.prepare(b, servertest.Program(b))
+			var released, took, ratios []float64
+			for b.Loop() {
+				one, other := before().Seconds(), now().Seconds()
+				released, took, ratios = append(released, one), append(took, other), append(ratios, other/one)
+			}
+			median := func(all []float64) float64 { slices.Sort(all); return all[len(all)/2] }
+			b.ReportMetric(1000*median(released), "0.4.0-ms")
+			b.ReportMetric(1000*median(took), "ms")
+			b.ReportMetric(1000*slices.Max(took), "worst-ms")
+			b.ReportMetric(median(ratios), "ratio")
+		})
+	}
+}
+
+type failover struct {
+	name   string
+	nodes  int
+	tls    bool
+	signal syscall.Signal
+}
+
+// prepare starts a cluster of a program, and returns a function that measures one failover of it.
+func (f failover) prepare(b *testing.B, program string) (measure func() time.Duration) {
+	c, dir := servertest.NewCluster(b, f.nodes), filepath.Join(b.TempDir(), "certs")
+	args := []string{"certs", "--dir=" + dir}
+	for _, n := range c.Nodes {
+		args = append(args, n.Name+"="+n.Host)
+	}
+	servertest.Run(b, 0, args...)
+	start := func(n *servertest.Node) {
+		cmd := n.Command()
+		if f.tls {
+			cmd = n.Command("CLUSTER_TLS_CERT_FILE="+filepath.Join(dir, n.Name+".crt"), "CLUSTER_TLS_KEY_FILE="+filepath.Join(dir, n.Name+".key"),
+				"CLUSTER_TLS_CA_FILE="+filepath.Join(dir, "nodes-ca.crt"))
+		}
+		cmd.Path = program
+		n.Server = servertest.StartCommand(b, cmd)
+	}
+	for _, n := range c.Nodes {
+		start(n)
+	}
+	return func() time.Duration {
+		leader := c.Settled()
+		locks, err := client.New(client.Config{Addrs: c.ClientAddrs()})
+		if err != nil {
+			b.Fatal(err)
+		}
+		defer locks.Close()
+		pair := func(ctx context.Context, key string) error {
+			return locks.Do(ctx, key, 0, func(context.Context, *client.Ticket) error { return nil }, client.LongWait(time.Minute), client.Lease(time.Second))
+		}
+		ctx, stop := context.WithCancel(b.Context())
+		var load sync.WaitGroup
+		defer load.Wait()
+		defer stop()
+		for i := range 4 { // so that the followers' logs differ
+			load.Go(func() {
+				for ctx.Err() == nil {
+					_ = pair(ctx, fmt.Sprint("load-", i))
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		struck := time.Now()
+		if f.signal == syscall.SIGKILL {
+			leader.Kill()
+		} else {
+			servertest.Pause(b, leader.Pid())
+		}
+		if _, err := locks.Acquire(ctx, fmt.Sprint(struck.UnixNano()), 0, client.LongWait(time.Minute), client.Lease(10*time.Second)); err != nil {
+			b.Fatal(err)
+		}
+		took := time.Since(struck)
+		leader.Kill()
+		start(leader)
+		return took
+	}
+}
