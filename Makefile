@@ -26,7 +26,10 @@ DRAWN  = ./client ./cluster/core ./cluster/sim ./cluster/state ./internal/slab .
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
 
 # PORTABLE have files for the socket layer on package net.
-PORTABLE = ./internal/socket ./internal/test/whole
+PORTABLE = ./internal/socket ./internal/test/desktop ./internal/test/whole
+
+# DIFFERING lists the source of each of our packages that differs between systems. Their tests need Linux.
+DIFFERING = {{if and .Module .Module.Main .IgnoredGoFiles}}{{range $$i, $$f := .GoFiles}}{{if $$i}} {{end}}{{$$.Dir}}/{{$$f}}{{end}}{{end}}
 
 # Each is a directory of clients/ and a case of clients/check.sh.
 CLIENTS = $(addprefix clients/,java python typescript rust)
@@ -52,11 +55,11 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system checked simulation simulate once bench compare-once compare profile \
+.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system checked simulation simulate portable once bench compare-once compare profile \
 	compare-client soak chaos chaos-broken failover fuzz dist upgrade baseline module clean
 
 help: ## show this help
-	@sed -nE 's/^([a-z0-9-]+):.*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: build ## run a server on 127.0.0.1:5225, its HTTP API on port 5270, its dashboard on http://127.0.0.1:5280
 	MAX_HOLD=$${MAX_HOLD:-24h} HTTP_ADDR=$${HTTP_ADDR-127.0.0.1:5270} exec bin/ticketing serve
@@ -68,8 +71,9 @@ build: ## build bin/ticketing
 	go build -o bin/ticketing ./cmd/ticketing
 
 test: ## check everything that this machine has the tools for, and list what was skipped
+	@[ "$$(uname -s)" = Linux ] || { echo "make test needs Linux. The short check for this system: go test ./internal/test/desktop"; exit 2; }
 	@export TEST_SKIPPED=$$(mktemp) && trap 'rm -f "$$TEST_SKIPPED"' EXIT; \
-	$(MAKE) --no-print-directory --keep-going --jobs=6 system checked simulation race clients vet once compare-once; status=$$?; \
+	$(MAKE) --no-print-directory --keep-going --jobs=6 system checked simulation race portable clients vet once compare-once; status=$$?; \
 	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (make deps installs the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
 	else echo "Nothing was skipped."; fi; exit $$status
 
@@ -122,6 +126,13 @@ simulation: ## the real server and Go client in virtual time, with fixed mixes o
 
 simulate: ## the same with new mixes, for SIMULATE (5m)
 	SEED=new go $(TEST) -tags debug,portable -cpu 1 -count=1 -timeout 0 -run TestAnyMix ./internal/test/whole -for $(SIMULATE)
+
+portable: ## the socket layer of macOS and Windows: its tests on Linux, and a build for both systems
+	go $(TEST) -tags debug,portable -skip '$(ALLOCS)' ./loop ./internal/test/desktop
+	TEST_TAGS=portable go $(TEST) -run TestFixtures/Go ./internal/test/recipes
+	@for system in darwin/arm64 windows/amd64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; echo "build and vet for $$system"; \
+		$(NICE) go build -o /dev/null ./cmd/ticketing && $(NICE) go vet ./internal/test/desktop && \
+		go list -deps -f '$(DIFFERING)' ./cmd/ticketing | xargs -rL1 $(NICE) go vet || exit; done
 
 once: ## without the race detector: allocation tests, and each benchmark once
 	@out=$$(go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./... 2>&1) || { echo "$$out"; exit 1; }; \

@@ -18,6 +18,7 @@ import (
 	"ticketing.example/cluster/replica"
 	"ticketing.example/cluster/state"
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/sys"
 )
 
 // Nodes ask each other who they are: often, so that an answer also shows that the other can be reached.
@@ -159,7 +160,7 @@ func (l *links) helloClient() *http.Client {
 		conn, err := l.book.Dial(ctx, network, addr)
 		if tcp, ok := conn.(*net.TCPConn); ok {
 			if raw, err := tcp.SyscallConn(); err == nil {
-				_ = setUserTimeout(raw, dialTimeout) // else deadAfter stays
+				_ = sys.SetUserTimeout(raw, dialTimeout) // else deadAfter stays
 			}
 		}
 		return conn, err

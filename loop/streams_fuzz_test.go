@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ticketing.example/auth"
+	"ticketing.example/internal/socket"
 )
 
 // programServers are what programs run on.
@@ -63,6 +64,9 @@ func startProgramServers(f *testing.F) (servers []*Server) {
 
 // FuzzStreams feeds a whole server with interleaved byte streams.
 func FuzzStreams(f *testing.F) {
+	if socket.Portable {
+		f.Skip("it asks the kernel what the server has read")
+	}
 	servers := startProgramServers(f)
 	for seed := range uint64(160) {
 		f.Add(randomStreams(seed))

@@ -22,3 +22,16 @@ jobs:
       - run: sudo git config --system --add safe.directory "$PWD"
       # Root is needed for namespaces and loop devices. sudo changes HOME, where rustup looks for its toolchains.
       - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" .ci/run
+  desktop:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: 1.26.x
+      - run: go test -v ./internal/test/desktop

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -89,7 +90,7 @@ func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 // ReadableByAll reports whether every user of the machine can read the file of secrets.
 func (s *Secrets) ReadableByAll() bool {
 	info, err := os.Stat(s.File.Value)
-	return s.File.Given && err == nil && info.Mode().Perm()&0o004 != 0
+	return s.File.Given && err == nil && info.Mode().Perm()&0o004 != 0 && runtime.GOOS != "windows" // there, modes say nothing
 }
 
 // IsLikelyComment reports whether the only line of a secret file starts with "# ". That line is the

@@ -9,7 +9,12 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"ticketing.example/internal/sys"
 )
+
+// Portable says which layer this build has.
+const Portable = false
 
 // Sockets do not block, so reads and writes are raw: Go's scheduler would use the microseconds that they
 // take to give the processor away. recvfrom and sendto skip the file layer that read and write go through.
@@ -87,7 +92,4 @@ func (b Blocking) Unblock() (int, error) {
 func (b Blocking) ShutdownWrite() { ShutdownWrite(b.fd) }
 
 // HungUp reports whether the client is known to have closed, even if input is unread.
-func (b Blocking) HungUp() bool {
-	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(b.fd), Events: unix.POLLRDHUP}}, 0)
-	return n > 0
-}
+func (b Blocking) HungUp() bool { return sys.HungUp(b.fd) }

@@ -14,6 +14,9 @@ import (
 // This layer does the kernel's work with two goroutines per connection, under one mutex. It takes all time
 // from package time, and waits only on sync.Cond and its connections, so it can run in a synctest bubble.
 
+// Portable says which layer this build has.
+const Portable = true
+
 const (
 	// receiveBuffer is how much input waits for Read before the connection is no longer read.
 	receiveBuffer = 64 << 10

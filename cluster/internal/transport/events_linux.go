@@ -154,3 +154,14 @@ func writeRaw(fd int, b []byte) (int, unix.Errno) {
 	}
 	return int(n), 0
 }
+
+const readable, writable = unix.EPOLLIN, unix.EPOLLOUT
+
+func duplicate(fd uintptr) (int, error) { return unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) }
+
+func closeRaw(fd int) { _ = unix.Close(fd) }
+
+func retransmits(fd int) bool {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	return err != nil || info.Retransmits > 0
+}
