@@ -74,7 +74,6 @@ func (s *site) rotateSecret() {
 			s.t.Fatalf("n%d has the wrong secrets", n)
 		}
 	}
-	s.fails("ticketing lock x --secret-file=leaked" + client + " -- true")
 
 	// A token is read only at startup, and a copy may have an old modification time.
 	s.run("echo another-token >prod/admin-token; ssh root@10.0.0.2 'cat >/etc/ticketing/admin-token; touch -d yesterday /etc/ticketing/admin-token' <prod/admin-token")

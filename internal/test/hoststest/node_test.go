@@ -19,14 +19,18 @@ func TestOneNode(t *testing.T) {
 	}
 }
 
-const replaceSecret = "cp prod/secrets leaked; head -c 24 /dev/urandom | base64 >prod/secrets; "
+const (
+	replaceSecret = "cp prod/secrets leaked; head -c 24 /dev/urandom | base64 >prod/secrets; "
+	onlyNode      = " --addr=10.0.0.1:5225 --tls-ca=prod/clients-ca.crt"
+)
 
 // A reload does not close the connections of AUTH_SECRET_FILE.
 func (s *site) keepOldConnection() {
-	s.run("cp prod/secrets job.secret; systemd-run --unit=job --same-dir ticketing lock job --lease=200s --secret-file=job.secret" +
-		" --addr=10.0.0.1:5225 --tls-ca=prod/clients-ca.crt -- sh -c 'touch began; sleep infinity'")
+	s.run("cp prod/secrets job.secret; systemd-run --unit=job --same-dir ticketing lock job --lease=200s --secret-file=job.secret" + onlyNode +
+		" -- sh -c 'touch began; sleep infinity'")
 	s.eventually("[ -e began ]")
 	s.run(replaceSecret+apply, "^warning of n1: open connections with an old or removed secret: 1", "^may still accept a removed secret: n1$")
+	s.fails("ticketing lock x --secret-file=leaked"+onlyNode+" -- true", "secret")
 	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply+" --allow-outage", "!may still accept")
 	s.run("systemctl kill --signal=KILL job")
 }

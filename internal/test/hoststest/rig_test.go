@@ -141,6 +141,7 @@ func (s *site) addHost(n int) {
 		printf '%%s required pam_permit.so\n' auth account session >/etc/pam.d/sudo
 		mkdir -p /run/sshd; echo '%s' >/etc/ssh/keys; ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/host
 		printf 'UsePAM no\nHostKey /etc/ssh/host\nAuthorizedKeysFile /etc/ssh/keys\nStrictModes no\n' >/etc/ssh/sshd_config
+		echo KexAlgorithms curve25519-sha256 >>/etc/ssh/sshd_config # the default costs far more CPU
 		printf '[Unit]\nDefaultDependencies=no\n[Service]\nExecStart=/usr/sbin/sshd -D\nKillMode=process\n' >/etc/systemd/system/testssh.service
 		cat /etc/ssh/host.pub`, n, s.run("cat .ssh/id_ed25519.pub")))
 	s.run(fmt.Sprintf(`echo '10.0.0.%d,fd00::%[1]d %s' >>.ssh/known_hosts`, n, hostKey))
