@@ -65,7 +65,7 @@ const maxRecent = 1024
 func (c *connections) add(s *session, started time.Time) {
 	var name string
 	if s.tls != nil {
-		if certificates := s.tls.conn.ConnectionState().PeerCertificates; len(certificates) > 0 {
+		if certificates := s.tls.State().PeerCertificates; len(certificates) > 0 {
 			name = certificates[0].Subject.CommonName
 		}
 	}

@@ -53,11 +53,6 @@ const (
 	// (§6.4). A drain has its own timeout besides.
 	closingTime = 10 * time.Second
 
-	// emptyRecords is how many bytes of TLS records without data a client may send
-	// in a row: dozens of new keys, and not a message that never ends and that
-	// crypto/tls would keep up to 64 KiB of.
-	emptyRecords = 4096
-
 	// acceptRetryMin and acceptRetryMax bound the pause after a failed accept:
 	// short enough to be back within a second of a shortage of descriptors.
 	acceptRetryMin = 5 * time.Millisecond

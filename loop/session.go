@@ -143,7 +143,7 @@ func (s *session) isFull() bool {
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
 		due -= int(s.storing)
 	}
-	return due >= maxDue || s.awaitsShare || s.tls != nil && s.tls.pipe.out != nil && len(s.tls.pipe.out.B) > keptOutput
+	return due >= maxDue || s.awaitsShare || s.tls != nil && s.tls.Buffered() > keptOutput
 }
 
 // setDeadline sets the timer of s, in place of the one it had.

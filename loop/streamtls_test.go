@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"ticketing.example/internal/tlsrecord"
 )
 
 // wire is what is below the tls.Conn of a stream. After the handshake what the
@@ -74,7 +76,7 @@ func (s *stream) encrypt(version uint16) error {
 // seal makes records of b.
 func (s *stream) seal(b []byte) {
 	for len(b) > 0 {
-		n, begin := min(len(b), recordData), s.wire.held()
+		n, begin := min(len(b), tlsrecord.MaxData), s.wire.held()
 		_, _ = s.tls.Write(b[:n])
 		s.letters = append(s.letters, letter{begin, s.wire.held(), bytes.Clone(b[:n])})
 		b = b[n:]

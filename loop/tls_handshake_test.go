@@ -14,6 +14,7 @@ import (
 	"ticketing.example/auth"
 	"ticketing.example/codec"
 	"ticketing.example/internal/test/servertest"
+	"ticketing.example/internal/tlsrecord"
 )
 
 // dialRaw connects and sends nothing.
@@ -188,7 +189,7 @@ func TestTLSOnPlaintextPort(t *testing.T) {
 		var log bytes.Buffer
 		srv := startServer(t, func(c *Config) { c.Secrets, c.Logger = with, slog.New(slog.NewTextHandler(&log, nil)) })
 		c := dialRaw(t, srv)
-		_, _ = c.Write([]byte{recordHandshake, 3, 1}) // shorter than any line that is too long
+		_, _ = c.Write([]byte{tlsrecord.Handshake, 3, 1}) // shorter than any line that is too long
 		b, err := io.ReadAll(c)
 		if !strings.HasSuffix(string(b), want) || err != nil {
 			t.Errorf("got %q, %v; want %q", b, err, want)
@@ -310,7 +311,7 @@ func TestLongHelloWithoutTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := dialRaw(t, startServer(t, func(c *Config) { c.Secrets = secrets }))
-	_, _ = c.Write(append([]byte{recordHandshake, 3, 1}, make([]byte, 500)...))
+	_, _ = c.Write(append([]byte{tlsrecord.Handshake, 3, 1}, make([]byte, 500)...))
 	if b, _ := io.ReadAll(c); !strings.HasSuffix(string(b), "Eauth_failed\n") {
 		t.Errorf("%q", b)
 	}

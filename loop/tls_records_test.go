@@ -212,7 +212,7 @@ func TestTLSRekeysUnread(t *testing.T) {
 		return s != nil && s.pause == untilRead
 	}
 	eventually(t, "the server reads no more", func() bool { return ask(l, paused) })
-	if n := ask(l, func() int { return len(l.slots[0].session.tls.pipe.out.B) }); n > 2*keptOutput {
+	if n := ask(l, func() int { return l.slots[0].session.tls.Buffered() }); n > 2*keptOutput {
 		t.Errorf("%d bytes wait for a client that does not read", n)
 	}
 	notRead(srv)

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 )
 
 // The Go runtime turns a CPU quota into the initial GOMAXPROCS, so the test restarts itself with one.
@@ -14,7 +15,10 @@ func TestHandshakeSlotsFollowTheQuota(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
-	} else if slots := newHandshakes(0).slots.free; slots != 1 {
-		t.Errorf("%d slots for one CPU", slots)
+		return
+	}
+	slots, stays := newHandshakes(0).slots, func() error { return nil }
+	if first, second := slots.Enter(time.Now(), stays), slots.Enter(time.Now(), stays); first != nil || second == nil {
+		t.Errorf("with one CPU, the first handshake gets %v and the second %v", first, second)
 	}
 }

@@ -296,7 +296,7 @@ func TestBurstOfReplies(t *testing.T) {
 func TestLargeBuffersAreNotKept(t *testing.T) {
 	var kept buffers
 	for _, size := range []int{1 << 20, 1 << 10} {
-		kept.put(&bytebufferpool.ByteBuffer{B: make([]byte, size)})
+		kept.Put(&bytebufferpool.ByteBuffer{B: make([]byte, size)})
 	}
 	if len(kept) != 1 || cap(kept[0].B) != 1<<10 {
 		t.Errorf("%d buffers are kept, the first of %d bytes", len(kept), cap(kept[0].B))

@@ -1,4 +1,7 @@
-package loop
+// Package turnstile bounds the TLS handshakes that compute, and admits the newest waiter first. When
+// thousands reconnect at once, a fair queue would reach each client after it has given up, and
+// a handshake that is nearly done would queue behind all that have not begun.
+package turnstile
 
 import (
 	"container/list"
@@ -7,21 +10,22 @@ import (
 	"time"
 )
 
-// turnstile bounds the handshakes that compute, and admits the newest waiter first. When
-// thousands reconnect at once, a fair queue would reach each client after it has given up, and
-// a handshake that is nearly done would queue behind all that have not begun.
-type turnstile struct {
+// Turnstile has a number of slots. Any goroutine may call its methods.
+type Turnstile struct {
 	mu      sync.Mutex
 	free    int
 	waiting list.List // of chan struct{}, closed to admit
 }
 
+// New returns a turnstile with that many free slots.
+func New(slots int) *Turnstile { return &Turnstile{free: slots} }
+
 // abandonLook is how often a waiter checks its client. One that has left counts against
 // MAX_CONNECTIONS until then.
 const abandonLook = 500 * time.Millisecond
 
-// enter waits for a slot until a deadline, or until abandoned returns an error.
-func (t *turnstile) enter(until time.Time, abandoned func() error) (err error) {
+// Enter waits for a slot until a deadline, or until abandoned returns an error.
+func (t *Turnstile) Enter(until time.Time, abandoned func() error) (err error) {
 	t.mu.Lock()
 	if t.free > 0 {
 		t.free--
@@ -48,13 +52,14 @@ func (t *turnstile) enter(until time.Time, abandoned func() error) (err error) {
 	t.mu.Unlock()
 	select {
 	case <-admitted:
-		t.leave()
+		t.Leave()
 	default:
 	}
 	return err
 }
 
-func (t *turnstile) leave() {
+// Leave returns a slot.
+func (t *Turnstile) Leave() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if newest := t.waiting.Back(); newest != nil {
