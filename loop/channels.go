@@ -95,9 +95,8 @@ func (l *loop) handleHello2(s *session, m *message) bool {
 func (l *loop) replace(predecessors []*tenure, s *session) {
 	if len(predecessors) == 0 {
 		l.do(func() {
-			if l.receive(); s.state == open {
-				l.resume(s)
-				l.touch(s)
+			if s.state == open {
+				l.endPause(s)
 			}
 		})
 		return

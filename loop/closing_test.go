@@ -27,7 +27,7 @@ func TestHalfClosedClientLeavesNoWaiter(t *testing.T) {
 	b = codec.AppendAcquire(b, 3, 60, 60, theirs)
 	p.send(b)
 	p.halfClose()
-	eventually(t, "it waits for the lane", func() bool { return ask(here, func() bool { return len(here.lane) == 1 }) })
+	eventually(t, "it waits for the lane", func() bool { return ask(here, func() bool { return len(inLane(here)) == 1 }) })
 	srv.freeReleasePlaces(512)
 	p.want(codec.OpNotHeld)
 	p.wantEnd()

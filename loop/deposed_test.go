@@ -451,7 +451,7 @@ func TestDeposedWithFullLane(t *testing.T) {
 		eventually(t, "the lane is full", func() bool { return e.srv.budgets.Releases.Used() == 512 })
 		q.release(1, e.held)
 		home := e.srv.loops[loops-1]
-		eventually(t, "the next one is blocked", func() bool { return ask(home, func() bool { return len(home.lane) == 1 }) })
+		eventually(t, "the next one is blocked", func() bool { return ask(home, func() bool { return len(inLane(home)) == 1 }) })
 		e.srv.Depose(1, e.log.proposed(elsewhere))
 		for _, c := range []*peer{p, p2, q} {
 			c.wantNotice(codec.OpMoved, elsewhere)

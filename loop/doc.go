@@ -17,15 +17,15 @@
 //	settle.go    the end of the turn for each session that it changed
 //	output.go    the reply is appended to the output of the session, and written
 //
-// Calls go down this list. Any function may mark a session (touch, enter, endSession),
-// and settle does the rest. Only settle calls back: for input that had to wait, and for
+// Calls go down this list. Any function may mark a session (touch, enter, endPause,
+// endSession), and settle does the rest. Only settle calls back: for input that had to wait, and for
 // the waiters and the unsent grants of a session that ends.
 //
-// session.go has the states of a session, and ends.go the table of all ways in which
-// one ends. accept.go, tlshandshake.go and greeting.go make sessions of connections, tls.go stands
-// between the socket and the frames. lane.go bounds releases, limits.go has all
-// constants with their reasons. users.go, shares.go, surplus.go and
-// callers.go apply ACCESS_FILE.
+// session.go has the states of a session and the reasons why its input waits, and ends.go the
+// table of all ways in which one ends. accept.go, tlshandshake.go, greeting.go and hello.go make
+// sessions of connections, tls.go stands between the socket and the frames. shares.go queues
+// sessions for a place in the budgets, limits.go has all constants with their reasons. users.go,
+// surplus.go and callers.go apply ACCESS_FILE.
 //
 // Cluster mode is the type member (member.go, leadership.go). On a single node it is
 // nil and does nothing. In the same way the type keeper (keeper.go, storing.go, restart.go) is nil on a server

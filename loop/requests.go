@@ -2,7 +2,6 @@ package loop
 
 import (
 	"hash/maphash"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -65,52 +64,21 @@ func (l *loop) ask(s *session, r *request) bool {
 	switch {
 	case m.Verb == codec.VerbInvalid:
 		return l.answerNow(s, m, m.Fault)
-	case !l.member.leads() && s.wire.FailsPerRequest():
-		return l.answerNow(s, m, l.notExecuted(s))
 	case !l.member.leads():
-		l.endSession(s, EndMoved)
-		return true
+		return l.sendAway(s, m)
 	case s.surplus:
 		return l.askSurplus(s, m)
-	case s.user != nil && (!s.prefix.Matches(m.Keys) || m.set() != nil) && s.denies(m):
+	case s.needsAccessCheck(m) && s.denies(m):
 		return l.deny(s, m)
 	case m.Verb == codec.VerbAcquire:
-		if !l.srv.keeper.covers(m.Seconds) {
-			if !l.srv.keeper.want(m.Seconds) {
-				l.busyState++
-				return l.answerNow(s, m, codec.StatusBusy)
-			}
-			if s.tenure == nil { // at level 2 only the grant waits (storing.go)
-				s.pause = untilWritten
-				return false
-			}
-		}
-		if s.team != nil && !s.team.getsBusy {
-			if !atOnce && !l.takeShare(s, acquirePlace) {
-				return false
-			}
-		} else if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
-			l.busyInFlight++
-			return l.answerNow(s, m, codec.StatusBusy)
-		}
-		if !atOnce {
-			m.place = acquirePlace
-		}
-		if m.ClockMillis != 0 && m.WaitedMillis != 0 {
-			m.WaitedMillis += s.tenure.delayMillis(l.now, m.ClockMillis)
+		if !l.admitAcquire(s, m, atOnce) {
+			return s.pause == running
 		}
 	case m.Verb == codec.VerbHello2:
 		return l.handleHello2(s, m)
-	case m.Verb == codec.VerbHello:
-		l.identify(s, m.Keys)
-		return l.welcome(s, m)
-	case m.Verb == codec.VerbMaxHold:
-		m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
-		return l.answerNow(s, m, codec.StatusExtended)
-	case atOnce:
-	case l.takeReleasePlace(s):
-		m.place = releasePlace
-	default:
+	case m.Verb == codec.VerbHello || m.Verb == codec.VerbMaxHold:
+		return l.handleHello(s, m)
+	case !atOnce && !l.takeShare(s, m, releasePlace):
 		return false
 	}
 	if atOnce { // the usual outcomes are replied to here: no other answer has to go first
@@ -128,28 +96,35 @@ func (l *loop) ask(s *session, r *request) bool {
 	return true
 }
 
-// identify takes the client id and the name of a hello.
-func (l *loop) identify(s *session, hello []byte) {
-	client := s.clientOf(hello)
-	if s.trusted && l.attribute(s, client) {
-		return
+// admitAcquire applies the disk's limit and the budget. An acquire that is not admitted has been answered, or s is paused.
+func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
+	if !l.srv.keeper.covers(m.Seconds) && !l.admitLongerLease(s, m) {
+		return false
 	}
-	first := s.client == ""
-	if s.client = client; first {
-		l.register(s)
+	if s.team != nil && !s.team.getsBusy {
+		if !atOnce && !l.takeShare(s, m, acquirePlace) {
+			return false
+		}
+	} else if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
+		l.busyInFlight++
+		l.reply(s, m, codec.StatusBusy)
+		return false
+	} else if !atOnce {
+		m.place = acquirePlace
 	}
+	if m.ClockMillis != 0 && m.WaitedMillis != 0 {
+		m.WaitedMillis += s.tenure.delayMillis(l.now, m.ClockMillis)
+	}
+	return true
 }
 
-// register makes s known by the id of its first hello.
-func (l *loop) register(s *session) {
-	if l.srv.connections.identify(s); s.user != nil {
-		s.team.clients.add(s)
+// sendAway is ask on a node that does not lead.
+func (l *loop) sendAway(s *session, m *message) bool {
+	if s.wire.FailsPerRequest() {
+		return l.answerNow(s, m, l.notExecuted(s))
 	}
-}
-
-func (l *loop) welcome(s *session, m *message) bool {
-	m.ID = uint64(l.srv.cfg.MaxHold / time.Second)
-	return l.answerNow(s, m, codec.StatusWelcome)
+	l.endSession(s, EndMoved)
+	return true
 }
 
 // answerNow answers a request that no shard has to decide.

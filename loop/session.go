@@ -62,20 +62,19 @@ type session struct {
 	team     *team          // nil: it has no share of its own
 	callers  *callers       // of the HTTP API; nil until it names a user
 
-	state       state
-	wire        codec.Wire
-	end         EndReason // why the session ends; the first reason counts
-	pause       pause
-	watched     socket.Interest
-	doubt       doubt // only in a cluster
-	waits       bool  // has asked to wait, and may stand in queues
-	dismissed   bool  // its waiters are being answered, because the server shuts down
-	trusted     bool  // of this process: it needs no secret
-	granted     bool  // was granted a key, and may hold one
-	touched     bool  // on the loop's list of sessions to look at
-	backlogged  bool  // in the loop's backlog
-	awaitsShare bool  // in a line of its team (shares.go)
-	surplus     bool  // beyond max_connections (surplus.go)
+	state      state
+	wire       codec.Wire
+	end        EndReason // why the session ends; the first reason counts
+	pause      pause
+	watched    socket.Interest
+	doubt      doubt // only in a cluster
+	waits      bool  // has asked to wait, and may stand in queues
+	dismissed  bool  // its waiters are being answered, because the server shuts down
+	trusted    bool  // of this process: it needs no secret
+	granted    bool  // was granted a key, and may hold one
+	touched    bool  // on the loop's list of sessions to look at
+	backlogged bool  // in the loop's backlog
+	surplus    bool  // beyond max_connections (surplus.go)
 
 	asked     int32         // requests that a shard has and that are not answered
 	storing   int32         // of them, those that wait for the disk
@@ -97,11 +96,17 @@ type pause uint8
 
 const (
 	running       pause = iota
-	untilRead           // 256 replies are due: until the client has read some. Or its team has used its share
-	untilRelease        // the release lane is full (lane.go)
+	untilRead           // until fewer than 256 replies are due. Every other pause ends as this one
+	untilPlace          // a budget has no place for the request (shares.go)
 	untilReplaced       // the former connection of its channel is being closed (channels.go)
 	untilWritten        // the disk does not know of so long a lease yet (keeper.go)
 )
+
+// endPause has settle go on with the input of s.
+func (l *loop) endPause(s *session) {
+	s.pause = untilRead
+	l.touch(s)
+}
 
 // enter moves s into its next state. No other function changes the state.
 func (l *loop) enter(s *session, next state) {
@@ -143,7 +148,7 @@ func (s *session) isFull() bool {
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
 		due -= int(s.storing)
 	}
-	return due >= maxDue || s.awaitsShare || s.tls != nil && s.tls.Buffered() > keptOutput
+	return due >= maxDue || s.tls != nil && s.tls.Buffered() > keptOutput
 }
 
 // setDeadline sets the timer of s, in place of the one it had.

@@ -7,10 +7,15 @@ import (
 	"ticketing.example/shard"
 )
 
+// A request that must wait for another loop, or for the log of a cluster, takes a place in the budget
+// of acquires or of releases (§7). Without a place its session waits in the line of a share: the request
+// and all input behind it stay unserved until its turn (§4.3). Sessions without a team have one
+// share, the whole release lane, and their acquires are refused rather than wait.
+//
 // With ACCESS_FILE, the budgets of acquires and releases in flight are divided among teams. A team
 // takes a place while it has fewer than are left below the budget's ceiling. So one team gets half,
 // n busy teams get 1/(n+1) each, and there is room for one more. A team's first place may come from
-// a reserve above the ceiling. A session without a place waits, and those that wait are served in turn.
+// a reserve above the ceiling.
 
 // team is a user, or all clients of AUTH_SECRET, or the HTTP API of one node. A reload keeps it.
 type team struct {
@@ -19,10 +24,11 @@ type team struct {
 	clients  teamClients
 }
 
-// share is a team's part of one budget.
+// share is a team's part of one budget, or the release lane.
 type share struct {
 	place   place
-	used    atomic.Int32
+	turn    int          // how many places a session takes in its turn
+	used    atomic.Int32 // the lane does not count: so it always reaches the reserve, which is the whole budget
 	waiting atomic.Int32 // sessions, on all loops
 	lines   []shareLine  // by loop; only that loop touches its own
 }
@@ -43,9 +49,13 @@ type shareTurns struct {
 func newTeam(loops int) *team {
 	t := &team{}
 	for p := acquirePlace; p < places; p++ {
-		t.shares[p].place, t.shares[p].lines = p, make([]shareLine, loops)
+		t.shares[p] = share{place: p, turn: turnPlaces, lines: make([]shareLine, loops)}
 	}
 	return t
+}
+
+func newLane(loops int) *share {
+	return &share{place: releasePlace, turn: maxDue, lines: make([]shareLine, loops)}
 }
 
 func (l *loop) joinTeam(s *session, t *team) { s.team, l.slots[s.id.Slot].team = t, t }
@@ -66,8 +76,11 @@ func (l *loop) hasRoom(sh *share) bool {
 }
 
 // takeShare takes a place for a request of s, or makes s wait for its turn.
-func (l *loop) takeShare(s *session, p place) bool {
-	sh, turns := &s.team.shares[p], &l.shareTurns
+func (l *loop) takeShare(s *session, m *message, p place) bool {
+	sh, turns := l.srv.lane, &l.shareTurns
+	if s.team != nil {
+		sh = &s.team.shares[p]
+	}
 	inTurn := turns.now == sh && turns.left > 0
 	taken := inTurn || sh.waiting.Load() == 0
 	if level := sh.level(); p == acquirePlace {
@@ -82,14 +95,16 @@ func (l *loop) takeShare(s *session, p place) bool {
 	if inTurn {
 		turns.left--
 	}
-	sh.used.Add(1)
-	l.slots[s.id.Slot].owed++
+	if m.place = p; s.team != nil {
+		sh.used.Add(1)
+		l.slots[s.id.Slot].owed++
+	}
 	return true
 }
 
 func (l *loop) awaitTurn(s *session, sh *share) {
 	line := &sh.lines[l.idx]
-	s.pause, s.awaitsShare = untilRead, true
+	s.pause = untilPlace
 	line.sessions.Push(s)
 	if sh.waiting.Add(1); !line.listed {
 		line.listed = true
@@ -98,13 +113,33 @@ func (l *loop) awaitTurn(s *session, sh *share) {
 	}
 }
 
-// awaitRoom has the loop woken when a share has room. See awaitReleasePlace for the order.
+// awaitRoom has the loop woken when a share has room. It announces the wait and then looks again;
+// wakeForPlaces looks at the announcement after places were freed. So one of the two sees the other.
 func (l *loop) awaitRoom(sh *share) {
-	l.waitsForLane.Store(true)
-	l.srv.laneAwaited.Store(true)
+	l.awaitsPlaces.Store(true)
+	l.srv.placesAwaited.Store(true)
 	if l.hasRoom(sh) {
 		l.wake()
 	}
+}
+
+// wakeForPlaces wakes the loops whose sessions wait for a place. Usually no session waits,
+// and this costs one load.
+func (srv *Server) wakeForPlaces() {
+	if !srv.placesAwaited.Load() {
+		return
+	}
+	srv.placesAwaited.Store(false)
+	for _, l := range srv.loops {
+		if l.awaitsPlaces.Swap(false) {
+			l.wake()
+		}
+	}
+}
+
+func (srv *Server) freeReleasePlaces(n int) {
+	srv.budgets.Releases.Give(n)
+	srv.wakeForPlaces()
 }
 
 // returnShare takes the place of an answered request from its team. The session may be gone: its
@@ -154,17 +189,18 @@ func (l *loop) serveShare(sh *share, most int) bool {
 	for resumed < most && line.Len() > 0 && ((*line.At(0)).state != open || l.hasRoom(sh)) {
 		s := line.Pop()
 		sh.waiting.Add(-1)
-		if s.awaitsShare = false; s.state == open {
+		if s.state == open {
 			resumed++
-			l.resumeInTurn(s, sh)
+			l.giveTurn(s, sh)
 		}
 	}
 	return resumed > 0
 }
 
-func (l *loop) resumeInTurn(s *session, sh *share) {
-	l.shareTurns.now, l.shareTurns.left = sh, turnPlaces
-	l.resume(s)
-	l.shareTurns.now = nil
-	l.touch(s)
+// giveTurn settles s ahead of the others, because the room that is left decides who is next.
+func (l *loop) giveTurn(s *session, sh *share) {
+	l.shareTurns.now, l.shareTurns.left, l.current = sh, sh.turn, s
+	l.endPause(s)
+	l.settle(s)
+	l.shareTurns.now, l.current = nil, nil
 }

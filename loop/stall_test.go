@@ -97,6 +97,15 @@ func sendAll(clients []*peer, n int, frame func(i int) []byte) {
 	}
 }
 
+// inLane returns the sessions of l that wait for the release lane.
+func inLane(l *loop) (waiting []*session) {
+	line := &l.srv.lane.lines[l.idx].sessions
+	for i := range line.Len() {
+		waiting = append(waiting, *line.At(i))
+	}
+	return waiting
+}
+
 // §7: 512 releases in flight; the connection that has the next one waits, with
 // everything behind it, and nothing is refused or lost.
 func TestReleaseLane(t *testing.T) {
@@ -109,7 +118,7 @@ func TestReleaseLane(t *testing.T) {
 	lane := srv.budgets.Releases
 	sendAll(clients, 512, func(i int) []byte { return codec.AppendRelease(nil, uint64(1e9+i), theirs) })
 	eventually(t, "the lane is full", func() bool { return lane.Used() == 512 })
-	if n := ask(here, func() int { return len(here.lane) }); n != 0 {
+	if n := ask(here, func() int { return len(inLane(here)) }); n != 0 {
 		t.Fatalf("%d sessions wait because of 512 releases", n)
 	}
 
@@ -122,8 +131,8 @@ func TestReleaseLane(t *testing.T) {
 	b = codec.AppendAcquire(b, 7, 0, 30, mine)
 	sent := make(chan error, 1)
 	go func() { _, err := q.Write(b); sent <- err }()
-	eventually(t, "the session waits", func() bool { return ask(here, func() bool { return len(here.lane) == 1 }) })
-	if kept := ask(here, func() int { return here.lane[0].rest.Buffered() }); kept > len(here.in.buf) {
+	eventually(t, "the session waits", func() bool { return ask(here, func() bool { return len(inLane(here)) == 1 }) })
+	if kept := ask(here, func() int { return inLane(here)[0].rest.Buffered() }); kept > len(here.in.buf) {
 		t.Errorf("%d bytes are kept for the session that waits", kept)
 	}
 	// Others are served meanwhile.
@@ -261,7 +270,7 @@ func TestHalfClosedClientInTheLane(t *testing.T) {
 	eventually(t, "the lane is full", func() bool { return srv.budgets.Releases.Used() == 512 })
 	q.send(codec.AppendRelease(codec.AppendRelease(nil, 1001, key), 1002, key))
 	q.halfClose()
-	eventually(t, "it waits", func() bool { return ask(here, func() bool { return len(here.lane) == 1 }) })
+	eventually(t, "it waits", func() bool { return ask(here, func() bool { return len(inLane(here)) == 1 }) })
 	goOn()
 	for i := range 2 {
 		if r := q.want(codec.OpNotHeld); r.Token != uint64(1001+i) {
@@ -279,7 +288,7 @@ func TestTheLaneIsFair(t *testing.T) {
 	clients := []*peer{dialTo(t, srv, third), dialTo(t, srv, here), dialTo(t, srv, here), dialTo(t, srv, here)}
 	for srv.budgets.Releases.TryTake() {
 	}
-	waiting := func(l *loop) []*session { return ask(l, func() []*session { return slices.Clone(l.lane) }) }
+	waiting := func(l *loop) []*session { return ask(l, func() []*session { return inLane(l) }) }
 	clients[0].release(1, mine)
 	eventually(t, "it waits", func() bool { return len(waiting(third)) == 1 })
 	for i, p := range clients[1:] {
@@ -299,7 +308,7 @@ func TestTheLaneIsFair(t *testing.T) {
 // A place that is freed just before a session is on the list of those that wait is not missed.
 func TestLaneLosesNoWake(t *testing.T) {
 	l, _ := twoLoops(t)
-	if !l.awaitReleasePlace(&session{}) || !l.waitsForLane.Load() || !l.srv.laneAwaited.Load() {
+	if l.awaitTurn(&session{}, l.srv.lane); !l.called.Load() || !l.awaitsPlaces.Load() || !l.srv.placesAwaited.Load() {
 		t.Error("the session would wait until another place is freed")
 	}
 }

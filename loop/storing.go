@@ -70,6 +70,20 @@ func (l *loop) extend(x *shard.Extension) shard.Outcome {
 	return o
 }
 
+// admitLongerLease is admitAcquire for a lease that the pause after a crash would not cover yet.
+func (l *loop) admitLongerLease(s *session, m *message) bool {
+	switch {
+	case !l.srv.keeper.want(m.Seconds):
+		l.busyState++
+		l.reply(s, m, codec.StatusBusy)
+	case s.tenure == nil:
+		s.pause = untilWritten
+	default: // at level 2 only the grant waits
+		return true
+	}
+	return false
+}
+
 // mayAwaitDisk is a cheap test that nearly every answer fails.
 func (l *loop) mayAwaitDisk(m *message) bool {
 	return l.srv.keeper != nil && (len(l.storing.answers)+len(l.shard.Changes()) != 0 || l.isUncovered(m))
@@ -159,8 +173,7 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 	l.answerWaiters()
 	for i := range l.slots {
 		if s := l.slots[i].session; s != nil && s.pause == untilWritten && s.state == open {
-			l.resume(s)
-			l.touch(s)
+			l.endPause(s)
 		}
 	}
 }

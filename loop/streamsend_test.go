@@ -38,7 +38,7 @@ func (p *program) settle() {
 		p.j.object("in the end %d keys are in use", n)
 	}
 	for _, l := range srv.loops {
-		c := ask(l, func() [3]int { return [3]int{l.sessions, l.deadlines.Len(), len(l.lane)} })
+		c := ask(l, func() [3]int { return [3]int{l.sessions, l.deadlines.Len(), len(inLane(l))} })
 		if c != [3]int{} {
 			p.j.object("in the end loop %d has %d sessions, %d deadlines, %d in the lane", l.idx, c[0], c[1], c[2])
 		}

@@ -137,8 +137,7 @@ func (r *replacement) finish(inherited bool) {
 		if s.team.clients.giveSurplus(); s.client != "" {
 			l.register(s)
 		}
-		l.resume(s)
-		l.touch(s)
+		l.endPause(s)
 	default:
 		l.refuseSurplus(s)
 	}

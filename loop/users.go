@@ -189,6 +189,11 @@ func concernsNoLock(m *message) bool {
 	return false
 }
 
+// needsAccessCheck is a cheap test that nearly every request fails.
+func (s *session) needsAccessCheck(m *message) bool {
+	return s.user != nil && (!s.prefix.Matches(m.Keys) || m.set() != nil)
+}
+
 // denies reports whether the user of s may not make a request, and notes the prefix for the next one.
 func (s *session) denies(m *message) bool {
 	if s.prefix = s.user.Prefixes.Pattern(m.Keys); s.prefix != nil && m.set() == nil {

@@ -171,7 +171,7 @@ func TestOneUserCannotFillTheAcquiresInFlight(t *testing.T) {
 	}
 	l := srv.loops[0]
 	for i := range greedy {
-		eventually(t, "it has to wait", func() bool { return ask(l, func() bool { return l.slots[i].session.pause == untilRead }) })
+		eventually(t, "it has to wait", func() bool { return ask(l, func() bool { return l.slots[i].session.pause != running }) })
 	}
 	other := logIn2(t, srv, "b")
 	other.acquire(1, 0, 5, "b/k")
