@@ -150,7 +150,6 @@ $(CLIENTS): build
 	@clients/check.sh $(@F)
 
 compare: bin/compare ## compare with etcd, Redis and PostgreSQL; rewrites performance.md and the README's table. QUICK=1: prints only
-	-cd clients/rust && cargo build --quiet --locked --release --target-dir=target
 	go build -C perf/compare -o ../../bin/etcd go.etcd.io/etcd/server/v3
 	PATH="$(CURDIR)/bin:$$PATH" bin/compare $(if $(QUICK),-quick) $(if $(BEFORE),-before $(BEFORE)) $(if $(ONLY),-only $(ONLY))
 

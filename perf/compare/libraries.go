@@ -4,15 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"strings"
-	"time"
 
 	"ticketing.example/auth"
 	"ticketing.example/client"
 	"ticketing.example/codec"
-	"ticketing.example/internal/test/servertest"
 )
 
 // library starts its servers, and returns what gives each caller its pair.
@@ -148,22 +143,6 @@ func bareSocket(r *rig) (func() (pairFunc, error), error) {
 	}, err
 }
 
-// measureCrate compares the Go client with the Rust crate: 64 concurrent calls on 32 keys.
-func measureCrate(o *options, out *figures) error {
-	if !o.has(o.crate) {
-		return nil
-	}
-	for _, nodes := range []int{1, 3} {
-		all, err := compete(o.longer(2), goClient(nodes, acquire).calledBy(64, 32), crate(nodes))
-		if err != nil {
-			return err
-		}
-		out.note(fmt.Sprintf("pairs/s of the Rust crate, %d nodes", nodes), all[1].of(rate))
-		out.note(fmt.Sprintf("Go client relative to it, %d nodes", nodes), all[0].relativeTo(all[1], rate)).atLeast(.9)
-	}
-	return nil
-}
-
 // deploy starts one node with STATE_DIR, or a cluster, with the MAX_HOLD of the packages.
 func (r *rig) deploy(nodes int) ([]*process, error) {
 	if nodes > 1 {
@@ -177,8 +156,7 @@ func (r *rig) deploy(nodes int) ([]*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	host := servertest.FreeNetwork() + ".1"
-	p, err := ticketing(usualLoops(), "MAX_HOLD=24h", "STATE_DIR="+dir, "LISTEN_ADDR="+host+":5225", "V3_ADDR="+host+v3Port).start(r)
+	p, err := ticketing(usualLoops(), "MAX_HOLD=24h", "STATE_DIR="+dir).start(r)
 	return []*process{p}, err
 }
 
@@ -219,33 +197,5 @@ func acquire(locks *client.Client) pairFunc {
 		}
 		granted()
 		return t.Release(context.Background())
-	}
-}
-
-// crate runs the program of clients/rust for each turn.
-func crate(nodes int) contestant {
-	return func(r *rig) (load, error) {
-		servers, err := r.deploy(nodes)
-		if err != nil {
-			return nil, err
-		}
-		var addrs []string
-		for _, p := range servers {
-			host, _, _ := net.SplitHostPort(p.Client)
-			addrs = append(addrs, host+v3Port)
-		}
-		return func(settle, d time.Duration) (*turn, error) {
-			cmd := exec.Command(r.crate, "pairs", fmt.Sprint(settle.Seconds()), fmt.Sprint(d.Seconds()))
-			cmd.Env, cmd.Stderr = []string{"ADDRS=" + strings.Join(addrs, ",")}, os.Stderr
-			if nodes > 1 {
-				cmd.Env = append(cmd.Env, fmt.Sprintf("FINGERPRINT=%x", auth.V3Member("compare", 0).Fingerprint))
-			}
-			t := &turn{wall: d}
-			out, err := cmd.Output()
-			if err == nil {
-				_, err = fmt.Sscan(string(out), &t.pairs)
-			}
-			return t, err
-		}, nil
 	}
 }

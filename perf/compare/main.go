@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/perf/compare/floor"
-	"ticketing.example/perf/compare/logfloor"
 )
 
 // parts are what there is to measure. The table of a part has its name.
@@ -25,32 +24,22 @@ var parts = []struct {
 }{
 	{"libraries", measureLibraries},
 	{"client", measureGoClient},
-	{"crate", measureCrate},
 	{"pairs", measurePairs},
 	{"hand-overs", measureHandOvers},
 	{"cluster", measureCluster},
-	{"cluster-floor", measureClusterFloor},
 	{"http", measureHTTP},
 	{"memory", measureMemory},
 	{"before", measureAgainstBefore},
 	{"threads", measureThreads},
 	{"crowd", measureCrowd},
-	{"protocols", measureProtocols},
 	{"history", measureHistory},
-	{"growth", measureGrowth},
-	{"sweep", measureSweep},
 	{"lateness", measureLateness},
-	{"attacks", measureAttacks},
-	{"semaphores", measureSemaphores},
-	{"lost-grants", measureLostGrants},
-	{"bench", measureBench},
 }
 
 // options are the command line and what follows from it.
 type options struct {
 	binary  string
 	before  string // an earlier binary, or empty
-	crate   string // the program of clients/rust
 	quick   bool
 	servers []string      // the servers whose pairs are measured; nil: all
 	shape   string        // the only shape; empty: all
@@ -63,7 +52,7 @@ type options struct {
 
 func newOptions(binary string, quick bool) *options {
 	o := &options{
-		binary: binary, quick: quick, crate: "clients/rust/target/release/ticketing-check",
+		binary: binary, quick: quick,
 		settle: 40 * time.Millisecond, slice: 200 * time.Millisecond, rounds: 6, starts: 2,
 		say: func(format string, args ...any) { fmt.Printf(format+"\n", args...) },
 	}
@@ -103,9 +92,6 @@ const floorVariable = "COMPARE_FLOOR"
 // serveAsFloor exits the process instead of returning, if the environment makes it a floor.
 func serveAsFloor() {
 	serve := map[string]func() error{"poller": floor.Serve, "http": floor.ServeHTTP}[os.Getenv(floorVariable)]
-	if os.Getenv(logfloor.Role) != "" {
-		serve = logfloor.Serve
-	}
 	if serve != nil {
 		fmt.Fprintln(os.Stderr, "floor:", serve())
 		os.Exit(1)

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -63,7 +62,7 @@ func TestCompare(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, part := range parts {
-		if slices.Contains([]string{"sweep", "before", "crate"}, part.name) { // they need many seconds, or another program
+		if part.name == "before" { // it needs another binary
 			continue
 		}
 		t.Run(part.name, func(t *testing.T) {

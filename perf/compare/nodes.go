@@ -11,8 +11,6 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-const v3Port = ":5226"
-
 // cluster is three nodes, each with a loopback address of its own and a log on the disk.
 type cluster struct {
 	nodes  []*process
@@ -31,7 +29,7 @@ func (r *rig) startCluster(binary string, settings ...string) (*cluster, error) 
 	}
 	c := &cluster{}
 	for _, m := range members {
-		own := append(m.Settings(servertest.Peers(members...)), "CLUSTER_NAME=compare", "V3_ADDR="+m.Host+v3Port)
+		own := append(m.Settings(servertest.Peers(members...)), "CLUSTER_NAME=compare")
 		p, err := r.launch("node "+m.Name, servertest.Command(binary, append(own, settings...)...))
 		if err != nil {
 			return nil, err

@@ -1,13 +1,13 @@
-//! Drives a server through the unmodified crate, for internal/test/clustertest and perf/compare.
+//! Drives a server through the unmodified crate, for internal/test/clustertest.
 //! The variables ADDRS, SECRET, CA and FINGERPRINT say how to connect.
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{env, fs};
 
-use ticketing::{BrokerMode, ReleaseOutcome, TicketBroker, TicketError, TlsMode};
+use ticketing::{BrokerMode, TicketBroker, TicketError, TlsMode};
 use tokio::task::JoinSet;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -33,16 +33,8 @@ async fn main() -> Result<()> {
                 callers.spawn(transfers(locks.clone(), bank.into()));
             }
         }
-        ["pairs", warmup, measured] => {
-            locks.wait_ready(WAIT).await;
-            let from = Instant::now() + Duration::from_secs_f64(warmup.parse()?);
-            let to = from + Duration::from_secs_f64(measured.parse()?);
-            for i in 0..64 {
-                callers.spawn(pairs(locks.clone(), format!("key-{}", i % 32), from, to));
-            }
-        }
         _ => {
-            return Err("usage: acquire WAIT KEY... | transfers DIR | pairs WARMUP SECONDS".into());
+            return Err("usage: acquire WAIT KEY... | transfers DIR".into());
         }
     }
     let mut total = 0;
@@ -112,18 +104,4 @@ async fn transfers(locks: Arc<TicketBroker>, bank: PathBuf) -> Result<u64> {
         count += 1;
     }
     Ok(count)
-}
-
-/// Counts the acquire-release pairs that complete between two instants.
-async fn pairs(locks: Arc<TicketBroker>, key: String, from: Instant, to: Instant) -> Result<u64> {
-    let mut count = 0;
-    loop {
-        let ticket = locks.acquire(&key, WAIT, WAIT, WORK).await?;
-        assert_eq!(ticket.release().await?, ReleaseOutcome::Released);
-        let now = Instant::now();
-        if now >= to {
-            return Ok(count);
-        }
-        count += u64::from(now >= from);
-    }
 }
