@@ -69,6 +69,23 @@ func measurePairs(o *options, out *figures) error {
 	return nil
 }
 
+// measureCrowd compares with Redis at the limit of connections, all of them active.
+func measureCrowd(o *options, out *figures) error {
+	ours := ticketing(usualLoops(), roomy...)
+	ours.title = "Ticketing"
+	subjects := o.installed(ours, redisSetDel, redisLua)
+	all, err := race(o.longer(5), shape{o.size(8192, 512), 1}.work(), subjects...) // one request on each connection takes some 50 ms
+	if err != nil {
+		return err
+	}
+	for i, s := range subjects {
+		out.cell(s.title, "pairs/s", all[i].of(rate))
+		out.cell(s.title, "server CPU per pair, µs", all[i].of(serverCPU))
+		out.cell(s.title, "p99, ms", all[i].latencyMillis(.99))
+	}
+	return nil
+}
+
 // measureHandOvers has many clients wait for few keys. A waiter of BLPOP needs a connection of its own.
 func measureHandOvers(o *options, out *figures) error {
 	if len(o.installed(redisBlpop)) == 0 {

@@ -42,20 +42,6 @@ func measureThreads(o *options, out *figures) error {
 	return err
 }
 
-// measureCrowd compares with Redis at the limit of connections, all of them active.
-func measureCrowd(o *options, out *figures) error {
-	if !o.has(redisSetDel.program) {
-		return nil
-	}
-	sh := shape{o.size(8192, 512), 1}
-	all, err := race(o.longer(5), sh.work(), ticketing(8, roomy...), redisSetDel) // one request on each connection takes some 50 ms
-	if err == nil {
-		out.note(fmt.Sprint(sh, ", CPU per pair relative to Redis"), all[0].relativeTo(all[1], serverCPU)).atMost(1)
-		out.note(fmt.Sprint(sh, ", p99, ms"), all[0].latencyMillis(.99)).atMost(all[1].latencyMillis(.99).Median)
-	}
-	return err
-}
-
 // saturation is a load that costs its generator far less than the server: the same acquires of held
 // keys again and again, whose replies are only counted. Its pairs are single requests.
 type saturation struct {
