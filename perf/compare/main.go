@@ -27,6 +27,7 @@ var parts = []struct {
 	{"pairs", measurePairs},
 	{"hand-overs", measureHandOvers},
 	{"cluster", measureCluster},
+	{"failover", measureFailover},
 	{"http", measureHTTP},
 	{"memory", measureMemory},
 	{"before", measureAgainstBefore},
@@ -160,8 +161,11 @@ func measure(o *options, chosen []string, docs string) error {
 		}
 		if table := all.table(); docs != "" && table != "" {
 			err := publish(docs, part.name, table)
-			if err == nil && part.name == "libraries" { // the only part that runs etcd: a run of another may find a different one
+			if err == nil && part.name == "libraries" { // a run of another part may find a different etcd
 				err = errors.Join(publish(docs, "machine", machine()), publishIn(filepath.Join(docs, "../../README.md"), "headlines", headlines(all)))
+			}
+			if err == nil && part.name == "failover" {
+				err = publishIn(filepath.Join(docs, "../../README.md"), part.name, table)
 			}
 			if err != nil {
 				return err

@@ -39,32 +39,43 @@ func pairOf(lock, unlock func(ctx context.Context, key string) error) pairFunc {
 	}
 }
 
-// etcdMutex is three members with their logs on the disk. Each caller has a session: mutexes of one do not exclude each other.
-func etcdMutex(r *rig) (func() (pairFunc, error), error) {
+// startEtcd starts three members with their logs on the disk, and a client of all.
+func (r *rig) startEtcd(flags ...string) ([]*process, *clientv3.Client, error) {
 	dir, err := r.dataDir()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var endpoints, members []string
+	var started []*process
 	for i := range 3 {
 		members = append(members, fmt.Sprintf("n%d=http://%s", i, servertest.FreeAddr()))
 	}
 	for _, member := range members {
 		name, peer, _ := strings.Cut(member, "=")
 		addr := servertest.FreeAddr()
-		_, err := r.launchAt(addr, exec.Command("etcd", "--name", name, "--data-dir", filepath.Join(dir, name),
+		cmd := exec.Command("etcd", "--name", name, "--data-dir", filepath.Join(dir, name),
 			"--listen-client-urls", "http://"+addr, "--advertise-client-urls", "http://"+addr, "--listen-peer-urls", peer,
-			"--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","), "--log-level", "error", "--logger", "zap"))
+			"--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","), "--log-level", "error", "--logger", "zap")
+		cmd.Args = append(cmd.Args, flags...)
+		p, err := r.launchAt(addr, cmd)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		endpoints = append(endpoints, addr)
+		started, endpoints = append(started, p), append(endpoints, addr)
 	}
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+	if err == nil {
+		r.onClose(func() { c.Close() })
+	}
+	return started, c, err
+}
+
+// etcdMutex gives each caller a session: mutexes of one do not exclude each other.
+func etcdMutex(r *rig) (func() (pairFunc, error), error) {
+	_, c, err := r.startEtcd()
 	if err != nil {
 		return nil, err
 	}
-	r.onClose(func() { c.Close() })
 	return func() (pairFunc, error) {
 		var session *concurrency.Session
 		var m *concurrency.Mutex

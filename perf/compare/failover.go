@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"ticketing.example/client"
+	"ticketing.example/internal/test/servertest"
+)
+
+// victim is a cluster of three nodes, and a client of the two followers.
+type victim struct {
+	leader *process
+	lock   func(ctx context.Context, key string) error
+}
+
+// measureFailover kills the leader of a new cluster in each turn, and waits for the next grant.
+func measureFailover(o *options, out *figures) error {
+	type system struct {
+		title string
+		start func(*rig) (victim, error)
+	}
+	systems := []system{{"Ticketing", ticketingVictim}}
+	if o.has("etcd") {
+		systems = append(systems, system{"etcd, default timeouts", etcdVictim()},
+			system{"etcd, our timeouts", etcdVictim("--heartbeat-interval=50", "--election-timeout=500")})
+	}
+	millis := make([][]float64, len(systems))
+	for range o.size(15, 1) {
+		for i, s := range systems {
+			err := o.withRig(func(r *rig) error {
+				v, err := s.start(r)
+				if err != nil {
+					return err
+				}
+				took, err := v.fail(5 * o.slice)
+				millis[i] = append(millis[i], 1000*took.Seconds())
+				return err
+			})
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.title, err)
+			}
+		}
+	}
+	for i, s := range systems {
+		out.cell(s.title, "median, ms", spreadOf(millis[i]...))
+		out.cell(s.title, "longest, ms", spreadOf(slices.Max(millis[i])))
+	}
+	return nil
+}
+
+// fail kills the leader once the cluster has been serving for a while, and returns the time to the next grant.
+func (v victim) fail(serving time.Duration) (time.Duration, error) {
+	if _, err := v.firstGrant("before"); err != nil {
+		return 0, err
+	}
+	time.Sleep(serving)
+	struck := time.Now()
+	v.leader.Kill()
+	granted, err := v.firstGrant("after")
+	return granted.Sub(struck), err
+}
+
+// firstGrant asks for another key every 10 ms, so that a request which a dead leader has swallowed costs no timeout.
+func (v victim) firstGrant(prefix string) (time.Time, error) {
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
+	defer cancel()
+	granted := make(chan time.Time, 1)
+	for i := 0; ctx.Err() == nil; i++ {
+		attempts.Go(func() {
+			if v.lock(ctx, fmt.Sprint(prefix, i)) == nil {
+				select {
+				case granted <- time.Now():
+				default:
+				}
+			}
+		})
+		select {
+		case at := <-granted:
+			return at, nil
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	return time.Time{}, fmt.Errorf("no grant within %v %s the kill", servertest.Patience, prefix)
+}
+
+func ticketingVictim(r *rig) (victim, error) {
+	c, err := r.startCluster(r.binary)
+	if err != nil {
+		return victim{}, err
+	}
+	locks, err := r.connect(client.Config{}, slices.DeleteFunc(c.nodes, func(p *process) bool { return p == c.leader })...)
+	return victim{c.leader, func(ctx context.Context, key string) error {
+		_, err := locks.Acquire(ctx, key, 0, client.Lease(10*time.Second))
+		return err
+	}}, err
+}
+
+func etcdVictim(flags ...string) func(*rig) (victim, error) {
+	return func(r *rig) (victim, error) {
+		members, c, err := r.startEtcd(flags...)
+		if err != nil {
+			return victim{}, err
+		}
+		leader := -1
+		if !servertest.Until(func() bool {
+			leader = slices.IndexFunc(members, func(p *process) bool { return leadsEtcd(c, p) })
+			return leader >= 0
+		}) {
+			return victim{}, errors.New("no member leads")
+		}
+		c.SetEndpoints(slices.Delete(c.Endpoints(), leader, leader+1)...)
+		var session *concurrency.Session
+		servertest.Until(func() bool { session, err = concurrency.NewSession(c); return err == nil })
+		return victim{members[leader], func(ctx context.Context, key string) error {
+			return concurrency.NewMutex(session, key).Lock(ctx)
+		}}, err
+	}
+}
+
+func leadsEtcd(c *clientv3.Client, member *process) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	status, err := c.Status(ctx, member.Client)
+	return err == nil && status.Leader == status.Header.MemberId
+}
