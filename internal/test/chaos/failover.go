@@ -25,7 +25,7 @@ type Failover struct {
 
 // What issue and documentation promise.
 const (
-	medianFailover  = 700 * time.Millisecond
+	medianFailover  = 200 * time.Millisecond
 	longestFailover = 3 * time.Second
 	longestTransfer = 50 * time.Millisecond
 

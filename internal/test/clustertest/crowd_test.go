@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,7 +16,13 @@ import (
 
 // BenchmarkFailoverOfACrowd kills the leader of 8,000 TLS clients that each extend a lease of 30 s.
 // It reports when the last was granted a new key, and how many leases were lost.
+// Of followers with equal logs, the first wins. The number of connections confirms which case has run.
 func BenchmarkFailoverOfACrowd(b *testing.B) {
+	b.Run("next address leads", func(b *testing.B) { failOverCrowd(b, false) })
+	b.Run("next address follows", func(b *testing.B) { failOverCrowd(b, true) })
+}
+
+func failOverCrowd(b *testing.B, lastFollowerFirst bool) {
 	crowd, lease := 8000, 30*time.Second
 	if servertest.SmokeRun() {
 		crowd, lease = 20, 3*time.Second
@@ -23,11 +30,16 @@ func BenchmarkFailoverOfACrowd(b *testing.B) {
 	ca := servertest.NewAuthority(b)
 	cert := ca.Issue("server")
 	c := servertest.NewCluster(b, 3, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h", "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
-	c.StartAll()
+	leader := c.StartAll().ClientAddr()
+	addrs := slices.DeleteFunc(c.ClientAddrs(), func(addr string) bool { return addr == leader })
+	if lastFollowerFirst {
+		slices.Reverse(addrs)
+	}
+	addrs = slices.Insert(addrs, 0, leader)
 	clients, tickets := make([]*client.Client, crowd), make([]*client.Ticket, crowd)
 	for i := range clients {
 		var err error
-		if clients[i], err = client.New(client.Config{Addrs: c.ClientAddrs(), TLS: &tls.Config{RootCAs: ca.Pool, ServerName: "127.0.0.1"}}); err != nil {
+		if clients[i], err = client.New(client.Config{Addrs: addrs, TLS: &tls.Config{RootCAs: ca.Pool, ServerName: "127.0.0.1"}}); err != nil {
 			b.Fatal(err)
 		}
 		defer clients[i].Close()
