@@ -50,6 +50,9 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 			e.flags |= unclaimed
 		}
 	}
+	if e.lacksPlace() && s.hasReserved(part) {
+		return BusyQuota, 0
+	}
 	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit, a.MixLimits)) {
 		o := s.park(now, a, part, i, e)
 		s.maybeForget(i, e)

@@ -60,6 +60,9 @@ func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == share }
 // isUnclaimed reports whether only the waiters of a paused key need its entry.
 func (e *entry) isUnclaimed() bool { return e.kind == unknown && e.flags&unclaimed != 0 }
 
+// lacksPlace reports whether only a full quota keeps such a key from its waiters.
+func (e *entry) lacksPlace() bool { return e.isUnclaimed() && e.deadline == lease.Never }
+
 // extra is what an uncontended exclusive lock does without.
 type extra struct {
 	gaveUp     lease.Instant // when a client last gave up on this hold; 0: none has

@@ -90,8 +90,26 @@ func (s *Shard) awaitsPlace(now lease.Instant, i uint32, e *entry) bool {
 	e.flags |= barred
 	s.setDeadline(i, e, lease.Never)
 	s.starve(now, i, e)
+	for j := s.peek(e).head; j != 0; {
+		w := s.waiters.At(j)
+		next := w.next
+		if s.hasReserved(w.part) {
+			s.endWait(j, w, e, BusyQuota, 0)
+		}
+		j = next
+	}
 	s.maybeForget(i, e)
 	return true
+}
+
+// hasReserved reports whether a part, which may be 0, is of a set that has keys already. Such a set must not
+// wait for a place in a quota: waiting sets could have all of them, and then none would return.
+func (s *Shard) hasReserved(part uint32) bool {
+	if part == 0 {
+		return false
+	}
+	p := *s.parts.at(part)
+	return p != &p.set.parts[0]
 }
 
 // maybeForget forgets a paused key that nobody has held or waits for, so that the quota of waiters

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -174,6 +175,33 @@ func TestWaitersOfThePauseAreGrantedAsTheirQuotaHasRoom(t *testing.T) {
 			e := &s.Events()[released]
 			releases(t, s, now, string(s.EventKey(e)), e.Token, true)
 			s.Advance(now)
+		}
+	}
+}
+
+// Two sets fill the quota with their first keys. If both waited for a place for the third, nobody would return one.
+func TestSetsDoNotWaitForPlacesThatOnlySetsHave(t *testing.T) {
+	for _, setsAskFirst := range []bool{true, false} {
+		s, q := pausedWithQuota(quota.Limits{Holds: 2, Waiters: 5})
+		for _, keys := range []string{"q/a q/c", "q/b q/c", "q/c"} {
+			a := s.attemptOn([]byte(keys))
+			a.WaitSeconds, a.LeaseSeconds = 200, 100
+			s.Acquire(start, &a)
+			s.Deliver(start)
+		}
+		if setsAskFirst {
+			for _, key := range []string{"q/a", "q/b"} {
+				s.ResumeKey(start, []byte(key), attempt(key).Hash)
+				s.Deliver(start)
+			}
+		}
+		s.Resume(start)
+		s.Deliver(start)
+		now := start.Add(time.Second)
+		s.Advance(now)
+		s.Deliver(now)
+		if checkState(t, s); !slices.ContainsFunc(s.Events(), func(e Event) bool { return e.Kind == Granted }) {
+			t.Errorf("no key has a holder, and %d wait with %d places taken: %s", s.Waiters(), q.Holds.Used(), outcomes(s))
 		}
 	}
 }

@@ -61,7 +61,7 @@ func (s *Shard) retryFirst(now lease.Instant, st *starved) bool {
 		return true
 	}
 	e := s.entries.At(i)
-	resumed := e.isUnclaimed() && e.deadline == lease.Never
+	resumed := e.lacksPlace()
 	waits := resumed || e.kind == shared && s.peek(e).waiters != 0
 	if q := st.quota; waits && q != nil && q.Holds.Used() >= q.Holds.Limit() {
 		return false
