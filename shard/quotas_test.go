@@ -43,13 +43,14 @@ func TestQueuedReadersWaitForRoomInTheirQuota(t *testing.T) {
 	}
 }
 
+// The quota that was found last is used again only for keys of 8 bytes or more.
 func TestAfterAReloadKeysCountInTheNewQuota(t *testing.T) {
 	s := newShard(10, 100, 100)
 	withQuota(s, quota.Limits{Holds: 5, Waiters: 5})
-	expect(t, s, start, attempt("q/1"), Granted)
+	expect(t, s, start, attempt("q/order/1"), Granted)
 	q := withQuota(s, quota.Limits{Holds: 2, Waiters: 5})
-	expect(t, s, start, attempt("q/2"), Granted)
-	expect(t, s, start, attempt("q/3"), BusyQuota)
+	expect(t, s, start, attempt("q/order/2"), Granted)
+	expect(t, s, start, attempt("q/order/3"), BusyQuota)
 	if q.Holds.Used() != 2 {
 		t.Errorf("%d holds in the new quota", q.Holds.Used())
 	}
