@@ -41,6 +41,16 @@ func TestLeaderThatFailsIsSureOfNothing(t *testing.T) {
 	}
 }
 
+// Without it, the server would say "not executed" of a turn that the next leader commits.
+func TestDeposedServerLearnsWhatWasProposed(t *testing.T) {
+	s := newServer()
+	calls := newLeadCalls(s, nil)
+	calls.add(core.Notice{Kind: core.NoticeDepose, Epoch: 1, Proposed: []uint64{4, 7}}, nil)
+	if err := calls.queue[0](); err != nil || len(s.deposed) != 1 || !slices.Equal(s.deposed[0].Proposed, []uint64{4, 7}) {
+		t.Errorf("deposed with %+v: %v", s.deposed, err)
+	}
+}
+
 // A node that was away for longer than the others' logs reach back gets a
 // snapshot, and all start again from what they keep.
 func TestNodeFarBehindGetsASnapshot(t *testing.T) {

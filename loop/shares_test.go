@@ -93,6 +93,32 @@ func TestClientsWithoutAUserStillGetBusy(t *testing.T) {
 	wantNoShares(t, srv)
 }
 
+// Some of the connections have places when they are reset, and the others wait for their turn.
+func TestResetConnectionsReturnTheirSharesAndSlots(t *testing.T) {
+	srv, log := startLeader(t, 3, twoTeams(t, ""))
+	defer log.confirmAll()
+	var all []*peer
+	for _, request := range [][]byte{acquireWith(1, 0, 1, "a/k"), codec.AppendRelease(nil, 1, "a/k")} {
+		for range 8 {
+			p := logIn2(t, srv, "a")
+			p.do(bytes.Repeat(request, maxDue+1))
+			all = append(all, p)
+			awaitAllPaused(t, srv)
+		}
+	}
+	for _, p := range all {
+		p.reset()
+	}
+	eventually(t, "they have gone", func() bool { return srv.live.Load() == 0 })
+	log.confirmAll()
+	wantNoShares(t, srv)
+	for _, l := range srv.loops {
+		if lost := ask(l, func() int { return len(l.slots) - len(l.freeSlots) }); lost != 0 {
+			t.Errorf("%d slots of loop %d are not free", lost, l.idx)
+		}
+	}
+}
+
 func TestLostLeadershipReturnsAllShares(t *testing.T) {
 	srv, log := startLeader(t, 3, twoTeams(t, ""))
 	for range 4 {
