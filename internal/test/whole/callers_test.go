@@ -14,6 +14,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/codec"
+	"ticketing.example/internal/test/chaos/history"
 )
 
 const longestKeep = 300 * sec // so long that STATE_DIR stores the lease
@@ -160,6 +161,7 @@ func (c *caller) hold(ctx context.Context, j job) {
 	err := c.HoldSet(ctx, strings.Fields(j.Key), func(held context.Context, t *client.Ticket) error {
 		answered()
 		w.begin(j.claim, t.Token(), stopped)
+		w.wantLease(j.claim, w.at(t.Deadline()))
 		select {
 		case <-held.Done():
 		case <-time.After(w.upTo(j.work)):
@@ -207,6 +209,7 @@ func (c *caller) acquireOnce(ctx context.Context, who string) {
 	}
 	w.begin(claim, t.Token(), nil)
 	w.rely(claim, w.now())
+	w.wantLease(claim, w.at(t.Deadline()))
 	if w.intn(10) == 0 {
 		return // it has died
 	}
@@ -224,10 +227,20 @@ func (c *caller) acquireOnce(ctx context.Context, who string) {
 	}
 }
 
-// wantFree checks that no known client holds a key, once that can be asked.
+// wantLease checks that the server keeps a new hold for as long as its caller was told.
+func (w *world) wantLease(c *claim, told history.Instant) {
+	if p := w.leader(); p != nil {
+		lock, _, held, _ := p.srv.Lock(context.Background(), strings.Fields(c.Key)[0], 0)
+		if held && lock.Token == c.Token && w.at(lock.Ends) < told {
+			w.wrong("%s: the lease of %s ends %v earlier than its caller was told", c.who, c.Key, time.Duration(told-w.at(lock.Ends)))
+		}
+	}
+}
+
+// wantFree checks that no known client holds a key, if that can be asked.
 func (w *world) wantFree(c *claim, told string) {
 	time.Sleep(w.upTo(sec))
-	if p := w.leader(); p != nil && w.isCalm() {
+	if p := w.leader(); p != nil {
 		lock, _, held, _ := p.srv.Lock(context.Background(), c.Key, 0)
 		if held && !lock.Granted.IsZero() && !w.crashedSince(w.now().Add(-60*sec)) {
 			w.wrong("%s: %s is held under token %d, although its caller was told: %s", c.who, c.Key, lock.Token, told)

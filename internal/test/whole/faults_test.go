@@ -92,10 +92,18 @@ func (w *world) strike() {
 			all = append(all, f)
 		}
 	}
+	if i := slices.IndexFunc(all, func(f fault) bool { return f.kind != harmless }); i > 0 {
+		all[0], all[i] = all[i], all[0] // the first one begins the outage
+	}
+	var harmful, others sync.WaitGroup
+	defer others.Wait()
 	defer w.beginOutage(all)()
-	var striking sync.WaitGroup
 	turn := make(chan struct{}, 1)
 	for i, f := range all {
+		striking := &harmful
+		if f.kind == harmless {
+			striking = &others
+		}
 		striking.Go(func() {
 			d := w.upTo(w.longest / time.Duration(len(all)))
 			time.Sleep(time.Duration(i) * w.upTo(d))
@@ -112,7 +120,7 @@ func (w *world) strike() {
 			w.trace("FAULT %s is over", f.name)
 		})
 	}
-	striking.Wait()
+	harmful.Wait()
 }
 
 // onConnection calls f with any connection of a caller.

@@ -134,6 +134,11 @@ func (w *world) httpJob(ctx context.Context, who string) {
 	if !body.Shared && len(body.Keys) == 1 {
 		body.Limit = c.Limit
 	}
+	ctx, hangUp := context.WithCancel(ctx)
+	defer hangUp()
+	if w.intn(3) == 0 {
+		defer time.AfterFunc(w.upTo(pick(w, 5*ms, 3*sec)), hangUp).Stop()
+	}
 	asked := w.now()
 	w.asking.Add(1)
 	granted, err := n.post(ctx, otherUser, "acquire", body)
@@ -144,6 +149,7 @@ func (w *world) httpJob(ctx context.Context, who string) {
 	w.begin(c, granted.Token, nil)
 	body.Token, body.Wait = granted.Token, 0
 	until := asked.Add(granted.valid())
+	w.wantLease(c, until)
 	for range w.intn(6) {
 		w.rely(c, until)
 		time.Sleep(w.upTo(c.lease / 2))

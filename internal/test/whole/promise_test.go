@@ -70,17 +70,20 @@ type outage struct {
 	from, to history.Instant // as the promise counts it; to is forever while it lasts
 	over     history.Instant // all nodes serve again, and any pause has ended
 	onlyDrop bool
+	ofDisk   bool
 }
 
 // beginOutage notes faults that strike together, until end is called.
 func (w *world) beginOutage(all []fault) (end func()) {
+	struck := len(all)
+	all = slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return f.kind == harmless })
 	o := &outage{from: w.now(), to: forever, over: forever, onlyDrop: len(all) == 1 && all[0].name == "drop"}
+	o.ofDisk = slices.ContainsFunc(all, func(f fault) bool { return f.name == "slow" || f.name == "full" })
 	if len(all) == 1 && (all[0].kind == instant || all[0].kind == minority && w.nodes > 1) {
 		o.to = o.from
 	}
 	w.locked(func() {
-		w.struck += len(all)
-		if slices.ContainsFunc(all, func(f fault) bool { return f.kind != harmless }) {
+		if w.struck += struck; len(all) > 0 {
 			w.outages = append(w.outages, o)
 		}
 	})
@@ -91,12 +94,6 @@ func (w *world) beginOutage(all []fault) (end func()) {
 		}
 		w.locked(func() { o.to, o.over = min(o.to, w.now()), over })
 	}
-}
-
-// isCalm reports whether all faults have been over for a while.
-func (w *world) isCalm() (calm bool) {
-	w.locked(func() { calm = w.disturbed(w.now(), w.now(), settleTime) == nil })
-	return calm
 }
 
 // disturbed returns the outages that overlap a time, or were over less than margin before it.
@@ -147,8 +144,9 @@ func (w *world) judgeWait(j job, asked history.Instant, err error) {
 	w.later(func() {
 		outages := w.disturbed(asked, failed, settleTime)
 		limited := w.users && strings.HasPrefix(j.Key, "shared/") || !j.free && w.maxWaiters < 100
+		byDisk := w.stateDir && slices.ContainsFunc(w.disturbed(failed, failed, settleTime), func(o *outage) bool { return o.ofDisk })
 		switch {
-		case errors.Is(err, client.ErrBusy) && (limited || w.stateDir && outages != nil): // by a limit, or by the disk
+		case errors.Is(err, client.ErrBusy) && (limited || byDisk):
 		case failed < deadline.Add(-sec):
 			w.wrong("at %v, %s gave up on %s long before its wait of %v was over: %v", time.Duration(failed), j.who, j.Key, j.wait, err)
 		case failed > max(deadline, asked.Add(5*sec)).Add(20*sec):
