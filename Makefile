@@ -22,7 +22,7 @@ RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %
 # DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes
 # allocations, so tests whose name matches ALLOCS also run without it.
 DEBUG  = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard
-DRAWN  = ./client ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
+DRAWN  = ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
 
 # PORTABLE have files for the socket layer on package net.
@@ -181,9 +181,8 @@ chaos-broken: ## chaos with planted bugs: each must be detected
 failover: ## kill and move the leader under load, ROUNDS (10) times, and report the failover time
 	go run ./internal/test/chaos/run -failover $(ROUNDS)
 
-soak: ## hostile load on a real server for SOAK (10m), each race at the clock's edges a million times, the client over a bad network
+soak: ## hostile load on a real server for SOAK (10m), each race at the clock's edges a million times
 	SOAK=$(SOAK) go test -tags debug -count=1 -v -timeout 0 -run 'TestEdges|TestSocketEdges' ./shard ./loop
-	SOAK=$(SOAK) go test -tags debug -count=1 -v -timeout 0 -run TestBadNetwork ./client
 	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -tags debug -count=1 -v -timeout 0 ./internal/test/soak
 
 fuzz: simulate ## randomized tests with new seeds, the simulation, and each fuzz target for FUZZTIME (30s)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -148,4 +149,24 @@ func TestStateDirWithoutMemoryMaps(t *testing.T) {
 		held[key] = mustKeep(t, s.client(), key)
 		s.Kill()
 	}
+}
+
+// Two servers cannot use one directory, and a bad one keeps a server from starting.
+func TestStateDirErrors(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	start(t, command(t, nil, "--state-dir="+dir))
+	damaged := t.TempDir()
+	writeFile(t, damaged+"/state", "ticketing state 1\n")
+	for path, want := range map[string]string{
+		dir:         "STATE_DIR " + dir + ": another server uses it: stop that server, or use another directory",
+		damaged:     `STATE_DIR ` + damaged + `: its file "state" is damaged or incomplete: `,
+		"/proc/no":  "STATE_DIR /proc/no: ",
+		"/dev/null": "use a directory",
+	} {
+		if stderr := failsToStart(t, command(t, nil, "--state-dir="+path), 1); !strings.Contains(stderr, want) {
+			t.Errorf("%s: %s", path, stderr)
+		}
+	}
+	start(t, command(t, []string{"STATE_DIR="})) // empty: none
 }

@@ -22,7 +22,6 @@ type cluster struct {
 	binary  string
 	dir     string
 	single  bool
-	callers bool // see Config
 	disk    diskKind
 }
 
@@ -63,16 +62,6 @@ func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
 		n.settings = append(n.settings, n.Settings(servertest.Peers(known...))...)
 	}
 	return c
-}
-
-// serveCallers gives each node the HTTP API, and a single node a state directory.
-func (c *cluster) serveCallers() {
-	c.callers = true
-	for _, n := range c.nodes {
-		if n.settings = append(n.settings, "HTTP_ADDR="+n.httpAddr()); c.single {
-			n.settings = append(n.settings, "STATE_DIR="+n.Data)
-		}
-	}
 }
 
 // current returns the nodes that are members.

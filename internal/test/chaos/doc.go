@@ -11,8 +11,7 @@
 //
 // Reading path: run.go (a run from end to end), load.go (what clients do),
 // nemesis.go and faults.go (what is done to the servers), watch.go (what
-// servers say of themselves), report.go. callers.go is the other load, of
-// applications that believe their library or HTTP. broken.go builds servers with a known
+// servers say of themselves), report.go. broken.go builds servers with a known
 // mistake, to show that a run finds it; failover.go measures how long it takes
 // until there is a new leader.
 //

@@ -36,10 +36,6 @@ type load struct {
 	cold    atomic.Uint64
 	counts  [history.Extended + 1]atomic.Uint64 // by outcome
 
-	lines   lines
-	nodes   []*node      // not nil: the workers are callers (callers.go)
-	crashed atomic.Int64 // history.Instant: when a single node was last killed
-
 	ended sync.WaitGroup
 }
 
@@ -58,7 +54,7 @@ func newLoad(clk clock, seed uint64, addrs []string, clients, workers int, log i
 			known = known[:1]
 		}
 		c, err := client.New(client.Config{
-			Addrs: known, DialContext: l.lines.dialFrom(clientIP(i)), Logger: slog.New(slog.NewTextHandler(log, nil)).With("client", i+1),
+			Addrs: known, DialContext: dialFrom(clientIP(i)), Logger: slog.New(slog.NewTextHandler(log, nil)).With("client", i+1),
 		})
 		if err != nil {
 			return nil, err
@@ -90,9 +86,6 @@ func (l *load) start(ctx context.Context) {
 		l.ended.Add(1)
 		go func() {
 			defer l.ended.Done()
-			for l.nodes != nil && ctx.Err() == nil {
-				w.runJob(ctx)
-			}
 			w.work(ctx)
 		}()
 	}
@@ -133,7 +126,6 @@ type worker struct {
 	other  *client.Client // for releases by another client
 	random *rand.Rand
 	ops    []history.Op
-	claims []*history.Claim
 	probes int // of a probe: how often it asked
 }
 

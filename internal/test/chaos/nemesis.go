@@ -16,7 +16,6 @@ import (
 type nemesis struct {
 	cluster *cluster
 	watch   *watch
-	load    *load
 	random  *rand.Rand
 	clients int
 	busy    bool    // see Config
@@ -46,11 +45,7 @@ func newNemesis(c *cluster, w *watch, seed uint64, clients int, only []string, s
 		cluster: c, watch: w, clients: clients, say: say, done: map[string]int{},
 		random: rand.New(rand.NewPCG(seed, 1<<32)),
 	}
-	all := faults
-	if c.callers {
-		all = callerFaults
-	}
-	for _, f := range all {
+	for _, f := range faults {
 		if (f.single || !c.single) && (!f.image || c.disk == image) && (len(only) == 0 || slices.Contains(only, f.name)) {
 			n.deck = append(n.deck, f)
 		}

@@ -23,7 +23,6 @@ type Config struct {
 	Duration time.Duration // of the faults; what comes before and after takes a while too
 	Seed     uint64        // of what is drawn; what servers do with it differs from run to run
 	Single   bool          // one server and no cluster
-	Callers  bool          // judge what applications are told, by the Go client and over HTTP (callers.go)
 	Only     []string      // faults; empty: all
 	Workers  int           // 0: 48
 	Quiet    bool          // no workers at all
@@ -122,9 +121,6 @@ func (r *run) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.cfg.Callers {
-		r.cluster.serveCallers()
-	}
 	if err := r.cluster.start(ctx); err != nil {
 		return err
 	}
@@ -139,9 +135,6 @@ func (r *run) prepare(ctx context.Context) error {
 	}
 	r.nemesis = newNemesis(r.cluster, r.watch, r.cfg.Seed, r.cfg.Clients, r.cfg.Only, r.say)
 	r.nemesis.busy, r.nemesis.grants = r.cfg.Busy, r.grants
-	if r.nemesis.load = r.load; r.cfg.Callers {
-		r.load.nodes = r.cluster.current()
-	}
 	if r.probe, err = r.load.newProbe(r.cluster.clientAddrs()); err != nil {
 		return err
 	}
@@ -316,12 +309,7 @@ func (r *run) judge() {
 	rep.Gap = longestGap(ops)
 	marks, term, changes := r.watch.summary()
 	rep.Term, rep.Elections = term, changes
-	if claims := r.load.claims(); r.cfg.Callers {
-		rep.Outcomes["jobs"], rep.Violations = len(claims), history.Claims(claims)
-	} else {
-		rep.Violations = history.Check(ops)
-	}
-	rep.Violations = append(rep.Violations, history.Patience(ops, r.nemesis.within(busy))...)
+	rep.Violations = append(history.Check(ops), history.Patience(ops, r.nemesis.within(busy))...)
 	rep.Violations = append(rep.Violations, r.nemesis.found...)
 	bad, compared := history.Hashes(marks)
 	rep.Violations = append(rep.Violations, bad...)

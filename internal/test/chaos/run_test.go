@@ -85,24 +85,6 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// What applications are told is true, through the Go client and the HTTP API down to the disk.
-func TestCallers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes a minute")
-	}
-	needSpace(t)
-	t.Parallel()
-	for name, single := range map[string]bool{"STATE_DIR": true, "cluster": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r, err := runIn(t, Config{Binary: servertest.Program(t), Duration: briefly + barely, Busy: true, Seed: seed.All(t, 1)[0], Single: single, Callers: true})
-			if err != nil || r.Outcomes["jobs"] < 10 || len(r.Faults) == 0 {
-				t.Errorf("%v; outcomes %v, faults %v", err, r.Outcomes, r.Faults)
-			}
-		})
-	}
-}
-
 // A server that does not start again after a fault is a violation: the run is judged, and its log is kept.
 func TestServerThatDoesNotStartAgain(t *testing.T) {
 	if testing.Short() {

@@ -37,7 +37,6 @@ func run(ctx context.Context, args []string) error {
 	dir := flags.String("dir", "", "output directory; empty: the temporary directory")
 	only := flags.String("only", "", "faults, separated by commas; empty: all of "+strings.Join(chaos.Faults(), ", "))
 	single := flags.Bool("single", false, "one server and no cluster")
-	callers := flags.Bool("callers", false, "check what applications are told, by the Go client and over HTTP; it has faults of its own")
 	broken := flags.Bool("broken", false, "plant each known bug and require that it is detected")
 	mistake := flags.String("mistake", "", "only planted bugs whose name contains this")
 	failover := flags.Int("failover", 0, "measure that many rounds of fail-over instead")
@@ -59,7 +58,7 @@ func run(ctx context.Context, args []string) error {
 	if *only != "" {
 		names = strings.Split(*only, ",")
 	}
-	cfg := chaos.Config{Binary: *binary, Dir: made, Duration: *duration, Seed: *seed, Single: *single, Callers: *callers, Only: names}
+	cfg := chaos.Config{Binary: *binary, Dir: made, Duration: *duration, Seed: *seed, Single: *single, Only: names}
 	switch {
 	case *failover > 0:
 		err = chaos.Enter(ctx, chaos.Job{Failover: &chaos.Failover{Binary: *binary, Dir: made, Rounds: *failover}}, os.Stdout)
