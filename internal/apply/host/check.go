@@ -41,6 +41,9 @@ func (h *Host) open(bundle *prepare.Bundle) error {
 	if h.record, err = readRecord(); err != nil {
 		return err
 	}
+	if added := bundle.Manifest.Added; added != 0 && added == copiedByHand() {
+		h.record.EmptyAs = added // or else the replacement might be removed
+	}
 	h.bundle, h.wanted = bundle, bundle.Settings()
 	return nil
 }

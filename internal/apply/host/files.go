@@ -59,6 +59,14 @@ func installedSettings() prepare.Settings {
 	return prepare.ParseSettings(text)
 }
 
+// copiedByHand returns the Manifest.Added of a folder that was copied to the node as a whole; 0: none was.
+func copiedByHand() int {
+	var m prepare.Manifest
+	data, _ := os.ReadFile(inEtc(prepare.ManifestFile))
+	_ = json.Unmarshal(data, &m) // install leaves none
+	return m.Added
+}
+
 func readRecord() (r record, err error) {
 	data, err := os.ReadFile(inEtc(prepare.InstalledFile))
 	if errors.Is(err, os.ErrNotExist) {

@@ -88,7 +88,16 @@ func TestTakeOver(t *testing.T) {
 	s.each(first, "stat -c %a /etc/ticketing/ticketing.env", "666")
 
 	s.hosts[2].run("mv /tmp/new /usr/bin/ticketing")
-	s.run(apply, allServe, noRestart)
+
+	// A member that apply has never seen is replaced by hand, on the same host.
+	s.run(prepare + " --remove=n3 n3=10.0.0.3")
+	s.each(first, `until ticketing status | grep ', serving,'; do sleep 0.1; done`)
+	s.hosts[3].run(wipe)
+	s.hosts[1].eventually("ticketing cluster remove n3 2>&1 | grep 'is not a member'")
+	s.hosts[1].eventually("ticketing cluster add n3 --peer=10.0.0.3:5290 --client=10.0.0.3:5225 || true; ticketing cluster status | grep ^n3")
+	s.run("tar -C prod/n3 -cf - . | ssh root@10.0.0.3 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl start ticketing'")
+	s.hosts[3].eventually("ticketing status | grep ', serving,'")
+	s.run(apply, allServe, noRestart, "!remove the member")
 	s.checkModes()
 	s.run(apply, allServe, noRestart)
 
