@@ -64,7 +64,7 @@ func (p *preparation) chooseNodes() error {
 		case mistyped >= 0:
 			return refuse("%s=%s: neither an IP address nor a host name", n.Name, n.Hosts[mistyped])
 		case known == nil:
-			r.Nodes = append(r.Nodes, &member{Node: n, Round: round, Added: len(r.Revisions) + 1, Unseen: round > 0})
+			r.Nodes = append(r.Nodes, &member{Node: n, Round: round, Added: len(r.Revisions) + 1, Unseen: slices.Contains(p.Removed, n.Name)})
 		default:
 			if known.Hosts[0] != n.Hosts[0] {
 				p.Notes = append(p.Notes, n.Name+" moves from "+known.Hosts[0]+" to "+n.Hosts[0]+" with its data. If it starts empty there, add --remove="+n.Name)

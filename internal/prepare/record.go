@@ -37,7 +37,7 @@ type member struct {
 	Peers  []string `json:"peers"`
 	Added  int      `json:"added,omitempty"`  // the revision that added it; 0: release 0.4.0 did
 	Disk   string   `json:"disk,omitempty"`   // its id when it was last seen in the cluster
-	Unseen bool     `json:"unseen,omitempty"` // it is to join, and has not been seen there yet
+	Unseen bool     `json:"unseen,omitempty"` // it replaces a member of its name, and has not been seen in the cluster yet
 }
 
 func (m *member) peerAddr() string {
