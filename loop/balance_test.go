@@ -93,3 +93,17 @@ func TestBacklog(t *testing.T) {
 		p.wantError("not_active")
 	}
 }
+
+// Mail for a loop that has come to the sender's thread meanwhile must not keep it there when it moves on.
+func TestDetachedLoopIsNotDue(t *testing.T) {
+	here, there := twoLoops(t)
+	here.outbox(there.idx).add(&message{task: removeWaiters})
+	ours := here.thread.Load()
+	there.thread.Load().detach(there)
+	if err := ours.attach(there); err != nil {
+		t.Fatal(err)
+	}
+	if ours.detach(there); there.due || !there.mail.empty() {
+		t.Error("its former thread would finish a turn of it, beside its next thread")
+	}
+}
