@@ -121,6 +121,21 @@ var faultCases = []Case{
 			r.hold(request{}, 1, 30).within(4*time.Second, notExecuted)
 		},
 	},
+	{
+		Name: "hold with a short wait does not fail a plain waiter on a slow connection",
+		Rule: "client-rules.md §7.7",
+		Why:  "A connection that takes over the channel ends the attempts on the old one, and a plain wait has only one.",
+		run: func(r *run) {
+			s, network := r.serveRelayed()
+			holder := r.lock("k", usual)
+			waiter := r.acquire("k")
+			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
+			network.stall(3 * time.Second)
+			r.hold(request{Keys: []string{"other"}}, 12, 30).within(12*time.Second+patience, granted)
+			r.release(holder).want(released)
+			waiter.want(granted)
+		},
+	},
 }
 
 // holdFreeKey starts a job under k. On a busy machine, a short wait may be over before its attempt is sent.

@@ -109,7 +109,7 @@ final class Session {
 
   void tick(long now, boolean stalled) {
     List<Call> live = liveCalls();
-    urgent = unchecked != null && !unchecked.isDone() || live.stream().anyMatch(Call::isUrgent);
+    urgent = needsCheck(live) || live.stream().anyMatch(Call::isUrgent);
     hasWaiters = live.stream().anyMatch(Attempt.class::isInstance);
     if (live.isEmpty()) {
       if (isSilent()) {
@@ -133,6 +133,12 @@ final class Session {
       outbox.add(engine.hello(name));
       outbox.flushSoon();
     }
+  }
+
+  /** A replacement would fail a plain waiter, whose probes keep a NAT from dropping the connection anyway. */
+  private boolean needsCheck(List<Call> live) {
+    return unchecked != null && !unchecked.isDone()
+        && live.stream().noneMatch(call -> call instanceof Attempt attempt && !attempt.wait.survives);
   }
 
   private void tick(Call call, long now, boolean stalled, int waitingCalls) {
