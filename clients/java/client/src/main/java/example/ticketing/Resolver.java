@@ -82,11 +82,11 @@ final class Resolver {
     } catch (TimeoutException e) {
       failure = new IOException("the DNS look-up has not finished in time");
     }
+    String why = unknown.get(host); // first, or a look-up that succeeds in between would vouch for the old addresses
     InetAddress[] found = previous.get(host);
     if (found == null) {
       throw failure;
     }
-    String why = unknown.get(host);
     if (why != null) {
       throw new UnknownHost(why, found);
     }
