@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -134,17 +135,22 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t terms, budget ti
 	n, wait := t.slots, t.wait
 	slot := func(i int) string { return key + "/" + strconv.Itoa(i+1) }
 	t.slots, t.wait, t.manner.nameHolder = 0, 0, false
-	var err error
+	var err, refused error // refused is that of a slot which may be free
 	for i, first := 0, rand.N(n); i < n; i++ {
 		var ticket *Ticket
 		ticket, err = c.acquire(ctx, slot((first+i)%n), t, budget, deadline)
 		if err == nil || ClassOf(err) != ClassNotGranted && !errors.Is(err, paused{}) {
 			return ticket, err
 		}
+		if !errors.Is(err, ErrHeld) {
+			refused = err
+		}
 	}
 	if wait == 0 {
-		return nil, err
+		return nil, notAllHeld(err, refused)
 	}
+	allWereHeld := refused == nil // then B means a full queue
+	refused = nil
 	t.wait = wait
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -168,12 +174,24 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t terms, budget ti
 			taken, err = r.ticket, r.err
 			if decided = taken != nil || ClassOf(err) == ClassIndeterminate; decided {
 				stop()
+			} else if !errors.Is(err, ErrHeld) && (!allWereHeld || !errors.Is(err, ErrBusy)) {
+				refused = err
 			}
 		case r.ticket != nil:
 			r.ticket.releaseInBackground()
 		}
 	}
-	return taken, err
+	return taken, notAllHeld(err, refused)
+}
+
+// notAllHeld keeps the timeout of one slot from matching ErrHeld if another slot was refused.
+func notAllHeld(err, refused error) error {
+	timeout, ok := errors.AsType[*CallError](err)
+	if !ok || refused == nil || !errors.Is(err, ErrHeld) {
+		return err
+	}
+	other := strings.TrimPrefix(refused.Error(), "ticketing: ")
+	return acquireError(timeout.Key, ClassNotGranted, fmt.Errorf("%w", ErrTimeout), errors.New("another slot may be free: "+other))
 }
 
 // checkSlots is §6.

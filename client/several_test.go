@@ -71,6 +71,44 @@ func TestClient_6_2_Slots(t *testing.T) {
 	})
 }
 
+// A caller skips its work after ErrHeld, so that must be true of every slot.
+func TestClient_6_2_ErrHeldMeansAllSlots(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		asked, waiting scripted.Order // for the second slot
+		held           bool
+	}{
+		{"held", scripted.Honest(), scripted.Honest(), true},
+		{"held, with a full queue", scripted.Honest(), scripted.Busy(), true},
+		{"beyond the quota", scripted.Busy(), scripted.Busy(), false},
+		{"paused", scripted.Unavailable(), scripted.Unavailable(), false},
+	} {
+		withExtensions(t, func(r *rig) {
+			r.srv.Hold("k/1", time.Hour)
+			r.srv.Hold("k/2", time.Hour)
+			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+				switch {
+				case f.Op != codec.OpAcquire || f.Key != "k/2":
+					return scripted.Honest()
+				case f.Wait == 0:
+					return c.asked
+				}
+				return c.waiting
+			}))
+			for range 10 { // the first slot is random
+				if err := r.acquire(r.ctx, "k", client.Slots(2), client.Wait(0)).err; errors.Is(err, client.ErrHeld) != c.held {
+					r.Fatalf("%s, without a wait: %v", c.name, err)
+				}
+			}
+			err := r.acquire(r.ctx, "k", client.Slots(2), client.Wait(sec)).err
+			wantError(t, err, client.ErrTimeout, client.ClassNotGranted)
+			if errors.Is(err, client.ErrHeld) != c.held {
+				r.Fatalf("%s: %v", c.name, err)
+			}
+		})
+	}
+}
+
 // The slot of a client that has died is free when its lease ends, and no other is lost.
 func TestClient_6_2_SlotsOfTheDead(t *testing.T) {
 	bubble(t, nil, func(r *rig) {

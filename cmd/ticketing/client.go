@@ -292,7 +292,7 @@ func callCode(err error, connected bool) int {
 		return exitNotHeld
 	case errors.Is(err, client.ErrBusy):
 		return exitBusy
-	case errors.Is(err, client.ErrHeld):
+	case errors.Is(err, client.ErrTimeout) && class == client.ClassNotGranted:
 		return exitTimeout
 	case errors.Is(err, client.ErrTimeout):
 		return exitNoSession // it was never sent

@@ -102,7 +102,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	defer func() { cl.Close(); g.Close() }() // the guard last: until then it releases the keys if this process is killed
 	t, err := c.attempt(ctx, p, cl, append(c.Also, c.Key), caught, c.options()...)
 	if err != nil {
-		return c.skipQuietly(ctx, cl, err)
+		return c.skipQuietly(err)
 	}
 	select {
 	case s := <-caught: // just before there was a command to pass it on to

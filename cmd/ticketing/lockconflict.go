@@ -1,12 +1,10 @@
 package main
 
 import (
-	"context"
 	"errors"
 
 	"github.com/alecthomas/kong"
 
-	"ticketing.example/client"
 	"ticketing.example/internal/setting"
 )
 
@@ -28,14 +26,9 @@ func (c *optionalCode) Decode(ctx *kong.DecodeContext) error {
 }
 
 // skipQuietly applies --conflict-exit-code to the error of the wait.
-func (c *lockCmd) skipQuietly(ctx context.Context, cl *client.Client, err error) error {
+func (c *lockCmd) skipQuietly(err error) error {
 	if _, held := errors.AsType[heldError](err); !held || !c.Conflict.given {
 		return err
-	}
-	if c.slots { // the error is that of one slot, and the pause after a crash may block the others
-		if info, _ := cl.Inspect(ctx, c.Key+"/1"); info.Paused {
-			return err
-		}
 	}
 	return statusError(c.Conflict.value)
 }

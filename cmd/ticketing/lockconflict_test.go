@@ -4,7 +4,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -36,6 +39,29 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 	s = s.Again()
 	lock(exitNoSession, "paused after a crash", "free", "-E0", "--", "true")
 	lock(exitNoSession, "paused after a crash", "free", "-E0", "--slots=2", "--", "true")
+}
+
+// One slot is held, and the quota refuses the free one.
+func TestARefusedSlotIsNoConflict(t *testing.T) {
+	t.Parallel()
+	l, srv := servertest.Listen(t), scripted.New()
+	defer srv.Close()
+	srv.Hold("k/1", time.Hour)
+	srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+		if f.Op == codec.OpAcquire && f.Key == "k/2" {
+			return scripted.Busy()
+		}
+		return scripted.Honest()
+	}))
+	go srv.Serve(l)
+	servertest.Conclusive(t, func() bool { // a stall can use up the wait before the held slot is waited for
+		cmd := servertest.ClientCommand(nil, nil, "lock", "k", "--slots=2", "--wait=2s", "-E0", "--addr="+l.Addr().String(), "--", "true")
+		r := servertest.StartJob(t, cmd)
+		if <-r.Ended; cmd.ProcessState.Success() {
+			t.Fatal("it was skipped quietly")
+		}
+		return cmd.ProcessState.ExitCode() == exitTimeout && strings.Contains(r.Err.String(), "another slot may be free")
+	})
 }
 
 func TestWaitingLineNamesTheHolder(t *testing.T) {
