@@ -148,7 +148,9 @@ func TestLockStoppedWhileItWaits(t *testing.T) {
 		return strings.TrimSpace(string(token))
 	}
 	first := acquire("--lease=250s")
-	r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=7s", "--grace=0s", "--wait=100s", "--", "echo", "was run"))
+	lock := servertest.ClientCommand(s, nil, "lock", "k", "--lease=7s", "--grace=0s", "--wait=100s", "--", "echo", "was run")
+	lock.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the test's group would get SIGHUP if it were orphaned with a stopped member
+	r := servertest.StartJob(t, lock)
 	s.AwaitMetric("ticketing_waiters", 1)
 	r.Signal(syscall.SIGSTOP)
 	servertest.Release(t, s, nil, "k", first)
