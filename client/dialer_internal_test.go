@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"strings"
 	"testing"
@@ -66,5 +67,23 @@ func TestOnlyNoSuchHostDiscardsThePreviousAnswer(t *testing.T) {
 			t.Errorf("step %d: got %v, %v", i, ips, err)
 		}
 		<-d.lookups["lock.test"].done
+	}
+}
+
+func TestOnlyVerifiedTLSVouchesForAnUnknownHost(t *testing.T) {
+	for _, skips := range []bool{false, true} {
+		c, err := New(Config{Addrs: []string{"lock.test:1"}, TLS: &tls.Config{InsecureSkipVerify: skips}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		d, unknown := newDialer(c), answer{[]string{"127.0.0.1"}, &net.DNSError{IsNotFound: true}}
+		if _, err := d.use(unknown); err == nil {
+			t.Errorf("InsecureSkipVerify %v: the address is used without a ticket", skips)
+		}
+		c.heldUntil.Store(int64(c.now().add(time.Hour)))
+		if _, err := d.use(unknown); (err != nil) != skips {
+			t.Errorf("InsecureSkipVerify %v: %v", skips, err)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import asyncio
 import os
 import pickle
 import socket
+import ssl
 import tempfile
 import threading
 import unittest
@@ -12,6 +13,7 @@ from pathlib import Path
 from unittest import mock
 
 from ticketing import AsyncClient, Client
+from ticketing._link import Link
 from ticketing._net import Resolver
 from ticketing._secrets import Secrets
 
@@ -97,6 +99,15 @@ class Reconnect(unittest.TestCase):
             finally:
                 os._exit(secrets.pick() != b"new")
         self.assertEqual(os.waitpid(child, 0)[1], 0)
+
+    def test_only_verified_tls_vouches_for_an_unknown_host(self) -> None:
+        for verifies in True, False:
+            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            tls.check_hostname = verifies
+            link = Link(mock.Mock(tls=tls), "h:1", 0)
+            self.assertFalse(link.uses_unknown_host)
+            link.of_holder = True
+            self.assertEqual(link.uses_unknown_host, verifies)
 
     def test_only_no_such_host_discards_the_previous_answer(self) -> None:
         again, gone = socket.gaierror(socket.EAI_AGAIN, "again"), socket.gaierror(socket.EAI_NONAME, "gone")

@@ -221,7 +221,7 @@ export class Runner {
 }
 
 /** A check of the caller's own may accept any name. */
-function verifiesHost(tls: ConnectionOptions | undefined): boolean {
+export function verifiesHost(tls: ConnectionOptions | undefined): boolean {
   if (!tls || tls.checkServerIdentity) return false;
   return tls.rejectUnauthorized ?? process.env.NODE_TLS_REJECT_UNAUTHORIZED !== "0";
 }

@@ -7,6 +7,7 @@ import { inspect } from "node:util";
 
 import { Client } from "../src/index.js";
 import { Resolver } from "../src/resolver.js";
+import { verifiesHost } from "../src/runner.js";
 import { Secrets } from "../src/secrets.js";
 import { startServer } from "./server.js";
 
@@ -56,4 +57,14 @@ test("only 'no such host' discards the previous answer", async (t) => {
   const resolver = new Resolver();
   for (code of ["", "EAI_AGAIN", "EAI_AGAIN"]) assert.deepEqual(await resolver.lookUp("h", {}), found);
   for (code of ["ENOTFOUND", "EAI_AGAIN"]) await assert.rejects(resolver.lookUp("h", {}), /DNS/);
+});
+
+test("only verified TLS vouches for an unknown host", (t) => {
+  assert.ok(verifiesHost({}));
+  for (const tls of [undefined, { rejectUnauthorized: false }, { checkServerIdentity: () => undefined }]) {
+    assert.ok(!verifiesHost(tls));
+  }
+  t.after(() => delete process.env.NODE_TLS_REJECT_UNAUTHORIZED);
+  process.env.NODE_TLS_REJECT_UNAUTHORIZED = "0";
+  assert.ok(!verifiesHost({}));
 });
