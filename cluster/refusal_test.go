@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"net"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"ticketing.example/cluster/core"
+	"ticketing.example/cluster/replica"
+	"ticketing.example/cluster/state"
+	"ticketing.example/internal/test/servertest"
+)
+
+// No tick passes here, so only the refusal can make the node forget its leader.
+func TestLeaderIsForgottenOnlyIfBothAddressesRefuse(t *testing.T) {
+	listener, err := net.Listen("tcp", servertest.FreeAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	open, closed := listener.Addr().String(), servertest.FreeAddr()
+	for _, c := range []struct {
+		peer, client string
+		forgotten    bool
+	}{{closed, closed, true}, {closed, open, false}, {open, closed, false}, {closed, "", false}} {
+		servertest.Conclusive(t, func() bool {
+			n := byHand(t)
+			n.found(t, state.Member{Name: "n2", ID: 2, Peer: c.peer, Client: c.client}, state.Member{Name: "n3", ID: 3})
+			if err := n.core.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: &n.id, Term: new(uint64(9))}); err != nil {
+				t.Fatal(err)
+			}
+			n.passes(t)
+			n.links.checkLeader(2)
+			if err := n.takeIn(); err != nil {
+				t.Fatal(err)
+			}
+			if n.passes(t); n.core.Leader() == 0 && !c.forgotten {
+				t.Errorf("%+v: the leader is forgotten", c)
+			}
+			return n.core.Leader() == 0 || !c.forgotten // on a busy machine, the dials may time out
+		})
+	}
+}
+
+// The last leader may yet confirm a grant, so the server must not cut what is left of a lease to its length.
+func TestInheritedLeaseMayHaveYetToBegin(t *testing.T) {
+	n := byHand(t)
+	n.leadsAlone(t)
+	n.core.Submit(replica.Turn{Seq: 1, Epoch: 1, Records: replica.AppendRecord(nil,
+		&replica.Record{Kind: replica.RecordGrant, Token: 1, Lease: 10, Key: []byte("a")})})
+	n.passes(t)
+	calls := newLeadCalls(n.server, nil)
+	calls.add(core.Notice{Kind: core.NoticeLead, Epoch: 2}, n.core)
+	if err := calls.queue[0](); err != nil || n.core.Machine().Len() != 1 {
+		t.Fatalf("%d keys, error %v", n.core.Machine().Len(), err)
+	}
+	for held := range n.core.Machine().Held {
+		if got := n.server.(*server).state["a"]; got.Lease-got.Elapsed != held.Ends-n.core.Clock() {
+			t.Errorf("the server got %+v, but %v are left", got, held.Ends-n.core.Clock())
+		}
+	}
+}
