@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -53,7 +54,11 @@ func steadierDisk(now time.Time, own stallHistory, ownSync time.Duration, candid
 		if c.Stalled == nil && isFaster(ownSync, c.Sync) {
 			continue // release 0.4.0 would hand it back
 		}
-		if stalled := c.stalledAtMost(); 2*stalled+maxDiskLag <= own.total(now) && (best == nil || stalled < best.stalledAtMost()) {
+		if c.Sync >= standInEvery && c.Sync > leaderSlack*ownSync {
+			continue // each of its writes would count as lag, so it would hand it back too
+		}
+		stalled := c.stalledAtMost()
+		if 2*stalled+maxDiskLag <= own.total(now) && (best == nil || cmp.Or(cmp.Compare(stalled, best.stalledAtMost()), cmp.Compare(c.Sync, best.Sync)) < 0) {
 			best = c
 		}
 	}

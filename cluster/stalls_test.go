@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -140,6 +141,29 @@ func TestFastDiskThatStallsDoesNotGetLeadershipBack(t *testing.T) {
 	for stalled, want := range map[time.Duration]bool{0: true, time.Second: true, maxDiskLag: false} {
 		if got := fasterDisk(10*time.Millisecond, 0, []*hello{{Sync: time.Millisecond, Stalled: &stalled}}) != nil; got != want {
 			t.Errorf("stalled for %v: transfer %v, want %v", stalled, got, want)
+		}
+	}
+}
+
+// Such a disk would lag behind its followers, and hand leadership back after maxDiskLag.
+func TestStallingDiskDoesNotHandOverToOneThatAlwaysLags(t *testing.T) {
+	own := stallPattern{0, time.Hour, 0}.at(time.Hour)
+	for _, c := range []struct {
+		own   time.Duration
+		syncs []time.Duration
+		want  time.Duration // 0: no transfer
+	}{
+		{time.Millisecond, []time.Duration{standInEvery}, 0},
+		{time.Millisecond, []time.Duration{standInEvery - 1}, standInEvery - 1},
+		{standInEvery, []time.Duration{2 * standInEvery}, 2 * standInEvery},
+		{time.Millisecond, []time.Duration{9 * time.Millisecond, time.Millisecond, 8 * time.Millisecond}, time.Millisecond},
+	} {
+		var candidates []*hello
+		for _, sync := range c.syncs {
+			candidates = append(candidates, &hello{Sync: sync, Stalled: new(time.Duration)})
+		}
+		if got := cmp.Or(steadierDisk(epoch.Add(time.Hour), own, c.own, candidates), &hello{}).Sync; got != c.want {
+			t.Errorf("from %v to one of %v: %v, want %v", c.own, c.syncs, got, c.want)
 		}
 	}
 }
