@@ -5,6 +5,8 @@ package guard
 import (
 	"os"
 	"os/signal"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -54,4 +56,15 @@ func (k *Keyboard) StopScript(handled bool) {
 	if syscall.Kill(target, syscall.SIGINT) == nil && !survives {
 		time.Sleep(time.Second) // another thread may get it
 	}
+}
+
+// controlsJobs reports whether a process ignores SIGTSTP and SIGTTOU, as an interactive shell does. Without
+// ticketing lock it would have left the script's group, so Ctrl-C at its prompt is not for the script.
+func controlsJobs(pid int) bool {
+	const stops = 1<<(syscall.SIGTSTP-1) | 1<<(syscall.SIGTTOU-1)
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	_, rest, _ := strings.Cut(string(status), "\nSigIgn:\t")
+	mask, _, _ := strings.Cut(rest, "\n")
+	ignored, err := strconv.ParseUint(mask, 16, 64)
+	return err == nil && ignored&stops == stops
 }

@@ -41,6 +41,7 @@ type watch struct {
 	lingerEnds time.Duration // once gone: when those are terminated, by bootTime
 	status     syscall.WaitStatus
 	leaseEnded bool // before the command did
+	wasShell   bool // at Ctrl-C, the command was a shell with job control
 }
 
 type watchState uint8
@@ -60,12 +61,17 @@ const (
 
 func (w *watch) run() Report {
 	w.extended(w.job.Ends)
+	ctrlC := w.witness.exited()
 	for {
 		select {
+		case <-ctrlC:
+			w.wasShell = !w.gone && controlsJobs(w.child.pid)
+			w.witness.finish()
 		case e, more := <-w.child.events:
 			switch {
 			case !more:
-				return Report{Status: w.status, LeaseEnded: w.leaseEnded, Interrupted: w.witness.saw}
+				interrupted := w.witness.saw && (!w.wasShell || w.status.Signaled())
+				return Report{Status: w.status, LeaseEnded: w.leaseEnded, Interrupted: interrupted}
 			case e.stopped != 0:
 				w.stopped(e.stopped)
 			default:

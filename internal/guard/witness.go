@@ -90,6 +90,18 @@ func (w *witness) join(group int) {
 	}
 }
 
+// exited returns a channel that gets one value when the witness has exited.
+func (w *witness) exited() <-chan struct{} {
+	done := make(chan struct{}, 1)
+	if pid := w.pid; pid != 0 {
+		go func() {
+			waitid(unix.P_PID, pid, unix.WEXITED|unix.WNOWAIT|unix.WALL) // it fails if finish was first
+			done <- struct{}{}
+		}()
+	}
+	return done
+}
+
 // finish has the witness exit, and reports whether it has ever seen Ctrl-C.
 func (w *witness) finish() bool {
 	if w.pid == 0 {

@@ -3,9 +3,12 @@ package guard
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -15,6 +18,10 @@ func startWitnessed(t *testing.T, s *servertest.Server, command string) (r *serv
 	r, _ = servertest.StartOnTerminal(t, s, `ticketing lock witnessed -- sh -c "$0"; echo "next $?"; read end`, command)
 	r.Says(0, "ready\n")
 	lock = readChildren(r.Cmd.Process.Pid)[0]
+	return r, lock, awaitWitnesses(t, lock)
+}
+
+func awaitWitnesses(t *testing.T, lock int) (witnesses []int) {
 	if !servertest.Until(func() bool { // a witness has its name only once it has run
 		witnesses = nil
 		for _, child := range readChildren(lock) {
@@ -25,7 +32,7 @@ func startWitnessed(t *testing.T, s *servertest.Server, command string) (r *serv
 	}) {
 		t.Fatalf("the witnesses are %v, want two", witnesses)
 	}
-	return r, lock, witnesses
+	return witnesses
 }
 
 // awaitsFile is a command that succeeds once the file exists.
@@ -73,3 +80,39 @@ func TestCtrlCSparesALockOnAnotherTerminal(t *testing.T) {
 	writeFile(t, done, "")
 	r.Says(0, "next 0\n")
 }
+
+// Under flock, an interactive shell moves to a group of its own, so Ctrl-C at its prompt reaches nobody else.
+func TestCtrlCInAnInteractiveShellSparesTheScript(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t)
+	for _, shell := range []string{"bash --norc", "dash", "zsh -f"} {
+		need.Tool(t, strings.Fields(shell)[0])
+		for _, lock := range []string{"flock k", "ticketing lock k --"} {
+			r, keyboard := servertest.StartOnTerminal(t, s, `trap 'echo interrupted' INT; cd "$0"; HOME=$0 `+lock+" "+shell+`; echo "next $?"; exec sleep 600`, t.TempDir())
+			keyboard.Type("PS1=prompt$((1+1))\n")
+			at := r.Says(0, "prompt2")
+			var witnesses []int
+			if lock != "flock k" {
+				witnesses = awaitWitnesses(t, readChildren(r.Cmd.Process.Pid)[0])
+			}
+			if !servertest.Until(func() bool { // a shell can miss Ctrl-C just after its prompt
+				keyboard.Type(ctrlC)
+				time.Sleep(100 * time.Millisecond)
+				return strings.Count(r.Out.String()[at:], "prompt2") > 1 && len(slices.DeleteFunc(slices.Clone(witnesses), isGone)) < 2
+			}) {
+				t.Fatalf("%s %s: Ctrl-C was not noticed", lock, shell)
+			}
+			servertest.Until(func() bool { // a late Ctrl-C discards the line
+				keyboard.Type("exit 0\n")
+				time.Sleep(100 * time.Millisecond)
+				return strings.Contains(r.Out.String(), "next ")
+			})
+			r.Says(r.Says(at, "next "), "\n")
+			if shown := r.Out.String(); strings.Contains(shown, "interrupted") || !strings.Contains(shown, "next 0") {
+				t.Errorf("%s %s:\n%s", lock, shell, shown)
+			}
+		}
+	}
+}
+
+func isGone(pid int) bool { return syscall.Kill(pid, 0) != nil }
