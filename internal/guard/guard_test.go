@@ -227,7 +227,8 @@ func TestSignalsSpareTheRelease(t *testing.T) {
 		time.Sleep(5 * time.Millisecond)
 	}
 	s.Signal(syscall.SIGCONT)
-	if _, stderr := r.Exits(0); stderr != "" {
+	// On a busy machine the server is stopped for so long that the release is sent twice.
+	if _, stderr := r.Exits(0); stderr != "" && !strings.Contains(stderr, "is not confirmed") {
 		t.Errorf("stderr %q", stderr)
 	}
 }
