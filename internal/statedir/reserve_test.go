@@ -197,3 +197,50 @@ func TestKillWhileAllLeasesAreReleased(t *testing.T) {
 		}
 	}
 }
+
+// A little room must not tempt the server to write a new state: that would free the blocks of the padded one.
+func TestPaddedStateIsKeptWhileItIsNeeded(t *testing.T) {
+	if !servertest.Isolate(t) {
+		return
+	}
+	path, _ := volume(t, "4M")
+	d, err := Open(path)
+	must(t, err)
+	defer d.Close()
+	update(t, d, 0, manyNamed()...)
+	must(t, takeFreeBlocks(path))
+	update(t, d, 0)
+	must(t, takeFreeBlocks(path))
+	filler := filepath.Join(path, "..", "filler")
+	update(t, d, 0, released(manyNamed()[:1])...)
+	padded, err := os.Open(d.file(stateFile))
+	must(t, err)
+	defer padded.Close()
+	_, smaller := d.reserves()
+	must(t, os.Truncate(smaller, blockSize), os.Truncate(filler, sizeOf(filler)-d.stored.size))
+	update(t, d, 0, released(manyNamed()[1:2])...)
+	var stat unix.Stat_t
+	if must(t, unix.Fstat(int(padded.Fd()), &stat)); stat.Nlink == 0 {
+		t.Error("the blocks of the padded state are given up")
+	}
+}
+
+// A state that has too few lines to fill the larger reserve must fit into the smaller one.
+func TestSmallerReserveTakesTheLongestLines(t *testing.T) {
+	set := largest(1)
+	line := len(appendLock(nil, &Lock{Key: set.Key, Token: math.MaxInt64, Lease: math.MaxUint32, Terms: set.Terms}, 0))
+	if line*spareDivisor > line+linePadding {
+		t.Errorf("a line of %d bytes fills only %d of the larger reserve", line, line+linePadding)
+	}
+}
+
+func TestImportRemovesTheReserves(t *testing.T) {
+	d, err := Open(t.TempDir())
+	must(t, err)
+	defer d.Close()
+	update(t, d, 0, kept(1))
+	must(t, d.Import(func() error { return nil }))
+	if larger, _ := d.reserves(); sizeOf(larger) != 0 {
+		t.Errorf("%s stays", larger)
+	}
+}
