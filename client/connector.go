@@ -10,10 +10,16 @@ import (
 // calls want them.
 func (c *Client) connect() {
 	for {
+		idle := c.now()
 		select {
 		case <-c.dial:
 		case <-c.ctx.Done():
 			return
+		}
+		if c.now().sub(idle) > backoffMemory {
+			c.mu.Lock()
+			c.route.resetBackoff()
+			c.mu.Unlock()
 		}
 		for kicked := true; ; kicked = false {
 			addr, turn, delay, wanted := c.plan(kicked)

@@ -142,6 +142,8 @@ const (
 	// connections; it doubles in between, and the upper half is random.
 	backoffMin = 25 * time.Millisecond
 	backoffMax = time.Second
+	// backoffMemory is after how long without a need to connect the backoff starts anew.
+	backoffMemory = 2 * time.Second
 	// backoffElection bounds that delay for electionRounds rounds, some 3 s, when
 	// a server said that no leader is known, or named one that is gone: another
 	// is being elected, and a long pause would be time lost.

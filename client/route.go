@@ -111,9 +111,11 @@ func (r *route) fail(err error) { r.reason, r.failed = err, true }
 
 // proved notes that the target answers requests.
 func (r *route) proved() {
-	r.misses, r.refusals, r.steers, r.election = 0, 0, 0, 0
-	r.reason, r.failed, r.refusal = nil, false, nil
+	r.resetBackoff()
+	r.refusals, r.reason, r.failed, r.refusal = 0, nil, false, nil
 }
+
+func (r *route) resetBackoff() { r.misses, r.steers, r.election = 0, 0, 0 }
 
 // isNoLeader reports whether a server said that no leader is known.
 func isNoLeader(err error) bool {

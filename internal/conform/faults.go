@@ -1,6 +1,9 @@
 package conform
 
 import (
+	"math"
+	"net"
+	"sync/atomic"
 	"time"
 
 	"ticketing.example/client/scripted"
@@ -134,6 +137,31 @@ var faultCases = []Case{
 			r.hold(request{Keys: []string{"other"}}, 12, 30).within(12*time.Second+patience, granted)
 			r.release(holder).want(released)
 			waiter.want(granted)
+		},
+	},
+	{
+		Name: "an idle client forgets the backoff of an outage",
+		Rule: "client-rules.md §4",
+		Why:  "Otherwise its next short wait is over before it has reached the server that is up.",
+		run: func(r *run) {
+			s := r.serverAt(2)
+			var toRefuse atomic.Int64
+			toRefuse.Store(math.MaxInt64)
+			var addresses []string
+			for range 2 {
+				addresses = append(addresses, r.listen(func(conn net.Conn) {
+					if toRefuse.Add(-1) >= 0 {
+						conn.Close()
+					} else {
+						s.Accept(conn)
+					}
+				}))
+			}
+			r.openLevel2("", addresses...)
+			r.hold(request{}, 3, 30).want(notExecuted, indeterminate)
+			time.Sleep(4 * time.Second)
+			toRefuse.Store(8) // some 0.7 s of a new backoff, and 4 s or more of the old one
+			r.holdFreeKey(3)
 		},
 	},
 }

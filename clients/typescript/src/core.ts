@@ -438,6 +438,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
       this.watch(this.connectAt);
       return;
     }
+    this.route.rested(now - this.connectAt);
     this.link = this.dial(this.route.target, now);
   }
 

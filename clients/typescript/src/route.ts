@@ -8,6 +8,8 @@ const PAUSE_MAX = 1000;
 // While a leader is being elected, the pause is this at most, for so many rounds.
 const PAUSE_ELECTION = 100;
 const ELECTION_ROUNDS = 30;
+// After so long without a connection being due, the pauses start anew.
+const PAUSE_MEMORY = 2000;
 // So many M or L in a row are followed at once. A cluster that has just elected may need two.
 const FREE_STEERS = 3;
 // So often in a row every address must refuse this client before its calls fail.
@@ -39,6 +41,13 @@ export class Route {
   proved(): void {
     this.error = this.refusal = this.election = undefined;
     this.misses = this.refusals = this.allRefusals = this.steers = 0;
+  }
+
+  /** The next connection has been allowed for so long, and was not needed. */
+  rested(idle: number): void {
+    if (idle <= PAUSE_MEMORY) return;
+    this.election = undefined;
+    this.misses = this.steers = 0;
   }
 
   /** A connection came to nothing: the next address is tried. */

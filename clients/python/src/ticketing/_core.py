@@ -474,6 +474,7 @@ class Core(Endings):
         if now < self._connect_at:
             self.watch(self._connect_at)
             return
+        self._route.rested(now - self._connect_at)
         self._link = self.dial(self._route.target, now)
 
     def holds(self, now: int) -> bool:

@@ -14,6 +14,8 @@ _PAUSE_MAX = SECOND
 # While a leader is being elected, the pause is this at most, for so many rounds.
 _PAUSE_ELECTION = 100 * MILLISECOND
 _ELECTION_ROUNDS = 30
+# After so long without a connection being due, the pauses start anew.
+_PAUSE_MEMORY = 2 * SECOND
 # So many M or L in a row are followed at once. A cluster that has just elected may need two.
 _FREE_STEERS = 3
 # So often in a row every address must refuse this client before its calls fail.
@@ -38,6 +40,12 @@ class Route:
         self.error = self.refusal = None
         self._election = None
         self._misses = self._refusals = self._all_refusals = self._steers = 0
+
+    def rested(self, idle: int) -> None:
+        """The next connection has been allowed for so long, and was not needed."""
+        if idle > _PAUSE_MEMORY:
+            self._election = None
+            self._misses = self._steers = 0
 
     def missed(self, error: Exception, no_leader: bool = False) -> None:
         """A connection came to nothing: the next address is tried."""

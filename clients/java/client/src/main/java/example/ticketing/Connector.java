@@ -15,6 +15,7 @@ final class Connector {
   private static final int FREE_REDIRECTS = 3;
   private static final int ELECTION_ROUNDS = 30;
   private static final int MISMATCH_ROUNDS = 6;
+  private static final long BACKOFF_MEMORY = 2000 * MILLISECOND; // without a need to connect
 
   private final Engine engine;
   private final Settings settings;
@@ -30,6 +31,7 @@ final class Connector {
   private int dials; // this and the next two count from the last answered request
   private int redirects;
   private boolean electing;
+  private long idleSince; // when the last thread ended
 
   // The thread's own.
   private int generation;
@@ -47,6 +49,9 @@ final class Connector {
 
   void maybeStart() {
     if (thread == null && engine.needsSession()) {
+      if (Clock.now() - idleSince > BACKOFF_MEMORY) {
+        resetBackoff();
+      }
       Thread started = engine.threads.createOwn("connector", this::run);
       started.start();
       thread = started;
@@ -128,6 +133,7 @@ final class Connector {
   private Step next() {
     if (!engine.needsSession()) {
       thread = null;
+      idleSince = Clock.now();
       return null;
     }
     int count = settings.addresses().size();
