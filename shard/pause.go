@@ -121,8 +121,11 @@ func (s *Shard) maybeForget(i uint32, e *entry) {
 	}
 }
 
-// timeoutOf tells a wait that timed out behind a holder from one that only the pause blocked.
+// timeoutOf tells a wait that timed out behind a holder from one that only the pause or a quota blocked.
 func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
+	if e.lacksPlace() {
+		return BusyQuota
+	}
 	if at < s.pausedUntil && (e.kind == unknown || e.kind == vacant || s.isBelowLimit(e, limit, mix)) {
 		return Unavailable
 	}

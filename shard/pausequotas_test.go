@@ -205,3 +205,31 @@ func TestSetsDoNotWaitForPlacesThatOnlySetsHave(t *testing.T) {
 		}
 	}
 }
+
+// A timeout says that another client had the key, so its caller may skip the job.
+func TestWaitForAPlaceEndsAsBusy(t *testing.T) {
+	s, _ := pausedWithQuota(quota.Limits{Holds: 1, Waiters: 5})
+	kept := Extension{Attempt: *attempt("q/held"), Token: 7, Seconds: 200, Level2: true}
+	s.ExtendWith(start, &kept)
+	for _, keys := range []string{"q/free", "q/free q/other", "q/held"} {
+		a := s.attemptOn([]byte(keys))
+		a.WaitSeconds, a.LeaseSeconds = 70, 5
+		s.Acquire(start, &a)
+		s.Deliver(start)
+	}
+	now := start.Add(65 * time.Second)
+	s.Advance(now)
+	once := attempt("q/free")
+	once.WaitSeconds = 0
+	expect(t, s, now, once, BusyQuota)
+	now = now.Add(10 * time.Second)
+	s.Advance(now)
+	s.Deliver(now)
+	got := map[string]Outcome{}
+	for i, e := range s.Events() {
+		got[string(s.EventKey(&s.Events()[i]))] = e.Kind
+	}
+	if checkState(t, s); len(got) != 3 || got["q/free"] != BusyQuota || got["q/free q/other"] != BusyQuota || got["q/held"] != TimedOut {
+		t.Error(got)
+	}
+}
