@@ -34,7 +34,7 @@ func Answers(ops []Op) (all []Violation) {
 }
 
 // Patience checks that every call ended: an acquire within its wait (5 s for a
-// wait of 0), a release within its 5 s, both with what the client's rules add
+// wait of 0), a release within its 5 s, an extension within 15 s, all with what the client's rules add
 // for a verdict under way, and with the slack given for a busy machine.
 func Patience(ops []Op, slack time.Duration) (all []Violation) {
 	const (
@@ -44,6 +44,9 @@ func Patience(ops []Op, slack time.Duration) (all []Violation) {
 	for i := range ops {
 		o := &ops[i]
 		limit := unanswered
+		if o.Kind == Extend { // it may wait for a disk
+			limit = 3 * unanswered
+		}
 		if o.Kind == Acquire && o.Wait > 0 {
 			limit = o.wait()
 		}
