@@ -128,10 +128,14 @@ func (w *world) later(check func()) { w.locked(func() { w.verdicts = append(w.ve
 
 // judgeLoss checks that a job has lost its lock only to a fault that is not mild for its lease.
 func (w *world) judgeLoss(c *claim, why error) {
-	lost := w.now()
+	lost, dropped := w.now(), false
+	w.locked(func() { dropped = lost < w.dropped })
 	w.trace("%s loses %s: %v", c.who, c.Key, why)
 	w.later(func() {
 		outage := w.longestOutage(lost.Add(-c.lease-settleTime), lost)
+		if dropped { // an idle connection that was dropped strikes when it is next used
+			outage = max(outage, 0)
+		}
 		if !c.freed && (outage < 0 || outage <= c.lease*2/3-returnTime) {
 			w.wrong("at %v, %s lost %s with a lease of %v to an outage of %v: %v", time.Duration(lost), c.who, c.Key, c.lease, outage, why)
 		}
