@@ -117,7 +117,7 @@ func TestClient_4_MovedSteersToTheLeader(t *testing.T) {
 					time.Sleep(2 * sec)
 				}
 				slow = true
-				return dial(ctx, network, addr)
+				return dial(context.WithoutCancel(ctx), network, addr)
 			}
 		}, func(r *rig) {
 			r.srv.Script(scripted.After(sec, scripted.Moved("b:1")), scripted.Silent())
@@ -379,6 +379,38 @@ func TestClient_4_ALeaderThatIsGoneIsLeft(t *testing.T) {
 			r.at(3 * sec)
 			r.must("free")
 			wantAt(t, r.since(), 3*sec)
+		})
+	}
+}
+
+// The client is opening a second session when the leader changes. Neither that dial nor the backoff after
+// the refusals of a full server may delay the way to the new leader.
+func TestASecondSessionDoesNotDelayAFailover(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		first := true
+		bubble(t, func(cfg *client.Config) {
+			cfg.Addrs, cfg.Sessions = []string{"a:1", "b:1"}, 2
+			dial := cfg.DialContext
+			cfg.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				switch {
+				case addr != "a:1" || first:
+					first = false
+					return dial(ctx, network, addr)
+				case full:
+					conn, server := net.Pipe()
+					return conn, server.Close()
+				}
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+		}, func(r *rig) {
+			moves := map[bool]time.Duration{false: sec / 2, true: 4 * sec}[full]
+			r.srv.Script(scripted.After(moves, scripted.Moved("b:1")), scripted.Silent())
+			for _, call := range []<-chan result{r.call(r.ctx, "k"), r.call(r.ctx, "l")} {
+				if res := <-call; res.err != nil || res.at > moves+sec/10 {
+					t.Errorf("full %v: after %v: %v", full, res.at, res.err)
+				}
+			}
 		})
 	}
 }

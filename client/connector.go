@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -21,56 +22,43 @@ func (c *Client) connect() {
 			c.route.resetBackoff()
 			c.mu.Unlock()
 		}
-		for kicked := true; ; kicked = false {
-			addr, turn, delay, wanted := c.plan(kicked)
-			if !wanted {
-				break
-			}
-			if !c.pause(delay) {
-				return
-			}
-			if delay > 0 && !c.still(addr) {
-				continue // steered elsewhere meanwhile
-			}
-			s, err := c.open(c.ctx, addr)
-			if err != nil {
-				c.missed(addr, turn, err)
-				c.maybeFallBack(addr, err)
-			} else {
-				s.turn = turn
-				c.adopt(s)
-			}
+		for kicked := true; c.connectOnce(kicked); kicked = false {
 		}
 	}
 }
 
-// plan says where to connect next and how long to wait before. When the connector
-// was kicked, a session is wanted; after that the connector judges by itself, and
-// when no more are wanted it is done until it is kicked again.
-func (c *Client) plan(kicked bool) (addr string, turn int, delay time.Duration, wanted bool) {
+// connectOnce pauses and opens a session, unless the target changes meanwhile. It is false if none is wanted.
+// When the connector was kicked, one is; after that the connector judges by itself.
+func (c *Client) connectOnce(kicked bool) bool {
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.dialing = kicked && c.mayDialLocked() || c.wantDialLocked()
-	return c.route.target, c.route.turn, c.route.delay(), c.dialing
+	c.dialing, c.route.abandon = kicked && c.mayDialLocked() || c.wantDialLocked(), cancel
+	addr, turn, delay, wanted := c.route.target, c.route.turn, c.route.delay(), c.dialing
+	c.mu.Unlock()
+	if wanted && pause(ctx, delay) {
+		if s, err := c.open(ctx, addr); err == nil {
+			s.turn = turn
+			c.adopt(s)
+		} else if ctx.Err() == nil {
+			c.missed(addr, turn, err)
+			c.maybeFallBack(addr, err)
+		}
+	}
+	return wanted && c.ctx.Err() == nil
 }
 
-func (c *Client) still(addr string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.route.target == addr
-}
-
-// pause waits; it reports false when the client is closed.
-func (c *Client) pause(d time.Duration) bool {
+// pause waits; it reports false when ctx has ended.
+func pause(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
-		return c.ctx.Err() == nil
+		return ctx.Err() == nil
 	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return true
-	case <-c.ctx.Done():
+	case <-ctx.Done():
 		return false
 	}
 }
@@ -115,7 +103,7 @@ func (c *Client) missLocked(addr string, turn int, err error) {
 	gone := errors.As(err, new(dialError)) || errors.Is(err, errConnecting) || errors.Is(err, errNoGreeting)
 	open := slices.ContainsFunc(c.live, func(s *session) bool { return s.addr == addr })
 	if open && !gone && addr == c.route.target {
-		c.route.misses++
+		c.route.full++
 		return
 	}
 	c.route.miss(turn, err)
@@ -250,6 +238,10 @@ func (c *Client) dropLiveLocked(s *session) {
 			c.live[i] = c.live[last]
 			c.live[last] = nil
 			c.live = c.live[:last]
+			if last == 0 && c.route.full > 0 { // the server has room now
+				c.route.full = 0
+				c.route.abandon()
+			}
 			return
 		}
 	}

@@ -112,7 +112,7 @@ func (c *Client) steerFallbackLocked(s *session, leader string) {
 
 // watchTickets closes a fallback session when it is withdrawn, or the last of its tickets is over.
 func (s *session) watchTickets() {
-	for s.c.pause(fallbackPoll) && s.neededByTickets() {
+	for pause(s.c.ctx, fallbackPoll) && s.neededByTickets() {
 	}
 	s.c.withdraw(s, nil)
 	s.killIfIdle(errRetired)

@@ -19,12 +19,15 @@ type route struct {
 	turn     int      // counts misses and changes of target: what began in an earlier turn teaches nothing new
 	returned int      // the turn in which a silent session was last used again: older connections are not needed
 	misses   int      // connections in a row that came to nothing
+	full     int      // connections that the target has refused while it served another
 	refusals int      // of those, the last ones in a row that only other settings cure
 	steers   int      // M and L in a row
 	election int      // the round, from 1, in which it showed that the leader is missing; 0: it has not, since there was service
 	reason   error    // why the last connection came to nothing; what is under way when none has yet
 	failed   bool     // reason is a failure
 	refusal  error    // the last one since there was service; a server that is down must not hide it
+
+	abandon func() // ends the connector's pause or dial; nil before the first
 }
 
 func (r *route) init(addrs []string) { r.addrs, r.target = addrs, addrs[0] }
@@ -47,7 +50,7 @@ func (r *route) delay() time.Duration {
 }
 
 // round counts the rounds without service.
-func (r *route) round() int { return r.misses/len(r.addrs) + max(0, r.steers-freeSteers) }
+func (r *route) round() int { return (r.misses+r.full)/len(r.addrs) + max(0, r.steers-freeSteers) }
 
 // miss notes that a connection begun in that turn came to nothing and moves on
 // to the next address, unless another one of the same turn did so already.
@@ -56,7 +59,7 @@ func (r *route) miss(turn int, err error) {
 		return
 	}
 	r.turn++
-	r.misses++
+	r.misses, r.full = r.misses+1, 0
 	if r.election == 0 && (r.steers > 0 || isNoLeader(err)) {
 		r.election = 1 + r.round()
 	}
@@ -92,8 +95,11 @@ func (r *route) steer(from, to string) bool {
 
 func (r *route) point(addr string) {
 	if addr != r.target {
-		r.target = addr
+		r.target, r.full = addr, 0
 		r.turn++
+		if r.abandon != nil {
+			r.abandon()
+		}
 	}
 }
 
@@ -102,8 +108,9 @@ func (r *route) returnTo(addr string) {
 	if i := slices.Index(r.addrs, addr); i >= 0 {
 		r.place = i
 	}
+	r.point(addr)
 	r.turn++
-	r.target, r.returned = addr, r.turn
+	r.returned = r.turn
 	r.proved()
 }
 
@@ -115,7 +122,7 @@ func (r *route) proved() {
 	r.refusals, r.reason, r.failed, r.refusal = 0, nil, false, nil
 }
 
-func (r *route) resetBackoff() { r.misses, r.steers, r.election = 0, 0, 0 }
+func (r *route) resetBackoff() { r.misses, r.full, r.steers, r.election = 0, 0, 0, 0 }
 
 // isNoLeader reports whether a server said that no leader is known.
 func isNoLeader(err error) bool {

@@ -200,7 +200,7 @@ func (s *session) scout(addr string) {
 			s.mu.Unlock()
 			s.c.watch(0)
 		}
-		if leads || !suspect || !s.c.pause(scoutInterval) {
+		if leads || !suspect || !pause(s.c.ctx, scoutInterval) {
 			return
 		}
 	}
