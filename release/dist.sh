@@ -29,7 +29,7 @@ echo "tools"
 go -C release build -o "$work/tools/" github.com/goreleaser/nfpm/v2/cmd/nfpm github.com/google/go-licenses/v2 \
 	github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod ./image
 
-# The server is for Linux. On other systems the program has the other commands.
+# On other systems than Linux, the server is for development only.
 platforms="linux_amd64 linux_arm64 darwin_amd64 darwin_arm64 windows_amd64"
 for platform in $platforms; do
 	echo "ticketing for $platform"
