@@ -257,7 +257,7 @@ func (r *run) take(steps []plan.Step) {
 		}
 		if open := responses[i].OldConnections; open > 0 {
 			r.printf("warning of %s: open connections with an old or removed secret: %d. They work until they close; "+
-				"ticketing connections --old-secret lists them, and the dashboard closes them", step.On, open)
+				"ticketing connections --old-secret on a node lists them, and the dashboard closes them", step.On, open)
 		}
 		if problem := responses[i].Error + responses[i].Unloaded; problem != "" {
 			r.printf("%s: %s", step.On, problem)
@@ -310,7 +310,7 @@ func (r *run) preview() error {
 }
 
 func (r *run) conclude(outcomes []plan.Outcome) error {
-	var failed, exposed []string
+	var failed, exposed, connected []string
 	r.printf("")
 	for _, o := range outcomes {
 		r.printf("%s: %s", o.Name, o.Text)
@@ -320,9 +320,15 @@ func (r *run) conclude(outcomes []plan.Outcome) error {
 		if o.Exposed && !slices.Contains(exposed, o.Name) {
 			exposed = append(exposed, o.Name)
 		}
+		if o.OldConnections {
+			connected = append(connected, o.Name)
+		}
 	}
 	if exposed != nil {
-		r.printf("may still accept a removed secret: %s", strings.Join(exposed, ", "))
+		r.printf("not known to be up to date, so any secret that was removed may still work on: %s", strings.Join(exposed, ", "))
+	}
+	if connected != nil {
+		r.printf("open connections use an old secret, which is no longer first in its file or was removed, on: %s", strings.Join(connected, ", "))
 	}
 	if failed != nil {
 		return fmt.Errorf("not as wanted: %s. Remove the cause, and run this again", strings.Join(failed, ", "))

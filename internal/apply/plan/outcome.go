@@ -10,7 +10,9 @@ import (
 type Outcome struct {
 	Name, Text string
 	OK         bool
-	Exposed    bool // it may still accept a removed secret
+	Exposed    bool // it is not known to be up to date, so it may still accept a removed secret
+	// OldConnections is set if some that are open use an old secret. The server does not say whether that is still in its file.
+	OldConnections bool
 }
 
 // Outcomes describes the wanted nodes, and then the members that should not be there.
@@ -20,6 +22,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	for _, n := range w.Nodes {
 		state := s.state(n.Name)
 		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.isExposed(w.NoStart)}
+		o.OldConnections = state.Running && state.OldConnections > 0
 		if settled {
 			o.Text = state.mismatch()
 		}
@@ -50,7 +53,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 }
 
 func (s *State) isExposed(noStart bool) bool {
-	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets || s.OldConnections > 0)
+	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets)
 }
 
 // problem says why a node does not serve with the wanted files; empty: it does.

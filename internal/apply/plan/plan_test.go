@@ -233,8 +233,10 @@ func TestAFailedReloadLeavesANodeExposed(t *testing.T) {
 	w.outdate("n3")
 	w.node("n1").Unloaded, w.node("n2").OldConnections, w.node("n3").OldConnections = "failed", 1, 1
 	_, outcomes := Preview(w.Wanted, w.Actual)
-	if !outcomes[0].Exposed || !outcomes[1].Exposed || outcomes[2].Exposed {
-		t.Errorf("%+v", outcomes)
+	for i, o := range outcomes { // n2 is up to date, as in the middle of a rotation; n3 restarts
+		if o.Exposed != (i == 0) || o.OldConnections != (i == 1) {
+			t.Errorf("%+v", o)
+		}
 	}
 }
 

@@ -16,7 +16,7 @@ const (
 // The stages build on each other, and one job holds its lock through all of them.
 func TestManual(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5)
-	s.run(blocks(t, "cluster.md", "Three hosts with TLS")[0], allServe, "!may still accept")
+	s.run(blocks(t, "cluster.md", "Three hosts with TLS")[0], allServe, "!may still work")
 	s.each(first, "systemctl is-enabled ticketing")
 	s.run(`cp prod/secrets job.secret; systemd-run --unit=job --remain-after-exit --same-dir ticketing lock job --lease=90s --secret-file=job.secret` + client +
 		` -- sh -c 'echo $TICKETING_TOKEN >token; until [ -e finish ]; do sleep 1; done'`)
@@ -122,7 +122,7 @@ func (s *site) failRestart() {
 	// What only a node can know fails its check, and nothing of it is replaced.
 	s.run("echo HISTORY_LOG=/root/history >prod/n2.env; echo second >>prod/billing.secret")
 	s.hosts[2].run("chmod 700 /root")
-	s.fails(apply, "^n2: serves; unchanged, because its check failed: .*HISTORY_LOG", "^may still accept a removed secret: n2$")
+	s.fails(apply, "^n2: serves; unchanged, because its check failed: .*HISTORY_LOG", "^not known to be up to date, .* may still work on: n2$")
 	s.hosts[2].run("cat /etc/ticketing/billing.secret", "!second")
 	s.hosts[1].run("cat /etc/ticketing/billing.secret", "second")
 	s.run("rm prod/n2.env; "+apply, allServe)
@@ -133,7 +133,7 @@ func (s *site) loseNode() {
 	s.fails(apply, "^n2: unreachable: .*refused")
 	before := s.each([]int{1, 3}, invocation)
 	s.run("echo MAX_WAITERS=100 >>prod/common.env; sed -i /second/d prod/billing.secret; echo second >second")
-	s.fails(apply, `^n1: serves; needs a restart for MAX_WAITERS, but there is no quorum .*--allow-outage`, "^may still accept a removed secret: n2$")
+	s.fails(apply, `^n1: serves; needs a restart for MAX_WAITERS, but there is no quorum .*--allow-outage`, "^not known to be up to date, .* may still work on: n2$")
 	if s.each([]int{1, 3}, invocation) != before || s.accepts(1, "second") || s.accepts(3, "second") {
 		s.t.Fatal("a node has restarted, or has not reloaded")
 	}
