@@ -168,7 +168,7 @@ func (r *run) check() {
 	nodes := map[string][]string{}
 	r.onEach(func(node string, _ Agent) {
 		response := r.ask(node, Request{Check: r.Bundles[node]})
-		r.actual.Nodes[node].Rejected = response.Error
+		r.actual.Nodes[node].Reject(response.Error, r.Wanted.Alone)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, warning := range response.Warnings {

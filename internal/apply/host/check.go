@@ -58,7 +58,7 @@ func (h *Host) check() (warnings []string, err error) {
 	case now.process != nil && other == "" && !h.NoStart:
 		return nil, errors.New("a single server runs here: stop it first, and import its locks if it has any; see docs/operating/cluster.md")
 	case other != "" && !now.Running:
-		return nil, fmt.Errorf("node %s runs here: stop it, and move the contents of its data directory away", other)
+		return nil, fmt.Errorf("node %s runs here: only if it is to be given up, stop it, and move the contents of its data directory away", other)
 	case adminAddr(now.target) == "" && !h.NoStart:
 		return nil, errors.New("ADMIN_ADDR must have a fixed port, on loopback if you like: reloads and readiness are checked there")
 	}

@@ -65,6 +65,10 @@ func (h *Host) observe() (*observation, error) {
 		now.loaded = h.loadedBy(now)
 		now.Ready, now.Status = adminOf(now).status()
 		h.compare(now)
+	} else if now.process != nil {
+		now.OtherNode = now.process["CLUSTER_NODE_ID"]
+	} else if installed := installedSettings()["CLUSTER_NODE_ID"]; now.HasData && installed != h.wanted["CLUSTER_NODE_ID"] {
+		now.OtherNode = installed
 	}
 	return now, nil
 }

@@ -22,6 +22,9 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	for _, n := range w.Nodes {
 		state := s.state(n.Name)
 		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.isExposed(w.NoStart)}
+		if s.Alone && state.isMisplaced() { // the run says nothing of the node, which is elsewhere
+			o.Exposed = false
+		}
 		o.OldConnections = state.Running && state.OldConnections > 0
 		if settled {
 			o.Text = state.mismatch()
@@ -56,6 +59,10 @@ func (s *State) isExposed(noStart bool) bool {
 	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets)
 }
 
+func (s *State) isMisplaced() bool {
+	return s.Unreachable == "" && s.Rejected != "" && s.OtherNode != ""
+}
+
 // problem says why a node does not serve with the wanted files; empty: it does.
 func (s *situation) problem(n Node) string {
 	state := s.state(n.Name)
@@ -65,6 +72,8 @@ func (s *situation) problem(n Node) string {
 		now = "serves; "
 	case state.Running:
 		now = "not ready; "
+	case state.isMisplaced():
+		now = "not on this host; "
 	}
 	switch {
 	case state.Unreachable != "":
@@ -149,5 +158,16 @@ func (a Actual) Record(step Step, failure string) {
 		for _, other := range a.Nodes { // it may be what they have waited for
 			other.Overdue = false
 		}
+	}
+}
+
+// Reject notes the result of a node's check, after its report. failure is empty if it has passed.
+func (s *State) Reject(failure string, alone bool) {
+	switch s.Rejected = failure; {
+	case !s.isMisplaced():
+	case alone:
+		s.Rejected = "is this the wrong folder? This host needs that of " + s.OtherNode + ". Otherwise: " + failure
+	default:
+		s.Rejected = "is this the wrong address? It is the host of " + s.OtherNode + ". Otherwise: " + failure
 	}
 }

@@ -389,3 +389,20 @@ func TestAnyState(t *testing.T) {
 		}
 	})
 }
+
+func TestAnotherNodesHost(t *testing.T) {
+	for alone, want := range map[bool]string{true: "wrong folder? This host needs that of n2", false: "wrong address? It is the host of n2"} {
+		w := healthy(3)
+		if alone {
+			w.alone()
+		}
+		w.stop("n1")
+		w.node("n1").OtherNode = "n2"
+		w.node("n1").Reject("stop it", alone)
+		_, outcomes := Preview(w.Wanted, w.Actual)
+		advice, _, _ := strings.Cut(outcomes[0].Text, "stop it")
+		if o := outcomes[0]; o.OK || o.Exposed == alone || !strings.Contains(advice, want) || strings.Contains(o.Text, "stopped") {
+			t.Errorf("%+v", o)
+		}
+	}
+}

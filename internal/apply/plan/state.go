@@ -53,6 +53,9 @@ type Report struct {
 	HasData bool   `json:"has_data"` // a node that waits for its cluster has an id, and no data
 	Fresh   bool   `json:"fresh"`    // it had no data when it first got the folder of this member
 
+	// OtherNode names the node that the host runs instead, or whose settings it has beside data.
+	OtherNode string `json:"other_node,omitempty"`
+
 	Changed []string `json:"changed"` // files that differ from the folder's
 	Running bool     `json:"running"` // as the node of the folder
 	Ready   bool     `json:"ready"`

@@ -14,7 +14,7 @@ import (
 func TestOneNode(t *testing.T) {
 	s := newSite(t, 1)
 	s.run(prepare + " n1=10.0.0.1; " + apply)
-	for _, stage := range []func(*site){(*site).keepOldConnection, (*site).revokeDuringStart, (*site).failWithoutData} {
+	for _, stage := range []func(*site){(*site).keepOldConnection, (*site).installWrongFolder, (*site).revokeDuringStart, (*site).failWithoutData} {
 		stage(s)
 	}
 }
@@ -33,6 +33,15 @@ func (s *site) keepOldConnection() {
 	s.fails("ticketing lock x --secret-file=leaked"+onlyNode+" -- true", "secret")
 	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply+" --allow-outage", "!may still work|open connections use")
 	s.run("systemctl kill --signal=KILL job")
+}
+
+// The host of n1 is given the folder of n2, while n1 runs and while it is stopped.
+func (s *site) installWrongFolder() {
+	s.run("cp -a prod grown; ticketing cluster prepare --dir=grown n2=10.0.0.2; tar -C grown -c n2 | ssh root@10.0.0.1 tar -x")
+	for _, before := range []string{"", "systemctl stop ticketing; "} {
+		s.hosts[1].fails(before+"ticketing cluster install --dir=n2",
+			"^n2: not on this host; .*failed: is this the wrong folder. This host needs that of n1", "!stopped|may still work")
+	}
 }
 
 // The process has read the old secrets, and systemd does not call it active until the new ones are installed.
