@@ -37,6 +37,7 @@ func (p *preparation) writeFolders() error {
 	if len(p.record.Revisions) == 0 || len(p.Removed) > 0 || !maps.Equal(hashes, p.record.Files) {
 		p.record.Revisions = append(p.record.Revisions, rand.Text()[:12])
 	}
+	p.warnOfClientFiles(hashes)
 	if p.DryRun {
 		return nil
 	}
@@ -64,6 +65,20 @@ func (p *preparation) writeFolders() error {
 	}
 	p.record.Files = hashes
 	return p.save()
+}
+
+// warnOfClientFiles names those that change, since no command brings them to the clients.
+func (p *preparation) warnOfClientFiles(hashes map[string]string) {
+	var paths []string
+	for _, name := range slices.Sorted(maps.Keys(p.Client.files)) {
+		file := ClientFolder + "/" + name
+		if before, had := p.record.Files[file]; had && before != hashes[file] {
+			paths = append(paths, p.path(file))
+		}
+	}
+	if paths != nil {
+		p.Notes = append(p.Notes, "warning: files for clients change, and clients with the earlier addresses, secret or CA may be cut off: "+strings.Join(paths, ", "))
+	}
 }
 
 // findOutdated returns the files to write or remove, or an error that names the edited ones.
