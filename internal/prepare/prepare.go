@@ -175,7 +175,11 @@ func (p *preparation) collectFiles() error {
 			}
 		}
 		if err := p.Check(local, f.complete); err != nil {
-			return refuse("settings of %s (from %s and %s): %w", f.Name, p.path(CommonFile), p.path(f.Name+".env"), err)
+			sources := p.path(CommonFile)
+			if own := p.path(f.Name + ".env"); exists(own) {
+				sources += " and " + own
+			}
+			return refuse("settings of %s (from %s): %w", f.Name, sources, err)
 		}
 	}
 	return nil
