@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,7 @@ var ErrTooOld = errors.New("its ticketing package is too old for cluster apply")
 type remote struct {
 	cmd      *exec.Cmd
 	stderr   strings.Builder // may be read once exited is closed
+	printed  string          // the last line of output if no agent has answered; may be read once messages is closed
 	exited   chan struct{}
 	messages chan message // closed when the output ends
 	activity atomic.Value // string
@@ -73,14 +75,19 @@ func Dial(user, host string) (Agent, error) {
 
 func (r *remote) read(out io.Reader) {
 	defer close(r.messages)
+	answered := false
 	for lines := bufio.NewReader(out); ; {
 		line, err := lines.ReadString('\n')
+		if text := strings.TrimSpace(line); text != "" && !answered {
+			r.printed = text
+		}
 		if err != nil {
 			return
 		}
 		var m message
 		// A login script may print anything.
 		if at := strings.Index(line, `{"ticketing_apply":`); at >= 0 && json.Unmarshal([]byte(line[at:]), &m) == nil {
+			answered, r.printed = true, ""
 			r.messages <- m
 		}
 	}
@@ -114,12 +121,18 @@ func (r *remote) receive(within time.Duration) (message, error) {
 func (r *remote) whyExited() error {
 	const usageError = 2
 	lines := strings.FieldsFunc(r.stderr.String(), func(c rune) bool { return c == '\r' || c == '\n' })
+	lines = slices.DeleteFunc(lines, func(line string) bool { // the login goes on after these
+		return strings.HasPrefix(line, "Could not chdir to home directory") || strings.HasPrefix(line, "Warning: Permanently added")
+	})
 	last := strings.Join(lines[max(0, len(lines)-2):], " ")
 	switch {
 	case r.cmd.ProcessState.ExitCode() == usageError && strings.Contains(last, "ticketing: "):
 		return ErrTooOld
 	case last == "":
-		return fmt.Errorf("ssh: %v", r.cmd.ProcessState)
+		last = fmt.Sprintf("ssh: %v", r.cmd.ProcessState)
+	}
+	if r.printed != "" { // a shell such as nologin gives its reason there
+		last += "; the login printed: " + r.printed
 	}
 	return errors.New(last)
 }
