@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -138,6 +139,17 @@ func TestProductionIsRefused(t *testing.T) {
 	} {
 		if out := run(t, 2, append([]string{"serve", "--check"}, flags...)...); !strings.Contains(out, "for development only") {
 			t.Errorf("%v: %s", flags, out)
+		}
+	}
+}
+
+func TestCommandsOfANodeNeedLinux(t *testing.T) {
+	if runtime.GOOS == "linux" {
+		t.Skip("the build tag portable keeps these commands")
+	}
+	for _, args := range [][]string{{"install", "--dir=n1"}, {"import"}, {"recover", "--help"}} {
+		if out := run(t, 2, append([]string{"cluster"}, args...)...); !strings.Contains(out, "cluster "+args[0]+" needs Linux") {
+			t.Errorf("%v: %s", args, out)
 		}
 	}
 }
