@@ -10,7 +10,7 @@ import (
 // A request that must wait for another loop, or for the log of a cluster, takes a place in the budget
 // of acquires or of releases (§7). Without a place its session waits in the line of a share: the request
 // and all input behind it stay unserved until its turn (§4.3). Sessions without a team have one
-// share, the whole release lane, and their acquires are refused rather than wait.
+// share, the whole release lane. They wait only while it is full, and their acquires are refused instead.
 //
 // With ACCESS_FILE, the budgets of acquires and releases in flight are divided among teams. A team
 // takes a place while it has fewer than are left below the budget's ceiling. So one team gets half,
@@ -27,7 +27,7 @@ type team struct {
 // share is a team's part of one budget, or the release lane.
 type share struct {
 	place   place
-	turn    int          // how many places a session takes in its turn
+	pass    int          // how many sessions a loop resumes in one pass
 	used    atomic.Int32 // the lane does not count: so it always reaches the reserve, which is the whole budget
 	waiting atomic.Int32 // sessions, on all loops
 	lines   []shareLine  // by loop; only that loop touches its own
@@ -49,13 +49,13 @@ type shareTurns struct {
 func newTeam(loops int) *team {
 	t := &team{}
 	for p := acquirePlace; p < places; p++ {
-		t.shares[p] = share{place: p, turn: turnPlaces, lines: make([]shareLine, loops)}
+		t.shares[p] = share{place: p, pass: passSessions, lines: make([]shareLine, loops)}
 	}
 	return t
 }
 
 func newLane(loops int) *share {
-	return &share{place: releasePlace, turn: maxDue, lines: make([]shareLine, loops)}
+	return &share{place: releasePlace, pass: shareLevels[releasePlace].reserve, lines: make([]shareLine, loops)}
 }
 
 func (l *loop) joinTeam(s *session, t *team) { s.team, l.slots[s.id.Slot].team = t, t }
@@ -82,7 +82,7 @@ func (l *loop) takeShare(s *session, m *message, p place) bool {
 		sh = &s.team.shares[p]
 	}
 	inTurn := turns.now == sh && turns.left > 0
-	taken := inTurn || sh.waiting.Load() == 0
+	taken := s.team == nil || inTurn || sh.waiting.Load() == 0
 	if level := sh.level(); p == acquirePlace {
 		taken = taken && l.srv.budgets.Acquires.TakeBelow(l.now, level)
 	} else {
@@ -156,13 +156,13 @@ func (l *loop) returnShare(asker shard.Session, p place) {
 	}
 }
 
-// serveShares gives each share that is waited for one turn. A pass hands out few places, so that
+// serveShares gives each share that is waited for one turn. A pass hands out few of a team's places, so that
 // other loops get theirs too.
 func (l *loop) serveShares() {
 	turns := &l.shareTurns
 	waiting := turns.due.Len()
 	for range waiting {
-		if sh := turns.due.Pop(); l.serveShare(sh, max(1, passSessions/waiting)) {
+		if sh := turns.due.Pop(); l.serveShare(sh, max(1, sh.pass/waiting)) {
 			turns.served = append(turns.served, sh)
 		} else {
 			l.relist(sh)
@@ -199,7 +199,7 @@ func (l *loop) serveShare(sh *share, most int) bool {
 
 // giveTurn settles s ahead of the others, because the room that is left decides who is next.
 func (l *loop) giveTurn(s *session, sh *share) {
-	l.shareTurns.now, l.shareTurns.left, l.current = sh, sh.turn, s
+	l.shareTurns.now, l.shareTurns.left, l.current = sh, turnPlaces, s
 	l.endPause(s)
 	l.settle(s)
 	l.shareTurns.now, l.current = nil, nil

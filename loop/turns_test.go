@@ -1,0 +1,49 @@
+package loop
+
+import (
+	"testing"
+
+	"ticketing.example/codec"
+)
+
+// fillLane takes all places, and has n new clients of a leader with one loop wait for one.
+func fillLane(t *testing.T, srv *Server, n int) (waiting []*peer) {
+	t.Helper()
+	for srv.budgets.Releases.TryTake() {
+	}
+	l := srv.loops[0]
+	for i := range n {
+		p := dial(t, srv)
+		p.release(1, "k")
+		eventually(t, "it waits", func() bool { return ask(l, func() bool { return len(inLane(l)) == i+1 }) })
+		waiting = append(waiting, p)
+	}
+	return waiting
+}
+
+// §4.3: a release waits only while the lane is full. A pass of a busy poller takes milliseconds, so
+// a few sessions in each would leave releases far behind acquires.
+func TestOnePassFillsTheLane(t *testing.T) {
+	srv, log := startLeader(t, 1, nil)
+	l, waiting := srv.loops[0], fillLane(t, srv, 3*passSessions)
+	if left := ask(l, func() int {
+		srv.budgets.Releases.Give(len(waiting) - 1)
+		l.serveShares()
+		return len(inLane(l))
+	}); left != 1 {
+		t.Errorf("%d sessions wait, and one place was missing", left)
+	}
+	log.confirmAll()
+	for _, p := range waiting {
+		p.want(codec.OpNotHeld)
+	}
+}
+
+// Else busy threads would keep each other's releases in line for ever, once the lane has been full.
+func TestLaneWithRoomIgnoresOtherLoops(t *testing.T) {
+	here, there := twoLoops(t)
+	there.awaitTurn(&session{}, here.srv.lane)
+	if !here.takeShare(&session{}, &message{}, releasePlace) {
+		t.Error("a release waits although the lane has room")
+	}
+}
