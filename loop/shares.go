@@ -186,12 +186,13 @@ func (l *loop) relist(sh *share) {
 // serveShare resumes up to a number of sessions, and reports whether there was room for any.
 func (l *loop) serveShare(sh *share, most int) bool {
 	line, resumed := &sh.lines[l.idx].sessions, 0
-	for resumed < most && line.Len() > 0 && ((*line.At(0)).state != open || l.hasRoom(sh)) {
+	for resumed < most && line.Len() > 0 && ((*line.At(0)).state != open || l.hasRoom(sh)) && !l.thread.Load().broken {
 		s := line.Pop()
 		sh.waiting.Add(-1)
 		if s.state == open {
 			resumed++
 			l.giveTurn(s, sh)
+			l.shareTurns.now, l.current = nil, nil
 		}
 	}
 	return resumed > 0
@@ -199,8 +200,8 @@ func (l *loop) serveShare(sh *share, most int) bool {
 
 // giveTurn settles s ahead of the others, because the room that is left decides who is next.
 func (l *loop) giveTurn(s *session, sh *share) {
+	defer l.survive() // here, or sh would never be listed again
 	l.shareTurns.now, l.shareTurns.left, l.current = sh, turnPlaces, s
 	l.endPause(s)
 	l.settle(s)
-	l.shareTurns.now, l.current = nil, nil
 }

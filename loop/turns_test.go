@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"log/slog"
 	"testing"
 
 	"ticketing.example/codec"
@@ -46,4 +47,17 @@ func TestLaneWithRoomIgnoresOtherLoops(t *testing.T) {
 	if !here.takeShare(&session{}, &message{}, releasePlace) {
 		t.Error("a release waits although the lane has room")
 	}
+}
+
+func TestPanicInATurnEndsOneSession(t *testing.T) {
+	srv, log := startLeader(t, 1, func(c *Config) { c.Logger = slog.New(slog.DiscardHandler) })
+	l, waiting := srv.loops[0], fillLane(t, srv, 2)
+	ask(l, func() bool { inLane(l)[0].tls = &encryption{}; return true }) // it cannot decrypt
+	log.confirmAll()
+	srv.freeReleasePlaces(1)
+	waiting[0].wantEnd()
+	if now := ask(l, func() *share { return l.shareTurns.now }); now != nil {
+		t.Fatal("the turn goes on")
+	}
+	waiting[1].want(codec.OpNotHeld)
 }
