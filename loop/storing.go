@@ -171,8 +171,8 @@ func (l *loop) handleWritten(upTo uint64, failed bool) {
 		}
 	}
 	l.answerWaiters()
-	for i := range l.slots {
-		if s := l.slots[i].session; s != nil && s.pause == untilWritten && s.state == open {
+	for _, sl := range slices.Backward(l.slots) { // the last that is touched is settled first
+		if s := sl.session; s != nil && s.pause == untilWritten && s.state == open {
 			l.endPause(s)
 		}
 	}

@@ -137,6 +137,7 @@ func (r *replacement) finish(inherited bool) {
 		if s.team.clients.giveSurplus(); s.client != "" {
 			l.register(s)
 		}
+		l.clearDeadline(s) // surplusTime
 		l.endPause(s)
 	default:
 		l.refuseSurplus(s)

@@ -61,3 +61,33 @@ func TestPanicInATurnEndsOneSession(t *testing.T) {
 	}
 	waiting[1].want(codec.OpNotHeld)
 }
+
+func TestSessionsThatWaitedForTheDiskGoOnOldestFirst(t *testing.T) {
+	srv := startServer(t, func(c *Config) { c.Loops, c.State = 1, openState(t, stateDir(t)) })
+	l, first, second := srv.loops[0], dial(t, srv), dial(t, srv)
+	ask(l, func() bool {
+		for _, sl := range l.slots {
+			_, _ = sl.session.rest.Write(codec.AppendAcquire(nil, 1, 0, 30, "k"))
+			sl.session.state, sl.session.pause = open, untilWritten
+		}
+		srv.keeper.longest.Store(30)
+		l.handleWritten(0, false)
+		return true
+	})
+	first.want(codec.OpGranted)
+	second.want(codec.OpTimeout)
+}
+
+// In a busy turn, settle leaves a session for a later one.
+func TestAdmittedHeirOutlivesItsTimeForHellos(t *testing.T) {
+	l, _ := twoLoops(t)
+	heir := &session{state: open, surplus: true, pause: untilReplaced, team: newTeam(2), identity: &identity{}}
+	l.slots[0].session = heir
+	l.srv.log = slog.New(slog.DiscardHandler)
+	l.setDeadline(heir, l.now.Add(surplusTime))
+	(&replacement{loop: l, session: heir}).finish(true)
+	l.now = l.now.Add(2 * surplusTime)
+	if l.expire(); heir.state != open {
+		t.Errorf("it ends as %v", heir.end)
+	}
+}
