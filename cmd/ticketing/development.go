@@ -14,6 +14,11 @@ func (c *serveCmd) refuseProduction(ctx context.Context) error {
 	if !socket.Portable {
 		return nil
 	}
+	return c.limitToDevelopment(ctx)
+}
+
+// limitToDevelopment also replaces each host name by the address that it has checked.
+func (c *serveCmd) limitToDevelopment(ctx context.Context) error {
 	where := map[string]string{"darwin": "on macOS", "windows": "on Windows", "linux": "with the build tag portable"}[runtime.GOOS]
 	if where == "" {
 		where = "on " + runtime.GOOS
@@ -27,14 +32,22 @@ func (c *serveCmd) refuseProduction(ctx context.Context) error {
 	}
 	for _, port := range []struct {
 		name  string
-		given setting.HostPort
+		given *setting.HostPort
 	}{
-		{"LISTEN_ADDR (--listen-addr)", c.ListenAddr}, {"ADMIN_ADDR (--admin-addr)", c.AdminAddr},
-		{"HTTP_ADDR (--http-addr)", c.HTTPAddr}, {"V3_ADDR (--v3-addr)", c.V3Addr},
+		{"LISTEN_ADDR (--listen-addr)", &c.ListenAddr}, {"ADMIN_ADDR (--admin-addr)", &c.AdminAddr},
+		{"HTTP_ADDR (--http-addr)", &c.HTTPAddr}, {"V3_ADDR (--v3-addr)", &c.V3Addr},
 	} {
-		if addr, err := node.Resolve(ctx, port.name, string(port.given)); err == nil && !addr.Loopback { // config reports an error
+		if *port.given == "" {
+			continue
+		}
+		addr, err := node.Resolve(ctx, port.name, string(*port.given))
+		if err != nil {
+			return err
+		}
+		if !addr.Loopback {
 			return addr.Refuse(problem)
 		}
+		*port.given = setting.HostPort(addr.Bind)
 	}
 	return nil
 }
