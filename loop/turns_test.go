@@ -91,3 +91,26 @@ func TestAdmittedHeirOutlivesItsTimeForHellos(t *testing.T) {
 		t.Errorf("it ends as %v", heir.end)
 	}
 }
+
+func TestWaitForAPlaceHoldsNoReplyBack(t *testing.T) {
+	l, _ := twoLoops(t)
+	s := &session{state: open, asked: 1}
+	before := l.holdsOutput(s)
+	if l.awaitTurn(s, l.srv.lane); !before || l.holdsOutput(s) {
+		t.Errorf("output is held before the wait: %v, and in it: %v", before, l.holdsOutput(s))
+	}
+}
+
+func TestTurnEndsWhileOthersWait(t *testing.T) {
+	l, _ := twoLoops(t)
+	s, taken := &session{team: newTeam(2)}, 0
+	sh := &s.team.shares[releasePlace]
+	l.awaitTurn(&session{}, sh)
+	l.shareTurns.now, l.shareTurns.left = sh, turnPlaces
+	for l.takeShare(s, &message{}, releasePlace) {
+		taken++
+	}
+	if taken != turnPlaces {
+		t.Errorf("%d places in one turn", taken)
+	}
+}
