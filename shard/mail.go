@@ -127,7 +127,9 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 	case p.entry != 0:
 		e := s.entries.At(p.entry)
 		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the set was refused
-			s.giveHolds(e, 1)
+			if s.quotas != nil {
+				s.giveHolds(e, 1)
+			}
 			e.flags |= unclaimed
 			s.maybeForget(p.entry, e)
 		}

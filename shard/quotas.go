@@ -104,8 +104,9 @@ func (s *Shard) giveKeys(e *entry, n int) {
 	}
 }
 
+// giveHolds needs quotas.
 func (s *Shard) giveHolds(e *entry, n int) {
-	if q := s.quotaOf(e); q != nil {
+	if q := s.findQuota(s.keys.keyOf(e)); q != nil {
 		if q.Holds.Add(-n); len(s.starved) != 0 && s.starvedOf(q) >= 0 {
 			s.retryAt = atOnceInstant
 		}
