@@ -156,7 +156,7 @@ func TestLeaderIsKilledOrFrozenWhileJobsWait(t *testing.T) {
 		allWait()
 		leader.Start()
 		leader = cluster.Settled()
-		leader.Signal(syscall.SIGSTOP)
+		servertest.Pause(t, leader.Pid())
 		defer leader.Signal(syscall.SIGCONT)
 		allWait()
 		for _, job := range jobs {
