@@ -73,7 +73,7 @@ func measurePairs(o *options, out *figures) error {
 func measureCrowd(o *options, out *figures) error {
 	ours := ticketing(usualLoops(), roomy...)
 	ours.title = "Ticketing"
-	subjects := o.installed(ours, redisSetDel) // each needs 8,192 open files here
+	subjects := o.installed(ours, redisSetDel)                                     // each needs 8,192 open files here
 	all, err := race(o.longer(5), shape{o.size(8192, 512), 1}.work(), subjects...) // one request on each connection takes some 50 ms
 	if err != nil {
 		return err
