@@ -75,7 +75,8 @@ func (c *Client) adoptFallback(s *session) *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s == nil || c.phase == phaseClosed || len(c.live) > 0 {
-		if c.fallback.active = false; s != nil {
+		c.fallback.active = false
+		if s != nil {
 			s.raw.Close()
 		}
 		return nil

@@ -52,7 +52,7 @@ func (l *links) candidates(v *view) (all []*hello) {
 	return all
 }
 
-// maybeHandOver gives the lead away if another node's disk stalls clearly less, or has been clearly faster
+// maybeHandOver transfers leadership if another node's disk stalls clearly less, or has been clearly faster
 // for a while: every grant waits for the leader's disk. The median follows slowly if each write
 // takes long, so a lag of maxDiskLag is enough too.
 func (l *links) maybeHandOver() {

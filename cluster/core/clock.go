@@ -15,7 +15,7 @@ import (
 type clock struct {
 	reading time.Duration // of the cluster's clock at now
 	now     time.Duration // of this process's clock, at the last pass
-	resumes time.Duration // of this process's clock: the reading stands still until then (early.go)
+	resumes time.Duration // of this process's clock: the reading is paused until then (early.go)
 	entry   uint64        // the tick at which this node proposed its last entry
 }
 
@@ -38,7 +38,7 @@ func (c *Core) advance(now time.Duration) {
 	k.reading = min(k.reading, c.turns.clockLimit)
 }
 
-// Clock returns what the cluster's clock read at the last pass, less the time for which it is yet to stand still.
+// Clock returns what the cluster's clock read at the last pass, less the time for which it is yet to be paused.
 func (c *Core) Clock() time.Duration { return c.clock.reading - max(0, c.clock.resumes-c.clock.now) }
 
 // timeIsDue reports whether the others must be told the time: keys are held, and

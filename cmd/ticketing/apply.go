@@ -46,7 +46,8 @@ func (c *clusterApplyCmd) Run(p *process) error {
 	}
 	request := prepare.Request{Dir: c.Dir.Value, Valid: reissuedValid, DryRun: c.DryRun}
 	err := c.apply(p, request)
-	if request.NewFounders = errors.Is(err, apply.ErrNewFounders); request.NewFounders {
+	request.NewFounders = errors.Is(err, apply.ErrNewFounders)
+	if request.NewFounders {
 		fmt.Fprintln(p.stdout, err)
 		return c.apply(p, request)
 	}

@@ -96,7 +96,7 @@ func (s *Secrets) ReadableByAll() bool {
 // IsLikelyComment reports whether the only line of a secret file starts with "# ". That line is the
 // secret, although it is probably what was left when the secret below it was deleted.
 func IsLikelyComment(path string) bool {
-	text, _ := ReadText(path, MaxSecretFile) // whoever loads the file reports the error
+	text, _ := ReadText(path, MaxSecretFile) // the code that loads the file reports the error
 	lines := slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool { return strings.Trim(line, " \t\r") == "" })
 	return len(lines) == 1 && strings.HasPrefix(strings.TrimLeft(lines[0], " \t"), "# ")
 }

@@ -61,7 +61,8 @@ func (h *Host) observe() (*observation, error) {
 	now.Disk, now.HasData = readData(h.wanted["CLUSTER_DATA_DIR"])
 	now.Bootstrapped = h.record.Bootstrapped
 	now.Fresh = h.record.EmptyAs != 0 && h.record.EmptyAs == h.bundle.Manifest.Added
-	if now.Running = now.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]; now.Running {
+	now.Running = now.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
+	if now.Running {
 		now.loaded = h.loadedBy(now)
 		now.Ready, now.Status = adminOf(now).status()
 		h.compare(now)
@@ -191,7 +192,8 @@ func readData(dir string) (id string, hasData bool) {
 	snapshots, _ := fileutil.ReadDir(filepath.Join(dir, "snap"), fileutil.WithExt(".snap")) // the check reports damage
 	logs, _ := fileutil.ReadDir(filepath.Join(dir, "wal"), fileutil.WithExt(".wal"))
 	for _, name := range logs { // a running node may delete one, or begin another
-		if id = readID(filepath.Join(dir, "wal", name)); id != "" {
+		id = readID(filepath.Join(dir, "wal", name))
+		if id != "" {
 			break
 		}
 	}

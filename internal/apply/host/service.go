@@ -34,7 +34,8 @@ func (h *Host) reload(now *observation) (unloaded string, err error) {
 	}
 	h.activity.Store("waiting for the reload")
 	if err := adminOf(now).post("/reload", api.Reload{PID: now.unit.pid()}); err != nil {
-		if unloaded = err.Error(); !strings.HasPrefix(unloaded, api.ReloadFailed) {
+		unloaded = err.Error()
+		if !strings.HasPrefix(unloaded, api.ReloadFailed) {
 			unloaded = "the reload is not confirmed: " + unloaded
 			_, _ = query("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // the better of two bad outcomes
 		}

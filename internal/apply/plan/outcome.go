@@ -29,7 +29,8 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 		if settled {
 			o.Text = state.mismatch()
 		}
-		if o.OK = o.Text == ""; o.OK {
+		o.OK = o.Text == ""
+		if o.OK {
 			o.Text = s.describe(state)
 		}
 		all = append(all, o)

@@ -68,7 +68,8 @@ func (s *situation) predict(steps []Step) {
 			m.ID, state.Disk = "new", "new"
 		}
 		isMember := m != nil && m.ID == state.Disk
-		if state.Ready = isMember && (state.Ready || state.Started || state.Restarted || slices.ContainsFunc(steps, isStart)); isMember {
+		state.Ready = isMember && (state.Ready || state.Started || state.Restarted || slices.ContainsFunc(steps, isStart))
+		if isMember {
 			m.Voter, state.HasData, state.Status = m.Voter || state.Ready, true, &view
 		}
 	}
