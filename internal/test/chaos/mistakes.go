@@ -14,8 +14,8 @@ var mistakes = []mistake{
 	{
 		Name: "a new leader takes the leases that it finds to have ended",
 		Edits: []edit{{"shard/restart.go",
-			"now.Add(-r.Elapsed)",
-			"now.Add(-r.Lease)"}},
+			"s.setDeadline(i, e, now.Add(r.Lease-r.Elapsed))",
+			"s.setDeadline(i, e, now)"}},
 		Only: []string{"kill", "transfer", "restart", "pause"},
 	},
 	{
@@ -48,8 +48,8 @@ var mistakes = []mistake{
 	{
 		Name: "the clock of the cluster runs ahead",
 		Edits: []edit{{"cluster/core/clock.go",
-			"k.reading += passed",
-			"k.reading += 3 * passed"}},
+			"k.reading += max(",
+			"k.reading += 3 * max("}},
 		Only: []string{"transfer", "kill"},
 	},
 	{

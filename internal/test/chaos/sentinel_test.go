@@ -104,11 +104,11 @@ func TestVerdict(t *testing.T) {
 		kills, transfers, usuals []time.Duration
 		ok                       bool
 	}{
-		{few(700, 3000, 400), few(50, 10, 400), few(5, 5, 5), true},
-		{few(701, 701, 400), few(10, 10, 10), few(5, 5, 5), false},
-		{few(700, 700, 3001), few(10, 10, 10), few(5, 5, 5), false},
-		{few(700, 700, 700), few(51, 51, 10), few(20, 20, 20), false},
-		{few(700, 700, 700), few(51, 51, 10), few(21, 21, 20), true}, // not judged
+		{few(200, 3000, 100), few(50, 10, 400), few(5, 5, 5), true},
+		{few(201, 201, 100), few(10, 10, 10), few(5, 5, 5), false},
+		{few(200, 200, 3001), few(10, 10, 10), few(5, 5, 5), false},
+		{few(200, 200, 200), few(51, 51, 10), few(20, 20, 20), false},
+		{few(200, 200, 200), few(51, 51, 10), few(21, 21, 20), true}, // not judged
 	} {
 		if err := verdict(io.Discard, c.kills, c.transfers, c.usuals); (err == nil) != c.ok {
 			t.Errorf("%v, %v, %v: %v", c.kills, c.transfers, c.usuals, err)
