@@ -3,29 +3,26 @@ package need
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
+	"strings"
 	"testing"
 )
 
-func TestMissingTool(t *testing.T) {
+func TestLevelsAndMissingTools(t *testing.T) {
 	if tool := os.Getenv("TEST_TOOL"); tool != "" {
 		Tool(t, tool)
 		return
 	}
-	for _, c := range []struct {
-		tool, ci, listed string
-		fails            bool
-	}{
-		{tool: "sh", ci: "true"},
-		{tool: "no-such-tool", ci: "true", fails: true},
-		{tool: "no-such-tool", listed: "TestMissingTool: no-such-tool is not installed\n"},
+	for _, c := range []struct{ tool, env, want string }{
+		{"sh", "", Deferred},
+		{"no-such-tool", "TEST_STRICT=1", Deferred},
+		{"sh", "TEST_ALL=1 TEST_STRICT=1", "--- PASS"},
+		{"no-such-tool", "TEST_ALL=1 TEST_STRICT=1", "--- FAIL"},
+		{"no-such-tool", "TEST_ALL=1 CI=true", Lacking + "no-such-tool is not installed\n--- SKIP"},
 	} {
-		list := filepath.Join(t.TempDir(), "skipped")
-		cmd := exec.Command(os.Args[0], "-test.run=^TestMissingTool$")
-		cmd.Env = append(os.Environ(), "TEST_TOOL="+c.tool, "CI="+c.ci, "TEST_SKIPPED="+list)
-		out, err := cmd.CombinedOutput()
-		if listed, _ := os.ReadFile(list); (err != nil) != c.fails || string(listed) != c.listed {
-			t.Errorf("%+v: listed %q, %v\n%s", c, listed, err, out)
+		cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(strings.Fields(c.env), "TEST_TOOL="+c.tool, "PATH="+os.Getenv("PATH"))
+		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), c.want) {
+			t.Errorf("%+v:\n%s", c, out)
 		}
 	}
 }
