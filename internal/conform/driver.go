@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// request is one line to the driver. docs/reference/driver.md lists what it may ask for.
+// request is one line to the driver. docs/guide/write-a-client.md lists what it may ask for.
 type request struct {
 	ID int    `json:"id"`
 	Do string `json:"do"`

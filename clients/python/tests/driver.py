@@ -1,4 +1,4 @@
-"""Makes the calls of the conformance kit (docs/reference/driver.md), with asyncio or with threads::
+"""Makes the calls of the conformance kit (docs/guide/write-a-client.md), with asyncio or with threads::
 
 ticketing conform -- python tests/driver.py asyncio
 ticketing conform -- python tests/driver.py threads

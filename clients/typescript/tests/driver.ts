@@ -1,5 +1,5 @@
 /**
- * Makes the calls of the conformance kit (docs/reference/driver.md):
+ * Makes the calls of the conformance kit (docs/guide/write-a-client.md):
  *
  *     ticketing conform -- node build/tests/driver.js
  */

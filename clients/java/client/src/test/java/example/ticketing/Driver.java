@@ -19,7 +19,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** The driver for ticketing conform; see docs/reference/driver.md. */
+/** The driver for ticketing conform; see docs/guide/write-a-client.md. */
 public final class Driver {
   private static final List<String> DIFFERENCES =
       List.of("no_lock_form", "first_end_counts", "release_reports_loss", "interrupt_ends_lead");
