@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -42,7 +43,7 @@ func (kind callKind) answeredBy(op codec.Op) bool {
 
 // outlastsClose reports whether k is still accepted while Close waits.
 func (k *call) outlastsClose() bool {
-	if t := ticketOf(k); t != nil {
+	if t := cmp.Or(k.ticket, k.extends); t != nil {
 		j := t.job.Load()
 		return j != nil && j.awaited.Load()
 	}

@@ -63,8 +63,8 @@ type Client struct {
 	waking     int                   // writers that were woken and have not taken calls yet
 	dialing    bool                  // the connector is at work
 	route      route
-	fallback   fallback
-	generation uint32 // of the last session
+	dialer     *dialer // unused with Config.DialContext
+	generation uint32  // of the last session
 	unfenced   []*unfenced
 	stop       context.CancelFunc // ends the connector and the keeper
 	ctx        context.Context    // done once Close has let the releases go
@@ -113,8 +113,9 @@ func New(cfg Config) (*Client, error) {
 	if err := c.secrets.init(cfg); err != nil {
 		return nil, err
 	}
+	c.dialer = newDialer(c)
 	if cfg.DialContext == nil {
-		c.cfg.DialContext = newDialer(c).dial
+		c.cfg.DialContext = c.dialer.dial
 	}
 	c.name = cmp.Or(cfg.Name, defaultName(cfg.Program))
 	rand.Read(c.id[:])
@@ -129,6 +130,7 @@ func New(cfg Config) (*Client, error) {
 	c.turns.last = make(map[holdID]*turn)
 	c.next.Store(int64(never))
 	c.route.init(cfg.Addrs)
+	c.route.onMiss = c.dialer.handleMissLocked
 	c.wg.Go(c.keep)
 	c.wg.Go(c.connect)
 	return c, nil
@@ -230,9 +232,6 @@ func (c *Client) pickLocked() *session {
 			best = s
 		}
 	}
-	if s := c.fallback.session; s != nil && s.idle { // there is no other
-		best = s
-	}
 	if best != nil {
 		best.idle, best.woken = false, true
 		c.waking++
@@ -292,11 +291,7 @@ func (c *Client) take(s *session, batch []*call) []*call {
 	defer c.mu.Unlock()
 	c.awakeLocked(s)
 	if !s.retired.Load() && !c.awaitsHelloLocked(s) && !s.onlyFences {
-		if s.isFallback {
-			batch = c.takeForFallbackLocked(batch)
-		} else {
-			batch = c.queue.take(batch, batchFrames)
-		}
+		batch = c.queue.take(batch, batchFrames)
 		s.load.Add(int32(len(batch))) // until encode counts them: in between they are unanswered, too
 	}
 	s.idle = len(batch) == 0 && !s.onlyFences

@@ -42,7 +42,6 @@ func (c *Client) connectOnce(kicked bool) bool {
 			c.adopt(s)
 		} else if ctx.Err() == nil {
 			c.missed(addr, turn, err)
-			c.maybeFallBack(addr, err)
 		}
 	}
 	return wanted && c.ctx.Err() == nil
@@ -140,9 +139,6 @@ func (c *Client) adopt(s *session) {
 	if !c.route.failed {
 		c.route.reason = nil
 	}
-	if old := c.fallback.session; old != nil {
-		c.withdrawLocked(old)
-	}
 	c.assignChannelLocked(s)
 	c.live = append(c.live, s)
 	c.all[s] = struct{}{}
@@ -156,7 +152,7 @@ func (c *Client) adopt(s *session) {
 func (c *Client) proved(s *session) {
 	c.secrets.handleAccepted(s.secret)
 	c.mu.Lock()
-	if s.addr == c.route.target && !s.isFallback {
+	if s.addr == c.route.target {
 		c.route.proved()
 	}
 	c.mu.Unlock()
@@ -204,7 +200,7 @@ func (c *Client) withdraw(s *session, reason error) {
 	c.mu.Lock()
 	if reason != nil && !s.retired.Load() {
 		c.route.miss(s.turn, reason)
-		if reason == errSilent && s.level.Load() != levelUnknown && !s.isFallback {
+		if reason == errSilent && s.level.Load() != levelUnknown {
 			s.silentAt = c.generation
 		}
 	}
@@ -225,9 +221,6 @@ func (c *Client) withdrawLocked(s *session) {
 	c.awakeLocked(s)
 	s.idle = false
 	c.dropLiveLocked(s)
-	if c.fallback.session == s {
-		c.fallback = fallback{leader: c.fallback.leader}
-	}
 }
 
 // dropLiveLocked takes s out of the sessions that get calls.
@@ -252,11 +245,7 @@ func (c *Client) dropLiveLocked(s *session) {
 func (c *Client) follow(s *session, leader string) {
 	c.mu.Lock()
 	s.silentAt = 0
-	if s.isFallback {
-		c.steerFallbackLocked(s, leader)
-	} else {
-		c.route.steer(s.addr, leader)
-	}
+	c.route.steer(s.addr, leader)
 	retired := c.retireLocked()
 	dial := c.claimDialLocked()
 	c.mu.Unlock()
@@ -268,10 +257,6 @@ func (c *Client) follow(s *session, leader string) {
 
 // learnLocked draws the conclusions of a session's end for the route.
 func (c *Client) learnLocked(s *session, end ending, proven bool) {
-	if s.isFallback {
-		c.steerFallbackLocked(s, end.addr)
-		return
-	}
 	r := &c.route
 	if proven && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {
 		c.crowd.Store(&crowd{s.addr, c.now().add(crowdTime)})
@@ -297,7 +282,7 @@ func (c *Client) learnLocked(s *session, end ending, proven bool) {
 // retireLocked takes the sessions out of service that are not on the target.
 func (c *Client) retireLocked() (retired []*session) {
 	for s := range c.all {
-		if s.addr != c.route.target && !s.retired.Load() && !s.isFallback {
+		if s.addr != c.route.target && !s.retired.Load() {
 			c.withdrawLocked(s)
 			retired = append(retired, s)
 		}

@@ -27,8 +27,7 @@ type dialer struct {
 	lookupHost func(ctx context.Context, host string) ([]string, error)
 	tcp        net.Dialer
 
-	mu      sync.Mutex
-	lookups map[string]*lookup // the latest, by host
+	lookups map[string]*lookup // under Client.mu: the latest, by host
 }
 
 type lookup struct {
@@ -43,8 +42,23 @@ type answer struct {
 	unknown error    // "no such host", if a look-up has said so since: another host may have these addresses
 }
 
-// answer returns what is known after the look-up has finished.
+func (l *lookup) finished() bool {
+	select {
+	case <-l.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// answer returns what is known by now. l is nil before the first look-up.
 func (l *lookup) answer() answer {
+	if l == nil {
+		return answer{}
+	}
+	if !l.finished() {
+		return l.previous
+	}
 	if l.err == nil {
 		return answer{ips: l.found}
 	}
@@ -90,49 +104,52 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	l := d.begin(host)
 	var stale <-chan time.Time
-	if l.previous.ips != nil && (l.previous.unknown == nil || d.c.mayHold()) {
+	if l.previous.ips != nil && d.mayUse(l.previous) {
 		stale = time.After(staleAfter)
 	}
 	select {
 	case <-l.done:
-		if a := l.answer(); a.ips != nil {
-			return d.use(a)
-		}
-		return nil, fmt.Errorf("the DNS look-up failed: %w", l.err)
 	case <-stale:
-		return d.use(l.previous)
 	case <-ctx.Done():
 		return nil, errResolving
 	}
-}
-
-// use returns the addresses of a, if they are good for any request (§4.2).
-func (d *dialer) use(a answer) ([]string, error) {
-	if tls := d.c.cfg.TLS; a.unknown == nil || tls != nil && !tls.InsecureSkipVerify && d.c.mayHold() {
+	a := l.answer()
+	if a.ips != nil && d.mayUse(a) {
 		return a.ips, nil
 	}
-	return nil, unknownHostError{fmt.Errorf("the DNS look-up failed: %w", a.unknown), func(ctx context.Context, network, addr string) (net.Conn, error) {
-		_, port, _ := net.SplitHostPort(addr)
-		return d.dialFirst(ctx, network, a.ips, port)
-	}}
+	if a.unknown != nil {
+		return nil, fmt.Errorf("the DNS look-up failed: %w", a.unknown)
+	}
+	return nil, fmt.Errorf("the DNS look-up failed: %w", l.err)
+}
+
+// mayUse is false after "no such host", unless TLS verifies the server and a lease may still run (§4.2).
+func (d *dialer) mayUse(a answer) bool {
+	verified := d.c.cfg.TLS != nil && !d.c.cfg.TLS.InsecureSkipVerify
+	return a.unknown == nil || verified && d.c.now() < instant(d.c.heldUntil.Load())
+}
+
+// handleMissLocked follows a connection to addr that came to nothing, and returns the failure that counts.
+// A refusal at the previous address of an unknown host may be that of a stranger, and must end no wait.
+func (d *dialer) handleMissLocked(addr string, err error) error {
+	host, _, _ := net.SplitHostPort(addr)
+	unknown := d.lookups[host].answer().unknown
+	if unknown == nil || errors.Is(err, unknown) || errors.Is(err, errResolving) {
+		return err
+	}
+	return fmt.Errorf("%s: the DNS look-up failed: %w; at the previous address: %v", addr, unknown, err)
 }
 
 // begin returns the look-up in flight, or starts one.
 func (d *dialer) begin(host string) *lookup {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	l := &lookup{done: make(chan struct{})}
-	if last := d.lookups[host]; last != nil {
-		select {
-		case <-last.done:
-			l.previous = last.answer()
-		default:
-			return last
-		}
-	}
-	d.lookups[host] = l
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
+	last := d.lookups[host]
+	if last != nil && !last.finished() {
+		return last
+	}
+	l := &lookup{previous: last.answer(), done: make(chan struct{})}
+	d.lookups[host] = l
 	if d.c.phase != phaseClosed { // otherwise every dial is being canceled
 		d.c.wg.Go(func() {
 			defer close(l.done)

@@ -78,12 +78,12 @@ func TestOnlyVerifiedTLSVouchesForAnUnknownHost(t *testing.T) {
 		}
 		defer c.Close()
 		d, unknown := newDialer(c), answer{[]string{"127.0.0.1"}, &net.DNSError{IsNotFound: true}}
-		if _, err := d.use(unknown); err == nil {
+		if d.mayUse(unknown) {
 			t.Errorf("InsecureSkipVerify %v: the address is used without a ticket", skips)
 		}
 		c.heldUntil.Store(int64(c.now().add(time.Hour)))
-		if _, err := d.use(unknown); (err != nil) != skips {
-			t.Errorf("InsecureSkipVerify %v: %v", skips, err)
+		if used := d.mayUse(unknown); used == skips {
+			t.Errorf("InsecureSkipVerify %v: the address is used: %v", skips, used)
 		}
 	}
 }

@@ -17,10 +17,6 @@ import (
 // open connects to addr and carries out the client's side of protocol §8. It fails
 // if ctx ends first. The session it returns is ready for requests; run has not been called.
 func (c *Client) open(ctx context.Context, addr string) (*session, error) {
-	return c.openWith(ctx, addr, c.cfg.DialContext)
-}
-
-func (c *Client) openWith(ctx context.Context, addr string, dial func(context.Context, string, string) (net.Conn, error)) (*session, error) {
 	c.secrets.refresh(ctx, c.ctx, c.log)
 	limit := connectLimit
 	if len(c.cfg.Addrs) > 1 && !c.expectsDelay(addr) {
@@ -29,7 +25,7 @@ func (c *Client) openWith(ctx context.Context, addr string, dial func(context.Co
 	dialing, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	c.progress(fmt.Errorf("%s: %w", addr, errConnecting))
-	transport, err := dial(dialing, "tcp", addr)
+	transport, err := c.cfg.DialContext(dialing, "tcp", addr)
 	if err != nil {
 		if dialing.Err() != nil && !errors.Is(err, errResolving) {
 			err = fmt.Errorf("%s: %w", addr, errConnecting) // not the context's error: the caller's has not ended

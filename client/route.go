@@ -28,6 +28,8 @@ type route struct {
 	refusal  error    // the last one since there was service; a server that is down must not hide it
 
 	abandon func() // ends the connector's pause or dial; nil before the first
+
+	onMiss func(addr string, err error) error // may be nil; it returns the failure that counts
 }
 
 func (r *route) init(addrs []string) { r.addrs, r.target = addrs, addrs[0] }
@@ -62,6 +64,9 @@ func (r *route) miss(turn int, err error) {
 	r.misses, r.full = r.misses+1, 0
 	if r.election == 0 && (r.steers > 0 || isNoLeader(err)) {
 		r.election = 1 + r.round()
+	}
+	if r.onMiss != nil {
+		err = r.onMiss(r.target, err)
 	}
 	if n := refusalsOf(err); n > 0 {
 		r.refusals += n

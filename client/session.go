@@ -25,7 +25,6 @@ type session struct {
 
 	channel, generation uint32 // E8
 
-	isFallback bool // it carries only the calls of tickets (§4.2)
 	onlyFences bool // under Client.mu: it was opened to take over a channel, and takes no call
 
 	silentAt uint32 // under Client.mu: the last generation when it was withdrawn for silence; 0: it cannot come back

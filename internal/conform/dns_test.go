@@ -4,13 +4,11 @@ import (
 	"crypto/tls"
 	"net"
 	"os"
-	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"ticketing.example/client/scripted"
-	"ticketing.example/codec"
 	"ticketing.example/internal/certs"
 	"ticketing.example/internal/test/servertest"
 )
@@ -34,12 +32,11 @@ func TestDNSOutage(t *testing.T) {
 			r.unlessStalled(func() { f(&namedServer{run: r, dns: dns, host: host}) })
 		}})
 	}
-	add("nxdomain", func(n *namedServer) { n.carriesOnlyTickets(servertest.NoSuchHost) })
-	add("empty", func(n *namedServer) { n.carriesOnlyTickets(servertest.NoAddress) })
+	add("nxdomain", func(n *namedServer) { n.losesTheLock(servertest.NoSuchHost) })
+	add("empty", func(n *namedServer) { n.losesTheLock(servertest.NoAddress) })
 	add("servfail", func(n *namedServer) { n.carriesAll(servertest.ServerFailure, false) })
 	add("tls", func(n *namedServer) { n.carriesAll(servertest.NoSuchHost, true) })
-	add("returns", (*namedServer).acquiresWhenTheNameReturns)
-	add("redirects", (*namedServer).followsRedirectsOnlyWithTickets)
+	add("stranger", (*namedServer).waitsOnBesideAStranger)
 	add("idle", (*namedServer).needsATicket)
 	err = Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
@@ -57,26 +54,31 @@ func TestDNSOutage(t *testing.T) {
 // namedServer is a server that the driver knows by a DNS name.
 type namedServer struct {
 	*run
-	s    *server
-	dns  *servertest.DNS
-	host string
+	s      *server
+	dns    *servertest.DNS
+	host   string
+	config atomic.Pointer[tls.Config] // of the next connection
+}
+
+// certify gives the server a certificate of a new CA, and returns that CA's file.
+func (n *namedServer) certify() string {
+	now := time.Now()
+	by, err := certs.NewAuthority("authority", now, time.Hour)
+	n.check(err)
+	certificate, err := by.Issue("server", []string{n.host}, false, now, by.Leaf.NotAfter)
+	n.check(err)
+	n.config.Store(&tls.Config{Certificates: []tls.Certificate{certificate}})
+	pem, _, err := certs.EncodePEM(&by.Certificate)
+	n.check(err)
+	return n.file(pem)
 }
 
 func (n *namedServer) start(withTLS bool) {
 	var q request
 	var wraps []func(net.Conn) net.Conn
 	if withTLS {
-		now := time.Now()
-		by, err := certs.NewAuthority("authority", now, time.Hour)
-		n.check(err)
-		certificate, err := by.Issue("server", []string{n.host}, false, now, by.Leaf.NotAfter)
-		n.check(err)
-		pem, _, err := certs.EncodePEM(&by.Certificate)
-		n.check(err)
-		q.CA = n.file(pem)
-		wraps = append(wraps, func(conn net.Conn) net.Conn {
-			return tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{certificate}})
-		})
+		q.CA = n.certify()
+		wraps = append(wraps, func(conn net.Conn) net.Conn { return tls.Server(conn, n.config.Load()) })
 	}
 	n.s = n.server(wraps...)
 	n.s.MaxHold(time.Hour)
@@ -104,34 +106,29 @@ func (n *namedServer) startHold(q request) *call {
 	return c
 }
 
-// wantOnlyTickets demands that s got nothing but extensions and releases of these keys, after its first frames.
-func (n *namedServer) wantOnlyTickets(s *server, first int, keys ...string) {
-	for _, f := range s.Frames()[first:] {
-		if kindOf(f) == "" || !slices.Contains(keys, f.Key) {
-			n.fail("a server that may be another one got %c for %q", rune(f.Op), f.Key)
-		}
-	}
-}
-
-func (n *namedServer) carriesOnlyTickets(how servertest.DNSFailure) {
+// Without TLS, the server at the previous address may be another one, which confirms any renewal after a crash.
+func (n *namedServer) losesTheLock(how servertest.DNSFailure) {
 	n.start(false)
-	held, kept := n.startHold(request{}), n.startHold(request{Keys: []string{"kept"}, Keep: keepTime})
-	plain := n.lock("plain", usual)
+	job := n.startHold(request{})
+	conns := len(n.s.Conns())
 	n.outage(how)
-	before, conns := len(n.s.Frames()), len(n.s.Conns())
 	other := n.acquireFor("other", terms{wait: 2, lease: 30})
-	n.ask(request{Do: "inspect", Key: new("k")}, "inspect")
-	n.heldFor(n.s, "k", held, shortLease.duration()+time.Second)
+	n.until("the lock is lost", func() bool {
+		if len(n.s.Conns()) > conns {
+			n.fail("the client has connected to the previous address without TLS")
+		}
+		expired := n.s.Held("k") == 0
+		says := n.held(job)
+		if expired && says {
+			n.fail("the driver reports the key as held after its lease expired on the server")
+		}
+		time.Sleep(20 * time.Millisecond)
+		return !says
+	})
 	other.want(notExecuted)
 	other.says("DNS")
-	if opened := len(n.s.Conns()) - conns; opened > 1 {
-		n.late("%d connections were opened, want one", opened)
-	}
-	for _, ticket := range []*call{kept, held, plain} {
-		n.release(ticket).want(released)
-	}
-	n.until("the connection closes with the last ticket", func() bool { return n.s.Open() == 0 })
-	n.wantOnlyTickets(n.s, before, "k", "kept", "plain")
+	n.publish()
+	n.lock("other", usual)
 }
 
 func (n *namedServer) carriesAll(how servertest.DNSFailure, withTLS bool) {
@@ -143,40 +140,32 @@ func (n *namedServer) carriesAll(how servertest.DNSFailure, withTLS bool) {
 	n.release(held).want(released)
 }
 
-func (n *namedServer) acquiresWhenTheNameReturns() {
-	n.start(false)
-	held := n.startHold(request{})
+// A foreign certificate at the previous address is no mistake in the client's settings.
+func (n *namedServer) waitsOnBesideAStranger() {
+	n.start(true)
+	n.lock("k", usual)
+	own := n.config.Load()
+	n.certify()
 	n.outage(servertest.NoSuchHost)
-	other := n.acquire("other")
-	n.heldFor(n.s, "k", held, shortLease.duration())
-	n.publish()
-	other.want(granted)
-	n.heldFor(n.s, "k", held, shortLease.duration())
-	n.until("one connection is left", func() bool { return n.s.Open() == 1 })
-	n.release(held).want(released)
-}
-
-// The server that names a leader may belong to another cluster.
-func (n *namedServer) followsRedirectsOnlyWithTickets() {
-	n.start(false)
-	held, leader := n.startHold(request{}), n.serverAt(2)
-	leader.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-		return scripted.Raw(codec.AppendExtended(nil, f.ID, f.Key))
-	}))
-	n.outage(servertest.NoSuchHost)
-	n.s.Otherwise(scripted.Moved(leader.addr))
-	n.acquireFor("other", terms{wait: shortLease + 1, lease: 30}).want(notExecuted)
-	if !n.held(held) {
-		n.late("the lock is lost")
+	conns := len(n.s.Conns())
+	waiter, short := n.hold(request{Keys: []string{"other"}}, 60, 30), n.acquireFor("third", terms{wait: 2, lease: 30})
+	n.until("the client has tried for more than six rounds", func() bool {
+		return len(n.s.Conns()) > conns+7 || len(waiter.ch) > 0
+	})
+	n.config.Store(own)
+	waiter.want(granted)
+	n.release(waiter).want(released)
+	if short.want(notExecuted, granted).Result == notExecuted {
+		short.says("DNS")
 	}
-	n.wantOnlyTickets(leader, 0, "k")
 }
 
 func (n *namedServer) needsATicket() {
-	n.start(false)
-	n.release(n.lock("k", usual)).want(released)
-	n.outage(servertest.NoSuchHost)
+	n.start(true)
+	ticket := n.lock("k", terms{wait: 30, lease: 2})
+	n.until("the lease has expired", func() bool { return n.s.Held("k") == 0 && !n.held(ticket) })
 	conns := len(n.s.Conns())
+	n.outage(servertest.NoSuchHost)
 	n.acquireFor("other", terms{wait: 1, lease: 30}).want(notExecuted)
 	if len(n.s.Conns()) > conns {
 		n.fail("a client without a ticket has connected to the previous address")

@@ -27,11 +27,9 @@ import {
   type TicketingError,
   UnavailableError,
 } from "./errors.js";
-import { Fallback, type FallbackOwner, isOfTicket } from "./fallback.js";
 import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
-import { UnknownHostError } from "./resolver.js";
 import { Route } from "./route.js";
 import type { Secrets } from "./secrets.js";
 import { Call, FREED, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
@@ -50,7 +48,7 @@ const MAX_ABANDONED = 1024;
 const withoutEffect = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
 
 /** All that a client knows. See the top of the file for how it is used. */
-export class Core extends Leases implements LinkOwner, FallbackOwner {
+export class Core extends Leases implements LinkOwner {
   settled: Call[] = [];
   readonly changed: Link[] = [];
 
@@ -65,7 +63,6 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   private queue = new Set<Call>();
   /** Takes calls, or is being connected for them. */
   private link: Link | undefined;
-  private readonly fallback = new Fallback(this);
   /** All that have not ended. */
   private readonly links = new Set<Link>();
   private connectAt = 0;
@@ -362,7 +359,6 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   advance(now: number): void {
     if (now >= this.next) this.tick(now);
     this.time = now;
-    if (this.fallback.link) this.fallback.advance(this.queue, this.link?.open === true, now);
     if (this.queue.size > 0) this.flush(now);
     if (this.withdrawals.size > 0) this.checkWithdrawals(now);
   }
@@ -444,18 +440,18 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
 
   /** Whether the lease of a ticket may still run. */
   holds(now: number): boolean {
-    return !this.closed && (this.holdings.any(now) || [...this.queue].some(isOfTicket));
+    return this.holdings.any(now) || [...this.queue].some((call) => call.kind === "extend" || call.ends > now);
   }
 
-  /** A link aside, which is a scout or the fallback, has a channel of its own. */
-  dial(address: string, now: number, aside = false): Link {
+  private dial(address: string, now: number, scouts = false): Link {
     const limit = this.route.addresses.length === 1 ? CONNECT_LIMIT : CONNECT_LIMIT_MANY;
     const link = new Link(this, address, now + limit);
     link.generation = ++this.generation;
     // The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
     const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
-    link.channel = aside || taken ? link.generation : this.channel;
-    if (!aside) this.channel = link.channel;
+    link.scouts = scouts;
+    link.channel = scouts || taken ? link.generation : this.channel;
+    if (!scouts) this.channel = link.channel;
     this.links.add(link);
     this.changed.push(link);
     this.watch(link.deadline);
@@ -474,14 +470,13 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
       link.giveUp("the server is silent, and another one leads", now);
     } else {
       const others = this.others(link);
-      this.dial(others[link.silentLooks % others.length]!, now, true).scouts = true;
+      this.dial(others[link.silentLooks % others.length]!, now, true);
     }
   }
 
   /** The link has answered its hello, as only a leader does. */
   welcomed(link: Link, now: number): void {
     this.level = link.level;
-    if (link.isFallback) return;
     this.leader = { address: link.address, when: now };
     if (link === this.link) this.fence(now);
     for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
@@ -496,7 +491,6 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   steer(link: Link, leader: string, now: number): void {
     link.silenced = false;
     if (link === this.link && this.route.steer(leader)) this.vacate(now);
-    if (link === this.fallback.link && leader !== link.address) this.fallback.replace({ leader }, now);
   }
 
   /** The server has not answered in time. The link gets no more calls. */
@@ -506,7 +500,6 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
       link.silenced = link.level === 2;
       this.vacate(now);
     }
-    if (link === this.fallback.link) this.fallback.replace({}, now);
     this.leaveIfIdle(link, now);
   }
 
@@ -555,7 +548,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
     if (link?.hasExtensions === undefined || this.closing) return;
     for (const other of this.links) if (other === link || other.acquires.size > 0) this.unfenced.delete(other.channel);
     for (const channel of this.unfenced) {
-      Object.assign(this.dial(link.address, now, true), { channel, scouts: true, follows: false });
+      Object.assign(this.dial(link.address, now, true), { channel, follows: false });
     }
     this.unfenced.clear();
   }
@@ -572,8 +565,8 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
   }
 
   /** Leave a link that owes no caller an answer. It is read on if a grant may be on its way. */
-  leaveIfIdle(link: Link, now: number): void {
-    if (link.busy || link.scouts || link.ended || !link.open || link === this.fallback.link) return;
+  private leaveIfIdle(link: Link, now: number): void {
+    if (link.busy || link.scouts || link.ended || !link.open) return;
     if (link === this.link && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
     if (link === this.link) this.vacate(now);
     this.giveUpChannel(link, now);
@@ -601,6 +594,10 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
     if (!link.left) this.holdStale = true; // the server may have been restarted with another MAX_HOLD
     this.discard(link);
     this.giveUpChannel(link, now);
+    if (link.dnsFailure && !link.proven) {
+      // A refusal may be that of a stranger, and must end no wait (§4.2).
+      error = new Error(`${link.address}: ${link.dnsFailure}; at the previous address: ${error.message}`);
+    }
     if (link === this.link) {
       if ((how.leader && this.route.steer(how.leader)) || (link.proven && !how.unexecuted)) {
         this.route.error = error; // another connection is tried at once
@@ -610,7 +607,7 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
       this.vacate(now);
     } else if (link.scouts && link.follows && how.leader && parseAddress(how.leader)) {
       const known = [...this.links].some((other) => other.address === how.leader);
-      if (!known) Object.assign(this.dial(how.leader, now, true), { scouts: true, follows: false });
+      if (!known) this.dial(how.leader, now, true).follows = false;
     }
     if (how.unexecuted && !this.closing) {
       for (const call of link.acquires.values()) {
@@ -629,8 +626,6 @@ export class Core extends Leases implements LinkOwner, FallbackOwner {
       }
       for (const calls of link.releases.values()) this.again(calls, now, !how.unexecuted);
     }
-    if (link === this.fallback.link) this.fallback.replace(how, now);
-    else if (!link.scouts && error.cause instanceof UnknownHostError) this.fallback.maybeOpen(link.address, now);
     if (!this.link && this.route.refused()) this.refuse(error);
   }
 

@@ -82,9 +82,9 @@ export class Link extends Connection {
   proven = false;
   /** It only waits for the answer to its hello (§2.13). */
   scouts = false;
-  /** It takes only the calls of tickets (§4.2). */
-  isFallback = false;
-  /** A scout or a fallback follows one redirect. */
+  /** "No such host", if it goes to the previous address (§4.2). */
+  dnsFailure = "";
+  /** A scout follows one redirect. */
   follows = true;
   /** When something was last received. */
   heard = 0;

@@ -26,13 +26,13 @@ export class Resolver {
   private readonly pending = new Map<string, Promise<Answer>>();
   private readonly previous = new Map<string, Answer>();
 
-  /** A client that holds a lock cannot wait for a slow look-up, even if the last one has said "no such host". */
-  async lookUp(host: string, options: dns.LookupOptions, holds = false): Promise<LookupAddress[]> {
+  /** A caller that uses the previous answer after "no such host" does not wait for a slow look-up then either. */
+  async lookUp(host: string, options: dns.LookupOptions, usesUnknown = false): Promise<LookupAddress[]> {
     const pending = this.pending.get(host) ?? this.ask(host, options).finally(() => this.pending.delete(host));
     this.pending.set(host, pending);
     const answers = [pending];
     const previous = this.previous.get(host);
-    if (previous && (holds || Array.isArray(previous))) {
+    if (previous && (usesUnknown || Array.isArray(previous))) {
       answers.push(new Promise((use) => setTimeout(() => use(previous), STALE_AFTER).unref()));
     }
     const answer = await Promise.race(answers);

@@ -160,14 +160,15 @@ export class Runner {
     }
   }
 
-  /** After "no such host", only the fallback and a holder whose TLS verifies the server use the previous answer. */
+  /** After "no such host", only a holder whose TLS verifies the server uses the previous answer (§4.2). */
   private async lookUp(link: Link, host: string, options: LookupOptions): Promise<LookupAddress[]> {
+    const usesUnknown = verifiesHost(this.tls) && this.core.holds(now());
     try {
-      return await this.resolver.lookUp(host, options, this.core.holds(now()));
+      return await this.resolver.lookUp(host, options, usesUnknown);
     } catch (error) {
-      const allowed = link.isFallback || (verifiesHost(this.tls) && this.core.holds(now()));
-      if (error instanceof UnknownHostError && allowed) return error.previous;
-      throw error;
+      if (!(usesUnknown && error instanceof UnknownHostError)) throw error;
+      link.dnsFailure = error.message;
+      return error.previous;
     }
   }
 

@@ -190,7 +190,7 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
     except UnknownHostError as unknown:
         if not link.uses_unknown_host:
             raise
-        found = unknown.previous
+        found, link.dns_failure = unknown.previous, str(unknown)
     link.resolving = False
     for i, (*kind, _, address) in enumerate(found):
         last = i == len(found) - 1  # it is tried until the link ends
@@ -205,7 +205,7 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
 
 async def _look_up(link: Link, resolver: Resolver) -> Found:
     """The loop's getaddrinfo would queue behind the program's own work."""
-    look_up, has_previous = resolver.look_up(link.address, link.of_holder)
+    look_up, has_previous = resolver.look_up(link.address, link.uses_unknown_host)
     with contextlib.suppress(asyncio.TimeoutError):
         return await asyncio.wait_for(asyncio.wrap_future(look_up), STALE_AFTER if has_previous else None)
     return resolver.previous(link.address)

@@ -32,10 +32,8 @@ from ._errors import (
     TicketingError,
     UnavailableError,
 )
-from ._fallback import Fallback, is_of_ticket
 from ._inputs import SECOND, check_address
 from ._link import Link
-from ._net import UnknownHostError
 from ._route import Route
 from ._secrets import Secrets
 from ._state import FREED, GIVEN_UP, NEVER, RELEASE_LIMIT, Call, Kind, Lease
@@ -70,7 +68,6 @@ class Core(Endings):
         self._route = Route(addresses)
         self._queue: dict[Call, None] = {}  # in order
         self._link: Link | None = None  # takes calls, or is being connected for them
-        self._fallback = Fallback(self)
         self._links: set[Link] = set()  # all that have not ended
         self._connect_at = 0
         self._generation = 0  # of the last link
@@ -232,7 +229,7 @@ class Core(Endings):
             link.abandon(call, now)
             if link is self._link and len(link.abandoned) >= _MAX_ABANDONED:
                 self._vacate(now)
-            self.leave_if_idle(link, now)
+            self._leave_if_idle(link, now)
         elif call.since:  # an exception has interrupted its link
             self.cancel(call, now)
         call.left = True
@@ -245,7 +242,6 @@ class Core(Endings):
         """
         for link in list(self._links):
             self._close(link)
-        self._fallback.link = None
         calls = [call for call in self._unsettled if not call.settled]
         self._unsettled = dict.fromkeys(calls)
         self._link, self._queue, self._withdrawals, self._parked, self.next = None, {}, {}, set(), now
@@ -277,7 +273,7 @@ class Core(Endings):
             for call in list(link.acquires.values()):
                 link.abandon(call, now)
                 self.settle(call, IndeterminateError("the client was closed"))
-            self.leave_if_idle(link, now)
+            self._leave_if_idle(link, now)
             if link.has_extensions and not link.releases and now >= link.left_at + RELEASE_LIMIT:
                 self._close(link)  # its cancels release a late grant
 
@@ -325,7 +321,7 @@ class Core(Endings):
     @property
     def unattended(self) -> bool:
         """Whether something has to be done for which no caller waits."""
-        if self._leases or self._watched or self._compensations or self._cancels or self._fallback.link:
+        if self._leases or self._watched or self._compensations or self._cancels:
             return True
         for link in self._links:  # noqa: SIM110 as in busy
             if link.left or link.scouts:
@@ -404,8 +400,6 @@ class Core(Endings):
         """End what is overdue, and send what is queued."""
         if now >= self.next:
             self._tick(now)
-        if self._fallback.link is not None:
-            self._fallback.advance(self._queue, self._link is not None and self._link.open, now)
         if self._queue:
             link = self._link
             if link is None:
@@ -475,24 +469,23 @@ class Core(Endings):
             self.watch(self._connect_at)
             return
         self._route.rested(now - self._connect_at)
-        self._link = self.dial(self._route.target, now)
+        self._link = self._dial(self._route.target, now)
 
-    def holds(self, now: int) -> bool:
+    def _holds(self, now: int) -> bool:
         """Tell whether the lease of a ticket may still run."""
-        return not self.closed and (self.holdings.any(now) or any(map(is_of_ticket, self._queue)))
+        return self.holdings.any(now) or any(call.kind is Kind.EXTEND or call.ends > now for call in self._queue)
 
-    def dial(self, address: str, now: int, aside: bool = False) -> Link:
-        """A link aside, which is a scout or the fallback, has a channel of its own."""
+    def _dial(self, address: str, now: int, scouts: bool = False) -> Link:
         limit = _CONNECT_LIMIT if len(self._route.addresses) == 1 else _CONNECT_LIMIT_MANY
         link = Link(self, address, now + limit)
         self._generation += 1
-        link.generation, link.of_holder = self._generation, self.holds(now)
+        link.generation, link.scouts, link.of_holder = self._generation, scouts, self._holds(now)
         # The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
-        if aside or any(other.acquires for other in self._links if other.channel == self._channel):
+        if scouts or any(other.acquires for other in self._links if other.channel == self._channel):
             link.channel = self._generation
         else:
             link.channel = self._channel
-        if not aside:
+        if not scouts:
             self._channel = link.channel
         self._links.add(link)
         self.changed.append(link)
@@ -512,14 +505,11 @@ class Core(Endings):
             link.give_up("the server is silent, and another one leads", now)
         else:
             others = self.others(link)
-            self.dial(others[link.silent_looks % len(others)], now, aside=True).scouts = True
+            self._dial(others[link.silent_looks % len(others)], now, scouts=True)
 
     def welcomed(self, link: Link, now: int) -> None:
         """The link has answered its hello, as only a leader does."""
-        self.level = link.level
-        if link.is_fallback:
-            return
-        self._leader = link.address, now
+        self._leader, self.level = (link.address, now), link.level
         if link is self._link:
             self._fence(now)
         for other in [other for other in self._links if other.suspected and other.address != link.address]:
@@ -535,8 +525,6 @@ class Core(Endings):
         link.silenced = False
         if link is self._link and self._route.steer(leader):
             self._vacate(now)
-        elif link is self._fallback.link and leader != link.address:
-            self._fallback.replace(link, leader, False, now)
 
     def silent(self, link: Link, now: int) -> None:
         """The server has not answered in time. The link gets no more calls."""
@@ -544,9 +532,7 @@ class Core(Endings):
             self._route.missed(TimeoutError(f"{link.address}: the server has not answered in time"))
             link.silenced = link.level == 2
             self._vacate(now)
-        elif link is self._fallback.link:
-            self._fallback.replace(link, "", False, now)
-        self.leave_if_idle(link, now)
+        self._leave_if_idle(link, now)
 
     def answered(self, link: Link, now: int) -> None:
         """The link may be of use again, or have nothing left to do."""
@@ -554,7 +540,7 @@ class Core(Endings):
             link.silenced = False
             self._maybe_reinstate(link, now)
         if link is not self._link or ((self.closing or link.abandoned) and not self._queue):
-            self.leave_if_idle(link, now)
+            self._leave_if_idle(link, now)
 
     def _maybe_reinstate(self, link: Link, now: int) -> None:
         """Use a silent link again if callers keep it open, because the server may allow no other (§3.4).
@@ -569,7 +555,7 @@ class Core(Endings):
         self._route.proved()
         if successor and successor.open:
             successor.retire()
-            self.leave_if_idle(successor, now)
+            self._leave_if_idle(successor, now)
         elif successor:
             self._close(successor)
 
@@ -586,8 +572,8 @@ class Core(Endings):
         if link is None or link.has_extensions is None or self.closing:
             return
         for channel in self._unfenced - {other.channel for other in self._links if other is link or other.acquires}:
-            scout = self.dial(link.address, now, aside=True)
-            scout.channel, scout.scouts, scout.follows = channel, True, False
+            scout = self._dial(link.address, now, scouts=True)
+            scout.channel, scout.follows = channel, False
         self._unfenced.clear()
 
     def interrupted(self, link: Link, now: int) -> None:
@@ -595,8 +581,6 @@ class Core(Endings):
         link.shut = True
         if link is self._link:
             self._vacate(now)
-        elif link is self._fallback.link:
-            self._fallback.retire(now)
 
     def _vacate(self, now: int) -> None:
         """The link that takes calls takes no more. Another one is connected when there are calls."""
@@ -608,11 +592,9 @@ class Core(Endings):
             self._cancel(0, b"hello\r", self._held_until)
         self._connect_at = now + self._route.pause()
 
-    def leave_if_idle(self, link: Link, now: int) -> None:
+    def _leave_if_idle(self, link: Link, now: int) -> None:
         """Leave a link that owes no caller an answer. It is read on if a grant may be on its way."""
         if link.acquires or link.left or link.ended or not link.open or link.scouts or link.busy:
-            return
-        if link is self._fallback.link:
             return
         if link is self._link:
             if link.has_extensions and self._queue:  # it sends the cancellations itself
@@ -649,6 +631,8 @@ class Core(Endings):
         self.hold_stale |= not link.left  # the server may have been restarted with another MAX_HOLD
         self._close(link)
         self._give_up_channel(link, now)
+        if link.dns_failure and not link.proven:  # a refusal may be that of a stranger, and must end no wait (§4.2)
+            error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
         if link is self._link:
             if (leader and self._route.steer(leader)) or (link.proven and not unexecuted):
                 self._route.error = error  # another connection is tried at once
@@ -658,8 +642,7 @@ class Core(Endings):
         elif link.scouts and link.follows and leader and all(other.address != leader for other in self._links):
             with contextlib.suppress(ValueError):
                 check_address(leader)
-                scout = self.dial(leader, now, aside=True)
-                scout.scouts, scout.follows = True, False
+                self._dial(leader, now, scouts=True).follows = False
         acquires = list(link.acquires.values())
         releases = [call for calls in link.releases.values() for call in calls]
         if unexecuted and not self.closing:
@@ -676,10 +659,6 @@ class Core(Endings):
                     self.cancel(call, now)
                 self.settle(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
             self.again(releases, now, resent=not unexecuted)
-        if link is self._fallback.link:
-            self._fallback.replace(link, leader, unexecuted, now)
-        elif isinstance(error.__cause__, UnknownHostError) and not link.scouts:
-            self._fallback.maybe_open(link.address, now)
         if self._link is None and self._route.refused():
             self._refuse(error)
 

@@ -101,9 +101,9 @@ class Link:
     level = 0  # of the extensions
     channel = generation = 0  # §7.7
     scouts = False  # it only waits for the answer to its hello (§2.13)
-    is_fallback = False  # it takes only the calls of tickets (§4.2)
     of_holder = False  # a lease was running when it was dialled
-    follows = True  # a scout or a fallback follows one redirect
+    dns_failure = ""  # "no such host", if it goes to the previous address
+    follows = True  # a scout follows one redirect
     heard = 0  # when something was last received
     silent_looks = 0  # since then; late ones do not count
     suspected = False  # another server may lead by now
@@ -141,7 +141,7 @@ class Link:
     @property
     def uses_unknown_host(self) -> bool:
         """Whether it may connect to the previous address after "no such host" (§4.2)."""
-        return self.is_fallback or (self.of_holder and getattr(self._core.tls, "check_hostname", False))
+        return self.of_holder and getattr(self._core.tls, "check_hostname", False)
 
     def begin(self, now: int) -> None:
         """It is connected. The server speaks first."""

@@ -35,11 +35,8 @@ class Resolver:
         self._previous: dict[str, Found] = {}
         self._unknown: dict[str, str] = {}  # the message, if a look-up has said "no such host" since
 
-    def look_up(self, address: str, holds: bool = False) -> tuple[Future[Found], bool]:
-        """Return the look-up in flight, and whether to call previous if it is slow.
-
-        A client that holds a lock cannot wait for it, even if the last one has said "no such host".
-        """
+    def look_up(self, address: str, uses_unknown: bool = False) -> tuple[Future[Found], bool]:
+        """Return the look-up in flight, and whether to call previous if it is slow."""
         host, port = check_address(address)
         new: Future[Found] = Future()
         new.set_running_or_notify_cancel()  # no waiter can cancel it
@@ -50,7 +47,7 @@ class Resolver:
         future = self._pending.setdefault(address, new)
         if future is new:
             threading.Thread(target=self._ask, args=(address,), name="ticketing-dns", daemon=True).start()
-        return future, address in self._previous and (holds or address not in self._unknown)
+        return future, address in self._previous and (uses_unknown or address not in self._unknown)
 
     def previous(self, address: str) -> Found:
         if unknown := self._unknown.get(address):

@@ -66,7 +66,7 @@ def connect(link: Link, resolver: Resolver) -> socket.socket:
     except UnknownHostError as unknown:
         if not link.uses_unknown_host:
             raise
-        found = unknown.previous
+        found, link.dns_failure = unknown.previous, str(unknown)
     link.resolving = False
     for i, (*kind, _, address) in enumerate(found):
         try:
@@ -78,7 +78,7 @@ def connect(link: Link, resolver: Resolver) -> socket.socket:
 
 
 def _look_up(link: Link, resolver: Resolver) -> Found:
-    look_up, has_previous = resolver.look_up(link.address, link.of_holder)
+    look_up, has_previous = resolver.look_up(link.address, link.uses_unknown_host)
     try:
         return look_up.result(STALE_AFTER if has_previous else link.time_share(1, clock()))
     except futures.TimeoutError:

@@ -30,10 +30,6 @@ final class Connection {
   int level;
   long maxHoldNanos;
   String user = "";
-  /** It may lead to another server, and so carries only the calls of tickets (§4.2). */
-  boolean isFallback;
-  /** The leader that a server has named in place of an answer to the hellos, or null. */
-  String redirect;
 
   private final Socket socket = new ReadOnSocket();
   private final ByteBuffer input = ByteBuffer.allocate(16_384).flip();

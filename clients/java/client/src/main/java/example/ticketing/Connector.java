@@ -95,38 +95,30 @@ final class Connector {
       String address = step.address();
       Threads.backOff(step.pause());
       try {
-        dial(address, false);
+        dial(address);
         engine.run(() -> refusals.remove(address));
       } catch (IOException | RuntimeException e) {
         engine.run(() -> handleFailure(address, e));
-        if (e instanceof Resolver.UnknownHost) {
-          fallBack(address);
-        }
       }
     }
   }
 
-  /** Connects to the previous address of an unknown host, or to the leader named there. The route learns nothing. */
-  private void fallBack(String first) {
-    String address = first;
+  /** After "no such host", only a holder with TLS, which always verifies the name, uses the previous answer (§4.2). */
+  private void dial(String address) throws IOException {
+    String host = Settings.parseAddress(address).getHostString();
+    boolean usesUnknown = settings.tls() != null && engine.get(engine::holds);
+    settings.secrets().refresh(engine::warn);
     try {
-      for (int hops = 0; address != null && hops <= FREE_REDIRECTS && engine.get(engine::needsFallback); hops++) {
-        address = dial(address, true);
-      }
-    } catch (IOException | RuntimeException ignored) {
-      // The next failed look-up tries again. It is the problem to report.
-    }
-  }
-
-  private InetAddress[] resolve(String host, boolean isFallback) throws IOException {
-    boolean holds = engine.get(engine::holds);
-    try {
-      return resolver.resolve(host, TIMEOUT_MILLIS, holds);
+      dialEach(address, resolver.resolve(host, TIMEOUT_MILLIS, usesUnknown));
     } catch (Resolver.UnknownHost unknown) {
-      if (isFallback || holds && settings.tls() != null) { // TLS always verifies the host name
-        return unknown.previous;
+      if (!usesUnknown) {
+        throw unknown;
       }
-      throw unknown;
+      try {
+        dialEach(address, unknown.previous);
+      } catch (IOException e) { // a refusal may be that of a stranger, and must end no wait
+        throw new IOException(unknown.getMessage() + "; at the previous address: " + e.getMessage(), e);
+      }
     }
   }
 
@@ -151,20 +143,17 @@ final class Connector {
     return new Step(address, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
   }
 
-  /** Returns the leader that the server names, or null. */
-  private String dial(String address, boolean isFallback) throws IOException {
+  private void dialEach(String address, InetAddress[] hosts) throws IOException {
     InetSocketAddress named = Settings.parseAddress(address);
     IOException failure = null;
-    settings.secrets().refresh(engine::warn);
-    for (InetAddress host : resolve(named.getHostString(), isFallback)) {
+    for (InetAddress host : hosts) {
       Connection connection = new Connection(address, new InetSocketAddress(host, named.getPort()));
-      connection.isFallback = isFallback;
       boolean adopted = false;
       try {
         int timeoutMillis = engine.get(() -> prepare(connection));
         if (timeoutMillis > 0) {
           adopted = shakeHands(connection, timeoutMillis);
-          return connection.redirect;
+          return;
         }
       } catch (IOException e) {
         failure = failure instanceof Connection.Mismatch ? failure : e;
@@ -181,7 +170,6 @@ final class Connector {
       throw new IOException(failure.getMessage() + " (if the server has moved, the JVM may have cached its old address:"
           + " lower the security property networkaddress.cache.ttl)", failure);
     }
-    return null;
   }
 
   /** Returns the timeout of each step of the handshake, or 0 to skip this server. */
@@ -212,10 +200,7 @@ final class Connector {
       settings.secrets().handleRejected();
       throw new Connection.Mismatch("the server rejects the secret", true);
     }
-    connection.redirect = refusal.op() == 'M' ? refusal.text() : null;
-    if (!connection.isFallback) {
-      engine.run(() -> handleNotice(connection.address, refusal));
-    }
+    engine.run(() -> handleNotice(connection.address, refusal));
     return false;
   }
 

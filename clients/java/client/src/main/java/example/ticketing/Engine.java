@@ -55,8 +55,6 @@ final class Engine {
   /** The current session, and retired ones that still expect replies. */
   private final List<Session> sessions = new ArrayList<>();
   private Session current;
-  /** Takes the calls of tickets while there is no current session and DNS does not know the host (§4.2). */
-  private Session fallback;
   private State state = State.OPEN;
   private boolean ticking;
 
@@ -223,34 +221,17 @@ final class Engine {
         || current != null && current.liveCalls().stream().anyMatch(call -> call.ofTicket);
   }
 
-  /** A silent session counts as none: its replacement cannot be looked up. */
-  boolean needsFallback() {
-    return fallback == null && needsSession() && holds();
-  }
-
-  boolean takesCalls(Session session) {
-    return session == current || session == fallback;
-  }
-
   boolean adopt(Connection connection) {
     if (state == State.CLOSED) {
       return false;
-    }
-    if (fallback != null) {
-      fallback.close("replaced", true);
     }
     if (current != null && current.connection.level < 2 && current.connection.remote.equals(connection.remote)) {
       retire(current); // without channels, its requests can still execute
     } else if (current != null) {
       current.close("silent, while " + connection.address + " answers", true);
     }
-    Session session = new Session(this, connection);
-    if (connection.isFallback) {
-      fallback = session;
-    } else {
-      current = session;
-    }
-    sessions.add(session);
+    current = new Session(this, connection);
+    sessions.add(current);
     takeQueued().forEach(this::enqueue);
     return true;
   }
@@ -258,8 +239,6 @@ final class Engine {
   void retire(Session session) {
     if (current == session) {
       current = null;
-    } else if (fallback == session) {
-      fallback = null;
     }
     maybeTick();
   }
@@ -315,8 +294,6 @@ final class Engine {
       refuse(call, CLOSED);
     } else if (now >= call.deadline) {
       call.fail(current == null ? connector.problem() : "timed out");
-    } else if (call.ofTicket && fallback != null && !mustWait(call)) {
-      fallback.send(call, now);
     } else if (current == null || mustWait(call)) {
       queued.add(call);
       connector.maybeStart();
@@ -396,9 +373,6 @@ final class Engine {
       List.copyOf(sessions).forEach(session -> session.tick(now, now - due >= TICK));
       takeQueued().forEach(this::enqueue);
       List.copyOf(leases).forEach(lease -> lease.tick(now));
-      if (fallback != null && !holds() && fallback.isIdle()) {
-        retire(fallback);
-      }
       locks.keySet().removeIf(owner -> !owner.thread().isAlive());
       connector.maybeStart();
     } finally {

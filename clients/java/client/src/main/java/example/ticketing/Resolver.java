@@ -59,8 +59,8 @@ final class Resolver {
     return resolve(host, timeoutMillis, false);
   }
 
-  /** A client that holds a lock cannot wait for a slow look-up, even if the last one has said "no such host". */
-  InetAddress[] resolve(String host, int timeoutMillis, boolean holds) throws IOException {
+  /** A caller that uses the previous answer after "no such host" does not wait for a slow look-up then either. */
+  InetAddress[] resolve(String host, int timeoutMillis, boolean usesUnknown) throws IOException {
     if (!isName(host)) {
       return lookup.find(host);
     }
@@ -70,7 +70,7 @@ final class Resolver {
       threads.createOwn("dns", task).start();
       latest.put(host, task);
     }
-    boolean hasPrevious = previous.containsKey(host) && (holds || !unknown.containsKey(host));
+    boolean hasPrevious = previous.containsKey(host) && (usesUnknown || !unknown.containsKey(host));
     IOException failure;
     try {
       return task.get(hasPrevious ? STALE_AFTER_MILLIS : timeoutMillis, TimeUnit.MILLISECONDS);

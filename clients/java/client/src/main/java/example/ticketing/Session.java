@@ -115,7 +115,7 @@ final class Session {
       if (isSilent()) {
         engine.retire(this); // no call is left for which to find a replacement
       }
-      if (!engine.takesCalls(this)) {
+      if (engine.session() != this) {
         linger();
       }
       return;
@@ -126,8 +126,6 @@ final class Session {
     silence += Engine.TICK;
     if (silence >= HUNG) {
       close("silent for 10 s", true);
-    } else if (connection.isFallback && isSilent()) {
-      close("silent", true); // no caller would lose a place in a queue
     } else if (pingedAt == 0 && silence >= (urgent ? SECOND / 2 : inCluster() ? SECOND : HUNG / 2)) {
       pingedAt = silence;
       outbox.add(engine.hello(name));
