@@ -456,6 +456,8 @@ class Link:
                 if not self.open:
                     self._core.changed.append(self)  # the handshake has something to send
             self._read(self._rest + data if self._rest else data, now)
+            if self._tls is not None and self._tls.closed:
+                self.lost(None, now)
         except ssl.SSLError as error:
             why = "the server does not speak TLS" if error.reason == "WRONG_VERSION_NUMBER" else f"TLS: {error}"
             self._core.end(self, HandshakeError(f"{self.address}: {why}"), now)

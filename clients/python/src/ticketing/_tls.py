@@ -13,6 +13,7 @@ class Tls:
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._ready = False
+        self.closed = False  # the server has closed its side
         self.receive(b"")  # begins the handshake
 
     def receive(self, data: bytes) -> bytes:
@@ -25,10 +26,11 @@ class Tls:
                 self._ready = True
             while piece := self._tls.read(65536):
                 plain.append(piece)
+            self.closed = True
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLZeroReturnError:
-            pass  # the server has closed its side: the connection ends next
+            self.closed = True
         return b"".join(plain)
 
     def send(self, plain: bytes) -> bytes:
