@@ -25,6 +25,7 @@ import (
 //	signals N CODE     prints the first N signals it gets, then exits with CODE
 //	ends               prints the first signal that asks it to end, then exits
 //	finishes           says "finished" a while after SIGTERM, then exits
+//	tells PLACE        moves to own-group or own-session, prints each SIGTERM, and finishes at SIGUSR1
 //	stubborn           ignores SIGTERM and stays until it is killed
 //	stays              stays until something ends it
 //	ignored            prints which signals it was told to ignore
@@ -56,6 +57,8 @@ func probe() {
 		fmt.Println("ready")
 		<-signals
 		fmt.Println("foreground", openTerminal(os.Getpid()).foreground() == unix.Getpgrp())
+	case "tells":
+		probeTells(os.Args[2])
 	case "floods":
 		probeFloods()
 	case "stubborn":
@@ -109,6 +112,22 @@ func probeSignals(caught []syscall.Signal, number, code string) {
 		fmt.Println(unix.SignalName((<-signals).(syscall.Signal)))
 	}
 	os.Exit(exit)
+}
+
+func probeTells(place string) {
+	switch place {
+	case "own-group":
+		unix.Setpgid(0, 0)
+	case "own-session":
+		unix.Setsid()
+	}
+	signals := make(chan os.Signal, 64)
+	signal.Notify(signals, syscall.SIGTERM, syscall.SIGUSR1)
+	fmt.Println(place, "listens")
+	for <-signals == syscall.SIGTERM {
+		fmt.Println(place, "SIGTERM")
+	}
+	fmt.Println(place, "finished")
 }
 
 func probeReads() {

@@ -39,6 +39,8 @@ type watch struct {
 	passing    passing
 	gone       bool          // the command has ended; others that it started may live
 	lingerEnds time.Duration // once gone: when those are terminated, by bootTime
+	cutShort   bool          // once gone: they get no time, because a signal killed the command
+	sigterm    sigtermReach
 	status     syscall.WaitStatus
 	leaseEnded bool // before the command did
 	wasShell   bool // at Ctrl-C, the command was a shell with job control
@@ -50,6 +52,16 @@ const (
 	watchRunning watchState = iota
 	watchEnding
 	watchKilling
+)
+
+// sigtermReach is how far the latest SIGTERM for ticketing lock has come.
+type sigtermReach uint8
+
+const (
+	sigtermNone  sigtermReach = iota
+	sigtermHeld               // it is not passed on yet
+	sigtermGroup              // the command's group has it
+	sigtermAll                // the guard got it too, so its sender signals every process
 )
 
 const (
@@ -88,13 +100,23 @@ func (w *watch) run() Report {
 				if r.Typed && !w.gone {
 					tellWitnesses(w.child.pid)
 				}
+				if r.Signal == syscall.SIGTERM {
+					w.sigterm = max(w.sigterm, sigtermHeld)
+				}
 				w.passing.relay(r.Signal, time.Now())
 			}
 		case s := <-w.direct:
+			if s == syscall.SIGTERM {
+				w.sigterm = sigtermAll
+			}
 			w.passing.drop(s.(syscall.Signal), time.Now())
 		case <-w.passing.ticks():
 			for _, s := range w.passing.tick() {
-				w.pass(s)
+				if s == noSignal {
+					w.diedOfSIGTERM()
+				} else {
+					w.pass(s)
+				}
 			}
 		case <-w.alarm.rings:
 			if bootTime() >= w.next {
@@ -151,23 +173,45 @@ func (w *watch) step() {
 // as the xz of "tee >(xz)" must, unless a signal has cut the job short.
 func (w *watch) ended(status syscall.WaitStatus) {
 	now := bootTime()
-	w.gone, w.status = true, status
+	w.gone, w.status, w.lingerEnds = true, status, now+w.job.Linger
 	if !w.leaseEnded && now >= w.job.Ends {
 		w.leaseEnded = true
 		w.warn(fmt.Errorf("the lease of %q expired before %s saw CMD exit", w.job.Key, guardName))
 	}
 	w.tty.takeBack()
 	w.witness.finish()
-	if w.lingerEnds = now; !status.Signaled() {
-		w.lingerEnds += w.job.Linger
+	switch {
+	case !status.Signaled():
+	case status.Signal() != syscall.SIGTERM || w.job.Linger == 0:
+		w.lingerEnds, w.cutShort = now, true
+	case w.sigterm == sigtermNone: // when a unit is stopped, the command can die before its watchers get the signal
+		w.passing.hold(noSignal)
+	default:
+		w.diedOfSIGTERM()
 	}
 	w.extended(w.job.Ends)
+}
+
+// diedOfSIGTERM lets the descendants stop gracefully if the signal was meant for the whole job. Each
+// gets it once, because many programs take a second one as an order to exit at once.
+func (w *watch) diedOfSIGTERM() {
+	switch {
+	case w.state != watchRunning: // all are being terminated
+	case w.sigterm == sigtermNone:
+		w.lingerEnds, w.cutShort = bootTime(), true
+		w.extended(w.job.Ends)
+	default:
+		if w.sigterm == sigtermGroup {
+			signalDescendants(syscall.SIGTERM, nil, func(p processState) bool { return p.group != w.child.pid })
+		}
+		w.signalAll(syscall.SIGCONT)
+	}
 }
 
 // endLeftovers terminates the descendants of a command that has exited, and names them.
 func (w *watch) endLeftovers() {
 	now, names, why := bootTime(), descendantNames(), "--linger gives them more time"
-	if w.status.Signaled() {
+	if w.cutShort {
 		why = "a signal killed CMD"
 	} else if now < w.lingerEnds {
 		why = "the lease is expiring"
@@ -216,6 +260,9 @@ func (w *watch) pass(s syscall.Signal) {
 	}
 	if !w.gone {
 		w.child.signal(s)
+		if s == syscall.SIGTERM {
+			w.sigterm = sigtermGroup
+		}
 		return
 	}
 	names := descendantNames()
@@ -278,6 +325,13 @@ func (p *passing) relay(s syscall.Signal, now time.Time) {
 	if ok && now.Sub(at) <= togetherIn {
 		return
 	}
+	p.hold(s)
+}
+
+// noSignal is held only to learn when a hold is over.
+const noSignal = syscall.Signal(0)
+
+func (p *passing) hold(s syscall.Signal) {
 	p.held = append(p.held, heldSignal{s, holdTicks})
 	if p.ticker == nil {
 		p.ticker = time.NewTicker(holdTick)

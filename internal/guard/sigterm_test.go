@@ -1,0 +1,143 @@
+package guard
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/servertest"
+)
+
+// places are where the descendants of a deployment are: see the probe "tells".
+var places = []string{"same-group", "own-group", "own-session"}
+
+// deployment is a lock around a shell script that waits for one descendant in each place.
+type deployment struct {
+	*servertest.Job
+	t                  *testing.T
+	lock, guard, shell int
+	descendants        []int
+}
+
+func startDeployment(t *testing.T, s *servertest.Server, before string, flags ...string) *deployment {
+	t.Helper()
+	script := before + "for place in " + strings.Join(places, " ") + "; do probe tells $place & done; echo ready; wait"
+	d := &deployment{Job: lockUp(t, s, flags, "sh", "-c", script), t: t}
+	d.allSay("listens")
+	d.lock, d.guard = d.Cmd.Process.Pid, guardOf(t, d.Job)
+	d.shell = withoutWitness(readChildren(d.guard))[0]
+	d.descendants = readChildren(d.shell)
+	return d
+}
+
+func (d *deployment) allSay(what string) {
+	d.t.Helper()
+	for _, place := range places {
+		d.Says(0, place+" "+what+"\n")
+	}
+}
+
+func (d *deployment) send(s syscall.Signal, pids ...int) {
+	d.t.Helper()
+	for _, pid := range pids {
+		if err := syscall.Kill(pid, s); err != nil {
+			d.t.Fatal(err)
+		}
+	}
+}
+
+// stopUnit signals every process. The watchers are paused meanwhile, so that they find their
+// signals and the shell's death at once, however long this test waits for a CPU.
+func (d *deployment) stopUnit() {
+	servertest.Pause(d.t, d.lock, d.guard)
+	d.send(syscall.SIGTERM, append(d.descendants, d.shell, d.guard, d.lock)...)
+	d.send(syscall.SIGCONT, d.lock, d.guard)
+}
+
+func (d *deployment) wantEach(stdout, what string, times int) {
+	d.t.Helper()
+	for _, place := range places {
+		if got := strings.Count(stdout, place+" "+what+"\n"); got != times {
+			d.t.Errorf("%s says %s %d times, want %d", place, what, got, times)
+		}
+	}
+}
+
+func TestSIGTERMReachesEachDescendantOnce(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		before string
+		stop   func(*deployment)
+		times  int
+	}{
+		"to lock":     {"", func(d *deployment) { d.Signal(syscall.SIGTERM) }, 1},
+		"to the unit": {"", (*deployment).stopUnit, 1},
+		"to lock, and the shell cleans up first": {
+			`trap 'sleep 0.3; trap - TERM; kill $$' TERM; `, func(d *deployment) { d.Signal(syscall.SIGTERM) }, 1,
+		},
+		"to lock, and descendants are stopped": {"", func(d *deployment) {
+			servertest.Pause(d.t, d.descendants...)
+			d.Signal(syscall.SIGTERM)
+		}, 1},
+		"to lock twice": {"", func(d *deployment) {
+			d.Signal(syscall.SIGTERM)
+			d.allSay("SIGTERM")
+			d.Signal(syscall.SIGTERM)
+			servertest.Until(func() bool { return strings.Count(d.Out.String(), "SIGTERM") >= 2*len(places) })
+		}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t)
+			d := startDeployment(t, s, c.before, "--linger=1h", "--grace=0s")
+			c.stop(d)
+			d.allSay("SIGTERM")
+			if !s.Holds("k") {
+				t.Error("the key is free while descendants work")
+			}
+			d.Signal(syscall.SIGUSR1) // it comes after any SIGTERM that the guard holds
+			stdout, _ := d.Exits(exitSignal + int(syscall.SIGTERM))
+			d.wantEach(stdout, "SIGTERM", c.times)
+			d.wantEach(stdout, "finished", 1)
+			if s.Holds("k") {
+				t.Error("the key was not released")
+			}
+		})
+	}
+}
+
+// The descendants never finish by themselves, so each case ends only if lock terminates them.
+func TestDescendantsAreTerminated(t *testing.T) {
+	t.Parallel()
+	const killed = "a signal killed CMD"
+	for name, c := range map[string]struct {
+		linger string
+		stop   func(*deployment, *servertest.Server)
+		diesOf syscall.Signal
+		why    string
+	}{
+		"SIGTERM to CMD alone": {"1h", func(d *deployment, _ *servertest.Server) { d.send(syscall.SIGTERM, d.shell) }, syscall.SIGTERM, killed},
+		"SIGHUP":               {"1h", func(d *deployment, _ *servertest.Server) { d.Signal(syscall.SIGHUP) }, syscall.SIGHUP, killed},
+		"SIGINT":               {"1h", func(d *deployment, _ *servertest.Server) { d.Signal(syscall.SIGINT) }, syscall.SIGINT, killed},
+		"--linger is 0":        {"0s", func(d *deployment, _ *servertest.Server) { d.Signal(syscall.SIGTERM) }, syscall.SIGTERM, killed},
+		"--linger is over": {
+			"200ms", func(d *deployment, _ *servertest.Server) { d.Signal(syscall.SIGTERM) }, syscall.SIGTERM, "--linger gives them more time",
+		},
+		"the lock is lost during --linger": {"1h", func(d *deployment, s *servertest.Server) {
+			d.Signal(syscall.SIGTERM)
+			d.allSay("SIGTERM")
+			token, _, _ := strings.Cut(d.Out.String(), "\n")
+			servertest.Release(d.t, s, nil, "k", token)
+		}, syscall.SIGTERM, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t, "MAX_HOLD=1h")
+			d := startDeployment(t, s, "echo $TICKETING_TOKEN; ", "--linger="+c.linger, "--grace=0s", "--lease=20s")
+			c.stop(d, s)
+			if _, stderr := d.Exits(exitSignal + int(c.diesOf)); !strings.Contains(stderr, "terminating processes") || !strings.Contains(stderr, c.why) {
+				t.Errorf("stderr %q, want %q", stderr, c.why)
+			}
+		})
+	}
+}
