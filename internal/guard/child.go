@@ -3,6 +3,7 @@
 package guard
 
 import (
+	"fmt"
 	"os"
 	"sync"
 	"syscall"
@@ -97,6 +98,15 @@ func (c *child) reap() {
 			}
 		}
 	}
+}
+
+// adoptOrphans has the kernel give this process every descendant that loses its parent.
+func adoptOrphans() error {
+	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
+		return fmt.Errorf("prctl: %w; lock needs PR_SET_CHILD_SUBREAPER to watch CMD's descendants. "+
+			"QEMU's user emulation lacks it: use a binary or image for this machine's CPU", err)
+	}
+	return nil
 }
 
 // hasChildren reports whether this process has any, ended or not.

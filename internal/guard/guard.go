@@ -51,8 +51,8 @@ func Start(environ []string, keys *Keyboard, warn func(error)) (*Guard, error) {
 			g.others = append(g.others, pid)
 		}
 	}
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return nil, os.NewSyscallError("prctl", err)
+	if err := adoptOrphans(); err != nil {
+		return nil, err
 	}
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -255,6 +256,18 @@ func TestLockNamesLeftoversThatGetASignal(t *testing.T) {
 		`(while kill -0 $$ 2>/dev/null; do sleep 0.01; done; echo ready; exec sleep 600) &`)
 	r.Signal(syscall.SIGTERM)
 	if _, stderr := r.Exits(0); !strings.Contains(stderr, "passing SIGTERM to processes that CMD left running: s") {
+		t.Errorf("stderr %q", stderr)
+	}
+}
+
+// strace stands in for QEMU's user emulation, which refuses the call in the same way.
+func TestLockNamesWhatTheKernelLacks(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "strace")
+	cmd := exec.Command("strace", "-f", "-o/dev/null", "-etrace=prctl", "-einject=prctl:error=EINVAL", "ticketing", "lock", "k", "--", "true")
+	cmd.Env = servertest.ClientCommand(servertest.Start(t), nil).Env
+	_, stderr := servertest.StartJob(t, cmd).Exits(1)
+	if !strings.Contains(stderr, "prctl: invalid argument; ") || !strings.Contains(stderr, "PR_SET_CHILD_SUBREAPER") {
 		t.Errorf("stderr %q", stderr)
 	}
 }

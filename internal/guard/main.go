@@ -104,8 +104,8 @@ func lockIsKilled(news <-chan relayed, ends time.Duration) bool {
 
 // watchCommand runs the command and returns when nothing of it is left.
 func watchCommand(job *order, warn func(error), direct <-chan os.Signal, news <-chan relayed) (Report, error) {
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return Report{}, os.NewSyscallError("prctl", err)
+	if err := adoptOrphans(); err != nil {
+		return Report{}, err
 	}
 	alarm, err := newAlarm()
 	if err != nil {
