@@ -31,10 +31,13 @@ type connectFlags struct {
 
 // credentialFlags prove the identity of the client, and say which servers it trusts.
 type credentialFlags struct {
-	SecretFile setting.Text `env:"AUTH_SECRET_FILE" range:"a file of secrets, one per line" placeholder:"FILE" help:"Secret file; its first secret is used. Alternative: the variable AUTH_SECRET."`
+	SecretFile setting.Text `env:"AUTH_SECRET_FILE" range:"a file of secrets, one per line" placeholder:"FILE" help:"Secret file; its first secret is used. Alternative: the variable AUTH_SECRET, which the flag overrides."`
 	TLSCA      setting.Text `name:"tls-ca" env:"TICKETING_TLS_CA" range:"a PEM certificate file" placeholder:"FILE" help:"CA certificates that verify the server. Enables TLS."`
 	TLSCert    setting.Text `name:"tls-cert" env:"TICKETING_TLS_CERT" range:"a PEM certificate file" placeholder:"FILE" help:"Client certificate chain. Needs --tls-key."`
 	TLSKey     setting.Text `name:"tls-key" env:"TICKETING_TLS_KEY" range:"a PEM private key file" placeholder:"FILE" help:"Client private key."`
+
+	fileByFlag   bool // SecretFile is from the command line, and overrides AUTH_SECRET
+	ownsVariable bool // AUTH_SECRET holds a secret for Ticketing, and not one of the application; load sets it
 }
 
 // attemptFlags are the inputs of one acquire (§1 of the client's rules).
@@ -84,14 +87,8 @@ func (f *credentialFlags) read(environ []string) (secret []byte, encryption *tls
 	return secret, encryption, err
 }
 
-func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
-	secrets := &credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
-	secrets.Value.Value, secrets.Value.Given = lookup(environ, secretVariable)
-	return secrets
-}
-
 func (f *credentialFlags) load(environ []string) (all *auth.Secrets, encryption *tls.Config, err error) {
-	if all, err = f.secrets(environ).Load(); err != nil {
+	if all, err = f.loadSecrets(environ); err != nil {
 		return nil, nil, err
 	}
 	files := credentials.ClientTLS{CA: f.TLSCA, Cert: f.TLSCert, Key: f.TLSKey}

@@ -4,9 +4,50 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
 
 	"ticketing.example/auth"
+	"ticketing.example/internal/credentials"
 )
+
+// AfterApply is a hook of kong. It tells --secret-file from its variable.
+func (f *credentialFlags) AfterApply(ctx *kong.Context) error {
+	f.fileByFlag = slices.ContainsFunc(ctx.Path, func(step *kong.Path) bool {
+		return step.Flag != nil && step.Flag.Name == "secret-file" && !step.Resolved
+	})
+	return nil
+}
+
+func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
+	secrets := &credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
+	if !f.fileByFlag {
+		secrets.Value.Value, secrets.Value.Given = lookup(environ, secretVariable)
+	}
+	return secrets
+}
+
+// loadSecrets refuses both variables together: an inherited AUTH_SECRET_FILE may open far more keys
+// than the AUTH_SECRET that was meant.
+func (f *credentialFlags) loadSecrets(environ []string) (*auth.Secrets, error) {
+	source := f.secrets(environ)
+	all, err := source.Load()
+	if source.Value.Given && source.File.Given {
+		return nil, fmt.Errorf("%w; if %s belongs to your application, give the file with the flag --secret-file", err, secretVariable)
+	}
+	variable, _ := lookup(environ, secretVariable)
+	f.ownsVariable = !f.fileByFlag || containsSecret(variable, all)
+	return all, err
+}
+
+// containsSecret reports whether a line of the text is one of the secrets.
+func containsSecret(text string, secrets *auth.Secrets) bool {
+	return slices.ContainsFunc(strings.Split(string(auth.DecodeText([]byte(text))), "\n"), func(line string) bool {
+		return secrets.AcceptsBearer(strings.Trim(line, " \t\r"))
+	})
+}
 
 // spelled returns the first secret as the client takes it. With a byte order mark, the client tries both spellings.
 func spelled(secrets *auth.Secrets) []byte {

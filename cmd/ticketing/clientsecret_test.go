@@ -28,6 +28,8 @@ func TestClientSecrets(t *testing.T) {
 		{"a file by its variable", []string{"AUTH_SECRET_FILE=" + dir + "/old"}, nil, exitDone, ""},
 		{"a file of several", nil, []string{"--secret-file=" + dir + "/both"}, exitDone, ""},
 		{"a variable", []string{"AUTH_SECRET=  s3cret one "}, nil, exitDone, ""},
+		{"a file beside another variable", []string{"AUTH_SECRET=new"}, []string{"--secret-file=" + dir + "/old"}, exitDone, ""},
+		{"another file beside the variable", []string{"AUTH_SECRET=  s3cret one "}, []string{"--secret-file=" + dir + "/new"}, exitNoSession, "auth_failed"},
 		{"another one", nil, []string{"--secret-file=" + dir + "/new"}, exitNoSession, "auth_failed"},
 		{"none", nil, nil, exitNoSession, "the server requires a secret"},
 	}
@@ -50,6 +52,37 @@ func TestClientSecrets(t *testing.T) {
 	if !strings.Contains(stderr, "a secret is configured and the server has none") {
 		t.Errorf("a secret for a server without one: stderr %q", stderr)
 	}
+}
+
+func TestCommandKeepsTheApplicationsSecret(t *testing.T) {
+	t.Parallel()
+	file := t.TempDir() + "/secrets"
+	writeFile(t, file, "first\nsecond\n")
+	s := start(t, nil, "--auth-secret-file="+file)
+	flag := "--secret-file=" + file
+	for _, c := range []struct {
+		environ    []string
+		flag, want string
+	}{
+		{[]string{"AUTH_SECRET=of the app"}, flag, "of the app"},
+		{[]string{"AUTH_SECRET=of the app", "AUTH_SECRET_FILE=" + file}, flag, "of the app"},
+		{[]string{"AUTH_SECRET=firs"}, flag, "firs"},
+		{[]string{"AUTH_SECRET="}, flag, ""},
+		{[]string{"AUTH_SECRET=first"}, flag, "unset"},
+		{[]string{"AUTH_SECRET=second\r\n"}, flag, "unset"},
+		{[]string{"AUTH_SECRET=next\nfirst"}, flag, "unset"},
+		{[]string{"AUTH_SECRET=first"}, "--wait=30s", "unset"},
+	} {
+		cmd := servertest.ClientCommand(s, c.environ, "lock", "k", c.flag, "--", "sh", "-c", `printf %s "${AUTH_SECRET-unset}"`)
+		if got, _ := servertest.StartJob(t, cmd).Exits(exitDone); got != c.want {
+			t.Errorf("%q %s: CMD has %q, want %q", c.environ, c.flag, got, c.want)
+		}
+	}
+	// The guard releases the key of a killed lock with the same secret.
+	job := servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=of the app"}, "lock", "k", flag, "--", "sh", "-c", "echo ready; exec sleep 600"))
+	job.Says(0, "ready\n")
+	job.Signal(syscall.SIGKILL)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", flag, "--wait=100s")).Exits(exitDone)
 }
 
 func TestLockRereadsItsSecretFile(t *testing.T) {

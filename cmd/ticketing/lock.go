@@ -256,7 +256,7 @@ func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) g
 		job.Release = append(job.Release, append(release, "--", t.Keys()[0], token))
 	}
 	job.Key = strings.Join(keys, " ") // no key has a space in it
-	job.Environ = commandEnviron(environ, job.Key, strings.Join(tokens, " "))
+	job.Environ = c.commandEnviron(environ, job.Key, strings.Join(tokens, " "))
 	return job
 }
 
@@ -311,11 +311,15 @@ func startFailure(name string, err error) error {
 
 // commandEnviron is the environment as it is, without the secret and the options of this lock, and with the
 // key and token in place of those of a lock around this one.
-func commandEnviron(environ []string, key, token string) []string {
+func (c *lockCmd) commandEnviron(environ []string, key, token string) []string {
 	var all []string
 	for _, entry := range environ {
 		switch name, _, _ := strings.Cut(entry, "="); name {
-		case keyVariable, tokenVariable, outerVariable, secretVariable:
+		case secretVariable:
+			if !c.ownsVariable {
+				all = append(all, entry)
+			}
+		case keyVariable, tokenVariable, outerVariable:
 		case "TICKETING_SLOTS", "TICKETING_KEEP", "TICKETING_WAIT", "TICKETING_LEASE", "TICKETING_MIN_WORK_BUDGET", "TICKETING_GRACE":
 		default:
 			all = append(all, entry)
