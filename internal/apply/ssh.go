@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// loginTimeout leaves time to answer a question of ssh.
+	// loginTimeout bounds the connection too, and leaves time to answer a question of ssh.
 	loginTimeout = time.Minute
 	// exitTimeout is how long ssh has to exit by itself.
 	exitTimeout = 5 * time.Second
@@ -44,7 +44,7 @@ type remote struct {
 // Dial starts the agent on a host.
 func Dial(user, host string) (Agent, error) {
 	r := &remote{exited: make(chan struct{}), messages: make(chan message, 16)}
-	r.cmd = exec.Command("ssh", "-T", "-o", "ConnectTimeout=15", "-l", user, host, remoteCommand)
+	r.cmd = exec.Command("ssh", "-T", "-l", user, host, remoteCommand)
 	out, stdout := io.Pipe()
 	r.cmd.Stdout, r.cmd.Stderr = stdout, &r.stderr
 	r.cmd.WaitDelay = time.Second // a ControlPersist master keeps the pipes open
@@ -130,6 +130,8 @@ func (r *remote) whyExited() error {
 		return ErrTooOld
 	case last == "":
 		last = fmt.Sprintf("ssh: %v", r.cmd.ProcessState)
+	case strings.Contains(last, "Permission denied (") || strings.Contains(last, "Too many authentication failures") || strings.Contains(r.printed, "login as"):
+		last += " To log in as another user, pass --ssh-user"
 	}
 	if r.printed != "" { // a shell such as nologin gives its reason there
 		last += "; the login printed: " + r.printed

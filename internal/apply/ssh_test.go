@@ -15,7 +15,7 @@ func TestDialNamesTheCause(t *testing.T) {
 		noHome + "echo 'This account is currently not available.'; exit 1": "ssh: exit status 1; the login printed: This account is currently not available.",
 		noHome + "exit 1": "ssh: exit status 1",
 		noHome + "echo 'sudo: a password is required' >&2; exit 1":                                      "sudo: a password is required",
-		"echo 'Warning: Permanently added n1' >&2; echo 'Permission denied (publickey).' >&2; exit 255": "Permission denied (publickey).",
+		"echo 'Warning: Permanently added n1' >&2; echo 'Permission denied (publickey).' >&2; exit 255": "Permission denied (publickey). To log in as another user, pass --ssh-user",
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
