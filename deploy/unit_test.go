@@ -2,7 +2,9 @@ package deploy
 
 import (
 	"bufio"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -58,6 +60,15 @@ func (u unit) number(t testing.TB, name string) int {
 		t.Fatalf("%s=: %v", name, err)
 	}
 	return n
+}
+
+// Every node has edited this file, so any change to the packaged one makes dpkg stop at a question.
+func TestTheEnvironmentFileNeverChanges(t *testing.T) {
+	const released = "0b1bf4f2a93bb4a24ed09fc977a53e7b205f75a5fe6749498543cf7d35ff4271"
+	data, err := os.ReadFile(environmentPath)
+	if err != nil || fmt.Sprintf("%x", sha256.Sum256(data)) != released {
+		t.Errorf("%s is not that of release 0.5.0: describe new settings in the manual instead (%v)", environmentPath, err)
+	}
 }
 
 // exampleEnvironment is the example of an environment file, and what of it is
