@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -139,10 +140,26 @@ func (c *clusterAddCmd) Run(ctx context.Context, p *process) error {
 		}
 	}
 	err := c.change(ctx, "add", &api.ClusterChange{Name: string(c.Name), Peer: string(c.Peer), Client: string(c.Client)})
-	if err == nil {
-		_, err = fmt.Fprintf(p.stdout, "%s is a member; start it with CLUSTER_JOIN=true. It votes when it has caught up.\n", c.Name)
+	if err != nil {
+		return err
 	}
+	text := fmt.Sprintf("%s is a member; start it with CLUSTER_JOIN=true. It votes when it has caught up.\n", c.Name)
+	if only := c.onlyOtherMember(ctx); only != "" {
+		text += fmt.Sprintf("Set CLUSTER_JOIN=true on %s too: otherwise it bootstraps a second cluster if it ever starts without its data.\n", only)
+	}
+	_, err = io.WriteString(p.stdout, text)
 	return err
+}
+
+// onlyOtherMember returns the name of the member if the cluster had only one; empty: it had more, or no node tells.
+func (c *clusterAddCmd) onlyOtherMember(ctx context.Context) string {
+	for _, answer := range askNodes(ctx, c.AdminAddr.List(), c.readToken(), statusWithin) {
+		others := slices.DeleteFunc(answer.status.Members, func(m replica.Member) bool { return m.Name == string(c.Name) })
+		if len(others) == 1 {
+			return others[0].Name
+		}
+	}
+	return ""
 }
 
 // Run takes a node out.

@@ -272,6 +272,19 @@ func TestClusterChanges(t *testing.T) {
 	}
 }
 
+func TestAddingToOneMemberAdvisesJoin(t *testing.T) {
+	for members, advised := range map[string]bool{"n1": true, "n1 n4": true, "n1 n2 n4": false} {
+		leader := &member{status: replica.Status{Node: "n1", Leader: "n1"}}
+		for name := range strings.FieldsSeq(members) {
+			leader.status.Members = append(leader.status.Members, replica.Member{Name: name})
+		}
+		stdout, _, code := runCommand(t, []string{"ADMIN_ADDR=" + serveMember(t, leader)}, "cluster", "add", "n4", "--peer=n4:5290", "--client=n4:5225")
+		if code != 0 || strings.Contains(stdout, "Set CLUSTER_JOIN=true on n1") != advised {
+			t.Errorf("with %s: exit %d, %s", members, code, stdout)
+		}
+	}
+}
+
 // A single node and another server are told from a node of a cluster.
 func TestClusterOfSomethingElse(t *testing.T) {
 	single, err := admin.New(admin.Config{Source: &member{}, Logger: slog.New(slog.DiscardHandler)})
