@@ -16,7 +16,7 @@ type applyFlags struct {
 	DryRun        bool         `help:"Check the nodes and print the plan; change nothing."`
 	NoStart       bool         `help:"Only install the files, as before an import."`
 	AllowOutage   bool         `help:"Restart a node even if the cluster has no quorum without it."`
-	AllowRollback bool         `help:"Install the files even if a node has a later revision or another CA."`
+	AllowRollback bool         `help:"Install the files even if a node has a later revision, or another CA while no node runs."`
 	Timeout       setting.Span `default:"2m" range:"1s..1h" placeholder:"DURATION" help:"Limit for each wait, such as for a node to become ready."`
 }
 

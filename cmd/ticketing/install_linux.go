@@ -42,7 +42,7 @@ func (c *clusterInstallCmd) Run(p *process, command *kong.Context) error {
 		return errors.New("cluster install must run as root")
 	}
 	defer apply.Every(apply.Heartbeat, agent.ShowAlive)()
-	node := bundle.Settings().Node()
+	node := bundle.Node()
 	return c.run(p, apply.Config{
 		Wanted:  plan.Wanted{Nodes: []plan.Node{node}, Alone: true, Revisions: bundle.Manifest.Revisions, Bootstrapped: bundle.Manifest.Bootstrapped},
 		Bundles: map[string]*prepare.Bundle{node.Name: bundle},

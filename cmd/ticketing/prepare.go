@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"ticketing.example/internal/apply/plan"
 	"ticketing.example/internal/prepare"
 	"ticketing.example/internal/setting"
 )
@@ -31,6 +33,9 @@ func (c *clusterPrepareCmd) Run(p *process) error {
 		request.Remove = append(request.Remove, string(name))
 	}
 	return withPrepared(p, request, func(result *prepare.Result) error {
+		if err := result.Save(); err != nil {
+			return err
+		}
 		var text strings.Builder
 		c.describe(&text, result)
 		_, err := io.WriteString(p.stdout, text.String())
@@ -38,7 +43,8 @@ func (c *clusterPrepareCmd) Run(p *process) error {
 	})
 }
 
-// withPrepared updates a directory, and keeps other runs out of it until use returns.
+// withPrepared works out a directory's folders, and keeps other runs out of it until use returns. The
+// directory stays as it is unless use saves the result.
 func withPrepared(p *process, request prepare.Request, use func(*prepare.Result) error) error {
 	if request.Dir == "" {
 		return setting.Refuse("--dir", "", "must be a directory")
@@ -58,7 +64,7 @@ func withPrepared(p *process, request prepare.Request, use func(*prepare.Result)
 	} else if err != nil {
 		return err
 	}
-	return use(result)
+	return errors.Join(use(result), result.Close())
 }
 
 func (c *clusterPrepareCmd) path(names ...string) string {
@@ -81,9 +87,20 @@ func (c *clusterPrepareCmd) describe(out io.Writer, r *prepare.Result) {
 	fmt.Fprintf(out, "\nThe secret in %s opens every key: do not give it to teams.\nKeep %s private, and back it up: it has the keys of the CAs.\n",
 		c.path(prepare.ClientFolder), c.path())
 	for _, removal := range r.Wanted().Removals {
-		fmt.Fprintf(out, "\nThe member %s at %s is to be removed. Afterwards, run systemctl disable --now ticketing there, and empty %s and its data directory.\n",
-			removal.Name, removal.Peer, prepare.Etc)
+		fmt.Fprintf(out, "\nThe member %s at %s is to be removed%s.\n", removal.Name, removal.Peer, adviseOnRemoval(r, removal))
 	}
-	fmt.Fprintf(out, "\nEach node needs the ticketing package, and by default port 5290 of the others. Clients need 5225 and 5270 (HTTP).\n"+
+	fmt.Fprintf(out, "\nEach node needs the ticketing package, and by default ports 5290 and 5225 of the others. Clients need 5225 and 5270 (HTTP).\n"+
 		"To make the nodes match the directory, over ssh:\n  ticketing cluster apply --dir=%s\n", c.path())
+}
+
+// adviseOnRemoval ends the sentence about a removal. It never advises emptying a host that is to be a node.
+func adviseOnRemoval(r *prepare.Result, removal plan.Removal) string {
+	host, _, _ := net.SplitHostPort(removal.Peer)
+	switch {
+	case slices.ContainsFunc(r.Wanted().Nodes, func(n plan.Node) bool { return n.Name == removal.Name && n.Readded }):
+		return ", unless the host of " + removal.Name + " still has its data"
+	case slices.ContainsFunc(r.Nodes, func(f *prepare.Folder) bool { return slices.Contains(f.Hosts, host) }):
+		return ". Its replacement is on the same host: before you apply, run systemctl stop ticketing there, and empty its data directory"
+	}
+	return ". Afterwards, run systemctl disable --now ticketing there, and empty " + prepare.Etc + " and its data directory, unless a new node is on that host"
 }

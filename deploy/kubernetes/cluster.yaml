@@ -81,6 +81,8 @@ spec:
             - {name: AUTH_SECRET_FILE, value: /secrets/secrets}
             - name: CLUSTER_PEERS
               value: ticketing-0=ticketing-0.ticketing-nodes:5290,ticketing-1=ticketing-1.ticketing-nodes:5290,ticketing-2=ticketing-2.ticketing-nodes:5290
+            # Turn this on after the first start, or pods without their volumes bootstrap a second cluster.
+            # - {name: CLUSTER_JOIN, value: "true"}
             - {name: CLUSTER_LISTEN, value: "0.0.0.0:5290"}
             - {name: CLUSTER_ADVERTISE_CLIENT, value: "$(CLUSTER_NODE_ID).ticketing-nodes.$(POD_NAMESPACE).svc:5225"}
             - {name: CLUSTER_DATA_DIR, value: /data/node}
@@ -128,7 +130,8 @@ spec:
           requests: {storage: 2Gi}
 ---
 # Clients reach 5225 and 5270, the nodes reach each other, and nothing else gets in: the
-# admin endpoint asks for no password. Add the pods of your monitoring.
+# admin endpoint asks for no password. Add the pods of your monitoring. If you restrict
+# 5225, admit the nodes too: they dial it to notice a dead leader.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -27,7 +27,7 @@ type Config struct {
 	Wanted   plan.Wanted
 	Bundles  map[string]*prepare.Bundle // by node
 	Connect  func(node string) (Agent, error)
-	Remember func(plan.Facts) error // nil: there is no directory
+	Remember func(plan.Facts) error // nil: there is no directory; a refused or dry run never calls it
 	Print    func(line string)
 }
 
@@ -62,6 +62,7 @@ func Run(cfg Config) error {
 		return ErrNewFounders
 	}
 	if r.DryRun {
+		r.learn()
 		return r.preview()
 	}
 	if err := r.converge(); err != nil {
@@ -147,7 +148,7 @@ func (r *run) ask(node string, request Request) Response {
 	case got.err != nil:
 		got.Error, state.Unreachable = got.err.Error(), got.err.Error()
 	case got.Report != nil:
-		state.Report = *got.Report
+		state.Observe(*got.Report, r.Wanted.Bootstrapped && slices.Contains(got.Report.Changed, prepare.EnvFile))
 	case request.Lock == nil:
 		state.Unreachable = got.Error
 	}
@@ -162,16 +163,26 @@ func (r *run) onEach(f func(node string, agent Agent)) {
 	all.Wait()
 }
 
+// checkNode sends the node its folder: once the cluster exists, with CLUSTER_JOIN.
+func (r *run) checkNode(node string) (warnings []string) {
+	bundle := r.Bundles[node]
+	if r.Wanted.Bootstrapped {
+		bundle = bundle.Joining()
+	}
+	response := r.ask(node, Request{Check: bundle})
+	r.actual.Nodes[node].Reject(response.Error, r.Wanted.Alone)
+	return response.Warnings
+}
+
 // check prints each warning once, with the nodes that have it.
 func (r *run) check() {
 	var warnings []string
 	nodes := map[string][]string{}
 	r.onEach(func(node string, _ Agent) {
-		response := r.ask(node, Request{Check: r.Bundles[node]})
-		r.actual.Nodes[node].Reject(response.Error, r.Wanted.Alone)
+		own := r.checkNode(node)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		for _, warning := range response.Warnings {
+		for _, warning := range own {
 			if nodes[warning] = append(nodes[warning], node); len(nodes[warning]) == 1 {
 				warnings = append(warnings, warning)
 			}
@@ -190,11 +201,24 @@ func (r *run) check() {
 	}
 }
 
+// learn takes in the facts, and sends the folders again when it first sees the cluster.
+func (r *run) learn() plan.Facts {
+	facts := plan.Learn(r.Wanted, r.actual)
+	for _, name := range facts.Kept {
+		r.printf("%s: not removed, because its host has the member's data", name)
+	}
+	isNews := facts.Bootstrapped && !r.Wanted.Bootstrapped
+	r.Wanted.Bootstrapped, r.Wanted.Removals = facts.Bootstrapped, facts.Removals
+	if isNews {
+		r.onEach(func(node string, _ Agent) { r.checkNode(node) })
+	}
+	return facts
+}
+
 // converge ends once two observations in a row leave no step: the nodes' reports are not of one instant.
 func (r *run) converge() error {
 	for idle := 0; ; {
-		facts := plan.Learn(r.Wanted, r.actual)
-		r.Wanted.Bootstrapped, r.Wanted.Removals = facts.Bootstrapped, facts.Removals
+		facts := r.learn()
 		if r.Remember != nil {
 			if err := r.Remember(facts); err != nil {
 				return err
@@ -310,7 +334,7 @@ func (r *run) preview() error {
 }
 
 func (r *run) conclude(outcomes []plan.Outcome) error {
-	var failed, exposed, connected []string
+	var failed, exposed, connected, unguarded []string
 	r.printf("")
 	for _, o := range outcomes {
 		r.printf("%s: %s", o.Name, o.Text)
@@ -323,6 +347,12 @@ func (r *run) conclude(outcomes []plan.Outcome) error {
 		if o.OldConnections {
 			connected = append(connected, o.Name)
 		}
+		if o.MayBootstrap {
+			unguarded = append(unguarded, o.Name)
+		}
+	}
+	if unguarded != nil {
+		r.printf("not known to have CLUSTER_JOIN=true, so a start without data may bootstrap a second cluster on: %s", strings.Join(unguarded, ", "))
 	}
 	if exposed != nil {
 		r.printf("not known to be up to date, so any secret that was removed may still work on: %s", strings.Join(exposed, ", "))

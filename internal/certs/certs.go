@@ -34,6 +34,14 @@ type Certificate struct {
 	name  string
 	hosts []string // none: of a client
 	both  bool     // shown where the node connects as well
+
+	former []string // hosts that Update adds when it issues the certificate, and does not require
+}
+
+// Keeping returns the certificate of a node that others may still know by its former hosts.
+func (w Certificate) Keeping(former []string) Certificate {
+	w.former = former
+	return w
 }
 
 // Node is a certificate for a node of a cluster.

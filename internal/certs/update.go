@@ -16,7 +16,8 @@ const renewWithin = 30 * 24 * time.Hour
 
 // Update is Make for a directory that may have some of the certificates. It replaces those that lack
 // a host, or all with renew, but never one of another CA. It needs a CA's key only to issue one.
-func Update(dir string, all []Certificate, valid time.Duration, renew bool) (told []string, err error) {
+// undo puts the files back as they were, except for new CAs.
+func Update(dir string, all []Certificate, valid time.Duration, renew bool) (told []string, undo func() error, err error) {
 	d := &directory{dir: dir, now: time.Now()}
 	var wanted []Certificate
 	for _, w := range all {
@@ -25,24 +26,61 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (tol
 		switch {
 		case errors.Is(err, os.ErrNotExist):
 			if err := d.checkKey(w); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		case err != nil:
-			return nil, err
+			return nil, nil, err
 		case renew || slices.ContainsFunc(w.hosts, func(host string) bool { return leaf.VerifyHostname(host) != nil }):
 			if err := d.checkReplaceable(leaf, w); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		default:
 			if leaf.NotAfter.Sub(d.now) < renewWithin {
-				d.told = append(d.told, fmt.Sprintf("%s is valid only until %s: use --renew", path, day(leaf.NotAfter)))
+				d.told = append(d.told, fmt.Sprintf("%s is valid only until %s: use --renew with ticketing cluster prepare", path, day(leaf.NotAfter)))
 			}
 			continue
 		}
+		for _, host := range w.former {
+			if !slices.Contains(w.hosts, host) {
+				w.hosts = append(slices.Clone(w.hosts), host)
+			}
+		}
 		wanted = append(wanted, w)
 	}
+	undo = d.snapshot(wanted)
 	made, err := d.replace(wanted, valid)
-	return append(d.told, made...), err
+	return append(d.told, made...), undo, err
+}
+
+// snapshot returns a function that restores the files of some certificates, or their absence.
+func (d *directory) snapshot(all []Certificate) (restore func() error) {
+	var steps []func() error
+	for _, w := range all {
+		for path, mode := range map[string]os.FileMode{d.path(w.file + ".crt"): 0o644, d.path(w.file + ".key"): 0o600} {
+			switch data, err := os.ReadFile(path); {
+			case err == nil:
+				steps = append(steps, func() error { return os.WriteFile(path, data, mode) })
+			case errors.Is(err, os.ErrNotExist):
+				steps = append(steps, func() error { return os.Remove(path) })
+			}
+		}
+	}
+	return func() (err error) {
+		for _, step := range steps {
+			err = errors.Join(err, step())
+		}
+		return err
+	}
+}
+
+// HasExpired reports whether a PEM file begins with a certificate that is no longer valid.
+func HasExpired(text []byte) bool {
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return false
+	}
+	leaf, err := x509.ParseCertificate(block.Bytes)
+	return err == nil && time.Now().After(leaf.NotAfter)
 }
 
 // checkKey refuses to issue a certificate from a CA whose key is kept elsewhere.

@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
 	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/certs"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 type Manifest struct {
 	Revisions    []string `json:"revisions"`
 	Bootstrapped bool     `json:"bootstrapped"`
-	Added        int      `json:"added"` // the revision that added the node; it tells a member from an earlier one of its name
+	Others       []string `json:"others"` // the peer addresses of the other nodes
 	Names        []string `json:"files"`
 }
 
@@ -70,16 +72,42 @@ func (b *Bundle) Validate() error {
 // Settings returns those of the folder's environment file.
 func (b *Bundle) Settings() Settings { return ParseSettings(b.Files[EnvFile]) }
 
-// Node returns the member that the settings are of.
-func (s Settings) Node() plan.Node {
+// Joining returns a copy of the folder that cannot bootstrap a cluster.
+func (b *Bundle) Joining() *Bundle {
+	files := maps.Clone(b.Files)
+	files[EnvFile] = WithJoin(files[EnvFile])
+	return &Bundle{b.Manifest, files}
+}
+
+// WithJoin adds CLUSTER_JOIN to an environment file that could bootstrap a cluster.
+func WithJoin(text []byte) []byte {
+	if !ParseSettings(text).Bootstraps() {
+		return text
+	}
+	return fmt.Appendf(nil, "%s\n# The cluster exists: without data, this node must wait for it.\n%s=true\n", text, plan.Join)
+}
+
+// Bootstraps reports whether a node with these settings and no data would bootstrap a cluster.
+func (s Settings) Bootstraps() bool {
+	joins, _ := strconv.ParseBool(s[plan.Join])
+	return s["CLUSTER_NODE_ID"] != "" && !joins
+}
+
+// Node returns the member that the folder is of.
+func (b *Bundle) Node() plan.Node {
+	s := b.Settings()
 	n := plan.Node{Name: s["CLUSTER_NODE_ID"], Client: s["CLUSTER_ADVERTISE_CLIENT"]}
-	joins, _ := strconv.ParseBool(s["CLUSTER_JOIN"])
+	for _, variable := range []string{"TLS_CERT_FILE", "CLUSTER_TLS_CERT_FILE"} {
+		if name := strings.TrimPrefix(s[variable], Etc+"/"); certs.HasExpired(b.Files[name]) {
+			n.Expired = name
+		}
+	}
 	for peer := range strings.SplitSeq(s["CLUSTER_PEERS"], ",") {
 		name, addr, _ := strings.Cut(peer, "=")
 		if name == n.Name {
 			n.Peer = addr
 		}
-		if !joins {
+		if s.Bootstraps() {
 			n.Founders = append(n.Founders, name)
 		}
 	}

@@ -2,7 +2,6 @@ package prepare
 
 import (
 	"bytes"
-	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -19,13 +18,11 @@ const (
 	fileMode   = 0o640
 )
 
-// writeFolders makes the folders what they should be, unless that would lose an edit. The record is
-// written last. An interrupted run can be repeated, because a file that is already right is no edit.
-func (p *preparation) writeFolders() error {
+// planFolders finds the files to write, and refuses to lose an edit. An interrupted run can be
+// repeated, because a file that is already right is no edit.
+func (p *preparation) planFolders() error {
 	wanted, hashes := map[string][]byte{}, map[string]string{}
-	folders := map[string]*Folder{}
 	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
-		folders[f.Name] = f
 		for name, data := range f.files {
 			wanted[f.Name+"/"+name], hashes[f.Name+"/"+name] = data, hashOf(data)
 		}
@@ -35,12 +32,25 @@ func (p *preparation) writeFolders() error {
 		return err
 	}
 	if len(p.record.Revisions) == 0 || len(p.Removed) > 0 || !maps.Equal(hashes, p.record.Files) {
-		p.record.Revisions = append(p.record.Revisions, rand.Text()[:12])
+		p.record.Revisions = append(p.record.Revisions, p.record.nextRevision(hashes))
 	}
 	p.warnOfClientFiles(hashes)
-	if p.DryRun {
-		return nil
+	p.record.Files = hashes
+	p.write = func() error { return p.writeFolders(outdated, wanted) }
+	return nil
+}
+
+// nextRevision returns the same id in each copy of a directory that gets the same change.
+func (r *record) nextRevision(hashes map[string]string) string {
+	text := fmt.Sprintln(r.Revisions[max(0, len(r.Revisions)-1):], hashes, r.Removals) // a map is printed in order
+	for _, m := range r.Nodes {
+		text += fmt.Sprintln(m.Name, m.Hosts)
 	}
+	return hashOf([]byte(text))[:16]
+}
+
+func (p *preparation) writeFolders(outdated []string, wanted map[string][]byte) (err error) {
+	folders := append(slices.Clone(p.Result.Nodes), p.Client)
 	for _, name := range p.Removed {
 		if err := p.removeDerived(name + "/" + ManifestFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
@@ -56,15 +66,14 @@ func (p *preparation) writeFolders() error {
 		if err != nil {
 			return err
 		}
-		if f := folders[folder]; f != nil {
-			f.Changed = append(f.Changed, name)
+		if i := slices.IndexFunc(folders, func(f *Folder) bool { return f.Name == folder }); i >= 0 {
+			folders[i].Changed = append(folders[i].Changed, name)
 		}
 	}
 	for file := range wanted { // version control and some copies lose modes
 		p.setModes(file)
 	}
-	p.record.Files = hashes
-	return p.save()
+	return nil
 }
 
 // warnOfClientFiles names those that change, since no command brings them to the clients.

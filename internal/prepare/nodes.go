@@ -48,7 +48,7 @@ func (p *preparation) chooseNodes() error {
 		p.Removed = append(p.Removed, name)
 	}
 	if len(r.Nodes) == 0 && len(p.Removed) > 0 {
-		return refuse("--remove would leave no member: for a new cluster, use a new --dir")
+		return refuse("--remove would leave no member: for a new cluster, use a new --dir; to move this one, keep a member until the new nodes have joined")
 	}
 	for i, n := range p.Request.Nodes {
 		sameFolder := func(other Node) bool { return strings.EqualFold(other.Name, n.Name) }
@@ -64,12 +64,13 @@ func (p *preparation) chooseNodes() error {
 		case mistyped >= 0:
 			return refuse("%s=%s: neither an IP address nor a host name", n.Name, n.Hosts[mistyped])
 		case known == nil:
-			r.Nodes = append(r.Nodes, &member{Node: n, Round: round, Added: len(r.Revisions) + 1, Unseen: slices.Contains(p.Removed, n.Name)})
+			r.Nodes = append(r.Nodes, &member{Node: n, Round: round, Unseen: slices.Contains(p.Removed, n.Name)})
 		default:
 			if known.Hosts[0] != n.Hosts[0] {
 				p.Notes = append(p.Notes, n.Name+" moves from "+known.Hosts[0]+" to "+n.Hosts[0]+" with its data. If it starts empty there, add --remove="+n.Name)
+				known.Former = append(known.Former, known.Hosts[0])
 			}
-			known.Hosts = n.Hosts
+			known.Hosts, known.Unseen = n.Hosts, slices.Contains(p.Remove, n.Name)
 		}
 	}
 	switch {

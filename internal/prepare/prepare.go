@@ -49,7 +49,7 @@ type Request struct {
 	Renew       bool
 	Valid       time.Duration // of new certificates
 	NewFounders bool          // the cluster has never run, and all present nodes are to bootstrap it
-	DryRun      bool          // the folders are worked out, and not written
+	DryRun      bool          // not even modes are repaired
 
 	// Check judges a node's settings as the server would. Their files are named as in Dir. If
 	// complete is false, some of the files exist only on the node.
@@ -65,6 +65,8 @@ type Result struct {
 
 	dir    string
 	record *record
+	write  func() error // writes the folders; nil: that is done
+	undo   func() error // puts the earlier certificates back; nil: the new ones stay
 }
 
 // Folder is the configuration of one node, or of clients.
@@ -95,12 +97,12 @@ func (p *preparation) path(names ...string) string {
 	return filepath.Join(p.Dir, filepath.Join(names...))
 }
 
-// Run brings the directory up to date. After a mistake in the input no folder has changed, but
-// missing sources may have been created: the result has notes about them.
+// Run works out the folders, which Save writes. Even after a mistake in the input, missing sources
+// may have been created: the result has notes about them.
 func Run(r Request) (*Result, error) {
 	p := &preparation{Request: r, Result: Result{dir: r.Dir}}
 	for _, step := range []func() error{
-		p.readRecord, p.chooseNodes, p.checkSources, p.configure, p.checkTeams, p.createSources, p.protectSources, p.collectFiles, p.writeFolders,
+		p.readRecord, p.chooseNodes, p.checkSources, p.configure, p.checkTeams, p.createSources, p.protectSources, p.collectFiles, p.planFolders,
 	} {
 		if err := step(); err != nil {
 			return &p.Result, err
@@ -133,10 +135,11 @@ func (p *preparation) createSources() error {
 		if advertised := hostOf(f.ClientAddr); !slices.Contains(served, advertised) {
 			served = append(slices.Clone(served), advertised)
 		}
-		wanted = append(wanted, certs.Node(f.Name, f.Hosts), certs.Server(f.Name, served))
+		former := p.record.find(f.Name).Former
+		wanted = append(wanted, certs.Node(f.Name, f.Hosts).Keeping(former), certs.Server(f.Name, served).Keeping(former))
 	}
-	told, err := certs.Update(p.Dir, wanted, p.Valid, p.Renew)
-	p.Notes = append(p.Notes, told...)
+	told, undo, err := certs.Update(p.Dir, wanted, p.Valid, p.Renew)
+	p.Notes, p.undo = append(p.Notes, told...), undo
 	return err
 }
 

@@ -20,7 +20,7 @@ type record struct {
 	Nodes  []*member         `json:"nodes"`
 	Files  map[string]string `json:"files"` // hashes of the derived files as written, by path
 
-	Revisions    []string       `json:"revisions"` // a random id for each change of the folders
+	Revisions    []string       `json:"revisions"` // an id for each change of the folders
 	Removals     []plan.Removal `json:"removals,omitempty"`
 	Bootstrapped bool           `json:"bootstrapped,omitempty"`
 	Teams        bool           `json:"teams,omitempty"` // the folders have ACCESS_FILE
@@ -35,9 +35,9 @@ type member struct {
 	// Peers is its CLUSTER_PEERS: the nodes that there were when it was added. Later changes of
 	// the membership are in the Raft log, so they need no restart.
 	Peers  []string `json:"peers"`
-	Added  int      `json:"added,omitempty"`  // the revision that added it; 0: release 0.4.0 did
+	Former []string `json:"former,omitempty"` // earlier hosts, at which the cluster may still know it
 	Disk   string   `json:"disk,omitempty"`   // its id when it was last seen in the cluster
-	Unseen bool     `json:"unseen,omitempty"` // it replaces a member of its name, and has not been seen in the cluster yet
+	Unseen bool     `json:"unseen,omitempty"` // it was named together with --remove, and has not been seen in the cluster since
 }
 
 func (m *member) peerAddr() string {
@@ -80,8 +80,14 @@ func isDamaged(m *member) bool {
 	return m == nil || len(m.Hosts) == 0 || !setting.NodeName(m.Name).Valid()
 }
 
-// save writes the record, and then the manifests: no node may get a revision that the record lacks.
-func (r *Result) save() error {
+// Save writes the folders, the record, and then the manifests: no node may get a revision that the record lacks.
+func (r *Result) Save() error {
+	if write := r.write; write != nil {
+		r.write, r.undo = nil, nil
+		if err := write(); err != nil {
+			return err
+		}
+	}
 	if err := saveJSON(filepath.Join(r.dir, recordFile), r.record, 0o600); err != nil {
 		return err
 	}
@@ -91,6 +97,14 @@ func (r *Result) save() error {
 		}
 	}
 	return nil
+}
+
+// Close takes back the certificates that the run has issued, unless it was saved.
+func (r *Result) Close() error {
+	if r.undo == nil {
+		return nil
+	}
+	return r.undo()
 }
 
 func saveJSON(path string, value any, mode os.FileMode) error {
@@ -107,17 +121,22 @@ func saveJSON(path string, value any, mode os.FileMode) error {
 
 // Bundle returns a node's folder.
 func (r *Result) Bundle(f *Folder) *Bundle {
-	return &Bundle{Files: f.files, Manifest: Manifest{
-		Revisions: r.record.Revisions, Bootstrapped: r.record.Bootstrapped,
-		Added: r.record.find(f.Name).Added, Names: slices.Sorted(maps.Keys(f.files)),
-	}}
+	m := Manifest{Revisions: r.record.Revisions, Bootstrapped: r.record.Bootstrapped, Names: slices.Sorted(maps.Keys(f.files))}
+	for _, other := range r.Nodes {
+		if other != f {
+			m.Others = append(m.Others, other.PeerAddr)
+		}
+	}
+	return &Bundle{m, f.files}
 }
 
 // Wanted returns the cluster that the directory describes.
 func (r *Result) Wanted() plan.Wanted {
 	w := plan.Wanted{Removals: r.record.Removals, Revisions: r.record.Revisions, Bootstrapped: r.record.Bootstrapped}
 	for _, f := range r.Nodes {
-		w.Nodes = append(w.Nodes, f.Settings.Node())
+		n := r.Bundle(f).Node()
+		n.Readded = !r.record.find(f.Name).Unseen
+		w.Nodes = append(w.Nodes, n)
 	}
 	slices.SortFunc(w.Nodes, func(a, b plan.Node) int { return strings.Compare(a.Name, b.Name) })
 	return w
@@ -126,11 +145,14 @@ func (r *Result) Wanted() plan.Wanted {
 // Remember stores what has been learnt from the nodes.
 func (r *Result) Remember(facts plan.Facts) error {
 	r.record.Bootstrapped, r.record.Removals = facts.Bootstrapped, facts.Removals
-	for name, disk := range facts.Disks {
-		m := r.record.find(name)
-		m.Disk, m.Unseen = disk, false
+	for _, seen := range facts.Members {
+		m := r.record.find(seen.Name)
+		m.Disk, m.Unseen, m.Former = seen.ID, false, nil
+		if host := hostOf(seen.Peer); host != m.Hosts[0] {
+			m.Former = []string{host}
+		}
 	}
-	return r.save()
+	return r.Save()
 }
 
 // IsPrepared reports whether a run has completed in a directory.

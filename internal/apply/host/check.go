@@ -41,9 +41,6 @@ func (h *Host) open(bundle *prepare.Bundle) error {
 	if h.record, err = readRecord(); err != nil {
 		return err
 	}
-	if added := bundle.Manifest.Added; added != 0 && added == copiedByHand() {
-		h.record.EmptyAs = added // or else the replacement might be removed
-	}
 	h.bundle, h.wanted = bundle, bundle.Settings()
 	return nil
 }
@@ -79,6 +76,9 @@ func (h *Host) check() (warnings []string, err error) {
 		if name, ok := h.inBundle(value); ok {
 			settings[variable] = staging + "/" + name
 		}
+	}
+	if !now.HasData || now.OtherCA {
+		h.askOthers(settings, now.Disk)
 	}
 	settings["LOG_FORMAT"], settings["LOG_LEVEL"] = "json", "warn"
 	if h.NoStart { // a single server's state may be there, since the import comes later

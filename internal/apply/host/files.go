@@ -30,8 +30,7 @@ const (
 type record struct {
 	Revision     plan.Revision `json:"revision"`
 	Bootstrapped bool          `json:"bootstrapped"`
-	Files        []string      `json:"files"`              // those that were installed
-	EmptyAs      int           `json:"empty_as,omitempty"` // the Manifest.Added of a folder that it got without data
+	Files        []string      `json:"files"` // those that were installed
 	Loaded       loaded        `json:"loaded"`
 
 	// Fallback has the settings that the member last ran with, from before a restart until that has succeeded.
@@ -57,14 +56,6 @@ func (h *Host) inBundle(path string) (name string, ok bool) {
 func installedSettings() prepare.Settings {
 	text, _ := os.ReadFile(inEtc(prepare.EnvFile)) // it is optional
 	return prepare.ParseSettings(text)
-}
-
-// copiedByHand returns the Manifest.Added of a folder that was copied to the node as a whole; 0: none was.
-func copiedByHand() int {
-	var m prepare.Manifest
-	data, _ := os.ReadFile(inEtc(prepare.ManifestFile))
-	_ = json.Unmarshal(data, &m) // install leaves none
-	return m.Added
 }
 
 func readRecord() (r record, err error) {
@@ -145,20 +136,26 @@ func (h *Host) install(now *observation, settings bool) error {
 	if now.Running {
 		r.Loaded = now.loaded
 	}
-	if !now.HasData {
-		r.EmptyAs = m.Added
-	}
 	if err := h.saveRecord(); err != nil {
 		return err
 	}
 	files := maps.Clone(h.bundle.Files)
 	if !settings {
-		var err error
-		if files[prepare.EnvFile], err = os.ReadFile(inEtc(prepare.EnvFile)); err != nil {
+		text, err := os.ReadFile(inEtc(prepare.EnvFile))
+		files[prepare.EnvFile] = h.withWantedJoin(text)
+		if err != nil {
 			delete(files, prepare.EnvFile)
 		}
 	}
 	return h.writeFiles(prepare.Etc, files)
+}
+
+// withWantedJoin returns earlier settings that bootstrap a cluster only if the wanted ones do.
+func (h *Host) withWantedJoin(text []byte) []byte {
+	if h.wanted.Bootstraps() {
+		return text
+	}
+	return prepare.WithJoin(text)
 }
 
 // prune removes the files that an earlier folder had. No process or environment file may still name them.

@@ -39,6 +39,7 @@ type Host struct {
 	checked bool
 	account account
 	record  record
+	others  others
 	enabled bool      // this run has enabled the unit
 	attempt time.Time // when this run last started the node
 }

@@ -59,8 +59,9 @@ func (h *Host) observe() (*observation, error) {
 	}
 	now.Revision, now.OtherCA, now.Changed = h.record.Revision, h.hasOtherCA(), h.changedFiles()
 	now.Disk, now.HasData = readData(h.wanted["CLUSTER_DATA_DIR"])
-	now.Bootstrapped = h.record.Bootstrapped
-	now.Fresh = h.record.EmptyAs != 0 && h.record.EmptyAs == h.bundle.Manifest.Added
+	now.Bootstrapped, now.Isolated = h.record.Bootstrapped || h.others.haveData, h.others.asked && !h.others.haveData
+	now.Awaited, now.OtherCARuns = h.others.await, h.others.haveOtherCA
+	now.Joins, now.Fresh = !installedSettings().Bootstraps(), true
 	now.Running = now.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
 	if now.Running {
 		now.loaded = h.loadedBy(now)
@@ -111,7 +112,7 @@ func (h *Host) compare(now *observation) {
 		running, isSet := now.process[name]
 		wanted, isWanted := now.target[name]
 		switch {
-		case !h.isSetting(name):
+		case !h.isSetting(name), name == plan.Join && now.HasData:
 			continue
 		case running != wanted || isSet != isWanted:
 			now.Outdated, now.settingsDiffer = append(now.Outdated, name), true

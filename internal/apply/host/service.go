@@ -160,7 +160,7 @@ func (h *Host) giveUp(cause error) error {
 // restore writes earlier settings. It restores no other file, so removed secrets stay removed.
 func (h *Host) restore(previous prepare.Settings) error {
 	text := "# The previous settings, put back after a failed start.\n" + withoutOldAccess(previous, h.wanted).Lines()
-	return h.writeFiles(prepare.Etc, map[string][]byte{prepare.EnvFile: []byte(text)})
+	return h.writeFiles(prepare.Etc, map[string][]byte{prepare.EnvFile: h.withWantedJoin([]byte(text))})
 }
 
 // withoutOldAccess replaces the settings by which earlier secrets or rules would be in effect again.

@@ -4,23 +4,30 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ticketing.example/cluster/replica"
+	clusterstate "ticketing.example/cluster/state"
 )
 
 // Facts are what the directory must remember of the cluster.
 type Facts struct {
 	Bootstrapped bool
-	Removals     []Removal         // those that are not done
-	Disks        map[string]string // the ids of wanted members, by name; others are unchanged
+	Removals     []Removal        // those that are not done
+	Kept         []string         // the members whose removal is cancelled
+	Members      []replica.Member // the wanted ones that have joined; others are unchanged
 }
 
 // Learn returns the facts as they are now. They must be stored before the next step, so that a
 // removal is known to be done before its replacement is added.
 func Learn(w Wanted, a Actual) Facts {
 	s := newSituation(w, a)
-	facts := Facts{Bootstrapped: s.Bootstrapped, Removals: s.pendingRemovals(), Disks: map[string]string{}}
+	facts := Facts{Bootstrapped: s.Bootstrapped, Removals: s.pendingRemovals()}
 	for _, n := range w.Nodes {
 		if m := s.member(n.Name); s.current && m != nil && m.ID != "" && !s.isLeaving(n.Name) {
-			facts.Disks[n.Name] = m.ID
+			facts.Members = append(facts.Members, *m)
+			if slices.ContainsFunc(w.Removals, func(r Removal) bool { return r.Name == n.Name && (r.ID == "" || r.ID == m.ID) }) {
+				facts.Kept = append(facts.Kept, n.Name)
+			}
 		}
 	}
 	return facts
@@ -36,7 +43,8 @@ const (
 )
 
 func (s *situation) targetOf(r Removal) target {
-	m, successor := s.member(r.Name), s.wanted(r.Name)
+	m, successor, host := s.member(r.Name), s.wanted(r.Name), s.state(r.Name)
+	mayStay := successor != nil && successor.Readded && m != nil && m.ID == r.ID
 	presentIf := func(same bool) target {
 		if same {
 			return targetPresent
@@ -48,21 +56,16 @@ func (s *situation) targetOf(r Removal) target {
 		return targetUnknown
 	case m == nil:
 		return targetGone
-	case r.ID != "":
+	case r.ID != "" && m.ID != "" && !mayStay: // a recovery takes the ids of the lost members
 		return presentIf(m.ID == r.ID)
 	case successor == nil:
 		return presentIf(m.Peer == r.Peer)
-	case m.Peer != successor.Peer:
-		return targetPresent
-	case m.Peer != r.Peer || m.ID == "":
-		return targetGone
-	}
-	// Both have one name and one address, so only that host can tell them apart.
-	host := s.state(r.Name)
-	if host.Unreachable != "" {
+	case m.ID != "" && host.Unreachable == "": // the wanted node is the member if it has its data
+		return presentIf(host.Disk != m.ID)
+	case m.ID != "" && m.Peer == successor.Peer:
 		return targetUnknown
 	}
-	return presentIf(host.Disk != m.ID || !host.Fresh)
+	return presentIf(m.Peer != successor.Peer)
 }
 
 func (s *situation) pendingRemovals() []Removal {
@@ -86,13 +89,15 @@ func (s *situation) obstacle(n Node) string {
 		return "the member that it replaces is not removed yet"
 	case state.HasData && s.current && (m == nil || m.ID != state.Disk):
 		return "its data is not that of a member: stop it, and move the contents of its data directory away; see " + seeMembers
-	case state.HasData:
+	case n.Expired != "" && state.Running:
+		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
+	case state.HasData, s.Alone && state.Awaited:
 		return ""
 	case m != nil && (m.ID == "" || m.ID == state.Disk): // the cluster waits for it
-		if n.Founders == nil || slices.ContainsFunc(n.Founders, s.hindersBootstrap) {
+		if n.Founders == nil || slices.ContainsFunc(n.Founders, s.runsWithData) {
 			return ""
 		}
-		return "its data directory is empty, and it could bootstrap a second cluster, since no initial member runs with data: " +
+		return "its data directory is empty, and it cannot find the cluster, since no initial member runs with data: " +
 			"replace the member, at the same address if you like; see " + seeMembers
 	case m != nil || n.Founders != nil && s.current:
 		return "its data directory is empty, and the cluster exists: put its data back, or replace the member; see " + seeMembers
@@ -111,8 +116,7 @@ func (s *situation) obstacle(n Node) string {
 	return ""
 }
 
-// hindersBootstrap reports whether a founder runs with data: the other founders then wait for the leader.
-func (s *situation) hindersBootstrap(name string) bool {
+func (s *situation) runsWithData(name string) bool {
 	return s.wanted(name) != nil && s.state(name).Unreachable == "" && s.state(name).isMember()
 }
 
@@ -134,29 +138,86 @@ func NeedsNewFounders(w Wanted, a Actual) bool {
 	})
 }
 
-// isNeeded reports whether a removal would give up a vote, with nothing to take its place.
-func (s *situation) isNeeded(r Removal) bool {
-	m := s.member(r.Name)
-	return s.targetOf(r) == targetPresent && m.Voter && isSound(m) && s.wanted(r.Name) != nil && !s.state(r.Name).isUsable()
+// lostAfterSeconds is the silence after which a voter no longer works. One late answer must not cost a vote.
+const lostAfterSeconds = 5
+
+func isWorkingVoter(m *replica.Member) bool {
+	return m.Voter && m.Health != nil && m.Health.SilentSeconds < lostAfterSeconds
 }
 
-// changeMembers removes before it adds, so that a lost member no longer counts towards the quorum.
+// newcomers returns the nodes that are to join, and have no vote yet.
+func (s *situation) newcomers() []Node {
+	return slices.DeleteFunc(slices.Clone(s.Wanted.Nodes), func(n Node) bool {
+		m := s.member(n.Name)
+		return n.Founders != nil || m != nil && m.Voter && !s.isLeaving(n.Name)
+	})
+}
+
+// isInTheWay reports whether a node needs the name, address or place of a member that is to leave.
+func (s *situation) isInTheWay(r Removal, n Node) bool {
+	if s.targetOf(r) != targetPresent {
+		return false
+	}
+	needsPlace := s.member(n.Name) == nil && len(s.view.Members) >= clusterstate.MaxMembers
+	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || needsPlace
+}
+
+func (s *situation) mustWait(n Node) bool {
+	return slices.ContainsFunc(s.Removals, func(r Removal) bool { return s.isInTheWay(r, n) })
+}
+
+// whyNeeded says why a working voter must stay for now; empty: it may go. It goes once all newcomers
+// vote, or to make way for one, if the rest have passed their checks and wait for their turn.
+func (s *situation) whyNeeded(r Removal) string {
+	newcomers := s.newcomers()
+	for _, n := range newcomers {
+		state, old := s.state(n.Name), s.member(n.Name)
+		hasOtherData := state.HasData && (old == nil || old.ID != state.Disk)
+		switch {
+		case !state.isUsable() || hasOtherData || n.Expired != "":
+			return "it still works, and its replacement cannot be installed: " + n.Name
+		case s.mustWait(n) && state.Isolated:
+			return "it still works, and " + n.Name + " reaches no member's peer port"
+		case !s.mustWait(n):
+			return "it still works, and " + n.Name + " has not joined yet"
+		}
+	}
+	if len(newcomers) > 0 && !slices.ContainsFunc(newcomers, func(n Node) bool { return s.isInTheWay(r, n) }) {
+		return "it still works, and " + newcomers[0].Name + " has not joined yet"
+	}
+	return ""
+}
+
+// changeMembers removes lost members first, so that they no longer count towards the quorum. Then it
+// adds, and working voters go last.
 func (s *situation) changeMembers() []Step {
 	if s.Alone || !s.current {
 		return nil
 	}
-	through := func(other string) []string {
-		return s.those(func(n Node, state *State) bool { return state.Ready && state.Status != nil && n.Name != other })
+	var lost, added, working []Step
+	through := func(action Action, m Member) []Step {
+		ready := s.those(func(n Node, state *State) bool { return state.Ready && state.Status != nil && n.Name != m.Name })
+		return each(ready, Step{Action: action, Member: m})
 	}
 	for _, r := range s.Removals {
-		if on := through(r.Name); s.targetOf(r) == targetPresent && !s.isNeeded(r) && s.Refused[r.Name] == "" && on != nil {
-			return []Step{{Action: Remove, On: on[0], Member: Member{Name: r.Name, ID: s.member(r.Name).ID}}}
+		switch m := s.member(r.Name); {
+		case s.targetOf(r) != targetPresent:
+		case !isWorkingVoter(m):
+			lost = append(lost, through(Remove, Member{Name: m.Name, ID: m.ID})...)
+		case s.whyNeeded(r) == "":
+			working = append(working, through(Remove, Member{Name: m.Name, ID: m.ID})...)
 		}
 	}
-	for _, n := range s.Wanted.Nodes {
+	for _, n := range s.newcomers() {
 		state := s.state(n.Name)
-		if n.Founders == nil && s.member(n.Name) == nil && state.isUsable() && !state.HasData && s.Refused[n.Name] == "" {
-			return []Step{{Action: Add, On: through(n.Name)[0], Member: Member{Name: n.Name, Peer: n.Peer, Client: n.Client}}}
+		canStart := state.isUsable() && !state.HasData
+		if canStart && s.member(n.Name) == nil && !s.mustWait(n) {
+			added = append(added, through(Add, Member{Name: n.Name, Peer: n.Peer, Client: n.Client})...)
+		}
+	}
+	for _, step := range slices.Concat(lost, added, working) {
+		if s.Refused[step.Member.Name] == "" {
+			return []Step{step}
 		}
 	}
 	return nil

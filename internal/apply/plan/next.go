@@ -46,29 +46,35 @@ type Member struct {
 
 // Refuse returns an error if the directory is older than a node, or of another cluster.
 func Refuse(w Wanted, a Actual) error {
-	var why []string
+	var otherCA, later []string
+	otherCARuns := false
 	for _, n := range w.Nodes {
 		switch state, r := a.Nodes[n.Name], a.Nodes[n.Name].Revision; {
-		case state.Unreachable != "" || w.AllowRollback:
+		case state.Unreachable != "":
 		case state.OtherCA:
-			why = append(why, n.Name+" has another CA")
+			otherCA = append(otherCA, n.Name+" has another CA")
+			otherCARuns = otherCARuns || state.Running || state.OtherCARuns
 		case r.Number > len(w.Revisions):
-			why = append(why, fmt.Sprintf("%s has revision %d, which is later than %d", n.Name, r.Number, len(w.Revisions)))
+			later = append(later, fmt.Sprintf("%s has revision %d, which is later than %d", n.Name, r.Number, len(w.Revisions)))
 		case r.Number > 0 && w.Revisions[r.Number-1] != r.ID:
-			why = append(why, fmt.Sprintf("%s has revision %d of another copy", n.Name, r.Number))
+			later = append(later, fmt.Sprintf("%s has revision %d of another copy", n.Name, r.Number))
 		}
 	}
-	if why == nil {
-		return nil
+	switch {
+	case otherCARuns || otherCA != nil && !w.AllowRollback:
+		return errors.New(strings.Join(otherCA, "; ") + ". Nothing was changed, because nodes with different CAs cannot connect. Use the cluster's own directory. " +
+			"If that is lost, rebuild it from the nodes' files, or stop all nodes and pass --allow-rollback; see " + seeRecover)
+	case later != nil && !w.AllowRollback:
+		return errors.New(strings.Join(later, "; ") + ". Nothing was changed, because these files may be an old backup, with secrets that were removed since. " +
+			"Use the latest directory, or pass --allow-rollback")
 	}
-	return errors.New(strings.Join(why, "; ") + ". Nothing was changed, because these files may be an old backup, with secrets that were removed since. " +
-		"Use the latest directory, or pass --allow-rollback")
+	return nil
 }
 
 // Next returns the steps to take now, all at once; nil: the run is over.
 func Next(w Wanted, a Actual) []Step {
 	s := newSituation(w, a)
-	phases := []func() []Step{s.install, s.start, s.changeMembers, s.awaitReady, s.restart, s.awaitAgreement}
+	phases := []func() []Step{s.install, s.start, s.guard, s.changeMembers, s.awaitReady, s.restart, s.awaitAgreement}
 	if w.NoStart {
 		phases = phases[:1]
 	}
@@ -117,6 +123,14 @@ func (s *situation) start() []Step {
 	})
 	exited := s.those(func(_ Node, state *State) bool { return state.isUsable() && state.Started && !state.Running })
 	return append(each(stopped, Step{Action: Start}), each(exited, Step{Action: Stop})...)
+}
+
+// guard gives CLUSTER_JOIN to the members that need no restart.
+func (s *situation) guard() []Step {
+	return each(s.those(func(_ Node, state *State) bool {
+		upToDate := state.isMember() && state.Outdated == nil
+		return upToDate && state.isUsable() && state.LacksJoin && !state.Guarded
+	}), Step{Action: Install})
 }
 
 func (s *situation) needsRestart(n Node, state *State) bool {

@@ -13,6 +13,7 @@ type Outcome struct {
 	Exposed    bool // it is not known to be up to date, so it may still accept a removed secret
 	// OldConnections is set if some that are open use an old secret. The server does not say whether that is still in its file.
 	OldConnections bool
+	MayBootstrap   bool // it is an initial member that is not known to have CLUSTER_JOIN
 }
 
 // Outcomes describes the wanted nodes, and then the members that should not be there.
@@ -22,8 +23,10 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	for _, n := range w.Nodes {
 		state := s.state(n.Name)
 		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.isExposed(w.NoStart)}
+		lacksJoin := state.LacksJoin || state.Unreachable != "" || slices.Contains(state.Outdated, Join) && !state.isMember()
+		o.MayBootstrap = s.Bootstrapped && n.Founders != nil && lacksJoin
 		if s.Alone && state.isMisplaced() { // the run says nothing of the node, which is elsewhere
-			o.Exposed = false
+			o.Exposed, o.MayBootstrap = false, false
 		}
 		o.OldConnections = state.Running && state.OldConnections > 0
 		if settled {
@@ -45,11 +48,12 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 		}
 	}
 	for _, r := range s.pendingRemovals() {
-		why := "no ready member was reached"
-		if s.targetOf(r) == targetUnknown && s.current {
+		why := "no ready member was reached. If the directory lists none, name one again with cluster prepare, and remove it " +
+			"once the new nodes have joined. If the quorum is lost for good, see " + seeRecover
+		if s.targetOf(r) == targetPresent {
+			why = cmp.Or(s.whyNeeded(r), "no other ready member was reached")
+		} else if s.current {
 			why = "only its host can tell it from its replacement"
-		} else if s.isNeeded(r) {
-			why = "it still works, and its replacement cannot be installed"
 		}
 		all = append(all, Outcome{Name: r.Name, Exposed: true, Text: "not removed yet: " + cmp.Or(s.Refused[r.Name], why)})
 	}
@@ -71,6 +75,8 @@ func (s *situation) problem(n Node) string {
 	switch {
 	case state.Ready:
 		now = "serves; "
+	case state.Status != nil && state.Status.QuorumLost:
+		now = "not ready; the quorum is lost (if for good, see " + seeRecover + "); "
 	case state.Running:
 		now = "not ready; "
 	case state.isMisplaced():
@@ -150,7 +156,7 @@ func (a Actual) Record(step Step, failure string) {
 	case step.Action == Stop:
 		state.Failed = "it has exited"
 	case step.Action == Install || step.Action == Reload:
-		state.Installed = true
+		state.Installed, state.Guarded = true, step.Action == Install
 	default:
 		state.Started, state.Restarted = step.Action == Start, step.Action == Restart
 		state.Unloaded, state.OldConnections, state.Overdue = "", 0, false
@@ -159,6 +165,15 @@ func (a Actual) Record(step Step, failure string) {
 		for _, other := range a.Nodes { // it may be what they have waited for
 			other.Overdue = false
 		}
+	}
+}
+
+// Observe notes a node's report. lacksSettings is set if the cluster exists, and the node's environment
+// file is not the wanted one: a node of release 0.5.0 tells no more than that, and would restart for CLUSTER_JOIN.
+func (s *State) Observe(r Report, lacksSettings bool) {
+	s.Report, s.LacksJoin = r, lacksSettings && !r.Joins
+	if s.isMember() && slices.Equal(s.Outdated, []string{Join}) {
+		s.Outdated = nil
 	}
 }
 

@@ -66,7 +66,7 @@ func (w *world) replace(peer, id string) {
 // joined has the replacement be the member already.
 func (w *world) joined() {
 	w.status.Members[2].ID, w.status.Members[2].Peer = "second", w.Wanted.Nodes[2].Peer
-	w.node("n3").Report = Report{Disk: "second", HasData: true, Fresh: true, Running: true, Ready: true, Status: w.status}
+	w.node("n3").Report = Report{Disk: "second", HasData: true, Running: true, Ready: true, Status: w.status}
 }
 
 // recovered has the last node be the only one with data, after the first nodes have founded the cluster.
@@ -81,6 +81,31 @@ func (w *world) recovered(founders int) {
 			m.ID, m.Voter = "", false
 		}
 	}
+}
+
+// remove takes members out of the directory, which knows their ids.
+func (w *world) remove(names string) {
+	for name := range strings.FieldsSeq(names) {
+		w.drop(name)
+		w.Removals = append(w.Removals, Removal{name, name + ":1", "disk-" + name})
+	}
+}
+
+// add lists a node that joins, on an empty host.
+func (w *world) add(name, peer string) {
+	w.Wanted.Nodes, w.Actual.Nodes[name] = append(w.Wanted.Nodes, Node{Name: name, Peer: peer}), &State{}
+}
+
+// nameAgain has a later command name n3, after its removal. Its host is as it was.
+func (w *world) nameAgain(id string) {
+	w.Wanted.Nodes[2], w.Removals = Node{Name: "n3", Peer: "n3:1", Readded: true}, []Removal{{"n3", "n3:1", id}}
+}
+
+// stuck has a node run that was added, and reaches no peer.
+func (w *world) stuck(name, peer string) {
+	w.add(name, peer)
+	w.node(name).Running = true
+	w.status.Members = append(w.status.Members, replica.Member{Name: name, Peer: peer})
 }
 
 func (w *world) alone() { w.Alone, w.Wanted.Nodes = true, w.Wanted.Nodes[:1] }
@@ -144,9 +169,10 @@ func TestPlans(t *testing.T) {
 			w.status.Members[2].ID, w.status.Members[2].Voter = "", false
 		}, "start n3", ""},
 		{"or after a recovery", 3, func(w *world) { w.recovered(3) }, "start n1, start n2", ""},
-		{"but all founders are empty, and would bootstrap", 5, func(w *world) { w.recovered(3) }, "start n4", "n3: stopped; its data directory is empty, and it could bootstrap"},
-		{"as would the only one", 3, func(w *world) { w.recovered(1) }, "start n2", "second cluster"},
-		{"so it is replaced, and joins", 3, func(w *world) {
+		{"but all founders are empty, and know no other node", 5, func(w *world) { w.recovered(3) }, "start n4", "n3: stopped; its data directory is empty, and it cannot find"},
+		{"as is the only one", 3, func(w *world) { w.recovered(1) }, "start n2", "replace the member"},
+		{"a removal outlasts a recovery", 3, func(w *world) { w.recovered(3); w.remove("n2"); w.add("n4", "n4:1") }, "start n1, remove n2, add n4, start n4", ""},
+		{"the only founder is replaced, and joins", 3, func(w *world) {
 			w.recovered(1)
 			w.Wanted.Nodes[0].Founders, w.Removals = nil, []Removal{{"n1", "n1:1", "disk-n1"}}
 		}, "start n1, start n2", ""},
@@ -165,14 +191,62 @@ func TestPlans(t *testing.T) {
 			"", "not removed yet: it still works"},
 		{"a lost one does not", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.cutOff("n3"); w.status.Members[2].Health = nil }, "remove n3", "unreachable"},
 		{"at the same address, by an unknown id", 3, func(w *world) { w.replace("n3:1", "") }, "remove n3, add n3, start n3", ""},
-		{"while the old one still runs there", 3, func(w *world) { old := *w.node("n3"); w.replace("n3:1", ""); *w.node("n3") = old; w.outdate("n3") },
+		{"while the old one still runs there", 3, func(w *world) {
+			old := *w.node("n3")
+			w.replace("n3:1", "disk-n3")
+			*w.node("n3") = old
+			w.outdate("n3")
+		},
 			"remove n3", "its data is not that of a member"},
 		{"the replacement stays, by its id", 3, func(w *world) { w.replace("n3:1", "disk-n3"); w.joined() }, "", ""},
 		{"by its address", 3, func(w *world) { w.replace("new:1", ""); w.joined(); w.cutOff("n3") }, "", "n3: unreachable"},
-		{"by its host's record", 3, func(w *world) { w.replace("n3:1", ""); w.joined() }, "", ""},
+		{"by its host's data", 3, func(w *world) { w.replace("n3:1", ""); w.joined() }, "", ""},
 		{"and when in doubt", 3, func(w *world) { w.replace("n3:1", ""); w.joined(); w.cutOff("n3") }, "", "only its host can tell"},
 		{"it was added, and not started", 3, func(w *world) { w.replace("n3:1", ""); w.status.Members[2].ID = "" }, "start n3", ""},
 
+		{"new names vote before the old ones go", 3, func(w *world) { w.remove("n2 n3"); w.add("n4", "n4:1"); w.add("n5", "n5:1") },
+			"add n4, start n4, add n5, start n5, remove n2, remove n3", ""},
+		{"their addresses are mistyped", 3, func(w *world) { w.remove("n2 n3"); w.add("n4", "x:1"); w.add("n5", "y:1"); w.cutOff("n4 n5") },
+			"", "n2: not removed yet: it still works, and its replacement cannot be installed: n4"},
+		{"one of them is", 3, func(w *world) { w.remove("n2 n3"); w.add("n4", "n4:1"); w.add("n5", "y:1"); w.cutOff("n5") },
+			"add n4, start n4", "n2: not removed yet"},
+		{"the same names go one at a time", 3, func(w *world) { w.remove("n2 n3"); w.add("n2", "x:1"); w.add("n3", "y:1") },
+			"remove n2, add n2, start n2, remove n3, add n3, start n3", ""},
+		{"not for a host that reaches no peer", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.node("n3").Isolated = true },
+			"", "n3 reaches no member's peer port"},
+		{"and not while one is still joining", 3, func(w *world) { w.remove("n3"); w.add("n3", "y:1"); w.stuck("n4", "n4:1") },
+			"", "n3: not removed yet: it still works, and n4 has not joined yet"},
+		{"the member whose name is needed goes first", 3, func(w *world) { w.remove("n2 n3"); w.add("n3", "y:1") }, "remove n3, add n3, start n3, remove n2", ""},
+		{"or whose address", 3, func(w *world) { w.remove("n3"); w.add("n4", "n3:1") }, "remove n3, add n4, start n4", ""},
+		{"or whose place", 16, func(w *world) { w.remove("n2 n3"); w.add("a", "a:1"); w.add("b", "b:1") },
+			"remove n2, add a, start a, remove n3, add b, start b", ""},
+		{"a lost member goes before all", 3, func(w *world) {
+			w.remove("n2 n3")
+			w.add("n4", "n4:1")
+			w.status.Members[2].Health.SilentSeconds = lostAfterSeconds
+		},
+			"remove n3, add n4, start n4, remove n2", ""},
+		{"one late answer is no loss", 3, func(w *world) {
+			w.replace("new:1", "disk-n3")
+			w.cutOff("n3")
+			w.status.Members[2].Health.SilentSeconds = 2
+		},
+			"", "it still works"},
+		{"a member that is down blocks no removal", 5, func(w *world) { w.remove("n5"); w.cutOff("n2") }, "remove n5", "n2: unreachable"},
+		{"a replacement with other data cannot join", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.node("n3").HasData, w.node("n3").Disk = true, "other" },
+			"", "it still works"},
+		{"all are removed at once", 3, func(w *world) { w.remove("n1 n2 n3"); w.add("n4", "n4:1") }, "", "name one again with cluster prepare"},
+		{"a removal is taken back", 3, func(w *world) { w.nameAgain("disk-n3") }, "", ""},
+		{"also of a member that was never seen", 3, func(w *world) { w.nameAgain("") }, "", ""},
+		{"while it is stopped", 3, func(w *world) { w.nameAgain("disk-n3"); w.stop("n3") }, "start n3", ""},
+		{"but not without its data", 3, func(w *world) { w.nameAgain("disk-n3"); w.wipe("n3") }, "remove n3, add n3, start n3", ""},
+		{"and it waits for its host", 3, func(w *world) { w.nameAgain("disk-n3"); w.cutOff("n3") }, "", "only its host can tell"},
+
+		{"CLUSTER_JOIN needs no restart", 3, func(w *world) { w.node("n2").LacksJoin = true }, "install n2", ""},
+		{"an expired certificate", 3, func(w *world) { w.Wanted.Nodes[1].Expired = "n2.crt"; w.outdate("n2") }, "", "n2.crt has expired: run ticketing cluster prepare --renew"},
+		{"two hosts are lost", 3, func(w *world) { w.cutOff("n2 n3"); w.node("n1").Ready, w.status.QuorumLost = false, true }, "", "recover.md"},
+
+		{"alone: another node has data", 3, func(w *world) { w.wipe("n1"); w.alone(); w.node("n1").Bootstrapped = true }, "", "second cluster"},
 		{"alone: first start", 3, func(w *world) { w.wipe("n1"); w.alone() }, "start n1", ""},
 		{"alone: lost data", 3, func(w *world) { w.wipe("n1"); w.alone(); w.Bootstrapped = true }, "", "second cluster"},
 		{"alone: it serves from another data directory, and tells no status", 3, func(w *world) {
@@ -313,8 +387,41 @@ func TestRefuse(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 		w.AllowRollback = true
+		w.stop("n2")
 		if err := Refuse(w.Wanted, w.Actual); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func TestNoFlagInstallsAnotherCABesideRunningNodes(t *testing.T) {
+	for name, change := range map[string]func(*world){
+		"one still runs":             func(w *world) { w.stop("n1 n2") },
+		"only its peer port answers": func(w *world) { w.stop("n1 n2"); w.cutOff("n3"); w.node("n1").OtherCARuns = true },
+	} {
+		w := healthy(3)
+		w.AllowRollback = true
+		w.each("n1 n2 n3", func(s *State) { s.OtherCA = true })
+		change(w)
+		if err := Refuse(w.Wanted, w.Actual); !strings.Contains(fmt.Sprint(err), "stop all nodes") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// n1 and n2 report as release 0.5.0 does. n2 waits without data, and n3 has the setting already.
+func TestNodesWithoutJoinAreNamed(t *testing.T) {
+	w := healthy(4)
+	w.node("n1").Observe(Report{HasData: true, Running: true, Outdated: []string{Join}}, true)
+	w.node("n2").Observe(Report{Running: true, Outdated: []string{Join}}, false)
+	w.node("n3").Observe(Report{HasData: true, Joins: true}, true)
+	w.cutOff("n4")
+	if w.node("n1").Outdated != nil || w.node("n2").Outdated == nil {
+		t.Errorf("only a node without data restarts for it: %+v, %+v", w.node("n1"), w.node("n2"))
+	}
+	for _, o := range Outcomes(w.Wanted, w.Actual) {
+		if o.MayBootstrap != (o.Name != "n3") {
+			t.Errorf("%+v", o)
 		}
 	}
 }
@@ -322,11 +429,11 @@ func TestRefuse(t *testing.T) {
 func TestARemovalIsKeptUntilItIsDone(t *testing.T) {
 	w := healthy(3)
 	w.replace("new:1", "disk-n3")
-	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 1 || facts.Disks["n3"] != "" || facts.Disks["n1"] != "disk-n1" || !facts.Bootstrapped {
+	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 1 || len(facts.Members) != 2 || facts.Members[0].ID != "disk-n1" || !facts.Bootstrapped {
 		t.Errorf("before: %+v", facts)
 	}
 	w.joined()
-	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 0 || facts.Disks["n3"] != "second" {
+	if facts := Learn(w.Wanted, w.Actual); len(facts.Removals) != 0 || facts.Members[2].ID != "second" || facts.Kept != nil {
 		t.Errorf("after: %+v", facts)
 	}
 	w.cutOff("n1 n2 n3")
@@ -386,6 +493,34 @@ func TestAnyState(t *testing.T) {
 		}
 		if usable == len(w.Wanted.Nodes) && slices.ContainsFunc(outcomes, func(o Outcome) bool { return !o.OK }) {
 			t.Fatalf("a sound cluster does not converge: %+v", outcomes)
+		}
+	})
+}
+
+// Whatever is removed and added, the working voters are never fewer than wanted, save one that makes way.
+func TestAnyChangeKeepsItsVotes(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := healthy(3)
+		for i, name := range []string{"n2", "n3"} {
+			if rapid.Bool().Draw(t, "remove") {
+				w.remove(name)
+			}
+			added := rapid.SampledFrom([]string{"", name, fmt.Sprint("new", i)}).Draw(t, "add")
+			if added != "" && !slices.ContainsFunc(w.Wanted.Nodes, func(n Node) bool { return n.Name == added }) {
+				w.add(added, added+":2")
+				rapid.SampledFrom([]func(string){w.wipe, w.cutOff}).Draw(t, "host")(added)
+			}
+		}
+		steps, _ := Preview(w.Wanted, w.Actual)
+		voters, least := 3, min(3, len(w.Wanted.Nodes))
+		for _, step := range steps {
+			voters += map[Action]int{Start: 1, Remove: -1}[step.Action]
+			if voters < least-1 {
+				t.Fatalf("%d voters in: %s", voters, summary(steps))
+			}
+		}
+		if voters < least {
+			t.Fatalf("%d voters after: %s", voters, summary(steps))
 		}
 	})
 }

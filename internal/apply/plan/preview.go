@@ -35,7 +35,7 @@ func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 func (s *situation) predict(steps []Step) {
 	view := replica.Status{Applied: 1}
 	if s.view != nil {
-		view = replica.Status{Applied: s.view.Applied + 1, Leader: s.view.Leader, Members: slices.Clone(s.view.Members)}
+		view = replica.Status{Applied: s.view.Applied + 1, Leader: s.view.Leader, QuorumLost: s.view.QuorumLost, Members: slices.Clone(s.view.Members)}
 	}
 	for _, step := range steps {
 		state := s.state(step.On)
@@ -43,7 +43,7 @@ func (s *situation) predict(steps []Step) {
 		case Install, Reload:
 			state.Changed = nil
 		case Start, Restart:
-			state.Running, state.Outdated, state.OldSecrets = true, nil, false
+			state.Running, state.Outdated, state.OldSecrets, state.LacksJoin = true, nil, false, false
 		case Add:
 			view.Members = append(view.Members, replica.Member{Name: step.Member.Name, Peer: step.Member.Peer})
 		case Remove:

@@ -10,6 +10,9 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
+// Join is the setting that keeps a node without data from bootstrapping. A member ignores it.
+const Join = "CLUSTER_JOIN"
+
 // Wanted is the cluster that a directory describes, and what the operator allows.
 type Wanted struct {
 	Nodes        []Node
@@ -27,6 +30,8 @@ type Wanted struct {
 type Node struct {
 	Name, Peer, Client string
 	Founders           []string // the nodes that it bootstraps the cluster with; nil: it joins
+	Readded            bool     // a command without --remove has named it last, which may undo a removal
+	Expired            string   // names a certificate of its folder that has expired
 }
 
 // Removal is a member that is to leave. A later member may have its name, and its address too.
@@ -36,8 +41,8 @@ type Removal struct {
 	ID   string `json:"id,omitempty"` // of its disk; empty: it was never seen
 }
 
-// Revision names one state of a directory. The id is random, so two copies that were edited
-// separately differ even at the same number.
+// Revision names one state of a directory. The id is a hash of that state and the previous id, so
+// two copies differ at the same number only if they were edited differently.
 type Revision struct {
 	Number int    `json:"number"` // counts from 1; 0: none
 	ID     string `json:"id"`
@@ -48,10 +53,16 @@ type Report struct {
 	Revision     Revision `json:"revision"`
 	OtherCA      bool     `json:"other_ca"`     // it trusts none of the folder's CAs for peers
 	Bootstrapped bool     `json:"bootstrapped"` // it has seen the cluster
+	Joins        bool     `json:"joins"`        // its installed settings cannot bootstrap a cluster
+
+	// These are what the other nodes have answered at their peer ports, during its check.
+	Awaited     bool `json:"awaited"`       // the cluster waits for it
+	Isolated    bool `json:"isolated"`      // none of them has answered with data
+	OtherCARuns bool `json:"other_ca_runs"` // one of them has none of the folder's CAs
 
 	Disk    string `json:"disk"`     // the member id in its data directory; empty: none
 	HasData bool   `json:"has_data"` // a node that waits for its cluster has an id, and no data
-	Fresh   bool   `json:"fresh"`    // it had no data when it first got the folder of this member
+	Fresh   bool   `json:"fresh"`    // always set: otherwise apply of release 0.5.0 may remove a replacement
 
 	// OtherNode names the node that the host runs instead, or whose settings it has beside data.
 	OtherNode string `json:"other_node,omitempty"`
@@ -77,6 +88,8 @@ type State struct {
 	OldConnections int // those with an old or removed secret that its reload has left open
 
 	Installed bool // it has been given its secrets, access rules and certificates
+	Guarded   bool // it has been given its settings too, without a restart
+	LacksJoin bool // the cluster exists, and the node is not known to have CLUSTER_JOIN
 	Started   bool // from standstill
 	Restarted bool
 	Overdue   bool // a wait for it has timed out

@@ -11,13 +11,15 @@ const (
 	client    = " --addr=10.0.0.1:5225,10.0.0.2:5225,10.0.0.3:5225,10.0.0.5:5225 --tls-ca=prod/clients-ca.crt"
 	allServe  = `(?s)^n1: serves with the wanted files.*^n2: serves with the wanted files.*^n3: serves with the wanted files`
 	noRestart = "!: restart"
+	allJoin   = "!not known to have CLUSTER_JOIN"
+	joins     = "grep -x CLUSTER_JOIN=true /etc/ticketing/ticketing.env"
 )
 
 // The stages build on each other, and one job holds its lock through all of them.
 func TestManual(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5)
-	s.run(blocks(t, "cluster.md", "Three hosts with TLS")[0], allServe, "!may still work")
-	s.each(first, "systemctl is-enabled ticketing")
+	s.run(blocks(t, "cluster.md", "Three hosts with TLS")[0], allServe, "!may still work", noRestart, allJoin)
+	s.each(first, "systemctl is-enabled ticketing; "+joins)
 	s.run(`cp prod/secrets job.secret; systemd-run --unit=job --remain-after-exit --same-dir ticketing lock job --lease=90s --secret-file=job.secret` + client +
 		` -- sh -c 'echo $TICKETING_TOKEN >token; until [ -e finish ]; do sleep 1; done'`)
 	s.eventually("[ -s token ]")
@@ -114,7 +116,7 @@ func (s *site) failRestart() {
 	if restarted != 1 {
 		s.t.Fatalf("%d nodes have restarted", restarted)
 	}
-	s.each(first, "cat /etc/ticketing/ticketing.env", "!8080")
+	s.each(first, "cat /etc/ticketing/ticketing.env", "!8080", "^CLUSTER_JOIN=true$")
 	s.run("cp good.env prod/common.env; "+apply, allServe, noRestart)
 	s.each(first, "ls /etc/ticketing", "!search.secret", "^billing.secret$")
 	s.hosts[3].run("ls /etc/ticketing/notes")

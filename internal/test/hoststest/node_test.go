@@ -1,20 +1,26 @@
 package hoststest
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"testing"
+	"time"
 
 	agent "ticketing.example/internal/apply"
 	"ticketing.example/internal/apply/plan"
+	"ticketing.example/internal/certs"
 	folder "ticketing.example/internal/prepare"
+	"ticketing.example/internal/test/need"
 )
 
 // What needs no peer is tested on a cluster of one.
 func TestOneNode(t *testing.T) {
 	s := newSite(t, 1)
 	s.run(prepare + " n1=10.0.0.1; " + apply)
-	for _, stage := range []func(*site){(*site).keepOldConnection, (*site).installWrongFolder, (*site).revokeDuringStart, (*site).failWithoutData} {
+	for _, stage := range []func(*site){
+		(*site).keepOldConnection, (*site).expireCertificates, (*site).installWrongFolder, (*site).revokeDuringStart, (*site).failWithoutData,
+	} {
 		stage(s)
 	}
 }
@@ -33,6 +39,22 @@ func (s *site) keepOldConnection() {
 	s.fails("ticketing lock x --secret-file=leaked"+onlyNode+" -- true", "secret")
 	s.run("echo MAX_WAITERS=5 >>prod/common.env; "+apply+" --allow-outage", "!may still work|open connections use")
 	s.run("systemctl kill --signal=KILL job")
+}
+
+func (s *site) expireCertificates() {
+	for file, ca := range map[string]string{"n1-server": "clients-ca", "n1": "nodes-ca"} {
+		pair, err := tls.X509KeyPair([]byte(s.run("cat prod/"+ca+".crt")), []byte(s.run("cat prod/"+ca+".key")))
+		need.Require(s.t, err)
+		end := time.Now().Add(-time.Minute)
+		expired, err := (&certs.Authority{Certificate: pair}).Issue("n1", []string{"10.0.0.1"}, true, end, end)
+		need.Require(s.t, err)
+		cert, key, err := certs.EncodePEM(&expired)
+		need.Require(s.t, err)
+		s.write(cert, "cat >prod/"+file+".crt")
+		s.write(key, "cat >prod/"+file+".key")
+		s.fails(apply, "use --renew with ticketing cluster prepare", file+".crt.* has expired")
+		s.run(prepare+" --renew; "+apply, "^n1: serves with the wanted files")
+	}
 }
 
 // The host of n1 is given the folder of n2, while n1 runs and while it is stopped.

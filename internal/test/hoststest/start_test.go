@@ -35,6 +35,8 @@ func TestFirstStartAndLostData(t *testing.T) {
 
 	// The quorum is lost, and recovered from n1.
 	s.each([]int{2, 3}, wipe)
+	s.hosts[1].eventually("ticketing cluster status | grep 'quorum lost'")
+	s.fails(apply, "^n1: not ready; the quorum is lost .*recover.md")
 	s.hosts[1].run("systemctl stop ticketing; " + blocks(t, "recover.md", "Lost quorum")[0])
 	s.run(apply, allServe)
 
@@ -109,8 +111,15 @@ func TestTakeOver(t *testing.T) {
 
 func TestInterruptedRestarts(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
-	s.run(prepare+three+"; "+apply+"; cp prod/common.env good.env", allServe)
 	applyEnded := `[ "$(systemctl show -P ActiveState apply)" = failed ]`
+
+	// The first run ends before it has seen the cluster.
+	s.run(prepare + three + "; cp prod/common.env good.env")
+	s.applyUntilHeld()
+	s.run("systemctl kill --signal=KILL apply")
+	s.each(first, "rm /run/hold")
+	s.run(apply, allServe, noRestart, allJoin)
+	s.each(first, joins)
 
 	// The network fails, so that neither end sees the connection close.
 	s.run("echo MAX_WAITERS=5 >>prod/common.env")
@@ -157,7 +166,11 @@ func TestImportAndInstallHostByHost(t *testing.T) {
 	s.run(apply+" --no-start", "^n1: has the files, and is not started$")
 	s.each(first, isStopped)
 	s.hosts[1].run(blocks(t, "cluster.md", "From a single server")[0])
-	s.run(apply, allServe)
+	s.run(prepare + "; tar -C prod -c n1 n2 | tee folders | ssh root@10.0.0.1 tar -x; ssh root@10.0.0.2 tar -x <folders")
+	s.hosts[1].run("ticketing cluster install --dir=n1", "^n1: serves")
+	s.hosts[2].run("ticketing cluster install --dir=n2", "^n2: serves") // it is empty, and the cluster waits for it
+	s.run(apply, allServe, allJoin)
+	s.each(first, joins)
 	s.hosts[2].eventually("ticketing keys held | grep -w " + token)
 
 	install := func(patterns ...string) {

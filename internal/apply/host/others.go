@@ -1,0 +1,57 @@
+//go:build linux
+
+package host
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ticketing.example/cluster/state"
+	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/prepare"
+)
+
+const helloTimeout = 5 * time.Second
+
+// others is what any of the directory's other nodes has answered at its peer port.
+type others struct{ asked, haveData, await, haveOtherCA bool }
+
+// askOthers sends each of them a hello from no member of any cluster, and so changes nothing there.
+func (h *Host) askOthers(settings prepare.Settings, disk string) {
+	config, err := credentials.LoadNodeTLS(settings["CLUSTER_TLS_CERT_FILE"], settings["CLUSTER_TLS_KEY_FILE"], settings["CLUSTER_TLS_CA_FILE"])
+	if err != nil { // the check reports it
+		return
+	}
+	client := &http.Client{Timeout: helloTimeout, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	members, failures := make([][]state.Member, len(h.bundle.Manifest.Others)), make([]error, len(h.bundle.Manifest.Others))
+	var all sync.WaitGroup
+	for i, addr := range h.bundle.Manifest.Others {
+		all.Go(func() { members[i], failures[i] = askMembers(client, addr) })
+	}
+	all.Wait()
+	h.others.asked, h.others.haveOtherCA = true, errors.As(errors.Join(failures...), &x509.UnknownAuthorityError{})
+	for _, m := range slices.Concat(members...) {
+		isThisDisk := m.ID == 0 || fmt.Sprintf("%016x", m.ID) == disk
+		h.others.haveData = true
+		h.others.await = h.others.await || isThisDisk && m.Name == settings["CLUSTER_NODE_ID"]
+	}
+}
+
+// askMembers returns none for a node without data.
+func askMembers(client *http.Client, addr string) ([]state.Member, error) {
+	response, err := client.Post("https://"+addr+"/ticketing/hello", "application/json", strings.NewReader(`{"id":"1"}`))
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	var answer struct{ Members []state.Member }
+	err = json.NewDecoder(response.Body).Decode(&answer)
+	return answer.Members, err
+}
