@@ -11,8 +11,8 @@ import (
 //
 // When the key is not granted, Do returns Acquire's error and fn has not run.
 // Otherwise it returns fn's error. When fn ran and the release failed, the
-// result is, or is joined with, a *ReleaseError: look for that one first,
-// because the classes of an error without it say that fn has not run.
+// result is, or is joined with, a *ReleaseError. fn's own error can have a class
+// too, as after a timeout on a second key, so only fn can tell that it has run.
 //
 // The release waits for its answer for its own 5 s, also when ctx is done.
 func (c *Client) Do(ctx context.Context, key string, minWorkBudget time.Duration,

@@ -43,7 +43,7 @@ func (c Class) String() string {
 
 // ClassOf returns the class of an error that Acquire, Do, Client.Release or
 // Ticket.Release returned, and ClassNone for any other error. For an error of
-// Do look for a *ReleaseError first: with it, fn did run.
+// Do or Hold, the class may be that of the release, or of a call that fn has made.
 func ClassOf(err error) Class {
 	if call, ok := errors.AsType[*CallError](err); ok {
 		return call.Class

@@ -62,7 +62,7 @@ func ExampleClient_Acquire() {
 
 	_, err = c.Acquire(ctx, "nightly-report", time.Second, client.Wait(0))
 	fmt.Println(err)
-	fmt.Println("another client has it:", errors.Is(err, client.ErrTimeout))
+	fmt.Println("another client has it:", errors.Is(err, client.ErrHeld))
 	// Output:
 	// holding nightly-report
 	// ticketing: acquire "nightly-report": timed out waiting for the lock (not granted)

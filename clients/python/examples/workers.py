@@ -8,11 +8,14 @@ from ticketing import AsyncClient, NotGrantedError
 
 
 async def work(client: AsyncClient, customer: int) -> None:
+    ticket = None
     try:
-        async with client.lock(f"customer-{customer}", budget=1, wait=10, lease=30):
+        async with client.lock(f"customer-{customer}", budget=1, wait=10, lease=30) as ticket:
             await asyncio.sleep(random.random() / 100)
             print("customer", customer, "done")
     except NotGrantedError as error:
+        if ticket is not None:  # the work itself has failed
+            raise
         print("customer", customer, "later:", error)
 
 

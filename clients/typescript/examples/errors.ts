@@ -1,13 +1,14 @@
-import { Client, NotExecutedError, WaitTimeoutError } from "ticketing-client";
+import { Client, WaitTimeoutError } from "ticketing-client";
 
 const client = new Client("127.0.0.1:5225");
 
+let began = false;
 try {
-  await client.hold("nightly-report", { waitMs: 0 }, () => {
+  await client.hold("nightly-report", { waitMs: 0 }, async () => {
+    began = true;
     console.log("this host writes the report");
   });
 } catch (error) {
-  if (error instanceof WaitTimeoutError) console.log("another host is writing it");
-  else if (error instanceof NotExecutedError) console.log("no lock server:", error.message);
-  else throw error;
+  if (began || !(error instanceof WaitTimeoutError)) throw error;
+  console.log("another host is writing it");
 }

@@ -8,14 +8,21 @@ const client = new Client(process.argv[2] ?? "127.0.0.1:5225");
 const server = createServer(async (request, response) => {
   const left = new AbortController();
   response.on("close", () => left.abort());
+  let began = false;
   try {
-    const options = { budgetMs: 1000, waitMs: 10_000, leaseMs: 5000, signal: left.signal };
-    await client.lock(`customer${request.url}`, options, async (ticket) => {
-      response.end(`done under token ${ticket.token}\n`);
+    const options = { budgetMs: 1000, waitMs: 10_000, signal: left.signal };
+    const result = await client.lock(`customer${request.url}`, options, async (ticket) => {
+      began = true;
+      return `done under token ${ticket.token}\n`;
     });
+    response.end(result); // only now is it known that the lock has lasted
   } catch (error) {
-    if (left.signal.aborted) return;
-    response.statusCode = error instanceof NotGrantedError ? 409 : 503;
+    if (began) {
+      console.error(error);
+      response.statusCode = 500;
+    } else {
+      response.statusCode = error instanceof NotGrantedError ? 409 : 503;
+    }
     response.end(`${error}\n`);
   }
 });

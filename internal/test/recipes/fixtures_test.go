@@ -14,7 +14,7 @@ import (
 type block struct{ page, section, language string }
 
 // pageTests run the fixture of each client's page in a project of its own, with the language's test runner.
-// Python's also has the recipes that are in Python. Java's is a test of that client.
+// Python's and TypeScript's also let the work of their recipes and examples fail. Java's is a test of that client.
 var pageTests = map[string]struct {
 	blocks        []block
 	file, harness string // the blocks replace EXAMPLE in the harness, which is a text or a file of testdata
@@ -32,19 +32,20 @@ var pageTests = map[string]struct {
 	},
 	"TypeScript": {
 		blocks: []block{{"clients/typescript/README.md", "Testing your program", "js"}},
-		file:   "report.test.mjs", harness: "EXAMPLE", tool: "npm",
+		file:   "report.test.mjs", tool: "npm",
 		install: `npm install --prefix . --prefer-offline --ignore-scripts --no-audit --no-fund typescript@5.9.3`,
 		run:     `cp -r "$CLONE/clients/typescript/src" . && ` + schedulers["node-cron"].build + ` && node --test --test-reporter=tap report.test.mjs`,
-		passed:  "# pass 1\n",
+		passed:  "# pass 4\n",
 	},
 	"Python": {
 		blocks: []block{
 			{"clients/python/README.md", "Testing your program", "py"},
+			{"docs/guide/recipes.md", "Leader election", "python"},
 			{"docs/guide/recipes.md", "Several permits at once", "python"},
 			{"docs/guide/recipes.md", "Traces", "python"},
 		},
 		file: "test_recipes.py", tool: "python3",
-		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 3 passed",
+		run: `PYTHONPATH="$CLONE/clients/python/src" env/bin/python -B -m pytest test_recipes.py`, passed: " 8 passed",
 	},
 }
 

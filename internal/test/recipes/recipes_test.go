@@ -39,6 +39,27 @@ const work = `#!/bin/sh
 echo "begin $*" >> log
 sleep "$(cat duration)"
 echo "end $*" >> log
+[ ! -e second-key ] || ticketing lock second --wait=0s -- true
+`
+
+// goWork is the work of the Go recipes. It runs the same scripts, and returns the client's own
+// error if one of them times out on the second key.
+const goWork = `
+var locks *client.Client
+
+func script(name string) func(context.Context, ...string) error {
+	return func(ctx context.Context, args ...string) error {
+		cmd := exec.CommandContext(ctx, name, args...)
+		err := cmd.Run()
+		if cmd.ProcessState.ExitCode() == 10 {
+			_, err = locks.Acquire(ctx, "second", 0, client.Wait(0))
+		}
+		return err
+	}
+}
+
+var report, migrate, handle = script("./report"), script("./migrate"), script("./handle")
+var callPartner, transfer, edit = script("./call-partner"), script("./transfer"), script("./edit")
 `
 
 // Each recipe does what it says when it is run exactly as it is printed, against the
@@ -126,7 +147,7 @@ func testRecipes(t *testing.T, way string) {
 			}
 		},
 		"A database transaction": func(t *testing.T, k *kitchen) { k.bank() },
-		"A lock in a script":     func(t *testing.T, k *kitchen) { k.scripts() },
+		"A lock in a script":     func(t *testing.T, k *kitchen) { k.script() },
 	} {
 		r, ok := recipes[title]
 		if !ok {
@@ -144,6 +165,9 @@ func testRecipes(t *testing.T, way string) {
 			serving := servertest.StartJob(t, cmd)
 			defer syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 			serving.Says(0, "client 127.0.0.1:5225\n")
+			if !slices.Contains(withoutOwnWork, title) {
+				newKitchen(t, r, way).reportsFailedWork()
+			}
 			check(t, newKitchen(t, r, way))
 		})
 	}
@@ -164,7 +188,7 @@ func blocks(section, language string) (all []string) {
 // wholeProgram wraps a Go recipe, which is the body of a function, in a main package.
 func wholeProgram(body string) string {
 	imports := ""
-	for _, pkg := range []string{"errors", "fmt", "net/http", "os/exec", "time"} {
+	for _, pkg := range []string{"errors", "fmt", "net/http", "time"} {
 		if regexp.MustCompile(`\b` + filepath.Base(pkg) + `\.[A-Z]`).MatchString(body) {
 			imports += fmt.Sprintf("import %q\n", pkg)
 		}
@@ -173,10 +197,12 @@ func wholeProgram(body string) string {
 
 import "context"
 import "log"
+import "os/exec"
 import "ticketing.example/client"
-` + imports + `
+` + imports + goWork + `
 func main() {
-	locks, err := client.New(client.Config{Addrs: []string{"127.0.0.1:5225"}})
+	var err error
+	locks, err = client.New(client.Config{Addrs: []string{"127.0.0.1:5225"}})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -237,7 +263,6 @@ func newKitchen(t *testing.T, r *recipe, way string) *kitchen {
 		k.program(name, work)
 	}
 	k.program("start", "#!/bin/sh\necho started >> log\n")
-	k.program("ssh", "#!/bin/sh\nshift\nexec \"$@\"\n")
 	writeFile(t, k.dir+"/log", "")
 	k.lasts("0.3")
 	return k
@@ -419,22 +444,14 @@ func (k *kitchen) inUse() {
 	}
 	defer site.Wait()
 	defer site.Process.Kill()
-	edit := func() int {
-		r, err := http.Post("http://127.0.0.1:8080/document/7", "text/plain", strings.NewReader("text"))
-		if err != nil {
-			return 0
-		}
-		r.Body.Close()
-		return r.StatusCode
-	}
 	done := make(chan int, 1)
 	go func() {
 		code := 0
-		servertest.Until(func() bool { code = edit(); return code != 0 })
+		servertest.Until(func() bool { code = postEdit(); return code != 0 })
 		done <- code
 	}()
 	servertest.Until(func() bool { return k.count("begin") == 1 })
-	if code := edit(); code != http.StatusConflict {
+	if code := postEdit(); code != http.StatusConflict {
 		k.Errorf("status %d", code)
 	}
 	save()
@@ -472,24 +489,30 @@ func (k *kitchen) bank() {
 	}
 }
 
-// scripts runs each script, and looks that the key is held meanwhile and free afterwards.
-func (k *kitchen) scripts() {
-	k.program("deploy", "#!/bin/sh\nticketing acquire deployment --wait=0s\necho \"held: $?\" >> log\n")
-	for i := range k.shell {
-		cmd := k.command(i)
+// script looks that the key is held during the work and free afterwards, and that the script fails
+// if it is interrupted or has lost the key.
+func (k *kitchen) script() {
+	const probe = "ticketing acquire deployment --wait=0s; echo \"held: $?\" >> log\n"
+	for i, c := range []struct {
+		then  string
+		codes []int
+	}{
+		{"", []int{0, 12}}, // 12: see servertest.Release
+		{"kill $PPID", []int{1, 12}},
+		{`ticketing release deployment "$token"`, []int{12}},
+	} {
+		k.program("deploy", "#!/bin/sh\n"+probe+c.then+"\nexit 0\n")
+		cmd := k.command(0)
+		cmd.Env = append(cmd.Env, "token=") // exports the script's variable to the work
 		out, err := cmd.CombinedOutput()
-		if err != nil && cmd.ProcessState.ExitCode() != 12 || k.count("held: 10\n") != i+1 { // 12: see servertest.Release
-			k.Errorf("script %d: %v: %s\n%s", i, err, out, k.log())
+		if !slices.Contains(c.codes, cmd.ProcessState.ExitCode()) || k.count("held: 10\n") != i+1 {
+			k.Errorf("%q: %v: %s\n%s", c.then, err, out, k.log())
 		}
 		token, err := exec.Command("ticketing", "acquire", "deployment", "--wait=0s").Output()
 		if err != nil {
-			k.Errorf("script %d has left the key: %v", i, err)
-			continue
+			k.Fatalf("%q: the key is left locked: %v", c.then, err)
 		}
 		servertest.Release(k.T, nil, nil, "deployment", string(token))
-	}
-	if !slices.ContainsFunc(k.shell, func(s string) bool { return strings.Contains(s, "trap") }) {
-		k.Error("no script releases the key when it is interrupted")
 	}
 }
 

@@ -41,7 +41,7 @@ var schedulers = map[string]scheduler{
 		run: "node cron.mjs",
 	},
 	"Celery": {
-		language: "python", harness: "tasks.py", faster: [2]string{"wait=10, lease=5, keep=30", "**terms(wait=10, lease=5, keep=30)"},
+		language: "python", harness: "tasks.py", faster: [2]string{"wait=15, lease=10, keep=45", "**terms(wait=15, lease=10, keep=45)"},
 		tools: []string{"python3", "redis-server"}, client: "python/src",
 		run: "PYTHONPATH=src env/bin/python tasks.py",
 	},

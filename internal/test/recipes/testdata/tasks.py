@@ -11,14 +11,16 @@ KEEP = 2
 BROKER = os.environ["BROKER"]
 app = Celery("tasks", broker=f"redis://{BROKER}", backend=f"redis://{BROKER}")
 app.conf.worker_lost_wait = 0.5  # so a killed worker's task comes back while its lease runs
-slow, last_tick, killed, done = map(Path, ["slow", "last tick", "killed", "done"])
+failing, slow, last_tick, killed, done = map(Path, ["failing", "slow", "last tick", "killed", "done"])
 
 
 def terms(**printed):
-    return printed if last_tick.exists() else {"wait": 1, "keep": KEEP}
+    return printed if last_tick.exists() or failing.exists() else {"wait": 1, "keep": KEEP}
 
 
 def report():
+    if failing.exists():
+        locks.acquire("second", budget=0, wait=0)
     if killed.exists():
         done.touch()
     elif last_tick.exists():
@@ -43,6 +45,11 @@ def main():
     redis = subprocess.Popen(["redis-server", *options], stdout=subprocess.PIPE)
     assert any(b"Ready to accept" in line for line in redis.stdout)
     subprocess.Popen([sys.executable, *"-m celery -A tasks worker -c 3 --without-mingle".split()], stdout=sys.stderr)
+
+    with locks.hold("second"):  # a timeout in the work is a failure, and frees the key
+        failing.touch()
+        assert isinstance(nightly_report.delay().get(propagate=False), ticketing.WaitTimeoutError)
+        failing.unlink()
 
     slow.touch()  # a run that outlasts its keep time is not overlapped
     first = nightly_report.delay()

@@ -1,10 +1,30 @@
 # EXAMPLE
 
+import asyncio
+import os
+import signal
+import threading
+import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from datetime import datetime
+from pathlib import Path
+from types import SimpleNamespace
 
+from apscheduler.schedulers import background
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+PYTHON_CLIENT = Path(os.environ["CLONE"], "clients/python")
+
+
+def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
 
 
 def test_permits(locks):
@@ -17,6 +37,92 @@ def test_permits(locks):
     with ThreadPoolExecutor(6) as threads:
         list(threads.map(lambda _: with_permits(3, work), range(30), timeout=120))
     assert len(holders) == 30 and set(holders) <= {3, 4}
+
+
+def test_permit_is_lost_during_the_wait(locks: ticketing.Client) -> None:
+    global client
+    tickets, runs = [], []
+
+    @contextmanager
+    def hold(key: str, **options: int):
+        with locks.hold(key, **options) as ticket:
+            tickets.append(ticket)
+            yield ticket
+
+    client = SimpleNamespace(hold=hold)
+    with ThreadPoolExecutor(1) as thread:
+        with locks.hold("gpu", limit=4), locks.hold("gpu", limit=4), locks.hold("gpu", limit=4):
+            job = thread.submit(with_permits, 3, lambda: runs.append(1))
+            until(lambda: len(tickets) == 2)  # the gate and one permit
+            locks.release("gpu", tickets[1].token)  # as an operator would
+            until(lambda: not tickets[1].held)
+        assert isinstance(job.exception(60), ticketing.LeaseExpiredError)
+    assert not runs
+
+
+schedulers: list[background.BackgroundScheduler] = []
+
+
+class BackgroundScheduler(background.BackgroundScheduler):
+    """Runs its job at once, instead of after a minute."""
+
+    def start(self) -> None:
+        schedulers.append(self)
+        self.get_jobs()[0].modify(next_run_time=datetime.now(self.timezone))
+        super().start()
+
+
+def test_leader_loses_its_lock_and_is_interrupted(locks: ticketing.Client) -> None:
+    global client, send_reminders
+    tickets, seen = [], []
+
+    def lead(key: str, work: Callable[[ticketing.Ticket], None], **options: int) -> None:
+        locks.lead(key, lambda ticket: (tickets.append(ticket), work(ticket)), **options)
+
+    def send_reminders() -> None:
+        if len(schedulers) == 1:
+            locks.release("scheduler", tickets[0].token)  # as an operator would
+            return
+        time.sleep(0.3)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        time.sleep(0.5)
+        seen.append((schedulers[0].running, locks.inspect("scheduler").holders))
+
+    client = SimpleNamespace(lead=lead)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    with pytest.raises(KeyboardInterrupt):
+        main()
+    assert seen == [(False, 1)]
+    until(lambda: not locks.inspect("scheduler").holders)
+
+
+SECOND_KEY = 'client.acquire("second", budget=0, wait=0)'
+
+
+@pytest.mark.parametrize(
+    ("work", "entry"), [('print("this host writes the report")', ""), ('return "written"', "report(locks)")]
+)
+def test_readme_reports_failed_work(locks: ticketing.Client, work: str, entry: str) -> None:
+    programs = [part.split("```")[0] for part in (PYTHON_CLIENT / "README.md").read_text().split("```python\n")[1:]]
+    (program,) = [program for program in programs if work in program]
+    program = program.replace(work, SECOND_KEY).replace('Client("127.0.0.1:5225")', "nullcontext(locks)")
+    program = program.split("client = create_autospec")[0] + entry
+    with locks.hold("second"), pytest.raises(ticketing.WaitTimeoutError):
+        exec(program, {"locks": locks, "nullcontext": nullcontext})
+
+
+def test_workers_report_failed_work() -> None:
+    program = (PYTHON_CLIENT / "examples/workers.py").read_text()
+    example = {"__name__": "workers"}
+    exec(program.replace("asyncio.sleep(random.random() / 100)", SECOND_KEY), example)
+
+    async def run(address: str) -> None:
+        async with ticketing.AsyncClient(address) as client, client.hold("second"):
+            await example["work"](client, 1)
+
+    with Popen(["ticketing", "serve", "--throwaway"], stdin=PIPE, stdout=PIPE) as server:
+        with pytest.raises(ticketing.WaitTimeoutError):
+            asyncio.run(run(json.loads(server.stdout.readline())["addr"]))
 
 
 def test_traces(locks):

@@ -1,0 +1,38 @@
+// EXAMPLE
+
+import { randomUUID } from "node:crypto";
+import { readFileSync, writeFileSync } from "node:fs";
+
+const secondKey = 'await client.acquire("second", { budgetMs: 0, waitMs: 0 });';
+
+/** Imports an example of the client with one statement of its work replaced, while "second" is held. */
+async function runExample(t, name, statement, replacement) {
+  const locks = await newLocks(t);
+  await locks.acquire("second", { budgetMs: 0, leaseMs: 250_000 });
+  const text = readFileSync(`${process.env.CLONE}/clients/typescript/examples/${name}.ts`, "utf8");
+  assert.ok(text.includes(statement));
+  globalThis.locks = locks;
+  process.argv[3] = "0"; // any port
+  const file = `./${randomUUID()}.mjs`;
+  const program = text.replace(statement, replacement).replace(/new Client\(.*\)/, "globalThis.locks");
+  writeFileSync(file, program.replace("const server", "export const server"));
+  return import(file);
+}
+
+test("errors.ts reports failed work", async (t) => {
+  const run = runExample(t, "errors", 'console.log("this host writes the report");', secondKey);
+  await assert.rejects(run, { name: "WaitTimeoutError" });
+});
+
+for (const [fault, work] of Object.entries({
+  "failed work": secondKey,
+  "a lost lock": "await client.release(ticket.key, ticket.token);",
+})) {
+  test(`web.ts reports ${fault}`, async (t) => {
+    const { server } = await runExample(t, "web", "began = true;", `began = true; ${work}`);
+    t.after(() => server.close());
+    if (!server.listening) await once(server, "listening");
+    const response = await fetch(`http://127.0.0.1:${server.address().port}/7`);
+    assert.equal(response.status, 500, await response.text());
+  });
+}
