@@ -1,23 +1,55 @@
 import asyncio
 import gc
+import subprocess
+import threading
 import time
 
 import pytest
 import ticketing
-from fastapi import Depends, FastAPI
+from fastapi import FastAPI
 from fastapi.responses import StreamingResponse
+from fastapi.testclient import TestClient
 from web import observer, serve, succeeds, until
 
 app, balances, stream = FastAPI(), [0], {}
+reads: list[int] = []
+may_save, time_is_up, timed_out = threading.Event(), threading.Event(), threading.Event()
+
+
+@pytest.fixture(autouse=True)
+def reset() -> None:
+    balances[:], reads[:] = [0], []
+    may_save.set()
 
 
 def load_balance(account):
-    return balances[-1]
+    reads.append(balances[-1])
+    return reads[-1]
 
 
 def save_balance(account, balance):
     time.sleep(0.001)
+    may_save.wait(60)
     balances.append(balance)
+
+
+async def with_timeout(scope: dict, receive: object, send: object) -> None:
+    """A middleware. For a request with ?limited, its time limit runs out when the test says so."""
+
+    async def expire(limit: asyncio.Timeout) -> None:
+        while not time_is_up.is_set():
+            await asyncio.sleep(0.01)
+        limit.reschedule(0)
+
+    if scope["query_string"] != b"limited":
+        await app(scope, receive, send)
+        return
+    try:
+        async with asyncio.timeout(None) as limit:
+            scope["timer"] = asyncio.create_task(expire(limit))
+            await app(scope, receive, send)
+    finally:
+        timed_out.set()
 
 
 async def rows():
@@ -29,15 +61,55 @@ async def rows():
 
 # EXAMPLE
 
-send = serve(app)
+send = serve(with_timeout)
 
 
 def test_sixty_requests():
     with observer.hold("account-1"):
         requests = [send("POST /deposit/1") for _ in range(60)]
-        until(lambda: observer.inspect("account-1").waiters == 60)  # more than the pool has threads
+        until(lambda: observer.inspect("account-1").waiters == 40)  # all threads of the pool
     assert all(map(succeeds, requests))
     assert balances[-1] == 60
+
+
+def test_two_deposits_leave_two_although_one_times_out() -> None:
+    may_save.clear()
+    with send("POST /deposit/1?limited"):
+        until(lambda: reads)
+        time_is_up.set()
+        until(timed_out.is_set)
+    second = send("POST /deposit/1")
+    until(lambda: len(reads) == 2 or observer.inspect("account-1").waiters)
+    may_save.set()
+    assert succeeds(second)
+    until(lambda: len(balances) == 3)
+    assert balances[-1] == 2
+
+
+def free(key: str) -> None:
+    subprocess.run(["ticketing", "keys", "free", key], check=True)
+
+
+def test_lost_lock_fails_the_request() -> None:
+    may_save.clear()
+    request = send("POST /deposit/1")
+    until(lambda: reads)
+    free("account-1")
+    may_save.set()
+    assert not succeeds(request)
+
+
+def test_requests_of_a_test_client() -> None:
+    client = TestClient(app)  # each request has an event loop of its own
+    assert [client.post("/deposit/1").status_code for _ in range(2)] == [200, 200]
+
+
+def test_lost_lock_aborts_a_stream() -> None:
+    stream.update(size=1, pause=0.1)
+    with send("GET /export") as connection, connection.makefile("rb") as reply:
+        until(lambda: observer.inspect("export").holders)
+        free("export")
+        assert reply.read().endswith(b"x\r\n")  # no last chunk
 
 
 @pytest.mark.parametrize(("size", "pause"), [(1, 3600), (1 << 20, 0)], ids=["awaiting a row", "awaiting the browser"])

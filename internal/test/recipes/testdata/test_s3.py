@@ -1,32 +1,44 @@
+import io
 import json
 import os
 import subprocess
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 
 import boto3
+import botocore.config
 import botocore.exceptions
 import pytest
-import ticketing
-from botocore.config import Config
+from botocore.awsrequest import AWSPreparedRequest, AWSResponse
+from botocore.httpsession import URLLib3Session
+from urllib3 import HTTPResponse
 from web import observer, until
 
 ADDR, USER, PASSWORD = os.environ["S3_ADDR"], "tester", "password"
 OLDER, NEWER = 1800000000000000001, 1800000000000000002  # the same double
-s3 = boto3.client(
-    "s3",
-    endpoint_url=f"http://{ADDR}",
-    region_name="us-east-1",
-    aws_access_key_id=USER,
-    aws_secret_access_key=PASSWORD,
-    config=Config(proxies={}, defaults_mode="legacy", retries={"max_attempts": 0}),
+
+# The page creates the client. It gets these settings, and none of the user's.
+for name in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
+    del os.environ[name]
+os.environ.update(
+    AWS_ENDPOINT_URL=f"http://{ADDR}",
+    AWS_DEFAULT_REGION="us-east-1",
+    AWS_ACCESS_KEY_ID=USER,
+    AWS_SECRET_ACCESS_KEY=PASSWORD,
+    AWS_CONFIG_FILE=os.devnull,
+    AWS_SHARED_CREDENTIALS_FILE=os.devnull,
+    AWS_DEFAULTS_MODE="legacy",
+    AWS_EC2_METADATA_DISABLED="true",
 )
 
 
 @pytest.fixture(scope="module", autouse=True)
 def minio(tmp_path_factory):
+    admin = boto3.client("s3")  # its failures must not use up the retry quota of the page's client
+
     def has_bucket():
         with suppress(botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError):
-            return s3.create_bucket(Bucket="reports")
+            return admin.create_bucket(Bucket="reports")
 
     home = tmp_path_factory.mktemp("minio")
     settings = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
@@ -45,6 +57,8 @@ def locks():
 
 
 # EXAMPLE
+
+assert s3.meta.endpoint_url == f"http://{ADDR}"
 
 
 def stored(key):
@@ -79,3 +93,51 @@ def test_refused_fence_reads_again(key):
     s3.meta.events.register("before-call.s3.PutObject", older_holder_writes)
     update("reports", key, NEWER, lambda value: value + 1)
     assert stored(key) == 11
+
+
+@contextmanager
+def hook(event: str, handler: Callable[..., object]) -> Iterator[None]:
+    s3.meta.events.register(event, handler)
+    try:
+        yield
+    finally:
+        s3.meta.events.unregister(event, handler)
+
+
+def update_with_fault(key: str, fault: Callable[[AWSPreparedRequest], AWSResponse]) -> None:
+    """Stores "new". The fault replaces the first attempt to send the last write."""
+    faults = []
+
+    def work(_: object) -> str:
+        faults.append(fault)
+        return "new"
+
+    with hook("before-send.s3.PutObject", lambda request, **_: faults.pop()(request) if faults else None):
+        update("reports", key, NEWER, work)
+
+
+def test_lost_reply_is_not_a_stale_token() -> None:
+    def lose_reply(request: AWSPreparedRequest) -> AWSResponse:
+        assert URLLib3Session().send(request).status_code == 200
+        raise botocore.exceptions.ConnectionClosedError(endpoint_url=request.url)
+
+    with pytest.raises(botocore.exceptions.ConnectionClosedError):
+        update_with_fault("lost", lose_reply)
+    assert stored("lost") == "new"
+
+
+def test_conflict_is_not_a_stale_token() -> None:
+    def conflict(request: AWSPreparedRequest) -> AWSResponse:  # MinIO never sends it
+        body = io.BytesIO(b"<Error><Code>ConditionalRequestConflict</Code></Error>")
+        return AWSResponse(request.url, 409, {}, HTTPResponse(body, preload_content=False))
+
+    update_with_fault("conflict", conflict)
+    assert stored("conflict") == "new"
+
+
+def test_fence_test_finds_a_store_that_ignores_if_match() -> None:
+    def drop_condition(params: dict[str, object], **_: object) -> None:
+        params.pop("IfMatch", None)
+
+    with hook("before-parameter-build.s3.PutObject", drop_condition), pytest.raises(pytest.fail.Exception):
+        test_fence(observer)
