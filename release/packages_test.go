@@ -1,14 +1,13 @@
 package release
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
 // machine is a copy of this machine that runs systemd, in namespaces of its own.
@@ -26,65 +25,27 @@ func boot(t *testing.T) *machine {
 	if _, err := os.Stat("/lib/systemd/systemd"); err != nil {
 		missing(t, "no systemd here")
 	}
-	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--uts", "--ipc", "--net", "--cgroup",
-		"testdata/boot.sh", t.TempDir())
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, UseCgroupFD: true, CgroupFD: newCgroup(t)}
-	log := &strings.Builder{}
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	m := &machine{t: t}
-	t.Cleanup(func() {
-		cmd.Process.Signal(syscall.SIGTERM)
-		if m.pid != "" {
-			exec.Command("kill", "-9", m.pid).Run()
-		}
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("systemd: %s", log)
-		}
-	})
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", cmd.Process.Pid, cmd.Process.Pid))
-		m.pid = strings.TrimSpace(string(children))
-		if m.pid != "" {
-			if name, _ := os.ReadFile("/proc/" + m.pid + "/comm"); string(name) == "systemd\n" {
-				if _, err := m.try("systemctl", "is-active", "idle.target"); err == nil {
-					return m
-				}
-			}
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("systemd does not start")
-		}
-	}
-}
-
-// newCgroup makes the control group that systemd takes for the root of all, and
-// removes it after the machine has ended.
-func newCgroup(t *testing.T) int {
-	t.Helper()
-	mounted, err := exec.Command("findmnt", "--noheadings", "--first-only", "--types", "cgroup2", "--output", "TARGET").Output()
-	if err != nil {
+	if exec.Command("findmnt", "--types", "cgroup2").Run() != nil {
 		missing(t, "no cgroup2 here")
 	}
-	dir, err := os.MkdirTemp(strings.TrimSpace(string(mounted)), "ticketing-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	fd, err := syscall.Open(dir, syscall.O_DIRECTORY|syscall.O_CLOEXEC, 0)
-	if err != nil {
+	cmd, log := exec.Command("testdata/boot.sh"), &strings.Builder{}
+	cmd.Stderr = log
+	power, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		syscall.Close(fd)
-		out, err := exec.Command("find", dir, "-depth", "-type", "d", "-delete").CombinedOutput()
-		if err != nil {
-			t.Errorf("the control group stays: %v: %s", err, out)
+		power.Close()
+		if err := cmd.Wait(); err != nil || t.Failed() {
+			t.Errorf("boot.sh: %v: %s", err, log)
 		}
 	})
-	return fd
+	m := &machine{t: t}
+	if _, err := fmt.Fscan(out, &m.pid); err != nil {
+		t.Fatal("systemd does not start")
+	}
+	return m
 }
 
 // try runs a command on the machine.

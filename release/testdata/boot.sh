@@ -1,10 +1,51 @@
 #!/bin/sh
-# boot.sh DIR: become systemd, as the first process of a machine that is a copy of
-# this one. packages_test.go and internal/test/hoststest run it in new namespaces.
+# boot.sh: boots a copy of this machine with systemd, in namespaces and a control group of its own.
+# It prints the pid of systemd, for nsenter, and ends the machine when its own input ends. It needs
+# root. The tests of release and of internal/test/hoststest get their machines from it.
 #
 # What this machine has is the lower layer of the copy and is never written to:
 # the old root is detached before systemd starts. /tmp, /run and /dev are new.
 set -eu
+
+# retry TIMES COMMAND...: runs the command ten times a second until it succeeds.
+retry() {
+	times=$1
+	shift
+	until "$@"; do
+		[ $((times -= 1)) -gt 0 ] || { echo "gave up on $1" >&2; exit 1; }
+		sleep 0.1
+	done
+}
+
+is_booted() {
+	pid=$(tr -d ' ' <"/proc/$parent/task/$parent/children") || exit 1 # unshare has exited
+	[ "$(cat "/proc/$pid/comm" 2>/dev/null)" = systemd ] && nsenter --target "$pid" --mount --pid systemctl is-active --quiet idle.target 2>/dev/null
+}
+
+remove_cgroup() { find "$cgroup" -depth -type d -delete 2>/dev/null; }
+
+shut_down() {
+	kill -KILL "$parent" 2>/dev/null || true
+	retry 600 remove_cgroup
+	rmdir "$dir"
+}
+
+if [ $# = 0 ]; then
+	cgroups=$(findmnt --noheadings --first-only --types cgroup2 --output TARGET) || { echo "no cgroup2 here" >&2; exit 1; }
+	cgroup=$(mktemp -d "$cgroups/ticketing-test-XXXXXX")
+	dir=$(mktemp -d)
+	sh -c 'echo $$ >"$0/cgroup.procs" && exec "$@"' "$cgroup" \
+		unshare --mount --pid --fork --kill-child --uts --ipc --net --cgroup "$0" "$dir" >&2 &
+	parent=$!
+	trap shut_down EXIT
+	trap 'exit 1' HUP INT PIPE TERM
+	retry 3000 is_booted
+	echo "$pid"
+	cat >/dev/null
+	exit
+fi
+
+# From here on, this is the first process of the machine.
 dir=$1
 mount --make-rprivate /
 mount -t tmpfs tmpfs "$dir"

@@ -2,12 +2,12 @@ package hoststest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -65,52 +65,27 @@ func newSite(t *testing.T, numbers ...int) *site {
 
 func boot(t *testing.T, name string) *machine {
 	t.Helper()
-	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--uts", "--ipc", "--net", "--cgroup",
-		root+"release/testdata/boot.sh", t.TempDir())
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, UseCgroupFD: true, CgroupFD: newCgroup(t)}
-	log := &servertest.Log{}
-	cmd.Stdout, cmd.Stderr = log, log
-	need.Require(t, cmd.Start())
-	exited := make(chan struct{})
-	go func() { cmd.Wait(); close(exited) }()
-	t.Cleanup(func() { cmd.Process.Kill(); <-exited })
+	cmd, log := exec.Command(root+"release/testdata/boot.sh"), &servertest.Log{}
+	cmd.Stderr = log
+	power, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	need.Require(t, errors.Join(inErr, outErr, cmd.Start()))
 	m := &machine{t: t, name: name}
-	m.await("systemd", func() bool {
-		select {
-		case <-exited:
-			need.Missing(t, "a machine cannot boot here: %s", log)
-		default:
+	if _, err := fmt.Fscan(out, &m.pid); err != nil {
+		cmd.Wait()
+		need.Missing(t, "a machine cannot boot here: %s", log)
+	}
+	t.Cleanup(func() {
+		power.Close()
+		if err := cmd.Wait(); err != nil {
+			t.Logf("boot.sh: %v: %s", err, log)
 		}
-		children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", cmd.Process.Pid))
-		m.pid = strings.TrimSpace(string(children))
-		comm, _ := os.ReadFile("/proc/" + m.pid + "/comm")
-		return m.pid != "" && string(comm) == "systemd\n" && m.succeeds("systemctl is-active idle.target")
 	})
 	// No key or setting of the real machine is used.
 	m.run(`rm -rf /etc/ticketing /var/lib/ticketing /usr/local/bin/ticketing; mkdir -p /etc/ssh
 		for dir in /root /etc/ssh; do mount -t tmpfs -o mode=755 tmpfs $dir; done`)
 	m.put(servertest.Program(t), "/usr/bin/ticketing")
 	return m
-}
-
-// newCgroup makes the control group that systemd takes for the root of all.
-func newCgroup(t *testing.T) int {
-	t.Helper()
-	mounted, err := exec.Command("findmnt", "--noheadings", "--first-only", "--types", "cgroup2", "--output", "TARGET").Output()
-	if err != nil {
-		need.Missing(t, "no cgroup2 here")
-	}
-	dir, err := os.MkdirTemp(strings.TrimSpace(string(mounted)), "ticketing-test-")
-	need.Require(t, err)
-	f, err := os.Open(dir)
-	need.Require(t, err)
-	t.Cleanup(func() {
-		f.Close()
-		if !servertest.Until(func() bool { return exec.Command("find", dir, "-depth", "-type", "d", "-delete").Run() == nil }) {
-			t.Logf("the control group %s stays", dir)
-		}
-	})
-	return int(f.Fd())
 }
 
 // addHost boots a host with the files of the package, and the user deploy, who may use sudo.
