@@ -20,7 +20,8 @@ func TestOneClusterKeepsItsVotes(t *testing.T) {
 	s.hosts[1].run(joins)
 	s.run(prepare+three+"; "+apply, allServe, noRestart)
 	for _, stage := range []func(*site){
-		(*site).moveLeaderToItsName, (*site).mistypeReplacements, (*site).applyTwoClones, (*site).loseFirstNode, (*site).loseDirectory, (*site).loseAllData,
+		(*site).moveLeaderToItsName, (*site).mistypeReplacements, (*site).applyTwoClones,
+		(*site).loseFirstNode, (*site).loseDirectory, (*site).loseAllData, (*site).removeAllMembers,
 	} {
 		stage(s)
 		s.hosts[2].run(voters, "^3$")
@@ -43,6 +44,11 @@ func (s *site) mistypeReplacements() {
 	s.hosts[5].run("for n in 1 2 3; do ip route add unreachable 10.0.0.$n; done")
 	s.fails(prepare+" --remove=n3 n3=10.0.0.5; "+apply, "^n3: not removed yet: it still works, and n3 reaches no member", "!remove the member")
 	s.run(prepare+" n3=10.0.0.3; "+apply, allServe, "!remove the member")
+}
+
+func (s *site) removeAllMembers() {
+	s.fails(prepare+" n5=10.0.0.8; "+prepare+" --remove=n1 --remove=n2 --remove=n3; "+apply, "^n1: not removed yet: no ready member.* name one again")
+	s.run(prepare+three+"; "+prepare+" --remove=n5; "+apply, allServe, "!remove the member")
 }
 
 func (s *site) applyTwoClones() {

@@ -1,9 +1,10 @@
 package hoststest
 
 import (
-	"os"
 	"strings"
 	"testing"
+
+	"ticketing.example/internal/test/servertest"
 )
 
 func TestFirstStartAndLostData(t *testing.T) {
@@ -33,12 +34,12 @@ func TestFirstStartAndLostData(t *testing.T) {
 	s.hosts[2].run("ls /var/lib/ticketing/snap/*.snap; " + wipe)
 	s.run(apply, allServe, "!remove the member")
 
-	// The quorum is lost, and recovered from n1.
+	// The quorum is lost, and recovered from n1. n3 keeps its name, and n2 does not.
 	s.each([]int{2, 3}, wipe)
 	s.hosts[1].eventually("ticketing cluster status | grep 'quorum lost'")
 	s.fails(apply, "^n1: not ready; the quorum is lost .*recover.md")
 	s.hosts[1].run("systemctl stop ticketing; " + blocks(t, "recover.md", "Lost quorum")[0])
-	s.run(apply, allServe)
+	s.run(prepare+" --remove=n2 n4=10.0.0.2; "+apply, "^n2: remove the member", "^n3: serves", "^n4: serves")
 
 	// All data is lost. Either the directory or the nodes remember that there was a cluster.
 	s.each(first, wipe)
@@ -63,29 +64,19 @@ func (s *site) checkModes() {
 		`\Aroot:ticketing 750\n(root:ticketing 640\n){3}root:ticketing 600\z`)
 }
 
-// The nodes are set up with the commands that release 0.4.0 printed. TEST_PREVIOUS may name its
-// binary; otherwise today's writes the folders and serves, and a script stands for the old package.
+// The nodes are set up by release 0.4.0, with the commands that it printed.
 func TestTakeOver(t *testing.T) {
 	s := newSite(t, 1, 2, 3)
-	previous := os.Getenv("TEST_PREVIOUS")
-	if previous != "" {
-		s.put(previous, "/tmp/ticketing")
-		s.run("/tmp/" + prepare + three)
-	} else {
-		s.run(prepare + three + `; rm prod/*/manifest.json; sed -i 's/"revisions"/"x"/; s/"added"/"y"/' prod/prepared.json`)
-	}
+	previous := servertest.ReleasedProgram(t, "0.4.0")
+	s.put(previous, "/tmp/ticketing")
+	s.run("/tmp/" + prepare + three)
 	for _, n := range first {
 		s.hosts[n].run("cp /usr/bin/ticketing /tmp/new")
-		if previous != "" {
-			s.hosts[n].put(previous, "/usr/bin/ticketing")
-		}
+		s.hosts[n].put(previous, "/usr/bin/ticketing")
 	}
 	s.run(`chmod -R a+rwX prod; for n in 1 2 3; do tar -C prod/n$n -cf - . |
 		ssh root@10.0.0.$n 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl enable --now ticketing'; done`)
 	s.each([]int{1, 3}, "mv /tmp/new /usr/bin/ticketing")
-	if previous == "" {
-		s.hosts[2].run(`rm /usr/bin/ticketing; printf '#!/bin/sh\necho "ticketing: unexpected argument install" >&2; exit 2' >/usr/bin/ticketing; chmod +x /usr/bin/ticketing`)
-	}
 	s.fails(apply, "n2: its ticketing package is too old.*Nothing was changed")
 	s.each(first, "stat -c %a /etc/ticketing/ticketing.env", "666")
 
@@ -99,7 +90,8 @@ func TestTakeOver(t *testing.T) {
 	s.hosts[1].eventually("ticketing cluster add n3 --peer=10.0.0.3:5290 --client=10.0.0.3:5225 || true; ticketing cluster status | grep ^n3")
 	s.run("tar -C prod/n3 -cf - . | ssh root@10.0.0.3 'tar -C /etc/ticketing -xof - && chgrp -R ticketing /etc/ticketing && systemctl start ticketing'")
 	s.hosts[3].eventually("ticketing status | grep ', serving,'")
-	s.run(apply, allServe, noRestart, "!remove the member")
+	s.run(apply, allServe, noRestart, allJoin, "!remove the member")
+	s.each(first, joins)
 	s.checkModes()
 	s.run(apply, allServe, noRestart)
 
