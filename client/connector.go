@@ -263,6 +263,9 @@ func (c *Client) learnLocked(s *session, end ending, proven bool) {
 	}
 	switch end.kind {
 	case endMoved:
+		if end.addr == s.addr {
+			r.handleBalancer()
+		}
 		if !r.steer(s.addr, end.addr) {
 			r.miss(s.turn, end.err)
 		} else if !r.failed {

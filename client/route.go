@@ -23,6 +23,7 @@ type route struct {
 	refusals int      // of those, the last ones in a row that only other settings cure
 	steers   int      // M and L in a row
 	election int      // the round, from 1, in which it showed that the leader is missing; 0: it has not, since there was service
+	balanced bool     // a server has redirected to its own address, since there was service
 	reason   error    // why the last connection came to nothing; what is under way when none has yet
 	failed   bool     // reason is a failure
 	refusal  error    // the last one since there was service; a server that is down must not hide it
@@ -98,6 +99,14 @@ func (r *route) steer(from, to string) bool {
 	return true
 }
 
+// handleBalancer follows a redirect to the same address. A load balancer is up, and the next connections
+// may reach the leader, so the first such redirect starts the quick rounds of an election anew.
+func (r *route) handleBalancer() {
+	if !r.balanced {
+		r.balanced, r.election = true, 1+r.round()
+	}
+}
+
 func (r *route) point(addr string) {
 	if addr != r.target {
 		r.target, r.full = addr, 0
@@ -127,7 +136,9 @@ func (r *route) proved() {
 	r.refusals, r.reason, r.failed, r.refusal = 0, nil, false, nil
 }
 
-func (r *route) resetBackoff() { r.misses, r.full, r.steers, r.election = 0, 0, 0, 0 }
+func (r *route) resetBackoff() {
+	r.misses, r.full, r.steers, r.election, r.balanced = 0, 0, 0, 0, false
+}
 
 // isNoLeader reports whether a server said that no leader is known.
 func isNoLeader(err error) bool {

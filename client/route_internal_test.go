@@ -80,6 +80,13 @@ func TestRouteLeavesALeaderThatIsGone(t *testing.T) {
 func TestRouteDelaysInAnElection(t *testing.T) {
 	for name, lose := range map[string]func(r *route){
 		"no leader is known": func(r *route) { r.miss(r.turn, &ServerError{Reason: "no_leader"}) },
+		"a balancer finds no leader after a long outage": func(r *route) {
+			for r.round() < 2*electionRounds {
+				r.miss(r.turn, &ServerError{Reason: "no_leader"})
+			}
+			r.handleBalancer()
+			r.miss(r.turn, errNoAnswer)
+		},
 		"the leader is gone": func(r *route) {
 			r.steer(r.target, "gone:1")
 			r.miss(r.turn, errNoAnswer)

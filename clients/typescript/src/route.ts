@@ -28,6 +28,8 @@ export class Route {
   private place = 0;
   /** The round in which the leader turned out to be missing. */
   private election: number | undefined;
+  /** A server has redirected to its own address, since there was service. */
+  private balanced = false;
   // In a row:
   private misses = 0;
   private refusals = 0;
@@ -40,6 +42,7 @@ export class Route {
   /** The target has answered a request. */
   proved(): void {
     this.error = this.refusal = this.election = undefined;
+    this.balanced = false;
     this.misses = this.refusals = this.allRefusals = this.steers = 0;
   }
 
@@ -47,6 +50,7 @@ export class Route {
   rested(idle: number): void {
     if (idle <= PAUSE_MEMORY) return;
     this.election = undefined;
+    this.balanced = false;
     this.misses = this.steers = 0;
   }
 
@@ -75,6 +79,12 @@ export class Route {
     if (place >= 0) this.place = place;
     this.target = address;
     return true;
+  }
+
+  /** A server has redirected to its own address: a load balancer is up, and may reach the leader next time. */
+  handleBalancer(): void {
+    if (!this.balanced) this.election = this.round();
+    this.balanced = true;
   }
 
   /** Tell whether every server refuses this client, which only other settings change. */

@@ -634,6 +634,8 @@ class Core(Endings):
         if link.dns_failure and not link.proven:  # a refusal may be that of a stranger, and must end no wait (§4.2)
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
         if link is self._link:
+            if leader == link.address:
+                self._route.handle_balancer()
             if (leader and self._route.steer(leader)) or (link.proven and not unexecuted):
                 self._route.error = error  # another connection is tried at once
             else:

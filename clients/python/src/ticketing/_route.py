@@ -33,18 +33,19 @@ class Route:
         self._all_refusals = 0  # likewise
         self._place = 0  # of the address that was tried last
         self._election: int | None = None  # the round in which the leader turned out to be missing
+        self._balanced = False  # a server has redirected to its own address, since there was service
         self._misses = self._refusals = self._steers = 0  # in a row
 
     def proved(self) -> None:
         """The target has answered a request."""
         self.error = self.refusal = None
-        self._election = None
+        self._election, self._balanced = None, False
         self._misses = self._refusals = self._all_refusals = self._steers = 0
 
     def rested(self, idle: int) -> None:
         """The next connection has been allowed for so long, and was not needed."""
         if idle > _PAUSE_MEMORY:
-            self._election = None
+            self._election, self._balanced = None, False
             self._misses = self._steers = 0
 
     def missed(self, error: Exception, no_leader: bool = False) -> None:
@@ -75,6 +76,11 @@ class Route:
             self._place = self.addresses.index(address)
         self.target = address
         return True
+
+    def handle_balancer(self) -> None:
+        """A server has redirected to its own address: a load balancer is up, and may reach the leader next time."""
+        if not self._balanced:
+            self._election, self._balanced = self._round(), True
 
     def refused(self) -> bool:
         """Tell whether every server refuses this client, which only other settings change."""

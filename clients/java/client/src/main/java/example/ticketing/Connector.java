@@ -28,9 +28,10 @@ final class Connector {
   private Connection opening;
   private String leader; // to try next, or null
   private int cursor;
-  private int dials; // this and the next two count from the last answered request
+  private int dials; // this and the next three count from the last answered request
   private int redirects;
-  private boolean electing;
+  private int quickUntil; // the last round with the short pauses of an election, or 0
+  private boolean balanced; // a server has redirected to its own address
   private long idleSince; // when the last thread ended
 
   // The thread's own.
@@ -80,13 +81,19 @@ final class Connector {
   void resetBackoff() {
     dials = 0;
     redirects = 0;
-    electing = false;
+    quickUntil = 0;
+    balanced = false;
   }
 
   /** Takes note of an M, L or E. */
   void handleNotice(String from, Reply notice) {
     leader = notice.op() == 'E' ? null : notice.text();
-    electing |= leader != null || notice.text().equals("no_leader");
+    boolean electing = leader != null || notice.text().equals("no_leader");
+    boolean isBalancer = notice.op() == 'M' && from.equals(leader); // it is up, and may reach the leader next time
+    if (isBalancer ? !balanced : electing && quickUntil == 0) {
+      quickUntil = dials / settings.addresses().size() + ELECTION_ROUNDS;
+    }
+    balanced |= isBalancer;
     problem = from + (leader == null ? " answered " : " redirected to ") + notice.text();
   }
 
@@ -139,7 +146,7 @@ final class Connector {
     }
     int round = dials / count;
     boolean pauses = dials++ % count == 0 && round > 0;
-    long capMillis = electing && round <= ELECTION_ROUNDS ? 100 : engine.session() != null ? 250 : 1000;
+    long capMillis = round <= quickUntil ? 100 : engine.session() != null ? 250 : 1000;
     return new Step(address, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
   }
 
