@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -27,7 +29,10 @@ type dialer struct {
 	lookupHost func(ctx context.Context, host string) ([]string, error)
 	tcp        net.Dialer
 
-	lookups map[string]*lookup // under Client.mu: the latest, by host
+	// Under Client.mu.
+	lookups map[string]*lookup // the latest, by host
+	reached map[string]string  // by host and port: the IP address of the latest connection
+	failed  map[string]string  // likewise, of the latest one that came to nothing
 }
 
 type lookup struct {
@@ -71,6 +76,7 @@ func (l *lookup) answer() answer {
 func newDialer(c *Client) *dialer {
 	return &dialer{
 		c: c, lookupHost: lookupWith(net.DefaultResolver), lookups: make(map[string]*lookup),
+		reached: make(map[string]string), failed: make(map[string]string),
 		// Under 30 s for a peer that is gone without a word.
 		tcp: net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}},
 	}
@@ -98,7 +104,34 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 		return nil, fmt.Errorf("%s: %w", addr, err)
 	}
 	d.c.progress(fmt.Errorf("%s: %w", addr, errConnecting))
-	return d.dialFirst(ctx, network, ips, port)
+	d.c.mu.Lock()
+	ips = startAfter(ips, d.failed[addr])
+	d.c.mu.Unlock()
+	conn, ip, err := d.dialFirst(ctx, network, ips, port)
+	if err == nil {
+		d.c.mu.Lock()
+		d.reached[addr] = ip
+		d.c.mu.Unlock()
+	}
+	return conn, err
+}
+
+// startAfter rotates ips so that the failed one comes last (§4.2). The first address family
+// stays in front, because the other one may be unreachable.
+func startAfter(ips []string, failed string) []string {
+	next := slices.Index(ips, failed) + 1
+	if next == 0 {
+		return ips
+	}
+	var preferred, others []string
+	for _, ip := range slices.Concat(ips[next:], ips[:next]) {
+		if strings.Contains(ip, ":") == strings.Contains(ips[0], ":") {
+			preferred = append(preferred, ip)
+		} else {
+			others = append(others, ip)
+		}
+	}
+	return append(preferred, others...)
 }
 
 func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
@@ -132,6 +165,7 @@ func (d *dialer) mayUse(a answer) bool {
 // handleMissLocked follows a connection to addr that came to nothing, and returns the failure that counts.
 // A refusal at the previous address of an unknown host may be that of a stranger, and must end no wait.
 func (d *dialer) handleMissLocked(addr string, err error) error {
+	d.failed[addr] = d.reached[addr]
 	host, _, _ := net.SplitHostPort(addr)
 	unknown := d.lookups[host].answer().unknown
 	if unknown == nil || errors.Is(err, unknown) || errors.Is(err, errResolving) {
@@ -159,8 +193,8 @@ func (d *dialer) begin(host string) *lookup {
 	return l
 }
 
-// dialFirst returns the first connection that one of the addresses accepts.
-func (d *dialer) dialFirst(ctx context.Context, network string, ips []string, port string) (net.Conn, error) {
+// dialFirst returns the first connection that one of the addresses accepts, and that address.
+func (d *dialer) dialFirst(ctx context.Context, network string, ips []string, port string) (net.Conn, string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conns, errs := make([]net.Conn, len(ips)), make([]error, len(ips))
@@ -181,12 +215,12 @@ func (d *dialer) dialFirst(ctx context.Context, network string, ips []string, po
 	wg.Wait()
 	first := cmp.Or(conns...)
 	if first == nil {
-		return nil, cmp.Or(append(errs, errConnecting)...)
+		return nil, "", cmp.Or(append(errs, errConnecting)...)
 	}
 	for _, conn := range conns {
 		if conn != nil && conn != first {
 			conn.Close()
 		}
 	}
-	return first, nil
+	return first, ips[slices.Index(conns, first)], nil
 }

@@ -87,3 +87,17 @@ func TestOnlyVerifiedTLSVouchesForAnUnknownHost(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAttemptStartsAfterTheFailedAddressOfItsFamily(t *testing.T) {
+	for _, c := range []struct{ ips, failed, want string }{
+		{"1 2 3", "", "1 2 3"},
+		{"1 2 3", "1", "2 3 1"},
+		{"1 2 3", "3", "1 2 3"},
+		{"1 ::1", "1", "1 ::1"},
+		{"::1 ::2 1 2", "1", "::1 ::2 2 1"},
+	} {
+		if got := strings.Join(startAfter(strings.Fields(c.ips), c.failed), " "); got != c.want {
+			t.Errorf("%s after %q has failed: got %s, want %s", c.ips, c.failed, got, c.want)
+		}
+	}
+}

@@ -174,6 +174,11 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 			c.learned(most)
 			return most, nil
 		}
+		if next == "" || next == addr {
+			c.mu.Lock()
+			err = c.dialer.handleMissLocked(addr, err)
+			c.mu.Unlock()
+		}
 		if addr = next; next == "" {
 			place = (place + 1) % len(c.cfg.Addrs)
 			addr = c.cfg.Addrs[place]

@@ -14,7 +14,7 @@ from unittest import mock
 
 from ticketing import AsyncClient, Client
 from ticketing._link import Link
-from ticketing._net import Resolver
+from ticketing._net import Resolver, start_after
 from ticketing._secrets import Secrets
 
 from .server import Server
@@ -108,6 +108,13 @@ class Reconnect(unittest.TestCase):
             self.assertFalse(link.uses_unknown_host)
             link.of_holder = True
             self.assertEqual(link.uses_unknown_host, verifies)
+
+    def test_an_attempt_starts_after_the_failed_address_of_its_family(self) -> None:
+        one, two, three, six = ((family, 0, 0, "", peer) for family, peer in ((4, 1), (4, 2), (4, 3), (6, 6)))
+        self.assertEqual(start_after([one, two, three], None), [one, two, three])
+        self.assertEqual(start_after([one, two, three], 1), [two, three, one])
+        self.assertEqual(start_after([one, six], 1), [one, six])
+        self.assertEqual(start_after([six, one, two], 1), [six, two, one])
 
     def test_only_no_such_host_discards_the_previous_answer(self) -> None:
         again, gone = socket.gaierror(socket.EAI_AGAIN, "again"), socket.gaierror(socket.EAI_NONAME, "gone")

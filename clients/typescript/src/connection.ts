@@ -20,6 +20,10 @@ export interface ConnectionOwner {
 export abstract class Connection {
   /** The front end looks up its host. */
   resolving = false;
+  /** The IP address that the front end has dialled. */
+  peer: string | undefined;
+  /** That of the last link to this address that came to nothing. */
+  failedPeer: string | undefined;
   connected = false;
   /** It was greeted: requests may be sent. */
   open = false;

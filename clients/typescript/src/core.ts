@@ -450,6 +450,7 @@ export class Core extends Leases implements LinkOwner {
     // The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
     const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
     link.scouts = scouts;
+    link.failedPeer = this.route.failedPeers.get(address);
     link.channel = scouts || taken ? link.generation : this.channel;
     if (!scouts) this.channel = link.channel;
     this.links.add(link);
@@ -496,7 +497,7 @@ export class Core extends Leases implements LinkOwner {
   /** The server has not answered in time. The link gets no more calls. */
   silent(link: Link, now: number): void {
     if (link === this.link) {
-      this.route.missed(new Error(`${link.address}: the server has not answered in time`));
+      this.route.missed(new Error(`${link.address}: the server has not answered in time`), link.peer);
       link.silenced = link.level === 2;
       this.vacate(now);
     }
@@ -603,7 +604,7 @@ export class Core extends Leases implements LinkOwner {
       if ((how.leader && this.route.steer(how.leader)) || (link.proven && !how.unexecuted)) {
         this.route.error = error; // another connection is tried at once
       } else {
-        this.route.missed(error, how.electing);
+        this.route.missed(error, link.peer, how.electing);
       }
       this.vacate(now);
     } else if (link.scouts && link.follows && how.leader && parseAddress(how.leader)) {

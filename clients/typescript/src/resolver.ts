@@ -20,6 +20,17 @@ export class UnknownHostError extends Error {
   }
 }
 
+/**
+ * Rotate the addresses so that the failed one comes last. The first address family stays in front, because the other
+ * one may be unreachable.
+ */
+export function startAfter(found: LookupAddress[], failed: string | undefined): LookupAddress[] {
+  const next = found.findIndex(({ address }) => address === failed) + 1;
+  if (next === 0) return found;
+  const rank = ({ family }: LookupAddress) => Number(family !== found[0]!.family);
+  return [...found.slice(next), ...found.slice(0, next)].sort((a, b) => rank(a) - rank(b));
+}
+
 type Answer = LookupAddress[] | UnknownHostError;
 
 export class Resolver {

@@ -23,6 +23,8 @@ export class Route {
   error: Error | undefined;
   /** The last one since there was service. */
   refusal: HandshakeError | undefined;
+  /** By address: the IP address that has last come to nothing. */
+  readonly failedPeers = new Map<string, string>();
   private allRefusals = 0;
   /** Of the address that was tried last. */
   private place = 0;
@@ -55,8 +57,9 @@ export class Route {
   }
 
   /** A connection came to nothing: the next address is tried. */
-  missed(error: Error, noLeader = false): void {
+  missed(error: Error, peer: string | undefined, noLeader = false): void {
     this.misses++;
+    if (peer) this.failedPeers.set(this.target, peer);
     if (this.steers > 0 || noLeader) this.election ??= this.round();
     this.refusals = error instanceof HandshakeError ? this.refusals + 1 : 0;
     this.error = error;

@@ -8,7 +8,7 @@ import type { Core } from "./core.js";
 import { HandshakeError } from "./errors.js";
 import { parseAddress } from "./inputs.js";
 import type { Link } from "./link.js";
-import { Resolver, UnknownHostError } from "./resolver.js";
+import { Resolver, startAfter, UnknownHostError } from "./resolver.js";
 import type { Call } from "./state.js";
 import { clearTimeout, setImmediate, setTimeout, soon } from "./timers.js";
 
@@ -178,8 +178,10 @@ export class Runner {
     const lookup: LookupFunction = (name, options, done) => {
       link.resolving = true;
       this.lookUp(link, name, options).then(
-        (found) => {
+        (answer) => {
+          const found = startAfter(answer, link.failedPeer);
           link.resolving = false;
+          link.peer = found[0]?.address; // Node may try no other
           if (options.all) done(null, found);
           else done(null, found[0]!.address, found[0]!.family);
         },
@@ -201,7 +203,10 @@ export class Runner {
       ? connectTls({ lookup, ...tls, servername, host, port }, connected)
       : connectTcp({ lookup, host, port }, connected);
     // As options, tls.connect ignores these. Keep-alive finds a dead peer.
-    socket.once("connect", () => socket.setNoDelay(true).setKeepAlive(true, 15_000));
+    socket.once("connect", () => {
+      socket.setNoDelay(true).setKeepAlive(true, 15_000);
+      link.peer = socket.remoteAddress;
+    });
     this.sockets.set(link, socket);
     if (!this.busy) socket.unref();
     const read = () =>

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 
 import { Client } from "../src/index.js";
-import { Resolver } from "../src/resolver.js";
+import { Resolver, startAfter } from "../src/resolver.js";
 import { verifiesHost } from "../src/runner.js";
 import { Secrets } from "../src/secrets.js";
 import { startServer } from "./server.js";
@@ -57,6 +57,17 @@ test("only 'no such host' discards the previous answer", async (t) => {
   const resolver = new Resolver();
   for (code of ["", "EAI_AGAIN", "EAI_AGAIN"]) assert.deepEqual(await resolver.lookUp("h", {}), found);
   for (code of ["ENOTFOUND", "EAI_AGAIN"]) await assert.rejects(resolver.lookUp("h", {}), /DNS/);
+});
+
+test("an attempt starts after the failed address of its family", () => {
+  const order = (ips: string, failed?: string) => {
+    const found = ips.split(" ").map((address) => ({ address, family: address.includes(":") ? 6 : 4 }));
+    return startAfter(found, failed).map(({ address }) => address);
+  };
+  assert.deepEqual(order("1 2 3"), ["1", "2", "3"]);
+  assert.deepEqual(order("1 2 3", "1"), ["2", "3", "1"]);
+  assert.deepEqual(order("1 ::1", "1"), ["1", "::1"]);
+  assert.deepEqual(order("::1 1 2", "1"), ["::1", "2", "1"]);
 });
 
 test("only verified TLS vouches for an unknown host", (t) => {

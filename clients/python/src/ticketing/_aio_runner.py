@@ -13,7 +13,7 @@ from ._clock import clock
 from ._core import Core
 from ._inputs import SECOND
 from ._link import Link
-from ._net import STALE_AFTER, Found, Resolver, UnknownHostError, tune
+from ._net import STALE_AFTER, Found, Resolver, UnknownHostError, start_after, tune
 from ._process import BaseRunner
 from ._secrets import Secrets
 from ._state import CLOSE_LIMIT, NEVER, Call
@@ -192,7 +192,8 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
             raise
         found, link.dns_failure = unknown.previous, str(unknown)
     link.resolving = False
-    for i, (*kind, _, address) in enumerate(found):
+    for i, (*kind, _, address) in enumerate(start_after(found, link.failed_peer)):
+        link.peer = address
         last = i == len(found) - 1  # it is tried until the link ends
         limit = None if last else link.time_share(len(found) - i, clock())
         try:

@@ -480,6 +480,7 @@ class Core(Endings):
         link = Link(self, address, now + limit)
         self._generation += 1
         link.generation, link.scouts, link.of_holder = self._generation, scouts, self._holds(now)
+        link.failed_peer = self._route.failed_peers.get(address)
         # The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
         if scouts or any(other.acquires for other in self._links if other.channel == self._channel):
             link.channel = self._generation
@@ -529,7 +530,7 @@ class Core(Endings):
     def silent(self, link: Link, now: int) -> None:
         """The server has not answered in time. The link gets no more calls."""
         if link is self._link:
-            self._route.missed(TimeoutError(f"{link.address}: the server has not answered in time"))
+            self._route.missed(TimeoutError(f"{link.address}: the server has not answered in time"), link.peer)
             link.silenced = link.level == 2
             self._vacate(now)
         self._leave_if_idle(link, now)
@@ -639,7 +640,7 @@ class Core(Endings):
             if (leader and self._route.steer(leader)) or (link.proven and not unexecuted):
                 self._route.error = error  # another connection is tried at once
             else:
-                self._route.missed(error, electing)
+                self._route.missed(error, link.peer, electing)
             self._vacate(now)
         elif link.scouts and link.follows and leader and all(other.address != leader for other in self._links):
             with contextlib.suppress(ValueError):

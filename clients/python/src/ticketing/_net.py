@@ -73,6 +73,17 @@ class Resolver:
             self._pending.pop(address).set_result(found)
 
 
+def start_after(found: Found, failed: object) -> Found:
+    """Rotate the addresses so that the failed one comes last (§4.2).
+
+    The first address family stays in front, because the other one may be unreachable.
+    """
+    for i, one in enumerate(found, 1):
+        if one[4] == failed:
+            return sorted(found[i:] + found[:i], key=lambda other: other[0] != found[0][0])
+    return found
+
+
 def tune(sock: socket.socket) -> None:
     """Send at once, and find a dead peer within half a minute."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -31,6 +31,7 @@ class Route:
         self.error: Exception | None = None  # why the last connection came to nothing
         self.refusal: HandshakeError | None = None  # the last one since there was service
         self._all_refusals = 0  # likewise
+        self.failed_peers: dict[str, object] = {}  # by address: the socket address that has last come to nothing
         self._place = 0  # of the address that was tried last
         self._election: int | None = None  # the round in which the leader turned out to be missing
         self._balanced = False  # a server has redirected to its own address, since there was service
@@ -48,9 +49,11 @@ class Route:
             self._election, self._balanced = None, False
             self._misses = self._steers = 0
 
-    def missed(self, error: Exception, no_leader: bool = False) -> None:
+    def missed(self, error: Exception, peer: object, no_leader: bool = False) -> None:
         """A connection came to nothing: the next address is tried."""
         self._misses += 1
+        if peer:
+            self.failed_peers[self.target] = peer
         if self._election is None and (self._steers or no_leader):
             self._election = self._round()
         self._refusals = self._refusals + 1 if isinstance(error, HandshakeError) else 0

@@ -9,7 +9,7 @@ from typing import Any
 
 from ._clock import clock
 from ._link import Link
-from ._net import STALE_AFTER, Found, Resolver, UnknownHostError
+from ._net import STALE_AFTER, Found, Resolver, UnknownHostError, start_after
 from ._secrets import Secrets
 
 
@@ -68,7 +68,8 @@ def connect(link: Link, resolver: Resolver) -> socket.socket:
             raise
         found, link.dns_failure = unknown.previous, str(unknown)
     link.resolving = False
-    for i, (*kind, _, address) in enumerate(found):
+    for i, (*kind, _, address) in enumerate(start_after(found, link.failed_peer)):
+        link.peer = address
         try:
             return _connect_to(kind, address, link.time_share(len(found) - i, clock()))
         except OSError:

@@ -35,6 +35,7 @@ final class Connector {
   private long idleSince; // when the last thread ended
 
   // The thread's own.
+  private final Map<String, InetAddress> failed = new TreeMap<>(); // by address: the last that came to nothing
   private int generation;
 
   private record Step(String address, long pause) {}
@@ -153,7 +154,7 @@ final class Connector {
   private void dialEach(String address, InetAddress[] hosts) throws IOException {
     InetSocketAddress named = Settings.parseAddress(address);
     IOException failure = null;
-    for (InetAddress host : hosts) {
+    for (InetAddress host : Resolver.startAfter(hosts, failed.get(address))) {
       Connection connection = new Connection(address, new InetSocketAddress(host, named.getPort()));
       boolean adopted = false;
       try {
@@ -163,6 +164,7 @@ final class Connector {
           return;
         }
       } catch (IOException e) {
+        failed.put(address, host);
         failure = failure instanceof Connection.Mismatch ? failure : e;
       } finally {
         if (!adopted) {
@@ -202,6 +204,9 @@ final class Connector {
     if (refusal == null) {
       settings.secrets().handleAccepted();
       return engine.get(() -> engine.adopt(connection));
+    }
+    if (refusal.op() == 'E' || refusal.text().equals(connection.address)) {
+      failed.put(connection.address, connection.remote.getAddress());
     }
     if (refusal.text().equals("auth_failed")) {
       settings.secrets().handleRejected();

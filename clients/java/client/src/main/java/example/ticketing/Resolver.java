@@ -4,6 +4,10 @@ import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
@@ -53,6 +57,19 @@ final class Resolver {
   /** Whether the address of this host can change. */
   static boolean isName(String host) {
     return !LITERAL.matcher(host).matches() && !host.equals("localhost");
+  }
+
+  /**
+   * Rotates the addresses so that the failed one, which may be null, comes last. The first address family stays in
+   * front, because the other one may be unreachable.
+   */
+  static List<InetAddress> startAfter(InetAddress[] found, InetAddress failed) {
+    List<InetAddress> order = new ArrayList<>(List.of(found));
+    if (order.contains(failed)) {
+      Collections.rotate(order, -1 - order.indexOf(failed));
+      order.sort(Comparator.comparing(each -> each.getClass() != found[0].getClass()));
+    }
+    return order;
   }
 
   InetAddress[] resolve(String host, int timeoutMillis) throws IOException {

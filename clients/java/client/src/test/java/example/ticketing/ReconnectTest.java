@@ -85,6 +85,17 @@ class ReconnectTest {
     assertSays("DNS", assertThrows(IOException.class, () -> resolver.resolve("h", 60_000)));
   }
 
+  @Test
+  void attemptStartsAfterTheFailedAddressOfItsFamily() throws Exception {
+    InetAddress one = InetAddress.getByName("127.0.0.1");
+    InetAddress two = InetAddress.getByName("127.0.0.2");
+    InetAddress six = InetAddress.getByName("::1");
+    assertEquals(List.of(one, two), Resolver.startAfter(new InetAddress[] {one, two}, null));
+    assertEquals(List.of(two, one), Resolver.startAfter(new InetAddress[] {one, two}, one));
+    assertEquals(List.of(one, six), Resolver.startAfter(new InetAddress[] {one, six}, one));
+    assertEquals(List.of(six, two, one), Resolver.startAfter(new InetAddress[] {six, one, two}, one));
+  }
+
   private static Resolver.Lookup failing(String message) {
     return host -> {
       throw new UnknownHostException(message);
