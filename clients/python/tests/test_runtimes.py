@@ -69,6 +69,27 @@ async def main():
 asyncio.run(main())
 """)
 
+    def test_a_script_raises_while_its_generators_hold_keys(self) -> None:
+        program = """
+def rows(name, own):
+    with Client(sys.argv[1]) if own else contextlib.nullcontext(client) as one, one.hold(name, lease=250):
+        yield
+def main():
+    started = [rows(name, name == "exit-own") for name in ("exit-a", "exit-b", "exit-own")]
+    for one in started:
+        next(one)
+    time.sleep(0.3)  # a thread of the client reads by now
+    raise ValueError
+import contextlib
+main()
+"""
+        command = [sys.executable, "-c", PRELUDE + program, server.address]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        self.assertEqual((result.returncode, result.stderr.count("Traceback")), (1, 1), result.stderr)
+        with Client(server.address) as client:
+            for key in "exit-a", "exit-b", "exit-own":
+                client.acquire(key, wait=0, budget=0).release()
+
     def test_a_daemon_reuses_the_descriptors(self) -> None:
         for fork in FORKS:
             self.succeeds(f"""

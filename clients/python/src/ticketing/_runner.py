@@ -20,6 +20,7 @@ import _thread
 import contextlib
 import os
 import socket
+import sys
 import threading
 import time
 from collections import deque
@@ -52,6 +53,7 @@ class Runner(BaseRunner):
         self._main = runtime.main
         self._users = Users()  # threads other than the main one
         self._threadless = False  # the main thread makes a call itself, because no other can be started
+        self._exiting = False  # see _take_over
         self._sender = 0  # the thread that sends; 0: none
         self._callers: set[int] = set()  # threads that acquire or release
         self._deferred: deque[Callable[[], object]] = deque()  # to begin when the mutex is free
@@ -127,7 +129,22 @@ class Runner(BaseRunner):
             raise
 
     def _exclude_main(self, own: Lease | None = None) -> bool:
+        if sys.is_finalizing():
+            self._take_over()
+            return False
         return self._users.exclude_main(not self._threadless and self.core.guards_beside(own))
+
+    def _take_over(self) -> None:
+        """The exiting interpreter ends a generator's block. Other threads have stopped for good, and none can start."""
+        if self._exiting:
+            return
+        self._exiting, self._reader, self._sender = True, 0, 0
+        self._users.clear()
+        self._waiting.clear()
+        self._callers &= {self._main}
+        if self._mutex.threads:  # one has stopped inside
+            self._mutex.lock, self._mutex.threads = threading.RLock(), set()
+            self._recover()
 
     def _post(self, action: Callable[[], object]) -> None:
         """Have another thread run something under the mutex."""
@@ -345,7 +362,7 @@ class Runner(BaseRunner):
         return waiter
 
     def _may_read(self, thread: int) -> bool:
-        return thread != self._main or not (self._users.main_excluded or self.core.guards)
+        return thread != self._main or self._exiting or not (self._users.main_excluded or self.core.guards)
 
     def _maybe_relieve_main(self) -> None:
         """Take the reader's role from the main thread if other threads have come."""
@@ -395,7 +412,7 @@ class Runner(BaseRunner):
         """If something is in flight and no thread reads, have one do it."""
         if self._reader == self._main:
             self._maybe_relieve_main()
-        if self._reader or not ((busy := self.core.busy) or self.core.unattended):
+        if self._reader or self._exiting or not ((busy := self.core.busy) or self.core.unattended):
             return
         woken = False
         for waiter in self._waiting:
@@ -477,7 +494,9 @@ class Runner(BaseRunner):
     def _apply(self, link: Link) -> None:
         connection = self._connections.get(link)
         if connection is None:
-            if link.transport is None and not link.ended:
+            if self._exiting and not link.ended:  # connecting needs a thread, so the leases must expire
+                self.core.abort(clock())
+            elif link.transport is None and not link.ended:
                 if not self._wakers:
                     wakers = [self.own(sock) for sock in socket.socketpair()]
                     for sock in wakers:

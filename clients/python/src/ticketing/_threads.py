@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import sys
 import threading
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -387,7 +388,8 @@ class _Hold(GuardedExit):
         # After close, no thread of the client is left to wait for the end of the lease.
         timer = threading.Timer(ticket.remaining, report)
         timer.daemon = True
-        timer.start()
+        if not sys.is_finalizing():  # start would wait for ever
+            timer.start()
 
     @property
     def _names(self) -> str:
