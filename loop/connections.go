@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,7 +47,7 @@ type connections struct {
 	mu        sync.Mutex
 	last      uint32
 	byNumber  map[uint32]Connection
-	byClient  map[string]uint32   // by client id: its last connection that byNumber has
+	byClient  map[string][]uint32 // by client id, oldest first: its live connections, or else the one that ended last
 	ended     []uint32            // in this order
 	recent    []uint32            // likewise, users' connections that were granted no key
 	aliases   map[uint32]alias    // by numbers that no connection has (callers.go)
@@ -72,7 +73,7 @@ func (c *connections) add(s *session, started time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byNumber == nil {
-		c.byNumber, c.byClient = map[uint32]Connection{}, map[string]uint32{}
+		c.byNumber, c.byClient = map[uint32]Connection{}, map[string][]uint32{}
 	}
 	s.number = c.nextNumber()
 	s.holder = s.number
@@ -93,6 +94,9 @@ func (c *connections) end(s *session, now time.Time, longestHold time.Duration) 
 	one := c.byNumber[s.number]
 	one.Ended = now
 	c.byNumber[s.number] = one
+	if id := one.Client.ID(); len(c.byClient[id]) > 1 {
+		c.unlist(id, s.number)
+	}
 	switch {
 	case s.granted:
 		c.ended = append(c.ended, s.number)
@@ -111,9 +115,7 @@ func (c *connections) end(s *session, now time.Time, longestHold time.Duration) 
 }
 
 func (c *connections) forget(number uint32) {
-	if id := c.byNumber[number].Client.ID(); c.byClient[id] == number {
-		delete(c.byClient, id)
-	}
+	c.unlist(c.byNumber[number].Client.ID(), number)
 	for _, one := range c.aliasesOf[number] {
 		delete(c.aliases, one)
 	}
@@ -121,12 +123,24 @@ func (c *connections) forget(number uint32) {
 	delete(c.byNumber, number)
 }
 
+func (c *connections) unlist(id string, number uint32) {
+	c.byClient[id] = slices.DeleteFunc(c.byClient[id], func(one uint32) bool { return one == number })
+	if len(c.byClient[id]) == 0 {
+		delete(c.byClient, id)
+	}
+}
+
 func (c *connections) identify(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	one := c.byNumber[s.number]
 	one.Client = s.client
-	c.byNumber[s.number], c.byClient[s.client.ID()] = one, s.number
+	c.byNumber[s.number] = one
+	live := c.byClient[s.client.ID()]
+	if len(live) == 1 && !c.byNumber[live[0]].Ended.IsZero() {
+		live = live[:0]
+	}
+	c.byClient[s.client.ID()] = append(live, s.number)
 }
 
 func (c *connections) setUser(s *session, user string) {
@@ -154,7 +168,10 @@ func (c *connections) current(granted uint32, client replica.Client) (number uin
 	if known && (one.Ended.IsZero() || client == "") {
 		return one.Number, one.User
 	}
-	number = cmp.Or(c.byClient[client.ID()], one.Number, granted)
+	number = cmp.Or(one.Number, granted)
+	if all := c.byClient[client.ID()]; len(all) > 0 {
+		number = all[len(all)-1]
+	}
 	return number, cmp.Or(one.User, c.byNumber[number].User)
 }
 

@@ -119,6 +119,39 @@ func TestEndedConnectionsAreBounded(t *testing.T) {
 	}
 }
 
+// A connection that only takes over a channel closes at once. Its client is still connected by an earlier one.
+func TestAHolderIsShownByItsLatestLiveConnection(t *testing.T) {
+	now, client := time.Now(), replica.NewClient([codec.ClientIDSize]byte{1}, "job")
+	c := connections{}
+	connect := func(granted bool) *session {
+		s := &session{client: client, granted: granted}
+		c.add(s, now)
+		c.identify(s)
+		return s
+	}
+	first := connect(true)
+	want := func(s *session) {
+		t.Helper()
+		if got, _ := c.current(first.number, client); got != s.number {
+			t.Errorf("the holder shows as connection %d, want %d", got, s.number)
+		}
+	}
+	inUse := connect(true)
+	c.end(first, now, time.Hour)
+	for _, granted := range []bool{false, true} {
+		c.end(connect(granted), now, time.Hour)
+		want(inUse)
+	}
+	c.end(inUse, now, time.Hour)
+	want(inUse)
+	last := connect(false)
+	want(last)
+	c.end(last, now.Add(2*time.Hour), time.Hour)
+	if len(c.byClient) != 0 {
+		t.Errorf("%d clients are known without a connection", len(c.byClient))
+	}
+}
+
 // In a cluster an operator's release goes through the log, and only the leader has one.
 func TestFreeInACluster(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
