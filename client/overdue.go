@@ -6,93 +6,124 @@ import (
 	"ticketing.example/codec"
 )
 
+// findings is what one sweep has found under the session's lock, and acts on afterwards.
+type findings struct {
+	hangs     bool // the server has failed: every call leaves the session (§2.12)
+	unreached bool // first attempts are given up for an unanswered ping (§8.4)
+	silent    bool // an answer is overdue: the session gets no more calls (§3.4)
+	dropped   bool // a NAT may have dropped this connection, and the idle ones beside it (§8.4)
+	probes    bool // some are to be sent (§2.11)
+
+	next             instant // no call that stays is overdue before it
+	settled, requeue []*call
+}
+
 // sweep ends the calls that are overdue, has probes sent, and returns when to
 // look again. A session that does not answer in time gets no more calls.
 func (s *session) sweep(now instant) instant {
 	s.mu.Lock()
+	f := s.checkSilence(now)
+	if s.next <= now || f.silent {
+		s.sweepAcquires(&f, now)
+		s.sweepReleases(&f, now)
+		s.live -= len(f.settled) + len(f.requeue)
+		s.load.Store(int32(s.live))
+		s.next, f.probes = f.next, len(s.toProbe) > 0
+	}
+	next := min(s.next, s.silence.lookAt)
+	s.mu.Unlock()
+	s.actOn(&f)
+	s.maybeScout()
+	return next
+}
+
+// checkSilence finds out whether the server hangs, or first attempts have not reached it.
+func (s *session) checkSilence(now instant) findings {
 	looks := s.silence.looks
 	hangs, unreached := s.hangs(now), 0
 	if s.silence.looks > looks && s.suspectLocked() {
 		unreached = s.countUnreached()
 		hangs = hangs || unreached == s.live // then its successor takes over the channel
 	}
-	defer s.maybeScout()
-	defer s.submitCancels() // and pings
-	if s.next > now && !hangs && unreached == 0 {
-		next := min(s.next, s.silence.lookAt)
-		s.mu.Unlock()
-		return next
-	}
-	next := never
-	var settled, requeue []*call
-	silent := hangs || unreached > 0
-	dropped := unreached > 0
+	return findings{hangs: hangs, unreached: unreached > 0, silent: hangs || unreached > 0, dropped: unreached > 0, next: never}
+}
+
+// sweepAcquires gives up the attempts that can expect no answer, and plans the probes of the others.
+func (s *session) sweepAcquires(f *findings, now instant) {
 	for _, k := range s.acquires {
-		switch {
-		case k.state.Load() != callFlying:
-		case unreached > 0 && s.isUnreached(k):
-			s.giveUp(k, errNoVerdict)
-			settled = append(settled, k)
-		case hangs:
-			s.giveUp(k, errHangs)
-			settled = append(settled, k)
-		case k.overdue > now || s.checksByPing(k) && s.keepWaiting(k, now) || k.extend(now):
-			next = min(next, k.overdue, s.maybeProbe(k, now))
-		default:
-			silent = silent || !s.pings() // else its cancel finds out
-			dropped = dropped || s.checksByPing(k) && s.silence.heard < k.pinged
-			s.giveUp(k, errNoVerdict)
-			settled = append(settled, k)
+		if k.state.Load() != callFlying {
+			continue
 		}
+		cause := errNoVerdict
+		switch {
+		case f.unreached && s.isUnreached(k):
+		case f.hangs:
+			cause = errHangs
+		case k.overdue > now || s.postponeAcquire(k, now):
+			f.next = min(f.next, k.overdue, s.maybeProbe(k, now))
+			continue
+		case !s.pings():
+			f.silent = true // with pings, its cancel finds out
+		case s.checksByPing(k) && s.silence.heard < k.pinged:
+			f.dropped = true
+		}
+		s.giveUp(k, cause)
+		f.settled = append(f.settled, k)
 	}
-	resendAll := hangs || s.isLost(now)
+}
+
+// postponeAcquire gives an overdue attempt more time, if the server answers pings or this process has stalled.
+func (s *session) postponeAcquire(k *call, now instant) bool {
+	return s.checksByPing(k) && s.keepWaiting(k, now) || k.extend(now)
+}
+
+// sweepReleases resends the overdue requests that may be repeated, and fails those whose time is up.
+func (s *session) sweepReleases(f *findings, now instant) {
+	resendAll := f.hangs || s.isLost(now)
 	for _, first := range s.releases {
 		for k := first; k != nil; {
 			after := k.next
 			switch {
 			case k.state.Load() == callAbandoned:
 			case !resendAll && (k.overdue > now || s.keepWaiting(k, now)):
-				next = min(next, k.overdue)
+				f.next = min(f.next, k.overdue)
 			case k.deadline > now:
-				silent = true
+				f.silent = true
 				s.leaveStray(k)
 				k.resent = true
 				k.repeats++
 				s.unfly(k)
-				requeue = append(requeue, k)
+				f.requeue = append(f.requeue, k)
 			default:
-				silent = silent || !s.pings() && now.sub(k.since) >= repeatAfter // it may have been sent at the last moment
+				f.silent = f.silent || !s.pings() && now.sub(k.since) >= repeatAfter // it may have been sent at the last moment
 				s.leaveStray(k)
 				k.settle(verdictIndeterminate, errNoAnswer)
-				settled = append(settled, k)
+				f.settled = append(f.settled, k)
 			}
 			k = after
 		}
 	}
-	s.live -= len(settled) + len(requeue)
-	s.load.Store(int32(s.live))
-	s.next = next
-	next = min(next, s.silence.lookAt)
-	probes := len(s.toProbe) > 0
-	s.mu.Unlock()
-	if dropped {
+}
+
+// actOn runs without the session's lock. It withdraws sessions first, so that no call returns to one of them.
+func (s *session) actOn(f *findings) {
+	if f.dropped {
 		s.c.closeIdleBeside(s)
 	}
-	if silent {
+	if f.silent {
 		reason := errSilent
-		if hangs {
+		if f.hangs {
 			reason = errHangs
 		}
 		s.c.withdraw(s, reason)
 		s.killIfIdle(reason)
 	}
-	if probes {
+	if f.probes {
 		s.wakeWriter()
 	}
-	s.submitCancels()
-	s.c.requeue(requeue)
-	s.c.deliverAll(settled)
-	return next
+	s.submitCancels() // and pings
+	s.c.requeue(f.requeue)
+	s.c.deliverAll(f.settled)
 }
 
 // isLost reports whether a request is to be resent for an unanswered ping, and no acquire is in flight. The other
