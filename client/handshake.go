@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync/atomic"
 	"time"
@@ -94,7 +95,7 @@ func (s *session) login(ctx context.Context) error {
 	case isCertificateAlert(err):
 		return &HandshakeError{Addr: s.addr, Reason: "the server does not accept the client's certificate", Err: err}
 	}
-	return brokenError(s.addr, err)
+	return withLimitHint(brokenError(s.addr, err))
 }
 
 // tlsError distinguishes what settings cause from what a network does.
@@ -111,6 +112,8 @@ func tlsError(ctx context.Context, addr string, err error) error {
 		reason = "the server does not accept the client's certificate"
 	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
 		reason = "the server aborted the TLS handshake"
+	} else if ok && op.Op != "local error" || errors.Is(err, io.EOF) {
+		return withLimitHint(fmt.Errorf("%s: TLS: %w", addr, err))
 	}
 	if reason == "" {
 		return fmt.Errorf("%s: TLS: %w", addr, err)

@@ -217,7 +217,7 @@ func (c *Client) askMaxHold(ctx context.Context, addr string) (most time.Duratio
 				if ctx.Err() != nil { // which has closed the connection
 					return 0, next, fmt.Errorf("%s: %w", addr, errNoAnswer)
 				}
-				return 0, next, brokenError(addr, err)
+				return 0, next, withLimitHint(brokenError(addr, err))
 			}
 			continue
 		case r.Op == codec.OpExtended:

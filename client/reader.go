@@ -280,11 +280,21 @@ func (s *session) broken(err error, inside bool) ending {
 	s.mu.Unlock()
 	switch {
 	case writeErr != nil:
-		return ending{kind: endBroken, err: writeErr}
+		err = writeErr
 	case inside && errors.Is(err, io.EOF):
 		return ending{kind: endBroken, err: fmt.Errorf("%s: %w", s.addr, errLastReply)}
+	default:
+		err = brokenError(s.addr, err)
 	}
-	return ending{kind: endBroken, err: brokenError(s.addr, err)}
+	if s.level.Load() == levelUnknown {
+		err = withLimitHint(err)
+	}
+	return ending{kind: endBroken, err: err}
+}
+
+// withLimitHint adds the likely cause of a connection that ends before its hellos are answered (§4).
+func withLimitHint(err error) error {
+	return fmt.Errorf("%w; the server may have reached MAX_CONNECTIONS, or the user its max_connections", err)
 }
 
 // brokenError names the address of a connection that broke.

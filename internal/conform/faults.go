@@ -3,6 +3,7 @@ package conform
 import (
 	"math"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -162,6 +163,29 @@ var faultCases = []Case{
 			time.Sleep(4 * time.Second)
 			toRefuse.Store(8) // some 0.7 s of a new backoff, and 4 s or more of the old one
 			r.holdFreeKey(3)
+		},
+	},
+	{
+		Name: "a connection that is closed before its hellos are answered names the connection limits",
+		Rule: "client-rules.md §4",
+		Why:  "A full server gives no reason, and \"closed\" alone looks like a fault of the network.",
+		run: func(r *run) {
+			_, ca := r.authority()
+			full := r.listen(func(conn net.Conn) { conn.Close() })
+			userLimit, network := r.serveRelayed()
+			network.fill()
+			for _, q := range []request{{Addresses: []string{full}}, {Addresses: []string{full}, CA: ca}, {Addresses: []string{userLimit.addr}}} {
+				r.openWith(q)
+				for _, c := range []*call{r.acquireFor("k", terms{wait: 2, lease: 30}), r.hold(request{}, 2, 30)} {
+					message := c.want(notExecuted, indeterminate).Message
+					if message == "" {
+						panic(failure{unsupportedError("message")})
+					}
+					if !strings.Contains(message, "MAX_CONNECTIONS") {
+						r.late("%s: the error does not name MAX_CONNECTIONS: %s", c.what, message) // a stalled client has not got that far
+					}
+				}
+			}
 		},
 	},
 }

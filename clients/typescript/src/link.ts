@@ -25,6 +25,7 @@ const SUSPECT_LOOKS = 2;
 const OUTLASTS_HANG = 15 * SECOND;
 /** By then the server has closed a connection that delivers nothing (protocol.md §1.9). */
 const STRAY_LIMIT = 60 * SECOND;
+const LIMIT_HINT = "; the server may have reached MAX_CONNECTIONS, or the user its max_connections";
 
 /** The ops that answer a call. */
 const ANSWERS: Partial<Record<Kind, string>> = {
@@ -131,7 +132,9 @@ export class Link extends Connection {
     if (!(error instanceof TicketingError)) {
       // With several addresses for a name, Node's error has no message.
       const why = error?.message || error?.code || "the server closed the connection";
-      error = new Error(`${this.address}: ${why}`, { cause: error });
+      const closed = !error || error.code === "ECONNRESET" || error.code === "EPIPE";
+      const hint = closed && this.hasExtensions === undefined ? LIMIT_HINT : "";
+      error = new Error(`${this.address}: ${why}${hint}`, { cause: error });
     }
     this.core.end(this, error, now);
   }

@@ -44,6 +44,7 @@ _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
     "; or, after a crash, the hold has no place in its quota"
 )
+_LIMIT_HINT = "; the server may have reached MAX_CONNECTIONS, or the user its max_connections"
 _EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)
 _DEPEND_ON_LEVEL = (*_EXTENSIONS, Kind.INSPECT)
 _ANSWERS = {
@@ -159,10 +160,12 @@ class Link:
 
     def lost(self, error: Exception | None, now: int) -> None:
         """The connection has ended, or could not be made."""
+        closed = error is None or isinstance(error, (ConnectionResetError, BrokenPipeError))
+        hint = _LIMIT_HINT if closed and self.has_extensions is None else ""
         if error is None:
-            error = ConnectionError(f"{self.address}: the server closed the connection")
+            error = ConnectionError(f"{self.address}: the server closed the connection{hint}")
         elif not isinstance(error, TicketingError):
-            cause, error = error, ConnectionError(f"{self.address}: {error}")
+            cause, error = error, ConnectionError(f"{self.address}: {error}{hint}")
             error.__cause__ = cause
         self._core.end(self, error, now)
 

@@ -84,7 +84,7 @@ final class Connection {
     try {
       for (int c = in.read(); c != '\n' && line.length() < MAX_GREETING_BYTES; c = in.read()) {
         if (c < 0) {
-          throw new EOFException("closed before the greeting; the server may have reached MAX_CONNECTIONS");
+          throw new EOFException("closed before the greeting");
         }
         line.append((char) c);
       }
@@ -203,6 +203,14 @@ final class Connection {
       throw classify(e);
     }
     return secured;
+  }
+
+  /** Adds the likely cause to the failure of a handshake, if the server has closed the connection (§4). */
+  static IOException withLimitHint(IOException e) {
+    Throwable cause = e.getCause() == null ? e : e.getCause();
+    boolean closed = cause instanceof EOFException || String.valueOf(cause.getMessage()).contains("Connection reset");
+    return !closed ? e : new IOException(
+        e.getMessage() + "; the server may have reached MAX_CONNECTIONS, or the user its max_connections", e);
   }
 
   private static IOException classify(SSLException e) {

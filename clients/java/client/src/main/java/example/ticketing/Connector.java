@@ -165,7 +165,7 @@ final class Connector {
         }
       } catch (IOException e) {
         failed.put(address, host);
-        failure = failure instanceof Connection.Mismatch ? failure : e;
+        failure = failure instanceof Connection.Mismatch ? failure : Connection.withLimitHint(e);
       } finally {
         if (!adopted) {
           connection.close();
