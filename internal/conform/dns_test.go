@@ -20,12 +20,7 @@ func TestDNSOutage(t *testing.T) {
 	if !servertest.Isolate(t) {
 		return
 	}
-	os.Setenv("JAVA_TOOL_OPTIONS", "-Dsun.net.inetaddr.ttl=0 -Dsun.net.inetaddr.negative.ttl=1") // or its cache hides the outage
-	dns, err := servertest.StartDNS(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer dns.Close()
+	dns := startDNS(t)
 	var cases []Case
 	add := func(host string, f func(*namedServer)) {
 		cases = append(cases, Case{Name: host, run: func(r *run) {
@@ -38,7 +33,7 @@ func TestDNSOutage(t *testing.T) {
 	add("tls", func(n *namedServer) { n.carriesAll(servertest.NoSuchHost, true) })
 	add("stranger", (*namedServer).waitsOnBesideAStranger)
 	add("idle", (*namedServer).needsATicket)
-	err = Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
+	err := Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
 		}
@@ -49,6 +44,16 @@ func TestDNSOutage(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+func startDNS(t *testing.T) *servertest.DNS {
+	os.Setenv("JAVA_TOOL_OPTIONS", "-Dsun.net.inetaddr.ttl=0 -Dsun.net.inetaddr.negative.ttl=1") // or its cache hides changes
+	dns, err := servertest.StartDNS(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(dns.Close)
+	return dns
 }
 
 // namedServer is a server that the driver knows by a DNS name.

@@ -17,7 +17,7 @@ type DNS struct {
 	Queries atomic.Int64
 
 	conn  net.PacketConn
-	hosts sync.Map // by name: net.IP or DNSFailure
+	hosts sync.Map // by name: []string of IPv4 addresses, or DNSFailure
 	delay atomic.Int64
 }
 
@@ -46,8 +46,8 @@ func (d *DNS) Close() { d.conn.Close() }
 // Publish points the DNS name of a node to its present host.
 func (d *DNS) Publish(m *Member) { d.Point(m.dnsName(), m.Host) }
 
-// Point gives a name an IPv4 address.
-func (d *DNS) Point(name, ip string) { d.hosts.Store(name, net.ParseIP(ip).To4()) }
+// Point gives a name IPv4 addresses, which answers have in this order.
+func (d *DNS) Point(name string, ips ...string) { d.hosts.Store(name, ips) }
 
 // DNSFailure is the response code of an answer without an address.
 type DNSFailure byte
@@ -88,7 +88,7 @@ func (d *DNS) serve() {
 	}
 }
 
-// answer has an A record, or none (RFC 1035, 4.1).
+// answer has A records, or none (RFC 1035, 4.1).
 func (d *DNS) answer(query []byte) []byte {
 	const header, typeA = 12, 1
 	var labels []string
@@ -100,9 +100,11 @@ func (d *DNS) answer(query []byte) []byte {
 	entry, _ := d.hosts.Load(strings.Join(labels, "."))
 	if failure, ok := entry.(DNSFailure); ok {
 		out[3] |= byte(failure)
-	} else if ip, ok := entry.(net.IP); ok && query[at+2] == typeA {
-		out[7] = 1
-		out = append(append(out, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 30, 0, 4), ip...)
+	} else if ips, ok := entry.([]string); ok && query[at+2] == typeA {
+		out[7] = byte(len(ips))
+		for _, ip := range ips {
+			out = append(append(out, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 30, 0, 4), net.ParseIP(ip).To4()...)
+		}
 	}
 	return out
 }

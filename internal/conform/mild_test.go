@@ -1,0 +1,298 @@
+package conform
+
+import (
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"ticketing.example/internal/admin/api"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// longOutage is almost the longest that a lease of 30 s must survive.
+const longOutage = 15500 * time.Millisecond
+
+// mildFault is a fault through which a holder keeps its lock, and a waiter its wait.
+type mildFault struct {
+	name      string
+	lease     seconds
+	tlsLease  seconds // 0: the same
+	balanced  bool    // clients reach the cluster only through a load balancer
+	named     bool    // clients have one DNS name for all nodes
+	alsoWaits bool    // the holder waits for another key
+	cause     func(*site)
+}
+
+// mildFaults has a row for each cluster, in which its faults follow each other. The rows take about equally long.
+var mildFaults = [][]mildFault{{
+	{name: "reset", lease: 10, cause: func(s *site) { s.breakConnections(reject) }},
+	{name: "silent drop", lease: 10, cause: func(s *site) { s.breakConnections("drop") }},
+	{name: "frozen follower", lease: 10, tlsLease: 20, cause: (*site).freezeNextAddress},
+}, {
+	{name: "lost host", lease: 10, cause: func(s *site) { s.partition(s.nodes[0].Host, "0.0.0.0/0") }},
+	{name: "one name", lease: 10, named: true, cause: func(s *site) { s.partition(s.nodes[0].Host, s.network+".0/24") }},
+	{name: "silent drop of a holder that waits", lease: 10, alsoWaits: true, cause: func(s *site) { s.breakConnections("drop") }},
+}, {
+	{name: "cut-off client", lease: 30, cause: (*site).cutOffClients},
+}, {
+	{name: "balancer", lease: 30, balanced: true, cause: (*site).stopBalancer},
+}}
+
+// TestMildFaults checks the promise of docs/guide/guarantees.md on real nodes, with a driver for the holder and one
+// for the waiter. Each fault begins just before a renewal, when the least of the lease is left.
+func TestMildFaults(t *testing.T) {
+	need.Tool(t, "nft")
+	t.Parallel()
+	if !servertest.Isolate(t) {
+		return
+	}
+	dns, argv := startDNS(t), driverArgs(t)
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, mode := range []string{"plain", "tls"} {
+		for i, faults := range mildFaults {
+			name := fmt.Sprint(mode, i)
+			all.Go(func() { // t.Parallel would run only as many as there are CPUs
+				t.Run(name, func(t *testing.T) {
+					s := newSite(t, name, dns, mode == "tls", faults[0].balanced)
+					s.holder, s.waiter = startRun(t, argv), startRun(t, argv)
+					for _, fault := range faults {
+						servertest.Conclusive(t, func() bool { return s.try(fault) })
+					}
+				})
+			})
+		}
+	}
+}
+
+func startRun(t *testing.T, argv []string) *run {
+	d, err := startDriver(argv)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(d.end)
+	return &run{driver: d}
+}
+
+// site is a cluster with its network and its two clients.
+type site struct {
+	t              *testing.T
+	name           string // in DNS, and of its table in nftables
+	network        string // the first three bytes of its addresses
+	dns            *servertest.DNS
+	ca             string // empty: no TLS
+	cluster        *servertest.Cluster
+	nodes          []*servertest.Node // the leader first
+	holder, waiter *run
+	tries          int
+
+	toFollowers atomic.Int64 // so many more connections of the balancer miss the leader
+}
+
+func newSite(t *testing.T, name string, dns *servertest.DNS, withTLS, balanced bool) *site {
+	s := &site{t: t, name: name, dns: dns, cluster: servertest.NewCluster(t, 3, "MAX_HOLD=1h", "LOOPS=1")}
+	s.network = strings.TrimSuffix(s.cluster.Nodes[0].Host, ".1")
+	if withTLS {
+		ips := []net.IP{net.ParseIP(s.balancerHost())}
+		for _, n := range s.cluster.Nodes {
+			ips = append(ips, net.ParseIP(n.Host))
+		}
+		ca := servertest.NewAuthority(t)
+		own := ca.Sign(&x509.Certificate{
+			Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, IPAddresses: ips,
+			NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour),
+		})
+		s.ca = ca.File
+		s.cluster.Settings = append(s.cluster.Settings, "TLS_CERT_FILE="+own.CertFile, "TLS_KEY_FILE="+own.KeyFile)
+	}
+	if balanced {
+		s.startBalancer()
+	}
+	s.cluster.StartAll()
+	return s
+}
+
+// try is false if the lock or the wait was lost in a way that a slow machine can cause.
+func (s *site) try(f mildFault) (conclusive bool) {
+	s.tries++
+	s.holder.begin()
+	s.waiter.begin()
+	err := s.holder.do(func(*run) { s.survive(f, fmt.Sprint("key-", s.tries)) })
+	s.filter()
+	for _, n := range s.nodes {
+		n.Signal(syscall.SIGCONT)
+	}
+	if errors.Is(err, errDeadline) {
+		s.t.Logf("%s: %v", f.name, err)
+		return false
+	}
+	if err != nil {
+		s.t.Errorf("%s: %v\n\t%s", f.name, err, strings.Join(slices.Concat(s.holder.transcript(), s.waiter.transcript()), "\n\t"))
+	}
+	return true
+}
+
+func (s *site) survive(f mildFault, key string) {
+	lease, otherKey := f.lease, key+"-other"
+	if s.ca != "" {
+		lease = max(lease, f.tlsLease)
+	}
+	s.openClients(f)
+	job := s.holder.hold(request{Keys: []string{key}}, 60, lease)
+	job.within(6*patience, granted)
+	grantedAt := time.Now()
+	next := s.waiter.hold(request{Keys: []string{key}}, 1200, lease)
+	s.holder.until("the waiter is queued", func() bool { return s.inspect(key).Waiters == 1 })
+	var other, second *call
+	if f.alsoWaits {
+		other = s.waiter.hold(request{Keys: []string{otherKey}}, 60, 30)
+		other.want(granted)
+		second = s.holder.hold(request{Keys: []string{otherKey}}, 1200, lease)
+		s.holder.until("the holder is queued", func() bool { return s.inspect(otherKey).Waiters == 1 })
+	}
+
+	const lead = 400 * time.Millisecond // nft takes a moment
+	interval := lease.duration() / 3
+	time.Sleep(interval - (time.Since(grantedAt)+lead)%interval)
+	expiry := time.Now().Add(lease.duration()) // at the latest, unless a renewal gets through
+	f.cause(s)
+	time.Sleep(time.Until(expiry))
+
+	overtaken := len(next.ch) > 0
+	if !s.holder.held(job) {
+		s.holder.late("the lock is lost")
+	}
+	if overtaken {
+		s.holder.fail("the wait has ended while the key is held: %+v", next.report(patience))
+	}
+	if f.alsoWaits {
+		s.waiter.release(other).want(released)
+		second.within(2*patience, granted)
+		time.Sleep(time.Second) // a connection that only takes over the old channel has closed by then
+		if holder := s.inspect(key).Holder; holder == nil || !holder.Ended.IsZero() {
+			s.holder.late("the holder shows as disconnected: %+v", holder)
+		}
+	}
+	s.holder.release(job).want(released)
+	next.within(2*patience, granted)
+}
+
+// openClients gives both drivers new clients, whose first address is the leader's.
+func (s *site) openClients(f mildFault) {
+	leader := s.cluster.Settled()
+	s.nodes = slices.Insert(slices.DeleteFunc(slices.Clone(s.cluster.Nodes), func(n *servertest.Node) bool { return n == leader }), 0, leader)
+	var hosts []string
+	for _, n := range s.nodes {
+		hosts = append(hosts, n.Host)
+	}
+	switch {
+	case f.balanced:
+		hosts = []string{s.balancerHost()}
+	case f.named:
+		s.dns.Point(s.name, hosts...)
+		hosts = []string{s.name}
+	}
+	q := request{CA: s.ca}
+	for _, host := range hosts {
+		q.Addresses = append(q.Addresses, host+":5225")
+	}
+	s.holder.openJobs(q)
+	s.waiter.openJobs(q)
+}
+
+// inspect returns what an operator sees of a key at the first leader.
+func (s *site) inspect(key string) api.Key {
+	time.Sleep(50 * time.Millisecond) // for callers that poll
+	var all api.Keys
+	_, body := s.nodes[0].Get("/keys")
+	_ = json.Unmarshal([]byte(body), &all) // a node that no longer leads lists nothing
+	for _, one := range all.Keys {
+		if one.Key == key {
+			return one
+		}
+	}
+	return api.Key{}
+}
+
+const reject = "tcp flags & rst == 0 reject with tcp reset" // the resets themselves pass
+
+// filter replaces the site's rules for packets.
+func (s *site) filter(rules ...string) {
+	cmd := exec.Command("nft", "-f", "-")
+	cmd.Stdin = strings.NewReader(fmt.Sprintf(`table ip %[1]s
+		delete table ip %[1]s
+		table ip %[1]s {
+			set fresh { type inet_service; flags dynamic; }
+			chain in {
+				type filter hook input priority 0;
+				%[2]s
+			}
+		}
+		`, s.name, strings.Join(rules, "\n")))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		s.t.Fatalf("nft: %v: %s", err, out)
+	}
+}
+
+// breakConnections applies a verdict to the clients' connections that are open now, as a NAT does that has forgotten them.
+func (s *site) breakConnections(verdict string) {
+	s.filter(
+		"ip daddr "+s.network+".0/24 tcp dport 5225 tcp flags == syn add @fresh { tcp sport }",
+		"ip daddr "+s.network+".0/24 tcp dport 5225 tcp sport != @fresh "+verdict,
+		"ip saddr "+s.network+".0/24 tcp sport 5225 tcp dport != @fresh "+verdict)
+}
+
+func (s *site) partition(a, b string) {
+	s.filter("ip saddr "+a+" ip daddr "+b+" drop", "ip saddr "+b+" ip daddr "+a+" drop")
+}
+
+func (s *site) cutOffClients() {
+	end := time.Now().Add(longOutage)
+	s.partition("127.0.0.1", s.network+".0/24")
+	time.Sleep(time.Until(end))
+	s.filter()
+}
+
+// freezeNextAddress makes the clients leave the leader for a follower that accepts connections, and sends nothing.
+func (s *site) freezeNextAddress() {
+	s.nodes[1].Signal(syscall.SIGSTOP)
+	s.breakConnections("drop")
+}
+
+func (s *site) balancerHost() string { return s.network + ".9" }
+
+// startBalancer sets up the load balancer of docs/operating/cluster.md.
+func (s *site) startBalancer() {
+	l, err := net.Listen("tcp", s.balancerHost()+":5225")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.cluster.Settings = append(s.cluster.Settings, "CLUSTER_ADVERTISE_CLIENT="+l.Addr().String())
+	servertest.Relay(s.t, l, func(n int) servertest.Route {
+		node := s.cluster.Nodes[n%3]
+		if s.toFollowers.Add(-1) >= 0 && node.Status().Serving {
+			node = s.cluster.Nodes[(n+1)%3]
+		}
+		return servertest.Route{Addr: node.ClientAddr()}
+	})
+}
+
+func (s *site) stopBalancer() {
+	end := time.Now().Add(longOutage)
+	s.filter("ip daddr " + s.balancerHost() + " " + reject)
+	time.Sleep(time.Until(end))
+	s.toFollowers.Store(24) // the two clients share them
+	s.filter()
+}
