@@ -46,13 +46,19 @@
 // A grant's lease counts from a moment that was certainly before the grant: when
 // the request was sent, or the last probe that was answered (probe.go).
 //
-// Reading path: acquire.go (an attempt from end to end), wait.go (repeating it), client.go
-// (queue and waking), writer.go, reader.go, probe.go, session.go (what becomes of the
-// unanswered), order.go (late copies), overdue.go, silence.go,
-// keeper.go, connector.go and route.go (where to connect),
-// release.go, ticket.go, leasecontext.go, job.go, loss.go, hold.go, do.go, extend.go, maxhold.go, keep.go, several.go,
-// hello.go, cancel.go and set.go (protocol extensions), token.go,
-// lead.go, close.go. instant.go is the clock; clock_linux.go and clock_other.go know
+// Reading path:
+//
+//  1. A call: acquire.go (an attempt from end to end), options.go, wait.go (repeating it), call.go,
+//     client.go and queue.go (queueing and waking), writer.go, reader.go, direct.go, probe.go.
+//  2. No answer: session.go (what becomes of the unanswered), keeper.go, overdue.go, silence.go,
+//     cancel.go, order.go (late copies), errors.go and notsent.go.
+//  3. Connecting: connector.go and route.go (where and when), dialer.go (DNS), handshake.go,
+//     secret.go, hello.go, crowd.go (patience after a failover).
+//  4. A grant: ticket.go, release.go, extend.go, maxhold.go, keep.go, token.go.
+//  5. Jobs: job.go, leasecontext.go, loss.go, hold.go, do.go, lead.go, close.go.
+//  6. The rest of the API: config.go, several.go, set.go, inspect.go, key.go, stats.go.
+//
+// limits.go has the constants. instant.go is the clock; clock_linux.go and clock_other.go know
 // when the machine was suspended.
 //
 // Locks: Client.mu guards the queue, the list of sessions and the route;
