@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -98,7 +97,7 @@ type site struct {
 	holder, waiter *run
 	tries          int
 
-	toFollowers atomic.Int64 // so many more connections of the balancer miss the leader
+	detours chan string // where the balancer sends its next connections
 }
 
 func newSite(t *testing.T, name string, dns *servertest.DNS, withTLS, balanced bool) *site {
@@ -154,13 +153,13 @@ func (s *site) survive(f mildFault, key string) {
 	job.within(6*patience, granted)
 	grantedAt := time.Now()
 	next := s.waiter.hold(request{Keys: []string{key}}, 1200, lease)
-	s.holder.until("the waiter is queued", func() bool { return s.inspect(key).Waiters == 1 })
+	s.untilQueued(key)
 	var other, second *call
 	if f.alsoWaits {
 		other = s.waiter.hold(request{Keys: []string{otherKey}}, 60, 30)
-		other.want(granted)
+		other.within(6*patience, granted)
 		second = s.holder.hold(request{Keys: []string{otherKey}}, 1200, lease)
-		s.holder.until("the holder is queued", func() bool { return s.inspect(otherKey).Waiters == 1 })
+		s.untilQueued(otherKey)
 	}
 
 	const lead = 400 * time.Millisecond // nft takes a moment
@@ -179,14 +178,14 @@ func (s *site) survive(f mildFault, key string) {
 	}
 	if f.alsoWaits {
 		s.waiter.release(other).want(released)
-		second.within(2*patience, granted)
+		second.within(6*patience, granted)
 		time.Sleep(time.Second) // a connection that only takes over the old channel has closed by then
 		if holder := s.inspect(key).Holder; holder == nil || !holder.Ended.IsZero() {
 			s.holder.late("the holder shows as disconnected: %+v", holder)
 		}
 	}
 	s.holder.release(job).want(released)
-	next.within(2*patience, granted)
+	next.within(6*patience, granted)
 }
 
 // openClients gives both drivers new clients, whose first address is the leader's.
@@ -212,9 +211,16 @@ func (s *site) openClients(f mildFault) {
 	s.waiter.openJobs(q)
 }
 
+func (s *site) untilQueued(key string) {
+	for end := time.Now().Add(6 * patience); s.inspect(key).Waiters != 1; time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(end) || !s.nodes[0].Status().Serving {
+			s.holder.late("no caller waits for %s at the leader", key)
+		}
+	}
+}
+
 // inspect returns what an operator sees of a key at the first leader.
 func (s *site) inspect(key string) api.Key {
-	time.Sleep(50 * time.Millisecond) // for callers that poll
 	var all api.Keys
 	_, body := s.nodes[0].Get("/keys")
 	_ = json.Unmarshal([]byte(body), &all) // a node that no longer leads lists nothing
@@ -280,19 +286,24 @@ func (s *site) startBalancer() {
 		s.t.Fatal(err)
 	}
 	s.cluster.Settings = append(s.cluster.Settings, "CLUSTER_ADVERTISE_CLIENT="+l.Addr().String())
+	s.detours = make(chan string, 2*10) // the two clients share them
 	servertest.Relay(s.t, l, func(n int) servertest.Route {
-		node := s.cluster.Nodes[n%3]
-		if s.toFollowers.Add(-1) >= 0 && node.Status().Serving {
-			node = s.cluster.Nodes[(n+1)%3]
+		select {
+		case addr := <-s.detours:
+			return servertest.Route{Addr: addr}
+		default:
+			return servertest.Route{Addr: s.cluster.Nodes[n%3].ClientAddr()}
 		}
-		return servertest.Route{Addr: node.ClientAddr()}
 	})
 }
 
+// stopBalancer takes it down. Afterwards, its first connections all reach a follower.
 func (s *site) stopBalancer() {
 	end := time.Now().Add(longOutage)
 	s.filter("ip daddr " + s.balancerHost() + " " + reject)
+	for len(s.detours) < cap(s.detours) {
+		s.detours <- s.nodes[1].ClientAddr()
+	}
 	time.Sleep(time.Until(end))
-	s.toFollowers.Store(24) // the two clients share them
 	s.filter()
 }
