@@ -1,12 +1,20 @@
 package cluster
 
 import (
-	"context"
 	"slices"
 	"time"
 
 	"ticketing.example/cluster/core"
 )
+
+// Every grant waits for the leader's disk, so a leader leaves a slow one. Four triggers decide that, in this order:
+//
+//  1. One write outlasts leaderPatience: the stand-in sends no more heartbeats, and the followers elect another
+//     leader (standin.go). Only this works while a write hangs, because a transfer needs the leader's disk.
+//  2. The disk stalls now, and another has stalled clearly less of late: a transfer to that one (steadierDisk, stalls.go).
+//  3. The disk has lagged behind a quorum of followers for maxDiskLag: a transfer to the longest log. The median of
+//     the next trigger follows too slowly if each write takes long.
+//  4. Another disk's median sync has been clearly faster for slowFor: a transfer to that one (fasterDisk).
 
 const (
 	// A disk is clearly faster if a write takes a third of the time, and this much
@@ -15,8 +23,6 @@ const (
 
 	// slowFor is at how many looks in a row that must be so.
 	slowFor = int(3 * time.Second / helloEvery)
-
-	handOverTimeout = 2 * time.Second
 
 	// passOverFor is how long a node is no candidate after a transfer to it has failed. It may be far
 	// behind or lack a wire, and each attempt holds up grants.
@@ -52,9 +58,7 @@ func (l *links) candidates(v *view) (all []*hello) {
 	return all
 }
 
-// maybeHandOver transfers leadership if another node's disk stalls clearly less, or has been clearly faster
-// for a while: every grant waits for the leader's disk. The median follows slowly if each write
-// takes long, so a lag of maxDiskLag is enough too.
+// maybeHandOver checks the last three triggers.
 func (l *links) maybeHandOver() {
 	n, v := l.node, l.node.view.Load()
 	if v.Role != core.Leading || l.handingOver.Load() {
@@ -87,14 +91,13 @@ func (l *links) maybeHandOver() {
 }
 
 // handOver transfers leadership in the background; without a name, to the voter with the longest log.
+// It has no timeout, which the leader's own stall would use up: the core gives up a transfer by itself.
 func (l *links) handOver(name string) {
 	n := l.node
 	l.handingOver.Store(true)
 	go func() {
 		defer l.handingOver.Store(false)
-		ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
-		defer cancel()
-		if err := n.Transfer(ctx, name); err != nil {
+		if err := n.Transfer(l.ctx, name); err != nil && l.ctx.Err() == nil {
 			l.failedHandOver.Store(name, time.Now())
 			n.log.Warn("leadership transfer failed", "node", name, "error", err)
 		}

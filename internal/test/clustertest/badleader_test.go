@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -18,22 +19,22 @@ func stallOnce(t *testing.T, cl *client.Client, n *servertest.Node, length time.
 	time.Sleep(length)
 }
 
-// One follower's sync is slow once. Then the leader's disk stalls for 2 s every 3 s.
+// One follower's sync is slow once. Then the leader's disk stalls again and again, for nearly as long as it may.
 func TestStallingLeaderHandsOverToTheSoundDisk(t *testing.T) {
 	t.Parallel()
 	for _, followers := range []string{"this version", "0.4.0"} {
 		t.Run(followers, func(t *testing.T) {
-			previous := ""
+			previous, stall := "", 2900*time.Millisecond
 			if followers == "0.4.0" {
-				previous = servertest.ReleasedProgram(t, followers)
+				previous, stall = servertest.ReleasedProgram(t, followers), 2*time.Second
 			}
-			servertest.Conclusive(t, func() bool { return stallingLeaderHandsOver(t, previous) })
+			servertest.Conclusive(t, func() bool { return stallingLeaderHandsOver(t, previous, stall) })
 		})
 	}
 }
 
 // stallingLeaderHandsOver returns false if the machine may have caused an election or a stall.
-func stallingLeaderHandsOver(t *testing.T, followers string) bool {
+func stallingLeaderHandsOver(t *testing.T, followers string, stall time.Duration) bool {
 	c := started(t, 3)
 	leader := c.Settled()
 	for _, n := range c.Nodes {
@@ -57,13 +58,16 @@ func stallingLeaderHandsOver(t *testing.T, followers string) bool {
 			t.Logf("%s still leads after %d stalls", leader.Name, stalls)
 			return false // one slow write of the third disk is enough for that, if it runs 0.4.0
 		}
-		stallOnce(t, cl, leader, 2*time.Second)
+		stallOnce(t, cl, leader, stall)
 		for range 10 { // fast writes
 			go cl.Acquire(t.Context(), fmt.Sprint(time.Now().UnixNano()), 0)
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
 	next := c.Settled()
+	if strings.Contains(leader.Log.String(), context.DeadlineExceeded.Error()) {
+		t.Error("the leader's own stall has failed the transfer")
+	}
 	t.Logf("%s leads after %d stalls", next.Name, stalls)
 	return next != leader && next != hiccup && strings.Contains(leader.Log.String(), "its_stalled")
 }
