@@ -169,6 +169,8 @@ func (c *caller) hold(ctx context.Context, j job) {
 		w.rely(j.claim, w.now())
 		if lost = held.Err() != nil && ctx.Err() == nil; lost {
 			w.judgeLoss(j.claim, context.Cause(held))
+		} else if held.Err() == nil { // after renewals and failovers too; Hold ends early by this margin
+			w.wantLease(j.claim, w.at(t.Deadline().Add(min(j.lease/10, 500*ms))))
 		}
 		return held.Err()
 	}, j.options()...)
@@ -227,7 +229,7 @@ func (c *caller) acquireOnce(ctx context.Context, who string) {
 	}
 }
 
-// wantLease checks that the server keeps a new hold for as long as its caller was told.
+// wantLease checks that the server keeps a hold for as long as its caller was told.
 func (w *world) wantLease(c *claim, told history.Instant) {
 	if p := w.leader(); p != nil {
 		lock, _, held, _ := p.srv.Lock(context.Background(), strings.Fields(c.Key)[0], 0)

@@ -130,6 +130,10 @@ func (n *node) post(ctx context.Context, user, op string, body request) (r respo
 // httpJob follows the rules of docs/guide/http.md. It stays with one node, because requests to several have no order.
 func (w *world) httpJob(ctx context.Context, who string) {
 	c, n := w.drawClaim(who), pick(w, w.members...)
+	free := w.intn(5) == 0
+	if free {
+		c = w.newClaim(who, w.newKey("own/"))
+	}
 	body := request{Keys: strings.Fields(c.Key), Lease: int(c.lease / sec), Wait: pick(w, 0, 5, 60), Shared: c.Limit == codec.LimitShared}
 	if !body.Shared && len(body.Keys) == 1 {
 		body.Limit = c.Limit
@@ -143,7 +147,11 @@ func (w *world) httpJob(ctx context.Context, who string) {
 	w.asking.Add(1)
 	granted, err := n.post(ctx, otherUser, "acquire", body)
 	w.asking.Add(-1)
-	if w.trace("%s acquires %s at n%d: %v", who, c.Key, n.id, err); err != nil {
+	w.trace("%s acquires %s at n%d: %v", who, c.Key, n.id, err)
+	if err != nil {
+		if ctx.Err() == nil {
+			w.judgeHTTPWait(job{claim: c, wait: time.Duration(body.Wait) * sec, free: free}, asked, granted.Code, err)
+		}
 		return
 	}
 	w.begin(c, granted.Token, nil)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/seed"
 )
 
@@ -122,8 +123,8 @@ func (m *mix) beMild(kinds ...string) {
 }
 
 func simulate(t *testing.T, runs int, adjust func(*mix)) {
-	if testing.Short() {
-		runs = 2
+	if !need.All() {
+		runs /= 3
 	}
 	jobs, faults := 0, 0
 	seed.Each(t, runs, func(t *testing.T, seed uint64) {

@@ -142,12 +142,30 @@ func (w *world) judgeLoss(c *claim, why error) {
 	})
 }
 
+// mayBeBusy reports whether a job can meet a full quota or a full queue.
+func (w *world) mayBeBusy(j job) bool {
+	if w.users && strings.HasPrefix(j.Key, "shared/") {
+		return true
+	}
+	return !j.free && w.maxWaiters < 100
+}
+
+// judgeHTTPWait checks an HTTP acquire that has failed. Nothing repeats it, so any fault excuses that.
+func (w *world) judgeHTTPWait(j job, asked history.Instant, code string, err error) {
+	switch {
+	case code == "busy" && w.mayBeBusy(j):
+	case code == "timeout" && !j.free && w.now() >= asked.Add(j.wait):
+	default:
+		w.judgeCalm(j.claim, asked, "the acquire of %s with a wait of %v has failed: %v", j.Key, j.wait, err)
+	}
+}
+
 // judgeWait checks a wait that has failed.
 func (w *world) judgeWait(j job, asked history.Instant, err error) {
 	failed, deadline := w.now(), asked.Add(j.wait)
 	w.later(func() {
 		outages := w.disturbed(asked, failed, settleTime)
-		limited := w.users && strings.HasPrefix(j.Key, "shared/") || !j.free && w.maxWaiters < 100
+		limited := w.mayBeBusy(j)
 		byDisk := w.stateDir && slices.ContainsFunc(w.disturbed(failed, failed, settleTime), func(o *outage) bool { return o.ofDisk })
 		switch {
 		case errors.Is(err, client.ErrBusy) && (limited || byDisk):

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +25,9 @@ import (
 
 // runTime is for how long faults strike.
 const runTime = 300 * sec
+
+// realTimeLimit ends a run that spins, which stops virtual time. A sound run takes about a second.
+const realTimeLimit = 3 * time.Minute
 
 // world is one run.
 type world struct {
@@ -63,6 +67,12 @@ func (e *events) Write(b []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.text.Write(b)
+}
+
+func (e *events) String() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.text.String()
 }
 
 func (w *world) locked(f func()) {
@@ -117,9 +127,13 @@ func run(t *testing.T, seed uint64, m mix, f func(*world)) *world {
 	w := &world{mix: m, dir: dir, random: rand.New(rand.NewPCG(seed, 2))}
 	defer func() {
 		if t.Failed() {
-			t.Logf("%+v\n%s", m, w.events.text.String())
+			t.Logf("%+v\n%s", m, &w.events)
 		}
 	}()
+	defer time.AfterFunc(realTimeLimit, func() {
+		debug.SetTraceback("all")
+		panic(fmt.Sprintf("%s is not over after %v of real time\n%+v\n%s", t.Name(), realTimeLimit, m, &w.events))
+	}).Stop()
 	synctest.Test(t, func(t *testing.T) {
 		w.t, w.began, w.net, w.kept = t, time.Now(), simnet.New(seed), make(chan struct{})
 		socket.ListenTCP = w.net.Listen
@@ -197,7 +211,7 @@ func (w *world) awaitLeader() *process {
 		}
 		time.Sleep(20 * ms)
 	}
-	panic("no leader:\n" + w.events.text.String())
+	panic("no leader:\n" + w.events.String())
 }
 
 // used returns the leader's use of a limit of protocol §7.
