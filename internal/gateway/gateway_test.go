@@ -169,7 +169,8 @@ func TestFullGatewayStillReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	dial := func(context.Context) (net.Conn, error) { return net.Dial("tcp", s.Client) }
-	go New(Config{Dial: dial, Connections: 16, Waiters: 100, Logger: slog.New(slog.DiscardHandler)}).Serve(t.Context(), ln)
+	g := New(Config{Dial: dial, Connections: 16, Waiters: 100, Logger: slog.New(slog.DiscardHandler)})
+	go g.Serve(t.Context(), ln)
 	c := newCaller(t, ln.Addr().String())
 	held := c.want("ok", "acquire", `{"key":"k","lease_seconds":250}`)
 	var waiting []<-chan answer
@@ -191,6 +192,9 @@ func TestFullGatewayStillReleases(t *testing.T) {
 		if a := <-answered; a.Code != "ok" {
 			t.Errorf("a waiter got %+v", a)
 		}
+	}
+	if !servertest.Until(func() bool { return g.waiters.Load() == 0 }) {
+		t.Errorf("%d requests still count as waiting", g.waiters.Load())
 	}
 }
 

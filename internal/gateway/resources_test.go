@@ -49,7 +49,8 @@ type teams struct {
 	addr     string
 	a, b     *caller
 	requests sync.WaitGroup
-	answered atomic.Int64 // of flood
+	flooded  int          // requests that flood has sent
+	answered atomic.Int64 // of those
 
 	mu      sync.Mutex
 	held    bool
@@ -142,12 +143,11 @@ func conclusive(t *testing.T, scenario func(*teams) bool) {
 func (w *teams) flood(n int, op, body string) {
 	w.Helper()
 	count := func() int { return w.pools.waits.byUser["a"] + w.pools.others.byUser["a"] + int(w.answered.Load()) }
-	want := n
-	w.until("", &w.pools.mu, func() bool { want += count(); return true })
+	w.flooded += n
 	for range n {
 		w.requests.Go(func() { postAs(w.Context(), "a", w.a.url+"/v1/"+op, body); w.answered.Add(1) })
 	}
-	w.until("the requests have arrived", &w.pools.mu, func() bool { return count() >= want })
+	w.until("the requests have arrived", &w.pools.mu, func() bool { return count() >= w.flooded })
 }
 
 func (w *teams) fillWaits() {
@@ -194,14 +194,16 @@ func (w *teams) fillLargeBodies() {
 
 // fillLeaderConnection wants the requests of b in the log while none of a is committed.
 func (w *teams) fillLeaderConnection() bool {
-	token := w.b.want("ok", "acquire", `{"key": "b/held", "lease_seconds": 250}`).Token
+	token := w.b.want("ok", "acquire", `{"key": "open/held", "lease_seconds": 250}`).Token
+	w.flood(1, "acquire", `{"key": "open/held", "wait_seconds": 600}`) // its probes queue behind a's requests, but b's release must not
+	w.until("a waits", new(sync.Mutex), func() bool { lock, _, _, _ := w.srv.Lock(w.Context(), "open/held", 0); return lock.Waiters == 1 })
 	w.hold(true)
 	w.until("", &w.mu, func() bool { w.records = ""; return true })
 	w.flood(300, "acquire", `{"key": "a/k", "wait_seconds": 600}`)
 	w.flood(300, "release", `{"key": "a/k", "token": "99"}`)
 	granted, _ := w.b.queue(`{"key": "b/new", "wait_seconds": 600}`)
-	w.requests.Go(func() { w.b.post(w.Context(), "release", fmt.Sprintf(`{"key": "b/held", "token": "%d"}`, token)) })
-	if !w.decides("b/new") || !w.decides("b/held") {
+	w.requests.Go(func() { w.b.post(w.Context(), "release", fmt.Sprintf(`{"key": "open/held", "token": "%d"}`, token)) })
+	if !w.decides("b/new") || !w.decides("open/held") {
 		return false
 	}
 	if w.hold(false); (<-granted).Code != "ok" {
