@@ -10,11 +10,15 @@ import (
 func TestMetricsCountExactly(t *testing.T) {
 	onLoopsParallel(t, func(t *testing.T, s *server) {
 		p, q, r := s.dial(t), s.dial(t), s.dial(t)
+		began := time.Now()
 		var tokens [9]uint64
 		for i := range tokens { // 9 grants; the 10th new key is refused
 			tokens[i] = p.lock(fmt.Sprint("k", i), 250)
 		}
-		a, b := r.queue(15, 1, "k6"), r.queue(16, 1, "k6") // 2 waiters, 2 probes
+		for range 2 {
+			r.refused('T', 1, "k6") // 2 timeouts
+			q.queue(250, 1, "k6")   // 2 waiters, 2 probes
+		}
 		for range 3 {
 			p.refused('B', 0, "new") // 3 refusals for keys
 		}
@@ -47,8 +51,6 @@ func TestMetricsCountExactly(t *testing.T) {
 		o := newOwner()
 		p.send(acquire(o, 0, 1, "short"))
 		short := p.expect('A', o, "short") // 1 grant
-		r.expect('T', a, "k6")             // 2 timeouts
-		r.expect('T', b, "k6")
 		brinkOf(short)
 		p.send(release(short.token, "short"))
 		p.expect('N', short.token, "short") // 1 not held, 1 expiry
@@ -64,14 +66,14 @@ func TestMetricsCountExactly(t *testing.T) {
 			`ticketing_refusals_total{reason="queue_full"}`: 4,
 			`ticketing_refusals_total{reason="waiters"}`:    2,
 			"ticketing_connections":                         3,
-			"ticketing_waiters":                             14,
+			"ticketing_waiters":                             16,
 			"ticketing_keys":                                7,
 			"ticketing_wait_seconds_count":                  12,
 			"ticketing_hold_seconds_count":                  4 + 1,
 			`ticketing_wait_seconds_bucket{le="+Inf"}`:      12,
 		}
 		s.awaitMetrics(t, want)
-		if sum := s.Metrics()["ticketing_hold_seconds_sum"]; sum < 1 || sum > float64(5*patience/time.Second) {
+		if sum := s.Metrics()["ticketing_hold_seconds_sum"]; sum < 1 || sum > 5*time.Since(began).Seconds() {
 			t.Errorf("the locks were held for %v s together", sum)
 		}
 		// A connection's end: its waiters leave, what it holds stays.
