@@ -68,7 +68,7 @@ func (m *mistake) find(ctx context.Context, cfg Config, out io.Writer) (bool, er
 	if err := m.build(ctx, cfg.Binary, dir); err != nil {
 		return false, err
 	}
-	err = Enter(ctx, Job{Run: &cfg}, out)
+	err = Enter(ctx, cfg, out)
 	if err == nil || !errors.Is(err, ErrFound) {
 		return false, err
 	}

@@ -12,10 +12,9 @@
 // Reading path: run.go (a run from end to end), load.go (what clients do),
 // nemesis.go and faults.go (what is done to the servers), watch.go (what
 // servers say of themselves), report.go. broken.go builds servers with a known
-// mistake, to show that a run finds it; failover.go measures how long it takes
-// until there is a new leader.
+// mistake, to show that a run finds it.
 //
 // It never looks into a server other than by its ports, and shares no code with
-// one. `make chaos`, `make chaos-broken` and `make failover` call it through
+// one. `make chaos` and `make chaos-broken` call it through
 // internal/test/chaos/run, and its own tests.
 package chaos

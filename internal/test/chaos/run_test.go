@@ -41,7 +41,7 @@ func runIn(t *testing.T, cfg Config) (*Report, error) {
 		}
 	})
 	cfg.Dir = dir
-	err = Enter(t.Context(), Job{Run: &cfg}, logOf{t})
+	err = Enter(t.Context(), cfg, logOf{t})
 	report, readErr := ReadReport(dir)
 	if readErr != nil {
 		t.Fatal(errors.Join(err, readErr))
@@ -60,9 +60,6 @@ func (l logOf) Write(b []byte) (int, error) {
 // A cluster keeps its promises while it is broken in all ways. This is the short
 // form of make chaos.
 func TestCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes a minute")
-	}
 	needSpace(t)
 	t.Parallel()
 	cfg := Config{Binary: servertest.Program(t), Duration: briefly, Busy: true, Seed: seed.All(t, 1)[0]}
@@ -87,9 +84,6 @@ func TestCluster(t *testing.T) {
 
 // A server that does not start again after a fault is a violation: the run is judged, and its log is kept.
 func TestServerThatDoesNotStartAgain(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes some seconds")
-	}
 	needSpace(t)
 	t.Parallel()
 	once := filepath.Join(t.TempDir(), "once")
@@ -120,9 +114,6 @@ exec '%s' "$@"
 
 // A cluster with a mistake is found. A busy machine may need more than one run.
 func TestMistakeIsFound(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes half a minute")
-	}
 	needSpace(t)
 	t.Parallel()
 	i := slices.IndexFunc(mistakes, func(m mistake) bool { return strings.HasPrefix(m.Name, provedBy) })

@@ -14,14 +14,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// insideVariable carries the Job to the process inside the namespaces.
+// insideVariable carries the Config to the process inside the namespaces.
 const insideVariable = "CHAOS_JOB"
-
-// A Job is what the process inside does.
-type Job struct {
-	Run      *Config   `json:",omitempty"`
-	Failover *Failover `json:",omitempty"`
-}
 
 // ErrFound: a run found violations.
 var ErrFound = errors.New("violations were found")
@@ -29,11 +23,11 @@ var ErrFound = errors.New("violations were found")
 // exitFound is how the process inside tells its parent of ErrFound.
 const exitFound = 3
 
-// Enter does the job in namespaces of its own, with this program as the process
+// Enter does a run in namespaces of its own, with this program as the process
 // inside: its main must call [Inside] first. Nothing started there outlives the
-// call. What the job reports goes to out.
-func Enter(ctx context.Context, job Job, out io.Writer) error {
-	text, err := json.Marshal(job)
+// call. What the run reports goes to out.
+func Enter(ctx context.Context, cfg Config, out io.Writer) error {
+	text, err := json.Marshal(cfg)
 	if err != nil {
 		return err
 	}
@@ -62,7 +56,7 @@ func Missing() error {
 	return servertest.CanIsolate()
 }
 
-// Inside does the job and ends the program when it is the one that [Enter]
+// Inside does the run and ends the program when it is the one that [Enter]
 // started; otherwise it returns.
 func Inside() {
 	text, ok := os.LookupEnv(insideVariable)
@@ -81,8 +75,8 @@ func Inside() {
 }
 
 func inside(text string) error {
-	var job Job
-	if err := json.Unmarshal([]byte(text), &job); err != nil {
+	var cfg Config
+	if err := json.Unmarshal([]byte(text), &cfg); err != nil {
 		return err
 	}
 	if err := servertest.Settle(); err != nil {
@@ -93,8 +87,5 @@ func inside(text string) error {
 	}
 	ctx, stop := notified()
 	defer stop()
-	if job.Failover != nil {
-		return job.Failover.measure(ctx, os.Stdout)
-	}
-	return job.Run.run(ctx, os.Stdout)
+	return cfg.run(ctx, os.Stdout)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/admin/api"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -28,15 +30,20 @@ func electedEarly(c *servertest.Cluster) (nodes int) {
 	return nodes
 }
 
+// One follower is frozen, so no ordinary election can be over before the other has dialled the leader.
 func TestCrashedLeaderIsReplacedEarly(t *testing.T) {
 	t.Parallel()
 	servertest.Conclusive(t, func() bool {
 		c := started(t, 3)
 		leader := c.Settled()
 		token := acquire(t, leader.ClientAddr(), "held")
+		frozen := c.Follower(leader)
+		servertest.Pause(t, frozen.Pid())
 		leader.Kill()
+		noticed := servertest.Until(func() bool { return electedEarly(c) == 1 }) // unless it had deposed a stalled leader
+		frozen.Signal(syscall.SIGCONT)
 		servertest.Run(t, 0, "release", "held", fmt.Sprint(token), "--addr="+c.Settled().ClientAddr())
-		return electedEarly(c) == 2 // on a busy machine, the silence may be over first
+		return noticed
 	})
 }
 
@@ -102,25 +109,27 @@ func TestRestartOfAProxyCausesNoEarlyElection(t *testing.T) {
 	}
 }
 
-// BenchmarkFailover measures from a fault of the leader to the next grant, in turns with release 0.4.0. The targets
-// are ratios of at most 0.1 for three nodes, 0.3 for five, and 1 for a frozen leader, which is also how a lost host looks.
+// BenchmarkFailover measures from a fault of the leader to the next grant, in turns with release 0.5.0. The targets
+// are ratios of at most 0.6 for five nodes, and 1 for the others. A frozen leader is also how a lost host looks.
 func BenchmarkFailover(b *testing.B) {
 	if servertest.SmokeRun() {
 		b.Skip("it takes minutes")
 	}
+	kill := func(_ *testing.B, leader *servertest.Node) { leader.Kill() }
+	freeze := func(b *testing.B, leader *servertest.Node) { servertest.Pause(b, leader.Pid()) }
 	for _, f := range []failover{
-		{"three nodes", 3, false, syscall.SIGKILL}, {"three nodes with TLS", 3, true, syscall.SIGKILL},
-		{"five nodes", 5, false, syscall.SIGKILL}, {"frozen leader", 3, false, syscall.SIGSTOP},
+		{"three nodes", 3, false, kill}, {"three nodes with TLS", 3, true, kill}, {"five nodes", 5, false, kill},
+		{"frozen leader", 3, false, freeze}, {"transfer", 3, false, transfer},
 	} {
 		b.Run(f.name, func(b *testing.B) {
-			before, now := f.prepare(b, servertest.ReleasedProgram(b, "0.4.0")), f.prepare(b, servertest.Program(b))
+			before, now := f.prepare(b, servertest.ReleasedProgram(b, "0.5.0")), f.prepare(b, servertest.Program(b))
 			var released, took, ratios []float64
 			for b.Loop() {
 				one, other := before().Seconds(), now().Seconds()
 				released, took, ratios = append(released, one), append(took, other), append(ratios, other/one)
 			}
 			median := func(all []float64) float64 { slices.Sort(all); return all[len(all)/2] }
-			b.ReportMetric(1000*median(released), "0.4.0-ms")
+			b.ReportMetric(1000*median(released), "0.5.0-ms")
 			b.ReportMetric(1000*median(took), "ms")
 			b.ReportMetric(1000*slices.Max(took), "worst-ms")
 			b.ReportMetric(median(ratios), "ratio")
@@ -132,7 +141,14 @@ type failover struct {
 	name   string
 	nodes  int
 	tls    bool
-	signal syscall.Signal
+	strike func(b *testing.B, leader *servertest.Node)
+}
+
+// transfer asks the admin API itself, because the start of a command would be measured too.
+func transfer(b *testing.B, leader *servertest.Node) {
+	if _, err := api.Ask(b.Context(), leader.AdminAddr(), nil, http.MethodPost, "/cluster/transfer", []byte("{}")); err != nil {
+		b.Fatal(err)
+	}
 }
 
 // prepare starts a cluster of a program, and returns a function that measures one failover of it.
@@ -178,11 +194,7 @@ func (f failover) prepare(b *testing.B, program string) (measure func() time.Dur
 		}
 		time.Sleep(time.Second)
 		struck := time.Now()
-		if f.signal == syscall.SIGKILL {
-			leader.Kill()
-		} else {
-			servertest.Pause(b, leader.Pid())
-		}
+		f.strike(b, leader)
 		if _, err := locks.Acquire(ctx, fmt.Sprint(struck.UnixNano()), 0, client.LongWait(time.Minute), client.Lease(10*time.Second)); err != nil {
 			b.Fatal(err)
 		}

@@ -1,6 +1,6 @@
 // Command run breaks a cluster under load and judges what its clients saw, once
-// or with each of the known mistakes built in. `make chaos`, `make chaos-broken`
-// and `make failover` call it.
+// or with each of the known mistakes built in. `make chaos` and `make chaos-broken`
+// call it.
 package main
 
 import (
@@ -39,7 +39,6 @@ func run(ctx context.Context, args []string) error {
 	single := flags.Bool("single", false, "one server and no cluster")
 	broken := flags.Bool("broken", false, "plant each known bug and require that it is detected")
 	mistake := flags.String("mistake", "", "only planted bugs whose name contains this")
-	failover := flags.Int("failover", 0, "measure that many rounds of fail-over instead")
 	keep := flags.Bool("keep", false, "keep history and logs when nothing was found, too")
 	flags.Parse(args)
 	if err := chaos.Missing(); err != nil {
@@ -59,14 +58,10 @@ func run(ctx context.Context, args []string) error {
 		names = strings.Split(*only, ",")
 	}
 	cfg := chaos.Config{Binary: *binary, Dir: made, Duration: *duration, Seed: *seed, Single: *single, Only: names}
-	switch {
-	case *failover > 0:
-		err = chaos.Enter(ctx, chaos.Job{Failover: &chaos.Failover{Binary: *binary, Dir: made, Rounds: *failover}}, os.Stdout)
-	case *broken:
+	if *broken {
 		return errors.Join(chaos.FindMistakes(ctx, cfg, *mistake, os.Stdout), os.RemoveAll(made))
-	default:
-		err = chaos.Enter(ctx, chaos.Job{Run: &cfg}, os.Stdout)
 	}
+	err = chaos.Enter(ctx, cfg, os.Stdout)
 	switch {
 	case errors.Is(err, chaos.ErrFound): // the run has said where its traces are
 		return err
