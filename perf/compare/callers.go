@@ -50,7 +50,7 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 		time.Sleep(settle)
 		p.recording.Store(true)
 		began := time.Now()
-		t := &turn{cpu: -cpu(), pairs: -p.pairs.Load()}
+		t := &turn{cpu: -cpu(), pairs: -p.pairs.Load(), latency: newHistogram()}
 		time.Sleep(d)
 		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
 		t.wall, t.cpu, t.pairs = time.Since(began), t.cpu+cpu(), t.pairs+p.pairs.Load()
@@ -64,7 +64,7 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 			return nil, fmt.Errorf("a caller still waits %v after its turn", servertest.Patience)
 		}
 		for i := range all {
-			t.latency.merge(&all[i].latency)
+			t.latency.Merge(all[i].latency)
 		}
 		return t, nil
 	}, nil
@@ -79,16 +79,16 @@ type progress struct {
 type caller struct {
 	pair    pairFunc
 	key     string
-	latency histogram
+	latency *histogram
 }
 
 // run also records the acquire that is granted after the turn is over: an unfair lock starves some callers until then.
 func (c *caller) run(p *progress) error {
-	c.latency = histogram{}
+	c.latency = newHistogram()
 	var asked int64
 	granted := func() {
 		if p.recording.Load() {
-			c.latency.add(nanotime() - asked)
+			record(c.latency, nanotime()-asked)
 		}
 	}
 	for !p.over.Load() {

@@ -61,7 +61,7 @@ func (c *conn) acquire(s *slot) {
 func (c *conn) granted(s *slot) error {
 	g := c.g
 	if g.recording && s.sent >= g.since {
-		g.latency.add(g.now - s.sent)
+		record(g.latency, g.now-s.sent)
 	}
 	if g.task != pairing {
 		g.filled++

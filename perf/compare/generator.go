@@ -51,9 +51,9 @@ type generator struct {
 	begun     bool
 	broken    error // a connection ended or got a wrong reply
 	pairs     int64
-	asked     int       // acquires
-	filled    int       // grants that are kept
-	latency   histogram // of this turn
+	asked     int        // acquires
+	filled    int        // grants that are kept
+	latency   *histogram // of this turn
 
 	// With contended keys:
 	holder []int32 // slot of all, for each key; -1: none
@@ -155,7 +155,7 @@ func nanotime() int64 { return int64(time.Since(epoch)) }
 // run is a load.
 func (g *generator) run(settle, d time.Duration) (*turn, error) {
 	g.now = nanotime()
-	g.since, g.recording, g.latency = g.now, false, histogram{}
+	g.since, g.recording, g.latency = g.now, false, newHistogram()
 	start, end := g.now+int64(settle), int64(0)
 	cpu := g.server.CPU()
 	g.begin()
@@ -167,7 +167,7 @@ func (g *generator) run(settle, d time.Duration) (*turn, error) {
 		}
 		// On a busy machine a turn may be too short for the server to get a processor. One
 		// that answers what was asked before the turn has measured no acquire yet.
-		if g.recording && g.now >= end && g.done()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.n > 0 {
+		if g.recording && g.now >= end && g.done()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.TotalCount() > 0 {
 			break
 		}
 		if g.now > start+int64(d+servertest.Patience) {

@@ -158,11 +158,11 @@ func occasionalRequest(besideWaiter bool) contestant {
 			err = pair("first", func() {})
 		}
 		return func(settle, d time.Duration) (*turn, error) {
-			var t turn
+			t := turn{latency: newHistogram()}
 			done := make(chan error, 1)
 			time.AfterFunc(settle+d*3/4, func() {
 				asked := nanotime()
-				done <- pair("occasional", func() { t.latency.add(nanotime() - asked) })
+				done <- pair("occasional", func() { record(t.latency, nanotime()-asked) })
 			})
 			_, err := binary(settle, d)
 			return &t, errors.Join(err, <-done)

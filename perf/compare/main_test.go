@@ -253,19 +253,21 @@ func TestLeadLost(t *testing.T) {
 	}
 }
 
-// Quantiles are at most 1.6 % above what they are.
+// Quantiles are at most 1 % above what they are, and no duration is left out.
 func TestQuantiles(t *testing.T) {
-	var h histogram
+	h := newHistogram()
 	for i := range 10_000 {
-		h.add(int64(i+1) * 100)
+		record(h, int64(i+1)*100)
 	}
-	for q, want := range map[float64]float64{.5: 500, .99: 990, .999: 999} {
-		if have := h.quantile(q); have < want || have > want*1.017 {
+	for q, want := range map[float64]float64{.5: 500, .99: 990, .999: 999, 1: 1000} {
+		if have := quantile(h, q); have < want || have > want*1.01 {
 			t.Errorf("quantile %v: %v µs, want %v", q, have, want)
 		}
 	}
-	if h.quantile(1) != 1000 || h.max != 1_000_000 {
-		t.Errorf("the longest: %v µs, %d ns", h.quantile(1), h.max)
+	record(h, -1)
+	record(h, 10*longest)
+	if h.TotalCount() != 10_002 {
+		t.Errorf("%d durations", h.TotalCount())
 	}
 }
 

@@ -17,7 +17,7 @@ type turn struct {
 	cpu       time.Duration // of the server, or of a cluster's leader
 	followers time.Duration // CPU of the other nodes together
 	pairs     int64         // acquires with their releases; hand-overs where the generator contends for keys
-	latency   histogram     // of acquires
+	latency   *histogram    // of acquires
 
 	unfairness float64 // with contended keys: grants of the connection with most, divided by the fewest
 }
@@ -29,7 +29,7 @@ func rate(t *turn) float64        { return float64(t.pairs) / t.wall.Seconds() }
 func serverCPU(t *turn) float64   { return t.perPair(t.cpu) }
 func followerCPU(t *turn) float64 { return t.perPair(t.followers / 2) }
 func totalCPU(t *turn) float64    { return t.perPair(t.cpu + t.followers) }
-func p50(t *turn) float64         { return t.latency.quantile(.5) }
+func p50(t *turn) float64         { return quantile(t.latency, .5) }
 
 func (t *turn) perPair(d time.Duration) float64 { return micros(int64(d)) / float64(t.pairs) }
 
@@ -115,9 +115,9 @@ func (s series) relativeTo(base series, m metric) spread {
 
 // latencyMillis is a quantile of the acquires of all turns.
 func (s series) latencyMillis(q float64) spread {
-	var all histogram
+	all := newHistogram()
 	for _, t := range s {
-		all.merge(&t.latency)
+		all.Merge(t.latency)
 	}
-	return spreadOf(all.quantile(q) / 1000)
+	return spreadOf(quantile(all, q) / 1000)
 }
