@@ -8,10 +8,12 @@ permissions:
   contents: read
 jobs:
   test:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04 # it has conda, Chromium, Java 17, Maven and rustup; make deps installs the rest
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # tests build earlier releases
       - uses: actions/setup-go@v5
         with:
           go-version: 1.26.x
@@ -19,9 +21,10 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 20 # the oldest that the client supports
+      - run: chmod o+x "$HOME" # tests run the program as other users too
       - run: sudo git config --system --add safe.directory "$PWD"
       # Root is needed for namespaces and loop devices. sudo changes HOME, where rustup looks for its toolchains.
-      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" .ci/run
+      - run: sudo env "PATH=$PATH:$CONDA/condabin" "RUSTUP_HOME=$(rustup show home)" .ci/run
   desktop:
     strategy:
       fail-fast: false

@@ -11,7 +11,7 @@ jobs:
     uses: ./.github/workflows/ci.yml
   release:
     needs: ci
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
         with:
@@ -23,7 +23,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 20
-      - run: sudo env "PATH=$PATH" make deps
+      - run: sudo env "PATH=$PATH:$CONDA/condabin" make deps
       - run: sudo apt-get update && sudo apt-get install -y rpm podman podman-compose runc netavark aardvark-dns iptables skopeo
       - run: |
           for tool in kube-apiserver kube-controller-manager kubectl; do
@@ -31,7 +31,7 @@ jobs:
             sudo chmod 755 "/usr/local/bin/$tool"
           done
       - run: sudo git config --system --add safe.directory '*' # root clones the checkout
-      - run: sudo env "PATH=$PATH" CI=true make dist
+      - run: sudo env "PATH=$PATH" TEST_STRICT=1 make dist
       - run: gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --generate-notes
         env:
           GH_TOKEN: ${{ github.token }}
