@@ -6,7 +6,8 @@ SOAK      ?= 10m
 CHAOS     ?= 5m
 SIMULATE  ?= 5m
 SEED      ?=
-ROUNDS    ?= 10
+
+MAKEFLAGS += --no-print-directory
 
 # Where users other than root do not look for nft and mkfs.ext4.
 export PATH := $(PATH):/usr/sbin:/sbin
@@ -28,8 +29,8 @@ ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
 # PORTABLE have files for the socket layer on package net.
 PORTABLE = ./internal/socket ./internal/test/desktop ./internal/test/whole
 
-# DIFFERING lists the source of each of our packages that differs between systems. Their tests need Linux.
-DIFFERING = {{if and .Module .Module.Main .IgnoredGoFiles}}{{range $$i, $$f := .GoFiles}}{{if $$i}} {{end}}{{$$.Dir}}/{{$$f}}{{end}}{{end}}
+# OURS is a template for go list, which leaves out the packages of other modules.
+OURS = {{if and .Module .Module.Main}}{{.ImportPath}}{{end}}
 
 # Each is a directory of clients/ and a case of clients/check.sh.
 CLIENTS = $(addprefix clients/,java python typescript rust)
@@ -41,7 +42,7 @@ SCRIPTS = $(wildcard .ci/* clients/*.sh deploy/*/*.sh release/*.sh release/*/*.s
 # stand still beside other programs.
 NICE = nice -n 4
 # On a slow machine, a package may take longer than the 10 minutes that Go allows.
-TEST = test -vet=off -toolexec="$(NICE)" -timeout=30m
+TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
 
 # The race detector needs a C compiler; everything else is built as it is shipped.
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race,go $(TEST))
@@ -55,8 +56,8 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: compare-java compare-clients clients $(CLIENTS) help run cluster build test check deps vet race system checked simulation simulate portable once bench compare-once compare profile \
-	compare-client soak chaos chaos-broken failover fuzz dist upgrade baseline module clean
+.PHONY: no-results compare-java compare-clients clients $(CLIENTS) help run cluster build test test-all check deps quick vet cross race system checked simulation simulate portable once bench compare-once compare profile \
+	dist-test compare-client soak chaos chaos-broken fuzz dist upgrade baseline module clean
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -70,18 +71,41 @@ cluster: build ## run three nodes of a cluster on 127.0.0.1, data in cluster-dat
 build: ## build bin/ticketing
 	go build -o bin/ticketing ./cmd/ticketing
 
-test: ## check everything that this machine has the tools for, and list what was skipped
-	@[ "$$(uname -s)" = Linux ] || { echo "make test needs Linux. The short check for this system: go test ./internal/test/desktop"; exit 2; }
-	@export TEST_SKIPPED=$$(mktemp) && trap 'rm -f "$$TEST_SKIPPED"' EXIT; \
-	$(MAKE) --no-print-directory --keep-going --jobs=6 system checked simulation race portable clients vet once compare-once; status=$$?; \
-	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (make deps installs the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
-	else echo "Nothing was skipped."; fi; exit $$status
+# A part is a target that runs beside others, with its log in RESULTS. VERDICT sums up all that are there.
+RESULTS = bin/results
+VERDICT = bin/parts sum $(RESULTS)
 
-dist: ## build what a release publishes into dist, and test it: packages, container image, clients, manifests
-	@export TEST_SKIPPED=$$(mktemp) && trap 'rm -f "$$TEST_SKIPPED"' EXIT; \
-	release/dist.sh && cd release && go vet ./... && go test -count=1 -timeout=45m ./...; status=$$?; \
-	if [ -s "$$TEST_SKIPPED" ]; then echo "Skipped (CONTRIBUTING.md lists the tools):"; sort -u "$$TEST_SKIPPED" | sed 's/^/  /'; \
-	else echo "Nothing was skipped."; fi; exit $$status
+part/%:
+	@bin/parts run $(RESULTS) $* $(MAKE) --silent $* TEST_JSON=-json
+
+no-results:
+	@[ "$$(uname -s)" = Linux ] || { echo "The tests need Linux. The short check for this system: go test ./internal/test/desktop"; exit 2; }
+	@rm -rf $(RESULTS) && go build -o bin/parts ./internal/test/parts
+
+# Go commands that run at once would each compile what they share, so a part waits for the one that compiles it.
+part/quick part/simulation: part/build
+part/vet: part/compare-once
+part/portable: part/checked
+
+test: no-results ## the quick tests and the simulation; they need only Go
+	@TEST_ALL= $(MAKE) --jobs=2 part/quick part/simulation
+	@$(VERDICT)
+
+test-all: ## make test, the slow tests, the race detector, linters and all clients; lists what it lacks a tool for
+	@$(MAKE) test VERDICT=true
+	@$(MAKE) --jobs=6 $(addprefix part/,system race checked $(CLIENTS) portable vet cross once)
+	@$(VERDICT)
+
+dist: no-results ## build what a release publishes into dist, and test it: packages, container image, clients, manifests
+	release/dist.sh
+	@$(MAKE) part/dist-test
+	@$(VERDICT)
+
+dist-test:
+	cd release && go vet ./... && go test $(TEST_JSON) -count=1 -timeout=45m ./...
+
+quick:
+	go $(TEST) -p 4 ./...
 
 upgrade: ## against each release, or FROM: a rolling upgrade and back, and each version's clients with the other's server
 	release/upgrade.sh
@@ -98,12 +122,12 @@ check: ## quick check: build, vet, and the tests of the packages that changed, w
 		changed=$$(git diff --name-only HEAD~1 HEAD | grep '\.go$$') || exit 0; \
 	for dir in $$(dirname $$changed | sort -u); do \
 		case $$dir in perf/*|release*) ;; *) ls $$dir/*.go >/dev/null 2>&1 && echo ./$$dir;; esac; \
-	done | xargs -r go test -vet=off -short
+	done | xargs -r go test -vet=off
 
 vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 	@bad=$$(gofmt -l .); [ -z "$$bad" ] || { echo "not gofmt-ed: $$bad"; exit 1; }
 	$(NICE) go -C release/lint build -o "$(CURDIR)/bin/staticcheck" honnef.co/go/tools/cmd/staticcheck
-	for module in . perf/compare release; do \
+	for module in . perf/compare release release/lint; do \
 		(cd $$module && $(NICE) go vet ./... && $(NICE) "$(CURDIR)/bin/staticcheck" ./...) || exit; done
 	$(NICE) go vet -tags debug $(DEBUG)
 	$(NICE) bin/staticcheck -tags debug $(DEBUG)
@@ -113,13 +137,13 @@ vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 
 race: ## the tests within one process, and fuzz seeds, with the race detector and the checks of debug builds
 	@command -v gcc >/dev/null || .ci/skip "the race detector: gcc is not installed"
-	$(RACE) -tags debug -p 4 $(RACED)
+	TEST_ALL=1 $(RACE) -tags debug -p 4 $(RACED)
 
 system: ## the tests that run the built program; most of them wait, so many run at once
-	go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
+	TEST_ALL=1 go $(TEST) -p 5 $(addprefix ./,$(SYSTEM))
 
 checked: ## the chaos, soak and simulation tests, with the checks of debug builds
-	go $(TEST) -tags debug -p 2 $(addprefix ./,$(CHECKED))
+	TEST_ALL=1 go $(TEST) -tags debug -p 2 $(addprefix ./,$(CHECKED))
 
 simulation: ## the real server and Go client in virtual time, with fixed mixes of features and faults
 	go $(TEST) -tags debug,portable -cpu 1 ./internal/test/whole
@@ -127,22 +151,23 @@ simulation: ## the real server and Go client in virtual time, with fixed mixes o
 simulate: ## the same with new mixes, for SIMULATE (5m)
 	SEED=new go $(TEST) -tags debug,portable -cpu 1 -count=1 -timeout 0 -run TestAnyMix ./internal/test/whole -for $(SIMULATE)
 
-portable: ## the socket layer of macOS and Windows: its tests on Linux, and a build for both systems
-	go $(TEST) -tags debug,portable -skip '$(ALLOCS)' ./loop ./internal/test/desktop
+portable: ## the socket layer of macOS and Windows, tested on Linux
+	TEST_ALL=1 go $(TEST) -tags debug,portable -skip '$(ALLOCS)' ./loop ./internal/test/desktop
 	TEST_TAGS=portable go $(TEST) -run TestFixtures/Go ./internal/test/recipes
-	@for system in darwin/arm64 windows/amd64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; echo "build and vet for $$system"; \
-		$(NICE) go build -o /dev/null ./cmd/ticketing && $(NICE) go vet ./internal/test/desktop && \
-		go list -deps -f '$(DIFFERING)' ./cmd/ticketing | xargs -rL1 $(NICE) go vet || exit; done
+
+cross: ## type-check and vet the program and the desktop tests for macOS and Windows
+	$(NICE) go -C release/lint build -o "$(CURDIR)/bin/vet" ./vet
+	@for system in darwin/arm64 windows/amd64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; echo "vet for $$system"; \
+		$(NICE) bin/vet -test=false $$(go list -deps -f '$(OURS)' ./cmd/ticketing) && $(NICE) bin/vet ./internal/test/desktop || exit; done
 
 once: ## without the race detector: allocation tests, and each benchmark once
-	@out=$$(go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./... 2>&1) || { echo "$$out"; exit 1; }; \
-	echo "$$out" | grep '^ok'
+	go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./...
 
 bench: ## all benchmarks, BENCHTIME (1s) each
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) ./...
 
 compare-once: ## the comparison's own tests: each server and driver, for some milliseconds
-	cd perf/compare && go $(TEST) -count=1 ./... # Go would not see that the server, another module, has changed
+	cd perf/compare && TEST_ALL=1 go $(TEST) -count=1 ./... # Go would not see that the server, another module, has changed
 
 clients: $(CLIENTS) ## lint, test and pack the clients in other languages
 
@@ -178,15 +203,12 @@ chaos: ## inject faults into a loaded cluster for CHAOS (5m) and check the histo
 chaos-broken: ## chaos with planted bugs: each must be detected
 	go run ./internal/test/chaos/run -broken -for $(if $(filter 5m,$(CHAOS)),25s,$(CHAOS)) $(if $(SEED),-seed $(SEED))
 
-failover: ## kill and move the leader under load, ROUNDS (10) times, and report the failover time
-	go run ./internal/test/chaos/run -failover $(ROUNDS)
-
 soak: ## hostile load on a real server for SOAK (10m), each race at the clock's edges a million times
 	SOAK=$(SOAK) go test -tags debug -count=1 -v -timeout 0 -run 'TestEdges|TestSocketEdges' ./shard ./loop
-	SOAK=$(SOAK) SEED=$(or $(SEED),new) go test -tags debug -count=1 -v -timeout 0 ./internal/test/soak
+	SOAK=$(SOAK) SEED=$(or $(SEED),new) TEST_ALL=1 go test -tags debug -count=1 -v -timeout 0 ./internal/test/soak
 
 fuzz: simulate ## randomized tests with new seeds, the simulation, and each fuzz target for FUZZTIME (30s)
-	SEED=$(or $(SEED),new) go $(TEST) -tags debug -count=1 $(DRAWN)
+	SEED=$(or $(SEED),new) TEST_ALL=1 go $(TEST) -tags debug -count=1 $(DRAWN)
 	@for package in $$(go list ./...); do \
 		targets=$$(go test -vet=off -list '^Fuzz' $$package) || exit; \
 		for target in $$(echo "$$targets" | grep '^Fuzz'); do \

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/client/scripted"
+	"ticketing.example/internal/test/need"
 )
 
 // TestClient_DocumentedProgramRuns builds the first program of docs/guide/go.md
@@ -18,9 +19,7 @@ import (
 // server. There is no other module to be had: the client depends on none.
 func TestClient_DocumentedProgramRuns(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it builds a program")
-	}
+	need.Slow(t)
 	doc, err := os.ReadFile(filepath.Join("..", "docs", "guide", "go.md"))
 	if err != nil {
 		t.Fatal(err)

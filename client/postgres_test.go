@@ -28,9 +28,7 @@ func itoa(n int) string { return strconv.Itoa(n) }
 // startPostgres skips the test when PostgreSQL is not installed.
 func startPostgres(t *testing.T) *postgres {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("PostgreSQL takes seconds to start")
-	}
+	need.Slow(t)
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if path, err := exec.LookPath("initdb"); err == nil {
 		found = append(found, path)

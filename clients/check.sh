@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # check.sh python|typescript|java: lints, tests and packs a client, and runs the conformance kit against it.
 # check.sh rust: lints the program that internal/test/clustertest runs.
-# What cannot be done here is skipped, with one line. With CI set, nothing is skipped.
+# What cannot be done here is skipped, with one line. With TEST_STRICT=1, nothing is skipped.
 set -euo pipefail
 cd "$(dirname "$0")/$1"
 
@@ -24,9 +24,9 @@ run() {
 	! grep 'the driver does not support jobs' "$log" || exit 1
 }
 
-# failover DRIVER ARG...: kills the leader of a cluster while the client works, makes DNS fail, and tries CA files.
+# failover DRIVER ARG...: kills the leader of a cluster while the client works, injects mild faults, makes DNS fail, and tries CA files.
 failover() {
-	CONFORM_DRIVER=$(printf '%s\n' "$@") run failover go test -C "$root" -count=1 -vet=off -run 'TestLeaderIsKilled|TestDNSOutage|TestCAFiles' ./internal/conform
+	CONFORM_DRIVER=$(printf '%s\n' "$@") run failover go test -C "$root" -count=1 -vet=off -run 'TestLeaderIsKilled|TestMildFaults|TestDNSOutage|TestCAFiles' ./internal/conform
 }
 
 client=$1
@@ -51,7 +51,7 @@ python)
 	failover "$tools/bin/python" "$PWD/tests/driver.py" asyncio &
 	failover=$!
 	CONFORM_DRIVER=$(printf '%s\n' "$tools/bin/python" "$PWD/tests/driver.py" threads) \
-		run dns go test -C "$root" -count=1 -vet=off -run TestDNSOutage ./internal/conform &
+		run dns go test -C "$root" -count=1 -vet=off -run 'TestMildFaults|TestDNSOutage' ./internal/conform &
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!

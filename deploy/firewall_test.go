@@ -12,9 +12,9 @@ import (
 
 // The rules load, in a network namespace of their own, and load again.
 func TestFirewallLoads(t *testing.T) {
-	nft, err := exec.LookPath("nft")
-	if err != nil || os.Getuid() != 0 {
-		need.Missing(t, "no nft here, or not root: the rules were not loaded")
+	nft := need.Tool(t, "nft")
+	if os.Getuid() != 0 {
+		need.Missing(t, "only root can load firewall rules")
 	}
 	cmd := exec.Command("sh", "-c", `"$0" -f nftables.conf && "$0" -f nftables.conf && "$0" list table inet ticketing`, nft)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}

@@ -35,6 +35,7 @@ var families = map[string]uint32{
 // newCell makes the cell that the unit describes.
 func newCell(t *testing.T, u unit) *cell {
 	t.Helper()
+	need.Slow(t)
 	if os.Getuid() != 0 {
 		need.Missing(t, "only root can make a cell: the server was not run under the unit's limits")
 	}

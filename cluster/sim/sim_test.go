@@ -6,12 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/seed"
 )
 
 // schedules is how many of them a run has.
 func schedules() int {
-	if raceEnabled || testing.Short() {
+	if raceEnabled || !need.All() {
 		return 25
 	}
 	return 300

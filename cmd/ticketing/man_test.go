@@ -17,7 +17,7 @@ func TestManualPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if version, _ := exec.Command("man", "--version").Output(); !strings.HasPrefix(string(version), "man ") {
+	if version, _ := exec.Command(need.Tool(t, "man"), "--version").Output(); !strings.HasPrefix(string(version), "man ") {
 		need.Missing(t, "no man here") // in some containers it only says so
 	}
 	cmd := exec.Command("man", "--warnings", "-E", "ascii", "-l", "-")

@@ -38,10 +38,10 @@ func TestPageLoadsNothingFromElsewhere(t *testing.T) {
 	}
 }
 
-// chromium returns the browser's path. Without one the test is skipped, but
-// never where CI=true promises that it ran.
+// chromium returns the browser's path.
 func chromium(t *testing.T) string {
 	t.Helper()
+	need.Slow(t)
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path

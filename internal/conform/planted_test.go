@@ -16,7 +16,7 @@ import (
 // python returns the path of Python itself, and not that of a script that looks for
 // it: the kit sends signals to the driver.
 func python(t *testing.T) string {
-	out, err := exec.Command("python3", "-c", "import sys; print(sys.executable)").Output()
+	out, err := exec.Command(need.Tool(t, "python3"), "-c", "import sys; print(sys.executable)").Output()
 	if err != nil {
 		need.Missing(t, "Python is not installed: %v", err)
 	}

@@ -10,6 +10,7 @@ import (
 
 func TestMain(m *testing.M) {
 	Inside()
+	need.SlowPackage()
 	os.Exit(m.Run())
 }
 

@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -13,5 +14,6 @@ const together = 3
 
 func TestMain(m *testing.M) {
 	servertest.Together(together)
+	need.SlowPackage()
 	os.Exit(m.Run())
 }

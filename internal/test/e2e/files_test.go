@@ -45,7 +45,7 @@ func (s *server) lowestFree(t *testing.T) (n uint64) {
 // hundreds dial. It lives, serves whom it has without spinning, and accepts
 // again when the shortage ends.
 func TestOutOfFiles(t *testing.T) {
-	slow(t)
+	need.Slow(t)
 	dials := 400
 	if text, err := os.ReadFile("/proc/sys/net/core/somaxconn"); err == nil { // they wait there to be accepted
 		most, _ := strconv.Atoi(strings.TrimSpace(string(text)))

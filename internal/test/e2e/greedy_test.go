@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/need"
 )
 
 // A greedy client sends requests as fast as it can. Whatever it does about the
@@ -28,7 +30,7 @@ var greedy = []struct {
 const mostGrowth = 20 << 20
 
 func TestGreedyClients(t *testing.T) {
-	slow(t)
+	need.Slow(t)
 	block := make([]byte, 0, 1<<20)
 	for i := range 40_000 {
 		block = append(block, release(uint64(i+1), "greedy")...)

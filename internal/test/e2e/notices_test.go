@@ -5,13 +5,15 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // TestEndsAreLogged: every kind of end that the server makes is in the log with
 // its reason and the client's address, and nothing a client sent is: no secret,
 // no digest, no token, no key.
 func TestEndsAreLogged(t *testing.T) {
-	slow(t)
+	need.Slow(t)
 	const secretKey, token = "the-key-of-a-client", 0x7a6b5c4d3e2f1011
 	onLoopsParallel(t, func(t *testing.T, s *server) {
 		from := map[string]string{}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -50,7 +51,7 @@ func (p *peer) endsForDelay(sent time.Time) error {
 
 // TestProgressTimeout runs every way to be slow side by side.
 func TestProgressTimeout(t *testing.T) {
-	slow(t)
+	need.Slow(t)
 	whole := acquire(newlines, 0, 250, "whole")
 	cases := map[string]func(s *server, p *peer) error{
 		"one byte": func(s *server, p *peer) error {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/seed"
 	"ticketing.example/internal/test/servertest"
 )
@@ -20,11 +21,11 @@ type server struct {
 }
 
 // onLoops runs f against a fresh server with one loop and one with four, both at
-// once; with -short the second one alone.
+// once; at the quick level the second one alone.
 func onLoops(t *testing.T, f func(t *testing.T, s *server), settings ...string) {
 	t.Helper()
 	for _, loops := range []int{1, 4} {
-		if loops == 1 && testing.Short() {
+		if loops == 1 && !need.All() {
 			continue
 		}
 		t.Run(fmt.Sprintf("loops=%d", loops), func(t *testing.T) {
@@ -47,14 +48,6 @@ func onLoopsDrawn(t *testing.T, f func(t *testing.T, s *server, rnd *rand.Rand),
 	seed.Each(t, 1, func(t *testing.T, seed uint64) {
 		onLoops(t, func(t *testing.T, s *server) { f(t, s, rand.New(rand.NewPCG(seed, 0))) }, settings...)
 	})
-}
-
-// slow skips a test of ten seconds and more with -short, as make check has it.
-func slow(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("slow")
-	}
 }
 
 func startLoops(t testing.TB, loops int, env ...string) *server {

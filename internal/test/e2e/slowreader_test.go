@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/need"
 )
 
 // mostUnsent is how many replies a connection may leave unsent (§7).
@@ -51,7 +53,7 @@ func (s *server) clog(t *testing.T, p *peer, frame []byte, size, before int) (re
 // TestUnsentReplies: with 256 replies unsent the next request waits, and a client that
 // then reads gets every reply. One that reads nothing is disconnected.
 func TestUnsentReplies(t *testing.T) {
-	slow(t)
+	need.Slow(t)
 	key := text(128)
 	frame := release(1, key)
 	const size = 138
@@ -101,7 +103,7 @@ func closedFor(reason string) string {
 // TestNeverReads: many clients that write and never read are closed, and
 // those that read are served all the while.
 func TestNeverReads(t *testing.T) {
-	slow(t)
+	need.Slow(t)
 	const deaf = 40
 	onLoopsParallel(t, func(t *testing.T, s *server) {
 		before := s.footprint(t)

@@ -43,13 +43,11 @@ type tool struct {
 // newTool starts a tool, which ends with the test.
 func newTool(t *testing.T, name string, args ...string) *tool {
 	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		need.Missing(t, "%s is not installed", name)
-	}
+	path := need.Tool(t, name)
 	c := &tool{t: t, cmd: exec.Command(path, args...), out: &servertest.Log{}}
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	c.cmd.Stdout, c.cmd.Stderr = c.out, c.out
+	var err error
 	if c.in, err = c.cmd.StdinPipe(); err == nil {
 		err = c.cmd.Start()
 	}

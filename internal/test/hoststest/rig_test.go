@@ -26,6 +26,7 @@ const (
 
 func TestMain(m *testing.M) {
 	servertest.Together(3)
+	need.SlowPackage()
 	os.Exit(m.Run())
 }
 

@@ -1,10 +1,11 @@
 // Package need is how a test leaves the quick level, which a plain go test runs: by being slow, or by
-// depending on a tool or a privilege. Such a test runs only with TEST_ALL=1, as in make test-all.
+// depending on a tool or a privilege. Such a test runs with TEST_ALL=1, as in make test-all, or if -run selects it.
 // If the machine lacks what it needs, it is skipped; with TEST_STRICT=1 it fails instead.
 // The table in .ci/deps says how each tool is installed.
 package need
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,21 +15,37 @@ import (
 
 // These begin the message of a skipped test, for the summary of a run.
 const (
-	Deferred = "only make test-all or TEST_ALL=1 runs this"
+	Deferred = "not at the quick level: use -run, TEST_ALL=1 or make test-all"
 	Lacking  = "missing prerequisite: "
 )
 
+// RunVariable has a new value in each run of make test-all.
+const RunVariable = "TEST_RUN"
+
 // All reports whether the tests beyond the quick level run too.
-func All() bool { return os.Getenv("TEST_ALL") == "1" }
+func All() bool {
+	for _, selecting := range []string{"test.run", "test.bench", "test.fuzz", "test.list"} {
+		if flag.Lookup(selecting).Value.String() != "" {
+			return true
+		}
+	}
+	return os.Getenv("TEST_ALL") == "1"
+}
 
-// Strict reports whether a missing prerequisite is a failure.
-func Strict() bool { return os.Getenv("TEST_STRICT") == "1" }
-
-// Slow skips the test at the quick level. Benchmarks run only on request, and are never skipped.
+// Slow skips the test at the quick level.
 func Slow(t testing.TB) {
 	t.Helper()
-	if _, benchmark := t.(*testing.B); !benchmark && !All() {
+	if !All() {
 		t.Skip(Deferred)
+	}
+}
+
+// SlowPackage is for TestMain: it ends the process at the quick level. The go command does not cache that result.
+func SlowPackage() {
+	flag.Parse()
+	if !All() {
+		fmt.Println(Deferred)
+		os.Exit(0)
 	}
 }
 
@@ -40,9 +57,10 @@ func Require(t testing.TB, err error) {
 	if err == nil {
 		return
 	}
-	if Strict() {
+	if os.Getenv("TEST_STRICT") == "1" {
 		t.Fatalf("%v; TEST_STRICT=1 skips nothing: run make deps, and test as root", err)
 	}
+	_ = os.Getenv(RunVariable) // so the go command does not use this result again, when the tool may be there
 	t.Skip(Lacking + strings.Join(strings.Fields(err.Error()), " "))
 }
 

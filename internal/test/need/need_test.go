@@ -12,14 +12,15 @@ func TestLevelsAndMissingTools(t *testing.T) {
 		Tool(t, tool)
 		return
 	}
-	for _, c := range []struct{ tool, env, want string }{
-		{"sh", "", Deferred},
-		{"no-such-tool", "TEST_STRICT=1", Deferred},
-		{"sh", "TEST_ALL=1 TEST_STRICT=1", "--- PASS"},
-		{"no-such-tool", "TEST_ALL=1 TEST_STRICT=1", "--- FAIL"},
-		{"no-such-tool", "TEST_ALL=1 CI=true", Lacking + "no-such-tool is not installed\n--- SKIP"},
+	for _, c := range []struct{ tool, run, env, want string }{
+		{"sh", "", "", Deferred},
+		{"sh", "Levels", "", "--- PASS"},
+		{"no-such-tool", "", "TEST_STRICT=1", Deferred},
+		{"sh", "", "TEST_ALL=1 TEST_STRICT=1", "--- PASS"},
+		{"no-such-tool", "", "TEST_ALL=1 TEST_STRICT=1", "--- FAIL"},
+		{"no-such-tool", "", "TEST_ALL=1 CI=true", Lacking + "no-such-tool is not installed\n--- SKIP"},
 	} {
-		cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+		cmd := exec.Command(os.Args[0], "-test.v", "-test.run="+c.run)
 		cmd.Env = append(strings.Fields(c.env), "TEST_TOOL="+c.tool, "PATH="+os.Getenv("PATH"))
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), c.want) {
 			t.Errorf("%+v:\n%s", c, out)

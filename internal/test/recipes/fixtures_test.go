@@ -50,9 +50,6 @@ var pageTests = map[string]struct {
 }
 
 func TestFixtures(t *testing.T) {
-	if testing.Short() {
-		t.Skip("installs test runners")
-	}
 	t.Parallel()
 	clone, err := filepath.Abs("../../..")
 	if err != nil {

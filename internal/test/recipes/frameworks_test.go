@@ -29,9 +29,6 @@ func section(t *testing.T, page, title, language string) string {
 
 // Each harness in testdata includes its examples, and runs them with the real framework or store.
 func TestPythonExamples(t *testing.T) {
-	if testing.Short() {
-		t.Skip("installs Django, FastAPI and boto3")
-	}
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(pythonClient)); err != nil {

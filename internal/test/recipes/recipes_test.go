@@ -21,6 +21,7 @@ import (
 
 // TestMain has PATH lead to the program.
 func TestMain(m *testing.M) {
+	need.SlowPackage()
 	servertest.AddToPath()
 	servertest.Together(5)
 	m.Run()
@@ -68,9 +69,6 @@ func TestRecipesInShell(t *testing.T) { testRecipes(t, "shell") }
 func TestRecipesInGo(t *testing.T)    { testRecipes(t, "go") }
 
 func testRecipes(t *testing.T, way string) {
-	if testing.Short() {
-		t.Skip("one of them waits for half a minute")
-	}
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/guide/recipes.md") // first, or the go command would not know of it
 	if err != nil {

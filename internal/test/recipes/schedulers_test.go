@@ -48,9 +48,6 @@ var schedulers = map[string]scheduler{
 }
 
 func TestTenTicksGiveTenRuns(t *testing.T) {
-	if testing.Short() {
-		t.Skip("installs three frameworks")
-	}
 	t.Parallel()
 	for name, s := range schedulers {
 		t.Run(name, func(t *testing.T) {

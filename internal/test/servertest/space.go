@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -75,6 +76,7 @@ func Isolate(t *testing.T) (inside bool) {
 		}
 		return true
 	}
+	need.Slow(t)
 	need.Require(t, CanIsolate())
 	trackSources() // the go command does not see what the test does inside
 	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
@@ -84,6 +86,9 @@ func Isolate(t *testing.T) (inside bool) {
 	t.Logf("%s", out)
 	if err != nil {
 		t.Error(err)
+	} else if _, rest, skipped := strings.Cut(string(out), need.Lacking); skipped {
+		reason, _, _ := strings.Cut(rest, "\n")
+		need.Missing(t, "%s", reason)
 	}
 	return false
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/seed"
 	"ticketing.example/internal/test/servertest"
 )
@@ -35,9 +36,7 @@ type size struct {
 // seconds, with hundreds. A server with TLS has a third of the load, at the same
 // time.
 func TestSoak(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes half a minute")
-	}
+	need.Slow(t)
 	plain, encrypted := size{10 * time.Second, 130, 40, 1, 3}, size{10 * time.Second, 70, 20, 1, 3}
 	if v := os.Getenv("SOAK"); v != "" {
 		length, err := time.ParseDuration(v)
