@@ -130,7 +130,7 @@ export abstract class Connection {
     return end + 1;
   }
 
-  /** Take the answer to a hello, and return whether it has decided the level (§7.7). */
+  /** Take the answer to a hello, and return whether it has decided the level (§7.1). */
   protected learnLevel(reply: codec.Reply): boolean {
     if (this.hasExtensions !== undefined) return false;
     if (reply.op === "H") {
