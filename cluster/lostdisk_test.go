@@ -274,6 +274,7 @@ func TestClearlyFasterDisks(t *testing.T) {
 // The median of a disk whose writes take seconds follows too slowly, so the lag alone starts a transfer.
 func TestLaggingLeaderHandsOver(t *testing.T) {
 	n := byHand(t)
+	n.links.cancel() // nothing drives this node, so a transfer would wait for good
 	n.view.Store(&view{Role: core.Leading, Voters: []uint64{2}})
 	var log bytes.Buffer
 	n.log = slog.New(slog.NewTextHandler(&log, nil))
