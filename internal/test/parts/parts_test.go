@@ -29,7 +29,7 @@ func TestSample(t *testing.T) {
 
 func TestParts(t *testing.T) {
 	sample := func(outcome string) string {
-		return "TEST_STRICT= TEST_SAMPLE=" + outcome + " go tool test2json -p sample " + os.Args[0] + " -test.v=test2json -test.run=TestSample"
+		return "TEST_STRICT= TEST_SAMPLE=" + outcome + " go test -json -vet=off -count=1 -run=TestSample ."
 	}
 	const skip = "TEST_STRICT= ../../../.ci/skip 'no-such-tool is not installed'"
 	for name, c := range map[string]struct {
