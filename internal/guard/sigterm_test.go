@@ -106,6 +106,37 @@ func TestSIGTERMReachesEachDescendantOnce(t *testing.T) {
 	}
 }
 
+// A sender signals processes one by one, so CMD can die before its watchers get the signal.
+func TestSIGTERMReachesCMDFirst(t *testing.T) {
+	t.Parallel()
+	for name, targets := range map[string]func(*deployment) (first, then []int){
+		"the unit": func(d *deployment) (first, then []int) {
+			return append(d.descendants, d.shell), []int{d.guard, d.lock}
+		},
+		"pkill -f": func(d *deployment) (first, then []int) { return []int{d.shell}, []int{d.lock} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			servertest.Conclusive(t, func() bool {
+				d := startDeployment(t, servertest.Start(t), "", "--linger=1h", "--grace=5m")
+				first, then := targets(d)
+				d.send(syscall.SIGTERM, first...)
+				servertest.Until(func() bool { return syscall.Kill(d.shell, 0) != nil })
+				d.send(syscall.SIGTERM, then...)
+				d.allSay("SIGTERM")
+				d.Signal(syscall.SIGUSR1)
+				stdout, stderr := d.Exits(exitSignal + int(syscall.SIGTERM))
+				if strings.Contains(stderr, "a signal killed CMD") {
+					t.Log("the guard has not waited for the second half of the signals")
+					return false
+				}
+				d.wantEach(stdout, "SIGTERM", 1)
+				return true
+			})
+		})
+	}
+}
+
 // The descendants never finish by themselves, so each case ends only if lock terminates them.
 func TestDescendantsAreTerminated(t *testing.T) {
 	t.Parallel()
