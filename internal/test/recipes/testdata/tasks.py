@@ -8,6 +8,7 @@ from pathlib import Path
 from celery import Celery
 
 KEEP = 2
+STALL = 45  # the printed keep time; without a stall, the last tick takes 25 s
 BROKER = os.environ["BROKER"]
 app = Celery("tasks", broker=f"redis://{BROKER}", backend=f"redis://{BROKER}")
 app.conf.worker_lost_wait = 0.5  # so a killed worker's task comes back while its lease runs
@@ -73,8 +74,12 @@ def main():
 
     await_holders(0)
     last_tick.touch()
-    nightly_report.delay().get(propagate=False)  # after a stall, the task may have run and lost its lock
+    begun = time.monotonic()
+    result = nightly_report.delay().get(propagate=False)  # after a stall, the task may have run and lost its lock
     assert killed.exists()
+    if result == "ran":  # the printed keep time outlasts the printed wait of a late copy
+        late = nightly_report.delay().get(propagate=False)
+        assert late != "ran" or time.monotonic() - begun > STALL
     print(int(done.exists()), flush=True)
 
 
