@@ -96,7 +96,7 @@ func (s Settings) Bootstraps() bool {
 // Node returns the member that the folder is of.
 func (b *Bundle) Node() plan.Node {
 	s := b.Settings()
-	n := plan.Node{Name: s["CLUSTER_NODE_ID"], Client: s["CLUSTER_ADVERTISE_CLIENT"]}
+	n := plan.Node{Name: s["CLUSTER_NODE_ID"], Client: s["CLUSTER_ADVERTISE_CLIENT"], TakesSlot: s["V3_ADDR"] != "" && s["V3_SLOT"] == ""}
 	for _, variable := range []string{"TLS_CERT_FILE", "CLUSTER_TLS_CERT_FILE"} {
 		if name := strings.TrimPrefix(s[variable], Etc+"/"); certs.HasExpired(b.Files[name]) {
 			n.Expired = name

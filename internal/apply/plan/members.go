@@ -155,11 +155,15 @@ func (s *situation) newcomers() []Node {
 
 // isInTheWay reports whether a node needs the name, address or place of a member that is to leave.
 func (s *situation) isInTheWay(r Removal, n Node) bool {
-	if s.targetOf(r) != targetPresent {
-		return false
-	}
-	needsPlace := s.member(n.Name) == nil && len(s.view.Members) >= clusterstate.MaxMembers
-	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || needsPlace
+	return s.targetOf(r) == targetPresent && (r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksPlace(n))
+}
+
+// lacksPlace reports whether the cluster is full. Clients of protocol 3 list exactly the slots of the
+// wanted nodes, so a node that takes one must not join while they are all taken.
+func (s *situation) lacksPlace(n Node) bool {
+	taken := len(s.view.Members)
+	lacksSlot := n.TakesSlot && taken-len(s.strangers()) >= len(s.Wanted.Nodes)
+	return s.member(n.Name) == nil && (taken >= clusterstate.MaxMembers || lacksSlot)
 }
 
 func (s *situation) mustWait(n Node) bool {
@@ -223,13 +227,13 @@ func (s *situation) changeMembers() []Step {
 	return nil
 }
 
-// unlisted returns the members that the directory does not list.
-func (s *situation) unlisted() (names []string) {
+// strangers returns the members that the directory neither lists nor removes.
+func (s *situation) strangers() (names []string) {
 	if s.Alone || s.view == nil {
 		return nil
 	}
 	for _, m := range s.view.Members {
-		if s.wanted(m.Name) == nil {
+		if s.wanted(m.Name) == nil && !s.isLeaving(m.Name) {
 			names = append(names, m.Name)
 		}
 	}

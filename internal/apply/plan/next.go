@@ -267,7 +267,8 @@ func (s *situation) awaitAgreement() (steps []Step) {
 
 // isSettled reports whether nothing is left that would explain a difference between members.
 func (s *situation) isSettled() bool {
-	return !s.Alone && !s.NoStart && s.unlisted() == nil && !slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return s.problem(n) != "" })
+	hasOtherMembers := s.strangers() != nil || len(s.pendingRemovals()) > 0
+	return !s.Alone && !s.NoStart && !hasOtherMembers && !slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return s.problem(n) != "" })
 }
 
 func (s *State) mismatch() string {

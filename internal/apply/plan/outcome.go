@@ -41,11 +41,9 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	if w.NoStart {
 		return all
 	}
-	for _, name := range s.unlisted() {
-		if !s.isLeaving(name) {
-			all = append(all, Outcome{Name: name, Exposed: true,
-				Text: "a member that the directory does not list, and left alone: add it with cluster prepare, or run ticketing cluster remove on a node"})
-		}
+	for _, name := range s.strangers() {
+		all = append(all, Outcome{Name: name, Exposed: true,
+			Text: "a member that the directory does not list, and left alone: add it with cluster prepare, or run ticketing cluster remove on a node"})
 	}
 	for _, r := range s.pendingRemovals() {
 		why := "no ready member was reached. If the directory lists none, name one again with cluster prepare, and remove it " +

@@ -96,6 +96,13 @@ func (w *world) add(name, peer string) {
 	w.Wanted.Nodes, w.Actual.Nodes[name] = append(w.Wanted.Nodes, Node{Name: name, Peer: peer}), &State{}
 }
 
+// takeSlots has all nodes serve protocol 3.
+func (w *world) takeSlots() {
+	for i := range w.Wanted.Nodes {
+		w.Wanted.Nodes[i].TakesSlot = true
+	}
+}
+
 // nameAgain has a later command name n3, after its removal. Its host is as it was.
 func (w *world) nameAgain(id string) {
 	w.Wanted.Nodes[2], w.Removals = Node{Name: "n3", Peer: "n3:1", Readded: true}, []Removal{{"n3", "n3:1", id}}
@@ -220,6 +227,18 @@ func TestPlans(t *testing.T) {
 		{"or whose address", 3, func(w *world) { w.remove("n3"); w.add("n4", "n3:1") }, "remove n3, add n4, start n4", ""},
 		{"or whose place", 16, func(w *world) { w.remove("n2 n3"); w.add("a", "a:1"); w.add("b", "b:1") },
 			"remove n2, add a, start a, remove n3, add b, start b", ""},
+		{"or whose slot", 3, func(w *world) { w.remove("n2 n3"); w.add("a", "a:1"); w.add("b", "b:1"); w.takeSlots() },
+			"remove n2, add a, start a, remove n3, add b, start b", ""},
+		{"but not for a host that is down", 3, func(w *world) { w.remove("n3"); w.add("a", "a:1"); w.takeSlots(); w.cutOff("a") }, "", "it still works"},
+		{"a cluster that grows has a vacant slot", 3, func(w *world) { w.remove("n3"); w.add("a", "a:1"); w.add("b", "b:1"); w.takeSlots() },
+			"add a, start a, remove n3, add b, start b", ""},
+		{"an unlisted member takes no slot away", 4, func(w *world) {
+			w.drop("n4")
+			w.remove("n2 n3")
+			w.add("a", "a:1")
+			w.add("b", "b:1")
+			w.takeSlots()
+		}, "remove n2, add a, start a, remove n3, add b, start b", "does not list"},
 		{"a lost member goes before all", 3, func(w *world) {
 			w.remove("n2 n3")
 			w.add("n4", "n4:1")
@@ -510,6 +529,9 @@ func TestAnyChangeKeepsItsVotes(t *testing.T) {
 				w.add(added, added+":2")
 				rapid.SampledFrom([]func(string){w.wipe, w.cutOff}).Draw(t, "host")(added)
 			}
+		}
+		if rapid.Bool().Draw(t, "protocol 3") {
+			w.takeSlots()
 		}
 		steps, _ := Preview(w.Wanted, w.Actual)
 		voters, least := 3, min(3, len(w.Wanted.Nodes))

@@ -30,6 +30,7 @@ type Wanted struct {
 type Node struct {
 	Name, Peer, Client string
 	Founders           []string // the nodes that it bootstraps the cluster with; nil: it joins
+	TakesSlot          bool     // it serves protocol 3, and takes a vacant slot when it joins
 	Readded            bool     // a command without --remove has named it last, which may undo a removal
 	Expired            string   // names a certificate of its folder that has expired
 }

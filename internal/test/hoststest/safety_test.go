@@ -134,3 +134,15 @@ func TestDirectoryAndNodesOfThePreviousRelease(t *testing.T) {
 	s.each(first, joins)
 	s.run("/tmp/"+apply+" --dry-run", "!another copy")
 }
+
+// Clients of protocol 3 list exactly three addresses, by slot.
+func TestReplacementUnderANewName(t *testing.T) {
+	s := newSite(t, 1, 2, 3, 5)
+	s.run(prepare+three+"; echo V3_ADDR=0.0.0.0:5226 >>prod/common.env; "+apply, allServe)
+	s.run(prepare+" --remove=n3 n4=10.0.0.5; "+apply, `(?s)^n3: remove the member.*^n4: add the member`)
+	s.hosts[1].eventually("ticketing cluster status | grep 'slots: n1=0 n2=1 n4=2$'")
+
+	s.hosts[3].run(wipe)
+	s.run("echo V3_SLOT=2 >prod/n5.env; "+prepare+" --remove=n4 n5=10.0.0.3; "+apply, `(?s)^n5: add the member.*^n4: remove the member`)
+	s.hosts[1].eventually("ticketing cluster status | grep 'slots: n1=0 n2=1 n5=2$'")
+}
