@@ -141,8 +141,15 @@ func NeedsNewFounders(w Wanted, a Actual) bool {
 // lostAfterSeconds is the silence after which a voter no longer works. One late answer must not cost a vote.
 const lostAfterSeconds = 5
 
-func isWorkingVoter(m *replica.Member) bool {
-	return m.Voter && m.Health != nil && m.Health.SilentSeconds < lostAfterSeconds
+// isWorkingVoter asks all nodes, since one of them may only have a broken link.
+func (s *situation) isWorkingVoter(m *replica.Member) bool {
+	answers := func(seen replica.Member) bool {
+		return seen.ID == m.ID && seen.Health != nil && seen.Health.SilentSeconds < lostAfterSeconds
+	}
+	witnesses := s.those(func(_ Node, state *State) bool {
+		return state.Status != nil && slices.ContainsFunc(state.Status.Members, answers)
+	})
+	return m.Voter && witnesses != nil
 }
 
 // newcomers returns the nodes that are to join, and have no vote yet.
@@ -206,7 +213,7 @@ func (s *situation) changeMembers() []Step {
 	for _, r := range s.Removals {
 		switch m := s.member(r.Name); {
 		case s.targetOf(r) != targetPresent:
-		case !isWorkingVoter(m):
+		case !s.isWorkingVoter(m):
 			lost = append(lost, through(Remove, Member{Name: m.Name, ID: m.ID})...)
 		case s.whyNeeded(r) == "":
 			working = append(working, through(Remove, Member{Name: m.Name, ID: m.ID})...)

@@ -251,6 +251,13 @@ func TestPlans(t *testing.T) {
 			w.status.Members[2].Health.SilentSeconds = 2
 		},
 			"", "it still works"},
+		{"nor is one broken link", 3, func(w *world) {
+			w.replace("new:1", "disk-n3")
+			w.cutOff("n3")
+			w.each("n1 n2", func(s *State) { s.Installed = true }) // after a step, a preview gives all one status
+			w.node("n1").Status = &replica.Status{Applied: 9, Members: slices.Clone(w.status.Members)}
+			w.node("n1").Status.Members[2].Health = nil
+		}, "", "it still works"},
 		{"a member that is down blocks no removal", 5, func(w *world) { w.remove("n5"); w.cutOff("n2") }, "remove n5", "n2: unreachable"},
 		{"a replacement with other data cannot join", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.node("n3").HasData, w.node("n3").Disk = true, "other" },
 			"", "it still works"},
