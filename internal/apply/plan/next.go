@@ -54,6 +54,8 @@ func Refuse(w Wanted, a Actual) error {
 		case state.OtherCA:
 			otherCA = append(otherCA, n.Name+" has another CA")
 			otherCARuns = otherCARuns || state.Running || state.OtherCARuns
+		case state.OtherCARuns:
+			otherCA, otherCARuns = append(otherCA, n.Name+" reaches a node that has another CA"), true
 		case r.Number > len(w.Revisions):
 			later = append(later, fmt.Sprintf("%s has revision %d, which is later than %d", n.Name, r.Number, len(w.Revisions)))
 		case r.Number > 0 && w.Revisions[r.Number-1] != r.ID:

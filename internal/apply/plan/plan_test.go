@@ -424,6 +424,7 @@ func TestNoFlagInstallsAnotherCABesideRunningNodes(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"one still runs":             func(w *world) { w.stop("n1 n2") },
 		"only its peer port answers": func(w *world) { w.stop("n1 n2"); w.cutOff("n3"); w.node("n1").OtherCARuns = true },
+		"a new host has no CA yet":   func(w *world) { w.wipe("n1"); w.alone(); w.node("n1").OtherCARuns = true },
 	} {
 		w := healthy(3)
 		w.AllowRollback = true
