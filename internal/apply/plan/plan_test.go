@@ -261,18 +261,26 @@ func TestPlans(t *testing.T) {
 		{"a member that is down blocks no removal", 5, func(w *world) { w.remove("n5"); w.cutOff("n2") }, "remove n5", "n2: unreachable"},
 		{"a replacement with other data cannot join", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.node("n3").HasData, w.node("n3").Disk = true, "other" },
 			"", "it still works"},
+		{"nor one with an expired certificate", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.Wanted.Nodes[2].Expired = "n3.crt" }, "", "it still works"},
 		{"all are removed at once", 3, func(w *world) { w.remove("n1 n2 n3"); w.add("n4", "n4:1") }, "", "name one again with cluster prepare"},
 		{"a removal is taken back", 3, func(w *world) { w.nameAgain("disk-n3") }, "", ""},
 		{"also of a member that was never seen", 3, func(w *world) { w.nameAgain("") }, "", ""},
 		{"while it is stopped", 3, func(w *world) { w.nameAgain("disk-n3"); w.stop("n3") }, "start n3", ""},
 		{"but not without its data", 3, func(w *world) { w.nameAgain("disk-n3"); w.wipe("n3") }, "remove n3, add n3, start n3", ""},
-		{"and it waits for its host", 3, func(w *world) { w.nameAgain("disk-n3"); w.cutOff("n3") }, "", "only its host can tell"},
+		{"a later member of that name stays, even without its data", 3, func(w *world) { w.nameAgain("earlier"); w.wipe("n3") }, "", "is empty"},
+		{"a removal that may be taken back waits for its host", 3, func(w *world) { w.nameAgain("disk-n3"); w.cutOff("n3") }, "", "only its host can tell"},
 
 		{"CLUSTER_JOIN needs no restart", 3, func(w *world) { w.node("n2").LacksJoin = true }, "install n2", ""},
+		{"and brings no untried setting along", 3, func(w *world) { w.node("n2").LacksJoin = true; w.outdate("n2") }, "restart n2", ""},
 		{"an expired certificate", 3, func(w *world) { w.Wanted.Nodes[1].Expired = "n2.crt"; w.outdate("n2") }, "", "n2.crt has expired: run ticketing cluster prepare --renew"},
 		{"two hosts are lost", 3, func(w *world) { w.cutOff("n2 n3"); w.node("n1").Ready, w.status.QuorumLost = false, true }, "", "recover.md"},
 
 		{"alone: another node has data", 3, func(w *world) { w.wipe("n1"); w.alone(); w.node("n1").Bootstrapped = true }, "", "second cluster"},
+		{"alone: and waits for this one", 3, func(w *world) {
+			w.wipe("n1")
+			w.alone()
+			w.node("n1").Bootstrapped, w.node("n1").Awaited = true, true
+		}, "start n1", "n1: not ready"},
 		{"alone: first start", 3, func(w *world) { w.wipe("n1"); w.alone() }, "start n1", ""},
 		{"alone: lost data", 3, func(w *world) { w.wipe("n1"); w.alone(); w.Bootstrapped = true }, "", "second cluster"},
 		{"alone: it serves from another data directory, and tells no status", 3, func(w *world) {
