@@ -39,7 +39,7 @@ type Host struct {
 	checked bool
 	account account
 	record  record
-	others  others
+	answers plan.Answers
 	enabled bool      // this run has enabled the unit
 	attempt time.Time // when this run last started the node
 }

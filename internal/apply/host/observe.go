@@ -59,8 +59,7 @@ func (h *Host) observe() (*observation, error) {
 	}
 	now.Revision, now.OtherCA, now.Changed = h.record.Revision, h.hasOtherCA(), h.changedFiles()
 	now.Disk, now.HasData = readData(h.wanted["CLUSTER_DATA_DIR"])
-	now.Bootstrapped, now.Isolated = h.record.Bootstrapped || h.others.haveData, h.others.asked && !h.others.haveData
-	now.Awaited, now.OtherCARuns = h.others.await, h.others.haveOtherCA
+	now.Bootstrapped, now.Answers = h.record.Bootstrapped, h.answers
 	now.Joins, now.Fresh = !installedSettings().Bootstraps(), true
 	now.Running = now.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
 	if now.Running {

@@ -20,10 +20,7 @@ import (
 
 const helloTimeout = 5 * time.Second
 
-// others is what any of the directory's other nodes has answered at its peer port.
-type others struct{ asked, haveData, await, haveOtherCA bool }
-
-// askOthers sends each of them a hello from no member of any cluster, and so changes nothing there.
+// askOthers sends the directory's other nodes a hello from no member of any cluster, and so changes nothing there.
 func (h *Host) askOthers(settings prepare.Settings, disk string) {
 	config, err := credentials.LoadNodeTLS(settings["CLUSTER_TLS_CERT_FILE"], settings["CLUSTER_TLS_KEY_FILE"], settings["CLUSTER_TLS_CA_FILE"])
 	if err != nil { // the check reports it
@@ -36,12 +33,13 @@ func (h *Host) askOthers(settings prepare.Settings, disk string) {
 		all.Go(func() { members[i], failures[i] = askMembers(client, addr) })
 	}
 	all.Wait()
-	h.others.asked, h.others.haveOtherCA = true, errors.As(errors.Join(failures...), &x509.UnknownAuthorityError{})
-	for _, m := range slices.Concat(members...) {
-		isThisDisk := m.ID == 0 || fmt.Sprintf("%016x", m.ID) == disk
-		h.others.haveData = true
-		h.others.await = h.others.await || isThisDisk && m.Name == settings["CLUSTER_NODE_ID"]
-	}
+	known := slices.Concat(members...)
+	h.record.Bootstrapped = h.record.Bootstrapped || len(known) > 0
+	h.answers.Isolated = len(known) == 0
+	h.answers.OtherCARuns = errors.As(errors.Join(failures...), &x509.UnknownAuthorityError{})
+	h.answers.Awaited = slices.ContainsFunc(known, func(m state.Member) bool {
+		return m.Name == settings["CLUSTER_NODE_ID"] && (m.ID == 0 || fmt.Sprintf("%016x", m.ID) == disk)
+	})
 }
 
 // askMembers returns none for a node without data.

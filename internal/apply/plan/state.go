@@ -55,11 +55,7 @@ type Report struct {
 	OtherCA      bool     `json:"other_ca"`     // it trusts none of the folder's CAs for peers
 	Bootstrapped bool     `json:"bootstrapped"` // it has seen the cluster
 	Joins        bool     `json:"joins"`        // its installed settings cannot bootstrap a cluster
-
-	// These are what the other nodes have answered at their peer ports, during its check.
-	Awaited     bool `json:"awaited"`       // the cluster waits for it
-	Isolated    bool `json:"isolated"`      // none of them has answered with data
-	OtherCARuns bool `json:"other_ca_runs"` // one of them has none of the folder's CAs
+	Answers
 
 	Disk    string `json:"disk"`     // the member id in its data directory; empty: none
 	HasData bool   `json:"has_data"` // a node that waits for its cluster has an id, and no data
@@ -76,6 +72,13 @@ type Report struct {
 	// OldSecrets is set if secrets or access rules are among them.
 	OldSecrets bool            `json:"old_secrets"`
 	Status     *replica.Status `json:"status"` // nil: it does not answer
+}
+
+// Answers are what the other nodes have told a node at their peer ports, during its check.
+type Answers struct {
+	Awaited     bool `json:"awaited"`       // the cluster waits for it
+	Isolated    bool `json:"isolated"`      // none of them has answered with data
+	OtherCARuns bool `json:"other_ca_runs"` // one of them has none of the folder's CAs
 }
 
 // State is a node as one run knows it.
