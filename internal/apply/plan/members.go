@@ -206,29 +206,28 @@ func (s *situation) changeMembers() []Step {
 		return nil
 	}
 	var lost, added, working []Step
-	through := func(action Action, m Member) []Step {
-		ready := s.those(func(n Node, state *State) bool { return state.Ready && state.Status != nil && n.Name != m.Name })
-		return each(ready, Step{Action: action, Member: m})
-	}
 	for _, r := range s.Removals {
 		switch m := s.member(r.Name); {
 		case s.targetOf(r) != targetPresent:
 		case !s.isWorkingVoter(m):
-			lost = append(lost, through(Remove, Member{Name: m.Name, ID: m.ID})...)
+			lost = append(lost, Step{Action: Remove, Member: Member{Name: m.Name, ID: m.ID}})
 		case s.whyNeeded(r) == "":
-			working = append(working, through(Remove, Member{Name: m.Name, ID: m.ID})...)
+			working = append(working, Step{Action: Remove, Member: Member{Name: m.Name, ID: m.ID}})
 		}
 	}
 	for _, n := range s.newcomers() {
 		state := s.state(n.Name)
 		canStart := state.isUsable() && !state.HasData
 		if canStart && s.member(n.Name) == nil && !s.mustWait(n) {
-			added = append(added, through(Add, Member{Name: n.Name, Peer: n.Peer, Client: n.Client})...)
+			added = append(added, Step{Action: Add, Member: Member{Name: n.Name, Peer: n.Peer, Client: n.Client}})
 		}
 	}
 	for _, step := range slices.Concat(lost, added, working) {
-		if s.Refused[step.Member.Name] == "" {
-			return []Step{step}
+		through := s.those(func(n Node, state *State) bool {
+			return state.Ready && state.Status != nil && n.Name != step.Member.Name
+		})
+		if through != nil && s.Refused[step.Member.Name] == "" {
+			return each(through[:1], step)
 		}
 	}
 	return nil
