@@ -12,6 +12,7 @@ import (
 
 	"ticketing.example/codec"
 	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/lease"
 )
 
@@ -62,6 +63,7 @@ func socketEdgeRounds() int {
 }
 
 func TestSocketEdges(t *testing.T) {
+	need.Slow(t)
 	for _, e := range socketEdges {
 		t.Run(e.name, func(t *testing.T) {
 			r := &socketRound{socketEdge: e, srv: startServer(t, nil), seen: map[string]int{}}

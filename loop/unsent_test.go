@@ -13,6 +13,7 @@ import (
 
 	"ticketing.example/codec"
 	"ticketing.example/internal/socket"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/shard"
 )
@@ -261,6 +262,7 @@ func burst(t *testing.T, srv *Server, name string, n int) (p *peer) {
 // A client that reads is not taken for a slow one, however many replies are due
 // to it in one instant; one that does not read is.
 func TestBurstOfReplies(t *testing.T) {
+	need.Slow(t)
 	const n, size = 4000, 1 + 8 + codec.MaxKey + 1
 	for _, loops := range []int{1, 4} {
 		t.Run(fmt.Sprintf("loops=%d", loops), func(t *testing.T) {

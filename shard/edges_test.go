@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/lease"
 )
 
@@ -64,6 +65,7 @@ type edgeRunner struct {
 
 // TestEdges is the race of two things for one waiter, again and again.
 func TestEdges(t *testing.T) {
+	need.Slow(t)
 	for _, e := range edges {
 		t.Run(e.name, func(t *testing.T) {
 			const seed = 1

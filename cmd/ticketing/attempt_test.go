@@ -12,6 +12,7 @@ import (
 
 	"ticketing.example/client"
 	"ticketing.example/client/scripted"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -169,6 +170,7 @@ func TestLockStoppedWhileItWaits(t *testing.T) {
 // A signal for a whole group of locks, some of which wait and some of which are
 // just granted, leaves no key locked.
 func TestSignalledGroupLeavesNoKeyLocked(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	s := start(t, nil)
 	for round := range 10 {
@@ -300,6 +302,7 @@ func clusterEnviron(c *servertest.Cluster) []string {
 
 // Neither does the death of the leader of a cluster.
 func TestLockWaitsOverAChangeOfTheLeader(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	c, leader, token, r := waitInCluster(t)
 	leader.Kill()
@@ -315,6 +318,7 @@ func TestLockWaitsOverAChangeOfTheLeader(t *testing.T) {
 
 // A leader that hangs keeps its connections open, and another one is elected.
 func TestLockLeavesALeaderThatHangs(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	c, leader, token, r := waitInCluster(t)
 	servertest.Pause(t, leader.Pid())

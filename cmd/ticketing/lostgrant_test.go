@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -31,6 +32,7 @@ func dropGrant(t *testing.T, server, key string) (addr string, granted <-chan st
 // The leader dies between commit and reply. The job of two hosts runs once, long before the
 // lost grant's lease of 250 s expires.
 func TestCronSurvivesALostGrant(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	servertest.Conclusive(t, func() bool { return cronWithALostGrant(t) })
 }

@@ -219,6 +219,7 @@ func heapPerLease(path string) (uint64, error) {
 
 // A server that could hold its leases must have the memory to start with them.
 func TestStartDoesNotHoldTheDatabaseInMemory(t *testing.T) {
+	need.Slow(t)
 	path := servertest.StateDir(t)
 	for _, former := range []string{"no database", "a database"} {
 		cmd := exec.Command("/proc/self/exe")

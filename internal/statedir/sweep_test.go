@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ticketing.example/cluster/replica"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -158,6 +159,7 @@ func likeRelease030(t *testing.T, path string) {
 }
 
 func TestDamageBeforeAStart(t *testing.T) {
+	need.Slow(t)
 	path := filepath.Join(servertest.StateDir(t), "dir")
 	for _, end := range []string{"crash", "crash of 0.3.0", "planned stop"} {
 		d, want := busy(t, path)
@@ -271,6 +273,7 @@ func TestCycleOfPagesIsRefused(t *testing.T) {
 // The next write repairs whatever another program has done. Damage that leaves no trace in the
 // file's time is repaired or reported.
 func TestDamageWhileRunning(t *testing.T) {
+	need.Slow(t)
 	path := filepath.Join(servertest.StateDir(t), "dir")
 	d, _ := busy(t, path)
 	good := filesIn(t, path)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -224,6 +225,7 @@ func TestLockOutlivesConnection(t *testing.T) {
 // their way to connections that just ended. No client ever reads a reply to
 // another's attempt.
 func TestNoReplyStrays(t *testing.T) {
+	need.Slow(t)
 	const clients, rounds = 12, 120
 	onLoops(t, func(t *testing.T, s *server) {
 		together(t, clients, func(i int) error {

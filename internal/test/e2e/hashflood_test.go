@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/need"
 )
 
 // Constants of XXH64, a fast hash that is easily inverted.
@@ -79,6 +81,7 @@ func collidingKeys(n int) []string {
 // a hash without a secret seed must cost about what other keys do, or one
 // client can stall all the others.
 func TestHashFlood(t *testing.T) {
+	need.Slow(t)
 	const n, step = 20_000, 100
 	onLoops(t, func(t *testing.T, s *server) {
 		stop := s.keepServing(t, 2)

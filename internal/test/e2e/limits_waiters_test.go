@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -77,6 +78,7 @@ func TestMaxWaitersTimeout(t *testing.T) {
 // TestMaxTotalWaiters: the admission of waiters closes at 90 % of its limit
 // and opens below 75 %, over the queues of all loops together.
 func TestMaxTotalWaiters(t *testing.T) {
+	need.Slow(t)
 	for _, limit := range []int{1, 2, 3, 4, 10, 100} {
 		t.Run(fmt.Sprint(limit), func(t *testing.T) {
 			onLoopsParallel(t, func(t *testing.T, s *server) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -50,6 +51,7 @@ func TestRestartAfterKill(t *testing.T) {
 // TestIdleUsesNoCPU: with 2000 idle connections, held keys and attempts that
 // wait, a server does nothing.
 func TestIdleUsesNoCPU(t *testing.T) {
+	need.Slow(t)
 	const conns, most = 2000, 200 * time.Millisecond // in 2 s: a tenth of a processor
 	onLoopsParallel(t, func(t *testing.T, s *server) {
 		peers := s.dials(t, conns)

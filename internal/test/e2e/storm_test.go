@@ -9,11 +9,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/need"
 )
 
 // TestConnectionStorm: far more clients than the limit dial again and again.
 // Those that are in are served, and afterwards nothing is left of the storm.
 func TestConnectionStorm(t *testing.T) {
+	need.Slow(t)
 	const limit, dialers, dials = 100, 40, 100
 	onLoops(t, func(t *testing.T, s *server) {
 		before := s.footprint(t)
@@ -81,6 +84,7 @@ func TestConnectionStorm(t *testing.T) {
 // TestThousandsOfConnections holds very many connections at once, each with a
 // lock and an attempt that waits; then all leave.
 func TestThousandsOfConnections(t *testing.T) {
+	need.Slow(t)
 	n := 2000
 	if full {
 		n = 8192
