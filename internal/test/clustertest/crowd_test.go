@@ -16,13 +16,13 @@ import (
 
 // BenchmarkFailoverOfACrowd kills the leader of 8,000 TLS clients that each extend a lease of 30 s.
 // It reports when the last was granted a new key, and how many leases were lost.
-// Of followers with equal logs, the first wins. The number of connections confirms which case has run.
+// Of followers with equal logs, the next name wins. The number of connections shows whether clients tried it first.
 func BenchmarkFailoverOfACrowd(b *testing.B) {
-	b.Run("next address leads", func(b *testing.B) { failOverCrowd(b, false) })
-	b.Run("next address follows", func(b *testing.B) { failOverCrowd(b, true) })
+	b.Run("in the order of names", func(b *testing.B) { failOverCrowd(b, false) })
+	b.Run("in reverse order", func(b *testing.B) { failOverCrowd(b, true) })
 }
 
-func failOverCrowd(b *testing.B, lastFollowerFirst bool) {
+func failOverCrowd(b *testing.B, reversed bool) {
 	crowd, lease := 8000, 30*time.Second
 	if servertest.SmokeRun() {
 		crowd, lease = 20, 3*time.Second
@@ -30,12 +30,11 @@ func failOverCrowd(b *testing.B, lastFollowerFirst bool) {
 	ca := servertest.NewAuthority(b)
 	cert := ca.Issue("server")
 	c := servertest.NewCluster(b, 3, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h", "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
-	leader := c.StartAll().ClientAddr()
-	addrs := slices.DeleteFunc(c.ClientAddrs(), func(addr string) bool { return addr == leader })
-	if lastFollowerFirst {
+	c.StartAll()
+	addrs := c.ClientAddrs() // as cluster prepare writes them
+	if reversed {
 		slices.Reverse(addrs)
 	}
-	addrs = slices.Insert(addrs, 0, leader)
 	clients, tickets := make([]*client.Client, crowd), make([]*client.Ticket, crowd)
 	for i := range clients {
 		var err error
