@@ -20,6 +20,9 @@ CHECKED = internal/test/chaos internal/test/soak cluster/sim
 SYSTEM = internal/test/hoststest internal/test/recipes internal/test/clustertest internal/test/e2e cmd/ticketing internal/guard internal/node internal/gateway deploy internal/test/servertest internal/statedir internal/test/rules internal/test/compat
 RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %/,$(SYSTEM) $(CHECKED)),$(shell go list ./...))
 
+# SLOW have no quick test, so make test need not compile them.
+SLOW = $(addprefix internal/test/,chaos clustertest hoststest recipes soak)
+
 # DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes
 # allocations, so tests whose name matches ALLOCS also run without it.
 DEBUG  = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard
@@ -56,11 +59,11 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: no-results compare-java compare-clients clients $(CLIENTS) help run cluster build test test-all check deps quick vet cross race system checked simulation simulate portable once bench compare-once compare profile \
+.PHONY: all-mixes no-results compare-java compare-clients clients $(CLIENTS) help run cluster build test test-all check deps quick vet cross race system checked simulation simulate portable once bench compare-once compare profile \
 	dist-test compare-client soak chaos chaos-broken fuzz dist upgrade baseline module clean
 
 help: ## show this help
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: build ## run a server on 127.0.0.1:5225, its HTTP API on port 5270, its dashboard on http://127.0.0.1:5280
 	MAX_HOLD=$${MAX_HOLD:-24h} HTTP_ADDR=$${HTTP_ADDR-127.0.0.1:5270} exec bin/ticketing serve
@@ -93,7 +96,7 @@ test: no-results ## the quick tests and the simulation; they need only Go
 
 test-all: ## make test, the slow tests, the race detector, linters and all clients; lists what it lacks a tool for
 	@$(MAKE) test VERDICT=true
-	@$(MAKE) --jobs=6 $(addprefix part/,system race checked $(CLIENTS) portable vet cross once)
+	@$(MAKE) --jobs=6 $(addprefix part/,system race checked $(CLIENTS) all-mixes portable vet cross once)
 	@$(VERDICT)
 
 dist: no-results ## build what a release publishes into dist, and test it: packages, container image, clients, manifests
@@ -105,7 +108,7 @@ dist-test:
 	cd release && go vet ./... && go test $(TEST_JSON) -count=1 -timeout=45m ./...
 
 quick:
-	go $(TEST) -p 4 ./...
+	go $(TEST) -p 4 $(filter-out $(addprefix %/,$(SLOW)),$(shell go list ./...))
 
 upgrade: ## against each release, or FROM: a rolling upgrade and back, and each version's clients with the other's server
 	release/upgrade.sh
@@ -145,8 +148,11 @@ system: ## the tests that run the built program; most of them wait, so many run 
 checked: ## the chaos, soak and simulation tests, with the checks of debug builds
 	TEST_ALL=1 go $(TEST) -tags debug -p 2 $(addprefix ./,$(CHECKED))
 
-simulation: ## the real server and Go client in virtual time, with fixed mixes of features and faults
+simulation: ## the real server and Go client in virtual time, with fixed mixes of features and faults; TEST_ALL=1: all of them
 	go $(TEST) -tags debug,portable -cpu 1 ./internal/test/whole
+
+all-mixes:
+	TEST_ALL=1 $(MAKE) simulation
 
 simulate: ## the same with new mixes, for SIMULATE (5m)
 	SEED=new go $(TEST) -tags debug,portable -cpu 1 -count=1 -timeout 0 -run TestAnyMix ./internal/test/whole -for $(SIMULATE)

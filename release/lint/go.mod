@@ -1,4 +1,4 @@
-// The linter of make vet. It has a module of its own, so that programs that import the client do not depend on it.
+// The linters of make vet and make cross. They have a module of their own, so that programs that import the client do not depend on them.
 module ticketing.example/release/lint
 
 go 1.26.4
