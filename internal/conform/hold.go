@@ -139,7 +139,10 @@ var holdCases = []Case{
 				s := r.serveAt(level)
 				s.Hold("k", time.Minute)
 				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
-				r.hold(request{}, 1, 30).want(results[level])
+				before := r.acquires("k")
+				c := r.hold(request{}, 1, 30)
+				c.key, c.before = new("k"), before // on a busy machine, the wait may be over before its attempt is sent
+				c.want(results[level])
 			}
 		},
 	},
