@@ -20,7 +20,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// longOutage is almost the longest that a lease of 30 s must survive.
+// longOutage is almost the longest that a lease of 30 s must survive. For an idle holder, it begins with its renewal.
 const longOutage = 15500 * time.Millisecond
 
 // mildFault is a fault through which a holder keeps its lock, and a waiter its wait.
@@ -96,6 +96,7 @@ type site struct {
 	nodes          []*servertest.Node // the leader first
 	holder, waiter *run
 	tries          int
+	renewal        time.Time // the first one that meets the fault
 
 	detours chan string // where the balancer sends its next connections
 }
@@ -162,9 +163,10 @@ func (s *site) survive(f mildFault, key string) {
 		s.untilQueued(otherKey)
 	}
 
-	const lead = 400 * time.Millisecond // nft takes a moment
 	interval := lease.duration() / 3
+	lead := interval / 5 // nft must be done before the renewal
 	time.Sleep(interval - (time.Since(grantedAt)+lead)%interval)
+	s.renewal = time.Now().Add(lead)
 	expiry := time.Now().Add(lease.duration()) // at the latest, unless a renewal gets through
 	f.cause(s)
 	time.Sleep(time.Until(expiry))
@@ -265,9 +267,8 @@ func (s *site) partition(a, b string) {
 }
 
 func (s *site) cutOffClients() {
-	end := time.Now().Add(longOutage)
 	s.partition("127.0.0.1", s.network+".0/24")
-	time.Sleep(time.Until(end))
+	time.Sleep(time.Until(s.renewal.Add(longOutage)))
 	s.filter()
 }
 
@@ -299,11 +300,10 @@ func (s *site) startBalancer() {
 
 // stopBalancer takes it down. Afterwards, its first connections all reach a follower.
 func (s *site) stopBalancer() {
-	end := time.Now().Add(longOutage)
 	s.filter("ip daddr " + s.balancerHost() + " " + reject)
 	for len(s.detours) < cap(s.detours) {
 		s.detours <- s.nodes[1].ClientAddr()
 	}
-	time.Sleep(time.Until(end))
+	time.Sleep(time.Until(s.renewal.Add(longOutage)))
 	s.filter()
 }
