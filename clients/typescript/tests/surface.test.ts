@@ -9,11 +9,12 @@ type Secret = string | Uint8Array;
 type SecretOptions = { secret: Secret | (() => Secret | PromiseLike<Secret>); secretFile: string | URL };
 type ClientOptions = Optional<SecretOptions & { tls: boolean | ConnectionOptions; name: string }>;
 type LeadOptions = Optional<{ leaseMs: number; signal: AbortSignal }>;
+type NamedOptions = LeadOptions & Optional<{ name: string }>;
 type Terms = { waitMs: number; extend: boolean; slots: number; longWaitMs: number; limit: number; shared: boolean };
 type LockOptions = LeadOptions & { budgetMs: number } & Optional<Terms>;
 type WorkOptions = LockOptions & Optional<{ keepMs: number }>;
 type HoldTerms = Optional<{ waitMs: number; limit: number; shared: boolean; keepMs: number }>;
-type HoldOptions = LeadOptions & HoldTerms;
+type HoldOptions = NamedOptions & HoldTerms;
 type Work<A, T> = (held: A) => T | PromiseLike<T>;
 
 interface Ticket extends AsyncDisposable {
@@ -50,7 +51,7 @@ interface Client extends AsyncDisposable {
   lockAll: <T>(keys: readonly string[], options: WorkOptions, work: Work<Tickets, T>) => Promise<T>;
   acquireSet: (keys: readonly string[], options: LockOptions) => Promise<Ticket>;
   lockSet: <T>(keys: readonly string[], options: WorkOptions, work: Work<Ticket, T>) => Promise<T>;
-  lead: <T>(key: string, options: LeadOptions, work: Work<Ticket, T>) => Promise<T>;
+  lead: <T>(key: string, options: NamedOptions, work: Work<Ticket, T>) => Promise<T>;
   maxHoldMs: () => Promise<number>;
   release: (key: string | readonly string[], token: bigint) => Promise<void>;
   close: () => Promise<void>;
@@ -68,7 +69,7 @@ export type OptionNames = [
   Pick<api.ClientOptions, keyof ClientOptions>,
   Pick<api.HoldOptions, keyof HoldOptions>,
   Pick<api.KeyInfo, keyof KeyInfo>,
-  Pick<api.LeadOptions, keyof LeadOptions>,
+  Pick<api.LeadOptions, keyof NamedOptions>,
   Pick<api.LockOptions, keyof LockOptions>,
   Pick<api.Tickets, "get">,
   Pick<api.WorkOptions, keyof WorkOptions>,
