@@ -75,6 +75,7 @@ func TestCtrlCReachesAScriptAfterTheRelease(t *testing.T) {
 
 func TestCtrlCStopsAScriptThatWaits(t *testing.T) {
 	t.Parallel()
+	need.Tool(t, "bash")
 	s := servertest.Start(t)
 	servertest.Run(t, 0, "acquire", "taken", "--lease=250s", "--addr="+s.Client)
 	for _, line := range []string{"ticketing lock taken -- true </dev/null", "ticketing acquire taken </dev/null"} {
@@ -87,6 +88,7 @@ func TestCtrlCStopsAScriptThatWaits(t *testing.T) {
 // A SIGINT that the terminal has not sent reaches nobody else, and leaves CMD's exit code.
 func TestOnlyCtrlCStopsAScript(t *testing.T) {
 	t.Parallel()
+	need.Tool(t, "dash")
 	s := servertest.Start(t)
 	const signalLock = `trap "exit 5" INT; read -r _ _ _ lock _ </proc/$PPID/stat; kill -INT $lock; while :; do sleep 0.1; done`
 	for command, want := range map[string]string{

@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -57,6 +58,7 @@ func TestLockOnATerminal(t *testing.T) {
 // Ctrl-C ends the loop of an interactive shell as well.
 func TestCtrlCEndsALoop(t *testing.T) {
 	t.Parallel()
+	need.Tool(t, "bash")
 	s := servertest.Start(t)
 	r, keyboard := servertest.StartOnTerminal(t, s, "export TERM=dumb HOME='"+t.TempDir()+"'; exec bash --norc --noprofile -i")
 	keyboard.Type("for i in 1 2; do ticketing lock k -- probe stays; done\n")
