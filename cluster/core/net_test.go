@@ -31,13 +31,16 @@ func (quiet) Fatalf(f string, v ...any) { panic(fmt.Sprintf(f, v...)) }
 
 const loops = 2
 
-// genesis is the snapshot that all of n nodes start from.
-func genesis(t *testing.T, n int) *raftpb.Snapshot {
+// genesis is the snapshot that all of n nodes start from. Their names are n1, n2 and so on, unless others are given.
+func genesis(t *testing.T, n int, names ...string) *raftpb.Snapshot {
 	t.Helper()
 	m := state.New()
 	conf := &raftpb.ConfState{}
 	for id := uint64(1); id <= uint64(n); id++ {
 		member := state.Member{ID: id, Name: fmt.Sprint("n", id), Client: fmt.Sprint("c", id)}
+		if names != nil {
+			member.Name = names[id-1]
+		}
 		if err := m.Apply(id, 1, state.EncodeMember(nil, state.Header{}, member)); err != nil {
 			t.Fatal(err)
 		}
@@ -66,12 +69,12 @@ type net struct {
 	now   time.Duration
 }
 
-func newNet(t *testing.T, n int) *net {
+func newNet(t *testing.T, n int, names ...string) *net {
 	t.Helper()
 	w := &net{t: t, nodes: map[uint64]*node{}, cut: map[uint64]bool{}}
 	for id := uint64(1); id <= uint64(n); id++ {
 		storage := raft.NewMemoryStorage()
-		if err := storage.ApplySnapshot(genesis(t, n)); err != nil {
+		if err := storage.ApplySnapshot(genesis(t, n, names...)); err != nil {
 			t.Fatal(err)
 		}
 		if err := storage.SetHardState(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(n))}); err != nil {
