@@ -287,7 +287,7 @@ func (s *site) startBalancer() {
 		s.t.Fatal(err)
 	}
 	s.cluster.Settings = append(s.cluster.Settings, "CLUSTER_ADVERTISE_CLIENT="+l.Addr().String())
-	s.detours = make(chan string, 2*10) // the two clients share them
+	s.detours = make(chan string, 2*8) // the two clients share them
 	servertest.Relay(s.t, l, func(n int) servertest.Route {
 		select {
 		case addr := <-s.detours:
