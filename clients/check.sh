@@ -22,12 +22,21 @@ run() {
 	"$@" >"$log" 2>&1 || { grep -v '^ok ' "$log" || :; echo "failed: clients/$client: $*"; exit 1; }
 	# The kit lets other drivers skip these cases.
 	! grep 'the driver does not support jobs' "$log" || exit 1
+	grep -o 'missing prerequisite: .*' "$log" || :
 }
 
-# failover DRIVER ARG...: kills the leader of a cluster while the client works, injects mild faults, makes DNS fail, and tries CA files.
-failover() {
-	CONFORM_DRIVER=$(printf '%s\n' "$@") run failover go test -C "$root" -count=1 -vet=off -run 'TestLeaderIsKilled|TestMildFaults|TestDNSOutage|TestCAFiles' ./internal/conform
+# drive NAME TESTS DRIVER ARG...: runs some tests of internal/conform with a driver, and then TestMildFaults.
+# That one has 24 nodes and little time to spare, so the clients take turns.
+drive() {
+	local -x CONFORM_DRIVER
+	CONFORM_DRIVER=$(printf '%s\n' "${@:3}")
+	local go_test=(go test -C "$root" -count=1 -vet=off -timeout=30m -v ./internal/conform -run)
+	run "$1" "${go_test[@]}" "$2"
+	run "$1" flock --close "$root/bin/mild-faults.lock" "${go_test[@]}" TestMildFaults
 }
+
+# failover DRIVER ARG...: kills the leader of a cluster while the client works, makes DNS fail, and tries CA files.
+failover() { drive failover 'TestLeaderIsKilled|TestDNSOutage|TestCAFiles' "$@"; }
 
 client=$1
 case $client in
@@ -50,8 +59,7 @@ python)
 	threads=$!
 	failover "$tools/bin/python" "$PWD/tests/driver.py" asyncio &
 	failover=$!
-	CONFORM_DRIVER=$(printf '%s\n' "$tools/bin/python" "$PWD/tests/driver.py" threads) \
-		run dns go test -C "$root" -count=1 -vet=off -run 'TestMildFaults|TestDNSOutage' ./internal/conform &
+	drive dns TestDNSOutage "$tools/bin/python" "$PWD/tests/driver.py" threads &
 	dns=$!
 	run hold python -W error -m unittest tests.test_hold tests.test_jobs & # they wait most of the time
 	hold=$!
