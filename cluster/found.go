@@ -54,7 +54,14 @@ func (c *Config) checkBlank(k *storage.Kept) (noBootstrap string, err error) {
 // hold locks. The node whose name comes first does it for all.
 func (l *links) maybeFound() {
 	n := l.node
-	if n.cfg.Join || len(n.view.Load().Members) != 0 {
+	if len(n.view.Load().Members) != 0 {
+		return
+	}
+	if n.cfg.Join {
+		if time.Since(n.began) >= missingAfter { // most have joined by then
+			l.explain("this node has no data, and CLUSTER_JOIN=true: it needs another node of CLUSTER_PEERS that is a running member; " +
+				"if it has lost its data, stop it and see docs/operating/recover.md")
+		}
 		return
 	}
 	if n.noBootstrap != "" {

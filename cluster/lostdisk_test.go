@@ -163,6 +163,20 @@ func TestNewClusterNeedsAllNodes(t *testing.T) {
 	}
 }
 
+// No peer may ever tell such a node why it waits. One that joins at once must not warn.
+func TestEmptyNodeSaysWhyItWaits(t *testing.T) {
+	n := byHand(t)
+	var log bytes.Buffer
+	n.cfg.Join, n.log = true, slog.New(slog.NewTextHandler(&log, nil))
+	for _, age := range []time.Duration{-time.Hour, missingAfter, time.Hour} {
+		n.began = time.Now().Add(-age)
+		n.links.maybeFound()
+		if got := strings.Count(log.String(), "CLUSTER_JOIN=true"); got > 1 || (got == 1) != (age > 0) {
+			t.Errorf("after %v it has logged %q", age, &log)
+		}
+	}
+}
+
 // The leader does not yet know that a node has crashed when another is to be
 // removed.
 func TestRemovalThatWouldLeaveNoMajority(t *testing.T) {
