@@ -106,6 +106,8 @@ func (s *situation) obstacle(n Node) string {
 			" if the other members have their data, or else " + seeRecover
 	case s.Alone:
 		return ""
+	case n.Founders == nil && s.Bootstrapped && s.view == nil:
+		return "it is not added to the cluster yet, or has lost its data, and no member answers: if their data is lost, see " + seeRecover
 	case n.Founders == nil:
 		return "it is not added to the cluster yet"
 	}

@@ -170,6 +170,7 @@ func TestPlans(t *testing.T) {
 		{"the data directory has moved", 3, func(w *world) { w.outdate("n3"); w.node("n3").HasData, w.node("n3").Disk = false, "" }, "", "is empty"},
 		{"all are empty, and the directory knows", 3, func(w *world) { w.wipe(all); w.Bootstrapped = true }, "", "recover.md"},
 		{"all are empty, and a node knows", 3, func(w *world) { w.wipe(all); w.node("n2").Bootstrapped = true }, "", "recover.md"},
+		{"all are empty, and have joined later", 3, func(w *world) { w.recovered(0); w.wipe(all); w.Bootstrapped = true }, "", "recover.md"},
 		{"an empty founder that was removed by hand", 3, func(w *world) { w.wipe("n3"); w.status.Members = w.status.Members[:2] }, "", "members.md"},
 		{"the cluster awaits an empty founder, as after an import", 3, func(w *world) {
 			w.wipe("n3")

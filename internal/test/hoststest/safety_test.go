@@ -21,7 +21,7 @@ func TestOneClusterKeepsItsVotes(t *testing.T) {
 	s.run(prepare+three+"; "+apply, allServe, noRestart)
 	for _, stage := range []func(*site){
 		(*site).moveLeaderToItsName, (*site).mistypeReplacements, (*site).applyTwoClones,
-		(*site).loseFirstNode, (*site).loseDirectory, (*site).loseAllData, (*site).removeAllMembers,
+		(*site).loseFirstNode, (*site).loseDirectory, (*site).loseAllData, (*site).removeAllMembers, (*site).loseAllDataOfLaterMembers,
 	} {
 		stage(s)
 		s.hosts[2].run(voters, "^3$")
@@ -98,14 +98,19 @@ func (s *site) loseDirectory() {
 	s.hosts[2].eventually("ticketing keys held | grep -w held")
 }
 
+func (s *site) loseAllData() { s.bootstrapAgain("second cluster") }
+
+// After removeAllMembers, the directory has no initial member.
+func (s *site) loseAllDataOfLaterMembers() { s.bootstrapAgain("not added to the cluster yet") }
+
 // All nodes boot without their volumes, and then follow "No data survives".
-func (s *site) loseAllData() {
+func (s *site) bootstrapAgain(refusal string) {
 	s.each(first, wipe)
 	s.each(first, "systemctl start ticketing")
 	for _, n := range first {
 		s.hosts[n].awaitWithoutCluster()
 	}
-	s.fails(apply, "^n1: not ready; .*second cluster.*recover.md")
+	s.fails(apply, "^n1: not ready; .*"+refusal+".*recover.md")
 	s.each(first, "rm /etc/ticketing/installed.json")
 	s.run("rm -r prod/prepared.json prod/n? prod/client; "+prepare+three+"; "+apply, allServe, allJoin)
 	s.each(first, joins)
