@@ -105,6 +105,9 @@ func (s *situation) problem(n Node) string {
 		if !s.Bootstrapped {
 			return now + "the cluster bootstraps once all of " + strings.Join(n.Founders, ", ") + " run and reach each other's peer port"
 		}
+		if s.current && state.Isolated && !state.HasData {
+			return now + state.whyNotReady() + "; its check has reached no member's peer port: is a firewall in the way?"
+		}
 		return now + state.whyNotReady()
 	}
 	return ""

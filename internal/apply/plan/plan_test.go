@@ -392,6 +392,19 @@ func TestAReadyNodeOfAnotherClusterIsNoVote(t *testing.T) {
 	}
 }
 
+// A node that has data by now was only checked while the members were stopped.
+func TestANewMemberThatReachesNoPeerIsTold(t *testing.T) {
+	for _, c := range []struct{ isolated, hasData, want bool }{{true, false, true}, {true, true, false}, {}} {
+		w := healthy(3)
+		w.stuck("n4", "n4:1")
+		w.status.Members[3].ID, w.node("n4").Disk = "new", "new"
+		w.node("n4").Isolated, w.node("n4").HasData = c.isolated, c.hasData
+		if o := Outcomes(w.Wanted, w.Actual)[3]; o.OK || strings.Contains(o.Text, "no member's peer port") != c.want {
+			t.Errorf("%+v: %+v", c, o)
+		}
+	}
+}
+
 func TestMembersMustAgreeInTheEnd(t *testing.T) {
 	w := healthy(3)
 	w.status.Mismatches = []string{"MAX_HOLD"}
