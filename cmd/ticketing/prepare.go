@@ -87,6 +87,10 @@ func (c *clusterPrepareCmd) describe(out io.Writer, r *prepare.Result) {
 	fmt.Fprintf(out, "\nThe secret in %s opens every key: do not give it to teams.\nKeep %s private, and back it up: it has the keys of the CAs.\n",
 		c.path(prepare.ClientFolder), c.path())
 	for _, removal := range r.Wanted().Removals {
+		if removal.ID == "" {
+			fmt.Fprintf(out, "\napply has never seen %s at %s. If it never was a member, as with a mistyped address, leave that host alone. Otherwise:",
+				removal.Name, removal.Peer)
+		}
 		fmt.Fprintf(out, "\nThe member %s at %s is to be removed%s.\n", removal.Name, removal.Peer, adviseOnRemoval(r, removal))
 	}
 	fmt.Fprintf(out, "\nEach node needs the ticketing package, and by default ports 5290 and 5225 of the others. Clients need 5225 and 5270 (HTTP).\n"+
