@@ -90,6 +90,26 @@ main()
             for key in "exit-a", "exit-b", "exit-own":
                 client.acquire(key, wait=0, budget=0).release()
 
+    def test_a_script_exits_although_a_stopped_thread_has_the_lock(self) -> None:
+        program = """
+import threading
+def rows():
+    with client.hold(key):
+        yield
+def main():
+    started = rows()
+    next(started)
+    time.sleep(0.3)  # a thread of the client reads by now
+    thread = threading.Thread(target=client._runner._mutex.lock.acquire)  # as _poll does
+    thread.start()
+    thread.join()
+    raise ValueError
+main()
+"""
+        command = [sys.executable, "-c", PRELUDE + program, server.address]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        self.assertEqual((result.returncode, result.stderr.count("Traceback")), (1, 1), result.stderr)
+
     def test_a_daemon_reuses_the_descriptors(self) -> None:
         for fork in FORKS:
             self.succeeds(f"""

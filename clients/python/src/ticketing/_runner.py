@@ -142,8 +142,9 @@ class Runner(BaseRunner):
         self._users.clear()
         self._waiting.clear()
         self._callers &= {self._main}
+        self._mutex.lock = threading.RLock()  # _poll takes it without entering the mutex
         if self._mutex.threads:  # one has stopped inside
-            self._mutex.lock, self._mutex.threads = threading.RLock(), set()
+            self._mutex.threads.clear()
             self._recover()
 
     def _post(self, action: Callable[[], object]) -> None:
