@@ -144,6 +144,9 @@ func TestAHolderIsShownByItsLatestLiveConnection(t *testing.T) {
 	}
 	c.end(inUse, now, time.Hour)
 	want(inUse)
+	next := connect(true)
+	c.end(next, now, time.Hour)
+	want(next)
 	last := connect(false)
 	want(last)
 	c.end(last, now.Add(2*time.Hour), time.Hour)
