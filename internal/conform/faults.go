@@ -188,6 +188,20 @@ var faultCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a load balancer that never finds the leader gets the backoff",
+		Rule: "client-rules.md §4",
+		Why:  "Only the first redirect to the same address starts the quick rounds, or all clients would keep up that rate.",
+		run: func(r *run) {
+			s := r.server()
+			s.Otherwise(scripted.Moved(s.addr))
+			r.open(s.addr)
+			r.acquireFor("k", terms{wait: 6, lease: 30}).want(notExecuted)
+			if n := len(s.Conns()); n > 55 { // 30 quick rounds, then two a second at most
+				r.fail("the client connected %d times in 6 s, want 55 at most", n)
+			}
+		},
+	},
 }
 
 // holdFreeKey starts a job under k. On a busy machine, a short wait may be over before its attempt is sent.
