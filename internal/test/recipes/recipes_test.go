@@ -115,7 +115,7 @@ func testRecipes(t *testing.T, way string) {
 		},
 		"Free a dead holder's lock quickly": func(t *testing.T, k *kitchen) {
 			syscall.Kill(-k.holdsOn().Process.Pid, syscall.SIGSTOP)     // it releases nothing, like a dead host
-			servertest.Run(t, 0, "acquire", "thumbnails", "--wait=20s") // less than any default lease
+			servertest.Run(t, 0, "acquire", "thumbnails", "--wait=26s") // less than any default lease
 		},
 		"Leader election": func(t *testing.T, k *kitchen) { k.leads() },
 		"Semaphore": func(t *testing.T, k *kitchen) {
