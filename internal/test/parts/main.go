@@ -56,18 +56,22 @@ func run(out io.Writer, dir, name string, command []string) error {
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), fmt.Sprint(need.RunVariable, "=", began.UnixNano()))
 	cmd.Stdout, cmd.Stderr = log, log
-	failure := cmd.Run()
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	failure := cmd.Wait()
 	output, err := os.ReadFile(log.Name())
 	if err != nil {
 		return err
 	}
 
 	r, failures := parse(name, string(output), failure != nil)
-	took := time.Since(began).Round(time.Second)
+	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	line := fmt.Sprintf("%-18s %4.0f s, CPU %4.0f s  %v", name, time.Since(began).Seconds(), cpu.Seconds(), r)
 	if r.Failed == 0 {
-		fmt.Fprintf(out, "ok    %-20s %7v  %v\n", name, took, r)
+		fmt.Fprintln(out, "ok   ", line)
 	} else {
-		fmt.Fprintf(out, "%s%s: %v\nFAIL  %-20s %7v  %v\n", failures, name, failure, name, took, r)
+		fmt.Fprintf(out, "%s%s: %v\nFAIL  %s\n", failures, name, failure, line)
 	}
 	encoded, err := json.Marshal(r)
 	if err != nil {
