@@ -10,7 +10,10 @@ SEED      ?=
 MAKEFLAGS += --no-print-directory
 
 # Where users other than root do not look for nft and mkfs.ext4.
+# Only once, because Go uses no cached result of a test whose PATH was another.
+ifeq ($(filter %:/usr/sbin:/sbin,$(lastword $(PATH))),)
 export PATH := $(PATH):/usr/sbin:/sbin
+endif
 
 # Tests that run the built program, or that draw schedules on one goroutine: the
 # race detector would only slow them down. CHECKED are those among them that run with the
@@ -23,14 +26,12 @@ RACED  = ./cluster ./client ./loop ./internal/conform $(filter-out $(addprefix %
 # SLOW have no quick test, so make test need not compile them.
 SLOW = $(addprefix internal/test/,chaos clustertest hoststest recipes soak)
 
-# DEBUG have files for debug builds, and DRAWN have tests that draw at random. The race detector changes
-# allocations, so tests whose name matches ALLOCS also run without it.
-DEBUG  = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard
+# TAGGED have files for debug builds or for the socket layer on package net, and DRAWN have tests that draw at random.
+# The race detector changes allocations, so tests whose name matches ALLOCS also run without it. MEASURED have one, or a benchmark.
+TAGGED = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard ./internal/socket ./internal/test/desktop ./internal/test/whole
 DRAWN  = ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
-
-# PORTABLE have files for the socket layer on package net.
-PORTABLE = ./internal/socket ./internal/test/desktop ./internal/test/whole
+MEASURED = $(sort $(dir $(shell grep -lE '^func (Benchmark|Test.*(Alloc|CostNothing)|TestMemory|TestSizes)' $$(go list -f '{{.Dir}}/*.go' ./...))))
 
 # OURS is a template for go list, which leaves out the packages of other modules.
 OURS = {{if and .Module .Module.Main}}{{.ImportPath}}{{end}}
@@ -47,8 +48,9 @@ NICE = nice -n 4
 # On a slow machine, a package may take longer than the 10 minutes that Go allows.
 TEST = test $(TEST_JSON) -vet=off -toolexec="$(NICE)" -timeout=30m
 
-# The race detector needs a C compiler; everything else is built as it is shipped.
-RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race,go $(TEST))
+# The race detector needs a C compiler, and all dependencies once more, which is quicker without DWARF.
+# Everything else is built as it is shipped.
+RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 go $(TEST) -race -gcflags=all=-dwarf=false,go $(TEST))
 export CGO_ENABLED = 0
 
 # Without the paths of this clone in what it builds, Go finds in its cache what another clone built.
@@ -132,10 +134,8 @@ vet: ## gofmt, go vet and staticcheck in every module, and shellcheck
 	$(NICE) go -C release/lint build -o "$(CURDIR)/bin/staticcheck" honnef.co/go/tools/cmd/staticcheck
 	for module in . perf/compare release release/lint; do \
 		(cd $$module && $(NICE) go vet ./... && $(NICE) "$(CURDIR)/bin/staticcheck" ./...) || exit; done
-	$(NICE) go vet -tags debug $(DEBUG)
-	$(NICE) bin/staticcheck -tags debug $(DEBUG)
-	$(NICE) go vet -tags debug,portable $(PORTABLE)
-	$(NICE) bin/staticcheck -tags debug,portable $(PORTABLE)
+	$(NICE) go vet -tags debug,portable $(TAGGED)
+	$(NICE) bin/staticcheck -tags debug,portable $(TAGGED)
 	$(if $(shell command -v shellcheck),shellcheck --severity=warning $(SCRIPTS),@.ci/skip "shell scripts: shellcheck is not installed")
 
 race: ## the tests within one process, and fuzz seeds, with the race detector and the checks of debug builds
@@ -167,7 +167,7 @@ cross: ## type-check and vet the program and the desktop tests for macOS and Win
 		$(NICE) bin/vet -test=false $$(go list -deps -f '$(OURS)' ./cmd/ticketing) && $(NICE) bin/vet ./internal/test/desktop || exit; done
 
 once: ## without the race detector: allocation tests, and each benchmark once
-	go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x ./...
+	go $(TEST) -run '$(ALLOCS)' -bench . -benchtime 1x $(MEASURED)
 
 bench: ## all benchmarks, BENCHTIME (1s) each
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) ./...
