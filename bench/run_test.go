@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"ticketing.example/auth"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
@@ -146,6 +147,7 @@ func TestHeldLongerThanTheLease(t *testing.T) {
 
 // Waits run out at a server that keeps time.
 func TestWaitsRunOut(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	cfg := small(serve(t, nil))
 	cfg.Wait, cfg.Hold, cfg.Dist, cfg.Ops, cfg.Pipeline = time.Second, 20*time.Second, Single, 4, 1

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
 // TestCallersThatLeave has callers leave at every moment around their grant. No
 // key stays locked, although its lease would last for minutes.
 func TestCallersThatLeave(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	server := servertest.Start(t)
 	for round := range 10 {

@@ -13,6 +13,7 @@ import (
 	"ticketing.example/auth"
 	"ticketing.example/codec"
 	"ticketing.example/internal/invariants"
+	"ticketing.example/internal/test/need"
 )
 
 // driver sends pairs over one connection and allocates nothing while it does.
@@ -153,6 +154,7 @@ func TestTLSSteadyStateAllocations(t *testing.T) {
 
 // A waiter that parks, is handed the key over and hands it on allocates nothing.
 func TestHandOverAllocatesNothing(t *testing.T) {
+	need.Slow(t)
 	if invariants.Race {
 		t.Skip("the race detector allocates")
 	}

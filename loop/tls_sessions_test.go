@@ -3,10 +3,13 @@ package loop
 import (
 	"crypto/tls"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // Sessions over TLS pass the same tests. Both sides end their stream with close_notify.
 func TestSessionsOverTLS(t *testing.T) {
+	need.Slow(t)
 	for _, c := range []struct {
 		name    string
 		version uint16

@@ -74,6 +74,7 @@ func TestScheduleIsRepeatable(t *testing.T) {
 
 // Each mistake that a cluster could have is noticed by some schedule.
 func TestMistakesAreNoticed(t *testing.T) {
+	need.Slow(t)
 	for name, c := range map[string]struct {
 		wrong mistakes
 		from  uint64 // the seed to begin with: not far before one that shows it

@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // The parser of one command gives the same help and errors as that of all commands.
 func TestParserOfOneCommand(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	for _, command := range []string{"lock", "acquire", "release", "inspect"} {
 		if _, all := grammarFor([]string{command}).(*cli); all {

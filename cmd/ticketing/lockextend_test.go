@@ -10,6 +10,7 @@ import (
 
 	"ticketing.example/client/scripted"
 	"ticketing.example/internal/setting"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -49,6 +50,7 @@ func TestLockExtendsLater(t *testing.T) {
 
 // An operator frees the key of a command. The guard ends the command, and has the time for it.
 func TestLockOfAKeyThatIsFreed(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	s := start(t, []string{"MAX_HOLD=1h"})
 	for begun := time.Now(); time.Since(begun) < servertest.Patience; {

@@ -10,6 +10,7 @@ import (
 
 	"ticketing.example/client/scripted"
 	"ticketing.example/codec"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -53,6 +54,7 @@ func TestLockWaitsAgainAfterALateGrant(t *testing.T) {
 }
 
 func TestBytesArePassedOnOrRefused(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	const latin1, replaced = "M\xfcller", "M\ufffdller"
 	s, dir := start(t, nil), t.TempDir()

@@ -6,12 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
 // TestCAFiles gives the same CA files to the command and to a driver. Both trust the server's CA, or neither does.
 // The Go client has no reader of its own: it takes a tls.Config.
 func TestCAFiles(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	authority := servertest.NewAuthority(t)
 	certificate := authority.Issue("server")

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -129,6 +130,7 @@ func TestLeaderIsKilled(t *testing.T) {
 
 // TestLeaderIsKilledOrFrozenWhileJobsWait: no hold fails, and the waiters keep their order.
 func TestLeaderIsKilledOrFrozenWhileJobsWait(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	cluster := servertest.NewCluster(t, 3, "MAX_HOLD=1h")
 	cluster.StartAll()

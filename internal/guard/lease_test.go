@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -69,6 +70,7 @@ const guardIsLate = guardName + " does not answer: it is killed, and CMD with it
 // Without a grace time the guard kills the command just before the lease ends. It has a
 // fraction of a second for that, which a busy machine may need for something else.
 func TestLeaseWithoutAGraceTime(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	s := servertest.Start(t)
 	for begun := time.Now(); time.Since(begun) < patience; {

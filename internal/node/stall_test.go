@@ -16,6 +16,7 @@ import (
 
 	"ticketing.example/cluster"
 	"ticketing.example/internal/credentials"
+	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
@@ -31,6 +32,7 @@ func logOnLoop(t *testing.T, addr string) {
 }
 
 func TestFullPipeStallsNothing(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	unread, pipe, err := os.Pipe()
 	if err != nil {

@@ -134,6 +134,7 @@ func whole(t *testing.T, d *Dir) int {
 // A server that is killed leaves the last state that it has written, or the one that
 // it was writing, and a directory that the next server can use.
 func TestKilledWhileWriting(t *testing.T) {
+	need.Slow(t)
 	path := servertest.StateDir(t)
 	for round := range 30 {
 		cmd, out := startWriter(t, path)

@@ -6,6 +6,8 @@ import (
 	"io"
 	"syscall"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // turnedAway wants a connection that is closed with nothing sent.
@@ -38,6 +40,7 @@ func (p *peer) served(t *testing.T) bool {
 // TestMaxConnections: exactly that many connections are served, the next is
 // closed with nothing sent, and when one leaves one gets in.
 func TestMaxConnections(t *testing.T) {
+	need.Slow(t)
 	for _, limit := range []int{1, 2, 10, 100} {
 		t.Run(fmt.Sprint(limit), func(t *testing.T) {
 			onLoops(t, func(t *testing.T, s *server) {

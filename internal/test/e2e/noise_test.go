@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"ticketing.example/internal/test/need"
 )
 
 // noise is input that is wrong in a random way, often after a good start.
@@ -75,6 +77,7 @@ func (p *peer) sink(own func(r reply) bool) error {
 // TestNoise sends random bytes to connections in every state. Whatever comes
 // back is whole frames; the others are served; nothing is left afterwards.
 func TestNoise(t *testing.T) {
+	need.Slow(t)
 	const clients, rounds = 16, 60
 	onLoopsDrawn(t, func(t *testing.T, s *server, rnd *rand.Rand) {
 		before := s.footprint(t)

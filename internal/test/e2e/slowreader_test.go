@@ -139,6 +139,7 @@ func TestNeverReads(t *testing.T) {
 // end, however slowly the client takes it: the second and the 64 KiB of §6
 // bound what is discarded, not what is sent.
 func TestSlowReaderGetsItsEnd(t *testing.T) {
+	need.Slow(t)
 	key := text(128)
 	onLoopsParallel(t, func(t *testing.T, s *server) {
 		answered := 0

@@ -3,6 +3,8 @@ package e2e
 import (
 	"fmt"
 	"testing"
+
+	"ticketing.example/internal/test/need"
 )
 
 // dribbled is a frame as one-byte pieces.
@@ -54,6 +56,7 @@ func TestBadFramesDribbled(t *testing.T) {
 
 // TestBadFramesSplit sends malformed frames cut at every place.
 func TestBadFramesSplit(t *testing.T) {
+	need.Slow(t)
 	onLoops(t, func(t *testing.T, s *server) {
 		for _, f := range []badFrame{
 			{"lease", acquire(newlines, 10, 0, "key"), "bad_lease"},

@@ -124,7 +124,7 @@ func (m *mix) beMild(kinds ...string) {
 
 func simulate(t *testing.T, runs int, adjust func(*mix)) {
 	if !need.All() {
-		runs /= 3
+		runs /= 4
 	}
 	jobs, faults := 0, 0
 	seed.Each(t, runs, func(t *testing.T, seed uint64) {
