@@ -46,8 +46,18 @@ func failOverCrowd(b *testing.B, reversed bool) {
 			b.Fatalf("client %d: %v", i, err)
 		}
 	}
+	leader := c.Settled()
+	accepted := func() (sum float64) {
+		for _, n := range c.Nodes {
+			if n != leader {
+				sum += n.Metrics()["ticketing_connections_accepted_total"]
+			}
+		}
+		return sum
+	}
+	before := accepted()
 	b.ResetTimer()
-	c.Settled().Kill()
+	leader.Kill()
 	killed := time.Now()
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
@@ -68,13 +78,7 @@ func failOverCrowd(b *testing.B, reversed bool) {
 	}
 	b.ReportMetric(time.Since(killed).Seconds(), "served-after-s")
 	b.ReportMetric(float64(retries.Load()), "retries")
-	accepted := 0.0
-	for _, n := range c.Nodes {
-		if n.Running() {
-			accepted += n.Metrics()["ticketing_connections_accepted_total"]
-		}
-	}
-	b.ReportMetric(accepted, "connections")
+	b.ReportMetric(accepted()-before, "connections")
 	time.Sleep(time.Until(killed.Add(lease)))
 	lost := 0.0
 	for _, ticket := range tickets {

@@ -130,6 +130,7 @@ func BenchmarkFailover(b *testing.B) {
 			}
 			median := func(all []float64) float64 { slices.Sort(all); return all[len(all)/2] }
 			b.ReportMetric(1000*median(released), "0.5.0-ms")
+			b.ReportMetric(1000*slices.Max(released), "0.5.0-worst-ms")
 			b.ReportMetric(1000*median(took), "ms")
 			b.ReportMetric(1000*slices.Max(took), "worst-ms")
 			b.ReportMetric(median(ratios), "ratio")
