@@ -66,8 +66,9 @@ var Build = sync.OnceValues(func() (path string, err error) {
 	path = filepath.Join(dir, name)
 	cmd := exec.Command("go", append(args, "-o", path, "./cmd/ticketing")...)
 	cmd.Dir = root
-	if os.Getenv(raceVariable) == "" { // static, as it is shipped
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // static, as it is shipped
+	if os.Getenv(raceVariable) != "" {
+		cmd.Env = append(cmd.Env, "CGO_ENABLED=1")
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building the server: %w\n%s", err, out)
