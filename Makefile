@@ -31,7 +31,7 @@ SLOW = $(addprefix internal/test/,chaos clustertest hoststest recipes soak)
 TAGGED = ./client ./cluster/core ./internal/invariants ./internal/slab ./loop ./shard ./internal/socket ./internal/test/desktop ./internal/test/whole
 DRAWN  = ./cluster/core ./cluster/sim ./cluster/state ./internal/slab ./internal/test/e2e ./lease ./loop ./shard
 ALLOCS = Alloc|^TestMemory|^TestSizes|CostNothing
-MEASURED = $(sort $(dir $(shell grep -lE '^func (Benchmark|Test.*(Alloc|CostNothing)|TestMemory|TestSizes)' $$(go list -f '{{.Dir}}/*.go' ./...))))
+MEASURED = $(sort $(dir $(shell grep -lE '^func (Benchmark|Test.*(Alloc|CostNothing)|TestMemory|TestSizes)' $(patsubst $(shell go list -m)/%,./%/*.go,$(shell go list ./...)))))
 
 # OURS is a template for go list, which leaves out the packages of other modules.
 OURS = {{if and .Module .Module.Main}}{{.ImportPath}}{{end}}
