@@ -154,6 +154,7 @@ func (c *Client) proved(s *session) {
 	c.mu.Lock()
 	if s.addr == c.route.target {
 		c.route.proved()
+		c.dialer.handleProvedLocked(s.addr)
 	}
 	c.mu.Unlock()
 }

@@ -31,7 +31,7 @@ type dialer struct {
 
 	// Under Client.mu.
 	lookups map[string]*lookup // the latest, by host
-	reached map[string]string  // by host and port: the IP address of the latest connection
+	reached map[string]string  // by host and port: the IP address of the latest connection, until a request is answered
 	failed  map[string]string  // likewise, of the latest one that came to nothing
 }
 
@@ -160,6 +160,13 @@ func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 func (d *dialer) mayUse(a answer) bool {
 	verified := d.c.cfg.TLS != nil && !d.c.cfg.TLS.InsecureSkipVerify
 	return a.unknown == nil || verified && d.c.now() < instant(d.c.heldUntil.Load())
+}
+
+// handleProvedLocked restores the resolver's order once addr has answered a request, because its other
+// IP addresses may be unreachable. The end of that connection is no failure either.
+func (d *dialer) handleProvedLocked(addr string) {
+	delete(d.reached, addr)
+	delete(d.failed, addr)
 }
 
 // handleMissLocked follows a connection to addr that came to nothing, and returns the failure that counts.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/client/scripted"
 	"ticketing.example/internal/certs"
 	"ticketing.example/internal/test/servertest"
 )
@@ -33,6 +34,7 @@ func TestDNSOutage(t *testing.T) {
 	add("tls", func(n *namedServer) { n.carriesAll(servertest.NoSuchHost, true) })
 	add("stranger", (*namedServer).waitsOnBesideAStranger)
 	add("idle", (*namedServer).needsATicket)
+	add("recovered", (*namedServer).returnsToTheFirstAddress)
 	err := Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
@@ -174,5 +176,24 @@ func (n *namedServer) needsATicket() {
 	n.acquireFor("other", terms{wait: 1, lease: 30}).want(notExecuted)
 	if len(n.s.Conns()) > conns {
 		n.fail("a client without a ticket has connected to the previous address")
+	}
+}
+
+// The second address may be unreachable, so a restart of the server at the first must not delay later connections.
+func (n *namedServer) returnsToTheFirstAddress() {
+	n.start(false)
+	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
+	stops := scripted.Error("not_active")
+	n.s.Script(stops)
+	n.s.Script(scripted.Honest(), stops)
+	n.lock("k", usual) // the second address refuses connections
+	l, err := net.Listen("tcp", strings.Replace(n.s.addr, "127.0.0.1", "127.0.0.2", 1))
+	n.check(err)
+	defer l.Close()
+	second := n.server()
+	go second.Serve(l)
+	n.lock("other", usual)
+	if len(second.Conns()) > 0 {
+		n.fail("the client has tried the second address before the first, which has answered the last request")
 	}
 }

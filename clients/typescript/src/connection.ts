@@ -20,7 +20,7 @@ export interface ConnectionOwner {
 export abstract class Connection {
   /** The front end looks up its host. */
   resolving = false;
-  /** The IP address that the front end has dialled. */
+  /** The IP address that the front end has dialled, until a request is answered. */
   peer: string | undefined;
   /** That of the last link to this address that came to nothing. */
   failedPeer: string | undefined;

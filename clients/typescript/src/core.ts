@@ -485,6 +485,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** The link has answered a request. */
   proved(link: Link): void {
+    link.peer = undefined;
     if (link === this.link) this.route.proved();
   }
 

@@ -44,6 +44,7 @@ export class Route {
   /** The target has answered a request. */
   proved(): void {
     this.error = this.refusal = this.election = undefined;
+    this.failedPeers.delete(this.target); // the other addresses of its host may be unreachable
     this.balanced = false;
     this.misses = this.refusals = this.allRefusals = this.steers = 0;
   }

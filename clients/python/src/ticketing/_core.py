@@ -518,6 +518,7 @@ class Core(Endings):
 
     def proved(self, link: Link) -> None:
         """The link has answered a request."""
+        link.peer = None
         if link is self._link:
             self._route.proved()
 

@@ -110,7 +110,7 @@ class Link:
     suspected = False  # another server may lead by now
     silenced = False  # it was retired for silence, and has not answered since (§3.4)
     transport: object = None  # the front end's
-    peer: object = None  # the socket address that the front end has dialled last
+    peer: object = None  # the socket address that the front end has dialled last, until a request is answered
     failed_peer: object = None  # that of the last link to this address that came to nothing
 
     _look_at = NEVER  # NEVER: no call waits

@@ -40,6 +40,7 @@ class Route:
     def proved(self) -> None:
         """The target has answered a request."""
         self.error = self.refusal = None
+        self.failed_peers.pop(self.target, None)  # the other addresses of its host may be unreachable
         self._election, self._balanced = None, False
         self._misses = self._refusals = self._all_refusals = self._steers = 0
 
