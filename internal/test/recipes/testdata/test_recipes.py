@@ -1,3 +1,7 @@
+from unittest.mock import Mock
+
+client = printed = Mock()  # records the call that a page makes at its top level
+
 # EXAMPLE
 
 import asyncio
@@ -73,7 +77,7 @@ class BackgroundScheduler(background.BackgroundScheduler):
 
 
 def test_leader_loses_its_lock_and_is_interrupted(locks: ticketing.Client) -> None:
-    global client, send_reminders
+    global send_reminders
     tickets, seen = [], []
 
     def lead(key: str, work: Callable[[ticketing.Ticket], None], **options: int) -> None:
@@ -88,10 +92,10 @@ def test_leader_loses_its_lock_and_is_interrupted(locks: ticketing.Client) -> No
         time.sleep(0.5)
         seen.append((schedulers[0].running, locks.inspect("scheduler").holders))
 
-    client = SimpleNamespace(lead=lead)
+    call = printed.lead.call_args
     signal.signal(signal.SIGINT, signal.default_int_handler)
     with pytest.raises(KeyboardInterrupt):
-        main()
+        lead(*call.args, **call.kwargs)
     assert seen == [(False, 1)]
     until(lambda: not locks.inspect("scheduler").holders)
 
