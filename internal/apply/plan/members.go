@@ -158,13 +158,17 @@ func (s *situation) isWorkingVoter(m *replica.Member) bool {
 func (s *situation) newcomers() []Node {
 	return slices.DeleteFunc(slices.Clone(s.Wanted.Nodes), func(n Node) bool {
 		m := s.member(n.Name)
-		return n.Founders != nil || m != nil && m.Voter && !s.isLeaving(n.Name)
+		hasVote := m != nil && m.Voter && !s.isLeaving(n.Name)
+		return n.Founders != nil || hasVote
 	})
 }
 
 // isInTheWay reports whether a node needs the name, address or place of a member that is to leave.
 func (s *situation) isInTheWay(r Removal, n Node) bool {
-	return s.targetOf(r) == targetPresent && (r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksPlace(n))
+	if s.targetOf(r) != targetPresent {
+		return false
+	}
+	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksPlace(n)
 }
 
 // lacksPlace reports whether the cluster is full. Clients of protocol 3 list exactly the slots of the

@@ -131,7 +131,8 @@ func (s *situation) start() []Step {
 func (s *situation) guard() []Step {
 	return each(s.those(func(_ Node, state *State) bool {
 		upToDate := state.isMember() && state.Outdated == nil
-		return upToDate && state.isUsable() && state.LacksJoin && !state.Guarded
+		due := state.LacksJoin && !state.Guarded
+		return due && upToDate && state.isUsable()
 	}), Step{Action: Install})
 }
 
@@ -270,7 +271,8 @@ func (s *situation) awaitAgreement() (steps []Step) {
 // isSettled reports whether nothing is left that would explain a difference between members.
 func (s *situation) isSettled() bool {
 	hasOtherMembers := s.strangers() != nil || len(s.pendingRemovals()) > 0
-	return !s.Alone && !s.NoStart && !hasOtherMembers && !slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return s.problem(n) != "" })
+	isPartialRun := s.Alone || s.NoStart
+	return !isPartialRun && !hasOtherMembers && !slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return s.problem(n) != "" })
 }
 
 func (s *State) mismatch() string {
