@@ -135,7 +135,7 @@ func (p *preparation) createSources() error {
 		if advertised := hostOf(f.ClientAddr); !slices.Contains(served, advertised) {
 			served = append(slices.Clone(served), advertised)
 		}
-		former := p.record.find(f.Name).Former
+		former := p.record.formerHosts(f.Name)
 		wanted = append(wanted, certs.Node(f.Name, f.Hosts).Keeping(former), certs.Server(f.Name, served).Keeping(former))
 	}
 	told, undo, err := certs.Update(p.Dir, wanted, p.Valid, p.Renew)

@@ -58,6 +58,18 @@ func (r *record) find(name string) *member {
 	return nil
 }
 
+// formerHosts returns those at which the cluster may still know a node, also if its removal is taken back.
+func (r *record) formerHosts(name string) []string {
+	m := r.find(name)
+	hosts := slices.Clone(m.Former)
+	for _, removal := range r.Removals {
+		if removal.Name == name && !m.Unseen {
+			hosts = append(hosts, hostOf(removal.Peer))
+		}
+	}
+	return hosts
+}
+
 func (p *preparation) readRecord() error {
 	p.record = &record{Format: recordFormat}
 	data, err := os.ReadFile(p.path(recordFile))
