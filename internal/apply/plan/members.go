@@ -60,12 +60,20 @@ func (s *situation) targetOf(r Removal) target {
 		return presentIf(m.ID == r.ID)
 	case successor == nil:
 		return presentIf(m.Peer == r.Peer)
-	case m.ID != "" && host.Unreachable == "": // the wanted node is the member if it has its data
-		return presentIf(host.Disk != m.ID)
+	case m.ID != "" && host.Unreachable == "":
+		return presentIf(!s.isSameMember(*successor))
 	case m.ID != "" && m.Peer == successor.Peer:
 		return targetUnknown
 	}
 	return presentIf(m.Peer != successor.Peer)
+}
+
+// isSameMember reports whether a node is the cluster's member of its name. A stopped node at another
+// address may have a copy of the member's data, which must never vote.
+func (s *situation) isSameMember(n Node) bool {
+	m, state := s.member(n.Name), s.state(n.Name)
+	hasItsData := m != nil && m.ID == state.Disk
+	return hasItsData && (m.Peer == n.Peer || state.Running)
 }
 
 func (s *situation) pendingRemovals() []Removal {
@@ -188,8 +196,8 @@ func (s *situation) mustWait(n Node) bool {
 func (s *situation) whyNeeded(r Removal) string {
 	newcomers := s.newcomers()
 	for _, n := range newcomers {
-		state, old := s.state(n.Name), s.member(n.Name)
-		hasOtherData := state.HasData && (old == nil || old.ID != state.Disk)
+		state := s.state(n.Name)
+		hasOtherData := state.HasData && !s.isSameMember(n)
 		switch {
 		case !state.isUsable() || hasOtherData || n.Expired != "":
 			return "it still works, and its replacement cannot be installed: " + n.Name

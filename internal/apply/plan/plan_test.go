@@ -267,7 +267,14 @@ func TestPlans(t *testing.T) {
 		{"a removal is taken back", 3, func(w *world) { w.nameAgain("disk-n3") }, "", ""},
 		{"also of a member that was never seen", 3, func(w *world) { w.nameAgain("") }, "", ""},
 		{"while it is stopped", 3, func(w *world) { w.nameAgain("disk-n3"); w.stop("n3") }, "start n3", ""},
-		{"but not without its data", 3, func(w *world) { w.nameAgain("disk-n3"); w.wipe("n3") }, "remove n3, add n3, start n3", ""},
+		{"under another name of its host", 3, func(w *world) { w.nameAgain("disk-n3"); w.Wanted.Nodes[2].Peer = "name:1" }, "", ""},
+		{"but no copy of its data starts on another host", 3, func(w *world) { w.nameAgain("disk-n3"); w.Wanted.Nodes[2].Peer = "new:1"; w.stop("n3") },
+			"", "n3: not removed yet: it still works"},
+		{"even if the member is lost", 3, func(w *world) {
+			w.replace("new:1", "")
+			w.node("n3").HasData, w.node("n3").Disk, w.status.Members[2].Health = true, "disk-n3", nil
+		}, "remove n3", "its data is not that of a member"},
+		{"a removal is not taken back without its data", 3, func(w *world) { w.nameAgain("disk-n3"); w.wipe("n3") }, "remove n3, add n3, start n3", ""},
 		{"a later member of that name stays, even without its data", 3, func(w *world) { w.nameAgain("earlier"); w.wipe("n3") }, "", "is empty"},
 		{"a removal that may be taken back waits for its host", 3, func(w *world) { w.nameAgain("disk-n3"); w.cutOff("n3") }, "", "only its host can tell"},
 
