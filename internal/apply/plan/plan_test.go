@@ -259,6 +259,13 @@ func TestPlans(t *testing.T) {
 			w.node("n1").Status = &replica.Status{Applied: 9, Members: slices.Clone(w.status.Members)}
 			w.node("n1").Status.Members[2].Health = nil
 		}, "", "it still works"},
+		{"another member of its name is no sign of life", 3, func(w *world) {
+			w.replace("new:1", "disk-n3")
+			w.cutOff("n3")
+			w.each("n1 n2", func(s *State) { s.Installed = true })
+			w.node("n2").Status = &replica.Status{Applied: 5, Members: slices.Clone(w.status.Members)}
+			w.node("n2").Status.Members[2].ID, w.status.Members[2].Health = "earlier", nil
+		}, "remove n3", "n3: unreachable"},
 		{"a member that is down blocks no removal", 5, func(w *world) { w.remove("n5"); w.cutOff("n2") }, "remove n5", "n2: unreachable"},
 		{"a replacement with other data cannot join", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.node("n3").HasData, w.node("n3").Disk = true, "other" },
 			"", "it still works"},
