@@ -92,11 +92,14 @@ const (
 // obstacle says why a node must not be started or restarted; empty: it may.
 func (s *situation) obstacle(n Node) string {
 	state, m := s.state(n.Name), s.member(n.Name)
+	isOtherDisk := m == nil || m.ID != state.Disk
+	mayBeCopy := s.isLeaving(n.Name) && !s.isSameMember(n)
+	needsEmptying := state.HasData && (isOtherDisk || mayBeCopy)
 	switch {
+	case needsEmptying && s.current:
+		return "its data is not that of a member: stop it, and move the contents of its data directory away; see " + seeMembers
 	case s.isLeaving(n.Name) && (s.current || !state.HasData):
 		return "the member that it replaces is not removed yet"
-	case state.HasData && s.current && (m == nil || m.ID != state.Disk):
-		return "its data is not that of a member: stop it, and move the contents of its data directory away; see " + seeMembers
 	case n.Expired != "" && state.Running:
 		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
 	case state.HasData, s.Alone && state.Awaited:

@@ -276,7 +276,7 @@ func TestPlans(t *testing.T) {
 		{"while it is stopped", 3, func(w *world) { w.nameAgain("disk-n3"); w.stop("n3") }, "start n3", ""},
 		{"under another name of its host", 3, func(w *world) { w.nameAgain("disk-n3"); w.Wanted.Nodes[2].Peer = "name:1" }, "", ""},
 		{"but no copy of its data starts on another host", 3, func(w *world) { w.nameAgain("disk-n3"); w.Wanted.Nodes[2].Peer = "new:1"; w.stop("n3") },
-			"", "n3: not removed yet: it still works"},
+			"", "move the contents of its data directory away; see " + seeMembers + "\nn3: not removed yet: it still works"},
 		{"even if the member is lost", 3, func(w *world) {
 			w.replace("new:1", "")
 			w.node("n3").HasData, w.node("n3").Disk, w.status.Members[2].Health = true, "disk-n3", nil
