@@ -113,5 +113,9 @@ func TestRouteDelaysInAnElection(t *testing.T) {
 		if got := r.delay(); got < backoffMax/2 {
 			t.Fatalf("%s, formerly: the delay is %v", name, got)
 		}
+		lose(&r)
+		if got := r.delay(); got > backoffElection {
+			t.Fatalf("%s, a second time: the delay is %v", name, got)
+		}
 	}
 }
