@@ -72,10 +72,6 @@ final class Resolver {
     return order;
   }
 
-  InetAddress[] resolve(String host, int timeoutMillis) throws IOException {
-    return resolve(host, timeoutMillis, false);
-  }
-
   /** A caller that uses the previous answer after "no such host" does not wait for a slow look-up then either. */
   InetAddress[] resolve(String host, int timeoutMillis, boolean usesUnknown) throws IOException {
     if (!isName(host)) {

@@ -70,19 +70,19 @@ class ReconnectTest {
     for (var lookup : List.of(next.get(), failing("h: Temporary failure in name resolution"), failing("h"),
         host -> silence.join())) {
       next.set(lookup);
-      assertArrayEquals(found, resolver.resolve("h", 60_000));
+      assertArrayEquals(found, resolver.resolve("h", 60_000, false));
     }
     silence.complete(found);
     next.set(failing("h: Name or service not known"));
     Server.until(() -> {
       try {
-        return resolver.resolve("h", 60_000) == null;
+        return resolver.resolve("h", 60_000, false) == null;
       } catch (IOException expected) {
         return true;
       }
     });
     next.set(failing("h"));
-    assertSays("DNS", assertThrows(IOException.class, () -> resolver.resolve("h", 60_000)));
+    assertSays("DNS", assertThrows(IOException.class, () -> resolver.resolve("h", 60_000, false)));
   }
 
   @Test
