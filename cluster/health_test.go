@@ -130,3 +130,17 @@ func TestHealthEndsWithTheMember(t *testing.T) {
 	r.add(name, other.cfg.peerAddr(), "client:1")
 	leader.healthIs(t, name, false)
 }
+
+// A node that has lost its data answers at the member's address, and has no vote.
+func TestAnotherDiskDoesNotAnswerForAMember(t *testing.T) {
+	n := byHand(t)
+	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
+	n.note("n2", &helloAnswer{hello: hello{ID: 22, Empty: true}})
+	n.note("n3", &helloAnswer{hello: hello{ID: 3, Empty: true}})
+	if got := n.healthOf("n2"); got != nil {
+		t.Errorf("n2 is heard: %+v", got)
+	}
+	if n.healthOf("n3") == nil {
+		t.Error("the awaited n3 is not heard")
+	}
+}
