@@ -11,7 +11,6 @@ import (
 	"ticketing.example/internal/apply/plan"
 	"ticketing.example/internal/certs"
 	folder "ticketing.example/internal/prepare"
-	"ticketing.example/internal/test/need"
 )
 
 // What needs no peer is tested on a cluster of one.
@@ -44,12 +43,18 @@ func (s *site) keepOldConnection() {
 func (s *site) expireCertificates() {
 	for file, ca := range map[string]string{"n1-server": "clients-ca", "n1": "nodes-ca"} {
 		pair, err := tls.X509KeyPair([]byte(s.run("cat prod/"+ca+".crt")), []byte(s.run("cat prod/"+ca+".key")))
-		need.Require(s.t, err)
+		if err != nil {
+			s.t.Fatal(err)
+		}
 		end := time.Now().Add(-time.Minute)
 		expired, err := (&certs.Authority{Certificate: pair}).Issue("n1", []string{"10.0.0.1"}, true, end, end)
-		need.Require(s.t, err)
+		if err != nil {
+			s.t.Fatal(err)
+		}
 		cert, key, err := certs.EncodePEM(&expired)
-		need.Require(s.t, err)
+		if err != nil {
+			s.t.Fatal(err)
+		}
 		s.write(cert, "cat >prod/"+file+".crt")
 		s.write(key, "cat >prod/"+file+".key")
 		s.fails(apply, "use --renew with ticketing cluster prepare", file+".crt.* has expired")
