@@ -271,6 +271,7 @@ func TestPlans(t *testing.T) {
 			"", "it still works"},
 		{"nor one with an expired certificate", 3, func(w *world) { w.replace("new:1", "disk-n3"); w.Wanted.Nodes[2].Expired = "n3.crt" }, "", "it still works"},
 		{"all are removed at once", 3, func(w *world) { w.remove("n1 n2 n3"); w.add("n4", "n4:1") }, "", "name one again with cluster prepare"},
+		{"a stopped member starts at its new address", 3, func(w *world) { w.Wanted.Nodes[2].Peer = "new:1"; w.stop("n3") }, "start n3", ""},
 		{"a removal is taken back", 3, func(w *world) { w.nameAgain("disk-n3") }, "", ""},
 		{"also of a member that was never seen", 3, func(w *world) { w.nameAgain("") }, "", ""},
 		{"while it is stopped", 3, func(w *world) { w.nameAgain("disk-n3"); w.stop("n3") }, "start n3", ""},
