@@ -154,7 +154,7 @@ func (c *Client) proved(s *session) {
 	c.mu.Lock()
 	if s.addr == c.route.target {
 		c.route.proved()
-		c.dialer.handleProvedLocked(s.addr)
+		c.dialer.restoreOrderLocked(s.addr)
 	}
 	c.mu.Unlock()
 }
@@ -266,6 +266,7 @@ func (c *Client) learnLocked(s *session, end ending, proven bool) {
 	case endMoved:
 		if end.addr == s.addr {
 			r.handleBalancer()
+			c.dialer.restoreOrderLocked(s.addr)
 		}
 		if !r.steer(s.addr, end.addr) {
 			r.miss(s.turn, end.err)

@@ -162,9 +162,9 @@ func (d *dialer) mayUse(a answer) bool {
 	return a.unknown == nil || verified && d.c.now() < instant(d.c.heldUntil.Load())
 }
 
-// handleProvedLocked restores the resolver's order once addr has answered a request, because its other
-// IP addresses may be unreachable. The end of that connection is no failure either.
-func (d *dialer) handleProvedLocked(addr string) {
+// restoreOrderLocked returns to the resolver's order once addr has answered a request or redirected to itself,
+// because its other IP addresses may be unreachable. The end of that connection is no failure either.
+func (d *dialer) restoreOrderLocked(addr string) {
 	delete(d.reached, addr)
 	delete(d.failed, addr)
 }

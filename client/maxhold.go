@@ -174,7 +174,7 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 			c.learned(most)
 			return most, nil
 		}
-		if next == "" || next == addr {
+		if next == "" {
 			c.mu.Lock()
 			err = c.dialer.handleMissLocked(addr, err)
 			c.mu.Unlock()

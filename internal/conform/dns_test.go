@@ -5,11 +5,14 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"ticketing.example/auth"
 	"ticketing.example/client/scripted"
+	"ticketing.example/codec"
 	"ticketing.example/internal/certs"
 	"ticketing.example/internal/test/servertest"
 )
@@ -35,6 +38,7 @@ func TestDNSOutage(t *testing.T) {
 	add("stranger", (*namedServer).waitsOnBesideAStranger)
 	add("idle", (*namedServer).needsATicket)
 	add("recovered", (*namedServer).returnsToTheFirstAddress)
+	add("balancer", (*namedServer).staysWithTheBalancer)
 	err := Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
@@ -179,6 +183,15 @@ func (n *namedServer) needsATicket() {
 	}
 }
 
+func (n *namedServer) serveSecondAddress() *server {
+	l, err := net.Listen("tcp", strings.Replace(n.s.addr, "127.0.0.1", "127.0.0.2", 1))
+	n.check(err)
+	n.closers = append(n.closers, func() { l.Close() })
+	second := n.server()
+	go second.Serve(l)
+	return second
+}
+
 // The second address may be unreachable, so a restart of the server at the first must not delay later connections.
 func (n *namedServer) returnsToTheFirstAddress() {
 	n.start(false)
@@ -187,13 +200,40 @@ func (n *namedServer) returnsToTheFirstAddress() {
 	n.s.Script(stops)
 	n.s.Script(scripted.Honest(), stops)
 	n.lock("k", usual) // the second address refuses connections
-	l, err := net.Listen("tcp", strings.Replace(n.s.addr, "127.0.0.1", "127.0.0.2", 1))
-	n.check(err)
-	defer l.Close()
-	second := n.server()
-	go second.Serve(l)
+	second := n.serveSecondAddress()
 	n.lock("other", usual)
 	if len(second.Conns()) > 0 {
 		n.fail("the client has tried the second address before the first, which has answered the last request")
+	}
+}
+
+// A balancer's second address may be unreachable, and finding the leader can take many redirects.
+func (n *namedServer) staysWithTheBalancer() {
+	var arrivals atomic.Int32
+	answers := make(chan []byte, 3) // of followers, to the hellos; once it is closed, connections reach the leader
+	n.s = n.server(func(conn net.Conn) net.Conn {
+		arrivals.Add(1)
+		answer := <-answers
+		n.s.Greeting(auth.OpenGreeting + string(answer))
+		if answer != nil {
+			n.s.Script(scripted.Silent())
+		}
+		return conn
+	})
+	reachLeader := sync.OnceFunc(func() { close(answers) })
+	defer reachLeader()
+	addr := strings.Replace(n.s.addr, "127.0.0.1", n.host, 1)
+	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
+	n.open(addr)
+	first := n.acquireFor("k", usual)
+	answers <- codec.AppendError(nil, codec.ReasonNoLeader)
+	n.until("the client is back from the second address, which refuses connections", func() bool { return arrivals.Load() > 1 })
+	second := n.serveSecondAddress()
+	answers <- codec.AppendMoved(nil, addr)
+	answers <- codec.AppendMoved(nil, addr)
+	reachLeader()
+	first.want(granted)
+	if len(second.Conns()) > 0 {
+		n.fail("the client has tried the second address after a redirect to the same name")
 	}
 }

@@ -601,7 +601,10 @@ export class Core extends Leases implements LinkOwner {
       error = new Error(`${link.address}: ${link.dnsFailure}; at the previous address: ${error.message}`);
     }
     if (link === this.link) {
-      if (how.leader === link.address) this.route.handleBalancer();
+      if (how.leader === link.address) {
+        link.peer = undefined;
+        this.route.handleBalancer();
+      }
       if ((how.leader && this.route.steer(how.leader)) || (link.proven && !how.unexecuted)) {
         this.route.error = error; // another connection is tried at once
       } else {

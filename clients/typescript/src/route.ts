@@ -87,6 +87,7 @@ export class Route {
 
   /** A server has redirected to its own address: a load balancer is up, and may reach the leader next time. */
   handleBalancer(): void {
+    this.failedPeers.delete(this.target); // as in proved
     if (!this.balanced) this.election = this.round();
     this.balanced = true;
   }

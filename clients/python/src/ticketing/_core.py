@@ -637,6 +637,7 @@ class Core(Endings):
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
         if link is self._link:
             if leader == link.address:
+                link.peer = None
                 self._route.handle_balancer()
             if (leader and self._route.steer(leader)) or (link.proven and not unexecuted):
                 self._route.error = error  # another connection is tried at once

@@ -83,6 +83,7 @@ class Route:
 
     def handle_balancer(self) -> None:
         """A server has redirected to its own address: a load balancer is up, and may reach the leader next time."""
+        self.failed_peers.pop(self.target, None)  # as in proved
         if not self._balanced:
             self._election, self._balanced = self._round(), True
 

@@ -205,7 +205,7 @@ final class Connector {
       settings.secrets().handleAccepted();
       return engine.get(() -> engine.adopt(connection));
     }
-    if (refusal.op() == 'E' || refusal.text().equals(connection.address)) {
+    if (refusal.op() == 'E') {
       failed.put(connection.address, connection.remote.getAddress());
     }
     if (refusal.text().equals("auth_failed")) {
