@@ -37,6 +37,7 @@ func TestDNSOutage(t *testing.T) {
 	add("tls", func(n *namedServer) { n.carriesAll(servertest.NoSuchHost, true) })
 	add("stranger", (*namedServer).waitsOnBesideAStranger)
 	add("idle", (*namedServer).needsATicket)
+	add("isolated", (*namedServer).passesANodeWithoutLeader)
 	add("recovered", (*namedServer).returnsToTheFirstAddress)
 	add("balancer", (*namedServer).staysWithTheBalancer)
 	err := Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
@@ -190,6 +191,16 @@ func (n *namedServer) serveSecondAddress() *server {
 	second := n.server()
 	go second.Serve(l)
 	return second
+}
+
+// A node without a quorum accepts connections and greets, so neither shows that its address works.
+func (n *namedServer) passesANodeWithoutLeader() {
+	n.start(false)
+	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
+	n.s.Greeting(auth.OpenGreeting + string(codec.AppendError(nil, codec.ReasonNoLeader)))
+	n.s.Otherwise(scripted.Silent())
+	n.serveSecondAddress()
+	n.lock("k", usual)
 }
 
 // The second address may be unreachable, so a restart of the server at the first must not delay later connections.
