@@ -40,6 +40,7 @@ func TestDNSOutage(t *testing.T) {
 	add("isolated", (*namedServer).passesANodeWithoutLeader)
 	add("recovered", (*namedServer).returnsToTheFirstAddress)
 	add("balancer", (*namedServer).staysWithTheBalancer)
+	add("balancers", (*namedServer).leavesABalancerOfFollowers)
 	err := Run(t.Context(), driverArgs(t), cases, Options{AtOnce: 4, Retry: true}, func(o Outcome) {
 		for _, err := range o.Retried {
 			t.Logf("%s was retried: %v", o.Name, err)
@@ -247,4 +248,25 @@ func (n *namedServer) staysWithTheBalancer() {
 	if len(second.Conns()) > 0 {
 		n.fail("the client has tried the second address after a redirect to the same name")
 	}
+}
+
+// The second balancer may reach only followers, so an election must not bind the client to it.
+func (n *namedServer) leavesABalancerOfFollowers() {
+	var arrivals atomic.Int32
+	n.s = n.server(func(conn net.Conn) net.Conn {
+		if arrivals.Add(1) == 1 {
+			n.s.Greeting(auth.OpenGreeting + string(codec.AppendError(nil, codec.ReasonNoLeader)))
+			n.s.Script(scripted.Silent())
+		} else {
+			n.s.Greeting(auth.OpenGreeting)
+		}
+		return conn
+	})
+	addr := strings.Replace(n.s.addr, "127.0.0.1", n.host, 1)
+	second := n.serveSecondAddress()
+	second.Greeting(auth.OpenGreeting + string(codec.AppendMoved(nil, addr)))
+	second.Otherwise(scripted.Silent())
+	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
+	n.open(addr)
+	n.lock("k", usual)
 }

@@ -207,6 +207,8 @@ final class Connector {
     }
     if (refusal.op() == 'E') {
       failed.put(connection.address, connection.remote.getAddress());
+    } else if (refusal.text().equals(connection.address)) {
+      failed.remove(connection.address); // this balancer may reach only followers
     }
     if (refusal.text().equals("auth_failed")) {
       settings.secrets().handleRejected();
