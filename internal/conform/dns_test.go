@@ -253,7 +253,9 @@ func (n *namedServer) staysWithTheBalancer() {
 // The second balancer may reach only followers, so an election must not bind the client to it.
 func (n *namedServer) leavesABalancerOfFollowers() {
 	var arrivals atomic.Int32
+	started := make(chan struct{}) // n.s is set
 	n.s = n.server(func(conn net.Conn) net.Conn {
+		<-started
 		if arrivals.Add(1) == 1 {
 			n.s.Greeting(auth.OpenGreeting + string(codec.AppendError(nil, codec.ReasonNoLeader)))
 			n.s.Script(scripted.Silent())
@@ -262,6 +264,7 @@ func (n *namedServer) leavesABalancerOfFollowers() {
 		}
 		return conn
 	})
+	close(started)
 	addr := strings.Replace(n.s.addr, "127.0.0.1", n.host, 1)
 	second := n.serveSecondAddress()
 	second.Greeting(auth.OpenGreeting + string(codec.AppendMoved(nil, addr)))
