@@ -53,6 +53,7 @@ func TestLockOfAKeyThatIsFreed(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	s := start(t, []string{"MAX_HOLD=1h"})
+	servertest.Program(t) // else Run builds it, which can take longer than the command lives
 	for begun := time.Now(); time.Since(begun) < servertest.Patience; {
 		job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=6s", "--", "sh", "-c", "echo ready; sleep 60"))
 		job.Says(0, "ready\n")
