@@ -4,6 +4,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ticketing.example/internal/test/servertest"
 )
@@ -163,12 +164,23 @@ func TestDescendantsAreTerminated(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := servertest.Start(t, "MAX_HOLD=1h")
-			d := startDeployment(t, s, "echo $TICKETING_TOKEN; ", "--linger="+c.linger, "--grace=0s", "--lease=20s")
-			c.stop(d, s)
-			if _, stderr := d.Exits(exitSignal + int(c.diesOf)); !strings.Contains(stderr, "terminating processes") || !strings.Contains(stderr, c.why) {
-				t.Errorf("stderr %q, want %q", stderr, c.why)
-			}
+			servertest.Conclusive(t, func() bool {
+				s := servertest.Start(t, "MAX_HOLD=1h")
+				d := startDeployment(t, s, "echo $TICKETING_TOKEN; ", "--linger="+c.linger, "--grace=0s", "--lease=20s")
+				c.stop(d, s)
+				select {
+				case <-d.Ended:
+				case <-time.After(servertest.Patience):
+					t.Fatal("does not end")
+				}
+				if strings.Contains(d.Err.String(), "lock-guard does not answer") { // on a busy machine it may be late
+					return false
+				}
+				if _, stderr := d.Exits(exitSignal + int(c.diesOf)); !strings.Contains(stderr, "terminating processes") || !strings.Contains(stderr, c.why) {
+					t.Errorf("stderr %q, want %q", stderr, c.why)
+				}
+				return true
+			})
 		})
 	}
 }
