@@ -96,9 +96,12 @@ test: no-results ## the quick tests and the simulation; they need only Go
 	@TEST_ALL= $(MAKE) --jobs=2 part/quick part/simulation
 	@$(VERDICT)
 
+# Each part runs many processes. With more parts at once, a TLS handshake can take longer than its timeout.
+PARTS_AT_ONCE = $(shell expr $$(nproc) + 1)
+
 test-all: ## make test, the slow tests, the race detector, linters and all clients; lists what it lacks a tool for
 	@$(MAKE) test VERDICT=true
-	@$(MAKE) --jobs=6 $(addprefix part/,system race checked $(CLIENTS) all-mixes portable vet cross once)
+	@$(MAKE) --jobs=$(PARTS_AT_ONCE) $(addprefix part/,system race checked $(CLIENTS) all-mixes portable vet cross once)
 	@$(VERDICT)
 
 dist: no-results ## build what a release publishes into dist, and test it: packages, container image, clients, manifests
