@@ -96,12 +96,12 @@ test: no-results ## the quick tests and the simulation; they need only Go
 	@TEST_ALL= $(MAKE) --jobs=2 part/quick part/simulation
 	@$(VERDICT)
 
-# Each part runs many processes. With more parts at once, a TLS handshake can take longer than its timeout.
-PARTS_AT_ONCE = $(shell expr $$(nproc) + 1)
-
+# The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
+# they would be no quicker, and their TLS handshakes could take longer than the timeouts allow.
 test-all: ## make test, the slow tests, the race detector, linters and all clients; lists what it lacks a tool for
 	@$(MAKE) test VERDICT=true
-	@$(MAKE) --jobs=$(PARTS_AT_ONCE) $(addprefix part/,system race checked $(CLIENTS) all-mixes portable vet cross once)
+	@$(MAKE) --jobs=1 part/race part/system
+	@$(MAKE) --jobs=3 $(addprefix part/,checked $(CLIENTS) all-mixes portable vet cross once)
 	@$(VERDICT)
 
 dist: no-results ## build what a release publishes into dist, and test it: packages, container image, clients, manifests
