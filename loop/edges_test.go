@@ -99,9 +99,6 @@ type socketRound struct {
 // run lets every key meet the edge once.
 func (r *socketRound) run(t *testing.T, n int) {
 	r.t = t
-	for _, p := range []*peer{r.holder, r.first, r.next} {
-		_ = p.SetReadDeadline(time.Now().Add(patience))
-	}
 	r.acquire(r.holder, 0, r.lease)
 	tokens := map[string]uint64{}
 	for range r.keys {

@@ -137,6 +137,9 @@ func (p *peer) next() codec.Reply {
 
 func (p *peer) read() (codec.Reply, error) {
 	var r codec.Reply
+	if p.r.Buffered() == 0 { // patience is for one reply: a whole test can take longer
+		_ = p.SetReadDeadline(time.Now().Add(patience))
+	}
 	for want := 1; ; want++ {
 		b, err := p.r.Peek(want)
 		if err != nil {

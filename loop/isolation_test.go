@@ -2,9 +2,10 @@ package loop
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"os"
 	"testing"
-	"time"
 
 	"ticketing.example/codec"
 	"ticketing.example/internal/access"
@@ -61,12 +62,13 @@ func (p *peer) welcomed() *peer {
 // wantClosed wants the end of the connection, by FIN or RST, with no reply but to a first hello.
 func (p *peer) wantClosed() {
 	p.t.Helper()
-	for r, err := p.read(); err == nil; r, err = p.read() {
+	r, err := p.read()
+	for ; err == nil; r, err = p.read() {
 		if string(r.Text) != codec.ExtensionLevel {
 			p.t.Fatalf("got %c %q, want the end of the connection", r.Op, r.Text)
 		}
 	}
-	if time.Since(p.since) >= patience {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
 		p.t.Fatal("the connection stays open")
 	}
 }

@@ -24,14 +24,12 @@ func locksOf(t testing.TB, srv *Server) map[string]Lock {
 // Operators see who holds a lock, also after its connection has ended.
 func TestLocksNameTheirHolders(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops, c.ListenAddr = 3, "0.0.0.0:0" }) // an IPv6 socket, which takes IPv4 too
-	dead := dial(t, srv)
+	dead, waiter := dial(t, srv), dial(t, srv)
 	const keys = 3 * shard.ListPiece // several pieces
 	for n := range keys {
-		_ = dead.SetReadDeadline(time.Now().Add(patience)) // for each reply: thousands of round trips can take longer
 		dead.acquire(uint64(n), 0, 250, fmt.Sprint("key-", n))
 		dead.want(codec.OpGranted)
 	}
-	waiter := dial(t, srv)
 	addr := dead.LocalAddr().String()
 	dead.Close()
 	waiter.acquire(1<<63+5, 100, 9, "key-7")
