@@ -4,7 +4,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"ticketing.example/internal/test/servertest"
 )
@@ -168,12 +167,8 @@ func TestDescendantsAreTerminated(t *testing.T) {
 				s := servertest.Start(t, "MAX_HOLD=1h")
 				d := startDeployment(t, s, "echo $TICKETING_TOKEN; ", "--linger="+c.linger, "--grace=0s", "--lease=20s")
 				c.stop(d, s)
-				select {
-				case <-d.Ended:
-				case <-time.After(servertest.Patience):
-					t.Fatal("does not end")
-				}
-				if strings.Contains(d.Err.String(), "lock-guard does not answer") { // on a busy machine it may be late
+				d.Ends()
+				if strings.Contains(d.Err.String(), guardIsLate) { // on a busy machine it may be late
 					return false
 				}
 				if _, stderr := d.Exits(exitSignal + int(c.diesOf)); !strings.Contains(stderr, "terminating processes") || !strings.Contains(stderr, c.why) {

@@ -159,16 +159,21 @@ func (j *Job) Signal(s syscall.Signal) {
 	}
 }
 
-// Exits waits until the process has ended, and every other one that has its
-// stdout or stderr, and checks the exit code. It removes from stderr the lines
-// in which a command says that it waits for a connection: on a busy machine any command may write them.
-func (j *Job) Exits(code int) (stdout, stderr string) {
+// Ends waits until the process has ended, and every other one that has its stdout or stderr.
+func (j *Job) Ends() {
 	j.t.Helper()
 	select {
 	case <-j.Ended:
 	case <-time.After(Patience):
 		j.t.Fatal("does not end")
 	}
+}
+
+// Exits waits as Ends does, and checks the exit code. It removes from stderr the lines
+// in which a command says that it waits for a connection: on a busy machine any command may write them.
+func (j *Job) Exits(code int) (stdout, stderr string) {
+	j.t.Helper()
+	j.Ends()
 	if got := j.Cmd.ProcessState.ExitCode(); got != code {
 		j.t.Fatalf("exit code %d (%v), want %d", got, j.Cmd.ProcessState, code)
 	}
