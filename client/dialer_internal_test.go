@@ -101,3 +101,30 @@ func TestAnAttemptStartsAfterTheFailedAddressOfItsFamily(t *testing.T) {
 		}
 	}
 }
+
+// The question for MAX_HOLD has connections of its own, which the conformance kit does not reach.
+func TestARedirectOfTheQuestionIsNoFailure(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	balancer := scripted.New()
+	defer balancer.Close()
+	defer l.Close()
+	addr := strings.Replace(l.Addr().String(), "127.0.0.1", "lock.test", 1)
+	balancer.MaxHold(time.Hour)
+	balancer.Script(scripted.Moved(addr))
+	go balancer.Serve(l)
+	c, err := New(Config{Addrs: []string{addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	c.dialer.lookupHost = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
+	if most, err := c.learnMaxHold(t.Context()); most != time.Hour || err != nil {
+		t.Fatalf("got %v, %v", most, err)
+	}
+	if ip := c.dialer.failed[addr]; ip != "" {
+		t.Errorf("the next connection would start after %s, which has only redirected", ip)
+	}
+}
