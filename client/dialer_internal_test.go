@@ -103,7 +103,7 @@ func TestAnAttemptStartsAfterTheFailedAddressOfItsFamily(t *testing.T) {
 }
 
 // The question for MAX_HOLD has connections of its own, which the conformance kit does not reach.
-func TestARedirectOfTheQuestionIsNoFailure(t *testing.T) {
+func TestARedirectOfTheQuestionRestoresTheOrder(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -121,10 +121,11 @@ func TestARedirectOfTheQuestionIsNoFailure(t *testing.T) {
 	}
 	defer c.Close()
 	c.dialer.lookupHost = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
+	c.dialer.failed[addr] = "127.0.0.1" // as after an election
 	if most, err := c.learnMaxHold(t.Context()); most != time.Hour || err != nil {
 		t.Fatalf("got %v, %v", most, err)
 	}
 	if ip := c.dialer.failed[addr]; ip != "" {
-		t.Errorf("the next connection would start after %s, which has only redirected", ip)
+		t.Errorf("the next connection would start after %s, not at the first address", ip)
 	}
 }

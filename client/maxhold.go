@@ -174,11 +174,14 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 			c.learned(most)
 			return most, nil
 		}
-		if next == "" {
-			c.mu.Lock()
+		c.mu.Lock()
+		switch next {
+		case "":
 			err = c.dialer.handleMissLocked(addr, err)
-			c.mu.Unlock()
+		case addr:
+			c.dialer.restoreOrderLocked(addr)
 		}
+		c.mu.Unlock()
 		if addr = next; next == "" {
 			place = (place + 1) % len(c.cfg.Addrs)
 			addr = c.cfg.Addrs[place]
