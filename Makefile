@@ -76,7 +76,7 @@ cluster: build ## run three nodes of a cluster on 127.0.0.1, data in cluster-dat
 build: ## build bin/ticketing
 	go build -o bin/ticketing ./cmd/ticketing
 
-# A part is a target that runs beside others, with its log in RESULTS. VERDICT sums up all that are there.
+# A part is a target that can run beside others, with its log in RESULTS. VERDICT sums up all that are there.
 RESULTS = bin/results
 VERDICT = bin/parts sum $(RESULTS)
 
@@ -97,7 +97,7 @@ test: no-results ## the quick tests and the simulation; they need only Go
 	@$(VERDICT)
 
 # The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
-# they would be no quicker, and their TLS handshakes could take longer than the timeouts allow.
+# they would save little time, and their TLS handshakes could take longer than the timeouts allow.
 test-all: ## make test, the slow tests, the race detector, linters and all clients; lists what it lacks a tool for
 	@$(MAKE) test VERDICT=true
 	@$(MAKE) --jobs=1 part/race part/system
