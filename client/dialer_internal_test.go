@@ -103,29 +103,40 @@ func TestAnAttemptStartsAfterTheFailedAddressOfItsFamily(t *testing.T) {
 }
 
 // The question for MAX_HOLD has connections of its own, which the conformance kit does not reach.
-func TestARedirectOfTheQuestionRestoresTheOrder(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	balancer := scripted.New()
-	defer balancer.Close()
-	defer l.Close()
-	addr := strings.Replace(l.Addr().String(), "127.0.0.1", "lock.test", 1)
-	balancer.MaxHold(time.Hour)
-	balancer.Script(scripted.Moved(addr))
-	go balancer.Serve(l)
-	c, err := New(Config{Addrs: []string{addr}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	c.dialer.lookupHost = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
-	c.dialer.failed[addr] = "127.0.0.1" // as after an election
-	if most, err := c.learnMaxHold(t.Context()); most != time.Hour || err != nil {
-		t.Fatalf("got %v, %v", most, err)
-	}
-	if ip := c.dialer.failed[addr]; ip != "" {
-		t.Errorf("the next connection would start after %s, not at the first address", ip)
+func TestTheQuestionChangesTheAddressOrder(t *testing.T) {
+	const ip = "127.0.0.1"
+	for name, step := range map[string]struct {
+		answer        func(addr string) scripted.Order
+		before, after string // the address that has failed last
+	}{
+		"a failure moves on":            {func(string) scripted.Order { return scripted.Error("no_leader") }, "", ip},
+		"a redirect restores the order": {scripted.Moved, ip, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, err := net.Listen("tcp", ip+":0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			balancer := scripted.New()
+			defer balancer.Close()
+			defer l.Close()
+			addr := strings.Replace(l.Addr().String(), ip, "lock.test", 1)
+			balancer.MaxHold(time.Hour)
+			balancer.Script(step.answer(addr))
+			go balancer.Serve(l)
+			c, err := New(Config{Addrs: []string{addr}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			c.dialer.lookupHost = func(context.Context, string) ([]string, error) { return []string{ip}, nil }
+			c.dialer.failed[addr] = step.before
+			if most, err := c.learnMaxHold(t.Context()); most != time.Hour || err != nil {
+				t.Fatalf("got %v, %v", most, err)
+			}
+			if got := c.dialer.failed[addr]; got != step.after {
+				t.Errorf("the next connection would start after %q, want %q", got, step.after)
+			}
+		})
 	}
 }
