@@ -165,12 +165,12 @@ func (s *situation) isWorkingVoter(m *replica.Member) bool {
 	return m.Voter && witnesses != nil
 }
 
-// newcomers returns the nodes that are to join, and have no vote yet.
+// newcomers returns the nodes that are to join, and have not done so yet.
 func (s *situation) newcomers() []Node {
 	return slices.DeleteFunc(slices.Clone(s.Wanted.Nodes), func(n Node) bool {
 		m := s.member(n.Name)
 		hasVote := m != nil && m.Voter && !s.isLeaving(n.Name)
-		return n.Founders != nil || hasVote
+		return n.Founders != nil || hasVote && s.hasJoined(m)
 	})
 }
 
@@ -195,7 +195,7 @@ func (s *situation) mustWait(n Node) bool {
 }
 
 // whyNeeded says why a working voter must stay for now; empty: it may go. It goes once all newcomers
-// vote, or to make way for one, if the rest have passed their checks and wait for their turn.
+// have joined, or to make way for one, if the rest have passed their checks and wait for their turn.
 func (s *situation) whyNeeded(r Removal) string {
 	newcomers := s.newcomers()
 	for _, n := range newcomers {

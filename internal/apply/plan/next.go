@@ -76,7 +76,7 @@ func Refuse(w Wanted, a Actual) error {
 // Next returns the steps to take now, all at once; nil: the run is over.
 func Next(w Wanted, a Actual) []Step {
 	s := newSituation(w, a)
-	phases := []func() []Step{s.install, s.start, s.guard, s.changeMembers, s.awaitReady, s.restart, s.awaitAgreement}
+	phases := []func() []Step{s.install, s.start, s.guard, s.changeMembers, s.awaitReady, s.restart, s.awaitAnswers, s.awaitAgreement}
 	if w.NoStart {
 		phases = phases[:1]
 	}

@@ -68,6 +68,18 @@ func (s *State) isMisplaced() bool {
 
 // problem says why a node does not serve with the wanted files; empty: it does.
 func (s *situation) problem(n Node) string {
+	own, unreached := s.ownProblem(n), s.whyUnreached(n)
+	switch {
+	case unreached == "":
+		return own
+	case own == "":
+		return "serves; " + unreached
+	}
+	return own + "; " + unreached
+}
+
+// ownProblem is the part of a node's problem that needs no other member as a witness.
+func (s *situation) ownProblem(n Node) string {
 	state := s.state(n.Name)
 	now := "stopped; "
 	switch {

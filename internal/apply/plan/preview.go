@@ -37,6 +37,9 @@ func (s *situation) predict(steps []Step) {
 	if s.view != nil {
 		view = replica.Status{Applied: s.view.Applied + 1, Leader: s.view.Leader, QuorumLost: s.view.QuorumLost, Members: slices.Clone(s.view.Members)}
 	}
+	for i := range view.Members {
+		view.Members[i].Health = s.commonHealth(&view.Members[i])
+	}
 	for _, step := range steps {
 		state := s.state(step.On)
 		switch step.Action {
@@ -54,7 +57,7 @@ func (s *situation) predict(steps []Step) {
 	if s.view == nil { // those with data are taken for the members
 		for _, n := range s.Wanted.Nodes {
 			if state := s.state(n.Name); state.HasData || !s.Bootstrapped && n.Founders != nil {
-				view.Members = append(view.Members, replica.Member{Name: n.Name, Peer: n.Peer, ID: state.Disk, Voter: true})
+				view.Members = append(view.Members, replica.Member{Name: n.Name, Peer: n.Peer, ID: state.Disk, Voter: true, Health: &replica.Health{}})
 			}
 		}
 		if len(view.Members) == 0 || !s.Alone && slices.ContainsFunc(view.Members, func(m replica.Member) bool { return !slices.Contains(running, m.Name) }) {
@@ -67,12 +70,26 @@ func (s *situation) predict(steps []Step) {
 		if m != nil && m.ID == "" && !state.HasData {
 			m.ID, state.Disk = "new", "new"
 		}
-		isMember := m != nil && m.ID == state.Disk
+		isMember, wasReady := m != nil && m.ID == state.Disk, state.Ready
 		state.Ready = isMember && (state.Ready || state.Started || state.Restarted || slices.ContainsFunc(steps, isStart))
 		if isMember {
 			m.Voter, state.HasData, state.Status = m.Voter || state.Ready, true, &view
 		}
+		if state.Ready && !wasReady {
+			m.Health = &replica.Health{}
+		}
 	}
+}
+
+// commonHealth returns a member's health for the one view that all nodes get: what any of them has heard.
+func (s *situation) commonHealth(m *replica.Member) *replica.Health {
+	switch {
+	case s.hasReadyWitness(m):
+		return s.lastAnswer(m)
+	case s.wanted(m.Name) != nil && s.state(m.Name).Ready:
+		return &replica.Health{}
+	}
+	return m.Health
 }
 
 func isStart(step Step) bool { return step.Action == Start }

@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"slices"
+
+	"ticketing.example/cluster/replica"
+)
+
+// A node behind its own firewall dials out, so it joins, votes and is ready. Once it leads, clients
+// may reach no leader. Only the other members can tell: they ask at its peer port twice a second.
+
+// healthSeenBy returns the health of a member as a node knows it; nil: the member has never answered it.
+// canTell is false if the node tells no status, or is not another member that knows this one.
+func (s *situation) healthSeenBy(witness string, m *replica.Member) (health *replica.Health, canTell bool) {
+	status := s.state(witness).Status
+	if status == nil || witness == m.Name {
+		return nil, false
+	}
+	own := slices.IndexFunc(status.Members, func(seen replica.Member) bool { return seen.Name == witness && seen.Health != nil })
+	other := slices.IndexFunc(status.Members, func(seen replica.Member) bool { return seen.Name == m.Name && seen.ID == m.ID })
+	if own < 0 || other < 0 {
+		return nil, false
+	}
+	return status.Members[other].Health, true
+}
+
+// lastAnswer returns the latest answer from a member's peer port to another member; nil: none is known.
+func (s *situation) lastAnswer(m *replica.Member) (latest *replica.Health) {
+	for _, witness := range s.those(func(Node, *State) bool { return true }) {
+		health, _ := s.healthSeenBy(witness, m)
+		if health != nil && (latest == nil || health.SilentSeconds < latest.SilentSeconds) {
+			latest = health
+		}
+	}
+	return latest
+}
+
+func (s *situation) hasAnsweredWithin(seconds float64, m *replica.Member) bool {
+	answer := s.lastAnswer(m)
+	return answer != nil && answer.SilentSeconds < seconds
+}
+
+// isUnreachedFor reports whether a member runs, and its peer port has answered no other member for so long.
+func (s *situation) isUnreachedFor(seconds float64, name string) bool {
+	m := s.member(name)
+	isRunningMember := m != nil && s.state(name).Running
+	return isRunningMember && !s.hasAnsweredWithin(seconds, m) && s.hasReadyWitness(m)
+}
+
+// hasReadyWitness reports whether a member's silence means anything: a node that is not ready may be cut off itself.
+func (s *situation) hasReadyWitness(m *replica.Member) bool {
+	witnesses := s.those(func(n Node, other *State) bool {
+		_, canTell := s.healthSeenBy(n.Name, m)
+		return canTell && other.Ready
+	})
+	return witnesses != nil
+}
+
+// hasJoined reports whether a voter that was added can take the place of another one.
+func (s *situation) hasJoined(m *replica.Member) bool {
+	state := s.state(m.Name)
+	switch {
+	case len(s.Wanted.Nodes) == 1: // no other node can be asked
+		return true
+	case state.Unreachable != "" || !state.Running: // a member that is down holds nothing back, unless it has never answered
+		return s.lastAnswer(m) != nil
+	}
+	return state.Ready && s.hasAnsweredWithin(lostAfterSeconds, m)
+}
+
+// awaitAnswers gives a member that has just started the time to be asked, before the run blames its firewall.
+func (s *situation) awaitAnswers() []Step {
+	silent := s.those(func(n Node, state *State) bool {
+		return state.Ready && !state.Overdue && s.isUnreachedFor(maxSilentSeconds, n.Name)
+	})
+	return each(silent, Step{Action: Wait, Why: "no other member reaches its peer port", Brief: true})
+}
+
+// whyUnreached is empty unless a member runs, and no other member reaches it.
+func (s *situation) whyUnreached(n Node) string {
+	isUnreached := !s.NoStart && s.state(n.Name).Unreachable == "" && s.isUnreachedFor(lostAfterSeconds, n.Name)
+	if !isUnreached || s.obstacle(n) != "" { // with an obstacle, the member may be another process
+		return ""
+	}
+	return "no other member reaches its peer port " + s.member(n.Name).Peer + ": open its host's firewall for peers and clients; see " + seeMembers
+}

@@ -1,0 +1,105 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"ticketing.example/cluster/replica"
+)
+
+// votes lists a node that was added, has a vote and is ready.
+func (w *world) votes(name string) {
+	w.add(name, name+":1")
+	w.status.Members = append(w.status.Members, replica.Member{Name: name, Peer: name + ":1", ID: "disk-" + name, Voter: true, Health: &replica.Health{}})
+	w.node(name).Report = Report{Disk: "disk-" + name, HasData: true, Running: true, Ready: true, Status: w.status}
+}
+
+// hear gives some nodes a status of their own, with this health of a member.
+func (w *world) hear(witnesses, member string, health *replica.Health) {
+	w.each(witnesses, func(s *State) {
+		s.Status = new(*s.Status)
+		s.Status.Members = slices.Clone(s.Status.Members)
+		s.Status.Members[slices.IndexFunc(s.Status.Members, func(m replica.Member) bool { return m.Name == member })].Health = health
+	})
+}
+
+func TestAMemberThatNobodyReaches(t *testing.T) {
+	const held = "n3: not removed yet: it still works, and "
+	silentFor := func(seconds float64) *replica.Health { return &replica.Health{SilentSeconds: seconds} }
+	replace := func(w *world) { w.remove("n3"); w.votes("n4") }
+	for _, c := range []struct {
+		name    string
+		change  func(*world)
+		steps   string
+		blamed  string // for their firewalls
+		problem string // a part of the outcomes; empty: none but the blamed
+	}{
+		{"a new node is reached", replace, "remove n3", "", ""},
+		{"by one member", func(w *world) { replace(w); w.hear("n1", "n4", nil) }, "remove n3", "", ""},
+		{"by none", func(w *world) { replace(w); w.hear("n1 n2", "n4", nil) }, "", "n4", held + "n4 has not joined yet"},
+		{"and its own view is the latest", func(w *world) { replace(w); w.hear("n1 n2", "n4", nil); w.status.Applied++ }, "", "n4", held},
+		{"no longer", func(w *world) { replace(w); w.hear("n1 n2", "n4", silentFor(lostAfterSeconds)) }, "", "n4", held},
+		{"a moment ago", func(w *world) { replace(w); w.hear("n1 n2", "n4", silentFor(lostAfterSeconds-0.1)) }, "remove n3", "", ""},
+		{"it votes, and cannot talk to one member", func(w *world) { replace(w); w.node("n4").Ready = false }, "", "", held + "n4 has not joined yet"},
+		{"it is neither ready nor reached", func(w *world) { replace(w); w.node("n4").Ready = false; w.hear("n1 n2", "n4", nil) }, "", "n4", "n4: not ready; "},
+		{"its firewall keeps ssh out too", func(w *world) { replace(w); w.hear("n1 n2", "n4", nil); w.cutOff("n4") }, "", "", held},
+		{"an added member that is down holds nothing back", func(w *world) { replace(w); w.hear("n1 n2", "n4", silentFor(60)); w.cutOff("n4") },
+			"remove n3", "", "n4: unreachable"},
+		{"a lost member goes all the same", func(w *world) { replace(w); w.hear("n1 n2", "n4", nil); w.hear("n1 n2 n4", "n3", nil) }, "remove n3", "n4", ""},
+		{"it has taken a member's name, and the next one stays", func(w *world) {
+			w.remove("n2")
+			w.add("n2", "new:1")
+			w.Wanted.Nodes[1].Founders = nil
+			w.hear("n1", "n3", nil)
+		}, "", "n3", "n2: not removed yet: it still works, and n3 has not joined yet"},
+		{"the cluster shrinks to one added node", func(w *world) { w.votes("n4"); w.remove("n1 n2 n3") }, "remove n1, remove n2, remove n3", "", ""},
+
+		{"an initial member", func(w *world) { w.hear("n1 n2", "n3", nil) }, "", "n3", ""},
+		{"holds no restart back", func(w *world) { w.hear("n1 n2", "n3", nil); w.outdate("n1 n2 n3") }, "restart n2, restart n3, restart n1", "n3", ""},
+		{"nor a new member", func(w *world) { w.hear("n1 n2", "n3", nil); w.add("n4", "n4:1") }, "add n4, start n4", "n3", ""},
+		{"a stopped member is started", func(w *world) { w.hear("n1 n2", "n3", nil); w.stop("n3") }, "start n3", "", ""},
+		{"the others tell no status", func(w *world) { w.each("n1 n2", func(s *State) { s.Status = nil }) }, "", "", ""},
+		{"no node does", func(w *world) { w.each("n1 n2 n3", func(s *State) { s.Status = nil }) }, "", "", ""},
+		{"the others tell no health", func(w *world) {
+			for _, member := range []string{"n1", "n2", "n3"} {
+				w.hear("n1 n2", member, nil)
+			}
+		}, "", "", ""},
+		{"the only witness is cut off itself", func(w *world) { w.hear("n2", "n1", nil); w.node("n2").Ready = false; w.cutOff("n3") }, "", "", "n2: not ready"},
+		{"an installation on one host", func(w *world) { w.hear("n1 n2 n3", "n2", nil); w.alone() }, "", "", ""},
+	} {
+		w := healthy(3)
+		c.change(w)
+		steps, outcomes := Preview(w.Wanted, w.Actual)
+		var blamed []string
+		problems := ""
+		for _, o := range outcomes {
+			if !o.OK && strings.Contains(o.Text, "peer port "+o.Name+":1: open its host's firewall") {
+				blamed = append(blamed, o.Name)
+			}
+			if !o.OK && !strings.HasPrefix(o.Text, "serves; no other member reaches") {
+				problems += o.Name + ": " + o.Text + "\n"
+			}
+		}
+		hasProblems := strings.Contains(problems, c.problem) && (c.problem != "" || problems == "")
+		if summary(steps) != c.steps || strings.Join(blamed, " ") != c.blamed || !hasProblems {
+			t.Errorf("%s: steps %q, want %q; want %q blamed, and %q in:\n%+v", c.name, summary(steps), c.steps, c.blamed, c.problem, outcomes)
+		}
+	}
+}
+
+// Members that have just started have not asked each other yet.
+func TestASilentPeerPortIsAwaited(t *testing.T) {
+	w := healthy(3)
+	w.each("n1 n2 n3", func(s *State) { s.Installed = true })
+	w.hear("n1 n2", "n3", &replica.Health{SilentSeconds: maxSilentSeconds})
+	steps := Next(w.Wanted, w.Actual)
+	if summary(steps) != "wait n3" || !steps[0].Brief {
+		t.Fatalf("%+v", steps)
+	}
+	w.Record(steps[0], "")
+	if steps := Next(w.Wanted, w.Actual); steps != nil {
+		t.Errorf("after the wait: %+v", steps)
+	}
+}
