@@ -171,11 +171,12 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 		}
 		to = m.ID
 	}
+	unreached := n.unreached(v)
 	err := n.do(ctx, func(c *core.Core) error {
 		if c.Role() == core.Follower {
 			return replica.ErrNotLeader
 		}
-		return c.Transfer(to)
+		return c.Transfer(to, unreached...)
 	})
 	if err != nil {
 		return err

@@ -1,0 +1,40 @@
+package hoststest
+
+import (
+	"testing"
+
+	"ticketing.example/internal/test/need"
+)
+
+// admitOnlySSH is the firewall of a new host, which lets it dial out.
+const admitOnlySSH = `nft 'table inet own { chain input { type filter hook input priority filter; policy drop;
+	iif lo accept; ct state established,related accept; tcp dport 22 accept; }; }'`
+
+func TestANewHostWithItsOwnFirewall(t *testing.T) {
+	need.Tool(t, "nft")
+	s := newSite(t, 1, 2, 3, 5)
+	const (
+		blamed    = `^n4: serves; no other member reaches its peer port 10.0.0.5:5290: open its host's firewall`
+		held      = "^n3: not removed yet: it still works, and n4 has not joined yet"
+		reachable = `curl -s 127.0.0.1:5280/metrics | grep ^ticketing_cluster_member_reachable`
+	)
+	s.run(prepare+three+"; "+apply, allServe)
+	s.hosts[5].run(admitOnlySSH)
+	s.fails(prepare+" --remove=n3 n4=10.0.0.5; "+apply, blamed, held, "!remove the member", "!^n[12]: .*firewall")
+	s.fails(apply+" --dry-run", blamed, held)
+	s.each(first, reachable, `"n4"} 0$`, `!"n[123]"} 0$`)
+	s.fails("echo MAX_WAITERS=5 >>prod/common.env; "+apply, "^n1: restart", "^n2: restart", "^n4: restart", blamed, held, "!needs a restart")
+	for range 6 { // a leader that may choose hands over to another node
+		s.hosts[1].eventually("ticketing cluster transfer")
+		s.hosts[1].run("ticketing cluster status", "!^n4 +leader")
+	}
+
+	// Now all members reach n4, but for one follower.
+	s.hosts[1].eventually("ticketing cluster transfer n1")
+	s.hosts[5].run("systemctl stop ticketing; nft delete table inet own; ip route add unreachable 10.0.0.2")
+	s.fails(apply+" --timeout=15s", "^n4: not ready; no connection to n2 yet$", held, "!remove the member")
+
+	s.hosts[5].run("ip route del unreachable 10.0.0.2")
+	s.run(apply, "^n3: remove the member", "^n4: serves with the wanted files")
+	s.hosts[1].run(reachable, `"n4"} 1$`)
+}
