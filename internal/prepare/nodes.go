@@ -67,7 +67,8 @@ func (p *preparation) chooseNodes() error {
 			r.Nodes = append(r.Nodes, &member{Node: n, Round: round, Unseen: slices.Contains(p.Removed, n.Name)})
 		default:
 			if known.Hosts[0] != n.Hosts[0] {
-				p.Notes = append(p.Notes, n.Name+" moves from "+known.Hosts[0]+" to "+n.Hosts[0]+" with its data. If it starts empty there, add --remove="+n.Name)
+				p.Notes = append(p.Notes, n.Name+" moves from "+known.Hosts[0]+" to "+n.Hosts[0]+" with its data. If it starts empty there, add --remove="+n.Name+
+					". If you copy the data to another host, run systemctl disable --now ticketing on the old one first, and delete the data there afterwards")
 				known.Former = append(known.Former, known.Hosts[0])
 			}
 			known.Hosts, known.Unseen = n.Hosts, slices.Contains(p.Remove, n.Name)
