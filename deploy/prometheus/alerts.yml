@@ -58,9 +58,9 @@ groups:
           summary: "The disk of STATE_DIR at {{ $labels.instance }} is full: free up space, but remove no file from that directory"
 
       # A fatal error has no metric, for it ends the process: a limit of the machine,
-      # and in a cluster a disk that is full or fails, or damaged data.
+      # and in a cluster a disk that is full or fails, or damaged data. One outage is two changes.
       - alert: TicketingEndsAgainAndAgain
-        expr: avg_over_time(up{job="ticketing"}[15m]) < 0.8
+        expr: avg_over_time(up{job="ticketing"}[15m]) < 0.8 and changes(up{job="ticketing"}[15m]) > 2
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -242,6 +242,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is the leader and cannot reach {{ $labels.member }}: start it, or remove it from the cluster"
+
+      # A member behind its own firewall dials out, so it votes and is ready. One that is down is TicketingMemberSilent.
+      - alert: TicketingMemberUnreachable
+        expr: ticketing_cluster_member_reachable == 0 unless on (job, member) ticketing_cluster_member_active == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach the peer port of {{ $labels.member }}, and clients may get no lock while that member leads: open its firewall for peers and clients"
 
       # 20000 entries are between two snapshots.
       - alert: TicketingMemberBehind

@@ -297,3 +297,38 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, prefix: billing/, resource: holds}
             exp_annotations: {summary: "a answers busy for keys with the prefix billing/: its quota of holds is full"}
+  # a leads. b has a firewall, c is down, and d restarts once.
+  - interval: 1m
+    input_series:
+      - {series: 'ticketing_cluster_member_reachable{job="ticketing", instance="a", member="b"}', values: '0x10 1x5'}
+      - {series: 'ticketing_cluster_member_reachable{job="ticketing", instance="a", member="c"}', values: '0x15'}
+      - {series: 'ticketing_cluster_member_reachable{job="ticketing", instance="a", member="d"}', values: '1x3 0 0 1x10'}
+      - {series: 'ticketing_cluster_member_active{job="ticketing", instance="a", member="b"}', values: '1x6 stale'} # then b leads, and cannot be scraped
+      - {series: 'ticketing_cluster_member_active{job="ticketing", instance="a", member="c"}', values: '0x6 stale'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TicketingMemberUnreachable}
+      - eval_time: 5m
+        alertname: TicketingMemberUnreachable
+        exp_alerts: &firewall
+          - exp_labels: {severity: critical, job: ticketing, instance: a, member: b}
+            exp_annotations: {summary: "a cannot reach the peer port of b, and clients may get no lock while that member leads: open its firewall for peers and clients"}
+      - eval_time: 8m
+        alertname: TicketingMemberUnreachable
+        exp_alerts: *firewall
+      - eval_time: 12m
+        alertname: TicketingMemberUnreachable
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ticketing, instance: a, member: c}
+            exp_annotations: {summary: "a cannot reach the peer port of c, and clients may get no lock while that member leads: open its firewall for peers and clients"}
+  # a is down once, for four minutes. b is down as long, in two outages.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="ticketing", instance="a"}', values: '1x19 0x3 1x20'}
+      - {series: 'up{job="ticketing", instance="b"}', values: '1x19 0 0 1 0 0 1x20'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: TicketingEndsAgainAndAgain
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ticketing, instance: b}
+            exp_annotations: {summary: "b answered 75% of the scrapes of 15 minutes: the last line of its log says why it exits"}
+      - {eval_time: 40m, alertname: TicketingEndsAgainAndAgain}

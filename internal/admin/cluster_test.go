@@ -98,6 +98,7 @@ func TestClusterMetrics(t *testing.T) {
 		"ticketing_cluster_keys": 17, "ticketing_cluster_last_token": 4711,
 		"ticketing_cluster_members{vote=voter}": 2, "ticketing_cluster_members{vote=learner}": 1,
 		"ticketing_cluster_member_active{member=n2}": 1, "ticketing_cluster_member_active{member=n3}": 0,
+		"ticketing_cluster_member_reachable{member=n1}": 1, "ticketing_cluster_member_reachable{member=n2}": 0, "ticketing_cluster_member_reachable{member=n3}": 0,
 		"ticketing_cluster_member_match_index{member=n2}": 1003, "ticketing_cluster_member_match_index{member=n3}": 12,
 		"ticketing_cluster_proposals_total": 31, "ticketing_cluster_turns_total": 32, "ticketing_cluster_reads_total": 33,
 		"ticketing_cluster_dropped_turns_total": 34, "ticketing_cluster_elections_total": 35,

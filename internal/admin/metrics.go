@@ -306,6 +306,7 @@ var (
 	membersDesc      = desc("cluster_members", "Members by their vote: voter, or learner while they catch up.", "vote")
 	memberActiveDesc = desc("cluster_member_active", "1 if the member was recently reachable. Leader only.", "member")
 	memberMatchDesc  = desc("cluster_member_match_index", "Last index known to be durable on the member. Leader only.", "member")
+	reachableDesc    = desc("cluster_member_reachable", "1 if the member's peer port has answered this node in the last 5 seconds.", "member")
 
 	proposalsDesc = desc("cluster_proposals_total", "Entries that this node proposed as leader.")
 	turnsDesc     = desc("cluster_turns_total", "Event loop turns batched into proposals.")
@@ -319,6 +320,9 @@ var (
 	diskSizeDesc  = desc("cluster_disk_size_bytes", "Size of the data file system.")
 	fsyncDesc     = desc("cluster_fsync_seconds", "Latency of Raft log writes, including fsync.")
 )
+
+// unreachableAfterSeconds is ten questions to a member, so that one late answer does not count.
+const unreachableAfterSeconds = 5
 
 func (s sink) cluster(c *replica.Status) {
 	s.gauge(leadsDesc, oneIf(c.Serving))
@@ -344,6 +348,9 @@ func (s sink) cluster(c *replica.Status) {
 		}
 		if m.Match != nil {
 			s.gauge(memberMatchDesc, float64(*m.Match), m.Name)
+		}
+		if m.ID != "" { // else it has not joined yet
+			s.gauge(reachableDesc, oneIf(m.Health != nil && m.Health.SilentSeconds < unreachableAfterSeconds), m.Name)
 		}
 		if m.Name == c.Node && m.Health != nil && m.Health.DiskSize > 0 {
 			s.gauge(diskFreeDesc, float64(m.Health.DiskFree))
