@@ -2,6 +2,8 @@ package admin
 
 import (
 	"flag"
+	"net/http"
+	"net/http/httptest"
 	neturl "net/url"
 	"os"
 	"os/exec"
@@ -156,6 +158,54 @@ func TestPageOfADrainingServerInABrowser(t *testing.T) {
 	} {
 		if !strings.Contains(dom, want) {
 			t.Errorf("the page lacks %s", want)
+		}
+	}
+}
+
+// claims matches what the page may say only once it has loaded it.
+var claims = regexp.MustCompile(`No key is held|No contention|no client waits|is free now|peak [0-9]|<button id="one-free"[^>]*"danger">`)
+
+func TestPageClaimsNothingBeforeItHasLoaded(t *testing.T) {
+	_, body, _ := request(t, newServer(t, newFake()), "GET", "/")
+	_, shown, _ := strings.Cut(body, "<body>")
+	shown, _, _ = strings.Cut(shown, "<script>")
+	for _, empty := range regexp.MustCompile(`class="empty"[^>]*>([^<]*)`).FindAllStringSubmatch(shown, -1) {
+		if empty[1] != "Not loaded yet." {
+			t.Errorf("the page says %q", empty[1])
+		}
+	}
+}
+
+// The node is a follower. It serves the page and its own status, and all other requests fail.
+func TestPageAfterFailedRequestsInABrowser(t *testing.T) {
+	path := chromium(t)
+	f := &fakeCluster{status: busyCluster()}
+	f.status.Leader, f.status.Serving = "n2", false
+	node := newClusterServer(t, f).Handler()
+	for want, fail := range map[string]http.HandlerFunc{
+		"too busy":                  func(w http.ResponseWriter, _ *http.Request) { http.Error(w, `{"error":"too busy"}`, 503) },
+		"the answer has status 502": func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<h1>Bad Gateway</h1>", 502) },
+		"no answer":                 func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+	} {
+		front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.RequestURI == "/" || r.RequestURI == "/status" {
+				node.ServeHTTP(w, r)
+			} else {
+				fail(w, r)
+			}
+		}))
+		shown, _, _ := strings.Cut(browse(t, path, front.URL+"/#deploy", "--dump-dom"), "<script>")
+		front.Close()
+		if claim := claims.FindString(shown); claim != "" {
+			t.Errorf("%s: the page claims %q", want, claim)
+		}
+		for _, id := range []string{"no-keys", "one-holder", "no-top", "rates-about"} {
+			if !regexp.MustCompile(`id="` + id + `"( class="empty")?>Not loaded: ` + want + "<").MatchString(shown) {
+				t.Errorf("%s: %s does not say so", want, id)
+			}
+		}
+		if !strings.Contains(shown, `<p id="own-figures" class="notice wide">`) {
+			t.Errorf("%s: the follower's figures pass for the cluster's", want)
 		}
 	}
 }

@@ -14,7 +14,7 @@
   };
   // The last samples, of some seconds: {at, started, granted, ...}, oldest first; and the
   // history of an hour, merged from all reachable nodes.
-  let samples = [], history = [];
+  let samples = [], history = [], hasHistory = false;
 
   function sampleOf(status) {
     const at = Date.parse(status.started) + status.uptime_seconds * 1000; // by the server's clock, as the history
@@ -43,9 +43,10 @@
     if (performance.now() - historyAsked < stepMillis) return;
     historyAsked = performance.now();
     showTop(openKey).catch(() => {});
-    ask("/history?of=cluster").then((answer) => answer.json()).then((all) => {
-      history = all.samples ?? history;
-      setText(byId("rates-about"), coverageText(all.coverage ?? []));
+    load("/history?of=cluster").then((all) => {
+      history = all.samples ?? [];
+      hasHistory = !all.error;
+      setText(byId("rates-about"), all.error ?? coverageText(all.coverage ?? []));
       showCharts(samples[samples.length - 1]);
     }).catch(() => {});
   }
@@ -97,9 +98,10 @@
       });
       if (shown !== null && shown !== undefined) t.points.push({ at: now.at, x: 1000, v: shown });
       const top = t.points.reduce((a, p) => Math.max(a, p.v), 0);
-      setText(t.top, `peak ${number(top)}`);
+      const peak = hasHistory && t.points.length ? `peak ${number(top)}` : "peak not known";
+      setText(t.top, peak);
       setText(t.from, since);
-      t.picture.setAttribute("aria-label", `${t.label}: peak ${number(top)} since ${since}`);
+      t.picture.setAttribute("aria-label", `${t.label}: ${peak} since ${since}`);
       t.line.setAttribute("points", t.points.map((p) => `${p.x.toFixed(1)},${(98 - (95 * p.v) / (top || 1)).toFixed(1)}`).join(" "));
     }
   }
@@ -152,10 +154,12 @@
     }));
   }
 
-  function showOrEmpty(id, rows, firstClass) {
-    byId("no-" + id).hidden = rows.length > 0;
-    byId(id + "-table").hidden = rows.length === 0;
-    fillTable(id, rows, firstClass);
+  function showRefusals(refusals) {
+    const rows = Object.entries(refusals).filter(([, n]) => n > 0).sort().map(([reason, n]) => [reason.replaceAll("_", " "), whole.format(n)]);
+    setText(byId("no-refusals"), "Nothing was refused.");
+    byId("no-refusals").hidden = rows.length > 0;
+    byId("refusals-table").hidden = rows.length === 0;
+    fillTable("refusals", rows, "");
   }
 
   // A change is made after a question. The server says when it needs the admin token.
@@ -213,10 +217,19 @@
   let opened = null, seen = null, limit = pageSize; // the key that is shown with its queue, and what is shown of it
   const holders = (k) => clientName(k.name, k.holder) + (k.holders > 1 ? ` and ${whole.format(k.holders - 1)} more` : "") + tags(k);
 
+  // clearOne shows a key of which nothing is known.
+  function clearOne(key, why) {
+    seen = null;
+    setText(byId("one-key"), printable(key));
+    setText(byId("one-holder"), why);
+    setText(byId("one-numbers"), "");
+    setText(byId("timeline-about"), "Not loaded yet.");
+    for (const id of ["one-user", "one-free", "shares-part", "queue-part", "timeline-table"]) byId(id).hidden = true;
+  }
+
   function openKey(key) {
     opened = key;
-    seen = null;
-    byId("timeline-table").hidden = true;
+    clearOne(key ?? "", "Not loaded yet.");
     window.history.replaceState(null, "", key === null ? "/" : "#" + encodeURIComponent(key)); // the address can be passed on
     byId("one").hidden = key === null;
     notify("");
@@ -264,9 +277,10 @@
   async function showOne() {
     const key = opened;
     if (key === null) return;
-    const answer = await ask("/keys?key=" + encodeURIComponent(key));
-    if (!answer.ok || key !== opened) return;
-    const { keys: [k], shares = [] } = await answer.json();
+    const answer = await load("/keys?key=" + encodeURIComponent(key));
+    if (key !== opened) return;
+    if (answer.error) return clearOne(key, answer.error);
+    const { keys: [k], shares = [] } = answer;
     seen = k || null;
     showTimeline(key, k && !shares.length ? [k] : shares, () => key === opened).catch(() => {});
     byId("one-free").hidden = !k || k.reserved || shares.length > 0;
@@ -303,9 +317,12 @@
 
   async function showConnections() {
     if (!byId("connections-details").open) return;
-    const answer = await ask("/connections?limit=50");
-    if (!answer.ok) return;
-    const all = await answer.json();
+    const all = await load("/connections?limit=50");
+    if (all.error) {
+      setText(byId("connections-about"), all.error);
+      byId("connections").replaceChildren();
+      return;
+    }
     setText(byId("connections-about"), whole.format(all.open) + of + (all.open > 1 ? "; those that wait come first" : "") +
       (all.old_secret ? `; ${whole.format(all.old_secret)} with an old secret` : ""));
     const focused = document.activeElement && document.activeElement.dataset.connection;
@@ -329,12 +346,11 @@
   let question = 0;
   async function searchKeys(polled) {
     const mine = ++question;
-    const askBy = (filter) => ask("/keys?" + new URLSearchParams({ [filter]: byId("search").value, sort: byId("sort").value, limit }));
-    let answer = await askBy("search");
-    if (answer.status === 400) answer = await askBy("text"); // a leader of release 0.3.0 or older searches only keys
-    const body = await answer.json();
+    const askBy = (filter) => load("/keys?" + new URLSearchParams({ [filter]: byId("search").value, sort: byId("sort").value, limit }));
+    let body = await askBy("search");
+    if (body.code === 400) body = await askBy("text"); // a leader of release 0.3.0 or older searches only keys
     if (mine !== question) return; // a later one is under way
-    if (answer.ok) {
+    if (!body.error) {
       showKeys(body, polled);
     } else {
       showKeys({ held: 0, matching: 0, keys: [] });
@@ -467,8 +483,7 @@
     showGauges("limits", work.gauges);
     byId("loops-part").hidden = work.loops.length < 2;
     fillTable("loops", work.loops.map((l, i) => [String(i), ...[l.connections, l.keys, l.waiters].map(whole.format)]), "");
-    showOrEmpty("refusals", Object.entries(work.totals.refusals).filter(([, n]) => n > 0)
-      .sort().map(([reason, n]) => [reason.replaceAll("_", " "), whole.format(n)]), "");
+    showRefusals(work.totals.refusals);
   }
 
   let timer = 0, asking = false;
@@ -486,11 +501,12 @@
       if (answer.status === 401) return setState("starting", token ? "the admin token is wrong" : "this node requires the admin token");
       if (!answer.ok) throw new Error(answer.statusText);
       const status = await answer.json(), follows = status.cluster && !status.cluster.serving && status.cluster.leader;
-      const leader = follows ? await ask("/status?of=leader") : null;
-      await show(status, leader && leader.ok ? await leader.json() : status);
+      const leader = follows ? await load("/status?of=leader") : status;
+      byId("own-figures").hidden = !leader.error;
+      await show(status, leader.error ? status : leader);
       await Promise.all([searchKeys(true), showOne(), showConnections()]);
     } catch (e) {
-      setState("unreachable", "unreachable: the numbers below are old");
+      setState("unreachable", samples.length ? "unreachable: the numbers below are old" : "");
     } finally {
       asking = false;
       timer = setTimeout(poll, pollMillis);

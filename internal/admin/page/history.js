@@ -20,8 +20,10 @@ function bar(className, from, to) {
 
 /** @param {(key: string) => void} openKey */
 async function showTop(openKey) {
-  const { keys = [], coverage, error } = await (await ask("/history/top?limit=10")).json();
-  setText(byId("top-about"), error ?? coverageText(coverage));
+  const { keys = [], coverage = [], error } = await load("/history/top?limit=10");
+  const none = coverage.some((c) => c.error) ? "The nodes that answered have recorded no contention." : "No contention was recorded, and no client waits now.";
+  setText(byId("top-about"), coverageText(coverage));
+  setText(byId("no-top"), error ?? none);
   byId("no-top").hidden = keys.length > 0;
   byId("top-table").hidden = keys.length === 0;
   replaceRows("top", keys.map((k) => make("tr", "",
@@ -32,7 +34,7 @@ async function showTop(openKey) {
 
 /** @param {string} key @param {object[]} holds the current ones, from /keys @param {() => boolean} stillOpen */
 async function showTimeline(key, holds, stillOpen) {
-  const { events = [], matching, coverage, error } = await (await ask(`/history/events?limit=100&key=${encodeURIComponent(key)}`)).json();
+  const { events = [], matching, coverage, error } = await load(`/history/events?limit=100&key=${encodeURIComponent(key)}`);
   if (!stillOpen()) return;
   const rows = [
     ...holds.filter((h) => h.granted && !h.reserved).slice(0, 100).reverse()

@@ -48,6 +48,21 @@ const ask = (path, options, token = signedIn) => fetch(path, {
   headers: { ...options?.headers, ...token && { Authorization: "Bearer " + String.fromCharCode(...new TextEncoder().encode(token)) } },
 });
 
+/**
+ * Returns the body of an answer. After any failure it has `error`, which a section shows in place of its content.
+ * @param {string} path
+ */
+async function load(path) {
+  try {
+    const answer = await ask(path);
+    if (answer.ok) return await answer.json();
+    const body = await answer.json().catch(() => ({}));
+    return { ...body, code: answer.status, error: `Not loaded: ${body.error ?? `the answer has status ${answer.status}`}` };
+  } catch {
+    return { error: "Not loaded: no answer" };
+  }
+}
+
 /** Escapes what is invisible or would reorder a line. @param {string} text */
 const printable = (text) => text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => `\\u${c.codePointAt(0).toString(16).padStart(4, "0")}`);
 
