@@ -97,11 +97,11 @@ func (r *run) dial(ctx context.Context, addr string, leads bool) (l link, err er
 	}()
 	if r.cfg.TLS != nil {
 		if conn, err = shakeTLS(ctx, raw, r.cfg.TLS, addr); err != nil {
-			return none, fmt.Errorf("TLS: %w", err)
+			return none, fmt.Errorf("TLS: %w", withLimitHint(err))
 		}
 	}
 	if err := r.login(conn, leads); err != nil {
-		return none, err
+		return none, withLimitHint(err)
 	}
 	if !stop() {
 		return none, context.Cause(ctx)
@@ -111,6 +111,14 @@ func (r *run) dial(ctx context.Context, addr string, leads bool) (l link, err er
 	}
 	fd, err := engine.Detach(raw.(*net.TCPConn))
 	return link(fd), err
+}
+
+// withLimitHint adds the likely cause of a connection that the server closes during the handshake.
+func withLimitHint(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE) {
+		return fmt.Errorf("%w; the server may have reached MAX_CONNECTIONS, or the user its max_connections", err)
+	}
+	return err
 }
 
 // plainNetwork drops what callers name themselves.

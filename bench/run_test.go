@@ -266,7 +266,7 @@ func TestNoSession(t *testing.T) {
 		"refused":      {func(c *Config) { c.Addrs = []string{closed.Addr().String()} }, "connection refused"},
 		"wrong secret": {func(c *Config) { c.Secret = []byte("wrong") }, "E auth_failed"},
 		"no secret":    {func(c *Config) {}, "the server requires a secret"},
-		"too many":     {func(c *Config) { c.Addrs, c.Connections = []string{full}, 5 }, "connection"},
+		"too many":     {func(c *Config) { c.Addrs, c.Connections = []string{full}, 5 }, "MAX_CONNECTIONS"},
 	} {
 		cfg := small(guarded)
 		c.change(&cfg)
