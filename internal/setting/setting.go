@@ -25,6 +25,7 @@ type Error struct {
 	Name    string // "MAX_KEYS (--max-keys)"
 	Value   string // quoted; empty: not told, as of a secret
 	Problem string // why, or what is allowed
+	Advice  string // what to do instead; empty: none
 	Machine bool   // the value is allowed, and this machine cannot do it
 }
 
@@ -41,7 +42,11 @@ func (e *Error) Error() string {
 	if len(value) > shownValue {
 		value = strings.ToValidUTF8(value[:shownValue], "") + "...\""
 	}
-	return e.Name + " is " + value + ": " + e.Problem
+	text := e.Name + " is " + value + ": " + e.Problem
+	if e.Advice != "" {
+		text += "; " + e.Advice
+	}
+	return text
 }
 
 // shownValue is how many bytes of a refused value an error shows: enough to
@@ -83,15 +88,15 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	if err == nil && parse(text, allowed) {
 		return nil
 	}
-	problem := "must be " + allowed
+	refused := Refuse(nameOf(ctx.Value), given, "must be "+allowed)
 	if _, isNumber := strconv.ParseFloat(given, 64); isNumber == nil && isDurations(allowed) {
-		problem = "the unit is missing, as in " + given + "s; " + problem
+		refused.Problem = "the unit is missing, as in " + given + "s; " + refused.Problem
 	} else if _, err := parseDuration(text); err != nil && isDurations(allowed) {
-		problem += "; the units are ms, s, m, h, d and w"
-	} else if advice := ctx.Value.Tag.Get("advice"); advice != "" {
-		problem += "; " + advice
+		refused.Problem += "; the units are ms, s, m, h, d and w"
+	} else {
+		refused.Advice = ctx.Value.Tag.Get("advice")
 	}
-	return Refuse(nameOf(ctx.Value), given, problem)
+	return refused
 }
 
 const notUTF8 = "must be UTF-8"

@@ -145,6 +145,10 @@ class ThreadsTest(unittest.TestCase):
             self.client.acquire("k", budget=31)
         with self.assertRaises(InvalidInputError):
             self.client.acquire("k", budget=0, wait=float("nan"))
+        for lease in (-1, 0, 251):
+            with self.assertRaisesRegex(InvalidInputError, "must be 1 to 250 seconds"):
+                self.client.acquire("k", budget=0, lease=lease)
+        self.client.lock("k", budget=0, lease=0.5)
         with self.assertRaises(InvalidInputError):
             self.client.release("k", -1)
         with self.assertRaises(ValueError):

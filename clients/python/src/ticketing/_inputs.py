@@ -47,13 +47,16 @@ def check_key(key: str) -> bytes:
     raise InvalidInputError(f"key {key!r} has {len(data)} bytes, must be 1 to {MAX_KEY}{_ANY_TEXT}")
 
 
-def check_duration(name: str, value: Duration, low: int, high: int, advice: str = "") -> float:
-    """Return the value, which is in seconds and within low and high. The advice is for a greater one."""
+def check_duration(name: str, value: Duration, low: int, high: int, advice: str = "", shown_low: int = 0) -> float:
+    """Return the value, which is in seconds and within low and high. The advice is for a greater one.
+
+    An error names shown_low as the minimum, where the caller rounds a smaller value up to it.
+    """
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not low <= value <= high:
         advice = advice if isinstance(value, (int, float)) and value > high else ""
-        raise InvalidInputError(f"{name} is {value!r}, must be {low} to {high} seconds{advice}")
+        raise InvalidInputError(f"{name} is {value!r}, must be {max(low, shown_low)} to {high} seconds{advice}")
     return value
 
 

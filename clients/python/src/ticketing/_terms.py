@@ -63,7 +63,7 @@ def make_terms(
     wait = math.ceil(wait)
     if 0 < keep <= wait:
         log.warning("wait (%d s) is not less than keep (%g s): a waiting caller will do the work again", wait, keep)
-    lease = check_duration("lease", lease, 0, MAX_LEASE, _LONG_JOB + ", whatever the lease")
+    lease = check_duration("lease", lease, 0, MAX_LEASE, _LONG_JOB + ", whatever the lease", shown_low=1)
     lease = math.ceil(lease if holds else max(lease, min(keep, MAX_LEASE)))
     if lease == 0:
         raise InvalidInputError("lease is 0, must be 1 to 250 seconds")
