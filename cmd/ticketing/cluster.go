@@ -80,7 +80,7 @@ func (c *clusterStatusCmd) Run(ctx context.Context, p *process) error {
 	var failed error
 	for i, answer := range askNodes(ctx, addrs, c.readToken(), statusWithin) {
 		if answer.err != nil {
-			failed = &exitError{exitNoSession, fmt.Errorf("cluster status of %s: %w", addrs[i], answer.err)}
+			failed = &exitError{exitNoSession, fmt.Errorf("cluster status of %s: %w", addrs[i], withAdminAddrHint(answer.err))}
 			if len(addrs) > 1 {
 				p.complain(failed)
 				failed = statusError(exitNoSession)
@@ -224,7 +224,7 @@ func adminFailed(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	err = fmt.Errorf("%s: %w", what, err)
+	err = fmt.Errorf("%s: %w", what, withAdminAddrHint(err))
 	var refused *api.Refusal
 	switch {
 	case !errors.As(err, &refused):

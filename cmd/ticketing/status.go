@@ -28,7 +28,7 @@ func (c *statusCmd) Run(ctx context.Context, p *process) error {
 		err = errNoNode
 	}
 	if err != nil {
-		return &exitError{exitNoSession, fmt.Errorf("status of %s: %w", c.AdminAddr, err)}
+		return &exitError{exitNoSession, fmt.Errorf("status of %s: %w", c.AdminAddr, withAdminAddrHint(err))}
 	}
 	if c.JSON {
 		err = writeJSON(p.stdout, body)

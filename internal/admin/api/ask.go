@@ -45,13 +45,21 @@ func (r *Refusal) Error() string {
 	return r.ClusterAnswer.Error
 }
 
+// ConnectError is a failure to connect to a node, which has therefore done nothing.
+type ConnectError struct{ error }
+
+func (e *ConnectError) Unwrap() error { return e.error }
+
 // Ask asks one node, with the admin token if there is one, and returns its answer. The
 // error is a Refusal if the node says no, or if a change may have been made without an answer.
 func Ask(ctx context.Context, addr string, token []byte, method, path string, body []byte) ([]byte, error) {
 	connected := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
 	lost := func(err error) error {
-		if method != http.MethodPost || !connected || errors.Is(err, errClientPort) {
+		if !connected {
+			return &ConnectError{err}
+		}
+		if method != http.MethodPost || errors.Is(err, errClientPort) {
 			return err
 		}
 		return &Refusal{ClusterAnswer{Error: fmt.Sprintf("no answer, and the change may have been made: %v", err), Unknown: true}}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
+
+	"ticketing.example/internal/admin/api"
+)
+
+// Admin commands do not use TICKETING_ADDR. On a client's host they therefore find no server, or a
+// development server that is not the one that the operator means.
+
+// adminCommand is a command that asks an admin endpoint.
+type adminCommand interface{ readToken() []byte }
+
+// withAdminAddrHint names the flag if no connection could be made.
+func withAdminAddrHint(err error) error {
+	if _, failed := errors.AsType[*api.ConnectError](err); !failed {
+		return err
+	}
+	return fmt.Errorf("%w; --admin-addr (ADMIN_ADDR) must name a node's admin endpoint", err)
+}
+
+// noteDefaultAdminAddr says which server an admin command asks, if that is the default and clients use another host.
+func (p *process) noteDefaultAdminAddr(chosen *kong.Context) {
+	if _, asks := chosen.Selected().Target.Addr().Interface().(adminCommand); !asks {
+		return
+	}
+	isAdminAddr := func(flag *kong.Flag) bool { return flag != nil && flag.Name == "admin-addr" }
+	isGiven := slices.ContainsFunc(chosen.Path, func(step *kong.Path) bool { return isAdminAddr(step.Flag) })
+	servers, _ := lookup(p.environ, "TICKETING_ADDR")
+	if isGiven || slices.ContainsFunc(strings.Split(servers, ","), mayBeThisHost) {
+		return
+	}
+	flags := chosen.Flags()
+	asked := flags[slices.IndexFunc(flags, isAdminAddr)].Default
+	p.complain(fmt.Errorf("asking the server at %s, not TICKETING_ADDR=%s; --admin-addr (ADMIN_ADDR) names another admin endpoint", asked, servers))
+}
+
+// mayBeThisHost is false for the address of another host. It asks no DNS server, which could delay the command.
+func mayBeThisHost(addr string) bool {
+	host, _, _ := net.SplitHostPort(strings.TrimSpace(addr))
+	name, _ := os.Hostname()
+	ip := net.ParseIP(host)
+	if ip == nil {
+		return slices.Contains([]string{"", "localhost", strings.ToLower(name)}, strings.ToLower(host))
+	}
+	own, _ := net.InterfaceAddrs()
+	return ip.IsUnspecified() || slices.ContainsFunc(own, func(addr net.Addr) bool {
+		network, ok := addr.(*net.IPNet)
+		return ok && network.IP.Equal(ip)
+	})
+}
