@@ -60,6 +60,12 @@ with client, client.lock(key, budget=0) as ticket:
         sys.exit(ticket.held)
     assert os.wait()[1] == 0
 assert ticket.release_confirmed
+""")
+
+    @unittest.skipIf(sys.version_info >= (3, 14), "CPython hangs in a child that is forked inside a running event loop")
+    def test_a_child_of_an_event_loop_does_not_release(self) -> None:
+        for fork in FORKS:
+            self.succeeds(f"""
 async def main():
     async with async_client, async_client.lock(key, budget=0) as ticket:
         if {fork}() == 0:
