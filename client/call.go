@@ -168,6 +168,8 @@ type request struct {
 	start     int     // where in that Write its frame begins
 	next      *call   // in the session's table: another release of the same token
 
+	background bool // a job's release that is resent; Close does not wait for it
+
 	needsLevel int32         // of a server that can execute it
 	needsHold  time.Duration // the least MAX_HOLD of such a server
 	askedHold  bool          // the caller has just asked a server without extensions for its MAX_HOLD
@@ -315,13 +317,16 @@ func (c *Client) deliver(k *call) {
 		k.ticket.settle(k)
 	}
 	c.turns.unref(k.turn)
+	pending := !k.background // k is gone below
 	waits := k.present.CompareAndSwap(true, false)
 	if waits {
 		c.resume(k)
 	} else {
 		c.free(k)
 	}
-	c.endPending()
+	if pending {
+		c.endPending()
+	}
 }
 
 func (c *Client) deliverAll(calls []*call) {

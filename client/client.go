@@ -145,7 +145,7 @@ func (c *Client) submit(k *call) bool {
 		c.mu.Unlock()
 		return false
 	}
-	if k.kind != kindAcquire {
+	if k.kind != kindAcquire && !k.background {
 		c.pending.Add(1)
 	}
 	if s := c.claimDirectLocked(k); s != nil {

@@ -130,6 +130,9 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 			keep = 0
 		}
 		failed := j.finish(keep)
+		if failed != nil && j.form != formDo {
+			first.maybeResendRelease()
+		}
 		if failed == nil || j.form == formLead { // the lease ends a lead
 			return
 		}

@@ -67,25 +67,38 @@ func releaseError(key string, class Class, err, cause error) error {
 type compensations struct {
 	kept    atomic.Int64  // queued or unanswered; at most maxCompensations
 	sent    atomic.Uint64 // written at least once
-	dropped atomic.Uint64 // never written: the queue was full, 5 s were over, or the client was closed
+	dropped atomic.Uint64 // never written: the queue was full, its time was over, or the client was closed
 	waiting atomic.Int64  // kept, and never written
 }
 
 // compensate queues the release of a grant that is not handed out. When too
 // many are under way it is dropped, visibly, and the lease returns the key.
 func (c *Client) compensate(key string, token uint64) {
-	if c.comp.kept.Add(1) > maxCompensations {
-		c.comp.kept.Add(-1)
-		c.dropCompensation(key)
+	c.submitCompensation(c.newCall(kindCompensation, token, key, c.now().add(releaseLimit)))
+}
+
+// maybeResendRelease goes on with a job's unanswered release in the background (§9.3). It stops
+// at the end of the lease, because the token may then be another holder's, in a new cluster.
+func (t *Ticket) maybeResendRelease() {
+	t.mu.Lock()
+	unanswered := t.state == ticketReleaseDoubtful && ClassOf(t.err) == ClassIndeterminate
+	wasKept := t.wasKept
+	t.mu.Unlock()
+	if !unanswered || wasKept {
 		return
 	}
+	if t.inLease() && !t.c.closing.Load() {
+		k := t.c.newCall(kindCompensation, t.token, t.key, t.end())
+		k.background = true
+		t.c.submitCompensation(k)
+	}
+}
+
+func (c *Client) submitCompensation(k *call) {
 	c.comp.waiting.Add(1)
-	k := c.newCall(kindCompensation, token, key, c.now().add(releaseLimit))
-	if !c.submit(k) {
-		c.comp.waiting.Add(-1)
-		c.comp.kept.Add(-1)
+	if c.comp.kept.Add(1) > maxCompensations || !c.submit(k) {
+		c.compensationEnded(k)
 		c.free(k)
-		c.dropCompensation(key)
 	}
 }
 

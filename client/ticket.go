@@ -30,6 +30,7 @@ type Ticket struct {
 	contexts *leaseContext // a list of those that are not cancelled
 	joined   chan struct{} // made by a Release that finds another in flight; closed when that ends
 	err      error         // of the last release that ended
+	wasKept  bool          // a keep may have been executed before the first release
 
 	renews    bool       // the lease is renewed whenever the state is ticketHeld
 	extension *extension // the last one; nil if none has begun
@@ -114,6 +115,7 @@ func (t *Ticket) Release(ctx context.Context) error {
 		t.mu.Unlock()
 		return t.released(ctx)
 	}
+	t.wasKept = t.wasKept || t.state != ticketHeld && !resent
 	t.state = ticketReleasing
 	t.pauseRenewalsLocked()
 	t.mu.Unlock()

@@ -78,6 +78,9 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 			continue
 		}
 		left := k.deadline.sub(now)
+		if k.background { // it must not outlast its lease, even if the machine was suspended
+			left = k.deadline.sub(s.c.exactNow())
+		}
 		if left <= 0 || k.extends != nil && !k.extends.unreleased() { // an extension after the release could lock the key again
 			if s.c.endUnsent(k, nil) {
 				ended = append(ended, k)

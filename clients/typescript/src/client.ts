@@ -394,6 +394,12 @@ export class Client implements AsyncDisposable {
   }
 
   /** @internal */
+  resendRelease(lease: Lease): void {
+    this.#core.resendRelease(lease, now());
+    this.#runner.planTurn();
+  }
+
+  /** @internal */
   forget(lease: Lease): void {
     this.#core.forget(lease);
   }

@@ -181,6 +181,7 @@ export class Core extends Leases implements LinkOwner {
     lease.received = now;
     lease.holders = call.holders;
     lease.name = call.name;
+    lease.resends = call.job;
     this.heldUntil = Math.max(this.heldUntil, lease.ends);
     try {
       if (now >= call.deadline && !call.survives) {
@@ -282,7 +283,7 @@ export class Core extends Leases implements LinkOwner {
   /** Whether calls are under way, or grants may come that are to be released. */
   get busy(): boolean {
     for (const call of this.queue) if (this.time < call.urgentUntil) return true;
-    for (const link of this.links) if (link.busy && this.time < link.urgentUntil) return true;
+    for (const link of this.links) if (link.urgent && this.time < link.urgentUntil) return true;
     return this.parked.size > 0;
   }
 
@@ -298,12 +299,24 @@ export class Core extends Leases implements LinkOwner {
 
   /** Release a grant that no caller gets (§3.3). */
   compensate(key: string, token: string, now: number): void {
+    this.submitCompensation(new Call("compensation", token, key, now + RELEASE_LIMIT));
+  }
+
+  /** Go on with a job's unanswered release. After the lease, the token may be another holder's (§9.3). */
+  resendRelease(lease: Lease, now: number): void {
+    if (this.closing || now >= lease.ends) return;
+    const call = new Call("compensation", lease.token, lease.key, lease.ends);
+    call.ends = lease.ends;
+    call.urgentUntil = 0;
+    this.submitCompensation(call);
+  }
+
+  private submitCompensation(call: Call): void {
     if (this.closed || this.compensations === MAX_COMPENSATIONS) {
       this.dropped++;
       return;
     }
     this.compensations++;
-    const call = new Call("compensation", token, key, now + RELEASE_LIMIT);
     this.submit(call);
   }
 

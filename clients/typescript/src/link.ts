@@ -148,6 +148,15 @@ export class Link extends Connection {
     return false;
   }
 
+  /** Like busy, but without the requests for which neither the process nor close waits. */
+  get urgent(): boolean {
+    if (this.acquires.size > 0 || this.left) return true;
+    for (const calls of this.releases.values()) {
+      if (calls.some((call) => call.kind !== "stray" && call.urgentUntil > 0)) return true;
+    }
+    return false;
+  }
+
   mayShorten(keep: Call): boolean {
     const setsLease = (call: Call) => ["extend", "stray"].includes(call.kind) && !(call.extends && this.level === 2);
     return (this.releases.get(keep.slot) ?? []).some((call) => setsLease(call) && call.seconds < keep.seconds);

@@ -44,7 +44,7 @@ export class Call {
   name = "";
   /** Only a server that has answered H can execute it. */
   needsExtensions: boolean;
-  /** While it is queued, it keeps the process alive until then. */
+  /** While it is queued, it keeps the process alive until then. With 0, it never does, even when sent. */
   urgentUntil = Infinity;
   /** When its caller began to wait. */
   began = 0;
@@ -139,6 +139,8 @@ export class Lease {
   received: number;
   /** Why it is not extended in full, as the end of a message. */
   note = "";
+  /** Its last release is resent in the background if it gets no answer (§9.3). */
+  resends = false;
   /** Its latest automatic extension. */
   renewal: Call | undefined;
   /** Is called when the server says that it is lost. */

@@ -10,6 +10,7 @@ import { setTimeout, soon } from "./timers.js";
 export interface Releaser {
   maxHoldMs(): Promise<number>;
   sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<boolean>;
+  resendRelease(lease: Lease): void;
   forget(lease: Lease): void;
   keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumes: boolean): Promise<void>;
   explain(lease: Lease): string;
@@ -157,6 +158,7 @@ export class Ticket implements AsyncDisposable {
     const enter = (state: State) => {
       if (!lost) this.state = state;
     };
+    lease.resends &&= resent || this.state === "held"; // never for a key that may have been kept
     enter("releasing");
     this.#client.forget(lease);
     try {
@@ -173,6 +175,10 @@ export class Ticket implements AsyncDisposable {
       } else {
         enter("doubtfulRelease");
         this.released = undefined; // the next call sends another one
+        if (error instanceof IndeterminateError && lease.resends && !this.job) {
+          lease.resends = false;
+          this.#client.resendRelease(lease);
+        }
       }
       throw error;
     }

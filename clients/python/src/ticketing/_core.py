@@ -170,7 +170,7 @@ class Core(Endings):
         if call.error is not None:
             raise call.error
         lease = Lease(call.key, call.token, call.lease, call.since)
-        lease.received, lease.holders, lease.name = now, call.holders, call.name
+        lease.received, lease.holders, lease.name, lease.resends = now, call.holders, call.name, call.job
         self._held_until = max(self._held_until, lease.ends)
         try:
             if now >= call.deadline and not call.survives:
@@ -263,6 +263,11 @@ class Core(Endings):
         """End the acquires, and release what is still granted. When busy is false, or after a second, abort."""
         self.closing = True
         self._leases.clear()
+        for call in [call for call in self._unsettled if call.background]:
+            self._queue.pop(call, None)
+            for link in self._links:
+                link.forget(call)
+            self.settle(call, ClientClosedError("the client was closed"))
         for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.extends or not call.id]:
             del self._queue[call]
             self.settle(call, ClientClosedError("the client was closed"))
@@ -350,11 +355,20 @@ class Core(Endings):
 
     def compensate(self, key: bytes, token: int, now: int) -> None:
         """Release a grant that no caller gets (§3.3)."""
+        self._compensate(Call(Kind.COMPENSATION, token, key, now + RELEASE_LIMIT))
+
+    def resend_release(self, lease: Lease) -> None:
+        """Go on with a job's unanswered release. After the lease, the token may be another holder's (§9.3)."""
+        if not self.closing:
+            call = Call(Kind.COMPENSATION, lease.token, lease.key, lease.ends)
+            call.ends, call.background = lease.ends, True
+            self._compensate(call)
+
+    def _compensate(self, call: Call) -> None:
         if self.closed or self._compensations == _MAX_COMPENSATIONS:
             self.dropped += 1
             return
         self._compensations += 1
-        call = Call(Kind.COMPENSATION, token, key, now + RELEASE_LIMIT)
         self._submit(call)
 
     def cancel(self, call: Call, now: int) -> None:
@@ -405,10 +419,15 @@ class Core(Endings):
             if link is None:
                 self._connect(now)
             elif link.open and link.ready(self._queue, now):
-                link.send(list(self._queue), now)
-                self._queue.clear()
+                link.send(self._take_queued(), now)
         if self._withdrawals:
             self._check_withdrawals(now)
+
+    def _take_queued(self) -> list[Call]:
+        """Empty the queue first, because settling one of these calls may queue another."""
+        calls = list(self._queue)
+        self._queue.clear()
+        return calls
 
     def watch(self, time: int) -> None:
         """Have advance called at this time, or earlier."""
@@ -669,9 +688,8 @@ class Core(Endings):
 
     def _refuse(self, error: Exception) -> None:
         """Every server refuses this client: waiting would change nothing (§4)."""
-        for call in self._queue:
+        for call in self._take_queued():
             if call.kind in _WITHOUT_EFFECT:
                 self.settle(call, HandshakeError(str(error)), error)
             else:
                 self.settle_unsent(call)
-        self._queue.clear()

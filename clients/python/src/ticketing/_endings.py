@@ -33,6 +33,8 @@ class Endings(Leases):
     @abstractmethod
     def release(self, key: bytes, token: int, ends: int, resent: bool, now: int, of: Lease | None = None) -> Call: ...
     @abstractmethod
+    def resend_release(self, lease: Lease) -> None: ...
+    @abstractmethod
     def cause(self, lease: Lease, now: int) -> str: ...
 
     def release_lease(self, lease: Lease, now: int) -> Call:
@@ -44,6 +46,7 @@ class Endings(Leases):
             self.check_open()
         resent, lost = lease.state in GIVEN_UP, is_lost(lease, now)
         note = self.cause(lease, now) if lost else lease.note or FREED
+        lease.resends &= resent or lease.state is State.HELD  # never for a key that may have been kept
         lease.state = State.LOST if lost else State.RELEASING
         self.forget(lease)
         call = lease.release = self.release(lease.key, lease.token, lease.ends, resent, now, lease)
@@ -113,3 +116,6 @@ class Endings(Leases):
         else:
             lease.state = State.RELEASED if call.error is None else State.DOUBTFUL_RELEASE
             lease.done |= call.kept_until > 0
+            if isinstance(call.error, IndeterminateError) and lease.resends and lease.block_ended:
+                lease.resends = False
+                self.resend_release(lease)

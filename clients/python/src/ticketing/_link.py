@@ -221,6 +221,8 @@ class Link:
                 self._core.settle(call, kind("the server does not support this"))
             elif call.kind is Kind.ACQUIRE:
                 self._send_acquire(call, now)
+            elif call.background and now >= call.deadline:
+                self._core.settle(call, IndeterminateError("the lease has expired"))
             elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:  # N would read as a lost key
                 self._core.stop_extending()
                 self._core.settle(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
@@ -298,6 +300,14 @@ class Link:
             self._core.cancel(call, now)
         if self._retired:
             self._cancel_here(call.id)
+
+    def forget(self, release: Call) -> None:
+        """Stop waiting for the answer to a release, if it was sent here."""
+        calls = self.releases.get(release.slot, [])
+        if release in calls:
+            calls.remove(release)
+            if not calls:
+                del self.releases[release.slot]
 
     def retire(self) -> None:
         """It takes no more calls."""

@@ -92,6 +92,7 @@ class Call:
     kept_until = 0  # of a keep
     retry_until = NEVER  # of a keep: the disk's refusal is final from then on
     resumes = False  # of a keep: if it is refused, renewals go on
+    background = False  # a job's release that is resent; close does not wait for it
 
     def __init__(self, kind: Kind, id: int, key: bytes, deadline: int) -> None:
         self.kind = kind
@@ -123,6 +124,8 @@ class Lease:
     note = ""  # why it is not extended in full, as the end of a message
     caller: object = None  # the thread or task that acquired it
     in_block = False  # close waits for its release (§9.5)
+    block_ended = False  # its release may not have begun yet
+    resends = False  # its last release is resent in the background if it gets no answer (§9.3)
 
     def __init__(self, key: bytes, token: int, seconds: int, granted: int) -> None:
         self.key = key

@@ -40,7 +40,6 @@ class BaseTicket:
     """A grant. Its holder may be in the critical section until it is released, or until its lease ends."""
 
     _client: object
-    _block_ended = False  # its release may not have begun yet
 
     def __init__(self, lease: Lease) -> None:
         self.key = lease.key.decode()
@@ -171,20 +170,21 @@ def enter(tickets: Sequence[BaseTicket], terms: Terms) -> None:
     for ticket in tickets:
         ticket._lease.in_block = True
     if terms.holds:
-        _enclosing.set((*[outer for outer in _enclosing.get() if not outer._block_ended and outer.held], *tickets))
+        outers = [outer for outer in _enclosing.get() if not outer._lease.block_ended and outer.held]
+        _enclosing.set((*outers, *tickets))
 
 
 def end_block(tickets: Sequence[BaseTicket]) -> None:
     """Note that a block has ended, so that no later hold counts as nested in it."""
     for ticket in tickets:
-        ticket._block_ended = True
+        ticket._lease.block_ended = True
 
 
 def check_nesting(client: object, keys: bytes, terms: Terms, caller: object) -> None:
     """Raise an error if a hold would wait for one that encloses it (§8.3)."""
     for outer in _enclosing.get():
         lease = outer._lease
-        if outer._block_ended or outer._client is not client:
+        if lease.block_ended or outer._client is not client:
             continue
         if outer.held and lease.caller == caller and 1 in (lease.holders, terms.holders):
             for key in set(outer.keys).intersection(keys.decode().split(" ")):

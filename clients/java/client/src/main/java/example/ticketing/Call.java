@@ -26,6 +26,8 @@ class Call {
   boolean stallForgiven;
   /** It renews, keeps or releases a ticket whose lease may still run. */
   boolean ofTicket;
+  /** It is a job's release that is resent. Close does not wait for it. */
+  boolean background;
   /** A call that is done has either a reply or a failure. */
   Reply reply;
   TicketingException failure;

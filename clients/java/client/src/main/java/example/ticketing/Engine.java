@@ -32,6 +32,7 @@ final class Engine {
   private static final int CROWD = 4;
   /** The frames of so many calls fit in any socket buffer, so their write cannot block. */
   private static final int FEW_CALLS = 4;
+  private static final int MAX_RESENDS = 1024; // §3.3
 
   final Settings settings;
   final byte[] hello;
@@ -57,6 +58,8 @@ final class Engine {
   private Session current;
   private State state = State.OPEN;
   private boolean ticking;
+  /** How many background calls are not done. */
+  private int resends;
 
   /** A closing client takes no acquires, but still releases. */
   private enum State { OPEN, CLOSING, CLOSED }
@@ -128,7 +131,7 @@ final class Engine {
     run(() -> {
       state = state == State.OPEN ? State.CLOSING : state;
       closing.countDown();
-      failAll(Attempt.class::isInstance);
+      failAll(call -> call instanceof Attempt || call.background);
     });
     long deadline = Clock.now() + SECOND;
     while (get(this::hasWork) && Clock.now() < deadline) {
@@ -157,6 +160,19 @@ final class Engine {
   /** Releases a grant that no caller has. */
   void compensate(long token, String keys) {
     enqueue(new Call('R', token, keys, Clock.now() + Call.TIMEOUT));
+  }
+
+  /** Goes on with a job's unanswered release. After the lease, the token may be another holder's (§9.3). */
+  void resendRelease(Lease lease) {
+    if (state != State.OPEN || resends == MAX_RESENDS) {
+      return;
+    }
+    Call call = new Call('R', lease.token, lease.keys, lease.expires());
+    call.background = true;
+    call.ofTicket = true;
+    resends++;
+    call.done.onSet(() -> resends--);
+    enqueue(call);
   }
 
   /** Undoes an attempt whose caller leaves without a ticket. */
@@ -354,7 +370,7 @@ final class Engine {
   }
 
   private boolean hasWork() {
-    return finishing.get() > 0 || !queued.isEmpty() || !sessions.stream().allMatch(Session::isIdle)
+    return finishing.get() > 0 || !queued.isEmpty() || sessions.stream().anyMatch(Session::needsReply)
         || leases.stream().anyMatch(lease -> lease.guardsWork);
   }
 

@@ -56,6 +56,11 @@ final class Session {
     return unanswered.isEmpty();
   }
 
+  /** Whether a reply is still of use. That to a call which was given up may be a grant to release. */
+  boolean needsReply() {
+    return unanswered.values().stream().flatMap(List::stream).anyMatch(call -> !call.background || !call.isDone());
+  }
+
   int inFlight() {
     return inFlight;
   }

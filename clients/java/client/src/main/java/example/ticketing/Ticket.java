@@ -24,10 +24,13 @@ public final class Ticket implements AutoCloseable {
   private Future<?> timedRelease;
   private long releaseDue = Long.MAX_VALUE;
   private volatile boolean releaseConfirmed;
+  /** The last release is resent in the background if it gets no answer (§9.3). */
+  private boolean resends;
 
   Ticket(Engine engine, Lease lease) {
     this.engine = engine;
     this.lease = lease;
+    resends = lease.holds;
   }
 
   /** The fencing token, which is greater than that of every earlier grant. */
@@ -198,6 +201,7 @@ public final class Ticket implements AutoCloseable {
 
   private void free(State before) {
     cancelTimedRelease();
+    resends &= before != State.DOUBTFUL_KEEP;
     boolean lost = engine.get(() -> {
       if (lease.refresh() == State.LOST) {
         return true;
@@ -216,6 +220,10 @@ public final class Ticket implements AutoCloseable {
       releaseConfirmed = call.await().op() == 'R';
     } catch (TicketingException e) {
       engine.run(() -> lease.enter(State.DOUBTFUL_RELEASE));
+      if (e instanceof IndeterminateException && resends && !inJob) {
+        resends = false;
+        engine.run(() -> engine.resendRelease(lease));
+      }
       throw e;
     }
     boolean resent = call.copies > 1 || before == State.DOUBTFUL_RELEASE;

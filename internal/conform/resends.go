@@ -1,0 +1,138 @@
+package conform
+
+import (
+	"slices"
+	"time"
+
+	"ticketing.example/client/scripted"
+)
+
+// resendPause is longer than any client pauses between two connections (§4).
+const resendPause = 1500 * time.Millisecond
+
+var noLeader = scripted.Error("no_leader")
+
+// endUnanswered lets the work return, and leaves the job's release in doubt. Later releases get this answer.
+func (j *job) endUnanswered(later scripted.Order) {
+	j.answer(stepRelease, append(slices.Clone(unanswered), later)...)
+	j.end(stepReturn, j.outcome(stepReturn, j.finalRequest(stepReturn) == stepRelease))
+}
+
+func (j *job) awaitFree(key string) {
+	j.r.until(j.what+": the key is released in the background", func() bool { return j.server.Held(key) == 0 })
+}
+
+// resendCases are about the last release of a job, when it gets no answer.
+var resendCases = []Case{
+	{
+		Name: "a job that ends during an outage frees its key when the service is back",
+		Rule: "client-rules.md §9.3",
+		Why:  "Otherwise every outage lasts one lease longer for those who wait.",
+		run: func(r *run) {
+			j := r.startJob(formHold, 30)
+			j.answer(stepRelease, noLeader)
+			j.end(stepReturn, releaseFailed)
+			time.Sleep(6 * time.Second) // longer than any other compensating release lasts
+			j.answer(stepRelease)
+			j.awaitFree("k")
+		},
+	},
+	{
+		Name: "the last release of lead and of every kind of hold is resent",
+		Rule: "client-rules.md §9.3",
+		Why:  "A semaphore, a reader or a set blocks others just as one key does.",
+		run: func(r *run) {
+			for _, kind := range kindsOfHold {
+				j := r.newJob(formHold)
+				j.begin(kind, 30)
+				j.look()
+				j.endUnanswered(scripted.Honest())
+				j.awaitFree("k")
+				j.awaitFree("a")
+			}
+			j := r.startJob(formLead, 30)
+			j.endUnanswered(scripted.Honest())
+			j.awaitFree("k")
+
+			j = r.newJob(formHold)
+			j.begin(request{Keep: 1}, 30) // a keep whose time is over is a release
+			j.step(request{Step: stepSleep, Wait: new(seconds(1.2))})
+			j.endUnanswered(scripted.Honest())
+			j.awaitFree("k")
+		},
+	},
+	{
+		Name: "a release is not resent after the lease has expired",
+		Rule: "client-rules.md §9.3",
+		Why:  "In a new cluster, the token may be another holder's.",
+		run: withShortLease(func(j *job) {
+			j.endUnanswered(noLeader)
+			time.Sleep(shortLease.duration())
+			j.sent()
+			time.Sleep(resendPause)
+			if slices.Contains(j.sent(), stepRelease) {
+				j.r.fail("a release has arrived after the lease of %v", shortLease.duration())
+			}
+		}, formHold),
+	},
+	{
+		Name: "a key that may have been kept is not released in the background",
+		Rule: "client-rules.md §9.3",
+		Why:  "Work that is done once in total would run again.",
+		run: func(r *run) {
+			var jobs []*job
+			for _, f := range []form{formHold, formLead} {
+				for _, events := range [][]event{{keepConfirmed}, {keepUnanswered}, {keepConfirmed, releaseUnanswered}, {keepUnanswered, releaseUnanswered}} {
+					j := r.startJob(f, 30)
+					for _, e := range events {
+						j.happen(e)
+					}
+					j.endUnanswered(scripted.Honest())
+					time.Sleep(shortestDeadline) // the next job replaces the client
+					jobs = append(jobs, j)
+				}
+			}
+			if i := slices.IndexFunc(jobs, func(j *job) bool { return j.server.Held("k") == 0 }); i >= 0 {
+				r.fail("job %d (%s) has released its key", i+1, jobs[i].what)
+			}
+		},
+	},
+	{
+		Name: "the release of a plain ticket or of lock is not resent in the background",
+		Rule: "client-rules.md §3.1",
+		Why:  "It has 5 s in total.",
+		run: func(r *run) {
+			j := r.newJob(formLock)
+			if !j.has(noLockForm) {
+				j.begin(request{}, 30)
+				j.look()
+				j.endUnanswered(scripted.Honest())
+			}
+			ticket := r.lock("plain", usual)
+			time.Sleep(resendPause)
+			j.answer(stepRelease, append(slices.Clone(unanswered), scripted.Honest())...)
+			r.release(ticket).want(indeterminate)
+			time.Sleep(resendPause)
+			if j.server.Held("plain") == 0 || j.server.Granted("k") > 0 && j.server.Held("k") == 0 {
+				r.fail("a key was released after its caller had the error")
+			}
+		},
+	},
+	{
+		Name: "close does not wait for a release that is resent",
+		Rule: "client-rules.md §9.3",
+		Why:  "Its caller has waited for it already.",
+		run: func(r *run) {
+			for _, later := range []scripted.Order{noLeader, scripted.Silent()} { // it is queued, or in flight
+				j := r.startJob(formHold, 30)
+				j.endUnanswered(later)
+				time.Sleep(100 * time.Millisecond)
+				begun := time.Now()
+				r.closeClient()
+				if took := time.Since(begun); took > 900*time.Millisecond {
+					r.late("close took %v", took)
+				}
+			}
+		},
+	},
+}
