@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -23,6 +22,7 @@ type Client struct {
 	sessionCalls int // unanswered calls per session beyond which another is opened
 
 	id        [codec.ClientIDSize]byte // lets this client, and no other, cancel its attempts
+	idOnce    sync.Once                // see drawID
 	name      string                   // never empty
 	heldUntil atomic.Int64             // an instant: no ticket outlasts it
 	cancels   atomic.Int64             // queued or unanswered
@@ -118,7 +118,6 @@ func New(cfg Config) (*Client, error) {
 		c.cfg.DialContext = c.dialer.dial
 	}
 	c.name = cmp.Or(cfg.Name, defaultName(cfg.Program))
-	rand.Read(c.id[:])
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)
 	}

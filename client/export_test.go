@@ -14,6 +14,9 @@ func Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return newDialer(nil).dial(ctx, "tcp", addr)
 }
 
+// ID returns the client's id; zeros until it is drawn.
+func (c *Client) ID() [16]byte { return c.id }
+
 // SetLastOwner makes last the last owner given out.
 func (c *Client) SetLastOwner(last uint64) { c.owner.Store(last) }
 

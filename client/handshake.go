@@ -51,6 +51,7 @@ func (c *Client) open(ctx context.Context, addr string) (*session, error) {
 
 // handshake makes a session of a connection, with TLS if the settings say so.
 func (c *Client) handshake(ctx context.Context, addr string, raw *countedConn) (*session, error) {
+	c.drawID()
 	s := newSession(c, addr, raw, raw)
 	_, s.direct.possible = raw.Conn.(*net.TCPConn)
 	if c.cfg.TLS != nil {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -32,6 +33,12 @@ func defaultName(program string) string {
 	}
 	name := fmt.Sprintf("%s %s[%d]", clip(host), clip(program), os.Getpid())
 	return strings.Join(strings.FieldsFunc(name, unicode.IsControl), "")
+}
+
+// drawID gives the client its id at its first connection, not in New. Copies of a process that were
+// restored from one snapshot would otherwise share it, and cancel each other's attempts (§7.1).
+func (c *Client) drawID() {
+	c.idOnce.Do(func() { rand.Read(c.id[:]) })
 }
 
 func checkName(name string) error {

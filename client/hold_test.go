@@ -290,3 +290,21 @@ func TestClient_10_AnyTextAsAKey(t *testing.T) {
 		}
 	}
 }
+
+// A snapshot of a process whose client is unused must contain no id, or all its copies would share it.
+func TestClient_7_1_TheIDIsDrawnAtTheFirstConnection(t *testing.T) {
+	withExtensions(t, func(r *rig) {
+		r.srv.MaxHold(time.Hour)
+		ids := [][16]byte{r.c.ID()}
+		for i := range 2 {
+			if err := r.c.Hold(r.ctx, "k", idle); err != nil {
+				r.Fatal(err)
+			}
+			ids = append(ids, r.c.ID())
+			r.srv.Conns()[i].Cut()
+		}
+		if ids[0] != [16]byte{} || ids[1] == ids[0] || ids[2] != ids[1] {
+			r.Errorf("the id when unused, connected and reconnected: %x", ids)
+		}
+	})
+}

@@ -85,13 +85,17 @@ export class Core extends Leases implements LinkOwner {
     addresses: readonly string[],
     readonly secrets: Secrets,
     readonly tls: boolean,
-    /** The frame. */
-    readonly hello: string,
+    private readonly makeHello: () => string,
     /** By the caller, so the server must support names. */
     private readonly named = false,
   ) {
     super();
     this.route = new Route(addresses);
+  }
+
+  /** The frame. Only links ask for it. */
+  get hello(): string {
+    return this.makeHello();
   }
 
   // Calls

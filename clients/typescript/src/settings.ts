@@ -1,5 +1,6 @@
 /** Addresses, secret and TLS of a client, in the forms in which people save them. */
 import { randomBytes } from "node:crypto";
+import { closeSync, openSync, readSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename } from "node:path";
 import { type ConnectionOptions, createSecureContext } from "node:tls";
@@ -72,13 +73,40 @@ export function readTls(tls: ClientOptions["tls"]): ConnectionOptions | undefine
   return { ...options, secureContext: options.secureContext ?? createSecureContext({ ...options, ...files }) };
 }
 
-/** Return the hello of a new client. */
-export function newHello(name = ""): string {
+/**
+ * Return a function that gives the hello of a new client. Its id is drawn at the first call, because copies of a
+ * process that were restored from one snapshot would otherwise share it, and cancel each other's attempts (§7.1).
+ */
+export function newHello(name = ""): () => string {
   checkName(name);
+  let hello: string | undefined;
+  return () => {
+    hello ??= helloFrame(readKernelRandom(16) ?? randomBytes(16), name || defaultName());
+    return hello;
+  };
+}
+
+/** The state of randomBytes is in the process's memory, so it repeats itself after each restore of a snapshot. */
+function readKernelRandom(length: number): Buffer | undefined {
+  if (process.platform === "win32") return undefined; // the path could name an ordinary file
+  try {
+    const file = openSync("/dev/urandom", "r");
+    try {
+      const bytes = Buffer.alloc(length);
+      return readSync(file, bytes) === length ? bytes : undefined;
+    } finally {
+      closeSync(file);
+    }
+  } catch {
+    return undefined;
+  }
+}
+
+function defaultName(): string {
   const clip = (text: string) =>
     Buffer.from(text)
       .toString("utf8", 0, 40)
       .replace(/[\p{Cc}\ufffd]/gu, "");
   const program = basename(process.argv[1] ?? "node");
-  return helloFrame(randomBytes(16), name || `${clip(hostname())} ${clip(program)}[${process.pid}]`);
+  return `${clip(hostname())} ${clip(program)}[${process.pid}]`;
 }

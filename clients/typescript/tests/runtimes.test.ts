@@ -3,13 +3,15 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import dns from "node:dns";
 import { once } from "node:events";
+import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { type AddressInfo, Socket } from "node:net";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createServer, TLSSocket } from "node:tls";
 
 import { Client } from "../src/index.js";
-import { readSecret } from "../src/settings.js";
+import { newHello, readSecret } from "../src/settings.js";
 import { program, root, startServer } from "./server.js";
 
 const server = await startServer({ MAX_HOLD: "1h" });
@@ -36,6 +38,24 @@ test("work that blocks the event loop has one slot", async () => {
   assert.equal(await working, 3);
   await Promise.all([taken.release(), waiting]);
   await other.close();
+});
+
+test("the id is read from the kernel at the first connection, so no snapshot contains it", async (t) => {
+  const open = t.mock.method(fs, "openSync");
+  syncBuiltinESMExports();
+  t.after(() => {
+    open.mock.restore();
+    syncBuiltinESMExports();
+  });
+  const reads = () => open.mock.calls.filter((call) => call.arguments[0] === "/dev/urandom").length;
+  await using fresh = new Client(server.address);
+  assert.equal(reads(), 0);
+  await fresh.hold("id", () => {});
+  await fresh.hold("id", { name: "renamed" }, () => {});
+  assert.equal(reads(), 1);
+
+  open.mock.mockImplementation(() => assert.fail("the file cannot be read"));
+  assert.notEqual(newHello()(), newHello()());
 });
 
 test("a leader resigns when its signal is aborted", async () => {

@@ -200,7 +200,7 @@ final class Connector {
       return false; // the silent session has recovered, and a hello would close it
     }
     connection.authenticate(greeting, settings.secrets().pick());
-    Reply refusal = connection.negotiate(engine.hello, ++generation);
+    Reply refusal = connection.negotiate(engine.identity.hello(""), ++generation);
     if (refusal == null) {
       settings.secrets().handleAccepted();
       return engine.get(() -> engine.adopt(connection));

@@ -3,9 +3,7 @@ package example.ticketing;
 import static example.ticketing.Clock.MILLISECOND;
 import static example.ticketing.Clock.SECOND;
 
-import java.security.SecureRandom;
 import java.util.ArrayList;
-import java.util.HexFormat;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
@@ -35,7 +33,7 @@ final class Engine {
   private static final int MAX_RESENDS = 1024; // §3.3
 
   final Settings settings;
-  final byte[] hello;
+  final Identity identity;
   final Connector connector;
   final Threads threads = new Threads();
   final Nesting nesting = new Nesting();
@@ -45,7 +43,6 @@ final class Engine {
   /** Callers that close waits for: they may have to return a grant, or they release or keep a ticket. */
   final AtomicInteger finishing = new AtomicInteger();
 
-  private final String clientId;
   private final ReentrantLock lock = new ReentrantLock();
   private final CountDownLatch closing = new CountDownLatch(1);
   private final AtomicLong ids = new AtomicLong();
@@ -66,10 +63,7 @@ final class Engine {
 
   Engine(Settings settings) {
     this.settings = settings;
-    byte[] id = new byte[16];
-    new SecureRandom().nextBytes(id);
-    clientId = HexFormat.of().formatHex(id);
-    hello = Wire.hello(clientId, settings.holderName());
+    identity = new Identity(settings.holderName());
     connector = new Connector(this, settings);
     timer.setRemoveOnCancelPolicy(true);
   }
@@ -90,11 +84,6 @@ final class Engine {
     } finally {
       lock.unlock();
     }
-  }
-
-  /** An empty name means the client's. */
-  byte[] hello(String name) {
-    return name.isEmpty() ? hello : Wire.hello(clientId, name);
   }
 
   long nextId() {

@@ -94,7 +94,7 @@ final class Session {
       byte[] frame = call.encode(connection, now);
       if (call.name() != null && !call.name().equals(name)) {
         name = call.name();
-        outbox.add(engine.hello(name));
+        outbox.add(engine.identity.hello(name));
       }
       outbox.add(frame);
     } catch (UnsupportedException e) {
@@ -133,7 +133,7 @@ final class Session {
       close("silent for 10 s", true);
     } else if (pingedAt == 0 && silence >= (urgent ? SECOND / 2 : inCluster() ? SECOND : HUNG / 2)) {
       pingedAt = silence;
-      outbox.add(engine.hello(name));
+      outbox.add(engine.identity.hello(name));
       outbox.flushSoon();
     }
   }

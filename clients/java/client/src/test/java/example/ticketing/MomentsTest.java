@@ -4,6 +4,7 @@ import static example.ticketing.Clock.SECOND;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -29,6 +30,15 @@ class MomentsTest extends Rig {
   @AfterEach
   void closeEngine() {
     engine.close();
+  }
+
+  /** A snapshot of a process whose client is unused must contain no id, or all its copies would share it. */
+  @Test
+  void idIsDrawnAtTheFirstConnection() throws Exception {
+    assertFalse(engine.identity.hasId());
+    Wait.toHold(engine, "k", LONG).run().close();
+    assertTrue(engine.identity.hasId());
+    assertArrayEquals(engine.identity.hello(""), engine.identity.hello(""));
   }
 
   @Test
@@ -189,7 +199,7 @@ class MomentsTest extends Rig {
     var connection = new Connection(to.address, new InetSocketAddress(named.getHostString(), named.getPort()));
     try {
       connection.open(null, 60_000);
-      connection.negotiate(engine.hello, 0);
+      connection.negotiate(engine.identity.hello(""), 0);
     } catch (IOException e) {
       throw new UncheckedIOException(e);
     }
