@@ -172,6 +172,16 @@ export class Client implements AsyncDisposable {
       name: checkName(options.name),
     };
     const keys = checkKeys([key]);
+    const unwatch = this.#core.outage.watch(key);
+    try {
+      return await this.campaign(keys, terms, signal, work);
+    } finally {
+      unwatch();
+    }
+  }
+
+  /** Win the key and run the work, until the work ends while it leads. */
+  private async campaign<T>(keys: string[], terms: Terms, signal: AbortSignal | undefined, work: Work<T>): Promise<T> {
     for (;;) {
       let ticket: Ticket;
       try {

@@ -30,6 +30,7 @@ import {
 import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
+import { Outage } from "./outage.js";
 import { Route } from "./route.js";
 import type { Secrets } from "./secrets.js";
 import { Call, FREED, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
@@ -51,6 +52,7 @@ const withoutEffect = (call: Call): boolean => ["acquire", "maxHold", "inspect"]
 export class Core extends Leases implements LinkOwner {
   settled: Call[] = [];
   readonly changed: Link[] = [];
+  readonly outage = new Outage();
 
   /** Grants that no caller got and that were not released: their leases end them. */
   dropped = 0;
@@ -496,6 +498,7 @@ export class Core extends Leases implements LinkOwner {
   welcomed(link: Link, now: number): void {
     this.level = link.level;
     this.leader = { address: link.address, when: now };
+    this.outage.end();
     if (link === this.link) this.fence(now);
     for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
   }
@@ -578,6 +581,7 @@ export class Core extends Leases implements LinkOwner {
       // Only to reconnect: operators see that the holder lives (§7.6).
       this.submitCancel(codec.encodeOwner(0), "hello\r", this.heldUntil, 0);
     }
+    if (this.link && this.link.hasExtensions === undefined) this.outage.handleFailure(this.route.error, now);
     this.link?.retire();
     this.link = undefined;
     this.connectAt = now + this.route.pause();

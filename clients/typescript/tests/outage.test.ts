@@ -57,6 +57,30 @@ describe("outage", { concurrency: true, timeout: 120_000 }, () => {
     await assert.rejects(candidate, { name: "TimeoutError" });
   });
 
+  test("a candidate that reaches no server warns once per outage", async (t) => {
+    const relay = await startRelay();
+    const warnings: string[] = [];
+    const note = ({ message }: Error) => message.includes('lead of "lonely"') && warnings.push(message);
+    process.on("warning", note);
+    t.after(() => {
+      process.off("warning", note);
+      relay.stop();
+    });
+    await using client = new Client(relay.address);
+    for (const outage of [1, 2]) {
+      const start = performance.now();
+      const candidate = client.lead("lonely", {}, () => {});
+      while (warnings.length < outage) await sleep(20);
+      assert.ok(performance.now() - start >= 4900, "a failover would be reported");
+      await sleep(2000);
+      relay.to(extending.address);
+      await candidate;
+      assert.equal(warnings.length, outage);
+      relay.to();
+    }
+    for (const warning of warnings) assert.ok(warning.includes(`keeps trying: ${relay.address}: `), warning);
+  });
+
   test("a lease is to be extended: the call waits for its server as long as others", async (t) => {
     const relay = await startRelay();
     t.after(relay.stop);

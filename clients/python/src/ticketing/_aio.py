@@ -201,30 +201,31 @@ class AsyncClient(BaseClient[AsyncRunner]):
         """
         terms, keys = lead_terms(lease, name), check_keys([key])
         check_work(work)
-        while True:
-            lock, done = AsyncLock(self, keys, terms), False
-            try:
-                async with contextlib.AsyncExitStack() as stack:
-                    try:
-                        ticket = await stack.enter_async_context(lock)
-                    except TicketingError as error:
-                        if not passes(error):
-                            raise
-                        log.info("not leading %r yet: %s", key, error)
-                        await self._runner.drive(back_off(self._runner.core))
-                        continue
-                    result = await work(ticket)
-                    done = True
-            except LeaseExpiredError as lost:
-                if not lock.expired or ticket._lease.done:
-                    raise
-                log.info("no longer leading: %s", lost)
-            except ReleaseError:
-                if not done:  # it is an error of work
-                    raise
-                return result  # the lease ends it
-            else:
-                return result
+        with self._runner.core.outage.candidacy(key):
+            while True:
+                lock, done = AsyncLock(self, keys, terms), False
+                try:
+                    async with contextlib.AsyncExitStack() as stack:
+                        try:
+                            ticket = await stack.enter_async_context(lock)
+                        except TicketingError as error:
+                            if not passes(error):
+                                raise
+                            log.info("not leading %r yet: %s", key, error)
+                            await self._runner.drive(back_off(self._runner.core))
+                            continue
+                        result = await work(ticket)
+                        done = True
+                except LeaseExpiredError as lost:
+                    if not lock.expired or ticket._lease.done:
+                        raise
+                    log.info("no longer leading: %s", lost)
+                except ReleaseError:
+                    if not done:  # it is an error of work
+                        raise
+                    return result  # the lease ends it
+                else:
+                    return result
 
     async def _acquire(self, keys: list[bytes], terms: Terms) -> list[AsyncTicket]:
         deadline, max_hold, caller = terms.deadline(clock()), 0, asyncio.current_task()

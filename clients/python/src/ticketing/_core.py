@@ -34,6 +34,7 @@ from ._errors import (
 )
 from ._inputs import SECOND, check_address
 from ._link import Link
+from ._outage import Outage
 from ._route import Route
 from ._secrets import Secrets
 from ._state import FREED, GIVEN_UP, NEVER, RELEASE_LIMIT, Call, Kind, Lease
@@ -66,6 +67,7 @@ class Core(Endings):
         self.hello = hello  # the frame
         self._named = named  # by the caller, so the server must support names
         self._route = Route(addresses)
+        self.outage = Outage()
         self._queue: dict[Call, None] = {}  # in order
         self._link: Link | None = None  # takes calls, or is being connected for them
         self._links: set[Link] = set()  # all that have not ended
@@ -530,6 +532,7 @@ class Core(Endings):
     def welcomed(self, link: Link, now: int) -> None:
         """The link has answered its hello, as only a leader does."""
         self._leader, self.level = (link.address, now), link.level
+        self.outage.end()
         if link is self._link:
             self._fence(now)
         for other in [other for other in self._links if other.suspected and other.address != link.address]:
@@ -608,6 +611,8 @@ class Core(Endings):
         link, self._link = self._link, None
         if link:
             link.retire()
+        if link and link.has_extensions is None:
+            self.outage.handle_failure(self._route.error, now)
         if link and link.proven and link.has_extensions and now < self._held_until and not self.closing:
             # Only to reconnect: operators see that the holder lives (§7.6).
             self._cancel(0, b"hello\r", self._held_until)

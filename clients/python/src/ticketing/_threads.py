@@ -213,26 +213,27 @@ class Client(BaseClient[Runner]):
         if inspect.iscoroutinefunction(work) or inspect.isasyncgenfunction(work):
             raise InvalidInputError(_ASYNC_WORK)
         check_work(work)
-        while True:
-            ticket, lost = None, False
-            try:
-                with Lock(self, keys, terms, on_lost) as ticket:
-                    try:
-                        result = work(ticket)
-                    finally:
-                        lost = not ticket.held and not ticket._lease.done
-            except Exception as error:
-                if ticket is None and isinstance(error, TicketingError) and passes(error):
-                    log.info("not leading %r yet: %s", key, error)
-                    self._runner.drive(back_off(self._runner.core))
-                elif not lost:
-                    raise
-                continue
-            if inspect.iscoroutine(result):
-                result.close()
-                raise InvalidInputError(_ASYNC_WORK)
-            if not lost:
-                return result
+        with self._runner.core.outage.candidacy(key):
+            while True:
+                ticket, lost = None, False
+                try:
+                    with Lock(self, keys, terms, on_lost) as ticket:
+                        try:
+                            result = work(ticket)
+                        finally:
+                            lost = not ticket.held and not ticket._lease.done
+                except Exception as error:
+                    if ticket is None and isinstance(error, TicketingError) and passes(error):
+                        log.info("not leading %r yet: %s", key, error)
+                        self._runner.drive(back_off(self._runner.core))
+                    elif not lost:
+                        raise
+                    continue
+                if inspect.iscoroutine(result):
+                    result.close()
+                    raise InvalidInputError(_ASYNC_WORK)
+                if not lost:
+                    return result
 
     def _acquire(self, keys: list[bytes], terms: Terms, on_lost: Callable[[Lease], None] | None = None) -> list[Ticket]:
         runner = self._runner

@@ -108,6 +108,14 @@ final class Connector {
       } catch (IOException | RuntimeException e) {
         engine.run(() -> handleFailure(address, e));
       }
+      engine.run(this::maybeNoteOutage);
+    }
+  }
+
+  /** A session that is only silent may recover. If it does not, it is closed. */
+  private void maybeNoteOutage() {
+    if (engine.session() == null && engine.needsSession()) {
+      engine.outage.handleFailure(problem(), Clock.now());
     }
   }
 

@@ -36,6 +36,7 @@ final class Engine {
   final Identity identity;
   final Connector connector;
   final Threads threads = new Threads();
+  final Outage outage = new Outage(this::warn);
   final Nesting nesting = new Nesting();
   /** The same for acquire. Its tickets often move to another thread, so they only explain a timeout. */
   final Nesting acquired = new Nesting();
@@ -237,6 +238,7 @@ final class Engine {
     }
     current = new Session(this, connection);
     sessions.add(current);
+    outage.end();
     takeQueued().forEach(this::enqueue);
     return true;
   }

@@ -93,7 +93,13 @@ public final class TicketingClient implements AutoCloseable {
    * An interrupt is passed on to the work, which stays leader until it returns.
    */
   public <E extends Exception> void lead(String key, Options options, Work<E> work) throws E, InterruptedException {
-    Candidacy.run(engine, Keys.check(key), options, work);
+    Keys.check(key);
+    engine.run(() -> engine.outage.watch(key));
+    try {
+      Candidacy.run(engine, key, options, work);
+    } finally {
+      engine.run(() -> engine.outage.unwatch(key));
+    }
   }
 
   /** Returns a reentrant lock for a key, without locking it. */

@@ -1,6 +1,7 @@
 package example.ticketing;
 
 import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -47,6 +48,29 @@ class LeadTest extends Rig {
       log.await("\"deaf\" still runs");
       listener.close();
       assertInstanceOf(SocketException.class, task.failure()); // in its second term
+    }
+  }
+
+  @Test
+  void candidateWarnsOncePerOutage() throws Exception {
+    String warning = "lead of \"lonely\" reaches no server.*" + server.address + ": .*refused";
+    server.kill();
+    try (Log log = new Log()) {
+      for (int outage = 1; outage <= 2; outage++) {
+        long begun = Clock.now();
+        var task = new Task<>(() -> {
+          client.lead("lonely", LONG, ticket -> { });
+          return null;
+        });
+        long expected = outage;
+        Server.until(() -> log.count(warning) >= expected);
+        assertTrue(Clock.now() - begun >= 5 * Clock.SECOND, "a failover would be reported");
+        Thread.sleep(2000);
+        server.start();
+        task.get();
+        assertEquals(expected, log.count(warning));
+        server.kill();
+      }
     }
   }
 

@@ -22,7 +22,11 @@ public final class Log extends StreamHandler implements AutoCloseable {
 
   /** Waits for a message that matches. */
   public void await(String regex) {
-    Server.until(() -> messages.stream().anyMatch(message -> message.matches(".*" + regex + ".*")));
+    Server.until(() -> count(regex) > 0);
+  }
+
+  long count(String regex) {
+    return messages.stream().filter(message -> message.matches(".*" + regex + ".*")).count();
   }
 
   @Override
