@@ -85,11 +85,20 @@ public final class FencedLock implements Lock {
    * Undoes one lock call of this kind. The last one of all kinds releases the key, and throws NotHeldException if
    * the lock was lost.
    *
-   * @throws IllegalMonitorStateException if this thread has not locked
+   * @throws IllegalMonitorStateException if this thread has not locked. That is also logged, because a Future or an
+   *     executor would swallow it
    */
   @Override
   public void unlock() {
-    Entry entry = entry();
+    Entry entry;
+    try {
+      entry = entry();
+    } catch (IllegalMonitorStateException e) {
+      Lease.warn("unlock in thread " + Thread.currentThread().getName() + " failed: " + e.getMessage()
+          + ". The lock belongs to the thread that locked it, which reenters without waiting; for a permit that another"
+          + " thread releases, use acquire with autoExtend()");
+      throw e;
+    }
     entry.counts.compute(options.limit, (kind, count) -> count == 1 ? null : count - 1);
     if (!entry.counts.isEmpty()) {
       return;

@@ -35,6 +35,17 @@ class FencedLockTest extends Rig {
   }
 
   @Test
+  void unlockByAnotherThreadIsLogged() throws Exception {
+    FencedLock permits = client.getLock("permits", LONG.limit(2));
+    permits.lock();
+    try (Log log = new Log()) {
+      assertInstanceOf(IllegalMonitorStateException.class, new Task<>(Executors.callable(permits::unlock)).failure());
+      log.await("has not locked \"permits\".*use acquire");
+    }
+    permits.unlock();
+  }
+
+  @Test
   void threadsExcludeEachOtherInTokenOrder() throws Exception {
     AtomicLong last = new AtomicLong();
     List<Task<Void>> tasks = new ArrayList<>();
