@@ -3,20 +3,139 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import pickle
+import threading
 import time
 import unittest
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
-from ticketing import AsyncClient, Client
+from ticketing import AsyncClient, Client, LeaseExpiredError, WaitTimeoutError
 
 from .server import Server
+
+server: Server
+
+FORMS: list[Callable[[Any], Any]] = [
+    lambda client: client.hold("k"),
+    lambda client: client.hold("k", limit=3),
+    lambda client: client.lock("k", budget=0),
+    lambda client: client.lock_set(["k", "l"], budget=0),
+    lambda client: client.lock_all(["k", "l"], budget=0),
+]
+
+
+def setUpModule() -> None:
+    global server
+    server = Server(MAX_HOLD="1h")
+
+
+def tearDownModule() -> None:
+    server.stop()
+
+
+class ThreadsTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client, self.other = Client(server.address), Client(server.address)
+        self.addCleanup(self.client.close)
+        self.addCleanup(self.other.close)
+
+    def test_a_second_entry_is_refused_while_the_first_waits(self) -> None:
+        def work(gate: Any) -> int:
+            with gate:
+                return self.other.inspect("k").holders
+
+        for form in FORMS:
+            gate = form(self.client)
+            with ThreadPoolExecutor(1) as threads:
+                with self.other.hold("k"):
+                    worker = threads.submit(work, gate)
+                    while self.other.inspect("k").waiters == 0:
+                        time.sleep(0.01)
+                    with self.assertRaisesRegex(RuntimeError, "entered once"):
+                        work(gate)
+                self.assertEqual(worker.result(), 1)
+            self.assertEqual(self.other.inspect("k").holders, 0)
+
+    def test_a_refused_statement_does_not_release_the_key(self) -> None:
+        """Both statements have looked up __exit__ before the first one enters."""
+        gate = self.client.hold("k")
+        with ThreadPoolExecutor(1) as first, ThreadPoolExecutor(1) as second:
+            exits = [threads.submit(lambda: gate.__exit__).result() for threads in (first, second)]
+            ticket = first.submit(gate.__enter__).result()
+            self.assertIsInstance(second.submit(gate.__enter__).exception(), RuntimeError)
+        exits.pop()
+        self.client.inspect("k")
+        self.assertTrue(ticket.held)
+        exits.pop()(None, None, None)
+
+    def test_entry_after_a_failed_wait(self) -> None:
+        lost = threading.Event()
+        gate = self.client.hold("again", wait=0, lease=3, on_lost=lost.set)
+        with self.other.hold("again"), self.assertRaises(WaitTimeoutError), gate:
+            self.fail("the key is held")
+        with self.assertLogs("ticketing"), self.assertRaises(LeaseExpiredError), gate as ticket:
+            self.other.release("again", ticket.token)
+            self.assertTrue(lost.wait(30))
+
+    def test_a_block_that_is_never_entered(self) -> None:
+        for client in (self.client, AsyncClient(server.address)):
+            for form in FORMS:
+                with self.assertLogs("ticketing", "WARNING") as logs:
+                    self.assertTrue(form(client))
+                self.assertRegex(logs.output[0], "'k.*' was never locked.* with statement")
+
+    def test_correct_uses_are_quiet(self) -> None:
+        with self.assertNoLogs("ticketing", "WARNING"), contextlib.ExitStack() as stack:
+            stack.enter_context(self.client.hold("k"))
+            with self.assertRaises(WaitTimeoutError), self.other.hold("k", wait=0):
+                self.fail("the key is held")
+            copy = pickle.loads(pickle.dumps(self.client.hold("sent")))
+            with copy._client, copy:
+                pass
+
+
+class AsyncioTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        self.client, self.other = AsyncClient(server.address), AsyncClient(server.address)
+        self.addAsyncCleanup(self.client.close)
+        self.addAsyncCleanup(self.other.close)
+
+    async def work(self, gate: Any) -> int:
+        async with gate:
+            return (await self.client.inspect("k")).holders
+
+    async def test_a_second_entry_is_refused_while_the_first_waits(self) -> None:
+        for form in FORMS:
+            gate = form(self.client)
+            first, second = await asyncio.gather(self.work(gate), self.work(gate), return_exceptions=True)
+            self.assertEqual(first, 1)
+            self.assertIsInstance(second, RuntimeError)
+            self.assertEqual((await self.other.inspect("k")).holders, 0)
+
+    async def test_entry_after_a_failed_wait(self) -> None:
+        gate = self.client.hold("k", wait=0)
+        async with self.other.hold("k"):
+            with self.assertRaises(WaitTimeoutError):
+                await self.work(gate)
+        self.assertEqual(await self.work(gate), 1)
+
+    async def test_a_loss_is_logged_if_the_task_that_entered_has_ended(self) -> None:
+        with self.assertLogs("ticketing", "WARNING") as logs, self.assertRaises(LeaseExpiredError):
+            async with contextlib.AsyncExitStack() as stack:
+                (ticket,) = await asyncio.gather(stack.enter_async_context(self.client.hold("gathered", lease=3)))
+                await self.other.release("gathered", ticket.token)
+                await asyncio.sleep(3.1)
+        self.assertRegex(logs.output[0], "the lock 'gathered' is lost, and its work must stop")
 
 
 class OutageTest(unittest.TestCase):
     def test_a_candidate_warns_once_per_outage(self) -> None:
-        server = Server()
-        server.stop()
-        address = server.address
+        absent = Server()
+        absent.stop()
+        address = absent.address
 
         async def lead_in_a_task() -> None:
             async with AsyncClient(address) as client:
@@ -26,17 +145,18 @@ class OutageTest(unittest.TestCase):
             for _ in range(2):
                 with self.assertLogs("ticketing", "WARNING") as logs:
                     begun = time.monotonic()
-                    leads = [threads.submit(client.lead, "sync", id), threads.submit(asyncio.run, lead_in_a_task())]
+                    in_a_thread = threads.submit(client.lead, "sync", lambda _: None)
+                    in_a_task = threads.submit(lambda: asyncio.run(lead_in_a_task()))
                     while not logs.output and time.monotonic() < begun + 60:
                         time.sleep(0.02)
                     quiet = time.monotonic() - begun
                     while len(logs.output) < 2 and time.monotonic() < begun + 60:
                         time.sleep(0.02)
                     time.sleep(2)
-                    server = Server(LISTEN_ADDR=address)
-                    for lead in leads:
-                        lead.result(60)
-                    server.stop()
+                    restarted = Server(LISTEN_ADDR=address)
+                    in_a_thread.result(60)
+                    in_a_task.result(60)
+                    restarted.stop()
                 self.assertGreaterEqual(quiet, 5, "a failover would be reported")
                 self.assertEqual(len(logs.output), 2, logs.output)
                 for line in logs.output:

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from ._aio_runner import AsyncRunner
 from ._aio_timers import Timer, call_later
+from ._block import Block
 from ._clock import clock
 from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingError, UnsupportedError
 from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
@@ -325,14 +326,14 @@ class AsyncTicket(BaseTicket):
             self._keepers -= 1
 
 
-class _AsyncHold:
+class _AsyncHold(Block):
     """Holds keys for the time of a block, and cancels the task when a lease ends."""
 
     def __init__(self, client: AsyncClient, keys: list[bytes], terms: Terms) -> None:
+        super().__init__(keys)
         self.expired = False
         self._ended = False
         self._client = client
-        self._keys = keys
         self._terms = terms
         self._tickets: list[AsyncTicket] = []
         self._task: asyncio.Task[object] | None = None
@@ -340,9 +341,12 @@ class _AsyncHold:
         self._cancelling = 0  # requests to cancel the task when the block began
 
     async def _enter(self) -> list[AsyncTicket]:
-        if self._tickets:
-            raise RuntimeError("a lock can be entered once: call the client's method again")
-        self._tickets = await self._client._acquire(self._keys, self._terms)
+        self._claim()
+        try:
+            self._tickets = await self._client._acquire(self._keys, self._terms)
+        except BaseException:
+            self._vacate()
+            raise
         self._task = asyncio.current_task()
         if self._task is not None and sys.version_info >= (3, 11):
             self._cancelling = self._task.cancelling()
@@ -367,7 +371,9 @@ class _AsyncHold:
             self._timer = call_later(asyncio.get_running_loop(), 0.001, self._watch)  # the keep raises its error first
         elif remaining == 0:
             self.expired = True
-            self._task.cancel()
+            if not self._task.cancel():  # it only entered the block, as under gather, and another task does the work
+                lost = next(ticket for ticket in self._tickets if ticket._relied_on and ticket.remaining == 0)
+                lost._warn_of_loss(lost._runner.core)
         elif remaining is not None:
             self._timer = call_later(asyncio.get_running_loop(), min(remaining, 1), self._watch)
 
@@ -378,7 +384,7 @@ class _AsyncHold:
             self._timer.cancel()
         self._ended = True
         end_block(self._tickets)
-        names, first = b", ".join(self._keys).decode(), min(self._tickets, key=lambda ticket: ticket._lease.ends)
+        names, first = self._names, min(self._tickets, key=lambda ticket: ticket._lease.ends)
         unnoticed = self._terms.holds and error is None and first._lost
         if (self.expired and self._was_cancelled(kind)) or unnoticed:
             self._leave(keeps=False)

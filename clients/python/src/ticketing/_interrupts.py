@@ -6,12 +6,15 @@ when it is over, however it ended. So the look-up returns an object of its own, 
 
 from __future__ import annotations
 
+import threading
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING
+
+from ._block import Block
 
 
 class _Guard:
@@ -22,14 +25,26 @@ class _Guard:
         if block is None:
             return self._method
         bound = partial(self._method, block)
-        if not block._entered:
-            block._finalizer = weakref.ref(bound, lambda _: block._abandon())
+        if block._vacancy:
+            block._offered[threading.get_ident()] = weakref.ref(bound, block._finalize)
         return bound
 
 
-class GuardedExit(ABC):
-    _entered = False
-    _finalizer: object = None
+class GuardedExit(Block, ABC):
+    _finalizer: object = None  # of the statement that has entered
+
+    def __init__(self, keys: list[bytes]) -> None:
+        super().__init__(keys)
+        self._offered: dict[int, object] = {}  # by thread: the finalizer of a statement that is about to enter
+
+    def _claim(self) -> None:
+        finalizer = self._offered.pop(threading.get_ident(), None)
+        super()._claim()
+        self._finalizer = finalizer
+
+    def _finalize(self, finalizer: object) -> None:
+        if finalizer is self._finalizer:
+            self._abandon()
 
     @abstractmethod
     def _exit(self, error: BaseException | None) -> None: ...

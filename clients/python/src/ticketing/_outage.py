@@ -37,7 +37,9 @@ class Outage:
             self._began = now
         elif now - self._began >= _WARN_AFTER and not self._warned:
             self._warned = True
-            logging.getLogger("ticketing").warning("lead of %r reaches no server, and keeps trying: %s", keys[0], reason)
+            logging.getLogger("ticketing").warning(
+                "lead of %r reaches no server, and keeps trying: %s", keys[0], reason
+            )
 
     def end(self) -> None:
         self._began, self._warned = None, False

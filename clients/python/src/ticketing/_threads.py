@@ -353,25 +353,26 @@ class _Hold(GuardedExit):
     def __init__(
         self, client: Client, keys: list[bytes], terms: Terms, on_lost: Callable[[], object] | None = None
     ) -> None:
+        super().__init__(keys)
         self._on_lost = on_lost
         self._ended = False
         self._keeps = terms.keep > 0  # unless the block is known to have failed
         self._client = client
-        self._keys = keys
         self._terms = terms
         self._tickets: list[Ticket] = []
 
     def _enter(self) -> list[Ticket]:
-        if self._tickets:
-            raise RuntimeError("a lock can be entered once: call the client's method again")
+        self._claim()
         try:
-            self._entered = True
+            self._keeps, self._ended = self._terms.keep > 0, False  # an earlier wait may have failed
             self._tickets = self._client._acquire(self._keys, self._terms, self._lose if self._terms.extend else None)
             enter(self._tickets, self._terms)
         except BaseException:
             self._keeps, self._ended = False, True
             self._abandon()
             self._finalizer = None
+            if not self._tickets:
+                self._vacate()
             raise
         return self._tickets
 
@@ -381,8 +382,7 @@ class _Hold(GuardedExit):
         def report() -> None:
             if not ticket._relied_on or self._ended:
                 return
-            cause = ticket._runner.core.cause(ticket._lease, clock())
-            log.warning("the lock %r is lost, and its work must stop%s", ticket.key, cause)
+            ticket._warn_of_loss(ticket._runner.core)
             if self._on_lost is not None:
                 self._on_lost()
 
@@ -391,10 +391,6 @@ class _Hold(GuardedExit):
         timer.daemon = True
         if not sys.is_finalizing():  # start would wait for ever
             timer.start()
-
-    @property
-    def _names(self) -> str:
-        return b", ".join(self._keys).decode()
 
     def _abandon(self) -> None:
         end_block(self._tickets)

@@ -79,6 +79,9 @@ class BaseTicket:
         if call is not None and call.settled and not call.confirmed:
             log.warning("the release of %r is not confirmed: a reply was lost, or the server lost the lock", self.key)
 
+    def _warn_of_loss(self, core: Core) -> None:
+        log.warning("the lock %r is lost, and its work must stop%s", self.key, core.cause(self._lease, clock()))
+
     def _inherited(self) -> bool:
         if self._pid == os.getpid():
             return False

@@ -1,0 +1,45 @@
+"""What hold and lock return: a block that is entered once, by one thread or task."""
+
+from __future__ import annotations
+
+import weakref
+from functools import partial
+
+from ._ticket import log
+
+# A weak reference to each block that was not entered yet, by id. Unlike __del__, its callback does not run for a block
+# that was entered, where it could swallow a KeyboardInterrupt.
+_unentered: dict[int, weakref.ref[Block]] = {}
+
+
+class Block:
+    def __init__(self, keys: list[bytes]) -> None:
+        self._keys = keys
+        self._vacancy = [None]  # empty while it is entered, and afterwards. A pop is atomic
+        _unentered[id(self)] = weakref.ref(self, partial(_warn_unentered, id(self), keys))
+
+    @property
+    def _names(self) -> str:
+        return b", ".join(self._keys).decode()
+
+    def _claim(self) -> None:
+        """Begin the one entry, before its wait. Another one would share its tickets, and could release them."""
+        _unentered.pop(id(self), None)
+        try:
+            self._vacancy.pop()
+        except IndexError:
+            raise RuntimeError("a lock can be entered once: call the client's method again") from None
+
+    def _vacate(self) -> None:
+        """Allow another entry, because the wait has failed."""
+        self._vacancy = [None]
+
+    def __getstate__(self) -> dict[str, object]:
+        _unentered.pop(id(self), None)  # its copy may be entered in another process
+        return {**self.__dict__, "_vacancy": self._vacancy.copy()}
+
+
+def _warn_unentered(block_id: int, keys: list[bytes], _: object) -> None:
+    _unentered.pop(block_id, None)
+    names = b", ".join(keys).decode()
+    log.warning("%r was never locked: hold() and lock() take a lock only in a with statement", names)
