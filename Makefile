@@ -6,6 +6,7 @@ SOAK      ?= 10m
 CHAOS     ?= 5m
 SIMULATE  ?= 5m
 SEED      ?=
+DIR        = bin/go-client
 
 MAKEFLAGS += --no-print-directory
 
@@ -61,7 +62,7 @@ ifeq ($(shell git rev-parse HEAD 2>/dev/null),)
 export GOFLAGS += -buildvcs=false
 endif
 
-.PHONY: all-mixes no-results compare-java compare-clients clients $(CLIENTS) help run cluster build test test-all check deps quick vet cross race system checked simulation simulate portable once bench compare-once compare profile \
+.PHONY: all-mixes no-results compare-java compare-clients clients $(CLIENTS) help run cluster build go-client test test-all check deps quick vet cross race system checked simulation simulate portable once bench compare-once compare profile \
 	dist-test compare-client soak chaos chaos-broken fuzz dist upgrade baseline module clean
 
 help: ## show this help
@@ -75,6 +76,9 @@ cluster: build ## run three nodes of a cluster on 127.0.0.1, data in cluster-dat
 
 build: ## build bin/ticketing
 	go build -o bin/ticketing ./cmd/ticketing
+
+go-client: ## write the Go client into DIR (bin/go-client), as a module that requires nothing
+	@release/go-client.sh "$(DIR)"
 
 # A part is a target that can run beside others, with its log in RESULTS. VERDICT sums up all that are there.
 RESULTS = bin/results
@@ -198,7 +202,7 @@ compare-client: bin/compare ## the Go client compared with a bare socket, rueidi
 
 compare-clients: build ## the clients for Python and TypeScript compared with redis-py and ioredis (needs redis-server)
 	python3 -m venv bin/compare-clients && bin/compare-clients/bin/pip install -q -r clients/compare/requirements.txt
-	cd clients/typescript && npm ci --silent && npm run --silent build
+	cd clients/typescript && npm run --silent prepare
 	cd clients/compare && npm ci --silent
 	bin/compare-clients/bin/python clients/compare/run.py $(ONLY)
 

@@ -45,24 +45,31 @@ func TestClient_DocumentedProgramRuns(t *testing.T) {
 	if !strings.Contains(string(block[1]), documented) {
 		t.Fatalf("the program does not connect to %s", documented)
 	}
-	dir := t.TempDir()
 	program := strings.Replace(string(block[1]), documented, l.Addr().String(), 1)
-	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
-		t.Fatal(err)
-	}
 	clone, err := filepath.Abs("..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	edit := regexp.MustCompile(`(?m)^go mod edit .*$`).FindString(string(doc))
-	cmd := exec.Command("sh", "-c", "go mod init program.example 2>/dev/null && "+strings.Replace(edit, "../ticketing", `"$CLONE"`, 1)+" && go run .")
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOPROXY=off", "CLONE="+clone, "GOMODCACHE="+filepath.Join(dir, "empty"))
-	out, err := cmd.CombinedOutput()
-	if err != nil || string(out) != "working under token 1\n" {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	if srv.Held("nightly-report") != 0 {
-		t.Fatal("it has not released the key")
+	steps := strings.Replace(string(regexp.MustCompile("(?s)```sh\n(.*?)```").FindSubmatch(doc)[1]), "../ticketing", `"$CLONE"`, 1)
+	for name, install := range map[string]string{
+		// The second run is an update. vet finds what the copy's version of Go lacks.
+		"a copy": steps + "echo broken >ticketing-client/client/removed.go\n" + steps +
+			`go -C ticketing-client vet -stdversion ./...; [ "$(go list -m all | wc -l)" = 2 ]; go list ticketing.example/client/scripted`,
+		"the clone": `go mod init program.example; go mod edit -require=ticketing.example@v0.0.0 -replace=ticketing.example="$CLONE"`,
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.Command("sh", "-ec", install+"\ngo run .")
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOPROXY=off", "CLONE="+clone, "GOMODCACHE="+t.TempDir())
+		out, err := cmd.CombinedOutput()
+		if err != nil || !regexp.MustCompile(`(?m)^working under token [12]\n\z`).Match(out) {
+			t.Fatalf("from %s: %v\n%s", name, err, out)
+		}
+		if srv.Held("nightly-report") != 0 {
+			t.Fatal("it has not released the key")
+		}
 	}
 }

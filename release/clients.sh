@@ -1,5 +1,5 @@
 #!/bin/sh
-# clients.sh WORK DIST: builds the wheel, the npm tarball and the jars into DIST. dist.sh calls it.
+# clients.sh WORK DIST: builds the Go module, the wheel, the npm tarball and the jars into DIST. dist.sh calls it.
 # A client whose tools are missing is skipped.
 set -eu
 cd "$(dirname "$0")/.."
@@ -13,6 +13,11 @@ quietly() {
 	"$@" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
 }
 
+echo "Go module"
+release/go-client.sh "$work/ticketing-client"
+tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="@$SOURCE_DATE_EPOCH" -cf - ticketing-client |
+	gzip -9n >"$dist/ticketing-client-go-$(cat release/VERSION).tar.gz"
+
 if python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
 	echo "wheel"
 	quietly python3 -m venv "$work/venv"
@@ -24,7 +29,6 @@ fi
 
 if command -v npm >/dev/null; then
 	echo "npm tarball"
-	quietly npm --prefix "$work/clients/typescript" ci --ignore-scripts --no-audit --no-fund
 	quietly npm pack --pack-destination "$dist" "$work/clients/typescript"
 else
 	.ci/skip "the npm tarball: npm is not installed"

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -18,6 +19,10 @@ func TestClientsInstall(t *testing.T) {
 	version := strings.TrimSpace(source(t, "", "release/VERSION"))
 	server := exec.Command(program(t), "serve", "--listen-addr=127.0.0.1:0", "--admin-addr=", "--max-hold=1h")
 	address := serve(t, server)["client"]
+	global := t.TempDir() // has a tsc that cannot build the client, as a global one lacks its types
+	if err := os.WriteFile(filepath.Join(global, "tsc"), []byte("#!/bin/sh\n[ \"$1\" = --version ]\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	for _, c := range []struct {
 		name, language, file string
 		tools                []string
@@ -48,6 +53,7 @@ func TestClientsInstall(t *testing.T) {
 					cmd := exec.Command("sh", "-ec", script, built(t, c.artifact))
 					cmd.Dir = project
 					cmd.Env = append(os.Environ(), "REPOSITORY=file://"+root, "npm_config_audit=false",
+						"NODE_ENV=production", "PATH="+global+":"+os.Getenv("PATH"),
 						"MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" -Dmaven.repo.local="+project+"/maven") // not the user's
 					return output(t, cmd)
 				}
@@ -65,5 +71,33 @@ func TestClientsInstall(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The archive takes the place of make in the steps of go.md. A test of package client runs those as they are.
+func TestGoClientInstalls(t *testing.T) {
+	page, project := source(t, "", "docs/guide/go.md"), t.TempDir()
+	server := exec.Command(program(t), "serve", "--listen-addr=127.0.0.1:0", "--admin-addr=", "--max-hold=1h")
+	first := strings.ReplaceAll(codeBlocks(t, page, "## A first program", "go")[0], "127.0.0.1:5225", serve(t, server)["client"])
+	if err := os.WriteFile(filepath.Join(project, "main.go"), []byte(first), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	steps := regexp.MustCompile(`(?m)^make .*$`).ReplaceAllLiteralString(codeBlocks(t, page, "## A first program", "sh")[0], `tar -xzf "$0"`)
+	cmd := exec.Command("sh", "-ec", steps+"go run .", built(t, "ticketing-client-go-*.tar.gz"))
+	cmd.Dir, cmd.Env = project, append(os.Environ(), "GOPROXY=off")
+	if out := output(t, cmd); !strings.Contains(out, " token ") {
+		t.Errorf("want a token:\n%s", out)
+	}
+}
+
+// The copy replaces only an earlier copy, so that a wrong DIR costs no source file.
+func TestGoClientKeepsOtherFiles(t *testing.T) {
+	own := filepath.Join(t.TempDir(), "main.go")
+	if err := os.WriteFile(own, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.Command("./go-client.sh", filepath.Dir(own)).CombinedOutput()
+	if _, lost := os.Stat(own); err == nil || lost != nil || !strings.Contains(string(out), "has other files") {
+		t.Errorf("%v, %v: %s", err, lost, out)
 	}
 }

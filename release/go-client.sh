@@ -1,0 +1,25 @@
+#!/bin/sh
+# go-client.sh DIR: writes the Go client into DIR, as a module that requires nothing. A program that
+# imports the whole repository inherits the server's requirements, which upgrade its own.
+set -eu
+root=$(cd "$(dirname "$0")/.." && pwd)
+dir=${1:?usage: go-client.sh DIR}
+
+# The oldest Go that builds the client, which uses errors.AsType. A test checks that it suffices.
+oldest=1.26.0
+mark="// A copy of the Ticketing client, which make go-client replaces."
+
+if [ -n "$(ls -A "$dir" 2>/dev/null)" ]; then
+	grep -qsxF "$mark" "$dir/go.mod" || { echo "$dir has other files: DIR must be new, empty or an earlier copy" >&2; exit 2; }
+	find "$dir" -name '*.go' ! -name '*_test.go' -delete # some may no longer exist
+fi
+
+module=$(go -C "$root" list -m)
+packages=$(go -C "$root" list -deps -f '{{if not .Standard}}{{.ImportPath}}{{end}}' ./client/...)
+for package in $packages; do
+	path=${package#"$module"/}
+	mkdir -p "$dir/$path"
+	find "$root/$path" -maxdepth 1 -name '*.go' ! -name '*_test.go' -exec cp {} "$dir/$path/" \;
+done
+cp "$root/LICENSE" "$dir/"
+printf '%s\n\nmodule %s\n\ngo %s\n' "$mark" "$module" $oldest >"$dir/go.mod"
