@@ -48,9 +48,10 @@ func boot(t *testing.T) *machine {
 	return m
 }
 
-// try runs a command on the machine.
+// try runs a command on the machine, but not in its cgroup namespace: where cgroup2 is mounted with
+// nsdelegate, a process from outside that namespace's root could start no container.
 func (m *machine) try(command ...string) (string, error) {
-	args := append([]string{"--target", m.pid, "--mount", "--pid", "--uts", "--ipc", "--net", "--cgroup",
+	args := append([]string{"--target", m.pid, "--mount", "--pid", "--uts", "--ipc", "--net",
 		"env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND=noninteractive"}, command...)
 	out, err := exec.Command("nsenter", args...).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
