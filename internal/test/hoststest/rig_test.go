@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -258,19 +259,7 @@ func (s *site) accepts(n int, secretFile string) bool {
 }
 
 // blocks returns the code blocks in a section of a page for operators.
-func blocks(t *testing.T, page, heading string) (all []string) {
+func blocks(t *testing.T, page, heading string) []string {
 	t.Helper()
-	text, err := os.ReadFile(root + "docs/operating/" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, block := range regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(section, -1) {
-		all = append(all, block[1])
-	}
-	if all == nil {
-		t.Fatalf("%s has no code under %q", page, heading)
-	}
-	return all
+	return manual.Blocks(t, "operating/"+page, heading, `\w+`)
 }

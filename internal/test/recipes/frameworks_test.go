@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/need"
 	"ticketing.example/internal/test/servertest"
 )
@@ -14,17 +15,7 @@ import (
 // section returns the code blocks of a language in a section of a page of the guide.
 func section(t *testing.T, page, title, language string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/guide/" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(text), "\n## "+title+"\n")
-	rest, _, _ = strings.Cut(rest, "\n## ")
-	found := blocks(rest, language)
-	if len(found) == 0 {
-		t.Fatalf("%s has no %s under %q", page, language, title)
-	}
-	return strings.Join(found, "\n\n")
+	return strings.Join(manual.Blocks(t, "guide/"+page, title, language), "\n\n")
 }
 
 // Each harness in testdata includes its examples, and runs them with the real framework or store.
