@@ -3,6 +3,8 @@ package hoststest
 import (
 	"strings"
 	"testing"
+
+	"ticketing.example/internal/test/manual"
 )
 
 var first = []int{1, 2, 3}
@@ -12,13 +14,15 @@ const (
 	allServe  = `(?s)^n1: serves with the wanted files.*^n2: serves with the wanted files.*^n3: serves with the wanted files`
 	noRestart = "!: restart"
 	allJoin   = "!not known to have CLUSTER_JOIN"
+	whoLeads  = `as (leader|follower)|through n\d`
 	joins     = "grep -x CLUSTER_JOIN=true /etc/ticketing/ticketing.env"
 )
 
 // The stages build on each other, and one job holds its lock through all of them.
 func TestManual(t *testing.T) {
 	s := newSite(t, 1, 2, 3, 5)
-	s.run(blocks(t, "cluster.md", "Three hosts with TLS")[0], allServe, "!may still work", noRestart, allJoin)
+	setUp := blocks(t, "cluster.md", "Three hosts with TLS")
+	manual.Compare(t, setUp[1], s.run(setUp[0], allServe, "!may still work", noRestart, allJoin), whoLeads)
 	s.each(first, "systemctl is-enabled ticketing; "+joins)
 	s.run(`cp prod/secrets job.secret; systemd-run --unit=job --remain-after-exit --same-dir ticketing lock job --lease=90s --secret-file=job.secret` + client +
 		` -- sh -c 'echo $TICKETING_TOKEN >token; until [ -e finish ]; do sleep 1; done'`)
@@ -192,10 +196,11 @@ func (s *site) goBackInTime() {
 
 func (s *site) replaceMember() {
 	s.hosts[3].run("systemctl stop ticketing testssh")
-	commands := strings.Split(blocks(s.t, "members.md", "Replace a member")[0], "\n")
+	replacement := blocks(s.t, "members.md", "Replace a member")
+	commands := strings.Split(replacement[0], "\n")
 	s.run(commands[0] + "; " + commands[0] + "; cp -a prod pending")
 	s.run(commands[1]+" --dry-run", `(?s)^n3: remove the member.*^n3: add the member.*^n3: start$`)
-	s.run(commands[1], allServe, `(?s)^n3: remove the member.*^n3: add the member`)
+	manual.Compare(s.t, replacement[1], s.run(commands[1], allServe), whoLeads)
 	s.hosts[5].fails("ticketing keys", "requires the admin token")
 	s.run("ticketing cluster apply --dir=pending", allServe, "!remove the member")
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -38,7 +39,7 @@ func TestFirstStartAndLostData(t *testing.T) {
 	s.each([]int{2, 3}, wipe)
 	s.hosts[1].eventually("ticketing cluster status | grep 'quorum lost'")
 	s.fails(apply, "^n1: not ready; the quorum is lost .*recover.md")
-	s.hosts[1].run("systemctl stop ticketing; " + blocks(t, "recover.md", "Lost quorum")[0])
+	s.hosts[1].run("systemctl stop ticketing; " + manual.Blocks(t, "operating/recover.md", "Lost quorum", "sh")[0])
 	s.run(prepare+" --remove=n2 n4=10.0.0.2; "+apply, "^n2: remove the member", "^n3: serves", "^n4: serves")
 
 	// All data is lost. Either the directory or the nodes remember that there was a cluster.

@@ -1,0 +1,130 @@
+package recipes
+
+import (
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"ticketing.example/internal/test/manual"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// example is a command of a page, and the output that the page shows for it.
+type example struct{ command, output string }
+
+// examples pairs the sh blocks and the text blocks of a section, in their order.
+func examples(t *testing.T, page, heading string) (all []example) {
+	t.Helper()
+	commands := manual.Blocks(t, page, heading, "sh")
+	for i, output := range manual.Blocks(t, page, heading, "text") {
+		all = append(all, example{commands[i], output})
+	}
+	return all
+}
+
+// shell prepares a script whose commands use the server s.
+func shell(s *servertest.Server, script string) *exec.Cmd {
+	cmd := exec.Command("sh", "-c", script)
+	cmd.Env = servertest.ClientCommand(s, nil).Env
+	return cmd
+}
+
+// await repeats the command until it prints what the page shows, and returns that output.
+func (e example) await(t *testing.T, s *servertest.Server, ignored ...string) (printed string) {
+	t.Helper()
+	servertest.Until(func() bool {
+		out, _ := shell(s, e.command).CombinedOutput()
+		printed = string(out)
+		return manual.Matches(e.output, printed, ignored...)
+	})
+	manual.Compare(t, e.output, printed, ignored...)
+	return printed
+}
+
+func TestOutputOfKeysAndHistory(t *testing.T) {
+	t.Parallel()
+	stuck := examples(t, "operating/stuck-lock.md", "Free a stuck lock")
+	keys, free, inspect := stuck[0], stuck[1], stuck[2]
+	s := servertest.Start(t, "MAX_HOLD=24h")
+	start := func(script string) *servertest.Job { return servertest.StartJob(t, shell(s, script)) }
+	start("ticketing lock deploy --name=ci-41 -- sleep 1.1").Exits(0) // the history omits shorter holds
+	start("exec ticketing lock deploy --name=ci-42 -- sh -c 'echo held; exec sleep 600'").Says(0, "held")
+	start("ticketing lock deploy --name=ci-43 --wait=1s -- true").Exits(10)
+	start("exec ticketing lock deploy --name=ci-44 --wait=1h -- true")
+	start("ticketing lock nightly-report --name=web-7 --keep=10m -- true").Exits(0)
+
+	listed := keys.await(t, s)
+	inspect.await(t, s)
+	examples(t, "operating/history.md", "Find out who held a key")[0].await(t, s)
+	token := regexp.MustCompile(`\d{19}`)
+	printed, _ := start(token.ReplaceAllString(free.command, token.FindString(listed))).Exits(0)
+	manual.Compare(t, free.output, printed)
+}
+
+func TestOutputOfASingleNode(t *testing.T) {
+	t.Parallel()
+	dir := servertest.StateDir(t)
+	s := servertest.Start(t, "STATE_DIR="+dir)
+	check := "STATE_DIR=" + dir + " MAX_CONNECTIONS=100 ticketing serve --check"
+	example{check, manual.Blocks(t, "operating/install.md", "Package", "text")[0]}.await(t, nil)
+
+	servertest.Run(t, 0, "acquire", "k", "--lease=250s", "--addr="+s.Client)
+	s.Kill()
+	pause := manual.Blocks(t, "operating/restart.md", "After a crash", "text")[0]
+	example{"ticketing status", "...\n" + pause + "...\n"}.await(t, s.Again())
+}
+
+func TestOutputOfBench(t *testing.T) {
+	t.Parallel()
+	bench := examples(t, "operating/benchmark.md", "Benchmark a server")[0]
+	printed, _ := servertest.StartJob(t, shell(nil, strings.TrimSpace(bench.command)+" --duration=200ms --warmup=0s")).Exits(0)
+	manual.Compare(t, bench.output, printed, `\b\d[\d,]*\b`)
+}
+
+func TestOutputOfARecovery(t *testing.T) {
+	t.Parallel()
+	const page = "operating/recover.md"
+	c := servertest.NewCluster(t, 3, "MAX_HOLD=24h")
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	c.StartAll()
+	servertest.Conclusive(t, func() bool {
+		if c.Settled() != n1 {
+			c.Run("transfer", "n1")
+		}
+		return c.Settled() == n1
+	})
+	n3.Kill()
+	status := examples(t, page, "Recover a cluster")[0]
+	status.await(t, n1.Server, `term \d+`, `\d+ \S+( \S+)? \S+ .B, \d+ %$`) // from ENTRIES BEHIND on
+
+	n2.Kill()
+	lost := manual.Blocks(t, page, "Lost quorum", "text")
+	example{status.command, "...\n" + lost[0]}.await(t, n1.Server)
+
+	n1.Kill()
+	inData := strings.NewReplacer("/var/lib/ticketing", n1.Data)
+	printed, _ := servertest.StartJob(t, shell(nil, inData.Replace(manual.Blocks(t, page, "Lost quorum", "sh")[0]))).Exits(0)
+	manual.Compare(t, inData.Replace(lost[1]), printed)
+}
+
+// python is a command that runs statements with a client of the server in TICKETING_ADDR.
+func python(statements string) string {
+	return "PYTHONPATH=" + pythonClient + ` python3 -Bc 'import os, ticketing
+client = ticketing.Client(os.environ["TICKETING_ADDR"])
+` + statements + "'"
+}
+
+// The call waits for another holder, and its ticket releases the key.
+func TestSeparateLockAndUnlock(t *testing.T) {
+	t.Parallel()
+	need.Tool(t, "python3")
+	s := servertest.Start(t, "MAX_HOLD=24h")
+	servertest.Run(t, 0, "acquire", "report", "--lease=1s", "--addr="+s.Client)
+	lock := manual.Blocks(t, "guide/migrating.md", "From Redis or Redlock", "python")[0]
+	servertest.StartJob(t, shell(s, python(lock+"assert ticket.held\nticket.release()"))).Exits(0)
+	if s.Holds("report") {
+		t.Error("the key is still held")
+	}
+}
