@@ -1,0 +1,159 @@
+package recipes
+
+import (
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"ticketing.example/internal/test/manual"
+	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
+)
+
+// mistake provokes a message. In both fields, $DIR is a directory with the files of mistakeFiles.
+type mistake struct {
+	settings string // of the server that the script uses
+	script   string // $SERVER is the server's pid
+}
+
+const mistakeFiles = `cd "$DIR"
+ticketing certs --server=n1="$HOST"; ticketing certs --dir=other --server=n1="$HOST"
+echo a-secret-of-some-length >secret
+printf '[users.billing]\nsecret_file = "secret"\nprefixes = ["billing/"]\n' >access.toml`
+
+const (
+	tryLock   = "ticketing lock k --wait=1s -- true"
+	held      = "ticketing acquire k --lease=250s; "
+	withTLS   = "TLS_CERT_FILE=$DIR/certs/n1-server.crt TLS_KEY_FILE=$DIR/certs/n1-server.key"
+	stopped   = "kill -9 $SERVER; "
+	longJob   = "ticketing lock k --lease=2s -- sleep 30"
+	withPeers = "CLUSTER_NODE_ID=n1 CLUSTER_DATA_DIR=$DIR/data CLUSTER_PEERS=n1=$PEER,n2=127.0.0.2:5290,n3=127.0.0.3:5290"
+
+	// dropped is an address whose packets the firewall of the test's network drops.
+	dropped  = "127.0.0.9:5225"
+	firewall = "add table inet test; add chain inet test in { type filter hook input priority 0; }; add rule inet test in ip daddr 127.0.0.9 drop"
+)
+
+// mistakes has a row for each message that the page quotes.
+var mistakes = map[string]mistake{
+	"could not connect to any server":             {"", stopped + tryLock},
+	"no server could be reached in time":          {"", stopped + python(`with client.hold("k", wait=1): pass`)},
+	"connection refused":                          {"", stopped + tryLock},
+	"the connection was not established in time":  {"", "TICKETING_ADDR=" + dropped + " " + tryLock},
+	"the server speaks HTTP":                      {"", "TICKETING_ADDR=$ADMIN_ADDR " + tryLock},
+	"the server requires a secret":                {"AUTH_SECRET=right", tryLock},
+	"the secret is wrong":                         {"AUTH_SECRET=right", "AUTH_SECRET=wrong " + tryLock},
+	"the server has none":                         {"", "AUTH_SECRET=needless " + tryLock},
+	"the server requires TLS":                     {withTLS, tryLock},
+	"the server does not speak TLS":               {"", "TICKETING_TLS_CA=$DIR/certs/clients-ca.crt " + tryLock},
+	"the server's certificate is not accepted":    {withTLS, "TICKETING_TLS_CA=$DIR/other/clients-ca.crt " + tryLock},
+	"the server may have reached MAX_CONNECTIONS": {"MAX_CONNECTIONS=1", "ticketing lock outer -- " + tryLock},
+
+	"timed out waiting for the lock":   {"", held + tryLock},
+	"no_leader":                        {withPeers, untilItSays("no_leader", tryLock)},
+	"it was never sent":                {withPeers, untilItSays("it was never sent", tryLock)},
+	"paused after a crash or recovery": {"STATE_DIR=$DIR/state", held + stopped + restarted + tryLock},
+	"a limit of the server is reached": {"MAX_KEYS=1", "ticketing acquire other; " + tryLock},
+	"access denied":                    {"ACCESS_FILE=$DIR/access.toml", "AUTH_SECRET_FILE=$DIR/secret " + tryLock},
+	"MAX_HOLD is 0":                    {"", python(`with client.hold("k"): pass`)},
+	"locks are not reentrant":          {"MAX_HOLD=1h", python(`with client.hold("k"), client.hold("k"): pass`)},
+	"contains a space":                 {"", "ticketing lock 'nightly report' -- true"},
+	"indeterminate":                    {"", held + "(" + untilQueued + stopped + ") & ticketing acquire k --wait=5s"},
+
+	"is expiring and CMD still runs":              {"", longJob},
+	"MAX_HOLD has ended the lock":                 {"MAX_HOLD=3s", longJob},
+	"an operator may have freed it":               {"MAX_HOLD=1h", "ticketing lock k --lease=3s -- sh -c 'ticketing keys free k; sleep 30'"},
+	"the token did not hold the key":              {"", "ticketing release k 1"},
+	"terminating processes that CMD left running": {"", "ticketing lock k --linger=1s -- sh -c 'sleep 30 &'"},
+
+	"not loopback":           {"", "LISTEN_ADDR=0.0.0.0:5225 ticketing serve"},
+	"RLIMIT_NOFILE allows":   {"", "ulimit -n 1024; ticketing serve"},
+	"address already in use": {"", "MAX_CONNECTIONS=100 ticketing serve"},
+	"no cluster yet":         {withPeers, "ticketing cluster status"},
+
+	"must name a node's admin endpoint": {"", stopped + "ticketing keys"},
+	"requires the admin token":          {"ADMIN_TOKEN_FILE=$DIR/secret ADMIN_REQUIRE_TOKEN=true", "ticketing keys"},
+}
+
+const (
+	untilQueued = "until ticketing inspect k | grep -q 'waiters *1'; do sleep 0.1; done; "
+	restarted   = `while kill -0 $SERVER; do sleep 0.1; done
+STATE_DIR=$DIR/state LISTEN_ADDR=$TICKETING_ADDR MAX_CONNECTIONS=100 ticketing serve & trap "kill $!" EXIT; `
+)
+
+// untilItSays repeats a command whose message depends on the moment at which its wait runs out.
+func untilItSays(message, command string) string {
+	return `for try in $(seq 20); do out=$(` + command + ` 2>&1); code=$?; case $out in *"` + message + `"*) break; esac; done
+echo "$out"; exit $code`
+}
+
+// quotedMessages returns the messages of the page, each with the exit code that its heading gives, or with "".
+// They stand between backticks in a heading, in a text block, or between quotes in a table's first column.
+func quotedMessages(page string) map[string]string {
+	messages := map[string]string{}
+	for _, heading := range regexp.MustCompile(`(?m)^### (.*?)(?: \(exit (\d+)\))?$`).FindAllStringSubmatch(page, -1) {
+		for _, quoted := range regexp.MustCompile("`(.*?)`").FindAllStringSubmatch(heading[1], -1) {
+			messages[quoted[1]] = heading[2]
+		}
+	}
+	for _, cell := range regexp.MustCompile(`(?m)^\| "(.*?)"`).FindAllStringSubmatch(page, -1) {
+		messages[cell[1]] = ""
+	}
+	for line := range strings.Lines(strings.Join(blocks(page, "text"), "")) {
+		messages[strings.TrimSpace(line)] = ""
+	}
+	return messages
+}
+
+// Each mistake makes the program print the message that the page quotes, and exit with the code that it gives.
+func TestTroubleshooting(t *testing.T) {
+	t.Parallel()
+	messages := quotedMessages(manual.Page(t, "operating/troubleshooting.md"))
+	need.Tool(t, "python3")
+	need.Tool(t, "nft")
+	if !servertest.Isolate(t) {
+		return
+	}
+	need.Require(t, syscall.Mount("proc", "/proc", "proc", 0, "")) // lock finds the descendants of CMD there
+	if out, err := exec.Command("nft", firewall).CombinedOutput(); err != nil {
+		need.Missing(t, "no firewall here: %v: %s", err, out)
+	}
+	for message := range mistakes {
+		if _, ok := messages[message]; !ok {
+			t.Errorf("the page does not quote %q", message)
+		}
+	}
+	for message, code := range messages {
+		t.Run(message, func(t *testing.T) {
+			t.Parallel()
+			m, ok := mistakes[message]
+			if !ok {
+				t.Fatal("no mistake provokes this message")
+			}
+			servertest.Conclusive(t, func() bool { // a short wait can run out before the server has answered
+				printed, exit := m.run(t)
+				asQuoted := strings.Contains(printed, message) && (code == "" || code == strconv.Itoa(exit))
+				if !asQuoted {
+					t.Logf("exit code %d, and the page says %q: %s", exit, code, printed)
+				}
+				return asQuoted
+			})
+		})
+	}
+}
+
+// run runs the script against a new server.
+func (m mistake) run(t *testing.T) (printed string, exit int) {
+	dir := servertest.DataDir(t)
+	variables := strings.NewReplacer("$DIR", dir, "$HOST", servertest.Host, "$PEER", servertest.FreeAddr())
+	servertest.StartJob(t, shell(nil, variables.Replace(mistakeFiles))).Exits(0)
+	s := servertest.Start(t, strings.Fields(variables.Replace("MAX_CONNECTIONS=100 "+m.settings))...)
+	cmd := shell(s, variables.Replace(m.script))
+	cmd.Env = append(cmd.Env, "SERVER="+strconv.Itoa(s.Cmd.Process.Pid))
+	job := servertest.StartJob(t, cmd)
+	job.Ends()
+	return job.Out.String() + job.Err.String(), cmd.ProcessState.ExitCode()
+}
