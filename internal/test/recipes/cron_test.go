@@ -4,7 +4,9 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
+	"testing"
 
+	"ticketing.example/internal/test/manual"
 	"ticketing.example/internal/test/servertest"
 )
 
@@ -22,4 +24,64 @@ func (k *kitchen) skipsQuietly(page string) {
 		}
 	}
 	k.wants("begin ", 1)
+}
+
+// The cron command is the same wherever it stands. If its job hangs, it stops the job and the job's children,
+// says so, and frees the key for the next run.
+func TestCronStopsAJobThatHangs(t *testing.T) {
+	t.Parallel()
+	const page, heading = "guide/recipes.md", "Cron on several hosts"
+	command := manual.Blocks(t, page, heading, "sh")[0]
+	for _, other := range []string{
+		manual.Blocks(t, page, heading, "crontab")[0],
+		strings.Replace(manual.Blocks(t, page, heading, "ini")[0], "/home/app/report", "./report", 1),
+		manual.Page(t, "guide/lock-command.md"),
+	} {
+		if !strings.Contains(other, command) {
+			t.Errorf("%q is not in:\n%s", command, other)
+		}
+	}
+	faster := strings.NewReplacer("-k 1m 1h", "-k 2s 2s", " -E 0", " -E 0 --linger=1s --grace=1s")
+	for name, c := range map[string]struct {
+		job  string
+		code int
+	}{
+		"a script with a child":          {"sleep 600 & wait", 124},
+		"it succeeds at SIGTERM":         {"trap 'exit 0' TERM; sleep 600 & wait", 124},
+		"it ignores SIGTERM":             {"trap '' TERM; sleep 600 & wait", 137},
+		"its child ignores SIGTERM":      {"(trap '' TERM; sleep 600) & wait", 124},
+		"its child has a separate group": {"setsid sleep 600 & wait", 124},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := servertest.Start(t, "MAX_HOLD=24h")
+			k := newKitchen(t, nil, "shell")
+			k.program("report", "#!/bin/sh\n"+c.job+"\n")
+			cmd := shell(s, faster.Replace(command))
+			cmd.Dir = k.dir
+			_, stderr := servertest.StartJob(t, cmd).Exits(c.code) // waits for the children too, which have its stderr
+			if !strings.Contains(stderr, "timeout: sending signal TERM") {
+				t.Errorf("cron has nothing to mail: %q", stderr)
+			}
+			if s.Holds("nightly-report") {
+				t.Error("the key stays locked")
+			}
+		})
+	}
+}
+
+func TestCronInGoStopsAJobThatHangs(t *testing.T) {
+	t.Parallel()
+	s := servertest.Start(t, "MAX_HOLD=24h")
+	program := wholeProgram(manual.Blocks(t, "guide/recipes.md", "Cron on several hosts", "go")[0])
+	r := &recipe{program: strings.NewReplacer("time.Hour", "time.Second", "127.0.0.1:5225", s.Client).Replace(program)}
+	buildRecipes(t, map[string]*recipe{"cron": r})
+	k := newKitchen(t, r, "go")
+	k.program("report", "#!/bin/sh\nexec sleep 600\n")
+	cmd := exec.Command(r.bin)
+	cmd.Dir = k.dir
+	servertest.StartJob(t, cmd).Exits(1)
+	if s.Holds("nightly-report") {
+		t.Error("the key stays locked")
+	}
 }
