@@ -298,6 +298,44 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 	})
 }
 
+// At every level of the server, callers have their error after 5 s, and the queue's limit applies to what is resent.
+func TestClient_9_3_ResentReleasesAreBounded(t *testing.T) {
+	const jobs = client.MaxCompensations + 10
+	for _, setLevel := range []func(*scripted.Server){func(*scripted.Server) {}, (*scripted.Server).Extensions, (*scripted.Server).Level2} {
+		bubble(t, nil, func(r *rig) {
+			r.srv.MaxHold(time.Hour)
+			setLevel(r.srv)
+			r.srv.Otherwise(scripted.Choose(func(scripted.Frame) scripted.Order {
+				if r.since() > sec && r.since() < 20*sec {
+					return scripted.Error("no_leader")
+				}
+				return scripted.Honest()
+			}))
+			for i := range jobs {
+				go func() {
+					err := r.c.Hold(r.ctx, fmt.Sprint("k", i), func(context.Context, *client.Ticket) error {
+						time.Sleep(2*sec - r.since())
+						return nil
+					})
+					if !errors.As(err, new(*client.ReleaseError)) || r.since() != 7*sec {
+						r.Errorf("after %v: %v", r.since(), err)
+					}
+				}()
+			}
+			r.at(22 * sec)
+			held := 0
+			for i := range jobs {
+				if r.srv.Held(fmt.Sprint("k", i)) != 0 {
+					held++
+				}
+			}
+			if st := r.c.Stats(); held != 10 || st.CompensationsDropped != 10 {
+				r.Errorf("%d keys are held; %+v", held, st)
+			}
+		})
+	}
+}
+
 func TestClient_5_AReleaseIsSentWhenTheContextIsDone(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		ctx, cancel := context.WithCancel(r.ctx)

@@ -119,6 +119,25 @@ var resendCases = []Case{
 		},
 	},
 	{
+		Name: "a client whose last release has met a rejected secret stays usable",
+		Rule: "client-rules.md §9.3",
+		Why:  "The rejection ends the queued calls, and the end of one of them queues another.",
+		run: func(r *run) {
+			j := r.newJob(formHold)
+			r.setSecret(j.server, "hush")
+			r.openJobs(request{Addresses: []string{j.server.addr}, Secret: "hush"})
+			j.begin(request{}, 30)
+			j.look()
+			r.setSecret(j.server, "another")
+			j.server.cutAll()
+			j.end(stepReturn, releaseFailed)
+			r.setSecret(j.server, "hush")
+			r.until("an acquire is granted", func() bool {
+				return r.acquire("other").want(granted, notExecuted).Result == granted
+			})
+		},
+	},
+	{
 		Name: "close does not wait for a release that is resent",
 		Rule: "client-rules.md §9.3",
 		Why:  "Its caller has waited for it already.",
