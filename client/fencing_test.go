@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
 )
 
 // fencingSQL are the statements of docs/guide/fencing.md with the parameters filled
@@ -66,8 +67,8 @@ func TestClient_4_FencingSQL(t *testing.T) {
 		})
 	})
 	t.Run("postgres", func(t *testing.T) {
-		pg := startPostgres(t)
-		testFencing(t, docs, "", func(sql string) string { return runSQL(t, pg.psql(), sql) })
+		pg := servertest.StartPostgres(t)
+		testFencing(t, docs, "", func(sql string) string { return runSQL(t, pg.Psql(), sql) })
 	})
 }
 

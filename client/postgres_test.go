@@ -4,94 +4,15 @@ import (
 	"bufio"
 	"errors"
 	"io"
-	"os"
-	"os/exec"
-	"os/user"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"ticketing.example/internal/test/need"
+	"ticketing.example/internal/test/servertest"
 )
 
-// postgres is a PostgreSQL of the test's own, on a socket in its directory.
-type postgres struct {
-	bin, dir string
-	as       *syscall.Credential // it refuses to run as root
-}
-
 func itoa(n int) string { return strconv.Itoa(n) }
-
-// startPostgres skips the test when PostgreSQL is not installed.
-func startPostgres(t *testing.T) *postgres {
-	t.Helper()
-	need.Slow(t)
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-	if path, err := exec.LookPath("initdb"); err == nil {
-		found = append(found, path)
-	}
-	if len(found) == 0 {
-		need.Missing(t, "PostgreSQL is not installed")
-	}
-	dir, err := os.MkdirTemp("/tmp", "ticketing-pg") // a short path that every user can reach: it holds a socket
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	pg := &postgres{bin: filepath.Dir(found[0]), dir: dir}
-	if os.Getuid() == 0 {
-		owner, err := user.Lookup("postgres")
-		if err != nil {
-			need.Missing(t, "running as root, and there is no user postgres")
-		}
-		uid, _ := strconv.Atoi(owner.Uid)
-		gid, _ := strconv.Atoi(owner.Gid)
-		pg.as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-		if err := os.Chown(dir, uid, gid); err != nil {
-			t.Fatal(err)
-		}
-	}
-	data := filepath.Join(dir, "data")
-	if out, err := pg.command("initdb", "-D", data, "-U", "test", "-A", "trust", "--no-sync").CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
-	server := pg.command("postgres", "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off")
-	log, err := server.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	lines := bufio.NewScanner(log)
-	said := ""
-	for !strings.Contains(said, "ready to accept connections") {
-		if !lines.Scan() {
-			t.Fatalf("postgres did not start: %s", said)
-		}
-		said += lines.Text() + "\n"
-	}
-	go func() { _, _ = io.Copy(io.Discard, log) }()
-	t.Cleanup(func() {
-		_ = server.Process.Signal(syscall.SIGQUIT)
-		_ = server.Wait()
-	})
-	return pg
-}
-
-func (pg *postgres) command(name string, args ...string) *exec.Cmd {
-	cmd := exec.Command(filepath.Join(pg.bin, name), args...)
-	cmd.Dir, cmd.Env = pg.dir, append(os.Environ(), "LC_ALL=C") // the test reads what it says
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: pg.as, Pdeathsig: syscall.SIGKILL}
-	return cmd
-}
-
-func (pg *postgres) psql() *exec.Cmd {
-	return pg.command("psql", "-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-h", pg.dir, "-U", "test", "postgres")
-}
 
 // transaction is a psql that is told one statement after another.
 type transaction struct {
@@ -100,9 +21,9 @@ type transaction struct {
 	out *bufio.Scanner
 }
 
-func (pg *postgres) begin(t *testing.T) *transaction {
+func begin(t *testing.T, pg *servertest.Postgres) *transaction {
 	t.Helper()
-	cmd := pg.psql()
+	cmd := pg.Psql()
 	in, err1 := cmd.StdinPipe()
 	out, err2 := cmd.StdoutPipe()
 	if err := errors.Join(err1, err2, cmd.Start()); err != nil {
@@ -139,13 +60,13 @@ func (tx *transaction) ask(sql string) string {
 func TestClient_4_FencingOrdersTransactions(t *testing.T) {
 	t.Parallel()
 	docs := readFencingSQL(t)
-	pg := startPostgres(t)
-	runSQL(t, pg.psql(), docs.once)
+	pg := servertest.StartPostgres(t)
+	runSQL(t, pg.Psql(), docs.once)
 	check := func(token string) string { return fill(docs.check, token) }
 	blocked := func() {
 		t.Helper()
 		for range 1000 {
-			if strings.Contains(runSQL(t, pg.psql(), "SELECT count(*) FROM pg_locks WHERE NOT granted;"), "1") {
+			if strings.Contains(runSQL(t, pg.Psql(), "SELECT count(*) FROM pg_locks WHERE NOT granted;"), "1") {
 				return
 			}
 			time.Sleep(5 * time.Millisecond)
@@ -153,7 +74,7 @@ func TestClient_4_FencingOrdersTransactions(t *testing.T) {
 		t.Fatal("the second transaction was not blocked")
 	}
 	// The older one is first: the newer one waits for its commit.
-	older, newer := pg.begin(t), pg.begin(t)
+	older, newer := begin(t, pg), begin(t, pg)
 	if got := older.ask(check("1")); !strings.Contains(got, "1") {
 		t.Fatalf("the first check: %q", got)
 	}
@@ -165,7 +86,7 @@ func TestClient_4_FencingOrdersTransactions(t *testing.T) {
 		t.Fatalf("the newer one: %q", got)
 	}
 	// The newer one is first: the older one waits, and is rejected.
-	late := pg.begin(t)
+	late := begin(t, pg)
 	go func() { answer <- late.ask(check("1")) }()
 	blocked()
 	newer.tell("COMMIT;")
@@ -178,16 +99,16 @@ func TestClient_4_FencingOrdersTransactions(t *testing.T) {
 func TestClient_4_FencingLosesNoUpdate(t *testing.T) {
 	t.Parallel()
 	docs := readFencingSQL(t)
-	pg := startPostgres(t)
-	runSQL(t, pg.psql(), docs.once+accountTable)
-	balance := func() string { return strings.TrimSpace(runSQL(t, pg.psql(), "SELECT balance FROM account;")) }
+	pg := servertest.StartPostgres(t)
+	runSQL(t, pg.Psql(), docs.once+accountTable)
+	balance := func() string { return strings.TrimSpace(runSQL(t, pg.Psql(), "SELECT balance FROM account;")) }
 	const read = "SELECT balance FROM account;"
 	sell := func(seen string) string { return "UPDATE account SET balance = " + strings.Fields(seen)[0] + " - 1;" }
 
 	if !strings.Contains(docs.check, "before any read") {
 		t.Fatalf("the page does not put the fence first:\n%s", docs.check)
 	}
-	older, newer := pg.begin(t), pg.begin(t)
+	older, newer := begin(t, pg), begin(t, pg)
 	older.ask(fill(docs.check, "1"))
 	older.ask(sell(older.ask(read)))
 	newer.tell(fill(docs.check, "2")) // waits for the older one's commit
@@ -203,9 +124,9 @@ func TestClient_4_FencingLosesNoUpdate(t *testing.T) {
 	// A single row. Each statement is a transaction of its own.
 	write := func(token, seen string) bool {
 		update := strings.Replace(fill(docs.update, token), "balance - 10", strings.Fields(seen)[0]+" - 1", 1)
-		return strings.Contains(runSQL(t, pg.psql(), update), "UPDATE 1")
+		return strings.Contains(runSQL(t, pg.Psql(), update), "UPDATE 1")
 	}
-	first, second := runSQL(t, pg.psql(), fill(docs.read, "3")), runSQL(t, pg.psql(), fill(docs.read, "4"))
+	first, second := runSQL(t, pg.Psql(), fill(docs.read, "3")), runSQL(t, pg.Psql(), fill(docs.read, "4"))
 	if stale, fresh := write("3", first), write("4", second); stale || !fresh || balance() != "97" {
 		t.Errorf("accepted: the older sale %v, the newer one %v; %s of 98 are left", stale, fresh, balance())
 	}

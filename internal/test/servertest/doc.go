@@ -1,7 +1,7 @@
 // Package servertest builds the ticketing program and runs it for tests and for
 // tools: one server, a cluster, or a client command. It starts processes, sends them signals, and
 // reads their addresses, logs, status and metrics. It speaks no protocol of
-// clients and judges nothing.
+// clients and judges nothing. [StartPostgres] starts a database for the examples that need one.
 //
 // A test calls [Start] or [NewCluster], whose methods end the test when
 // something fails. A tool calls [Launch], which returns errors. Settings:
