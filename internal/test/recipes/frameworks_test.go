@@ -34,17 +34,22 @@ func TestPythonExamples(t *testing.T) {
 		writeFile(t, filepath.Join(dir, harness), strings.Replace(string(text), "# EXAMPLE", example, 1))
 	}
 	write(t, "web.py", "")
-	for _, c := range []struct{ harness, example, tool, passed string }{
-		{"test_django.py", section(t, "frameworks.md", "Django", "python"), "python3", "1 passed"},
-		{"test_fastapi.py", section(t, "frameworks.md", "FastAPI", "python"), "python3", "7 passed"},
+	for _, c := range []struct{ harness, example, store, passed string }{
+		{"test_django.py", section(t, "frameworks.md", "Django", "python"), "postgres", "4 passed"},
+		{"test_fastapi.py", section(t, "frameworks.md", "FastAPI", "python"), "postgres", "8 passed"},
 		{"test_s3.py", section(t, "fencing.md", "Fence an object store", "python") + "\n\n" + section(t, "fencing.md", "Test your fence", "python"), "minio", "7 passed"},
 	} {
 		t.Run(c.harness, func(t *testing.T) {
-			need.Tool(t, c.tool)
+			env := os.Environ()
+			if c.store == "postgres" {
+				env = append(env, servertest.StartPostgres(t).Env()...)
+			} else {
+				need.Tool(t, c.store)
+			}
 			s := servertest.Start(t, "MAX_HOLD=1h")
 			write(t, c.harness, strings.ReplaceAll(c.example, "127.0.0.1:5225", s.Client))
 			cmd := exec.Command(filepath.Join(dir, "env/bin/python"), "-m", "pytest", c.harness)
-			cmd.Dir, cmd.Env = dir, append(os.Environ(), "TICKETING_ADDR="+s.Client, "ADMIN_ADDR="+s.Admin, "S3_ADDR="+servertest.FreeAddr())
+			cmd.Dir, cmd.Env = dir, append(env, "TICKETING_ADDR="+s.Client, "ADMIN_ADDR="+s.Admin, "S3_ADDR="+servertest.FreeAddr())
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), c.passed) {
 				t.Errorf("%v\n%s", err, out)
 			}

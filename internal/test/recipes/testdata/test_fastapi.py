@@ -3,34 +3,45 @@ import gc
 import subprocess
 import threading
 import time
+from typing import Annotated
 
 import pytest
 import ticketing
-from fastapi import FastAPI
+from fastapi import Depends, FastAPI
 from fastapi.responses import StreamingResponse
 from fastapi.testclient import TestClient
-from web import observer, serve, succeeds, until
+from sqlalchemy import NullPool, create_engine, text
+from sqlalchemy.orm import Session
+from web import committed_balance, observer, reset_balance, serve, succeeds, until
 
-app, balances, stream = FastAPI(), [0], {}
+app, stream = FastAPI(), {}
+engine = create_engine("postgresql+psycopg://", poolclass=NullPool)
 reads: list[int] = []
 may_save, time_is_up, timed_out = threading.Event(), threading.Event(), threading.Event()
 
 
 @pytest.fixture(autouse=True)
 def reset() -> None:
-    balances[:], reads[:] = [0], []
+    reset_balance()
+    reads.clear()
     may_save.set()
 
 
-def load_balance(account):
-    reads.append(balances[-1])
+def get_session():
+    """It commits at its end, which is after the release."""
+    with Session(engine) as session:
+        yield session
+        session.commit()
+
+
+def load_balance(session, account):
+    reads.append(session.scalar(text("SELECT balance FROM account WHERE id = :id"), {"id": account}))
     return reads[-1]
 
 
-def save_balance(account, balance):
-    time.sleep(0.001)
+def save_balance(session, account, balance):
     may_save.wait(60)
-    balances.append(balance)
+    session.execute(text("UPDATE account SET balance = :balance WHERE id = :id"), {"id": account, "balance": balance})
 
 
 async def with_timeout(scope: dict, receive: object, send: object) -> None:
@@ -61,6 +72,10 @@ async def rows():
 
 # EXAMPLE
 
+behind_middleware = FastAPI()
+behind_middleware.get("/export")(export)
+behind_middleware.middleware("http")(lambda request, call_next: call_next(request))
+app.mount("/behind-middleware", behind_middleware)
 send = serve(with_timeout)
 
 
@@ -69,7 +84,7 @@ def test_sixty_requests():
         requests = [send("POST /deposit/1") for _ in range(60)]
         until(lambda: observer.inspect("account-1").waiters == 40)  # all threads of the pool
     assert all(map(succeeds, requests))
-    assert balances[-1] == 60
+    assert committed_balance() == 60
 
 
 def test_two_deposits_leave_two_although_one_times_out() -> None:
@@ -82,8 +97,7 @@ def test_two_deposits_leave_two_although_one_times_out() -> None:
     until(lambda: len(reads) == 2 or observer.inspect("account-1").waiters)
     may_save.set()
     assert succeeds(second)
-    until(lambda: len(balances) == 3)
-    assert balances[-1] == 2
+    assert committed_balance() == 2
 
 
 def free(key: str) -> None:
@@ -110,6 +124,14 @@ def test_lost_lock_aborts_a_stream() -> None:
         until(lambda: observer.inspect("export").holders)
         free("export")
         assert reply.read().endswith(b"x\r\n")  # no last chunk
+
+
+def test_an_http_middleware_hides_the_lost_lock_of_a_stream() -> None:
+    stream.update(size=1, pause=0.1)
+    with send("GET /behind-middleware/export") as connection, connection.makefile("rb") as reply:
+        until(lambda: observer.inspect("export").holders)
+        free("export")
+        assert reply.read().endswith(b"x\r\n0\r\n\r\n")  # the last chunk
 
 
 @pytest.mark.parametrize(("size", "pause"), [(1, 3600), (1 << 20, 0)], ids=["awaiting a row", "awaiting the browser"])
