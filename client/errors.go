@@ -189,7 +189,7 @@ func (e *CallError) Is(target error) bool {
 // ReleaseError is what Do returns when fn ran and the release behind it
 // failed: the work was done (fn's own error, if any, is joined to this one),
 // but the key may be held until its lease ends, or, with ErrNotHeld, the lease
-// ended before the work did.
+// ended before the work did. It matches the class of Err, so test for it before you retry by class.
 type ReleaseError struct{ Err error }
 
 func (e *ReleaseError) Error() string {
