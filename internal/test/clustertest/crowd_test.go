@@ -1,12 +1,20 @@
 package clustertest
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"flag"
 	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
 	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,38 +22,61 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// BenchmarkFailoverOfACrowd kills the leader of 8,000 TLS clients that each extend a lease of 30 s.
-// It reports when the last was granted a new key, and how many leases were lost.
-// Of followers with equal logs, the next name wins. The number of connections shows whether clients tried it first.
-func BenchmarkFailoverOfACrowd(b *testing.B) {
-	b.Run("in the order of names", func(b *testing.B) { failOverCrowd(b, false) })
-	b.Run("in reverse order", func(b *testing.B) { failOverCrowd(b, true) })
+var (
+	crowdSize    = flag.Int("clients", 4500, "number of clients in BenchmarkFailoverOfACrowd; each needs up to three file descriptors")
+	crowdProgram = flag.String("library", "", "command that runs those clients with another library, such as python3 clients/compare/reconnect.py")
+)
+
+// crowdFault is a failure of the leader, and the set-up that it meets.
+type crowdFault struct {
+	name      string
+	nodes     int
+	frozen    bool // the leader is stopped, so no connection closes; otherwise it is killed
+	reversed  bool // clients list the nodes against the order of their names
+	plaintext bool
 }
 
-func failOverCrowd(b *testing.B, reversed bool) {
-	crowd, lease := 8000, 30*time.Second
-	if servertest.SmokeRun() {
-		crowd, lease = 20, 3*time.Second
+// BenchmarkFailoverOfACrowd fails the leader of thousands of clients that each extend a lease of 30 s. It reports
+// when the last was granted a new key, how many connections the other nodes accepted, and how many leases were lost.
+// Of followers with equal logs, the next name wins after a kill. After a freeze, any follower may win.
+func BenchmarkFailoverOfACrowd(b *testing.B) {
+	for _, fault := range []crowdFault{
+		{name: "killed", nodes: 3},
+		{name: "reverse order", nodes: 3, reversed: true},
+		{name: "frozen", nodes: 3, frozen: true},
+		{name: "five nodes", nodes: 5, frozen: true},
+		{name: "plaintext", nodes: 3, frozen: true, plaintext: true},
+	} {
+		b.Run(fault.name, func(b *testing.B) { failOverCrowd(b, fault) })
 	}
-	ca := servertest.NewAuthority(b)
-	cert := ca.Issue("server")
-	c := servertest.NewCluster(b, 3, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h", "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
+}
+
+func failOverCrowd(b *testing.B, fault crowdFault) {
+	size, lease := *crowdSize, 30*time.Second
+	if servertest.SmokeRun() {
+		size, lease = 20, 3*time.Second
+	}
+	c := servertest.NewCluster(b, fault.nodes, "MAX_CONNECTIONS=8192", "MAX_HOLD=1h")
+	var ca *servertest.Authority
+	if !fault.plaintext {
+		ca = servertest.NewAuthority(b)
+		var ips []net.IP
+		for _, n := range c.Nodes {
+			ips = append(ips, net.ParseIP(n.Host))
+		}
+		cert := ca.Sign(&x509.Certificate{IPAddresses: ips, NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour)})
+		c.Settings = append(c.Settings, "TLS_CERT_FILE="+cert.CertFile, "TLS_KEY_FILE="+cert.KeyFile)
+	}
 	c.StartAll()
 	addrs := c.ClientAddrs() // as cluster prepare writes them
-	if reversed {
+	if fault.reversed {
 		slices.Reverse(addrs)
 	}
-	clients, tickets := make([]*client.Client, crowd), make([]*client.Ticket, crowd)
-	for i := range clients {
-		var err error
-		if clients[i], err = client.New(client.Config{Addrs: addrs, TLS: &tls.Config{RootCAs: ca.Pool, ServerName: "127.0.0.1"}}); err != nil {
-			b.Fatal(err)
-		}
-		defer clients[i].Close()
-		if tickets[i], err = clients[i].Acquire(b.Context(), fmt.Sprint("held-", i), 0, client.Lease(lease), client.AutoExtend()); err != nil {
-			b.Fatalf("client %d: %v", i, err)
-		}
+	start := startGoCrowd
+	if *crowdProgram != "" {
+		start = startCrowdProgram
 	}
+	clients := start(b, size, lease, ca, addrs)
 	leader := c.Settled()
 	accepted := func() (sum float64) {
 		for _, n := range c.Nodes {
@@ -57,34 +88,92 @@ func failOverCrowd(b *testing.B, reversed bool) {
 	}
 	before := accepted()
 	b.ResetTimer()
-	leader.Kill()
-	killed := time.Now()
-	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
-	defer cancel()
-	var served sync.WaitGroup
-	var retries atomic.Int64
-	for i, one := range clients {
-		served.Go(func() {
-			for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-				if _, err := one.Acquire(ctx, fmt.Sprint("new-", i), 0, client.Wait(time.Minute), client.Lease(250*time.Second)); err == nil {
-					return
-				}
-				retries.Add(1)
-			}
-		})
+	if fault.frozen {
+		servertest.Pause(b, leader.Pid())
+		defer leader.Kill()
+	} else {
+		leader.Kill()
 	}
-	if served.Wait(); ctx.Err() != nil {
-		b.Error("not all clients are served again")
+	failed := time.Now()
+	clients.acquire()
+	b.ReportMetric(time.Since(failed).Seconds(), "served-after-s")
+	time.Sleep(time.Until(failed.Add(lease)))
+	b.ReportMetric((accepted()-before)/float64(size), "connections/client")
+	b.ReportMetric(float64(clients.lost()), "leases-lost")
+}
+
+// crowd is a number of clients that each hold a key.
+type crowd struct {
+	acquire func()     // returns when each client has been granted one more key
+	lost    func() int // counts the clients that have lost their first key
+}
+
+func startGoCrowd(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) crowd {
+	cfg := client.Config{Addrs: addrs}
+	if ca != nil {
+		cfg.TLS = &tls.Config{RootCAs: ca.Pool}
 	}
-	b.ReportMetric(time.Since(killed).Seconds(), "served-after-s")
-	b.ReportMetric(float64(retries.Load()), "retries")
-	b.ReportMetric(accepted()-before, "connections")
-	time.Sleep(time.Until(killed.Add(lease)))
-	lost := 0.0
-	for _, ticket := range tickets {
-		if !ticket.Held() {
-			lost++
+	clients, tickets := make([]*client.Client, size), make([]*client.Ticket, size)
+	for i := range clients {
+		var err error
+		if clients[i], err = client.New(cfg); err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { clients[i].Close() })
+		if tickets[i], err = clients[i].Acquire(b.Context(), fmt.Sprint("held-", i), 0, client.Lease(lease), client.AutoExtend()); err != nil {
+			b.Fatalf("client %d: %v", i, err)
 		}
 	}
-	b.ReportMetric(lost, "leases-lost")
+	acquire := func() {
+		ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
+		defer cancel()
+		var served sync.WaitGroup
+		for i, one := range clients {
+			served.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+					if _, err := one.Acquire(ctx, fmt.Sprint("new-", i), 0, client.Wait(time.Minute), client.Lease(250*time.Second)); err == nil {
+						return
+					}
+				}
+			})
+		}
+		served.Wait()
+		if ctx.Err() != nil {
+			b.Error("not all clients are served again")
+		}
+	}
+	return crowd{acquire, func() int { return len(slices.DeleteFunc(tickets, (*client.Ticket).Held)) }}
+}
+
+// startCrowdProgram runs clients of another library. The program's arguments are their number, the lease in seconds,
+// the CA file, which is empty without TLS, and the addresses. It has three steps, and reads a line between them:
+// each client takes a key; each takes another; it counts the lost leases. After each step it prints a number.
+func startCrowdProgram(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) crowd {
+	caFile := ""
+	if ca != nil {
+		caFile = ca.File
+	}
+	argv := slices.Concat(strings.Fields(*crowdProgram), []string{fmt.Sprint(size), fmt.Sprint(lease.Seconds()), caFile}, addrs)
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Dir, cmd.Stderr = "../../..", os.Stderr
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := cmp.Or(inErr, outErr, cmd.Start()); err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	lines := bufio.NewReader(out)
+	awaitStep := func() (n int) {
+		if _, err := fmt.Fscanln(lines, &n); err != nil {
+			b.Fatalf("%s has failed, or has taken over a minute for a step: %v", *crowdProgram, err)
+		}
+		return n
+	}
+	nextStep := func() int {
+		defer time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() }).Stop()
+		_, _ = io.WriteString(in, "\n") // a program that has exited prints no number
+		return awaitStep()
+	}
+	awaitStep()
+	return crowd{func() { nextStep() }, nextStep}
 }

@@ -1,0 +1,35 @@
+// Runs the TypeScript clients of BenchmarkFailoverOfACrowd. startCrowdProgram in that benchmark describes the steps.
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { createSecureContext } from "node:tls";
+
+import { Client } from "../typescript/dist/index.js";
+
+const [count, lease, ca, ...addresses] = process.argv.slice(2);
+
+async function acquire(client, key) {
+  for (;;) {
+    try {
+      return await client.acquire(key, { budget: 0, wait: 60_000, lease: 250_000 });
+    } catch {
+      await sleep(100);
+    }
+  }
+}
+
+async function endStep(number) {
+  console.log(String(number));
+  await once(process.stdin, "data");
+}
+
+const tls = ca !== "" && { secureContext: createSecureContext({ ca: readFileSync(ca) }) };
+const clients = Array.from({ length: Number(count) }, () => new Client(addresses, { tls }));
+const tickets = [];
+for (const [i, client] of clients.entries()) {
+  tickets.push(await client.acquire(`held-${i}`, { budget: 0, lease: lease * 1000, extend: true }));
+}
+await endStep(tickets.length);
+await Promise.all(clients.map((client, i) => acquire(client, `new-${i}`)));
+await endStep(clients.length);
+await endStep(tickets.filter((ticket) => !ticket.held).length);
