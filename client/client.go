@@ -63,6 +63,7 @@ type Client struct {
 	waking     int                   // writers that were woken and have not taken calls yet
 	dialing    bool                  // the connector is at work
 	route      route
+	search     search
 	dialer     *dialer // unused with Config.DialContext
 	generation uint32  // of the last session
 	unfenced   []*unfenced

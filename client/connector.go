@@ -34,17 +34,30 @@ func (c *Client) connectOnce(kicked bool) bool {
 	defer cancel()
 	c.mu.Lock()
 	c.dialing, c.route.abandon = kicked && c.mayDialLocked() || c.wantDialLocked(), cancel
-	addr, turn, delay, wanted := c.route.target, c.route.turn, c.route.delay(), c.dialing
+	delay, wanted := c.route.delay(), c.dialing
+	if c.search.polls[c.route.target] != nil { // the connection is open already
+		delay = 0
+	}
 	c.mu.Unlock()
 	if wanted && pause(ctx, delay) {
-		if s, err := c.open(ctx, addr); err == nil {
-			s.turn = turn
-			c.adopt(s)
-		} else if ctx.Err() == nil {
-			c.missed(addr, turn, err)
-		}
+		c.connectToTarget(ctx)
 	}
 	return wanted && c.ctx.Err() == nil
+}
+
+func (c *Client) connectToTarget(ctx context.Context) {
+	c.mu.Lock()
+	p := c.pollForTargetLocked()
+	addr, turn, vouched := c.route.target, c.route.turn, c.route.vouched
+	c.mu.Unlock()
+	if p != nil {
+		c.awaitPoll(ctx, p, turn)
+	} else if s, err := c.open(ctx, addr, c.timeoutsFor(addr, vouched)); err == nil {
+		s.turn = turn
+		c.adopt(s)
+	} else if ctx.Err() == nil {
+		c.missed(addr, turn, err)
+	}
 }
 
 // pause waits; it reports false when ctx has ended.
@@ -165,15 +178,11 @@ func (c *Client) sessionEnded(s *session, requeue []*call) {
 	s.mu.Lock()
 	end, proven := s.end, s.proven
 	s.mu.Unlock()
-	if end.kind == endRefused {
-		c.log.Warn("ticketing: session closed", "addr", s.addr, "reason", end.err)
-	} else {
-		c.log.Info("ticketing: session closed", "addr", s.addr, "reason", end.err)
-	}
+	c.logClosed(s.addr, end)
 
 	c.mu.Lock()
 	c.removeLocked(s)
-	c.learnLocked(s, end, proven)
+	c.learnLocked(s.addr, s.turn, end, proven)
 	retired := c.retireLocked()
 	settled := c.requeueLocked(requeue)
 	settled = append(settled, c.refuseLocked()...)
@@ -185,6 +194,14 @@ func (c *Client) sessionEnded(s *session, requeue []*call) {
 	c.deliverAll(settled)
 	for _, old := range retired {
 		old.killIfIdle(errRetired)
+	}
+}
+
+func (c *Client) logClosed(addr string, end ending) {
+	if end.kind == endRefused {
+		c.log.Warn("ticketing: session closed", "addr", addr, "reason", end.err)
+	} else {
+		c.log.Info("ticketing: session closed", "addr", addr, "reason", end.err)
 	}
 }
 
@@ -201,8 +218,11 @@ func (c *Client) withdraw(s *session, reason error) {
 	c.mu.Lock()
 	if reason != nil && !s.retired.Load() {
 		c.route.miss(s.turn, reason)
-		if reason == errSilent && s.level.Load() != levelUnknown {
-			s.silentAt = c.generation
+		if s.level.Load() != levelUnknown {
+			c.beginSearchLocked(s.addr)
+			if reason == errSilent {
+				s.silentAt = c.generation
+			}
 		}
 	}
 	c.withdrawLocked(s)
@@ -256,30 +276,30 @@ func (c *Client) follow(s *session, leader string) {
 	}
 }
 
-// learnLocked draws the conclusions of a session's end for the route.
-func (c *Client) learnLocked(s *session, end ending, proven bool) {
+// learnLocked draws the conclusions of a connection's end for the route.
+func (c *Client) learnLocked(addr string, turn int, end ending, proven bool) {
 	r := &c.route
 	if proven && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {
-		c.crowd.Store(&crowd{s.addr, c.now().add(crowdTime)})
+		c.crowd.Store(&crowd{lost: addr, until: c.now().add(crowdTime)})
 	}
 	switch end.kind {
 	case endMoved:
-		if end.addr == s.addr {
+		if end.addr == addr {
 			r.handleBalancer()
-			c.dialer.restoreOrderLocked(s.addr)
+			c.dialer.restoreOrderLocked(addr)
 		}
-		if !r.steer(s.addr, end.addr) {
-			r.miss(s.turn, end.err)
+		if !r.steer(addr, end.addr) {
+			r.miss(turn, end.err)
 		} else if !r.failed {
 			r.fail(end.err)
 		}
 	case endUnexecuted, endRefused: // of a cluster, another one may lead by now
-		r.miss(s.turn, end.err)
+		r.miss(turn, end.err)
 	case endBroken, endProtocol:
 		if proven {
 			r.fail(end.err) // the same server deserves another connection at once
 		} else {
-			c.missLocked(s.addr, s.turn, end.err)
+			c.missLocked(addr, turn, end.err)
 		}
 	}
 }

@@ -23,8 +23,16 @@ const (
 
 // crowd is the last loss of a server that had answered.
 type crowd struct {
-	lost  string // its address
-	until instant
+	lost   string // its address
+	silent bool   // it has closed no connection, so it may be frozen
+	until  instant
+}
+
+// noteSilence begins a crowd, unless the silent server is the one that is busy with the present crowd.
+func (c *Client) noteSilence(addr string) {
+	if !c.expectsDelay(addr) {
+		c.crowd.Store(&crowd{lost: addr, silent: true, until: c.now().add(crowdTime)})
+	}
 }
 
 func (c *Client) inCrowd() bool {
@@ -34,13 +42,18 @@ func (c *Client) inCrowd() bool {
 
 // expectsDelay reports whether a slow server is more likely busy with handshakes than gone.
 func (c *Client) expectsDelay(addr string) bool {
-	return c.cfg.TLS != nil && c.inCrowd() && (addr != c.crowd.Load().lost || len(c.cfg.Addrs) == 1)
+	if c.cfg.TLS == nil || !c.inCrowd() {
+		return false
+	}
+	last := c.crowd.Load()
+	return addr != last.lost || len(c.cfg.Addrs) == 1 && !last.silent
 }
 
-// patience returns how long a step of a handshake may take.
-func (c *Client) patience(addr string, usual time.Duration) time.Duration {
-	if c.expectsDelay(addr) {
-		return auth.Timeout
+// timeoutsFor returns the timeouts of a new connection. After silence, addr may be another name of the
+// frozen server, so it gets more time only if a redirect or an answer has vouched for it.
+func (c *Client) timeoutsFor(addr string, vouched bool) timeouts {
+	if c.expectsDelay(addr) && (vouched || !c.crowd.Load().silent) {
+		return timeouts{connect: connectLimit, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}
 	}
-	return usual
+	return c.usualTimeouts()
 }

@@ -15,15 +15,27 @@ import (
 	"ticketing.example/codec"
 )
 
+// timeouts bound the steps of a new connection.
+type timeouts struct {
+	connect  time.Duration
+	tls      time.Duration // 0: the TLS handshake has what is left of connect
+	greeting time.Duration
+	hello    time.Duration
+}
+
+func (c *Client) usualTimeouts() timeouts {
+	usual := timeouts{connect: connectLimit, greeting: greetingLimit, hello: helloLimit}
+	if len(c.cfg.Addrs) > 1 {
+		usual.connect = connectLimitMany
+	}
+	return usual
+}
+
 // open connects to addr and carries out the client's side of protocol §8. It fails
 // if ctx ends first. The session it returns is ready for requests; run has not been called.
-func (c *Client) open(ctx context.Context, addr string) (*session, error) {
+func (c *Client) open(ctx context.Context, addr string, limits timeouts) (*session, error) {
 	c.secrets.refresh(ctx, c.ctx, c.log)
-	limit := connectLimit
-	if len(c.cfg.Addrs) > 1 && !c.expectsDelay(addr) {
-		limit = connectLimitMany
-	}
-	dialing, cancel := context.WithTimeout(ctx, limit)
+	dialing, cancel := context.WithTimeout(ctx, limits.connect)
 	defer cancel()
 	c.progress(fmt.Errorf("%s: %w", addr, errConnecting))
 	transport, err := c.cfg.DialContext(dialing, "tcp", addr)
@@ -34,13 +46,13 @@ func (c *Client) open(ctx context.Context, addr string) (*session, error) {
 		return nil, dialError{err}
 	}
 	raw := &countedConn{Conn: transport}
-	if c.expectsDelay(addr) {
-		dialing, cancel = context.WithTimeout(ctx, auth.Timeout)
+	if limits.tls > 0 {
+		dialing, cancel = context.WithTimeout(ctx, limits.tls)
 		defer cancel()
 	}
 	s, err := c.handshake(dialing, addr, raw)
 	if err == nil {
-		err = s.login(ctx)
+		err = s.login(ctx, limits.greeting)
 	}
 	if err != nil {
 		raw.Close()
@@ -71,8 +83,8 @@ func (c *Client) handshake(ctx context.Context, addr string, raw *countedConn) (
 }
 
 // login reads the server's greeting and answers it (protocol §8).
-func (s *session) login(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.c.patience(s.addr, greetingLimit))
+func (s *session) login(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { s.raw.Close() })
 	defer stop()

@@ -104,7 +104,7 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 		c.wg.Go(func() {
 			select {
 			case <-s.stop:
-			case <-time.After(c.patience(s.addr, helloLimit)):
+			case <-time.After(c.timeoutsFor(s.addr, true).hello):
 				if s.level.Load() == levelUnknown {
 					c.withdraw(s, errSilent)
 					s.killIfIdle(errSilent)

@@ -52,8 +52,6 @@ const (
 	// pingAfter is how long a request waits before the server is asked for a sign of life. While it
 	// gives one, the request is slow and not lost, and is not sent again.
 	pingAfter = repeatAfter / 2
-	// scoutInterval is how often the other servers are asked whether they lead, while one is silent.
-	scoutInterval = 250 * time.Millisecond
 	// explainLimit is how long a wait that has failed goes on, to learn whether its cancels were
 	// executed or who holds the key.
 	explainLimit = time.Second
@@ -137,6 +135,12 @@ const (
 	// greetingPause is how long a client without TLS waits for the greeting before
 	// it finds out whether the server speaks TLS.
 	greetingPause = 250 * time.Millisecond
+
+	// pollInterval is the pause between two rounds of polls, and how long one is awaited before the next
+	// address is asked (§2.13).
+	pollInterval = 250 * time.Millisecond
+	// maxPolls is how many polls leave no room for another. With two, one frozen address delays no search.
+	maxPolls = 2
 
 	// backoffMin and backoffMax bound the delay between rounds of failed
 	// connections; it doubles in between, and the upper half is random.

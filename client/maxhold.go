@@ -196,7 +196,7 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 
 // askMaxHold asks one server. next is where the leader is, if that server says so.
 func (c *Client) askMaxHold(ctx context.Context, addr string) (most time.Duration, next string, err error) {
-	s, err := c.open(ctx, addr)
+	s, err := c.open(ctx, addr, c.timeoutsFor(addr, false))
 	if err != nil {
 		return 0, "", err
 	}

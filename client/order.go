@@ -152,6 +152,9 @@ func (c *Client) fenced(s *session) {
 		return u.precedes(s)
 	})
 	c.queue.holdCancels = len(c.unfenced) > 0
+	if !s.retired.Load() {
+		c.endSearchLocked()
+	}
 	surplus := s.onlyFences && len(c.live) > 1 || len(c.live) > c.cfg.Sessions
 	s.onlyFences = surplus
 	c.mu.Unlock()

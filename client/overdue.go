@@ -33,7 +33,7 @@ func (s *session) sweep(now instant) instant {
 	next := min(s.next, s.silence.lookAt)
 	s.mu.Unlock()
 	s.actOn(&f)
-	s.maybeScout()
+	s.maybePollOthers()
 	return next
 }
 

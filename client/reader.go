@@ -158,8 +158,7 @@ func (s *session) match(reply *codec.Reply2, at instant, in *inbox) ending {
 		}
 		s.matchRelease(reply, at, in)
 	case codec.OpMoved:
-		addr := string(reply.Text)
-		return ending{kind: endMoved, addr: addr, err: fmt.Errorf("%s: the leader is at %q", s.addr, addr)}
+		return s.moved(string(reply.Text))
 	case codec.OpLeader:
 		in.leader = string(reply.Text)
 	case codec.OpError:
@@ -258,6 +257,10 @@ func (s *session) unmatched(reply *codec.Reply2) {
 	s.c.counts.unmatched.Add(1)
 	s.c.log.Warn("ticketing: unmatched reply", "addr", s.addr, "op", string(rune(reply.Op)),
 		"owner", reply.Owner, "key", string(reply.Text))
+}
+
+func (s *session) moved(leader string) ending {
+	return ending{kind: endMoved, addr: leader, err: fmt.Errorf("%s: the leader is at %q", s.addr, leader)}
 }
 
 // errorReply is E: what becomes of the unanswered depends on the reason (§2.5).

@@ -24,6 +24,7 @@ type route struct {
 	steers   int      // M and L in a row
 	election int      // the round, from 1, in which it showed that the leader is missing; 0: it has not, since there was service
 	balanced bool     // a server has redirected to its own address, since there was service
+	vouched  bool     // a redirect has named the target, or it has answered, since the last miss
 	reason   error    // why the last connection came to nothing; what is under way when none has yet
 	failed   bool     // reason is a failure
 	refusal  error    // the last one since there was service; a server that is down must not hide it
@@ -62,7 +63,7 @@ func (r *route) miss(turn int, err error) {
 		return
 	}
 	r.turn++
-	r.misses, r.full = r.misses+1, 0
+	r.misses, r.full, r.vouched = r.misses+1, 0, false
 	if r.election == 0 && (r.steers > 0 || isNoLeader(err)) {
 		r.election = 1 + r.round()
 	}
@@ -91,7 +92,7 @@ func (r *route) steer(from, to string) bool {
 	if to == from || checkAddr(to) != nil {
 		return false
 	}
-	r.steers++
+	r.steers, r.vouched = r.steers+1, true
 	if i := slices.Index(r.addrs, to); i >= 0 {
 		r.place = i
 	}
@@ -134,6 +135,7 @@ func (r *route) fail(err error) { r.reason, r.failed = err, true }
 func (r *route) proved() {
 	r.resetBackoff()
 	r.refusals, r.reason, r.failed, r.refusal = 0, nil, false, nil
+	r.vouched = true
 }
 
 func (r *route) resetBackoff() {

@@ -31,6 +31,7 @@ type session struct {
 
 	wake chan struct{} // capacity 1: there are calls to take
 	stop chan struct{} // closed when the session ends
+	gone chan struct{} // closed when its calls are handed back and its channel is free
 
 	idle    bool         // under Client.mu: the writer waits to be woken
 	woken   bool         // under Client.mu: it was woken and has not come yet
@@ -97,6 +98,7 @@ func newSession(c *Client, addr string, raw *countedConn, conn net.Conn) *sessio
 		c: c, addr: addr, raw: raw, conn: conn,
 		wake:     make(chan struct{}, 1),
 		stop:     make(chan struct{}),
+		gone:     make(chan struct{}),
 		acquires: make(map[uint64]*call),
 		releases: make(map[uint64]*call),
 		probes:   make(map[string]*probe),
@@ -124,6 +126,7 @@ func (s *session) run() {
 	s.submitCancels() // in front of the attempts that the callers make next
 	s.c.deliverAll(settled)
 	s.c.sessionEnded(s, requeue)
+	close(s.gone)
 	if s.awaited {
 		s.c.endPending()
 	}

@@ -1,11 +1,7 @@
 package client
 
 import (
-	"context"
-	"io"
 	"slices"
-	"sync"
-	"time"
 
 	"ticketing.example/codec"
 )
@@ -23,7 +19,7 @@ type silence struct {
 	pinged   instant // when the last ping was sent
 	asked    uint64  // the last Write before that ping
 	reached  uint64  // the last Write before a ping that was answered
-	scouting bool    // the other servers are being asked
+	polling  bool    // the other servers are being asked (search.go)
 	replaced bool    // one of them leads
 }
 
@@ -89,6 +85,27 @@ func (s *session) suspectLocked() bool {
 	return s.silence.looks >= 2 && s.pings() && s.live > 0 && s.end.kind == endNone
 }
 
+func (s *session) isSuspect() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.suspectLocked()
+}
+
+// isReplaceable reports whether s is suspect, or about to hand back its channel.
+func (s *session) isReplaceable() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.suspectLocked() || s.end.kind != endNone && !s.lingers
+}
+
+// markReplaced makes the server count as hung, because another one leads (§2.13).
+func (s *session) markReplaced() {
+	s.mu.Lock()
+	s.silence.replaced = true
+	s.mu.Unlock()
+	s.c.watch(0)
+}
+
 // isUnreached reports whether k is the first attempt of a surviving wait, and not known to have reached the
 // server. On a suspect session it is given up, which leaves time for another if a NAT has dropped the connection (§8.4).
 // A wait that outlasts a hung server stays, unless the connection was idle before: a stall is more likely then.
@@ -130,6 +147,7 @@ func (c *Client) readmit(s *session) bool {
 		return false
 	}
 	c.route.returnTo(s.addr)
+	c.endSearchLocked()
 	retired := c.retireLocked()
 	successor := slices.IndexFunc(c.live, func(other *session) bool { return other.generation > s.silentAt && !other.onlyFences })
 	if successor >= 0 {
@@ -161,70 +179,4 @@ func (c *Client) mayReturnLocked(s *session) bool {
 		}
 	}
 	return true
-}
-
-// maybeScout asks the other servers whether they lead, for as long as this one is silent. A
-// leader whose host has vanished is then left as soon as it has a successor (§2.13).
-func (s *session) maybeScout() {
-	s.mu.Lock()
-	begin := len(s.c.cfg.Addrs) > 1 && !s.silence.scouting && s.suspectLocked()
-	s.silence.scouting = s.silence.scouting || begin
-	s.mu.Unlock()
-	if !begin {
-		return
-	}
-	s.c.spawn(func() {
-		var scouts sync.WaitGroup
-		for _, addr := range s.c.cfg.Addrs {
-			if addr != s.addr {
-				scouts.Go(func() { s.scout(addr) })
-			}
-		}
-		scouts.Wait()
-		s.mu.Lock()
-		s.silence.scouting = false
-		s.mu.Unlock()
-	})
-}
-
-func (s *session) scout(addr string) {
-	for {
-		leads := s.c.leads(addr)
-		s.mu.Lock()
-		suspect := s.suspectLocked()
-		s.mu.Unlock()
-		if suspect && leads {
-			s.c.follow(s, addr)
-			s.mu.Lock()
-			s.silence.replaced = true
-			s.mu.Unlock()
-			s.c.watch(0)
-		}
-		if leads || !suspect || !pause(s.c.ctx, scoutInterval) {
-			return
-		}
-	}
-}
-
-// leads reports whether the server at addr answers a hello itself, which a follower does not.
-func (c *Client) leads(addr string) bool {
-	s, err := c.open(c.ctx, addr)
-	if err != nil {
-		return false
-	}
-	defer s.raw.Close()
-	defer context.AfterFunc(c.ctx, func() { s.raw.Close() })()
-	_ = s.conn.SetDeadline(time.Now().Add(helloLimit)) // a connection without deadlines is broken, and its Read ends too
-	var op [1]byte
-	if _, err = s.conn.Write(s.appendHello(nil, "")); err == nil {
-		_, err = io.ReadFull(s.conn, op[:])
-	}
-	if err == nil && codec.Op(op[0]) == codec.OpError {
-		rest, _ := io.ReadAll(io.LimitReader(s.conn, codec.MaxFrame))
-		var reply codec.Reply
-		if n, _ := codec.ParseReply(append(op[:], rest...), &reply); n > 0 {
-			s.errorReply(string(reply.Text)) // after a rejection, the next scout tries another secret
-		}
-	}
-	return err == nil && codec.Op(op[0]) == codec.OpWelcome
 }
