@@ -11,7 +11,7 @@ const [count, lease, ca, ...addresses] = process.argv.slice(2);
 async function acquire(client, key) {
   for (;;) {
     try {
-      return await client.acquire(key, { budget: 0, wait: 60_000, lease: 250_000 });
+      return await client.acquire(key, { budgetMs: 0, waitMs: 60_000, leaseMs: 250_000 });
     } catch {
       await sleep(100);
     }
@@ -27,7 +27,7 @@ const tls = ca !== "" && { secureContext: createSecureContext({ ca: readFileSync
 const clients = Array.from({ length: Number(count) }, () => new Client(addresses, { tls }));
 const tickets = [];
 for (const [i, client] of clients.entries()) {
-  tickets.push(await client.acquire(`held-${i}`, { budget: 0, lease: lease * 1000, extend: true }));
+  tickets.push(await client.acquire(`held-${i}`, { budgetMs: 0, leaseMs: lease * 1000, extend: true }));
 }
 await endStep(tickets.length);
 await Promise.all(clients.map((client, i) => acquire(client, `new-${i}`)));
