@@ -30,6 +30,8 @@ export abstract class Connection {
   ended = false;
   /** Close the sending side when everything is sent. */
   shut = false;
+  /** It only asks whether its server leads, with the first hello (§2.13). */
+  scouts = false;
   /** Undefined: its hellos are not answered yet. */
   hasExtensions: boolean | undefined;
   /** Of the extensions. */
@@ -91,6 +93,14 @@ export abstract class Connection {
     return data;
   }
 
+  /** Make a scout an ordinary connection, with the second hello. */
+  takeChannel(channel: number, generation: number): void {
+    this.scouts = false;
+    this.channel = channel;
+    this.generation = generation;
+    this.write(codec.channelFrame(channel, generation));
+  }
+
   protected write(data: string): void {
     this.out += data;
     this.core.changed.push(this);
@@ -124,7 +134,8 @@ export abstract class Connection {
       throw new codec.MalformedError("the client has a secret and the server has none");
     }
     if (secret) this.write(`${codec.digest(secret, nonce)}\n`);
-    this.write(this.core.hello + codec.channelFrame(this.channel, this.generation));
+    this.write(this.core.hello);
+    if (!this.scouts) this.write(codec.channelFrame(this.channel, this.generation));
     this.open = true;
     this.nudgeAt = Infinity;
     return end + 1;

@@ -32,6 +32,7 @@ import { Leases } from "./leases.js";
 import { type End, Link, type LinkOwner } from "./link.js";
 import { Outage } from "./outage.js";
 import { Route } from "./route.js";
+import { Search } from "./search.js";
 import type { Secrets } from "./secrets.js";
 import { Call, FREED, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
 
@@ -62,6 +63,7 @@ export class Core extends Leases implements LinkOwner {
   closed = false;
 
   private readonly route: Route;
+  private readonly search: Search;
   private queue = new Set<Call>();
   /** Takes calls, or is being connected for them. */
   private link: Link | undefined;
@@ -93,6 +95,7 @@ export class Core extends Leases implements LinkOwner {
   ) {
     super();
     this.route = new Route(addresses);
+    this.search = new Search(this.route, this.links, tls);
   }
 
   /** The frame. Only links ask for it. */
@@ -454,7 +457,13 @@ export class Core extends Leases implements LinkOwner {
       return;
     }
     this.route.rested(now - this.connectAt);
-    this.link = this.dial(this.route.target, now);
+    const { target } = this.route;
+    // A scout can take over the channel of the silent link once it has found another leader.
+    const scouts = [...this.links].some((one) => one.silenced && one.address !== target);
+    const link = this.search.scoutForCalls() ?? this.dial(target, now, scouts);
+    link.leads ||= this.route.vouched;
+    this.route.steer(link.address);
+    this.link = link;
   }
 
   /** Whether the lease of a ticket may still run. */
@@ -466,16 +475,40 @@ export class Core extends Leases implements LinkOwner {
     const limit = this.route.addresses.length === 1 ? CONNECT_LIMIT : CONNECT_LIMIT_MANY;
     const link = new Link(this, address, now + limit);
     link.generation = ++this.generation;
-    // The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
-    const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
     link.scouts = scouts;
+    link.heard = now;
     link.failedPeer = this.route.failedPeers.get(address);
-    link.channel = scouts || taken ? link.generation : this.channel;
-    if (!scouts) this.channel = link.channel;
+    link.channel = scouts ? link.generation : this.nextChannel();
     this.links.add(link);
     this.changed.push(link);
     this.watch(link.deadline);
     return link;
+  }
+
+  /** The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7). */
+  private nextChannel(): number {
+    const taken = [...this.links].some((other) => other.channel === this.channel && other.acquires.size > 0);
+    if (taken) this.channel = this.generation;
+    return this.channel;
+  }
+
+  expectsDelay(link: Link, now: number): boolean {
+    return this.search.expectsDelay(link.address, now);
+  }
+
+  /** The link has not opened, or closed, in time. If its server may be busy, it stays as a scout (§2.13). */
+  overdue(link: Link, now: number): void {
+    if (!this.search.mayWait(link, now)) {
+      this.end(link, link.timeout(), now);
+      return;
+    }
+    link.deadline = now + CONNECT_LIMIT_MANY;
+    this.watch(link.deadline);
+    if (link === this.link && !link.leads && this.search.scouts.every((one) => one === link)) {
+      link.scouts = true;
+      this.route.missed(link.timeout(), link.peer);
+      this.vacate(now);
+    }
   }
 
   /** Return the addresses of the other servers. */
@@ -488,10 +521,30 @@ export class Core extends Leases implements LinkOwner {
     if (this.leader.address !== link.address && this.leader.when > link.heard) {
       if (this.route.steer(this.leader.address)) this.vacate(now);
       link.giveUp("the server is silent, and another one leads", now);
-    } else {
-      const others = this.others(link);
-      this.dial(others[link.silentLooks % others.length]!, now, true);
+      return;
     }
+    this.search.noteSilence(link.address, now);
+    const other = this.search.nextAddress(link);
+    if (other) this.dial(other, now, true);
+  }
+
+  /** A server has answered a scout's hello. The scout takes the calls, unless the client has no use for it. */
+  foundLeader(scout: Link, now: number): void {
+    const current = this.link;
+    const suspects = [...this.links].filter((link) => link.suspected && link.address !== scout.address);
+    const isWanted = current ? current.scouts || !current.open : this.queue.size > 0;
+    if (suspects.length === 0 && !isWanted) {
+      this.discard(scout);
+      return;
+    }
+    this.route.steer(scout.address);
+    if (current !== scout) this.vacate(now);
+    for (const link of suspects) link.giveUp("the server is silent, and another one leads", now);
+    for (const link of this.links) if (link !== scout && (link.scouts || !link.open)) this.discard(link);
+    this.link = scout;
+    scout.reinstate();
+    this.generation++;
+    scout.takeChannel(this.nextChannel(), this.generation);
   }
 
   /** The link has answered its hello, as only a leader does. */
@@ -520,6 +573,7 @@ export class Core extends Leases implements LinkOwner {
     if (link === this.link) {
       this.route.missed(new Error(`${link.address}: the server has not answered in time`), link.peer);
       link.silenced = link.level === 2;
+      if (link.hasExtensions !== undefined) this.search.noteSilence(link.address, now);
       this.vacate(now);
     }
     this.leaveIfIdle(link, now);
@@ -570,7 +624,7 @@ export class Core extends Leases implements LinkOwner {
     if (link?.hasExtensions === undefined || this.closing) return;
     for (const other of this.links) if (other === link || other.acquires.size > 0) this.unfenced.delete(other.channel);
     for (const channel of this.unfenced) {
-      Object.assign(this.dial(link.address, now, true), { channel, follows: false });
+      Object.assign(this.dial(link.address, now, true), { channel, scouts: false, fences: true });
     }
     this.unfenced.clear();
   }
@@ -589,7 +643,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** Leave a link that owes no caller an answer. It is read on if a grant may be on its way. */
   private leaveIfIdle(link: Link, now: number): void {
-    if (link.busy || link.scouts || link.ended || !link.open) return;
+    if (link.busy || link.scouts || link.fences || link.ended || !link.open) return;
     if (link === this.link && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
     if (link === this.link) this.vacate(now);
     this.giveUpChannel(link, now);
@@ -622,6 +676,7 @@ export class Core extends Leases implements LinkOwner {
       error = new Error(`${link.address}: ${link.dnsFailure}; at the previous address: ${error.message}`);
     }
     if (link === this.link) {
+      if (link.proven) this.search.noteLoss(link.address, now);
       if (how.leader === link.address) {
         link.peer = undefined;
         this.route.handleBalancer();
@@ -632,9 +687,8 @@ export class Core extends Leases implements LinkOwner {
         this.route.missed(error, link.peer, how.electing);
       }
       this.vacate(now);
-    } else if (link.scouts && link.follows && how.leader && parseAddress(how.leader)) {
-      const known = [...this.links].some((other) => other.address === how.leader);
-      if (!known) this.dial(how.leader, now, true).follows = false;
+    } else if (link.scouts && how.leader && !link.leads) {
+      this.follow(how.leader, now);
     }
     if (how.unexecuted && !this.closing) {
       for (const call of link.acquires.values()) {
@@ -654,6 +708,13 @@ export class Core extends Leases implements LinkOwner {
       for (const calls of link.releases.values()) this.again(calls, now, !how.unexecuted);
     }
     if (!this.link && this.route.refused()) this.refuse(error);
+  }
+
+  /** Follow the redirect of a scout, with the link to that address or another scout. */
+  private follow(leader: string, now: number): void {
+    if (!parseAddress(leader)) return;
+    const known = [...this.links].find((link) => link.address === leader);
+    (known ?? this.dial(leader, now, true)).leads = true;
   }
 
   /** Every server refuses this client: waiting would change nothing (§4). */

@@ -5,7 +5,7 @@ import { HandshakeError, IndeterminateError, NoExtensionsError, TicketingError, 
 import { MAX_LEASE, MAX_WAIT } from "./inputs.js";
 import { type Settler, settleAcquire, settleRefused, settleRepeatable } from "./outcomes.js";
 import { acquireRequest, repeatableRequest } from "./requests.js";
-import { Call, IMMEDIATE_LIMIT, type Kind, REPEAT_AFTER, SECOND, STORE_LIMIT } from "./state.js";
+import { Call, HANDSHAKE_LIMIT, IMMEDIATE_LIMIT, type Kind, REPEAT_AFTER, SECOND, STORE_LIMIT } from "./state.js";
 
 /** An answer of the server may come this late (§2.7). */
 const GRACE = 250;
@@ -67,6 +67,9 @@ export interface LinkOwner extends ConnectionOwner, Settler {
   races(call: Call, own: Link): boolean;
   others(link: Link): string[];
   suspect(link: Link, now: number): void;
+  foundLeader(scout: Link, now: number): void;
+  overdue(link: Link, now: number): void;
+  expectsDelay(link: Link, now: number): boolean;
   welcomed(link: Link, now: number): void;
   proved(link: Link): void;
   steer(link: Link, leader: string, now: number): void;
@@ -81,13 +84,13 @@ export class Link extends Connection {
   left = false;
   /** It has answered a request. */
   proven = false;
-  /** It only waits for the answer to its hello (§2.13). */
-  scouts = false;
+  /** It only takes over a channel (§7.7). */
+  fences = false;
   /** "No such host", if it goes to the previous address (§4.2). */
   dnsFailure = "";
-  /** A scout follows one redirect. */
-  follows = true;
-  /** When something was last received. */
+  /** A redirect or an earlier answer has said that its server leads. */
+  leads = false;
+  /** When something was last received, or else when it was dialled. */
   heard = 0;
   /** Since then. Late ones do not count. */
   silentLooks = 0;
@@ -165,8 +168,9 @@ export class Link extends Connection {
   /** Return whether these calls can be sent, or depend on the answer to the hello (§7.1). */
   ready(calls: Iterable<Call>, now: number): boolean {
     if (this.hasExtensions !== undefined) return true;
+    if (this.scouts) return false;
     if (![...calls].some(dependsOnLevel)) return true;
-    this.helloBy = Math.min(this.helloBy, now + HELLO_LIMIT);
+    this.helloBy = Math.min(this.helloBy, now + (this.core.expectsDelay(this, now) ? HANDSHAKE_LIMIT : HELLO_LIMIT));
     this.core.watch(this.helloBy);
     return false;
   }
@@ -288,8 +292,8 @@ export class Link extends Connection {
 
   /** End what is overdue, and send probes. */
   tick(now: number): void {
-    if (this.open && !this.left && !this.scouts) this.sweep(now);
-    else if (this.deadline <= now) this.core.end(this, this.timeout(), now);
+    if (this.open && !(this.left || this.scouts || this.fences)) this.sweep(now);
+    else if (this.deadline <= now) this.core.overdue(this, now);
     else this.maybeNudge(now);
   }
 
@@ -503,8 +507,9 @@ export class Link extends Connection {
   }
 
   private matchHello(reply: codec.Reply, now: number): void {
-    if (!this.learnLevel(reply)) return;
-    this.scouts = false;
+    if (this.scouts) this.core.foundLeader(this, now);
+    if (this.ended || !this.learnLevel(reply)) return;
+    this.fences = false;
     this.core.welcomed(this, now);
   }
 

@@ -19,6 +19,8 @@ const REFUSAL_ROUNDS = 6;
 export class Route {
   /** Not one of the addresses when an M or L has named it. */
   target: string;
+  /** A redirect has named the target, or it has answered, since the last miss. */
+  vouched = false;
   /** Why the last connection came to nothing. */
   error: Error | undefined;
   /** The last one since there was service. */
@@ -44,6 +46,7 @@ export class Route {
   /** The target has answered a request. */
   proved(): void {
     this.error = this.refusal = this.election = undefined;
+    this.vouched = true;
     this.failedPeers.delete(this.target); // the other addresses of its host may be unreachable
     this.balanced = false;
     this.misses = this.refusals = this.allRefusals = this.steers = 0;
@@ -60,6 +63,7 @@ export class Route {
   /** A connection came to nothing: the next address is tried. */
   missed(error: Error, peer: string | undefined, noLeader = false): void {
     this.misses++;
+    this.vouched = false;
     if (peer) this.failedPeers.set(this.target, peer);
     if (this.steers > 0 || noLeader) this.election ??= this.round();
     this.refusals = error instanceof HandshakeError ? this.refusals + 1 : 0;
@@ -79,6 +83,7 @@ export class Route {
   steer(address: string): boolean {
     if (address === this.target || !parseAddress(address)) return false;
     this.steers++;
+    this.vouched = true;
     const place = this.addresses.indexOf(address);
     if (place >= 0) this.place = place;
     this.target = address;

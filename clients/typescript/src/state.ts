@@ -3,6 +3,8 @@ import type { TicketingError } from "./errors.js";
 
 export const SECOND = 1000;
 export const RELEASE_LIMIT = 5 * SECOND; // §3.1
+/** A server allows no more (protocol.md §8.5). */
+export const HANDSHAKE_LIMIT = 10 * SECOND;
 /** A release without an answer is sent again, then after twice that (§3.4). */
 export const REPEAT_AFTER = SECOND;
 /** An acquire with wait 0 has this to reach a server, and for its answer (§2.4). */

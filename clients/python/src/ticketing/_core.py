@@ -36,6 +36,7 @@ from ._inputs import SECOND, check_address
 from ._link import Link
 from ._outage import Outage
 from ._route import Route
+from ._search import Search
 from ._secrets import Secrets
 from ._state import FREED, GIVEN_UP, NEVER, RELEASE_LIMIT, Call, Kind, Lease
 
@@ -71,6 +72,7 @@ class Core(Endings):
         self._queue: dict[Call, None] = {}  # in order
         self._link: Link | None = None  # takes calls, or is being connected for them
         self._links: set[Link] = set()  # all that have not ended
+        self._search = Search(self._route, self._links, tls is not None)
         self._connect_at = 0
         self._generation = 0  # of the last link
         self._channel = 0  # of the last link that took calls
@@ -331,7 +333,7 @@ class Core(Endings):
         if self._leases or self._watched or self._compensations or self._cancels:
             return True
         for link in self._links:  # noqa: SIM110 as in busy
-            if link.left or link.scouts:
+            if link.left or link.scouts or link.fences:
                 return True
         return False
 
@@ -490,7 +492,14 @@ class Core(Endings):
             self.watch(self._connect_at)
             return
         self._route.rested(now - self._connect_at)
-        self._link = self._dial(self._route.target, now)
+        link = self._search.scout_for_calls()
+        if link is None:
+            target = self._route.target
+            # A scout can take over the channel of the silent link once it has found another leader.
+            link = self._dial(target, now, scouts=any(one.silenced and one.address != target for one in self._links))
+        link.leads |= self._route.vouched
+        self._route.steer(link.address)
+        self._link = link
 
     def _holds(self, now: int) -> bool:
         """Tell whether the lease of a ticket may still run."""
@@ -501,18 +510,33 @@ class Core(Endings):
         link = Link(self, address, now + limit)
         self._generation += 1
         link.generation, link.scouts, link.of_holder = self._generation, scouts, self._holds(now)
-        link.failed_peer = self._route.failed_peers.get(address)
-        # The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7).
-        if scouts or any(other.acquires for other in self._links if other.channel == self._channel):
-            link.channel = self._generation
-        else:
-            link.channel = self._channel
-        if not scouts:
-            self._channel = link.channel
+        link.heard, link.failed_peer = now, self._route.failed_peers.get(address)
+        link.channel = self._generation if scouts else self._next_channel()
         self._links.add(link)
         self.changed.append(link)
         self.watch(link.deadline)
         return link
+
+    def _next_channel(self) -> int:
+        """The server closes the former connection of a channel, so one on which callers wait is left alone (§7.7)."""
+        if any(other.acquires for other in self._links if other.channel == self._channel):
+            self._channel = self._generation
+        return self._channel
+
+    def expects_delay(self, link: Link, now: int) -> bool:
+        return self._search.expects_delay(link.address, now)
+
+    def overdue(self, link: Link, now: int) -> None:
+        """The link has not opened, or closed, in time. If its server may be busy, it stays as a scout (§2.13)."""
+        if not self._search.may_wait(link, now):
+            self.end(link, link.timeout(), now)
+            return
+        link.deadline = now + _CONNECT_LIMIT_MANY
+        self.watch(link.deadline)
+        if link is self._link and not link.leads and all(one is link for one in self._search.scouts):
+            link.scouts = True
+            self._route.missed(link.timeout(), link.peer)
+            self._vacate(now)
 
     def others(self, link: Link) -> list[str]:
         """Return the addresses of the other servers."""
@@ -525,9 +549,30 @@ class Core(Endings):
             if self._route.steer(address):
                 self._vacate(now)
             link.give_up("the server is silent, and another one leads", now)
-        else:
-            others = self.others(link)
-            self._dial(others[link.silent_looks % len(others)], now, scouts=True)
+            return
+        self._search.note_silence(link.address, now)
+        if other := self._search.next_address(link):
+            self._dial(other, now, scouts=True)
+
+    def found_leader(self, scout: Link, now: int) -> None:
+        """A server has answered a scout's hello. The scout takes the calls, unless the client has no use for it."""
+        current = self._link
+        suspects = [link for link in self._links if link.suspected and link.address != scout.address]
+        is_wanted = bool(self._queue) if current is None else current.scouts or not current.open
+        if not suspects and not is_wanted:
+            self._close(scout)
+            return
+        self._route.steer(scout.address)
+        if current is not scout:
+            self._vacate(now)
+        for link in suspects:
+            link.give_up("the server is silent, and another one leads", now)
+        for link in [link for link in self._links if link is not scout and (link.scouts or not link.open)]:
+            self._close(link)
+        self._link = scout
+        scout.reinstate()
+        self._generation += 1
+        scout.take_channel(self._next_channel(), self._generation)
 
     def welcomed(self, link: Link, now: int) -> None:
         """The link has answered its hello, as only a leader does."""
@@ -555,6 +600,8 @@ class Core(Endings):
         if link is self._link:
             self._route.missed(TimeoutError(f"{link.address}: the server has not answered in time"), link.peer)
             link.silenced = link.level == 2
+            if link.has_extensions is not None:
+                self._search.note_silence(link.address, now)
             self._vacate(now)
         self._leave_if_idle(link, now)
 
@@ -596,8 +643,8 @@ class Core(Endings):
         if link is None or link.has_extensions is None or self.closing:
             return
         for channel in self._unfenced - {other.channel for other in self._links if other is link or other.acquires}:
-            scout = self._dial(link.address, now, scouts=True)
-            scout.channel, scout.follows = channel, False
+            fence = self._dial(link.address, now, scouts=True)
+            fence.scouts, fence.fences, fence.channel = False, True, channel
         self._unfenced.clear()
 
     def interrupted(self, link: Link, now: int) -> None:
@@ -620,7 +667,7 @@ class Core(Endings):
 
     def _leave_if_idle(self, link: Link, now: int) -> None:
         """Leave a link that owes no caller an answer. It is read on if a grant may be on its way."""
-        if link.acquires or link.left or link.ended or not link.open or link.scouts or link.busy:
+        if link.acquires or link.left or link.ended or not link.open or link.scouts or link.fences or link.busy:
             return
         if link is self._link:
             if link.has_extensions and self._queue:  # it sends the cancellations itself
@@ -660,6 +707,8 @@ class Core(Endings):
         if link.dns_failure and not link.proven:  # a refusal may be that of a stranger, and must end no wait (§4.2)
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
         if link is self._link:
+            if link.proven:
+                self._search.note_loss(link.address, now)
             if leader == link.address:
                 link.peer = None
                 self._route.handle_balancer()
@@ -668,10 +717,8 @@ class Core(Endings):
             else:
                 self._route.missed(error, link.peer, electing)
             self._vacate(now)
-        elif link.scouts and link.follows and leader and all(other.address != leader for other in self._links):
-            with contextlib.suppress(ValueError):
-                check_address(leader)
-                self._dial(leader, now, scouts=True).follows = False
+        elif link.scouts and leader and not link.leads:
+            self._follow(leader, now)
         acquires = list(link.acquires.values())
         releases = [call for calls in link.releases.values() for call in calls]
         if unexecuted and not self.closing:
@@ -690,6 +737,13 @@ class Core(Endings):
             self.again(releases, now, resent=not unexecuted)
         if self._link is None and self._route.refused():
             self._refuse(error)
+
+    def _follow(self, leader: str, now: int) -> None:
+        """Follow the redirect of a scout, with the link to that address or another scout."""
+        with contextlib.suppress(ValueError):
+            check_address(leader)
+            known = next((link for link in self._links if link.address == leader), None)
+            (known or self._dial(leader, now, scouts=True)).leads = True
 
     def _refuse(self, error: Exception) -> None:
         """Every server refuses this client: waiting would change nothing (§4)."""

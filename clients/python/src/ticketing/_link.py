@@ -24,7 +24,7 @@ from ._errors import (
 from ._inputs import MAX_LEASE, MAX_WAIT, MILLISECOND, SECOND, check_address
 from ._requests import acquire_request, repeatable_request
 from ._secrets import Secrets
-from ._state import IMMEDIATE_LIMIT, NEVER, STORE_LIMIT, Call, Kind
+from ._state import HANDSHAKE_LIMIT, IMMEDIATE_LIMIT, NEVER, STORE_LIMIT, Call, Kind
 from ._tls import Tls
 
 _GRACE = 250 * MILLISECOND  # an answer of the server may come this late (§2.7)
@@ -76,6 +76,9 @@ class LinkOwner(Protocol):
     def park(self, call: Call, until: int) -> None: ...
     def others(self, link: Link) -> list[str]: ...
     def suspect(self, link: Link, now: int) -> None: ...
+    def found_leader(self, scout: Link, now: int) -> None: ...
+    def overdue(self, link: Link, now: int) -> None: ...
+    def expects_delay(self, link: Link, now: int) -> bool: ...
     def welcomed(self, link: Link, now: int) -> None: ...
     def proved(self, link: Link) -> None: ...
     def steer(self, link: Link, leader: str, now: int) -> None: ...
@@ -101,11 +104,12 @@ class Link:
     has_extensions: bool | None = None  # None: its hellos are not answered yet
     level = 0  # of the extensions
     channel = generation = 0  # §7.7
-    scouts = False  # it only waits for the answer to its hello (§2.13)
+    scouts = False  # it only asks whether its server leads, with the first hello (§2.13)
+    fences = False  # it only takes over a channel (§7.7)
+    leads = False  # a redirect or an earlier answer has said that its server leads
     of_holder = False  # a lease was running when it was dialled
     dns_failure = ""  # "no such host", if it goes to the previous address
-    follows = True  # a scout follows one redirect
-    heard = 0  # when something was last received
+    heard = 0  # when something was last received, or else when it was dialled
     silent_looks = 0  # since then; late ones do not count
     suspected = False  # another server may lead by now
     silenced = False  # it was retired for silence, and has not answered since (§3.4)
@@ -184,6 +188,11 @@ class Link:
         self._out.clear()
         return self._tls.send(data) if self._tls else data
 
+    def take_channel(self, channel: int, generation: int) -> None:
+        """Make a scout an ordinary link, with the second hello."""
+        self.scouts, self.channel, self.generation = False, channel, generation
+        self._write(codec.channel_frame(channel, generation))
+
     def _write(self, data: bytes) -> None:
         self._out.append(data)
         self._core.changed.append(self)
@@ -205,10 +214,13 @@ class Link:
 
     def ready(self, calls: Iterable[Call], now: int) -> bool:
         """Tell whether these calls can be sent, or depend on the answer to the hello (§7.1)."""
+        if self.scouts:
+            return False
         if self.has_extensions is None and any(
             call.needs_extensions or call.survives or call.repeated or call.kind in _DEPEND_ON_LEVEL for call in calls
         ):
-            self._hello_by = min(self._hello_by, now + _HELLO_LIMIT)
+            limit = HANDSHAKE_LIMIT if self._core.expects_delay(self, now) else _HELLO_LIMIT
+            self._hello_by = min(self._hello_by, now + limit)
             self._core.watch(self._hello_by)
             return False
         return True
@@ -334,11 +346,11 @@ class Link:
 
     def tick(self, now: int) -> None:
         """End what is overdue, and send probes."""
-        if self.open and not self.left and not self.scouts:
+        if self.open and not (self.left or self.scouts or self.fences):
             self._sweep(now)
             return
         if self.deadline <= now:
-            self._core.end(self, self.timeout(), now)
+            self._core.overdue(self, now)
             return
         if self._nudge_at <= now:
             # A server that speaks TLS waits for the client to begin. Empty frames make it refuse the client.
@@ -525,7 +537,9 @@ class Link:
             raise codec.MalformedError("the client has a secret and the server has none")
         if required:
             self._write(codec.digest(secret, nonce) + b"\n")
-        self._write(self._core.hello + codec.channel_frame(self.channel, self.generation))
+        self._write(self._core.hello)
+        if not self.scouts:
+            self._write(codec.channel_frame(self.channel, self.generation))
         self.open = True
         self._nudge_at = NEVER
         return end + 1
@@ -549,12 +563,16 @@ class Link:
     def _match_hello(self, op: int, max_hold: int, text: bytes, now: int) -> None:
         if self.has_extensions is not None:
             return
+        if self.scouts:
+            self._core.found_leader(self, now)
+            if self.ended:
+                return
         if op == codec.WELCOME:
             self.level, self._max_hold = self.level + 1, max_hold
             self._user = text.partition(b"=")[2].decode(errors="replace")
             self._core.max_hold, self._core.hold_stale = max_hold, False
         if op == codec.NOT_HELD or self.level == 2:
-            self.has_extensions, self.scouts = self.level > 0, False
+            self.has_extensions, self.fences = self.level > 0, False
             self._core.secrets.handle_accepted(self._secret)
             self._core.welcomed(self, now)
 

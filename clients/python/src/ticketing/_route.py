@@ -28,6 +28,7 @@ class Route:
     def __init__(self, addresses: list[str]) -> None:
         self.addresses = addresses
         self.target = addresses[0]  # not one of addresses when an M or L has named it
+        self.vouched = False  # a redirect has named the target, or it has answered, since the last miss
         self.error: Exception | None = None  # why the last connection came to nothing
         self.refusal: HandshakeError | None = None  # the last one since there was service
         self._all_refusals = 0  # likewise
@@ -40,6 +41,7 @@ class Route:
     def proved(self) -> None:
         """The target has answered a request."""
         self.error = self.refusal = None
+        self.vouched = True
         self.failed_peers.pop(self.target, None)  # the other addresses of its host may be unreachable
         self._election, self._balanced = None, False
         self._misses = self._refusals = self._all_refusals = self._steers = 0
@@ -53,6 +55,7 @@ class Route:
     def missed(self, error: Exception, peer: object, no_leader: bool = False) -> None:
         """A connection came to nothing: the next address is tried."""
         self._misses += 1
+        self.vouched = False
         if peer:
             self.failed_peers[self.target] = peer
         if self._election is None and (self._steers or no_leader):
@@ -76,6 +79,7 @@ class Route:
         if address == self.target:
             return False
         self._steers += 1
+        self.vouched = True
         if address in self.addresses:
             self._place = self.addresses.index(address)
         self.target = address

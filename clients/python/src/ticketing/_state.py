@@ -9,6 +9,7 @@ from ._inputs import SECOND
 
 NEVER = 1 << 63
 RELEASE_LIMIT = 5 * SECOND  # §3.1
+HANDSHAKE_LIMIT = 10 * SECOND  # a server allows no more (protocol.md §8.5)
 CLOSE_LIMIT = SECOND  # for work, grants in flight and releases (§9.5)
 STORE_LIMIT = 5 * SECOND  # for the answer to an extension above 250 s, which the server writes to disk first
 IMMEDIATE_LIMIT = 5 * SECOND  # an acquire with wait 0 has this to reach a server, and for its answer (§2.4)

@@ -1,0 +1,78 @@
+"""Which servers to ask for a lost leader's successor, and for how long (docs/reference/client-rules.md §2.13).
+
+All clients of a lost leader search at once, and each question costs a node a TLS handshake. A client cannot tell a node
+that is busy with those from a frozen one. If it hangs up on a busy node, it adds to the load; if it waits for a frozen
+one, it loses time. So it leaves the slow link open as a *scout*, and asks one more address.
+
+A scout sends only the first hello, which takes over no channel. The scout that finds the leader becomes the link that
+takes calls, and only then sends the second hello.
+"""
+
+from __future__ import annotations
+
+from ._inputs import SECOND
+from ._link import Link
+from ._route import Route
+from ._state import HANDSHAKE_LIMIT
+
+_STORM_TIME = 30 * SECOND  # after the loss of a server, the others may be busy with handshakes for so long
+_MAX_SCOUTS = 2  # with two, one frozen address delays no search
+
+
+class Search:
+    """Decides from the core's route and links. It changes neither."""
+
+    def __init__(self, route: Route, links: set[Link], tls: bool) -> None:
+        self._route = route
+        self._links = links
+        self._tls = tls
+        self._lost = ""  # the address of the last server that was lost
+        self._storm_ends = 0
+
+    def note_loss(self, address: str, now: int) -> None:
+        """A server that had answered has closed the connection."""
+        self._lost, self._storm_ends = address, now + _STORM_TIME
+
+    def note_silence(self, address: str, now: int) -> None:
+        """Silence is a loss too, unless that server is busy with the clients of another."""
+        if not self.expects_delay(address, now):
+            self.note_loss(address, now)
+
+    def expects_delay(self, address: str, now: int) -> bool:
+        """Tell whether a slow server is more likely busy with handshakes than gone."""
+        return self._tls and now < self._storm_ends and address != self._lost
+
+    def may_wait(self, link: Link, now: int) -> bool:
+        """Tell whether a link stays open although its handshake is overdue."""
+        if link.left or now >= link.heard + HANDSHAKE_LIMIT:
+            return False
+        return self._is_one_node(link) and self.expects_delay(link.address, now)
+
+    def _is_one_node(self, link: Link) -> bool:
+        """The only configured address may reach another node with each connection."""
+        return link.leads or len(self._route.addresses) > 1
+
+    @property
+    def scouts(self) -> list[Link]:
+        return [link for link in self._links if link.scouts]
+
+    def _awaited(self) -> Link | None:
+        """Return the scout to wait for instead of dialling another, or None if there is room."""
+        scouts = self.scouts
+        return next((one for one in scouts if one.leads), scouts[0] if len(scouts) >= _MAX_SCOUTS else None)
+
+    def next_address(self, silent: Link) -> str | None:
+        """Return the address to ask while callers wait on a silent link, or None if it is time to wait."""
+        others = [address for address in self._route.addresses if address != silent.address]
+        first = silent.silent_looks % len(others)
+        asked = {link.address for link in self._links if link.has_extensions is None and self._is_one_node(link)}
+        free = [address for address in others[first:] + others[:first] if address not in asked]
+        return free[0] if free and self._awaited() is None else None
+
+    def scout_for_calls(self) -> Link | None:
+        """Return the scout that queued calls should wait for, or None if they need a new link."""
+        route = self._route
+        scout = next((one for one in self.scouts if one.address == route.target), None)
+        if scout is None and not route.vouched and route.target != self._lost:
+            scout = self._awaited()
+        return scout if scout is not None and self._is_one_node(scout) else None

@@ -1,0 +1,86 @@
+/**
+ * Which servers to ask for a lost leader's successor, and for how long (§2.13).
+ *
+ * All clients of a lost leader search at once, and each question costs a node a TLS handshake. A client cannot tell a
+ * node that is busy with those from a frozen one. If it hangs up on a busy node, it adds to the load; if it waits for a
+ * frozen one, it loses time. So it leaves the slow link open as a *scout*, and asks one more address.
+ *
+ * A scout sends only the first hello, which takes over no channel. The scout that finds the leader becomes the link
+ * that takes calls, and only then sends the second hello.
+ */
+import type { Link } from "./link.js";
+import type { Route } from "./route.js";
+import { HANDSHAKE_LIMIT, SECOND } from "./state.js";
+
+/** After the loss of a server, the others may be busy with handshakes for so long. */
+const STORM_TIME = 30 * SECOND;
+/** With two, one frozen address delays no search. */
+const MAX_SCOUTS = 2;
+
+/** Decides from the core's route and links. It changes neither. */
+export class Search {
+  /** The address of the last server that was lost. */
+  private lost = "";
+  private stormEnds = -Infinity;
+
+  constructor(
+    private readonly route: Route,
+    private readonly links: ReadonlySet<Link>,
+    private readonly tls: boolean,
+  ) {}
+
+  /** A server that had answered has closed the connection. */
+  noteLoss(address: string, now: number): void {
+    this.lost = address;
+    this.stormEnds = now + STORM_TIME;
+  }
+
+  /** Silence is a loss too, unless that server is busy with the clients of another. */
+  noteSilence(address: string, now: number): void {
+    if (!this.expectsDelay(address, now)) this.noteLoss(address, now);
+  }
+
+  /** Whether a slow server is more likely busy with handshakes than gone. */
+  expectsDelay(address: string, now: number): boolean {
+    return this.tls && now < this.stormEnds && address !== this.lost;
+  }
+
+  /** Whether a link stays open although its handshake is overdue. */
+  mayWait(link: Link, now: number): boolean {
+    if (link.left || now >= link.heard + HANDSHAKE_LIMIT) return false;
+    return this.isOneNode(link) && this.expectsDelay(link.address, now);
+  }
+
+  /** The only configured address may reach another node with each connection. */
+  private isOneNode(link: Link): boolean {
+    return link.leads || this.route.addresses.length > 1;
+  }
+
+  get scouts(): Link[] {
+    return [...this.links].filter((link) => link.scouts);
+  }
+
+  /** Return the scout to wait for instead of dialling another, unless there is room. */
+  private awaited(): Link | undefined {
+    const { scouts } = this;
+    return scouts.find((one) => one.leads) ?? (scouts.length >= MAX_SCOUTS ? scouts[0] : undefined);
+  }
+
+  /** Return the address to ask while callers wait on a silent link, unless it is time to wait. */
+  nextAddress(silent: Link): string | undefined {
+    if (this.awaited()) return undefined;
+    const others = this.route.addresses.filter((address) => address !== silent.address);
+    const first = silent.silentLooks % others.length;
+    const asked = [...this.links].filter((link) => link.hasExtensions === undefined && this.isOneNode(link));
+    const round = [...others.slice(first), ...others.slice(0, first)];
+    return round.find((address) => !asked.some((link) => link.address === address));
+  }
+
+  /** Return the scout that queued calls should wait for, unless they need a new link. */
+  scoutForCalls(): Link | undefined {
+    const { target, vouched } = this.route;
+    let scout = this.scouts.find((one) => one.address === target);
+    if (!vouched && target !== this.lost) scout ??= this.awaited();
+    return scout && this.isOneNode(scout) ? scout : undefined;
+  }
+}
