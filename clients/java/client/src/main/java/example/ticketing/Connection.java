@@ -24,6 +24,8 @@ import javax.net.ssl.SSLSocket;
 final class Connection {
   private static final int TLS_ALERT = 0x15;
   private static final int MAX_GREETING_BYTES = 64;
+  /** The kernel of a busy server still accepts connections at once. */
+  private static final int MAX_CONNECT_MILLIS = 1500;
 
   final String address;
   final InetSocketAddress remote;
@@ -75,7 +77,7 @@ final class Connection {
   Wire.Greeting open(SSLContext tls, int timeoutMillis) throws IOException {
     socket.setTcpNoDelay(true);
     socket.setKeepAlive(true);
-    socket.connect(remote, timeoutMillis / 2);
+    socket.connect(remote, Math.min(timeoutMillis / 2, MAX_CONNECT_MILLIS));
     socket.setSoTimeout(timeoutMillis);
     Socket stream = tls == null ? socket : secure(tls);
     in = stream.getInputStream();

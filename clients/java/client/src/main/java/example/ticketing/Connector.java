@@ -23,6 +23,7 @@ final class Connector {
 
   // Under the engine's lock.
   private final Map<String, Refusal> refusals = new TreeMap<>(); // by address
+  private final Storm storm = new Storm();
   private String problem = "no server has answered yet";
   private Thread thread;
   private Connection opening;
@@ -38,7 +39,8 @@ final class Connector {
   private final Map<String, InetAddress> failed = new TreeMap<>(); // by address: the last that came to nothing
   private int generation;
 
-  private record Step(String address, long pause) {}
+  /** The next connection. It is named if a redirect leads to it. */
+  private record Step(String address, boolean named, long pause) {}
 
   /** The latest of an address's consecutive mismatches. */
   private record Refusal(String problem, int rounds) {}
@@ -75,8 +77,9 @@ final class Connector {
         .reduce(problem, (last, refusal) -> last + "; before that: " + refusal);
   }
 
-  void handleLoss(String why) {
+  void handleLoss(Connection lost, String why) {
     problem = why;
+    storm.handleLoss(lost.remote, false);
   }
 
   void resetBackoff() {
@@ -103,7 +106,7 @@ final class Connector {
       String address = step.address();
       Threads.backOff(step.pause());
       try {
-        dial(address);
+        dial(step);
         engine.run(() -> refusals.remove(address));
       } catch (IOException | RuntimeException e) {
         engine.run(() -> handleFailure(address, e));
@@ -120,18 +123,18 @@ final class Connector {
   }
 
   /** After "no such host", only a holder with TLS, which always verifies the name, uses the previous answer (§4.2). */
-  private void dial(String address) throws IOException {
-    String host = Settings.parseAddress(address).getHostString();
+  private void dial(Step step) throws IOException {
+    String host = Settings.parseAddress(step.address()).getHostString();
     boolean usesUnknown = settings.tls() != null && engine.get(engine::holds);
     settings.secrets().refresh(engine::warn);
     try {
-      dialEach(address, resolver.resolve(host, TIMEOUT_MILLIS, usesUnknown));
+      dialEach(step, resolver.resolve(host, TIMEOUT_MILLIS, usesUnknown));
     } catch (Resolver.UnknownHost unknown) {
       if (!usesUnknown) {
         throw unknown;
       }
       try {
-        dialEach(address, unknown.previous);
+        dialEach(step, unknown.previous);
       } catch (IOException e) { // a refusal may be that of a stranger, and must end no wait
         throw new IOException(unknown.getMessage() + "; at the previous address: " + e.getMessage(), e);
       }
@@ -146,20 +149,22 @@ final class Connector {
     }
     int count = settings.addresses().size();
     String address = leader;
+    boolean named = leader != null;
     leader = null;
-    if (address == null) {
+    if (!named) {
       address = settings.addresses().get(cursor);
       cursor = (cursor + 1) % count;
     } else if (++redirects <= FREE_REDIRECTS) {
-      return new Step(address, 0);
+      return new Step(address, true, 0);
     }
     int round = dials / count;
     boolean pauses = dials++ % count == 0 && round > 0;
     long capMillis = round <= quickUntil ? 100 : engine.session() != null ? 250 : 1000;
-    return new Step(address, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
+    return new Step(address, named, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
   }
 
-  private void dialEach(String address, InetAddress[] hosts) throws IOException {
+  private void dialEach(Step step, InetAddress[] hosts) throws IOException {
+    String address = step.address();
     InetSocketAddress named = Settings.parseAddress(address);
     IOException failure = null;
     for (InetAddress host : Resolver.startAfter(hosts, failed.get(address))) {
@@ -168,11 +173,13 @@ final class Connector {
       try {
         int timeoutMillis = engine.get(() -> prepare(connection));
         if (timeoutMillis > 0) {
-          adopted = shakeHands(connection, timeoutMillis);
+          boolean busy = settings.tls() != null && engine.get(() -> storm.isBusy(connection.remote, step.named()));
+          adopted = shakeHands(connection, busy ? Storm.HANDSHAKE_MILLIS : timeoutMillis);
           return;
         }
       } catch (IOException e) {
         failed.put(address, host);
+        engine.run(() -> storm.handleFailure(connection.remote, e));
         failure = failure instanceof Connection.Mismatch ? failure : Connection.withLimitHint(e);
       } finally {
         if (!adopted) {
@@ -196,6 +203,9 @@ final class Connector {
     if (!engine.needsSession()) {
       return 0;
     }
+    if (silent != null) {
+      storm.handleLoss(silent.connection.remote, true);
+    }
     if (silent != null && silent.connection.remote.equals(connection.remote)) {
       return silent.isUrgent() ? SILENT_TIMEOUT_MILLIS : 0;
     }
@@ -211,6 +221,7 @@ final class Connector {
     Reply refusal = connection.negotiate(engine.identity.hello(""), ++generation);
     if (refusal == null) {
       settings.secrets().handleAccepted();
+      engine.run(storm::handleSession);
       return engine.get(() -> engine.adopt(connection));
     }
     if (refusal.op() == 'E') {

@@ -252,7 +252,7 @@ final class Engine {
 
   void forget(Session session, String problem) {
     if (current == session) {
-      connector.handleLoss(problem);
+      connector.handleLoss(session.connection, problem);
     }
     retire(session);
     sessions.remove(session);

@@ -1,0 +1,53 @@
+package example.ticketing;
+
+import static example.ticketing.Clock.SECOND;
+
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.SocketTimeoutException;
+
+/**
+ * Decides when a TLS handshake gets all the time that a server allows (§2.13). It runs under the engine's lock.
+ *
+ * <p>All clients of a lost leader reconnect at once, and the other nodes need seconds for their handshakes. A client
+ * that hangs up on a busy node adds to the load, but one that waits for a frozen node loses time. So the first slow
+ * node gets the usual time, in case it is frozen. If the next one is slow too, or a redirect names it, it is busy.
+ */
+final class Storm {
+  static final int HANDSHAKE_MILLIS = 10_000;
+  private static final long DURATION = 30 * SECOND;
+
+  /** The last server that was lost, or null. */
+  private InetSocketAddress lost;
+  private long lostAt;
+  /** The first other server that has timed out since the last session began, or null. */
+  private InetSocketAddress slow;
+
+  /** A server has closed its session, or is silent. One that is busy with the clients of another is not lost. */
+  void handleLoss(InetSocketAddress server, boolean silent) {
+    if (!silent || !isOn()) {
+      lost = server;
+      lostAt = Clock.now();
+    }
+  }
+
+  void handleFailure(InetSocketAddress server, IOException failure) {
+    Throwable cause = failure.getCause() == null ? failure : failure.getCause(); // TLS may wrap it
+    if (cause instanceof SocketTimeoutException && slow == null && !server.equals(lost)) {
+      slow = server;
+    }
+  }
+
+  void handleSession() {
+    slow = null;
+  }
+
+  /** Whether this server, if it is slow, is more likely busy than frozen. */
+  boolean isBusy(InetSocketAddress server, boolean named) {
+    return isOn() && !server.equals(lost) && (named || slow != null && !server.equals(slow));
+  }
+
+  private boolean isOn() {
+    return lost != null && Clock.now() - lostAt < DURATION;
+  }
+}
