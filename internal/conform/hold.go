@@ -31,7 +31,12 @@ func (r *run) minLevel() int {
 
 // openLevel2 opens a client, and skips the case unless it has level 2, hold and inspect.
 func (r *run) openLevel2(name string, addresses ...string) {
-	if r.ask(request{Do: "open", Addresses: addresses, Name: name}, "open").within(6*patience, done).Level < 2 {
+	r.openLevel2With(request{Addresses: addresses, Name: name})
+}
+
+func (r *run) openLevel2With(q request) {
+	q.Do = "open"
+	if r.ask(q, "open").within(6*patience, done).Level < 2 {
 		panic(failure{unsupportedError("level 2")})
 	}
 }

@@ -14,10 +14,11 @@ import (
 
 // relay is the network in front of a server. It delays or drops connections, and applies max_connections.
 type relay struct {
-	mu    sync.Mutex
-	conns []*relayed
-	full  bool // a connection stays only if it takes over the channel of another (E12.4)
-	down  bool
+	mu     sync.Mutex
+	conns  []*relayed
+	full   bool // a connection stays only if it takes over the channel of another (E12.4)
+	down   bool
+	frozen bool // new connections are dropped too
 }
 
 // relayed is the server's side of one connection.
@@ -50,6 +51,7 @@ func (n *relay) wrap(conn net.Conn) net.Conn {
 	defer n.mu.Unlock()
 	c := &relayed{Conn: conn, relay: n, closed: make(chan struct{})}
 	n.conns = append(n.conns, c)
+	c.dropped.Store(n.frozen)
 	if n.down {
 		conn.Close()
 	}
@@ -75,6 +77,14 @@ func (n *relay) drop() {
 	for _, c := range n.counted() {
 		c.dropped.Store(true)
 	}
+}
+
+// freeze is drop, also for future connections. The kernel of a frozen server still accepts them.
+func (n *relay) freeze() {
+	n.mu.Lock()
+	n.frozen = true
+	n.mu.Unlock()
+	n.drop()
 }
 
 // resetClient is drop, but the client sees its connections close.

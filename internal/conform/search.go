@@ -1,0 +1,136 @@
+package conform
+
+import (
+	"io"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"ticketing.example/codec"
+)
+
+// slowHandshake is above every client's usual timeout, and below the server's.
+const slowHandshake = 6 * time.Second
+
+// searchCases are about a TLS cluster whose leader has frozen. In each, a job waits for the key k.
+var searchCases = []Case{
+	slowSuccessorCase("a waiter does not repeat its handshake with a slow successor", false, false),
+	slowSuccessorCase("a waiter follows a redirect to a slow successor, and keeps that connection", true, false),
+	slowSuccessorCase("a client that gives up an idle connection does not repeat its handshake with a slow successor", false, true),
+	slowSuccessorCase("a client that gives up an idle connection follows a redirect to a slow successor", true, true),
+	{
+		Name: "a frozen next address does not keep a client from the successor",
+		Rule: "client-rules.md §2.13",
+		Why:  "It looks like a node that is busy with handshakes. A client that waits for it can lose a short lease.",
+		run: func(r *run) {
+			for _, idle := range []bool{false, true} {
+				f := r.newFailover()
+				next, network := f.relayedNode()
+				network.freeze()
+				_, job := f.freezeLeader(idle, next.addr, f.successor(0).addr)
+				job.within(9*time.Second, granted)
+			}
+		},
+	},
+}
+
+func slowSuccessorCase(name string, followerFirst, idle bool) Case {
+	return Case{
+		Name: name,
+		Rule: "client-rules.md §2.13",
+		Why:  "All clients of a lost leader shake hands at once. If each opens many connections, none is served in time.",
+		run: func(r *run) {
+			f := r.newFailover()
+			successor := f.successor(slowHandshake)
+			first, second := successor.addr, f.follower(successor.addr)
+			most := int64(3) // a client may give up the first address once, in case it is frozen
+			if followerFirst {
+				first, second, most = second, first, 2
+			}
+			leader, job := f.freezeLeader(idle, first, second)
+			job.within(3*patience, granted)
+			if n := f.connections.Load(); n > most {
+				r.fail("the client opened %d connections to the other nodes, want %d at most", n, most)
+			}
+			lost, cancel := r.first(leader, codec.OpAcquire, "free"), r.first(successor, codec.OpCancel, "k")
+			if cancel.Channel != lost.Channel {
+				r.fail("the silent connection had channel %d, and the cancel came on %d", lost.Channel, cancel.Channel)
+			}
+		},
+	}
+}
+
+// failover is a TLS cluster of scripted nodes.
+type failover struct {
+	r           *run
+	authority   authority
+	ca          string
+	connections atomic.Int64 // accepted by the successor and the follower
+}
+
+func (r *run) newFailover() *failover {
+	f := &failover{r: r}
+	f.authority, f.ca = r.authority()
+	return f
+}
+
+func (f *failover) relayedNode() (*server, *relay) {
+	network := &relay{}
+	f.r.closers = append(f.r.closers, network.shutDown)
+	return f.node(network.wrap), network
+}
+
+func (f *failover) node(belowTLS func(net.Conn) net.Conn) *server {
+	s := f.r.server(belowTLS, f.authority.wrap)
+	s.MaxHold(time.Hour)
+	s.Level2()
+	return s
+}
+
+// successor starts a node that leads, and delays each handshake.
+func (f *failover) successor(delay time.Duration) *server {
+	slow := &relay{}
+	return f.node(func(conn net.Conn) net.Conn {
+		f.connections.Add(1)
+		delayed := slow.wrap(conn).(*relayed)
+		delayed.stallUntil.Store(time.Now().Add(delay).UnixNano())
+		return delayed
+	})
+}
+
+// follower starts a node that answers the first frame with a redirect, and returns its address.
+func (f *failover) follower(leader string) string {
+	return f.r.listen(func(conn net.Conn) {
+		f.connections.Add(1)
+		go func() {
+			conn := f.authority.wrap(conn)
+			defer conn.Close()
+			_ = conn.SetDeadline(time.Now().Add(patience))
+			_, _ = io.WriteString(conn, "none no_nonce\n")
+			_, _ = conn.Read(make([]byte, 1))
+			_, _ = conn.Write(codec.AppendMoved(nil, leader))
+			_, _ = io.Copy(io.Discard, conn) // a close with unread input would reset the connection
+		}()
+	})
+}
+
+// freezeLeader connects a client, and starts a job whose attempt the leader never answers. If idle is set, the
+// attempt is the first on an idle connection, which the client gives up without asking the others (§8.4).
+func (f *failover) freezeLeader(idle bool, others ...string) (leader *server, job *call) {
+	r := f.r
+	leader, network := f.relayedNode()
+	r.openLevel2With(request{Addresses: append([]string{leader.addr}, others...), CA: f.ca})
+	r.release(r.lock("free", usual)).want(released)
+	if idle {
+		time.Sleep(1500 * time.Millisecond)
+	} else {
+		leader.Hold("k", time.Hour)
+		job = r.hold(request{}, 1200, 30)
+		r.until("the job waits", func() bool { return leader.Waiting("k") == 1 })
+	}
+	network.freeze()
+	if idle {
+		job = r.hold(request{}, 1200, 30)
+	}
+	return leader, job
+}
