@@ -1,12 +1,31 @@
 // Measures the TypeScript client next to the mutex of redis-semaphore, on ioredis. run.py runs it, and has the servers.
-import { Redis } from "ioredis";
-import { Mutex } from "redis-semaphore";
+// Each library has its own process: before Node 24, the client's AsyncLocalStorage slows every promise in its process.
+import { fork } from "node:child_process";
+import { once } from "node:events";
 
-import { Client } from "../typescript/dist/index.js";
+const [locks, redis, seconds, rounds, library] = process.argv.slice(2);
 
-const [locks, redis, seconds, rounds] = process.argv.slice(2);
+/** Each entry loads a library, and returns its pair. @type {Record<string, () => Promise<(key: string) => Promise<unknown>>>} */
+const libraries = {
+  "ticketing, Node": async () => {
+    const { Client } = await import("../typescript/dist/index.js");
+    const client = new Client(locks);
+    return (key) => client.hold(key, () => {});
+  },
+  "redis-semaphore's `Mutex`, ioredis": async () => {
+    const { Redis } = await import("ioredis");
+    const { Mutex } = await import("redis-semaphore");
+    const connection = new Redis(`redis://${redis}`);
+    return async (key) => {
+      const mutex = new Mutex(connection, key, { lockTimeout: 30_000 });
+      await mutex.acquire();
+      await mutex.release();
+    };
+  },
+};
 
-async function measure(name, callers, pair) {
+/** @param {number} callers @param {(key: string) => Promise<unknown>} pair */
+async function measure(callers, pair) {
   const run = async (i, end) => {
     const key = `compare-clients-${String(i).padStart(8, "0")}`;
     let pairs = 0;
@@ -20,21 +39,31 @@ async function measure(name, callers, pair) {
   const pairs = (await all(start + seconds * 1000)).reduce((sum, n) => sum + n);
   const elapsed = performance.now() - start;
   const { user, system } = process.cpuUsage(cpu);
-  const result = { name, callers, pairs: Math.round((1000 * pairs) / elapsed), cpu: +((user + system) / pairs).toFixed(1) };
-  console.log(JSON.stringify(result));
+  return { name: library, callers, pairs: Math.round((1000 * pairs) / elapsed), cpu: +((user + system) / pairs).toFixed(1) };
 }
 
-const client = new Client(locks);
-const other = new Redis(`redis://${redis}`);
-for (let i = 0; i < rounds; i++) {
-  for (const callers of [1, 64]) {
-    await measure("ticketing, Node", callers, (key) => client.hold(key, () => {}));
-    await measure("redis-semaphore's `Mutex`, ioredis", callers, async (key) => {
-      const mutex = new Mutex(other, key, { lockTimeout: 30_000 });
-      await mutex.acquire();
-      await mutex.release();
-    });
+/** Has the processes take turns. They live through all rounds, so that their code stays compiled. */
+async function takeTurns() {
+  const workers = Object.keys(libraries).map((name) => fork(process.argv[1], [locks, redis, seconds, rounds, name]));
+  for (const worker of workers) worker.on("exit", (code) => code === 0 || process.exit(1));
+  await Promise.all(workers.map((worker) => once(worker, "message")));
+  for (let i = 0; i < rounds; i++) {
+    for (const callers of [1, 64]) {
+      for (const worker of workers) {
+        worker.send(callers);
+        const [result] = await once(worker, "message");
+        console.log(JSON.stringify(result));
+      }
+    }
   }
+  for (const worker of workers) worker.disconnect();
 }
-await client.close();
-other.disconnect();
+
+if (library) {
+  const pair = await libraries[library]();
+  process.on("message", async (callers) => process.send(await measure(callers, pair)));
+  process.on("disconnect", () => process.exit(0));
+  process.send("loaded");
+} else {
+  await takeTurns();
+}
