@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -171,17 +172,35 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 		}
 		to = m.ID
 	}
-	unreached := n.unreached(v)
 	err := n.do(ctx, func(c *core.Core) error {
 		if c.Role() == core.Follower {
 			return replica.ErrNotLeader
 		}
-		return c.Transfer(to, unreached...)
+		if to == 0 {
+			return n.transferToBest(c)
+		}
+		return c.Transfer(to)
 	})
 	if err != nil {
 		return err
 	}
 	return n.awaitLeader(ctx, to)
+}
+
+// transferToBest prefers the members whose peer port answers, and of those the longest log. One behind
+// its own firewall still has a wire, which it has dialed, but clients may not reach it either.
+func (n *Node) transferToBest(c *core.Core) error {
+	reached := slices.DeleteFunc(slices.Collect(c.Others()), func(p core.Progress) bool {
+		return time.Since(n.peers.Load().of(p.ID).at) > silentFor
+	})
+	slices.SortStableFunc(reached, func(a, b core.Progress) int { return cmp.Compare(b.Match, a.Match) })
+	for _, p := range reached {
+		err := c.Transfer(p.ID) // refuses a member that cannot lead
+		if err == nil {
+			return nil
+		}
+	}
+	return c.Transfer(0)
 }
 
 // awaitLeader waits until the lead is handed over. It fails if another node than the wanted one leads then; 0: any may.

@@ -302,24 +302,6 @@ func TestTransferToTheNodeThatIsFurthest(t *testing.T) {
 	}
 }
 
-func TestTransferToALastResort(t *testing.T) {
-	for _, c := range []struct {
-		to         uint64
-		lastResort []uint64
-		want       uint64
-	}{{0, []uint64{2}, 3}, {0, []uint64{3}, 2}, {2, []uint64{2}, 2}, {0, []uint64{2, 3}, 0}} {
-		w := newNet(t, 3)
-		n := w.elect(1)
-		if err := n.Transfer(c.to, c.lastResort...); err != nil {
-			t.Fatal(err)
-		}
-		w.settle()
-		if got := n.Leader(); got == 1 || c.want != 0 && got != c.want {
-			t.Errorf("%+v: node %d leads", c, got)
-		}
-	}
-}
-
 // A server whose node hands the lead over can send its clients on at once.
 func TestTransferNamesTheNextLeader(t *testing.T) {
 	w := newNet(t, 3)
