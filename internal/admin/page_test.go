@@ -183,9 +183,13 @@ func TestPageAfterFailedRequestsInABrowser(t *testing.T) {
 	f.status.Leader, f.status.Serving = "n2", false
 	node := newClusterServer(t, f).Handler()
 	for want, fail := range map[string]http.HandlerFunc{
-		"too busy":                  func(w http.ResponseWriter, _ *http.Request) { http.Error(w, `{"error":"too busy"}`, 503) },
-		"the answer has status 502": func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<h1>Bad Gateway</h1>", 502) },
-		"no answer":                 func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"too busy": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"error":"too busy"}`, http.StatusServiceUnavailable)
+		},
+		"the answer has status 502": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "<h1>Bad Gateway</h1>", http.StatusBadGateway)
+		},
+		"no answer": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 	} {
 		front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.RequestURI == "/" || r.RequestURI == "/status" {
