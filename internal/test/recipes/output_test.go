@@ -107,6 +107,10 @@ func TestOutputOfARecovery(t *testing.T) {
 	inData := strings.NewReplacer("/var/lib/ticketing", n1.Data)
 	printed, _ := servertest.StartJob(t, shell(nil, inData.Replace(manual.Blocks(t, page, "Lost quorum", "sh")[0]))).Exits(0)
 	manual.Compare(t, inData.Replace(lost[1]), printed)
+	pause := regexp.MustCompile(`granted for \S+`) // Compare ignores durations
+	if shown := pause.FindString(lost[1]); shown != pause.FindString(printed) {
+		t.Errorf("the manual says that no key is %s, and the program prints:\n%s", shown, printed)
+	}
 }
 
 // python is a command that runs statements with a client of the server in TICKETING_ADDR.
