@@ -196,3 +196,17 @@ func TestWriteData(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
+
+// Release 0.6.0 was the first to record the former hosts of a node that moves.
+func TestAPreparedDirectoryKeepsItsFormerHosts(t *testing.T) {
+	t.Parallel()
+	released, dir := servertest.ReleasedProgram(t, "0.6.0"), "--dir="+filepath.Join(t.TempDir(), "prod")
+	runTool(t, released, "cluster", "prepare", dir, "n1=10.0.0.1", "n2=10.0.0.2", "n3=10.0.0.3")
+	runTool(t, released, "cluster", "prepare", dir, "n3=10.0.0.6")
+	if out := servertest.Run(t, 0, "cluster", "prepare", dir); !strings.Contains(out, "n3: up to date") {
+		t.Errorf("the directory is not up to date:\n%s", out)
+	}
+	if out := servertest.Run(t, 0, "cluster", "prepare", dir, "--renew"); !strings.Contains(out, "node n3 at 10.0.0.6, 10.0.0.3,") {
+		t.Errorf("the renewed certificate lacks the former host:\n%s", out)
+	}
+}
