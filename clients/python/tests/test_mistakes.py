@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import pickle
 import threading
 import time
 import unittest
+import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -95,6 +97,21 @@ class ThreadsTest(unittest.TestCase):
             copy = pickle.loads(pickle.dumps(self.client.hold("sent")))
             with copy._client, copy:
                 pass
+
+    @unittest.skipUnless(hasattr(os, "fork"), "no fork")
+    def test_a_block_that_a_forked_child_enters_is_quiet(self) -> None:
+        with self.assertNoLogs("ticketing", "WARNING"), warnings.catch_warnings():
+            warnings.simplefilter("ignore", DeprecationWarning)  # of a fork with threads
+            gate = self.client.hold("forked")
+            child = os.fork()
+            if child == 0:
+                try:
+                    with gate:
+                        os._exit(0)
+                finally:
+                    os._exit(1)
+            self.assertEqual(os.waitpid(child, 0)[1], 0)
+            del gate
 
 
 class AsyncioTest(unittest.IsolatedAsyncioTestCase):

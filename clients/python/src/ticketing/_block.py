@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import weakref
 from functools import partial
 
@@ -10,6 +11,8 @@ from ._ticket import log
 # A weak reference to each block that was not entered yet, by id. Unlike __del__, its callback does not run for a block
 # that was entered, where it could swallow a KeyboardInterrupt.
 _unentered: dict[int, weakref.ref[Block]] = {}
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_unentered.clear)  # the other process may enter them
 
 
 class Block:
