@@ -23,6 +23,12 @@ export class Runner {
   private readonly idle = setTimeout(() => {
     if (!this.core.busy) this.keepAlive(false);
   }, 10).unref();
+  /**
+   * The links that wait for their socket. A connect keeps the process alive even if its socket is unreferenced. So while
+   * no caller waits, connects do not overlap, and the process can exit in the gap between two.
+   */
+  private readonly undialled = new Set<Link>();
+  private readonly gap = setTimeout(() => this.maybeDialNext(), 50).unref();
   /** Close waits for it. */
   private drained: (() => void) | undefined;
   /** How many functions run under a lock. Close waits for them too (§9.5). */
@@ -87,6 +93,7 @@ export class Runner {
     this.turn();
     clearTimeout(this.timer);
     clearTimeout(this.idle);
+    clearTimeout(this.gap);
   }
 
   // Events of the core
@@ -124,6 +131,7 @@ export class Runner {
     }
     if (core.busy) {
       if (!this.busy) this.keepAlive(true);
+      if (this.undialled.size > 0) for (const link of this.undialled) this.dial(link);
     } else {
       if (this.busy) this.idle.refresh();
       if (this.jobs === 0) this.drained?.();
@@ -148,8 +156,11 @@ export class Runner {
     if (link.ended) {
       socket?.destroy();
       this.sockets.delete(link);
+      this.undialled.delete(link);
+      this.gap.refresh();
     } else if (!socket) {
-      this.dial(link);
+      this.undialled.add(link);
+      this.gap.refresh();
     } else {
       const data = link.take();
       if (data) socket.write(data, "latin1");
@@ -172,7 +183,13 @@ export class Runner {
     }
   }
 
+  private maybeDialNext(): void {
+    const [next] = this.undialled;
+    if (next && ![...this.sockets.values()].some((socket) => socket.connecting)) this.dial(next);
+  }
+
   private dial(link: Link): void {
+    this.undialled.delete(link);
     const { tls } = this;
     const { host, port } = parseAddress(link.address)!;
     const lookup: LookupFunction = (name, options, done) => {
@@ -206,6 +223,7 @@ export class Runner {
     socket.once("connect", () => {
       socket.setNoDelay(true).setKeepAlive(true, 15_000);
       link.peer = socket.remoteAddress;
+      this.gap.refresh();
     });
     this.sockets.set(link, socket);
     if (!this.busy) socket.unref();

@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import { Core } from "../src/core.js";
 import { Client, ClientClosedError, IndeterminateError, InsufficientLeaseError } from "../src/index.js";
 import type { Call, Kind } from "../src/state.js";
-import { conclusive, root, startRelay, startServer } from "./server.js";
+import { conclusive, root, startDeadHosts, startRelay, startServer } from "./server.js";
 
 const server = await startServer({ MAX_HOLD: "1h" });
 const [client, other] = [new Client(server.address), new Client(server.address)];
@@ -167,6 +167,21 @@ test("a closed client opens no connection", async (t) => {
   await nextTurn();
   const targets = JSON.stringify(connect.mock.calls.map((call) => call.arguments));
   assert.doesNotMatch(targets, new RegExp(`"port":${relay.address.split(":")[1]}\\b`));
+});
+
+test("a release that is resent does not keep the process alive with one connect after another", async (t) => {
+  const [relay, dead] = await Promise.all([relayed(t), startDeadHosts(7)]);
+  t.after(dead.stop);
+  void relay.freezeAt(/R.{8}resent\n/s).then(relay.stop);
+  const script = `
+    import { subscribe } from "node:diagnostics_channel";
+    import { Client } from "ticketing-client";
+    const client = new Client(${JSON.stringify([relay.address, ...dead.addresses])});
+    await client.hold("resent", () => {}).catch((error) => console.log(error.name));
+    subscribe("net.client.socket", () => console.log("connect"));`;
+  const options = { cwd: new URL("clients/typescript", root), timeout: 90_000 };
+  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script], options);
+  assert.match(stdout, /^ReleaseError\n(connect\n)?$/); // a stall can use up the gap between two
 });
 
 test("a program exits after its job, although its first server is still frozen", async (t) => {

@@ -27,6 +27,27 @@ export async function startServer(more = {}): Promise<{ address: string; stop: (
   return { address: line.split(" ")[1]!, stop };
 }
 
+/** Addresses at which a connect hangs, as if their hosts were down. Their process accepts nothing, and each backlog is full. */
+export async function startDeadHosts(count: number): Promise<{ addresses: string[]; stop: () => void }> {
+  const script = `
+    const servers = Array.from({ length: ${count} }, () => net.createServer().listen({ host: "127.0.0.1", port: 0, backlog: 1 }));
+    Promise.all(servers.map((server) => events.once(server, "listening"))).then(() => {
+      fs.writeSync(1, servers.map((server) => server.address().port) + "\\n");
+      fs.readSync(0, Buffer.alloc(1));
+      process.exit();
+    });`;
+  const child = spawn(process.execPath, ["--eval", script], { stdio: ["pipe", "pipe", "inherit"] });
+  const [line] = (await once(createInterface({ input: child.stdout }), "line")) as [string];
+  const ports = line.split(",").map(Number);
+  const fillers = [...ports, ...ports].map((port) => connect(port, "127.0.0.1").on("error", () => {}));
+  await Promise.all(fillers.map((socket) => once(socket, "connect")));
+  const stop = () => {
+    for (const socket of fillers) socket.destroy();
+    child.kill();
+  };
+  return { addresses: ports.map((port) => `127.0.0.1:${port}`), stop };
+}
+
 export interface Relay {
   address: string;
   /** Close all connections, and lead new ones to this server. */
