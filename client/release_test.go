@@ -336,6 +336,30 @@ func TestClient_9_3_ResentReleasesAreBounded(t *testing.T) {
 	}
 }
 
+// Go's clock and timers stand still while the machine is suspended, but the lease goes on.
+func TestClient_9_3_NoReleaseIsResentAfterASuspensionThatOutlastsTheLease(t *testing.T) {
+	for suspended, wantReleased := range map[time.Duration]bool{10 * sec: true, 30 * sec: false} {
+		withExtensions(t, func(r *rig) {
+			r.srv.MaxHold(time.Hour)
+			r.srv.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
+				if f.Op == codec.OpRelease && f.Key == "k" && r.since() < 7*sec {
+					return scripted.Error("no_leader")
+				}
+				return scripted.Honest()
+			}))
+			if err := r.c.Hold(r.ctx, "k", idle); !errors.Is(err, client.ErrIndeterminate) {
+				r.Fatal(err)
+			}
+			r.at(7 * sec)
+			defer client.Suspend(suspended)()
+			r.at(10 * sec)
+			if released := r.srv.Held("k") == 0; released != wantReleased {
+				r.Errorf("suspended for %v: released is %v", suspended, released)
+			}
+		})
+	}
+}
+
 func TestClient_5_AReleaseIsSentWhenTheContextIsDone(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		ctx, cancel := context.WithCancel(r.ctx)

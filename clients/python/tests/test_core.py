@@ -145,6 +145,23 @@ class AcquireTest(unittest.TestCase):
                 next(steps)
 
 
+class ResendTest(unittest.TestCase):
+    def test_a_release_is_not_resent_after_a_pause_that_outlasts_the_lease(self) -> None:
+        """The process is paused between queueing the job's release and sending it."""
+        for resumed, expected in [(29, reply(b"R", 7)), (30, b"")]:
+            core = Settings(("a:1",), None, None).core()
+            call = core.acquire(b"k", False, 30, 60 * SECOND)
+            call.job = True
+            link = connect(core, 0)
+            link.take()
+            link.received(reply(b"A", 7, call.id), 0)
+            lease = core.collect(call, 0, 0)
+            lease.block_ended = True
+            core.release_lease(lease, SECOND)
+            core.advance(resumed * SECOND)
+            self.assertEqual(link.take(), expected)
+
+
 class UnreachableServerTest(unittest.IsolatedAsyncioTestCase):
     def test_the_last_max_hold_counts(self) -> None:
         """Each acquire would wait for the answer otherwise."""
