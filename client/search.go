@@ -185,6 +185,9 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 	}
 	for _, s := range replaced {
 		s.markReplaced()
+		if s.level.Load() == levelExtended { // it has no channel, and is read on for late grants
+			continue
+		}
 		select {
 		case <-s.gone:
 		case <-ctx.Done():
