@@ -67,8 +67,7 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 		in.alive = level == levelOrdered && at.sub(s.greeted) >= pingAfter
 		return
 	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2):
-		s.welcomed, s.maxHold = true, time.Duration(reply.Token)*time.Second
-		s.c.learned(s.maxHold)
+		s.noteWelcome(reply)
 		return
 	case welcome:
 		level = levelOrdered
@@ -78,10 +77,18 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	default:
 		level, s.cancels = levelBasic, nil
 	}
+	if s.welcomed {
+		s.c.learned(s.maxHold)
+	}
 	s.c.level.Store(level)
 	s.level.Store(level)
 	s.greeted, in.greeted = at, true
 	s.encodeCancels()
+}
+
+// noteWelcome keeps the H that answers the first hello.
+func (s *session) noteWelcome(reply *codec.Reply) {
+	s.welcomed, s.maxHold = true, time.Duration(reply.Token)*time.Second
 }
 
 // awaitsHelloLocked reports whether the queue must wait for the answer to the hello of s. If

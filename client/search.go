@@ -121,7 +121,7 @@ func (s *session) askWhetherLeader(ctx context.Context, timeout time.Duration) e
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { s.raw.Close() })
 	var reply codec.Reply2
-	_, err := s.conn.Write(codec.AppendHello(nil, s.c.id, s.c.name))
+	_, err := s.conn.Write(s.appendHello(nil, ""))
 	for err == nil {
 		err = readReply(s.conn, &reply)
 		if reply.Op != codec.OpLeader && reply.Op != codec.OpKeepAlive { // after L, a follower goes on with M
@@ -137,6 +137,8 @@ func (s *session) askWhetherLeader(ctx context.Context, timeout time.Duration) e
 		return s.moved(string(reply.Text))
 	case reply.Op == codec.OpError:
 		return s.errorReply(string(reply.Text))
+	case reply.Op == codec.OpWelcome:
+		s.noteWelcome(&reply.Reply)
 	}
 	return ending{}
 }

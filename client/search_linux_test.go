@@ -1,8 +1,11 @@
 package client_test
 
 import (
+	"context"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -36,6 +39,43 @@ func TestClient_2_13_ASilentLeaderIsNotItsOwnSuccessor(t *testing.T) {
 	take(t, c, "first")
 	if _, err := c.Acquire(t.Context(), "k", 0, client.Wait(time.Minute)); err != nil || redirects.Load() < 2 {
 		t.Errorf("after %d redirects: %v; want a grant on the connection that was silent", redirects.Load(), err)
+	}
+}
+
+// The server decides at the frame behind the first hello whether a connection may replace another (E12.4).
+func TestClient_7_7_APollTakesOverAChannelAtMaxConnections(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	dir := t.TempDir()
+	files := map[string]string{"secret": "hush", "access.toml": "[users.a]\nsecret_file='secret'\nprefixes=['']\nmax_connections=1"}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	server := servertest.Start(t, "ACCESS_FILE="+filepath.Join(dir, "access.toml"))
+	var first, stuck atomic.Pointer[stuckConn]
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
+		if addr == "old:1" && first.Load() != nil {
+			return nil, scripted.ErrRefused
+		}
+		conn, err := client.Dial(ctx, server.Client)
+		if err != nil || addr != "old:1" {
+			return conn, err
+		}
+		context.AfterFunc(t.Context(), func() { conn.Close() })
+		first.Store(&stuckConn{conn.(*net.TCPConn), &stuck, make(chan []byte, 100)})
+		return first.Load(), nil
+	}
+	c := realClient(t, client.Config{Addrs: []string{"old:1", "new:1"}, Secret: []byte("hush"), Sessions: 1, DialContext: dial})
+	ticket := take(t, c, "k")
+	ctx, leave := context.WithCancel(t.Context())
+	go c.Acquire(ctx, "k", 0, client.Wait(time.Minute)) // with a request in flight, only a takeover closes the connection
+	awaitWaiters(t, c, "k", 1)
+	stuck.Store(first.Load())
+	leave()
+	if err := ticket.Release(t.Context()); err != nil || c.Stats().Connects != 2 {
+		t.Errorf("after %d connections: %v; want the release on the second", c.Stats().Connects, err)
 	}
 }
 

@@ -65,7 +65,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 		return out, false
 	}
 	s.batch++
-	if s.name == "" {
+	if s.batch == 1 { // a poll has sent the first hello, and a full server would refuse a repeated one (E12.4)
 		out = codec.AppendHello2(s.appendHello(out, ""), s.channel, s.generation)
 	}
 	out, s.ownFrames = append(out, s.ownFrames...), nil
