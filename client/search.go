@@ -291,13 +291,17 @@ func (s *session) pollOthers() {
 	c := s.c
 	next := slices.Index(c.cfg.Addrs, s.addr) + 1
 	addrs := slices.Concat(c.cfg.Addrs[next:], c.cfg.Addrs[:next])
-	for i := 0; c.ctx.Err() == nil && s.isSuspect(); i = (i + 1) % len(addrs) {
+	for i := 0; c.ctx.Err() == nil && s.isSuspect(); {
+		passed := true
 		if successor := s.successor(); successor == nil {
-			s.pollAndWait(addrs[i])
+			passed = s.pollAndWait(addrs[i])
 		} else if successor.level.Load() != levelUnknown {
 			s.markReplaced()
 		}
-		if i == len(addrs)-1 {
+		if passed {
+			i = (i + 1) % len(addrs)
+		}
+		if !passed || i == 0 {
 			pause(c.ctx, pollInterval)
 		}
 	}
@@ -311,18 +315,21 @@ func (s *session) pollOthers() {
 	s.mu.Unlock()
 }
 
-// pollAndWait starts a poll and gives it a head start, unless addr is that of s, is being asked, or there is no room.
-func (s *session) pollAndWait(addr string) {
+// pollAndWait starts a poll and gives it a head start, unless addr is that of s or is being asked.
+// It returns false if there is no room. Then addr stays next, so that slow addresses cannot take every free slot.
+func (s *session) pollAndWait(addr string) bool {
 	c := s.c
 	c.mu.Lock()
 	c.beginSearchLocked(s.addr)
-	if addr == s.addr || c.search.polls[addr] != nil || c.search.awaited() != nil {
+	skip := addr == s.addr || c.search.polls[addr] != nil
+	if skip || c.search.awaited() != nil {
 		c.mu.Unlock()
-		return
+		return skip
 	}
 	p := c.pollLocked(addr, false)
 	c.mu.Unlock()
 	c.awaitClosed(c.ctx, p.done, c.now().add(pollInterval))
+	return true
 }
 
 // successor returns a later session that the client has with another server, or nil.

@@ -3,6 +3,7 @@ package conform
 import (
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 // slowHandshake is above every client's usual timeout, and below the server's.
 const slowHandshake = 6 * time.Second
 
-// searchCases are about a TLS cluster whose leader has frozen. In each, a job waits for the key k.
+// searchCases are about a cluster whose leader has frozen. In each, a job waits for the key k.
 var searchCases = []Case{
 	slowSuccessorCase("a waiter does not repeat its handshake with a slow successor", false, false),
 	slowSuccessorCase("a waiter follows a redirect to a slow successor, and keeps that connection", true, false),
@@ -25,9 +26,20 @@ var searchCases = []Case{
 		run: func(r *run) {
 			for _, idle := range []bool{false, true} {
 				f := r.newFailover()
-				next, network := f.relayedNode()
-				network.freeze()
-				_, job := f.freezeLeader(idle, next.addr, f.successor(0).addr)
+				_, job := f.freezeLeader(idle, f.frozen(), f.successor(0).addr)
+				job.within(9*time.Second, granted)
+			}
+		},
+	},
+	{
+		Name: "without TLS, two frozen addresses do not keep a client from the next",
+		Rule: "client-rules.md §2.13",
+		Why:  "A client that begins each round of polls with the same two addresses never asks the third.",
+		run: func(r *run) {
+			for _, position := range []int{0, 2} { // a client may begin its round anywhere
+				f := &failover{r: r}
+				others := slices.Insert([]string{f.frozen(), f.frozen()}, position, f.successor(0).addr)
+				_, job := f.freezeLeader(false, others...)
 				job.within(9*time.Second, granted)
 			}
 		},
@@ -60,11 +72,11 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 	}
 }
 
-// failover is a TLS cluster of scripted nodes.
+// failover is a cluster of scripted nodes.
 type failover struct {
 	r           *run
 	authority   authority
-	ca          string
+	ca          string       // empty: the nodes have no TLS
 	connections atomic.Int64 // accepted by the successor and the follower
 }
 
@@ -81,10 +93,21 @@ func (f *failover) relayedNode() (*server, *relay) {
 }
 
 func (f *failover) node(belowTLS func(net.Conn) net.Conn) *server {
-	s := f.r.server(belowTLS, f.authority.wrap)
+	layers := []func(net.Conn) net.Conn{belowTLS}
+	if f.ca != "" {
+		layers = append(layers, f.authority.wrap)
+	}
+	s := f.r.server(layers...)
 	s.MaxHold(time.Hour)
 	s.Level2()
 	return s
+}
+
+// frozen starts a node that accepts connections and sends nothing, and returns its address.
+func (f *failover) frozen() string {
+	node, network := f.relayedNode()
+	network.freeze()
+	return node.addr
 }
 
 // successor starts a node that leads, and delays each handshake.

@@ -22,6 +22,8 @@ export class Search {
   /** The address of the last server that was lost. */
   private lost = "";
   private stormEnds = -Infinity;
+  /** Counts through the addresses, which are asked strictly in turn so that slow ones starve no other. */
+  private next = 0;
 
   constructor(
     private readonly route: Route,
@@ -69,11 +71,13 @@ export class Search {
   /** Return the address to ask while callers wait on a silent link, unless it is time to wait. */
   nextAddress(silent: Link): string | undefined {
     if (this.awaited()) return undefined;
-    const others = this.route.addresses.filter((address) => address !== silent.address);
-    const first = silent.silentLooks % others.length;
+    const { addresses } = this.route;
     const asked = [...this.links].filter((link) => link.hasExtensions === undefined && this.isOneNode(link));
-    const round = [...others.slice(first), ...others.slice(0, first)];
-    return round.find((address) => !asked.some((link) => link.address === address));
+    for (let tried = 0; tried < addresses.length; tried++) {
+      const address = addresses[this.next++ % addresses.length];
+      if (address !== silent.address && !asked.some((link) => link.address === address)) return address;
+    }
+    return undefined;
   }
 
   /** Return the scout that queued calls should wait for, unless they need a new link. */

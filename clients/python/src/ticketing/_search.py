@@ -10,6 +10,8 @@ takes calls, and only then sends the second hello.
 
 from __future__ import annotations
 
+import itertools
+
 from ._inputs import SECOND
 from ._link import Link
 from ._route import Route
@@ -28,6 +30,7 @@ class Search:
         self._tls = tls
         self._lost = ""  # the address of the last server that was lost
         self._storm_ends = 0
+        self._round = itertools.cycle(route.addresses)  # strictly in turn, so that slow addresses starve no other
 
     def note_loss(self, address: str, now: int) -> None:
         """A server that had answered has closed the connection."""
@@ -63,11 +66,14 @@ class Search:
 
     def next_address(self, silent: Link) -> str | None:
         """Return the address to ask while callers wait on a silent link, or None if it is time to wait."""
-        others = [address for address in self._route.addresses if address != silent.address]
-        first = silent.silent_looks % len(others)
+        if self._awaited() is not None:
+            return None
         asked = {link.address for link in self._links if link.has_extensions is None and self._is_one_node(link)}
-        free = [address for address in others[first:] + others[:first] if address not in asked]
-        return free[0] if free and self._awaited() is None else None
+        for _ in self._route.addresses:
+            address = next(self._round)
+            if address != silent.address and address not in asked:
+                return address
+        return None
 
     def scout_for_calls(self) -> Link | None:
         """Return the scout that queued calls should wait for, or None if they need a new link."""
