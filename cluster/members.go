@@ -152,7 +152,7 @@ func (n *Node) leavesMajority(ctx context.Context, v *view, removed uint64) erro
 	return nil
 }
 
-// Transfer hands the lead to a node, or to the one that is furthest if name is
+// Transfer hands the lead to a node, or to the best one if name is
 // empty, and returns when it leads. Turns that were not proposed by then are
 // not executed. If it is refused this node goes on leading.
 func (n *Node) Transfer(ctx context.Context, name string) error {
@@ -187,20 +187,31 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 	return n.awaitLeader(ctx, to)
 }
 
-// transferToBest prefers the members whose peer port answers, and of those the longest log. One behind
-// its own firewall still has a wire, which it has dialed, but clients may not reach it either.
+// transferToBest prefers a member whose peer port answers. One behind its own firewall can lead,
+// because it has dialed the others, but clients may not reach it.
 func (n *Node) transferToBest(c *core.Core) error {
-	reached := slices.DeleteFunc(slices.Collect(c.Others()), func(p core.Progress) bool {
-		return time.Since(n.peers.Load().of(p.ID).at) > silentFor
-	})
-	slices.SortStableFunc(reached, func(a, b core.Progress) int { return cmp.Compare(b.Match, a.Match) })
-	for _, p := range reached {
-		err := c.Transfer(p.ID) // refuses a member that cannot lead
+	for _, id := range preferredSuccessors(slices.Collect(c.Others()), n.peers.Load(), time.Now()) {
+		err := c.Transfer(id) // refuses a member that cannot lead
 		if err == nil {
 			return nil
 		}
 	}
 	return c.Transfer(0)
+}
+
+// maxSuccessorLag is how many entries a preferred successor may lack. Grants stop while it catches up.
+const maxSuccessorLag = 1000
+
+// preferredSuccessors returns the members whose peer port answers and that do not lag, the longest log first.
+func preferredSuccessors(others []core.Progress, peers *peerTable, now time.Time) (ids []uint64) {
+	slices.SortStableFunc(others, func(a, b core.Progress) int { return cmp.Compare(b.Match, a.Match) })
+	for _, p := range others {
+		answers, lag := now.Sub(peers.of(p.ID).at) <= silentFor, others[0].Match-p.Match
+		if answers && lag <= maxSuccessorLag {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
 }
 
 // awaitLeader waits until the lead is handed over. It fails if another node than the wanted one leads then; 0: any may.
