@@ -59,10 +59,13 @@ func (s *situation) hasReadyWitness(m *replica.Member) bool {
 // hasJoined reports whether a voter that was added can take the place of another one.
 func (s *situation) hasJoined(m *replica.Member) bool {
 	state := s.state(m.Name)
+	isDown := state.Unreachable != "" || !state.Running
 	switch {
 	case len(s.Wanted.Nodes) == 1: // no other node can be asked
 		return true
-	case state.Unreachable != "" || !state.Running: // a member that is down holds nothing back, unless it has never answered
+	case isDown && (state.Started || state.Failed != ""): // this run has seen it fail
+		return false
+	case isDown: // it may have been added long ago, and then holds nothing back
 		return s.lastAnswer(m) != nil
 	}
 	return state.Ready && s.hasAnsweredWithin(lostAfterSeconds, m)
