@@ -75,7 +75,8 @@ func (s *situation) predict(steps []Step) {
 		if isMember {
 			m.Voter, state.HasData, state.Status = m.Voter || state.Ready, true, &view
 		}
-		if state.Ready && !wasReady {
+		hasMoved := isMember && state.Restarted && m.Peer != s.wanted(name).Peer
+		if state.Ready && (!wasReady || hasMoved) { // its peer port is expected to answer
 			m.Health = &replica.Health{}
 		}
 	}

@@ -61,6 +61,11 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 		{"an initial member", func(w *world) { w.hear("n1 n2", "n3", nil) }, "", "n3", ""},
 		{"holds no restart back", func(w *world) { w.hear("n1 n2", "n3", nil); w.outdate("n1 n2 n3") }, "restart n2, restart n3, restart n1", "n3", ""},
 		{"nor a new member", func(w *world) { w.hear("n1 n2", "n3", nil); w.add("n4", "n4:1") }, "add n4, start n4", "n3", ""},
+		{"a restart gives a member its new address", func(w *world) {
+			w.Wanted.Nodes[2].Peer = "new:1"
+			w.outdate("n3")
+			w.hear("n1 n2", "n3", silentFor(60))
+		}, "restart n3", "", ""},
 		{"a stopped member is started", func(w *world) { w.hear("n1 n2", "n3", nil); w.stop("n3") }, "start n3", "", ""},
 		{"the others tell no status", func(w *world) { w.each("n1 n2", func(s *State) { s.Status = nil }) }, "", "", ""},
 		{"no node does", func(w *world) { w.each("n1 n2 n3", func(s *State) { s.Status = nil }) }, "", "", ""},

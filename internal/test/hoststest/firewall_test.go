@@ -38,3 +38,17 @@ func TestANewHostWithItsOwnFirewall(t *testing.T) {
 	s.run(apply, "^n3: remove the member", "^n4: serves with the wanted files")
 	s.hosts[1].run(reachable, `"n4"} 1$`)
 }
+
+// A node whose host has a new address dials out, and nobody reaches it until it restarts.
+func TestANewAddressIsNoFirewall(t *testing.T) {
+	s := newSite(t, 1, 2, 3)
+	s.run(prepare+three+"; "+apply, allServe)
+	s.hosts[1].eventually("ticketing cluster transfer n1")
+	s.hosts[3].run("ip addr del 10.0.0.3/24 dev eth0; ip addr add 10.0.0.6/24 dev eth0")
+	s.run("sed -i s/^10.0.0.3,/10.0.0.6,/ .ssh/known_hosts")
+	s.each([]int{1, 2}, `until curl -s 127.0.0.1:5280/metrics | grep -q 'member_reachable{member="n3"} 0'; do sleep 0.2; done`)
+	s.hosts[3].eventually("curl -fs 127.0.0.1:5280/readyz")
+	s.run(prepare+" n3=10.0.0.6", "systemctl disable --now ticketing on the old one first")
+	s.run(apply+" --dry-run", "^n3: restart", "!firewall")
+	s.run(apply, allServe, "!firewall")
+}
