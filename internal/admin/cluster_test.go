@@ -88,6 +88,16 @@ func newClusterServer(t *testing.T, f *fakeCluster) *Server {
 	return s
 }
 
+// An operator may add a member long before it starts, and that must fire no alert.
+func TestAnAwaitedMemberIsNotUnreachable(t *testing.T) {
+	status := busyCluster()
+	status.Members = append(status.Members, replica.Member{Name: "n4", Peer: "10.0.0.4:5290"})
+	got, _ := scrape(t, newClusterServer(t, &fakeCluster{status: status}))
+	if value, exists := got["ticketing_cluster_member_reachable{member=n4}"]; exists {
+		t.Errorf("the series exists, and is %v", value)
+	}
+}
+
 func TestClusterMetrics(t *testing.T) {
 	s := newClusterServer(t, &fakeCluster{status: busyCluster()})
 	got, _ := scrape(t, s)

@@ -111,3 +111,17 @@ func TestASilentPeerPortIsAwaited(t *testing.T) {
 		t.Errorf("after the wait: %+v", steps)
 	}
 }
+
+// The witnesses may not know yet that the member of this name was replaced.
+func TestAnEarlierMembersAnswerDoesNotCount(t *testing.T) {
+	w := healthy(3)
+	w.remove("n3")
+	w.votes("n4")
+	w.each("n1 n2 n4", func(s *State) { s.Installed = true })
+	w.hear("n1 n2", "n4", &replica.Health{})
+	w.each("n1 n2", func(s *State) { s.Status.Members[3].ID = "earlier" })
+	w.status.Applied++
+	if steps := Next(w.Wanted, w.Actual); steps != nil {
+		t.Errorf("%+v", steps)
+	}
+}
