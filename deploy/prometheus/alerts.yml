@@ -249,7 +249,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot reach the peer port of {{ $labels.member }}, and clients may get no lock while that member leads: open its firewall for peers and clients"
+          summary: "{{ $labels.instance }} cannot reach the peer port of {{ $labels.member }}, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients"
 
       # 20000 entries are between two snapshots.
       - alert: TicketingMemberBehind

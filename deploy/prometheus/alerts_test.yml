@@ -311,7 +311,7 @@ tests:
         alertname: TicketingMemberUnreachable
         exp_alerts: &firewall
           - exp_labels: {severity: critical, job: ticketing, instance: a, member: b}
-            exp_annotations: {summary: "a cannot reach the peer port of b, and clients may get no lock while that member leads: open its firewall for peers and clients"}
+            exp_annotations: {summary: "a cannot reach the peer port of b, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients"}
       - eval_time: 8m
         alertname: TicketingMemberUnreachable
         exp_alerts: *firewall
@@ -319,7 +319,7 @@ tests:
         alertname: TicketingMemberUnreachable
         exp_alerts:
           - exp_labels: {severity: critical, job: ticketing, instance: a, member: c}
-            exp_annotations: {summary: "a cannot reach the peer port of c, and clients may get no lock while that member leads: open its firewall for peers and clients"}
+            exp_annotations: {summary: "a cannot reach the peer port of c, and clients may get no lock while that member leads: if it runs, open its firewall for peers and clients"}
   # a is down once, for four minutes. b is down as long, in two outages.
   - interval: 1m
     input_series:
