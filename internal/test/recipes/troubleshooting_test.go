@@ -75,8 +75,12 @@ var mistakes = map[string]mistake{
 	"no cluster yet":         {withPeers, "ticketing cluster status"},
 
 	"must name a node's admin endpoint": {"", stopped + "ticketing keys"},
+	"asking the server at":              {"", "unset ADMIN_ADDR; TICKETING_ADDR=lock1.invalid:5225 ticketing keys"},
 	"requires the admin token":          {"ADMIN_TOKEN_FILE=$DIR/secret ADMIN_REQUIRE_TOKEN=true", "ticketing keys"},
 }
+
+// needsHosts is the message that TestANewHostWithItsOwnFirewall in package hoststest provokes.
+const needsHosts = "no other member reaches its peer port"
 
 const (
 	untilQueued = "until ticketing inspect k | grep -q 'waiters *1'; do sleep 0.1; done; "
@@ -112,6 +116,10 @@ func quotedMessages(page string) map[string]string {
 func TestTroubleshooting(t *testing.T) {
 	t.Parallel()
 	messages := quotedMessages(manual.Page(t, "operating/troubleshooting.md"))
+	if _, ok := messages[needsHosts]; !ok {
+		t.Errorf("the page does not quote %q", needsHosts)
+	}
+	delete(messages, needsHosts)
 	need.Tool(t, "python3")
 	need.Tool(t, "nft")
 	if !servertest.Isolate(t) {
