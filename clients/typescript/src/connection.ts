@@ -24,6 +24,8 @@ export abstract class Connection {
   peer: string | undefined;
   /** That of the last link to this address that came to nothing. */
   failedPeer: string | undefined;
+  /** The host has accepted the TCP connection. Until then, Node cannot exit. */
+  accepted = false;
   connected = false;
   /** It was greeted: requests may be sent. */
   open = false;

@@ -498,7 +498,8 @@ export class Core extends Leases implements LinkOwner {
 
   /** The link has not opened, or closed, in time. If its server may be busy, it stays as a scout (§2.13). */
   overdue(link: Link, now: number): void {
-    if (!this.search.mayWait(link, now)) {
+    const delaysExit = !link.accepted && !this.busy;
+    if (delaysExit || !this.search.mayWait(link, now)) {
       this.end(link, link.timeout(), now);
       return;
     }

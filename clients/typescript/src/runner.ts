@@ -223,6 +223,7 @@ export class Runner {
     socket.once("connect", () => {
       socket.setNoDelay(true).setKeepAlive(true, 15_000);
       link.peer = socket.remoteAddress;
+      link.accepted = true;
       this.gap.refresh();
     });
     this.sockets.set(link, socket);

@@ -152,3 +152,17 @@ test("a scout follows a redirect to a leader that is not among the addresses", (
   assert.match(String(call.error), /another one leads/);
   assert.equal(core.addresses[0], "c:1");
 });
+
+test("a connect for which no caller waits gets no more time in a reconnect storm", () => {
+  for (const accepted of [false, true]) {
+    const core = new Core(["a:1", "b:1"], new Secrets(), true, newHello());
+    const call = wait(core, "k");
+    connect(core, 0);
+    pass(core, 0, 2000);
+    const scout = core.changed.findLast((one) => one.scouts)!;
+    scout.accepted = accepted;
+    core.leave(call, 2000);
+    pass(core, 2000, 11_000);
+    assert.equal(scout.ended, !accepted);
+  }
+});
