@@ -44,6 +44,25 @@ var searchCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a poll that is answered after the silent server has recovered changes nothing",
+		Rule: "client-rules.md §2.13",
+		Why:  "If the address list names a server of another cluster by mistake, both would grant the same key.",
+		run: func(r *run) {
+			f := r.newFailover()
+			leader, network := f.relayedNode()
+			stranger := f.successor(slowHandshake)
+			f.open(leader, stranger.addr)
+			f.startWaiter(leader)
+			network.stall(slowHandshake / 2)
+			r.until("the client polls", func() bool { return f.connections.Load() > 0 })
+			time.Sleep(slowHandshake + time.Second)
+			r.lock("next", usual)
+			if stranger.Granted("next") > 0 || leader.Waiting("k") != 1 {
+				r.fail("the client has left a server that answers")
+			}
+		},
+	},
 }
 
 func slowSuccessorCase(name string, followerFirst, idle bool) Case {
@@ -140,20 +159,29 @@ func (f *failover) follower(leader string) string {
 // freezeLeader connects a client, and starts a job whose attempt the leader never answers. If idle is set, the
 // attempt is the first on an idle connection, which the client gives up without asking the others (§8.4).
 func (f *failover) freezeLeader(idle bool, others ...string) (leader *server, job *call) {
-	r := f.r
 	leader, network := f.relayedNode()
+	f.open(leader, others...)
+	if !idle {
+		job = f.startWaiter(leader)
+		network.freeze()
+		return leader, job
+	}
+	time.Sleep(1500 * time.Millisecond)
+	network.freeze()
+	return leader, f.r.hold(request{}, 1200, 30)
+}
+
+// open connects a client to the leader.
+func (f *failover) open(leader *server, others ...string) {
+	r := f.r
 	r.openLevel2With(request{Addresses: append([]string{leader.addr}, others...), CA: f.ca})
 	r.release(r.lock("free", usual)).want(released)
-	if idle {
-		time.Sleep(1500 * time.Millisecond)
-	} else {
-		leader.Hold("k", time.Hour)
-		job = r.hold(request{}, 1200, 30)
-		r.until("the job waits", func() bool { return leader.Waiting("k") == 1 })
-	}
-	network.freeze()
-	if idle {
-		job = r.hold(request{}, 1200, 30)
-	}
-	return leader, job
+}
+
+// startWaiter starts a job, and returns when it waits in the leader's queue.
+func (f *failover) startWaiter(leader *server) *call {
+	leader.Hold("k", time.Hour)
+	job := f.r.hold(request{}, 1200, 30)
+	f.r.until("the job waits", func() bool { return leader.Waiting("k") == 1 })
+	return job
 }
