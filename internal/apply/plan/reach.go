@@ -60,10 +60,11 @@ func (s *situation) hasReadyWitness(m *replica.Member) bool {
 func (s *situation) hasJoined(m *replica.Member) bool {
 	state := s.state(m.Name)
 	isDown := state.Unreachable != "" || !state.Running
+	wasTried := state.Started || state.Restarted || state.Failed != ""
 	switch {
 	case len(s.Wanted.Nodes) == 1: // no other node can be asked
 		return true
-	case isDown && (state.Started || state.Failed != ""): // this run has seen it fail
+	case isDown && wasTried: // this run has seen it fail
 		return false
 	case isDown: // it may have been added long ago, and then holds nothing back
 		return s.lastAnswer(m) != nil

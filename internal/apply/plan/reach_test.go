@@ -47,6 +47,7 @@ func TestAMemberThatNobodyReaches(t *testing.T) {
 		{"an added member that is down holds nothing back", func(w *world) { replace(w); w.hear("n1 n2", "n4", silentFor(60)); w.cutOff("n4") },
 			"remove n3", "", "n4: unreachable"},
 		{"unless it has exited after this run started it", func(w *world) { replace(w); w.stop("n4"); w.node("n4").Started = true }, "stop n4", "", "n3: not removed yet"},
+		{"or restarted it", func(w *world) { replace(w); w.stop("n4"); w.node("n4").Restarted = true }, "", "", "n3: not removed yet"},
 		{"or has failed to start", func(w *world) { replace(w); w.stop("n4"); w.node("n4").Failed = "disk full" }, "", "", "n3: not removed yet"},
 		{"or its host was lost since", func(w *world) { replace(w); w.cutOff("n4"); w.node("n4").Started = true }, "", "", "n3: not removed yet"},
 		{"a lost member goes all the same", func(w *world) { replace(w); w.hear("n1 n2", "n4", nil); w.hear("n1 n2 n4", "n3", nil) }, "remove n3", "n4", ""},
