@@ -19,6 +19,8 @@ type relay struct {
 	full   bool // a connection stays only if it takes over the channel of another (E12.4)
 	down   bool
 	frozen bool // new connections are dropped too
+
+	paused atomic.Bool // replies wait while it is set
 }
 
 // relayed is the server's side of one connection.
@@ -114,6 +116,7 @@ func (n *relay) shutDown() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.down = true
+	n.paused.Store(false)
 	for _, c := range n.conns {
 		c.Conn.Close()
 	}
@@ -149,6 +152,9 @@ func (c *relayed) Read(p []byte) (int, error) {
 
 func (c *relayed) Write(p []byte) (int, error) {
 	time.Sleep(time.Until(time.Unix(0, c.stallUntil.Load())))
+	for c.relay.paused.Load() {
+		time.Sleep(2 * time.Millisecond)
+	}
 	if c.dropped.Load() {
 		return len(p), nil
 	}

@@ -275,9 +275,13 @@ func (r *run) first(s *server, op codec.Op, key string) (found scripted.Frame) {
 
 // until waits for something that must happen.
 func (r *run) until(what string, ok func() bool) {
-	for end := time.Now().Add(patience); !ok(); time.Sleep(2 * time.Millisecond) {
+	r.untilWithin(patience, what, ok)
+}
+
+func (r *run) untilWithin(limit time.Duration, what string, ok func() bool) {
+	for end := time.Now().Add(limit); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			r.late("not after %v: %s", patience, what)
+			r.late("not after %v: %s", limit, what)
 		}
 	}
 }

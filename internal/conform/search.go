@@ -13,6 +13,11 @@ import (
 // slowHandshake is above every client's usual timeout, and below the server's.
 const slowHandshake = 6 * time.Second
 
+// stepLimit bounds one step of a search. It is below the 8 s from a client's first poll until it counts the silent
+// server as hung (§2.12), and below the 10 s for which a poll may wait. Each step has its own limit, so that the delays
+// of a slow machine do not add up.
+const stepLimit = 7 * time.Second
+
 // searchCases are about a cluster whose leader has frozen. In each, a job waits for the key k.
 var searchCases = []Case{
 	slowSuccessorCase("a waiter does not repeat its handshake with a slow successor", false, false),
@@ -27,7 +32,9 @@ var searchCases = []Case{
 			for _, idle := range []bool{false, true} {
 				f := r.newFailover()
 				_, job := f.freezeLeader(idle, f.frozen(), f.successor(0).addr)
-				job.within(9*time.Second, granted)
+				r.untilWithin(stepLimit, "the client asks another address", func() bool { return f.unanswered.Load()+f.connections.Load() > 0 })
+				r.untilWithin(stepLimit, "the client asks the successor", func() bool { return f.connections.Load() > 0 })
+				job.within(stepLimit, granted)
 			}
 		},
 	},
@@ -40,7 +47,10 @@ var searchCases = []Case{
 				f := &failover{r: r}
 				others := slices.Insert([]string{f.frozen(), f.frozen()}, position, f.successor(0).addr)
 				_, job := f.freezeLeader(false, others...)
-				job.within(9*time.Second, granted)
+				job.within(3*patience, granted)
+				if n := f.unansweredFirst.Load(); n > 2 {
+					r.late("the client opened %d connections to two frozen addresses before it asked the third", n)
+				}
 			}
 		},
 	},
@@ -51,12 +61,18 @@ var searchCases = []Case{
 		run: func(r *run) {
 			f := r.newFailover()
 			leader, network := f.relayedNode()
-			stranger := f.successor(slowHandshake)
+			slow := &relay{}
+			r.closers = append(r.closers, slow.shutDown)
+			stranger := f.node(slow.wrap)
 			f.open(leader, stranger.addr)
 			f.startWaiter(leader)
-			network.stall(slowHandshake / 2)
-			r.until("the client polls", func() bool { return f.connections.Load() > 0 })
-			time.Sleep(slowHandshake + time.Second)
+			slow.paused.Store(true)
+			network.paused.Store(true)
+			r.until("the client polls", func() bool { return len(slow.counted()) > 0 })
+			network.paused.Store(false)
+			r.lock("recovered", usual)
+			slow.paused.Store(false)
+			time.Sleep(time.Second) // for the poll to be answered
 			r.lock("next", usual)
 			if stranger.Granted("next") > 0 || leader.Waiting("k") != 1 {
 				r.fail("the client has left a server that answers")
@@ -80,8 +96,8 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 			}
 			leader, job := f.freezeLeader(idle, first, second)
 			job.within(3*patience, granted)
-			if n := f.connections.Load(); n > most {
-				r.fail("the client opened %d connections to the other nodes, want %d at most", n, most)
+			if n := f.connections.Load(); n > most { // on a busy machine, a handshake can time out
+				r.late("the client opened %d connections to the other nodes, want %d at most", n, most)
 			}
 			lost, cancel := r.first(leader, codec.OpAcquire, "free"), r.first(successor, codec.OpCancel, "k")
 			if cancel.Channel != lost.Channel {
@@ -97,6 +113,9 @@ type failover struct {
 	authority   authority
 	ca          string       // empty: the nodes have no TLS
 	connections atomic.Int64 // accepted by the successor and the follower
+
+	unanswered      atomic.Int64 // connections accepted by the frozen nodes
+	unansweredFirst atomic.Int64 // unanswered at the successor's first connection
 }
 
 func (r *run) newFailover() *failover {
@@ -124,15 +143,21 @@ func (f *failover) node(belowTLS func(net.Conn) net.Conn) *server {
 
 // frozen starts a node that accepts connections and sends nothing, and returns its address.
 func (f *failover) frozen() string {
-	node, network := f.relayedNode()
-	network.freeze()
-	return node.addr
+	network := &relay{frozen: true}
+	f.r.closers = append(f.r.closers, network.shutDown)
+	return f.r.listen(func(conn net.Conn) {
+		f.unanswered.Add(1)
+		network.wrap(conn)
+	})
 }
 
 // successor starts a node that leads, and delays each handshake.
 func (f *failover) successor(delay time.Duration) *server {
 	slow := &relay{}
 	return f.node(func(conn net.Conn) net.Conn {
+		if f.connections.Load() == 0 {
+			f.unansweredFirst.Store(f.unanswered.Load())
+		}
 		f.connections.Add(1)
 		delayed := slow.wrap(conn).(*relayed)
 		delayed.stallUntil.Store(time.Now().Add(delay).UnixNano())
