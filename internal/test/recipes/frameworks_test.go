@@ -34,6 +34,7 @@ func TestPythonExamples(t *testing.T) {
 		writeFile(t, filepath.Join(dir, harness), strings.Replace(string(text), "# EXAMPLE", example, 1))
 	}
 	write(t, "web.py", "")
+	write(t, "balance.py", "")
 	for _, c := range []struct{ harness, example, store, passed string }{
 		{"test_django.py", section(t, "frameworks.md", "Django", "python"), "postgres", "4 passed"},
 		{"test_fastapi.py", section(t, "frameworks.md", "FastAPI", "python"), "postgres", "8 passed"},

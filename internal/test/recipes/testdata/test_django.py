@@ -4,12 +4,13 @@ import threading
 import pytest
 import ticketing
 from asgiref.sync import sync_to_async
+from balance import committed_balance, reset_balance
 from django.conf import settings
 from django.core.asgi import get_asgi_application
 from django.db import connection, transaction
 from django.http import HttpResponse
 from django.urls import path
-from web import committed_balance, observer, reset_balance, serve, succeeds, until
+from web import observer, serve, succeeds, until
 
 settings.configure(
     ROOT_URLCONF=__name__,

@@ -7,12 +7,13 @@ from typing import Annotated
 
 import pytest
 import ticketing
+from balance import committed_balance, reset_balance
 from fastapi import Depends, FastAPI
 from fastapi.responses import StreamingResponse
 from fastapi.testclient import TestClient
 from sqlalchemy import NullPool, create_engine, text
 from sqlalchemy.orm import Session
-from web import committed_balance, observer, reset_balance, serve, succeeds, until
+from web import observer, serve, succeeds, until
 
 app, stream = FastAPI(), {}
 engine = create_engine("postgresql+psycopg://", poolclass=NullPool)

@@ -5,22 +5,10 @@ import socket
 import threading
 import time
 
-import psycopg
 import ticketing
 import uvicorn
 
 observer = ticketing.Client(os.environ["TICKETING_ADDR"])
-database = psycopg.connect(autocommit=True)
-database.execute("CREATE TABLE account (id integer PRIMARY KEY, balance integer)")
-database.execute("INSERT INTO account VALUES (1, 0)")
-
-
-def reset_balance():
-    database.execute("UPDATE account SET balance = 0")
-
-
-def committed_balance():
-    return database.execute("SELECT balance FROM account").fetchone()[0]
 
 
 def until(condition):
