@@ -229,12 +229,14 @@ func (c *caller) acquireOnce(ctx context.Context, who string) {
 	}
 }
 
-// wantLease checks that the server keeps a hold for as long as its caller was told.
+// wantLease checks that the server keeps a key locked for as long as its caller was told: by the hold's
+// lease, or by the pause after a crash, which covers the renewals that were not stored.
 func (w *world) wantLease(c *claim, told history.Instant) {
 	if p := w.leader(); p != nil {
 		lock, _, held, _ := p.srv.Lock(context.Background(), strings.Fields(c.Key)[0], 0)
-		if held && lock.Token == c.Token && w.at(lock.Ends) < told {
-			w.wrong("%s: the lease of %s ends %v earlier than its caller was told", c.who, c.Key, time.Duration(told-w.at(lock.Ends)))
+		lockedUntil := max(w.at(lock.Ends), w.at(p.srv.PausedUntil()))
+		if held && lock.Token == c.Token && lockedUntil < told {
+			w.wrong("%s: the lease of %s ends %v earlier than its caller was told", c.who, c.Key, time.Duration(told-lockedUntil))
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ticketing.example/client"
+	"ticketing.example/internal/test/chaos/history"
 	"ticketing.example/internal/test/simnet"
 )
 
@@ -68,6 +69,38 @@ func TestHolderReturnsBesideWaitersInAFullQuota(t *testing.T) {
 			succeeds()
 		}
 	})
+}
+
+// Renewals in the pause after a crash are stored, except near its end, where a new pause would cover them.
+// If the disk fails then, a second crash restores the hold with an outdated expiry. The pause must guard the rest.
+func TestPauseGuardsAHoldThatIsRestoredWithAnOldExpiry(t *testing.T) {
+	for name, option := range map[string]client.Option{"exclusive": client.Limit(1), "shared": client.Shared()} {
+		t.Run(name, func(t *testing.T) {
+			script(t, func(*mix) {}, func(w *world) {
+				const key, lease = "shared/held", 30 * sec
+				holder, waiter, n := w.newCaller("holder", otherUser), w.newCaller("waiter", otherUser), w.members[0]
+				ticket, err := holder.Acquire(context.Background(), key, 0, client.Lease(lease), client.AutoExtend(), option)
+				must(err)
+				time.Sleep(sec)
+				crashNode(w, n, ms)
+				time.Sleep(lease - 1500*ms)
+				failDisk(w, n, sec) // during the third renewal
+				told := ticket.Deadline()
+				holder.Close()
+				crashNode(w, n, ms)
+
+				lock, _, held, _ := w.leader().srv.Lock(context.Background(), key, 0)
+				if !held || lock.Token != ticket.Token() || !lock.Ends.Before(told) {
+					w.wrong("the script has missed its case: the holder was told %v, and the server has %+v", told, lock)
+				}
+				w.wantLease(&claim{Claim: history.Claim{Key: key, Token: ticket.Token()}, who: "holder"}, w.at(told))
+				_, err = waiter.Acquire(context.Background(), key, 0, client.Wait(2*lease))
+				if err != nil || time.Now().Before(told) {
+					w.wrong("the waiter has got %v, %v before the holder's lease ends", err, time.Until(told))
+				}
+			})
+		})
+	}
 }
 
 func TestOnlyConnectionIsUsedAgainAfterALateReply(t *testing.T) {
