@@ -40,6 +40,10 @@ func TestLostHostsReturnAfterARecovery(t *testing.T) {
 	contains(t, endsSoon(t, first), why)
 	wipe(t, first)
 	awaitReadiness(c, first.Start(), http.StatusOK, "ready")
+	c.Until("the new member has learned of the recovery, which may take until its next hello", func() bool {
+		notes, _ := os.ReadFile(filepath.Join(first.Data, "notes.json"))
+		return strings.Contains(string(notes), `"supersedes"`)
+	})
 	stop(survivor, first)
 
 	first.Start() // any member of the new cluster tells it
