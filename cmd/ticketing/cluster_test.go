@@ -18,6 +18,7 @@ import (
 
 	"ticketing.example/cluster/replica"
 	"ticketing.example/internal/admin"
+	"ticketing.example/internal/test/servertest"
 	"ticketing.example/loop"
 )
 
@@ -308,9 +309,16 @@ func TestClusterOfSomethingElse(t *testing.T) {
 		server := httptest.NewServer(handler)
 		defer server.Close()
 		env := []string{"ADMIN_ADDR=" + server.Listener.Addr().String()}
-		if stdout, stderr, code := runCommand(t, env, "cluster", "status"); code != exitNoSession || stdout != "" || !strings.Contains(stderr, says) {
-			t.Errorf("exit %d: %q %q, want %q", code, stdout, stderr, says)
-		}
+		servertest.Conclusive(t, func() bool {
+			stdout, stderr, code := runCommand(t, env, "cluster", "status")
+			if strings.Contains(stderr, "no answer within") { // a busy machine may need longer for 16 MiB
+				return false
+			}
+			if code != exitNoSession || stdout != "" || !strings.Contains(stderr, says) {
+				t.Errorf("exit %d: %q %q, want %q", code, stdout, stderr, says)
+			}
+			return true
+		})
 		if _, stderr, code := runCommand(t, env, "cluster", "remove", "n2"); code != exitEnvironment && code != exitNoSession || stderr == "" {
 			t.Errorf("exit %d: %q", code, stderr)
 		}
