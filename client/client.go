@@ -55,26 +55,27 @@ type Client struct {
 	turns   turns
 	jobs    jobs
 
-	mu         sync.Mutex
-	phase      phase
-	queue      queue
-	live       []*session            // open, on the target, taking calls
-	all        map[*session]struct{} // live, retired and ending
-	waking     int                   // writers that were woken and have not taken calls yet
-	dialing    bool                  // the connector is at work
-	route      route
-	search     search
-	dialer     *dialer // unused with Config.DialContext
-	generation uint32  // of the last session
-	unfenced   []*unfenced
-	stop       context.CancelFunc // ends the connector and the keeper
-	ctx        context.Context    // done once Close has let the releases go
-	untilClose context.Context    // done when Close is called
-	closeBegan context.CancelFunc // ends untilClose
-	dial       chan struct{}      // capacity 1: the connector is wanted
-	wg         sync.WaitGroup     // every goroutine of the client
-	closing    atomic.Bool
-	isClosed   chan struct{}
+	mu          sync.Mutex
+	phase       phase
+	queue       queue
+	live        []*session            // open, on the target, taking calls
+	all         map[*session]struct{} // live, retired and ending
+	waking      int                   // writers that were woken and have not taken calls yet
+	dialing     bool                  // the connector is at work
+	route       route
+	search      search
+	dialer      *dialer // unused with Config.DialContext
+	generation  uint32  // of the last session
+	unfenced    []*unfenced
+	turnWaiters int                // calls that wait in awaitTurn
+	stop        context.CancelFunc // ends the connector and the keeper
+	ctx         context.Context    // done once Close has let the releases go
+	untilClose  context.Context    // done when Close is called
+	closeBegan  context.CancelFunc // ends untilClose
+	dial        chan struct{}      // capacity 1: the connector is wanted
+	wg          sync.WaitGroup     // every goroutine of the client
+	closing     atomic.Bool
+	isClosed    chan struct{}
 }
 
 // phase only moves forward.

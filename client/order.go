@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 )
@@ -69,17 +68,38 @@ func (all *turns) unref(t *turn) {
 	}
 }
 
-// awaitTurn reports whether t, which may be nil, is over by the deadline.
+// awaitTurn reports whether t, which may be nil, is over by the deadline. While it waits, the
+// client tries again to fence the connections whose takeover was refused.
 func (c *Client) awaitTurn(ctx context.Context, t *turn, deadline instant) bool {
-	return t == nil || c.awaitClosed(ctx, t.over, deadline)
+	if t == nil || isClosed(t.over) {
+		return true
+	}
+	c.addTurnWaiters(1)
+	defer c.addTurnWaiters(-1)
+	return c.awaitClosed(ctx, t.over, deadline)
 }
 
-// awaitClosed reports whether done is closed before the deadline, the end of ctx and Close.
-func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline instant) bool {
+func (c *Client) addTurnWaiters(n int) {
+	c.mu.Lock()
+	c.turnWaiters += n
+	dial := n > 0 && c.toFenceLocked() != nil && c.claimDialLocked()
+	c.mu.Unlock()
+	c.wake(nil, dial)
+}
+
+func isClosed(done <-chan struct{}) bool {
 	select {
 	case <-done:
 		return true
 	default:
+		return false
+	}
+}
+
+// awaitClosed reports whether done is closed before the deadline, the end of ctx and Close.
+func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline instant) bool {
+	if isClosed(done) {
+		return true
 	}
 	select {
 	case <-done:
@@ -89,77 +109,4 @@ func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline
 	case <-c.untilClose.Done():
 	}
 	return false
-}
-
-// unfenced is a closed connection whose requests may still reach the server. The next session
-// takes over its channel, which makes the server close it too (E8). Cancels wait for that.
-type unfenced struct {
-	channel, generation uint32
-	turns               []*turn // a reference for each unanswered extension
-}
-
-func (c *Client) noteUnfenced(u *unfenced) {
-	if u != nil {
-		c.mu.Lock()
-		c.unfenced, c.queue.holdCancels = append(c.unfenced, u), true
-		c.mu.Unlock()
-	}
-}
-
-// toFenceLocked returns an unfenced connection that something waits for and that no session has
-// taken over, or nil.
-func (c *Client) toFenceLocked() *unfenced {
-	for _, u := range c.unfenced {
-		if (len(u.turns) > 0 || c.queue.cancels.len() > 0) && !slices.ContainsFunc(c.live, u.precedes) {
-			return u
-		}
-	}
-	return nil
-}
-
-func (u *unfenced) precedes(s *session) bool {
-	return u.channel == s.channel && u.generation < s.generation
-}
-
-// assignChannelLocked never gives s the channel of a session that is merely slow: the server
-// would drop the callers that wait on that one. It prefers the channel of one that has ended, which
-// the server may still count against max_connections.
-func (c *Client) assignChannelLocked(s *session) {
-	c.generation++
-	s.generation = c.generation
-	if u := c.toFenceLocked(); u != nil {
-		s.channel, s.onlyFences = u.channel, len(c.live) > 0 && !c.isOverloadedLocked()
-		return
-	}
-	taken := make(map[uint32]bool, len(c.all))
-	for other := range c.all {
-		taken[other.channel] = true
-	}
-	for s.channel = 1; taken[s.channel]; s.channel++ {
-	}
-}
-
-// fenced follows the answer to the hellos of s. An older server has closed nothing, but has no
-// better proof to offer.
-func (c *Client) fenced(s *session) {
-	c.mu.Lock()
-	c.unfenced = slices.DeleteFunc(c.unfenced, func(u *unfenced) bool {
-		if u.precedes(s) {
-			for _, t := range u.turns {
-				c.turns.unref(t)
-			}
-		}
-		return u.precedes(s)
-	})
-	c.queue.holdCancels = len(c.unfenced) > 0
-	if !s.retired.Load() {
-		c.endSearchLocked()
-	}
-	surplus := s.onlyFences && len(c.live) > 1 || len(c.live) > c.cfg.Sessions
-	s.onlyFences = surplus
-	c.mu.Unlock()
-	if surplus {
-		c.withdraw(s, nil)
-	}
-	s.wakeWriter()
 }

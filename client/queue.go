@@ -10,7 +10,7 @@ type queue struct {
 	dropped  int     // at most this many entries are callDropped
 	next     instant // no entry's deadline is earlier; never when empty
 
-	holdCancels bool // they could overtake their acquires (order.go)
+	holdCancels bool // they could overtake their acquires (channels.go)
 	urgent      bool // releases may hold an extension, which must not wait to share a Write
 }
 

@@ -123,6 +123,9 @@ func (s *session) run() {
 	writer.Wait() // how far its last Write came decides what was sent
 	requeue, settled, unfenced := s.finish()
 	s.c.noteUnfenced(unfenced)
+	if s.brokeBetweenHellos() {
+		s.c.noteRefusedTakeover(s)
+	}
 	s.submitCancels() // in front of the attempts that the callers make next
 	s.c.deliverAll(settled)
 	s.c.sessionEnded(s, requeue)
@@ -154,7 +157,7 @@ func (s *session) endLocked(end ending) bool {
 	}
 	s.end = end
 	if end.kind == endNotNeeded {
-		// At level 2, the next connection settles what is unanswered here (order.go).
+		// At level 2, the next connection settles what is unanswered here (channels.go).
 		s.lingers = s.level.Load() != levelOrdered && (s.abandoned > 0 || s.mayShorten())
 		if s.abandoned > 0 {
 			s.awaitLocked()
@@ -279,7 +282,7 @@ func (s *session) finish() (requeue, settled []*call, u *unfenced) {
 	s.load.Store(0)
 	slices.SortStableFunc(requeue, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
 	if (doubts || len(turns) > 0) && !unexecuted && (level == levelOrdered || level == levelUnknown && !s.lingers) {
-		return requeue, settled, &unfenced{s.channel, s.generation, turns}
+		return requeue, settled, &unfenced{channel: s.channel, generation: s.generation, turns: turns}
 	}
 	for _, t := range turns {
 		s.c.turns.unref(t)

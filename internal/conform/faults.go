@@ -202,6 +202,32 @@ var faultCases = []Case{
 			}
 		},
 	},
+	{
+		Name: "a dropped connection that a full server has evicted delays no cancel",
+		Rule: "client-rules.md §7.7",
+		Why:  "The server refuses to hand over its channel. A client that insists stalls its waits, and takes the next free place from another client.",
+		run: func(r *run) {
+			s, network := r.serveRelayed()
+			holder, other := r.lock("k", usual), r.lock("other", usual)
+			s.Hold("taken", time.Hour)
+			lost := r.acquireFor("taken", terms{wait: 3, lease: 30})
+			r.first(s, codec.OpAcquire, "taken")
+			network.drop()
+			r.release(other).want(released)
+			network.evictDropped()
+			network.fill()
+			waiter := r.acquire("k")
+			lost.want(indeterminate)
+			r.first(s, codec.OpCancel, "taken")
+			before := len(s.Conns())
+			time.Sleep(3 * time.Second)
+			if n := len(s.Conns()) - before; n > 1 {
+				r.fail("the client connected %d more times after the cancel, want once at most", n)
+			}
+			r.release(holder).want(released)
+			waiter.want(granted)
+		},
+	},
 }
 
 // holdFreeKey starts a job under k. On a busy machine, a short wait may be over before its attempt is sent.

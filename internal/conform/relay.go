@@ -28,10 +28,12 @@ type relayed struct {
 	net.Conn
 	relay *relay
 
-	hellos  []byte // what was read until the second hello; the reader's
-	channel string // empty until the connection is admitted; under relay.mu
+	hellos   []byte // what was read until the second hello; the reader's
+	admitted bool   // the reader's
+	channel  string // empty until the connection is admitted, and after its eviction; under relay.mu
 
 	dropped    atomic.Bool  // nothing passes in either direction, not even a close
+	refused    atomic.Bool  // it closes after the answer to its first hello
 	stallUntil atomic.Int64 // replies wait until this Unix time in nanoseconds
 	closed     chan struct{}
 	closeOnce  sync.Once
@@ -111,6 +113,18 @@ func (n *relay) fill() {
 	n.full = true
 }
 
+// evictDropped closes the dropped connections at the server, as a full one does to admit their successor (E12.4).
+func (n *relay) evictDropped() {
+	for _, c := range n.counted() {
+		if c.dropped.Load() {
+			n.mu.Lock()
+			c.channel = ""
+			n.mu.Unlock()
+			c.Close()
+		}
+	}
+}
+
 // shutDown closes all connections, also future ones.
 func (n *relay) shutDown() {
 	n.mu.Lock()
@@ -134,20 +148,34 @@ func (n *relay) admit(c *relayed, channel string) bool {
 
 func (c *relayed) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.dropped.Load() {
+	if c.dropped.Load() || c.refused.Load() {
 		<-c.closed
 		return 0, net.ErrClosed
 	}
-	if c.channel == "" {
-		const digits = 8
-		c.hellos = append(c.hellos, p[:n]...)
-		_, text, _ := bytes.Cut(c.hellos, binary.BigEndian.AppendUint64(nil, codec.Hello2Token))
-		if len(text) >= digits && !c.relay.admit(c, string(text[:digits])) {
-			c.Close()
-			return 0, net.ErrClosed
-		}
+	if !c.admitted {
+		return c.readHellos(p[:n]), err
 	}
 	return n, err
+}
+
+// readHellos returns how much of data the server may see. Of a refused connection, that is the first hello.
+func (c *relayed) readHellos(data []byte) int {
+	const digits = 8
+	known := len(c.hellos)
+	c.hellos = append(c.hellos, data...)
+	before, text, _ := bytes.Cut(c.hellos, binary.BigEndian.AppendUint64(nil, codec.Hello2Token))
+	if len(text) < digits {
+		return len(data)
+	}
+	if c.admitted = c.relay.admit(c, string(text[:digits])); c.admitted {
+		return len(data)
+	}
+	c.refused.Store(true)
+	unread := max(0, len(before)-1-known) // the second hello's op precedes its token
+	if unread == 0 {
+		c.Close()
+	}
+	return unread
 }
 
 func (c *relayed) Write(p []byte) (int, error) {
@@ -157,6 +185,9 @@ func (c *relayed) Write(p []byte) (int, error) {
 	}
 	if c.dropped.Load() {
 		return len(p), nil
+	}
+	if c.refused.Load() {
+		defer c.Close()
 	}
 	return c.Conn.Write(p)
 }

@@ -4,6 +4,7 @@ package whole
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -138,6 +139,60 @@ func TestDroppedConnectionKeepsNoOtherClientOut(t *testing.T) {
 		time.Sleep(10 * sec)
 		b.begin("own/b", ms, client.Wait(5*sec))()
 		succeeds()
+	})
+}
+
+// A full server evicts a dropped connection to admit the next one. While a waiter keeps that one in use,
+// the server refuses the third connection that would take over the old channel.
+func TestEvictedConnectionStallsNoWait(t *testing.T) {
+	for name, options := range map[string][]client.Option{"release": nil, "keep": {client.Keep(60 * sec)}} {
+		t.Run(name, func(t *testing.T) {
+			onEach(t, 1, func(w *world) {
+				c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
+				jobs := []func(){other.begin("own/late", 100*sec), other.begin("own/soon", 20*sec), c.begin("own/soon", ms, client.Wait(40*sec))}
+				jobs = append(jobs, c.begin("own/ending", 3*sec, options...))
+				time.Sleep(2 * sec)
+				c.connections()[0].Drop()
+				time.Sleep(5 * sec)
+				jobs = append(jobs, c.begin("own/late", ms))
+				time.Sleep(20 * sec)
+				before := c.Stats().Connects
+				for _, succeeds := range jobs {
+					succeeds()
+				}
+				if n := c.Stats().Connects - before; n > 0 {
+					w.wrong("the client has connected %d more times", n)
+				}
+			})
+		})
+	}
+}
+
+// The refusal looks like a broken connection, so it does not prove that a late extension can shorten no lease.
+func TestExtensionOnAnEvictedConnectionWaitsForATakeover(t *testing.T) {
+	onEach(t, 2, func(w *world) {
+		c, neighbor, other := w.newCaller("c", tightUser), w.newCaller("neighbor", tightUser), w.newCaller("other", otherUser)
+		jobs := []func(){other.begin("own/late", 100*sec), c.begin("own/late", ms)}
+		neighbor.begin("own/first", ms)()
+		ticket, err := c.Acquire(context.Background(), "own/k", 0, client.Lease(200*sec))
+		must(err)
+		extend := func() error { return c.Extend(context.Background(), "own/k", ticket.Token(), 200*sec) }
+		c.connections()[0].Drop()
+		extended := make(chan error)
+		go func() { extended <- extend() }()
+		time.Sleep(5 * sec)
+		jobs = append(jobs, c.begin("own/late", ms))
+		if err := <-extended; !errors.Is(err, client.ErrIndeterminate) {
+			w.wrong("an extension with a copy on the evicted connection has ended with %v", err)
+		}
+		neighbor.Close()
+		time.Sleep(10 * sec)
+		if err := extend(); err != nil {
+			w.wrong("the server has room for a takeover, but the next extension has failed: %v", err)
+		}
+		for _, succeeds := range jobs {
+			succeeds()
+		}
 	})
 }
 
