@@ -28,6 +28,7 @@ type session struct {
 	onlyFences bool // under Client.mu: it was opened to take over a channel, and takes no call
 
 	silentAt uint32 // under Client.mu: the last generation when it was withdrawn for silence; 0: it cannot come back
+	standby  bool   // under Client.mu: it was withdrawn because its silent predecessor came back (readmit)
 
 	wake chan struct{} // capacity 1: there are calls to take
 	stop chan struct{} // closed when the session ends

@@ -212,9 +212,10 @@ var faultCases = []Case{
 			s.Hold("taken", time.Hour)
 			lost := r.acquireFor("taken", terms{wait: 3, lease: 30})
 			r.first(s, codec.OpAcquire, "taken")
+			first := network.counted()[0]
 			network.drop()
 			r.release(other).want(released)
-			network.evictDropped()
+			network.evict(first)
 			network.fill()
 			waiter := r.acquire("k")
 			lost.want(indeterminate)
@@ -224,6 +225,29 @@ var faultCases = []Case{
 			if n := len(s.Conns()) - before; n > 1 {
 				r.fail("the client connected %d more times after the cancel, want once at most", n)
 			}
+			r.release(holder).want(released)
+			waiter.want(granted)
+		},
+	},
+	{
+		Name: "the successor of a stalled connection is used again if a full server has evicted that one",
+		Rule: "client-rules.md §3.4",
+		Why:  "A waiter keeps the successor open, so the server refuses another. No renewal could be sent, and the lock would be lost.",
+		run: func(r *run) {
+			const stall = 2500 * time.Millisecond
+			s, network := r.serveRelayed()
+			holder, other := r.lock("k", usual), r.lock("other", usual)
+			s.Hold("taken", time.Hour)
+			waiter := r.hold(request{}, 1200, 30)
+			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
+			first, lateReply := network.counted()[0], time.After(stall+500*time.Millisecond)
+			network.stall(stall)
+			r.release(other).want(released)
+			r.acquireFor("taken", terms{wait: 60, lease: 3}) // with this lease, it probes often
+			r.first(s, codec.OpAcquire, "taken")
+			<-lateReply
+			network.fill()
+			network.evict(first)
 			r.release(holder).want(released)
 			waiter.want(granted)
 		},

@@ -113,16 +113,12 @@ func (n *relay) fill() {
 	n.full = true
 }
 
-// evictDropped closes the dropped connections at the server, as a full one does to admit their successor (E12.4).
-func (n *relay) evictDropped() {
-	for _, c := range n.counted() {
-		if c.dropped.Load() {
-			n.mu.Lock()
-			c.channel = ""
-			n.mu.Unlock()
-			c.Close()
-		}
-	}
+// evict closes c and forgets its channel, as a full server does to admit the successor of a silent connection (E12.4).
+func (n *relay) evict(c *relayed) {
+	n.mu.Lock()
+	c.channel = ""
+	n.mu.Unlock()
+	c.Close()
 }
 
 // shutDown closes all connections, also future ones.

@@ -565,7 +565,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** A server has said where the leader is: new calls go there. */
   steer(link: Link, leader: string, now: number): void {
-    link.silenced = false;
+    link.silenced = link.standby = false;
     if (link === this.link && this.route.steer(leader)) this.vacate(now);
   }
 
@@ -582,7 +582,8 @@ export class Core extends Leases implements LinkOwner {
 
   /** The link may be of use again, or have nothing left to do. */
   answered(link: Link, now: number): void {
-    if (link.silenced) {
+    const hasWorkingLink = this.link?.hasExtensions !== undefined;
+    if (link.silenced || (link.standby && !hasWorkingLink)) {
       link.silenced = false;
       this.maybeReinstate(link, now);
     }
@@ -593,7 +594,8 @@ export class Core extends Leases implements LinkOwner {
 
   /**
    * Use a silent link again if callers keep it open, because the server may allow no other (§3.4). No later link has
-   * its channel then (see dial).
+   * its channel then (see dial). Its successor stands by, and comes back in the same way if no other link works: a
+   * full server may have evicted the silent link to admit it.
    */
   private maybeReinstate(link: Link, now: number): void {
     if (link.acquires.size === 0 || link.ended || this.leader.address !== link.address) return;
@@ -605,6 +607,7 @@ export class Core extends Leases implements LinkOwner {
     this.route.proved();
     if (successor?.open) {
       successor.retire();
+      successor.standby = true;
       this.leaveIfIdle(successor, now);
     } else if (successor) {
       this.discard(successor);

@@ -98,6 +98,8 @@ export class Link extends Connection {
   suspected = false;
   /** It was retired for silence, and has not answered since (§3.4). */
   silenced = false;
+  /** It was retired because its silent predecessor came back (§3.4). */
+  standby = false;
 
   /** Unanswered, by owner. */
   readonly acquires = new Map<string, Call>();
@@ -272,7 +274,7 @@ export class Link extends Connection {
 
   /** It takes calls again. */
   reinstate(): void {
-    this.retired = false;
+    this.retired = this.standby = false;
   }
 
   /** A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3). */

@@ -115,6 +115,23 @@ func TestOnlyConnectionIsUsedAgainAfterALateReply(t *testing.T) {
 	})
 }
 
+// The server evicts the stalled connection to admit the next one, but its late replies arrive before its reset.
+func TestSuccessorOfAnEvictedConnectionIsUsedAgain(t *testing.T) {
+	onEach(t, 1, func(w *world) {
+		c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
+		jobs := []func(){other.begin("own/awaited", 60*sec), c.begin("own/held", 50*sec), c.begin("own/awaited", ms), c.begin("own/short", 300*ms)}
+		stalled := c.connections()[0]
+		stalled.Stall(3*sec, false, true)
+		time.Sleep(200 * ms) // the release has arrived, and its reply is late
+		stalled.Stall(2800*ms, true, true)
+		time.Sleep(2 * sec)
+		jobs = append(jobs, c.begin("own/awaited", ms))
+		for _, succeeds := range jobs {
+			succeeds()
+		}
+	})
+}
+
 func TestConnectionThatOnlyFencesIsGivenBack(t *testing.T) {
 	onEach(t, 2, func(w *world) {
 		a, b, other := w.newCaller("a", tightUser), w.newCaller("b", tightUser), w.newCaller("other", otherUser)

@@ -591,7 +591,7 @@ class Core(Endings):
 
     def steer(self, link: Link, leader: str, now: int) -> None:
         """A server has said where the leader is: new calls go there."""
-        link.silenced = False
+        link.silenced = link.standby = False
         if link is self._link and self._route.steer(leader):
             self._vacate(now)
 
@@ -607,7 +607,8 @@ class Core(Endings):
 
     def answered(self, link: Link, now: int) -> None:
         """The link may be of use again, or have nothing left to do."""
-        if link.silenced:
+        has_working_link = self._link is not None and self._link.has_extensions is not None
+        if link.silenced or (link.standby and not has_working_link):
             link.silenced = False
             self._maybe_reinstate(link, now)
         if link is not self._link or ((self.closing or link.abandoned) and not self._queue):
@@ -616,7 +617,8 @@ class Core(Endings):
     def _maybe_reinstate(self, link: Link, now: int) -> None:
         """Use a silent link again if callers keep it open, because the server may allow no other (§3.4).
 
-        No later link has its channel then (see dial).
+        No later link has its channel then (see dial). Its successor stands by, and comes back in the same way if no
+        other link works: a full server may have evicted the silent link to admit it.
         """
         if not link.acquires or link.ended or link.shut or self._leader[0] != link.address:
             return
@@ -626,6 +628,7 @@ class Core(Endings):
         self._route.proved()
         if successor and successor.open:
             successor.retire()
+            successor.standby = True
             self._leave_if_idle(successor, now)
         elif successor:
             self._close(successor)

@@ -113,6 +113,7 @@ class Link:
     silent_looks = 0  # since then; late ones do not count
     suspected = False  # another server may lead by now
     silenced = False  # it was retired for silence, and has not answered since (§3.4)
+    standby = False  # it was retired because its silent predecessor came back (§3.4)
     transport: object = None  # the front end's
     peer: object = None  # the socket address that the front end has dialled last, until a request is answered
     failed_peer: object = None  # that of the last link to this address that came to nothing
@@ -329,7 +330,7 @@ class Link:
 
     def reinstate(self) -> None:
         """It takes calls again."""
-        self._retired = False
+        self._retired = self.standby = False
 
     def _cancel_here(self, owner: int) -> None:
         """A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3)."""
