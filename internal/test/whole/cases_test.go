@@ -75,12 +75,21 @@ func TestHolderReturnsBesideWaitersInAFullQuota(t *testing.T) {
 // Renewals in the pause after a crash are stored, except near its end, where a new pause would cover them.
 // If the disk fails then, a second crash restores the hold with an outdated expiry. The pause must guard the rest.
 func TestPauseGuardsAHoldThatIsRestoredWithAnOldExpiry(t *testing.T) {
-	for name, option := range map[string]client.Option{"exclusive": client.Limit(1), "shared": client.Shared()} {
-		t.Run(name, func(t *testing.T) {
+	const key, lease = "shared/held", 30 * sec
+	for _, kind := range []string{"exclusive", "shared", "set"} {
+		t.Run(kind, func(t *testing.T) {
 			script(t, func(*mix) {}, func(w *world) {
-				const key, lease = "shared/held", 30 * sec
 				holder, waiter, n := w.newCaller("holder", otherUser), w.newCaller("waiter", otherUser), w.members[0]
-				ticket, err := holder.Acquire(context.Background(), key, 0, client.Lease(lease), client.AutoExtend(), option)
+				var ticket *client.Ticket
+				var err error
+				switch kind {
+				case "exclusive":
+					ticket, err = holder.Acquire(context.Background(), key, 0, client.Lease(lease), client.AutoExtend(), client.Limit(1))
+				case "shared":
+					ticket, err = holder.Acquire(context.Background(), key, 0, client.Lease(lease), client.AutoExtend(), client.Shared())
+				case "set":
+					ticket, err = holder.AcquireSet(context.Background(), []string{"shared/first", key}, 0, client.Lease(lease), client.AutoExtend())
+				}
 				must(err)
 				time.Sleep(sec)
 				crashNode(w, n, ms)
@@ -96,8 +105,9 @@ func TestPauseGuardsAHoldThatIsRestoredWithAnOldExpiry(t *testing.T) {
 				}
 				w.wantLease(&claim{Claim: history.Claim{Key: key, Token: ticket.Token()}, who: "holder"}, w.at(told))
 				_, err = waiter.Acquire(context.Background(), key, 0, client.Wait(2*lease))
-				if err != nil || time.Now().Before(told) {
-					w.wrong("the waiter has got %v, %v before the holder's lease ends", err, time.Until(told))
+				must(err)
+				if early := time.Until(told); early > 0 {
+					w.wrong("the waiter was granted the key %v before the holder's lease expires", early)
 				}
 			})
 		})
