@@ -48,13 +48,17 @@ func (u *unfenced) precedes(s *session) bool {
 func (c *Client) assignChannelLocked(s *session) {
 	c.generation++
 	s.generation = c.generation
-	if u := c.toFenceLocked(); u != nil {
-		s.channel, s.onlyFences = u.channel, len(c.live) > 0 && !c.isOverloadedLocked()
-		return
-	}
 	taken := make(map[uint32]bool, len(c.all))
 	for other := range c.all {
 		taken[other.channel] = true
+	}
+	u := c.toFenceLocked()
+	if i := slices.IndexFunc(c.unfenced, func(u *unfenced) bool { return !taken[u.channel] }); u == nil && i >= 0 {
+		u = c.unfenced[i] // what waited for it may have left during the dial, and s must not stay for that
+	}
+	if u != nil {
+		s.channel, s.onlyFences = u.channel, len(c.live) > 0 && !c.isOverloadedLocked()
+		return
 	}
 	for s.channel = 1; taken[s.channel]; s.channel++ {
 	}
@@ -83,31 +87,4 @@ func (c *Client) fenced(s *session) {
 		c.withdraw(s, nil)
 	}
 	s.wakeWriter()
-}
-
-// noteRefusedTakeover follows the end of s, whose server has closed it between the answers to its hellos.
-//
-// A full server does that if it has no connection left in the channel (E12.4): it has evicted the old
-// one to admit the session in use. Further takeovers would fail too, and the first to succeed could
-// take the place of that session, or of another client. So the cancels stop waiting.
-//
-// A connection that breaks at that moment looks the same. A cancel that then overtakes its acquire
-// blocks a key for one lease. A late extension could give a key two holders, so turns go on waiting.
-func (c *Client) noteRefusedTakeover(s *session) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !s.onlyFences {
-		return
-	}
-	var others, refused []*unfenced
-	for _, u := range c.unfenced {
-		if !u.precedes(s) {
-			others = append(others, u)
-		} else if len(u.turns) > 0 {
-			u.refused = true
-			refused = append(refused, u)
-		}
-	}
-	c.unfenced = append(others, refused...) // the next takeover tries another channel
-	c.queue.holdCancels = slices.ContainsFunc(c.unfenced, (*unfenced).holdsCancels)
 }

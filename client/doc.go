@@ -53,7 +53,8 @@
 //  2. No answer: session.go (what becomes of the unanswered), keeper.go, overdue.go, silence.go,
 //     cancel.go, order.go and channels.go (late copies), errors.go and notsent.go.
 //  3. Connecting: connector.go and route.go (where and when), dialer.go (DNS), handshake.go, secret.go,
-//     hello.go, search.go (the successor of a silent leader), crowd.go (patience after a failover).
+//     hello.go, refusal.go (a full server), search.go (the successor of a silent leader), crowd.go
+//     (patience after a failover).
 //  4. A grant: ticket.go, release.go, extend.go, maxhold.go, keep.go, token.go.
 //  5. Jobs: job.go, leasecontext.go, loss.go, hold.go, do.go, lead.go, close.go.
 //  6. The rest of the API: config.go, several.go, set.go, inspect.go, key.go, stats.go.

@@ -91,16 +91,6 @@ func (s *session) noteWelcome(reply *codec.Reply) {
 	s.welcomed, s.maxHold = true, time.Duration(reply.Token)*time.Second
 }
 
-// isGreeted reports whether the hellos of s are answered.
-func (s *session) isGreeted() bool { return s.level.Load() != levelUnknown }
-
-// brokeBetweenHellos reports whether the connection closed after only its first hello was answered.
-func (s *session) brokeBetweenHellos() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.end.kind == endBroken && s.welcomed && !s.isGreeted()
-}
-
 // awaitsHelloLocked reports whether the queue must wait for the answer to the hello of s. If
 // that does not come in time, the session is replaced.
 func (c *Client) awaitsHelloLocked(s *session) bool {

@@ -28,7 +28,6 @@ type session struct {
 	onlyFences bool // under Client.mu: it was opened to take over a channel, and takes no call
 
 	silentAt uint32 // under Client.mu: the last generation when it was withdrawn for silence; 0: it cannot come back
-	standby  bool   // under Client.mu: it was withdrawn because its silent predecessor came back (readmit)
 
 	wake chan struct{} // capacity 1: there are calls to take
 	stop chan struct{} // closed when the session ends
@@ -124,8 +123,8 @@ func (s *session) run() {
 	writer.Wait() // how far its last Write came decides what was sent
 	requeue, settled, unfenced := s.finish()
 	s.c.noteUnfenced(unfenced)
-	if s.brokeBetweenHellos() {
-		s.c.noteRefusedTakeover(s)
+	if s.wasRefused() {
+		s.c.handleRefusal(s)
 	}
 	s.submitCancels() // in front of the attempts that the callers make next
 	s.c.deliverAll(settled)

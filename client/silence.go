@@ -138,10 +138,7 @@ func (c *Client) closeIdleBeside(s *session) {
 }
 
 // readmit gives calls again to a session that was withdrawn for silence and has answered (§3.4). The server may
-// allow no other. It reports whether s is in use.
-//
-// A session that has taken its place is withdrawn instead, and stands by. A full server may have evicted s to admit
-// that one, and refuses a third while callers keep it open. So it comes back in turn if no other session works.
+// allow no other. A session that has taken its place is withdrawn instead. It reports whether s is in use.
 func (c *Client) readmit(s *session) bool {
 	c.mu.Lock()
 	if s.silentAt == 0 || !c.mayReturnLocked(s) {
@@ -149,29 +146,29 @@ func (c *Client) readmit(s *session) bool {
 		c.mu.Unlock()
 		return false
 	}
-	if s.standby && slices.ContainsFunc(c.live, (*session).isGreeted) {
-		c.mu.Unlock()
-		return false
-	}
-	c.route.returnTo(s.addr)
-	c.endSearchLocked()
+	silentAt := s.silentAt
+	c.returnToLocked(s)
 	retired := c.retireLocked()
-	i := slices.IndexFunc(c.live, func(other *session) bool { return other.generation > s.silentAt && !other.onlyFences })
-	if i >= 0 {
-		successor := c.live[i]
-		successor.silentAt, successor.standby = successor.generation, true
-		c.withdrawLocked(successor)
-		retired = append(retired, successor)
+	successor := slices.IndexFunc(c.live, func(other *session) bool { return other.generation > silentAt && !other.onlyFences })
+	if successor >= 0 {
+		retired = append(retired, c.live[successor])
+		c.withdrawLocked(c.live[successor])
 	}
-	s.retired.Store(false)
-	s.turn, s.silentAt, s.standby = c.route.turn, 0, false
-	c.live = append(c.live, s)
 	c.mu.Unlock()
 	s.wakeWriter()
 	for _, old := range retired {
 		old.killIfIdle(errRetired)
 	}
 	return true
+}
+
+// returnToLocked makes a withdrawn session a live one, and its server the target.
+func (c *Client) returnToLocked(s *session) {
+	c.route.returnTo(s.addr)
+	c.endSearchLocked()
+	s.retired.Store(false)
+	s.turn, s.silentAt = c.route.turn, 0
+	c.live = append(c.live, s)
 }
 
 // mayReturnLocked is false if s has ended, another session has its channel, or another server has answered.

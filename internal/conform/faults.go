@@ -243,7 +243,7 @@ var faultCases = []Case{
 			first, lateReply := network.counted()[0], time.After(stall+500*time.Millisecond)
 			network.stall(stall)
 			r.release(other).want(released)
-			r.acquireFor("taken", terms{wait: 60, lease: 3}) // with this lease, it probes often
+			r.acquireFor("taken", terms{wait: 60, lease: 30})
 			r.first(s, codec.OpAcquire, "taken")
 			<-lateReply
 			network.fill()

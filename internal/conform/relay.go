@@ -168,8 +168,8 @@ func (c *relayed) readHellos(data []byte) int {
 	}
 	c.refused.Store(true)
 	unread := max(0, len(before)-1-known) // the second hello's op precedes its token
-	if unread == 0 {
-		c.Close()
+	if unread == 0 {                      // the server has the first hello already, and may have answered it
+		time.AfterFunc(200*time.Millisecond, func() { c.Close() })
 	}
 	return unread
 }

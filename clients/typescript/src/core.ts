@@ -565,7 +565,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** A server has said where the leader is: new calls go there. */
   steer(link: Link, leader: string, now: number): void {
-    link.silenced = link.standby = false;
+    link.silenced = false;
     if (link === this.link && this.route.steer(leader)) this.vacate(now);
   }
 
@@ -582,8 +582,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** The link may be of use again, or have nothing left to do. */
   answered(link: Link, now: number): void {
-    const hasWorkingLink = this.link?.hasExtensions !== undefined;
-    if (link.silenced || (link.standby && !hasWorkingLink)) {
+    if (link.silenced) {
       link.silenced = false;
       this.maybeReinstate(link, now);
     }
@@ -592,10 +591,17 @@ export class Core extends Leases implements LinkOwner {
     }
   }
 
+  /** A full server has closed the link between its hellos. It may count a retired one that still works (§3.4). */
+  refused(link: Link, now: number): void {
+    for (const other of this.links) {
+      const works = other.level === 2 && !other.silenced;
+      if (!this.link && other.address === link.address && works) this.maybeReinstate(other, now);
+    }
+  }
+
   /**
-   * Use a silent link again if callers keep it open, because the server may allow no other (§3.4). No later link has
-   * its channel then (see dial). Its successor stands by, and comes back in the same way if no other link works: a
-   * full server may have evicted the silent link to admit it.
+   * Use a retired link again if callers keep it open, because the server may allow no other (§3.4). No later link has
+   * its channel then (see dial).
    */
   private maybeReinstate(link: Link, now: number): void {
     if (link.acquires.size === 0 || link.ended || this.leader.address !== link.address) return;
@@ -605,9 +611,9 @@ export class Core extends Leases implements LinkOwner {
     link.reinstate();
     this.route.steer(link.address);
     this.route.proved();
+    this.outage.end();
     if (successor?.open) {
       successor.retire();
-      successor.standby = true;
       this.leaveIfIdle(successor, now);
     } else if (successor) {
       this.discard(successor);

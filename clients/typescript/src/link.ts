@@ -75,6 +75,7 @@ export interface LinkOwner extends ConnectionOwner, Settler {
   steer(link: Link, leader: string, now: number): void;
   silent(link: Link, now: number): void;
   answered(link: Link, now: number): void;
+  refused(link: Link, now: number): void;
   end(link: Link, error: Error, now: number, how?: End): void;
 }
 
@@ -98,8 +99,6 @@ export class Link extends Connection {
   suspected = false;
   /** It was retired for silence, and has not answered since (§3.4). */
   silenced = false;
-  /** It was retired because its silent predecessor came back (§3.4). */
-  standby = false;
 
   /** Unanswered, by owner. */
   readonly acquires = new Map<string, Call>();
@@ -134,14 +133,15 @@ export class Link extends Connection {
 
   /** The connection has ended, or could not be made. */
   lost(error: NodeJS.ErrnoException | undefined, now: number): void {
+    const closed = !error || error.code === "ECONNRESET" || error.code === "EPIPE";
+    const hint = closed && this.hasExtensions === undefined ? LIMIT_HINT : "";
     if (!(error instanceof TicketingError)) {
       // With several addresses for a name, Node's error has no message.
       const why = error?.message || error?.code || "the server closed the connection";
-      const closed = !error || error.code === "ECONNRESET" || error.code === "EPIPE";
-      const hint = closed && this.hasExtensions === undefined ? LIMIT_HINT : "";
       error = new Error(`${this.address}: ${why}${hint}`, { cause: error });
     }
     this.core.end(this, error, now);
+    if (hint && this.level === 1) this.core.refused(this, now);
   }
 
   // Calls
@@ -274,7 +274,7 @@ export class Link extends Connection {
 
   /** It takes calls again. */
   reinstate(): void {
-    this.retired = this.standby = false;
+    this.retired = false;
   }
 
   /** A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3). */

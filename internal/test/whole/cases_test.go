@@ -195,8 +195,9 @@ func TestEvictedConnectionStallsNoWait(t *testing.T) {
 	}
 }
 
-// The refusal looks like a broken connection, so it does not prove that a late extension can shorten no lease.
-func TestExtensionOnAnEvictedConnectionWaitsForATakeover(t *testing.T) {
+// afterEvictedExtension leaves a copy of an extension on an evicted connection. The refused takeover looks like a
+// broken connection, so it does not prove that the copy is harmless. The neighbor has the user's other connection.
+func afterEvictedExtension(t *testing.T, then func(w *world, c, neighbor *caller, extend func() error)) {
 	onEach(t, 2, func(w *world) {
 		c, neighbor, other := w.newCaller("c", tightUser), w.newCaller("neighbor", tightUser), w.newCaller("other", otherUser)
 		jobs := []func(){other.begin("own/late", 100*sec), c.begin("own/late", ms)}
@@ -212,10 +213,74 @@ func TestExtensionOnAnEvictedConnectionWaitsForATakeover(t *testing.T) {
 		if err := <-extended; !errors.Is(err, client.ErrIndeterminate) {
 			w.wrong("an extension with a copy on the evicted connection has ended with %v", err)
 		}
-		neighbor.Close()
+		then(w, c, neighbor, extend)
+		for _, succeeds := range jobs {
+			succeeds()
+		}
+		c.wantOneConnection()
+	})
+}
+
+func (c *caller) wantOneConnection() {
+	time.Sleep(5 * sec)
+	if n := len(c.connections()); n != 1 {
+		c.w.wrong("%s has %d connections, want 1", c.name, n)
+	}
+}
+
+func TestTakeoverIsRetriedOnlyWhileAnExtensionWaits(t *testing.T) {
+	afterEvictedExtension(t, func(w *world, c, neighbor *caller, extend func() error) {
+		time.Sleep(2 * sec)
+		before := c.Stats().Connects
 		time.Sleep(10 * sec)
+		if stats := c.Stats(); stats.Connects > before || stats.Queued > 0 {
+			w.wrong("the client has connected %d more times, and has %d calls queued", stats.Connects-before, stats.Queued)
+		}
+		neighbor.Close()
 		if err := extend(); err != nil {
 			w.wrong("the server has room for a takeover, but the next extension has failed: %v", err)
+		}
+	})
+}
+
+func TestConnectionForATakeoverDoesNotStayIfTheExtensionHasGivenUp(t *testing.T) {
+	afterEvictedExtension(t, func(_ *world, _, neighbor *caller, _ func() error) {
+		neighbor.Close() // while the connector pauses before its last try
+	})
+}
+
+// After the first stall both connections have a waiter. In the second, the server refuses a third connection.
+func TestOneConnectionStaysAfterTwoStalls(t *testing.T) {
+	onEach(t, 2, func(w *world) {
+		c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
+		jobs := []func(){other.begin("own/awaited", 30*sec), c.begin("own/awaited", ms), c.begin("own/short", 300*ms)}
+		stalled := c.connections()[0]
+		stalled.Stall(2*sec, false, true)
+		time.Sleep(1400 * ms)
+		jobs = append(jobs, c.begin("own/awaited", ms))
+		time.Sleep(5 * sec)
+		jobs = append(jobs, c.begin("own/short", 300*ms))
+		stalled.Stall(2400*ms, false, true)
+		for _, succeeds := range jobs {
+			succeeds()
+		}
+		c.wantOneConnection()
+	})
+}
+
+func TestEvictedConnectionHoldsBackNoCancelOfABusyClient(t *testing.T) {
+	script(t, func(m *mix) { m.connections, m.sessions = 1, 1 }, func(w *world) {
+		c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
+		jobs := []func(){other.begin("own/late", 60*sec), c.begin("own/late", ms), c.begin("own/ending", 3*sec)}
+		time.Sleep(2 * sec)
+		c.connections()[0].Drop()
+		time.Sleep(5 * sec)
+		for range 9 {
+			jobs = append(jobs, c.begin("own/late", ms))
+		}
+		time.Sleep(20 * sec)
+		if n := c.Stats().Queued; n > 0 {
+			w.wrong("%d calls are still queued", n)
 		}
 		for _, succeeds := range jobs {
 			succeeds()

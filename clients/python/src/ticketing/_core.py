@@ -591,7 +591,7 @@ class Core(Endings):
 
     def steer(self, link: Link, leader: str, now: int) -> None:
         """A server has said where the leader is: new calls go there."""
-        link.silenced = link.standby = False
+        link.silenced = False
         if link is self._link and self._route.steer(leader):
             self._vacate(now)
 
@@ -607,18 +607,23 @@ class Core(Endings):
 
     def answered(self, link: Link, now: int) -> None:
         """The link may be of use again, or have nothing left to do."""
-        has_working_link = self._link is not None and self._link.has_extensions is not None
-        if link.silenced or (link.standby and not has_working_link):
+        if link.silenced:
             link.silenced = False
             self._maybe_reinstate(link, now)
         if link is not self._link or ((self.closing or link.abandoned) and not self._queue):
             self._leave_if_idle(link, now)
 
-    def _maybe_reinstate(self, link: Link, now: int) -> None:
-        """Use a silent link again if callers keep it open, because the server may allow no other (§3.4).
+    def refused(self, link: Link, now: int) -> None:
+        """A full server has closed the link between its hellos. It may count a retired one that still works (§3.4)."""
+        for other in list(self._links):
+            works = other.level == 2 and not other.silenced
+            if self._link is None and other.address == link.address and works:
+                self._maybe_reinstate(other, now)
 
-        No later link has its channel then (see dial). Its successor stands by, and comes back in the same way if no
-        other link works: a full server may have evicted the silent link to admit it.
+    def _maybe_reinstate(self, link: Link, now: int) -> None:
+        """Use a retired link again if callers keep it open, because the server may allow no other (§3.4).
+
+        No later link has its channel then (see dial).
         """
         if not link.acquires or link.ended or link.shut or self._leader[0] != link.address:
             return
@@ -626,9 +631,9 @@ class Core(Endings):
         link.reinstate()
         self._route.steer(link.address)
         self._route.proved()
+        self.outage.end()
         if successor and successor.open:
             successor.retire()
-            successor.standby = True
             self._leave_if_idle(successor, now)
         elif successor:
             self._close(successor)

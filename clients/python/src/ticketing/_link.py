@@ -84,6 +84,7 @@ class LinkOwner(Protocol):
     def steer(self, link: Link, leader: str, now: int) -> None: ...
     def silent(self, link: Link, now: int) -> None: ...
     def answered(self, link: Link, now: int) -> None: ...
+    def refused(self, link: Link, now: int) -> None: ...
     def end(
         self, link: Link, error: Exception, now: int, *, unexecuted: bool = ..., leader: str = ..., electing: bool = ...
     ) -> None: ...
@@ -113,7 +114,6 @@ class Link:
     silent_looks = 0  # since then; late ones do not count
     suspected = False  # another server may lead by now
     silenced = False  # it was retired for silence, and has not answered since (§3.4)
-    standby = False  # it was retired because its silent predecessor came back (§3.4)
     transport: object = None  # the front end's
     peer: object = None  # the socket address that the front end has dialled last, until a request is answered
     failed_peer: object = None  # that of the last link to this address that came to nothing
@@ -173,6 +173,8 @@ class Link:
             cause, error = error, ConnectionError(f"{self.address}: {error}{hint}")
             error.__cause__ = cause
         self._core.end(self, error, now)
+        if hint and self.level == 1:
+            self._core.refused(self, now)
 
     def timeout(self) -> TimeoutError:
         """Return what keeps the link from opening."""
@@ -330,7 +332,7 @@ class Link:
 
     def reinstate(self) -> None:
         """It takes calls again."""
-        self._retired = self.standby = False
+        self._retired = False
 
     def _cancel_here(self, owner: int) -> None:
         """A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3)."""
