@@ -3,6 +3,7 @@ package conform
 import (
 	"math"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -250,6 +251,30 @@ var faultCases = []Case{
 			network.evict(first)
 			r.release(holder).want(released)
 			waiter.want(granted)
+		},
+	},
+	{
+		Name: "keep waits for the takeover of a broken connection that has a shorter one",
+		Rule: "client-rules.md §5.5",
+		Why:  "A proxy may still deliver that copy. It would shorten the lease, and the job would run again.",
+		run: func(r *run) {
+			s, network := r.serveRelayed()
+			s.Hold("taken", time.Hour)
+			j := &job{call: &call{r: r}, server: s, model: model{form: formHold, state: stateHeld}}
+			j.differences = r.openJobs(request{Addresses: []string{s.addr}})
+			j.begin(request{}, 30)
+			j.look()
+			r.acquireFor("taken", terms{wait: 60, lease: 30}) // so the next connection gets another channel
+			r.first(s, codec.OpAcquire, "taken")
+			first := network.counted()[0]
+			network.drop()
+			j.wantStep(request{Step: stepKeep, Keep: 60}, done)
+			network.stallNew(time.Second)
+			first.Conn.Close() // only the client sees that
+			j.wantStep(request{Step: stepKeep, Keep: keepTime}, done)
+			if slices.Contains(network.counted(), first) {
+				r.fail("the longer keep has succeeded, but the server may still get the shorter one")
+			}
 		},
 	},
 }

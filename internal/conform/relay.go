@@ -20,6 +20,8 @@ type relay struct {
 	down   bool
 	frozen bool // new connections are dropped too
 
+	slowUntil time.Time // new connections get their greeting only then
+
 	paused atomic.Bool // replies wait while it is set
 }
 
@@ -56,6 +58,9 @@ func (n *relay) wrap(conn net.Conn) net.Conn {
 	c := &relayed{Conn: conn, relay: n, closed: make(chan struct{})}
 	n.conns = append(n.conns, c)
 	c.dropped.Store(n.frozen)
+	if !n.slowUntil.IsZero() {
+		c.stallUntil.Store(n.slowUntil.UnixNano())
+	}
 	if n.down {
 		conn.Close()
 	}
@@ -104,6 +109,13 @@ func (n *relay) stall(d time.Duration) {
 	for _, c := range n.counted() {
 		c.stallUntil.Store(time.Now().Add(d).UnixNano())
 	}
+}
+
+// stallNew delays the replies on new connections until d has passed.
+func (n *relay) stallNew(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.slowUntil = time.Now().Add(d)
 }
 
 // fill lowers max_connections to the connections that are open.

@@ -29,7 +29,7 @@ import {
 } from "./errors.js";
 import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
-import { type End, Link, type LinkOwner } from "./link.js";
+import { type End, Link, type LinkOwner, STRAY_LIMIT } from "./link.js";
 import { Outage } from "./outage.js";
 import { Route } from "./route.js";
 import { Search } from "./search.js";
@@ -74,8 +74,10 @@ export class Core extends Leases implements LinkOwner {
   private generation = 0;
   /** Of the last link that took calls. */
   private channel = 0;
-  /** The channels of silent links that were given up (§7.7). */
+  /** The channels of silent or broken links that were given up (§7.7). */
   private readonly unfenced = new Set<number>();
+  /** Ended links whose keep a proxy may still deliver, and until when (§5.5). */
+  private readonly broken = new Map<Link, number>();
   /** The server that has last answered a hello. */
   private leader = { address: "", when: 0 };
   private readonly parked = new Set<Call>();
@@ -349,7 +351,7 @@ export class Core extends Leases implements LinkOwner {
 
   /** Return whether another link may still deliver a shorter extension, which would undo this one (§5.5). */
   races(call: Call, own?: Link): boolean {
-    return [...this.links].some((link) => link !== own && link.mayShorten(call));
+    return [...this.links, ...this.broken.keys()].some((link) => link !== own && link.mayShorten(call));
   }
 
   /** Send a keep again then, or later if it still races. If its deadline comes first, its error stands. */
@@ -409,6 +411,7 @@ export class Core extends Leases implements LinkOwner {
         this.watch(call.deadline);
       }
     }
+    for (const [link, until] of this.broken) if (until <= now) this.broken.delete(link);
     this.checkParked(now);
     this.tickLeases(now);
     for (const link of this.links) link.tick(now);
@@ -553,6 +556,12 @@ export class Core extends Leases implements LinkOwner {
     this.level = link.level;
     this.leader = { address: link.address, when: now };
     this.outage.end();
+    for (const other of [...this.links, ...this.broken.keys()]) {
+      if (other.channel === link.channel && other.generation < link.generation) {
+        other.fenced = true;
+        this.broken.delete(other);
+      }
+    }
     if (link === this.link) this.fence(now);
     for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
   }
@@ -628,6 +637,15 @@ export class Core extends Leases implements LinkOwner {
     this.fence(now);
   }
 
+  /** The link has broken. If a keep on it may still execute, longer ones wait for a takeover (§5.5). */
+  private noteLateKeep(link: Link, now: number): void {
+    if (link.level !== 2 || link.fenced || !link.hasUnansweredKeep) return;
+    this.broken.set(link, now + STRAY_LIMIT);
+    this.unfenced.add(link.channel);
+    link.silenced = false; // one takeover is enough
+    if (link !== this.link) this.fence(now); // otherwise its successor takes over the channel
+  }
+
   /** Make the server close the links that were given up: they count against max_connections (§7.7). */
   private fence(now: number): void {
     const { link } = this;
@@ -680,6 +698,7 @@ export class Core extends Leases implements LinkOwner {
     if (link.ended) return;
     if (!link.left) this.holdStale = true; // the server may have been restarted with another MAX_HOLD
     this.discard(link);
+    if (!how.unexecuted) this.noteLateKeep(link, now);
     this.giveUpChannel(link, now);
     if (link.dnsFailure && !link.proven) {
       // A refusal may be that of a stranger, and must end no wait (§4.2).

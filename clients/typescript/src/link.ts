@@ -24,7 +24,7 @@ const SUSPECT_LOOKS = 2;
 /** Such a wait has time for another attempt after that of a hung server (§8.4). */
 const OUTLASTS_HANG = 15 * SECOND;
 /** By then the server has closed a connection that delivers nothing (protocol.md §1.9). */
-const STRAY_LIMIT = 60 * SECOND;
+export const STRAY_LIMIT = 60 * SECOND;
 const LIMIT_HINT = "; the server may have reached MAX_CONNECTIONS, or the user its max_connections";
 
 /** The ops that answer a call. */
@@ -87,6 +87,8 @@ export class Link extends Connection {
   proven = false;
   /** It only takes over a channel (§7.7). */
   fences = false;
+  /** A later link has taken over its channel, so no further request of it executes. */
+  fenced = false;
   /** "No such host", if it goes to the previous address (§4.2). */
   dnsFailure = "";
   /** A redirect or an earlier answer has said that its server leads. */
@@ -162,9 +164,16 @@ export class Link extends Connection {
     return false;
   }
 
+  get hasUnansweredKeep(): boolean {
+    return [...this.releases.values()].some((calls) => calls.some((call) => this.setsLease(call)));
+  }
+
   mayShorten(keep: Call): boolean {
-    const setsLease = (call: Call) => ["extend", "stray"].includes(call.kind) && !(call.extends && this.level === 2);
-    return (this.releases.get(keep.slot) ?? []).some((call) => setsLease(call) && call.seconds < keep.seconds);
+    return (this.releases.get(keep.slot) ?? []).some((call) => this.setsLease(call) && call.seconds < keep.seconds);
+  }
+
+  private setsLease(call: Call): boolean {
+    return ["extend", "stray"].includes(call.kind) && !(call.extends && this.level === 2);
   }
 
   /** Return whether these calls can be sent, or depend on the answer to the hello (§7.1). */

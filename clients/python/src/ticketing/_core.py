@@ -33,7 +33,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._inputs import SECOND, check_address
-from ._link import Link
+from ._link import STRAY_LIMIT, Link
 from ._outage import Outage
 from ._route import Route
 from ._search import Search
@@ -76,7 +76,8 @@ class Core(Endings):
         self._connect_at = 0
         self._generation = 0  # of the last link
         self._channel = 0  # of the last link that took calls
-        self._unfenced: set[int] = set()  # channels of silent links that were given up (§7.7)
+        self._unfenced: set[int] = set()  # channels of silent or broken links that were given up (§7.7)
+        self._broken: dict[Link, int] = {}  # ended links whose keep a proxy may still deliver, and until when (§5.5)
         self._leader = ("", 0)  # the address that has last answered a hello, and when
         self._unsettled: dict[Call, None] = {}  # wherever they are; see recover
         self._parked: set[Call] = set()  # see park
@@ -391,7 +392,7 @@ class Core(Endings):
 
     def races(self, call: Call, own: Link | None = None) -> bool:
         """Tell whether another link may still deliver a shorter extension, which would undo this one (§5.5)."""
-        return any(link.may_shorten(call) for link in self._links if link is not own)
+        return any(link.may_shorten(call) for link in [*self._links, *self._broken] if link is not own)
 
     def park(self, call: Call, until: int) -> None:
         """Send a keep again then, or later if it still races. If its deadline comes first, its error stands."""
@@ -446,6 +447,7 @@ class Core(Endings):
             del self._queue[call]
             self.settle_unsent(call)
         self.next = min((call.deadline for call in self._queue), default=NEVER)
+        self._broken = {link: until for link, until in self._broken.items() if until > now}
         self._check_parked(now)
         self._tick_leases(now)
         for link in list(self._links):
@@ -578,6 +580,10 @@ class Core(Endings):
         """The link has answered its hello, as only a leader does."""
         self._leader, self.level = (link.address, now), link.level
         self.outage.end()
+        for other in [*self._links, *self._broken]:
+            if other.channel == link.channel and other.generation < link.generation:
+                other.fenced = True
+                self._broken.pop(other, None)
         if link is self._link:
             self._fence(now)
         for other in [other for other in self._links if other.suspected and other.address != link.address]:
@@ -645,6 +651,15 @@ class Core(Endings):
             self._unfenced.add(link.channel)
             self._fence(now)
 
+    def _note_late_keep(self, link: Link, now: int) -> None:
+        """The link has broken. If a keep on it may still execute, longer ones wait for a takeover (§5.5)."""
+        if link.level == 2 and not link.fenced and link.has_unanswered_keep:
+            self._broken[link] = now + STRAY_LIMIT
+            self._unfenced.add(link.channel)
+            link.silenced = False  # one takeover is enough
+            if link is not self._link:  # otherwise its successor takes over the channel
+                self._fence(now)
+
     def _fence(self, now: int) -> None:
         """Make the server close the links that were given up: they count against max_connections (§7.7)."""
         link = self._link
@@ -711,6 +726,8 @@ class Core(Endings):
             return
         self.hold_stale |= not link.left  # the server may have been restarted with another MAX_HOLD
         self._close(link)
+        if not unexecuted:
+            self._note_late_keep(link, now)
         self._give_up_channel(link, now)
         if link.dns_failure and not link.proven:  # a refusal may be that of a stranger, and must end no wait (§4.2)
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")

@@ -39,7 +39,7 @@ _LOOK_INTERVAL = SECOND // 2  # between looks whether a server hangs, while call
 _SILENT_LOOKS = 10  # without a byte: then a probe is sent. After as many more, the server hangs
 _SUSPECT_LOOKS = 2  # the same in a cluster, but after as many more the others are asked who leads (§2.13)
 _OUTLASTS_HANG = 15 * SECOND  # such a wait has time for another attempt after that of a hung server (§8.4)
-_STRAY_LIMIT = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
+STRAY_LIMIT = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
 _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
     "; or, after a crash, the hold has no place in its quota"
@@ -107,6 +107,7 @@ class Link:
     channel = generation = 0  # §7.7
     scouts = False  # it only asks whether its server leads, with the first hello (§2.13)
     fences = False  # it only takes over a channel (§7.7)
+    fenced = False  # a later link has taken over its channel, so no further request of it executes
     leads = False  # a redirect or an earlier answer has said that its server leads
     of_holder = False  # a lease was running when it was dialled
     dns_failure = ""  # "no such host", if it goes to the previous address
@@ -208,6 +209,10 @@ class Link:
         return bool(self.acquires or self.left) or any(
             call.kind is not Kind.STRAY for calls in self.releases.values() for call in calls
         )
+
+    @property
+    def has_unanswered_keep(self) -> bool:
+        return any(self._sets_lease(call) for calls in self.releases.values() for call in calls)
 
     def may_shorten(self, keep: Call) -> bool:
         return any(self._sets_lease(call) and call.seconds < keep.seconds for call in self.releases.get(keep.slot, ()))
@@ -686,5 +691,5 @@ class Link:
 def _stray(call: Call, now: int) -> Call:
     """Return what takes the place of an overdue extension, and its reply."""
     stray = Call(Kind.STRAY, call.id, call.key, 0)
-    stray.seconds, stray.extends, stray.overdue = call.seconds, call.extends, now + _STRAY_LIMIT
+    stray.seconds, stray.extends, stray.overdue = call.seconds, call.extends, now + STRAY_LIMIT
     return stray
