@@ -195,6 +195,32 @@ func TestEvictedConnectionStallsNoWait(t *testing.T) {
 	}
 }
 
+// Only the answer to the first hello makes a closed connection a refusal.
+func TestTakeoverIsRepeatedIfItsConnectionBreaks(t *testing.T) {
+	script(t, func(*mix) {}, func(w *world) {
+		c, other := w.newCaller("c", tightUser), w.newCaller("other", otherUser)
+		jobs := []func(){other.begin("own/late", 30*sec), c.begin("own/late", ms), c.begin("own/ending", 3*sec)}
+		time.Sleep(2 * sec)
+		c.connections()[0].Drop()
+		time.Sleep(5 * sec)
+		before, inUse := c.Stats().Connects, c.connections()
+		for end := time.Now().Add(10 * sec); c.Stats().Connects == before && time.Now().Before(end); {
+			time.Sleep(ms / 10)
+		}
+		for _, conn := range c.connections() {
+			if !slices.Contains(inUse, conn) {
+				conn.ResetBoth()
+			}
+		}
+		for _, succeeds := range jobs {
+			succeeds()
+		}
+		if n := c.Stats().Connects - before; n != 2 {
+			w.wrong("the client has tried %d takeovers, want 2", n)
+		}
+	})
+}
+
 // afterEvictedExtension leaves a copy of an extension on an evicted connection. The refused takeover looks like a
 // broken connection, so it does not prove that the copy is harmless. The neighbor has the user's other connection.
 func afterEvictedExtension(t *testing.T, then func(w *world, c, neighbor *caller, extend func() error)) {
