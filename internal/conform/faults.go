@@ -269,8 +269,8 @@ var faultCases = []Case{
 			first := network.counted()[0]
 			network.drop()
 			j.wantStep(request{Step: stepKeep, Keep: 60}, done)
-			network.stallNew(time.Second)
-			first.Conn.Close() // only the client sees that
+			network.closeNext() // the first takeover fails
+			first.Conn.Close()  // only the client sees that
 			j.wantStep(request{Step: stepKeep, Keep: keepTime}, done)
 			if slices.Contains(network.counted(), first) {
 				r.fail("the longer keep has succeeded, but the server may still get the shorter one")

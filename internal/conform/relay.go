@@ -14,13 +14,12 @@ import (
 
 // relay is the network in front of a server. It delays or drops connections, and applies max_connections.
 type relay struct {
-	mu     sync.Mutex
-	conns  []*relayed
-	full   bool // a connection stays only if it takes over the channel of another (E12.4)
-	down   bool
-	frozen bool // new connections are dropped too
-
-	slowUntil time.Time // new connections get their greeting only then
+	mu      sync.Mutex
+	conns   []*relayed
+	full    bool // a connection stays only if it takes over the channel of another (E12.4)
+	down    bool
+	frozen  bool // new connections are dropped too
+	toClose int  // so many new connections are closed at once
 
 	paused atomic.Bool // replies wait while it is set
 }
@@ -58,10 +57,8 @@ func (n *relay) wrap(conn net.Conn) net.Conn {
 	c := &relayed{Conn: conn, relay: n, closed: make(chan struct{})}
 	n.conns = append(n.conns, c)
 	c.dropped.Store(n.frozen)
-	if !n.slowUntil.IsZero() {
-		c.stallUntil.Store(n.slowUntil.UnixNano())
-	}
-	if n.down {
+	if n.down || n.toClose > 0 {
+		n.toClose = max(0, n.toClose-1)
 		conn.Close()
 	}
 	return c
@@ -111,11 +108,11 @@ func (n *relay) stall(d time.Duration) {
 	}
 }
 
-// stallNew delays the replies on new connections until d has passed.
-func (n *relay) stallNew(d time.Duration) {
+// closeNext closes the next connection before its greeting.
+func (n *relay) closeNext() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.slowUntil = time.Now().Add(d)
+	n.toClose++
 }
 
 // fill lowers max_connections to the connections that are open.

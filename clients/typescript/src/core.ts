@@ -78,6 +78,8 @@ export class Core extends Leases implements LinkOwner {
   private readonly unfenced = new Set<number>();
   /** Ended links whose keep a proxy may still deliver, and until when (§5.5). */
   private readonly broken = new Map<Link, number>();
+  /** When retryTakeover may dial again. */
+  private takeoverAt = 0;
   /** The server that has last answered a hello. */
   private leader = { address: "", when: 0 };
   private readonly parked = new Set<Call>();
@@ -369,6 +371,7 @@ export class Core extends Leases implements LinkOwner {
       } else if (now < call.overdue) {
         this.watch(call.overdue);
       } else if (this.races(call)) {
+        this.retryTakeover(call, now);
         this.park(call, now + SECOND / 20);
       } else {
         this.parked.delete(call);
@@ -644,6 +647,14 @@ export class Core extends Leases implements LinkOwner {
     this.unfenced.add(link.channel);
     link.silenced = false; // one takeover is enough
     if (link !== this.link) this.fence(now); // otherwise its successor takes over the channel
+  }
+
+  /** Try once a second to take over the channels for which this keep waits (§7.7). */
+  private retryTakeover(keep: Call, now: number): void {
+    if (now < this.takeoverAt || [...this.links].some((link) => link.fences)) return;
+    this.takeoverAt = now + SECOND;
+    for (const link of this.broken.keys()) if (link.mayShorten(keep)) this.unfenced.add(link.channel);
+    this.fence(now);
   }
 
   /** Make the server close the links that were given up: they count against max_connections (§7.7). */

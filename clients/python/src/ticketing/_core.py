@@ -78,6 +78,7 @@ class Core(Endings):
         self._channel = 0  # of the last link that took calls
         self._unfenced: set[int] = set()  # channels of silent or broken links that were given up (§7.7)
         self._broken: dict[Link, int] = {}  # ended links whose keep a proxy may still deliver, and until when (§5.5)
+        self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that has last answered a hello, and when
         self._unsettled: dict[Call, None] = {}  # wherever they are; see recover
         self._parked: set[Call] = set()  # see park
@@ -408,6 +409,7 @@ class Core(Endings):
             elif now < call.overdue:
                 self.watch(call.overdue)
             elif self.races(call):
+                self._retry_takeover(call, now)
                 self.park(call, now + SECOND // 20)
             else:
                 self._parked.remove(call)
@@ -659,6 +661,13 @@ class Core(Endings):
             link.silenced = False  # one takeover is enough
             if link is not self._link:  # otherwise its successor takes over the channel
                 self._fence(now)
+
+    def _retry_takeover(self, keep: Call, now: int) -> None:
+        """Try once a second to take over the channels for which this keep waits (§7.7)."""
+        if now >= self._takeover_at and not any(link.fences for link in self._links):
+            self._takeover_at = now + SECOND
+            self._unfenced |= {link.channel for link in self._broken if link.may_shorten(keep)}
+            self._fence(now)
 
     def _fence(self, now: int) -> None:
         """Make the server close the links that were given up: they count against max_connections (§7.7)."""
