@@ -260,6 +260,7 @@ var faultCases = []Case{
 		run: func(r *run) {
 			s, network := r.serveRelayed()
 			s.Hold("taken", time.Hour)
+			s.Hold("also-taken", time.Hour)
 			j := &job{call: &call{r: r}, server: s, model: model{form: formHold, state: stateHeld}}
 			j.differences = r.openJobs(request{Addresses: []string{s.addr}})
 			j.begin(request{}, 30)
@@ -269,11 +270,18 @@ var faultCases = []Case{
 			first := network.counted()[0]
 			network.drop()
 			j.wantStep(request{Step: stepKeep, Keep: 60}, done)
-			network.closeNext() // the first takeover fails
-			first.Conn.Close()  // only the client sees that
+			r.acquireFor("also-taken", terms{wait: 60, lease: 250})
+			r.first(s, codec.OpAcquire, "also-taken")
+			open := network.counted()
+			inUse := open[len(open)-1]
+			network.closeNext(4) // the first takeovers fail
+			first.Conn.Close()   // only the client sees that
 			j.wantStep(request{Step: stepKeep, Keep: keepTime}, done)
 			if slices.Contains(network.counted(), first) {
 				r.fail("the longer keep has succeeded, but the server may still get the shorter one")
+			}
+			if silence := time.Duration(inUse.silence.Load()); silence > 2500*time.Millisecond {
+				r.late("a connection with a waiter was silent for %v, so a full server would evict it for a takeover", silence)
 			}
 		},
 	},

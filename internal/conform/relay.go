@@ -36,6 +36,7 @@ type relayed struct {
 	dropped    atomic.Bool  // nothing passes in either direction, not even a close
 	refused    atomic.Bool  // it closes after the answer to its first hello
 	stallUntil atomic.Int64 // replies wait until this Unix time in nanoseconds
+	silence    atomic.Int64 // the longest time.Duration that a Read has waited
 	closed     chan struct{}
 	closeOnce  sync.Once
 }
@@ -108,11 +109,11 @@ func (n *relay) stall(d time.Duration) {
 	}
 }
 
-// closeNext closes the next connection before its greeting.
-func (n *relay) closeNext() {
+// closeNext closes so many new connections before their greeting.
+func (n *relay) closeNext(count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.toClose++
+	n.toClose = count
 }
 
 // fill lowers max_connections to the connections that are open.
@@ -152,7 +153,9 @@ func (n *relay) admit(c *relayed, channel string) bool {
 }
 
 func (c *relayed) Read(p []byte) (int, error) {
+	begun := time.Now()
 	n, err := c.Conn.Read(p)
+	c.silence.Store(max(c.silence.Load(), int64(time.Since(begun))))
 	if c.dropped.Load() || c.refused.Load() {
 		<-c.closed
 		return 0, net.ErrClosed

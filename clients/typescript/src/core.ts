@@ -651,9 +651,12 @@ export class Core extends Leases implements LinkOwner {
 
   /** Try once a second to take over the channels for which this keep waits (§7.7). */
   private retryTakeover(keep: Call, now: number): void {
-    if (now < this.takeoverAt || [...this.links].some((link) => link.fences)) return;
+    const awaited = [...this.broken.keys()].filter((link) => link.mayShorten(keep));
+    if (awaited.length === 0 || now < this.takeoverAt || [...this.links].some((link) => link.fences)) return;
     this.takeoverAt = now + SECOND;
-    for (const link of this.broken.keys()) if (link.mayShorten(keep)) this.unfenced.add(link.channel);
+    // A full server would evict a silent link, and end its waits (E12.4).
+    for (const link of this.links) if (link.acquires.size > 0 && link.level === 2 && !link.shut) link.ping();
+    for (const link of awaited) this.unfenced.add(link.channel);
     this.fence(now);
   }
 

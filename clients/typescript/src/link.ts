@@ -369,7 +369,7 @@ export class Link extends Connection {
     }
   }
 
-  private ping(): void {
+  ping(): void {
     if (!this.pinged) this.write(this.hello);
     this.pinged = true;
   }

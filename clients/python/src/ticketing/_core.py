@@ -664,9 +664,13 @@ class Core(Endings):
 
     def _retry_takeover(self, keep: Call, now: int) -> None:
         """Try once a second to take over the channels for which this keep waits (§7.7)."""
-        if now >= self._takeover_at and not any(link.fences for link in self._links):
+        channels = {link.channel for link in self._broken if link.may_shorten(keep)}
+        if channels and now >= self._takeover_at and not any(link.fences for link in self._links):
             self._takeover_at = now + SECOND
-            self._unfenced |= {link.channel for link in self._broken if link.may_shorten(keep)}
+            for link in self._links:
+                if link.acquires and link.level == 2 and not link.shut:
+                    link.ping()  # a full server would evict a silent link, and end its waits (E12.4)
+            self._unfenced |= channels
             self._fence(now)
 
     def _fence(self, now: int) -> None:

@@ -409,13 +409,13 @@ class Link:
         """A server that answers a hello is only waiting for its disk (§7.8)."""
         if self.level == 2 and call.overdue <= now < call.deadline and self.heard >= call.checked:
             call.checked, call.overdue = now, min(call.deadline, now + (_REPEAT_AFTER // 2 << call.repeats))
-            self._ping()
+            self.ping()
 
     def _check_reached(self, call: Call, now: int) -> None:
         """Ping behind a first attempt, and give it up if nothing comes: a NAT may have dropped the link (§8.4)."""
         if not call.checked:
             call.checked, call.check_at = now, now + SECOND
-            self._ping()
+            self.ping()
         elif self.heard >= call.checked:
             call.check_at = NEVER
         elif now - call.check_at >= _STALL and not call.extended:  # the answer may lie unread in the socket
@@ -423,7 +423,7 @@ class Link:
         else:
             call.unreached = True
 
-    def _ping(self) -> None:
+    def ping(self) -> None:
         if not self._pinged:
             self._pinged = True
             self._write(self._hello)
