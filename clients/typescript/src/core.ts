@@ -640,15 +640,6 @@ export class Core extends Leases implements LinkOwner {
     this.fence(now);
   }
 
-  /** The link has broken. If a keep on it may still execute, longer ones wait for a takeover (§5.5). */
-  private noteLateKeep(link: Link, now: number): void {
-    if (link.level !== 2 || link.fenced || !link.hasUnansweredKeep) return;
-    this.broken.set(link, now + STRAY_LIMIT);
-    this.unfenced.add(link.channel);
-    link.silenced = false; // one takeover is enough
-    if (link !== this.link) this.fence(now); // otherwise its successor takes over the channel
-  }
-
   /** Try once a second to take over the channels for which this keep waits (§7.7). */
   private retryTakeover(keep: Call, now: number): void {
     const awaited = [...this.broken.keys()].filter((link) => link.mayShorten(keep));
@@ -712,7 +703,9 @@ export class Core extends Leases implements LinkOwner {
     if (link.ended) return;
     if (!link.left) this.holdStale = true; // the server may have been restarted with another MAX_HOLD
     this.discard(link);
-    if (!how.unexecuted) this.noteLateKeep(link, now);
+    const mayDeliver = link.level === 2 && !how.unexecuted && !link.fenced;
+    // Longer keeps wait for a takeover (§5.5).
+    if (mayDeliver && link.hasUnansweredKeep) this.broken.set(link, now + STRAY_LIMIT);
     this.giveUpChannel(link, now);
     if (link.dnsFailure && !link.proven) {
       // A refusal may be that of a stranger, and must end no wait (§4.2).

@@ -653,15 +653,6 @@ class Core(Endings):
             self._unfenced.add(link.channel)
             self._fence(now)
 
-    def _note_late_keep(self, link: Link, now: int) -> None:
-        """The link has broken. If a keep on it may still execute, longer ones wait for a takeover (§5.5)."""
-        if link.level == 2 and not link.fenced and link.has_unanswered_keep:
-            self._broken[link] = now + STRAY_LIMIT
-            self._unfenced.add(link.channel)
-            link.silenced = False  # one takeover is enough
-            if link is not self._link:  # otherwise its successor takes over the channel
-                self._fence(now)
-
     def _retry_takeover(self, keep: Call, now: int) -> None:
         """Try once a second to take over the channels for which this keep waits (§7.7)."""
         channels = {link.channel for link in self._broken if link.may_shorten(keep)}
@@ -739,8 +730,9 @@ class Core(Endings):
             return
         self.hold_stale |= not link.left  # the server may have been restarted with another MAX_HOLD
         self._close(link)
-        if not unexecuted:
-            self._note_late_keep(link, now)
+        may_deliver = link.level == 2 and not unexecuted and not link.fenced
+        if may_deliver and link.has_unanswered_keep:  # longer keeps wait for a takeover (§5.5)
+            self._broken[link] = now + STRAY_LIMIT
         self._give_up_channel(link, now)
         if link.dns_failure and not link.proven:  # a refusal may be that of a stranger, and must end no wait (§4.2)
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
