@@ -53,8 +53,10 @@ func (c *Client) assignChannelLocked(s *session) {
 		taken[other.channel] = true
 	}
 	u := c.toFenceLocked()
-	if i := slices.IndexFunc(c.unfenced, func(u *unfenced) bool { return !taken[u.channel] }); u == nil && i >= 0 {
-		u = c.unfenced[i] // what waited for it may have left during the dial, and s must not stay for that
+	free := slices.IndexFunc(c.unfenced, func(u *unfenced) bool { return !taken[u.channel] })
+	if u == nil && free >= 0 {
+		// The call that wanted a takeover may have left during the dial. Then s must still close after its hellos.
+		u = c.unfenced[free]
 	}
 	if u != nil {
 		s.channel, s.onlyFences = u.channel, len(c.live) > 0 && !c.isOverloadedLocked()

@@ -22,7 +22,11 @@ func (s *session) isGreeted() bool { return s.level.Load() != levelUnknown }
 func (c *Client) handleRefusal(refused *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if slices.ContainsFunc(c.live, (*session).isGreeted) || c.resumeLocked(refused.addr) {
+	hasSession := slices.ContainsFunc(c.live, (*session).isGreeted)
+	if !hasSession {
+		hasSession = c.resumeLocked(refused.addr)
+	}
+	if hasSession {
 		c.giveUpTakeoverLocked(refused)
 	}
 }

@@ -175,12 +175,14 @@ func (c *relayed) readHellos(data []byte) int {
 	if len(text) < digits {
 		return len(data)
 	}
-	if c.admitted = c.relay.admit(c, string(text[:digits])); c.admitted {
+	c.admitted = c.relay.admit(c, string(text[:digits]))
+	if c.admitted {
 		return len(data)
 	}
 	c.refused.Store(true)
 	unread := max(0, len(before)-1-known) // the second hello's op precedes its token
-	if unread == 0 {                      // the server has the first hello already, and may have answered it
+	if unread == 0 {
+		// The server has the first hello already, and may have answered it.
 		time.AfterFunc(200*time.Millisecond, func() { c.Close() })
 	}
 	return unread
