@@ -6,9 +6,9 @@ import static example.ticketing.Clock.SECOND;
 /** One acquire under one owner. It is sent again only if the server says that it was not executed (§2.5). */
 final class Attempt extends Call {
   private static final int FIRST_LEASE_SECONDS = 30;
-  private static final long SETTLEMENT = 250 * MILLISECOND;
+  private static final long REPLY_GRACE = 250 * MILLISECOND;
   /** Such a wait has time for another attempt after that of a hung server (§8.4). */
-  private static final long OUTLASTS_HANG = 15 * SECOND;
+  private static final long MIN_WAIT_OUTLASTING_HANG = 15 * SECOND;
 
   final Wait wait;
   int leaseSeconds;
@@ -17,7 +17,7 @@ final class Attempt extends Call {
   /** Set if the attempt was abandoned on a server that can cancel. */
   Call cancel;
   /** It was given up because its session did not answer a ping. */
-  boolean unreached;
+  boolean unconfirmed;
 
   Attempt(Wait wait, long owner) {
     super('A', owner, wait.keys, wait.sendDeadline);
@@ -29,21 +29,21 @@ final class Attempt extends Call {
     checkSupport(server);
     int limit = wait.options.limit;
     leaseSeconds = wait.options.leaseSeconds;
-    if (wait.holds && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
+    if (wait.isHold && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
       leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // §8.5
     }
     long unit = server.level == 2 ? MILLISECOND : SECOND;
-    long left = Clock.roundUp(wait.nanos - Math.max(0, now - wait.begun), unit);
-    long waited = wait.sends++ == 0 ? 0 : Math.min(now - wait.begun, wait.nanos);
+    long left = Clock.roundUp(wait.nanos - Math.max(0, now - wait.waitStart), unit);
+    long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.nanos);
     notGrantedAt = now;
-    replyDeadline = Math.max(deadline, now + left * unit + SETTLEMENT + (wait.survives ? SECOND : 0));
+    replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.survives ? SECOND : 0));
     if (wait.survives && server.level == 2) { // it does no worse than a wait of 0 (§8.4)
-      replyDeadline = Math.max(replyDeadline, wait.begun + TIMEOUT);
+      replyDeadline = Math.max(replyDeadline, wait.waitStart + TIMEOUT);
     }
     return switch (server.level) {
       case 0 -> Wire.acquireLevel0(left, leaseSeconds, id, keys);
       case 1 -> Wire.acquireLevel1(left, leaseSeconds, limit, id, keys);
-      default -> Wire.acquireLevel2(left, leaseSeconds, limit, id, wait.holds && limit > 1 && limit < Wire.SHARED,
+      default -> Wire.acquireLevel2(left, leaseSeconds, limit, id, wait.isHold && limit > 1 && limit < Wire.SHARED,
           waited / MILLISECOND, now / MILLISECOND, keys);
     };
   }
@@ -59,9 +59,9 @@ final class Attempt extends Call {
   }
 
   /** Whether the session must show that this attempt has reached the server, or be replaced (§8.4). */
-  boolean needsCheck(Connection server, boolean wasIdle) {
-    return wait.survives && wait.nanos > 0 && wait.sends == 1 && server.level == 2
-        && (wait.nanos < OUTLASTS_HANG || wasIdle);
+  boolean needsLivenessCheck(Connection server, boolean wasIdle) {
+    return wait.survives && wait.nanos > 0 && wait.sendCount == 1 && server.level == 2
+        && (wait.nanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
   }
 
   boolean needsProbe(long now, int waitingCalls) {

@@ -23,9 +23,9 @@ class Call {
   long sentAt;
   /** When to stop waiting for the reply to a sent copy. */
   long replyDeadline;
-  boolean stallForgiven;
+  boolean stallGraceUsed;
   /** It renews, keeps or releases a ticket whose lease may still run. */
-  boolean ofTicket;
+  boolean forLiveTicket;
   /** It is a job's release that is resent. Close does not wait for it. */
   boolean background;
   /** A call that is done has either a reply or a failure. */
@@ -59,7 +59,7 @@ class Call {
   }
 
   /** Below level 2: how long a copy may be unanswered before the next is sent (§3.4). */
-  long patience() {
+  long resendTimeout() {
     return SECOND << Math.min(copies - 1, 4);
   }
 
@@ -67,7 +67,7 @@ class Call {
     return reply != null || failure != null;
   }
 
-  final void finish(Reply answer, TicketingException error) {
+  final void complete(Reply answer, TicketingException error) {
     if (!isDone()) {
       reply = answer;
       failure = error;
@@ -76,24 +76,24 @@ class Call {
   }
 
   /** Finishes a call that is not done. Its caller sleeps on until done.wake. */
-  final void answer(Reply answer) {
+  final void completeWithoutWaking(Reply answer) {
     reply = answer;
-    done.tellListener();
+    done.runListener();
   }
 
   /** Fails the call with the class that its copies allow. */
   final void fail(String why) {
-    finish(null, kind == 'R' || copies > 0 && kind != 'I'
+    complete(null, kind == 'R' || copies > 0 && kind != 'I'
         ? new IndeterminateException(this + " may have been executed: " + why)
         : new UnavailableException(this + " was not executed: " + why));
   }
 
   /** Fails the call for a refusal of one copy, which says nothing about these earlier ones. */
   final void refuse(NotExecutedException refusal, int earlierCopies) {
-    finish(null, earlierCopies > 0 && (kind == 'R' || kind == 'K') ? inDoubt(refusal) : refusal);
+    complete(null, earlierCopies > 0 && (kind == 'R' || kind == 'K') ? asIndeterminate(refusal) : refusal);
   }
 
-  static IndeterminateException inDoubt(NotExecutedException refusal) {
+  static IndeterminateException asIndeterminate(NotExecutedException refusal) {
     return new IndeterminateException(refusal.getMessage() + "; an earlier copy may have been executed");
   }
 

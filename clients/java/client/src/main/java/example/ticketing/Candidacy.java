@@ -13,13 +13,13 @@ final class Candidacy {
 
   private final Work<?> work;
   private final Runnable onLost;
-  private final Thread worker = Threads.create("leader", this::serve);
+  private final Thread worker = Threads.create("leader", this::runWork);
   private final Event elected = new Event();
-  private final Event over = new Event();
+  private final Event termOver = new Event();
   private volatile Ticket ticket;
   // The worker's, until the term is over.
   private Throwable failure;
-  private boolean cutShort;
+  private boolean lostEarly;
 
   private Candidacy(Work<?> work, Runnable onLost) {
     this.work = work;
@@ -36,13 +36,13 @@ final class Candidacy {
       if (term.failure instanceof Error error) {
         throw error;
       }
-      if (!term.cutShort && term.failure instanceof InterruptedException && term.ticket.lease.loss() != null) {
+      if (!term.lostEarly && term.failure instanceof InterruptedException && term.ticket.lease.loss() != null) {
         throw term.ticket.notHeld(); // the interrupt was not the caller's
       }
-      if (!term.cutShort && term.failure != null) {
+      if (!term.lostEarly && term.failure != null) {
         throw (E) term.failure;
       }
-      if (!term.cutShort) {
+      if (!term.lostEarly) {
         return;
       }
       if (term.failure != null && !(term.failure instanceof InterruptedException)) {
@@ -55,7 +55,7 @@ final class Candidacy {
     while (true) {
       try {
         return Wait.toHold(engine, key, options).run();
-      } catch (NotGrantedException | UnavailableException | IndeterminateException passing) {
+      } catch (NotGrantedException | UnavailableException | IndeterminateException retryable) {
         engine.pause(SECOND / 4);
       }
     }
@@ -72,15 +72,15 @@ final class Candidacy {
       elected.set();
     }
     try {
-      over.await();
+      termOver.await();
     } catch (InterruptedException e) {
       worker.interrupt();
-      over.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
+      termOver.awaitUninterruptibly(); // the lease is extended meanwhile (§9.1)
       throw e;
     }
   }
 
-  private void serve() {
+  private void runWork() {
     try {
       if (ticket.beginJob()) {
         work.run(ticket);
@@ -89,17 +89,17 @@ final class Candidacy {
       failure = e;
     }
     try {
-      cutShort = ticket.isCutShort();
+      lostEarly = ticket.wasLostEarly();
       resign();
     } finally {
-      over.set();
+      termOver.set();
     }
   }
 
   private void resign() {
     boolean lost = ticket.lease.loss() != null;
     try {
-      ticket.end(false);
+      ticket.endWork(false);
     } catch (TicketingException e) {
       if (!lost) {
         Lease.warn(e.getMessage()); // its lease frees the key
@@ -121,7 +121,7 @@ final class Candidacy {
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
-    if (!over.isReleasable()) {
+    if (!termOver.isReleasable()) {
       Lease.warn("the former leader's work for \"" + ticket.lease.keys + "\" still runs after its interrupt, so there"
           + " may be two leaders; stop it in onLost");
     }

@@ -33,7 +33,7 @@ final class Connection {
   long maxHoldNanos;
   String user = "";
 
-  private final Socket socket = new ReadOnSocket();
+  private final Socket socket = new QuietWriteSocket();
   private final ByteBuffer input = ByteBuffer.allocate(16_384).flip();
   private InputStream in;
   private OutputStream out;
@@ -53,7 +53,7 @@ final class Connection {
    * Hides a failed write, even from TLS. The next read fails too, but may first learn why the server has closed: that
    * nothing was executed (§2.5), or that it refuses the client's certificate.
    */
-  private static final class ReadOnSocket extends Socket {
+  private static final class QuietWriteSocket extends Socket {
     @Override
     public OutputStream getOutputStream() throws IOException {
       return new FilterOutputStream(super.getOutputStream()) {
@@ -79,7 +79,7 @@ final class Connection {
     socket.setKeepAlive(true);
     socket.connect(remote, Math.min(timeoutMillis / 2, MAX_CONNECT_MILLIS));
     socket.setSoTimeout(timeoutMillis);
-    Socket stream = tls == null ? socket : secure(tls);
+    Socket stream = tls == null ? socket : startTls(tls);
     in = stream.getInputStream();
     out = stream.getOutputStream();
     StringBuilder line = new StringBuilder();
@@ -193,7 +193,7 @@ final class Connection {
     input.limit(input.limit() + count);
   }
 
-  private Socket secure(SSLContext tls) throws IOException {
+  private Socket startTls(SSLContext tls) throws IOException {
     String host = Settings.parseAddress(address).getHostString();
     SSLSocket secured = (SSLSocket) tls.getSocketFactory().createSocket(socket, host, remote.getPort(), true);
     SSLParameters parameters = secured.getSSLParameters();

@@ -12,10 +12,10 @@ import java.util.TreeMap;
 final class Connector {
   private static final int TIMEOUT_MILLIS = 3000;
   private static final int SILENT_TIMEOUT_MILLIS = 500;
-  private static final int FREE_REDIRECTS = 3;
+  private static final int REDIRECTS_WITHOUT_BACKOFF = 3;
   private static final int ELECTION_ROUNDS = 30;
   private static final int MISMATCH_ROUNDS = 6;
-  private static final long BACKOFF_MEMORY = 2000 * MILLISECOND; // without a need to connect
+  private static final long BACKOFF_RESET_DELAY = 2000 * MILLISECOND; // without a need to connect
 
   private final Engine engine;
   private final Settings settings;
@@ -23,24 +23,24 @@ final class Connector {
 
   // Under the engine's lock.
   private final Map<String, Refusal> refusals = new TreeMap<>(); // by address
-  private final Storm storm = new Storm();
+  private final ReconnectStorm storm = new ReconnectStorm();
   private String problem = "no server has answered yet";
   private Thread thread;
   private Connection opening;
-  private String leader; // to try next, or null
-  private int cursor;
+  private String leaderHint; // to try next, or null
+  private int nextAddress;
   private int dials; // this and the next three count from the last answered request
   private int redirects;
-  private int quickUntil; // the last round with the short pauses of an election, or 0
-  private boolean balanced; // a server has redirected to its own address
+  private int lastQuickRound; // the last round with the short pauses of an election, or 0
+  private boolean sawBalancer; // a server has redirected to its own address
   private long idleSince; // when the last thread ended
 
   // The thread's own.
-  private final Map<String, InetAddress> failed = new TreeMap<>(); // by address: the last that came to nothing
+  private final Map<String, InetAddress> lastFailedIp = new TreeMap<>(); // by address: the last that came to nothing
   private int generation;
 
   /** The next connection. It is named if a redirect leads to it. */
-  private record Step(String address, boolean named, long pause) {}
+  private record Dial(String address, boolean redirected, long pause) {}
 
   /** The latest of an address's consecutive mismatches. */
   private record Refusal(String problem, int rounds) {}
@@ -53,10 +53,10 @@ final class Connector {
 
   void maybeStart() {
     if (thread == null && engine.needsSession()) {
-      if (Clock.now() - idleSince > BACKOFF_MEMORY) {
+      if (Clock.now() - idleSince > BACKOFF_RESET_DELAY) {
         resetBackoff();
       }
-      Thread started = engine.threads.createOwn("connector", this::run);
+      Thread started = engine.threads.createInternal("connector", this::run);
       started.start();
       thread = started;
     }
@@ -85,28 +85,28 @@ final class Connector {
   void resetBackoff() {
     dials = 0;
     redirects = 0;
-    quickUntil = 0;
-    balanced = false;
+    lastQuickRound = 0;
+    sawBalancer = false;
   }
 
   /** Takes note of an M, L or E. */
   void handleNotice(String from, Reply notice) {
-    leader = notice.op() == 'E' ? null : notice.text();
-    boolean electing = leader != null || notice.text().equals("no_leader");
-    boolean isBalancer = notice.op() == 'M' && from.equals(leader); // it is up, and may reach the leader next time
-    if (isBalancer ? !balanced : electing && quickUntil == 0) {
-      quickUntil = dials / settings.addresses().size() + ELECTION_ROUNDS;
+    leaderHint = notice.op() == 'E' ? null : notice.text();
+    boolean electing = leaderHint != null || notice.text().equals("no_leader");
+    boolean isBalancer = notice.op() == 'M' && from.equals(leaderHint); // it is up, and may reach the leader next time
+    if (isBalancer ? !sawBalancer : electing && lastQuickRound == 0) {
+      lastQuickRound = dials / settings.addresses().size() + ELECTION_ROUNDS;
     }
-    balanced |= isBalancer;
-    problem = from + (leader == null ? " answered " : " redirected to ") + notice.text();
+    sawBalancer |= isBalancer;
+    problem = from + (leaderHint == null ? " answered " : " redirected to ") + notice.text();
   }
 
   private void run() {
-    for (Step step = engine.get(this::next); step != null; step = engine.get(this::next)) {
-      String address = step.address();
-      Threads.backOff(step.pause());
+    for (Dial target = engine.get(this::nextDial); target != null; target = engine.get(this::nextDial)) {
+      String address = target.address();
+      Threads.backOff(target.pause());
       try {
-        dial(step);
+        dial(target);
         engine.run(() -> refusals.remove(address));
       } catch (IOException | RuntimeException e) {
         engine.run(() -> handleFailure(address, e));
@@ -123,62 +123,63 @@ final class Connector {
   }
 
   /** After "no such host", only a holder with TLS, which always verifies the name, uses the previous answer (§4.2). */
-  private void dial(Step step) throws IOException {
-    String host = Settings.parseAddress(step.address()).getHostString();
-    boolean usesUnknown = settings.tls() != null && engine.get(engine::holds);
+  private void dial(Dial target) throws IOException {
+    String host = Settings.parseAddress(target.address()).getHostString();
+    boolean allowStale = settings.tls() != null && engine.get(engine::mayHoldLock);
     settings.secrets().refresh(engine::warn);
     try {
-      dialEach(step, resolver.resolve(host, TIMEOUT_MILLIS, usesUnknown));
+      dialEach(target, resolver.resolve(host, TIMEOUT_MILLIS, allowStale));
     } catch (Resolver.UnknownHost unknown) {
-      if (!usesUnknown) {
+      if (!allowStale) {
         throw unknown;
       }
       try {
-        dialEach(step, unknown.previous);
+        dialEach(target, unknown.previous);
       } catch (IOException e) { // a refusal may be that of a stranger, and must end no wait
         throw new IOException(unknown.getMessage() + "; at the previous address: " + e.getMessage(), e);
       }
     }
   }
 
-  private Step next() {
+  private Dial nextDial() {
     if (!engine.needsSession()) {
       thread = null;
       idleSince = Clock.now();
       return null;
     }
     int count = settings.addresses().size();
-    String address = leader;
-    boolean named = leader != null;
-    leader = null;
-    if (!named) {
-      address = settings.addresses().get(cursor);
-      cursor = (cursor + 1) % count;
-    } else if (++redirects <= FREE_REDIRECTS) {
-      return new Step(address, true, 0);
+    String address = leaderHint;
+    boolean redirected = leaderHint != null;
+    leaderHint = null;
+    if (!redirected) {
+      address = settings.addresses().get(nextAddress);
+      nextAddress = (nextAddress + 1) % count;
+    } else if (++redirects <= REDIRECTS_WITHOUT_BACKOFF) {
+      return new Dial(address, true, 0);
     }
     int round = dials / count;
     boolean pauses = dials++ % count == 0 && round > 0;
-    long capMillis = round <= quickUntil ? 100 : engine.session() != null ? 250 : 1000;
-    return new Step(address, named, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
+    long capMillis = round <= lastQuickRound ? 100 : engine.session() != null ? 250 : 1000;
+    return new Dial(address, redirected, pauses ? Math.min(capMillis, 25L << Math.min(round - 1, 6)) * MILLISECOND : 0);
   }
 
-  private void dialEach(Step step, InetAddress[] hosts) throws IOException {
-    String address = step.address();
-    InetSocketAddress named = Settings.parseAddress(address);
+  private void dialEach(Dial target, InetAddress[] hosts) throws IOException {
+    String address = target.address();
+    InetSocketAddress hostPort = Settings.parseAddress(address);
     IOException failure = null;
-    for (InetAddress host : Resolver.startAfter(hosts, failed.get(address))) {
-      Connection connection = new Connection(address, new InetSocketAddress(host, named.getPort()));
+    for (InetAddress host : Resolver.startAfter(hosts, lastFailedIp.get(address))) {
+      Connection connection = new Connection(address, new InetSocketAddress(host, hostPort.getPort()));
       boolean adopted = false;
       try {
         int timeoutMillis = engine.get(() -> prepare(connection));
         if (timeoutMillis > 0) {
-          boolean busy = settings.tls() != null && engine.get(() -> storm.isBusy(connection.remote, step.named()));
-          adopted = shakeHands(connection, busy ? Storm.HANDSHAKE_MILLIS : timeoutMillis);
+          boolean busy = settings.tls() != null
+              && engine.get(() -> storm.isBusy(connection.remote, target.redirected()));
+          adopted = handshake(connection, busy ? ReconnectStorm.HANDSHAKE_MILLIS : timeoutMillis);
           return;
         }
       } catch (IOException e) {
-        failed.put(address, host);
+        lastFailedIp.put(address, host);
         engine.run(() -> storm.handleFailure(connection.remote, e));
         failure = failure instanceof Connection.Mismatch ? failure : Connection.withLimitHint(e);
       } finally {
@@ -187,7 +188,7 @@ final class Connector {
         }
       }
     }
-    if (failure instanceof Connection.Mismatch || failure != null && !Resolver.isName(named.getHostString())) {
+    if (failure instanceof Connection.Mismatch || failure != null && !Resolver.isName(hostPort.getHostString())) {
       throw failure;
     }
     if (failure != null) {
@@ -212,7 +213,7 @@ final class Connector {
     return TIMEOUT_MILLIS;
   }
 
-  private boolean shakeHands(Connection connection, int timeoutMillis) throws IOException {
+  private boolean handshake(Connection connection, int timeoutMillis) throws IOException {
     Wire.Greeting greeting = connection.open(settings.tls(), timeoutMillis);
     if (engine.get(() -> engine.session() != null && !engine.needsSession())) {
       return false; // the silent session has recovered, and a hello would close it
@@ -225,9 +226,9 @@ final class Connector {
       return engine.get(() -> engine.adopt(connection));
     }
     if (refusal.op() == 'E') {
-      failed.put(connection.address, connection.remote.getAddress());
+      lastFailedIp.put(connection.address, connection.remote.getAddress());
     } else if (refusal.text().equals(connection.address)) {
-      failed.remove(connection.address); // this balancer may reach only followers
+      lastFailedIp.remove(connection.address); // this balancer may reach only followers
     }
     if (refusal.text().equals("auth_failed")) {
       settings.secrets().handleRejected();

@@ -27,28 +27,28 @@ final class Engine {
   static final long TICK = 50 * MILLISECOND;
   static final String CLOSED = "the client is closed";
   /** So many callers between two calls are worth waiting for, to write their requests together. */
-  private static final int CROWD = 4;
+  private static final int MIN_CALLERS_TO_BATCH = 4;
   /** The frames of so many calls fit in any socket buffer, so their write cannot block. */
-  private static final int FEW_CALLS = 4;
-  private static final int MAX_RESENDS = 1024; // §3.3
+  private static final int MAX_DIRECT_WRITE_CALLS = 4;
+  private static final int MAX_BACKGROUND_RELEASES = 1024; // §3.3
 
   final Settings settings;
   final Identity identity;
   final Connector connector;
   final Threads threads = new Threads();
   final Outage outage = new Outage(this::warn);
-  final Nesting nesting = new Nesting();
+  final Nesting holdNesting = new Nesting();
   /** The same for acquire. Its tickets often move to another thread, so they only explain a timeout. */
-  final Nesting acquired = new Nesting();
+  final Nesting acquireNesting = new Nesting();
   final Map<FencedLock.Owner, FencedLock.Entry> locks = new ConcurrentHashMap<>();
   /** Callers that close waits for: they may have to return a grant, or they release or keep a ticket. */
-  final AtomicInteger finishing = new AtomicInteger();
+  final AtomicInteger activeCallers = new AtomicInteger();
 
   private final ReentrantLock lock = new ReentrantLock();
   private final CountDownLatch closing = new CountDownLatch(1);
   private final AtomicLong ids = new AtomicLong();
   private final ScheduledThreadPoolExecutor timer =
-      new ScheduledThreadPoolExecutor(1, body -> threads.createOwn("timer", body));
+      new ScheduledThreadPoolExecutor(1, body -> threads.createInternal("timer", body));
   private final List<Call> queued = new ArrayList<>();
   private final Set<Lease> leases = new LinkedHashSet<>();
   /** The current session, and retired ones that still expect replies. */
@@ -57,7 +57,7 @@ final class Engine {
   private State state = State.OPEN;
   private boolean ticking;
   /** How many background calls are not done. */
-  private int resends;
+  private int backgroundReleases;
 
   /** A closing client takes no acquires, but still releases. */
   private enum State { OPEN, CLOSING, CLOSED }
@@ -114,7 +114,7 @@ final class Engine {
 
   /** Logs on another thread, because a log handler may block, or use the client. */
   void warn(String message) {
-    threads.createOwn("log", () -> Lease.warn(message)).start();
+    threads.createInternal("log", () -> Lease.warn(message)).start();
   }
 
   void close() {
@@ -142,8 +142,8 @@ final class Engine {
   void enqueue(Call call) {
     route(call);
     if (call.session != null) {
-      call.session.inbox.expect();
-      call.session.outbox.flushSoon();
+      call.session.inbox.ensureReader();
+      call.session.outbox.flushAsync();
     }
   }
 
@@ -153,20 +153,20 @@ final class Engine {
   }
 
   /** Goes on with a job's unanswered release. After the lease, the token may be another holder's (§9.3). */
-  void resendRelease(Lease lease) {
-    if (state != State.OPEN || resends == MAX_RESENDS) {
+  void releaseInBackground(Lease lease) {
+    if (state != State.OPEN || backgroundReleases == MAX_BACKGROUND_RELEASES) {
       return;
     }
     Call call = new Call('R', lease.token, lease.keys, lease.expires());
     call.background = true;
-    call.ofTicket = true;
-    resends++;
-    call.done.onSet(() -> resends--);
+    call.forLiveTicket = true;
+    backgroundReleases++;
+    call.done.onSet(() -> backgroundReleases--);
     enqueue(call);
   }
 
   /** Undoes an attempt whose caller leaves without a ticket. */
-  void withdraw(Attempt attempt) {
+  void abandon(Attempt attempt) {
     giveUp(attempt, "interrupted");
     if (attempt.reply != null && attempt.reply.op() == 'A') {
       compensate(attempt.reply.token(), attempt.keys);
@@ -222,9 +222,9 @@ final class Engine {
   }
 
   /** Whether the lease of a ticket may still run. */
-  boolean holds() {
-    return !leases.isEmpty() || queued.stream().anyMatch(call -> call.ofTicket)
-        || current != null && current.liveCalls().stream().anyMatch(call -> call.ofTicket);
+  boolean mayHoldLock() {
+    return !leases.isEmpty() || queued.stream().anyMatch(call -> call.forLiveTicket)
+        || current != null && current.liveCalls().stream().anyMatch(call -> call.forLiveTicket);
   }
 
   boolean adopt(Connection connection) {
@@ -271,23 +271,23 @@ final class Engine {
         return;
       }
       inFlight = session.inFlight();
-      awake = finishing.get() - inFlight;
+      awake = activeCallers.get() - inFlight;
       if (mayRead && inFlight == 1 && awake <= 0) {
-        reads = session.inbox.claim(call);
+        reads = session.inbox.tryClaimRead(call);
       } else {
-        session.inbox.expect();
+        session.inbox.ensureReader();
       }
     } finally {
       lock.unlock();
     }
     if (reads) {
-      session.inbox.readHere();
-    } else if (awake >= CROWD) {
-      session.outbox.flushAfterOthers();
-    } else if (inFlight == 1 || inFlight <= FEW_CALLS && awake <= 0) {
-      session.outbox.flushHere();
+      session.inbox.readOnCallerThread();
+    } else if (awake >= MIN_CALLERS_TO_BATCH) {
+      session.outbox.flushAfterYield();
+    } else if (inFlight == 1 || inFlight <= MAX_DIRECT_WRITE_CALLS && awake <= 0) {
+      session.outbox.flushOnCallerThread();
     } else {
-      session.outbox.flushSoon();
+      session.outbox.flushAsync();
     }
   }
 
@@ -316,7 +316,7 @@ final class Engine {
           && attempt.wait.abandoned.stream().anyMatch(each -> each.cancel != null && !each.cancel.isDone());
     }
     return call instanceof Extension next && next.mode != Wire.Mode.RENEW
-        && sessions.stream().anyMatch(session -> session.couldUndo(next));
+        && sessions.stream().anyMatch(session -> session.hasEarlierExtension(next));
   }
 
   private void cancel(Attempt attempt, Session session) {
@@ -331,7 +331,7 @@ final class Engine {
     if (session.isWritable()) {
       attempt.cancel = new Call('C', attempt.id, attempt.keys, deadline);
       session.send(attempt.cancel, now);
-      session.outbox.flushSoon();
+      session.outbox.flushAsync();
     } else { // the caller may wait on through a long outage, and needs the confirmation then
       attempt.cancel = new Call('C', attempt.id, attempt.keys, Math.max(deadline, attempt.deadline));
       enqueue(attempt.cancel);
@@ -341,7 +341,7 @@ final class Engine {
   /** Fails a call for a reason that no retry changes. */
   private void refuse(Call call, String why) {
     if (call.copies == 0) {
-      call.finish(null, new NotExecutedException(call + " was not executed: " + why));
+      call.complete(null, new NotExecutedException(call + " was not executed: " + why));
     } else {
       giveUp(call, why);
     }
@@ -361,7 +361,7 @@ final class Engine {
   }
 
   private boolean hasWork() {
-    return finishing.get() > 0 || !queued.isEmpty() || sessions.stream().anyMatch(Session::needsReply)
+    return activeCallers.get() > 0 || !queued.isEmpty() || sessions.stream().anyMatch(Session::needsReply)
         || leases.stream().anyMatch(lease -> lease.guardsWork);
   }
 

@@ -19,14 +19,14 @@ final class Event implements ForkJoinPool.ManagedBlocker {
 
   void set() {
     try {
-      tellListener();
+      runListener();
     } finally {
       wake();
     }
   }
 
   /** The first half of set, for a thread that wakes the waiters only when it has left the engine's lock. */
-  void tellListener() {
+  void runListener() {
     listener.run();
   }
 

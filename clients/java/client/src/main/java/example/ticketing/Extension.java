@@ -5,14 +5,14 @@ import static example.ticketing.Clock.SECOND;
 
 /** One change of a lease (§5). Each copy asks for the seconds that are right when it is written. */
 final class Extension extends Call {
-  static final long TOTAL_TIME = 15 * SECOND;
-  static final long RETRY_PAUSE = 100 * MILLISECOND;
+  static final long TOTAL_TIMEOUT = 15 * SECOND;
+  static final long RETRY_DELAY = 100 * MILLISECOND;
 
   final Wire.Mode mode;
   /** Of the latest copy. */
   long seconds;
   /** After a K, the lease lasts until this instant, whichever copy was executed last. */
-  long promised = Long.MAX_VALUE;
+  long promisedUntil = Long.MAX_VALUE;
 
   private final Lease lease;
   private final long until;
@@ -21,7 +21,7 @@ final class Extension extends Call {
   /** A renewal ignores until, and asks for maxSeconds. */
   Extension(Lease lease, Wire.Mode mode, long until, long maxSeconds, long deadline) {
     super('K', lease.token, lease.keys, deadline);
-    ofTicket = true;
+    forLiveTicket = true;
     this.lease = lease;
     this.mode = mode;
     this.until = until;
@@ -45,7 +45,7 @@ final class Extension extends Call {
     if (pointless || !renews && until > latest + SECOND) {
       throw aboveMaxHold(keys, server.maxHoldNanos);
     }
-    promised = Math.min(promised, end);
+    promisedUntil = Math.min(promisedUntil, end);
     return Wire.extend(id, seconds, lease.options.limit, renews && server.level < 2 ? Wire.Mode.SET : mode, keys);
   }
 
@@ -55,12 +55,12 @@ final class Extension extends Call {
   }
 
   @Override
-  long patience() {
+  long resendTimeout() {
     return seconds > Wire.MAX_LEASE_SECONDS ? TIMEOUT : SECOND;
   }
 
   /** Whether fewer seconds may succeed. Below level 2, N does not say why. */
-  boolean askedTooMuch() {
+  boolean mayExceedMaxHold() {
     Connection server = session.connection;
     return reply.refuses(Reply.ABOVE_MAX_HOLD) || reply.op() == 'N' && server.level < 2
         && Clock.now() + seconds * SECOND > lease.notGrantedAt + server.maxHoldNanos;

@@ -31,7 +31,7 @@ public final class FencedLock implements Lock {
     /** Lock calls that are not undone yet, by the limit of their kind of lock. No count is 0. */
     private final Map<Integer, Integer> counts = new HashMap<>(2);
     /** A lock call has thrown for the loss of the ticket, so the next one locks afresh. */
-    private boolean reported;
+    private boolean lossReported;
     /** The reported entry that this one has replaced, or null. Its unlock calls may still come. */
     private Entry replaced;
 
@@ -104,7 +104,7 @@ public final class FencedLock implements Lock {
       return;
     }
     entries.compute(owner(), (owner, latest) -> latest == entry ? entry.replaced : withoutReplaced(latest));
-    entry.ticket.end(true);
+    entry.ticket.endWork(true);
   }
 
   /**
@@ -149,11 +149,11 @@ public final class FencedLock implements Lock {
 
   private boolean reenter() {
     Entry entry = entries.get(owner());
-    if (entry == null || entry.reported) {
+    if (entry == null || entry.lossReported) {
       return false;
     }
     if (!entry.ticket.isHeld()) {
-      entry.reported = true;
+      entry.lossReported = true;
       entry.ticket.release(); // throws, and frees what is left of the server's lease for the next call
     }
     if (entry.ticket.lease.options.limit != 1 && entry.ticket.lease.options.limit != options.limit) {

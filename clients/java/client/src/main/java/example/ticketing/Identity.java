@@ -8,12 +8,12 @@ import java.util.HexFormat;
  * were restored from one snapshot would otherwise share it, and cancel each other's attempts (§7.1).
  */
 final class Identity {
-  private final String ownName;
+  private final String clientName;
   /** Null until the first hello. */
   private String id;
 
-  Identity(String ownName) {
-    this.ownName = ownName;
+  Identity(String clientName) {
+    this.clientName = clientName;
   }
 
   /** An empty name means the client's. The first call may block, so it must not have the engine's lock. */
@@ -23,7 +23,7 @@ final class Identity {
       new SecureRandom().nextBytes(bytes);
       id = HexFormat.of().formatHex(bytes);
     }
-    return Wire.hello(id, name.isEmpty() ? ownName : name);
+    return Wire.hello(id, name.isEmpty() ? clientName : name);
   }
 
   synchronized boolean hasId() {

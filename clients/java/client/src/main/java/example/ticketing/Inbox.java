@@ -10,10 +10,10 @@ import java.util.concurrent.locks.LockSupport;
 /**
  * Reads a session's replies, and wakes their callers. Its own thread does that, but stands by while a lone caller
  * makes calls in quick succession: a caller that reads its own reply saves two thread switches. A caller reads only
- * inside its call, so the connection is never unwatched for longer than STAND_BY.
+ * inside its call, so the connection is never unwatched for longer than STANDBY_INTERVAL.
  */
 final class Inbox {
-  private static final long STAND_BY = MILLISECOND;
+  private static final long STANDBY_INTERVAL = MILLISECOND;
   /** A read ignores interrupts, so a caller gives it up after this time. Java 17 spins through the last millisecond. */
   private static final int CALLER_READ_MILLIS = 10;
 
@@ -28,7 +28,7 @@ final class Inbox {
   Inbox(Engine engine, Session session) {
     this.engine = engine;
     this.session = session;
-    thread = engine.threads.createOwn("reader", this::run);
+    thread = engine.threads.createInternal("reader", this::run);
     reader = thread;
   }
 
@@ -37,20 +37,21 @@ final class Inbox {
   }
 
   /** Makes sure that the reply to a new call is read. Needs the engine's lock. */
-  void expect() {
+  void ensureReader() {
     loneCall = null;
     if (reader == null) {
-      handOver();
+      handToInboxThread();
     }
   }
 
   /**
-   * Like expect, for the only unanswered call. If this returns true, the caller must readHere. An interrupt of a
+   * Like ensureReader, for the only unanswered call. If this returns true, the caller must readOnCallerThread.
+   * An interrupt of a
    * virtual thread that reads would close the socket, and a TLS read can write, or call the user's trust manager.
    */
-  boolean claim(Call call) {
+  boolean tryClaimRead(Call call) {
     if (engine.settings.tls() != null || Threads.isVirtual()) {
-      expect();
+      ensureReader();
       return false;
     }
     loneCall = call;
@@ -62,18 +63,18 @@ final class Inbox {
   }
 
   /** Sends the claimed call and reads once. The inbox's thread reads whatever is still due afterwards. */
-  void readHere() {
+  void readOnCallerThread() {
     try {
-      session.outbox.flushHere();
+      session.outbox.flushOnCallerThread();
       read(CALLER_READ_MILLIS);
     } finally {
       if (reader == Thread.currentThread()) {
-        engine.run(this::handOver);
+        engine.run(this::handToInboxThread);
       }
     }
   }
 
-  private void handOver() {
+  private void handToInboxThread() {
     reader = thread;
     LockSupport.unpark(thread);
   }
@@ -81,7 +82,7 @@ final class Inbox {
   private void run() {
     do {
       while (reader != thread) {
-        LockSupport.parkNanos(this, STAND_BY);
+        LockSupport.parkNanos(this, STANDBY_INTERVAL);
         if (reader == null) {
           engine.run(() -> reader = reader == null ? thread : reader);
         }
@@ -96,7 +97,7 @@ final class Inbox {
       List<Reply> replies = session.connection.readAll(timeoutMillis);
       engine.run(() -> {
         replies.forEach(reply -> session.handle(reply, answered));
-        if (loneCall != null && session.isIdle() && Clock.now() - loneCall.sentAt < STAND_BY) {
+        if (loneCall != null && session.isIdle() && Clock.now() - loneCall.sentAt < STANDBY_INTERVAL) {
           reader = null;
         }
       });

@@ -4,28 +4,28 @@ import static example.ticketing.Clock.SECOND;
 
 /** What the client knows of one grant, and its renewals (§5, §9). It changes only under the engine's lock. */
 final class Lease {
-  static final String FREED = "the server says that it is not held; an operator may have freed it";
-  static final String UNSTORED =
+  static final String REASON_FREED = "the server says that it is not held; an operator may have freed it";
+  static final String REASON_NOT_STORED =
       "the server cannot store the extension; or, after a crash, the hold has no place in its quota";
 
   final String keys;
   final long token;
   final Options options;
   /** The rules of hold apply, not those of acquire. */
-  final boolean holds;
+  final boolean isHold;
   /** Its caller asked for renewals, and so means to end it, even after expireAfter. Close waits for that (§9.5). */
   final boolean guardsWork;
   /** The grant lies between these two instants. */
   final long notGrantedAt;
   final long arrivedAt = Clock.now();
   /** Set when the lease has its full length (§8.5), or has ended. */
-  final Event settled = new Event();
+  final Event ready = new Event();
   /** Only the thread that took the lock can release it, so renewals stop if it dies. */
   volatile boolean threadBound;
 
   private final Engine engine;
   private final Thread thread = Thread.currentThread();
-  private final Nesting claims;
+  private final Nesting nesting;
   private volatile State state = State.HELD;
   /** Why the lock was lost, or null. */
   private volatile String loss;
@@ -33,16 +33,16 @@ final class Lease {
   /** How early the work is told to stop (§6.3). */
   private volatile long margin;
   /** Tells the work of a loss. Null before the work, after it, and if it has not asked. */
-  private Runnable notice;
+  private Runnable lossNotifier;
   /** The thread on which another hold of these keys is nested, or null. */
-  private Thread claimant;
+  private Thread nestingThread;
   private boolean renews;
   private long renewAt;
   private long renewSeconds;
   private long tickedAt = arrivedAt;
   private Extension renewal;
   /** Why the last extension failed, or null. */
-  private String trouble;
+  private String renewalError;
 
   /** The states of §9.1. */
   enum State {
@@ -60,30 +60,30 @@ final class Lease {
     LOST;
 
     /** Whether work may still rely on the lock, and so must be told of a loss. */
-    boolean protects() {
+    boolean protectsWork() {
       return this == HELD || this == DOUBTFUL_KEEP;
     }
   }
 
   /** What a refused change of the expiry restores. */
-  record Terms(State state, long expires, long margin, boolean renews) {}
+  record Snapshot(State state, long expires, long margin, boolean renews) {}
 
   Lease(Engine engine, Attempt grant) {
     this.engine = engine;
     keys = grant.keys;
     token = grant.reply.token();
     options = grant.wait.options;
-    holds = grant.wait.holds;
-    claims = holds ? engine.nesting : engine.acquired;
+    isHold = grant.wait.isHold;
+    nesting = isHold ? engine.holdNesting : engine.acquireNesting;
     guardsWork = grant.wait.renews();
     renews = guardsWork;
     notGrantedAt = grant.notGrantedAt;
     expires = notGrantedAt + grant.leaseSeconds * SECOND;
     renewSeconds = options.leaseSeconds;
-    margin = holds ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
+    margin = isHold ? Math.min(renewSeconds * SECOND / 10, SECOND / 2) : 0;
     if (grant.leaseSeconds == options.leaseSeconds) {
       renewAt = notGrantedAt + renewSeconds * SECOND / 3;
-      settled.set();
+      ready.set();
     }
   }
 
@@ -111,25 +111,25 @@ final class Lease {
 
   /** Gives the lease to its caller, unless it is already lost, or too little of it is left for a job. */
   boolean deliver() {
-    if (remaining() <= (holds ? jobBudget(options.leaseSeconds) : 0)) {
+    if (remaining() <= (isHold ? jobBudget(options.leaseSeconds) : 0)) {
       return false;
     }
-    claimFor(thread);
+    setNestingThread(thread);
     if (options.onLost != null) {
-      notice = () -> Threads.create("lost", options.onLost).start();
+      lossNotifier = () -> Threads.create("lost", options.onLost).start();
     } else if (guardsWork) {
-      notice = () -> engine.warn(loss);
+      lossNotifier = () -> engine.warn(loss);
     }
     return true;
   }
 
-  void claimFor(Thread next) {
-    if (claimant != null) {
-      claims.add(claimant, keys, options.limit, -1);
+  void setNestingThread(Thread next) {
+    if (nestingThread != null) {
+      nesting.add(nestingThread, keys, options.limit, -1);
     }
-    claimant = next;
+    nestingThread = next;
     if (next != null) {
-      claims.add(next, keys, options.limit, 1);
+      nesting.add(next, keys, options.limit, 1);
     }
   }
 
@@ -141,7 +141,7 @@ final class Lease {
         lose("thread " + thread.getName() + " exited without unlocking");
         return;
       }
-      renewal = new Extension(this, Wire.Mode.RENEW, 0, renewSeconds, Math.min(expires, now + Extension.TOTAL_TIME));
+      renewal = new Extension(this, Wire.Mode.RENEW, 0, renewSeconds, Math.min(expires, now + Extension.TOTAL_TIMEOUT));
       renewal.done.onSet(this::handleRenewal);
       engine.enqueue(renewal);
     }
@@ -149,8 +149,8 @@ final class Lease {
 
   /** Returns the state as of now. Every change begins with this, so an expired ticket never becomes valid again. */
   State refresh() {
-    if (state.protects() && Clock.now() >= expires - margin) {
-      String why = trouble == null && renews ? "no renewal was confirmed in time" : trouble;
+    if (state.protectsWork() && Clock.now() >= expires - margin) {
+      String why = renewalError == null && renews ? "no renewal was confirmed in time" : renewalError;
       if (renews && Clock.now() - tickedAt >= options.leaseSeconds * SECOND / 4) {
         why += "; no renewal could be attempted, because the process stalled";
       } else if (renewal != null && !why.contains(engine.problem())) {
@@ -162,8 +162,8 @@ final class Lease {
   }
 
   /** Stops renewals before a keep or expireAfter, which may end the lease at this instant. */
-  Terms beginChange(long until, Wire.Mode mode) {
-    Terms before = new Terms(state, expires, margin, renews);
+  Snapshot beginChange(long until, Wire.Mode mode) {
+    Snapshot before = new Snapshot(state, expires, margin, renews);
     stopRenewing();
     expires = Math.min(expires, until);
     if (mode == Wire.Mode.KEEP) {
@@ -178,14 +178,14 @@ final class Lease {
     if (state == State.KEEPING) {
       enter(State.KEPT);
     } else if (options.onLost == null) {
-      notice = null; // the caller expects this expiry
+      lossNotifier = null; // the caller expects this expiry
     }
-    trouble = null;
+    renewalError = null;
     confirm(until);
   }
 
   /** The change may have been executed. */
-  void doubtChange(String why) {
+  void markChangeInDoubt(String why) {
     if (state == State.KEEPING) {
       enter(State.DOUBTFUL_KEEP);
     }
@@ -193,7 +193,7 @@ final class Lease {
   }
 
   /** The change was refused. Outside a job the lease still runs out, because nobody may ever end it (§9.2). */
-  void undoChange(Terms before, boolean inJob, String why) {
+  void undoChange(Snapshot before, boolean inJob, String why) {
     if (state == State.LOST) {
       return;
     }
@@ -203,7 +203,7 @@ final class Lease {
       margin = before.margin();
       renews = before.renews();
     }
-    afterFailedChange(renews ? trouble : why);
+    afterFailedChange(renews ? renewalError : why);
   }
 
   void confirm(long until) {
@@ -213,36 +213,36 @@ final class Lease {
 
   /** A closed client could not tell the work of an expiry later. */
   void handleClose() {
-    if (state.protects() && (renews || guardsWork && notice != null)) {
+    if (state.protectsWork() && (renews || guardsWork && lossNotifier != null)) {
       lose(Engine.CLOSED);
     }
   }
 
   void lose(String why) {
     if (state != State.LOST) {
-      Runnable tell = notice;
+      Runnable notifier = lossNotifier;
       loss = "lost the lock on \"" + keys + "\": " + why;
       enter(State.LOST);
-      if (tell != null) {
-        tell.run();
+      if (notifier != null) {
+        notifier.run();
       }
     }
   }
 
   void enter(State next) {
     state = next;
-    if (!next.protects() && next != State.KEEPING) {
-      dismiss();
+    if (!next.protectsWork() && next != State.KEEPING) {
+      stopTracking();
     }
   }
 
   /** No work relies on the lock any more, so a later loss is nothing to report. */
-  void dismiss() {
-    notice = null;
-    claimFor(null);
+  void stopTracking() {
+    lossNotifier = null;
+    setNestingThread(null);
     stopRenewing();
     engine.unwatch(this);
-    settled.set();
+    ready.set();
   }
 
   static void warn(String message) {
@@ -250,8 +250,8 @@ final class Lease {
   }
 
   private void afterFailedChange(String why) {
-    trouble = why;
-    if (refresh().protects() && engine.isClosed()) {
+    renewalError = why;
+    if (refresh().protectsWork() && engine.isClosed()) {
       handleClose();
     }
   }
@@ -269,25 +269,25 @@ final class Lease {
     if (!renews) {
       return;
     }
-    renewAt = Clock.now() + Extension.RETRY_PAUSE;
+    renewAt = Clock.now() + Extension.RETRY_DELAY;
     if (call.failure != null) {
-      trouble = call.failure.getMessage();
+      renewalError = call.failure.getMessage();
       if (call.failure instanceof DeniedException) {
         renewAt += SECOND;
       }
     } else if (call.reply.op() == 'K') {
-      trouble = call.seconds < options.leaseSeconds ? "it reached the server's MAX_HOLD" : null;
+      renewalError = call.seconds < options.leaseSeconds ? "it reached the server's MAX_HOLD" : null;
       renewSeconds = call.seconds;
-      renewAt = call.promised - call.seconds * SECOND * 2 / 3;
-      confirm(call.promised);
-      settled.set();
-    } else if (call.askedTooMuch()) {
-      trouble = "it reached the server's MAX_HOLD";
+      renewAt = call.promisedUntil - call.seconds * SECOND * 2 / 3;
+      confirm(call.promisedUntil);
+      ready.set();
+    } else if (call.mayExceedMaxHold()) {
+      renewalError = "it reached the server's MAX_HOLD";
       renewSeconds = call.seconds - 1;
     } else if (call.reply.op() == 'N') {
-      lose(FREED);
+      lose(REASON_FREED);
     } else {
-      trouble = UNSTORED;
+      renewalError = REASON_NOT_STORED;
     }
   }
 }

@@ -9,15 +9,15 @@ import java.util.concurrent.locks.ReentrantLock;
 final class Outbox {
   private final Connection connection;
   private final ByteArrayOutputStream frames = new ByteArrayOutputStream();
-  private final ReentrantLock writing = new ReentrantLock();
+  private final ReentrantLock writeLock = new ReentrantLock();
   private final Thread thread;
   private volatile boolean closed;
   /** The thread has been woken, and will yield before it takes the next batch. */
-  private volatile boolean yields;
+  private volatile boolean yieldRequested;
 
   Outbox(Connection connection, Threads threads) {
     this.connection = connection;
-    thread = threads.createOwn("writer", this::run);
+    thread = threads.createInternal("writer", this::run);
     thread.start();
   }
 
@@ -26,53 +26,53 @@ final class Outbox {
     frames.writeBytes(frame);
   }
 
-  void flushSoon() {
+  void flushAsync() {
     LockSupport.unpark(thread);
   }
 
   /** Lets threads that are ready to run add their frames first. Fewer writes save CPU time, also on the server. */
-  void flushAfterOthers() {
-    if (!yields) {
-      yields = true;
-      flushSoon();
+  void flushAfterYield() {
+    if (!yieldRequested) {
+      yieldRequested = true;
+      flushAsync();
     }
   }
 
   /** Saves a thread switch. For a caller that knows that the socket buffer has room. */
-  void flushHere() {
-    if (writing.tryLock()) {
+  void flushOnCallerThread() {
+    if (writeLock.tryLock()) {
       try {
         write(4096);
       } finally {
-        writing.unlock();
+        writeLock.unlock();
       }
     } else {
-      flushSoon();
+      flushAsync();
     }
   }
 
   /** Writes what is left, and half-closes. */
   void close() {
     closed = true;
-    flushSoon();
+    flushAsync();
   }
 
   private void run() {
     boolean last = false;
     while (!last) {
-      if (!closed && !yields && frames.size() == 0) {
+      if (!closed && !yieldRequested && frames.size() == 0) {
         LockSupport.park(this);
       }
-      if (yields) {
+      if (yieldRequested) {
         Thread.yield();
-        yields = false;
+        yieldRequested = false;
       }
       last = closed;
-      writing.lock();
+      writeLock.lock();
       try {
         write(Integer.MAX_VALUE);
       } finally {
-        writing.unlock();
+        writeLock.unlock();
       }
     }
     try {
@@ -86,7 +86,7 @@ final class Outbox {
     byte[] batch;
     synchronized (frames) {
       if (frames.size() > maxBytes) {
-        flushSoon();
+        flushAsync();
         return;
       }
       batch = frames.toByteArray();

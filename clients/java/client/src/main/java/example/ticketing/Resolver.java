@@ -29,10 +29,10 @@ final class Resolver {
 
   private final Threads threads;
   private final Lookup lookup;
-  private final Map<String, FutureTask<InetAddress[]>> latest = new ConcurrentHashMap<>();
+  private final Map<String, FutureTask<InetAddress[]>> lookups = new ConcurrentHashMap<>();
   private final Map<String, InetAddress[]> previous = new ConcurrentHashMap<>();
   /** The message, if a look-up has said "no such host" since the previous answer. */
-  private final Map<String, String> unknown = new ConcurrentHashMap<>();
+  private final Map<String, String> noSuchHost = new ConcurrentHashMap<>();
 
   /** "No such host" for a host that had addresses before. Another server may have them by now. */
   static final class UnknownHost extends IOException {
@@ -73,17 +73,17 @@ final class Resolver {
   }
 
   /** A caller that uses the previous answer after "no such host" does not wait for a slow look-up then either. */
-  InetAddress[] resolve(String host, int timeoutMillis, boolean usesUnknown) throws IOException {
+  InetAddress[] resolve(String host, int timeoutMillis, boolean allowStale) throws IOException {
     if (!isName(host)) {
       return lookup.find(host);
     }
-    FutureTask<InetAddress[]> task = latest.get(host);
+    FutureTask<InetAddress[]> task = lookups.get(host);
     if (task == null || task.isDone()) {
-      task = new FutureTask<>(() -> ask(host));
-      threads.createOwn("dns", task).start();
-      latest.put(host, task);
+      task = new FutureTask<>(() -> lookUpAndRemember(host));
+      threads.createInternal("dns", task).start();
+      lookups.put(host, task);
     }
-    boolean hasPrevious = previous.containsKey(host) && (usesUnknown || !unknown.containsKey(host));
+    boolean hasPrevious = previous.containsKey(host) && (allowStale || !noSuchHost.containsKey(host));
     IOException failure;
     try {
       return task.get(hasPrevious ? STALE_AFTER_MILLIS : timeoutMillis, TimeUnit.MILLISECONDS);
@@ -95,7 +95,7 @@ final class Resolver {
     } catch (TimeoutException e) {
       failure = new IOException("the DNS look-up has not finished in time");
     }
-    String why = unknown.get(host); // first, or a look-up that succeeds in between would vouch for the old addresses
+    String why = noSuchHost.get(host); // first, or a look-up that succeeds in between would vouch for the old addresses
     InetAddress[] found = previous.get(host);
     if (found == null) {
       throw failure;
@@ -106,15 +106,15 @@ final class Resolver {
     return found;
   }
 
-  private InetAddress[] ask(String host) throws UnknownHostException {
+  private InetAddress[] lookUpAndRemember(String host) throws UnknownHostException {
     try {
       InetAddress[] found = lookup.find(host);
       previous.put(host, found);
-      unknown.remove(host);
+      noSuchHost.remove(host);
       return found;
     } catch (UnknownHostException e) {
       if (NO_SUCH_HOST.matcher(String.valueOf(e.getMessage())).find()) {
-        unknown.put(host, e.getMessage());
+        noSuchHost.put(host, e.getMessage());
       }
       throw e;
     }

@@ -34,15 +34,15 @@ final class Secrets {
   private static final String BYTE_ORDER_MARK = "\u00ef\u00bb\u00bf";
 
   private final Supplier<List<String>> source; // null if the secret never changes
-  private List<String> spellings; // of the last secret; empty if the client has none
+  private List<String> variants; // of the last secret; empty if the client has none
   private String accepted; // by a server, most recently
-  private int first; // the spelling to begin with
+  private int firstVariant; // the spelling to begin with
   private int rejects; // since the secret has changed or was accepted
-  private FutureTask<List<String>> reading; // in flight, or finished after its connection went on
+  private FutureTask<List<String>> pendingRead; // in flight, or finished after its connection went on
   private boolean warned; // since the last read that succeeded in time
 
-  private Secrets(List<String> spellings, Supplier<List<String>> source) {
-    this.spellings = spellings;
+  private Secrets(List<String> variants, Supplier<List<String>> source) {
+    this.variants = variants;
     this.source = source;
   }
 
@@ -71,13 +71,13 @@ final class Secrets {
     if (source == null) {
       return;
     }
-    if (reading != null && reading.isDone()) {
+    if (pendingRead != null && pendingRead.isDone()) {
       await(0, warn);
     }
-    boolean fresh = reading == null;
+    boolean fresh = pendingRead == null;
     if (fresh) {
-      reading = new FutureTask<>(source::get);
-      Threads.create("secret", reading).start(); // close does not wait for users' code
+      pendingRead = new FutureTask<>(source::get);
+      Threads.create("secret", pendingRead).start(); // close does not wait for users' code
     }
     if (await(rejects > 0 ? WAIT_IF_REJECTED : WAIT, warn) && fresh) {
       warned = false;
@@ -86,13 +86,13 @@ final class Secrets {
 
   /** Returns the secret for a new connection, or null if the client has none. */
   byte[] pick() {
-    return spellings.isEmpty() ? null : current().getBytes(ISO_8859_1);
+    return variants.isEmpty() ? null : current().getBytes(ISO_8859_1);
   }
 
   void handleAccepted() {
-    if (!spellings.isEmpty()) {
+    if (!variants.isEmpty()) {
       accepted = current();
-      first = Math.max(0, spellings.indexOf(accepted));
+      firstVariant = Math.max(0, variants.indexOf(accepted));
       rejects = 0;
     }
   }
@@ -102,30 +102,30 @@ final class Secrets {
   }
 
   private String current() {
-    List<String> all = new ArrayList<>(spellings);
+    List<String> all = new ArrayList<>(variants);
     if (accepted != null && !all.contains(accepted)) {
       all.add(accepted);
     }
-    return all.get((first + rejects) % all.size());
+    return all.get((firstVariant + rejects) % all.size());
   }
 
   /** Returns whether the read has given a secret. */
   private boolean await(long nanos, Consumer<String> warn) {
     String problem;
     try {
-      List<String> found = reading.get(nanos, TimeUnit.NANOSECONDS);
-      reading = null;
-      if (!found.get(0).equals(spellings.get(0))) {
-        first = 0;
+      List<String> found = pendingRead.get(nanos, TimeUnit.NANOSECONDS);
+      pendingRead = null;
+      if (!found.get(0).equals(variants.get(0))) {
+        firstVariant = 0;
         rejects = 0;
       }
-      spellings = found;
+      variants = found;
       return true;
     } catch (InterruptedException closing) {
       Thread.currentThread().interrupt();
       return false;
     } catch (ExecutionException e) {
-      reading = null;
+      pendingRead = null;
       problem = e.getCause().toString();
     } catch (TimeoutException e) {
       problem = "no result after " + nanos / MILLISECOND + " ms";
@@ -154,23 +154,23 @@ final class Secrets {
     if (text == null) {
       throw new IllegalArgumentException("secret is null");
     }
-    return spellings(bytesOf(text));
+    return variants(bytesOf(text));
   }
 
   private static List<String> parse(byte[] file) {
     String raw = new String(file, ISO_8859_1);
     if (file.length < 4 || file.length % 2 != 0 || raw.indexOf(0) < 0) {
-      return spellings(raw);
+      return variants(raw);
     }
     if (raw.startsWith("\u00ff\u00fe") || raw.startsWith("\u00fe\u00ff")) {
-      return spellings(bytesOf(new String(file, UTF_16)));
+      return variants(bytesOf(new String(file, UTF_16)));
     }
     Charset order = file[0] == 0 ? UTF_16BE : UTF_16LE;
     String wide = new String(file, order);
-    return spellings(wide.chars().allMatch(c -> c > 0 && c < 0x100) ? bytesOf(wide) : raw);
+    return variants(wide.chars().allMatch(c -> c > 0 && c < 0x100) ? bytesOf(wide) : raw);
   }
 
-  private static List<String> spellings(String file) {
+  private static List<String> variants(String file) {
     List<String> lines = Arrays.stream(file.replaceFirst("^" + BYTE_ORDER_MARK, "").split("\r*(\n|\\z)"))
         .filter(line -> !line.matches("[ \t\r]*")).toList();
     String secret = lines.stream().filter(line -> lines.size() == 1 || !line.matches("(?s)[ \t]*#.*")).findFirst()

@@ -12,8 +12,8 @@ import java.util.Set;
 
 /** A connection past its hellos, with its unanswered calls. It runs under the engine's lock. */
 final class Session {
-  private static final long HUNG = 10 * SECOND;
-  private static final long LINGER = 30 * SECOND;
+  private static final long HUNG_TIMEOUT = 10 * SECOND;
+  private static final long LINGER_TIMEOUT = 30 * SECOND;
   private static final long STALL_GRACE = 250 * MILLISECOND;
 
   final Connection connection;
@@ -30,14 +30,14 @@ final class Session {
   /** Counted in ticks, so that a pause of this process does not count as the server's silence. */
   private long silence;
   /** The silence at which a ping was sent, or 0. */
-  private long pingedAt;
+  private long silenceAtPing;
   private long lingered;
   /** When the last call was sent. */
-  private long usedAt = Clock.now();
+  private long lastSentAt = Clock.now();
   /** The name of the last hello (§7.11). Empty means the client's. */
   private String name = "";
   /** The latest attempt that needs a check, until something is received. */
-  private Attempt unchecked;
+  private Attempt uncheckedAttempt;
   private boolean urgent;
   private boolean hasWaiters;
   private boolean closed;
@@ -84,7 +84,7 @@ final class Session {
   }
 
   /** Whether an earlier extension could still execute after this one. Level 2 rules that out (§5.5). */
-  boolean couldUndo(Extension next) {
+  boolean hasEarlierExtension(Extension next) {
     return connection.level < 2
         && unanswered.getOrDefault(next.id, List.of()).stream().anyMatch(call -> call.kind == 'K' && call != next);
   }
@@ -101,10 +101,11 @@ final class Session {
       call.refuse(e, call.copies);
       return;
     }
-    if (call instanceof Attempt attempt && attempt.needsCheck(connection, isIdle() && now - usedAt >= SECOND)) {
-      unchecked = attempt;
+    if (call instanceof Attempt attempt
+        && attempt.needsLivenessCheck(connection, isIdle() && now - lastSentAt >= SECOND)) {
+      uncheckedAttempt = attempt;
     }
-    usedAt = now;
+    lastSentAt = now;
     call.session = this;
     call.sentAt = now;
     call.copies++;
@@ -114,7 +115,7 @@ final class Session {
 
   void tick(long now, boolean stalled) {
     List<Call> live = liveCalls();
-    urgent = needsCheck(live) || live.stream().anyMatch(Call::isUrgent);
+    urgent = needsLivenessCheck(live) || live.stream().anyMatch(Call::isUrgent);
     hasWaiters = live.stream().anyMatch(Attempt.class::isInstance);
     if (live.isEmpty()) {
       if (isSilent()) {
@@ -129,24 +130,24 @@ final class Session {
       tick(call, now, stalled, live.size());
     }
     silence += Engine.TICK;
-    if (silence >= HUNG) {
+    if (silence >= HUNG_TIMEOUT) {
       close("silent for 10 s", true);
-    } else if (pingedAt == 0 && silence >= (urgent ? SECOND / 2 : inCluster() ? SECOND : HUNG / 2)) {
-      pingedAt = silence;
+    } else if (silenceAtPing == 0 && silence >= (urgent ? SECOND / 2 : inCluster() ? SECOND : HUNG_TIMEOUT / 2)) {
+      silenceAtPing = silence;
       outbox.add(engine.identity.hello(name));
-      outbox.flushSoon();
+      outbox.flushAsync();
     }
   }
 
   /** A replacement would fail a plain waiter, whose probes keep a NAT from dropping the connection anyway. */
-  private boolean needsCheck(List<Call> live) {
-    return unchecked != null && !unchecked.isDone()
+  private boolean needsLivenessCheck(List<Call> live) {
+    return uncheckedAttempt != null && !uncheckedAttempt.isDone()
         && live.stream().noneMatch(call -> call instanceof Attempt attempt && !attempt.wait.survives);
   }
 
   private void tick(Call call, long now, boolean stalled, int waitingCalls) {
-    if (now >= call.replyDeadline && stalled && !call.stallForgiven) {
-      call.stallForgiven = true;
+    if (now >= call.replyDeadline && stalled && !call.stallGraceUsed) {
+      call.stallGraceUsed = true;
       call.replyDeadline = now + STALL_GRACE;
     } else if (now >= call.replyDeadline) {
       engine.giveUp(call, "no reply from " + connection.address);
@@ -158,7 +159,7 @@ final class Session {
       if (probe != null && probe.sentAt() == now) {
         probe.attempts().add(attempt);
       }
-    } else if (connection.level < 2 && !stalled && now - call.sentAt >= call.patience()) {
+    } else if (connection.level < 2 && !stalled && now - call.sentAt >= call.resendTimeout()) {
       engine.retire(this);
       engine.enqueue(call);
     }
@@ -178,7 +179,7 @@ final class Session {
         call.copies--;
       }
       if (mayHaveExecuted && call instanceof Attempt attempt) {
-        attempt.unreached = isSilent();
+        attempt.unconfirmed = isSilent();
         engine.giveUp(call, problem);
       } else {
         engine.enqueue(call);
@@ -189,7 +190,7 @@ final class Session {
   }
 
   private boolean isSilent() {
-    return pingedAt > 0 && silence - pingedAt >= (hasWaiters ? SECOND : SECOND / 2);
+    return silenceAtPing > 0 && silence - silenceAtPing >= (hasWaiters ? SECOND : SECOND / 2);
   }
 
   private boolean inCluster() {
@@ -199,7 +200,7 @@ final class Session {
 
   private Probe sendProbe(String keys, long now) {
     outbox.add(Wire.request('R', 0, keys));
-    outbox.flushSoon();
+    outbox.flushAsync();
     return new Probe(now, new ArrayList<>());
   }
 
@@ -207,7 +208,7 @@ final class Session {
   private void linger() {
     outbox.close();
     lingered += Engine.TICK;
-    if (isIdle() || lingered >= LINGER) {
+    if (isIdle() || lingered >= LINGER_TIMEOUT) {
       close("replaced", true);
     }
   }
@@ -218,8 +219,8 @@ final class Session {
       return;
     }
     silence = 0;
-    pingedAt = 0;
-    unchecked = null;
+    silenceAtPing = 0;
+    uncheckedAttempt = null;
     switch (reply.op()) {
       case 'H' -> { } // answers a ping
       case 'L', 'M', 'E' -> handleNotice(reply);
@@ -293,7 +294,7 @@ final class Session {
     } else if (reply.op() != 'F'
         || call.kind == 'K' && (reply.refuses(Reply.UNAVAILABLE) || reply.refuses(Reply.ABOVE_MAX_HOLD))) {
       answered.add(call);
-      call.answer(reply);
+      call.completeWithoutWaking(reply);
     } else {
       call.refuse(new NotExecutedException("the server refuses to " + call + ", reason " + reply.reason()),
           call.copies - 1);

@@ -12,19 +12,19 @@ import java.util.concurrent.TimeUnit;
 final class Threads {
   private static final MethodHandle IS_VIRTUAL = findIsVirtual();
 
-  private final Set<Thread> own = ConcurrentHashMap.newKeySet();
+  private final Set<Thread> internal = ConcurrentHashMap.newKeySet();
 
   /** Creates a thread that close waits for, so it must not run users' work or callbacks. */
-  Thread createOwn(String job, Runnable body) {
-    own.removeIf(thread -> thread.getState() == Thread.State.TERMINATED);
+  Thread createInternal(String job, Runnable body) {
+    internal.removeIf(thread -> thread.getState() == Thread.State.TERMINATED);
     Thread thread = create(job, body);
-    own.add(thread);
+    internal.add(thread);
     return thread;
   }
 
   /** Waits for the client's own threads, whatever interrupts arrive. A DNS look-up can outlast the deadline. */
   void join(long deadline) {
-    while (own.stream().anyMatch(thread -> thread.isAlive() && thread != Thread.currentThread())
+    while (internal.stream().anyMatch(thread -> thread.isAlive() && thread != Thread.currentThread())
         && Clock.now() < deadline) {
       backOffUninterruptibly(Clock.MILLISECOND);
     }

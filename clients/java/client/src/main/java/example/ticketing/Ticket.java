@@ -14,23 +14,23 @@ public final class Ticket implements AutoCloseable {
   final Lease lease;
 
   private final Engine engine;
-  private final ReentrantLock changing = new ReentrantLock();
+  private final ReentrantLock changeLock = new ReentrantLock();
   /** A job's work runs, so the client will end the lease itself. */
   private volatile boolean inJob;
   /** A keep may have succeeded, so lead must not repeat the work. */
-  private volatile boolean workDone;
+  private volatile boolean mayHaveKept;
   /** The caller has had the loss as the error of a release or keepFor. */
   private volatile boolean lossReported;
   private Future<?> timedRelease;
   private long releaseDue = Long.MAX_VALUE;
   private volatile boolean releaseConfirmed;
   /** The last release is resent in the background if it gets no answer (§9.3). */
-  private boolean resends;
+  private boolean resendInBackground;
 
   Ticket(Engine engine, Lease lease) {
     this.engine = engine;
     this.lease = lease;
-    resends = lease.holds;
+    resendInBackground = lease.isHold;
   }
 
   /** The fencing token, which is greater than that of every earlier grant. */
@@ -80,7 +80,7 @@ public final class Ticket implements AutoCloseable {
    */
   public void keepFor(Duration time) {
     long until = Clock.now() + Options.holdNanos("keep", time);
-    finish(state -> {
+    changeUnlessEnded(state -> {
       if (state == State.DOUBTFUL_RELEASE) {
         throw notHeld();
       }
@@ -95,7 +95,7 @@ public final class Ticket implements AutoCloseable {
    * @throws NotHeldException if the lock was lost
    */
   public void release() {
-    finish(this::free);
+    changeUnlessEnded(this::sendRelease);
   }
 
   /**
@@ -106,8 +106,8 @@ public final class Ticket implements AutoCloseable {
   @Override
   public void close() {
     try {
-      if (lease.holds || !lossReported) {
-        end(true);
+      if (lease.isHold || !lossReported) {
+        endWork(true);
       }
     } catch (TicketingException e) {
       throw new ReleaseException(e);
@@ -121,7 +121,7 @@ public final class Ticket implements AutoCloseable {
       work.run(this);
     } catch (Throwable failure) {
       try {
-        end(false);
+        endWork(false);
       } catch (TicketingException e) {
         failure.addSuppressed(e);
       }
@@ -135,43 +135,43 @@ public final class Ticket implements AutoCloseable {
     inJob = true;
     return engine.get(() -> {
       if (lease.refresh() == State.HELD) {
-        lease.claimFor(Thread.currentThread());
+        lease.setNestingThread(Thread.currentThread());
       }
       return isHeld();
     });
   }
 
   /** Whether the lock was lost before the work was done, so that lead runs it again. */
-  boolean isCutShort() {
-    return engine.get(lease::refresh) == State.LOST && !workDone;
+  boolean wasLostEarly() {
+    return engine.get(lease::refresh) == State.LOST && !mayHaveKept;
   }
 
   /** The work is over (§9.3). Whatever the server answers, the lease is neither renewed nor watched afterwards. */
-  void end(boolean appliesKeep) {
+  void endWork(boolean appliesKeep) {
     long until = lease.arrivedAt + lease.options.keepNanos;
     change(state -> {
       inJob = false;
-      engine.run(lease::dismiss);
-      if (appliesKeep && state.protects() && until > Clock.now()) {
+      engine.run(lease::stopTracking);
+      if (appliesKeep && state.protectsWork() && until > Clock.now()) {
         expireAt(until, Wire.Mode.KEEP);
       } else if (state != State.DOUBTFUL_KEEP && state != State.KEPT && state != State.RELEASED) {
-        free(state);
+        sendRelease(state);
       }
     });
   }
 
   private void change(Consumer<State> action) {
-    changing.lock();
-    engine.finishing.incrementAndGet();
+    changeLock.lock();
+    engine.activeCallers.incrementAndGet();
     try {
       action.accept(engine.get(lease::refresh));
     } finally {
-      engine.finishing.decrementAndGet();
-      changing.unlock();
+      engine.activeCallers.decrementAndGet();
+      changeLock.unlock();
     }
   }
 
-  private void finish(Consumer<State> action) {
+  private void changeUnlessEnded(Consumer<State> action) {
     try {
       change(state -> {
         if (state != State.KEPT && state != State.RELEASED) {
@@ -187,21 +187,21 @@ public final class Ticket implements AutoCloseable {
   private void keep(State state, long until) {
     if (state == State.LOST || until <= Clock.now()) {
       try {
-        free(state);
+        sendRelease(state);
       } finally {
-        workDone |= lease.loss() == null;
+        mayHaveKept |= lease.loss() == null;
       }
       return;
     }
     if (!inJob) {
-      engine.run(() -> lease.claimFor(null)); // whatever the answer, the caller may be done with this ticket
+      engine.run(() -> lease.setNestingThread(null)); // whatever the answer, the caller may be done with this ticket
     }
     expireAt(until, Wire.Mode.KEEP);
   }
 
-  private void free(State before) {
+  private void sendRelease(State before) {
     cancelTimedRelease();
-    resends &= before != State.DOUBTFUL_KEEP;
+    resendInBackground &= before != State.DOUBTFUL_KEEP;
     boolean lost = engine.get(() -> {
       if (lease.refresh() == State.LOST) {
         return true;
@@ -214,15 +214,15 @@ public final class Ticket implements AutoCloseable {
       engine.submit(call);
       throw notHeld(); // no answer would change that, and a successor may be at work already
     }
-    call.ofTicket = true;
+    call.forLiveTicket = true;
     engine.submitAndRead(call);
     try {
       releaseConfirmed = call.await().op() == 'R';
     } catch (TicketingException e) {
       engine.run(() -> lease.enter(State.DOUBTFUL_RELEASE));
-      if (e instanceof IndeterminateException && resends && !inJob) {
-        resends = false;
-        engine.run(() -> engine.resendRelease(lease));
+      if (e instanceof IndeterminateException && resendInBackground && !inJob) {
+        resendInBackground = false;
+        engine.run(() -> engine.releaseInBackground(lease));
       }
       throw e;
     }
@@ -239,22 +239,22 @@ public final class Ticket implements AutoCloseable {
   }
 
   private void expireAt(long until, Wire.Mode mode) {
-    Lease.Terms before = engine.get(() -> lease.refresh().protects() ? lease.beginChange(until, mode) : null);
+    Lease.Snapshot before = engine.get(() -> lease.refresh().protectsWork() ? lease.beginChange(until, mode) : null);
     if (before == null) {
       throw notHeld();
     }
     cancelTimedRelease();
     try {
-      long promised = extend(until, mode, before);
-      workDone |= mode == Wire.Mode.KEEP;
-      engine.run(() -> lease.confirmChange(Math.min(until, promised)));
+      long promisedUntil = extend(until, mode, before);
+      mayHaveKept |= mode == Wire.Mode.KEEP;
+      engine.run(() -> lease.confirmChange(Math.min(until, promisedUntil)));
     } catch (NotExecutedException e) {
       engine.run(() -> lease.undoChange(before, inJob, e.getMessage()));
       releaseAt(inJob ? releaseDue : until);
       throw e;
     } catch (IndeterminateException e) {
-      workDone |= mode == Wire.Mode.KEEP;
-      engine.run(() -> lease.doubtChange(e.getMessage()));
+      mayHaveKept |= mode == Wire.Mode.KEEP;
+      engine.run(() -> lease.markChangeInDoubt(e.getMessage()));
       releaseAt(until);
       throw e;
     }
@@ -265,10 +265,10 @@ public final class Ticket implements AutoCloseable {
   }
 
   /** Returns the instant until which the server has promised the lock. */
-  private long extend(long until, Wire.Mode mode, Lease.Terms before) {
-    long deadline = Math.min(before.expires() - (inJob ? before.margin() : 0), Clock.now() + Extension.TOTAL_TIME);
+  private long extend(long until, Wire.Mode mode, Lease.Snapshot before) {
+    long deadline = Math.min(before.expires() - (inJob ? before.margin() : 0), Clock.now() + Extension.TOTAL_TIMEOUT);
     long reserve = inJob && before.renews() ? lease.options.leaseSeconds * SECOND / 3 : 0; // for renewals to resume
-    long lastTry = Math.min(deadline, before.expires() - reserve) - 2 * Extension.RETRY_PAUSE;
+    long lastTry = Math.min(deadline, before.expires() - reserve) - 2 * Extension.RETRY_DELAY;
     long maxSeconds = Long.MAX_VALUE;
     boolean resent = false;
     try {
@@ -277,24 +277,24 @@ public final class Ticket implements AutoCloseable {
         char answer = call.await().op();
         resent |= call.copies > 1;
         if (answer == 'K') {
-          return call.promised;
-        } else if (call.askedTooMuch()) {
+          return call.promisedUntil;
+        } else if (call.mayExceedMaxHold()) {
           maxSeconds = call.seconds - 1;
         } else if (answer == 'N') {
-          workDone |= resent && mode == Wire.Mode.KEEP;
-          engine.run(() -> lease.lose(Lease.FREED));
+          mayHaveKept |= resent && mode == Wire.Mode.KEEP;
+          engine.run(() -> lease.lose(Lease.REASON_FREED));
           throw notHeld();
         } else if (Clock.now() >= lastTry) {
-          throw new UnavailableException(call + " was not executed: " + Lease.UNSTORED);
+          throw new UnavailableException(call + " was not executed: " + Lease.REASON_NOT_STORED);
         } else {
-          Threads.backOffUninterruptibly(Extension.RETRY_PAUSE);
+          Threads.backOffUninterruptibly(Extension.RETRY_DELAY);
         }
       }
     } catch (NotExecutedException e) {
       if (e instanceof UnsupportedException && until <= before.expires() + lease.arrivedAt - lease.notGrantedAt) {
         return lease.expires(); // the lease suffices (§5.4)
       }
-      throw resent ? Call.inDoubt(e) : e;
+      throw resent ? Call.asIndeterminate(e) : e;
     }
   }
 

@@ -146,14 +146,14 @@ public final class TicketingClient implements AutoCloseable {
     try {
       return wait.run();
     } catch (WaitTimeoutException timeout) {
-      boolean nested = engine.nesting.hasAny(wait.keys) || engine.acquired.hasAny(wait.keys);
+      boolean nested = engine.holdNesting.hasAny(wait.keys) || engine.acquireNesting.hasAny(wait.keys);
       throw new WaitTimeoutException(
           timeout.getMessage() + describeHolder(wait) + (nested ? "; this thread holds the key itself" : ""));
     }
   }
 
   private String describeHolder(Wait wait) {
-    if (!wait.holds && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
+    if (!wait.isHold && wait.nanos == 0 && (wait.options.limit == 1 || wait.options.limit == Wire.SHARED)) {
       return ""; // a plain try-lock spends no round trip on it
     }
     long deadline = Clock.now() + SECOND / 2;

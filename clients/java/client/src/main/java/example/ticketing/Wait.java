@@ -13,27 +13,27 @@ final class Wait {
   final String keys;
   final Options options;
   /** The rules of hold apply, not those of acquire. */
-  final boolean holds;
+  final boolean isHold;
   final boolean survives;
   final long nanos;
-  final long begun = Clock.now();
+  final long waitStart = Clock.now();
   /** Later than the end of a very short wait, which still needs time to connect. */
   long sendDeadline;
   /** Attempts that may have been granted. Under the engine's lock. */
   final List<Attempt> abandoned = new ArrayList<>();
-  int sends;
+  int sendCount;
 
   private final long budget;
 
-  private Wait(Engine engine, String keys, Options options, boolean holds, long budget) {
+  private Wait(Engine engine, String keys, Options options, boolean isHold, long budget) {
     this.engine = engine;
     this.keys = keys;
     this.options = options;
-    this.holds = holds;
+    this.isHold = isHold;
     this.budget = budget;
-    survives = holds || options.longWait;
+    survives = isHold || options.longWait;
     nanos = survives ? options.waitNanos() : Clock.roundUp(options.waitNanos(), SECOND) * SECOND;
-    sendDeadline = begun + (nanos == 0 ? Call.TIMEOUT : Math.max(nanos, SECOND));
+    sendDeadline = waitStart + (nanos == 0 ? Call.TIMEOUT : Math.max(nanos, SECOND));
     if (!survives && nanos > Wire.MAX_PLAIN_WAIT_SECONDS * SECOND) {
       throw new IllegalArgumentException("wait is " + nanos / SECOND + " s, must be 0..255 s; use hold or longWait");
     }
@@ -52,12 +52,12 @@ final class Wait {
   }
 
   boolean renews() {
-    return holds || options.autoExtend;
+    return isHold || options.autoExtend;
   }
 
   /** Whether the wait is 0 or used up, so that an attempt does not queue. */
   boolean isOver() {
-    return Clock.now() - begun >= nanos;
+    return Clock.now() - waitStart >= nanos;
   }
 
   Ticket runUninterruptibly() {
@@ -73,23 +73,23 @@ final class Wait {
   }
 
   private Ticket run(boolean interruptible) throws InterruptedException {
-    if (holds) {
-      engine.nesting.check(keys, options.limit);
+    if (isHold) {
+      engine.holdNesting.check(keys, options.limit);
     }
     while (true) {
       checkInterrupt(interruptible);
       Attempt attempt = new Attempt(this, engine.nextId());
-      engine.finishing.incrementAndGet();
+      engine.activeCallers.incrementAndGet();
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
       } catch (TicketingException e) {
-        boolean busy = e instanceof BusyException && sends > 1;
-        boolean lost = e instanceof IndeterminateException && (holds || attempt.reply == null);
-        if (survives && attempt.unreached) { // a wait of 0 would have this time (§8.4)
-          sendDeadline = Math.max(sendDeadline, begun + Call.TIMEOUT);
+        boolean busy = e instanceof BusyException && sendCount > 1;
+        boolean lost = e instanceof IndeterminateException && (isHold || attempt.reply == null);
+        if (survives && attempt.unconfirmed) { // a wait of 0 would have this time (§8.4)
+          sendDeadline = Math.max(sendDeadline, waitStart + Call.TIMEOUT);
         }
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
-          throw verdict(e);
+          throw outcome(e);
         }
         if (busy && interruptible) {
           engine.pause(100 * MILLISECOND);
@@ -97,7 +97,7 @@ final class Wait {
           Threads.backOffUninterruptibly(100 * MILLISECOND);
         }
       } finally {
-        engine.finishing.decrementAndGet();
+        engine.activeCallers.decrementAndGet();
       }
     }
   }
@@ -113,12 +113,12 @@ final class Wait {
       if (!survives && Clock.now() > sendDeadline) {
         throw new IndeterminateException(attempt + " was granted after its deadline, and is being released");
       }
-      if (lease.remaining() <= (holds ? Lease.jobBudget(attempt.leaseSeconds) : budget)) {
+      if (lease.remaining() <= (isHold ? Lease.jobBudget(attempt.leaseSeconds) : budget)) {
         throw new IndeterminateException(
             attempt + " was granted with too little lease left, and is being released; lengthen the lease");
       }
       engine.run(lease::start);
-      await(lease.settled, interruptible);
+      await(lease.ready, interruptible);
       checkInterrupt(interruptible); // an event that is set ignores it
       delivered = engine.get(lease::deliver);
       if (!delivered) {
@@ -128,9 +128,9 @@ final class Wait {
     } finally {
       if (!delivered) {
         if (lease != null) {
-          engine.run(lease::dismiss);
+          engine.run(lease::stopTracking);
         }
-        engine.run(() -> engine.withdraw(attempt));
+        engine.run(() -> engine.abandon(attempt));
       }
     }
   }
@@ -146,7 +146,7 @@ final class Wait {
   }
 
   /** The last attempt's error is the whole truth only if no earlier one can hold the key. */
-  private TicketingException verdict(TicketingException last) {
+  private TicketingException outcome(TicketingException last) {
     if (last instanceof IndeterminateException
         || engine.get(() -> abandoned.stream().allMatch(each -> each.cancel != null && each.cancel.reply != null))) {
       return last;

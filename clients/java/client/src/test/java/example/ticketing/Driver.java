@@ -29,7 +29,7 @@ public final class Driver {
   private final Map<Integer, Thread> calls = new ConcurrentHashMap<>();
   private final Map<Integer, Ticket> tickets = new ConcurrentHashMap<>();
   private final Set<Integer> jobs = ConcurrentHashMap.newKeySet();
-  private final Map<Integer, DriverJob> steered = new ConcurrentHashMap<>();
+  private final Map<Integer, DriverJob> jobsById = new ConcurrentHashMap<>();
   private volatile TicketingClient client;
 
   /** Returns the fields of a report. */
@@ -46,10 +46,10 @@ public final class Driver {
   private void start(JsonObject request) {
     int id = request.get("id").getAsInt();
     if (text(request, "do").equals("job")) {
-      steered.put(id, new DriverJob(this, client));
+      jobsById.put(id, new DriverJob(this, client));
     }
     if (text(request, "do").equals("step")) {
-      steered.get(request.get("call").getAsInt()).steps.add(request);
+      jobsById.get(request.get("call").getAsInt()).steps.add(request);
     } else if (Set.of("open", "close", "cancel").contains(text(request, "do"))) {
       report(id, () -> execute(id, request));
     } else {
@@ -92,7 +92,7 @@ public final class Driver {
         return granted(id, client.hold(keys, options(q)));
       }
       case "job" -> {
-        return steered.get(id).run(q);
+        return jobsById.get(id).run(q);
       }
       case "release" -> {
         if (ticket == null) {

@@ -58,7 +58,7 @@ class InboxTest extends Rig {
       long begun = Clock.now();
       engine.submitAndRead(attempt);
       assertTrue(Clock.now() - begun < 2 * SECOND, "the caller has read for seconds");
-      engine.run(() -> engine.withdraw(attempt));
+      engine.run(() -> engine.abandon(attempt));
     }
   }
 

@@ -73,14 +73,14 @@ class MomentsTest extends Rig {
       filler.enter(Lease.State.DOUBTFUL_RELEASE);
       int before = engine.session().inFlight();
       for (int i = 0; i < 1024; i++) {
-        engine.resendRelease(filler);
+        engine.releaseInBackground(filler);
       }
       assertEquals(before + 1024, engine.session().inFlight());
-      engine.resendRelease(lease);
+      engine.releaseInBackground(lease);
       assertEquals(before + 1024, engine.session().inFlight());
     });
     Server.until(() -> {
-      engine.run(() -> engine.resendRelease(lease));
+      engine.run(() -> engine.releaseInBackground(lease));
       return holders() == 0;
     });
   }
@@ -104,7 +104,7 @@ class MomentsTest extends Rig {
   }
 
   @Test
-  void closedClientOpensNoConnectionToGiveAGrantBack() {
+  void closedClientOpensNoConnectionToReleaseAGrant() {
     engine.close();
     engine.run(() -> {
       engine.compensate(7, "k");

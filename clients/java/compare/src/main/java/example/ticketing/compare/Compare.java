@@ -28,7 +28,7 @@ public final class Compare {
   private static final int FIRST_WARM_UP_ROUNDS = 25;
   private static final int WARM_UP_ROUNDS = 5;
   private static final int ROUNDS = 15;
-  private static final long TURN_NANOS = 200_000_000;
+  private static final long SLICE_NANOS = 200_000_000;
 
   private Compare() {}
 
@@ -83,7 +83,7 @@ public final class Compare {
       for (int round = 0; round < rounds.length; round++) {
         for (int i = 0; i < all.size(); i++) {
           int who = (round + i) % all.size();
-          rounds[round][who] = turn(pool, all.get(who), threads);
+          rounds[round][who] = runSlice(pool, all.get(who), threads);
         }
       }
       print(threads, keys, Arrays.copyOfRange(rounds, warmUp, rounds.length));
@@ -103,14 +103,14 @@ public final class Compare {
     };
   }
 
-  private static double turn(ExecutorService pool, IntFunction<Pair> contender, int threads) throws Exception {
+  private static double runSlice(ExecutorService pool, IntFunction<Pair> contender, int threads) throws Exception {
     long begun = System.nanoTime();
     List<Future<Long>> counts = new ArrayList<>();
     for (int i = 0; i < threads; i++) {
       Pair pair = contender.apply(i);
       counts.add(pool.submit(() -> {
         long pairs = 0;
-        for (; System.nanoTime() - begun < TURN_NANOS; pairs++) {
+        for (; System.nanoTime() - begun < SLICE_NANOS; pairs++) {
           pair.run();
         }
         return pairs;

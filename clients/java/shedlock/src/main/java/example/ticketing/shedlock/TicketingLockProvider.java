@@ -26,7 +26,7 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 public final class TicketingLockProvider implements ExtensibleLockProvider {
   /** A long wait of zero tries once, but repeats an attempt that a failover cuts off. */
   private static final Options TRY_ONCE = Options.defaults().longWait(Duration.ZERO).autoExtend();
-  private static final Duration RETRY_PAUSE = Duration.ofMillis(100);
+  private static final Duration RETRY_DELAY = Duration.ofMillis(100);
 
   private final TicketingClient client;
   private final String prefix;
@@ -120,7 +120,7 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
           if (!isOutage(e) || !ticket.isHeld() || Thread.currentThread().isInterrupted()) {
             throw e;
           }
-          LockSupport.parkNanos(RETRY_PAUSE.toNanos());
+          LockSupport.parkNanos(RETRY_DELAY.toNanos());
         }
       }
     }

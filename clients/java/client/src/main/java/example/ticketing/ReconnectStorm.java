@@ -13,7 +13,7 @@ import java.net.SocketTimeoutException;
  * that hangs up on a busy node adds to the load, but one that waits for a frozen node loses time. So the first slow
  * node gets the usual time, in case it is frozen. If the next one is slow too, or a redirect names it, it is busy.
  */
-final class Storm {
+final class ReconnectStorm {
   static final int HANDSHAKE_MILLIS = 10_000;
   private static final long DURATION = 30 * SECOND;
 
@@ -25,7 +25,7 @@ final class Storm {
 
   /** A server has closed its session, or is silent. One that is busy with the clients of another is not lost. */
   void handleLoss(InetSocketAddress server, boolean silent) {
-    if (!silent || !isOn()) {
+    if (!silent || !inStorm()) {
       lost = server;
       lostAt = Clock.now();
     }
@@ -43,11 +43,11 @@ final class Storm {
   }
 
   /** Whether this server, if it is slow, is more likely busy than frozen. */
-  boolean isBusy(InetSocketAddress server, boolean named) {
-    return isOn() && !server.equals(lost) && (named || slow != null && !server.equals(slow));
+  boolean isBusy(InetSocketAddress server, boolean redirected) {
+    return inStorm() && !server.equals(lost) && (redirected || slow != null && !server.equals(slow));
   }
 
-  private boolean isOn() {
+  private boolean inStorm() {
     return lost != null && Clock.now() - lostAt < DURATION;
   }
 }
