@@ -35,7 +35,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		paused := now < s.pausedUntil
 		switch {
 		case !paused:
-			if o := s.takeKey(now, a.Key); o != Granted {
+			if o := s.takeKeyPermit(now, a.Key); o != Granted {
 				return o, 0
 			}
 		case a.wait() <= 0:
@@ -50,7 +50,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 			e.flags |= unclaimed
 		}
 	}
-	if e.lacksPlace() && s.hasReserved(part) {
+	if e.lacksPermit() && s.hasReserved(part) {
 		return BusyQuota, 0
 	}
 	if e.kind != vacant && (!s.isFirst(now, a, e) || !s.hasRoom(now, e, a.Limit, a.MixLimits)) {
@@ -80,11 +80,11 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 		s.reserve(part, i, e)
 		return Granted, 0
 	}
-	if a.Limit > 1 && s.journal.barsExtended() {
+	if a.Limit > 1 && s.journal.forbidsExtended() {
 		return Unsupported, 0
 	}
-	if e.kind == shared {
-		if o := s.chargeShare(now, e); o != Granted {
+	if e.kind == sharedKey {
+		if o := s.takeHolderPermit(now, e); o != Granted {
 			return o, 0
 		}
 	}
@@ -97,13 +97,13 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 		s.allowCancel(i, e)
 	}
 	if since != 0 {
-		s.extraOf(e).waited = now.Sub(since)
+		s.ensureExtra(e).waited = now.Sub(since)
 	}
 	s.longestLease = max(s.longestLease, a.LeaseSeconds)
 	switch {
 	case s.journal != nil:
 		s.recordGrant(i, e)
-	case e.kind == exclusive && s.peek(e).part == 0: // promote watches it, if others wait
+	case e.kind == exclusive && s.readExtra(e).part == 0: // promote watches it, if others wait
 		e.deadline = now.Add(lease.Seconds(a.LeaseSeconds))
 	default:
 		s.setDeadline(i, e, now.Add(lease.Seconds(a.LeaseSeconds)))
@@ -115,7 +115,7 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 // the entry of the hold: e, or a new share.
 func (s *Shard) hold(now lease.Instant, a *Attempt, i uint32, e *entry, token uint64) (uint32, *entry) {
 	if a.Limit > 1 {
-		i, e = s.addShare(now, i, e, a.Limit, token)
+		i, e = s.addSharedHold(now, i, e, a.Limit, token)
 	} else {
 		e.kind = exclusive
 	}

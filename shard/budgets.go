@@ -68,7 +68,7 @@ func (a *Admission) Take(now lease.Instant) bool {
 		if !a.admits(old, now) {
 			return false
 		}
-		if a.swap(old, old+2, now) {
+		if a.compareAndSwap(old, old+2, now) {
 			return true
 		}
 	}
@@ -79,7 +79,7 @@ func (a *Admission) Take(now lease.Instant) bool {
 func (a *Admission) TakeAnyway(now lease.Instant) {
 	for {
 		old := a.word.Load()
-		if a.swap(old, old+2, now) {
+		if a.compareAndSwap(old, old+2, now) {
 			return
 		}
 	}
@@ -88,17 +88,17 @@ func (a *Admission) TakeAnyway(now lease.Instant) {
 // TakeBelow takes one if fewer than level are taken, even while the admission is closed.
 func (a *Admission) TakeBelow(now lease.Instant, level int) bool {
 	for old := a.word.Load(); int(old>>1) < level; old = a.word.Load() {
-		if a.swap(old, old+2, now) {
+		if a.compareAndSwap(old, old+2, now) {
 			return true
 		}
 	}
 	return false
 }
 
-// swap replaces old by next, which is closed if its use is 90 % of the limit. It fails, and
+// compareAndSwap replaces old by next, which is closed if its use is 90 % of the limit. It fails, and
 // changes nothing, if another goroutine was quicker.
-func (a *Admission) swap(old, next uint64, now lease.Instant) bool {
-	full := a.full(next)
+func (a *Admission) compareAndSwap(old, next uint64, now lease.Instant) bool {
+	full := a.atCloseLevel(next)
 	if full {
 		next |= admissionClosed
 	}
@@ -111,11 +111,11 @@ func (a *Admission) swap(old, next uint64, now lease.Instant) bool {
 	return true
 }
 
-func (a *Admission) full(word uint64) bool { return word>>1*10 >= a.limit*9 }
+func (a *Admission) atCloseLevel(word uint64) bool { return word>>1*10 >= a.limit*9 }
 
 func (a *Admission) admits(word uint64, now lease.Instant) bool {
 	return word&admissionClosed == 0 ||
-		!a.full(word) && now.Sub(lease.Instant(a.closedAt.Load())) >= reopenAfter
+		!a.atCloseLevel(word) && now.Sub(lease.Instant(a.closedAt.Load())) >= reopenAfter
 }
 
 // Give gives n back that were taken. The Give that makes the use fall below
@@ -178,12 +178,12 @@ func (l *Lane) Used() int { return int(l.used.Load()) }
 // Limit returns the limit.
 func (l *Lane) Limit() int { return int(l.limit) }
 
-// lastToken is where Tokens fails closed (§5): every token fits into a signed number
+// maxToken is where Tokens fails closed (§5): every token fits into a signed number
 // of 64 bits.
-const lastToken = math.MaxInt64 - atOnce
+const maxToken = math.MaxInt64 - tokenMargin
 
-// atOnce is more than the goroutines that can pass the check of a limit together.
-const atOnce = 1 << 20
+// tokenMargin is more than the goroutines that can pass the check of a limit together.
+const tokenMargin = 1 << 20
 
 // Tokens issues fencing tokens: each greater than every one before it, over
 // all keys and shards (§5).
@@ -197,7 +197,7 @@ type Tokens struct {
 func NewTokens(last uint64) *Tokens {
 	t := &Tokens{}
 	t.last.Store(last)
-	t.limit.Store(lastToken)
+	t.limit.Store(maxToken)
 	return t
 }
 
@@ -210,7 +210,7 @@ func (t *Tokens) Next() (uint64, bool) {
 }
 
 // Reserve limits the tokens: none above upTo is issued until the next Reserve.
-func (t *Tokens) Reserve(upTo uint64) { t.limit.Store(min(lastToken, upTo-min(upTo, atOnce))) }
+func (t *Tokens) Reserve(upTo uint64) { t.limit.Store(min(maxToken, upTo-min(upTo, tokenMargin))) }
 
 // Left returns how many tokens can be issued before the limit.
 func (t *Tokens) Left() uint64 {

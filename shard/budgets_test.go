@@ -137,8 +137,8 @@ func TestTokens(t *testing.T) {
 			t.Fatalf("token %d, %v, last %d; want %d", got, ok, tokens.Last(), want)
 		}
 	}
-	tokens = NewTokens(lastToken - 1)
-	if got, ok := tokens.Next(); !ok || got != lastToken {
+	tokens = NewTokens(maxToken - 1)
+	if got, ok := tokens.Next(); !ok || got != maxToken {
 		t.Errorf("the last token: %d, %v", got, ok)
 	}
 	for range 3 {
@@ -205,7 +205,7 @@ func TestLostRaceDoesNotClose(t *testing.T) {
 	a, opens := NewAdmission(100), start.Add(reopenAfter)
 	take(t, a, 90)
 	a.Give(2)
-	if !a.Take(opens) || a.swap(88<<1, 90<<1, opens) { // 89 are taken: the swap comes too late
+	if !a.Take(opens) || a.compareAndSwap(88<<1, 90<<1, opens) { // 89 are taken: the swap comes too late
 		t.Fatal("it is closed, or the swap succeeded")
 	}
 	if a.Give(1); !a.Take(opens) {

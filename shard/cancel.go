@@ -17,7 +17,7 @@ func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	if g == 0 || a.Client == "" {
 		return false
 	}
-	if st := s.setOf(key); key.kind == reserved && st.adoption == nil && a.is(st.Owner, st.Client, st) {
+	if st := s.setOf(key); key.kind == reserved && st.adoption == nil && a.matches(st.Owner, st.Client, st) {
 		return s.refuseSet(st, TimedOut)
 	}
 	if s.cancelHold(now, a, g, key) {
@@ -28,12 +28,12 @@ func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	for pos := t.home(fragment); t.at(pos) != 0; pos = t.next(pos) {
 		switch slot := t.at(pos); {
 		case uint32(slot>>32) != fragment:
-		case slot&ofWaiter != 0:
-			if s.cancelWaiter(now, a, g, uint32(slot)&^ofWaiter) {
+		case slot&waiterBit != 0:
+			if s.cancelWaiter(now, a, g, uint32(slot)&^waiterBit) {
 				return true
 			}
 		default:
-			if e := s.entries.At(uint32(slot)); s.peek(e).group == g && s.cancelHold(now, a, uint32(slot), e) {
+			if e := s.entries.At(uint32(slot)); s.readExtra(e).group == g && s.cancelHold(now, a, uint32(slot), e) {
 				return true
 			}
 		}
@@ -41,16 +41,16 @@ func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	return false
 }
 
-// is reports whether a names an attempt on its first key. st is nil for a single key.
-func (a *Attempt) is(owner uint64, client replica.Client, st *set) bool {
-	return owner == a.Owner && client.Is(a.Client) && bytes.Equal(st.list(), a.Set)
+// matches reports whether a names an attempt on its first key. st is nil for a single key.
+func (a *Attempt) matches(owner uint64, client replica.Client, st *set) bool {
+	return owner == a.Owner && client.Is(a.Client) && bytes.Equal(st.keyList(), a.Set)
 }
 
 func (s *Shard) cancelHold(now lease.Instant, a *Attempt, i uint32, e *entry) bool {
 	if !e.isHold() || e.flags&cancellable == 0 {
 		return false
 	}
-	if by := s.entries.holders.At(i); !a.is(by.owner, s.clients.get(by.client), s.setOf(e)) {
+	if by := s.entries.holders.At(i); !a.matches(by.owner, s.clients.get(by.client), s.setOf(e)) {
 		return false
 	}
 	s.endHold(now, i, e, ByCancel)
@@ -61,7 +61,7 @@ func (s *Shard) cancelHold(now lease.Instant, a *Attempt, i uint32, e *entry) bo
 func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
 	w := s.waiters.At(j)
 	switch st := s.setOfPart(w.part); {
-	case w.entry != g || !a.is(w.owner, s.clients.get(w.client), st):
+	case w.entry != g || !a.matches(w.owner, s.clients.get(w.client), st):
 		return false
 	case st != nil:
 		return s.refuseSet(st, TimedOut)
@@ -73,18 +73,18 @@ func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
 
 // allowCancel lets the client of a hold cancel it by its owner.
 func (s *Shard) allowCancel(i uint32, e *entry) {
-	if e.flags |= cancellable; e.kind == share {
+	if e.flags |= cancellable; e.kind == sharedHold {
 		s.indexAttempt(s.keyEntry(e), s.entries.holders.At(i), i)
 	}
 }
 
 const (
-	// ofWaiter marks the items of Shard.byOwner that are waiters; the others are shares.
-	ofWaiter = 1 << 31
+	// waiterBit marks the items of Shard.byOwner that are waiters; the others are shares.
+	waiterBit = 1 << 31
 
-	// maxNamesakes is how many attempts with one key, client and owner can be cancelled. Without
+	// maxDuplicateAttempts is how many attempts with one key, client and owner can be cancelled. Without
 	// a bound, a client that always uses the same owner would make searches long.
-	maxNamesakes = 8
+	maxDuplicateAttempts = 8
 )
 
 // attemptFragment depends on the key's fragment, whose seed no client knows.
@@ -102,13 +102,13 @@ func attemptFragment(key *entry, owner uint64, client replica.Client) uint32 {
 func (s *Shard) indexAttempt(key *entry, by *holder, item uint32) {
 	fragment := attemptFragment(key, by.owner, s.clients.get(by.client))
 	t := s.byOwner.tableOf(fragment)
-	pos, namesakes := t.home(fragment), 0
+	pos, duplicates := t.home(fragment), 0
 	for ; t.at(pos) != 0; pos = t.next(pos) {
 		if uint32(t.at(pos)>>32) == fragment {
-			namesakes++
+			duplicates++
 		}
 	}
-	if namesakes < maxNamesakes {
+	if duplicates < maxDuplicateAttempts {
 		s.byOwner.insert(t, pos, uint64(fragment)<<32|uint64(item))
 	}
 }

@@ -37,6 +37,6 @@
 //
 // Where to read on: acquire.go and release.go are the two main commands, queue.go
 // parks, hands over and removes waiters, table.go finds entries by key, sweep.go does
-// the work of Advance. shares.go adds several holders of one key, and set.go one
+// the work of Advance. sharedholds.go adds several holders of one key, and set.go one
 // holder of several keys.
 package shard

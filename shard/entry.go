@@ -16,28 +16,28 @@ const (
 	// exclusive: one token holds the key, alone or as the first of a set.
 	exclusive
 	// share: one holder of a shared key. It is found by key and token, and has no queue.
-	share
+	sharedHold
 	// shared: a key that shares hold. Left with the last of them.
-	shared
+	sharedKey
 	// reserved: a set has the key. Left when the shard of the set says so (set.go).
 	reserved
 	// unknown: a client may hold the key from before a crash. Left when the pause is over,
 	// or when that client extends its lease (pause.go). An unclaimed one then waits for a place in its quota.
-	unknown
+	unknownHolder
 )
 
 // flags describe the present hold of an entry.
 type flags uint8
 
 const (
-	watched     flags = 1 << iota // the heap of expiries has the deadline
-	extended                      // the deadline does not follow from leaseSeconds
-	kept                          // the holder has finished, and lets the lease run out
-	stored                        // the state directory lists the hold (stored.go)
-	barred                        // unknown: a hold has ended in this pause, so no old token gets the key back
-	cancellable                   // its client and the owner of its attempt are known (cancel.go)
-	restored                      // loaded and not extended since: in a pause, it may have had a successor
-	unclaimed                     // unknown: it has had no holder in this pause, so only its waiters need the entry, and it has no place in Holds of its quota
+	scheduled      flags = 1 << iota // the heap of expiries has the deadline
+	extended                         // the deadline does not follow from leaseSeconds
+	kept                             // the holder has finished, and lets the lease run out
+	stored                           // the state directory lists the hold (stored.go)
+	adoptionBarred                   // unknown: a hold has ended in this pause, so no old token gets the key back
+	cancellable                      // its client and the owner of its attempt are known (cancel.go)
+	restored                         // loaded and not extended since: in a pause, it may have had a successor
+	unclaimed                        // unknown: it has had no holder in this pause, so only its waiters need the entry, and it has no place in Holds of its quota
 )
 
 // entry is a key and its hold. 64 bytes, one cache line.
@@ -55,13 +55,13 @@ type entry struct {
 }
 
 // isHold reports whether a known client holds the entry with its token.
-func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == share }
+func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == sharedHold }
 
 // isUnclaimed reports whether only the waiters of a paused key need its entry.
-func (e *entry) isUnclaimed() bool { return e.kind == unknown && e.flags&unclaimed != 0 }
+func (e *entry) isUnclaimed() bool { return e.kind == unknownHolder && e.flags&unclaimed != 0 }
 
-// lacksPlace reports whether only a full quota keeps such a key from its waiters.
-func (e *entry) lacksPlace() bool { return e.isUnclaimed() && e.deadline == lease.Never }
+// lacksPermit reports whether only a full quota keeps such a key from its waiters.
+func (e *entry) lacksPermit() bool { return e.isUnclaimed() && e.deadline == lease.Never }
 
 // extra is what an uncontended exclusive lock does without.
 type extra struct {
@@ -69,31 +69,31 @@ type extra struct {
 	waited     time.Duration // by the present holder
 	shortWaits time.Duration // summed, and not yet reported (notes.go)
 
-	head, tail uint32 // of the queue; 0 if it is empty
-	part       uint32 // in Shard.parts, of the set that has the key; 0: none
-	group      uint32 // share: the entry of its key
-	next, prev uint32 // share, shared: neighbours in the ring of a key and its shares
-	tallies    uint32 // shared: the first (mixing.go)
-	waiters    uint16 // length of the queue
-	limit      uint16 // share: holders at most, as it asked; shared: the smallest of those
-	holders    uint16 // shared
-	surcharge  uint16 // places of Budgets.Keys that shares take beyond the key's own
-	starved    bool   // listed in Shard.starved
+	head, tail   uint32 // of the queue; 0 if it is empty
+	part         uint32 // in Shard.parts, of the set that has the key; 0: none
+	group        uint32 // share: the entry of its key
+	next, prev   uint32 // share, shared: neighbours in the ring of a key and its shares
+	tallies      uint32 // shared: the first (mixing.go)
+	waiters      uint16 // length of the queue
+	limit        uint16 // share: holders at most, as it asked; shared: the smallest of those
+	holders      uint16 // shared
+	extraPermits uint16 // places of Budgets.Keys that shares take beyond the key's own
+	inQuotaQueue bool   // listed in Shard.starved
 }
 
 // noExtra stands for the extra of an entry that has none. It is never written.
 var noExtra extra
 
-// peek returns the extra of an entry for reading.
-func (s *Shard) peek(e *entry) *extra {
+// readExtra returns the extra of an entry for reading.
+func (s *Shard) readExtra(e *entry) *extra {
 	if e.extra == 0 {
 		return &noExtra
 	}
 	return s.extras.At(e.extra)
 }
 
-// extraOf returns the extra of an entry for writing.
-func (s *Shard) extraOf(e *entry) *extra {
+// ensureExtra returns the extra of an entry for writing.
+func (s *Shard) ensureExtra(e *entry) *extra {
 	if e.extra == 0 {
 		e.extra = s.extras.Alloc()
 	}
@@ -103,7 +103,7 @@ func (s *Shard) extraOf(e *entry) *extra {
 // add makes a vacant entry; pos of t is the slot for it.
 func (s *Shard) add(now lease.Instant, t *table, pos, fragment uint32, key []byte) (uint32, *entry) {
 	if s.index.count == 0 {
-		s.sweepFrom, s.sweepAt = 0, now.Add(sweepEvery)
+		s.sweepFrom, s.sweepAt = 0, now.Add(sweepInterval)
 	}
 	i, e := s.entries.take()
 	e.fragment, e.token = fragment, 0
@@ -130,7 +130,7 @@ func (s *Shard) remove(t *table, pos, i uint32, e *entry) {
 // for the next keys: a lock taken and released costs the slab nothing.
 type entries struct {
 	slab.Slab[entry]
-	aside   []uint32
+	cached  []uint32
 	holders slab.Beside[holder]
 }
 
@@ -145,30 +145,30 @@ type holder struct {
 // take returns a vacant entry without extra; its other fields are the caller's to set.
 func (s *entries) take() (uint32, *entry) {
 	var i uint32
-	if last := len(s.aside) - 1; last >= 0 {
-		i, s.aside = s.aside[last], s.aside[:last]
+	if last := len(s.cached) - 1; last >= 0 {
+		i, s.cached = s.cached[last], s.cached[:last]
 	} else {
 		i = s.Alloc()
 	}
 	return i, s.At(i)
 }
 
-// keptAside is as many entries as a read can release, and few enough to pin little memory.
-const keptAside = 256
+// maxCachedEntries is as many entries as a read can release, and few enough to pin little memory.
+const maxCachedEntries = 256
 
 // put takes back an entry whose queue is empty.
 func (s *entries) put(i uint32, e *entry) {
-	if len(s.aside) < keptAside {
-		s.aside = append(s.aside, i)
+	if len(s.cached) < maxCachedEntries {
+		s.cached = append(s.cached, i)
 		e.kind = vacant
 	} else {
 		s.free(i)
 	}
-	if s.Len() == len(s.aside) && s.Cap() > slab.ChunkItems { // back to the memory of the start
-		for _, i := range s.aside {
+	if s.Len() == len(s.cached) && s.Cap() > slab.ChunkItems { // back to the memory of the start
+		for _, i := range s.cached {
 			s.free(i)
 		}
-		s.aside = s.aside[:0]
+		s.cached = s.cached[:0]
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 
 // A burst of more events than this gives their memory back when they are
 // cleared.
-const keptEvents = 4096
+const maxRetainedEvents = 4096
 
 // Events returns what happened to parked attempts since ClearEvents, in order;
 // tokens rise along it. The slice is the shard's and stays as it is until
@@ -40,7 +40,7 @@ func (s *Shard) EventKey(e *Event) []byte {
 
 // ClearEvents forgets the events; the caller has handled them.
 func (s *Shard) ClearEvents() {
-	if len(s.events) > keptEvents {
+	if len(s.events) > maxRetainedEvents {
 		s.events, s.arena = nil, nil
 	}
 	s.events = s.events[:0]

@@ -21,13 +21,13 @@ type expiry struct {
 }
 
 const (
-	staleExpiries = 1024    // items beyond twice the live ones that start a compaction
-	expiryPiece   = 512     // items handled in one command: some 100 µs
-	expiryTick    = 1 << 18 // ns; leases that expire within one tick wake the loop once
+	compactionSlack = 1024    // items beyond twice the live ones that start a compaction
+	expiryBatch     = 512     // items handled in one command: some 100 µs
+	expiryTick      = 1 << 18 // ns; leases that expire within one tick wake the loop once
 )
 
 func (x *expiries) reset() {
-	if x.heap, x.next, x.live = x.heap[:0], lease.Never, 0; cap(x.heap) > 16*staleExpiries {
+	if x.heap, x.next, x.live = x.heap[:0], lease.Never, 0; cap(x.heap) > 16*compactionSlack {
 		x.heap = nil
 	}
 }
@@ -74,23 +74,23 @@ func (s *Shard) entryOf(item expiry) *entry {
 // setDeadline changes the deadline of an entry, and watches it if it must be met on time.
 func (s *Shard) setDeadline(i uint32, e *entry, at lease.Instant) {
 	e.deadline = at
-	e.flags &^= watched
-	x := s.peek(e)
+	e.flags &^= scheduled
+	x := s.readExtra(e)
 	if x.part != 0 && e.kind == exclusive {
 		s.setOf(e).publish(e)
 	}
-	if s.journal != nil || x.waiters != 0 || x.part != 0 || e.kind == share || e.flags&stored != 0 {
-		s.watch(i, e)
+	if s.journal != nil || x.waiters != 0 || x.part != 0 || e.kind == sharedHold || e.flags&stored != 0 {
+		s.scheduleExpiry(i, e)
 	}
 }
 
-func (s *Shard) watch(i uint32, e *entry) {
-	if e.flags&watched != 0 || e.deadline == lease.Never {
+func (s *Shard) scheduleExpiry(i uint32, e *entry) {
+	if e.flags&scheduled != 0 || e.deadline == lease.Never {
 		return
 	}
-	e.flags |= watched
+	e.flags |= scheduled
 	x := &s.expiries
-	if all := x.heap; len(all) >= 2*x.live+staleExpiries {
+	if all := x.heap; len(all) >= 2*x.live+compactionSlack {
 		x.heap = all[:0]
 		for _, item := range all {
 			if s.entryOf(item) != nil {
@@ -104,7 +104,7 @@ func (s *Shard) watch(i uint32, e *entry) {
 
 // expireDue expires a piece of the leases that are due, and drops stale items up to the next live one.
 func (s *Shard) expireDue(now lease.Instant) {
-	for n := 0; n < expiryPiece && len(s.expiries.heap) > 0; n++ {
+	for n := 0; n < expiryBatch && len(s.expiries.heap) > 0; n++ {
 		item := s.expiries.heap[0]
 		e := s.entryOf(item)
 		if e != nil && now < item.at {

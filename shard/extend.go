@@ -89,7 +89,7 @@ func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	if e.flags = e.flags&^(kept|restored) | extended; keep {
 		e.flags |= kept
 	}
-	if deadline != former || e.flags&watched == 0 { // else each renewal would add a live item to the heap
+	if deadline != former || e.flags&scheduled == 0 { // else each renewal would add a live item to the heap
 		s.setDeadline(i, e, deadline)
 	}
 	if store {

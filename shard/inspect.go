@@ -26,7 +26,7 @@ func (s *Shard) Inspect(now lease.Instant, a *Attempt) Inspection {
 	view := Inspection{Paused: now < s.pausedUntil}
 	until := s.pausedUntil
 	if _, _, g, key := s.find(fragmentOf(a.Hash), a.Key); g != 0 {
-		if view.Waiters = s.peek(key).waiters; key.kind != unknown {
+		if view.Waiters = s.readExtra(key).waiters; key.kind != unknownHolder {
 			until = s.describeHolders(now, a, g, key, &view)
 		}
 	}
@@ -52,7 +52,7 @@ func (s *Shard) describeHolders(now lease.Instant, a *Attempt, g uint32, key *en
 			break
 		}
 	}
-	if x := s.peek(key); !view.Reserved {
+	if x := s.readExtra(key); !view.Reserved {
 		view.Holders, view.Limit, view.LargestLimit = max(x.holders, 1), max(x.limit, 1), 1
 		for n := x.tallies; n != 0; n = s.tallies.At(n).next {
 			view.LargestLimit = s.tallies.At(n).limit

@@ -26,11 +26,13 @@ func (j *journal) isExtended() bool { return j.gate != nil && j.gate.ExtendedRec
 // A gate can close while an attempt waits, because a member is downgraded. So it is asked before
 // each grant is decided. What is decided is recorded, whatever the gate says by then.
 
-// barsExtended reports whether the gate forbids the grant of a key set or a share now.
-func (j *journal) barsExtended() bool { return j != nil && j.gate != nil && !j.gate.ExtendedRecords() }
+// forbidsExtended reports whether the gate forbids the grant of a key set or a share now.
+func (j *journal) forbidsExtended() bool {
+	return j != nil && j.gate != nil && !j.gate.ExtendedRecords()
+}
 
-// barsMixing reports whether the gate forbids a grant beside another limit now.
-func (j *journal) barsMixing() bool {
+// forbidsMixing reports whether the gate forbids a grant beside another limit now.
+func (j *journal) forbidsMixing() bool {
 	if j == nil {
 		return false
 	}
@@ -38,8 +40,8 @@ func (j *journal) barsMixing() bool {
 	return ok && !gate.MixedLimits()
 }
 
-// keptRecords is how many bytes of records a burst may leave memory for.
-const keptRecords = 1 << 20
+// maxRetainedRecordBytes is how many bytes of records a burst may leave memory for.
+const maxRetainedRecordBytes = 1 << 20
 
 // Records returns the records of what was decided since the last
 // TakeRecords, in order. They stay as they are until the next command.
@@ -48,7 +50,7 @@ func (s *Shard) Records() []byte { return s.journal.records }
 // TakeRecords hands the records over. The next ones are written to the memory of next.
 func (s *Shard) TakeRecords(next []byte) []byte {
 	records := s.journal.records
-	if cap(next) > keptRecords {
+	if cap(next) > maxRetainedRecordBytes {
 		next = nil
 	}
 	s.journal.records = next[:0]
@@ -78,8 +80,8 @@ func (s *Shard) Confirm(now lease.Instant, upTo uint64) {
 // counters and the numbers of grants go on.
 func (s *Shard) Abandon(now lease.Instant) {
 	keys, waiters := s.Keys(), s.Waiters()
-	surcharge := 0
-	s.extras.Live(0, math.MaxInt, func(i uint32) { surcharge += int(s.extras.At(i).surcharge) })
+	extraPermits := 0
+	s.extras.Live(0, math.MaxInt, func(i uint32) { extraPermits += int(s.extras.At(i).extraPermits) })
 	s.countInQuotas(-1)
 	c, j, quotas := s.counters, *s.journal, s.quotas
 	*s = *New(Config{
@@ -91,7 +93,7 @@ func (s *Shard) Abandon(now lease.Instant) {
 	s.counters.Abandoned = c.Granted + c.Loaded - c.Released - c.Expiries - c.Unknown
 	s.counters.Left += uint64(waiters)
 	s.journal.grants, s.journal.started = j.grants, j.grants
-	s.budgets.Keys.Give(keys + surcharge)
+	s.budgets.Keys.Give(keys + extraPermits)
 	s.budgets.Waiters.Give(waiters)
 }
 
@@ -106,7 +108,7 @@ func (s *Shard) recordGrant(i uint32, e *entry) {
 	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.isExtended() {
 		r.Kind = replica.RecordGrantWith
 	}
-	if e.kind == share && s.otherLimit(s.peek(s.keyEntry(e)), r.Limit) != 0 {
+	if e.kind == sharedHold && s.otherLimit(s.readExtra(s.keyEntry(e)), r.Limit) != 0 {
 		r.Kind = replica.RecordGrantMixed
 	}
 	s.record(&r)

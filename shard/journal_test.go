@@ -274,7 +274,7 @@ func TestJournalAllocatesNothing(t *testing.T) {
 // A burst leaves no memory behind beyond a limit.
 func TestMemoryOfRecords(t *testing.T) {
 	s := newJournaled(10)
-	for size, want := range map[int]int{keptRecords: keptRecords, keptRecords + 1: 0} {
+	for size, want := range map[int]int{maxRetainedRecordBytes: maxRetainedRecordBytes, maxRetainedRecordBytes + 1: 0} {
 		s.TakeRecords(make([]byte, 0, size))
 		if got := cap(s.Records()); got != want {
 			t.Errorf("of %d bytes, %d are kept, want %d", size, got, want)

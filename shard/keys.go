@@ -10,22 +10,22 @@ import (
 // a block of 64 or 128 bytes.
 const inlineKey = 28
 
-// blocks keeps the keys that are too long for their entry. Such an entry has
+// keyStore keeps the keys that are too long for their entry. Such an entry has
 // its block's index in the first 4 bytes of its key field.
-type blocks struct {
+type keyStore struct {
 	middle slab.Slab[[64]byte]
 	long   slab.Slab[[128]byte]
 }
 
 // keyOf returns the key of an entry, valid while the entry lives.
-func (b *blocks) keyOf(e *entry) []byte {
+func (b *keyStore) keyOf(e *entry) []byte {
 	if e.keyLen <= inlineKey {
 		return e.key[:e.keyLen]
 	}
 	return b.blockOf(e)
 }
 
-func (b *blocks) blockOf(e *entry) []byte {
+func (b *keyStore) blockOf(e *entry) []byte {
 	i := binary.LittleEndian.Uint32(e.key[:])
 	if e.keyLen <= 64 {
 		return b.middle.At(i)[:e.keyLen]
@@ -34,7 +34,7 @@ func (b *blocks) blockOf(e *entry) []byte {
 }
 
 // setKey gives a new entry its key.
-func (b *blocks) setKey(e *entry, key []byte) {
+func (b *keyStore) setKey(e *entry, key []byte) {
 	e.keyLen = uint8(len(key))
 	if len(key) <= inlineKey {
 		copy(e.key[:], key)
@@ -51,13 +51,13 @@ func (b *blocks) setKey(e *entry, key []byte) {
 }
 
 // dropKey gives back what setKey took.
-func (b *blocks) dropKey(e *entry) {
+func (b *keyStore) dropKey(e *entry) {
 	if e.keyLen > inlineKey {
 		b.dropBlock(e)
 	}
 }
 
-func (b *blocks) dropBlock(e *entry) {
+func (b *keyStore) dropBlock(e *entry) {
 	switch i := binary.LittleEndian.Uint32(e.key[:]); {
 	case e.keyLen <= 64:
 		b.middle.Free(i)

@@ -135,7 +135,7 @@ func checkState(f failer, s *Shard) {
 	}
 	s.entries.Live(0, 1<<30, func(i uint32) {
 		e := s.entries.At(i)
-		if slices.Contains(s.entries.aside, i) {
+		if slices.Contains(s.entries.cached, i) {
 			if e.kind != vacant || e.extra != 0 {
 				f.Fatalf("entry %d kept aside: %+v", i, *e)
 			}
@@ -145,12 +145,12 @@ func checkState(f failer, s *Shard) {
 		entries++
 		_, pos := s.index.locate(e.fragment, i)
 		key := s.keys.keyOf(e)
-		if _, at, found, _ := s.find(e.fragment, key); e.kind != share && (found != i || at != pos) {
+		if _, at, found, _ := s.find(e.fragment, key); e.kind != sharedHold && (found != i || at != pos) {
 			f.Fatalf("entry %d of key %.4s: found %d", i, key, found)
 		}
-		x := s.peek(e)
-		onTime := e.deadline != lease.Never && (x.waiters != 0 || s.journal != nil || e.kind == share || x.part != 0)
-		if e.kind == vacant || (e.token == 0) != (e.kind == shared || e.kind == reserved) || e.kind == unknown && e.deadline != s.pausedUntil && !x.starved ||
+		x := s.readExtra(e)
+		onTime := e.deadline != lease.Never && (x.waiters != 0 || s.journal != nil || e.kind == sharedHold || x.part != 0)
+		if e.kind == vacant || (e.token == 0) != (e.kind == sharedKey || e.kind == reserved) || e.kind == unknownHolder && e.deadline != s.pausedUntil && !x.inQuotaQueue ||
 			onTime && !inHeap[expiry{e.deadline, e.token, i}] {
 			f.Fatalf("entry %d: %+v", i, *e)
 		}
@@ -193,7 +193,7 @@ func checkState(f failer, s *Shard) {
 	if ended, began := c.Released+c.Expiries+c.Abandoned+c.Unknown, c.Granted+c.Loaded; ended+uint64(holds) != began {
 		f.Fatalf("%d holds began, %d ended, %d last", began, ended, holds)
 	}
-	if entries != s.Keys()+s.shares || extras != s.extras.Len() || entries+aside != s.entries.Len() {
+	if entries != s.Keys()+s.sharedHolds || extras != s.extras.Len() || entries+aside != s.entries.Len() {
 		f.Fatalf("%d entries, %d in use, %d in the index", entries, s.entries.Len(), s.Keys())
 	}
 	if waiters != s.Waiters() || waiters != inSessions || waiters != s.wheel.Len() {
@@ -223,7 +223,7 @@ func checkEmpty(f failer, s *Shard) {
 	if s.index.moving() || len(s.index.main.segments) != len(fresh.index.main.segments) {
 		f.Fatalf("emptied: %d segments, moving %v", len(s.index.main.segments), s.index.moving())
 	}
-	if cap(s.events) > 2*keptEvents || cap(s.arena) > 256*keptEvents {
+	if cap(s.events) > 2*maxRetainedEvents || cap(s.arena) > 256*maxRetainedEvents {
 		f.Fatalf("emptied: memory for %d events, %d B of keys", cap(s.events), cap(s.arena))
 	}
 	if j := s.journal; j != nil && (j.started != j.grants || j.pending.Len() != 0) {

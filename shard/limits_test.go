@@ -160,9 +160,9 @@ func TestLimitOfOne(t *testing.T) {
 // acquires are refused, waiters too when their turn comes, releases go on.
 func TestTokensRunOut(t *testing.T) {
 	s := newShard(10, 10, 10)
-	s.budgets.Tokens = NewTokens(lastToken - 1)
+	s.budgets.Tokens = NewTokens(maxToken - 1)
 	token := expect(t, s, start, attempt("a"), Granted)
-	if token != lastToken {
+	if token != maxToken {
 		t.Fatalf("token %d", token)
 	}
 	expect(t, s, start, attempt("b"), BusyTokens)

@@ -65,7 +65,7 @@ func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f 
 		return Hold{}, false
 	}
 	_, _, _, e := s.find(fragmentOf(hash), key)
-	for j := s.peek(e).head; j != 0 && waiters > 0; waiters-- {
+	for j := s.readExtra(e).head; j != 0 && waiters > 0; waiters-- {
 		w := s.waiters.At(j)
 		f(s.waitingOf(w))
 		j = w.next
@@ -92,13 +92,13 @@ func (s *Shard) Holders(now lease.Instant, key []byte, hash uint64, most int, f 
 
 // holdOf describes an entry, if it is one that operators see.
 func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) {
-	if e.kind == vacant || e.kind == shared {
+	if e.kind == vacant || e.kind == sharedKey {
 		return Hold{}, false
 	}
-	x, st := s.peek(s.keyEntry(e)), s.setOf(e)
+	x, st := s.readExtra(s.keyEntry(e)), s.setOf(e)
 	h = Hold{
 		Key: s.keys.keyOf(e), Token: e.token, Deadline: e.deadline, Waiters: int(x.waiters), GaveUp: x.gaveUp,
-		Set: st.list(), Limit: int(s.peek(e).limit), Holders: int(x.holders), Kept: e.flags&kept != 0,
+		Set: st.keyList(), Limit: int(s.readExtra(e).limit), Holders: int(x.holders), Kept: e.flags&kept != 0,
 	}
 	if x.head != 0 {
 		h.WaitingSince, h.GaveUp = s.waiters.At(x.head).since, 0
@@ -115,7 +115,7 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 			h.Granted, h.Deadline, h.Reserved = st.since, st.since.Add(st.Wait), true
 		}
 	}
-	if st != nil && st.adoption != nil || h.Owner >= lostOwner && (h.Token < s.formerTokens || h.Connection == 0) {
+	if st != nil && st.adoption != nil || h.Owner >= lostOwner && (h.Token < s.oldTokenBound || h.Connection == 0) {
 		h.Owner, h.OwnerLost = 0, true
 	}
 	return h, now < h.Deadline && h.Deadline != lease.Never
@@ -155,7 +155,7 @@ func (s *Shard) Longest(n int) []Queue {
 			return
 		}
 		e := s.entries.At(w.entry)
-		queues = append(queues, Queue{string(s.keys.keyOf(e)), int(s.peek(e).waiters)})
+		queues = append(queues, Queue{string(s.keys.keyOf(e)), int(s.readExtra(e).waiters)})
 	})
 	slices.SortFunc(queues, func(a, b Queue) int {
 		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), strings.Compare(a.Key, b.Key))

@@ -106,14 +106,14 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 	case mailOutcome:
 		s.advanceSet(now, st, m.outcome)
 	case mailDropped:
-		s.retirePart(st)
+		s.handleDropped(st)
 	}
 }
 
 // reserve gives a vacant key to a part.
 func (s *Shard) reserve(ref, i uint32, e *entry) {
 	e.kind, e.token, e.flags, e.deadline = reserved, 0, 0, lease.Never
-	s.extraOf(e).part = ref
+	s.ensureExtra(e).part = ref
 	(*s.parts.at(ref)).entry = i
 }
 
@@ -128,7 +128,7 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 		e := s.entries.At(p.entry)
 		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the set was refused
 			if s.quotas != nil {
-				s.giveHolds(e, 1)
+				s.releaseQuotaHolds(e, 1)
 			}
 			e.flags |= unclaimed
 			s.maybeForget(p.entry, e)

@@ -14,8 +14,8 @@ func isSemaphore(limit uint16) bool { return 1 < limit && limit < math.MaxUint16
 
 // isBelowLimit reports whether the known holders of a key leave room for one with that limit.
 func (s *Shard) isBelowLimit(e *entry, limit uint16, mix bool) bool {
-	x := s.peek(e)
-	if e.kind != shared || x.holders >= min(x.limit, limit) {
+	x := s.readExtra(e)
+	if e.kind != sharedKey || x.holders >= min(x.limit, limit) {
 		return false
 	}
 	return s.otherLimit(x, limit) == 0 || mix && isSemaphore(limit) && isSemaphore(x.limit)
@@ -37,8 +37,8 @@ func (s *Shard) BlockingLimit(a *Attempt) uint16 {
 	if !isSemaphore(a.Limit) || a.MixLimits {
 		return 0
 	}
-	if _, _, i, e := s.find(fragmentOf(a.Hash), a.Key); i != 0 && isSemaphore(s.peek(e).limit) {
-		return s.otherLimit(s.peek(e), a.Limit)
+	if _, _, i, e := s.find(fragmentOf(a.Hash), a.Key); i != 0 && isSemaphore(s.readExtra(e).limit) {
+		return s.otherLimit(s.readExtra(e), a.Limit)
 	}
 	return 0
 }

@@ -90,7 +90,7 @@ func (m *model) acquire(now lease.Instant, a *Attempt, got Outcome, token uint64
 		want = BusyWaiters
 	case !held && m.keysGate.shut(now, m.keysUsed, m.maxKeys):
 		want = BusyKeys
-	case !held && m.last >= lastToken && now >= m.pausedUntil:
+	case !held && m.last >= maxToken && now >= m.pausedUntil:
 		want = BusyTokens
 	case !held && now < m.pausedUntil:
 		want = Parked
@@ -289,7 +289,7 @@ func (m *model) event(now lease.Instant, e modelEvent) {
 		m.waitNanos += uint64(now.Sub(w.since))
 		m.grant(now, e.key, e.Token, w.lease, k.queue)
 	case BusyTokens:
-		if m.last < lastToken || k.ends > now || w.ends <= now {
+		if m.last < maxToken || k.ends > now || w.ends <= now {
 			m.Fatalf("owner %d was refused a token", w.owner)
 		}
 		m.busy[BusyTokens]++
@@ -304,7 +304,7 @@ func (m *model) event(now lease.Instant, e modelEvent) {
 // grant makes a token the holder of a key that is free.
 func (m *model) grant(now lease.Instant, key string, token uint64, seconds uint8, queue []modelWaiter) {
 	m.Helper()
-	if token <= m.last || token > lastToken {
+	if token <= m.last || token > maxToken {
 		m.Fatalf("token %d after %d", token, m.last)
 	}
 	m.last = token

@@ -20,8 +20,8 @@ const (
 	ShortWaits
 )
 
-// notable is how long a wait or a hold must last to get a Note however it ends.
-const notable = time.Second
+// notableDuration is how long a wait or a hold must last to get a Note however it ends.
+const notableDuration = time.Second
 
 // Note describes a hold or a wait that an operator may ask about later. It has no token.
 type Note struct {
@@ -46,7 +46,7 @@ func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	t := s.termsOf(i, e)
 	s.observer.Observe(Note{
 		Keys: s.keysOf(e), Name: t.Client.Name(), Connection: s.entries.holders.At(i).connection,
-		At: at, Waited: s.peek(e).waited, Held: at.Sub(e.granted), Limit: t.Limit, Kept: t.Kept, Ending: how,
+		At: at, Waited: s.readExtra(e).waited, Held: at.Sub(e.granted), Limit: t.Limit, Kept: t.Kept, Ending: how,
 	})
 }
 
@@ -61,11 +61,11 @@ func (s *Shard) noteTimeout(w *waiter, e *entry) {
 
 // noteWait makes a key show whose many waits are all short.
 func (s *Shard) noteWait(now lease.Instant, e *entry, waited time.Duration) {
-	if s.observer == nil || waited >= notable {
+	if s.observer == nil || waited >= notableDuration {
 		return
 	}
-	x := s.extraOf(e)
-	if x.shortWaits += waited; x.shortWaits >= notable {
+	x := s.ensureExtra(e)
+	if x.shortWaits += waited; x.shortWaits >= notableDuration {
 		s.observer.Observe(Note{Keys: s.keys.keyOf(e), At: now, Waited: x.shortWaits, Ending: ShortWaits})
 		x.shortWaits = 0
 	}

@@ -24,11 +24,11 @@ type freedHold struct {
 // Pause makes the shard grant no key before until. It is for the time after a crash:
 // clients may hold locks that the server has forgotten. So each key that is free here
 // counts as held by an unknown client until then: attempts with a wait queue for it. A client
-// with a token below formerTokens is taken for the holder when it extends its lease. formerTokens is not the token of any client.
-func (s *Shard) Pause(until lease.Instant, formerTokens uint64) {
-	s.pausedUntil, s.formerTokens, s.freed = until, formerTokens, map[freedHold]bool{}
+// with a token below oldTokenBound is taken for the holder when it extends its lease. oldTokenBound is not the token of any client.
+func (s *Shard) Pause(until lease.Instant, oldTokenBound uint64) {
+	s.pausedUntil, s.oldTokenBound, s.freed = until, oldTokenBound, map[freedHold]bool{}
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
-		if e := s.entries.At(i); e.kind == shared {
+		if e := s.entries.At(i); e.kind == sharedKey {
 			s.setDeadline(i, e, until)
 		}
 	})
@@ -38,7 +38,7 @@ func (s *Shard) Pause(until lease.Instant, formerTokens uint64) {
 func (s *Shard) Resume(now lease.Instant) {
 	s.pausedUntil = now
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
-		if e := s.entries.At(i); e.kind == unknown || e.kind == shared {
+		if e := s.entries.At(i); e.kind == unknownHolder || e.kind == sharedKey {
 			s.expire(now, i, e)
 		}
 	})
@@ -46,7 +46,7 @@ func (s *Shard) Resume(now lease.Instant) {
 
 // ResumeKey gives a key that only the pause keeps locked to its first waiter. Without one, it stays locked.
 func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
-	if _, _, i, e := s.find(fragmentOf(hash), key); i != 0 && e.kind == unknown && s.peek(e).waiters != 0 {
+	if _, _, i, e := s.find(fragmentOf(hash), key); i != 0 && e.kind == unknownHolder && s.readExtra(e).waiters != 0 {
 		s.expire(now, i, e)
 	}
 }
@@ -75,22 +75,22 @@ func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, tok
 func (s *Shard) makeUnknown(i uint32, e *entry) {
 	s.counters.Loaded++
 	if e.flags = 0; e.token != 0 {
-		e.flags = barred
+		e.flags = adoptionBarred
 	}
-	e.kind, e.token = unknown, cmp.Or(s.formerTokens, math.MaxInt64)
+	e.kind, e.token = unknownHolder, cmp.Or(s.oldTokenBound, math.MaxInt64)
 	s.setDeadline(i, e, s.pausedUntil)
 }
 
-// awaitsPlace is for a paused key that is to go to its waiters. If its quota has no room, the key stays
+// deferForQuota is for a paused key that is to go to its waiters. If its quota has no room, the key stays
 // locked until there is some, and the result is true.
-func (s *Shard) awaitsPlace(now lease.Instant, i uint32, e *entry) bool {
-	if s.claim(e) {
+func (s *Shard) deferForQuota(now lease.Instant, i uint32, e *entry) bool {
+	if s.claimQuota(e) {
 		return false
 	}
-	e.flags |= barred
+	e.flags |= adoptionBarred
 	s.setDeadline(i, e, lease.Never)
-	s.starve(now, i, e)
-	for j := s.peek(e).head; j != 0; {
+	s.waitForQuota(now, i, e)
+	for j := s.readExtra(e).head; j != 0; {
 		w := s.waiters.At(j)
 		next := w.next
 		if s.hasReserved(w.part) {
@@ -115,18 +115,18 @@ func (s *Shard) hasReserved(part uint32) bool {
 // maybeForget forgets a paused key that nobody has held or waits for, so that the quota of waiters
 // bounds such keys. The key stays paused, as all are that have no entry.
 func (s *Shard) maybeForget(i uint32, e *entry) {
-	if e.isUnclaimed() && s.quotas != nil && s.peek(e).waiters == 0 {
+	if e.isUnclaimed() && s.quotas != nil && s.readExtra(e).waiters == 0 {
 		s.counters.Unknown++
 		s.forget(i, e)
 	}
 }
 
-// timeoutOf tells a wait that timed out behind a holder from one that only the pause or a quota blocked.
-func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
-	if e.lacksPlace() {
+// timeoutOutcome tells a wait that timed out behind a holder from one that only the pause or a quota blocked.
+func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
+	if e.lacksPermit() {
 		return BusyQuota
 	}
-	if at < s.pausedUntil && (e.kind == unknown || e.kind == vacant || s.isBelowLimit(e, limit, mix)) {
+	if at < s.pausedUntil && (e.kind == unknownHolder || e.kind == vacant || s.isBelowLimit(e, limit, mix)) {
 		return Unavailable
 	}
 	return TimedOut
@@ -134,7 +134,7 @@ func (s *Shard) timeoutOf(at lease.Instant, e *entry, limit uint16, mix bool) Ou
 
 // mayAdopt is false in a cluster, whose log takes no grant with an old token.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
-	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.formerTokens && (x.Limit != 0 || x.Level2) && !s.freed[freedHold{x.Token, string(x.Key)}]
+	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.oldTokenBound && (x.Limit != 0 || x.Level2) && !s.freed[freedHold{x.Token, string(x.Key)}]
 }
 
 // adopt makes a token of before the crash a holder of its key, and returns its entry with Granted, or the refusal.
@@ -144,10 +144,10 @@ func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry, Outcome)
 	_, _, i, e := s.lookup(now, fragmentOf(x.Hash), x.Key)
 	switch {
 	case i != 0 && s.isBelowLimit(e, x.Limit, true):
-		if o := s.takeReturning(now, x.Key); o != Granted {
+		if o := s.takeAdoptionPermit(now, x.Key); o != Granted {
 			return 0, nil, o
 		}
-		s.extraOf(e).surcharge++
+		s.ensureExtra(e).extraPermits++
 	case i != 0 && e.kind == exclusive && e.token < x.Token && s.setOf(e) == nil && s.entries.holders.At(i).owner != lostLimit:
 		s.counters.Unknown++
 		s.unstore(e)
@@ -177,15 +177,15 @@ func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, t
 func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry, Outcome) {
 	t, pos, i, e := s.lookup(now, fragmentOf(hash), key)
 	switch {
-	case now >= s.pausedUntil || i != 0 && (e.kind != unknown || e.flags&barred != 0):
+	case now >= s.pausedUntil || i != 0 && (e.kind != unknownHolder || e.flags&adoptionBarred != 0):
 		return 0, nil, NotHeld
-	case i != 0 && !s.claim(e):
-		return 0, nil, NotStored // as in takeReturning
+	case i != 0 && !s.claimQuota(e):
+		return 0, nil, NotStored // as in takeAdoptionPermit
 	case i != 0: // it has its place in the budget
 		s.counters.Unknown++
 		return i, e, Granted
 	}
-	o := s.takeReturning(now, key)
+	o := s.takeAdoptionPermit(now, key)
 	if o == Granted {
 		i, e = s.add(now, t, pos, fragmentOf(hash), key)
 	}
@@ -195,14 +195,14 @@ func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32
 func (s *Shard) beginAdoption(now lease.Instant, x *Extension) {
 	st := s.newSet(now, &x.Attempt)
 	st.adoption = &Extension{Token: x.Token, Seconds: x.Seconds, Keep: x.Keep, Store: x.Store, Renew: x.Renew, Level2: x.Level2}
-	s.enlist(st)
-	s.askNext(now, st, mailAdopt)
+	s.linkSet(st)
+	s.requestNextKey(now, st, mailAdopt)
 }
 
 // stopAdoption refuses a returning set that its client has released meanwhile.
 func (s *Shard) stopAdoption(key []byte, hash, token uint64) {
 	if _, _, i, e := s.find(fragmentOf(hash), key); i != 0 && e.kind == reserved {
-		if p := *s.parts.at(s.peek(e).part); p == &p.set.parts[0] && p.set.adoption != nil && p.set.adoption.Token == token {
+		if p := *s.parts.at(s.readExtra(e).part); p == &p.set.parts[0] && p.set.adoption != nil && p.set.adoption.Token == token {
 			s.refuseSet(p.set, NotHeld)
 		}
 	}
@@ -210,11 +210,11 @@ func (s *Shard) stopAdoption(key []byte, hash, token uint64) {
 
 // adoptSet goes on after a key of a returning set was reserved.
 func (s *Shard) adoptSet(now lease.Instant, st *set) {
-	if st.asked < len(st.parts) {
-		s.askNext(now, st, mailAdopt)
+	if st.requested < len(st.parts) {
+		s.requestNextKey(now, st, mailAdopt)
 		return
 	}
-	s.delist(st)
+	s.unlinkSet(st)
 	st.state = holding
 	i := st.parts[0].entry
 	i, e := s.holdAdopted(now, &st.Attempt, i, s.entries.At(i), st.adoption.Token)

@@ -32,7 +32,7 @@ func TestOnlyAnOperatorFreesAnUnknownHolder(t *testing.T) {
 	}
 }
 
-func TestShareIsRestoredAfterAnotherHasExpired(t *testing.T) {
+func TestSharedHoldIsRestoredAfterAnotherHasExpired(t *testing.T) {
 	s := pausedWorld(t).home([]byte("k"))
 	for token := range uint64(2) {
 		s.Advance(start)
@@ -64,7 +64,7 @@ func TestReadersAreGrantedWhenTheAdmissionOfKeysReopens(t *testing.T) {
 	expect(t, s, start, reader, Parked)
 	releases(t, s, start, "k", writer, true)
 	releases(t, s, start, "other", other, true)
-	if s.Advance(start.Add(sweepEvery)); s.Counters().Handovers != 2 {
+	if s.Advance(start.Add(sweepInterval)); s.Counters().Handovers != 2 {
 		t.Errorf("%d readers are granted", s.Counters().Handovers)
 	}
 }

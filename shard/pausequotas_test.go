@@ -34,7 +34,7 @@ func extendOld(s *Shard, keys string, token uint64, limit uint16, level2 bool) O
 	return o
 }
 
-func TestReturningHoldNeedsAPlaceInItsQuota(t *testing.T) {
+func TestAdoptedHoldNeedsAPermitOfItsQuota(t *testing.T) {
 	for keys, limit := range map[string]uint16{"q/N": 1, "q/pool": 9, "q/Na q/Nb": 1} {
 		s, q := pausedWithQuota(quota.Limits{Holds: 3, Waiters: 3})
 		size := len(strings.Fields(keys))
@@ -98,7 +98,7 @@ func TestFreeingOneKeyDoesNotBarItsTokenFromAnother(t *testing.T) {
 	}
 }
 
-func TestReadersAreGrantedWhenAPlaceReturnsToTheirQuota(t *testing.T) {
+func TestReadersAreGrantedWhenAPermitReturnsToTheirQuota(t *testing.T) {
 	for _, where := range []string{"this shard", "another shard", "a reload"} {
 		s := newShard(10, 100, 100)
 		q := withQuota(s, quota.Limits{Holds: 2, Waiters: 5})
@@ -180,7 +180,7 @@ func TestWaitersOfThePauseAreGrantedAsTheirQuotaHasRoom(t *testing.T) {
 }
 
 // Two sets fill the quota with their first keys. If both waited for a place for the third, nobody would return one.
-func TestSetsDoNotWaitForPlacesThatOnlySetsHave(t *testing.T) {
+func TestSetsDoNotWaitForPermitsThatOnlySetsHave(t *testing.T) {
 	for _, setsAskFirst := range []bool{true, false} {
 		s, q := pausedWithQuota(quota.Limits{Holds: 2, Waiters: 5})
 		for _, keys := range []string{"q/a q/c", "q/b q/c", "q/c"} {
@@ -207,7 +207,7 @@ func TestSetsDoNotWaitForPlacesThatOnlySetsHave(t *testing.T) {
 }
 
 // A timeout says that another client had the key, so its caller may skip the job.
-func TestWaitForAPlaceEndsAsBusy(t *testing.T) {
+func TestWaitForAPermitTimesOutAsBusy(t *testing.T) {
 	s, _ := pausedWithQuota(quota.Limits{Holds: 1, Waiters: 5})
 	kept := Extension{Attempt: *attempt("q/held"), Token: 7, Seconds: 200, Level2: true}
 	s.ExtendWith(start, &kept)

@@ -26,23 +26,23 @@ type waiter struct {
 	mixLimits          bool
 }
 
-// attempts are what a session waits for in this shard.
-type attempts struct {
+// sessionAttempts are what a session waits for in this shard.
+type sessionAttempts struct {
 	waiters uint32 // the first of a list; 0: none
 	sets    *set   // likewise
 }
 
 // park puts an attempt into the queue of a held key, if it may wait.
 func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Outcome {
-	x := s.extraOf(e)
+	x := s.ensureExtra(e)
 	switch {
 	case a.wait() <= 0:
 		x.gaveUp = now
-		return s.timeoutOf(now, e, a.Limit, a.MixLimits)
+		return s.timeoutOutcome(now, e, a.Limit, a.MixLimits)
 	case x.waiters >= s.maxWaiters:
 		return BusyQueue
 	}
-	if o := s.takeWaiter(now, e); o != Parked {
+	if o := s.takeWaiterPermit(now, e); o != Parked {
 		return o
 	}
 	prev := x.tail
@@ -67,9 +67,9 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 	}
 	x.waiters++
 	s.awaitedLeases[w.leaseSeconds]++
-	s.watch(i, e)
+	s.scheduleExpiry(i, e)
 	if w.client != 0 {
-		s.indexAttempt(e, &w.holder, j|ofWaiter)
+		s.indexAttempt(e, &w.holder, j|waiterBit)
 	}
 	if part != 0 {
 		(*s.parts.at(part)).waiter = j
@@ -81,7 +81,7 @@ func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Ou
 
 // isFirst reports whether no waiter of a key is ahead of an attempt.
 func (s *Shard) isFirst(now lease.Instant, a *Attempt, e *entry) bool {
-	head := s.peek(e).head
+	head := s.readExtra(e).head
 	return head == 0 || a.Waited > 0 && a.wait() > 0 && now.Add(-a.Waited) < s.waiters.At(head).since
 }
 
@@ -105,7 +105,7 @@ func (s *Shard) lastBefore(since lease.Instant, i, tail uint32) uint32 {
 // share the key, so the caller promotes.
 func (s *Shard) removeWaiter(j uint32, w *waiter, e *entry) {
 	s.wheel.Cancel(w.timer)
-	x := s.extraOf(e)
+	x := s.ensureExtra(e)
 	if w.prev == 0 {
 		x.head = w.next
 	} else {
@@ -124,11 +124,11 @@ func (s *Shard) removeWaiter(j uint32, w *waiter, e *entry) {
 	}
 	s.awaitedLeases[w.leaseSeconds]--
 	if w.client != 0 {
-		s.unindexAttempt(e, &w.holder, j|ofWaiter)
+		s.unindexAttempt(e, &w.holder, j|waiterBit)
 		s.clients.release(w.client)
 	}
 	s.waiters.Free(j)
-	s.giveWaiter(e)
+	s.releaseWaiterPermit(e)
 }
 
 // endWait reports the outcome of a waiter to its session or its set, and removes it.
@@ -146,9 +146,9 @@ func (w *waiter) event(o Outcome, token uint64) Event {
 }
 
 func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
-	s.extraOf(e).gaveUp = w.deadline
+	s.ensureExtra(e).gaveUp = w.deadline
 	s.noteTimeout(w, e)
-	s.endWait(j, w, e, s.timeoutOf(w.deadline, e, w.limit, w.mixLimits), 0)
+	s.endWait(j, w, e, s.timeoutOutcome(w.deadline, e, w.limit, w.mixLimits), 0)
 }
 
 // RemoveWaiters removes all waiters of a session that ended (§3.7). It makes no
@@ -182,14 +182,14 @@ func (s *Shard) leave(now lease.Instant, ended Session, how departure) {
 		w := s.waiters.At(of.waiters)
 		checkSession(w, ended)
 		i, e := w.entry, s.entries.At(w.entry)
-		if e.kind == shared && w.prev == 0 {
+		if e.kind == sharedKey && w.prev == 0 {
 			sharedKeys = append(sharedKeys, w.entry)
 		}
 		if how == dismissed {
 			s.emit(w.event(Undone, 0), s.keys.keyOf(e))
 		}
 		s.removeWaiter(of.waiters, w, e)
-		s.extraOf(e).gaveUp = now
+		s.ensureExtra(e).gaveUp = now
 		s.counters.Left++
 		s.maybeForget(i, e)
 	}
@@ -213,10 +213,10 @@ func (s *Shard) DismissAll(wanted func(tag uint8) bool) {
 	}
 }
 
-func (s *Shard) attemptsOf(who Session) *attempts {
+func (s *Shard) attemptsOf(who Session) *sessionAttempts {
 	slots := &s.sessions[who.Loop]
 	for int(who.Slot) >= len(*slots) {
-		*slots = append(*slots, attempts{})
+		*slots = append(*slots, sessionAttempts{})
 	}
 	return &(*slots)[who.Slot]
 }

@@ -18,8 +18,8 @@ func (s *Shard) SetQuotas(t *quota.Table) {
 	if t != s.quotas {
 		s.quotas, s.lastQuota = t, nil
 		s.countInQuotas(1)
-		for i := range s.starved {
-			s.starved[i].quota, s.retryAt = nil, atOnceInstant
+		for i := range s.quotaQueues {
+			s.quotaQueues[i].quota, s.retryAt = nil, immediately
 		}
 	}
 }
@@ -30,10 +30,10 @@ func (s *Shard) countInQuotas(sign int) {
 		return
 	}
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
-		if e := s.entries.At(i); e.kind != vacant && e.kind != share {
-			if q, x := s.quotaOf(e), s.peek(e); q != nil {
+		if e := s.entries.At(i); e.kind != vacant && e.kind != sharedHold {
+			if q, x := s.quotaOf(e), s.readExtra(e); q != nil {
 				if !e.isUnclaimed() {
-					q.Holds.Add(sign * (1 + int(x.surcharge)))
+					q.Holds.Add(sign * (1 + int(x.extraPermits)))
 				}
 				q.Waiters.Add(sign * int(x.waiters))
 			}
@@ -55,8 +55,8 @@ func (s *Shard) findQuota(key []byte) *quota.Quota {
 	return s.lastQuota
 }
 
-// takeKey takes the place of an active key, and returns Granted or the refusal.
-func (s *Shard) takeKey(now lease.Instant, key []byte) Outcome {
+// takeKeyPermit takes the place of an active key, and returns Granted or the refusal.
+func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 	var q *quota.Quota
 	if s.quotas != nil {
 		q = s.findQuota(key)
@@ -72,9 +72,9 @@ func (s *Shard) takeKey(now lease.Instant, key []byte) Outcome {
 	return BusyKeys
 }
 
-// takeReturning takes the place of an unstored hold that comes back after a crash, and returns
+// takeAdoptionPermit takes the place of an unstored hold that comes back after a crash, and returns
 // Granted or the refusal. It ignores the admission of keys, which waiters may have closed.
-func (s *Shard) takeReturning(now lease.Instant, key []byte) Outcome {
+func (s *Shard) takeAdoptionPermit(now lease.Instant, key []byte) Outcome {
 	if s.budgets.Keys.Used() >= 2*s.budgets.Keys.Limit() {
 		return NotHeld
 	}
@@ -85,8 +85,8 @@ func (s *Shard) takeReturning(now lease.Instant, key []byte) Outcome {
 	return Granted
 }
 
-// claim gives a paused key its place in the quota, unless it has one. It is false if there is no room.
-func (s *Shard) claim(e *entry) bool {
+// claimQuota gives a paused key its place in the quota, unless it has one. It is false if there is no room.
+func (s *Shard) claimQuota(e *entry) bool {
 	if e.isUnclaimed() {
 		if q := s.quotaOf(e); q != nil && !q.Holds.Take() {
 			return false
@@ -96,25 +96,25 @@ func (s *Shard) claim(e *entry) bool {
 	return true
 }
 
-// giveKeys gives places back, while the entry still has its key.
-func (s *Shard) giveKeys(e *entry, n int) {
+// releaseKeyPermits gives places back, while the entry still has its key.
+func (s *Shard) releaseKeyPermits(e *entry, n int) {
 	s.budgets.Keys.Give(n)
 	if s.quotas != nil && !e.isUnclaimed() {
-		s.giveHolds(e, n)
+		s.releaseQuotaHolds(e, n)
 	}
 }
 
-// giveHolds needs quotas.
-func (s *Shard) giveHolds(e *entry, n int) {
+// releaseQuotaHolds needs quotas.
+func (s *Shard) releaseQuotaHolds(e *entry, n int) {
 	if q := s.findQuota(s.keys.keyOf(e)); q != nil {
-		if q.Holds.Add(-n); len(s.starved) != 0 && s.starvedOf(q) >= 0 {
-			s.retryAt = atOnceInstant
+		if q.Holds.Add(-n); len(s.quotaQueues) != 0 && s.quotaQueueOf(q) >= 0 {
+			s.retryAt = immediately
 		}
 	}
 }
 
-// takeWaiter takes the place of a waiter, and returns Parked or the refusal.
-func (s *Shard) takeWaiter(now lease.Instant, e *entry) Outcome {
+// takeWaiterPermit takes the place of a waiter, and returns Parked or the refusal.
+func (s *Shard) takeWaiterPermit(now lease.Instant, e *entry) Outcome {
 	q := s.quotaOf(e)
 	switch {
 	case q != nil && !q.Waiters.Take():
@@ -127,7 +127,7 @@ func (s *Shard) takeWaiter(now lease.Instant, e *entry) Outcome {
 	return BusyWaiters
 }
 
-func (s *Shard) giveWaiter(e *entry) {
+func (s *Shard) releaseWaiterPermit(e *entry) {
 	s.budgets.Waiters.Give(1)
 	if q := s.quotaOf(e); q != nil {
 		q.Waiters.Add(-1)

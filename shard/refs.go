@@ -9,8 +9,8 @@ type refs[T any] struct {
 	free  []uint32
 }
 
-// keptRefs is how many values an empty table keeps memory for.
-const keptRefs = 4096
+// maxRetainedRefs is how many values an empty table keeps memory for.
+const maxRetainedRefs = 4096
 
 func (r *refs[T]) add(item T) uint32 {
 	last := len(r.free) - 1
@@ -30,7 +30,7 @@ func (r *refs[T]) len() int { return len(r.items) - len(r.free) }
 func (r *refs[T]) remove(n uint32) {
 	var none T
 	r.items[n-1], r.free = none, append(r.free, n)
-	if len(r.items) > keptRefs && r.len() == 0 {
+	if len(r.items) > maxRetainedRefs && r.len() == 0 {
 		*r = refs[T]{}
 	}
 }
@@ -44,8 +44,8 @@ type clients struct {
 }
 
 type clientRef struct {
-	client replica.Client
-	users  uint32
+	client   replica.Client
+	refCount uint32
 }
 
 func (c *clients) retain(client replica.Client) uint32 {
@@ -60,7 +60,7 @@ func (c *clients) intern(client replica.Client) uint32 {
 	if *n == 0 || int(*n) > len(c.items) || c.at(*n).client != client {
 		*n = c.add(clientRef{client: client})
 	}
-	c.at(*n).users++
+	c.at(*n).refCount++
 	return *n
 }
 
@@ -68,7 +68,7 @@ func (c *clients) release(n uint32) {
 	if n == 0 {
 		return
 	}
-	if c.at(n).users--; c.at(n).users == 0 {
+	if c.at(n).refCount--; c.at(n).refCount == 0 {
 		c.remove(n)
 	}
 }

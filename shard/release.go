@@ -19,7 +19,7 @@ func (s *Shard) Release(now lease.Instant, key []byte, hash, token uint64) bool 
 func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byte, token uint64, how Ending) bool {
 	s.catchUp(now)
 	t, pos, i, e := s.findHold(now, key, hash, set, token)
-	if i == 0 || e.kind == unknown && how != ByOperator {
+	if i == 0 || e.kind == unknownHolder && how != ByOperator {
 		if set != nil {
 			s.stopAdoption(key, hash, token)
 		}
@@ -28,12 +28,12 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 		}
 		return false
 	}
-	if e.kind == unknown && s.awaitsPlace(now, i, e) {
+	if e.kind == unknownHolder && s.deferForQuota(now, i, e) {
 		return true
 	}
 	s.endHold(now, i, e, how)
 	if e.extra == 0 && now >= s.pausedUntil {
-		s.giveKeys(e, 1)
+		s.releaseKeyPermits(e, 1)
 		s.remove(t, pos, i, e)
 	} else {
 		s.vacate(now, i, e)
@@ -43,14 +43,14 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 
 // findHold is find for the running hold of a token on exactly these keys.
 func (s *Shard) findHold(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) (t *table, pos, i uint32, e *entry) {
-	if t, pos, i, e = s.find(fragmentOf(hash), key); i != 0 && e.kind == shared {
-		t, pos, i, e = s.findShare(i, e, token)
+	if t, pos, i, e = s.find(fragmentOf(hash), key); i != 0 && e.kind == sharedKey {
+		t, pos, i, e = s.findSharedHold(i, e, token)
 	}
 	switch {
 	case i == 0:
 	case now >= e.deadline:
 		s.expire(now, i, e)
-	case e.token == token && token != 0 && (e.extra == 0 && set == nil || bytes.Equal(s.setOf(e).list(), set)):
+	case e.token == token && token != 0 && (e.extra == 0 && set == nil || bytes.Equal(s.setOf(e).keyList(), set)):
 		return t, pos, i, e
 	}
 	return nil, 0, 0, nil
@@ -59,10 +59,10 @@ func (s *Shard) findHold(now lease.Instant, key []byte, hash uint64, set []byte,
 // Holds reports whether a token holds a key, alone or with others.
 func (s *Shard) Holds(now lease.Instant, key []byte, hash, token uint64) bool {
 	_, _, i, e := s.find(fragmentOf(hash), key)
-	if i != 0 && e.kind == shared {
-		_, _, i, e = s.findShare(i, e, token)
+	if i != 0 && e.kind == sharedKey {
+		_, _, i, e = s.findSharedHold(i, e, token)
 	}
-	if i == 0 || token == 0 || e.kind == unknown {
+	if i == 0 || token == 0 || e.kind == unknownHolder {
 		return false
 	}
 	h, ok := s.holdOf(now, i, e)
@@ -71,12 +71,12 @@ func (s *Shard) Holds(now lease.Instant, key []byte, hash, token uint64) bool {
 
 // expire acts on the deadline of an entry.
 func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
-	if e.kind == shared { // the pause is over
+	if e.kind == sharedKey { // the pause is over
 		s.setDeadline(i, e, lease.Never)
 		s.promote(now, i, e)
 		return
 	}
-	if e.kind == unknown && s.awaitsPlace(now, i, e) {
+	if e.kind == unknownHolder && s.deferForQuota(now, i, e) {
 		return
 	}
 	s.endHold(e.deadline, i, e, ByExpiry)
@@ -85,7 +85,7 @@ func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 
 // endHold counts, records and reports the end of a hold. The caller vacates the entry.
 func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
-	if e.kind == unknown {
+	if e.kind == unknownHolder {
 		s.counters.Unknown++
 		return
 	}
@@ -100,7 +100,7 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 		e.granted = at
 	}
 	s.counters.HoldNanos.Observe(int64(at.Sub(e.granted)))
-	if how != ByRelease || max(at.Sub(e.granted), s.peek(e).waited) >= notable {
+	if how != ByRelease || max(at.Sub(e.granted), s.readExtra(e).waited) >= notableDuration {
 		s.noteHold(at, i, e, how)
 	}
 	if s.journal != nil {
@@ -109,7 +109,7 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	if e.flags&stored != 0 {
 		s.unstore(e)
 	}
-	if e.kind == share && e.flags&cancellable != 0 {
+	if e.kind == sharedHold && e.flags&cancellable != 0 {
 		s.unindexAttempt(s.keyEntry(e), s.entries.holders.At(i), i)
 	}
 	if s.clients.len() != 0 { // else the holder's cache line is not needed
@@ -123,16 +123,16 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 
 // vacate hands over a key, or a share of one, whose hold has ended.
 func (s *Shard) vacate(now lease.Instant, i uint32, e *entry) {
-	if e.kind == share {
-		s.removeShare(now, i, e)
+	if e.kind == sharedHold {
+		s.removeSharedHold(now, i, e)
 		return
 	}
 	e.kind = vacant
 	if e.extra != 0 {
-		x := s.extraOf(e)
+		x := s.ensureExtra(e)
 		x.part, x.limit, x.gaveUp, x.waited = 0, 0, 0, 0
 	}
-	if now < s.pausedUntil && e.token < s.formerTokens { // another client may have a later token
+	if now < s.pausedUntil && e.token < s.oldTokenBound { // another client may have a later token
 		s.makeUnknown(i, e)
 	}
 	s.promote(now, i, e)
@@ -141,7 +141,7 @@ func (s *Shard) vacate(now lease.Instant, i uint32, e *entry) {
 // promote grants a key to the head of its queue for as long as it has room, and forgets
 // the key if it stays vacant.
 func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
-	x := s.peek(e)
+	x := s.readExtra(e)
 	for x.head != 0 {
 		j, w := x.head, s.waiters.At(x.head)
 		if !s.hasRoom(now, e, w.limit, w.mixLimits) {
@@ -154,7 +154,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		a := Attempt{Owner: w.owner, Connection: w.connection, Client: s.clients.get(w.client), Limit: w.limit, LeaseSeconds: w.leaseSeconds}
 		o, token := s.grant(now, &a, w.part, i, e, w.since)
 		if o == BusyQuota {
-			s.starve(now, i, e)
+			s.waitForQuota(now, i, e)
 			break
 		}
 		if o == BusyKeys { // it gets the place of the next holder that leaves, or the sweep tries again
@@ -167,16 +167,16 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		}
 		s.endWait(j, w, e, o, token)
 	}
-	if needed := max(x.holders, 1) - 1; x.surcharge > needed {
-		s.giveKeys(e, int(x.surcharge-needed))
-		x.surcharge = needed
+	if needed := max(x.holders, 1) - 1; x.extraPermits > needed {
+		s.releaseKeyPermits(e, int(x.extraPermits-needed))
+		x.extraPermits = needed
 	}
 	switch {
 	case x.waiters != 0:
-		s.watch(i, e)
+		s.scheduleExpiry(i, e)
 	case e.kind != vacant:
 		s.maybeForget(i, e)
-	case now < s.pausedUntil && s.formerTokens != 0: // an operator has freed it: no old token gets it back
+	case now < s.pausedUntil && s.oldTokenBound != 0: // an operator has freed it: no old token gets it back
 		s.makeUnknown(i, e)
 	default:
 		s.forget(i, e)
@@ -185,6 +185,6 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 
 func (s *Shard) forget(i uint32, e *entry) {
 	t, pos := s.index.locate(e.fragment, i)
-	s.giveKeys(e, 1)
+	s.releaseKeyPermits(e, 1)
 	s.remove(t, pos, i, e)
 }

@@ -226,7 +226,7 @@ func TestUnknownHolderIsReleased(t *testing.T) {
 // No token is issued beyond what is reserved, by any number of goroutines.
 func TestReservedTokens(t *testing.T) {
 	tokens := NewTokens(math.MaxInt64 / 2)
-	reserved := tokens.Last() + atOnce + 100
+	reserved := tokens.Last() + tokenMargin + 100
 	tokens.Reserve(reserved)
 	var all [8][]uint64
 	done := make(chan int)
@@ -256,7 +256,7 @@ func TestReservedTokens(t *testing.T) {
 		t.Errorf("none is reserved: a token was issued: %v, left: %d", ok, tokens.Left())
 	}
 	tokens.Reserve(math.MaxUint64)
-	if tokens.Reset(lastToken - 1); !canIssue(tokens) || canIssue(tokens) {
+	if tokens.Reset(maxToken - 1); !canIssue(tokens) || canIssue(tokens) {
 		t.Error("the last token is not the last")
 	}
 }

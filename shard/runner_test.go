@@ -98,7 +98,7 @@ func run(f failer, program []byte, journal bool) {
 	}
 	b := NewBudgets(r.model.maxKeys, r.model.maxTotal)
 	if r.next(8) == 7 {
-		r.model.last = lastToken - uint64(r.next(16))
+		r.model.last = maxToken - uint64(r.next(16))
 		b.Tokens = NewTokens(r.model.last)
 	}
 	r.shard = New(Config{MaxWaiters: r.model.maxWaiters, Budgets: b, Loops: testLoops, MaxHold: r.model.maxHold, Journal: journal}, r.now)

@@ -28,7 +28,7 @@ type set struct {
 
 	// Only the home touches these.
 	state      setState
-	asked      int  // parts that were asked to reserve, and have not confirmed their drop
+	requested  int  // parts that were asked to reserve, and have not confirmed their drop
 	answered   bool // the request has had its first event
 	departure  departure
 	next, prev *set // in the list of its session, while reserving and present
@@ -55,10 +55,10 @@ type part struct {
 	entry  uint32 // reserved
 }
 
-// keptSets is how many sets a shard keeps for use again: as many as can be in flight.
-const keptSets = acquiresInFlight
+// maxSpareSets is how many sets a shard keeps for use again: as many as can be in flight.
+const maxSpareSets = acquiresInFlight
 
-func (s *Shard) setOf(e *entry) *set { return s.setOfPart(s.peek(e).part) }
+func (s *Shard) setOf(e *entry) *set { return s.setOfPart(s.readExtra(e).part) }
 
 func (s *Shard) setOfPart(ref uint32) *set {
 	if ref == 0 {
@@ -67,8 +67,8 @@ func (s *Shard) setOfPart(ref uint32) *set {
 	return (*s.parts.at(ref)).set
 }
 
-// list returns the keys of a set, and nil for no set.
-func (st *set) list() []byte {
+// keyList returns the keys of a set, and nil for no set.
+func (st *set) keyList() []byte {
 	if st == nil {
 		return nil
 	}
@@ -114,18 +114,18 @@ func (s *Shard) newSet(now lease.Instant, a *Attempt) *set {
 
 func (s *Shard) beginSet(now lease.Instant, a *Attempt) {
 	st := s.newSet(now, a)
-	s.enlist(st)
-	s.askNext(now, st, mailReserve)
+	s.linkSet(st)
+	s.requestNextKey(now, st, mailReserve)
 }
 
-func (s *Shard) enlist(st *set) {
+func (s *Shard) linkSet(st *set) {
 	of := s.attemptsOf(st.Session)
 	if st.next, of.sets = of.sets, st; st.next != nil {
 		st.next.prev = st
 	}
 }
 
-func (s *Shard) delist(st *set) {
+func (s *Shard) unlinkSet(st *set) {
 	if st.departure != present {
 		return
 	}
@@ -140,10 +140,10 @@ func (s *Shard) delist(st *set) {
 	st.next, st.prev = nil, nil
 }
 
-// askNext asks for the next key. The first is asked at once, in the order of the commands (§4.4).
-func (s *Shard) askNext(now lease.Instant, st *set, op mailOp) {
-	p := &st.parts[st.asked]
-	if st.asked++; st.asked == 1 {
+// requestNextKey asks for the next key. The first is asked at once, in the order of the commands (§4.4).
+func (s *Shard) requestNextKey(now lease.Instant, st *set, op mailOp) {
+	p := &st.parts[st.requested]
+	if st.requested++; st.requested == 1 {
 		s.handle(now, Mail{part: p, op: op})
 	} else {
 		s.send(Mail{To: p.shard, part: p, op: op})
@@ -165,15 +165,15 @@ func (s *Shard) advanceSet(now lease.Instant, st *set, o Outcome) {
 		s.refuseSet(st, o)
 	case st.adoption != nil:
 		s.adoptSet(now, st)
-	case st.asked < len(st.parts):
-		s.askNext(now, st, mailReserve)
+	case st.requested < len(st.parts):
+		s.requestNextKey(now, st, mailReserve)
 	default:
 		s.grantSet(now, st)
 	}
 }
 
 func (s *Shard) grantSet(now lease.Instant, st *set) {
-	if s.journal.barsExtended() {
+	if s.journal.forbidsExtended() {
 		s.refuseSet(st, Unsupported)
 		return
 	}
@@ -187,7 +187,7 @@ func (s *Shard) grantSet(now lease.Instant, st *set) {
 		s.counters.Handovers++
 	}
 	s.counters.WaitNanos.Observe(int64(now.Sub(st.since)))
-	s.delist(st)
+	s.unlinkSet(st)
 	st.state = holding
 	s.answerSet(st, s.count(Granted, false), token)
 }
@@ -204,14 +204,14 @@ func (s *Shard) refuseSet(st *set, o Outcome) bool {
 		o = s.refuseExtension(st.adoption, o)
 	}
 	s.answerSet(st, s.count(o, st.Client != ""), 0)
-	s.delist(st)
+	s.unlinkSet(st)
 	s.dropSet(st)
 	return true
 }
 
 // leaveSet ends the attempt of a session that has ended, as soon as it has had its first answer.
 func (s *Shard) leaveSet(st *set, how departure) {
-	s.delist(st)
+	s.unlinkSet(st)
 	if st.departure = how; !st.answered {
 		return
 	}
@@ -237,14 +237,14 @@ func (s *Shard) answerSet(st *set, o Outcome, token uint64) {
 func (s *Shard) dropSet(st *set) {
 	st.state = dropping
 	st.token.Store(0)
-	for i := range st.asked {
+	for i := range st.requested {
 		s.send(Mail{To: st.parts[i].shard, part: &st.parts[i], op: mailDrop})
 	}
 }
 
-// retirePart takes the last mail about a part. After that of the last part, no shard knows the set.
-func (s *Shard) retirePart(st *set) {
-	if st.asked--; st.asked == 0 && len(s.spareSets) < keptSets {
+// handleDropped takes the last mail about a part. After that of the last part, no shard knows the set.
+func (s *Shard) handleDropped(st *set) {
+	if st.requested--; st.requested == 0 && len(s.spareSets) < maxSpareSets {
 		s.spareSets = append(s.spareSets, st)
 	}
 }

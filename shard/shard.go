@@ -28,27 +28,27 @@ type Config struct {
 
 // Shard is one shard. It belongs to one goroutine.
 type Shard struct {
-	wheel      *lease.Wheel // one timer per waiter
-	expiries   expiries
-	index      index
-	entries    entries
-	budgets    *Budgets
-	quotas     *quota.Table // nil: none
-	lastQuota  *quota.Quota // that was found last; may be nil
-	starved    []starved
-	retryAt    lease.Instant // when to look at them; Never if there are none
-	maxWaiters uint16
-	maxHold    time.Duration
-	observer   Observer
+	wheel       *lease.Wheel // one timer per waiter
+	expiries    expiries
+	index       index
+	entries     entries
+	budgets     *Budgets
+	quotas      *quota.Table // nil: none
+	lastQuota   *quota.Quota // that was found last; may be nil
+	quotaQueues []quotaQueue
+	retryAt     lease.Instant // when to look at them; Never if there are none
+	maxWaiters  uint16
+	maxHold     time.Duration
+	observer    Observer
 
-	keys     blocks
-	extras   slab.Slab[extra]
-	tallies  slab.Slab[tally]
-	shares   int // entries of that kind
-	waiters  slab.Slab[waiter]
-	sessions [][]attempts // by loop and slot
-	clients  clients
-	byOwner  index // the waiters and shares that can be cancelled
+	keys        keyStore
+	extras      slab.Slab[extra]
+	tallies     slab.Slab[tally]
+	sharedHolds int // entries of that kind
+	waiters     slab.Slab[waiter]
+	sessions    [][]sessionAttempts // by loop and slot
+	clients     clients
+	byOwner     index // the waiters and shares that can be cancelled
 
 	// Key sets.
 	self          int
@@ -62,9 +62,9 @@ type Shard struct {
 	longestLease  uint8
 	awaitedLeases [256]uint32 // waiters, by the seconds of their lease
 
-	pausedUntil  lease.Instant      // no free key is granted before
-	formerTokens uint64             // greater than every token issued before the crash that the pause is for
-	freed        map[freedHold]bool // holds that an operator has freed in the pause
+	pausedUntil   lease.Instant      // no free key is granted before
+	oldTokenBound uint64             // greater than every token issued before the crash that the pause is for
+	freed         map[freedHold]bool // holds that an operator has freed in the pause
 
 	sweepAt   lease.Instant // when the next piece of the sweep is due, while there is a key
 	sweepNow  lease.Instant // of the piece that runs
@@ -89,7 +89,7 @@ func New(cfg Config, now lease.Instant) *Shard {
 		retryAt:    lease.Never,
 		maxWaiters: uint16(cfg.MaxWaiters),
 		maxHold:    cfg.MaxHold,
-		sessions:   make([][]attempts, cfg.Loops),
+		sessions:   make([][]sessionAttempts, cfg.Loops),
 		self:       cfg.Index,
 		locator:    cfg.Locator,
 		observer:   cfg.Observer,
@@ -108,7 +108,7 @@ func New(cfg Config, now lease.Instant) *Shard {
 func (s *Shard) Counters() *Counters { return &s.counters }
 
 // Keys returns how many keys have an entry.
-func (s *Shard) Keys() int { return s.index.count - s.shares }
+func (s *Shard) Keys() int { return s.index.count - s.sharedHolds }
 
 // Waiters returns how many attempts are parked.
 func (s *Shard) Waiters() int { return s.waiters.Len() }
@@ -132,7 +132,7 @@ func (s *Shard) find(fragment uint32, key []byte) (t *table, pos, i uint32, e *e
 		}
 		if uint32(slot>>32) == fragment {
 			e = s.entries.At(uint32(slot))
-			if e.kind != share && string(s.keys.keyOf(e)) == string(key) {
+			if e.kind != sharedHold && string(s.keys.keyOf(e)) == string(key) {
 				return t, pos, uint32(slot), e
 			}
 		}

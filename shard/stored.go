@@ -44,7 +44,7 @@ func (s *Shard) Revert(now lease.Instant, c *Change) {
 
 func (s *Shard) store(i uint32, e *entry, former lease.Instant, wasKept bool) {
 	e.flags |= stored
-	s.watch(i, e)
+	s.scheduleExpiry(i, e)
 	s.changes = append(s.changes, Change{e.token, bytes.Clone(s.keysOf(e)), s.termsOf(i, e), e.deadline, former, wasKept})
 }
 

@@ -68,24 +68,24 @@ func TestSweepPieces(t *testing.T) {
 		if freed := before - s.Keys(); freed >= sweepFrees+sweepStep {
 			t.Fatalf("%d keys freed in one piece", freed)
 		}
-		if s.Next() > now.Add(sweepPause) {
+		if s.Next() > now.Add(sweepBatchDelay) {
 			break
 		}
-		now = now.Add(sweepPause)
+		now = now.Add(sweepBatchDelay)
 	}
 	nextIs(t, s, now.Add(5*time.Second))
 	if s.Keys() != keys/2 || s.budgets.Keys.Used() != keys/2 {
 		t.Errorf("%d keys are left, %d used", s.Keys(), s.budgets.Keys.Used())
 	}
-	if pieces < keys/2/(sweepFrees+sweepStep) || pieces > keys/2/sweepFrees+keys/sweepPiece {
+	if pieces < keys/2/(sweepFrees+sweepStep) || pieces > keys/2/sweepFrees+keys/sweepBatch {
 		t.Errorf("%d pieces", pieces)
 	}
 	now, pieces = now.Add(5*time.Second), 0 // nothing to free this time
 	for ; s.Next() == now; pieces++ {
 		s.Advance(now)
-		now = now.Add(sweepPause)
+		now = now.Add(sweepBatchDelay)
 	}
-	if want := keys/2/sweepPiece + 1; pieces != want && pieces != want+1 || s.Keys() != keys/2 {
+	if want := keys/2/sweepBatch + 1; pieces != want && pieces != want+1 || s.Keys() != keys/2 {
 		t.Errorf("%d pieces, %d keys", pieces, s.Keys())
 	}
 	checkState(t, s)

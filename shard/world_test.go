@@ -240,7 +240,7 @@ func (w *world) cancel(c *call) {
 		w.Fatalf("another client has cancelled %v", c.keys)
 	}
 	w.finish(s)
-	if c.token != 0 && c.token < s.formerTokens { // a crash loses the owner
+	if c.token != 0 && c.token < s.oldTokenBound { // a crash loses the owner
 		return
 	}
 	if got := s.Cancel(w.now, &c.Attempt); got != (c.waiting || w.holding(c)) {
@@ -362,15 +362,15 @@ func (w *world) quiesce() {
 		w.deliver(w.IntN(worldShards))
 	}
 	for _, c := range w.calls {
-		if c.waiting && w.now >= w.shards[0].pausedUntil && !slices.ContainsFunc(c.keys, w.isBlocked) && !w.isShortOfPlaces() {
+		if c.waiting && w.now >= w.shards[0].pausedUntil && !slices.ContainsFunc(c.keys, w.isBlocked) && !w.isShortOfPermits() {
 			w.Fatalf("owner %d waits for %v, which nothing blocks", c.Owner, c.keys)
 		}
 	}
 }
 
-// isShortOfPlaces reports whether a shard is about to try again for a place in a quota.
-func (w *world) isShortOfPlaces() bool {
-	return slices.ContainsFunc(w.shards, func(s *Shard) bool { return s.Next() <= w.now.Add(starvedPoll) && len(s.starved) > 0 })
+// isShortOfPermits reports whether a shard is about to try again for a place in a quota.
+func (w *world) isShortOfPermits() bool {
+	return slices.ContainsFunc(w.shards, func(s *Shard) bool { return s.Next() <= w.now.Add(quotaPollInterval) && len(s.quotaQueues) > 0 })
 }
 
 func (w *world) isBlocked(key string) bool {
@@ -429,7 +429,7 @@ func (w *world) crash() {
 	w.pass(19 * time.Second)
 }
 
-func TestSetsAndSharesOnSeveralShards(t *testing.T) {
+func TestSetsAndSharedHoldsOnSeveralShards(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { runWorld(t, rapid.Uint64().Draw(t, "seed"), rapid.Bool().Draw(t, "cluster"), "") })
 }
 
@@ -439,7 +439,7 @@ type objector struct{}
 func (objector) Helper()                           {}
 func (objector) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-func TestPlantedMistakesWithSetsAreFound(t *testing.T) {
+func TestInjectedBugsWithSetsAreFound(t *testing.T) {
 	objections := map[string]string{"mail before records": "does not fit the state", "one record per key": "a part of the set"}
 	for _, mistake := range slices.Sorted(maps.Keys(objections)) {
 		t.Run(mistake, func(t *testing.T) {
@@ -463,10 +463,10 @@ func TestClusterExpiresKeysWithoutWaitersOnTime(t *testing.T) {
 		return token
 	}
 	acquire("short", 2)
-	for range 10 * staleExpiries { // their items must neither pile up nor expire the next holder
+	for range 10 * compactionSlack { // their items must neither pile up nor expire the next holder
 		s.Release(start, []byte("long"), 0, acquire("long", 1))
 	}
-	if acquire("long", 3); len(s.expiries.heap) > 2*staleExpiries {
+	if acquire("long", 3); len(s.expiries.heap) > 2*compactionSlack {
 		t.Errorf("%d items for 2 leases", len(s.expiries.heap))
 	}
 	for i, want := range []int{2, 1, 0} {
@@ -483,7 +483,7 @@ func TestClusterExpiresKeysWithoutWaitersOnTime(t *testing.T) {
 	}
 }
 
-func TestEachShareCountsAsAnActiveKey(t *testing.T) {
+func TestEachSharedHoldCountsAsAnActiveKey(t *testing.T) {
 	s := newShard(10, 3, 10)
 	reader := attempt("k")
 	reader.Limit = codec.LimitShared
@@ -496,7 +496,7 @@ func TestEachShareCountsAsAnActiveKey(t *testing.T) {
 	expect(t, s, start, reader, Granted)
 }
 
-func TestSetsAndSharesAllocateNothing(t *testing.T) {
+func TestSetsAndSharedHoldsAllocateNothing(t *testing.T) {
 	w := &world{now: start}
 	w.boot(NewBudgets(100, 100))
 	deliver := func() {

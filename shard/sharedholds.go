@@ -1,0 +1,102 @@
+package shard
+
+import (
+	"iter"
+
+	"ticketing.example/lease"
+)
+
+// A semaphore and a read lock are both a shared key with a limit. Each holder is an entry of
+// its own, a share, so leases, extensions and records work as for an exclusive hold.
+
+// hasRoom reports whether a key can take one more holder with that limit. During a pause a
+// shared key has none, because it may have holders that are not known.
+func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) bool {
+	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit, mix && !s.journal.forbidsMixing())
+}
+
+// takeHolderPermit takes a place among the active keys for one more holder, unless a holder
+// that has just left has one to pass on. promote gives back what is not needed.
+func (s *Shard) takeHolderPermit(now lease.Instant, e *entry) Outcome {
+	if x := s.ensureExtra(e); x.holders > x.extraPermits {
+		if o := s.takeKeyPermit(now, s.keys.keyOf(e)); o != Granted {
+			return o
+		}
+		x.extraPermits++
+	}
+	return Granted
+}
+
+func sharedHoldFragment(group *entry, token uint64) uint32 { return group.fragment ^ fragmentOf(token) }
+
+// findSharedHold is find for the share that a token has of the shared key g.
+func (s *Shard) findSharedHold(g uint32, group *entry, token uint64) (t *table, pos, i uint32, e *entry) {
+	fragment := sharedHoldFragment(group, token)
+	t = s.index.tableOf(fragment)
+	for pos = t.home(fragment); t.at(pos) != 0; pos = t.next(pos) {
+		if slot := t.at(pos); uint32(slot>>32) == fragment {
+			if e = s.entries.At(uint32(slot)); e.kind == sharedHold && e.token == token && s.readExtra(e).group == g {
+				return t, pos, uint32(slot), e
+			}
+		}
+	}
+	return t, pos, 0, nil
+}
+
+// addSharedHold adds a share to a key that is shared or vacant.
+func (s *Shard) addSharedHold(now lease.Instant, g uint32, group *entry, limit uint16, token uint64) (uint32, *entry) {
+	gx := s.ensureExtra(group)
+	if group.kind != sharedKey {
+		group.kind, group.token, group.flags, group.deadline = sharedKey, 0, 0, lease.Never
+		gx.next, gx.prev = g, g
+		if now < s.pausedUntil {
+			s.setDeadline(g, group, s.pausedUntil)
+		}
+	}
+	t, pos, _, _ := s.findSharedHold(g, group, token)
+	i, e := s.add(now, t, pos, sharedHoldFragment(group, token), s.keys.keyOf(group))
+	e.kind = sharedHold
+	x := s.ensureExtra(e)
+	x.group, x.next, x.prev, x.limit = g, g, gx.prev, limit
+	s.ensureExtra(s.entries.At(x.prev)).next, gx.prev = i, i
+	s.countHolder(gx, limit)
+	s.sharedHolds++
+	return i, e
+}
+
+// removeSharedHold forgets a share whose hold has ended, and passes its place on.
+func (s *Shard) removeSharedHold(now lease.Instant, i uint32, e *entry) {
+	x := *s.readExtra(e)
+	s.ensureExtra(s.entries.At(x.prev)).next = x.next
+	s.ensureExtra(s.entries.At(x.next)).prev = x.prev
+	t, pos := s.index.locate(e.fragment, i)
+	s.remove(t, pos, i, e)
+	s.sharedHolds--
+	group := s.entries.At(x.group)
+	if s.uncountHolder(s.ensureExtra(group), x.limit); s.readExtra(group).holders == 0 {
+		s.vacate(now, x.group, group)
+	} else {
+		s.promote(now, x.group, group)
+	}
+}
+
+// holdsOf yields the shares of a shared key, oldest first, and any other entry itself.
+func (s *Shard) holdsOf(g uint32, e *entry) iter.Seq2[uint32, *entry] {
+	return func(yield func(uint32, *entry) bool) {
+		if e.kind != sharedKey {
+			yield(g, e)
+			return
+		}
+		for i := s.readExtra(e).next; i != g && yield(i, s.entries.At(i)); {
+			i = s.readExtra(s.entries.At(i)).next
+		}
+	}
+}
+
+// keyEntry returns the entry that has the queue of a hold.
+func (s *Shard) keyEntry(e *entry) *entry {
+	if e.kind == sharedHold {
+		return s.entries.At(s.readExtra(e).group)
+	}
+	return e
+}
