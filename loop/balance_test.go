@@ -78,11 +78,11 @@ func TestMovesLoseNothing(t *testing.T) {
 func TestBacklog(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	var peers []*peer
-	for range 2 * maxSettles {
+	for range 2 * maxFlushes {
 		peers = append(peers, dial(t, srv))
 	}
 	l := srv.loops[0]
-	if left := ask(l, func() int { l.drain(); l.finish(); return l.backlog.Len() }); left < maxSettles {
+	if left := queryLoop(l, func() int { l.drain(); l.finish(); return l.backlog.Len() }); left < maxFlushes {
 		t.Errorf("only %d sessions are left for later turns", left)
 	}
 	for _, p := range peers {
@@ -97,7 +97,7 @@ func TestBacklog(t *testing.T) {
 // Mail for a loop that has come to the sender's thread meanwhile must not keep it there when it moves on.
 func TestDetachedLoopIsNotDue(t *testing.T) {
 	here, there := twoLoops(t)
-	here.outbox(there.idx).add(&message{task: removeWaiters})
+	here.outbox(there.idx).add(&message{kind: removeWaiters})
 	ours := here.thread.Load()
 	there.thread.Load().detach(there)
 	if err := ours.attach(there); err != nil {

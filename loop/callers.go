@@ -22,11 +22,11 @@ type callers struct {
 	next    uint32 // for the next ordinary hello; 0: it has no user
 }
 
-// attribute takes a hello of the HTTP API, and reports whether it only names a user.
-func (l *loop) attribute(s *session, hello replica.Client) bool {
+// attributeToUser takes a hello of the HTTP API, and reports whether it only names a user.
+func (l *loop) attributeToUser(s *session, hello replica.Client) bool {
 	if hello.ID() != string(access.UserHello[:]) {
 		if s.callers != nil {
-			s.holder, s.callers.next = cmp.Or(s.callers.next, s.number), 0
+			s.holderNumber, s.callers.next = cmp.Or(s.callers.next, s.number), 0
 		}
 		return false
 	}

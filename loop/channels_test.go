@@ -15,13 +15,13 @@ func TestNewConnectionClosesEveryPredecessor(t *testing.T) {
 		p.do(codec.AppendHello2(nil, 0, uint32(2+i)))
 		l := srv.loops[1+i]
 		eventually(t, "the hello waits", func() bool {
-			return ask(l, func() bool { return l.slots[0].session.pause == untilReplaced })
+			return queryLoop(l, func() bool { return l.slots[0].session.pause == untilReplaced })
 		})
 	}
 	goOn()
 	third.want(codec.OpWelcome)
 	for _, l := range srv.loops[:2] {
-		if n := ask(l, func() int { return l.sessions }); n != 0 {
+		if n := queryLoop(l, func() int { return l.sessions }); n != 0 {
 			t.Fatalf("the connection on loop %d is still open", l.idx)
 		}
 	}

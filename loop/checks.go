@@ -10,8 +10,8 @@ import (
 // checkCounts checks what the end of a session relies on. Its last frame waits until asked is 0,
 // and says that nothing unanswered was executed.
 func (s *session) checkCounts() {
-	invariants.Assert(s.asked >= 0, "a request gets one answer")
-	invariants.Assert(0 <= s.storing && s.storing <= s.asked, "the requests that wait for the disk are among those that were asked")
+	invariants.Assert(s.inFlight >= 0, "a request gets one answer")
+	invariants.Assert(0 <= s.awaitingDisk && s.awaitingDisk <= s.inFlight, "the requests that wait for the disk are among those that were asked")
 	invariants.Assert(s.parked >= 0, "a wait ends once, and after the answer Parked")
 }
 
@@ -21,7 +21,7 @@ func (s *session) checkEnter(next state) {
 
 func (s *session) checkRequest() {
 	invariants.Assert(s.state == open && s.pause == running, "only an open session that does not wait makes requests")
-	invariants.Assert(s.wire.Level2 == (s.tenure != nil && s.tenure.served), "level 2 begins when the predecessors are closed")
+	invariants.Assert(s.parser.Level2 == (s.channelEntry != nil && s.channelEntry.served), "level 2 begins when the predecessors are closed")
 }
 
 func (s *session) checkReply() {
@@ -29,7 +29,7 @@ func (s *session) checkReply() {
 }
 
 func (s *session) checkLastFrame() {
-	invariants.Assert(s.asked == 0, "the last frame follows all answers")
+	invariants.Assert(s.inFlight == 0, "the last frame follows all answers")
 }
 
 func (l *loop) checkAnswer(m *message) {

@@ -16,19 +16,19 @@ func TestDebugBites(t *testing.T) {
 	l := srv.loops[0]
 	for name, mistake := range map[string]func(s *session){
 		"an answer to no request":   func(s *session) { l.answer(&message{session: s.id, outcome: shard.Parked}) },
-		"the end of no wait":        func(s *session) { l.answer(&message{session: s.id, task: endOfWait, outcome: shard.Undone}) },
+		"the end of no wait":        func(s *session) { l.answer(&message{session: s.id, kind: waitResult, outcome: shard.Undone}) },
 		"storing what is not asked": func(s *session) { l.answer(&message{session: s.id, outcome: shard.Pending}) },
 		"a step back":               func(s *session) { l.enter(s, authenticating) },
-		"level 2 without a hello":   func(s *session) { s.state, s.wire.Level2 = open, true; l.ask(s, &request{}) },
+		"level 2 without a hello":   func(s *session) { s.state, s.parser.Level2 = open, true; l.dispatch(s, &request{}) },
 		"a reply after the end":     func(s *session) { s.state = flushing; l.reply(s, &message{}, codec.StatusBusy) },
 		"a confirmation of no turn": func(*session) { srv.Confirm(0, 1); l.member.postConfirmed() },
 	} {
-		panicked := ask(l, func() (p any) {
+		panicked := queryLoop(l, func() (p any) {
 			s := l.slots[0].session
 			defer func(state state, wire codec.Wire) {
 				p = recover()
-				s.state, s.wire, s.asked, s.storing, s.parked, s.doubt = state, wire, 0, 0, 0, noDoubt
-			}(s.state, s.wire)
+				s.state, s.parser, s.inFlight, s.awaitingDisk, s.parked, s.doubt = state, wire, 0, 0, 0, noDoubt
+			}(s.state, s.parser)
 			mistake(s)
 			return nil
 		})

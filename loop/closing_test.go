@@ -27,8 +27,8 @@ func TestHalfClosedClientLeavesNoWaiter(t *testing.T) {
 	b = codec.AppendAcquire(b, 3, 60, 60, theirs)
 	p.send(b)
 	p.halfClose()
-	eventually(t, "it waits for the lane", func() bool { return ask(here, func() bool { return len(inLane(here)) == 1 }) })
-	srv.freeReleasePlaces(512)
+	eventually(t, "it waits for the lane", func() bool { return queryLoop(here, func() bool { return len(inLane(here)) == 1 }) })
+	srv.freeReleasePermits(512)
 	p.want(codec.OpNotHeld)
 	p.wantEnd()
 	eventually(t, "no waiter is left", func() bool { return srv.budgets.Waiters.Used() == 0 })
@@ -44,7 +44,7 @@ func TestTokensRunOutForAWaiterAbroad(t *testing.T) {
 	g := h.want(codec.OpGranted)
 	w.acquire(2, 60, 60, key)
 	eventually(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
-	ask(here, func() bool { *srv.budgets.Tokens = *shard.NewTokens(math.MaxUint64); return true })
+	queryLoop(here, func() bool { *srv.budgets.Tokens = *shard.NewTokens(math.MaxUint64); return true })
 	h.release(g.Token, key)
 	h.want(codec.OpReleased)
 	if r := w.want(codec.OpBusy); r.Owner != 2 {
@@ -54,7 +54,7 @@ func TestTokensRunOutForAWaiterAbroad(t *testing.T) {
 
 // If a connection breaks before the reply to a grant was sent, the grant is released: the
 // key is free at once, not after its lease.
-func TestUnsentGrantIsGivenBack(t *testing.T) {
+func TestUnsentGrantIsReleased(t *testing.T) {
 	srv := startServer(t, nil)
 	here, there := srv.loops[0], srv.loops[1]
 	mine, theirs := keysOf(here, 1)[0], keysOf(there, 1)[0]
@@ -98,12 +98,12 @@ func TestHalfClosedClientIsBounded(t *testing.T) {
 	srv := startServer(t, nil)
 	here, there := srv.loops[0], srv.loops[1]
 	p := dialTo(t, srv, here)
-	s := ask(here, func() *session { return here.slots[0].session })
+	s := queryLoop(here, func() *session { return here.slots[0].session })
 	goOn := stall(t, there)
 	p.release(1, keysOf(there, 1)[0])
 	p.halfClose()
-	eventually(t, "the FIN has been seen", func() bool { return ask(here, func() bool { return s.state > open }) })
-	letPass(srv, closingTime)
+	eventually(t, "the FIN has been seen", func() bool { return queryLoop(here, func() bool { return s.state > open }) })
+	letPass(srv, closingTimeout)
 	p.wantEnd()
 	goOn()
 }
@@ -120,8 +120,8 @@ func TestDrainDoesNotLie(t *testing.T) {
 	here.do(func() {
 		here.drain()
 		for _, sl := range here.slots { // the time is up at once
-			if s := sl.session; s != nil && s.asked > 0 {
-				s.since = here.now.Add(-closingTime)
+			if s := sl.session; s != nil && s.inFlight > 0 {
+				s.since = here.now.Add(-closingTimeout)
 				here.setDeadline(s, here.now)
 			}
 		}
@@ -135,7 +135,7 @@ func TestDrainDoesNotLie(t *testing.T) {
 func TestConnectionDuringADrain(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	l := srv.loops[0]
-	ask(l, func() bool { l.drain(); return true })
+	queryLoop(l, func() bool { l.drain(); return true })
 	dial(t, srv).wantError("not_active")
 }
 
@@ -143,14 +143,14 @@ func TestConnectionDuringADrain(t *testing.T) {
 func TestInputBehindAnErrorIsBounded(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	p, l := dial(t, srv), srv.loops[0]
-	s := ask(l, func() *session {
+	s := queryLoop(l, func() *session {
 		s := l.slots[0].session
 		l.enter(s, lingering)
 		l.clearDeadline(s) // or it is closed after 1 s
 		return s
 	})
 	p.send(make([]byte, lingerBytes))
-	eventually(t, "64 KiB are discarded", func() bool { return ask(l, func() bool { return s.discarded == lingerBytes }) })
+	eventually(t, "64 KiB are discarded", func() bool { return queryLoop(l, func() bool { return s.discarded == lingerBytes }) })
 	if n := srv.live.Load(); n != 1 {
 		t.Error("it is closed already")
 	}
@@ -165,16 +165,16 @@ func TestFirstFrameHasFiveSeconds(t *testing.T) {
 	l, p := srv.loops[0], dial(t, srv)
 	begun := func(want state) func() bool {
 		return func() bool {
-			return ask(l, func() bool { s := l.slots[0].session; return s != nil && s.state == want && s.timer != 0 })
+			return queryLoop(l, func() bool { s := l.slots[0].session; return s != nil && s.state == want && s.timer != 0 })
 		}
 	}
 	p.send([]byte("A"))
 	eventually(t, "the first byte is read", begun(fresh))
-	end := ask(l, l.deadlines.Next)
+	end := queryLoop(l, l.deadlines.Next)
 	letPass(srv, 300*time.Millisecond) // more than the grain of the timers
 	p.send([]byte{0})
 	eventually(t, "the second byte is read", begun(open))
-	if again := ask(l, l.deadlines.Next); again != end {
+	if again := queryLoop(l, l.deadlines.Next); again != end {
 		t.Errorf("the second byte puts the end off by %v", again.Sub(end))
 	}
 	letPass(srv, frameTimeout)

@@ -16,17 +16,17 @@ func TestLeaseStartsAfterTheCommit(t *testing.T) {
 	const leaseSeconds, late = 200, 150 * time.Second
 	p.acquire(1, 0, leaseSeconds, "k")
 	turn := log.await(l, 1)
-	ask(l, func() bool { // in a turn that has read the clock
-		srv.ahead.Add(int64(late))
+	queryLoop(l, func() bool { // in a turn that has read the clock
+		srv.clockOffset.Add(int64(late))
 		srv.Confirm(0, turn.Seq)
 		return true
 	})
 	p.want(codec.OpGranted)
 	log.confirmAll()
-	srv.ahead.Add(int64(late)) // 300 s after the turn began, 150 s after the commit
+	srv.clockOffset.Add(int64(late)) // 300 s after the turn began, 150 s after the commit
 	q.acquire(2, 0, 1, "k")
 	q.want(codec.OpTimeout)
-	srv.ahead.Add(int64(late))
+	srv.clockOffset.Add(int64(late))
 	q.acquire(3, 0, 1, "k")
 	q.want(codec.OpGranted)
 }
@@ -36,16 +36,16 @@ func TestLeaseStartsAfterTheCommit(t *testing.T) {
 func TestLeaseStartsAfterItsRequest(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	l, p := srv.loops[0], dial(t, srv)
-	eventually(t, "the server has the connection", func() bool { return ask(l, func() bool { return l.sessions == 1 }) })
-	s, q := ask(l, func() *session { return l.slots[0].session }), dial(t, srv)
+	eventually(t, "the server has the connection", func() bool { return queryLoop(l, func() bool { return l.sessions == 1 }) })
+	s, q := queryLoop(l, func() *session { return l.slots[0].session }), dial(t, srv)
 	begun, sent := make(chan struct{}), make(chan struct{})
 	l.do(func() {
 		close(begun)
 		<-sent
-		eventually(t, "the request is there", func() bool { l.handleInput(s); return s.asked > 0 || s.out.replies > 0 })
+		eventually(t, "the request is there", func() bool { l.handleInput(s); return s.inFlight > 0 || s.out.replies > 0 })
 	})
 	<-begun
-	srv.ahead.Add(int64(150 * time.Second))
+	srv.clockOffset.Add(int64(150 * time.Second))
 	p.acquire(1, 0, 200, "k")
 	close(sent)
 	p.want(codec.OpGranted)

@@ -76,7 +76,7 @@ func (c *connections) add(s *session, started time.Time) {
 		c.byNumber, c.byClient = map[uint32]Connection{}, map[string][]uint32{}
 	}
 	s.number = c.nextNumber()
-	s.holder = s.number
+	s.holderNumber = s.number
 	c.byNumber[s.number] = Connection{Number: s.number, Addr: s.addr, Name: name, Started: started}
 }
 
@@ -98,7 +98,7 @@ func (c *connections) end(s *session, now time.Time, longestHold time.Duration) 
 		c.unlist(id, s.number)
 	}
 	switch {
-	case s.granted:
+	case s.wasGranted:
 		c.ended = append(c.ended, s.number)
 	case one.User != "":
 		if c.recent = append(c.recent, s.number); len(c.recent) > maxRecent {
@@ -159,9 +159,9 @@ func (c *connections) setSecret(s *session, secret *auth.Secrets) {
 	c.byNumber[s.number] = one
 }
 
-// current returns the connection that stands for a holder now, as its client may have reconnected,
+// resolveHolder returns the connection that stands for a holder now, as its client may have reconnected,
 // and the holder's user, if that is known.
-func (c *connections) current(granted uint32, client replica.Client) (number uint32, user string) {
+func (c *connections) resolveHolder(granted uint32, client replica.Client) (number uint32, user string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	one, known := c.findLocked(granted)
@@ -196,8 +196,8 @@ func (c *connections) findLocked(number uint32) (Connection, bool) {
 // it may still hold a lock. For the number in a shard.Note of the HTTP API, User is the caller's.
 func (srv *Server) Connection(number uint32) (Connection, bool) { return srv.connections.find(number) }
 
-// at is the time of day of an instant; zero for 0.
-func (srv *Server) at(t lease.Instant) time.Time {
+// wallTime is the time of day of an instant; zero for 0.
+func (srv *Server) wallTime(t lease.Instant) time.Time {
 	if t == 0 {
 		return time.Time{}
 	}
@@ -220,32 +220,32 @@ type LiveConnection struct {
 }
 
 const (
-	connectionPiece = 256 // connections that a loop looks at in a turn: a system call each
-	awaitedShown    = 5   // keys in LiveConnection.Awaited
+	connectionsPerTurn = 256 // connections that a loop looks at in a turn: a system call each
+	awaitedShown       = 5   // keys in LiveConnection.Awaited
 )
 
 // Connections returns all connections that are served.
 func (srv *Server) Connections(ctx context.Context) (all []LiveConnection, err error) {
 	at := map[uint32]int{} // by number: in all
 	for _, l := range srv.loops {
-		for from, more := 0, true; more; from += connectionPiece {
-			var piece []LiveConnection
+		for from, more := 0, true; more; from += connectionsPerTurn {
+			var chunk []LiveConnection
 			if err := srv.runOn(ctx, l, func() {
-				upTo := min(from+connectionPiece, len(l.slots))
+				upTo := min(from+connectionsPerTurn, len(l.slots))
 				for _, one := range l.slots[min(from, upTo):upTo] {
 					if s := one.session; s != nil {
 						unread := socket.Unacknowledged(s.fd)
 						if s.out.frames != nil {
 							unread += len(s.out.frames.B) - s.out.sent
 						}
-						piece = append(piece, LiveConnection{Connection: Connection{Number: s.number}, Unread: unread})
+						chunk = append(chunk, LiveConnection{Connection: Connection{Number: s.number}, Unread: unread})
 					}
 				}
 				more = upTo < len(l.slots)
 			}); err != nil {
 				return nil, err
 			}
-			for _, one := range piece {
+			for _, one := range chunk {
 				if known, ok := srv.connections.find(one.Number); ok { // else it has just ended
 					one.Connection, one.OldSecret = known, srv.usesOldSecret(&known)
 					at[one.Number] = len(all)

@@ -75,7 +75,7 @@ func breakDown(t *testing.T, loops int, draining bool) {
 func TestPanicOfTheParserEndsNoMember(t *testing.T) {
 	srv, _ := startLeader(t, 1, func(c *Config) { c.Logger = slog.New(slog.DiscardHandler) })
 	p, q := dial(t, srv), dial(t, srv)
-	ask(srv.loops[0], func() bool { srv.seed = maphash.Seed{}; return true }) // no key can be hashed
+	queryLoop(srv.loops[0], func() bool { srv.seed = maphash.Seed{}; return true }) // no key can be hashed
 	p.acquire(1, 0, 30, "k")
 	p.wantEnd()
 	q.send([]byte("X"))

@@ -25,7 +25,7 @@ func TestNotLeading(t *testing.T) {
 		release := codec.AppendRelease(nil, 1, "k")
 		for _, leader := range []string{"", elsewhere, ""} {
 			srv.Follow(leader)
-			settle(srv)
+			quiesce(srv)
 			for _, frames := range []string{string(acquire), string(release), "\n\n" + string(acquire) + "X", string(release) + string(acquire)} {
 				p := dialFollower(t, srv, leader)
 				p.send([]byte("\n")) // keep-alive: no answer, no end
@@ -70,7 +70,7 @@ func TestNotLeadingWithSecret(t *testing.T) {
 	}
 	srv, _ := startMember(t, 1, func(c *Config) { c.Secrets = secrets })
 	srv.Follow(elsewhere)
-	settle(srv)
+	quiesce(srv)
 	greet := func() (*peer, []byte) {
 		p := dial(t, srv)
 		return p, auth.AppendResponse(nil, secret, p.nonce())
@@ -174,7 +174,7 @@ func TestDeposed(t *testing.T) {
 			p.acquire(1, 200, 30, e.held)
 			e.turn()
 			e.log.confirm(e.l)
-			settle(e.srv)
+			quiesce(e.srv)
 			q.release(1, e.held)
 			e.turn()
 			e.others = append(e.others, q)
@@ -221,7 +221,7 @@ func TestDeposed(t *testing.T) {
 						}
 						lost := c.lost && proposed
 						if lost && leader == "" {
-							patientLoops(e.srv)
+							lengthenLeaderTimeouts(e.srv)
 						}
 						e.srv.Depose(1, d)
 						switch {
@@ -230,7 +230,7 @@ func TestDeposed(t *testing.T) {
 						case !lost:
 							p.wantNotice(codec.OpMoved, leader)
 						case leader == "":
-							settle(e.srv)
+							quiesce(e.srv)
 							p.wantSilence(e.srv)
 							e.srv.Follow(elsewhere)
 							fallthrough
@@ -288,7 +288,7 @@ func (e *deposing) finish() {
 		e.t.Fatalf("%d keys are left", n)
 	}
 	for _, l := range e.srv.loops {
-		if n := ask(l, func() int { return l.member.turns.Len() + l.shard.Keys() + l.shard.Waiters() }); n != 0 {
+		if n := queryLoop(l, func() int { return l.member.turns.Len() + l.shard.Keys() + l.shard.Waiters() }); n != 0 {
 			e.t.Fatalf("%d things left on loop %d", n, l.idx)
 		}
 	}
@@ -321,9 +321,9 @@ func waitsForLeader(t *testing.T) (*deposing, *peer) {
 	p := e.client()
 	p.acquire(1, 0, 30, e.free)
 	e.turn()
-	patientLoops(e.srv)
+	lengthenLeaderTimeouts(e.srv)
 	e.srv.Depose(1, e.log.proposed(""))
-	settle(e.srv)
+	quiesce(e.srv)
 	return e, p
 }
 
@@ -337,7 +337,7 @@ func TestLostWithoutLeader(t *testing.T) {
 	start := time.Now()
 	e.srv.Depose(1, e.log.proposed(""))
 	p.wantEnd()
-	if d := time.Since(start); d < lostPatience {
+	if d := time.Since(start); d < lostLeaderTimeout {
 		t.Fatalf("ended after %v", d)
 	}
 	e.finish()
@@ -346,11 +346,11 @@ func TestLostWithoutLeader(t *testing.T) {
 // Those 2 s count, and not the 10 s that a session has for its last replies.
 func TestEndOfTheWaitForALeader(t *testing.T) {
 	e, p := waitsForLeader(t)
-	if !ask(e.l, func() bool {
+	if !queryLoop(e.l, func() bool {
 		e.l.member.lostUntil = e.l.now
 		for i := range e.l.slots {
 			if s := e.l.slots[i].session; s != nil && s.state == ending {
-				e.l.member.knowsEnd(s)
+				e.l.member.resolveLastFrame(s)
 				return s.state == closed
 			}
 		}
@@ -366,7 +366,7 @@ func TestEndOfTheWaitForALeader(t *testing.T) {
 func TestLostAndHalfClosed(t *testing.T) {
 	e, p := waitsForLeader(t)
 	p.halfClose()
-	settle(e.srv)
+	quiesce(e.srv)
 	e.srv.Follow(elsewhere)
 	p.wantNotice(codec.OpLeader, elsewhere)
 }
@@ -382,7 +382,7 @@ func TestDeposedWhileFailing(t *testing.T) {
 			q.release(1, e.held)
 			e.turn()
 			home := e.srv.loops[loops-1]
-			ask(home, func() bool { home.drain(); return true })
+			queryLoop(home, func() bool { home.drain(); return true })
 			p.wantSilence(e.srv)
 			d := e.log.unproposed(elsewhere)
 			if proposed {
@@ -413,7 +413,7 @@ func TestDeposedWaitsForEveryLoop(t *testing.T) {
 	eventually(t, "it is asked", func() bool { return e.srv.budgets.Acquires.Used() == 2 })
 	e.srv.Depose(1, e.log.proposed(""))
 	eventually(t, "the others have given up", func() bool {
-		return ask(home, func() bool { return home.member.givenUp == 2 })
+		return queryLoop(home, func() bool { return home.member.steppedDown == 2 })
 	})
 	e.srv.Follow(elsewhere) // the loops name the leader to no client before all of them have given up
 	q.acquire(3, 0, 30, "any")
@@ -424,7 +424,7 @@ func TestDeposedWaitsForEveryLoop(t *testing.T) {
 		if _, err := c.Read(make([]byte, 1)); errors.Is(err, io.EOF) || err == nil {
 			n++
 		}
-		_ = c.SetReadDeadline(time.Now().Add(patience))
+		_ = c.SetReadDeadline(time.Now().Add(replyTimeout))
 	}
 	if n > 0 {
 		t.Fatalf("%d clients were told before all loops have given up", n)
@@ -451,7 +451,7 @@ func TestDeposedWithFullLane(t *testing.T) {
 		eventually(t, "the lane is full", func() bool { return e.srv.budgets.Releases.Used() == 512 })
 		q.release(1, e.held)
 		home := e.srv.loops[loops-1]
-		eventually(t, "the next one is blocked", func() bool { return ask(home, func() bool { return len(inLane(home)) == 1 }) })
+		eventually(t, "the next one is blocked", func() bool { return queryLoop(home, func() bool { return len(inLane(home)) == 1 }) })
 		e.srv.Depose(1, e.log.proposed(elsewhere))
 		for _, c := range []*peer{p, p2, q} {
 			c.wantNotice(codec.OpMoved, elsewhere)
@@ -465,7 +465,7 @@ func TestDeposedWithFullLane(t *testing.T) {
 func TestLeadAgainWhileSessionsEnd(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
 		e := newDeposing(t, loops)
-		patientLoops(e.srv)
+		lengthenLeaderTimeouts(e.srv)
 		lost, moved := e.client(), e.client()
 		lost.acquire(1, 0, 30, e.free)
 		e.turn()
@@ -473,7 +473,7 @@ func TestLeadAgainWhileSessionsEnd(t *testing.T) {
 		e.turn()
 		home := e.srv.loops[loops-1]
 		each := func(f func(*session)) {
-			ask(home, func() bool {
+			queryLoop(home, func() bool {
 				for i := range home.slots {
 					if s := home.slots[i].session; s != nil {
 						f(s)
@@ -482,7 +482,7 @@ func TestLeadAgainWhileSessionsEnd(t *testing.T) {
 				return true
 			})
 		}
-		each(func(s *session) { s.asked++ }) // as if another loop still had to answer one request
+		each(func(s *session) { s.inFlight++ }) // as if another loop still had to answer one request
 		e.srv.Depose(1, e.log.proposed(""))
 		lead(t, e.srv, 2, 2)
 		each(func(s *session) { home.answer(&message{session: s.id, outcome: shard.Undone}) })
@@ -500,14 +500,14 @@ func TestDeposedOneLoopAfterAnother(t *testing.T) {
 	p.release(1, e.held)
 	e.turn()
 	home := e.srv.loops[2]
-	ask(home, func() bool { home.drain(); return true })
+	queryLoop(home, func() bool { home.drain(); return true })
 	d := e.log.proposed(elsewhere)
-	e.srv.lead.epoch.Store(0)
-	e.srv.lead.deposed = make(chan struct{})
-	e.srv.lead.givingUp.Store(3)
+	e.srv.leadership.epoch.Store(0)
+	e.srv.leadership.deposed = make(chan struct{})
+	e.srv.leadership.steppingDown.Store(3)
 	for _, l := range e.srv.loops {
-		ask(l, func() bool { l.member.giveUp(d); return true })
-		settle(e.srv)
+		queryLoop(l, func() bool { l.member.stepDown(d); return true })
+		quiesce(e.srv)
 	}
 	p.wantNotice(codec.OpLeader, elsewhere)
 	e.finish()
@@ -577,8 +577,8 @@ func TestLeadWaitsForEveryLoop(t *testing.T) {
 	goOn := stall(t, there)
 	led := make(chan error, 1)
 	go func() { led <- srv.Lead(1, replica.State{Keys: func(func(replica.Held) bool) {}}) }()
-	eventually(t, "the first loop has its keys", func() bool { return ask(here, here.member.decides) })
-	if ask(here, here.member.leads) {
+	eventually(t, "the first loop has its keys", func() bool { return queryLoop(here, here.member.decides) })
+	if queryLoop(here, here.member.leads) {
 		t.Error("it takes requests, and the other loop cannot answer them")
 	}
 	goOn()

@@ -14,7 +14,7 @@
 //	requests.go  ask and answer: the one path of every request, in any protocol
 //	serve.go     between them, the loop of the key has its shard decide
 //	mailbox.go   takes the request to another loop, and its answer back
-//	settle.go    the end of the turn for each session that it changed
+//	flush.go    the end of the turn for each session that it changed
 //	output.go    the reply is appended to the output of the session, and written
 //
 // Calls go down this list. Any function may mark a session (touch, enter, endPause,
@@ -23,12 +23,12 @@
 //
 // session.go has the states of a session and the reasons why its input waits, and ends.go the
 // table of all ways in which one ends. accept.go, tlshandshake.go, greeting.go and hello.go make
-// sessions of connections, tls.go stands between the socket and the frames. shares.go queues
+// sessions of connections, tls.go stands between the socket and the frames. budgets.go queues
 // sessions for a place in the budgets, limits.go has all constants with their reasons. users.go,
 // surplus.go and callers.go apply ACCESS_FILE.
 //
 // Cluster mode is the type member (member.go, leadership.go). On a single node it is
-// nil and does nothing. In the same way the type keeper (keeper.go, storing.go, restart.go) is nil on a server
+// nil and does nothing. In the same way the type keeper (persister.go, diskqueue.go, restart.go) is nil on a server
 // without STATE_DIR.
 //
 // The package never decides who holds a key (package shard), never reads the bytes of

@@ -44,7 +44,7 @@ const (
 // letPass lets time pass for all loops. Each loop sets its alarm again, because the alarm was set
 // before the jump.
 func letPass(srv *Server, d time.Duration) {
-	srv.ahead.Add(int64(d))
+	srv.clockOffset.Add(int64(d))
 	for _, l := range srv.loops {
 		l.do(func() { l.armed = lease.Never; l.expire() })
 	}
@@ -144,7 +144,7 @@ func (r *socketRound) run(t *testing.T, n int) {
 // served is how many attempts have an outcome or wait.
 func (r *socketRound) served() (n uint64) {
 	for _, l := range r.srv.loops {
-		n += ask(l, func() uint64 {
+		n += queryLoop(l, func() uint64 {
 			c := l.shard.Counters()
 			return c.Granted + c.TimedOut + c.Left + uint64(l.shard.Waiters())
 		})
@@ -230,7 +230,7 @@ func (r *socketRound) firsts() map[string]codec.Reply {
 // judged returns the grants that were on their way to p by now.
 func (r *socketRound) judged(p *peer) (grants []codec.Reply) {
 	for _, l := range r.srv.loops { // what loops have for one another is taken in
-		ask(l, func() bool { return true })
+		queryLoop(l, func() bool { return true })
 	}
 	for _, k := range []string{r.keys[0], r.keys[len(r.keys)-1]} { // one of each loop
 		p.release(1<<60, k)
@@ -259,7 +259,7 @@ func (r *socketRound) acquire(p *peer, wait, lease uint8) {
 }
 
 func (r *socketRound) soon(what string, ok func() bool) {
-	for end := time.Now().Add(patience); !ok(); runtime.Gosched() {
+	for end := time.Now().Add(replyTimeout); !ok(); runtime.Gosched() {
 		if time.Now().After(end) {
 			r.t.Fatalf("did not come about: %s", what)
 		}

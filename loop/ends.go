@@ -37,8 +37,8 @@ const (
 
 // Last frames that are none of an op's. The other last frames are E, M and L.
 const (
-	nothing codec.Op = 0 // the connection is closed at once
-	alert   codec.Op = 1 // crypto/tls has sent an alert
+	noFrame  codec.Op = 0 // the connection is closed at once
+	tlsAlert codec.Op = 1 // crypto/tls has sent an alert
 )
 
 // unlogged is the level of ends that logEnd does not log: clients that leave, and ends
@@ -53,8 +53,8 @@ var endings = [EndReasons]struct {
 	level  slog.Level   // of the line in the log
 	undone bool         // the last frame says that nothing unanswered was executed
 }{
-	EndClient:           {"client", nothing, 0, unlogged, false},
-	EndReset:            {"reset", nothing, 0, unlogged, false},
+	EndClient:           {"client", noFrame, 0, unlogged, false},
+	EndReset:            {"reset", noFrame, 0, unlogged, false},
 	EndBadOp:            {"bad_op", codec.OpError, codec.ReasonBadOp, slog.LevelInfo, false},
 	EndNoExtensions:     {"no_extensions", codec.OpError, codec.ReasonBadOp, unlogged, false},
 	EndBadRequest:       {"bad_request", codec.OpError, codec.ReasonBadRequest, slog.LevelInfo, false},
@@ -63,15 +63,15 @@ var endings = [EndReasons]struct {
 	EndLineTooLong:      {"line_too_long", codec.OpError, codec.ReasonLineTooLong, slog.LevelInfo, false},
 	EndAuthFailed:       {"auth_failed", codec.OpError, codec.ReasonAuthFailed, slog.LevelWarn, false},
 	EndNotActive:        {"not_active", codec.OpError, codec.ReasonNotActive, unlogged, true},
-	EndHandshakeTimeout: {"handshake_timeout", nothing, 0, slog.LevelWarn, false},
-	EndSlowReader:       {"slow_reader", nothing, 0, slog.LevelWarn, false},
-	EndPlaintext:        {"plaintext", alert, 0, unlogged, false},
-	EndTLS:              {"tls", alert, 0, unlogged, false},
-	EndPanic:            {"panic", nothing, 0, unlogged, false},
+	EndHandshakeTimeout: {"handshake_timeout", noFrame, 0, slog.LevelWarn, false},
+	EndSlowReader:       {"slow_reader", noFrame, 0, slog.LevelWarn, false},
+	EndPlaintext:        {"plaintext", tlsAlert, 0, unlogged, false},
+	EndTLS:              {"tls", tlsAlert, 0, unlogged, false},
+	EndPanic:            {"panic", noFrame, 0, unlogged, false},
 	EndMoved:            {"moved", codec.OpMoved, 0, unlogged, true},
 	EndNoLeader:         {"no_leader", codec.OpError, codec.ReasonNoLeader, unlogged, true},
 	EndLeadershipLost:   {"leadership_lost", codec.OpLeader, 0, unlogged, false},
-	EndOperator:         {"operator", nothing, 0, slog.LevelWarn, false},
+	EndOperator:         {"operator", noFrame, 0, slog.LevelWarn, false},
 }
 
 // String returns the label of the reason in metrics.
@@ -92,14 +92,14 @@ func endFor(r codec.Reason) EndReason {
 // first reason counts.
 func (l *loop) endSession(s *session, why EndReason) {
 	if s.state < ending {
-		s.end = why
+		s.endReason = why
 		l.logEnd(s)
 	}
 	switch last := endings[why].last; {
 	case s.state == closed:
-	case last == nothing:
+	case last == noFrame:
 		l.enter(s, closed)
-	case last == alert:
+	case last == tlsAlert:
 		l.enter(s, flushing)
 	case s.state < ending:
 		l.enter(s, ending)
@@ -108,12 +108,12 @@ func (l *loop) endSession(s *session, why EndReason) {
 
 // logEnd writes why the server ends s, never what the client sent.
 func (l *loop) logEnd(s *session) {
-	level := endings[s.end].level
+	level := endings[s.endReason].level
 	if level == unlogged || !l.srv.log.Enabled(context.Background(), level) {
 		return
 	}
-	if times, ok := l.srv.endLog[s.end].allow(l.now); ok {
-		l.srv.log.Log(context.Background(), level, "connection closed by the server", "reason", s.end.String(), "client", s.addr.String(),
+	if times, ok := l.srv.endLog[s.endReason].allow(l.now); ok {
+		l.srv.log.Log(context.Background(), level, "connection closed by the server", "reason", s.endReason.String(), "client", s.addr.String(),
 			"served", time.Duration(l.now.Sub(s.accepted)).Round(time.Millisecond), "times", times)
 	}
 }

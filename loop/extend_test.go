@@ -85,7 +85,7 @@ func TestRefusalBehindAGrant(t *testing.T) {
 			h.token(0, 200, "k")
 			p.acquire(2, 250, 200, "k")
 			eventually(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
-			srv.ahead.Add(int64(200 * time.Second))
+			srv.clockOffset.Add(int64(200 * time.Second))
 			p.send(refused)
 			g := p.want(codec.OpGranted)
 			p.want(codec.OpNotHeld)

@@ -156,7 +156,7 @@ func TestCancel(t *testing.T) {
 	})
 }
 
-func TestNewLeaderKnowsSetsSharesAndNames(t *testing.T) {
+func TestNewLeaderKnowsSetsSharedHoldsAndNames(t *testing.T) {
 	srv, log := startMember(t, 3, nil)
 	log.confirmAll()
 	set, keys := setOf(srv)
@@ -204,7 +204,7 @@ func TestRecordsLeaveBeforeShardMail(t *testing.T) {
 	p.release(token, set)
 	eventually(t, "the first key is released", func() bool { return srv.budgets.Keys.Used() < 3 })
 	for range 100 {
-		if l := srv.loops[other]; ask(l, func() int { return l.shard.Keys() }) != 1 {
+		if l := srv.loops[other]; queryLoop(l, func() int { return l.shard.Keys() }) != 1 {
 			t.Error("a reservation is dropped before the log has the release")
 			break
 		}

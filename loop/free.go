@@ -43,18 +43,18 @@ func (srv *Server) noteFreed(key []byte) {
 	}
 }
 
-// freePiece is how many holds the loops free in one turn: about a millisecond.
-const freePiece = 1024
+// freesPerTurn is how many holds the loops free in one turn: about a millisecond.
+const freesPerTurn = 1024
 
 // FreeAll is Free for each of some holds, named by Token and by Key or Set. It returns how many it has freed.
 func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err error) {
-	if err := srv.keeper.allowGrants(); err != nil {
+	if err := srv.persister.allowGrants(); err != nil {
 		return 0, err
 	}
 	number, answers := srv.operatorReleases.begin(len(holds))
 	defer srv.operatorReleases.end(number)
-	for piece := range slices.Chunk(holds, freePiece) {
-		if err := srv.freeOnLoops(ctx, number, piece); err != nil {
+	for chunk := range slices.Chunk(holds, freesPerTurn) {
+		if err := srv.freeOnLoops(ctx, number, chunk); err != nil {
 			return 0, err
 		}
 	}
@@ -74,8 +74,8 @@ func (srv *Server) FreeAll(ctx context.Context, holds []Lock) (freed int, err er
 		return freed, ErrUnknown
 	case outcomes[shard.Undone] > 0:
 		return 0, replica.ErrNotLeader
-	case freed > 0 && srv.keeper != nil:
-		_ = srv.keeper.write() // or a crash would bring a stored hold back; the keeper's own attempt logs a failure
+	case freed > 0 && srv.persister != nil:
+		_ = srv.persister.write() // or a crash would bring a stored hold back; the keeper's own attempt logs a failure
 	}
 	return freed, nil
 }
@@ -86,7 +86,7 @@ func (srv *Server) freeOnLoops(ctx context.Context, number uint64, holds []Lock)
 		if h.Set != nil {
 			h.Key = []byte(codec.JoinKeys(h.Set...))
 		}
-		m := message{task: operatorRelease, Command: codec.Command{ID: number, Token: h.Token}}
+		m := message{kind: operatorRelease, Command: codec.Command{ID: number, Token: h.Token}}
 		dst := srv.address(&m, h.Key)
 		m.session.Loop = uint16(dst)
 		byLoop[dst] = append(byLoop[dst], m)

@@ -83,7 +83,7 @@ func TestDecidedGrantIsRecordedWhenTheGateCloses(t *testing.T) {
 	}
 }
 
-func TestQueuedSetsAndSharesAreRefusedOnceTheGateCloses(t *testing.T) {
+func TestQueuedSetsAndSharedHoldsAreRefusedOnceTheGateCloses(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
 		srv, log := startLeader(t, loops, nil)
 		log.confirmAll()

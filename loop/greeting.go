@@ -14,7 +14,7 @@ import (
 func (l *loop) greet(s *session) {
 	var text [auth.V3HelloSize]byte
 	switch {
-	case s.wire.Protocol == codec.Protocol3:
+	case s.parser.Protocol == codec.Protocol3:
 		_, _ = rand.Read(s.nonce[:]) // it never fails
 		l.sendHandshake(s, l.srv.v3Node().AppendHello(text[:0], s.nonce))
 	case l.srv.secrets.Load() != nil && !s.trusted:
@@ -24,22 +24,22 @@ func (l *loop) greet(s *session) {
 	default:
 		l.sendHandshake(s, append(text[:0], auth.OpenGreeting...))
 		l.enter(s, fresh)
-		l.member.nameLeader(s)
+		l.member.announceLeader(s)
 		return
 	}
 	l.enter(s, authenticating)
 	l.setDeadline(s, s.accepted.Add(auth.Timeout))
 }
 
-// takeProof judges the proof of a client of protocol 3 and returns its length.
-func (l *loop) takeProof(s *session, b []byte) int {
+// consumeProof judges the proof of a client of protocol 3 and returns its length.
+func (l *loop) consumeProof(s *session, b []byte) int {
 	node := l.srv.v3Node()
-	n, verdict := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return node.Step(b, s.nonce, secrets) })
-	switch verdict {
+	n, outcome := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return node.Step(b, s.nonce, secrets) })
+	switch outcome {
 	case auth.Accepted:
 		l.sendHandshake(s, []byte{auth.V3Accepted})
 		l.enter(s, open)
-		l.member.nameLeader(s)
+		l.member.announceLeader(s)
 	case auth.Denied:
 		l.sendHandshake(s, []byte{auth.V3Refused})
 		l.endSession(s, EndAuthFailed)
@@ -70,24 +70,24 @@ func (srv *Server) firstDialect() codec.Dialect {
 // hintLegacy logs that the first acquire of s may be that of a 0.3 client. Read in the standard
 // format, the key of such a client begins with the end of its owner: often a NUL.
 func (l *loop) hintLegacy(s *session, first *codec.Command) {
-	if s.wire.Dialect == codec.Wide || first.WaitMillis == 0 && first.Keys[0] == 0 {
-		l.srv.logLimited(&l.srv.legacy, slog.LevelWarn, "this looks like a 0.3 client; set LEGACY_CLIENTS=true, or its acquires "+
+	if s.parser.Dialect == codec.Wide || first.WaitMillis == 0 && first.Keys[0] == 0 {
+		l.srv.logLimited(&l.srv.legacyLog, slog.LevelWarn, "this looks like a 0.3 client; set LEGACY_CLIENTS=true, or its acquires "+
 			"that are also legal in the standard format lock other keys", "client", s.addr.String())
 	}
 }
 
-// takeDigest judges the client's line (§8.2) and returns its length.
-func (l *loop) takeDigest(s *session, b []byte) int {
+// consumeDigest judges the client's line (§8.2) and returns its length.
+func (l *loop) consumeDigest(s *session, b []byte) int {
 	h := auth.Handshake{Nonce: [auth.NonceSize]byte(s.nonce[:])}
-	switch n, verdict := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return h.Step(b, secrets) }); {
-	case verdict == auth.Accepted:
-		s.wire.Dialect = l.srv.firstDialect()
+	switch n, outcome := l.authenticate(s, func(secrets *auth.Secrets) (int, auth.Verdict) { return h.Step(b, secrets) }); {
+	case outcome == auth.Accepted:
+		s.parser.Dialect = l.srv.firstDialect()
 		l.enter(s, open)
-		l.member.nameLeader(s)
+		l.member.announceLeader(s)
 		return n
-	case verdict == auth.Denied || speaksTLS(s, b): // a line of TLS may never end
+	case outcome == auth.Denied || speaksTLS(s, b): // a line of TLS may never end
 		l.endSession(s, EndAuthFailed)
-	case verdict == auth.TooLong:
+	case outcome == auth.TooLong:
 		l.endSession(s, EndLineTooLong)
 	default:
 		return 0
@@ -104,7 +104,7 @@ func (l *loop) skipDigest(s *session, b []byte) int {
 	}
 	l.enter(s, open)
 	if auth.HasOpenResponse(b) {
-		s.wire.Dialect = l.srv.firstDialect()
+		s.parser.Dialect = l.srv.firstDialect()
 		return len(auth.OpenResponse)
 	}
 	return 0

@@ -18,14 +18,14 @@ func TestPanicCostsOneSession(t *testing.T) {
 	q.want(codec.OpGranted)
 
 	acquires := srv.budgets.Acquires
-	ask(l, func() bool { srv.budgets.Acquires = nil; return true })
+	queryLoop(l, func() bool { srv.budgets.Acquires = nil; return true })
 	p.acquire(1, 0, 30, "p")
 	p.wantEnd()
-	ask(l, func() bool { srv.budgets.Acquires = acquires; return true })
+	queryLoop(l, func() bool { srv.budgets.Acquires = acquires; return true })
 
 	q.acquire(2, 0, 30, "p")
 	q.want(codec.OpGranted)
-	if n := ask(l, func() uint64 { return l.ended[EndPanic] }); n != 1 {
+	if n := queryLoop(l, func() uint64 { return l.ended[EndPanic] }); n != 1 {
 		t.Errorf("%d sessions ended by a panic, want 1", n)
 	}
 	l.do(func() { panic("of a command") })
@@ -43,7 +43,7 @@ func TestPanicAtTheEndOfATurn(t *testing.T) {
 	token := q.want(codec.OpGranted).Token
 	p.acquire(1, 200, 30, "q")
 	eventually(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
-	ask(l, func() bool {
+	queryLoop(l, func() bool {
 		l.slots[0].session.out.frames = &bytebufferpool.ByteBuffer{}
 		l.slots[0].session.out.ledger = &bytebufferpool.ByteBuffer{}
 		l.slots[0].session.out.sent = 100

@@ -19,7 +19,7 @@ func (l *loop) handleHello(s *session, m *message) bool {
 // identify takes the client id and the name of a hello.
 func (l *loop) identify(s *session, hello []byte) {
 	client := s.clientOf(hello)
-	if s.trusted && l.attribute(s, client) {
+	if s.trusted && l.attributeToUser(s, client) {
 		return
 	}
 	first := s.client == ""
@@ -31,7 +31,7 @@ func (l *loop) identify(s *session, hello []byte) {
 // register makes s known by the id of its first hello.
 func (l *loop) register(s *session) {
 	if l.srv.connections.identify(s); s.user != nil {
-		s.team.clients.add(s)
+		s.tenant.clients.add(s)
 	}
 }
 

@@ -45,7 +45,7 @@ func startServer(t testing.TB, change func(*Config)) *Server {
 			t.Errorf("%d sessions left after the drain", n)
 		}
 		for _, l := range srv.loops { // else new connections would go to the wrong loop
-			if n := l.placed.Load(); n != 0 {
+			if n := l.assigned.Load(); n != 0 {
 				t.Errorf("loop %d still counts %d connections", l.idx, n)
 			}
 		}
@@ -67,7 +67,7 @@ type peer struct {
 	since    time.Time    // of the connection
 }
 
-const patience = time.Minute
+const replyTimeout = time.Minute
 
 func dial(t testing.TB, srv *Server) *peer {
 	t.Helper()
@@ -80,7 +80,7 @@ func dial(t testing.TB, srv *Server) *peer {
 		p.Conn = dialTLS(t, c, &tls.Config{})
 	}
 	t.Cleanup(func() { p.Close() })
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(replyTimeout))
 	if srv.secrets.Load() == nil {
 		_ = auth.Login(p.Conn, nil) // a server that is full says nothing
 	}
@@ -138,7 +138,7 @@ func (p *peer) next() codec.Reply {
 func (p *peer) read() (codec.Reply, error) {
 	var r codec.Reply
 	if p.r.Buffered() == 0 { // patience is for one reply: a whole test can take longer
-		_ = p.SetReadDeadline(time.Now().Add(patience))
+		_ = p.SetReadDeadline(time.Now().Add(replyTimeout))
 	}
 	for want := 1; ; want++ {
 		b, err := p.r.Peek(want)
@@ -197,7 +197,7 @@ func (p *peer) wantEnd() {
 // eventually waits for a condition that another goroutine brings about.
 func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(replyTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if f() {
 			return
 		}

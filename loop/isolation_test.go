@@ -18,8 +18,8 @@ var isolationCases = map[string]func(*testing.T){
 	"holds that come back after a crash": bringBackHolds,
 	"waiters":                            fillWaiters,
 	"connections":                        fillConnections,
-	"acquires in flight":                 func(t *testing.T) { fillBudget(t, acquirePlace) },
-	"releases in flight":                 func(t *testing.T) { fillBudget(t, releasePlace) },
+	"acquires in flight":                 func(t *testing.T) { fillBudget(t, acquirePermit) },
+	"releases in flight":                 func(t *testing.T) { fillBudget(t, releasePermit) },
 	"client ids":                         stateAnothersClientID,
 	"tables by token":                    stateAnothersToken,
 }
@@ -35,8 +35,8 @@ func TestIsolation(t *testing.T) {
 	}
 }
 
-// twoTeams gives a and b ten holds and waiters each, of a hundred. more continues the table of a.
-func twoTeams(t testing.TB, more string) func(*Config) {
+// twoUsers gives a and b ten holds and waiters each, of a hundred. more continues the table of a.
+func twoUsers(t testing.TB, more string) func(*Config) {
 	return func(c *Config) {
 		c.Access = policyOf(t, more+"\n[quotas.'a/']\nholds = 10\nwaiters = 10\n[quotas.'b/']\nholds = 10\nwaiters = 10", "b", "a")
 		c.MaxKeys, c.MaxTotalWaiters, c.Logger = 100, 100, nil
@@ -74,7 +74,7 @@ func (p *peer) wantClosed() {
 }
 
 func fillKeys(t *testing.T) {
-	srv := startServer(t, twoTeams(t, ""))
+	srv := startServer(t, twoUsers(t, ""))
 	a := logIn2(t, srv, "a")
 	for i := range 200 {
 		a.do(acquireWith(1, 0, 1, fmt.Sprint("a/", i)))
@@ -84,7 +84,7 @@ func fillKeys(t *testing.T) {
 }
 
 func fillWaiters(t *testing.T) {
-	srv := startServer(t, twoTeams(t, ""))
+	srv := startServer(t, twoUsers(t, ""))
 	a, b := logIn2(t, srv, "a"), logIn2(t, srv, "b")
 	a.do(bytes.Repeat(acquireWith(1, 600, 1, "a/k"), 200), codec.OpGranted, codec.OpBusy)
 	b.do(bytes.Repeat(acquireWith(1, 600, 1, "b/k"), 2), codec.OpGranted)
@@ -92,7 +92,7 @@ func fillWaiters(t *testing.T) {
 }
 
 func fillConnections(t *testing.T) {
-	srv := startServer(t, func(c *Config) { twoTeams(t, "max_connections = 2")(c); c.MaxConnections = 2 + maxSurplus + 4 })
+	srv := startServer(t, func(c *Config) { twoUsers(t, "max_connections = 2")(c); c.MaxConnections = 2 + maxSurplus + 4 })
 	logIn2(t, srv, "a")
 	logIn2(t, srv, "a")
 	for range 2 * maxSurplus {
@@ -109,7 +109,7 @@ func bringBackHolds(t *testing.T) {
 	path := stateDir(t)
 	life(t, path, func(t *testing.T, srv *Server) { token, left = dial(t, srv).token(0, 200, "b/k"), crashed(t, path) })
 	dir := openState(t, left)
-	srv := startServer(t, func(c *Config) { twoTeams(t, "")(c); c.State = dir })
+	srv := startServer(t, func(c *Config) { twoUsers(t, "")(c); c.State = dir })
 	a := logIn2(t, srv, "a")
 	for i := range 250 {
 		a.do(codec.AppendRenew(nil, token, 100, 1, fmt.Sprint("a/", i)))
@@ -129,13 +129,13 @@ func bringBackHolds(t *testing.T) {
 }
 
 // fillBudget has clients of a connect in turn while the log commits nothing. Half of them leave again.
-func fillBudget(t *testing.T, budget place) {
+func fillBudget(t *testing.T, budget permitKind) {
 	eachSize(t, func(t *testing.T, loops int) {
-		srv, log := startLeader(t, loops, twoTeams(t, ""))
+		srv, log := startLeader(t, loops, twoUsers(t, ""))
 		defer log.confirmAll()
 		request := func(key string) []byte { return codec.AppendRenew(nil, 1, 5, 1, key) }
 		used, answer := srv.budgets.Releases.Used, codec.OpNotHeld
-		if budget == acquirePlace {
+		if budget == acquirePermit {
 			request = func(key string) []byte { return acquireWith(1, 0, 1, key) }
 			used, answer = srv.budgets.Acquires.Used, codec.OpGranted
 		}
@@ -170,7 +170,7 @@ func fillBudget(t *testing.T, budget place) {
 			}
 		}
 		wantNothingLeft(t, srv)
-		wantNoShares(t, srv)
+		wantNoPermits(t, srv)
 	})
 }
 
@@ -178,7 +178,7 @@ func awaitAllPaused(t *testing.T, srv *Server) {
 	t.Helper()
 	for _, l := range srv.loops {
 		eventually(t, "all sessions wait", func() bool {
-			return ask(l, func() bool {
+			return queryLoop(l, func() bool {
 				for _, slot := range l.slots {
 					if slot.session != nil && slot.session.pause == running {
 						return false
@@ -191,7 +191,7 @@ func awaitAllPaused(t *testing.T, srv *Server) {
 }
 
 func stateAnothersClientID(t *testing.T) {
-	srv := startServer(t, twoTeams(t, ""))
+	srv := startServer(t, twoUsers(t, ""))
 	for _, victim := range []string{"b", "admin"} {
 		b, key := greet(t, srv, victim, "id", 0, 1).welcomed(), "shared/"+victim
 		token := b.do(acquireWith(7, 0, 1, key), codec.OpGranted)
@@ -211,12 +211,12 @@ func stateAnothersClientID(t *testing.T) {
 // stateAnothersToken takes back two extensions with one token, as after a failed write. That of a
 // has a long lease already, which must not seem to cover that of b.
 func stateAnothersToken(t *testing.T) {
-	l := startServer(t, twoTeams(t, "")).loops[0]
-	all := []unwritten{
+	l := startServer(t, twoUsers(t, "")).loops[0]
+	all := []queuedAnswer{
 		{change: shard.Change{Token: 7, Keys: []byte("a/k"), Former: 900, Deadline: 800}},
 		{change: shard.Change{Token: 7, Keys: []byte("b/k"), Former: 100, Deadline: 700}},
 	}
-	if ask(l, func() bool { l.takeBack(all); return all[1].outcome != shard.NotStored }) {
+	if queryLoop(l, func() bool { l.revertExtensions(all); return all[1].outcome != shard.NotStored }) {
 		t.Error("b is told of a lease that a crash would lose")
 	}
 }

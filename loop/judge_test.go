@@ -64,7 +64,7 @@ func (j *judge) tell() {
 // await waits for a condition that readers bring about. It returns false if an answer is
 // wrong or the time is up.
 func (j *judge) await(what string, ok func() bool) bool {
-	late := time.NewTimer(patience)
+	late := time.NewTimer(replyTimeout)
 	defer late.Stop()
 	for {
 		j.mu.Lock()

@@ -25,7 +25,7 @@ func TestAlarmIsSetToTheDeadline(t *testing.T) {
 			defer close(checked)
 			l.armed = lease.Never
 			l.arm()
-			want := int64(srv.epoch) + int64(min(l.shard.Next(), l.deadlines.Next())-firstInstant)
+			want := int64(srv.alarmEpoch) + int64(min(l.shard.Next(), l.deadlines.Next())-firstInstant)
 			var before, after unix.Timespec
 			var timer unix.ItimerSpec
 			if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &before); err != nil {
@@ -57,7 +57,7 @@ func TestDeadPeersAreFound(t *testing.T) {
 	p.release(1, "k")
 	p.want(codec.OpNotHeld)
 	l := srv.loops[0]
-	got := ask(l, func() (got [5]int) {
+	got := queryLoop(l, func() (got [5]int) {
 		for i := range l.slots {
 			if s := l.slots[i].session; s != nil {
 				for j, o := range [][2]int{

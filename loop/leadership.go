@@ -20,28 +20,28 @@ var ErrStopped = errors.New("the server has stopped")
 var errLoad = errors.New("a loop could not take over its keys")
 
 const (
-	// lostPatience is how long a session that is due an L waits for the address of
+	// lostLeaderTimeout is how long a session that is due an L waits for the address of
 	// the new leader. An election nearly always takes less.
-	lostPatience = 2 * time.Second
+	lostLeaderTimeout = 2 * time.Second
 
-	// movedPatience is how long a session waits for that address before it gets
+	// movedTimeout is how long a session waits for that address before it gets
 	// E no_leader. When the lead is handed over, the new leader is known within
 	// milliseconds.
-	movedPatience = 150 * time.Millisecond
+	movedTimeout = 150 * time.Millisecond
 
-	// loadPiece is how many holds a new leader's loop loads in one turn: below a millisecond.
-	loadPiece = 1024
+	// loadsPerTurn is how many holds a new leader's loop loads in one turn: below a millisecond.
+	loadsPerTurn = 1024
 
-	// redirectPiece is how many sessions a former leader's loop ends in one turn.
-	redirectPiece = 32
+	// redirectsPerTurn is how many sessions a former leader's loop ends in one turn.
+	redirectsPerTurn = 32
 )
 
 // leadership is shared by the loops of a node.
 type leadership struct {
-	changing sync.Mutex    // one change of the lead at a time
-	epoch    atomic.Uint64 // of our lead; 0 when another node leads, or none
-	deposed  chan struct{} // closed when every loop has given up the former lead; nil: there was none
-	givingUp atomic.Int32  // loops that have not yet
+	changing     sync.Mutex    // one change of the lead at a time
+	epoch        atomic.Uint64 // of our lead; 0 when another node leads, or none
+	deposed      chan struct{} // closed when every loop has given up the former lead; nil: there was none
+	steppingDown atomic.Int32  // loops that have not yet
 }
 
 // doubt says whether unanswered requests of a session may have been executed, after
@@ -67,11 +67,11 @@ func doubtOf(o shard.Outcome) doubt {
 // have given up the lead before. After an error, too, the lead has to be deposed.
 // state is not used after it returned.
 func (srv *Server) Lead(epoch uint64, state replica.State) error {
-	srv.lead.changing.Lock()
-	defer srv.lead.changing.Unlock()
-	if srv.lead.deposed != nil {
+	srv.leadership.changing.Lock()
+	defer srv.leadership.changing.Unlock()
+	if srv.leadership.deposed != nil {
 		select {
-		case <-srv.lead.deposed:
+		case <-srv.leadership.deposed:
 		case <-srv.stopped:
 			return ErrStopped
 		}
@@ -83,7 +83,7 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 		parts[dst] = append(parts[dst], r)
 	}
 	srv.budgets.Tokens.Reset(state.Counter)
-	defer srv.lead.epoch.Store(epoch)
+	defer srv.leadership.epoch.Store(epoch)
 	var pausedUntil lease.Instant
 	if state.Pause > 0 {
 		pausedUntil = srv.clock().Add(state.Pause)
@@ -94,10 +94,10 @@ func (srv *Server) Lead(epoch uint64, state replica.State) error {
 		l.member.begin(epoch)
 		l.shard.Pause(pausedUntil, math.MaxInt64) // any known hold may have had an unknown successor
 	})
-	for from := 0; err == nil && slices.ContainsFunc(parts, func(p []shard.Restored) bool { return len(p) > from }); from += loadPiece {
+	for from := 0; err == nil && slices.ContainsFunc(parts, func(p []shard.Restored) bool { return len(p) > from }); from += loadsPerTurn {
 		err = srv.onEveryLoop(func(l *loop) {
 			holds := parts[l.idx]
-			l.member.load(holds[min(from, len(holds)):min(from+loadPiece, len(holds))])
+			l.member.load(holds[min(from, len(holds)):min(from+loadsPerTurn, len(holds))])
 		})
 	}
 	if err != nil {
@@ -128,7 +128,7 @@ func (m *member) begin(epoch uint64) {
 			s.doubt = noDoubt
 		}
 	}
-	m.touchEnding()
+	m.markEndingDirty()
 }
 
 // Depose ends the lead of an epoch: requests that are not confirmed get no answer,
@@ -136,17 +136,17 @@ func (m *member) begin(epoch uint64) {
 // returns before that has happened, but waits for a Lead under way. An epoch that is
 // over is ignored.
 func (srv *Server) Depose(epoch uint64, d replica.Deposed) {
-	srv.lead.changing.Lock()
-	defer srv.lead.changing.Unlock()
-	if srv.lead.epoch.Load() != epoch {
+	srv.leadership.changing.Lock()
+	defer srv.leadership.changing.Unlock()
+	if srv.leadership.epoch.Load() != epoch {
 		return
 	}
-	srv.lead.epoch.Store(0)
+	srv.leadership.epoch.Store(0)
 	srv.pausedUntil.Store(0)
-	srv.lead.deposed = make(chan struct{})
-	srv.lead.givingUp.Store(int32(len(srv.loops)))
+	srv.leadership.deposed = make(chan struct{})
+	srv.leadership.steppingDown.Store(int32(len(srv.loops)))
 	for _, l := range srv.loops {
-		l.do(func() { l.member.giveUp(d) })
+		l.do(func() { l.member.stepDown(d) })
 	}
 }
 
@@ -160,7 +160,7 @@ func (srv *Server) Follow(leader string) {
 
 // Leading returns the epoch that this node leads with; 0 if it does not lead, or is
 // not a node of a cluster.
-func (srv *Server) Leading() uint64 { return srv.lead.epoch.Load() }
+func (srv *Server) Leading() uint64 { return srv.leadership.epoch.Load() }
 
 // onEveryLoop runs f on every loop and returns when all have done it.
 func (srv *Server) onEveryLoop(f func(*loop)) error {
@@ -187,20 +187,20 @@ func (srv *Server) onEveryLoop(f func(*loop)) error {
 	return all
 }
 
-// giveUp is the first half of losing the lead, on each loop. Withheld answers go to
+// stepDown is the first half of losing the lead, on each loop. Withheld answers go to
 // their sessions as MaybeDone if the log may still commit them, and else as
 // Undone. Then the shard is emptied, and every loop gets a message. Requests that arrive
 // later are answered Undone.
 //
 // Mailboxes keep the order. So when a loop knows that all have given up, it has
 // received every MaybeDone.
-func (m *member) giveUp(d replica.Deposed) {
+func (m *member) stepDown(d replica.Deposed) {
 	m.postConfirmed()
 	l := m.loop
 	l.answerWaiters()
 	l.shard.DismissAll(codec.TagFailsPerRequest) // a last frame speaks for the other waiters
 	l.answerWaiters()
-	m.epoch, m.deciding, m.leader, m.leaderSlot, m.givingUp = 0, 0, d.Leader, l.srv.leaderSlot(), true
+	m.epoch, m.deciding, m.leader, m.leaderSlot, m.steppingDown = 0, 0, d.Leader, l.srv.leaderSlot(), true
 	var proposed uint64
 	if l.idx < len(d.Proposed) {
 		proposed = d.Proposed[l.idx]
@@ -210,12 +210,12 @@ func (m *member) giveUp(d replica.Deposed) {
 		m.postUnconfirmed(t.answers, t.seq <= proposed)
 	}
 	m.postUnconfirmed(m.takeAnswers(), false)
-	m.proof = false
+	m.needsProof = false
 	l.shard.Abandon(l.now)
 	for _, to := range l.srv.loops {
 		b := newBatch()
 		b.to = to
-		b.add(&message{task: shardGivenUp})
+		b.add(&message{kind: loopSteppedDown})
 		m.post(b)
 	}
 }
@@ -237,40 +237,40 @@ func (m *member) postUnconfirmed(answers *batch, maybe bool) {
 	m.post(answers)
 }
 
-// handleGivenUp is the second half: another loop, or this one, has given up its
+// handleSteppedDown is the second half: another loop, or this one, has given up its
 // shard. When all have, it is known of each session whether a request of it may have
 // been executed, and those end whose protocol has no errors per request.
-func (m *member) handleGivenUp() {
+func (m *member) handleSteppedDown() {
 	l := m.loop
-	if m.givenUp++; m.givenUp < len(l.srv.loops) {
+	if m.steppedDown++; m.steppedDown < len(l.srv.loops) {
 		return
 	}
-	m.givenUp, m.givingUp = 0, false
-	m.lostUntil = l.now.Add(m.waits.lost)
-	m.redirect(0)
+	m.steppedDown, m.steppingDown = 0, false
+	m.lostUntil = l.now.Add(m.timeouts.lost)
+	m.redirectSessions(0)
 }
 
-// redirect sends the sessions from a slot on to the next leader, a piece in each turn.
-func (m *member) redirect(from int) {
+// redirectSessions sends the sessions from a slot on to the next leader, a piece in each turn.
+func (m *member) redirectSessions(from int) {
 	l := m.loop
-	to := min(from+redirectPiece, len(l.slots))
+	to := min(from+redirectsPerTurn, len(l.slots))
 	for _, slot := range l.slots[from:to] {
 		switch s := slot.session; {
 		case s == nil:
 		case s.state == ending:
-			l.touch(s)
-		case s.wire.FailsPerRequest():
-			m.nameLeader(s)
+			l.markDirty(s)
+		case s.parser.FailsPerRequest():
+			m.announceLeader(s)
 		case s.isOpen() || s.state == halfClosed:
 			l.endSession(s, EndMoved)
 		}
 	}
 	if to < len(l.slots) {
-		l.do(func() { m.redirect(to) })
+		l.do(func() { m.redirectSessions(to) })
 		return
 	}
-	if l.srv.lead.givingUp.Add(-1) == 0 {
-		close(l.srv.lead.deposed)
+	if l.srv.leadership.steppingDown.Add(-1) == 0 {
+		close(l.srv.leadership.deposed)
 	}
 }
 
@@ -280,11 +280,11 @@ func (m *member) follow(leader string) {
 		m.leader, m.leaderSlot = leader, slot
 		for i := range m.loop.slots {
 			if s := m.loop.slots[i].session; s != nil {
-				m.nameLeader(s)
+				m.announceLeader(s)
 			}
 		}
 	}
-	m.touchEnding()
+	m.markEndingDirty()
 }
 
 func (srv *Server) leaderSlot() uint8 {
@@ -294,42 +294,42 @@ func (srv *Server) leaderSlot() uint8 {
 	return codec.NoSlot
 }
 
-// touchEnding has the sessions looked at that may wait for news of the lead.
-func (m *member) touchEnding() {
+// markEndingDirty has the sessions looked at that may wait for news of the lead.
+func (m *member) markEndingDirty() {
 	for i := range m.loop.slots {
 		if s := m.loop.slots[i].session; s != nil && s.state == ending {
-			m.loop.touch(s)
+			m.loop.markDirty(s)
 		}
 	}
 }
 
-// knowsEnd reports whether the last frame of an ending session is known, and sets
+// resolveLastFrame reports whether the last frame of an ending session is known, and sets
 // s.end accordingly. After the lead was lost that depends on all shards, and on the
 // address of the new leader, which is waited for.
-func (m *member) knowsEnd(s *session) bool {
-	if m == nil || !endings[s.end].undone && s.end != EndLeadershipLost {
+func (m *member) resolveLastFrame(s *session) bool {
+	if m == nil || !endings[s.endReason].undone && s.endReason != EndLeadershipLost {
 		return true
 	}
-	if m.givingUp || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince { // the session ended during this lead, and another loop has already given it up
+	if m.steppingDown || m.deciding != 0 && s.doubt != noDoubt && s.since > m.decidesSince { // the session ended during this lead, and another loop has already given it up
 		return false
 	}
 	if s.doubt == maybeDone {
-		s.end = EndLeadershipLost
+		s.endReason = EndLeadershipLost
 	}
-	if s.end == EndNotActive || m.leader != "" {
+	if s.endReason == EndNotActive || m.leader != "" {
 		return true
 	}
 	l := m.loop
-	until := min(s.since.Add(closingTime), m.lostUntil)
-	if s.end == EndMoved {
-		until = s.since.Add(m.waits.moved)
+	until := min(s.since.Add(closingTimeout), m.lostUntil)
+	if s.endReason == EndMoved {
+		until = s.since.Add(m.timeouts.moved)
 	}
 	switch {
 	case l.now < until && m.deciding == 0:
 		l.setDeadline(s, until)
 		return false
-	case s.end == EndMoved:
-		s.end = EndNoLeader
+	case s.endReason == EndMoved:
+		s.endReason = EndNoLeader
 		return true
 	}
 	l.enter(s, closed) // without the address an L says nothing

@@ -18,7 +18,7 @@ const (
 	grantItem
 )
 
-type item struct {
+type ledgerItem struct {
 	size  int // of the frame
 	kind  itemKind
 	token uint64
@@ -35,8 +35,8 @@ func addGrantItem(ledger *bytebufferpool.ByteBuffer, size int, token uint64, key
 	ledger.B = append(ledger.B, keys...)
 }
 
-func cutItem(ledger []byte) (it item, rest []byte) {
-	it, rest = item{size: int(binary.LittleEndian.Uint16(ledger)), kind: itemKind(ledger[2])}, ledger[3:]
+func cutItem(ledger []byte) (it ledgerItem, rest []byte) {
+	it, rest = ledgerItem{size: int(binary.LittleEndian.Uint16(ledger)), kind: itemKind(ledger[2])}, ledger[3:]
 	if it.kind == grantItem {
 		end := 10 + int(binary.LittleEndian.Uint16(rest[8:]))
 		it.token, it.keys, rest = binary.LittleEndian.Uint64(rest), rest[10:end], rest[end:]
@@ -49,7 +49,7 @@ func (o *output) unsentGrants(f func(keys []byte, token uint64)) {
 	if o.ledger == nil {
 		return
 	}
-	for it, rest := (item{}), o.ledger.B; len(rest) > 0; {
+	for it, rest := (ledgerItem{}), o.ledger.B; len(rest) > 0; {
 		if it, rest = cutItem(rest); it.kind == grantItem {
 			f(it.keys, it.token)
 		}

@@ -64,7 +64,7 @@ func TestNewConnectionReplacesItsChannel(t *testing.T) {
 		eventually(t, "no channel is left", func() bool {
 			srv.channels.mu.Lock()
 			defer srv.channels.mu.Unlock()
-			return len(srv.channels.tenures) == 0
+			return len(srv.channels.entries) == 0
 		})
 	})
 }
@@ -77,7 +77,7 @@ func TestCancelOnTheNextConnectionIsFinal(t *testing.T) {
 	old.do(acquireWith(1, 0, 1, key))
 	next.do(codec.AppendCancel(codec.AppendHello2(nil, 0, 2), 1, key))
 	eventually(t, "the hello waits", func() bool {
-		return ask(srv.loops[1], func() bool { return srv.loops[1].slots[0].session.pause == untilReplaced })
+		return queryLoop(srv.loops[1], func() bool { return srv.loops[1].slots[0].session.pause == untilReplaced })
 	})
 	goOn()
 	next.do(nil, codec.OpWelcome, codec.OpCancelled)
@@ -109,7 +109,7 @@ func TestAnswersAboutATokenKeepTheirOrder(t *testing.T) {
 	for p, tooLong := range map[*peer]codec.Op{dialAs(t, srv, "a"): codec.OpNotHeld, dial2(t, srv, "b", 0, 1): codec.OpRefused} {
 		for _, keys := range append(keys, set) {
 			token := p.do(acquireWith(1, 0, 1, keys), codec.OpGranted)
-			srv.keeper.writing.Lock() // a slow write
+			srv.persister.writeMu.Lock() // a slow write
 			for _, seconds := range []uint32{300, 100_000, 100, 100} {
 				p.do(codec.AppendExtendWith(nil, token, seconds, 1, false, keys))
 			}
@@ -117,7 +117,7 @@ func TestAnswersAboutATokenKeepTheirOrder(t *testing.T) {
 			p.release(token, keys)
 			p.release(0, keys)
 			first := p.next()
-			if srv.keeper.writing.Unlock(); first.Token != 0 {
+			if srv.persister.writeMu.Unlock(); first.Token != 0 {
 				t.Fatalf("%c overtakes an answer that waits for the disk", first.Op)
 			}
 			p.do(nil, codec.OpExtended, tooLong, codec.OpExtended, codec.OpExtended, codec.OpReleased, codec.OpNotHeld)
@@ -130,11 +130,11 @@ func TestAnswerWaitsForItsOwnWrite(t *testing.T) {
 	p, l := dial2(t, srv, "a", 0, 1), srv.loops[0]
 	key := keysOf(l, 1)[0]
 	token := p.token(0, 200, key)
-	srv.keeper.writing.Lock()
-	defer srv.keeper.writing.Unlock()
+	srv.persister.writeMu.Lock()
+	defer srv.persister.writeMu.Unlock()
 	p.extend(token, 600, key)
 	p.inspect(key)
-	if waiting := ask(l, func() int { l.handleWritten(0, false); return len(l.storing.answers) }); waiting != 1 {
+	if waiting := queryLoop(l, func() int { l.handleWritten(0, false); return len(l.diskQueue.answers) }); waiting != 1 {
 		t.Error("a write that began before the extension answers it")
 	}
 }
@@ -144,14 +144,14 @@ func TestOnlyTheGrantOfALongerLeaseWaitsForTheDisk(t *testing.T) {
 	srv := startOn(t, path)
 	p := dial2(t, srv, "a", 0, 1)
 	token := p.token(0, 100, "held")
-	srv.keeper.writing.Lock()
+	srv.persister.writeMu.Lock()
 	p.acquire(2, 0, 150, "free")
 	p.acquire(3, 200, 150, "held")
 	p.do(codec.AppendRelease(nil, token, "held"), codec.OpReleased)
 	p.release(0, "held")
 	p.inspect("held")
 	p.wantSilence(srv)
-	srv.keeper.writing.Unlock()
+	srv.persister.writeMu.Unlock()
 	var ofHeld []codec.Op
 	for range 3 {
 		if r := p.next(); string(r.Text) == "held" {
@@ -175,13 +175,13 @@ func TestFailingDiskIsNotALostLock(t *testing.T) {
 	p.token(0, 200, "long")
 	token := p.token(0, 100, "k")
 	repair := failDisk(t, path)
-	srv.keeper.writing.Lock()
-	srv.keeper.failing.Store(false) // an earlier write may have met the failure
+	srv.persister.writeMu.Lock()
+	srv.persister.failing.Store(false) // an earlier write may have met the failure
 	p.do(codec.AppendRenew(nil, token, 600, 1, "k"))
 	p.inspect("k")
 	other.do(codec.AppendRenew(nil, token, 200, 1, "k")) // it relies on the one before
 	other.inspect("k")
-	srv.keeper.writing.Unlock()
+	srv.persister.writeMu.Unlock()
 	p.wantRefusal(codec.RefusalUnavailable)
 	other.wantRefusal(codec.RefusalUnavailable)
 	p.do(codec.AppendRenew(nil, token, 600, 1, "k"))
@@ -191,7 +191,7 @@ func TestFailingDiskIsNotALostLock(t *testing.T) {
 		t.Errorf("operators are told %q", got)
 	}
 	repair()
-	eventually(t, "the disk works", func() bool { return !srv.keeper.failing.Load() && srv.keeper.problem() == "" })
+	eventually(t, "the disk works", func() bool { return !srv.persister.failing.Load() && srv.persister.errorText() == "" })
 	p.do(codec.AppendRenew(nil, token, 600, 1, "k"), codec.OpExtended)
 }
 
@@ -202,13 +202,13 @@ func TestRefusedExtensionLeavesAHoldKept(t *testing.T) {
 	kept, working := p.token(0, 200, "kept"), p.token(0, 200, "working")
 	p.do(codec.AppendExtendWith(nil, kept, 3000, 1, true, "kept"), codec.OpExtended)
 	failDisk(t, path)
-	srv.keeper.writing.Lock()
-	srv.keeper.failing.Store(false) // an earlier write may have met the failure
+	srv.persister.writeMu.Lock()
+	srv.persister.failing.Store(false) // an earlier write may have met the failure
 	for key, token := range map[string]uint64{"kept": kept, "working": working} {
 		p.do(codec.AppendExtendWith(nil, token, 6000, 1, true, key))
 		p.inspect(key)
 	}
-	srv.keeper.writing.Unlock()
+	srv.persister.writeMu.Unlock()
 	p.wantRefusal(codec.RefusalUnavailable)
 	p.wantRefusal(codec.RefusalUnavailable)
 	dialAs(t, srv, "a").do(codec.AppendExtendWith(nil, kept, 100, 1, false, "kept"), codec.OpExtended) // a late renewal
@@ -256,7 +256,7 @@ func TestRepeatedAttemptsKeepTheirPlace(t *testing.T) {
 }
 
 func TestTimeInBuffersCountsAsWaited(t *testing.T) {
-	var clock tenure
+	var clock channelEntry
 	for _, c := range []struct{ arrived, sent, delay uint32 }{
 		{1000, 1<<32 - 5, 0}, {1500, 5, 490}, {1600, 700, 0}, {1700, 700, 100}, {20_000, 18_000, 0},
 	} {
@@ -287,7 +287,7 @@ func TestMixedLimitsSurviveACrash(t *testing.T) {
 func TestFormerLeaderRedirectsEverySession(t *testing.T) {
 	srv, _ := startLeader(t, 1, nil)
 	var all []*peer
-	for range 3 * redirectPiece {
+	for range 3 * redirectsPerTurn {
 		all = append(all, dial(t, srv))
 	}
 	srv.Depose(srv.Leading(), replica.Deposed{Leader: "next:5225"})

@@ -23,35 +23,35 @@ const (
 
 	// readTimeout is how long a client may read nothing while there are replies for
 	// it (§7). Then it is disconnected, so that it does not hold its memory, and its
-	// waiters their places, for ever. readerLook is how often the server looks.
-	readTimeout = 10 * time.Second
-	readerLook  = time.Second
+	// waiters their places, for ever. readerCheckInterval is how often the server looks.
+	readTimeout         = 10 * time.Second
+	readerCheckInterval = time.Second
 
-	// keptOutput is the largest buffer of replies whose memory is used again. A client
+	// maxRetainedOutput is the largest buffer of replies whose memory is used again. A client
 	// that reads needs less; many waits that end at once need more.
-	keptOutput = 64 << 10
+	maxRetainedOutput = 64 << 10
 
-	// keptOutputs is how many such buffers a loop keeps for itself: more than a turn
+	// maxSpareBuffers is how many such buffers a loop keeps for itself: more than a turn
 	// usually needs.
-	keptOutputs = 32
+	maxSpareBuffers = 32
 
-	// maxSettles is how many sessions the loops of a thread settle in one turn, at 10 to 30 µs of
-	// system calls each, and minSettles how many each loop may in any case.
-	maxSettles, minSettles = 40, 5
+	// maxFlushes is how many sessions the loops of a thread settle in one turn, at 10 to 30 µs of
+	// system calls each, and minFlushes how many each loop may in any case.
+	maxFlushes, minFlushes = 40, 5
 
-	// callTime is after how long a thread leaves the tasks of its other loops for the next pass.
-	callTime = 500 * time.Microsecond
+	// taskTimeSlice is after how long a thread leaves the tasks of its other loops for the next pass.
+	taskTimeSlice = 500 * time.Microsecond
 
 	// frameTimeout is how long a begun frame may take (§1.6).
 	frameTimeout = 5 * time.Second
 
-	// lingerTime and lingerBytes bound the input that is read and discarded behind an E (§6).
-	lingerTime  = time.Second
-	lingerBytes = 64 << 10
+	// lingerTimeout and lingerBytes bound the input that is read and discarded behind an E (§6).
+	lingerTimeout = time.Second
+	lingerBytes   = 64 << 10
 
-	// closingTime is how long the answers that are due may take when a session ends
+	// closingTimeout is how long the answers that are due may take when a session ends
 	// (§6.4). A drain has its own timeout besides.
-	closingTime = 10 * time.Second
+	closingTimeout = 10 * time.Second
 
 	// acceptRetryMin and acceptRetryMax bound the pause after a failed accept:
 	// short enough to be back within a second of a shortage of descriptors.
@@ -65,30 +65,30 @@ const (
 	// have ended or been cut.
 	stopTimeout = 5 * time.Second
 
-	// publishWait is how long a reader of snapshots waits for a busy loop before
+	// publishTimeout is how long a reader of snapshots waits for a busy loop before
 	// it takes the last numbers of that loop.
-	publishWait = 250 * time.Millisecond
+	publishTimeout = 250 * time.Millisecond
 )
 
-// The division among teams (shares.go, surplus.go).
+// The division among teams (budgets.go, surplus.go).
 const (
-	// turnPlaces is how many places a session takes in its turn, and passSessions how many sessions a
+	// permitsPerResume is how many places a session takes in its turn, and sessionsPerPass how many sessions a
 	// loop resumes in one pass. Both are small, so that every connection gets replies with each commit.
-	turnPlaces, passSessions = 4, 8
+	permitsPerResume, sessionsPerPass = 4, 8
 
 	// maxSurplus is how many connections of a user may at once try to replace another, and
-	// surplusTime how long each has for its hellos.
-	maxSurplus  = 16
-	surplusTime = 2 * time.Second
+	// surplusTimeout how long each has for its hellos.
+	maxSurplus     = 16
+	surplusTimeout = 2 * time.Second
 
-	// silentAfter is when a connection counts as dead, if its client opens another. Clients that wait
+	// silenceTimeout is when a connection counts as dead, if its client opens another. Clients that wait
 	// for a reply ping every second.
-	silentAfter = 1500 * time.Millisecond
+	silenceTimeout = 1500 * time.Millisecond
 )
 
-// shareLevels are the uses of a budget up to which teams take places, and their first place. For
+// budgetLevels are the uses of a budget up to which teams take places, and their first place. For
 // acquires these are the levels at which admission reopens, and the last at which it is open (§7.4).
-var shareLevels = [places]struct{ ceiling, reserve int }{acquirePlace: {3071, 3686}, releasePlace: {448, 512}}
+var budgetLevels = [permitKinds]struct{ ceiling, reserve int }{acquirePermit: {3071, 3686}, releasePermit: {448, 512}}
 
 // Hard caps and ranges of the settings (§7, operations).
 const (

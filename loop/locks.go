@@ -46,25 +46,25 @@ type Waiting struct {
 // Locks calls f for every held key, once for each holder, on the goroutine of the caller. Each loop is asked for
 // one piece at a time and serves requests between the pieces.
 func (srv *Server) Locks(ctx context.Context, f func(*Lock)) error {
-	var piece []shard.Hold
+	var chunk []shard.Hold
 	var keys []byte
 	for _, l := range srv.loops {
 		for from, begun := uint32(0), false; !begun || from != 0; begun = true {
-			piece, keys = piece[:0], keys[:0]
+			chunk, keys = chunk[:0], keys[:0]
 			err := srv.runOnLeader(ctx, l, func() {
 				from = l.shard.List(l.now, from, shard.ListPiece, func(h *shard.Hold) {
 					at := len(keys)
 					keys = append(keys, h.Key...)
-					piece = append(piece, *h)
-					piece[len(piece)-1].Key = keys[at:len(keys):len(keys)]
-					piece[len(piece)-1].Set = bytes.Clone(h.Set)
+					chunk = append(chunk, *h)
+					chunk[len(chunk)-1].Key = keys[at:len(keys):len(keys)]
+					chunk[len(chunk)-1].Set = bytes.Clone(h.Set)
 				})
 			})
 			if err != nil {
 				return err
 			}
-			for i := range piece {
-				one := srv.lockOf(&piece[i])
+			for i := range chunk {
+				one := srv.lockOf(&chunk[i])
 				f(&one)
 			}
 		}
@@ -77,16 +77,16 @@ func (srv *Server) Waiters(ctx context.Context, f func(key string, w *Waiting)) 
 	for _, l := range srv.loops {
 		for from, begun := uint32(0), false; !begun || from != 0; begun = true {
 			var keys []string
-			var piece []Waiting
+			var chunk []Waiting
 			if err := srv.runOnLeader(ctx, l, func() {
 				from = l.shard.ListWaiters(from, shard.ListPiece, func(key []byte, w shard.Waiting) {
-					keys, piece = append(keys, string(key)), append(piece, srv.waitingOf(&w))
+					keys, chunk = append(keys, string(key)), append(chunk, srv.waitingOf(&w))
 				})
 			}); err != nil {
 				return err
 			}
 			for i, key := range keys {
-				f(key, srv.resolve(&piece[i]))
+				f(key, srv.resolve(&chunk[i]))
 			}
 		}
 	}
@@ -94,12 +94,12 @@ func (srv *Server) Waiters(ctx context.Context, f func(key string, w *Waiting)) 
 }
 
 func (srv *Server) waitingOf(w *shard.Waiting) Waiting {
-	return Waiting{w.Owner, w.Connection, srv.at(w.Since), srv.at(w.Deadline), w.Name, w.Limit, ""}
+	return Waiting{w.Owner, w.Connection, srv.wallTime(w.Since), srv.wallTime(w.Deadline), w.Name, w.Limit, ""}
 }
 
 // resolve fills in the user, and the connection that an HTTP user's number stands for. It takes a mutex, so no loop calls it.
 func (srv *Server) resolve(w *Waiting) *Waiting {
-	w.Connection, w.User = srv.connections.current(w.Connection, "")
+	w.Connection, w.User = srv.connections.resolveHolder(w.Connection, "")
 	return w
 }
 
@@ -150,11 +150,11 @@ func (srv *Server) Holders(ctx context.Context, key string, most int) ([]Lock, e
 func (srv *Server) lockOf(h *shard.Hold) Lock {
 	lock := Lock{
 		Key: h.Key, Token: h.Token, Owner: h.Owner, OwnerLost: h.OwnerLost,
-		Granted: srv.at(h.Granted), Ends: srv.at(h.Deadline),
-		Waiters: h.Waiters, WaitingSince: srv.at(h.WaitingSince), GaveUp: srv.at(h.GaveUp),
+		Granted: srv.wallTime(h.Granted), Ends: srv.wallTime(h.Deadline),
+		Waiters: h.Waiters, WaitingSince: srv.wallTime(h.WaitingSince), GaveUp: srv.wallTime(h.GaveUp),
 		Name: h.Client.Name(), Limit: h.Limit, Holders: h.Holders, Kept: h.Kept, Reserved: h.Reserved,
 	}
-	lock.Connection, lock.User = srv.connections.current(h.Connection, h.Client)
+	lock.Connection, lock.User = srv.connections.resolveHolder(h.Connection, h.Client)
 	if h.Set != nil {
 		lock.Set = strings.Split(string(h.Set), " ")
 	}

@@ -89,7 +89,7 @@ func TestEndedConnectionsAreBounded(t *testing.T) {
 	c := connections{}
 	var first, last uint32
 	for n := range maxEnded + 10 {
-		s := &session{granted: true}
+		s := &session{wasGranted: true}
 		c.add(s, began)
 		if last = s.number; n == 0 {
 			first = last
@@ -124,7 +124,7 @@ func TestAHolderIsShownByItsLatestLiveConnection(t *testing.T) {
 	now, client := time.Now(), replica.NewClient([codec.ClientIDSize]byte{1}, "job")
 	c := connections{}
 	connect := func(granted bool) *session {
-		s := &session{client: client, granted: granted}
+		s := &session{client: client, wasGranted: granted}
 		c.add(s, now)
 		c.identify(s)
 		return s
@@ -132,7 +132,7 @@ func TestAHolderIsShownByItsLatestLiveConnection(t *testing.T) {
 	first := connect(true)
 	want := func(s *session) {
 		t.Helper()
-		if got, _ := c.current(first.number, client); got != s.number {
+		if got, _ := c.resolveHolder(first.number, client); got != s.number {
 			t.Errorf("the holder shows as connection %d, want %d", got, s.number)
 		}
 	}
@@ -175,7 +175,7 @@ func TestFreeInACluster(t *testing.T) {
 			done <- outcome{freed, err}
 		}()
 		r.await(srv.loops[dst], 2)
-		settle(srv)
+		quiesce(srv)
 		select {
 		case o := <-done:
 			t.Fatalf("freed before the log has it: %+v", o)
@@ -185,7 +185,7 @@ func TestFreeInACluster(t *testing.T) {
 		if o := <-done; !o.freed || o.err != nil {
 			t.Fatalf("%+v", o)
 		}
-		settle(srv)
+		quiesce(srv)
 		wantNothingLeft(t, srv)
 
 		// If the lead is lost before the log confirms the release, its outcome is unknown.
@@ -202,7 +202,7 @@ func TestFreeInACluster(t *testing.T) {
 		if o := <-done; o.freed || !errors.Is(o.err, ErrUnknown) {
 			t.Fatalf("%+v", o)
 		}
-		settle(srv)
+		quiesce(srv)
 		if _, err := srv.Free(context.Background(), "k", token); !errors.Is(err, replica.ErrNotLeader) {
 			t.Errorf("a follower: %v", err)
 		}
@@ -255,11 +255,11 @@ func TestConnectionsAreSeenAndEnded(t *testing.T) {
 // A loop lists its connections in pieces, and leaves none out.
 func TestManyConnectionsAreSeen(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
-	for range connectionPiece + 1 {
+	for range connectionsPerTurn + 1 {
 		dial(t, srv)
 	}
 	eventually(t, "all are listed", func() bool {
 		all, err := srv.Connections(t.Context())
-		return err == nil && len(all) == connectionPiece+1
+		return err == nil && len(all) == connectionsPerTurn+1
 	})
 }

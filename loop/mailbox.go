@@ -10,29 +10,29 @@ import (
 	"ticketing.example/shard"
 )
 
-// task says what a message is about. A shard answers the tasks up to operatorRelease.
-type task uint8
+// messageKind says what a message is about. A shard answers the tasks up to operatorRelease.
+type messageKind uint8
 
 const (
-	fromClient      task = iota // a request, as its Verb says
-	findToken                   // a release that has failed: does its token hold one of the keys?
-	operatorRelease             // a release for an operator (locks.go)
-	endOfWait                   // the outcome of an attempt that was parked
-	endOfStoring                // the outcome of a request that waited for the disk (storing.go)
-	removeWaiters               // to a shard: the session has ended, remove its waiters (§3.7)
-	dismissWaiters              // the same, and answer each with Undone
-	grantUnsent                 // to a shard: release this grant, whose client never got it (§3.10)
-	shardGivenUp                // to a loop: the shard of another loop is empty, because the lead was lost
+	fromClient      messageKind = iota // a request, as its Verb says
+	findToken                          // a release that has failed: does its token hold one of the keys?
+	operatorRelease                    // a release for an operator (locks.go)
+	waitResult                         // the outcome of an attempt that was parked
+	diskResult                         // the outcome of a request that waited for the disk (diskqueue.go)
+	removeWaiters                      // to a shard: the session has ended, remove its waiters (§3.7)
+	dismissWaiters                     // the same, and answer each with Undone
+	grantUnsent                        // to a shard: release this grant, whose client never got it (§3.10)
+	loopSteppedDown                    // to a loop: the shard of another loop is empty, because the lead was lost
 )
 
-// place is what a request in flight has taken of the budgets (§7). Its first answer returns it.
-type place uint8
+// permitKind is what a request in flight has taken of the budgets (§7). Its first answer returns it.
+type permitKind uint8
 
 const (
-	noPlace place = iota
-	acquirePlace
-	releasePlace
-	places
+	noPermit permitKind = iota
+	acquirePermit
+	releasePermit
+	permitKinds
 )
 
 // message is a request on its way to the shard of its first key, and the answer on its
@@ -43,8 +43,8 @@ type message struct {
 	session    shard.Session
 	hash       uint64 // of the first key
 	connection uint32 // its number
-	task       task
-	place      place
+	kind       messageKind
+	permit     permitKind
 	outcome    shard.Outcome // 0: a request that is not decided
 }
 
@@ -71,15 +71,15 @@ type batch struct {
 // batches are used again, so that messages allocate nothing in steady state.
 var batches = sync.Pool{New: func() any { return new(batch) }}
 
-// keptMessages is how large a batch may be to be used again: the memory of a burst
+// maxRetainedMessages is how large a batch may be to be used again: the memory of a burst
 // is not kept.
-const keptMessages = 4096
+const maxRetainedMessages = 4096
 
 func newBatch() *batch { return batches.Get().(*batch) }
 
 // free gives the batch back. Its keys are gone then.
 func (b *batch) free() {
-	if cap(b.msgs) > keptMessages {
+	if cap(b.msgs) > maxRetainedMessages {
 		return
 	}
 	*b = batch{msgs: b.msgs[:0], arena: b.arena[:0], shardMail: b.shardMail[:0]}
@@ -124,27 +124,27 @@ func (m *mailbox) takeAll() *batch {
 func (l *loop) send(to *loop, b *batch) {
 	first := to.mail.push(b)
 	if t := l.thread.Load(); t.runs[to.idx] {
-		t.enlist(to, l.now)
+		t.addToTurn(to, l.now)
 	} else if first {
 		to.wake()
 	}
 }
 
-// neighbour returns a loop if l may call it instead of sending it a message, and else nil. That
+// localLoop returns a loop if l may call it instead of sending it a message, and else nil. That
 // needs the same thread, and no earlier message that the call would overtake.
-func (l *loop) neighbour(dst int) *loop {
+func (l *loop) localLoop(dst int) *loop {
 	if dst == l.idx {
 		return l
 	}
-	return l.otherNeighbour(dst)
+	return l.otherLocalLoop(dst)
 }
 
-func (l *loop) otherNeighbour(dst int) *loop {
+func (l *loop) otherLocalLoop(dst int) *loop {
 	t, to := l.thread.Load(), l.srv.loops[dst]
 	if !t.runs[dst] || l.outboxes[dst] != nil || to.receiving || !to.mail.empty() {
 		return nil
 	}
-	t.enlist(to, l.now)
+	t.addToTurn(to, l.now)
 	return to
 }
 

@@ -25,7 +25,7 @@ func twoLoops(t testing.TB) (here, there *loop) {
 	return srv.loops[0], srv.loops[1]
 }
 
-var aRelease = message{place: releasePlace, Command: codec.Command{Verb: codec.VerbRelease, Token: 1, Keys: []byte("a-key-of-24-bytes-length"), FirstKey: 24}}
+var aRelease = message{permit: releasePermit, Command: codec.Command{Verb: codec.VerbRelease, Token: 1, Keys: []byte("a-key-of-24-bytes-length"), FirstKey: 24}}
 
 // roundTrip sends so many requests to the other loop by mail and takes their answers.
 func roundTrip(t testing.TB, here, there *loop, requests int) {

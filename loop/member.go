@@ -31,28 +31,28 @@ type member struct {
 	decidesSince lease.Instant // when deciding was set
 
 	// Withheld.
-	answers []*batch              // of this turn, by loop; nil when there are none
-	proof   bool                  // of this turn: an answer needs proof that this node leads
-	seq     uint64                // of the turn submitted last
-	turns   queue.Queue[heldTurn] // submitted and not confirmed
-	spare   [][]byte              // memory for records
+	answers    []*batch                 // of this turn, by loop; nil when there are none
+	needsProof bool                     // of this turn: an answer needs proof that this node leads
+	seq        uint64                   // of the turn submitted last
+	turns      queue.Queue[pendingTurn] // submitted and not confirmed
+	spare      [][]byte                 // memory for records
 
 	// After the lead was lost.
-	givingUp  bool          // this loop has given up its shard, and not all others have
-	givenUp   int           // loops that have given up theirs
-	lostUntil lease.Instant // the end of waits.lost
-	waits     waits
+	steppingDown bool          // this loop has given up its shard, and not all others have
+	steppedDown  int           // loops that have given up theirs
+	lostUntil    lease.Instant // the end of waits.lost
+	timeouts     leaderTimeouts
 
 	// Any goroutine.
-	confirmed atomic.Uint64 // turns up to this one are confirmed
-	news      atomic.Bool   // confirmed has changed since the loop looked at it
+	confirmed        atomic.Uint64 // turns up to this one are confirmed
+	confirmedChanged atomic.Bool   // confirmed has changed since the loop looked at it
 }
 
-// waits says how long an M and an L wait for the address of the leader.
-type waits struct{ moved, lost time.Duration }
+// leaderTimeouts says how long an M and an L wait for the address of the leader.
+type leaderTimeouts struct{ moved, lost time.Duration }
 
-// heldTurn is a turn whose answers are withheld.
-type heldTurn struct {
+// pendingTurn is a turn whose answers are withheld.
+type pendingTurn struct {
 	seq     uint64
 	grants  uint64 // of the shard, at the end of the turn
 	answers *batch // linked by next
@@ -67,7 +67,7 @@ func newMember(l *loop) *member {
 		return nil
 	}
 	gate, _ := l.srv.cfg.Replica.(replica.Gate)
-	return &member{loop: l, gate: gate, leaderSlot: codec.NoSlot, answers: make([]*batch, l.srv.cfg.Loops), lostUntil: lease.Never, waits: waits{movedPatience, lostPatience}}
+	return &member{loop: l, gate: gate, leaderSlot: codec.NoSlot, answers: make([]*batch, l.srv.cfg.Loops), lostUntil: lease.Never, timeouts: leaderTimeouts{movedTimeout, lostLeaderTimeout}}
 }
 
 // leads reports whether requests are taken.
@@ -107,7 +107,7 @@ func (m *member) withhold(answer *message) bool {
 	m.answers[home].add(answer)
 	switch answer.outcome {
 	case shard.TimedOut, shard.NotHeld, shard.OtherKeys, shard.Cancelled, shard.Inspected, shard.AboveMaxHold:
-		m.proof = true
+		m.needsProof = true
 	}
 	return true
 }
@@ -147,10 +147,10 @@ func (m *member) submitTurn() {
 		m.spare = m.spare[:n-1]
 	}
 	m.seq++
-	t := heldTurn{m.seq, l.shard.Grants(), answers, l.shard.TakeRecords(next)}
+	t := pendingTurn{m.seq, l.shard.Grants(), answers, l.shard.TakeRecords(next)}
 	m.turns.Push(t)
-	proof := m.proof
-	m.proof = false
+	proof := m.needsProof
+	m.needsProof = false
 	l.srv.cfg.Replica.Submit(replica.Turn{Loop: l.idx, Seq: t.seq, Epoch: m.deciding, Records: t.records, Read: proof})
 }
 
@@ -168,7 +168,7 @@ func (srv *Server) Confirm(loop int, seq uint64) {
 			break
 		}
 	}
-	if !l.member.news.Swap(true) {
+	if !l.member.confirmedChanged.Swap(true) {
 		srv.stopping.RLock()
 		defer srv.stopping.RUnlock()
 		if !srv.isStopped() {
@@ -181,10 +181,10 @@ func (srv *Server) Confirm(loop int, seq uint64) {
 // sessions. The clock is read again: the turn may have begun before the commit, and
 // a lease that starts before it ends early.
 func (m *member) postConfirmed() {
-	if m == nil || !m.news.Load() {
+	if m == nil || !m.confirmedChanged.Load() {
 		return
 	}
-	m.news.Store(false)
+	m.confirmedChanged.Store(false)
 	upTo := m.confirmed.Load()
 	if invariants.Debug {
 		m.checkConfirmed(upTo)
@@ -217,21 +217,21 @@ func (m *member) post(answers *batch) {
 	}
 }
 
-// nameLeader sends a client of a follower the address of the leader, so that the
+// announceLeader sends a client of a follower the address of the leader, so that the
 // client connects there before its first request (§9).
-func (m *member) nameLeader(s *session) {
-	if m == nil || m.epoch != 0 || m.givingUp || m.leader == "" || !s.isOpen() {
+func (m *member) announceLeader(s *session) {
+	if m == nil || m.epoch != 0 || m.steppingDown || m.leader == "" || !s.isOpen() {
 		return
 	}
 	var frame [codec.MaxFrame + 1]byte
-	m.loop.sendNotice(s, s.wire.AppendLeader(frame[:0], m.leader, m.leaderSlot))
+	m.loop.sendNotice(s, s.parser.AppendLeader(frame[:0], m.leader, m.leaderSlot))
 }
 
-// breakDown ends the node after a panic, and reports whether this is a node of a
+// failNode ends the node after a panic, and reports whether this is a node of a
 // cluster. The shard may be changed by half, with or without a record of it. The
 // other nodes have a sound copy, so this node ends as in a crash:
 // the loop stops, nothing more is submitted or sent, and Serve returns.
-func (m *member) breakDown(panicked any, stack string) bool {
+func (m *member) failNode(panicked any, stack string) bool {
 	if m == nil {
 		return false
 	}

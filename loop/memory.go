@@ -10,22 +10,22 @@ import (
 // reason to run, and the garbage of a burst of connections or keys would
 // stay resident for minutes. After a burst the memory is given back on purpose.
 const (
-	churnThreshold = 512             // sessions begun and ended that make it worth while
-	keysThreshold  = 16384           // keys gone from one shard that make it worth while
-	tidyQuiet      = time.Second     // the burst must have been over for this long
-	tidyInterval   = 5 * time.Second // at most this often while it goes on
+	churnThreshold     = 512             // sessions begun and ended that make it worth while
+	keysThreshold      = 16384           // keys gone from one shard that make it worth while
+	reclaimQuietPeriod = time.Second     // the burst must have been over for this long
+	reclaimMaxDelay    = 5 * time.Second // at most this often while it goes on
 )
 
 // countChurn counts a connection that came or went.
 func (srv *Server) countChurn() {
 	if srv.churn.Add(1) >= churnThreshold {
-		srv.askToTidy()
+		srv.requestReclaim()
 	}
 }
 
-func (srv *Server) askToTidy() {
+func (srv *Server) requestReclaim() {
 	select {
-	case srv.tidy <- struct{}{}:
+	case srv.reclaim <- struct{}{}:
 	default:
 	}
 }
@@ -41,25 +41,25 @@ func (l *loop) watchMemory() {
 		return
 	}
 	if l.peakKeys-keys >= keysThreshold {
-		l.srv.askToTidy()
+		l.srv.requestReclaim()
 	}
 	l.peakKeys = keys
 }
 
-// tidyMemory gives memory back after bursts until ctx is done.
-func (srv *Server) tidyMemory(ctx context.Context) {
+// reclaimMemory gives memory back after bursts until ctx is done.
+func (srv *Server) reclaimMemory(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-srv.tidy:
+		case <-srv.reclaim:
 		}
-		for waited := time.Duration(0); waited < tidyInterval; waited += tidyQuiet {
+		for waited := time.Duration(0); waited < reclaimMaxDelay; waited += reclaimQuietPeriod {
 			before := srv.churn.Load()
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(tidyQuiet):
+			case <-time.After(reclaimQuietPeriod):
 			}
 			if srv.churn.Load() == before {
 				break

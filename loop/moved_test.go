@@ -8,7 +8,7 @@ import (
 )
 
 // A client that sends a request while no leader is known gets M if the leader becomes known
-// within movedPatience, as when the lead is handed over. After that time it gets E no_leader.
+// within movedTimeout, as when the lead is handed over. After that time it gets E no_leader.
 func TestAskedWithoutLeader(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
 		srv, _ := startMember(t, loops, nil)
@@ -18,18 +18,18 @@ func TestAskedWithoutLeader(t *testing.T) {
 		start := time.Now()
 		p.send(acquire)
 		p.wantError("no_leader")
-		if d := time.Since(start); d < movedPatience {
+		if d := time.Since(start); d < movedTimeout {
 			t.Fatalf("told after %v", d)
 		}
 
-		patientLoops(srv)
+		lengthenLeaderTimeouts(srv)
 		p = dial(t, srv)
 		p.send(acquire)
 		eventually(t, "it has asked", func() bool {
 			for _, l := range srv.loops {
-				if ask(l, func() bool {
+				if queryLoop(l, func() bool {
 					for i := range l.slots {
-						if s := l.slots[i].session; s != nil && s.state == ending && s.end == EndMoved {
+						if s := l.slots[i].session; s != nil && s.state == ending && s.endReason == EndMoved {
 							return true
 						}
 					}
@@ -49,21 +49,21 @@ func TestAskedWithoutLeader(t *testing.T) {
 // known a moment later.
 func TestWaiterHearsOfTheNextLeader(t *testing.T) {
 	e := newDeposing(t, 1)
-	patientLoops(e.srv)
+	lengthenLeaderTimeouts(e.srv)
 	p := e.client()
 	p.acquire(1, 10, 30, e.held)
 	e.turn()
 	e.srv.Depose(1, e.log.proposed(""))
-	settle(e.srv)
+	quiesce(e.srv)
 	e.srv.Follow(elsewhere)
 	p.wantNotice(codec.OpMoved, elsewhere)
 	e.finish()
 }
 
-// patientLoops makes every loop wait for the leader's address for as long as a
+// lengthenLeaderTimeouts makes every loop wait for the leader's address for as long as a
 // test may take.
-func patientLoops(srv *Server) {
+func lengthenLeaderTimeouts(srv *Server) {
 	for _, l := range srv.loops {
-		ask(l, func() bool { l.member.waits = waits{closingTime, closingTime}; return true })
+		queryLoop(l, func() bool { l.member.timeouts = leaderTimeouts{closingTimeout, closingTimeout}; return true })
 	}
 }

@@ -144,8 +144,8 @@ func TestKeptNoticesAllocateNothing(t *testing.T) {
 	p := dial(t, srv)
 	p.acquire(1, 0, 30, "k")
 	p.want(codec.OpGranted)
-	allocs := ask(srv.loops[0], func() float64 {
-		s := &session{end: EndAuthFailed}
+	allocs := queryLoop(srv.loops[0], func() float64 {
+		s := &session{endReason: EndAuthFailed}
 		srv.endLog[EndAuthFailed].next.Store(int64(l.now) + int64(logInterval))
 		return testing.AllocsPerRun(100, func() { l.logEnd(s) })
 	})

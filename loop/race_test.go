@@ -21,7 +21,7 @@ func TestHalfClosedClientReadsMeanwhile(t *testing.T) {
 		p.next()
 		var owed uint64
 		for unsentOf(l) < 150 {
-			before := ask(l, func() uint64 { return l.shard.Counters().TimedOut })
+			before := queryLoop(l, func() uint64 { return l.shard.Counters().TimedOut })
 			var b []byte
 			for range 64 {
 				owed++
@@ -29,7 +29,7 @@ func TestHalfClosedClientReadsMeanwhile(t *testing.T) {
 			}
 			p.send(b)
 			eventually(t, "the replies are made", func() bool {
-				return ask(l, func() bool { return l.shard.Counters().TimedOut == before+64 })
+				return queryLoop(l, func() bool { return l.shard.Counters().TimedOut == before+64 })
 			})
 		}
 		go p.halfClose()

@@ -145,12 +145,12 @@ func (r *heldLog) unproposed(leader string) replica.Deposed {
 	return replica.Deposed{Leader: leader, Proposed: append([]uint64(nil), r.done...)}
 }
 
-// settle returns when every loop has done what was on its way to it and between
+// quiesce returns when every loop has done what was on its way to it and between
 // them, as far as it needs no confirmation.
-func settle(srv *Server) {
+func quiesce(srv *Server) {
 	for range 4 {
 		for _, l := range srv.loops {
-			ask(l, func() bool { return true })
+			queryLoop(l, func() bool { return true })
 		}
 	}
 }
@@ -159,7 +159,7 @@ func settle(srv *Server) {
 // there when the write returns.
 func (p *peer) wantSilence(srv *Server) {
 	p.t.Helper()
-	settle(srv)
+	quiesce(srv)
 	raw, err := p.Conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		p.t.Fatal(err)
@@ -198,7 +198,7 @@ func wantNothingLeft(t testing.TB, srv *Server) {
 	eventually(t, "no attempt waits", func() bool { return b.Waiters.Used() == 0 })
 	keys := 0
 	for _, l := range srv.loops {
-		keys += ask(l, func() int { return l.shard.Keys() })
+		keys += queryLoop(l, func() int { return l.shard.Keys() })
 	}
 	if b.Keys.Used() != keys {
 		t.Fatalf("%d keys in the budget, %d in the shards", b.Keys.Used(), keys)

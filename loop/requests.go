@@ -47,9 +47,9 @@ func (srv *Server) address(m *message, keys []byte) (dst int) {
 	return dst
 }
 
-// ask takes a request of s to the shard of its key. It returns false when the
+// dispatch takes a request of s to the shard of its key. It returns false when the
 // request has to wait; s.pause then has the reason.
-func (l *loop) ask(s *session, r *request) bool {
+func (l *loop) dispatch(s *session, r *request) bool {
 	if invariants.Debug {
 		s.checkRequest()
 	}
@@ -58,16 +58,16 @@ func (l *loop) ask(s *session, r *request) bool {
 		return false
 	}
 	m := &r.message
-	m.task, m.outcome, m.place, m.session, m.connection, m.client = fromClient, 0, noPlace, s.id, s.holder, s.client
-	server := l.neighbour(r.dst)
-	atOnce := server != nil && !l.member.withholds() && m.set() == nil // answered before anything else happens: never in flight
+	m.kind, m.outcome, m.permit, m.session, m.connection, m.client = fromClient, 0, noPermit, s.id, s.holderNumber, s.client
+	target := l.localLoop(r.dst)
+	atOnce := target != nil && !l.member.withholds() && m.set() == nil // answered before anything else happens: never in flight
 	switch {
 	case m.Verb == codec.VerbInvalid:
 		return l.answerNow(s, m, m.Fault)
 	case !l.member.leads():
-		return l.sendAway(s, m)
+		return l.redirect(s, m)
 	case s.surplus:
-		return l.askSurplus(s, m)
+		return l.dispatchSurplus(s, m)
 	case s.needsAccessCheck(m) && s.denies(m):
 		return l.deny(s, m)
 	case m.Verb == codec.VerbAcquire:
@@ -78,18 +78,18 @@ func (l *loop) ask(s *session, r *request) bool {
 		return l.handleHello2(s, m)
 	case m.Verb == codec.VerbHello || m.Verb == codec.VerbMaxHold:
 		return l.handleHello(s, m)
-	case !atOnce && !l.takeShare(s, m, releasePlace):
+	case !atOnce && !l.takePermit(s, m, releasePermit):
 		return false
 	}
 	if atOnce { // the usual outcomes are replied to here: no other answer has to go first
-		if server.execute(m); (m.outcome == shard.Granted || m.outcome == shard.Released) && !server.shard.HasWork() && !server.mayAwaitDisk(m) {
+		if target.execute(m); (m.outcome == shard.Granted || m.outcome == shard.Released) && !target.shard.HasWork() && !target.mayAwaitDisk(m) {
 			return l.answerNow(s, m, statuses[m.outcome])
 		}
 	}
-	s.asked++
-	s.waits = s.waits || m.WaitMillis > 0 || m.set() != nil
+	s.inFlight++
+	s.mayHaveWaiters = s.mayHaveWaiters || m.WaitMillis > 0 || m.set() != nil
 	if atOnce {
-		server.conclude(m)
+		target.sendResults(m)
 	} else {
 		l.toShard(r.dst, m)
 	}
@@ -98,11 +98,11 @@ func (l *loop) ask(s *session, r *request) bool {
 
 // admitAcquire applies the disk's limit and the budget. An acquire that is not admitted has been answered, or s is paused.
 func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
-	if !l.srv.keeper.covers(m.Seconds) && !l.admitLongerLease(s, m) {
+	if !l.srv.persister.covers(m.Seconds) && !l.admitLongerLease(s, m) {
 		return false
 	}
-	if s.team != nil && !s.team.getsBusy {
-		if !atOnce && !l.takeShare(s, m, acquirePlace) {
+	if s.tenant != nil && !s.tenant.getsBusy {
+		if !atOnce && !l.takePermit(s, m, acquirePermit) {
 			return false
 		}
 	} else if inFlight := l.srv.budgets.Acquires; atOnce && !inFlight.Open(l.now) || !atOnce && !inFlight.Take(l.now) {
@@ -110,17 +110,17 @@ func (l *loop) admitAcquire(s *session, m *message, atOnce bool) bool {
 		l.reply(s, m, codec.StatusBusy)
 		return false
 	} else if !atOnce {
-		m.place = acquirePlace
+		m.permit = acquirePermit
 	}
 	if m.ClockMillis != 0 && m.WaitedMillis != 0 {
-		m.WaitedMillis += s.tenure.delayMillis(l.now, m.ClockMillis)
+		m.WaitedMillis += s.channelEntry.delayMillis(l.now, m.ClockMillis)
 	}
 	return true
 }
 
-// sendAway is ask on a node that does not lead.
-func (l *loop) sendAway(s *session, m *message) bool {
-	if s.wire.FailsPerRequest() {
+// redirect is ask on a node that does not lead.
+func (l *loop) redirect(s *session, m *message) bool {
+	if s.parser.FailsPerRequest() {
 		return l.answerNow(s, m, l.notExecuted(s))
 	}
 	l.endSession(s, EndMoved)
@@ -135,8 +135,8 @@ func (l *loop) answerNow(s *session, m *message, status codec.Status) bool {
 
 // toShard takes m to a shard: a neighbour serves it now, another loop gets a message.
 func (l *loop) toShard(dst int, m *message) {
-	if server := l.neighbour(dst); server != nil {
-		server.serve(m)
+	if target := l.localLoop(dst); target != nil {
+		target.serve(m)
 	} else {
 		l.outbox(dst).add(m)
 	}
@@ -155,15 +155,15 @@ var statuses = [256]codec.Status{
 // can get no reply any more, a grant is released, so that the key does not stay
 // locked.
 func (l *loop) answer(m *message) {
-	if m.task == operatorRelease {
+	if m.kind == operatorRelease {
 		l.srv.operatorReleases.answer(m)
 		return
 	}
 	if invariants.Debug {
 		l.checkAnswer(m)
 	}
-	if l.vacated[m.place]++; m.place != noPlace && l.slots[m.session.Slot].team != nil {
-		l.returnShare(m.session, m.place)
+	if l.freedPermits[m.permit]++; m.permit != noPermit && l.slots[m.session.Slot].tenant != nil {
+		l.returnTenantPermit(m.session, m.permit)
 	}
 	s := l.lookup(m.session)
 	if s == nil || s.state >= flushing {
@@ -175,25 +175,25 @@ func (l *loop) answer(m *message) {
 	if invariants.Debug {
 		defer s.checkCounts()
 	}
-	if m.task != endOfWait { // that changes nothing but the output
-		l.touch(s)
+	if m.kind != waitResult { // that changes nothing but the output
+		l.markDirty(s)
 	}
 	switch {
 	case m.outcome == shard.Pending:
-		s.storing++
+		s.awaitingDisk++
 		return
-	case m.task == endOfWait:
+	case m.kind == waitResult:
 		s.parked--
-	case m.task == endOfStoring:
-		s.storing--
-		s.asked--
+	case m.kind == diskResult:
+		s.awaitingDisk--
+		s.inFlight--
 	default:
-		s.asked--
+		s.inFlight--
 	}
 	switch o := m.outcome; {
 	case o == shard.Parked: // the outcome follows
 		s.parked++
-	case (o == shard.Undone || o == shard.MaybeDone) && !s.wire.FailsPerRequest():
+	case (o == shard.Undone || o == shard.MaybeDone) && !s.parser.FailsPerRequest():
 		s.doubt = max(s.doubt, doubtOf(o))
 	case o == shard.Undone:
 		l.reply(s, m, l.notExecuted(s))
@@ -205,7 +205,7 @@ func (l *loop) answer(m *message) {
 // notExecuted says why this node does not execute a request of s.
 func (l *loop) notExecuted(s *session) codec.Status {
 	switch {
-	case s.end == EndNotActive:
+	case s.endReason == EndNotActive:
 		return codec.StatusNotActive
 	case l.member.leader != "":
 		return codec.StatusMoved
@@ -213,34 +213,34 @@ func (l *loop) notExecuted(s *session) codec.Status {
 	return codec.StatusNoLeader
 }
 
-// returnPlaces gives the budgets the places of the requests that were answered.
-func (l *loop) returnPlaces() {
-	if n := l.vacated[acquirePlace]; n > 0 {
+// returnPermits gives the budgets the places of the requests that were answered.
+func (l *loop) returnPermits() {
+	if n := l.freedPermits[acquirePermit]; n > 0 {
 		l.srv.budgets.Acquires.Give(n)
-		l.srv.wakeForPlaces()
+		l.srv.wakeForPermits()
 	}
-	if n := l.vacated[releasePlace]; n > 0 {
-		l.srv.freeReleasePlaces(n)
+	if n := l.freedPermits[releasePermit]; n > 0 {
+		l.srv.freeReleasePermits(n)
 	}
-	l.vacated = [places]int{}
+	l.freedPermits = [permitKinds]int{}
 }
 
 // releaseGrant releases a grant whose client never got its token.
 func (l *loop) releaseGrant(keys []byte, token uint64) {
-	m := message{task: grantUnsent, Command: codec.Command{Token: token}}
+	m := message{kind: grantUnsent, Command: codec.Command{Token: token}}
 	l.toShard(l.srv.address(&m, keys), &m)
 }
 
 // removeWaiters takes the waiters of s out of every queue (§3.7). In a shutdown each gets
 // a reply, unless a last frame speaks for all.
 func (l *loop) removeWaiters(s *session) {
-	if !s.waits {
+	if !s.mayHaveWaiters {
 		return
 	}
-	m := message{task: removeWaiters, session: s.id}
-	s.waits, s.dismissed = false, s.end == EndNotActive && s.wire.FailsPerRequest()
+	m := message{kind: removeWaiters, session: s.id}
+	s.mayHaveWaiters, s.dismissed = false, s.endReason == EndNotActive && s.parser.FailsPerRequest()
 	if s.dismissed {
-		m.task = dismissWaiters
+		m.kind = dismissWaiters
 	}
 	for dst := range l.outboxes {
 		l.toShard(dst, &m)

@@ -27,7 +27,7 @@ func BenchmarkTurn(b *testing.B) {
 				s := l.slots[0].session
 				runTurns(b, depth, srv.budgets.Tokens.Last(), l.in.buf[l.in.read:], func(n int) {
 					l.now = srv.clock()
-					l.takeInput(s, l.in.buf[l.in.read:l.in.read+n])
+					l.consumeInput(s, l.in.buf[l.in.read:l.in.read+n])
 					l.freeOutput(&s.out)
 					l.finish()
 				})

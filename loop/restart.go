@@ -26,7 +26,7 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 	if dir == nil {
 		return nil
 	}
-	srv.keeper = newKeeper(srv, dir)
+	srv.persister = newPersister(srv, dir)
 	plan, found, err := dir.Read(func(statedir.Lock) {}) // no lock of a damaged file is loaded
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 		tokens = max(tokens, plan.Tokens+1) // one that is not the token of any client (Shard.Pause)
 		srv.budgets.Tokens.Reset(tokens)
 	}
-	srv.keeper.unused, srv.keeper.startTokens = !found || plan.Unused, tokens
+	srv.persister.dirUnused, srv.persister.startTokens = !found || plan.Unused, tokens
 	if plan.Pause > 0 {
 		until := firstInstant.Add(plan.Pause)
 		srv.pausedUntil.Store(int64(until))
@@ -46,8 +46,8 @@ func (srv *Server) restore(dir *statedir.Dir) error {
 	locks := 0
 	_, _, err = dir.Read(func(lock statedir.Lock) {
 		store := lock.StaysStored(plan)
-		if !store && lock.Lease > srv.keeper.wanted.Load() {
-			srv.keeper.wanted.Store(lock.Lease)
+		if !store && lock.Lease > srv.persister.wantedLease.Load() {
+			srv.persister.wantedLease.Store(lock.Lease)
 		}
 		l := srv.loops[srv.address(&message{}, lock.Key)]
 		l.shard.Restore(firstInstant, &shard.Restored{Keys: lock.Key, Token: lock.Token, Lease: lease.Seconds(lock.Lease), Terms: lock.Terms, Store: store})
@@ -83,19 +83,19 @@ func (srv *Server) Resume() (bool, error) {
 	if srv.pauseLeft() == 0 {
 		return false, nil
 	}
-	if err := srv.keeper.allowGrants(); err != nil {
+	if err := srv.persister.allowGrants(); err != nil {
 		return true, err
 	}
 	srv.pausedUntil.Store(0)
 	err := srv.onEveryLoop(func(l *loop) { l.shard.Resume(l.now) })
-	if srv.keeper != nil {
-		srv.keeper.wake()
+	if srv.persister != nil {
+		srv.persister.wake()
 	}
 	return true, err
 }
 
-// end writes all locks for the next start. The loops have stopped.
-func (k *keeper) end() error {
+// saveLocks writes all locks for the next start. The loops have stopped.
+func (k *persister) saveLocks() error {
 	if k == nil {
 		return nil
 	}
@@ -111,11 +111,11 @@ func (k *keeper) end() error {
 		return errors.New("the locks are not saved, because a panic may have damaged them: the next start pauses as after a crash")
 	}
 	srv.releaseUnsent()
-	k.writing.Lock()
-	defer k.writing.Unlock()
+	k.writeMu.Lock()
+	defer k.writeMu.Unlock()
 	locks := 0
 	plan := statedir.Plan{Tokens: srv.budgets.Tokens.Last(), Pause: srv.pauseLeft()}
-	plan.Unused = k.unused && plan.Tokens == k.startTokens
+	plan.Unused = k.dirUnused && plan.Tokens == k.startTokens
 	err := k.dir.Write(plan, srv.locks(&locks))
 	if err == nil {
 		srv.log.Info("the locks are saved for the next start", "locks", locks, "took", time.Since(begun))
@@ -139,14 +139,14 @@ func (srv *Server) releaseUnsent() {
 				s.out.unsentGrants(free)
 			}
 		}
-		for _, u := range l.storing.answers {
+		for _, u := range l.diskQueue.answers {
 			if u.outcome == shard.Granted {
 				free(u.Keys, u.Token)
 			}
 		}
 		for b := l.mail.takeAll(); b != nil; b = b.next {
 			for _, m := range b.msgs {
-				if m.outcome == shard.Granted || m.outcome == 0 && (m.task == fromClient && m.Verb == codec.VerbRelease || m.task == grantUnsent) {
+				if m.outcome == shard.Granted || m.outcome == 0 && (m.kind == fromClient && m.Verb == codec.VerbRelease || m.kind == grantUnsent) {
 					free(m.Keys, m.Token)
 				}
 			}

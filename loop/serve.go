@@ -12,31 +12,31 @@ import (
 func (l *loop) serve(m *message) {
 	switch {
 	case !l.member.decides():
-		if m.task <= operatorRelease {
+		if m.kind <= operatorRelease {
 			m.outcome = shard.Undone
 		}
-	case m.task == fromClient:
+	case m.kind == fromClient:
 		if len(l.adoptions) == 0 || !l.adoptions.postpone(m) {
 			l.execute(m)
 		}
-	case m.task == findToken:
+	case m.kind == findToken:
 		l.findToken(m)
-	case m.task == operatorRelease:
+	case m.kind == operatorRelease:
 		if m.outcome = shard.NotHeld; l.shard.Free(l.now, m.key(), m.hash, m.set(), m.Token) {
 			m.outcome = shard.Released
 		}
-	case m.task == grantUnsent:
+	case m.kind == grantUnsent:
 		l.release(m, shard.ByCancel)
-	case m.task == removeWaiters:
+	case m.kind == removeWaiters:
 		l.shard.RemoveWaiters(l.now, m.session)
-	case m.task == dismissWaiters:
+	case m.kind == dismissWaiters:
 		l.shard.Dismiss(l.now, m.session)
 	}
-	l.conclude(m)
+	l.sendResults(m)
 }
 
-// conclude sends the answer to m, if it has one, and whatever else it has caused.
-func (l *loop) conclude(m *message) {
+// sendResults sends the answer to m, if it has one, and whatever else it has caused.
+func (l *loop) sendResults(m *message) {
 	if m.outcome == shard.NotHeld || m.outcome == shard.Cancelled {
 		l.answerWaiters() // what was decided before leaves first (§4.5)
 	}
@@ -93,7 +93,7 @@ func (l *loop) hintOtherLimit(a *shard.Attempt) {
 	if other == 0 {
 		return
 	}
-	if times, ok := l.srv.otherLimit.allow(l.now); ok {
+	if times, ok := l.srv.otherLimitLog.allow(l.now); ok {
 		l.srv.log.Warn("callers of a semaphore have different limits, and exclude each other; use hold, --mix-limits or mix_limits",
 			"key", string(a.Key), "limit", a.Limit, "limit_of_holders", other, "times", times)
 	}
@@ -112,7 +112,7 @@ func (l *loop) findToken(m *message) {
 			return
 		}
 		if dst := l.srv.address(m, m.Keys[int(m.FirstKey)+1:]); dst != l.idx {
-			m.task = findToken
+			m.kind = findToken
 			l.outbox(dst).add(m)
 			return
 		}
@@ -136,7 +136,7 @@ func (l *loop) deliver(m *message) {
 	if invariants.Debug {
 		l.checkUnwithheld(m)
 	}
-	if home := l.neighbour(int(m.session.Loop)); home != nil {
+	if home := l.localLoop(int(m.session.Loop)); home != nil {
 		home.answer(m)
 	} else {
 		l.outbox(int(m.session.Loop)).add(m)
@@ -154,13 +154,13 @@ func (l *loop) answerWaiters() {
 	var postponed []message
 	for i := 0; i < len(l.shard.Events()); i++ { // an answer may add events
 		e := &l.shard.Events()[i]
-		m := message{task: endOfWait, session: e.Session, outcome: e.Kind}
+		m := message{kind: waitResult, session: e.Session, outcome: e.Kind}
 		m.Keys, m.ID, m.Token, m.Tag, m.Seconds = l.shard.EventKey(e), e.Owner, e.Token, e.Tag, uint32(e.LeaseSeconds)
 		switch e.Answers {
 		case shard.AnAcquire:
-			m.task, m.place = fromClient, acquirePlace
+			m.kind, m.permit = fromClient, acquirePermit
 		case shard.AnExtension:
-			m.task, m.place = fromClient, releasePlace
+			m.kind, m.permit = fromClient, releasePermit
 			postponed = append(postponed, l.adoptions.finish(&m)...)
 		}
 		l.toSession(&m)
@@ -187,8 +187,8 @@ func (l *loop) handleMail(b *batch) {
 	}
 	for i := range b.msgs {
 		switch m := &b.msgs[i]; {
-		case m.task == shardGivenUp:
-			l.member.handleGivenUp()
+		case m.kind == loopSteppedDown:
+			l.member.handleSteppedDown()
 		case m.outcome == 0:
 			l.serve(m)
 		default:
@@ -196,5 +196,5 @@ func (l *loop) handleMail(b *batch) {
 		}
 	}
 	b.free()
-	l.returnPlaces()
+	l.returnPermits()
 }

@@ -48,47 +48,47 @@ const (
 // session is one connection of a client. It belongs to one loop, and only the
 // thread of that loop touches it after admit.
 type session struct {
-	id     shard.Session // slot on its loop, and generation of the slot
-	fd     int           // -1 once it is closed
-	number uint32        // for operators (connections.go)
-	holder uint32        // the number that its holds and waits get: its own, or that of an HTTP user
-	addr   netip.AddrPort
-	client replica.Client // of its last hello
-	tenure *tenure        // nil below level 2
+	id           shard.Session // slot on its loop, and generation of the slot
+	fd           int           // -1 once it is closed
+	number       uint32        // for operators (connections.go)
+	holderNumber uint32        // the number that its holds and waits get: its own, or that of an HTTP user
+	addr         netip.AddrPort
+	client       replica.Client // of its last hello
+	channelEntry *channelEntry  // nil below level 2
 
 	user     *access.User   // nil: it may use all keys
 	prefix   *quota.Pattern // of the last key that user was allowed; a reload that takes it away ends the session
 	identity *identity      // nil without ACCESS_FILE
-	team     *team          // nil: it has no share of its own
+	tenant   *tenant        // nil: it has no share of its own
 	callers  *callers       // of the HTTP API; nil until it names a user
 
-	state      state
-	wire       codec.Wire
-	end        EndReason // why the session ends; the first reason counts
-	pause      pause
-	watched    socket.Interest
-	doubt      doubt // only in a cluster
-	waits      bool  // has asked to wait, and may stand in queues
-	dismissed  bool  // its waiters are being answered, because the server shuts down
-	trusted    bool  // of this process: it needs no secret
-	granted    bool  // was granted a key, and may hold one
-	touched    bool  // on the loop's list of sessions to look at
-	backlogged bool  // in the loop's backlog
-	surplus    bool  // beyond max_connections (surplus.go)
+	state          state
+	parser         codec.Wire
+	endReason      EndReason // why the session ends; the first reason counts
+	pause          pause
+	watched        socket.Interest
+	doubt          doubt // only in a cluster
+	mayHaveWaiters bool  // has asked to wait, and may stand in queues
+	dismissed      bool  // its waiters are being answered, because the server shuts down
+	trusted        bool  // of this process: it needs no secret
+	wasGranted     bool  // was granted a key, and may hold one
+	dirty          bool  // on the loop's list of sessions to look at
+	backlogged     bool  // in the loop's backlog
+	surplus        bool  // beyond max_connections (surplus.go)
 
-	asked     int32         // requests that a shard has and that are not answered
-	storing   int32         // of them, those that wait for the disk
-	parked    int32         // attempts that have joined a queue and have no outcome
-	discarded int32         // lingering: bytes
-	timer     lease.Timer   // of the state, or of a begun frame
-	since     lease.Instant // when the state began; flushing: when the end did
-	accepted  lease.Instant
-	heard     lease.Instant                               // when it was last read
-	nonce     [max(auth.NonceSize, auth.V3NonceSize)]byte // of the greeting
+	inFlight     int32         // requests that a shard has and that are not answered
+	awaitingDisk int32         // of them, those that wait for the disk
+	parked       int32         // attempts that have joined a queue and have no outcome
+	discarded    int32         // lingering: bytes
+	timer        lease.Timer   // of the state, or of a begun frame
+	since        lease.Instant // when the state began; flushing: when the end did
+	accepted     lease.Instant
+	lastReadAt   lease.Instant                               // when it was last read
+	nonce        [max(auth.NonceSize, auth.V3NonceSize)]byte // of the greeting
 
-	rest elastic.RingBuffer // input that is not a whole frame, or that has to wait
-	out  output
-	tls  *encryption // nil without TLS
+	pendingInput elastic.RingBuffer // input that is not a whole frame, or that has to wait
+	out          output
+	tls          *tlsConn // nil without TLS
 }
 
 // pause says why the input of a session has to wait.
@@ -97,15 +97,15 @@ type pause uint8
 const (
 	running       pause = iota
 	untilRead           // until fewer than 256 replies are due. Every other pause ends as this one
-	untilPlace          // a budget has no place for the request (shares.go)
+	untilPermit         // a budget has no place for the request (budgets.go)
 	untilReplaced       // the former connection of its channel is being closed (channels.go)
-	untilWritten        // the disk does not know of so long a lease yet (keeper.go)
+	untilWritten        // the disk does not know of so long a lease yet (persister.go)
 )
 
 // endPause has settle go on with the input of s.
 func (l *loop) endPause(s *session) {
 	s.pause = untilRead
-	l.touch(s)
+	l.markDirty(s)
 }
 
 // enter moves s into its next state. No other function changes the state.
@@ -117,23 +117,23 @@ func (l *loop) enter(s *session, next state) {
 		s.since = l.now
 	}
 	s.state = next
-	l.touch(s)
+	l.markDirty(s)
 	switch next {
 	case closed:
 		l.clearDeadline(s)
 	case halfClosed, ending, flushing:
-		l.setDeadline(s, s.since.Add(closingTime))
+		l.setDeadline(s, s.since.Add(closingTimeout))
 	case lingering:
 		socket.ShutdownWrite(s.fd)
-		l.setDeadline(s, l.now.Add(lingerTime))
+		l.setDeadline(s, l.now.Add(lingerTimeout))
 	}
 }
 
-// touch has s looked at at the end of the turn.
-func (l *loop) touch(s *session) {
-	if !s.touched {
-		s.touched = true
-		l.touched = append(l.touched, s)
+// markDirty has s looked at at the end of the turn.
+func (l *loop) markDirty(s *session) {
+	if !s.dirty {
+		s.dirty = true
+		l.dirty = append(l.dirty, s)
 	}
 }
 
@@ -144,11 +144,11 @@ func (s *session) isOpen() bool { return s.state == fresh || s.state == open }
 // due: those that shards decide, and those that are not sent (§7). Outcomes of waits
 // come in addition. With TLS the answers to new keys count too, by their size.
 func (s *session) isFull() bool {
-	due := int(s.asked) + s.out.replies
+	due := int(s.inFlight) + s.out.replies
 	if s.trusted { // the HTTP API bounds its callers, and those that wait for the disk must not stall the others
-		due -= int(s.storing)
+		due -= int(s.awaitingDisk)
 	}
-	return due >= maxDue || s.tls != nil && s.tls.Buffered() > keptOutput
+	return due >= maxDue || s.tls != nil && s.tls.Buffered() > maxRetainedOutput
 }
 
 // setDeadline sets the timer of s, in place of the one it had.
@@ -168,8 +168,8 @@ func (l *loop) clearDeadline(s *session) {
 // distinguishes messages for this session from messages for an earlier one.
 type slot struct {
 	session *session
-	team    *team // of the session, also after its end
-	owed    int32 // places that count against that team
+	tenant  *tenant // of the session, also after its end
+	permits int32   // places that count against that team
 	gen     uint16
 }
 
@@ -184,7 +184,7 @@ func (l *loop) attach(s *session) {
 		l.slots = append(l.slots, slot{})
 	}
 	l.slots[i].gen++
-	l.slots[i].session, l.slots[i].team = s, nil
+	l.slots[i].session, l.slots[i].tenant = s, nil
 	s.id = shard.Session{Slot: i, Loop: uint16(l.idx), Gen: l.slots[i].gen}
 	for s.fd >= len(l.sockets) {
 		l.sockets = append(l.sockets, nil)
@@ -196,7 +196,7 @@ func (l *loop) attach(s *session) {
 // detach frees the slot of s. Messages that still name s find nothing.
 func (l *loop) detach(s *session) {
 	l.slots[s.id.Slot].session = nil
-	if l.slots[s.id.Slot].owed == 0 { // else returnShare frees it
+	if l.slots[s.id.Slot].permits == 0 { // else returnTenantPermit frees it
 		l.freeSlots = append(l.freeSlots, s.id.Slot)
 	}
 	l.sockets[s.fd], l.thread.Load().byFD[s.fd] = nil, nil

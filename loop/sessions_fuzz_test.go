@@ -65,7 +65,7 @@ func isV3Setup(setup byte) bool { return setup>>4&7 == 7 }
 
 // dial returns a client that has finished its handshakes, and its session. What the client writes
 // from then on stays in the wire.
-func (sc *script) dial(t *testing.T) (net.Conn, *wire, *session) {
+func (sc *script) dial(t *testing.T) (net.Conn, *heldConn, *session) {
 	addr, l := sc.server.Addr(), sc.server.loops[0]
 	if sc.v3 {
 		addr = sc.server.V3().Addr
@@ -74,9 +74,9 @@ func (sc *script) dial(t *testing.T) (net.Conn, *wire, *session) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = tcp.SetDeadline(time.Now().Add(patience))
+	_ = tcp.SetDeadline(time.Now().Add(replyTimeout))
 	_ = tcp.(*net.TCPConn).SetLinger(0) // a long run would use up the ports
-	w := &wire{strict: strict{tcp}}
+	w := &heldConn{strict: strict{tcp}}
 	c := net.Conn(w)
 	if sc.server.tls.Load() != nil {
 		c = tls.Client(w, &tls.Config{InsecureSkipVerify: true})
@@ -90,7 +90,7 @@ func (sc *script) dial(t *testing.T) (net.Conn, *wire, *session) {
 		t.Fatal(err)
 	}
 	w.hold()
-	return c, w, ask(l, func() *session {
+	return c, w, queryLoop(l, func() *session {
 		return l.slots[slices.IndexFunc(l.slots, func(sl slot) bool {
 			return sl.session != nil && sl.session.addr == tcp.LocalAddr().(*net.TCPAddr).AddrPort()
 		})].session
@@ -116,7 +116,7 @@ func (sc *script) run(t *testing.T) []string {
 		_, _ = c.Write(input[:n])
 		input = input[n:]
 	}
-	if defect := ask(l, func() (defect string) {
+	if defect := queryLoop(l, func() (defect string) {
 		defer func() {
 			if p := recover(); p != nil {
 				defect = fmt.Sprintf("%v\n%s", p, debug.Stack())
@@ -135,7 +135,7 @@ func (sc *script) run(t *testing.T) []string {
 	if err != nil && !errors.Is(err, errCut) {
 		t.Fatal(err)
 	}
-	ask(l, func() bool {
+	queryLoop(l, func() bool {
 		for _, sl := range l.slots {
 			if sl.session != nil {
 				l.endSession(sl.session, EndReset)
@@ -143,9 +143,9 @@ func (sc *script) run(t *testing.T) []string {
 		}
 		return true
 	})
-	settle(srv)
-	srv.ahead.Add(int64(2 * scriptHold))
-	if keys := ask(l, func() int { l.expire(); return l.shard.Keys() }); keys != 0 {
+	quiesce(srv)
+	srv.clockOffset.Add(int64(2 * scriptHold))
+	if keys := queryLoop(l, func() int { l.expire(); return l.shard.Keys() }); keys != 0 {
 		t.Fatalf("%d keys are left", keys)
 	}
 	return sc.replies(t, output)
@@ -155,16 +155,16 @@ func (sc *script) run(t *testing.T) []string {
 func readSize(b byte) int { return min(1+int(b)*int(b)/15, readBuffer) }
 
 // feed runs on the loop, and stands in for its poller.
-func (sc *script) feed(l *loop, s *session, w *wire) {
+func (sc *script) feed(l *loop, s *session, w *heldConn) {
 	for i := 0; w.held() > 0 && s.state <= open; i += 2 {
 		size, room := 1, maxDue
 		if sc.plan != nil {
-			size, room = readSize(sc.plan[i%len(sc.plan)]), int(sc.plan[(i+1)%len(sc.plan)])%(2*parsedTogether)
+			size, room = readSize(sc.plan[i%len(sc.plan)]), int(sc.plan[(i+1)%len(sc.plan)])%(2*parseAhead)
 		}
-		withRoom(s, room, func() { l.takeRead(s, copy(l.in.buf[l.in.read:], w.take(size))) })
+		withRoom(s, room, func() { l.consumeRead(s, copy(l.in.buf[l.in.read:], w.take(size))) })
 		for s.state <= open && s.pause != running {
 			if s.pause == untilRead {
-				l.flush(s)
+				l.writeOutput(s)
 				withRoom(s, room+1, func() { l.resume(s) })
 			}
 			for b := l.tasks.takeAll(); b != nil; b = b.next {
@@ -175,7 +175,7 @@ func (sc *script) feed(l *loop, s *session, w *wire) {
 		l.finish()
 	}
 	if s.state <= open {
-		l.handleLastByte(s)
+		l.handleEOF(s)
 	}
 }
 

@@ -92,18 +92,18 @@ func (srv *Server) Snapshot(ctx context.Context, queues int) Snapshot {
 	answered := make(chan struct{}, len(srv.loops))
 	asked := 0
 	for _, l := range srv.loops {
-		if l.asked.Swap(true) {
+		if l.publishRequested.Swap(true) {
 			continue // it hangs: one question at a time
 		}
 		if l.do(func() {
 			l.publish(queues)
-			l.asked.Store(false)
+			l.publishRequested.Store(false)
 			answered <- struct{}{}
 		}) {
 			asked++
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, publishWait)
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 wait:
 	for range asked {
@@ -120,9 +120,9 @@ wait:
 		Draining:     srv.draining.Load(),
 		Stopped:      srv.isStopped(),
 		PausedUntil:  srv.PausedUntil(),
-		StateError:   srv.keeper.problem(),
+		StateError:   srv.persister.errorText(),
 		Quotas:       srv.Quotas(),
-		Denials:      srv.sharing.denials.Load(),
+		Denials:      srv.access.denials.Load(),
 		Epoch:        srv.Leading(),
 		MaxWaiters:   srv.cfg.MaxWaiters,
 		Accepted:     srv.accepted.Load(),
@@ -157,4 +157,4 @@ wait:
 }
 
 // Observe implements shard.Observer.
-func (l *loop) Observe(n shard.Note) { l.srv.cfg.Observer.Observe(l.idx, l.srv.at(n.At), n) }
+func (l *loop) Observe(n shard.Note) { l.srv.cfg.Observer.Observe(l.idx, l.srv.wallTime(n.At), n) }

@@ -26,8 +26,8 @@ func keep(t testing.TB, l *loop, first func()) (goOn func()) {
 	return goOn
 }
 
-// ask runs f on the loop and returns its result.
-func ask[T any](l *loop, f func() T) T {
+// queryLoop runs f on the loop and returns its result.
+func queryLoop[T any](l *loop, f func() T) T {
 	c := make(chan T, 1)
 	l.do(func() { c <- f() })
 	return <-c
@@ -65,7 +65,7 @@ func dialTo(t testing.TB, srv *Server, l *loop) *peer {
 func homeOf(srv *Server, p *peer) *loop {
 	addr := p.LocalAddr().String()
 	for _, l := range srv.loops {
-		if ask(l, func() bool {
+		if queryLoop(l, func() bool {
 			return slices.ContainsFunc(l.slots, func(sl slot) bool {
 				return sl.session != nil && sl.session.addr.String() == addr
 			})
@@ -76,9 +76,9 @@ func homeOf(srv *Server, p *peer) *loop {
 	return nil
 }
 
-// crowd is as many clients as n requests need, when none may have more than maxDue
+// dialMany is as many clients as n requests need, when none may have more than maxDue
 // under way.
-func crowd(t *testing.T, srv *Server, l *loop, n int) (clients []*peer) {
+func dialMany(t *testing.T, srv *Server, l *loop, n int) (clients []*peer) {
 	t.Helper()
 	for range (n + maxDue - 1) / maxDue {
 		clients = append(clients, dialTo(t, srv, l))
@@ -99,7 +99,7 @@ func sendAll(clients []*peer, n int, frame func(i int) []byte) {
 
 // inLane returns the sessions of l that wait for the release lane.
 func inLane(l *loop) (waiting []*session) {
-	line := &l.srv.lane.lines[l.idx].sessions
+	line := &l.srv.releaseLane.queues[l.idx].sessions
 	for i := range line.Len() {
 		waiting = append(waiting, *line.At(i))
 	}
@@ -113,12 +113,12 @@ func TestReleaseLane(t *testing.T) {
 	here, there := srv.loops[0], srv.loops[1]
 	mine, theirs := keysOf(here, 1)[0], keysOf(there, 1)[0]
 	q, r := dialTo(t, srv, here), dialTo(t, srv, here)
-	clients := crowd(t, srv, here, 512)
+	clients := dialMany(t, srv, here, 512)
 	goOn := stall(t, there)
 	lane := srv.budgets.Releases
 	sendAll(clients, 512, func(i int) []byte { return codec.AppendRelease(nil, uint64(1e9+i), theirs) })
 	eventually(t, "the lane is full", func() bool { return lane.Used() == 512 })
-	if n := ask(here, func() int { return len(inLane(here)) }); n != 0 {
+	if n := queryLoop(here, func() int { return len(inLane(here)) }); n != 0 {
 		t.Fatalf("%d sessions wait because of 512 releases", n)
 	}
 
@@ -131,8 +131,8 @@ func TestReleaseLane(t *testing.T) {
 	b = codec.AppendAcquire(b, 7, 0, 30, mine)
 	sent := make(chan error, 1)
 	go func() { _, err := q.Write(b); sent <- err }()
-	eventually(t, "the session waits", func() bool { return ask(here, func() bool { return len(inLane(here)) == 1 }) })
-	if kept := ask(here, func() int { return inLane(here)[0].rest.Buffered() }); kept > len(here.in.buf) {
+	eventually(t, "the session waits", func() bool { return queryLoop(here, func() bool { return len(inLane(here)) == 1 }) })
+	if kept := queryLoop(here, func() int { return inLane(here)[0].pendingInput.Buffered() }); kept > len(here.in.buf) {
 		t.Errorf("%d bytes are kept for the session that waits", kept)
 	}
 	// Others are served meanwhile.
@@ -175,7 +175,7 @@ func TestAcquiresInFlight(t *testing.T) {
 	q := dialTo(t, srv, here)
 	q2 := dialTo(t, srv, here) // the replies of q wait for the other loop
 	const closing = 3687       // 90 % of 4096, rounded up
-	clients := crowd(t, srv, here, closing-1)
+	clients := dialMany(t, srv, here, closing-1)
 	goOn := stall(t, there)
 	budget := srv.budgets.Acquires
 	sendAll(clients, closing-1, func(i int) []byte { return codec.AppendAcquire(nil, uint64(i), 0, 30, theirs) })
@@ -185,7 +185,7 @@ func TestAcquiresInFlight(t *testing.T) {
 	}
 	clients[0].acquire(closing, 0, 30, theirs) // 256 of its requests are not answered yet
 	eventually(t, "it has to wait", func() bool {
-		return ask(here, func() bool {
+		return queryLoop(here, func() bool {
 			return slices.ContainsFunc(here.slots, func(sl slot) bool { return sl.session != nil && sl.session.pause == untilRead })
 		})
 	})
@@ -197,7 +197,7 @@ func TestAcquiresInFlight(t *testing.T) {
 	q2.want(codec.OpBusy)
 	q2.acquire(4, 5, 30, mine)
 	q2.want(codec.OpBusy)
-	if n, refused := budget.Used(), ask(here, func() uint64 { return here.busyInFlight }); n != closing || refused != 2 {
+	if n, refused := budget.Used(), queryLoop(here, func() uint64 { return here.busyInFlight }); n != closing || refused != 2 {
 		t.Fatalf("%d in flight, want %d; %d are counted as refused, want 2", n, closing, refused)
 	}
 
@@ -238,7 +238,7 @@ func TestHalfClosedClientIsAnswered(t *testing.T) {
 			p.send(b)
 			p.halfClose()
 			eventually(t, "the FIN has been seen", func() bool {
-				return ask(here, func() bool { s := here.slots[0].session; return s != nil && s.state > open })
+				return queryLoop(here, func() bool { s := here.slots[0].session; return s != nil && s.state > open })
 			})
 			goOn()
 			seen := map[uint64]bool{}
@@ -264,13 +264,13 @@ func TestHalfClosedClientInTheLane(t *testing.T) {
 	here, there := srv.loops[0], srv.loops[1]
 	key := keysOf(there, 1)[0]
 	q := dialTo(t, srv, here)
-	clients := crowd(t, srv, here, 512)
+	clients := dialMany(t, srv, here, 512)
 	goOn := stall(t, there)
 	sendAll(clients, 512, func(i int) []byte { return codec.AppendRelease(nil, uint64(1+i), key) })
 	eventually(t, "the lane is full", func() bool { return srv.budgets.Releases.Used() == 512 })
 	q.send(codec.AppendRelease(codec.AppendRelease(nil, 1001, key), 1002, key))
 	q.halfClose()
-	eventually(t, "it waits", func() bool { return ask(here, func() bool { return len(inLane(here)) == 1 }) })
+	eventually(t, "it waits", func() bool { return queryLoop(here, func() bool { return len(inLane(here)) == 1 }) })
 	goOn()
 	for i := range 2 {
 		if r := q.want(codec.OpNotHeld); r.Token != uint64(1001+i) {
@@ -288,7 +288,7 @@ func TestTheLaneIsFair(t *testing.T) {
 	clients := []*peer{dialTo(t, srv, third), dialTo(t, srv, here), dialTo(t, srv, here), dialTo(t, srv, here)}
 	for srv.budgets.Releases.TryTake() {
 	}
-	waiting := func(l *loop) []*session { return ask(l, func() []*session { return inLane(l) }) }
+	waiting := func(l *loop) []*session { return queryLoop(l, func() []*session { return inLane(l) }) }
 	clients[0].release(1, mine)
 	eventually(t, "it waits", func() bool { return len(waiting(third)) == 1 })
 	for i, p := range clients[1:] {
@@ -297,7 +297,7 @@ func TestTheLaneIsFair(t *testing.T) {
 	}
 	before := waiting(here)
 	goOn := stall(t, there)
-	srv.freeReleasePlaces(1)
+	srv.freeReleasePermits(1)
 	eventually(t, "the first goes on", func() bool { return slices.Equal(waiting(here), before[1:]) })
 	goOn()
 	for _, p := range clients {
@@ -308,7 +308,7 @@ func TestTheLaneIsFair(t *testing.T) {
 // A place that is freed just before a session is on the list of those that wait is not missed.
 func TestLaneLosesNoWake(t *testing.T) {
 	l, _ := twoLoops(t)
-	if l.awaitTurn(&session{}, l.srv.lane); !l.called.Load() || !l.awaitsPlaces.Load() || !l.srv.placesAwaited.Load() {
+	if l.queueForPermit(&session{}, l.srv.releaseLane); !l.woken.Load() || !l.awaitsPermits.Load() || !l.srv.permitsAwaited.Load() {
 		t.Error("the session would wait until another place is freed")
 	}
 }

@@ -20,7 +20,7 @@ type stream struct {
 
 	// With TLS.
 	tls     *tls.Conn // nil without
-	wire    *wire
+	wire    *heldConn
 	letters []letter
 
 	// With the judge's mutex.
@@ -233,8 +233,8 @@ func (s *stream) take(b []byte) {
 	s.rest = append(s.rest, b...)
 	if s.shaking && s.fault == codec.ReasonNone {
 		h := auth.Handshake{Nonce: *s.nonce}
-		n, verdict := h.Step(s.rest, s.j.srv.secrets.Load())
-		switch verdict {
+		n, outcome := h.Step(s.rest, s.j.srv.secrets.Load())
+		switch outcome {
 		case auth.NeedMore:
 			return
 		case auth.Denied:

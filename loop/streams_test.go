@@ -62,7 +62,7 @@ func (srv *Server) taken() uint64 {
 // everEnrolled is how many sessions the loops have had.
 func (srv *Server) everEnrolled() (n uint64) {
 	for _, l := range srv.loops {
-		n += ask(l, func() uint64 {
+		n += queryLoop(l, func() uint64 {
 			n := uint64(l.sessions)
 			for _, ended := range l.ended {
 				n += ended
@@ -78,7 +78,7 @@ func (p *program) run() {
 	for len(p.code) > 0 && p.j.fine() {
 		p.step()
 	}
-	p.settle()
+	p.shutDown()
 	srv := p.j.srv
 	if n := srv.panics.Load(); n != 0 {
 		p.j.object("%d panics", n)
@@ -273,7 +273,7 @@ func (p *program) jump(d time.Duration) {
 // allRead says that the server has read all that clients have sent.
 func (p *program) allRead() bool {
 	for _, l := range p.j.srv.loops {
-		unread := ask(l, func() (unread int) {
+		unread := queryLoop(l, func() (unread int) {
 			for i := range l.slots {
 				if s := l.slots[i].session; s != nil {
 					n, err := unix.IoctlGetInt(s.fd, unix.TIOCINQ)
@@ -293,9 +293,9 @@ func (p *program) allRead() bool {
 }
 
 func (p *program) pass(d time.Duration) {
-	p.j.srv.ahead.Add(int64(d))
+	p.j.srv.clockOffset.Add(int64(d))
 	for _, l := range p.j.srv.loops {
-		ask(l, func() bool { l.expire(); return true })
+		queryLoop(l, func() bool { l.expire(); return true })
 	}
 }
 

@@ -2,8 +2,8 @@ package loop
 
 import "time"
 
-// settle ends everything and wants the server back as it was.
-func (p *program) settle() {
+// shutDown ends everything and wants the server back as it was.
+func (p *program) shutDown() {
 	srv, b := p.j.srv, p.j.srv.budgets
 	if p.calm {
 		p.jump(0)
@@ -38,7 +38,7 @@ func (p *program) settle() {
 		p.j.object("in the end %d keys are in use", n)
 	}
 	for _, l := range srv.loops {
-		c := ask(l, func() [3]int { return [3]int{l.sessions, l.deadlines.Len(), len(inLane(l))} })
+		c := queryLoop(l, func() [3]int { return [3]int{l.sessions, l.deadlines.Len(), len(inLane(l))} })
 		if c != [3]int{} {
 			p.j.object("in the end loop %d has %d sessions, %d deadlines, %d in the lane", l.idx, c[0], c[1], c[2])
 		}
@@ -80,7 +80,7 @@ func (p *program) held() int {
 }
 
 func (p *program) soon(what string, ok func() bool) {
-	for end := time.Now().Add(patience); !ok(); time.Sleep(20 * time.Microsecond) {
+	for end := time.Now().Add(replyTimeout); !ok(); time.Sleep(20 * time.Microsecond) {
 		if time.Now().After(end) {
 			p.j.object("did not come about: %s", what)
 			return

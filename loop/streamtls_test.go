@@ -10,16 +10,16 @@ import (
 	"ticketing.example/internal/tlsrecord"
 )
 
-// wire is what is below the tls.Conn of a stream. After the handshake what the
+// heldConn is what is below the tls.Conn of a stream. After the handshake what the
 // client seals gathers in memory, so that a program can send it cut anywhere.
-type wire struct {
+type heldConn struct {
 	strict
 	mu     sync.Mutex
 	holds  bool
 	sealed []byte
 }
 
-func (w *wire) Write(b []byte) (int, error) {
+func (w *heldConn) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.holds {
@@ -31,23 +31,23 @@ func (w *wire) Write(b []byte) (int, error) {
 
 // SetWriteDeadline does nothing: crypto/tls sets one that has passed behind
 // close_notify, before that is sent.
-func (*wire) SetWriteDeadline(time.Time) error { return nil }
+func (*heldConn) SetWriteDeadline(time.Time) error { return nil }
 
-func (w *wire) hold() {
+func (w *heldConn) hold() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.holds = true
 }
 
 // held is how many bytes are sealed and not sent.
-func (w *wire) held() int {
+func (w *heldConn) held() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.sealed)
 }
 
 // take returns at most n bytes to be sent.
-func (w *wire) take(n int) []byte {
+func (w *heldConn) take(n int) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n = min(n, len(w.sealed))
@@ -64,9 +64,9 @@ type letter struct {
 
 // encrypt makes the handshake.
 func (s *stream) encrypt(version uint16) error {
-	s.wire = &wire{strict: strict{net.Conn(s.conn)}}
+	s.wire = &heldConn{strict: strict{net.Conn(s.conn)}}
 	s.tls = tls.Client(s.wire, &tls.Config{InsecureSkipVerify: true, MaxVersion: version, DynamicRecordSizingDisabled: true})
-	_ = s.conn.SetDeadline(time.Now().Add(patience))
+	_ = s.conn.SetDeadline(time.Now().Add(replyTimeout))
 	err := s.tls.Handshake()
 	_ = s.conn.SetDeadline(time.Time{})
 	s.wire.hold()

@@ -12,15 +12,15 @@ import (
 // A connection beyond its user's max_connections is a surplus one. It may say hello and nothing
 // else, and stays only if it takes the place of a connection of the same client (E12.4).
 
-// teamClients has the sessions that count against a user's max_connections. Its methods are for any
+// tenantClients has the sessions that count against a user's max_connections. Its methods are for any
 // goroutine. Of requests, only the first ones of a connection call one.
-type teamClients struct {
+type tenantClients struct {
 	mu      sync.Mutex
 	byID    map[string][]shard.Session // oldest first
 	surplus int
 }
 
-func (c *teamClients) add(s *session) {
+func (c *tenantClients) add(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byID == nil {
@@ -30,7 +30,7 @@ func (c *teamClients) add(s *session) {
 	c.byID[s.client.ID()] = append(c.byID[s.client.ID()], s.id)
 }
 
-func (c *teamClients) remove(s *session) {
+func (c *tenantClients) remove(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := s.identity.clientID
@@ -39,14 +39,14 @@ func (c *teamClients) remove(s *session) {
 	}
 }
 
-func (c *teamClients) sessionsOf(id string) []shard.Session {
+func (c *tenantClients) sessionsOf(id string) []shard.Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.byID[id])
 }
 
 // takeSurplus reports whether one more connection may try to replace another.
-func (c *teamClients) takeSurplus() bool {
+func (c *tenantClients) takeSurplus() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.byID) == 0 || c.surplus == maxSurplus {
@@ -56,29 +56,29 @@ func (c *teamClients) takeSurplus() bool {
 	return true
 }
 
-func (c *teamClients) giveSurplus() {
+func (c *tenantClients) releaseSurplus() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.surplus--
 }
 
 func (l *loop) refuseSurplus(s *session) {
-	l.srv.logLimited(&l.srv.sharing.crowd, slog.LevelWarn, "connection refused: the user has reached max_connections",
+	l.srv.logLimited(&l.srv.access.surplusLog, slog.LevelWarn, "connection refused: the user has reached max_connections",
 		"user", s.user.Name, "limit", s.user.MaxConnections, "client", s.addr.String())
 	l.srv.refused.Add(1)
 	l.endSession(s, EndReset)
 }
 
-// askSurplus is ask for a surplus session.
-func (l *loop) askSurplus(s *session, m *message) bool {
+// dispatchSurplus is ask for a surplus session.
+func (l *loop) dispatchSurplus(s *session, m *message) bool {
 	if m.Verb == codec.VerbHello && s.client == "" {
 		s.client = s.clientOf(m.Keys)
-		if len(s.team.clients.sessionsOf(s.client.ID())) > 0 {
+		if len(s.tenant.clients.sessionsOf(s.client.ID())) > 0 {
 			return l.welcome(s, m)
 		}
 		s.client = ""
 	}
-	r := &replacement{loop: l, session: s, team: s.team, candidates: s.team.clients.sessionsOf(s.client.ID())}
+	r := &replacement{loop: l, session: s, tenant: s.tenant, candidates: s.tenant.clients.sessionsOf(s.client.ID())}
 	if r.hasChannel = m.Verb == codec.VerbHello2; r.hasChannel {
 		r.channel, r.generation, _ = codec.ParseHello2(m.Keys)
 	}
@@ -92,7 +92,7 @@ func (l *loop) askSurplus(s *session, m *message) bool {
 type replacement struct {
 	loop                *loop
 	session             *session
-	team                *team
+	tenant              *tenant
 	candidates          []shard.Session
 	hasChannel          bool
 	channel, generation uint32
@@ -108,7 +108,7 @@ func (r *replacement) try(step int) {
 	other := r.loop.srv.loops[id.Loop]
 	other.do(func() {
 		former := other.lookup(id)
-		if former == nil || former.team != r.team || !former.identity.counted || !r.replaces(other, former, step >= len(r.candidates)) {
+		if former == nil || former.tenant != r.tenant || !former.identity.counted || !r.replaces(other, former, step >= len(r.candidates)) {
 			r.try(step + 1)
 			return
 		}
@@ -119,10 +119,10 @@ func (r *replacement) try(step int) {
 }
 
 func (r *replacement) replaces(l *loop, former *session, ifSilent bool) bool {
-	if t := former.tenure; t != nil && r.hasChannel && t.channel.number == r.channel {
+	if t := former.channelEntry; t != nil && r.hasChannel && t.channel.number == r.channel {
 		return t.generation <= r.generation
 	}
-	return ifSilent && former.asked == 0 && (former.pause == running || former.out.blocked) && l.now.Sub(former.heard) >= silentAfter
+	return ifSilent && former.inFlight == 0 && (former.pause == running || former.out.blocked) && l.now.Sub(former.lastReadAt) >= silenceTimeout
 }
 
 // finish admits the session with the place that it has inherited, or with one that is free by now.
@@ -134,10 +134,10 @@ func (r *replacement) finish(inherited bool) {
 	case s.state != open:
 	case inherited || s.identity.connections.Take():
 		s.surplus, s.identity.counted = false, true
-		if s.team.clients.giveSurplus(); s.client != "" {
+		if s.tenant.clients.releaseSurplus(); s.client != "" {
 			l.register(s)
 		}
-		l.clearDeadline(s) // surplusTime
+		l.clearDeadline(s) // surplusTimeout
 		l.endPause(s)
 	default:
 		l.refuseSurplus(s)

@@ -14,40 +14,40 @@ import (
 // goroutine of its own (tlshandshake.go). After it the loop feeds a tlsrecord.Conn
 // with one whole record at a time. Frames and replies are the same as without TLS.
 
-// clearBuffer holds a record's data, behind a frame or a line that is not whole.
-const clearBuffer = tlsrecord.MaxData + maxFrame
+// plaintextBuffer holds a record's data, behind a frame or a line that is not whole.
+const plaintextBuffer = tlsrecord.MaxData + maxFrame
 
-// encryption is the TLS of a session.
-type encryption struct {
+// tlsConn is the TLS of a session.
+type tlsConn struct {
 	tlsrecord.Conn
-	clear []byte // decrypted input that is not a whole frame, or that has to wait
+	plaintext []byte // decrypted input that is not a whole frame, or that has to wait
 }
 
-// takeRecords serves the frames in the whole records of b. It returns the length of
-// these records, and whether there was a whole frame. It stops early as takeFrames
+// consumeRecords serves the frames in the whole records of b. It returns the length of
+// these records, and whether there was a whole frame. It stops early as consumeFrames
 // does.
-func (l *loop) takeRecords(s *session, b []byte) (used int, whole bool) {
+func (l *loop) consumeRecords(s *session, b []byte) (used int, whole bool) {
 	t := s.tls
-	if len(t.clear) > 0 {
-		whole = l.takeClear(s, append(l.clear[:0], t.clear...))
+	if len(t.plaintext) > 0 {
+		whole = l.consumePlaintext(s, append(l.plaintext[:0], t.plaintext...))
 	}
 	for s.state <= open && s.pause == running {
 		if s.isFull() { // also by a client that only asks for new keys
 			s.pause = untilRead
-			l.touch(s)
+			l.markDirty(s)
 			break
 		}
 		size := tlsrecord.Size(b[used:])
 		if size == 0 || used+size > len(b) {
 			break
 		}
-		clear, err := l.decrypt(s, b[used:used+size])
+		plaintext, err := l.decrypt(s, b[used:used+size])
 		used += size
 		switch {
-		case clear != nil:
-			whole = l.takeClear(s, clear) || whole
+		case plaintext != nil:
+			whole = l.consumePlaintext(s, plaintext) || whole
 		case err == io.EOF:
-			l.handleLastByte(s)
+			l.handleEOF(s)
 		case err != nil:
 			l.breakTLS(s, err)
 		}
@@ -62,31 +62,31 @@ func (l *loop) breakTLS(s *session, err error) {
 	l.endSession(s, EndTLS)
 }
 
-// takeClear serves the frames in decrypted input and keeps the rest.
-func (l *loop) takeClear(s *session, clear []byte) (whole bool) {
-	n := l.takeFrames(s, clear)
+// consumePlaintext serves the frames in decrypted input and keeps the rest.
+func (l *loop) consumePlaintext(s *session, plaintext []byte) (whole bool) {
+	n := l.consumeFrames(s, plaintext)
 	t := s.tls
-	if n == len(clear) && cap(t.clear) > maxFrame {
-		t.clear = nil // the memory of a burst is not kept
+	if n == len(plaintext) && cap(t.plaintext) > maxFrame {
+		t.plaintext = nil // the memory of a burst is not kept
 	} else {
-		t.clear = append(t.clear[:0], clear[n:]...)
+		t.plaintext = append(t.plaintext[:0], plaintext[n:]...)
 	}
 	return n > 0
 }
 
 // decrypt decrypts one record behind the rest of the records before it. It returns nil for a record without data.
 func (l *loop) decrypt(s *session, record []byte) ([]byte, error) {
-	clear := append(l.clear[:0], s.tls.clear...)
+	plaintext := append(l.plaintext[:0], s.tls.plaintext...)
 	l.parsing = true
-	n, err := s.tls.Open(clear[len(clear):cap(clear)], record)
+	n, err := s.tls.Open(plaintext[len(plaintext):cap(plaintext)], record)
 	l.parsing = false
 	if s.tls.Buffered() > 0 {
-		l.touch(s)
+		l.markDirty(s)
 	}
 	if n == 0 {
 		return nil, err
 	}
-	return clear[:len(clear)+n], nil
+	return plaintext[:len(plaintext)+n], nil
 }
 
 // nextRecord returns the records that are to be written next. It encrypts one record of frames
@@ -110,7 +110,7 @@ func speaksTLS(s *session, b []byte) bool { return s.tls == nil && b[0] == tlsre
 // hintTLS logs that a refused client speaks TLS, if it seems to.
 func (l *loop) hintTLS(s *session, b []byte) {
 	if speaksTLS(s, b) {
-		l.srv.logLimited(&l.srv.noTLS, slog.LevelWarn, "connection refused: the client speaks TLS, and TLS_CERT_FILE is not set", "client", s.addr.String())
+		l.srv.logLimited(&l.srv.noTLSLog, slog.LevelWarn, "connection refused: the client speaks TLS, and TLS_CERT_FILE is not set", "client", s.addr.String())
 	}
 }
 

@@ -57,7 +57,7 @@ func newForger(t *testing.T, srv *Server) *forger {
 		t.Fatal(err)
 	}
 	f.use(secret)
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(replyTimeout))
 	if err := auth.Login(f.conn, nil); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func dialRaw(t testing.TB, srv *Server) *net.TCPConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(replyTimeout))
 	return c.(*net.TCPConn)
 }
 
@@ -121,7 +121,7 @@ func TestHandshakeTimeout(t *testing.T) {
 	eventually(t, "it is under way", func() bool { return hs.snapshot().Handshakes == 1 })
 	hs.mu.Lock()
 	for h := range hs.running {
-		if d := h.until.Sub(srv.start) - time.Duration(srv.clock()); d > auth.Timeout || d < auth.Timeout/2 {
+		if d := h.deadline.Sub(srv.start) - time.Duration(srv.clock()); d > auth.Timeout || d < auth.Timeout/2 {
 			t.Errorf("it has %v", d)
 		}
 		_ = h.socket.SetDeadline(time.Unix(1, 0))
@@ -135,7 +135,7 @@ func TestHandshakeTimeout(t *testing.T) {
 	p := dial(t, srv)
 	l := srv.loops[0]
 	p.nonce()
-	ask(l, func() bool {
+	queryLoop(l, func() bool {
 		s := l.slots[0].session
 		if left := s.accepted.Add(auth.Timeout).Sub(l.now); left > auth.Timeout || s.timer == 0 {
 			t.Errorf("%v are left for the line", left)
@@ -149,12 +149,12 @@ func TestHandshakeTimeout(t *testing.T) {
 
 	c = dialRaw(t, srv) // for the line there is what TLS has left of the 10 s
 	eventually(t, "it is under way", func() bool { return hs.snapshot().Handshakes == 1 })
-	srv.ahead.Add(int64(auth.Timeout - time.Second))
+	srv.clockOffset.Add(int64(auth.Timeout - time.Second))
 	dialTLS(t, c, &tls.Config{})
 	eventually(t, "a loop has it", func() bool { return srv.everEnrolled() == 2 })
 	letPass(srv, time.Second)
-	settle(srv)
-	if n := ask(l, func() uint64 { return l.ended[EndHandshakeTimeout] }); n != 2 {
+	quiesce(srv)
+	if n := queryLoop(l, func() uint64 { return l.ended[EndHandshakeTimeout] }); n != 2 {
 		t.Errorf("%d sessions had no line in time, want 2", n)
 	}
 }

@@ -74,7 +74,7 @@ func dialTLS(t testing.TB, c net.Conn, cfg *tls.Config) *tls.Conn {
 	t.Helper()
 	cfg.InsecureSkipVerify = true
 	tc := tls.Client(strict{c}, cfg)
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(replyTimeout))
 	if err := tc.Handshake(); err != nil {
 		t.Fatalf("handshake: %v", err)
 	}

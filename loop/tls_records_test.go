@@ -18,7 +18,7 @@ func endsWith(t *testing.T, srv *Server, reason EndReason) {
 	t.Helper()
 	l := srv.loops[0]
 	eventually(t, "it ends as "+reason.String(), func() bool {
-		return ask(l, func() bool { return l.ended[reason] == 1 }) && srv.live.Load() == 0
+		return queryLoop(l, func() bool { return l.ended[reason] == 1 }) && srv.live.Load() == 0
 	})
 }
 
@@ -104,28 +104,28 @@ func TestTLSProgress(t *testing.T) {
 	l := srv.loops[0]
 	f := newForger(t, srv)
 	session := func() *session { return l.slots[0].session }
-	timer := func() bool { return ask(l, func() bool { return session().timer != 0 }) }
+	timer := func() bool { return queryLoop(l, func() bool { return session().timer != 0 }) }
 	at := func(n int) func() bool {
-		return func() bool { return ask(l, func() bool { return session().rest.Buffered() == n }) }
+		return func() bool { return queryLoop(l, func() bool { return session().pendingInput.Buffered() == n }) }
 	}
-	eventually(t, "the session is there", func() bool { return ask(l, func() bool { return len(l.slots) == 1 }) })
+	eventually(t, "the session is there", func() bool { return queryLoop(l, func() bool { return len(l.slots) == 1 }) })
 	if timer() {
 		t.Fatal("an idle session has a deadline")
 	}
 	r := f.rekey()
 	f.send(r[:1])
 	eventually(t, "the deadline is set", timer)
-	first := ask(l, l.deadlines.Next)
+	first := queryLoop(l, l.deadlines.Next)
 	f.send(r[1:9])
 	eventually(t, "more has come", at(9))
-	if again := ask(l, l.deadlines.Next); again != first {
+	if again := queryLoop(l, l.deadlines.Next); again != first {
 		t.Error("the deadline was put off")
 	}
 	f.send(r[9:])
 	eventually(t, "the deadline is gone", func() bool { return !timer() })
 	f.send(f.record(recordOfData, "A"))
 	eventually(t, "a frame has begun", timer)
-	ask(l, func() bool { l.setDeadline(session(), l.now); return true })
+	queryLoop(l, func() bool { l.setDeadline(session(), l.now); return true })
 	if got, err := io.ReadAll(f.conn); string(got) != "Ebad_request\n" || err != nil {
 		t.Fatalf("got %q, %v", got, err)
 	}
@@ -211,8 +211,8 @@ func TestTLSRekeysUnread(t *testing.T) {
 		s := l.slots[0].session
 		return s != nil && s.pause == untilRead
 	}
-	eventually(t, "the server reads no more", func() bool { return ask(l, paused) })
-	if n := ask(l, func() int { return l.slots[0].session.tls.Buffered() }); n > 2*keptOutput {
+	eventually(t, "the server reads no more", func() bool { return queryLoop(l, paused) })
+	if n := queryLoop(l, func() int { return l.slots[0].session.tls.Buffered() }); n > 2*maxRetainedOutput {
 		t.Errorf("%d bytes wait for a client that does not read", n)
 	}
 	notRead(srv)
@@ -261,7 +261,7 @@ func TestTLSKeepsNoLargeRecord(t *testing.T) {
 	if _, err := io.ReadFull(f.conn, b); err != nil { // each reply is as long as its request
 		t.Fatal(err)
 	}
-	if kept := ask(l, func() int { return cap(l.slots[0].session.tls.clear) }); kept > codec.MaxFrame+1 {
+	if kept := queryLoop(l, func() int { return cap(l.slots[0].session.tls.plaintext) }); kept > codec.MaxFrame+1 {
 		t.Errorf("%d bytes are kept", kept)
 	}
 }

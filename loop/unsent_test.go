@@ -44,7 +44,7 @@ func slowClient(t *testing.T, srv *Server, n int) (p *peer, owed int) {
 		}
 		p.send(b)
 		eventually(t, "the replies are made", func() bool {
-			return ask(l, func() bool { return l.shard.Counters().TimedOut == uint64(owed) })
+			return queryLoop(l, func() bool { return l.shard.Counters().TimedOut == uint64(owed) })
 		})
 	}
 }
@@ -52,7 +52,7 @@ func slowClient(t *testing.T, srv *Server, n int) (p *peer, owed int) {
 // unsentOf returns how many replies the first session of l has not been sent, or -1
 // when it has ended.
 func unsentOf(l *loop) int {
-	return ask(l, func() int {
+	return queryLoop(l, func() int {
 		if s := l.slots[0].session; s != nil {
 			return s.out.replies
 		}
@@ -81,11 +81,11 @@ func TestUnsentReplies(t *testing.T) {
 	if n := unsentOf(l); n != maxDue {
 		t.Fatalf("%d unsent", n)
 	}
-	if n := ask(l, func() uint64 { return l.shard.Counters().TimedOut }); n != uint64(due-more+10) {
+	if n := queryLoop(l, func() uint64 { return l.shard.Counters().TimedOut }); n != uint64(due-more+10) {
 		t.Fatalf("%d requests are served, want %d", n, due-more+10)
 	}
 	eventually(t, "operators see how much is not read", func() bool {
-		queued := ask(l, func() int { return socket.Unacknowledged(l.slots[0].session.fd) })
+		queued := queryLoop(l, func() int { return socket.Unacknowledged(l.slots[0].session.fd) })
 		all, err := srv.Connections(t.Context())
 		const size = 1 + 8 + codec.MaxKey + 1
 		return err == nil && all[0].Unread > queued+(maxDue-1)*size && all[0].Unread <= queued+maxDue*size
@@ -102,7 +102,7 @@ func TestUnsentReplies(t *testing.T) {
 func notRead(srv *Server) {
 	for range 5 {
 		letPass(srv, readTimeout)
-		settle(srv)
+		quiesce(srv)
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -115,12 +115,12 @@ func TestReadTimeout(t *testing.T) {
 			srv := startServer(t, func(c *Config) { c.Loops = 1 })
 			l := srv.loops[0]
 			p, _ := slowClient(t, srv, maxDue)
-			gone := func() bool { return ask(l, func() bool { return l.ended[EndSlowReader] == 1 }) }
+			gone := func() bool { return queryLoop(l, func() bool { return l.ended[EndSlowReader] == 1 }) }
 			begun := srv.clock()
-			letPass(srv, readerLook) // the server looks for the first time
-			settle(srv)
+			letPass(srv, readerCheckInterval) // the server looks for the first time
+			quiesce(srv)
 			letPass(srv, readTimeout/2)
-			if settle(srv); gone() {
+			if quiesce(srv); gone() {
 				if srv.clock().Sub(begun) < readTimeout {
 					t.Fatal("disconnected after half the time")
 				}
@@ -134,7 +134,7 @@ func TestReadTimeout(t *testing.T) {
 				p.want(codec.OpTimeout)
 			}
 			letPass(srv, 2*readTimeout)
-			if settle(srv); gone() {
+			if quiesce(srv); gone() {
 				t.Fatal("disconnected though it reads")
 			}
 			return true
@@ -147,13 +147,13 @@ func TestReadTimeoutBeginsAnew(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	l := srv.loops[0]
 	slowClient(t, srv, 100)
-	if !ask(l, func() bool {
+	if !queryLoop(l, func() bool {
 		s := l.slots[0].session
-		l.deadlines.Cancel(s.out.look)
-		s.out.queue = -1 // the kernel has another number of bytes now
+		l.deadlines.Cancel(s.out.readerTimer)
+		s.out.unacked = -1 // the kernel has another number of bytes now
 		l.now = l.now.Add(readTimeout)
 		l.checkReader(s)
-		return s.state == open && s.out.unread == l.now
+		return s.state == open && s.out.stalledSince == l.now
 	}) {
 		t.Error("a client that reads is taken for one that does not")
 	}
@@ -182,7 +182,7 @@ func TestSlowHalfClosedClient(t *testing.T) {
 			srv := startServer(t, func(c *Config) { c.Loops = 1 })
 			p, owed := slowClient(t, srv, unread)
 			p.halfClose()
-			settle(srv)
+			quiesce(srv)
 			for i := range owed {
 				if r := p.want(codec.OpTimeout); r.Owner != uint64(i+1) {
 					t.Fatalf("reply %d is for owner %d", i+1, r.Owner)
@@ -203,9 +203,9 @@ func TestErrorToSlowClient(t *testing.T) {
 	p, owed := slowClient(t, srv, 100)
 	p.send([]byte("Xgarbage"))
 	l := srv.loops[0]
-	eventually(t, "the error waits behind them", func() bool { return ask(l, func() bool { return l.slots[0].session.state == flushing }) })
-	ask(l, func() bool { // a wait has ended on another loop, which does not know yet
-		l.answer(&message{task: endOfWait, session: l.slots[0].session.id, outcome: shard.TimedOut, Command: codec.Command{Keys: []byte("k")}})
+	eventually(t, "the error waits behind them", func() bool { return queryLoop(l, func() bool { return l.slots[0].session.state == flushing }) })
+	queryLoop(l, func() bool { // a wait has ended on another loop, which does not know yet
+		l.answer(&message{kind: waitResult, session: l.slots[0].session.id, outcome: shard.TimedOut, Command: codec.Command{Keys: []byte("k")}})
 		return true
 	})
 	got := 0
@@ -232,7 +232,7 @@ func TestErrorToSlowClient(t *testing.T) {
 func TestEndIsBoundedInAll(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	p, l := dial(t, srv), srv.loops[0]
-	if !ask(l, func() bool {
+	if !queryLoop(l, func() bool {
 		s, begun := l.slots[0].session, l.now
 		l.endSession(s, EndBadOp)
 		l.now = l.now.Add(9 * time.Second)
@@ -319,30 +319,30 @@ func TestReadIsNoticed(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	l := srv.loops[0]
 	p, _ := slowClient(t, srv, maxDue)
-	s := ask(l, func() *session {
+	s := queryLoop(l, func() *session {
 		s := l.slots[0].session
-		s.out.unread = 0
+		s.out.stalledSince = 0
 		return s
 	})
 	for unsentOf(l) == maxDue { // until the kernel has taken more
 		p.want(codec.OpTimeout)
 	}
-	if ask(l, func() bool { return s.out.unread == 0 }) {
+	if queryLoop(l, func() bool { return s.out.stalledSince == 0 }) {
 		t.Error("a client that reads counts as one that does not")
 	}
 }
 
 // A client that has read everything while the server stood still is not taken for one that does not read.
-func TestReadDuringStandstillIsNoticed(t *testing.T) {
+func TestReadDuringStallIsNoticed(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops = 1 })
 	l := srv.loops[0]
 	p, owed := slowClient(t, srv, 100)
-	s := ask(l, func() *session { return l.slots[0].session })
+	s := queryLoop(l, func() *session { return l.slots[0].session })
 	stands, goOn, lives := make(chan struct{}), make(chan struct{}), make(chan bool, 1)
 	l.do(func() {
 		close(stands)
 		<-goOn
-		l.now = l.now.Add(readTimeout + readerLook)
+		l.now = l.now.Add(readTimeout + readerCheckInterval)
 		l.checkReader(s)
 		lives <- s.state == open
 	})

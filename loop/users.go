@@ -22,15 +22,15 @@ type rules struct {
 	*access.Policy
 	quotas      *quota.Table
 	connections map[string]*quota.Counter // by user; a reload keeps them
-	teams       map[string]*team          // likewise; "" is AUTH_SECRET, while there are users
+	tenants     map[string]*tenant        // likewise; "" is AUTH_SECRET, while there are users
 }
 
-// sharing is the part of a server that lets several teams use it.
-type sharing struct {
-	reloading              sync.Mutex
-	rules                  atomic.Pointer[rules] // nil without ACCESS_FILE
-	denials                atomic.Uint64
-	denied, crowd, revoked logLimit
+// accessControl is the part of a server that lets several teams use it.
+type accessControl struct {
+	reloading                         sync.Mutex
+	rules                             atomic.Pointer[rules] // nil without ACCESS_FILE
+	denials                           atomic.Uint64
+	deniedLog, surplusLog, revokedLog logLimit
 }
 
 // identity is what the secret of a session stands for.
@@ -38,20 +38,20 @@ type identity struct {
 	*access.Login
 	connections *quota.Counter // of its user; nil for AUTH_SECRET
 	counted     bool           // this one is among them
-	clientID    string         // in teamClients; empty: it is not there
+	clientID    string         // in tenantClients; empty: it is not there
 }
 
 // newRules takes over the counters of the present ones.
 func (srv *Server) newRules(p *access.Policy) *rules {
-	former := cmp.Or(srv.sharing.rules.Load(), &rules{})
-	r := &rules{p, former.quotas.With(p.Quotas), map[string]*quota.Counter{}, map[string]*team{}}
+	former := cmp.Or(srv.access.rules.Load(), &rules{})
+	r := &rules{p, former.quotas.With(p.Quotas), map[string]*quota.Counter{}, map[string]*tenant{}}
 	for _, u := range p.Users {
 		r.connections[u.Name] = cmp.Or(former.connections[u.Name], new(quota.Counter))
 		r.connections[u.Name].SetLimit(u.MaxConnections)
 		for _, name := range []string{u.Name, ""} {
-			if r.teams[name] = cmp.Or(r.teams[name], former.teams[name]); r.teams[name] == nil {
-				r.teams[name] = newTeam(srv.cfg.Loops)
-				r.teams[name].getsBusy = name == ""
+			if r.tenants[name] = cmp.Or(r.tenants[name], former.tenants[name]); r.tenants[name] == nil {
+				r.tenants[name] = newTenant(srv.cfg.Loops)
+				r.tenants[name].getsBusy = name == ""
 			}
 		}
 	}
@@ -63,16 +63,16 @@ func (srv *Server) newRules(p *access.Policy) *rules {
 // It closes the connections of users' secrets that are revoked, or that allow fewer keys than
 // before. Their locks stay held. After an error nothing has changed, unless the server has stopped.
 func (srv *Server) SetAccess(p *access.Policy) error {
-	srv.sharing.reloading.Lock()
-	defer srv.sharing.reloading.Unlock()
-	if srv.sharing.rules.Load() == nil {
+	srv.access.reloading.Lock()
+	defer srv.access.reloading.Unlock()
+	if srv.access.rules.Load() == nil {
 		return errors.New("ACCESS_FILE cannot be switched on while serving")
 	}
 	if err := srv.SetSecrets(p.Secrets); err != nil {
 		return err
 	}
 	r := srv.newRules(p)
-	srv.sharing.rules.Store(r)
+	srv.access.rules.Store(r)
 	return srv.onEveryLoop(func(l *loop) {
 		l.shard.SetQuotas(r.quotas)
 		for _, slot := range l.slots {
@@ -87,7 +87,7 @@ func (l *loop) rebind(s *session, r *rules) {
 	switch now := r.Current(s.identity.Login); {
 	case now == nil && s.user == nil: // as without ACCESS_FILE, it stays open
 	case now == nil || !now.User.Covers(s.user):
-		l.srv.logLimited(&l.srv.sharing.revoked, slog.LevelWarn, "closing a connection: the reload has revoked its secret or some of its prefixes", "client", s.addr.String())
+		l.srv.logLimited(&l.srv.access.revokedLog, slog.LevelWarn, "closing a connection: the reload has revoked its secret or some of its prefixes", "client", s.addr.String())
 		l.endSession(s, EndOperator)
 	default:
 		s.identity.Login, s.user = now, now.User
@@ -96,45 +96,45 @@ func (l *loop) rebind(s *session, r *rules) {
 
 // Quotas returns the quotas with their live counts; nil if there are none. Only a leader counts.
 func (srv *Server) Quotas() *quota.Table {
-	return cmp.Or(srv.sharing.rules.Load(), &rules{}).quotas
+	return cmp.Or(srv.access.rules.Load(), &rules{}).quotas
 }
 
 // authenticate runs a step of the handshake, and binds s to the user of the accepted secret. If
 // that user has too many connections and s can replace none, it closes s and returns NeedMore.
 func (l *loop) authenticate(s *session, step func(*auth.Secrets) (int, auth.Verdict)) (int, auth.Verdict) {
-	r := l.srv.sharing.rules.Load()
+	r := l.srv.access.rules.Load()
 	if r == nil || r.Secrets == nil {
 		return l.authenticatePlain(s, step)
 	}
-	login, n, verdict := r.Authenticate(step)
-	if verdict != auth.Accepted {
-		return n, verdict
+	login, n, outcome := r.Authenticate(step)
+	if outcome != auth.Accepted {
+		return n, outcome
 	}
 	l.srv.connections.setSecret(s, login.Secret())
 	s.identity, s.user = &identity{Login: login}, login.User
 	if s.user == nil {
-		l.joinTeam(s, r.teams[""])
-		return n, verdict
+		l.setTenant(s, r.tenants[""])
+		return n, outcome
 	}
-	l.joinTeam(s, r.teams[s.user.Name])
+	l.setTenant(s, r.tenants[s.user.Name])
 	s.identity.connections = r.connections[s.user.Name]
 	if s.identity.counted = s.identity.connections.Take(); !s.identity.counted {
-		if s.surplus = !s.wire.FailsPerRequest() && s.team.clients.takeSurplus(); !s.surplus {
+		if s.surplus = !s.parser.FailsPerRequest() && s.tenant.clients.takeSurplus(); !s.surplus {
 			l.refuseSurplus(s)
 			return 0, auth.NeedMore
 		}
-		l.setDeadline(s, l.now.Add(surplusTime))
+		l.setDeadline(s, l.now.Add(surplusTimeout))
 	}
 	l.srv.connections.setUser(s, s.user.Name)
-	return n, verdict
+	return n, outcome
 }
 
 // authenticatePlain is authenticate without users. It notes which of the secrets was accepted.
 func (l *loop) authenticatePlain(s *session, step func(*auth.Secrets) (int, auth.Verdict)) (int, auth.Verdict) {
 	secrets := l.srv.secrets.Load()
-	n, verdict := step(secrets)
-	if verdict != auth.Accepted || secrets == nil {
-		return n, verdict
+	n, outcome := step(secrets)
+	if outcome != auth.Accepted || secrets == nil {
+		return n, outcome
 	}
 	if secrets.Len() > 1 {
 		for _, one := range secrets.Split() {
@@ -145,24 +145,24 @@ func (l *loop) authenticatePlain(s *session, step func(*auth.Secrets) (int, auth
 		}
 	}
 	l.srv.connections.setSecret(s, secrets)
-	return n, verdict
+	return n, outcome
 }
 
 // usesOldSecret reports whether the secret of a connection is no longer the first of its file.
 func (srv *Server) usesOldSecret(c *Connection) bool {
 	secret, _ := c.secret.First()
-	return secret != nil && cmp.Or(srv.sharing.rules.Load(), &rules{}).IsOld(secret, srv.secrets.Load())
+	return secret != nil && cmp.Or(srv.access.rules.Load(), &rules{}).IsOld(secret, srv.secrets.Load())
 }
 
 // leaveUser gives back what a session that has ended had of its user.
 func (s *session) leaveUser() {
 	if s.identity.clientID != "" {
-		s.team.clients.remove(s)
+		s.tenant.clients.remove(s)
 	}
 	if s.identity.counted {
 		s.identity.connections.Add(-1)
 	} else if s.surplus {
-		s.team.clients.giveSurplus()
+		s.tenant.clients.releaseSurplus()
 	}
 }
 
@@ -204,8 +204,8 @@ func (s *session) denies(m *message) bool {
 
 // NoteDenial counts and logs a request for a key that its user may not use. Any goroutine may call it.
 func (srv *Server) NoteDenial(user, key, client string) {
-	srv.sharing.denials.Add(1)
-	srv.logLimited(&srv.sharing.denied, slog.LevelWarn, "permission denied: the key has none of the user's prefixes", "user", user, "key", key, "client", client)
+	srv.access.denials.Add(1)
+	srv.logLimited(&srv.access.deniedLog, slog.LevelWarn, "permission denied: the key has none of the user's prefixes", "user", user, "key", key, "client", client)
 }
 
 func (l *loop) deny(s *session, m *message) bool {
@@ -214,9 +214,9 @@ func (l *loop) deny(s *session, m *message) bool {
 	}
 	l.srv.NoteDenial(s.user.Name, string(s.user.Denied(m.Keys)), s.addr.String())
 	switch {
-	case s.wire.FailsPerRequest():
+	case s.parser.FailsPerRequest():
 		return l.answerNow(s, m, codec.StatusBadKey)
-	case s.tenure != nil:
+	case s.channelEntry != nil:
 		m.Tag = uint8(m.Verb)
 		return l.answerNow(s, m, codec.StatusDenied)
 	}
@@ -226,7 +226,7 @@ func (l *loop) deny(s *session, m *message) bool {
 
 // logFullQuotas names each quota that has refused attempts, once per second, until ctx is done.
 func (srv *Server) logFullQuotas(ctx context.Context) {
-	if srv.sharing.rules.Load() == nil {
+	if srv.access.rules.Load() == nil {
 		return
 	}
 	logged := map[[2]string]uint64{}

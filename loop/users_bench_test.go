@@ -15,9 +15,9 @@ type instantLog struct{ srv *Server }
 func (r *instantLog) ExtendedRecords() bool { return true }
 func (r *instantLog) Submit(t replica.Turn) { r.srv.Confirm(t.Loop, t.Seq) }
 
-// teamTurns calls f on the loop of a server with 100 users and quotas, or without. pairs serves 64 acquires
+// userTurns calls f on the loop of a server with 100 users and quotas, or without. pairs serves 64 acquires
 // and then their releases, without the system calls, and on a leader without Raft.
-func teamTurns(t testing.TB, leader, withRules bool, f func(pairs func())) {
+func userTurns(t testing.TB, leader, withRules bool, f func(pairs func())) {
 	var users []string
 	var quotas string
 	for i := range 100 {
@@ -48,7 +48,7 @@ func teamTurns(t testing.TB, leader, withRules bool, f func(pairs func())) {
 		defer close(done)
 		s := l.slots[0].session
 		turn := func(frames []byte) {
-			if l.takeInput(s, frames); leader {
+			if l.consumeInput(s, frames); leader {
 				l.member.submit()
 				l.member.postConfirmed()
 				l.receive()
@@ -71,8 +71,8 @@ func teamTurns(t testing.TB, leader, withRules bool, f func(pairs func())) {
 	<-done
 }
 
-func TestSharesAllocateNothing(t *testing.T) {
-	teamTurns(t, true, true, func(pairs func()) {
+func TestUserBudgetsAllocateNothing(t *testing.T) {
+	userTurns(t, true, true, func(pairs func()) {
 		if n := testing.AllocsPerRun(200, pairs); n >= 16 { // of 64 pairs; other goroutines count too
 			t.Errorf("%v allocations", n)
 		}
@@ -86,7 +86,7 @@ func BenchmarkTurnWithUsers(b *testing.B) {
 		for _, rules := range []string{"without", "with"} {
 			b.Run(mode+"/"+rules, func(b *testing.B) {
 				b.ReportAllocs()
-				teamTurns(b, mode == "leader", rules == "with", func(pairs func()) {
+				userTurns(b, mode == "leader", rules == "with", func(pairs func()) {
 					for b.Loop() {
 						pairs()
 					}

@@ -101,7 +101,7 @@ func TestReloadClosesRevokedConnectionsAndKeepsTheirLocks(t *testing.T) {
 	logIn2(t, srv, "a")
 	logIn(t, srv, "a").wantEnd()
 	a.Close()
-	eventually(t, "its place is free", func() bool { return srv.sharing.rules.Load().connections["a"].Used() == 1 })
+	eventually(t, "its place is free", func() bool { return srv.access.rules.Load().connections["a"].Used() == 1 })
 	logIn2(t, srv, "a")
 }
 
@@ -171,7 +171,7 @@ func TestOneUserCannotFillTheAcquiresInFlight(t *testing.T) {
 	}
 	l := srv.loops[0]
 	for i := range greedy {
-		eventually(t, "it has to wait", func() bool { return ask(l, func() bool { return l.slots[i].session.pause != running }) })
+		eventually(t, "it has to wait", func() bool { return queryLoop(l, func() bool { return l.slots[i].session.pause != running }) })
 	}
 	other := logIn2(t, srv, "b")
 	other.acquire(1, 0, 5, "b/k")
@@ -185,8 +185,8 @@ func TestOneUserCannotFillTheAcquiresInFlight(t *testing.T) {
 	}
 }
 
-// teamDrivers returns a server with 100 users and quotas, or without, and connections of some of them.
-func teamDrivers(t testing.TB, withRules bool, connections int) (*Server, []*driver) {
+// userDrivers returns a server with 100 users and quotas, or without, and connections of some of them.
+func userDrivers(t testing.TB, withRules bool, connections int) (*Server, []*driver) {
 	var users []string
 	var quotas string
 	for i := range 100 {
@@ -211,7 +211,7 @@ func teamDrivers(t testing.TB, withRules bool, connections int) (*Server, []*dri
 }
 
 func TestAccessRulesAllocateNothing(t *testing.T) {
-	_, drivers := teamDrivers(t, true, 1)
+	_, drivers := userDrivers(t, true, 1)
 	if n := testing.AllocsPerRun(200, func() { drivers[0].pairs(t) }); n >= 16 { // of 64 pairs; other goroutines count too
 		t.Errorf("%v allocations", n)
 	}
@@ -220,8 +220,8 @@ func TestAccessRulesAllocateNothing(t *testing.T) {
 // BenchmarkAccessRules loads a server with 100 users and quotas, and one without, in turns with
 // 16 connections of 64 requests. The target for the time that their loops work is 1.10.
 func BenchmarkAccessRules(b *testing.B) {
-	plain, ofPlain := teamDrivers(b, false, 16)
-	ruled, ofRuled := teamDrivers(b, true, 16)
+	plain, ofPlain := userDrivers(b, false, 16)
+	ruled, ofRuled := userDrivers(b, true, 16)
 	worked := func(srv *Server, drivers []*driver) float64 {
 		before := srv.threads[0].busy.Load()
 		for _, d := range drivers {

@@ -27,7 +27,7 @@ func login3(t testing.TB, srv *Server, secret string) (peer3, error) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(replyTimeout))
 	_, err = auth.LoginV3(c, []byte(secret), "")
 	return peer3{t, c}, err
 }
@@ -129,7 +129,7 @@ func TestV3LongestFramesInPieces(t *testing.T) {
 	p := dial3(t, srv)
 	frame := release3(2, p.do(acquire3(1, 0, codec.JoinKeys(keys...)), "S 1 0"), keys...)
 	p.do(frame[:len(frame)-1])
-	settle(srv)
+	quiesce(srv)
 	p.do(frame[len(frame)-1:], "G 2 0")
 }
 
@@ -174,7 +174,7 @@ func TestV3LossOfLeadership(t *testing.T) {
 		eventually(t, "it is decided", func() bool { return srv.budgets.Keys.Used() == 1 })
 		p.do(append(acquire3(2, 200, set), acquire3(3, 200, keys[2])...))
 		wantWaiters(t, srv, 2)
-		settle(srv)
+		quiesce(srv)
 		srv.Depose(1, log.proposed(""))
 		p.do(nil, "I 1 0", "E 2 4", "E 3 4")
 		srv.Follow("127.0.0.1:1")

@@ -69,7 +69,7 @@ func TestTimeoutOfWaiterIsWithheld(t *testing.T) {
 		log.await(l, 2)
 		log.confirm(l)
 		letPass(srv, 100*time.Second)
-		settle(srv)
+		quiesce(srv)
 		if n := len(log.submitted(l)); n != 2 {
 			t.Fatalf("%d turns: a wait of 200 s ended after 100 s", n)
 		}
@@ -173,7 +173,7 @@ func TestLeaseIsCountedFromCommit(t *testing.T) {
 }
 
 // If the session has ended when its grant is confirmed, the grant is released, by a record.
-func TestWithheldGrantIsGivenBack(t *testing.T) {
+func TestWithheldGrantIsReleased(t *testing.T) {
 	eachSize(t, func(t *testing.T, loops int) {
 		srv, log := startLeader(t, loops, nil)
 		l := srv.loops[0]
@@ -237,7 +237,7 @@ func TestDrainWaitsForWithheld(t *testing.T) {
 		p.acquire(1, 0, 30, keysOf(l, 1)[0])
 		log.await(l, 1)
 		for _, l := range srv.loops {
-			ask(l, func() bool { l.drain(); return true })
+			queryLoop(l, func() bool { l.drain(); return true })
 		}
 		q.wantError("not_active")
 		p.wantSilence(srv)

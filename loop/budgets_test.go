@@ -11,11 +11,11 @@ import (
 	"ticketing.example/internal/access"
 )
 
-func wantNoShares(t *testing.T, srv *Server) {
+func wantNoPermits(t *testing.T, srv *Server) {
 	t.Helper()
-	for name, team := range srv.sharing.rules.Load().teams {
+	for name, team := range srv.access.rules.Load().tenants {
 		eventually(t, "nothing counts against "+name, func() bool {
-			a, r := &team.shares[acquirePlace], &team.shares[releasePlace]
+			a, r := &team.budgets[acquirePermit], &team.budgets[releasePermit]
 			return a.used.Load()|a.waiting.Load()|r.used.Load()|r.waiting.Load() == 0
 		})
 	}
@@ -28,11 +28,11 @@ func (r *heldLog) commit() {
 	}
 }
 
-func TestSharesFitTheBudgets(t *testing.T) {
+func TestUserBudgetsFitTheServerBudgets(t *testing.T) {
 	b := startServer(t, nil).budgets
-	acquires, releases := shareLevels[acquirePlace], shareLevels[releasePlace]
+	acquires, releases := budgetLevels[acquirePermit], budgetLevels[releasePermit]
 	if limit := b.Acquires.Limit(); acquires.ceiling*4 >= limit*3 || acquires.reserve*10 >= limit*9 || releases.reserve != b.Releases.Limit() {
-		t.Errorf("%+v", shareLevels)
+		t.Errorf("%+v", budgetLevels)
 	}
 }
 
@@ -59,11 +59,11 @@ func TestManyBusyUsersLeaveRoomAndAreAllServed(t *testing.T) {
 			p.want(codec.OpNotHeld)
 		}
 	}
-	wantNoShares(t, srv)
+	wantNoPermits(t, srv)
 }
 
-func TestConnectionsOfAUserAreServedInTurn(t *testing.T) {
-	srv, log := startLeader(t, 1, twoTeams(t, ""))
+func TestConnectionsOfAUserAreServedRoundRobin(t *testing.T) {
+	srv, log := startLeader(t, 1, twoUsers(t, ""))
 	defer log.confirmAll()
 	for range 10 {
 		logIn2(t, srv, "a").do(bytes.Repeat(codec.AppendRelease(nil, 1, "a/k"), maxDue+1))
@@ -74,11 +74,11 @@ func TestConnectionsOfAUserAreServedInTurn(t *testing.T) {
 	awaitAllPaused(t, srv)
 	l := srv.loops[0]
 	log.commit()
-	eventually(t, "it is in the next commit", func() bool { return ask(l, func() bool { return l.slots[10].session.asked == 1 }) })
+	eventually(t, "it is in the next commit", func() bool { return queryLoop(l, func() bool { return l.slots[10].session.inFlight == 1 }) })
 }
 
 func TestClientsWithoutAUserStillGetBusy(t *testing.T) {
-	srv, log := startLeader(t, 1, twoTeams(t, ""))
+	srv, log := startLeader(t, 1, twoUsers(t, ""))
 	defer log.confirmAll()
 	for range 15 {
 		logIn2(t, srv, "admin").do(bytes.Repeat(acquireWith(1, 0, 1, "k"), maxDue))
@@ -90,12 +90,12 @@ func TestClientsWithoutAUserStillGetBusy(t *testing.T) {
 	b.wantSilence(srv)
 	log.confirmAll()
 	b.want(codec.OpGranted)
-	wantNoShares(t, srv)
+	wantNoPermits(t, srv)
 }
 
 // Some of the connections have places when they are reset, and the others wait for their turn.
-func TestResetConnectionsReturnTheirSharesAndSlots(t *testing.T) {
-	srv, log := startLeader(t, 3, twoTeams(t, ""))
+func TestResetConnectionsReturnTheirPermitsAndSlots(t *testing.T) {
+	srv, log := startLeader(t, 3, twoUsers(t, ""))
 	defer log.confirmAll()
 	var all []*peer
 	for _, request := range [][]byte{acquireWith(1, 0, 1, "a/k"), codec.AppendRelease(nil, 1, "a/k")} {
@@ -111,28 +111,28 @@ func TestResetConnectionsReturnTheirSharesAndSlots(t *testing.T) {
 	}
 	eventually(t, "they have gone", func() bool { return srv.live.Load() == 0 })
 	log.confirmAll()
-	wantNoShares(t, srv)
+	wantNoPermits(t, srv)
 	for _, l := range srv.loops {
-		if lost := ask(l, func() int { return len(l.slots) - len(l.freeSlots) }); lost != 0 {
+		if lost := queryLoop(l, func() int { return len(l.slots) - len(l.freeSlots) }); lost != 0 {
 			t.Errorf("%d slots of loop %d are not free", lost, l.idx)
 		}
 	}
 }
 
-func TestLostLeadershipReturnsAllShares(t *testing.T) {
-	srv, log := startLeader(t, 3, twoTeams(t, ""))
+func TestLostLeadershipReturnsAllPermits(t *testing.T) {
+	srv, log := startLeader(t, 3, twoUsers(t, ""))
 	for range 4 {
 		logIn2(t, srv, "a").do(bytes.Repeat(append(acquireWith(1, 5, 1, "a/k a/l"), codec.AppendRelease(nil, 1, "a/k")...), maxDue))
 		awaitAllPaused(t, srv)
 	}
 	srv.Depose(1, log.proposed("other:1"))
-	wantNoShares(t, srv)
+	wantNoPermits(t, srv)
 	wantNothingLeft(t, srv)
 }
 
 func TestClientAtMaxConnectionsReplacesItsOwn(t *testing.T) {
-	srv := startServer(t, twoTeams(t, "max_connections = 2"))
-	count := srv.sharing.rules.Load().connections["a"]
+	srv := startServer(t, twoUsers(t, "max_connections = 2"))
+	count := srv.access.rules.Load().connections["a"]
 	dead, bystander := greet(t, srv, "a", "holder", 1, 1).welcomed(), greet(t, srv, "a", "bystander", 1, 1).welcomed()
 	token := dead.token(0, 200, "a/k")
 
@@ -146,7 +146,7 @@ func TestClientAtMaxConnectionsReplacesItsOwn(t *testing.T) {
 	dead.wantClosed()
 	next.do(codec.AppendRenew(nil, token, 200, 1, "a/k"), codec.OpExtended)
 
-	letPass(srv, silentAfter)
+	letPass(srv, silenceTimeout)
 	last := greet(t, srv, "a", "holder", 3, 3).welcomed() // the Go client takes a new channel for a renewal
 	next.wantClosed()
 	last.do(codec.AppendRenew(nil, token, 200, 1, "a/k"), codec.OpExtended)
@@ -157,7 +157,7 @@ func TestClientAtMaxConnectionsReplacesItsOwn(t *testing.T) {
 	last.Close()
 	bystander.Close()
 	eventually(t, "nothing is left of them", func() bool {
-		clients := &srv.sharing.rules.Load().teams["a"].clients
+		clients := &srv.access.rules.Load().tenants["a"].clients
 		clients.mu.Lock()
 		defer clients.mu.Unlock()
 		return count.Used()+len(clients.byID)+clients.surplus == 0
@@ -165,24 +165,24 @@ func TestClientAtMaxConnectionsReplacesItsOwn(t *testing.T) {
 }
 
 func TestConnectionInUseIsNotReplacedFromAnotherChannel(t *testing.T) {
-	srv, log := startLeader(t, 2, twoTeams(t, "max_connections = 1"))
+	srv, log := startLeader(t, 2, twoUsers(t, "max_connections = 1"))
 	first := greet(t, srv, "a", "id", 1, 1).welcomed()
 	first.do(acquireWith(1, 0, 1, "a/k"))
 	eventually(t, "it is in flight", func() bool { return srv.budgets.Acquires.Used() == 1 })
-	letPass(srv, silentAfter)
+	letPass(srv, silenceTimeout)
 	greet(t, srv, "a", "id", 2, 2).wantClosed()
 	log.confirmAll()
 	first.want(codec.OpGranted)
 }
 
 func TestOnlyTheHTTPAPICanNameAUser(t *testing.T) {
-	srv := startServer(t, twoTeams(t, ""))
+	srv := startServer(t, twoUsers(t, ""))
 	conn, err := srv.Dial()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(replyTimeout))
 	api := &peer{t: t, Conn: conn, r: newPeerReader(conn), extended: true}
 	if _, err := api.r.ReadString('\n'); err != nil {
 		t.Fatal(err)
@@ -215,7 +215,7 @@ func TestOnlyTheHTTPAPICanNameAUser(t *testing.T) {
 
 // A client of AUTH_SECRET owes no team its acquires, so its slot is free before they are answered.
 func TestLateAnswerDoesNotCountForTheNextUserOfASlot(t *testing.T) {
-	srv, log := startLeader(t, 1, twoTeams(t, ""))
+	srv, log := startLeader(t, 1, twoUsers(t, ""))
 	defer log.confirmAll()
 	gone := logIn2(t, srv, "admin")
 	gone.do(acquireWith(1, 0, 1, "k"))
@@ -225,12 +225,12 @@ func TestLateAnswerDoesNotCountForTheNextUserOfASlot(t *testing.T) {
 	logIn2(t, srv, "a")
 	log.confirmAll()
 	eventually(t, "it is answered", func() bool { return srv.budgets.Acquires.Used() == 0 })
-	wantNoShares(t, srv)
+	wantNoPermits(t, srv)
 }
 
 // The places return on one loop, and the session waits on another. The count survives a reload.
-func TestAcquireAboveItsShareWaitsForAnotherLoop(t *testing.T) {
-	srv, log := startLeader(t, 2, twoTeams(t, ""))
+func TestAcquireAboveItsBudgetWaitsForAnotherLoop(t *testing.T) {
+	srv, log := startLeader(t, 2, twoUsers(t, ""))
 	defer log.confirmAll()
 	key := "a/k"
 	for dst, _ := srv.shardOf([]byte(key)); dst != 1; dst, _ = srv.shardOf([]byte(key)) {
@@ -248,22 +248,22 @@ func TestAcquireAboveItsShareWaitsForAnotherLoop(t *testing.T) {
 		askOn(srv.loops[1], maxDue)
 	}
 	eventually(t, "a has its share", func() bool { return srv.budgets.Acquires.Used() == share })
-	if err := srv.SetAccess(srv.sharing.rules.Load().Policy); err != nil {
+	if err := srv.SetAccess(srv.access.rules.Load().Policy); err != nil {
 		t.Fatal(err)
 	}
 	askOn(srv.loops[0], 1)
-	waiting := &srv.sharing.rules.Load().teams["a"].shares[acquirePlace].waiting
+	waiting := &srv.access.rules.Load().tenants["a"].budgets[acquirePermit].waiting
 	eventually(t, "it waits", func() bool { return waiting.Load() == 1 })
 	log.confirm(srv.loops[1])
 	eventually(t, "it is served", func() bool { return waiting.Load() == 0 })
 }
 
-func TestInheritedPlaceReturnsIfTheHeirHasClosed(t *testing.T) {
-	srv := startServer(t, twoTeams(t, "max_connections = 1"))
-	count := srv.sharing.rules.Load().connections["a"]
+func TestInheritedPermitReturnsIfTheHeirHasClosed(t *testing.T) {
+	srv := startServer(t, twoUsers(t, "max_connections = 1"))
+	count := srv.access.rules.Load().connections["a"]
 	count.Add(1) // that of the connection which was replaced
 	l, heir := srv.loops[0], &session{state: closed, identity: &identity{connections: count}}
-	ask(l, func() bool { (&replacement{loop: l, session: heir}).finish(true); return true })
+	queryLoop(l, func() bool { (&replacement{loop: l, session: heir}).finish(true); return true })
 	if count.Used() != 0 {
 		t.Errorf("%d connections count", count.Used())
 	}

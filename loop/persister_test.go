@@ -88,7 +88,7 @@ func (p *peer) token(wait, lease uint8, key string) uint64 {
 		switch r := p.next(); {
 		case r.Op == codec.OpGranted:
 			return r.Token
-		case r.Op != codec.OpBusy || time.Since(p.since) < diskPatience:
+		case r.Op != codec.OpBusy || time.Since(p.since) < diskTimeout:
 			p.t.Fatalf("%s: %c, want a grant", key, r.Op)
 		}
 	}
@@ -153,10 +153,10 @@ func TestCrash(t *testing.T) {
 			p.acquire(2, 0, 5, "a")
 			p.want(codec.OpTimeout)
 			left = crashed(t, left)
-			letPass(srv, srv.pauseLeft()-2*rewriteEvery)
-			srv.keeper.wake()
-			eventually(t, "tokens are reserved", srv.keeper.granting.Load)
-			letPass(srv, 2*rewriteEvery)
+			letPass(srv, srv.pauseLeft()-2*rewriteInterval)
+			srv.persister.wake()
+			eventually(t, "tokens are reserved", srv.persister.granting.Load)
+			letPass(srv, 2*rewriteInterval)
 			if r := p.next(); r.Op != codec.OpGranted || r.Owner != 1 || r.Token <= old+tokenBlock/2 {
 				t.Errorf("after the pause: %c for owner %d, token %d after %d", r.Op, r.Owner, r.Token, old)
 			}
@@ -220,17 +220,17 @@ func TestLongestLeaseIsOnDisk(t *testing.T) {
 func TestLeaseAskedForDuringAWrite(t *testing.T) {
 	path := stateDir(t)
 	srv := &Server{budgets: shard.NewBudgets(1, 1), start: time.Now()}
-	k := &keeper{srv: srv, dir: openState(t, path), work: make(chan struct{}, 1)}
+	k := &persister{srv: srv, dir: openState(t, path), work: make(chan struct{}, 1)}
 	go func() {
 		for seconds := uint32(1); t.Context().Err() == nil; seconds++ {
-			k.want(seconds)
+			k.requestCover(seconds)
 		}
 	}()
 	for range 10 {
 		if err := k.write(); err != nil {
 			t.Fatal(err)
 		}
-		granted := lease.Seconds(k.longest.Load())
+		granted := lease.Seconds(k.coveredLease.Load())
 		if plan, _, err := openState(t, crashed(t, path)).Read(nil); err != nil || granted > plan.Pause {
 			t.Fatalf("leases of up to %v are granted, and after a crash the pause would be %v; %v", granted, plan.Pause, err)
 		}
@@ -238,7 +238,7 @@ func TestLeaseAskedForDuringAWrite(t *testing.T) {
 }
 
 // A disk that hangs delays only leases that are longer than all before, and for at most
-// diskPatience. When it works again, all is as before.
+// diskTimeout. When it works again, all is as before.
 func TestDiskHangs(t *testing.T) {
 	t.Parallel()
 	for range 3 { // the machine may stand still, too
@@ -266,17 +266,17 @@ func diskHangs(t *testing.T) (heldUp bool) {
 			other.release(other.token(0, 100, "d"), "d")
 			other.want(codec.OpReleased)
 			if i == 0 {
-				heldUp = time.Since(asked) > diskPatience
+				heldUp = time.Since(asked) > diskTimeout
 			}
 		}
 		p.want(codec.OpBusy)
-		if took := time.Since(asked); took < diskPatience {
+		if took := time.Since(asked); took < diskTimeout {
 			t.Errorf("busy after %v", took)
 		}
 		third.want(codec.OpBusy)
 		refused := uint64(0)
 		for _, l := range srv.loops {
-			refused += ask(l, func() uint64 { return l.busyState })
+			refused += queryLoop(l, func() uint64 { return l.busyState })
 		}
 		if refused == 0 {
 			t.Error("no acquire is counted as refused because of the disk")
@@ -313,7 +313,7 @@ func TestTokensAreNotReserved(t *testing.T) {
 		p.want(codec.OpBusy)
 		p.release(token, "a")
 		p.want(codec.OpReleased)
-		srv.keeper.wake()
+		srv.persister.wake()
 		eventually(t, "more are reserved", func() bool {
 			p.acquire(1, 0, 5, "b")
 			return p.next().Op == codec.OpGranted
@@ -395,7 +395,7 @@ func TestNoLocksAreSavedAfterAPanic(t *testing.T) {
 func TestNoLocksAreSavedWhileALoopRuns(t *testing.T) {
 	l, _ := twoLoops(t)
 	l.srv.log = slog.New(slog.DiscardHandler)
-	if err := (&keeper{srv: l.srv, dir: openState(t, stateDir(t))}).end(); err == nil {
+	if err := (&persister{srv: l.srv, dir: openState(t, stateDir(t))}).saveLocks(); err == nil {
 		t.Error("they are saved")
 	}
 }
@@ -406,12 +406,12 @@ func TestStateIsWrittenInTime(t *testing.T) {
 	dir := openState(t, path)
 	synctest.Test(t, func(t *testing.T) {
 		srv := &Server{budgets: shard.NewBudgets(1, 1), log: slog.New(slog.DiscardHandler), start: time.Now()}
-		srv.keeper = &keeper{srv: srv, dir: dir, work: make(chan struct{}, 1)}
+		srv.persister = &persister{srv: srv, dir: dir, work: make(chan struct{}, 1)}
 		srv.pausedUntil.Store(int64(firstInstant.Add(30 * time.Second)))
-		if err := srv.keeper.begin(); err != nil {
+		if err := srv.persister.start(); err != nil {
 			t.Fatal(err)
 		}
-		go srv.keeper.run(t.Context())
+		go srv.persister.run(t.Context())
 		for _, pause := range []time.Duration{30 * time.Second, 0} {
 			if plan, _, err := openState(t, crashed(t, path)).Read(nil); err != nil || plan.Pause != pause {
 				t.Errorf("%+v, %v, want a pause of %v", plan, err, pause)
@@ -421,7 +421,7 @@ func TestStateIsWrittenInTime(t *testing.T) {
 		}
 		tokens := srv.budgets.Tokens
 		tokens.Reset(tokens.Last() + tokenBlock/2)
-		time.Sleep(tokenLook)
+		time.Sleep(checkInterval)
 		synctest.Wait()
 		if left := tokens.Left(); left <= tokenBlock/2 {
 			t.Errorf("%d tokens are left", left)
@@ -432,18 +432,18 @@ func TestStateIsWrittenInTime(t *testing.T) {
 		if err := os.RemoveAll(path); err != nil {
 			t.Fatal(err)
 		}
-		if err := srv.keeper.write(); err == nil || tokens.Last()+tokens.Left() != limit {
+		if err := srv.persister.write(); err == nil || tokens.Last()+tokens.Left() != limit {
 			t.Errorf("error %v: tokens are issued that the disk does not know of", err)
 		}
 
-		srv.keeper.wake()
+		srv.persister.wake()
 		synctest.Wait() // it has failed
 		if err := os.Mkdir(path, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(diskPatience)
+		time.Sleep(diskTimeout)
 		synctest.Wait()
-		if srv.keeper.failing.Load() {
+		if srv.persister.failing.Load() {
 			t.Error("a write that has failed is not repeated")
 		}
 	})
@@ -458,7 +458,7 @@ func cutOff(t *testing.T, loops int) (srv *Server, path string, stop context.Can
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv.keeper.wanted.Store(250) // Serve writes this first
+	srv.persister.wantedLease.Store(250) // Serve writes this first
 	ctx, stop := context.WithCancel(t.Context())
 	served = make(chan error, 1)
 	go func() { served <- srv.Serve(ctx) }()
@@ -501,7 +501,7 @@ func TestReleasesBetweenLoopsAreDone(t *testing.T) {
 	_, hash := srv.shardOf(key)
 	for what, left := range map[string]func() (*loop, message){
 		"a release":          func() (*loop, message) { return there, message{Command: codec.Command{Verb: codec.VerbRelease}} },
-		"an unsent grant":    func() (*loop, message) { return there, message{task: grantUnsent} },
+		"an unsent grant":    func() (*loop, message) { return there, message{kind: grantUnsent} },
 		"a grant on its way": func() (*loop, message) { return here, message{outcome: shard.Granted} },
 	} {
 		a := shard.Attempt{Key: key, Hash: hash, WaitSeconds: 250, LeaseSeconds: 250}

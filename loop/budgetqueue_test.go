@@ -16,7 +16,7 @@ func fillLane(t *testing.T, srv *Server, n int) (waiting []*peer) {
 	for i := range n {
 		p := dial(t, srv)
 		p.release(1, "k")
-		eventually(t, "it waits", func() bool { return ask(l, func() bool { return len(inLane(l)) == i+1 }) })
+		eventually(t, "it waits", func() bool { return queryLoop(l, func() bool { return len(inLane(l)) == i+1 }) })
 		waiting = append(waiting, p)
 	}
 	return waiting
@@ -26,10 +26,10 @@ func fillLane(t *testing.T, srv *Server, n int) (waiting []*peer) {
 // a few sessions in each would leave releases far behind acquires.
 func TestOnePassFillsTheLane(t *testing.T) {
 	srv, log := startLeader(t, 1, nil)
-	l, waiting := srv.loops[0], fillLane(t, srv, 3*passSessions)
-	if left := ask(l, func() int {
+	l, waiting := srv.loops[0], fillLane(t, srv, 3*sessionsPerPass)
+	if left := queryLoop(l, func() int {
 		srv.budgets.Releases.Give(len(waiting) - 1)
-		l.serveShares()
+		l.serveBudgets()
 		return len(inLane(l))
 	}); left != 1 {
 		t.Errorf("%d sessions wait, and one place was missing", left)
@@ -43,20 +43,20 @@ func TestOnePassFillsTheLane(t *testing.T) {
 // Else busy threads would keep each other's releases in line for ever, once the lane has been full.
 func TestLaneWithRoomIgnoresOtherLoops(t *testing.T) {
 	here, there := twoLoops(t)
-	there.awaitTurn(&session{}, here.srv.lane)
-	if !here.takeShare(&session{}, &message{}, releasePlace) {
+	there.queueForPermit(&session{}, here.srv.releaseLane)
+	if !here.takePermit(&session{}, &message{}, releasePermit) {
 		t.Error("a release waits although the lane has room")
 	}
 }
 
-func TestPanicInATurnEndsOneSession(t *testing.T) {
+func TestPanicInAResumedSessionClosesOnlyThatOne(t *testing.T) {
 	srv, log := startLeader(t, 1, func(c *Config) { c.Logger = slog.New(slog.DiscardHandler) })
 	l, waiting := srv.loops[0], fillLane(t, srv, 2)
-	ask(l, func() bool { inLane(l)[0].tls = &encryption{}; return true }) // it cannot decrypt
+	queryLoop(l, func() bool { inLane(l)[0].tls = &tlsConn{}; return true }) // it cannot decrypt
 	log.confirmAll()
-	srv.freeReleasePlaces(1)
+	srv.freeReleasePermits(1)
 	waiting[0].wantEnd()
-	if now := ask(l, func() *share { return l.shareTurns.now }); now != nil {
+	if now := queryLoop(l, func() *userBudget { return l.scheduler.current }); now != nil {
 		t.Fatal("the turn goes on")
 	}
 	waiting[1].want(codec.OpNotHeld)
@@ -65,12 +65,12 @@ func TestPanicInATurnEndsOneSession(t *testing.T) {
 func TestSessionsThatWaitedForTheDiskGoOnOldestFirst(t *testing.T) {
 	srv := startServer(t, func(c *Config) { c.Loops, c.State = 1, openState(t, stateDir(t)) })
 	l, first, second := srv.loops[0], dial(t, srv), dial(t, srv)
-	ask(l, func() bool {
+	queryLoop(l, func() bool {
 		for _, sl := range l.slots {
-			_, _ = sl.session.rest.Write(codec.AppendAcquire(nil, 1, 0, 30, "k"))
+			_, _ = sl.session.pendingInput.Write(codec.AppendAcquire(nil, 1, 0, 30, "k"))
 			sl.session.state, sl.session.pause = open, untilWritten
 		}
-		srv.keeper.longest.Store(30)
+		srv.persister.coveredLease.Store(30)
 		l.handleWritten(0, false)
 		return true
 	})
@@ -81,36 +81,36 @@ func TestSessionsThatWaitedForTheDiskGoOnOldestFirst(t *testing.T) {
 // In a busy turn, settle leaves a session for a later one.
 func TestAdmittedHeirOutlivesItsTimeForHellos(t *testing.T) {
 	l, _ := twoLoops(t)
-	heir := &session{state: open, surplus: true, pause: untilReplaced, team: newTeam(2), identity: &identity{}}
+	heir := &session{state: open, surplus: true, pause: untilReplaced, tenant: newTenant(2), identity: &identity{}}
 	l.slots[0].session = heir
 	l.srv.log = slog.New(slog.DiscardHandler)
-	l.setDeadline(heir, l.now.Add(surplusTime))
+	l.setDeadline(heir, l.now.Add(surplusTimeout))
 	(&replacement{loop: l, session: heir}).finish(true)
-	l.now = l.now.Add(2 * surplusTime)
+	l.now = l.now.Add(2 * surplusTimeout)
 	if l.expire(); heir.state != open {
-		t.Errorf("it ends as %v", heir.end)
+		t.Errorf("it ends as %v", heir.endReason)
 	}
 }
 
-func TestWaitForAPlaceHoldsNoReplyBack(t *testing.T) {
+func TestWaitForAPermitHoldsNoReplyBack(t *testing.T) {
 	l, _ := twoLoops(t)
-	s := &session{state: open, asked: 1}
-	before := l.holdsOutput(s)
-	if l.awaitTurn(s, l.srv.lane); !before || l.holdsOutput(s) {
-		t.Errorf("output is held before the wait: %v, and in it: %v", before, l.holdsOutput(s))
+	s := &session{state: open, inFlight: 1}
+	before := l.delaysOutput(s)
+	if l.queueForPermit(s, l.srv.releaseLane); !before || l.delaysOutput(s) {
+		t.Errorf("output is held before the wait: %v, and in it: %v", before, l.delaysOutput(s))
 	}
 }
 
-func TestTurnEndsWhileOthersWait(t *testing.T) {
+func TestResumedSessionYieldsWhileOthersWait(t *testing.T) {
 	l, _ := twoLoops(t)
-	s, taken := &session{team: newTeam(2)}, 0
-	sh := &s.team.shares[releasePlace]
-	l.awaitTurn(&session{}, sh)
-	l.shareTurns.now, l.shareTurns.left = sh, turnPlaces
-	for l.takeShare(s, &message{}, releasePlace) {
+	s, taken := &session{tenant: newTenant(2)}, 0
+	sh := &s.tenant.budgets[releasePermit]
+	l.queueForPermit(&session{}, sh)
+	l.scheduler.current, l.scheduler.allowance = sh, permitsPerResume
+	for l.takePermit(s, &message{}, releasePermit) {
 		taken++
 	}
-	if taken != turnPlaces {
+	if taken != permitsPerResume {
 		t.Errorf("%d places in one turn", taken)
 	}
 }

@@ -6,20 +6,20 @@ import (
 	"ticketing.example/internal/socket"
 )
 
-// settle does the next step for a session that this turn changed: it sends the
+// flushSession does the next step for a session that this turn changed: it sends the
 // output, goes on with input that had to wait, and takes an end one step further.
-func (l *loop) settle(s *session) {
+func (l *loop) flushSession(s *session) {
 	if s.state >= halfClosed {
 		l.removeWaiters(s)
 	}
 	switch {
-	case s.state == halfClosed && s.asked == 0 && s.doubt == noDoubt: // in doubt: an end with a last frame follows
+	case s.state == halfClosed && s.inFlight == 0 && s.doubt == noDoubt: // in doubt: an end with a last frame follows
 		l.enter(s, flushing)
-	case s.state == ending && s.asked == 0 && (!s.dismissed || s.parked == 0):
+	case s.state == ending && s.inFlight == 0 && (!s.dismissed || s.parked == 0):
 		l.appendLastFrame(s)
 	}
-	if !l.holdsOutput(s) {
-		l.flush(s)
+	if !l.delaysOutput(s) {
+		l.writeOutput(s)
 	}
 	switch {
 	case s.state == closed:
@@ -33,11 +33,11 @@ func (l *loop) settle(s *session) {
 	l.watch(s)
 }
 
-// holdsOutput reports whether the replies of s wait for answers from other loops,
+// delaysOutput reports whether the replies of s wait for answers from other loops,
 // which come within microseconds, so that all leave in one write. The log of a
 // cluster and the disk take longer: nothing waits for them.
-func (l *loop) holdsOutput(s *session) bool {
-	return s.asked > s.storing && s.state < flushing && !s.isFull() && s.pause != untilPlace && !l.member.withholds()
+func (l *loop) delaysOutput(s *session) bool {
+	return s.inFlight > s.awaitingDisk && s.state < flushing && !s.isFull() && s.pause != untilPermit && !l.member.withholds()
 }
 
 // isFlushed reports whether the kernel has all that s is to be sent.
@@ -55,14 +55,14 @@ func (l *loop) appendLastFrame(s *session) {
 	}
 	var frame [codec.MaxFrame + 1]byte
 	switch {
-	case s.wire.FailsPerRequest(): // it has none
-	case !l.member.knowsEnd(s):
+	case s.parser.FailsPerRequest(): // it has none
+	case !l.member.resolveLastFrame(s):
 		return
-	case endings[s.end].last == codec.OpError:
-		l.sendNotice(s, codec.AppendError(frame[:0], endings[s.end].reason))
-	case endings[s.end].last == codec.OpMoved:
+	case endings[s.endReason].last == codec.OpError:
+		l.sendNotice(s, codec.AppendError(frame[:0], endings[s.endReason].reason))
+	case endings[s.endReason].last == codec.OpMoved:
 		l.sendNotice(s, codec.AppendMoved(frame[:0], l.member.leader))
-	case endings[s.end].last == codec.OpLeader:
+	case endings[s.endReason].last == codec.OpLeader:
 		l.sendNotice(s, codec.AppendLeader(frame[:0], l.member.leader))
 	}
 	l.enter(s, flushing)
@@ -70,7 +70,7 @@ func (l *loop) appendLastFrame(s *session) {
 
 // afterFlush closes a session whose client has closed too; others may still send.
 func (l *loop) afterFlush(s *session) {
-	if s.end == EndClient {
+	if s.endReason == EndClient {
 		l.enter(s, closed)
 	} else {
 		l.enter(s, lingering)
@@ -87,24 +87,24 @@ func (l *loop) remove(s *session) {
 	l.detach(s)
 	socket.Close(s.fd)
 	s.fd = -1
-	l.deadlines.Cancel(s.out.look)
+	l.deadlines.Cancel(s.out.readerTimer)
 	if s.tls != nil {
 		s.tls.Free()
 	}
-	s.rest.Done()
+	s.pendingInput.Done()
 	if s.out.frames != nil {
 		s.out.unsentGrants(l.releaseGrant)
 		l.freeOutput(&s.out)
 	}
-	if t := s.tenure; t != nil { // as a task, because requests of s may still be in our outboxes
+	if t := s.channelEntry; t != nil { // as a task, because requests of s may still be in our outboxes
 		l.do(func() { l.srv.channels.leave(t) })
 	}
 	if s.user != nil {
 		s.leaveUser()
 	}
-	l.ended[s.end]++
-	l.placed.Add(-1)
-	l.srv.connections.end(s, l.srv.at(l.now), l.srv.longestHold())
+	l.ended[s.endReason]++
+	l.assigned.Add(-1)
+	l.srv.connections.end(s, l.srv.wallTime(l.now), l.srv.longestHold())
 	l.srv.connectionGone()
 }
 
@@ -146,10 +146,10 @@ func (l *loop) handleDeadline(s *session) {
 			l.endSession(s, EndBadRequest)
 		}
 	case ending:
-		if s.asked == 0 { // else an answer could make the last frame untrue (§6.4)
+		if s.inFlight == 0 { // else an answer could make the last frame untrue (§6.4)
 			l.appendLastFrame(s)
 		}
-		if s.state == ending && l.now >= s.since.Add(closingTime) {
+		if s.state == ending && l.now >= s.since.Add(closingTimeout) {
 			l.enter(s, closed)
 		}
 	default:
@@ -165,8 +165,8 @@ func (l *loop) expire() {
 		if !ok {
 			return
 		}
-		switch s := l.slots[value&^ofReader].session; {
-		case value&ofReader != 0:
+		switch s := l.slots[value&^readerTimerBit].session; {
+		case value&readerTimerBit != 0:
 			l.checkReader(s)
 		default:
 			s.timer = 0

@@ -8,7 +8,7 @@ import (
 )
 
 // The Go runtime turns a CPU quota into the initial GOMAXPROCS, so the test restarts itself with one.
-func TestHandshakeSlotsFollowTheQuota(t *testing.T) {
+func TestHandshakePermitsFollowTheCPUQuota(t *testing.T) {
 	if os.Getenv("GOMAXPROCS") != "1" {
 		cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
@@ -17,7 +17,7 @@ func TestHandshakeSlotsFollowTheQuota(t *testing.T) {
 		}
 		return
 	}
-	slots, stays := newHandshakes(0).slots, func() error { return nil }
+	slots, stays := newHandshakes(0).permits, func() error { return nil }
 	if first, second := slots.Enter(time.Now(), stays), slots.Enter(time.Now(), stays); first != nil || second == nil {
 		t.Errorf("with one CPU, the first handshake gets %v and the second %v", first, second)
 	}

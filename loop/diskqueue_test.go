@@ -88,8 +88,8 @@ func TestCountdownLeavesASlowDiskToHolders(t *testing.T) {
 	dial(t, startOn(t, path)).token(0, 200, "k")
 	srv := startOn(t, crashed(t, path))
 	for took, atLeast := range map[time.Duration]time.Duration{0: 0, 2400 * time.Millisecond: 15 * time.Second, 30 * time.Second: 0} {
-		k, left := &keeper{srv: srv, took: took}, srv.pauseLeft()
-		if next := k.nextCountdown(); next < atLeast || next > max(rewriteEvery, min(8*took, left-2*took)) {
+		k, left := &persister{srv: srv, writeTime: took}, srv.pauseLeft()
+		if next := k.nextCountdown(); next < atLeast || next > max(rewriteInterval, min(8*took, left-2*took)) {
 			t.Errorf("writes of %v, %v left: the next one in %v", took, left, next)
 		}
 	}
@@ -103,8 +103,8 @@ func TestPauseFollowsTheLeasesOfTheLastMinutes(t *testing.T) {
 	p.acquire(1, 255, 40, "k")
 	wantWaiters(t, srv, 1)
 	for _, want := range []time.Duration{250, 250, 250, 250, 250, 250, 40, 40} {
-		if srv.keeper.forgetLeases(t.Context()) {
-			_ = srv.keeper.write()
+		if srv.persister.lowerCoveredLease(t.Context()) {
+			_ = srv.persister.write()
 		}
 		if got := pauseOnDisk(t, path); got != want*time.Second {
 			t.Fatalf("the pause would be %v, want %d s", got, want)
@@ -115,7 +115,7 @@ func TestPauseFollowsTheLeasesOfTheLastMinutes(t *testing.T) {
 	}
 }
 
-func TestSharesAndSetsComeBackAfterACrash(t *testing.T) {
+func TestSharedHoldsAndSetsComeBackAfterACrash(t *testing.T) {
 	path := stateDir(t)
 	srv := startOn(t, path)
 	set, keys := setOf(srv)
@@ -160,12 +160,12 @@ func TestExtensionWaitsForTheDiskAlone(t *testing.T) {
 	srv := startOn(t, path)
 	p := dial(t, srv)
 	token := p.token(0, 200, "k")
-	srv.keeper.writing.Lock() // a slow write
+	srv.persister.writeMu.Lock() // a slow write
 	p.extend(token, 600, "k")
 	p.token(0, 200, "other")
 	p.wantSilence(srv)
 	wantNothingLeft(t, srv)
-	srv.keeper.writing.Unlock()
+	srv.persister.writeMu.Unlock()
 	p.want(codec.OpExtended)
 
 	before, _, _, _ := srv.Lock(t.Context(), "k", 0)
@@ -191,7 +191,7 @@ func TestFirstTokenNeverLowersTheCounter(t *testing.T) {
 }
 
 // A write that seems to have failed may still reach the disk, so N would be false.
-func TestShorterLeaseIsNotTakenBack(t *testing.T) {
+func TestShorterLeaseIsNotReverted(t *testing.T) {
 	path := stateDir(t)
 	p := dial(t, startOn(t, path))
 	token := p.token(0, 200, "k")

@@ -15,7 +15,7 @@ import (
 
 // A grant whose reply was not sent to a slow client when its connection ends is released,
 // however the connection ends (§3, "never left").
-func TestUnsentGrantOfSlowClientIsGivenBack(t *testing.T) {
+func TestUnsentGrantOfSlowClientIsReleased(t *testing.T) {
 	reset := func(t *testing.T, _ *Server, p *peer, _ int) {
 		p.reset()
 	}
@@ -28,7 +28,7 @@ func TestUnsentGrantOfSlowClientIsGivenBack(t *testing.T) {
 			l := srv.loops[0]
 			p.halfClose()
 			eventually(t, "the FIN has been seen", func() bool {
-				return ask(l, func() bool { s := l.slots[0].session; return s != nil && s.state > open })
+				return queryLoop(l, func() bool { s := l.slots[0].session; return s != nil && s.state > open })
 			})
 			reset(t, srv, p, owed)
 		},
@@ -36,9 +36,9 @@ func TestUnsentGrantOfSlowClientIsGivenBack(t *testing.T) {
 			l := srv.loops[0]
 			p.send([]byte("X"))
 			eventually(t, "the session fails", func() bool {
-				return ask(l, func() bool { return l.slots[0].session.state == flushing })
+				return queryLoop(l, func() bool { return l.slots[0].session.state == flushing })
 			})
-			ask(l, func() bool { // its patience ends now
+			queryLoop(l, func() bool { // its patience ends now
 				s := l.slots[0].session
 				l.setDeadline(s, l.now)
 				return true
@@ -54,8 +54,8 @@ func TestUnsentGrantOfSlowClientIsGivenBack(t *testing.T) {
 			end(t, srv, p, owed)
 			eventually(t, "the grant is given back", func() bool { return srv.budgets.Keys.Used() == 1 })
 			eventually(t, "the session is gone", func() bool { return srv.live.Load() == 0 })
-			letPass(srv, 2*readerLook)
-			if settle(srv); srv.panics.Load() > 0 {
+			letPass(srv, 2*readerCheckInterval)
+			if quiesce(srv); srv.panics.Load() > 0 {
 				t.Error("a timer of the session is left")
 			}
 			q := dial(t, srv)
@@ -75,7 +75,7 @@ func TestUnsentGrantGoesToTheNext(t *testing.T) {
 	token := p.token(0, 250, "k")
 	q.acquire(2, 250, 250, "k")
 	eventually(t, "it waits", func() bool { return srv.budgets.Waiters.Used() == 1 })
-	if n := ask(l, func() int {
+	if n := queryLoop(l, func() int {
 		s := l.slots[0].session
 		l.reply(s, &message{Command: codec.Command{Token: token, Keys: []byte("k")}}, codec.StatusGranted) // as if it had not been sent yet
 		l.endSession(s, EndReset)
@@ -143,7 +143,7 @@ func TestHandOverToResetClient(t *testing.T) {
 	goOn()
 	h.want(codec.OpReleased)
 	eventually(t, "the client is gone", func() bool { return srv.live.Load() == 1 })
-	if n := ask(srv.loops[0], func() uint64 { return srv.loops[0].shard.Counters().Handovers }); n != 1 {
+	if n := queryLoop(srv.loops[0], func() uint64 { return srv.loops[0].shard.Counters().Handovers }); n != 1 {
 		t.Fatalf("%d hand-overs: the reset came first, the test shows nothing", n)
 	}
 	if n := srv.budgets.Keys.Used(); n != 0 {
