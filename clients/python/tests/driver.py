@@ -58,7 +58,7 @@ OUTCOMES: dict[type[BaseException], str] = {
 }
 
 
-def looks(ticket: Ticket | AsyncTicket) -> Report:
+def ticket_report(ticket: Ticket | AsyncTicket) -> Report:
     return {"result": "ok", "token": str(ticket.token), "held": ticket.held}
 
 
@@ -126,7 +126,7 @@ class AsyncDriver:
         except asyncio.CancelledError:
             write(request, {"result": "indeterminate", "message": "cancelled"})
 
-    async def take(self, step: Request, ticket: AsyncTicket) -> Report:
+    async def take_output(self, step: Request, ticket: AsyncTicket) -> Report:
         try:
             if step["step"] == "keep":
                 await ticket.keep(step["keep"])
@@ -139,7 +139,7 @@ class AsyncDriver:
                     pass
         except TicketingError as error:
             return failed(error)
-        return looks(ticket)
+        return ticket_report(ticket)
 
     async def job(self, request: Request) -> Report:
         runs = itertools.count(1)
@@ -156,7 +156,7 @@ class AsyncDriver:
                     return
                 if step["step"] in ("fail", "stop"):
                     raise WorkError if step["step"] == "fail" else asyncio.CancelledError
-                write(step, {**await self.take(step, ticket), "run": run, "told": told})
+                write(step, {**await self.take_output(step, ticket), "run": run, "told": told})
 
         try:
             if request["form"] == "lead":
@@ -249,7 +249,7 @@ class ThreadDriver:
                 return {"result": "not_executed", "message": str(error)}
         return {**OPENED, "differences": ["repeats_released_lead", "no_cancel"]}
 
-    def take(self, ticket: Ticket, run: int, step: Request) -> Report:
+    def take_output(self, ticket: Ticket, run: int, step: Request) -> Report:
         if step["step"] == "keep":
             ticket.keep(step["keep"])
         elif step["step"] == "release":
@@ -259,7 +259,7 @@ class ThreadDriver:
         elif step["step"] == "hold":
             with self.client.hold(step["keys"], wait=step["wait"]):
                 pass
-        return {**looks(ticket), "run": run, "told": len(self.notices)}
+        return {**ticket_report(ticket), "run": run, "told": len(self.notices)}
 
     def job(self, request: Request) -> Report:
         runs, self.running = itertools.count(1), request["id"]
@@ -273,7 +273,7 @@ class ThreadDriver:
             while (step := self.steps[request["id"]].get())["step"] not in ("return", "stop"):
                 if step["step"] == "fail":
                     raise WorkError
-                self.report(step, partial(self.take, ticket, run))
+                self.report(step, partial(self.take_output, ticket, run))
 
         try:
             if request["form"] == "lead":

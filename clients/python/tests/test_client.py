@@ -42,7 +42,7 @@ from ticketing._clock import clock
 from ticketing._core import Core
 from ticketing._inputs import SECOND
 from ticketing._link import Link
-from ticketing._net import tune
+from ticketing._net import set_socket_options
 from ticketing._settings import Settings
 from ticketing._sockets import Connection
 from ticketing._state import Call, Lease
@@ -80,9 +80,9 @@ def connect(core: Core, now: int) -> Link:
     """Return the next connection of a core without I/O. It has sent what was queued."""
     core.advance(now)
     link = core.changed.pop()
-    link.begin(now)
-    link.received(b"none 12345678\n", now)
-    link.received(b"N" + link.take()[1:], now)  # the hello
+    link.handle_connected(now)
+    link.handle_data(b"none 12345678\n", now)
+    link.handle_data(b"N" + link.take_output()[1:], now)  # the hello
     core.advance(now)
     return link
 
@@ -172,7 +172,7 @@ class ThreadsTest(unittest.TestCase):
 
     def test_a_dead_server_is_found_within_half_a_minute(self) -> None:
         with socket.socket() as sock:
-            tune(sock)
+            set_socket_options(sock)
             self.assertTrue(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
             if sys.platform == "linux":
                 names = (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)
@@ -339,7 +339,7 @@ class WithoutServerTest(unittest.IsolatedAsyncioTestCase):
         self.port = socket.create_server((host, 0))
         self.addCleanup(self.port.close)
         self.address = f"{host}:{self.port.getsockname()[1]}"
-        patch = mock.patch("ticketing._core.RELEASE_LIMIT", SECOND)  # one question has so long
+        patch = mock.patch("ticketing._core.RELEASE_TIMEOUT", SECOND)  # one question has so long
         patch.start()
         self.addCleanup(patch.stop)
 
@@ -518,64 +518,64 @@ class SeveralTest(unittest.TestCase):
 
     def test_a_lead_that_is_extended_ends_before_the_lease(self) -> None:
         core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 10, 0)
-        core.end_early(lease)
-        self.assertEqual(lease.ends, 9.5 * SECOND)
-        core.keep_extending(lease, 3600)
+        core.apply_expiry_margin(lease)
+        self.assertEqual(lease.expiry, 9.5 * SECOND)
+        core.start_renewing(lease, 3600)
         now = 4 * SECOND
         link = connect(core, now)
-        self.assertEqual(link.take(), _codec.extend_frame(7, 10, b"k"))
-        link.received(b"K" + (7).to_bytes(8, "big") + b"k\n", now + SECOND)
-        self.assertEqual(lease.ends, now + 9.5 * SECOND)
+        self.assertEqual(link.take_output(), _codec.extend_frame(7, 10, b"k"))
+        link.handle_data(b"K" + (7).to_bytes(8, "big") + b"k\n", now + SECOND)
+        self.assertEqual(lease.expiry, now + 9.5 * SECOND)
 
     def test_a_closed_client_extends_nothing(self) -> None:
         core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, 0)
-        core.keep_extending(lease, 3600)
+        core.start_renewing(lease, 3600)
         core.close(0)
-        self.assertFalse(core.unattended)
-        core.keep_extending(lease, 3600)
+        self.assertFalse(core.has_background_work)
+        core.start_renewing(lease, 3600)
         core.advance(10 * SECOND)
-        self.assertFalse(core.busy or core.unattended)
+        self.assertFalse(core.busy or core.has_background_work)
 
     def test_a_refused_extension_is_the_last(self) -> None:
         """Each would break the connection."""
         core = Settings(("a:1",), None, None).core()
         core.max_hold = 3600
         for key, seconds in ((b"a", 30), (b"b", 60)):
-            core.keep_extending(Lease(key, 7, seconds, 0), 3600)
-        connect(core, 10 * SECOND).received(b"Ebad_op\n", 10 * SECOND)
+            core.start_renewing(Lease(key, 7, seconds, 0), 3600)
+        connect(core, 10 * SECOND).handle_data(b"Ebad_op\n", 10 * SECOND)
         self.assertEqual(core.max_hold, 0)
         core.advance(20 * SECOND)
-        self.assertFalse(core.busy or core.unattended)
+        self.assertFalse(core.busy or core.has_background_work)
 
     def test_the_next_server_may_have_another_max_hold(self) -> None:
         core = Settings(("a:1",), None, None).core()
         core.release(b"k", 7, 30 * SECOND, False, 0)
         link = connect(core, 0)
         core.max_hold = 3600
-        link.lost(ConnectionError(), SECOND)
-        self.assertTrue(core.hold_stale)
+        link.handle_closed(ConnectionError(), SECOND)
+        self.assertTrue(core.max_hold_stale)
 
     def test_a_late_extension_is_no_release(self) -> None:
         core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, 0)
-        core.keep_extending(lease, 3600)
+        core.start_renewing(lease, 3600)
         link = connect(core, 10 * SECOND)
-        link.take()
+        link.take_output()
         core.forget(lease)
         release = core.release(b"k", 7, 30 * SECOND, False, 10 * SECOND + SECOND // 2)
         core.advance(10 * SECOND + SECOND // 2)
-        link.take()
+        link.take_output()
         core.advance(11 * SECOND)
-        link.received(b"K" + (7).to_bytes(8, "big") + b"k\n", 11 * SECOND)
-        self.assertFalse(release.settled)
+        link.handle_data(b"K" + (7).to_bytes(8, "big") + b"k\n", 11 * SECOND)
+        self.assertFalse(release.completed)
 
     def test_an_old_extension_does_not_undo_keep(self) -> None:
         core, lease = Settings(("a:1",), None, None).core(), Lease(b"k", 7, 30, 0)
-        core.keep_extending(lease, 3600)
-        self.assertEqual(connect(core, 10 * SECOND).take(), _codec.extend_frame(7, 30, b"k"))
+        core.start_renewing(lease, 3600)
+        self.assertEqual(connect(core, 10 * SECOND).take_output(), _codec.extend_frame(7, 30, b"k"))
         core.forget(lease)
         core.keep_lease(lease, 611, 3600, False, 11 * SECOND)
         core.advance(11 * SECOND)  # the first connection does not answer
-        self.assertEqual(connect(core, 12 * SECOND).take(), _codec.extend_frame(7, 600, b"k"))
+        self.assertEqual(connect(core, 12 * SECOND).take_output(), _codec.extend_frame(7, 600, b"k"))
 
     def test_keep_for_less_than_a_second(self) -> None:
         """The client itself releases the key: the server would refuse a whole second beyond MAX_HOLD."""
@@ -621,7 +621,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def test_the_first_lease_that_ends_ends_the_block(self) -> None:
         with self.assertRaises(LeaseExpiredError):
             async with self.client.lock_all(["first-a", "first-b"], budget=0, lease=100) as tickets:
-                tickets[1]._lease.ends = 0  # the client looks each second
+                tickets[1]._lease.expiry = 0  # the client looks each second
                 await asyncio.sleep(5)
 
     async def test_a_cancelled_block_stays_cancelled(self) -> None:
@@ -670,13 +670,13 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def test_close_between_two_keys(self) -> None:
         """The first key is released."""
         core, closes = self.client._runner.core, []
-        collect = core.collect
+        collect = core.accept_grant
 
         def close(call: Call, budget: int, now: int) -> Lease:
             closes.append(asyncio.create_task(self.client.close()))
             return collect(call, budget, now)
 
-        with mock.patch.object(core, "collect", close), self.assertRaises(ClientClosedError):
+        with mock.patch.object(core, "accept_grant", close), self.assertRaises(ClientClosedError):
             async with self.client.lock_all(["between-a", "between-b"], budget=0, lease=100):
                 self.fail("the client is closed")
         await closes[0]

@@ -46,25 +46,25 @@ class KeepTest(unittest.TestCase):
     def test_a_late_host_finds_the_key_locked(self) -> None:
         """The grant is from any time between the request and its answer."""
         call = self.core.acquire(b"k", False, 100, 60 * SECOND)
-        connect(self.core, 0).received(reply(b"A", 7, call.id), 9 * SECOND)
-        lease = self.core.collect(call, 0, 9 * SECOND)
+        connect(self.core, 0).handle_data(reply(b"A", 7, call.id), 9 * SECOND)
+        lease = self.core.accept_grant(call, 0, 9 * SECOND)
         self.assertEqual(keep(self.core, lease, 50, 3600, 10 * SECOND).seconds, 49)
 
     def test_as_long_as_max_hold(self) -> None:
         """The server refuses what comes a little too late. Then the client asks for less."""
         call = keep(self.core, Lease(b"k", 7, 30, 0), 100, 100, 10 * SECOND)
         link = connect(self.core, 10 * SECOND)
-        self.assertEqual(link.take(), extend_frame(7, 90, b"k"))
-        link.received(reply(b"N", 7), 11 * SECOND)
+        self.assertEqual(link.take_output(), extend_frame(7, 90, b"k"))
+        link.handle_data(reply(b"N", 7), 11 * SECOND)
         self.core.advance(11 * SECOND)
-        self.assertEqual(link.take(), extend_frame(7, 88, b"k"))
-        link.received(reply(b"K", 7), 12 * SECOND)
-        self.assertTrue(call.settled)
+        self.assertEqual(link.take_output(), extend_frame(7, 88, b"k"))
+        link.handle_data(reply(b"K", 7), 12 * SECOND)
+        self.assertTrue(call.completed)
         self.assertIsNone(call.error)
 
     def test_a_lost_key(self) -> None:
         call = keep(self.core, Lease(b"k", 7, 30, 0), 100, 3600, 10 * SECOND)
-        connect(self.core, 10 * SECOND).received(reply(b"N", 7), 10 * SECOND)
+        connect(self.core, 10 * SECOND).handle_data(reply(b"N", 7), 10 * SECOND)
         self.assertIsInstance(call.error, NotHeldError)
 
     def test_a_lease_that_has_ended_is_not_extended(self) -> None:
@@ -86,16 +86,16 @@ class ReleaseTest(unittest.TestCase):
     def test_an_earlier_copy_may_have_released_the_key(self) -> None:
         """Also if a later one was certainly not executed."""
         release = self.core.release(b"k", 7, 30 * SECOND, False, 0)
-        connect(self.core, 0).lost(None, 0)
-        connect(self.core, SECOND).received(b"Enot_active\n", SECOND)
-        connect(self.core, 2 * SECOND).received(reply(b"N", 7), 2 * SECOND)
-        self.assertTrue(release.settled)
+        connect(self.core, 0).handle_closed(None, 0)
+        connect(self.core, SECOND).handle_data(b"Enot_active\n", SECOND)
+        connect(self.core, 2 * SECOND).handle_data(reply(b"N", 7), 2 * SECOND)
+        self.assertTrue(release.completed)
         self.assertIsNone(release.error)
 
     def test_a_second_release_knows_of_the_first(self) -> None:
         lease = Lease(b"k", 7, 30, 0)
         first = self.core.release_lease(lease, 0)
-        self.core.settle(first, IndeterminateError("no answer"))
+        self.core.complete(first, IndeterminateError("no answer"))
         self.assertTrue(self.core.release_lease(lease, 0).resent)
 
     def test_late_grants_are_released_for_ever(self) -> None:
@@ -105,7 +105,7 @@ class ReleaseTest(unittest.TestCase):
             self.core.compensate(b"k", token, 0)
             link = link or connect(self.core, 0)
             self.core.advance(0)
-            link.received(reply(b"R", token), 0)
+            link.handle_data(reply(b"R", token), 0)
         self.assertEqual(self.core.dropped, 0)
 
 
@@ -118,15 +118,15 @@ class AcquireTest(unittest.TestCase):
         steps = acquire(self.core, [b"k"], make_terms(0, 60, 30, slots=2), 60 * SECOND, 0)
         call = next(steps)
         link = connect(self.core, 0)
-        link.received(reply(b"T", call.id, key=call.key), 0)
+        link.handle_data(reply(b"T", call.id, key=call.key), 0)
         call = next(steps)
         self.core.advance(0)
-        link.received(reply(b"T", call.id, key=call.key), 0)
+        link.handle_data(reply(b"T", call.id, key=call.key), 0)
         next(steps)
         self.core.advance(0)
         call = next(iter(link.acquires.values()))
-        link.received(reply(b"B", call.id, key=call.key), 0)
-        link.lost(None, 0)
+        link.handle_data(reply(b"B", call.id, key=call.key), 0)
+        link.handle_closed(None, 0)
         with self.assertRaises(IndeterminateError):
             next(steps)
 
@@ -136,11 +136,11 @@ class AcquireTest(unittest.TestCase):
             steps = acquire(self.core, [b"a", b"b"], make_terms(5, 60, 10), 60 * SECOND, 0)
             call = next(steps)
             link = connect(self.core, 0)
-            link.received(reply(b"A", 7, call.id, key=b"a"), 0)
+            link.handle_data(reply(b"A", 7, call.id, key=b"a"), 0)
             call = next(steps)
             time.return_value = 6 * SECOND
             self.core.advance(6 * SECOND)
-            link.received(reply(b"A", 8, call.id, key=b"b"), 6 * SECOND)
+            link.handle_data(reply(b"A", 8, call.id, key=b"b"), 6 * SECOND)
             with self.assertRaises(InsufficientLeaseError):
                 next(steps)
 
@@ -151,25 +151,25 @@ class ResendTest(unittest.TestCase):
         for resumed, expected in [(29, reply(b"R", 7)), (30, b"")]:
             core = Settings(("a:1",), None, None).core()
             call = core.acquire(b"k", False, 30, 60 * SECOND)
-            call.job = True
+            call.is_job = True
             link = connect(core, 0)
-            link.take()
-            link.received(reply(b"A", 7, call.id), 0)
-            lease = core.collect(call, 0, 0)
+            link.take_output()
+            link.handle_data(reply(b"A", 7, call.id), 0)
+            lease = core.accept_grant(call, 0, 0)
             lease.block_ended = True
             core.release_lease(lease, SECOND)
             core.advance(resumed * SECOND)
-            self.assertEqual(link.take(), expected)
+            self.assertEqual(link.take_output(), expected)
 
 
 class UnreachableServerTest(unittest.IsolatedAsyncioTestCase):
     def test_the_last_max_hold_counts(self) -> None:
         """Each acquire would wait for the answer otherwise."""
-        core, question = Settings(("a:1",), None, None).core(), Call(Kind.MAX_HOLD, 0, b"max-hold", 0)
-        core.max_hold, core.hold_stale = 3600, True
-        question.error = UnavailableError("away")
-        self.assertTrue(learn_max_hold(core, question, 0))
-        self.assertFalse(core.hold_stale)
+        core, query = Settings(("a:1",), None, None).core(), Call(Kind.MAX_HOLD, 0, b"max-hold", 0)
+        core.max_hold, core.max_hold_stale = 3600, True
+        query.error = UnavailableError("away")
+        self.assertTrue(learn_max_hold(core, query, 0))
+        self.assertFalse(core.max_hold_stale)
 
     async def test_a_name_that_no_host_can_have(self) -> None:
         """The connection fails at once, with a reason."""
@@ -177,8 +177,8 @@ class UnreachableServerTest(unittest.IsolatedAsyncioTestCase):
         with Client(address) as client:
             link = Link(client._runner.core, address, clock() + SECOND)
             client._runner._dial(link)
-            self.assertTrue(link.ended)
+            self.assertTrue(link.closed)
         async with AsyncClient(address) as async_client:
             link = Link(async_client._runner.core, address, clock() + SECOND)
             await async_client._runner._dial(link, async_client._runner.running())
-            self.assertTrue(link.ended)
+            self.assertTrue(link.closed)

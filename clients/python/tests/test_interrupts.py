@@ -67,7 +67,7 @@ class InterruptTest(unittest.TestCase):
             threads = ThreadPoolExecutor(1)
             self.assertIsNone(threads.submit(use, f"key-{at}").exception(40), place)
             threads.shutdown()
-            self.assertEqual(self.client._runner.core._leases, {ticket._lease for ticket in other}, place)
+            self.assertEqual(self.client._runner.core._scheduled_leases, {ticket._lease for ticket in other}, place)
         self.assertGreater(at, 50)
         self.client.close()
 

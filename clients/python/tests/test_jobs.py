@@ -39,8 +39,8 @@ server: Server
 short: Server  # MAX_HOLD ends its locks soon
 
 # A busy machine may stall for longer than these limits of a second.
-slow_close = mock.patch("ticketing._runner.CLOSE_LIMIT", 60 * SECOND)
-slow_explanation = mock.patch("ticketing._steps._EXPLAIN_LIMIT", 60 * SECOND)
+slow_close = mock.patch("ticketing._runner.CLOSE_TIMEOUT", 60 * SECOND)
+slow_explanation = mock.patch("ticketing._steps._DIAGNOSIS_TIMEOUT", 60 * SECOND)
 
 
 def setUpModule() -> None:
@@ -133,7 +133,7 @@ class ThreadsTest(unittest.TestCase):
                     self.other.release(ticket.key, ticket.token)
                 ticket.keep(seconds)
                 tickets.append(ticket)  # and then N passes for a success (§3.2)
-                self.assertTrue(ticket._lease.release and ticket._lease.release.resent)
+                self.assertTrue(ticket._lease.last_release and ticket._lease.last_release.resent)
 
         for seconds in (0, 600):
             tickets: list[Ticket] = []
@@ -190,7 +190,7 @@ class ThreadsTest(unittest.TestCase):
 
         self.client.max_hold()  # it is connected, as after a failed attempt
         with (
-            mock.patch.object(Client, "_ask_max_hold", side_effect=[UnavailableError("away"), 3600]),
+            mock.patch.object(Client, "_query_max_hold", side_effect=[UnavailableError("away"), 3600]),
             mock.patch.object(Runner, "_poll", lambda runner, seconds: poll(runner, 60 * seconds)),  # it must be woken
             mock.patch("random.uniform", pause),
         ):
@@ -218,7 +218,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_close_and_cancellation_end_the_pause_of_a_candidate(self) -> None:
         with (
-            mock.patch.object(AsyncClient, "_ask_max_hold", side_effect=UnavailableError("away")),
+            mock.patch.object(AsyncClient, "_query_max_hold", side_effect=UnavailableError("away")),
             mock.patch("random.uniform", return_value=60),
         ):
             cancelled, closed = (asyncio.create_task(self.client.lead("pauses", mock.AsyncMock())) for _ in range(2))
@@ -235,7 +235,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
     async def cancel_behind(self, answer: Kind, delay: int, key: str, lease: int, leads: bool) -> bool:
         """Cancel a job so many turns after this answer was read. Return whether its work has begun."""
         core, begun = self.client._runner.core, False
-        loop, settle, cancelled = asyncio.get_running_loop(), core.settle, asyncio.Event()
+        loop, complete, cancelled = asyncio.get_running_loop(), core.complete, asyncio.Event()
 
         async def work(_: AsyncTicket) -> None:
             nonlocal begun
@@ -254,12 +254,12 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
                 cancelled.set()
                 task.cancel()
 
-        def settled(call: Call, *outcome: Any) -> None:
-            settle(call, *outcome)
+        def completed(call: Call, *outcome: Any) -> None:
+            complete(call, *outcome)
             if call.kind is answer and call.key == key.encode() and call.error is None:
                 cancel(delay)
 
-        with mock.patch.object(core, "settle", settled):
+        with mock.patch.object(core, "complete", completed):
             task = asyncio.create_task(self.client.lead(key, work, lease=lease) if leads else hold())
             with self.assertRaises(asyncio.CancelledError):
                 await task

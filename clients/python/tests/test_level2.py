@@ -29,11 +29,11 @@ def new_core() -> Core:
 def connect(core: Core, now: int) -> Link:
     """Return the newest connection. Its hellos are answered, and it has taken what was queued."""
     core.advance(now)
-    link = next(link for link in reversed(core.changed) if not link.connected and not link.ended)
-    link.begin(now)
-    link.received(b"none 12345678\n", now)
-    link.take()
-    link.received(reply(b"H", 3600, key=b"1") + reply(b"H", 3600, key=b"2"), now)
+    link = next(link for link in reversed(core.changed) if not link.connected and not link.closed)
+    link.handle_connected(now)
+    link.handle_data(b"none 12345678\n", now)
+    link.take_output()
+    link.handle_data(reply(b"H", 3600, key=b"1") + reply(b"H", 3600, key=b"2"), now)
     core.advance(now)
     return link
 
@@ -49,7 +49,7 @@ class RenewalTest(unittest.TestCase):
     def held(self) -> tuple[Core, Lease]:
         core, lease = new_core(), Lease(b"k", 7, 30, 0)
         core.level = 2
-        core.keep_extending(lease, 3600)
+        core.start_renewing(lease, 3600)
         return core, lease
 
     def test_a_queued_renewal_does_not_outlast_a_failed_release(self) -> None:
@@ -59,7 +59,7 @@ class RenewalTest(unittest.TestCase):
         core.advance(15 * SECOND)
         self.assertIsInstance(release.error, IndeterminateError)
         inspect = core.inspect(b"other", 20 * SECOND)
-        self.assertEqual(connect(core, 16 * SECOND).take(), inspect_frame(inspect.id, b"other"))
+        self.assertEqual(connect(core, 16 * SECOND).take_output(), inspect_frame(inspect.id, b"other"))
 
     def test_an_interrupted_renewal_ends_with_its_lock(self) -> None:
         for at in itertools.count():
@@ -70,7 +70,7 @@ class RenewalTest(unittest.TestCase):
             core.recover(10 * SECOND)
             core.advance(10 * SECOND)
             core.forget(lease)
-            self.assertNotIn(Kind.EXTEND, [call.kind for call in [*core._queue, *core._unsettled]], place)
+            self.assertNotIn(Kind.EXTEND, [call.kind for call in [*core._queue, *core._pending]], place)
         self.assertGreater(at, 10)
 
 
@@ -79,18 +79,18 @@ class RedirectTest(unittest.TestCase):
         """Otherwise the attempt meets its own lost grant, and times out as if another program had the key."""
         core = new_core()
         lost = wait(core, immediate=True)
-        connect(core, 0).lost(None, 0)
+        connect(core, 0).handle_closed(None, 0)
         wait(core, immediate=True)
-        connect(core, SECOND).received(b"Mb:1\n", SECOND)
+        connect(core, SECOND).handle_data(b"Mb:1\n", SECOND)
         expected = cancel_frame(lost.id, b"k") + b"W"
-        self.assertEqual(connect(core, 2 * SECOND).take()[: len(expected)], expected)
+        self.assertEqual(connect(core, 2 * SECOND).take_output()[: len(expected)], expected)
 
     def test_a_redirected_attempt_stays_in_front_of_a_later_one(self) -> None:
         core = new_core()
         first = wait(core)
         link = connect(core, 0)
         second = wait(core)
-        link.received(b"Mb:1\n", 0)
+        link.handle_data(b"Mb:1\n", 0)
         self.assertEqual(list(connect(core, SECOND).acquires.values()), [first, second])
 
 
@@ -101,7 +101,7 @@ class CloseTest(unittest.TestCase):
         with mock.patch("ticketing._steps.clock", return_value=0):
             steps = acquire(core, *hold_terms("k", 60, 250, 0, None, False), 60 * SECOND, 3600)
             call = next(steps)
-            connect(core, 0).received(reply(b"A", 7, call.id), 0)
+            connect(core, 0).handle_data(reply(b"A", 7, call.id), 0)
             next(steps)
             core.advance(0)
             core.close(0)
@@ -109,8 +109,8 @@ class CloseTest(unittest.TestCase):
             self.assertRaises(IndeterminateError, next, steps)
         core.cancel(call, SECOND)
         core.advance(2 * SECOND)
-        self.assertEqual([link.address for link in core.changed if not link.ended], [])
-        self.assertFalse(core.busy or core.unattended)
+        self.assertEqual([link.address for link in core.changed if not link.closed], [])
+        self.assertFalse(core.busy or core.has_background_work)
         self.assertEqual(core.dropped, 1)
 
     def test_close_waits_only_briefly_for_a_frozen_server(self) -> None:
@@ -119,9 +119,9 @@ class CloseTest(unittest.TestCase):
             call = wait(core)
             frozen = connect(core, 0)
             frozen.give_up("the server is silent, and another one leads", 0)
-            connect(core, SECOND).received(reply(b"C", call.id), SECOND)
+            connect(core, SECOND).handle_data(reply(b"C", call.id), SECOND)
             core.advance(seconds * SECOND)
-            self.assertFalse(frozen.ended)  # an open client reads on (§2.7)
+            self.assertFalse(frozen.closed)  # an open client reads on (§2.7)
             core.close(seconds * SECOND)
             self.assertEqual(core.busy, waits)
 
@@ -129,7 +129,7 @@ class CloseTest(unittest.TestCase):
         core = new_core()
         call = wait(core)
         connect_level0(core, 0)
-        core.leave(call, 0)
+        core.abandon(call, 0)
         core.close(10 * SECOND)
         self.assertTrue(core.busy)
 
@@ -143,18 +143,18 @@ class StallTest(unittest.TestCase):
             steps = acquire(core, [b"k"], terms, 255 * SECOND, 3600)
             call = next(steps)
             link, answer = connect(core, 0), reply(b"A", 7, call.id)
-            if terms.lease > call.lease:
-                link.received(answer, 0)
+            if terms.lease > call.lease_seconds:
+                link.handle_data(answer, 0)
                 next(steps)
                 core.advance(0)
                 answer = reply(b"K", 7)
-            link.take()
+            link.take_output()
             time.return_value = now
-            link.received(answer, now)
+            link.handle_data(answer, now)
             if next((call for call in steps if call.kind is Kind.ACQUIRE), None) is None:
                 return True
             core.advance(now)
-            self.assertIn(release_frame(7, b"k") + b"W", link.take())
+            self.assertIn(release_frame(7, b"k") + b"W", link.take_output())
             return False
 
     def test_a_late_answer(self) -> None:
@@ -176,7 +176,7 @@ class StallTest(unittest.TestCase):
             steps = acquire(core, *hold_terms("k", 0, 30, 0, None, False), 5 * SECOND, 3600)
             call = next(steps)
             time.return_value = 23 * SECOND
-            connect(core, 0).received(reply(b"A", 7, call.id), 23 * SECOND)
+            connect(core, 0).handle_data(reply(b"A", 7, call.id), 23 * SECOND)
             with self.assertRaisesRegex(InsufficientLeaseError, "a job needs a quarter") as failure:
                 next(steps)
         self.assertNotRegex(str(failure.exception), r"budget|hold\(\)")

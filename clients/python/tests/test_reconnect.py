@@ -105,9 +105,9 @@ class Reconnect(unittest.TestCase):
             tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             tls.check_hostname = verifies
             link = Link(mock.Mock(tls=tls), "h:1", 0)
-            self.assertFalse(link.uses_unknown_host)
-            link.of_holder = True
-            self.assertEqual(link.uses_unknown_host, verifies)
+            self.assertFalse(link.may_use_stale_address)
+            link.had_live_lease = True
+            self.assertEqual(link.may_use_stale_address, verifies)
 
     def test_an_attempt_starts_after_the_failed_address_of_its_family(self) -> None:
         one, two, three, six = ((family, 0, 0, "", peer) for family, peer in ((4, 1), (4, 2), (4, 3), (6, 6)))

@@ -103,10 +103,10 @@ class HandlerTest(unittest.TestCase):
             if frame.f_globals["__name__"].startswith("ticketing") and event in ("call", "c_return"):
                 next(places)
                 lease = outer._lease
-                renewal, lease.due, limit = lease.renewal, 0, time.monotonic() + 20
-                while lease.renewal is renewal or not (lease.renewal and lease.renewal.settled):
+                renewal, lease.due_at, limit = lease.renewal, 0, time.monotonic() + 20
+                while lease.renewal is renewal or not (lease.renewal and lease.renewal.completed):
                     self.assertLess(time.monotonic(), limit, f"no renewal during {frame.f_code.co_name}")
-                    runner.core.next, lease.due = 0, 0 if lease.renewal is renewal else lease.due
+                    runner.core.next_tick_at, lease.due_at = 0, 0 if lease.renewal is renewal else lease.due_at
                     runner._wake()
                     time.sleep(0.002)
 

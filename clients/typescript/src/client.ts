@@ -16,15 +16,15 @@ import {
   UnsupportedError,
 } from "./errors.js";
 import {
+  type AcquireParams,
   checkHold,
   checkKey,
   checkKeys,
   checkName,
-  checkNames,
+  checkOptionNames,
+  checkParams,
   checkSet,
-  checkTerms,
   MAX_LEASE,
-  type Terms,
 } from "./inputs.js";
 import { type KeyInfo, parseInfo } from "./inspect.js";
 import { checkNesting, checkWork, runAndRelease, runHold, runLead, type Work } from "./job.js";
@@ -32,14 +32,14 @@ import type { ClientOptions, HoldOptions, LeadOptions, LockOptions, WorkOptions 
 import { Runner } from "./runner.js";
 import { Secrets } from "./secrets.js";
 import { newHello, readAddresses, readTls } from "./settings.js";
-import { type Call, IMMEDIATE_LIMIT, jobBudget, type Lease, RELEASE_LIMIT } from "./state.js";
-import { byKey, holdLimit, Ticket, type Tickets } from "./ticket.js";
+import { type Call, IMMEDIATE_TIMEOUT, jobBudget, type Lease, RELEASE_TIMEOUT } from "./state.js";
+import { byKey, describeMaxHold, Ticket, type Tickets } from "./ticket.js";
 import { Wait } from "./waiting.js";
 
 /** Seconds (§8.5). */
 const FIRST_LEASE = 30;
 /** Milliseconds. */
-const POLL = 100;
+const RETRY_DELAY = 100;
 const DEFAULT_HOLD = checkHold();
 
 /**
@@ -56,11 +56,11 @@ export class Client implements AsyncDisposable {
   readonly #core: Core;
   readonly #runner: Runner;
   /** They ask for MAX_HOLD. */
-  readonly #questions = new Set<Runner>();
+  readonly #queryRunners = new Set<Runner>();
   private closing: Promise<void> | undefined;
 
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
-    checkNames(options, ["secret", "secretFile", "tls", "name"]);
+    checkOptionNames(options, ["secret", "secretFile", "tls", "name"]);
     const tls = readTls(options.tls);
     this.#core = new Core(
       readAddresses(addresses),
@@ -84,14 +84,14 @@ export class Client implements AsyncDisposable {
     const [options, work] = typeof second === "function" && !third ? [{}, second] : [second as HoldOptions, third];
     if (typeof work !== "function") throw new InvalidInputError("the last argument of hold must be a function");
     checkWork(work);
-    const terms = second === work ? DEFAULT_HOLD : checkHold(options);
+    const params = second === work ? DEFAULT_HOLD : checkHold(options);
     const keys = Array.isArray(key) ? key : [key];
-    const set = keys.length === 1 ? checkKey(keys[0]) : checkSet(keys, keys.length > 1 ? terms : undefined);
-    checkNesting(() => this.#core.holdings.of(set, now()), terms.holders);
-    const tickets = await this.acquireAll([set], terms, options?.signal);
+    const set = keys.length === 1 ? checkKey(keys[0]) : checkSet(keys, keys.length > 1 ? params : undefined);
+    checkNesting(() => this.#core.holdings.of(set, now()), params.holderLimit);
+    const tickets = await this.acquireAll([set], params, options?.signal);
     this.#runner.beginJob();
     try {
-      return await runHold(options?.signal, tickets[0]!, terms.keep, work);
+      return await runHold(options?.signal, tickets[0]!, params.keep, work);
     } finally {
       this.#runner.endJob();
     }
@@ -99,9 +99,9 @@ export class Client implements AsyncDisposable {
 
   /** Return who holds a key, and how many wait for it. With an older server, the error is an `UnsupportedError`. */
   async inspect(key: string): Promise<KeyInfo> {
-    const call = this.#core.inspect(checkKey(key), now() + RELEASE_LIMIT);
-    await this.#runner.settled(call);
-    return parseInfo(call.key, call.answer);
+    const call = this.#core.inspect(checkKey(key), now() + RELEASE_TIMEOUT);
+    await this.#runner.waitCompleted(call);
+    return parseInfo(call.key, call.inspectReply);
   }
 
   /**
@@ -110,12 +110,15 @@ export class Client implements AsyncDisposable {
    * An error is a `NotGrantedError`, a `NotExecutedError` or an `IndeterminateError`.
    */
   async acquire(key: string, options: LockOptions): Promise<Ticket> {
-    const terms = checkTerms(options);
+    const params = checkParams(options);
     const { signal } = options;
-    if (terms.slots === 0 && !terms.extend) {
-      return new Ticket(this, await this.attempt(checkKey(key), terms.wait === 0, terms, begin(terms), signal));
+    if (params.slots === 0 && !params.extend) {
+      return new Ticket(
+        this,
+        await this.attempt(checkKey(key), params.wait === 0, params, callDeadline(params), signal),
+      );
     }
-    const [ticket] = await this.acquireAll(checkKeys([key], terms.slots), terms, signal);
+    const [ticket] = await this.acquireAll(checkKeys([key], params.slots), params, signal);
     return ticket!;
   }
 
@@ -150,8 +153,8 @@ export class Client implements AsyncDisposable {
 
   /** Like `lockSet`, but return a ticket that must be released. */
   async acquireSet(keys: readonly string[], options: LockOptions): Promise<Ticket> {
-    const terms = checkTerms(options);
-    const [ticket] = await this.acquireAll([checkSet(keys, terms)], terms, options.signal);
+    const params = checkParams(options);
+    const [ticket] = await this.acquireAll([checkSet(keys, params)], params, options.signal);
     return ticket!;
   }
 
@@ -162,36 +165,42 @@ export class Client implements AsyncDisposable {
    * end then, and this program is a candidate again. `lead` returns what `work` returns while it leads.
    */
   async lead<T>(key: string, options: LeadOptions, work: (ticket: Ticket) => T | PromiseLike<T>): Promise<T> {
-    checkNames(options, ["leaseMs", "signal", "name"]);
+    checkOptionNames(options, ["leaseMs", "signal", "name"]);
     checkWork(work);
     const { leaseMs, signal } = options;
-    const terms = {
-      ...checkTerms({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }),
-      leads: true,
+    const params = {
+      ...checkParams({ budgetMs: 0, waitMs: 255_000, leaseMs, extend: true, signal }),
+      isLead: true,
       survives: true,
       name: checkName(options.name),
     };
     const keys = checkKeys([key]);
     const unwatch = this.#core.outage.watch(key);
     try {
-      return await this.campaign(keys, terms, signal, work);
+      return await this.campaign(keys, params, signal, work);
     } finally {
       unwatch();
     }
   }
 
   /** Win the key and run the work, until the work ends while it leads. */
-  private async campaign<T>(keys: string[], terms: Terms, signal: AbortSignal | undefined, work: Work<T>): Promise<T> {
+  private async campaign<T>(
+    keys: string[],
+    params: AcquireParams,
+    signal: AbortSignal | undefined,
+    work: Work<T>,
+  ): Promise<T> {
     for (;;) {
       let ticket: Ticket;
       try {
-        [ticket] = (await this.acquireAll(keys, terms, signal)) as [Ticket];
+        [ticket] = (await this.acquireAll(keys, params, signal)) as [Ticket];
       } catch (error) {
         const final = [HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError, RefusedError].some(
           (kind) => error instanceof kind,
         );
         if (final || signal?.aborted) throw error;
-        if (!this.closing) await this.#runner.settled(this.#core.pause(now() + 500 + Math.random() * 500), signal);
+        if (!this.closing)
+          await this.#runner.waitCompleted(this.#core.pause(now() + 500 + Math.random() * 500), signal);
         continue;
       }
       this.#runner.beginJob();
@@ -206,7 +215,7 @@ export class Client implements AsyncDisposable {
 
   /** Return for how long in all a key can be held by extending its lease. 0: no lease is extended. */
   maxHoldMs(): Promise<number> {
-    return this.askMaxHold(now() + 5000);
+    return this.queryMaxHold(now() + 5000);
   }
 
   /** Release a key or a set by a stored token. The error is a `NotHeldError` if it does not hold the key. */
@@ -220,7 +229,7 @@ export class Client implements AsyncDisposable {
   /** End the client. Calls that wait end at once. Work has one second to return and release. */
   close(): Promise<void> {
     this.closing ??= this.#runner.close();
-    for (const question of this.#questions) question.abort();
+    for (const runner of this.#queryRunners) runner.abort();
     return this.closing;
   }
 
@@ -230,19 +239,19 @@ export class Client implements AsyncDisposable {
 
   private knownMaxHold(): number | undefined {
     const core = this.#core;
-    return core.closed || (core.maxHold > 0 && (!core.holdStale || this.closing)) ? core.maxHold : undefined;
+    return core.closed || (core.maxHold > 0 && (!core.maxHoldStale || this.closing)) ? core.maxHold : undefined;
   }
 
-  private async askMaxHold(deadline: number, signal?: AbortSignal): Promise<number> {
+  private async queryMaxHold(deadline: number, signal?: AbortSignal): Promise<number> {
     const core = this.#core;
     if (this.knownMaxHold() !== undefined) return core.maxHold;
     signal?.throwIfAborted();
     if (core.maxHold > 0) deadline = Math.min(deadline, now() + 5000); // after that, the last answer counts
     try {
-      let call = core.askMaxHold(deadline);
-      await this.#runner.settled(call, signal).catch(async (error: unknown) => {
+      let call = core.queryMaxHold(deadline);
+      await this.#runner.waitCompleted(call, signal).catch(async (error: unknown) => {
         if (!(error instanceof UnsupportedError)) throw error;
-        call = await this.askOlderServer(deadline, signal);
+        call = await this.queryOlderServer(deadline, signal);
       });
       core.maxHold = Number(decodeToken(call.token)) * 1000;
     } catch (error) {
@@ -250,21 +259,21 @@ export class Client implements AsyncDisposable {
       else if (this.closing) throw new ClientClosedError("the client was closed");
       else if (core.maxHold === 0 || signal?.aborted) throw error;
     }
-    core.holdStale = false;
+    core.maxHoldStale = false;
     return core.maxHold;
   }
 
   /** A server without extensions may close the connection, so the question for MAX_HOLD has its own. */
-  private async askOlderServer(deadline: number, signal?: AbortSignal): Promise<Call> {
-    const asking = new Core(this.#core.addresses, this.#core.secrets, this.#core.tls, newHello());
-    const other = new Runner(asking, this.#runner.tls, this.#runner.resolver);
-    this.#questions.add(other);
+  private async queryOlderServer(deadline: number, signal?: AbortSignal): Promise<Call> {
+    const queryCore = new Core(this.#core.addresses, this.#core.secrets, this.#core.tls, newHello());
+    const other = new Runner(queryCore, this.#runner.tls, this.#runner.resolver);
+    this.#queryRunners.add(other);
     try {
-      const call = asking.askMaxHold(deadline, true);
-      await other.settled(call, signal);
+      const call = queryCore.queryMaxHold(deadline, true);
+      await other.waitCompleted(call, signal);
       return call;
     } finally {
-      this.#questions.delete(other);
+      this.#queryRunners.delete(other);
       other.abort();
     }
   }
@@ -277,95 +286,100 @@ export class Client implements AsyncDisposable {
     atomic = false,
   ): Promise<T> {
     checkWork(work);
-    const terms = checkTerms(options);
-    const checked = atomic ? [checkSet(keys, terms)] : checkKeys(keys, terms.slots);
-    const tickets = await this.acquireAll(checked, terms, options.signal);
+    const params = checkParams(options);
+    const checked = atomic ? [checkSet(keys, params)] : checkKeys(keys, params.slots);
+    const tickets = await this.acquireAll(checked, params, options.signal);
     this.#runner.beginJob();
     try {
-      return await runAndRelease(tickets, terms.keep, () => work(held(tickets)));
+      return await runAndRelease(tickets, params.keep, () => work(held(tickets)));
     } finally {
       this.#runner.endJob();
     }
   }
 
-  private async acquireAll(keys: readonly string[], terms: Terms, signal?: AbortSignal): Promise<Ticket[]> {
+  private async acquireAll(keys: readonly string[], params: AcquireParams, signal?: AbortSignal): Promise<Ticket[]> {
     if (this.closing) throw new ClientClosedError("the client is closed");
-    const deadline = begin(terms);
-    const asks = terms.extend || terms.keep > MAX_LEASE;
-    const maxHold = asks ? (this.knownMaxHold() ?? (await this.askMaxHold(deadline, signal))) : 0;
-    if (terms.extend && !terms.leads && maxHold === 0) {
-      throw new NoExtensionsError(`${holdLimit(0)}: set it, such as MAX_HOLD=24h, or use lock() with a budget`);
+    const deadline = callDeadline(params);
+    const needsMaxHold = params.extend || params.keep > MAX_LEASE;
+    const maxHold = needsMaxHold ? (this.knownMaxHold() ?? (await this.queryMaxHold(deadline, signal))) : 0;
+    if (params.extend && !params.isLead && maxHold === 0) {
+      throw new NoExtensionsError(`${describeMaxHold(0)}: set it, such as MAX_HOLD=24h, or use lock() with a budget`);
     }
-    if (terms.keep > maxHold && (terms.holds || terms.keep > MAX_LEASE)) {
-      throw new NoExtensionsError(`${holdLimit(maxHold)}; keepMs is ${terms.keep}`);
+    if (params.keep > maxHold && (params.isHold || params.keep > MAX_LEASE)) {
+      throw new NoExtensionsError(`${describeMaxHold(maxHold)}; keepMs is ${params.keep}`);
     }
-    const [job, full] = [terms.leads || terms.holds, terms.lease];
-    const short = job && terms.wait > 0 && full > FIRST_LEASE && (full + FIRST_LEASE) * 1000 <= maxHold;
-    if (short) terms = { ...terms, lease: FIRST_LEASE };
+    const [isJob, full] = [params.isLead || params.isHold, params.lease];
+    const short = isJob && params.wait > 0 && full > FIRST_LEASE && (full + FIRST_LEASE) * 1000 <= maxHold;
+    if (short) params = { ...params, lease: FIRST_LEASE };
     const leases: Lease[] = [];
     try {
       while (leases.length < keys.length) {
         const key = keys[leases.length]!;
-        const one = terms.slots > 0 ? this.oneOf(key, terms, deadline, signal) : undefined;
-        const lease = await (one ?? this.attempt(key, terms.wait === 0, terms, deadline, signal));
+        const one = params.slots > 0 ? this.acquireSlot(key, params, deadline, signal) : undefined;
+        const lease = await (one ?? this.attempt(key, params.wait === 0, params, deadline, signal));
         leases.push(lease);
-        if (terms.extend && maxHold === 0) lease.note = `; ${holdLimit(0)}`;
-        if (job) this.#core.endEarly(lease);
-        if (maxHold > 0 && terms.extend) {
-          this.#core.keepExtending(lease, maxHold / 1000); // also while the other keys are waited for
-          this.#runner.planTimer();
+        if (params.extend && maxHold === 0) lease.lossNote = `; ${describeMaxHold(0)}`;
+        if (isJob) this.#core.applyExpiryMargin(lease);
+        if (maxHold > 0 && params.extend) {
+          this.#core.startRenewing(lease, maxHold / 1000); // also while the other keys are waited for
+          this.#runner.scheduleTimer();
         }
-        if (short && !(await this.lengthen(lease, full, signal))) {
+        if (short && !(await this.extendFirstLease(lease, full, signal))) {
           if (this.closing || now() >= deadline || this.#core.maxHold !== maxHold) {
-            throw new IndeterminateError(`the first lease was not extended${lease.note}`);
+            throw new IndeterminateError(`the first lease was not extended${lease.lossNote}`);
           }
-          this.#core.giveBack(leases.pop()!, now());
-          await this.#runner.settled(this.#core.pause(now() + POLL), signal);
+          this.#core.releaseInBackground(leases.pop()!, now());
+          await this.#runner.waitCompleted(this.#core.pause(now() + RETRY_DELAY), signal);
         }
       }
       signal?.throwIfAborted();
-      if (leases.length > 1 || terms.slots > 0)
-        for (const lease of leases) this.#core.checkBudget(lease, terms.budget, now());
+      if (leases.length > 1 || params.slots > 0)
+        for (const lease of leases) this.#core.checkBudget(lease, params.budget, now());
     } catch (error) {
-      for (const lease of leases.reverse()) this.#core.giveBack(lease, now());
-      this.#runner.planTurn();
+      for (const lease of leases.reverse()) this.#core.releaseInBackground(lease, now());
+      this.#runner.scheduleTurn();
       throw error;
     }
     return leases.map((lease) => new Ticket(this, lease));
   }
 
   /** Wait until a short first lease is extended, and return whether it is. The work may block the event loop. */
-  private async lengthen(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
+  private async extendFirstLease(lease: Lease, seconds: number, signal?: AbortSignal): Promise<boolean> {
     signal?.throwIfAborted();
-    const [core, short] = [this.#core, lease.ends];
-    let call = core.lengthen(lease, seconds, now());
+    const [core, short] = [this.#core, lease.expiry];
+    let call = core.extendTo(lease, seconds, now());
     while (call) {
-      await this.#runner.settled(call, signal).catch(() => {}); // the core tries again
+      await this.#runner.waitCompleted(call, signal).catch(() => {}); // the core tries again
       signal?.throwIfAborted();
-      call = lease.ends === short && core.isExtending(lease) ? core.pause(now() + POLL) : undefined;
+      call = lease.expiry === short && core.isRenewing(lease) ? core.pause(now() + RETRY_DELAY) : undefined;
     }
-    return lease.ends > Math.max(short, now() + jobBudget(seconds));
+    return lease.expiry > Math.max(short, now() + jobBudget(seconds));
   }
 
   private attempt(
     key: string,
     immediate: boolean,
-    terms: Terms,
+    params: AcquireParams,
     deadline: number,
     signal: AbortSignal | undefined,
   ): Promise<Lease> {
-    return new Wait(this.#core, this.#runner, terms, deadline, signal).acquire(key, immediate);
+    return new Wait(this.#core, this.#runner, params, deadline, signal).acquire(key, immediate);
   }
 
   /** Acquire one of the keys key/1, key/2 and so on: the first that is free, or else the first that becomes free. */
-  private async oneOf(key: string, terms: Terms, deadline: number, signal?: AbortSignal): Promise<Lease> {
-    const slots = Array.from({ length: terms.slots }, (_, i) => `${key}/${i + 1}`);
+  private async acquireSlot(
+    key: string,
+    params: AcquireParams,
+    deadline: number,
+    signal?: AbortSignal,
+  ): Promise<Lease> {
+    const slots = Array.from({ length: params.slots }, (_, i) => `${key}/${i + 1}`);
     const first = Math.floor(Math.random() * slots.length);
     for (const [i, slot] of [...slots.slice(first), ...slots.slice(0, first)].entries()) {
       try {
-        return await this.attempt(slot, true, terms, deadline, signal);
+        return await this.attempt(slot, true, params, deadline, signal);
       } catch (error) {
-        const last = terms.wait === 0 && i === slots.length - 1;
+        const last = params.wait === 0 && i === slots.length - 1;
         if (last || !(error instanceof NotGrantedError || error instanceof PausedError)) throw error;
       }
     }
@@ -374,15 +388,15 @@ export class Client implements AsyncDisposable {
     setMaxListeners(0, stop.signal); // one for each slot
     const abort = () => stop.abort(signal?.reason);
     signal?.addEventListener("abort", abort, { once: true });
-    const attempts = slots.map((slot) => this.attempt(slot, false, terms, deadline, stop.signal));
+    const attempts = slots.map((slot) => this.attempt(slot, false, params, deadline, stop.signal));
     try {
       const taken = await Promise.any(attempts);
       stop.abort();
       for (const other of await Promise.allSettled(attempts)) {
-        if (other.status === "fulfilled" && other.value !== taken) this.#core.giveBack(other.value, now());
+        if (other.status === "fulfilled" && other.value !== taken) this.#core.releaseInBackground(other.value, now());
       }
       // The work may block the event loop. Then nothing would release the other slots.
-      await this.#runner.settled(this.#core.withdrawn(slots, now() + Math.min(1000, terms.lease * 100)));
+      await this.#runner.waitCompleted(this.#core.waitForCancels(slots, now() + Math.min(1000, params.lease * 100)));
       return taken;
     } catch (error) {
       signal?.throwIfAborted();
@@ -397,16 +411,16 @@ export class Client implements AsyncDisposable {
   // For tickets
 
   /** @internal Return whether the server has confirmed it. */
-  async sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<boolean> {
-    const call = this.#core.release(key, token, ends, resent, now());
-    await this.#runner.settled(call);
+  async sendRelease(key: string, token: string, expiry: number, resent: boolean): Promise<boolean> {
+    const call = this.#core.release(key, token, expiry, resent, now());
+    await this.#runner.waitCompleted(call);
     return call.confirmed;
   }
 
   /** @internal */
   resendRelease(lease: Lease): void {
     this.#core.resendRelease(lease, now());
-    this.#runner.planTurn();
+    this.#runner.scheduleTurn();
   }
 
   /** @internal */
@@ -415,34 +429,34 @@ export class Client implements AsyncDisposable {
   }
 
   /** @internal */
-  explain(lease: Lease): string {
-    return this.#core.explain(lease, now());
+  explainLoss(lease: Lease): string {
+    return this.#core.explainLoss(lease, now());
   }
 
   /** @internal Leave the key locked until so long after its grant. If that is refused, renewals may resume (§9.2). */
-  async keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumes: boolean): Promise<void> {
+  async keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumesRenewals: boolean): Promise<void> {
     const time = now();
-    const until = lease.received + Math.ceil(ms); // from the answer on, so that the key is never free too early
-    const most = lease.received + maxHoldMs - time;
+    const until = lease.receivedAt + Math.ceil(ms); // from the answer on, so that the key is never free too early
+    const most = lease.receivedAt + maxHoldMs - time;
     const seconds = Math.min(Math.ceil((until - time) / 1000), Math.floor(most / 1000));
-    if (ms > maxHoldMs || seconds <= 0 || (this.closing && lease.granted + ms <= lease.ends)) {
+    if (ms > maxHoldMs || seconds <= 0 || (this.closing && lease.grantedAfter + ms <= lease.expiry)) {
       this.#core.releaseLater(lease, until);
-      this.#runner.planTurn();
+      this.#runner.scheduleTurn();
       return;
     }
     const resume = this.#core.pauseRenewals(lease);
     const call = this.#core.extend(lease, seconds, time);
-    call.limit = lease.granted + maxHoldMs;
-    if (resumes) call.retryUntil = lease.ends - (lease.seconds * 1000) / 3;
-    await this.#runner.settled(call).catch((error: unknown) => {
-      if (resumes && error instanceof NotExecutedError) resume(now());
-      this.#runner.planTurn();
+    call.maxExpiry = lease.grantedAfter + maxHoldMs;
+    if (resumesRenewals) call.retryUntil = lease.expiry - (lease.seconds * 1000) / 3;
+    await this.#runner.waitCompleted(call).catch((error: unknown) => {
+      if (resumesRenewals && error instanceof NotExecutedError) resume(now());
+      this.#runner.scheduleTurn();
       throw error;
     });
   }
 }
 
 /** Return the one deadline of a call that begins now (§2.1). */
-function begin(terms: Terms): number {
-  return now() + (terms.wait * 1000 || IMMEDIATE_LIMIT);
+function callDeadline(params: AcquireParams): number {
+  return now() + (params.wait * 1000 || IMMEDIATE_TIMEOUT);
 }

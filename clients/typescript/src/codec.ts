@@ -63,12 +63,24 @@ export function renamed(hello: string, name: string): string {
   return `${hello.slice(0, 1 + HELLO.length + 32)}${encodeText(name.replaceAll(" ", "\t"))}\n`;
 }
 
-export function acquireWithFrame(owner: string, wait: number, lease: number, holders: number, keys: string): string {
-  return `Q${encodeWord(wait)}${String.fromCharCode(lease, holders >> 8, holders & 255)}${owner}${keys}\n`;
+export function acquireWithFrame(
+  owner: string,
+  wait: number,
+  lease: number,
+  holderLimit: number,
+  keys: string,
+): string {
+  return `Q${encodeWord(wait)}${String.fromCharCode(lease, holderLimit >> 8, holderLimit & 255)}${owner}${keys}\n`;
 }
 
-export function extendWithFrame(token: string, seconds: number, holders: number, mode: number, keys: string): string {
-  return `X${token}${encodeWord(seconds)}${String.fromCharCode(holders >> 8, holders & 255, mode)}${keys}\n`;
+export function extendWithFrame(
+  token: string,
+  seconds: number,
+  holderLimit: number,
+  mode: number,
+  keys: string,
+): string {
+  return `X${token}${encodeWord(seconds)}${String.fromCharCode(holderLimit >> 8, holderLimit & 255, mode)}${keys}\n`;
 }
 
 export function cancelFrame(owner: string, keys: string): string {
@@ -83,13 +95,13 @@ export function waitFrame(
   owner: string,
   waitMs: number,
   lease: number,
-  holders: number,
+  holderLimit: number,
   mix: boolean,
   waitedMs: number,
   clockMs: number,
   keys: string,
 ): string {
-  const head = encodeWord(waitMs) + String.fromCharCode(lease, holders >> 8, holders & 255) + owner;
+  const head = encodeWord(waitMs) + String.fromCharCode(lease, holderLimit >> 8, holderLimit & 255) + owner;
   return `W${head}${String.fromCharCode(Number(mix))}${encodeWord(waitedMs)}${encodeWord(clockMs)}${keys}\n`;
 }
 
@@ -98,14 +110,14 @@ export function inspectFrame(id: string, key: string): string {
 }
 
 /** Bytes in front of the text, by op. */
-const HEADS: Record<string, number> = { A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 };
-const EXTENDED_HEADS: Record<string, number> = { ...HEADS, H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 };
+const HEADER_SIZES: Record<string, number> = { A: 17, T: 9, B: 9, R: 9, N: 9, K: 9, M: 1, L: 1, E: 1 };
+const EXTENDED_HEADER_SIZES: Record<string, number> = { ...HEADER_SIZES, H: 9, C: 9, U: 9, V: 9, I: 26, F: 11 };
 
 /** Return the reply at `start`, or undefined if it is not whole yet. */
 export function parseReply(data: string, start: number, extended = false): Reply | undefined {
   const op = data[start]!;
   if (op === "\n") return { op, token: "", owner: "", text: "", end: start + 1 };
-  const head = (extended ? EXTENDED_HEADS : HEADS)[op];
+  const head = (extended ? EXTENDED_HEADER_SIZES : HEADER_SIZES)[op];
   if (!head) throw new MalformedError(`a reply begins with ${JSON.stringify(op)}`);
   const longest = extended ? MAX_SET_FRAME : MAX_FRAME;
   const at = start + head;

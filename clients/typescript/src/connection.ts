@@ -3,8 +3,8 @@ import * as codec from "./codec.js";
 import type { Secrets } from "./secrets.js";
 import { SECOND } from "./state.js";
 
-const GREETING_LIMIT = 3 * SECOND;
-const NUDGE_AFTER = 250;
+const GREETING_TIMEOUT = 3 * SECOND;
+const NUDGE_DELAY = 250;
 
 /** What a connection needs of its client. */
 export interface ConnectionOwner {
@@ -13,8 +13,8 @@ export interface ConnectionOwner {
   readonly tls: boolean;
   readonly hello: string;
   maxHold: number;
-  holdStale: boolean;
-  watch(time: number): void;
+  maxHoldStale: boolean;
+  scheduleTick(time: number): void;
 }
 
 export abstract class Connection {
@@ -25,15 +25,15 @@ export abstract class Connection {
   /** That of the last link to this address that came to nothing. */
   failedPeer: string | undefined;
   /** The host has accepted the TCP connection. Until then, Node cannot exit. */
-  accepted = false;
+  tcpConnected = false;
   connected = false;
   /** It was greeted: requests may be sent. */
   open = false;
-  ended = false;
+  closed = false;
   /** Close the sending side when everything is sent. */
-  shut = false;
+  halfClose = false;
   /** It only asks whether its server leads, with the first hello (§2.13). */
-  scouts = false;
+  isPoll = false;
   /** Undefined: its hellos are not answered yet. */
   hasExtensions: boolean | undefined;
   /** Of the extensions. */
@@ -49,7 +49,7 @@ export abstract class Connection {
   /** To be sent. */
   protected out = "";
   /** A reply that is not whole yet. */
-  private rest = "";
+  private partialReply = "";
   private nudgeAt = Infinity;
 
   constructor(
@@ -62,12 +62,12 @@ export abstract class Connection {
   protected abstract match(reply: codec.Reply, now: number): void;
 
   /** It is connected, and its TLS handshake is done. The server speaks first. */
-  begin(now: number): void {
+  handleConnected(now: number): void {
     this.connected = true;
-    this.deadline = now + GREETING_LIMIT;
-    if (!this.core.tls && !this.core.secrets.given) {
-      this.nudgeAt = now + NUDGE_AFTER;
-      this.core.watch(this.nudgeAt);
+    this.deadline = now + GREETING_TIMEOUT;
+    if (!this.core.tls && !this.core.secrets.hasSecret) {
+      this.nudgeAt = now + NUDGE_DELAY;
+      this.core.scheduleTick(this.nudgeAt);
     }
   }
 
@@ -77,11 +77,11 @@ export abstract class Connection {
       this.nudgeAt = Infinity;
       this.write("\n".repeat(5));
     }
-    this.core.watch(Math.min(this.nudgeAt, this.deadline));
+    this.core.scheduleTick(Math.min(this.nudgeAt, this.deadline));
   }
 
   /** Return what keeps the link from opening. */
-  timeout(): Error {
+  timeoutError(): Error {
     let why = "the connection was not established in time";
     if (this.resolving) why = "the DNS look-up has not finished in time";
     if (this.connected) why = "the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server";
@@ -89,7 +89,7 @@ export abstract class Connection {
   }
 
   /** Return what is to be sent now. */
-  take(): string {
+  takeOutput(): string {
     const data = this.out;
     this.out = "";
     return data;
@@ -97,7 +97,7 @@ export abstract class Connection {
 
   /** Make a scout an ordinary connection, with the second hello. */
   takeChannel(channel: number, generation: number): void {
-    this.scouts = false;
+    this.isPoll = false;
     this.channel = channel;
     this.generation = generation;
     this.write(codec.channelFrame(channel, generation));
@@ -110,19 +110,19 @@ export abstract class Connection {
 
   /** Pass each whole reply to match, or throw a `MalformedError`. */
   protected read(more: string, now: number): void {
-    const data = this.rest + more;
-    let at = this.open ? 0 : this.greeted(data);
-    while (this.open && at < data.length && !this.ended) {
+    const data = this.partialReply + more;
+    let at = this.open ? 0 : this.handleGreeting(data);
+    while (this.open && at < data.length && !this.closed) {
       const reply = codec.parseReply(data, at, this.hasExtensions !== false);
       if (!reply) break;
       at = reply.end;
       this.match(reply, now);
     }
-    this.rest = data.slice(at);
+    this.partialReply = data.slice(at);
   }
 
   /** Answer the greeting once it is whole, and return where the replies begin. */
-  private greeted(data: string): number {
+  private handleGreeting(data: string): number {
     if (data.startsWith("\x15")) throw new codec.MalformedError("the server requires TLS"); // a TLS alert
     const end = data.indexOf("\n");
     if (end < 0 && data.length < 256) return 0;
@@ -137,7 +137,7 @@ export abstract class Connection {
     }
     if (secret) this.write(`${codec.digest(secret, nonce)}\n`);
     this.write(this.core.hello);
-    if (!this.scouts) this.write(codec.channelFrame(this.channel, this.generation));
+    if (!this.isPoll) this.write(codec.channelFrame(this.channel, this.generation));
     this.open = true;
     this.nudgeAt = Infinity;
     return end + 1;
@@ -148,7 +148,7 @@ export abstract class Connection {
     if (this.hasExtensions !== undefined) return false;
     if (reply.op === "H") {
       this.maxHold = this.core.maxHold = Number(codec.decodeToken(reply.token)) * SECOND;
-      this.core.holdStale = false;
+      this.core.maxHoldStale = false;
       if (++this.level < 2) return false;
       this.user = codec.decodeText(reply.text.slice("2=".length));
     }

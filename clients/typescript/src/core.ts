@@ -29,44 +29,44 @@ import {
 } from "./errors.js";
 import { MAX_WAIT, parseAddress } from "./inputs.js";
 import { Leases } from "./leases.js";
-import { type End, Link, type LinkOwner, STRAY_LIMIT } from "./link.js";
+import { type CloseInfo, Link, type LinkOwner, TOMBSTONE_TTL } from "./link.js";
 import { Outage } from "./outage.js";
 import { Route } from "./route.js";
-import { Search } from "./search.js";
+import { LeaderSearch } from "./search.js";
 import type { Secrets } from "./secrets.js";
-import { Call, FREED, Lease, RELEASE_LIMIT, SECOND } from "./state.js";
+import { Call, FREED_NOTE, Lease, RELEASE_TIMEOUT, SECOND } from "./state.js";
 
 /** A link that was left is read for so long at least (§2.7). */
-const LINGER_LIMIT = 30 * SECOND;
-const CONNECT_LIMIT = 5 * SECOND;
+const MIN_LINGER_TIME = 30 * SECOND;
+const CONNECT_TIMEOUT = 5 * SECOND;
 /** When there are other addresses to try. */
-const CONNECT_LIMIT_MANY = 2 * SECOND;
+const CLUSTER_CONNECT_TIMEOUT = 2 * SECOND;
 const MAX_COMPENSATIONS = 1024; // §3.3
 const MAX_CANCELS = 1 << 16;
 /** A link with so many gets no more calls: each may be in the way of others. */
 const MAX_ABANDONED = 1024;
 
 /** Whether a call that is queued has certainly had no effect. */
-const withoutEffect = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
+const isUnexecutedIfQueued = (call: Call): boolean => ["acquire", "maxHold", "inspect"].includes(call.kind);
 
 /** All that a client knows. See the top of the file for how it is used. */
 export class Core extends Leases implements LinkOwner {
-  settled: Call[] = [];
+  completed: Call[] = [];
   readonly changed: Link[] = [];
   readonly outage = new Outage();
 
   /** Grants that no caller got and that were not released: their leases end them. */
   dropped = 0;
   /** A link has ended since maxHold was learnt. */
-  holdStale = false;
+  maxHoldStale = false;
   /** Nothing is sent. */
   closed = false;
 
   private readonly route: Route;
-  private readonly search: Search;
+  private readonly search: LeaderSearch;
   private queue = new Set<Call>();
   /** Takes calls, or is being connected for them. */
-  private link: Link | undefined;
+  private current: Link | undefined;
   /** All that have not ended. */
   private readonly links = new Set<Link>();
   private connectAt = 0;
@@ -75,7 +75,7 @@ export class Core extends Leases implements LinkOwner {
   /** Of the last link that took calls. */
   private channel = 0;
   /** The channels of silent or broken links that were given up (§7.7). */
-  private readonly unfenced = new Set<number>();
+  private readonly staleChannels = new Set<number>();
   /** Ended links whose keep a proxy may still deliver, and until when (§5.5). */
   private readonly broken = new Map<Link, number>();
   /** When retryTakeover may dial again. */
@@ -83,8 +83,8 @@ export class Core extends Leases implements LinkOwner {
   /** The server that has last answered a hello. */
   private leader = { address: "", when: 0 };
   private readonly parked = new Set<Call>();
-  private readonly withdrawals = new Map<Call, readonly string[]>();
-  private owner = 0;
+  private readonly cancelWaits = new Map<Call, readonly string[]>();
+  private lastOwner = 0;
   /** On their way. */
   private compensations = 0;
   private cancels = 0;
@@ -99,7 +99,7 @@ export class Core extends Leases implements LinkOwner {
   ) {
     super();
     this.route = new Route(addresses);
-    this.search = new Search(this.route, this.links, tls);
+    this.search = new LeaderSearch(this.route, this.links, tls);
   }
 
   /** The frame. Only links ask for it. */
@@ -109,24 +109,24 @@ export class Core extends Leases implements LinkOwner {
 
   // Calls
 
-  acquire(key: string, immediate: boolean, lease: number, deadline: number, holders = 1, long = false): Call {
+  acquire(key: string, immediate: boolean, lease: number, deadline: number, holderLimit = 1, long = false): Call {
     this.checkOpen();
-    const call = new Call("acquire", codec.encodeOwner(++this.owner), key, deadline);
-    call.lease = lease;
-    call.holders = holders;
-    call.needsExtensions ||= holders > 1 || long || this.named;
+    const call = new Call("acquire", codec.encodeOwner(++this.lastOwner), key, deadline);
+    call.leaseSeconds = lease;
+    call.holderLimit = holderLimit;
+    call.needsExtensions ||= holderLimit > 1 || long || this.named;
     call.immediate = immediate;
     this.submit(call);
     return call;
   }
 
-  release(key: string, token: string, ends: number, resent: boolean, now: number): Call {
-    const call = new Call("release", token, key, now + RELEASE_LIMIT);
-    call.ends = ends;
+  release(key: string, token: string, expiry: number, resent: boolean, now: number): Call {
+    const call = new Call("release", token, key, now + RELEASE_TIMEOUT);
+    call.expiry = expiry;
     call.resent = resent;
     if (token === codec.NO_TOKEN || token === codec.HELLO || token === codec.HELLO_2) {
       // It would be a probe or a hello.
-      this.settle(call, new NotHeldError(`no grant has token ${codec.decodeToken(token)}`));
+      this.complete(call, new NotHeldError(`no grant has token ${codec.decodeToken(token)}`));
     } else {
       this.submit(call);
     }
@@ -135,7 +135,7 @@ export class Core extends Leases implements LinkOwner {
 
   inspect(key: string, deadline: number): Call {
     this.checkOpen();
-    const call = new Call("inspect", codec.encodeOwner(++this.owner), key, deadline);
+    const call = new Call("inspect", codec.encodeOwner(++this.lastOwner), key, deadline);
     this.submit(call);
     return call;
   }
@@ -148,31 +148,31 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Ask for MAX_HOLD, which will be the token of the call. */
-  askMaxHold(deadline: number, alone = false): Call {
+  queryMaxHold(deadline: number, dedicated = false): Call {
     const call = new Call("maxHold", codec.NO_TOKEN, "max-hold", deadline);
-    call.needsExtensions = !alone; // an older server may close the connection at the question (§5.1)
+    call.needsExtensions = !dedicated; // an older server may close the connection at the question (§5.1)
     this.submit(call);
     return call;
   }
 
   /** Return a call that is settled when the abandoned acquires of these keys need the client no more. */
-  withdrawn(keys: readonly string[], deadline: number): Call {
+  waitForCancels(keys: readonly string[], deadline: number): Call {
     const group = new Call("group", "", "", deadline);
-    this.withdrawals.set(group, keys);
+    this.cancelWaits.set(group, keys);
     return group;
   }
 
-  private checkWithdrawals(now: number): void {
+  private checkCancelWaits(now: number): void {
     const unsent = [...this.queue].some((call) => call.kind === "compensation");
     const undecided = new Set(
-      [...this.links].flatMap((link) => (link.left || link.hasExtensions ? [...link.abandoned.values()] : [])),
+      [...this.links].flatMap((link) => (link.lingering || link.hasExtensions ? [...link.abandoned.values()] : [])),
     );
-    for (const [group, keys] of this.withdrawals) {
+    for (const [group, keys] of this.cancelWaits) {
       if ((unsent || keys.some((key) => undecided.has(key))) && now < group.deadline) {
-        this.watch(group.deadline);
+        this.scheduleTick(group.deadline);
       } else {
-        this.withdrawals.delete(group);
-        this.settle(group);
+        this.cancelWaits.delete(group);
+        this.complete(group);
       }
     }
   }
@@ -184,35 +184,35 @@ export class Core extends Leases implements LinkOwner {
   protected submit(call: Call): void {
     if (this.closed) this.checkOpen();
     this.queue.add(call);
-    this.watch(call.deadline);
+    this.scheduleTick(call.deadline);
   }
 
   /** Hand out a grant, or throw why there is none (§2.8, §2.10). */
-  collect(call: Call, budget: number, now: number): Lease {
+  acceptGrant(call: Call, budget: number, now: number): Lease {
     if (call.error) throw call.error;
-    const lease = new Lease(call.key, call.token, call.lease, call.since);
-    lease.received = now;
-    lease.holders = call.holders;
+    const lease = new Lease(call.key, call.token, call.leaseSeconds, call.leaseStart);
+    lease.receivedAt = now;
+    lease.holderLimit = call.holderLimit;
     lease.name = call.name;
-    lease.resends = call.job;
-    this.heldUntil = Math.max(this.heldUntil, lease.ends);
+    lease.resendsRelease = call.isJob;
+    this.heldUntil = Math.max(this.heldUntil, lease.expiry);
     try {
       if (now >= call.deadline && !call.survives) {
         throw new IndeterminateError("the grant came after the deadline and is being released");
       }
-      this.checkBudget(lease, budget, now, call.job);
+      this.checkBudget(lease, budget, now, call.isJob);
     } catch (error) {
-      this.giveBack(lease, now);
+      this.releaseInBackground(lease, now);
       throw error;
     }
     this.holdings.add(lease, now);
     return lease;
   }
 
-  checkBudget(lease: Lease, budget: number, now: number, job = false): void {
-    const left = lease.ends - now;
+  checkBudget(lease: Lease, budget: number, now: number, isJob = false): void {
+    const left = lease.expiry - now;
     if (left >= Math.max(budget, 1)) return;
-    const why = job
+    const why = isJob
       ? "and a job needs a quarter to start: the grant is being released; lengthen the lease or the wait"
       : `which is less than the budget of ${budget} ms: the grant is being released; ` +
         "lengthen the lease, or use hold(), which needs no budget";
@@ -220,11 +220,11 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Return the note of a lease that ends now, with the last real cause (§9.4). */
-  explain(lease: Lease, now: number): string {
+  explainLoss(lease: Lease, now: number): string {
     this.noteStall(lease, now);
-    const outage = this.link?.proven ? undefined : (this.route.refusal ?? this.route.error);
-    if (lease.note === FREED || lease.limit === 0) return lease.note;
-    return lease.note + (this.closing ? "; the client is closed" : outage ? `; ${outage.message}` : "");
+    const outage = this.current?.responsive ? undefined : (this.route.mismatch ?? this.route.error);
+    if (lease.lossNote === FREED_NOTE || lease.maxExpiry === 0) return lease.lossNote;
+    return lease.lossNote + (this.closing ? "; the client is closed" : outage ? `; ${outage.message}` : "");
   }
 
   override pauseRenewals(lease: Lease): (now: number) => void {
@@ -238,89 +238,89 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Release a grant without waiting for it. */
-  giveBack(lease: Lease, now: number): void {
+  releaseInBackground(lease: Lease, now: number): void {
     this.forget(lease);
     this.compensate(lease.key, lease.token, now);
   }
 
   /** The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7). */
-  leave(call: Call, now: number): void {
+  abandon(call: Call, now: number): void {
     call.waiter = undefined;
     if (call.kind === "maxHold" || call.kind === "inspect") this.queue.delete(call);
     if (call.kind === "group") this.parked.delete(call);
     if (call.kind !== "acquire") return;
     const link = [...this.links].find((one) => one.acquires.has(call.id));
-    if (call.settled) {
+    if (call.completed) {
       if (!call.error) this.compensate(call.key, call.token, now);
     } else if (!link) {
       this.queue.delete(call);
     } else {
       link.abandon(call, now);
-      if (link === this.link && link.abandoned.size >= MAX_ABANDONED) this.vacate(now);
-      this.leaveIfIdle(link, now);
+      if (link === this.current && link.abandoned.size >= MAX_ABANDONED) this.retireCurrent(now);
+      this.closeIfIdle(link, now);
     }
   }
 
   /** End the acquires, and release what is still granted. When busy is false, or after a second, abort. */
   close(now: number): void {
     this.closing = true;
-    this.leases.clear();
+    this.scheduledLeases.clear();
     for (const call of this.queue) {
-      if (!withoutEffect(call) && !call.extends && call.urgentUntil > 0) continue;
+      if (!isUnexecutedIfQueued(call) && !call.renewedLease && call.keepAliveUntil > 0) continue;
       this.queue.delete(call);
-      this.settle(call, new ClientClosedError("the client was closed"));
+      this.complete(call, new ClientClosedError("the client was closed"));
     }
     for (const call of this.parked) {
       if (call.kind !== "group") continue;
       this.parked.delete(call);
-      this.settle(call);
+      this.complete(call);
     }
     for (const link of this.links) {
       for (const call of link.acquires.values()) {
         link.abandon(call, now);
-        this.settle(call, new IndeterminateError("the client was closed"));
+        this.complete(call, new IndeterminateError("the client was closed"));
       }
-      this.leaveIfIdle(link, now);
+      this.closeIfIdle(link, now);
     }
   }
 
   /** End everything. */
   abort(now: number): void {
     this.closing = this.closed = true;
-    for (const link of this.links) this.end(link, new ClientClosedError("the client was closed"), now);
-    for (const call of [...this.queue, ...this.parked]) this.settleUnsent(call);
+    for (const link of this.links) this.closeLink(link, new ClientClosedError("the client was closed"), now);
+    for (const call of [...this.queue, ...this.parked]) this.failUnsent(call);
     this.parked.clear();
     this.queue.clear();
   }
 
   /** Whether calls are under way, or grants may come that are to be released. */
   get busy(): boolean {
-    for (const call of this.queue) if (this.time < call.urgentUntil) return true;
-    for (const link of this.links) if (link.urgent && this.time < link.urgentUntil) return true;
+    for (const call of this.queue) if (this.time < call.keepAliveUntil) return true;
+    for (const link of this.links) if (link.keepsAlive && this.time < link.keepAliveUntil) return true;
     return this.parked.size > 0;
   }
 
-  settle(call: Call, error?: TicketingError, cause?: Error): void {
-    call.settled = true;
+  complete(call: Call, error?: TicketingError, cause?: Error): void {
+    call.completed = true;
     call.error = error;
     if (error && cause) error.cause = cause;
     if (call.kind === "compensation") this.compensations--;
     if (call.kind === "cancel") this.cancels--;
-    if (call.extends) this.extended(call, call.extends);
-    this.settled.push(call);
+    if (call.renewedLease) this.handleRenewalOutcome(call, call.renewedLease);
+    this.completed.push(call);
   }
 
   /** Release a grant that no caller gets (§3.3). */
   compensate(key: string, token: string, now: number): void {
-    this.submitCompensation(new Call("compensation", token, key, now + RELEASE_LIMIT));
+    this.submitCompensation(new Call("compensation", token, key, now + RELEASE_TIMEOUT));
   }
 
   /** Go on with a job's unanswered release. After the lease, the token may be another holder's (§9.3). */
   resendRelease(lease: Lease, now: number): void {
-    if (this.closing || now >= lease.ends) return;
-    const call = new Call("compensation", lease.token, lease.key, lease.ends);
-    call.ends = lease.ends;
-    call.urgentUntil = 0;
+    if (this.closing || now >= lease.expiry) return;
+    const call = new Call("compensation", lease.token, lease.key, lease.expiry);
+    call.expiry = lease.expiry;
+    call.keepAliveUntil = 0;
     this.submitCompensation(call);
   }
 
@@ -335,15 +335,18 @@ export class Core extends Leases implements LinkOwner {
 
   /** Withdraw a sent acquire, for as long as an unseen grant would block its key, or its caller may wait (§7.3). */
   cancel(call: Call, now: number): void {
-    const deadline = Math.max(now + Math.max(RELEASE_LIMIT, call.lease * SECOND), call.survives ? call.deadline : 0);
-    call.cancellation = this.submitCancel(call.id, call.key, deadline, now + RELEASE_LIMIT);
-    call.cancellation.path = call.path;
+    const deadline = Math.max(
+      now + Math.max(RELEASE_TIMEOUT, call.leaseSeconds * SECOND),
+      call.survives ? call.deadline : 0,
+    );
+    call.cancellation = this.submitCancel(call.id, call.key, deadline, now + RELEASE_TIMEOUT);
+    call.cancellation.sentOn = call.sentOn;
   }
 
-  private submitCancel(owner: string, key: string, deadline: number, urgentUntil: number): Call {
+  private submitCancel(owner: string, key: string, deadline: number, keepAliveUntil: number): Call {
     const cancel = new Call("cancel", owner, key, deadline);
     cancel.needsExtensions = true;
-    cancel.urgentUntil = urgentUntil;
+    cancel.keepAliveUntil = keepAliveUntil;
     if (!this.closed && this.cancels < MAX_CANCELS) {
       this.cancels++;
       this.submit(cancel);
@@ -352,30 +355,30 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** Return whether another link may still deliver a shorter extension, which would undo this one (§5.5). */
-  races(call: Call, own?: Link): boolean {
+  hasRacingExtension(call: Call, own?: Link): boolean {
     return [...this.links, ...this.broken.keys()].some((link) => link !== own && link.mayShorten(call));
   }
 
   /** Send a keep again then, or later if it still races. If its deadline comes first, its error stands. */
   park(call: Call, until: number): void {
-    call.overdue = Math.min(until, call.deadline);
+    call.replyDeadline = Math.min(until, call.deadline);
     this.parked.add(call);
-    this.watch(call.overdue);
+    this.scheduleTick(call.replyDeadline);
   }
 
   private checkParked(now: number): void {
     for (const call of this.parked) {
       if (now >= call.deadline) {
         this.parked.delete(call);
-        this.settle(call, call.error);
-      } else if (now < call.overdue) {
-        this.watch(call.overdue);
-      } else if (this.races(call)) {
+        this.complete(call, call.error);
+      } else if (now < call.replyDeadline) {
+        this.scheduleTick(call.replyDeadline);
+      } else if (this.hasRacingExtension(call)) {
         this.retryTakeover(call, now);
         this.park(call, now + SECOND / 20);
       } else {
         this.parked.delete(call);
-        this.again([call], now, false);
+        this.requeue([call], now, false);
       }
     }
   }
@@ -384,34 +387,34 @@ export class Core extends Leases implements LinkOwner {
 
   /** End what is overdue, and send what is queued. */
   advance(now: number): void {
-    if (now >= this.next) this.tick(now);
+    if (now >= this.nextTickAt) this.tick(now);
     this.time = now;
     if (this.queue.size > 0) this.flush(now);
-    if (this.withdrawals.size > 0) this.checkWithdrawals(now);
+    if (this.cancelWaits.size > 0) this.checkCancelWaits(now);
   }
 
   private flush(now: number): void {
-    if (!this.link) this.connect(now);
-    else if (this.link.open && this.link.ready(this.queue, now)) {
-      this.link.send(this.queue, now);
+    if (!this.current) this.connect(now);
+    else if (this.current.open && this.current.canSend(this.queue, now)) {
+      this.current.send(this.queue, now);
       this.queue.clear();
     }
   }
 
   /** Have advance called at this time, or earlier. */
-  watch(time: number): void {
-    if (time < this.next) this.next = time;
+  scheduleTick(time: number): void {
+    if (time < this.nextTickAt) this.nextTickAt = time;
   }
 
   private tick(now: number): void {
-    for (const lease of this.leases) this.noteStall(lease, now);
-    this.next = Infinity;
+    for (const lease of this.scheduledLeases) this.noteStall(lease, now);
+    this.nextTickAt = Infinity;
     for (const call of this.queue) {
       if (call.deadline <= now) {
         this.queue.delete(call);
-        this.settleUnsent(call);
+        this.failUnsent(call);
       } else {
-        this.watch(call.deadline);
+        this.scheduleTick(call.deadline);
       }
     }
     for (const [link, until] of this.broken) if (until <= now) this.broken.delete(link);
@@ -420,32 +423,32 @@ export class Core extends Leases implements LinkOwner {
     for (const link of this.links) link.tick(now);
   }
 
-  settleUnsent(call: Call): void {
-    const reason = this.route.error ?? (this.link?.open ? undefined : this.link?.timeout());
-    if (withoutEffect(call)) {
-      const { refusal } = this.route;
+  failUnsent(call: Call): void {
+    const reason = this.route.error ?? (this.current?.open ? undefined : this.current?.timeoutError());
+    if (isUnexecutedIfQueued(call)) {
+      const { mismatch } = this.route;
       let why = reason ? `: ${reason.message}` : "";
-      if (refusal && refusal !== reason) why += `; before that: ${refusal.message}`;
+      if (mismatch && mismatch !== reason) why += `; before that: ${mismatch.message}`;
       const kind = reason instanceof HandshakeError ? HandshakeError : UnavailableError;
-      this.settle(call, new kind(`no server could be reached in time${why}`), reason);
+      this.complete(call, new kind(`no server could be reached in time${why}`), reason);
     } else {
       // An earlier connection may have sent it, so it is never certain (§3.2).
       const why = this.closed ? "before the client was closed" : "in time";
-      this.settle(call, new IndeterminateError(`no answer ${why}`), reason);
+      this.complete(call, new IndeterminateError(`no answer ${why}`), reason);
     }
   }
 
   /** Put releases back into the queue, or end them when their time is up. */
-  again(calls: Call[], now: number, resent: boolean): void {
+  requeue(calls: Call[], now: number, resent: boolean): void {
     for (const call of calls) {
-      if (call.kind === "stray") continue;
+      if (call.kind === "tombstone") continue;
       call.resent ||= resent;
-      const stopped = call.extends && !this.leases.has(call.extends); // it would undo keep (§5.4)
+      const stopped = call.renewedLease && !this.scheduledLeases.has(call.renewedLease); // it would undo keep (§5.4)
       if (call.deadline > now && !this.closed && !stopped) {
         this.queue.add(call);
-        this.watch(call.deadline);
+        this.scheduleTick(call.deadline);
       } else {
-        this.settleUnsent(call);
+        this.failUnsent(call);
       }
     }
   }
@@ -459,35 +462,35 @@ export class Core extends Leases implements LinkOwner {
 
   private connect(now: number): void {
     if (now < this.connectAt) {
-      this.watch(this.connectAt);
+      this.scheduleTick(this.connectAt);
       return;
     }
-    this.route.rested(now - this.connectAt);
+    this.route.maybeResetBackoff(now - this.connectAt);
     const { target } = this.route;
     // A scout can take over the channel of the silent link once it has found another leader.
-    const scouts = [...this.links].some((one) => one.silenced && one.address !== target);
-    const link = this.search.scoutForCalls() ?? this.dial(target, now, scouts);
-    link.leads ||= this.route.vouched;
-    this.route.steer(link.address);
-    this.link = link;
+    const isPoll = [...this.links].some((one) => one.retiredForSilence && one.address !== target);
+    const link = this.search.pollForCalls() ?? this.dial(target, now, isPoll);
+    link.presumedLeader ||= this.route.targetConfirmed;
+    this.route.redirect(link.address);
+    this.current = link;
   }
 
   /** Whether the lease of a ticket may still run. */
-  holds(now: number): boolean {
-    return this.holdings.any(now) || [...this.queue].some((call) => call.kind === "extend" || call.ends > now);
+  hasLiveLease(now: number): boolean {
+    return this.holdings.any(now) || [...this.queue].some((call) => call.kind === "extend" || call.expiry > now);
   }
 
-  private dial(address: string, now: number, scouts = false): Link {
-    const limit = this.route.addresses.length === 1 ? CONNECT_LIMIT : CONNECT_LIMIT_MANY;
+  private dial(address: string, now: number, isPoll = false): Link {
+    const limit = this.route.addresses.length === 1 ? CONNECT_TIMEOUT : CLUSTER_CONNECT_TIMEOUT;
     const link = new Link(this, address, now + limit);
     link.generation = ++this.generation;
-    link.scouts = scouts;
-    link.heard = now;
+    link.isPoll = isPoll;
+    link.lastReadAt = now;
     link.failedPeer = this.route.failedPeers.get(address);
-    link.channel = scouts ? link.generation : this.nextChannel();
+    link.channel = isPoll ? link.generation : this.nextChannel();
     this.links.add(link);
     this.changed.push(link);
-    this.watch(link.deadline);
+    this.scheduleTick(link.deadline);
     return link;
   }
 
@@ -503,30 +506,30 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** The link has not opened, or closed, in time. If its server may be busy, it stays as a scout (§2.13). */
-  overdue(link: Link, now: number): void {
-    const delaysExit = !link.accepted && !this.busy;
+  handleLinkTimeout(link: Link, now: number): void {
+    const delaysExit = !link.tcpConnected && !this.busy;
     if (delaysExit || !this.search.mayWait(link, now)) {
-      this.end(link, link.timeout(), now);
+      this.closeLink(link, link.timeoutError(), now);
       return;
     }
-    link.deadline = now + CONNECT_LIMIT_MANY;
-    this.watch(link.deadline);
-    if (link === this.link && !link.leads && this.search.scouts.every((one) => one === link)) {
-      link.scouts = true;
-      this.route.missed(link.timeout(), link.peer);
-      this.vacate(now);
+    link.deadline = now + CLUSTER_CONNECT_TIMEOUT;
+    this.scheduleTick(link.deadline);
+    if (link === this.current && !link.presumedLeader && this.search.polls.every((one) => one === link)) {
+      link.isPoll = true;
+      this.route.handleFailure(link.timeoutError(), link.peer);
+      this.retireCurrent(now);
     }
   }
 
   /** Return the addresses of the other servers. */
-  others(link: Link): string[] {
+  otherAddresses(link: Link): string[] {
     return this.route.addresses.filter((address) => address !== link.address);
   }
 
   /** The link has not answered a probe. Find out whether another server leads by now (§2.13). */
   suspect(link: Link, now: number): void {
-    if (this.leader.address !== link.address && this.leader.when > link.heard) {
-      if (this.route.steer(this.leader.address)) this.vacate(now);
+    if (this.leader.address !== link.address && this.leader.when > link.lastReadAt) {
+      if (this.route.redirect(this.leader.address)) this.retireCurrent(now);
       link.giveUp("the server is silent, and another one leads", now);
       return;
     }
@@ -536,78 +539,78 @@ export class Core extends Leases implements LinkOwner {
   }
 
   /** A server has answered a scout's hello. The scout takes the calls, unless the client has no use for it. */
-  foundLeader(scout: Link, now: number): void {
-    const current = this.link;
-    const suspects = [...this.links].filter((link) => link.suspected && link.address !== scout.address);
-    const isWanted = current ? current.scouts || !current.open : this.queue.size > 0;
+  handleLeaderFound(poll: Link, now: number): void {
+    const current = this.current;
+    const suspects = [...this.links].filter((link) => link.suspected && link.address !== poll.address);
+    const isWanted = current ? current.isPoll || !current.open : this.queue.size > 0;
     if (suspects.length === 0 && !isWanted) {
-      this.discard(scout);
+      this.discard(poll);
       return;
     }
-    this.route.steer(scout.address);
-    if (current !== scout) this.vacate(now);
+    this.route.redirect(poll.address);
+    if (current !== poll) this.retireCurrent(now);
     for (const link of suspects) link.giveUp("the server is silent, and another one leads", now);
-    for (const link of this.links) if (link !== scout && (link.scouts || !link.open)) this.discard(link);
-    this.link = scout;
-    scout.reinstate();
+    for (const link of this.links) if (link !== poll && (link.isPoll || !link.open)) this.discard(link);
+    this.current = poll;
+    poll.reinstate();
     this.generation++;
-    scout.takeChannel(this.nextChannel(), this.generation);
+    poll.takeChannel(this.nextChannel(), this.generation);
   }
 
   /** The link has answered its hello, as only a leader does. */
-  welcomed(link: Link, now: number): void {
+  helloAnswered(link: Link, now: number): void {
     this.level = link.level;
     this.leader = { address: link.address, when: now };
     this.outage.end();
     for (const other of [...this.links, ...this.broken.keys()]) {
       if (other.channel === link.channel && other.generation < link.generation) {
-        other.fenced = true;
+        other.takeoverDone = true;
         this.broken.delete(other);
       }
     }
-    if (link === this.link) this.fence(now);
+    if (link === this.current) this.takeOverStaleChannels(now);
     for (const other of this.links) if (other.suspected && other.address !== link.address) this.suspect(other, now);
   }
 
   /** The link has answered a request. */
-  proved(link: Link): void {
+  markResponsive(link: Link): void {
     link.peer = undefined;
-    if (link === this.link) this.route.proved();
+    if (link === this.current) this.route.markResponsive();
   }
 
   /** A server has said where the leader is: new calls go there. */
-  steer(link: Link, leader: string, now: number): void {
-    link.silenced = false;
-    if (link === this.link && this.route.steer(leader)) this.vacate(now);
+  handleRedirect(link: Link, leader: string, now: number): void {
+    link.retiredForSilence = false;
+    if (link === this.current && this.route.redirect(leader)) this.retireCurrent(now);
   }
 
   /** The server has not answered in time. The link gets no more calls. */
-  silent(link: Link, now: number): void {
-    if (link === this.link) {
-      this.route.missed(new Error(`${link.address}: the server has not answered in time`), link.peer);
-      link.silenced = link.level === 2;
+  handleSilence(link: Link, now: number): void {
+    if (link === this.current) {
+      this.route.handleFailure(new Error(`${link.address}: the server has not answered in time`), link.peer);
+      link.retiredForSilence = link.level === 2;
       if (link.hasExtensions !== undefined) this.search.noteSilence(link.address, now);
-      this.vacate(now);
+      this.retireCurrent(now);
     }
-    this.leaveIfIdle(link, now);
+    this.closeIfIdle(link, now);
   }
 
   /** The link may be of use again, or have nothing left to do. */
-  answered(link: Link, now: number): void {
-    if (link.silenced) {
-      link.silenced = false;
+  handleInput(link: Link, now: number): void {
+    if (link.retiredForSilence) {
+      link.retiredForSilence = false;
       this.maybeReinstate(link, now);
     }
-    if (link !== this.link || ((this.closing || link.abandoned.size > 0) && this.queue.size === 0)) {
-      this.leaveIfIdle(link, now);
+    if (link !== this.current || ((this.closing || link.abandoned.size > 0) && this.queue.size === 0)) {
+      this.closeIfIdle(link, now);
     }
   }
 
   /** A full server has closed the link between its hellos. It may count a retired one that still works (§3.4). */
-  refused(link: Link, now: number): void {
+  handleServerFull(link: Link, now: number): void {
     for (const other of this.links) {
-      const works = other.level === 2 && !other.silenced;
-      if (!this.link && other.address === link.address && works) this.maybeReinstate(other, now);
+      const works = other.level === 2 && !other.retiredForSilence;
+      if (!this.current && other.address === link.address && works) this.maybeReinstate(other, now);
     }
   }
 
@@ -616,148 +619,149 @@ export class Core extends Leases implements LinkOwner {
    * its channel then (see dial).
    */
   private maybeReinstate(link: Link, now: number): void {
-    if (link.acquires.size === 0 || link.ended || this.leader.address !== link.address) return;
-    const successor = this.link;
-    this.link = link;
+    if (link.acquires.size === 0 || link.closed || this.leader.address !== link.address) return;
+    const successor = this.current;
+    this.current = link;
     this.channel = link.channel;
     link.reinstate();
-    this.route.steer(link.address);
-    this.route.proved();
+    this.route.redirect(link.address);
+    this.route.markResponsive();
     this.outage.end();
     if (successor?.open) {
       successor.retire();
-      this.leaveIfIdle(successor, now);
+      this.closeIfIdle(successor, now);
     } else if (successor) {
       this.discard(successor);
     }
   }
 
   /** The link is not used any more. If it was dropped, the server will not see it close. */
-  private giveUpChannel(link: Link, now: number): void {
-    if (!link.silenced) return;
-    link.silenced = false;
-    this.unfenced.add(link.channel);
-    this.fence(now);
+  private markStale(link: Link, now: number): void {
+    if (!link.retiredForSilence) return;
+    link.retiredForSilence = false;
+    this.staleChannels.add(link.channel);
+    this.takeOverStaleChannels(now);
   }
 
   /** Try once a second to take over the channels for which this keep waits (§7.7). */
   private retryTakeover(keep: Call, now: number): void {
     const awaited = [...this.broken.keys()].filter((link) => link.mayShorten(keep));
-    if (awaited.length === 0 || now < this.takeoverAt || [...this.links].some((link) => link.fences)) return;
+    if (awaited.length === 0 || now < this.takeoverAt || [...this.links].some((link) => link.takeoverOnly)) return;
     this.takeoverAt = now + SECOND;
     // A full server would evict a silent link, and end its waits (E12.4).
-    for (const link of this.links) if (link.acquires.size > 0 && link.level === 2 && !link.shut) link.ping();
-    for (const link of awaited) this.unfenced.add(link.channel);
-    this.fence(now);
+    for (const link of this.links) if (link.acquires.size > 0 && link.level === 2 && !link.halfClose) link.ping();
+    for (const link of awaited) this.staleChannels.add(link.channel);
+    this.takeOverStaleChannels(now);
   }
 
   /** Make the server close the links that were given up: they count against max_connections (§7.7). */
-  private fence(now: number): void {
-    const { link } = this;
-    if (link?.hasExtensions === undefined || this.closing) return;
-    for (const other of this.links) if (other === link || other.acquires.size > 0) this.unfenced.delete(other.channel);
-    for (const channel of this.unfenced) {
-      Object.assign(this.dial(link.address, now, true), { channel, scouts: false, fences: true });
+  private takeOverStaleChannels(now: number): void {
+    const { current } = this;
+    if (current?.hasExtensions === undefined || this.closing) return;
+    for (const other of this.links)
+      if (other === current || other.acquires.size > 0) this.staleChannels.delete(other.channel);
+    for (const channel of this.staleChannels) {
+      Object.assign(this.dial(current.address, now, true), { channel, isPoll: false, takeoverOnly: true });
     }
-    this.unfenced.clear();
+    this.staleChannels.clear();
   }
 
   /** The link that takes calls takes no more. Another one is connected when there are calls. */
-  private vacate(now: number): void {
-    if (this.link?.proven && this.link.hasExtensions && now < this.heldUntil && !this.closing) {
+  private retireCurrent(now: number): void {
+    if (this.current?.responsive && this.current.hasExtensions && now < this.heldUntil && !this.closing) {
       // Only to reconnect: operators see that the holder lives (§7.6).
       this.submitCancel(codec.encodeOwner(0), "hello\r", this.heldUntil, 0);
     }
-    if (this.link && this.link.hasExtensions === undefined) this.outage.handleFailure(this.route.error, now);
-    this.link?.retire();
-    this.link = undefined;
-    this.connectAt = now + this.route.pause();
+    if (this.current && this.current.hasExtensions === undefined) this.outage.handleFailure(this.route.error, now);
+    this.current?.retire();
+    this.current = undefined;
+    this.connectAt = now + this.route.backoff();
   }
 
   /** Leave a link that owes no caller an answer. It is read on if a grant may be on its way. */
-  private leaveIfIdle(link: Link, now: number): void {
-    if (link.busy || link.scouts || link.fences || link.ended || !link.open) return;
-    if (link === this.link && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
-    if (link === this.link) this.vacate(now);
-    this.giveUpChannel(link, now);
+  private closeIfIdle(link: Link, now: number): void {
+    if (link.busy || link.isPoll || link.takeoverOnly || link.closed || !link.open) return;
+    if (link === this.current && link.hasExtensions && this.queue.size > 0) return; // it sends the cancellations itself
+    if (link === this.current) this.retireCurrent(now);
+    this.markStale(link, now);
     if (link.abandoned.size === 0) {
-      if (link.releases.size === 0) this.discard(link); // otherwise it has stray extensions
+      if (link.repeatables.size === 0) this.discard(link); // otherwise it has stray extensions
       return;
     }
-    link.left = link.shut = true; // closing our side makes the server drop what is still in its queue
-    link.deadline = Math.max(now + LINGER_LIMIT, link.waitsUntil);
+    link.lingering = link.halfClose = true; // closing our side makes the server drop what is still in its queue
+    link.deadline = Math.max(now + MIN_LINGER_TIME, link.abandonedWaitEnd);
     // A wait may have hours left. With extensions, its cancel releases a late grant.
-    link.urgentUntil = now + (link.hasExtensions ? RELEASE_LIMIT : MAX_WAIT);
-    this.watch(link.deadline);
+    link.keepAliveUntil = now + (link.hasExtensions ? RELEASE_TIMEOUT : MAX_WAIT);
+    this.scheduleTick(link.deadline);
     this.changed.push(link);
   }
 
   private discard(link: Link): void {
-    link.ended = true;
+    link.closed = true;
     this.links.delete(link);
     this.changed.push(link);
   }
 
   /** A link is over. Settle its calls, or queue them again if they were certainly not executed (§2.5). */
-  end(link: Link, error: Error, now: number, how: End = {}): void {
-    if (link.ended) return;
-    if (!link.left) this.holdStale = true; // the server may have been restarted with another MAX_HOLD
+  closeLink(link: Link, error: Error, now: number, how: CloseInfo = {}): void {
+    if (link.closed) return;
+    if (!link.lingering) this.maxHoldStale = true; // the server may have been restarted with another MAX_HOLD
     this.discard(link);
-    const mayDeliver = link.level === 2 && !how.unexecuted && !link.fenced;
+    const mayDeliver = link.level === 2 && !how.unexecuted && !link.takeoverDone;
     // Longer keeps wait for a takeover (§5.5).
-    if (mayDeliver && link.hasUnansweredKeep) this.broken.set(link, now + STRAY_LIMIT);
-    this.giveUpChannel(link, now);
-    if (link.dnsFailure && !link.proven) {
+    if (mayDeliver && link.hasUnansweredKeep) this.broken.set(link, now + TOMBSTONE_TTL);
+    this.markStale(link, now);
+    if (link.dnsFailure && !link.responsive) {
       // A refusal may be that of a stranger, and must end no wait (§4.2).
       error = new Error(`${link.address}: ${link.dnsFailure}; at the previous address: ${error.message}`);
     }
-    if (link === this.link) {
-      if (link.proven) this.search.noteLoss(link.address, now);
+    if (link === this.current) {
+      if (link.responsive) this.search.noteLoss(link.address, now);
       if (how.leader === link.address) {
         link.peer = undefined;
         this.route.handleBalancer();
       }
-      if ((how.leader && this.route.steer(how.leader)) || (link.proven && !how.unexecuted)) {
+      if ((how.leader && this.route.redirect(how.leader)) || (link.responsive && !how.unexecuted)) {
         this.route.error = error; // another connection is tried at once
       } else {
-        this.route.missed(error, link.peer, how.electing);
+        this.route.handleFailure(error, link.peer, how.electing);
       }
-      this.vacate(now);
-    } else if (link.scouts && how.leader && !link.leads) {
-      this.follow(how.leader, now);
+      this.retireCurrent(now);
+    } else if (link.isPoll && how.leader && !link.presumedLeader) {
+      this.followPollRedirect(how.leader, now);
     }
     if (how.unexecuted && !this.closing) {
       for (const call of link.acquires.values()) {
-        call.repeated ||= link.level === 2 || call.survives;
-        this.watch(call.deadline);
+        call.isRetry ||= link.level === 2 || call.survives;
+        this.scheduleTick(call.deadline);
       }
       // In front: they came first. An acquire must not pass the cancel or release of an earlier grant of its key.
       const later = this.queue;
       this.queue = new Set();
-      for (const calls of link.releases.values()) this.again(calls, now, false);
+      for (const calls of link.repeatables.values()) this.requeue(calls, now, false);
       for (const call of [...link.acquires.values(), ...later]) this.queue.add(call);
     } else {
       for (const call of link.acquires.values()) {
         if (link.hasExtensions !== false) this.cancel(call, now);
-        this.settle(call, new IndeterminateError(`the connection closed without an answer: ${error.message}`), error);
+        this.complete(call, new IndeterminateError(`the connection closed without an answer: ${error.message}`), error);
       }
-      for (const calls of link.releases.values()) this.again(calls, now, !how.unexecuted);
+      for (const calls of link.repeatables.values()) this.requeue(calls, now, !how.unexecuted);
     }
-    if (!this.link && this.route.refused()) this.refuse(error);
+    if (!this.current && this.route.allRefused()) this.failQueued(error);
   }
 
   /** Follow the redirect of a scout, with the link to that address or another scout. */
-  private follow(leader: string, now: number): void {
+  private followPollRedirect(leader: string, now: number): void {
     if (!parseAddress(leader)) return;
     const known = [...this.links].find((link) => link.address === leader);
-    (known ?? this.dial(leader, now, true)).leads = true;
+    (known ?? this.dial(leader, now, true)).presumedLeader = true;
   }
 
   /** Every server refuses this client: waiting would change nothing (§4). */
-  private refuse(error: Error): void {
+  private failQueued(error: Error): void {
     for (const call of this.queue) {
-      if (withoutEffect(call)) this.settle(call, new HandshakeError(error.message), error);
-      else this.settleUnsent(call);
+      if (isUnexecutedIfQueued(call)) this.complete(call, new HandshakeError(error.message), error);
+      else this.failUnsent(call);
     }
     this.queue.clear();
   }

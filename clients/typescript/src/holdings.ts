@@ -9,7 +9,7 @@ export class Holdings {
 
   add(lease: Lease, now: number): void {
     if (--this.untilSweep < 0) {
-      for (const leases of this.byKey.values()) for (const old of leases) if (old.ends <= now) this.delete(old);
+      for (const leases of this.byKey.values()) for (const old of leases) if (old.expiry <= now) this.delete(old);
       this.untilSweep = 1024 + this.byKey.size;
     }
     for (const key of keysOf(lease.key)) this.byKey.set(key, (this.byKey.get(key) ?? new Set<Lease>()).add(lease));
@@ -24,13 +24,13 @@ export class Holdings {
 
   /** Return whether any lease still runs. */
   any(now: number): boolean {
-    for (const leases of this.byKey.values()) for (const lease of leases) if (now < lease.ends) return true;
+    for (const leases of this.byKey.values()) for (const lease of leases) if (now < lease.expiry) return true;
     return false;
   }
 
   /** Return the leases that hold any key of this set. */
   of(keys: string, now: number): Lease[] {
-    return keysOf(keys).flatMap((key) => [...(this.byKey.get(key) ?? [])].filter((lease) => now < lease.ends));
+    return keysOf(keys).flatMap((key) => [...(this.byKey.get(key) ?? [])].filter((lease) => now < lease.expiry));
   }
 }
 

@@ -55,17 +55,17 @@ function warnOnce(text: string): void {
 }
 
 /** Refuse another spelling of an option. Other properties may be the caller's own, and get a warning. */
-export function checkNames(options: object, known: readonly string[]): void {
+export function checkOptionNames(options: object, known: readonly string[]): void {
   for (const name in options) {
     if (known.includes(name)) continue;
-    const meant = known.find((one) => letters(one) === letters(name) && !(one in options));
+    const meant = known.find((one) => normalizeName(one) === normalizeName(name) && !(one in options));
     if (meant) throw new InvalidInputError(`unknown option ${name}: did you mean ${meant}?`);
     warnOnce(`unknown option ${name} is ignored; the options are ${known.join(", ")}`);
   }
 }
 
 /** Return what remains of a name without case, unit, plural and the order of its letters. */
-function letters(name: string): string {
+function normalizeName(name: string): string {
   return [...name.toLowerCase().replace(/_|(ms|millis|sec|secs|seconds|s)$/g, "")].sort().join("");
 }
 
@@ -87,7 +87,7 @@ const OPTIONS = [
   "shared",
 ];
 
-export interface Terms {
+export interface AcquireParams {
   /** Milliseconds. */
   budget: number;
   /** Whole seconds, rounded up, as is the lease. */
@@ -98,10 +98,10 @@ export interface Terms {
   keep: number;
   /** 0: the key itself. */
   slots: number;
-  leads: boolean;
+  isLead: boolean;
   /** The limit as it is sent. */
-  holders: number;
-  holds: boolean;
+  holderLimit: number;
+  isHold: boolean;
   /** §8.4 */
   survives: boolean;
   /** Of the holder. Empty: the client's. */
@@ -109,16 +109,16 @@ export interface Terms {
 }
 
 /** Check the options of an acquire. */
-export function checkTerms(options: WorkOptions, holds = false): Terms {
+export function checkParams(options: WorkOptions, isHold = false): AcquireParams {
   if (!options) throw new InvalidInputError("no options are given: budgetMs is required");
-  checkNames(options, OPTIONS);
+  checkOptionNames(options, OPTIONS);
   const { budgetMs, leaseMs = 30_000, keepMs = 0, extend = false, slots = 0, signal } = options;
   if (signal && !signal.addEventListener) throw new InvalidInputError("signal must be an AbortSignal");
   checkFlag("extend", extend);
   checkKeep(keepMs);
   // A caller that outwaits keepMs would do the work again.
   const { waitMs = keepMs > 0 ? Math.min(30, Math.floor(keepMs / 3000)) * 1000 : 30_000 } = options;
-  if (holds) checkDuration("waitMs", waitMs, MAX_LONG_WAIT);
+  if (isHold) checkDuration("waitMs", waitMs, MAX_LONG_WAIT);
   else checkDuration("waitMs", waitMs, MAX_WAIT, "; hold() and longWaitMs wait up to 24 h");
   if (options.longWaitMs !== undefined) {
     if (options.waitMs !== undefined) throw new InvalidInputError("only one of waitMs and longWaitMs can be given");
@@ -134,12 +134,12 @@ export function checkTerms(options: WorkOptions, holds = false): Terms {
   }
   if (leaseMs === 0) throw new InvalidInputError("leaseMs is 0, must be more than 0, up to 250000 milliseconds");
   // A key that is to stay locked has a lease of that length, as far as there is one.
-  const lease = Math.ceil(Math.max(leaseMs, holds ? 0 : Math.min(keepMs, MAX_LEASE)) / 1000);
+  const lease = Math.ceil(Math.max(leaseMs, isHold ? 0 : Math.min(keepMs, MAX_LEASE)) / 1000);
   if (budgetMs > lease * 1000) {
     throw new InvalidInputError(`budgetMs is ${budgetMs}, which is more than the lease of ${lease} seconds${LONG_JOB}`);
   }
-  const holders = checkHolders(options);
-  const survives = holds || options.longWaitMs !== undefined;
+  const holderLimit = checkHolderLimit(options);
+  const survives = isHold || options.longWaitMs !== undefined;
   return {
     budget: budgetMs,
     wait,
@@ -147,21 +147,21 @@ export function checkTerms(options: WorkOptions, holds = false): Terms {
     extend,
     keep: keepMs,
     slots,
-    leads: false,
-    holders,
-    holds,
+    isLead: false,
+    holderLimit,
+    isHold,
     survives,
     name: "",
   };
 }
 
 /** Check the options of a hold (§8.1). */
-export function checkHold(options: HoldOptions = {}): Terms {
-  checkNames(options, ["waitMs", "leaseMs", "keepMs", "limit", "shared", "signal", "name"]);
+export function checkHold(options: HoldOptions = {}): AcquireParams {
+  checkOptionNames(options, ["waitMs", "leaseMs", "keepMs", "limit", "shared", "signal", "name"]);
   const { waitMs, leaseMs, keepMs, limit, shared, signal } = options;
-  const terms = checkTerms({ waitMs, leaseMs, keepMs, limit, shared, signal, budgetMs: 0, extend: true }, true);
-  terms.name = checkName(options.name);
-  return terms;
+  const params = checkParams({ waitMs, leaseMs, keepMs, limit, shared, signal, budgetMs: 0, extend: true }, true);
+  params.name = checkName(options.name);
+  return params;
 }
 
 export function checkName(name = ""): string {
@@ -171,7 +171,7 @@ export function checkName(name = ""): string {
   );
 }
 
-function checkHolders({ limit, shared = false, slots }: WorkOptions): number {
+function checkHolderLimit({ limit, shared = false, slots }: WorkOptions): number {
   checkFlag("shared", shared);
   if (limit === undefined && !shared) return 1;
   if (slots || (shared && limit !== undefined))
@@ -182,10 +182,10 @@ function checkHolders({ limit, shared = false, slots }: WorkOptions): number {
 }
 
 /** Return the set as the one key that the protocol carries. */
-export function checkSet(keys: readonly string[], terms?: Terms): string {
+export function checkSet(keys: readonly string[], params?: AcquireParams): string {
   if (!Array.isArray(keys)) throw new InvalidInputError(`keys is ${inspect(keys)}, must be an array`);
   if (keys.length > MAX_SET) throw new InvalidInputError(`a set has ${keys.length} keys, must be 1..${MAX_SET}`);
-  if (terms && (terms.holders > 1 || terms.slots > 0))
+  if (params && (params.holderLimit > 1 || params.slots > 0))
     throw new InvalidInputError("a key set is exclusive: it cannot have limit, shared or slots");
   return checkKeys(keys).join(" ");
 }

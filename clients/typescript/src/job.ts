@@ -11,9 +11,9 @@ export type Work<T> = (ticket: Ticket) => T | PromiseLike<T>;
 const enclosing = new AsyncLocalStorage<readonly Ticket[]>();
 
 /** Throw if a hold with this limit would wait for an enclosing one, which has one of these leases (§8.3). */
-export function checkNesting(leases: () => readonly Lease[], holders: number): void {
+export function checkNesting(leases: () => readonly Lease[], holderLimit: number): void {
   for (const outer of enclosing.getStore() ?? []) {
-    if (leases().some((lease) => outer.has(lease) && (holders === 1 || lease.holders === 1))) {
+    if (leases().some((lease) => outer.has(lease) && (holderLimit === 1 || lease.holderLimit === 1))) {
       const key = JSON.stringify(outer.key);
       throw new NestedHoldError(`the caller already holds ${key} in an enclosing hold: locks are not reentrant`);
     }
@@ -28,7 +28,7 @@ export function checkWork(work: unknown): void {
 }
 
 /** Abort a ticket's signal along with the caller's, until the result is called. */
-function follow(signal: AbortSignal | undefined, ticket: Ticket): (() => void) | undefined {
+function forwardAbort(signal: AbortSignal | undefined, ticket: Ticket): (() => void) | undefined {
   if (!signal) return undefined;
   signal.throwIfAborted();
   const resign = () => ticket.resign(signal.reason);
@@ -47,20 +47,20 @@ export async function runHold<T>(
   work: Work<T>,
 ): Promise<T> {
   const outer = enclosing.getStore()?.filter((one) => one.job) ?? [];
-  ticket.job = { done: false };
+  ticket.job = { workDone: false };
   let result: T;
-  let unfollow: (() => void) | undefined;
+  let stopForwarding: (() => void) | undefined;
   try {
-    unfollow = follow(signal, ticket);
+    stopForwarding = forwardAbort(signal, ticket);
     result = await enclosing.run([...outer, ticket], work, ticket);
     if (ticket.lost) throw ticket.lossError();
   } catch (error) {
-    unfollow?.();
+    stopForwarding?.();
     const stopped = ticket.lost && (error as Error | undefined)?.name === "AbortError";
     await releaseAfterFailure([ticket]);
     throw stopped ? ticket.lossError({ cause: error }) : error;
   }
-  unfollow?.();
+  stopForwarding?.();
   try {
     await ticket.finish(keep);
   } catch (error) {
@@ -75,19 +75,19 @@ export async function runLead<T>(
   ticket: Ticket,
   work: Work<T>,
 ): Promise<{ result: T } | undefined> {
-  const job = { done: false };
+  const job = { workDone: false };
   ticket.job = job;
-  const again = () => (ticket.lost || ticket.givenBack) && !job.done && !signal?.aborted;
-  let unfollow: (() => void) | undefined;
+  const again = () => (ticket.lost || ticket.releaseStarted) && !job.workDone && !signal?.aborted;
+  let stopForwarding: (() => void) | undefined;
   try {
-    unfollow = follow(signal, ticket);
+    stopForwarding = forwardAbort(signal, ticket);
     const result = await work(ticket);
     return again() ? undefined : { result };
   } catch (error) {
     if (again()) return undefined;
     throw error;
   } finally {
-    unfollow?.();
+    stopForwarding?.();
     await ticket.finish(0)?.catch(() => {}); // the lease ends it
   }
 }
@@ -98,7 +98,7 @@ export async function runAndRelease<T>(
   keep: number,
   work: () => T | PromiseLike<T>,
 ): Promise<T> {
-  const job = { done: false };
+  const job = { workDone: false };
   for (const ticket of tickets) ticket.job = job;
   let result: T;
   try {

@@ -9,7 +9,7 @@ export class Outage {
   /** The keys of the calls of lead that run. */
   private readonly candidacies: string[] = [];
   /** When the first connection failed. */
-  private began: number | undefined;
+  private startedAt: number | undefined;
   private warned = false;
 
   /** Have outages reported until the result is called. */
@@ -24,15 +24,15 @@ export class Outage {
       this.end();
       return;
     }
-    this.began ??= now;
-    if (this.warned || now - this.began < WARN_AFTER) return;
+    this.startedAt ??= now;
+    if (this.warned || now - this.startedAt < WARN_AFTER) return;
     this.warned = true;
     const key = JSON.stringify(this.candidacies[0]);
     process.emitWarning(`lead of ${key} reaches no server, and keeps trying: ${reason?.message}`, "TicketingWarning");
   }
 
   end(): void {
-    this.began = undefined;
+    this.startedAt = undefined;
     this.warned = false;
   }
 }

@@ -14,55 +14,61 @@ import {
   UnsupportedError,
   WaitTimeoutError,
 } from "./errors.js";
-import { type Call, REPEAT_AFTER, SECOND } from "./state.js";
+import { type Call, RESEND_AFTER, SECOND } from "./state.js";
 
 /** Ends calls, or sends them again. */
-export interface Settler {
-  settle(call: Call, error?: TicketingError): void;
-  again(calls: Call[], now: number, resent: boolean): void;
+export interface Completer {
+  complete(call: Call, error?: TicketingError): void;
+  requeue(calls: Call[], now: number, resent: boolean): void;
   park(call: Call, until: number): void;
 }
 
 /** The reply is A, T, B, U or V. */
-export function settleAcquire(core: Settler, call: Call, reply: codec.Reply): void {
+export function completeAcquire(core: Completer, call: Call, reply: codec.Reply): void {
   if (reply.op === "A") {
     call.token = reply.token;
-    core.settle(call);
+    core.complete(call);
   } else if (reply.op === "T") {
-    core.settle(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
+    core.complete(call, new WaitTimeoutError("timed out waiting for the lock: another program has the key"));
   } else if (reply.op === "U") {
-    core.settle(call, new PausedError("the server is unavailable: paused after a crash or recovery"));
+    core.complete(call, new PausedError("the server is unavailable: paused after a crash or recovery"));
   } else if (reply.op === "V") {
-    core.settle(call, new UnsupportedError("the server does not support this until every member is upgraded"));
+    core.complete(call, new UnsupportedError("the server does not support this until every member is upgraded"));
   } else {
-    core.settle(call, new BusyError("a limit of the server is reached"));
+    core.complete(call, new BusyError("a limit of the server is reached"));
   }
 }
 
 /** The reply is R, N, K or C. */
-export function settleRepeatable(core: Settler, link: Connection, call: Call, reply: codec.Reply, now: number): void {
+export function completeRepeatable(
+  core: Completer,
+  link: Connection,
+  call: Call,
+  reply: codec.Reply,
+  now: number,
+): void {
   call.token = reply.token;
   call.confirmed = reply.op !== "N";
   if (call.kind === "cancel") {
     // On another channel of the same server, it may have overtaken its acquire.
-    call.confirmed = call.path?.address !== link.address || call.path.channel === link.channel;
-    core.settle(call);
-  } else if (call.confirmed && call.racing) {
+    call.confirmed = call.sentOn?.address !== link.address || call.sentOn.channel === link.channel;
+    core.complete(call);
+  } else if (call.confirmed && call.mayBeUndone) {
     call.resent = true;
     call.error = new IndeterminateError("an earlier extension is unanswered, and may still shorten the lease");
     core.park(call, now);
-  } else if (call.confirmed || (call.resent && now < call.ends)) {
-    core.settle(call); // with N, an earlier one has probably released it (§3.2)
-  } else if (call.kind === "extend" && link.level < 2 && now + call.seconds * SECOND > call.limit) {
+  } else if (call.confirmed || (call.resent && now < call.expiry)) {
+    core.complete(call); // with N, an earlier one has probably released it (§3.2)
+  } else if (call.kind === "extend" && link.level < 2 && now + call.seconds * SECOND > call.maxExpiry) {
     aboveMaxHold(core, link, call, now); // the key may be held (§5.3)
   } else {
     const again = call.resent ? ", or an earlier release did it, whose answer was lost" : "";
-    core.settle(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
+    core.complete(call, new NotHeldError(`the token does not hold the key: its lease has expired${again}`));
   }
 }
 
 /** The reply is F (§7.9). */
-export function settleRefused(core: Settler, link: Connection, call: Call, reason: number, now: number): void {
+export function completeRefused(core: Completer, link: Connection, call: Call, reason: number, now: number): void {
   if (call.kind === "extend" && reason === codec.ABOVE_MAX_HOLD) {
     aboveMaxHold(core, link, call, now);
   } else if (call.kind === "extend" && reason === codec.CANNOT_STORE) {
@@ -70,29 +76,29 @@ export function settleRefused(core: Settler, link: Connection, call: Call, reaso
     call.error = new kind(
       "the server is unavailable: its disk cannot store the extension; or, after a crash, the hold has no place in its quota",
     );
-    if (call.extends || now + REPEAT_AFTER >= call.retryUntil) core.settle(call, call.error);
-    else core.park(call, now + REPEAT_AFTER);
+    if (call.renewedLease || now + RESEND_AFTER >= call.retryUntil) core.complete(call, call.error);
+    else core.park(call, now + RESEND_AFTER);
   } else {
     const key = JSON.stringify(codec.decodeText(call.key));
     const refusal =
       reason === codec.DENIED
         ? new DeniedError(`access to ${key} is denied for user ${JSON.stringify(link.user)}`)
         : new RefusedError(`the server refuses the request, with reason ${reason}`);
-    const doubtful = call.resent && (call.kind === "release" || (call.kind === "extend" && !call.extends));
+    const doubtful = call.resent && (call.kind === "release" || (call.kind === "extend" && !call.renewedLease));
     const text = `${refusal.message}; an earlier copy may have been executed`;
-    core.settle(call, doubtful ? new IndeterminateError(text, { cause: refusal }) : refusal);
+    core.complete(call, doubtful ? new IndeterminateError(text, { cause: refusal }) : refusal);
   }
 }
 
-function aboveMaxHold(core: Settler, link: Connection, call: Call, now: number): void {
-  const shorter = call.seconds - 1 - Math.floor((now - call.since) / SECOND);
-  if (now + call.seconds * SECOND <= call.limit) {
-    core.settle(call, new NoExtensionsError(`the server's MAX_HOLD is ${link.maxHold / SECOND} s now`));
-  } else if (!call.extends && shorter > 0) {
+function aboveMaxHold(core: Completer, link: Connection, call: Call, now: number): void {
+  const shorter = call.seconds - 1 - Math.floor((now - call.leaseStart) / SECOND);
+  if (now + call.seconds * SECOND <= call.maxExpiry) {
+    core.complete(call, new NoExtensionsError(`the server's MAX_HOLD is ${link.maxHold / SECOND} s now`));
+  } else if (!call.renewedLease && shorter > 0) {
     call.seconds = shorter; // keep takes what MAX_HOLD still allows
-    core.again([call], now, false);
+    core.requeue([call], now, false);
   } else {
     const text = "the server refuses an extension, which may have come too late for its MAX_HOLD";
-    core.settle(call, new IndeterminateError(text));
+    core.complete(call, new IndeterminateError(text));
   }
 }

@@ -4,7 +4,7 @@ import dns, { type LookupAddress } from "node:dns";
 import { setTimeout } from "./timers.js";
 
 /** Milliseconds to wait for a look-up before the previous answer is used. */
-const STALE_AFTER = 250;
+const LOOKUP_TIMEOUT = 250;
 
 /** "No such host" for a host that had addresses before. Another server may have them by now. */
 export class UnknownHostError extends Error {
@@ -38,20 +38,20 @@ export class Resolver {
   private readonly previous = new Map<string, Answer>();
 
   /** A caller that uses the previous answer after "no such host" does not wait for a slow look-up then either. */
-  async lookUp(host: string, options: dns.LookupOptions, usesUnknown = false): Promise<LookupAddress[]> {
-    const pending = this.pending.get(host) ?? this.ask(host, options).finally(() => this.pending.delete(host));
+  async lookUp(host: string, options: dns.LookupOptions, mayUseStale = false): Promise<LookupAddress[]> {
+    const pending = this.pending.get(host) ?? this.query(host, options).finally(() => this.pending.delete(host));
     this.pending.set(host, pending);
     const answers = [pending];
     const previous = this.previous.get(host);
-    if (previous && (usesUnknown || Array.isArray(previous))) {
-      answers.push(new Promise((use) => setTimeout(() => use(previous), STALE_AFTER).unref()));
+    if (previous && (mayUseStale || Array.isArray(previous))) {
+      answers.push(new Promise((use) => setTimeout(() => use(previous), LOOKUP_TIMEOUT).unref()));
     }
     const answer = await Promise.race(answers);
     if (answer instanceof UnknownHostError) throw answer;
     return answer;
   }
 
-  private ask(host: string, options: dns.LookupOptions): Promise<Answer> {
+  private query(host: string, options: dns.LookupOptions): Promise<Answer> {
     return new Promise((resolve, reject) => {
       dns.lookup(host, { ...options, all: true }, (error, found) => {
         let answer = error ? this.previous.get(host) : found;

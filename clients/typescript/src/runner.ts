@@ -14,13 +14,13 @@ import { clearTimeout, setImmediate, setTimeout, soon } from "./timers.js";
 
 export class Runner {
   private readonly sockets = new Map<Link, Socket>();
-  private turnPlanned = false;
+  private turnScheduled = false;
   private timer: NodeJS.Timeout | undefined;
   private timerAt = Infinity;
   /** Sockets and timer keep the process alive. */
   private busy = true;
   /** Lets the process end soon after the last call. To do it after each call would cost more than the call. */
-  private readonly idle = setTimeout(() => {
+  private readonly idleTimer = setTimeout(() => {
     if (!this.core.busy) this.keepAlive(false);
   }, 10).unref();
   /**
@@ -28,7 +28,7 @@ export class Runner {
    * no caller waits, connects do not overlap, and the process can exit in the gap between two.
    */
   private readonly undialled = new Set<Link>();
-  private readonly gap = setTimeout(() => this.maybeDialNext(), 50).unref();
+  private readonly dialGapTimer = setTimeout(() => this.maybeDialNext(), 50).unref();
   /** Close waits for it. */
   private drained: (() => void) | undefined;
   /** How many functions run under a lock. Close waits for them too (§9.5). */
@@ -41,24 +41,24 @@ export class Runner {
   ) {}
 
   /** Wait for the outcome of a call, and reject with its error. An aborted signal ends the waiting. */
-  settled(call: Call, signal?: AbortSignal): Promise<void> {
+  waitCompleted(call: Call, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.planTurn();
-      const settle = () => {
+      this.scheduleTurn();
+      const complete = () => {
         if (call.error) reject(call.error);
         else resolve();
       };
-      call.waiter = settle;
+      call.waiter = complete;
       if (!signal) return;
       const abort = () => {
-        this.core.leave(call, now());
-        this.planTurn();
+        this.core.abandon(call, now());
+        this.scheduleTurn();
         reject(signal.reason as Error);
       };
       signal.addEventListener("abort", abort, { once: true });
       call.waiter = () => {
         signal.removeEventListener("abort", abort);
-        settle();
+        complete();
       };
     });
   }
@@ -68,7 +68,7 @@ export class Runner {
   }
 
   endJob(): void {
-    if (--this.jobs === 0 && this.drained) this.planTurn();
+    if (--this.jobs === 0 && this.drained) this.scheduleTurn();
   }
 
   /** End the calls that wait. Work has one second to return and release. */
@@ -92,48 +92,48 @@ export class Runner {
     this.core.abort(now());
     this.turn();
     clearTimeout(this.timer);
-    clearTimeout(this.idle);
-    clearTimeout(this.gap);
+    clearTimeout(this.idleTimer);
+    clearTimeout(this.dialGapTimer);
   }
 
   // Events of the core
 
   /** All calls that are made before the event loop goes on leave in one packet. */
-  planTurn(): void {
-    if (this.turnPlanned) return;
-    this.turnPlanned = true;
+  scheduleTurn(): void {
+    if (this.turnScheduled) return;
+    this.turnScheduled = true;
     soon(this.turn);
   }
 
   /** The core has something to do later. */
-  planTimer(): void {
-    if (this.core.next < this.timerAt) this.planTurn();
+  scheduleTimer(): void {
+    if (this.core.nextTickAt < this.timerAt) this.scheduleTurn();
   }
 
   /** Let the core go on, and carry out what it wants. */
   private readonly turn = (): void => {
-    this.turnPlanned = false;
+    this.turnScheduled = false;
     const { core } = this;
     const time = now();
     core.advance(time);
     for (let link = core.changed.pop(); link; link = core.changed.pop()) this.apply(link);
-    if (core.settled.length > 0) {
-      const { settled } = core;
-      core.settled = [];
-      for (const call of settled) call.waiter?.();
+    if (core.completed.length > 0) {
+      const { completed } = core;
+      core.completed = [];
+      for (const call of completed) call.waiter?.();
     }
-    if (core.next < this.timerAt) {
+    if (core.nextTickAt < this.timerAt) {
       clearTimeout(this.timer);
-      this.timerAt = core.next;
+      this.timerAt = core.nextTickAt;
       // The timer's clock may stand still while the machine is suspended.
-      this.timer = setTimeout(this.wake, Math.min(core.next - time, 1000));
+      this.timer = setTimeout(this.wake, Math.min(core.nextTickAt - time, 1000));
       if (!this.busy) this.timer.unref();
     }
     if (core.busy) {
       if (!this.busy) this.keepAlive(true);
       if (this.undialled.size > 0) for (const link of this.undialled) this.dial(link);
     } else {
-      if (this.busy) this.idle.refresh();
+      if (this.busy) this.idleTimer.refresh();
       if (this.jobs === 0) this.drained?.();
     }
   };
@@ -153,19 +153,19 @@ export class Runner {
 
   private apply(link: Link): void {
     const socket = this.sockets.get(link);
-    if (link.ended) {
+    if (link.closed) {
       socket?.destroy();
       this.sockets.delete(link);
       this.undialled.delete(link);
-      this.gap.refresh();
+      this.dialGapTimer.refresh();
     } else if (!socket) {
       this.undialled.add(link);
-      this.gap.refresh();
+      this.dialGapTimer.refresh();
     } else {
-      const data = link.take();
+      const data = link.takeOutput();
       if (data) socket.write(data, "latin1");
-      if (link.shut) {
-        link.shut = false;
+      if (link.halfClose) {
+        link.halfClose = false;
         socket.end();
       }
     }
@@ -173,11 +173,11 @@ export class Runner {
 
   /** After "no such host", only a holder whose TLS verifies the server uses the previous answer (§4.2). */
   private async lookUp(link: Link, host: string, options: LookupOptions): Promise<LookupAddress[]> {
-    const usesUnknown = verifiesHost(this.tls) && this.core.holds(now());
+    const mayUseStale = verifiesHost(this.tls) && this.core.hasLiveLease(now());
     try {
-      return await this.resolver.lookUp(host, options, usesUnknown);
+      return await this.resolver.lookUp(host, options, mayUseStale);
     } catch (error) {
-      if (!(usesUnknown && error instanceof UnknownHostError)) throw error;
+      if (!(mayUseStale && error instanceof UnknownHostError)) throw error;
       link.dnsFailure = error.message;
       return error.previous;
     }
@@ -206,12 +206,12 @@ export class Runner {
       );
     };
     const connected = () => {
-      link.begin(now());
+      link.handleConnected(now());
       this.turn();
     };
     const end = (error?: Error) => {
-      if (link.ended) return; // a test runner may have torn down the clock since
-      link.lost(error, now());
+      if (link.closed) return; // a test runner may have torn down the clock since
+      link.handleClosed(error, now());
       this.turn();
     };
     const lost = (error?: NodeJS.ErrnoException) => end(tls && error ? tlsError(link.address, error) : error);
@@ -223,18 +223,18 @@ export class Runner {
     socket.once("connect", () => {
       socket.setNoDelay(true).setKeepAlive(true, 15_000);
       link.peer = socket.remoteAddress;
-      link.accepted = true;
-      this.gap.refresh();
+      link.tcpConnected = true;
+      this.dialGapTimer.refresh();
     });
     this.sockets.set(link, socket);
     if (!this.busy) socket.unref();
     const read = () =>
       socket.on("data", (data: Buffer) => {
-        link.received(data.toString("latin1"), now());
+        link.handleData(data.toString("latin1"), now());
         this.turn();
       });
     // The greeting stays unread until the secret for its answer is known.
-    if (this.core.secrets.changes) this.core.secrets.refresh().then(read, end);
+    if (this.core.secrets.hasSource) this.core.secrets.refresh().then(read, end);
     else read();
     socket.on("error", lost);
     for (const event of ["end", "close"]) {

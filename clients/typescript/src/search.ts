@@ -10,20 +10,20 @@
  */
 import type { Link } from "./link.js";
 import type { Route } from "./route.js";
-import { HANDSHAKE_LIMIT, SECOND } from "./state.js";
+import { HANDSHAKE_TIMEOUT, SECOND } from "./state.js";
 
 /** After the loss of a server, the others may be busy with handshakes for so long. */
-const STORM_TIME = 30 * SECOND;
+const STORM_DURATION = 30 * SECOND;
 /** With two, one frozen address delays no search. */
-const MAX_SCOUTS = 2;
+const MAX_POLLS = 2;
 
 /** Decides from the core's route and links. It changes neither. */
-export class Search {
+export class LeaderSearch {
   /** The address of the last server that was lost. */
-  private lost = "";
-  private stormEnds = -Infinity;
+  private lostAddress = "";
+  private stormUntil = -Infinity;
   /** Counts through the addresses, which are asked strictly in turn so that slow ones starve no other. */
-  private next = 0;
+  private cursor = 0;
 
   constructor(
     private readonly route: Route,
@@ -33,8 +33,8 @@ export class Search {
 
   /** A server that had answered has closed the connection. */
   noteLoss(address: string, now: number): void {
-    this.lost = address;
-    this.stormEnds = now + STORM_TIME;
+    this.lostAddress = address;
+    this.stormUntil = now + STORM_DURATION;
   }
 
   /** Silence is a loss too, unless that server is busy with the clients of another. */
@@ -44,47 +44,47 @@ export class Search {
 
   /** Whether a slow server is more likely busy with handshakes than gone. */
   expectsDelay(address: string, now: number): boolean {
-    return this.tls && now < this.stormEnds && address !== this.lost;
+    return this.tls && now < this.stormUntil && address !== this.lostAddress;
   }
 
   /** Whether a link stays open although its handshake is overdue. */
   mayWait(link: Link, now: number): boolean {
-    if (link.left || now >= link.heard + HANDSHAKE_LIMIT) return false;
+    if (link.lingering || now >= link.lastReadAt + HANDSHAKE_TIMEOUT) return false;
     return this.isOneNode(link) && this.expectsDelay(link.address, now);
   }
 
   /** The only configured address may reach another node with each connection. */
   private isOneNode(link: Link): boolean {
-    return link.leads || this.route.addresses.length > 1;
+    return link.presumedLeader || this.route.addresses.length > 1;
   }
 
-  get scouts(): Link[] {
-    return [...this.links].filter((link) => link.scouts);
+  get polls(): Link[] {
+    return [...this.links].filter((link) => link.isPoll);
   }
 
   /** Return the scout to wait for instead of dialling another, unless there is room. */
-  private awaited(): Link | undefined {
-    const { scouts } = this;
-    return scouts.find((one) => one.leads) ?? (scouts.length >= MAX_SCOUTS ? scouts[0] : undefined);
+  private awaitedPoll(): Link | undefined {
+    const { polls } = this;
+    return polls.find((one) => one.presumedLeader) ?? (polls.length >= MAX_POLLS ? polls[0] : undefined);
   }
 
   /** Return the address to ask while callers wait on a silent link, unless it is time to wait. */
   nextAddress(silent: Link): string | undefined {
-    if (this.awaited()) return undefined;
+    if (this.awaitedPoll()) return undefined;
     const { addresses } = this.route;
     const asked = [...this.links].filter((link) => link.hasExtensions === undefined && this.isOneNode(link));
     for (let tried = 0; tried < addresses.length; tried++) {
-      const address = addresses[this.next++ % addresses.length];
+      const address = addresses[this.cursor++ % addresses.length];
       if (address !== silent.address && !asked.some((link) => link.address === address)) return address;
     }
     return undefined;
   }
 
   /** Return the scout that queued calls should wait for, unless they need a new link. */
-  scoutForCalls(): Link | undefined {
-    const { target, vouched } = this.route;
-    let scout = this.scouts.find((one) => one.address === target);
-    if (!vouched && target !== this.lost) scout ??= this.awaited();
-    return scout && this.isOneNode(scout) ? scout : undefined;
+  pollForCalls(): Link | undefined {
+    const { target, targetConfirmed } = this.route;
+    let poll = this.polls.find((one) => one.address === target);
+    if (!targetConfirmed && target !== this.lostAddress) poll ??= this.awaitedPoll();
+    return poll && this.isOneNode(poll) ? poll : undefined;
   }
 }

@@ -14,9 +14,9 @@ import { clearTimeout, setTimeout } from "./timers.js";
 /** Bytes. It is the server's limit too. */
 const MAX_FILE = 64 << 10;
 /** Milliseconds that a connection waits for the source before it uses the last secret. */
-const WAIT = 250;
+const READ_TIMEOUT = 250;
 /** The same if a server has rejected that secret, or there is none yet. */
-const LONG_WAIT = 1000;
+const LONG_READ_TIMEOUT = 1000;
 
 export class Secrets {
   /** Undefined: the secret never changes. */
@@ -24,7 +24,7 @@ export class Secrets {
   /** Of the source, for messages. */
   readonly #name: string = "the secret function";
   /** Of the last secret. Empty if the client has none, or an async function has not returned one yet. */
-  #spellings: Buffer[] = [];
+  #variants: Buffer[] = [];
   /** By a server, most recently. */
   #accepted: Buffer | undefined;
   /** The spelling to begin with. */
@@ -50,21 +50,21 @@ export class Secrets {
       if (typeof (first as PromiseLike<unknown> | undefined)?.then === "function") void this.read(() => first);
       else this.store(first);
     } else {
-      this.#spellings = readSecret(secret);
+      this.#variants = readSecret(secret);
     }
   }
 
-  get changes(): boolean {
+  get hasSource(): boolean {
     return this.#source !== undefined;
   }
 
-  get given(): boolean {
-    return this.changes || this.#spellings.length > 0;
+  get hasSecret(): boolean {
+    return this.hasSource || this.#variants.length > 0;
   }
 
   /** Ask the source, and wait briefly for it. A slow read serves a later connection. Reject if there is no secret. */
   async refresh(): Promise<void> {
-    const wait = this.#rejects > 0 || this.#spellings.length === 0 ? LONG_WAIT : WAIT;
+    const wait = this.#rejects > 0 || this.#variants.length === 0 ? LONG_READ_TIMEOUT : READ_TIMEOUT;
     let timer: NodeJS.Timeout | undefined;
     const slow = new Promise<Error>((done) => {
       timer = setTimeout(() => done(new Error(`${this.#name} has no result after ${wait} ms`)), wait).unref();
@@ -72,14 +72,14 @@ export class Secrets {
     const error = await Promise.race([this.#reading ?? this.read(this.#source!), slow]);
     clearTimeout(timer);
     if (!error) return;
-    if (this.#spellings.length === 0) throw error;
+    if (this.#variants.length === 0) throw error;
     if (!this.#warned) process.emitWarning(`using the last secret: ${error.message}`, "TicketingWarning");
     this.#warned = true;
   }
 
   /** Return the secret for a new connection. */
   pick(): Buffer | undefined {
-    const all = [...this.#spellings];
+    const all = [...this.#variants];
     if (this.#accepted && this.indexOf(this.#accepted) < 0) all.push(this.#accepted);
     return all[(this.#first + this.#rejects) % all.length];
   }
@@ -96,7 +96,7 @@ export class Secrets {
   }
 
   private indexOf(secret: Buffer): number {
-    return this.#spellings.findIndex((one) => one.equals(secret));
+    return this.#variants.findIndex((one) => one.equals(secret));
   }
 
   /** The source runs after the current turn of the core, so it may call the client. */
@@ -106,7 +106,7 @@ export class Secrets {
       .then(source)
       .then((given) => {
         this.store(given);
-        this.#warned &&= now() - begun >= WAIT;
+        this.#warned &&= now() - begun >= READ_TIMEOUT;
         return undefined;
       })
       .catch((error: unknown) => {
@@ -120,10 +120,10 @@ export class Secrets {
   }
 
   private store(given: unknown): void {
-    const spellings = readSecret(given);
-    if (!spellings[0]) throw new TypeError(`${this.#name} gives no secret`);
-    if (!this.#spellings[0]?.equals(spellings[0])) this.#first = this.#rejects = 0;
-    this.#spellings = spellings;
+    const variants = readSecret(given);
+    if (!variants[0]) throw new TypeError(`${this.#name} gives no secret`);
+    if (!this.#variants[0]?.equals(variants[0])) this.#first = this.#rejects = 0;
+    this.#variants = variants;
   }
 }
 

@@ -3,17 +3,17 @@ import { now } from "./clock.js";
 import { decodeText, decodeToken } from "./codec.js";
 import { IndeterminateError, LeaseExpiredError, NoExtensionsError, NotHeldError, ReleaseError } from "./errors.js";
 import { checkKeep } from "./inputs.js";
-import { FREED, type Lease } from "./state.js";
+import { FREED_NOTE, type Lease } from "./state.js";
 import { setTimeout, soon } from "./timers.js";
 
 /** What a ticket needs of its client. */
-export interface Releaser {
+export interface TicketOwner {
   maxHoldMs(): Promise<number>;
-  sendRelease(key: string, token: string, ends: number, resent: boolean): Promise<boolean>;
+  sendRelease(key: string, token: string, expiry: number, resent: boolean): Promise<boolean>;
   resendRelease(lease: Lease): void;
   forget(lease: Lease): void;
-  keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumes: boolean): Promise<void>;
-  explain(lease: Lease): string;
+  keepLocked(lease: Lease, ms: number, maxHoldMs: number, resumesRenewals: boolean): Promise<void>;
+  explainLoss(lease: Lease): string;
 }
 
 /** The states of docs/reference/client-rules.md §9.1. In "keeping" and "releasing", that request is in flight. */
@@ -22,10 +22,10 @@ type State = "held" | "keeping" | "kept" | "doubtfulKeep" | "releasing" | "doubt
 /** @internal One run of work under its tickets. */
 export interface Job {
   /** A keep may have succeeded, so a leader's work is not repeated. */
-  done: boolean;
+  workDone: boolean;
 }
 
-export function holdLimit(maxHoldMs: number): string {
+export function describeMaxHold(maxHoldMs: number): string {
   return `the server's MAX_HOLD is ${maxHoldMs / 1000} s${maxHoldMs === 0 ? ", so no lease is extended" : ""}`;
 }
 
@@ -56,14 +56,14 @@ export class Ticket implements AsyncDisposable {
   private keeping: Promise<void> | undefined;
   /** A keep may have shortened the lease to this. */
   private keptUntil = Infinity;
-  private expiry: AbortController | undefined;
+  private controller: AbortController | undefined;
 
   // Not shown when the ticket is printed: the client knows the secret.
-  readonly #client: Releaser;
+  readonly #client: TicketOwner;
   readonly #lease: Lease;
 
   /** @internal */
-  constructor(client: Releaser, lease: Lease) {
+  constructor(client: TicketOwner, lease: Lease) {
     this.#client = client;
     this.#lease = lease;
     this.key = decodeText(lease.key);
@@ -84,7 +84,7 @@ export class Ticket implements AsyncDisposable {
 
   /** Milliseconds until the lease ends; 0 afterwards. It never promises more than the server's lease has. */
   get remainingMs(): number {
-    return Math.max(0, Math.min(this.#lease.ends, this.keptUntil) - now());
+    return Math.max(0, Math.min(this.#lease.expiry, this.keptUntil) - now());
   }
 
   /**
@@ -93,48 +93,51 @@ export class Ticket implements AsyncDisposable {
    * It is right in the first statement after a pause, also when the process was stopped or the machine suspended.
    */
   get held(): boolean {
-    return !this.lost && this.state === "held" && !this.expiry?.signal.aborted;
+    return !this.lost && this.state === "held" && !this.controller?.signal.aborted;
   }
 
   /** Is aborted when the lease ends, with a `LeaseExpiredError` as the reason. Pass it on to what you call. */
   get signal(): AbortSignal {
-    if (!this.expiry) {
-      this.expiry = new AbortController();
+    if (!this.controller) {
+      this.controller = new AbortController();
       this.#lease.onLost = () => soon(() => this.lost);
-      if (this.state === "lost") this.expiry.abort(this.lossError());
+      if (this.state === "lost") this.controller.abort(this.lossError());
       this.watch();
     }
-    return this.expiry.signal;
+    return this.controller.signal;
   }
 
   /** The timer's clock may stand still while the machine is suspended. */
   private watch(): void {
-    if (!this.lost && this.relied) setTimeout(() => this.watch(), Math.min(this.remainingMs, 1000)).unref();
+    if (!this.lost && this.reliedOn) setTimeout(() => this.watch(), Math.min(this.remainingMs, 1000)).unref();
   }
 
   /** Whether the work relies on the lock: it has neither released nor kept it. */
-  private get relied(): boolean {
+  private get reliedOn(): boolean {
     return this.state === "held" || this.state === "keeping" || this.state === "doubtfulKeep";
   }
 
   /** @internal Whether the lock is lost. It notices an expiry. */
   get lost(): boolean {
-    if (this.relied && this.remainingMs === 0) this.lose(true);
+    if (this.reliedOn && this.remainingMs === 0) this.lose(true);
     return this.state === "lost";
   }
 
   /** A loss is final: no late answer revives the lease. */
   private lose(tell: boolean): void {
     this.state = "lost";
-    this.#lease.note = this.#client.explain(this.#lease);
-    this.#lease.ends = 0;
+    this.#lease.lossNote = this.#client.explainLoss(this.#lease);
+    this.#lease.expiry = 0;
     this.#client.forget(this.#lease);
-    if (tell) this.expiry?.abort(this.lossError());
+    if (tell) this.controller?.abort(this.lossError());
   }
 
   /** @internal */
   lossError(options?: ErrorOptions): LeaseExpiredError {
-    return new LeaseExpiredError(`the lease of ${JSON.stringify(this.key)} has expired${this.#lease.note}`, options);
+    return new LeaseExpiredError(
+      `the lease of ${JSON.stringify(this.key)} has expired${this.#lease.lossNote}`,
+      options,
+    );
   }
 
   /** @internal */
@@ -158,25 +161,25 @@ export class Ticket implements AsyncDisposable {
     const enter = (state: State) => {
       if (!lost) this.state = state;
     };
-    lease.resends &&= resent || this.state === "held"; // never for a key that may have been kept
+    lease.resendsRelease &&= resent || this.state === "held"; // never for a key that may have been kept
     enter("releasing");
     this.#client.forget(lease);
     try {
       this.confirmed = await this.#client.sendRelease(
         lease.key,
         lease.token,
-        Math.min(lease.ends, this.keptUntil),
+        Math.min(lease.expiry, this.keptUntil),
         resent,
       );
     } catch (error) {
       if (error instanceof NotHeldError) {
         if (!lost) this.lose(false); // this error tells the work
-        error.message += lease.note;
+        error.message += lease.lossNote;
       } else {
         enter("doubtfulRelease");
         this.released = undefined; // the next call sends another one
-        if (error instanceof IndeterminateError && lease.resends && !this.job) {
-          lease.resends = false;
+        if (error instanceof IndeterminateError && lease.resendsRelease && !this.job) {
+          lease.resendsRelease = false;
           this.#client.resendRelease(lease);
         }
       }
@@ -201,12 +204,12 @@ export class Ticket implements AsyncDisposable {
 
   /** @internal Tell the work to stop. The lease is still extended (§9.1). */
   resign(reason: unknown): void {
-    this.expiry ??= new AbortController();
-    this.expiry.abort(reason);
+    this.controller ??= new AbortController();
+    this.controller.abort(reason);
   }
 
   /** @internal Whether a release was called, and the lock was not lost before. */
-  get givenBack(): boolean {
+  get releaseStarted(): boolean {
     return this.state === "releasing" || this.state === "doubtfulRelease" || this.state === "released";
   }
 
@@ -220,24 +223,24 @@ export class Ticket implements AsyncDisposable {
     checkKeep(ms);
     while (this.state === "keeping") await this.keeping;
     const { job, lost } = this;
-    const completes = job && !lost && !this.givenBack;
+    const completes = job && !lost && !this.releaseStarted;
     try {
-      await (this.#lease.received + ms <= now() ? this.release() : this.keepOnce(ms));
+      await (this.#lease.receivedAt + ms <= now() ? this.release() : this.keepOnce(ms));
     } catch (error) {
-      if (completes && error instanceof IndeterminateError) job.done = true;
+      if (completes && error instanceof IndeterminateError) job.workDone = true;
       throw error;
     }
-    if (completes) job.done = true;
+    if (completes) job.workDone = true;
   }
 
   private keepOnce(ms: number): Promise<void> {
     // After a crash, the server could accept an extension (protocol.md §3.11).
-    if (this.givenBack) throw new NotHeldError("the ticket was released");
-    if (this.remainingMs === 0) throw new NotHeldError(`the lease has expired${this.#lease.note}`);
+    if (this.releaseStarted) throw new NotHeldError("the ticket was released");
+    if (this.remainingMs === 0) throw new NotHeldError(`the lease has expired${this.#lease.lossNote}`);
     const [lease, before] = [this.#lease, this.state];
     const enter = (state: State) => {
       if (this.state === "keeping") this.state = state;
-      this.keptUntil = Math.min(this.keptUntil, lease.received + ms);
+      this.keptUntil = Math.min(this.keptUntil, lease.receivedAt + ms);
       this.#client.forget(lease);
     };
     this.state = "keeping";
@@ -247,7 +250,7 @@ export class Ticket implements AsyncDisposable {
         if (error instanceof IndeterminateError) {
           enter(before === "kept" ? "kept" : "doubtfulKeep");
         } else if (error instanceof NotHeldError) {
-          lease.note ||= FREED;
+          lease.lossNote ||= FREED_NOTE;
           if (this.state === "keeping") this.lose(before !== "kept");
         } else {
           if (this.state === "keeping") this.state = before;
@@ -262,19 +265,19 @@ export class Ticket implements AsyncDisposable {
 
   private async sendKeep(ms: number): Promise<void> {
     const lease = this.#lease;
-    const most = await this.#client.maxHoldMs();
-    if (now() >= lease.ends) throw new NotHeldError(`the lease has expired${lease.note}`);
-    if (ms > most && lease.granted + ms > lease.ends) {
-      throw new NoExtensionsError(`the key cannot stay locked for ${ms} ms: ${holdLimit(most)}`);
+    const maxHold = await this.#client.maxHoldMs();
+    if (now() >= lease.expiry) throw new NotHeldError(`the lease has expired${lease.lossNote}`);
+    if (ms > maxHold && lease.grantedAfter + ms > lease.expiry) {
+      throw new NoExtensionsError(`the key cannot stay locked for ${ms} ms: ${describeMaxHold(maxHold)}`);
     }
-    await this.#client.keepLocked(lease, ms, most, this.job !== undefined);
+    await this.#client.keepLocked(lease, ms, maxHold, this.job !== undefined);
   }
 
   /** @internal Send the last request of a job (§9.3): a keep for so long, or else a release. */
   finish(keepMs: number): Promise<void> | undefined {
     this.job = undefined;
     if (this.state === "keeping") return this.keeping!.then(() => this.finish(keepMs));
-    if (keepMs > 0 && (this.relied || (this.lost && !this.released))) return this.keep(keepMs);
+    if (keepMs > 0 && (this.reliedOn || (this.lost && !this.released))) return this.keep(keepMs);
     const over = this.released || this.state === "kept" || this.state === "doubtfulKeep"; // the work has had the result
     return over ? undefined : this.release();
   }

@@ -27,7 +27,7 @@ import {
   Ticket,
   WaitTimeoutError,
 } from "../src/index.js";
-import { checkKeys, checkTerms } from "../src/inputs.js";
+import { checkKeys, checkParams } from "../src/inputs.js";
 import type { Link } from "../src/link.js";
 import { Secrets } from "../src/secrets.js";
 import { newHello } from "../src/settings.js";
@@ -125,9 +125,9 @@ test("inputs", async () => {
   assert.throws(() => new Client([]), TypeError);
   assert.throws(() => new Client("127.0.0.1:1", { tls: { cert: "x", key: "x" } }));
   const keepMs = 87_600 * 3_600_000; // the longest MAX_HOLD
-  checkTerms({ budgetMs: 0, slots: 64, keepMs });
+  checkParams({ budgetMs: 0, slots: 64, keepMs });
   for (const wrong of [{ slots: 65 }, { slots: -1 }, { slots: 1.5 }, { keepMs: keepMs + 1 }, { keepMs: -1 }]) {
-    assert.throws(() => checkTerms({ budgetMs: 0, ...wrong }), InvalidInputError);
+    assert.throws(() => checkParams({ budgetMs: 0, ...wrong }), InvalidInputError);
   }
   checkKeys(["x".repeat(125)], 64);
   assert.throws(() => checkKeys(["x".repeat(126)], 64), InvalidInputError);
@@ -324,9 +324,9 @@ test("one leader", async () => {
 function connect(core: Core, now: number): Link {
   core.advance(now);
   const link = core.changed.pop()!;
-  link.begin(now);
-  link.received("none 12345678\n", now);
-  link.received(`N${link.take().slice(1)}`, now); // the hello
+  link.handleConnected(now);
+  link.handleData("none 12345678\n", now);
+  link.handleData(`N${link.takeOutput().slice(1)}`, now); // the hello
   core.advance(now);
   return link;
 }
@@ -334,41 +334,41 @@ function connect(core: Core, now: number): Link {
 test("a lead that is extended ends before the lease", () => {
   const core = new Core(["a:1"], new Secrets(), false, newHello());
   const lease = new Lease("k", encodeToken(7n), 10, 0);
-  core.endEarly(lease);
-  assert.equal(lease.ends, 9500);
-  core.keepExtending(lease, 3600);
+  core.applyExpiryMargin(lease);
+  assert.equal(lease.expiry, 9500);
+  core.startRenewing(lease, 3600);
   const link = connect(core, 4000);
-  assert.equal(link.take()?.[0], "K");
-  link.received(`K${encodeToken(7n)}k\n`, 5000);
-  assert.equal(lease.ends, 13_500);
+  assert.equal(link.takeOutput()?.[0], "K");
+  link.handleData(`K${encodeToken(7n)}k\n`, 5000);
+  assert.equal(lease.expiry, 13_500);
 });
 
 test("an old extension does not undo keep", () => {
   const core = new Core(["a:1"], new Secrets(), false, newHello());
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
-  core.keepExtending(lease, 3600);
-  assert.equal(connect(core, 10_000).take(), extendFrame(token, 30, "k"));
+  core.startRenewing(lease, 3600);
+  assert.equal(connect(core, 10_000).takeOutput(), extendFrame(token, 30, "k"));
   core.forget(lease);
   core.extend(lease, 600, 11_000);
   core.advance(11_000); // the first connection does not answer
-  assert.equal(connect(core, 12_000).take(), extendFrame(token, 600, "k"));
+  assert.equal(connect(core, 12_000).takeOutput(), extendFrame(token, 600, "k"));
 });
 
 test("the late answer to an extension is not taken for that to the release", () => {
   const core = new Core(["a:1"], new Secrets(), false, newHello());
   const token = encodeToken(7n);
   const lease = new Lease("k", token, 30, 0);
-  core.keepExtending(lease, 3600);
+  core.startRenewing(lease, 3600);
   const link = connect(core, 10_000);
   core.forget(lease);
   const release = core.release("k", token, 30_000, false, 10_500);
   core.advance(10_500);
   core.advance(11_000); // the extension is overdue
-  link.received(`K${token}k\n`, 11_200);
-  assert.ok(!release.settled);
-  link.received(`R${token}k\n`, 11_300);
-  assert.ok(release.settled && !release.error);
+  link.handleData(`K${token}k\n`, 11_200);
+  assert.ok(!release.completed);
+  link.handleData(`R${token}k\n`, 11_300);
+  assert.ok(release.completed && !release.error);
 });
 
 test("keep: a late host finds the key locked, up to MAX_HOLD", async (t) => {
@@ -390,7 +390,7 @@ test("keep: a late host finds the key locked, up to MAX_HOLD", async (t) => {
   await using other = new Client(`127.0.0.1:${(scripted.address() as AddressInfo).port}`);
 
   const lease = new Lease("k", encodeToken(7n), 200, now() - 50_000); // of a grant that is from any time since then
-  lease.received = now();
+  lease.receivedAt = now();
   const ticket = new Ticket(other, lease);
   await assert.rejects(ticket.keep(Number.NaN), InvalidInputError);
   await ticket.keep(100_000);
@@ -429,10 +429,10 @@ test("a slot may be granted: the error says so, whatever the answers for the oth
 test("an earlier copy may have released the key, also if a later one was not executed", () => {
   const core = new Core(["a:1"], new Secrets(), false, newHello());
   const release = core.release("k", encodeToken(7n), 30_000, false, 0);
-  connect(core, 0).lost(undefined, 0);
-  connect(core, 1000).received("Enot_active\n", 1000);
-  connect(core, 2000).received(`N${encodeToken(7n)}k\n`, 2000);
-  assert.ok(release.settled && !release.error);
+  connect(core, 0).handleClosed(undefined, 0);
+  connect(core, 1000).handleData("Enot_active\n", 1000);
+  connect(core, 2000).handleData(`N${encodeToken(7n)}k\n`, 2000);
+  assert.ok(release.completed && !release.error);
 });
 
 test("late grants are released for ever: the limit is for those that are on their way", () => {
@@ -442,7 +442,7 @@ test("late grants are released for ever: the limit is for those that are on thei
     core.compensate("k", encodeToken(i), 0);
     link ??= connect(core, 0);
     core.advance(0);
-    link.received(`R${encodeToken(i)}k\n`, 0);
+    link.handleData(`R${encodeToken(i)}k\n`, 0);
   }
   assert.equal(core.dropped, 0);
 });
@@ -460,9 +460,9 @@ test("a lease counts from before the grant, also when the answer to a later prob
   const call = core.acquire("k", false, 10, 60_000);
   const link = connect(core, 0);
   core.advance(1000);
-  assert.ok(link.take().endsWith(releaseFrame(NO_TOKEN, "k"))); // the probe
-  link.received(`A${encodeToken(7n)}${call.id}k\nN${NO_TOKEN}k\n`, 1500);
-  assert.equal(core.collect(call, 0, 1500).ends, 10_000);
+  assert.ok(link.takeOutput().endsWith(releaseFrame(NO_TOKEN, "k"))); // the probe
+  link.handleData(`A${encodeToken(7n)}${call.id}k\nN${NO_TOKEN}k\n`, 1500);
+  assert.equal(core.acceptGrant(call, 0, 1500).expiry, 10_000);
 });
 
 test("an abandoned attempt is taken back when the last caller on its connection has its answer", () => {
@@ -470,16 +470,16 @@ test("an abandoned attempt is taken back when the last caller on its connection 
   const abandoned = core.acquire("a", false, 10, 60_000);
   const other = core.acquire("b", false, 10, 60_000);
   const link = connect(core, 0);
-  core.leave(abandoned, 1000);
-  assert.ok(!link.shut);
-  link.received(`A${encodeToken(7n)}${other.id}b\n`, 2000);
-  assert.ok(link.shut); // by which the server drops what is in its queue
+  core.abandon(abandoned, 1000);
+  assert.ok(!link.halfClose);
+  link.handleData(`A${encodeToken(7n)}${other.id}b\n`, 2000);
+  assert.ok(link.halfClose); // by which the server drops what is in its queue
 });
 
 test("a client that is being closed extends no lease", () => {
   const core = new Core(["a:1"], new Secrets(), false, newHello());
   core.close(0);
-  core.keepExtending(new Lease("k", encodeToken(7n), 30, 0), 3600);
+  core.startRenewing(new Lease("k", encodeToken(7n), 30, 0), 3600);
   core.advance(10_000);
   assert.ok(!core.busy);
 });

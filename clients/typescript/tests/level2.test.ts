@@ -17,11 +17,11 @@ const newCore = (...addresses: string[]) => new Core(addresses, new Secrets(), f
 /** Return the newest connection, which has been answered up to its hellos and has taken what was queued. */
 function connect(core: Core, now: number): Link {
   core.advance(now);
-  const link = core.changed.findLast((one) => !one.connected && !one.ended)!;
-  link.begin(now);
-  link.received("none 12345678\n", now);
-  link.take();
-  link.received(WELCOME, now);
+  const link = core.changed.findLast((one) => !one.connected && !one.closed)!;
+  link.handleConnected(now);
+  link.handleData("none 12345678\n", now);
+  link.takeOutput();
+  link.handleData(WELCOME, now);
   core.advance(now);
   return link;
 }
@@ -35,26 +35,26 @@ test("a renewal that waits for a connection is not sent after the release has fa
   const core = newCore("a:1");
   const lease = new Lease("k", TOKEN, 30, 0);
   core.level = 2;
-  core.keepExtending(lease, 3600);
+  core.startRenewing(lease, 3600);
   core.advance(10_000);
   core.forget(lease);
-  const release = core.release("k", TOKEN, lease.ends, false, 10_000);
+  const release = core.release("k", TOKEN, lease.expiry, false, 10_000);
   core.advance(15_000);
   assert.ok(release.error);
   assert.ok(!core.busy);
   const inspect = core.inspect("other", 20_000);
-  assert.equal(connect(core, 16_000).take(), codec.inspectFrame(inspect.id, "other"));
+  assert.equal(connect(core, 16_000).takeOutput(), codec.inspectFrame(inspect.id, "other"));
 });
 
 test("a cancel stays in front of the next attempt when both are redirected", () => {
   const core = newCore("a:1");
   const lost = wait(core, "k", true);
-  connect(core, 0).lost(undefined, 0);
+  connect(core, 0).handleClosed(undefined, 0);
   wait(core, "k", true); // behind the lost grant, it would time out as if another program had the key
-  connect(core, 100).received("Mb:1\n", 100);
+  connect(core, 100).handleData("Mb:1\n", 100);
   assert.ok(
     connect(core, 200)
-      .take()
+      .takeOutput()
       .startsWith(`${codec.cancelFrame(lost.id, "k")}W`),
   );
 });
@@ -63,62 +63,62 @@ test("a connection on which callers wait keeps its channel, so a cancel on anoth
   const core = newCore("a:1");
   const [gone, stays] = [wait(core, "a"), wait(core, "b")];
   const old = connect(core, 0);
-  core.silent(old, 100);
-  core.leave(gone, 100);
+  core.handleSilence(old, 100);
+  core.abandon(gone, 100);
   const next = connect(core, 200);
   assert.notEqual(next.channel, old.channel);
-  next.received(codec.cancelFrame(gone.id, "a"), 200);
-  assert.deepEqual([gone.cancellation?.settled, gone.cancellation?.confirmed, stays.settled], [true, false, false]);
+  next.handleData(codec.cancelFrame(gone.id, "a"), 200);
+  assert.deepEqual([gone.cancellation?.completed, gone.cancellation?.confirmed, stays.completed], [true, false, false]);
 });
 
 test("a grant just after the deadline is taken only by a wait that survives", () => {
   const core = newCore("a:1");
   const [plain, job] = [core.acquire("a", false, 30, 1000), core.acquire("b", false, 30, 1000)];
   job.survives = true;
-  connect(core, 0).received(`A${TOKEN}${plain.id}a\nA${TOKEN}${job.id}b\n`, 1000);
-  assert.throws(() => core.collect(plain, 0, 1000), /after the deadline/);
-  assert.equal(core.collect(job, 0, 1000).token, TOKEN);
+  connect(core, 0).handleData(`A${TOKEN}${plain.id}a\nA${TOKEN}${job.id}b\n`, 1000);
+  assert.throws(() => core.acceptGrant(plain, 0, 1000), /after the deadline/);
+  assert.equal(core.acceptGrant(job, 0, 1000).token, TOKEN);
 });
 
 test("a release is resent once a ping is unanswered, and not before", () => {
   const core = newCore("a:1");
   const release = core.release("k", TOKEN, 30_000, false, 0);
   const link = connect(core, 0);
-  link.take();
+  link.takeOutput();
   core.advance(500);
-  assert.equal(link.take(), core.hello);
-  link.received(`H${codec.encodeToken(3600n)}1\n`, 600);
+  assert.equal(link.takeOutput(), core.hello);
+  link.handleData(`H${codec.encodeToken(3600n)}1\n`, 600);
   core.advance(1000);
   assert.ok(!release.resent);
   core.advance(1500);
-  assert.equal(connect(core, 1600).take().slice(0, 11), codec.releaseFrame(TOKEN, "k"));
+  assert.equal(connect(core, 1600).takeOutput().slice(0, 11), codec.releaseFrame(TOKEN, "k"));
 });
 
 test("a waiter that is redirected says how long it has waited", () => {
   const core = newCore("a:1");
   const call = core.acquire("k", false, 30, 60_000);
-  connect(core, 0).received("Mb:1\n", 2000);
-  assert.equal(connect(core, 2000).take(), codec.waitFrame(call.id, 58_000, 30, 1, false, 2000, 2000, "k"));
+  connect(core, 0).handleData("Mb:1\n", 2000);
+  assert.equal(connect(core, 2000).takeOutput(), codec.waitFrame(call.id, 58_000, 30, 1, false, 2000, 2000, "k"));
 });
 
 test("a connection that was left keeps the process alive for 5 s", () => {
   const core = newCore("a:1");
   const call = wait(core, "k");
   const frozen = connect(core, 0);
-  core.silent(frozen, 0);
-  core.leave(call, 0);
-  connect(core, 1000).received(codec.cancelFrame(call.id, "k"), 1000);
+  core.handleSilence(frozen, 0);
+  core.abandon(call, 0);
+  connect(core, 1000).handleData(codec.cancelFrame(call.id, "k"), 1000);
   core.advance(4999);
   assert.ok(core.busy);
   core.advance(5000);
-  assert.ok(!core.busy && !frozen.ended);
+  assert.ok(!core.busy && !frozen.closed);
 });
 
 test("a pause that its caller has left does not keep the process alive", () => {
   const core = newCore("a:1");
   const pause = core.pause(1000);
   assert.ok(core.busy);
-  core.leave(pause, 0);
+  core.abandon(pause, 0);
   assert.ok(!core.busy);
 });
 
@@ -132,22 +132,22 @@ test("a silent leader is left only for a server that has answered since", () => 
   const call = wait(core, "k");
   const leader = connect(core, 0);
   pass(core, 0, 2000);
-  leader.received("\n", 2000);
+  leader.handleData("\n", 2000);
   connect(core, 2000); // the scout has an answer from b, whose leadership is over
   pass(core, 2000, 4500);
-  assert.ok(!call.settled);
+  assert.ok(!call.completed);
   connect(core, 4500);
   assert.match(String(call.error), /another one leads/);
 });
 
-test("a scout follows a redirect to a leader that is not among the addresses", () => {
+test("a leader poll follows a redirect to a leader that is not among the addresses", () => {
   const core = newCore("a:1", "b:1");
   const call = wait(core, "k");
   connect(core, 0);
   pass(core, 0, 2000);
-  const scout = core.changed.findLast((one) => one.scouts)!;
-  scout.begin(2000);
-  scout.received("none 12345678\nMc:1\n", 2000);
+  const poll = core.changed.findLast((one) => one.isPoll)!;
+  poll.handleConnected(2000);
+  poll.handleData("none 12345678\nMc:1\n", 2000);
   assert.equal(connect(core, 2000).address, "c:1");
   assert.match(String(call.error), /another one leads/);
   assert.equal(core.addresses[0], "c:1");
@@ -159,10 +159,10 @@ test("a connect for which no caller waits gets no more time in a reconnect storm
     const call = wait(core, "k");
     connect(core, 0);
     pass(core, 0, 2000);
-    const scout = core.changed.findLast((one) => one.scouts)!;
-    scout.accepted = accepted;
-    core.leave(call, 2000);
+    const poll = core.changed.findLast((one) => one.isPoll)!;
+    poll.tcpConnected = accepted;
+    core.abandon(call, 2000);
     pass(core, 2000, 11_000);
-    assert.equal(scout.ended, !accepted);
+    assert.equal(poll.closed, !accepted);
   }
 });

@@ -23,9 +23,9 @@ after(async () => {
 
 /** Act once, when the client has read the successful answer to a call of this kind. */
 function onAnswer(t: TestContext, kind: Kind, act: (call: Call) => void): void {
-  const { settle } = Core.prototype;
-  const patch = t.mock.method(Core.prototype, "settle", function (this: Core, ...args: Parameters<Core["settle"]>) {
-    settle.apply(this, args);
+  const { complete } = Core.prototype;
+  const patch = t.mock.method(Core.prototype, "complete", function (this: Core, ...args: Parameters<Core["complete"]>) {
+    complete.apply(this, args);
     if (args[0].kind !== kind || args[0].error) return;
     patch.mock.restore();
     act(args[0]);
@@ -90,7 +90,7 @@ for (const call of ["hold", "lead"] as const) {
     for (const leftMs of [62_000, 100_000]) {
       let first = 0n;
       onAnswer(t, "extend", (extension) => {
-        extension.extends!.ends -= 250_000 - leftMs; // as if the process had stalled
+        extension.renewedLease!.expiry -= 250_000 - leftMs; // as if the process had stalled
         first = Buffer.from(extension.id, "latin1").readBigUInt64BE();
       });
       const token = await client[call](`${call}-late-extension`, { leaseMs: 250_000 }, (ticket) => ticket.token);
@@ -100,11 +100,11 @@ for (const call of ["hold", "lead"] as const) {
 }
 
 test("a hold whose last grant is too late names neither a budget nor hold()", async (t) => {
-  const { collect } = Core.prototype;
-  t.mock.method(Core.prototype, "collect", function (this: Core, ...args: Parameters<Core["collect"]>) {
-    args[0].since -= 23_000; // as if the process had stalled, beyond the wait too
+  const { acceptGrant } = Core.prototype;
+  t.mock.method(Core.prototype, "acceptGrant", function (this: Core, ...args: Parameters<Core["acceptGrant"]>) {
+    args[0].leaseStart -= 23_000; // as if the process had stalled, beyond the wait too
     args[0].survives = false;
-    return collect.apply(this, args);
+    return acceptGrant.apply(this, args);
   });
   await assert.rejects(client.hold("too-late", {}, never), (error: Error) => {
     assert.ok(error instanceof InsufficientLeaseError);
@@ -141,7 +141,7 @@ test("close ends a waiting candidate at once", async () => {
 for (const end of ["close", "abort"]) {
   test(`${end} ends a candidate at once that pauses after a failure`, async (t) => {
     const [pausing, stop] = [new Client(server.address), new AbortController()];
-    t.mock.method(Core.prototype, "askMaxHold", () => assert.fail("no server"));
+    t.mock.method(Core.prototype, "queryMaxHold", () => assert.fail("no server"));
     const job = pausing.lead("pauses", { signal: stop.signal }, never).catch((error: unknown) => error);
     await new Promise((resolve) => afterMicrotasks(100, () => resolve(0)));
     if (end === "close") void pausing.close();

@@ -17,21 +17,21 @@ from ._errors import LeaseExpiredError, NotHeldError, ReleaseError, TicketingErr
 from ._inputs import DEFAULT_WAIT, MAX_LEASE, SECOND, Duration, check_keep, check_key, check_token
 from ._inspect import KeyInfo, parse_info
 from ._process import BaseClient
-from ._state import RELEASE_LIMIT, Lease, State
+from ._state import RELEASE_TIMEOUT, Lease, State
 from ._steps import Terms, acquire, back_off
 from ._terms import check_keys, check_set, hold_terms, lead_terms, make_terms
 from ._ticket import (
     BaseTicket,
     Tickets,
-    check_hold,
+    abandon_tickets,
+    begin_block,
+    check_max_hold,
     check_nesting,
     check_work,
     end_block,
-    enter,
+    is_retryable,
     learn_max_hold,
-    leave,
     log,
-    passes,
 )
 
 _Result = TypeVar("_Result")
@@ -79,9 +79,9 @@ class AsyncClient(BaseClient[AsyncRunner]):
         """Return who holds a key, and how many wait for it. An older server raises `UnsupportedError`."""
         runner, data = self._runner, check_key(key)
         loop = runner.running()
-        call = runner.core.inspect(data, clock() + RELEASE_LIMIT)
+        call = runner.core.inspect(data, clock() + RELEASE_TIMEOUT)
         await runner.finish(call, loop)
-        return parse_info(data, call.answer)
+        return parse_info(data, call.inspect_reply)
 
     def lock(
         self,
@@ -210,7 +210,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
                         try:
                             ticket = await stack.enter_async_context(lock)
                         except TicketingError as error:
-                            if not passes(error):
+                            if not is_retryable(error):
                                 raise
                             log.info("not leading %r yet: %s", key, error)
                             await self._runner.drive(back_off(self._runner.core))
@@ -218,7 +218,7 @@ class AsyncClient(BaseClient[AsyncRunner]):
                         result = await work(ticket)
                         done = True
                 except LeaseExpiredError as lost:
-                    if not lock.expired or ticket._lease.done:
+                    if not lock.expired or ticket._lease.work_done:
                         raise
                     log.info("no longer leading: %s", lost)
                 except ReleaseError:
@@ -233,8 +233,8 @@ class AsyncClient(BaseClient[AsyncRunner]):
         if terms.holds:
             check_nesting(self, keys[0], terms, caller)
         if terms.extend or terms.keep > MAX_LEASE:
-            max_hold = await self._ask_max_hold(deadline)
-            check_hold(max_hold, terms)
+            max_hold = await self._query_max_hold(deadline)
+            check_max_hold(max_hold, terms)
         runner = self._runner
         steps = acquire(runner.core, keys, terms, deadline, max_hold, caller)
         return [AsyncTicket(self, lease) for lease in await runner.drive(steps)]
@@ -248,21 +248,21 @@ class AsyncClient(BaseClient[AsyncRunner]):
 
     async def max_hold(self) -> int:
         """Return for how many seconds in all a key can be held by extending its lease. 0: no lease is extended."""
-        return await self._ask_max_hold(clock() + 5 * SECOND)
+        return await self._query_max_hold(clock() + 5 * SECOND)
 
-    async def _ask_max_hold(self, deadline: int) -> int:
+    async def _query_max_hold(self, deadline: int) -> int:
         runner = self._runner
-        known = runner.core.max_hold > 0 and not runner.core.hold_stale
+        known = runner.core.max_hold > 0 and not runner.core.max_hold_stale
         while not known:
             loop = runner.running()
-            call = runner.core.ask_max_hold(deadline, clock())
-            await runner.settled(call, loop)
+            call = runner.core.query_max_hold(deadline, clock())
+            await runner.wait_completed(call, loop)
             if isinstance(call.error, UnsupportedError):
                 # A server without extensions may close the connection, so the question has its own.
                 other = AsyncRunner(self._settings.core(runner.core.addresses), runner.resolver)
                 try:
-                    call = other.core.ask_max_hold(deadline, clock(), alone=True)
-                    await other.settled(call, other.running())
+                    call = other.core.query_max_hold(deadline, clock(), dedicated=True)
+                    await other.wait_completed(call, other.running())
                 finally:
                     await other.close()
             known = learn_max_hold(runner.core, call, deadline)
@@ -287,7 +287,7 @@ class AsyncTicket(BaseTicket):
         super().__init__(lease)
         self._client: AsyncClient = client
         self._runner = client._runner
-        self._keepers = 0  # tasks that wait for the answer to a keep
+        self._pending_keeps = 0  # tasks that wait for the answer to a keep
 
     async def release(self) -> None:
         """Release the key. It is sent for up to 5 s, also when the task is cancelled. Calling it again is safe.
@@ -312,10 +312,10 @@ class AsyncTicket(BaseTicket):
         if self._inherited():
             return
         loop, core = self._runner.running(), self._runner.core
-        self._keepers += 1
+        self._pending_keeps += 1
         try:
             call = core.keep_lease(self._lease, seconds, await self._client.max_hold(), by_work, clock())
-            self._runner.plan_turn(loop)
+            self._runner.schedule_turn(loop)
             if call is not None:
                 await self._runner.finish(call, loop)
         except BaseException:
@@ -323,7 +323,7 @@ class AsyncTicket(BaseTicket):
                 core.forget(self._lease)
             raise
         finally:
-            self._keepers -= 1
+            self._pending_keeps -= 1
 
 
 class _AsyncHold(Block):
@@ -345,17 +345,17 @@ class _AsyncHold(Block):
         try:
             self._tickets = await self._client._acquire(self._keys, self._terms)
         except BaseException:
-            self._vacate()
+            self._allow_reentry()
             raise
         self._task = asyncio.current_task()
         if self._task is not None and sys.version_info >= (3, 11):
             self._cancelling = self._task.cancelling()
-        enter(self._tickets, self._terms)
+        begin_block(self._tickets, self._terms)
         runner = self._tickets[0]._runner
         if self._terms.extend:  # the core watches such a lease, which the server can end early
             for ticket in self._tickets:
                 runner.core.on_lost(ticket._lease, self._watch)
-        if not (self._terms.holds and runner.core.extends(self._tickets[0]._lease)):
+        if not (self._terms.holds and runner.core.is_renewing(self._tickets[0]._lease)):
             self._watch()
         return self._tickets
 
@@ -367,7 +367,7 @@ class _AsyncHold(Block):
         if self._timer is not None:
             self._timer.cancel()
         remaining = min((ticket.remaining for ticket in self._tickets if ticket._relied_on), default=None)
-        if any(ticket._keepers and ticket._lease.state is State.LOST for ticket in self._tickets):
+        if any(ticket._pending_keeps and ticket._lease.state is State.LOST for ticket in self._tickets):
             self._timer = call_later(asyncio.get_running_loop(), 0.001, self._watch)  # the keep raises its error first
         elif remaining == 0:
             self.expired = True
@@ -384,10 +384,10 @@ class _AsyncHold(Block):
             self._timer.cancel()
         self._ended = True
         end_block(self._tickets)
-        names, first = self._names, min(self._tickets, key=lambda ticket: ticket._lease.ends)
+        names, first = self._names, min(self._tickets, key=lambda ticket: ticket._lease.expiry)
         unnoticed = self._terms.holds and error is None and first._lost
         if (self.expired and self._was_cancelled(kind)) or unnoticed:
-            self._leave(keeps=False)
+            self._abandon(keeps=False)
             raise first._expired(first._runner.core, names) from error
         failure: TicketingError | None = None  # the first one
         for ticket in reversed(self._tickets):
@@ -402,15 +402,15 @@ class _AsyncHold(Block):
                 if error is not None and not isinstance(failed, NotHeldError):
                     log.warning("the release of %s failed: %s", names, failed)
             except asyncio.CancelledError:
-                self._leave(keeps=bool(self._terms.keep) and error is None)
+                self._abandon(keeps=bool(self._terms.keep) and error is None)
                 raise
         if failure is not None and error is None:
             raise ReleaseError(f"the block has run, and the release of {names} failed: {failure}") from failure
 
-    def _leave(self, keeps: bool) -> None:
+    def _abandon(self, keeps: bool) -> None:
         runner = self._tickets[0]._runner
-        leave(runner.core, self._tickets, keeps)
-        runner.plan_turn(runner.running())
+        abandon_tickets(runner.core, self._tickets, keeps)
+        runner.schedule_turn(runner.running())
 
     def _was_cancelled(self, kind: type[BaseException] | None) -> bool:
         """Take back the cancellation at the end of the lease. Return whether it is all that ended the block."""

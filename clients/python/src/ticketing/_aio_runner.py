@@ -13,10 +13,10 @@ from ._clock import clock
 from ._core import Core
 from ._inputs import SECOND
 from ._link import Link
-from ._net import STALE_AFTER, Found, Resolver, UnknownHostError, start_after, tune
+from ._net import LOOKUP_TIMEOUT, AddrInfos, Resolver, UnknownHostError, set_socket_options, start_after
 from ._process import BaseRunner
 from ._secrets import Secrets
-from ._state import CLOSE_LIMIT, NEVER, Call
+from ._state import CLOSE_TIMEOUT, NEVER, Call
 from ._steps import Steps
 
 _Result = TypeVar("_Result")
@@ -26,8 +26,10 @@ class AsyncRunner(BaseRunner):
     def __init__(self, core: Core, resolver: Resolver) -> None:
         super().__init__(core, resolver)
         self._loop: asyncio.AbstractEventLoop | None = None  # set when it is first used
-        self._turn_planned = False
-        self._lone = False  # the last replies were one, so no other task is likely to add a request to the next packet
+        self._turn_scheduled = False
+        self._last_turn_completed_one = (
+            False  # the last replies were one, so no other task is likely to add a request to the next packet
+        )
         self._timer: Timer | None = None
         self._timer_at = NEVER
         self._dials: set[asyncio.Task[None]] = set()
@@ -38,15 +40,15 @@ class AsyncRunner(BaseRunner):
         """Run the steps of an acquire."""
         loop = self.running()
         try:
-            await self.settled(next(steps), loop)
+            await self.wait_completed(next(steps), loop)
             while True:  # a close or a cancellation that is due by now finds these calls unsent
-                await self.settled(next(steps), loop, at_once=False)
+                await self.wait_completed(next(steps), loop, at_once=False)
         except StopIteration as done:
             return cast(_Result, done.value)
         finally:
             steps.close()
-            if self.core.wants_turn or self.core.next < self._timer_at:
-                self.plan_turn(loop)
+            if self.core.needs_advance or self.core.next_tick_at < self._timer_at:
+                self.schedule_turn(loop)
 
     async def close(self) -> None:
         if self.core.closed:
@@ -61,7 +63,7 @@ class AsyncRunner(BaseRunner):
         try:
             await asyncio.sleep(0)  # an acquire of several keys that has ended gives back those that it has
             self._closer, self._drained = asyncio.current_task(), self._drained or loop.create_future()
-            limit = call_later(loop, CLOSE_LIMIT / SECOND, self._end_drain)
+            limit = call_later(loop, CLOSE_TIMEOUT / SECOND, self._end_drain)
             self._turn()
             await asyncio.wait([self._drained])
         finally:
@@ -80,38 +82,38 @@ class AsyncRunner(BaseRunner):
             self._loop = loop
         return loop
 
-    async def settled(self, call: Call, loop: asyncio.AbstractEventLoop, at_once: bool = True) -> None:
+    async def wait_completed(self, call: Call, loop: asyncio.AbstractEventLoop, at_once: bool = True) -> None:
         """Wait for the outcome. Several tasks may wait for one call."""
-        if call.settled:
+        if call.completed:
             return
         future = loop.create_future()  # its own, so that its cancellation concerns no other task
         if isinstance(call.waiter, list):
             call.waiter.append(future)
         else:
             call.waiter = [future]
-            if at_once and self._lone and self.core.alone:
+            if at_once and self._last_turn_completed_one and self.core.has_single_call:
                 self._turn()
             else:
-                self.plan_turn(loop)
+                self.schedule_turn(loop)
         await future
 
     async def finish(self, call: Call, loop: asyncio.AbstractEventLoop) -> None:
         """Wait for a release. When the task is cancelled, the release goes on."""
-        await self.settled(call, loop)
+        await self.wait_completed(call, loop)
         if call.error is not None:
             raise call.error
 
     # Events of the core
 
-    def plan_turn(self, loop: asyncio.AbstractEventLoop) -> None:
+    def schedule_turn(self, loop: asyncio.AbstractEventLoop) -> None:
         """All calls that tasks make before the loop's next turn leave in one packet."""
-        if not self._turn_planned:
-            self._turn_planned = True
+        if not self._turn_scheduled:
+            self._turn_scheduled = True
             loop.call_soon(self._turn)
 
     def _turn(self) -> None:
         """Let the core go on, and carry out what it wants."""
-        self._turn_planned = False
+        self._turn_scheduled = False
         if self.pid != os.getpid():  # the loop runs on in a forked child
             return
         core, loop = self.core, self._loop
@@ -120,19 +122,19 @@ class AsyncRunner(BaseRunner):
         core.advance(now)
         while core.changed:
             self._apply(core.changed.pop(), loop)
-        if core.settled:
-            self._lone = len(core.settled) == 1
-            for call in core.settled:
+        if core.completed:
+            self._last_turn_completed_one = len(core.completed) == 1
+            for call in core.completed:
                 for future in call.waiter if isinstance(call.waiter, list) else ():
                     if not future.done():
                         future.set_result(None)
-            core.settled.clear()
-        if core.next < self._timer_at:
+            core.completed.clear()
+        if core.next_tick_at < self._timer_at:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer_at = core.next
+            self._timer_at = core.next_tick_at
             # The loop's clock may stop while the machine is suspended.
-            self._timer = call_later(loop, min((core.next - now) / SECOND, 1), self._wake)
+            self._timer = call_later(loop, min((core.next_tick_at - now) / SECOND, 1), self._wake)
         if self._drained is not None and not core.busy and not core.holdings.others_work(self._closer):
             self._end_drain()
 
@@ -148,29 +150,29 @@ class AsyncRunner(BaseRunner):
         connection = link.transport
         if isinstance(connection, _Connection):
             transport = connection.transport
-            if link.ended:
+            if link.closed:
                 transport.abort()
             elif not transport.is_closing():
-                if data := link.take():
+                if data := link.take_output():
                     transport.write(data)
-                if link.shut:
-                    link.shut = False
+                if link.half_close:
+                    link.half_close = False
                     with contextlib.suppress(OSError):  # the server has reset the connection
                         transport.write_eof()
-        elif connection is None and not link.ended:
+        elif connection is None and not link.closed:
             link.transport = dial = loop.create_task(self._dial(link, loop))
             self._dials.add(dial)
             dial.add_done_callback(self._dials.discard)
-        elif isinstance(connection, asyncio.Task) and link.ended:
+        elif isinstance(connection, asyncio.Task) and link.closed:
             connection.cancel()
 
     async def _dial(self, link: Link, loop: asyncio.AbstractEventLoop) -> None:
         try:
             await _refresh_secret(self.core.secrets)
-            sock = self.own(await _connect(link, self.resolver, loop))
+            sock = self.track_socket(await _connect(link, self.resolver, loop))
             await loop.create_connection(lambda: _Connection(self, link), sock=sock)
         except OSError as error:
-            link.lost(error, clock())
+            link.handle_closed(error, clock())
             self._turn()
 
 
@@ -188,14 +190,14 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
     try:
         found = await _look_up(link, resolver)
     except UnknownHostError as unknown:
-        if not link.uses_unknown_host:
+        if not link.may_use_stale_address:
             raise
         found, link.dns_failure = unknown.previous, str(unknown)
     link.resolving = False
     for i, (*kind, _, address) in enumerate(start_after(found, link.failed_peer)):
         link.peer = address
         last = i == len(found) - 1  # it is tried until the link ends
-        limit = None if last else link.time_share(len(found) - i, clock())
+        limit = None if last else link.dial_timeout(len(found) - i, clock())
         try:
             return await asyncio.wait_for(_connect_to(kind, address, loop), limit)
         except (OSError, asyncio.TimeoutError):
@@ -204,11 +206,11 @@ async def _connect(link: Link, resolver: Resolver, loop: asyncio.AbstractEventLo
     raise OSError("the host has no address")
 
 
-async def _look_up(link: Link, resolver: Resolver) -> Found:
+async def _look_up(link: Link, resolver: Resolver) -> AddrInfos:
     """The loop's getaddrinfo would queue behind the program's own work."""
-    look_up, has_previous = resolver.look_up(link.address, link.uses_unknown_host)
+    look_up, has_previous = resolver.look_up(link.address, link.may_use_stale_address)
     with contextlib.suppress(asyncio.TimeoutError):
-        return await asyncio.wait_for(asyncio.wrap_future(look_up), STALE_AFTER if has_previous else None)
+        return await asyncio.wait_for(asyncio.wrap_future(look_up), LOOKUP_TIMEOUT if has_previous else None)
     return resolver.previous(link.address)
 
 
@@ -234,18 +236,18 @@ class _Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
         self._link.transport = self
-        if self._link.ended:
+        if self._link.closed:
             self.transport.abort()
             return
         if sock := transport.get_extra_info("socket"):
-            tune(sock)
-        self._link.begin(clock())
+            set_socket_options(sock)
+        self._link.handle_connected(clock())
         self._runner._turn()
 
     def data_received(self, data: bytes) -> None:
-        self._link.received(bytes(data), clock())  # the loop of Windows may pass a bytearray
+        self._link.handle_data(bytes(data), clock())  # the loop of Windows may pass a bytearray
         self._runner._turn()
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._link.lost(error, clock())
+        self._link.handle_closed(error, clock())
         self._runner._turn()

@@ -33,7 +33,7 @@ class Block:
         except IndexError:
             raise RuntimeError("a lock can be entered once: call the client's method again") from None
 
-    def _vacate(self) -> None:
+    def _allow_reentry(self) -> None:
         """Allow another entry, because the wait has failed."""
         self._vacancy = [None]
 

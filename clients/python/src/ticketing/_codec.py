@@ -15,14 +15,14 @@ HELLO_2 = HELLO + 1  # asks for level 2
 SHARED = 65535  # the limit of a reader
 
 GRANTED, TIMEOUT, BUSY, RELEASED, NOT_HELD, EXTENDED, MOVED, LEADER, ERROR = b"ATBRNKMLE"
-WELCOME, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
+HELLO_REPLY, CANCELLED, UNAVAILABLE, UNSUPPORTED, INSPECTED, REFUSED = b"HCUVIF"
 SET, KEEP, RENEW = range(3)  # what an extension does
 CANNOT_STORE, ABOVE_MAX_HOLD, DENIED = 1, 2, 3  # reasons of a refusal
 NEWLINE = 10
 
 # Bytes in front of the text, by op.
-_HEADS = {GRANTED: 17, TIMEOUT: 9, BUSY: 9, RELEASED: 9, NOT_HELD: 9, EXTENDED: 9, MOVED: 1, LEADER: 1, ERROR: 1}
-_EXTENDED_HEADS = _HEADS | dict.fromkeys(b"HCUV", 9) | {INSPECTED: 26, REFUSED: 11}
+_HEADER_SIZES = {GRANTED: 17, TIMEOUT: 9, BUSY: 9, RELEASED: 9, NOT_HELD: 9, EXTENDED: 9, MOVED: 1, LEADER: 1, ERROR: 1}
+_EXTENDED_HEADER_SIZES = _HEADER_SIZES | dict.fromkeys(b"HCUV", 9) | {INSPECTED: 26, REFUSED: 11}
 
 _acquire = Struct(">cBBQ").pack
 _release = Struct(">cQ").pack
@@ -61,12 +61,12 @@ def renamed(hello: bytes, name: str) -> bytes:
     return hello_frame(bytes.fromhex(hello[9:41].decode()), name)
 
 
-def acquire_with_frame(owner: int, wait: int, lease: int, holders: int, keys: bytes) -> bytes:
-    return _acquire_with(b"Q", wait, lease, holders, owner) + keys + b"\n"
+def acquire_with_frame(owner: int, wait: int, lease: int, holder_limit: int, keys: bytes) -> bytes:
+    return _acquire_with(b"Q", wait, lease, holder_limit, owner) + keys + b"\n"
 
 
-def extend_with_frame(token: int, seconds: int, holders: int, mode: int, keys: bytes) -> bytes:
-    return _extend_with(b"X", token, seconds, holders, mode) + keys + b"\n"
+def extend_with_frame(token: int, seconds: int, holder_limit: int, mode: int, keys: bytes) -> bytes:
+    return _extend_with(b"X", token, seconds, holder_limit, mode) + keys + b"\n"
 
 
 def cancel_frame(owner: int, keys: bytes) -> bytes:
@@ -78,9 +78,9 @@ def channel_frame(channel: int, generation: int) -> bytes:
 
 
 def wait_frame(
-    owner: int, wait_ms: int, lease: int, holders: int, mix: bool, waited_ms: int, clock_ms: int, keys: bytes
+    owner: int, wait_ms: int, lease: int, holder_limit: int, mix: bool, waited_ms: int, clock_ms: int, keys: bytes
 ) -> bytes:
-    return _wait(b"W", wait_ms, lease, holders, owner, mix, waited_ms, clock_ms % 2**32) + keys + b"\n"
+    return _wait(b"W", wait_ms, lease, holder_limit, owner, mix, waited_ms, clock_ms % 2**32) + keys + b"\n"
 
 
 def inspect_frame(id: int, key: bytes) -> bytes:
@@ -96,7 +96,7 @@ def parse_reply(data: bytes, start: int, extended: bool = False) -> tuple[int, i
     op = data[start]
     if op == NEWLINE:
         return NEWLINE, 0, 0, b"", start + 1
-    heads, longest = (_EXTENDED_HEADS, MAX_SET_FRAME) if extended else (_HEADS, MAX_FRAME)
+    heads, longest = (_EXTENDED_HEADER_SIZES, MAX_SET_FRAME) if extended else (_HEADER_SIZES, MAX_FRAME)
     head = heads.get(op)
     if head is None:
         raise MalformedError(f"a reply begins with {data[start : start + 1]!r}")

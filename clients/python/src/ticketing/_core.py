@@ -22,7 +22,7 @@ import contextlib
 import ssl
 
 from ._codec import HELLO, HELLO_2
-from ._endings import Endings
+from ._endings import TicketTransitions
 from ._errors import (
     ClientClosedError,
     HandshakeError,
@@ -33,35 +33,35 @@ from ._errors import (
     UnavailableError,
 )
 from ._inputs import SECOND, check_address
-from ._link import STRAY_LIMIT, Link
+from ._link import TOMBSTONE_TTL, Link
 from ._outage import Outage
 from ._route import Route
-from ._search import Search
+from ._search import LeaderSearch
 from ._secrets import Secrets
-from ._state import FREED, GIVEN_UP, NEVER, RELEASE_LIMIT, Call, Kind, Lease
+from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELEASE_TIMEOUT, Call, Kind, Lease
 
-_LINGER_LIMIT = 30 * SECOND  # a link that was left is read for so long at least (§2.7)
-_CONNECT_LIMIT = 5 * SECOND
-_CONNECT_LIMIT_MANY = 2 * SECOND  # when there are other addresses to try
+_MIN_LINGER_TIME = 30 * SECOND  # a link that was left is read for so long at least (§2.7)
+_CONNECT_TIMEOUT = 5 * SECOND
+_CLUSTER_CONNECT_TIMEOUT = 2 * SECOND  # when there are other addresses to try
 _MAX_COMPENSATIONS = 1024  # §3.3
 _MAX_CANCELS = 1 << 16
 _MAX_ABANDONED = 1024  # a link with so many gets no more calls: each may be in the way of others
-_WITHOUT_EFFECT = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)  # while they are queued
+_UNEXECUTED_IF_QUEUED = (Kind.ACQUIRE, Kind.MAX_HOLD, Kind.INSPECT)  # while they are queued
 
 
-class Core(Endings):
+class Core(TicketTransitions):
     """All that a client knows. See the module for how it is used."""
 
     def __init__(
         self, addresses: list[str], secrets: Secrets, tls: ssl.SSLContext | None, hello: bytes, named: bool
     ) -> None:
         super().__init__()
-        self.settled: list[Call] = []
+        self.completed: list[Call] = []
         self.changed: list[Link] = []
 
         self.dropped = 0  # grants that no caller got and that were not released: their leases end them
         self.closed = False  # nothing is sent
-        self.hold_stale = False  # a link has ended since max_hold was learnt
+        self.max_hold_stale = False  # a link has ended since max_hold was learnt
 
         self.secrets = secrets
         self.tls = tls
@@ -70,78 +70,81 @@ class Core(Endings):
         self._route = Route(addresses)
         self.outage = Outage()
         self._queue: dict[Call, None] = {}  # in order
-        self._link: Link | None = None  # takes calls, or is being connected for them
+        self._current: Link | None = None  # takes calls, or is being connected for them
         self._links: set[Link] = set()  # all that have not ended
-        self._search = Search(self._route, self._links, tls is not None)
+        self._search = LeaderSearch(self._route, self._links, tls is not None)
         self._connect_at = 0
         self._generation = 0  # of the last link
         self._channel = 0  # of the last link that took calls
-        self._unfenced: set[int] = set()  # channels of silent or broken links that were given up (§7.7)
+        self._stale_channels: set[int] = set()  # channels of silent or broken links that were given up (§7.7)
         self._broken: dict[Link, int] = {}  # ended links whose keep a proxy may still deliver, and until when (§5.5)
         self._takeover_at = 0  # when _retry_takeover may dial again
         self._leader = ("", 0)  # the address that has last answered a hello, and when
-        self._unsettled: dict[Call, None] = {}  # wherever they are; see recover
+        self._pending: dict[Call, None] = {}  # wherever they are; see recover
         self._parked: set[Call] = set()  # see park
-        self._withdrawals: dict[Call, list[Call]] = {}  # see withdrawn
-        self._owner = 0
+        self._cancel_waits: dict[Call, list[Call]] = {}  # see withdrawn
+        self._last_owner = 0
         self._compensations = 0  # on their way
         self._cancels = 0  # likewise
 
     # Calls
 
     def acquire(
-        self, key: bytes, immediate: bool, lease: int, deadline: int, holders: int = 1, extended: bool = False
+        self, key: bytes, immediate: bool, lease: int, deadline: int, holder_limit: int = 1, extended: bool = False
     ) -> Call:
         self.check_open()
-        self._owner += 1
-        call = Call(Kind.ACQUIRE, self._owner, key, deadline)
-        call.lease, call.immediate, call.holders = lease, immediate, holders
-        call.needs_extensions |= holders > 1 or extended or self._named
+        self._last_owner += 1
+        call = Call(Kind.ACQUIRE, self._last_owner, key, deadline)
+        call.lease_seconds, call.immediate, call.holder_limit = lease, immediate, holder_limit
+        call.needs_extensions |= holder_limit > 1 or extended or self._named
         self._submit(call)
         return call
 
     def first_of(self, calls: list[Call]) -> Call:
         """Return a call that is settled by the first grant, or when all have failed."""
         group = Call(Kind.GROUP, 0, b"", 0)
-        self._unsettled[group] = None
+        self._pending[group] = None
         group.open_calls = len(calls)
         for call in calls:
             call.group = group
         return group
 
-    def withdrawn(self, calls: list[Call], deadline: int) -> Call:
+    def wait_for_cancels(self, calls: list[Call], deadline: int) -> Call:
         """Return a call that is settled when these acquires, which were left, need the client no more."""
         group = Call(Kind.GROUP, 0, b"", deadline)
-        self._unsettled[group] = None
-        self._withdrawals[group] = calls
+        self._pending[group] = None
+        self._cancel_waits[group] = calls
         return group
 
-    def _check_withdrawals(self, now: int) -> None:
+    def _check_cancel_waits(self, now: int) -> None:
         unsent = any(call.kind is Kind.COMPENSATION for call in self._queue)
-        for group, calls in list(self._withdrawals.items()):
+        for group, calls in list(self._cancel_waits.items()):
             undecided = any(
-                call.id in link.abandoned for link in self._links if link.left or link.has_extensions for call in calls
+                call.id in link.abandoned
+                for link in self._links
+                if link.lingering or link.has_extensions
+                for call in calls
             )
             if (unsent or undecided) and now < group.deadline:
-                self.watch(group.deadline)
+                self.schedule_tick(group.deadline)
             else:
-                del self._withdrawals[group]
-                self.settle(group)
+                del self._cancel_waits[group]
+                self.complete(group)
 
-    def release(self, key: bytes, token: int, ends: int, resent: bool, now: int, of: Lease | None = None) -> Call:
-        call = Call(Kind.RELEASE, token, key, now + RELEASE_LIMIT)
-        call.ends, call.resent, call.ending = ends, resent, of
+    def release(self, key: bytes, token: int, expiry: int, resent: bool, now: int, of: Lease | None = None) -> Call:
+        call = Call(Kind.RELEASE, token, key, now + RELEASE_TIMEOUT)
+        call.expiry, call.resent, call.ticket_lease = expiry, resent, of
         if token in (0, HELLO, HELLO_2):  # it would be a probe or a hello
-            call.settled, call.error = True, NotHeldError(f"no grant has token {token}")
-            self.settled.append(call)
+            call.completed, call.error = True, NotHeldError(f"no grant has token {token}")
+            self.completed.append(call)
         else:
             self._submit(call)
         return call
 
     def inspect(self, key: bytes, deadline: int) -> Call:
         self.check_open()
-        self._owner += 1
-        call = Call(Kind.INSPECT, self._owner, key, deadline)
+        self._last_owner += 1
+        call = Call(Kind.INSPECT, self._last_owner, key, deadline)
         self._submit(call)
         return call
 
@@ -149,14 +152,14 @@ class Core(Endings):
         """Return a call that is settled then, or by close."""
         self.check_open()
         call = Call(Kind.GROUP, 0, b"", until)
-        self._unsettled[call] = None
+        self._pending[call] = None
         self.park(call, until)
         return call
 
-    def ask_max_hold(self, deadline: int, now: int, alone: bool = False) -> Call:
+    def query_max_hold(self, deadline: int, now: int, dedicated: bool = False) -> Call:
         """Ask for MAX_HOLD, which will be the token of the call. It ends after 5 s: the client may be closed then."""
-        call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + RELEASE_LIMIT))
-        call.needs_extensions = not alone  # an older server may close the connection at the question (§5.1)
+        call = Call(Kind.MAX_HOLD, 0, b"max-hold", min(deadline, now + RELEASE_TIMEOUT))
+        call.needs_extensions = not dedicated  # an older server may close the connection at the question (§5.1)
         self._submit(call)
         return call
 
@@ -167,33 +170,38 @@ class Core(Endings):
     def _submit(self, call: Call) -> None:
         if self.closed:
             self.check_open()
-        self._unsettled[call] = None
+        self._pending[call] = None
         self._queue[call] = None
-        self.watch(call.deadline)
+        self.schedule_tick(call.deadline)
 
-    def collect(self, call: Call, budget: int, now: int) -> Lease:
+    def accept_grant(self, call: Call, budget: int, now: int) -> Lease:
         """Hand out a grant, or raise why there is none (§2.8, §2.10)."""
         if call.error is not None:
             raise call.error
-        lease = Lease(call.key, call.token, call.lease, call.since)
-        lease.received, lease.holders, lease.name, lease.resends = now, call.holders, call.name, call.job
-        self._held_until = max(self._held_until, lease.ends)
+        lease = Lease(call.key, call.token, call.lease_seconds, call.lease_start)
+        lease.received_at, lease.holder_limit, lease.name, lease.resends_release = (
+            now,
+            call.holder_limit,
+            call.name,
+            call.is_job,
+        )
+        self._held_until = max(self._held_until, lease.expiry)
         try:
             if now >= call.deadline and not call.survives:
                 raise IndeterminateError("the grant came after the deadline and is being released")
-            self.check_budget(lease, budget, now, call.job)
+            self.check_budget(lease, budget, now, call.is_job)
         except IndeterminateError:
-            self.give_back(lease, now)
+            self.release_in_background(lease, now)
             raise
         self.holdings.add(lease, now)
         return lease
 
-    def check_budget(self, lease: Lease, budget: int, now: int, job: bool = False) -> None:
-        left = lease.ends - now
+    def check_budget(self, lease: Lease, budget: int, now: int, is_job: bool = False) -> None:
+        left = lease.expiry - now
         if left >= max(budget, 1):
             return
         text = f"{max(left, 0) / SECOND:.3f} s are left of a lease of {lease.seconds} s, "
-        if job:
+        if is_job:
             text += "and a job needs a quarter to start: the grant is being released; lengthen the lease or the wait"
         else:
             text += (
@@ -202,44 +210,48 @@ class Core(Endings):
             )
         raise InsufficientLeaseError(text)
 
-    def cause(self, lease: Lease, now: int) -> str:
+    def explain_loss(self, lease: Lease, now: int) -> str:
         """Return the end of a message about a lost lock, with the last real cause (§9.4)."""
         self._note_stall(lease, now)
-        outage = None if self._link is not None and self._link.proven else self._route.refusal or self._route.error
-        if lease.note == FREED or not lease.limit:
-            return lease.note
-        return lease.note + ("; the client is closed" if self.closing else f"; {outage}" if outage else "")
+        outage = (
+            None
+            if self._current is not None and self._current.responsive
+            else self._route.mismatch or self._route.error
+        )
+        if lease.loss_note == FREED_NOTE or not lease.max_expiry:
+            return lease.loss_note
+        return lease.loss_note + ("; the client is closed" if self.closing else f"; {outage}" if outage else "")
 
     def stop_renewing(self, lease: Lease) -> None:
         super().stop_renewing(lease)
         if lease.renewal is not None and lease.renewal in self._queue:  # it could outlast the release (§5.3)
             del self._queue[lease.renewal]
-            self._unsettled.pop(lease.renewal, None)
+            self._pending.pop(lease.renewal, None)
 
-    def give_back(self, lease: Lease, now: int) -> None:
+    def release_in_background(self, lease: Lease, now: int) -> None:
         """Release a grant without waiting for it."""
         self.forget(lease)
         self.compensate(lease.key, lease.token, now)
 
-    def leave(self, call: Call, now: int) -> None:
+    def abandon(self, call: Call, now: int) -> None:
         """The caller does not wait any more. A release goes on; a grant that still comes is released (§2.7)."""
         call.waiter = None
-        if call.kind is not Kind.ACQUIRE or call.left:
+        if call.kind is not Kind.ACQUIRE or call.abandoned:
             return
-        if call.settled:
+        if call.completed:
             if call.error is None:
                 self.compensate(call.key, call.token, now)
         elif call in self._queue:
             del self._queue[call]
         elif link := next((link for link in self._links if call.id in link.acquires), None):
             link.abandon(call, now)
-            if link is self._link and len(link.abandoned) >= _MAX_ABANDONED:
-                self._vacate(now)
-            self._leave_if_idle(link, now)
-        elif call.since:  # an exception has interrupted its link
+            if link is self._current and len(link.abandoned) >= _MAX_ABANDONED:
+                self._retire_current(now)
+            self._close_if_idle(link, now)
+        elif call.lease_start:  # an exception has interrupted its link
             self.cancel(call, now)
-        call.left = True
-        self._unsettled.pop(call, None)
+        call.abandoned = True
+        self._pending.pop(call, None)
 
     def recover(self, now: int) -> None:
         """Start afresh after an exception has interrupted any method at any point (§9.6).
@@ -247,58 +259,58 @@ class Core(Endings):
         Only the unsettled calls and the leases are trusted. The calls fare as if every connection had been lost.
         """
         for link in list(self._links):
-            self._close(link)
-        calls = [call for call in self._unsettled if not call.settled]
-        self._unsettled = dict.fromkeys(calls)
-        self._link, self._queue, self._withdrawals, self._parked, self.next = None, {}, {}, set(), now
+            self._discard(link)
+        calls = [call for call in self._pending if not call.completed]
+        self._pending = dict.fromkeys(calls)
+        self._current, self._queue, self._cancel_waits, self._parked, self.next_tick_at = None, {}, {}, set(), now
         self._compensations = sum(call.kind is Kind.COMPENSATION for call in calls)
         self._cancels = sum(call.kind is Kind.CANCEL for call in calls)
         for call in calls:
             if call.kind is Kind.GROUP or (call.kind is Kind.ACQUIRE and call.token):
-                self.settle(call)
+                self.complete(call)
             elif call.kind is Kind.ACQUIRE:
                 self.cancel(call, now)
-                self.settle(call, IndeterminateError("an exception in another thread has reset the connection"))
+                self.complete(call, IndeterminateError("an exception in another thread has reset the connection"))
             else:
-                self.again([call], now, resent=call.since > 0)
-        for lease in self._leases - {call.extends for call in calls}:
-            if lease.due == NEVER:
-                lease.due = now
+                self.requeue([call], now, resent=call.lease_start > 0)
+        for lease in self._scheduled_leases - {call.renewed_lease for call in calls}:
+            if lease.due_at == NEVER:
+                lease.due_at = now
 
     def close(self, now: int) -> None:
         """End the acquires, and release what is still granted. When busy is false, or after a second, abort."""
         self.closing = True
-        self._leases.clear()
-        for call in [call for call in self._unsettled if call.background]:
+        self._scheduled_leases.clear()
+        for call in [call for call in self._pending if call.background]:
             self._queue.pop(call, None)
             for link in self._links:
                 link.forget(call)
-            self.settle(call, ClientClosedError("the client was closed"))
-        for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.extends or not call.id]:
+            self.complete(call, ClientClosedError("the client was closed"))
+        for call in [call for call in self._queue if call.kind is Kind.ACQUIRE or call.renewed_lease or not call.id]:
             del self._queue[call]
-            self.settle(call, ClientClosedError("the client was closed"))
+            self.complete(call, ClientClosedError("the client was closed"))
         for call in [call for call in self._parked if call.kind is Kind.GROUP]:
             self._parked.remove(call)
-            self.settle(call)
+            self.complete(call)
         for link in list(self._links):
             for call in list(link.acquires.values()):
                 link.abandon(call, now)
-                self.settle(call, IndeterminateError("the client was closed"))
-            self._leave_if_idle(link, now)
-            if link.has_extensions and not link.releases and now >= link.left_at + RELEASE_LIMIT:
-                self._close(link)  # its cancels release a late grant
+                self.complete(call, IndeterminateError("the client was closed"))
+            self._close_if_idle(link, now)
+            if link.has_extensions and not link.repeatables and now >= link.lingering_since + RELEASE_TIMEOUT:
+                self._discard(link)  # its cancels release a late grant
 
     def abort(self, now: int) -> None:
         """End everything."""
         self.closing = self.closed = True
         for link in list(self._links):
-            self.end(link, ClientClosedError("the client was closed"), now)
+            self.close_link(link, ClientClosedError("the client was closed"), now)
         for call in [*self._queue, *self._parked]:
-            self.settle_unsent(call)
+            self.fail_unsent(call)
         self._queue.clear()
         self._parked.clear()
-        while self._watched:
-            self._watched.popitem()[1]()
+        while self._loss_callbacks:
+            self._loss_callbacks.popitem()[1]()
 
     @property
     def busy(self) -> bool:
@@ -306,68 +318,72 @@ class Core(Endings):
         if self._queue or self._parked:
             return True
         for link in self._links:  # noqa: SIM110 a generator costs three times as much
-            if (link.acquires or link.releases or link.left) and link.busy:
+            if (link.acquires or link.repeatables or link.lingering) and link.busy:
                 return True
         return False
 
     @property
-    def wants_turn(self) -> bool:
+    def needs_advance(self) -> bool:
         """Whether advance has something to do now."""
-        return bool(self._queue or self.changed or self.settled)
+        return bool(self._queue or self.changed or self.completed)
 
     @property
-    def alone(self) -> bool:
+    def has_single_call(self) -> bool:
         """Whether one call at most is unsettled."""
-        return len(self._unsettled) <= 1
+        return len(self._pending) <= 1
 
     @property
-    def guards(self) -> bool:
+    def tracks_leases(self) -> bool:
         """Whether leases are renewed, or watched for their loss."""
-        return bool(self._leases or self._watched)
+        return bool(self._scheduled_leases or self._loss_callbacks)
 
-    def guards_beside(self, own: Lease | None) -> bool:
+    def tracks_other_leases(self, own: Lease | None) -> bool:
         """The same for other leases than this one. Any thread may ask."""
-        return len(self._leases) > (own in self._leases) or len(self._watched) > (own in self._watched)
+        return len(self._scheduled_leases) > (own in self._scheduled_leases) or len(self._loss_callbacks) > (
+            own in self._loss_callbacks
+        )
 
     @property
-    def unattended(self) -> bool:
+    def has_background_work(self) -> bool:
         """Whether something has to be done for which no caller waits."""
-        if self._leases or self._watched or self._compensations or self._cancels:
+        if self._scheduled_leases or self._loss_callbacks or self._compensations or self._cancels:
             return True
         for link in self._links:  # noqa: SIM110 as in busy
-            if link.left or link.scouts or link.fences:
+            if link.lingering or link.is_poll or link.takeover_only:
                 return True
         return False
 
-    def settle(self, call: Call, error: TicketingError | None = None, cause: Exception | None = None) -> None:
-        call.settled, call.error = True, error
+    def complete(self, call: Call, error: TicketingError | None = None, cause: Exception | None = None) -> None:
+        call.completed, call.error = True, error
         if error is not None:
             error.__cause__ = cause
         if call.kind is Kind.COMPENSATION:
             self._compensations -= 1
         elif call.kind is Kind.CANCEL:
             self._cancels -= 1
-        if call.extends is not None:
-            self._extended(call, call.extends)
-        elif call.ending is not None:
-            (self._release_ended if call.kind is Kind.RELEASE else self._keep_ended)(call, call.ending)
-        self.settled.append(call)
-        self._unsettled.pop(call, None)
+        if call.renewed_lease is not None:
+            self._handle_renewal_outcome(call, call.renewed_lease)
+        elif call.ticket_lease is not None:
+            (self._handle_release_outcome if call.kind is Kind.RELEASE else self._handle_keep_outcome)(
+                call, call.ticket_lease
+            )
+        self.completed.append(call)
+        self._pending.pop(call, None)
         group = call.group
-        if group is not None and not group.settled:
+        if group is not None and not group.completed:
             group.open_calls -= 1
             if error is None or group.open_calls == 0:
-                self.settle(group)
+                self.complete(group)
 
     def compensate(self, key: bytes, token: int, now: int) -> None:
         """Release a grant that no caller gets (§3.3)."""
-        self._compensate(Call(Kind.COMPENSATION, token, key, now + RELEASE_LIMIT))
+        self._compensate(Call(Kind.COMPENSATION, token, key, now + RELEASE_TIMEOUT))
 
     def resend_release(self, lease: Lease) -> None:
         """Go on with a job's unanswered release. After the lease, the token may be another holder's (§9.3)."""
         if not self.closing:
-            call = Call(Kind.COMPENSATION, lease.token, lease.key, lease.ends)
-            call.ends, call.background = lease.ends, True
+            call = Call(Kind.COMPENSATION, lease.token, lease.key, lease.expiry)
+            call.expiry, call.background = lease.expiry, True
             self._compensate(call)
 
     def _compensate(self, call: Call) -> None:
@@ -379,9 +395,9 @@ class Core(Endings):
 
     def cancel(self, call: Call, now: int) -> None:
         """Withdraw a sent acquire, while an unseen grant would block its key or its caller may wait (§7.3)."""
-        deadline = max(now + max(RELEASE_LIMIT, call.lease * SECOND), call.deadline if call.survives else 0)
+        deadline = max(now + max(RELEASE_TIMEOUT, call.lease_seconds * SECOND), call.deadline if call.survives else 0)
         call.cancellation = self._cancel(call.id, call.key, deadline)
-        call.cancellation.path = call.path
+        call.cancellation.sent_on = call.sent_on
 
     def _cancel(self, owner: int, key: bytes, deadline: int) -> Call:
         cancel = Call(Kind.CANCEL, owner, key, deadline)
@@ -391,44 +407,44 @@ class Core(Endings):
             self._submit(cancel)
         return cancel
 
-    def races(self, call: Call, own: Link | None = None) -> bool:
+    def has_racing_extension(self, call: Call, own: Link | None = None) -> bool:
         """Tell whether another link may still deliver a shorter extension, which would undo this one (§5.5)."""
         return any(link.may_shorten(call) for link in [*self._links, *self._broken] if link is not own)
 
     def park(self, call: Call, until: int) -> None:
         """Send a keep again then, or later if it still races. If its deadline comes first, its error stands."""
-        call.overdue = min(until, call.deadline)
+        call.reply_deadline = min(until, call.deadline)
         self._parked.add(call)
-        self.watch(call.overdue)
+        self.schedule_tick(call.reply_deadline)
 
     def _check_parked(self, now: int) -> None:
         for call in list(self._parked):
             if now >= call.deadline:
                 self._parked.remove(call)
-                self.settle(call, call.error)
-            elif now < call.overdue:
-                self.watch(call.overdue)
-            elif self.races(call):
+                self.complete(call, call.error)
+            elif now < call.reply_deadline:
+                self.schedule_tick(call.reply_deadline)
+            elif self.has_racing_extension(call):
                 self._retry_takeover(call, now)
                 self.park(call, now + SECOND // 20)
             else:
                 self._parked.remove(call)
-                self.again([call], now, resent=False)
+                self.requeue([call], now, resent=False)
 
     # Time
 
     def advance(self, now: int) -> None:
         """End what is overdue, and send what is queued."""
-        if now >= self.next:
+        if now >= self.next_tick_at:
             self._tick(now)
         if self._queue:
-            link = self._link
+            link = self._current
             if link is None:
                 self._connect(now)
-            elif link.open and link.ready(self._queue, now):
+            elif link.open and link.can_send(self._queue, now):
                 link.send(self._take_queued(), now)
-        if self._withdrawals:
-            self._check_withdrawals(now)
+        if self._cancel_waits:
+            self._check_cancel_waits(now)
 
     def _take_queued(self) -> list[Call]:
         """Empty the queue first, because settling one of these calls may queue another."""
@@ -436,53 +452,55 @@ class Core(Endings):
         self._queue.clear()
         return calls
 
-    def watch(self, time: int) -> None:
+    def schedule_tick(self, time: int) -> None:
         """Have advance called at this time, or earlier."""
-        if time < self.next:
-            self.next = time
+        if time < self.next_tick_at:
+            self.next_tick_at = time
 
     def _tick(self, now: int) -> None:
-        for lease in self._leases:
+        for lease in self._scheduled_leases:
             self._note_stall(lease, now)
-        self.next, self._ticked = NEVER, now
+        self.next_tick_at, self._ticked = NEVER, now
         for call in [call for call in self._queue if call.deadline <= now]:
             del self._queue[call]
-            self.settle_unsent(call)
-        self.next = min((call.deadline for call in self._queue), default=NEVER)
+            self.fail_unsent(call)
+        self.next_tick_at = min((call.deadline for call in self._queue), default=NEVER)
         self._broken = {link: until for link, until in self._broken.items() if until > now}
         self._check_parked(now)
         self._tick_leases(now)
         for link in list(self._links):
             link.tick(now)
 
-    def settle_unsent(self, call: Call) -> None:
+    def fail_unsent(self, call: Call) -> None:
         reason = self._route.error
-        if reason is None and self._link is not None and not self._link.open:
-            reason = self._link.timeout()
-        if call.kind in _WITHOUT_EFFECT:
+        if reason is None and self._current is not None and not self._current.open:
+            reason = self._current.timeout_error()
+        if call.kind in _UNEXECUTED_IF_QUEUED:
             why = f": {reason}" if reason else ""
-            if self._route.refusal not in (None, reason):
-                why += f"; before that: {self._route.refusal}"
+            if self._route.mismatch not in (None, reason):
+                why += f"; before that: {self._route.mismatch}"
             kind = HandshakeError if isinstance(reason, HandshakeError) else UnavailableError
-            self.settle(call, kind("no server could be reached in time" + why), reason)
+            self.complete(call, kind("no server could be reached in time" + why), reason)
         else:  # an earlier connection may have sent it, so it is never certain (§3.2)
             why = "before the client was closed" if self.closed else "in time"
-            self.settle(call, IndeterminateError(f"no answer {why}"), reason)
+            self.complete(call, IndeterminateError(f"no answer {why}"), reason)
 
-    def again(self, calls: list[Call], now: int, resent: bool) -> None:
+    def requeue(self, calls: list[Call], now: int, resent: bool) -> None:
         """Put releases back into the queue, or end them when their time is up."""
         for call in calls:
-            if call.kind is Kind.STRAY:
+            if call.kind is Kind.TOMBSTONE:
                 continue
             call.resent |= resent
-            stopped = call.extends is not None and call.extends not in self._leases  # it would undo keep (§5.4)
-            if call.kind is Kind.EXTEND and call.ending is not None:  # no keep follows a release
-                stopped = call.ending.state in GIVEN_UP
+            stopped = (
+                call.renewed_lease is not None and call.renewed_lease not in self._scheduled_leases
+            )  # it would undo keep (§5.4)
+            if call.kind is Kind.EXTEND and call.ticket_lease is not None:  # no keep follows a release
+                stopped = call.ticket_lease.state in RELEASE_STATES
             if call.deadline > now and not self.closed and not stopped:
                 self._queue[call] = None
-                self.watch(call.deadline)
+                self.schedule_tick(call.deadline)
             else:
-                self.settle_unsent(call)
+                self.fail_unsent(call)
 
     # Links
 
@@ -493,32 +511,34 @@ class Core(Endings):
 
     def _connect(self, now: int) -> None:
         if now < self._connect_at:
-            self.watch(self._connect_at)
+            self.schedule_tick(self._connect_at)
             return
-        self._route.rested(now - self._connect_at)
-        link = self._search.scout_for_calls()
+        self._route.maybe_reset_backoff(now - self._connect_at)
+        link = self._search.poll_for_calls()
         if link is None:
             target = self._route.target
             # A scout can take over the channel of the silent link once it has found another leader.
-            link = self._dial(target, now, scouts=any(one.silenced and one.address != target for one in self._links))
-        link.leads |= self._route.vouched
-        self._route.steer(link.address)
-        self._link = link
+            link = self._dial(
+                target, now, is_poll=any(one.retired_for_silence and one.address != target for one in self._links)
+            )
+        link.presumed_leader |= self._route.target_confirmed
+        self._route.redirect(link.address)
+        self._current = link
 
-    def _holds(self, now: int) -> bool:
+    def _has_live_lease(self, now: int) -> bool:
         """Tell whether the lease of a ticket may still run."""
-        return self.holdings.any(now) or any(call.kind is Kind.EXTEND or call.ends > now for call in self._queue)
+        return self.holdings.any(now) or any(call.kind is Kind.EXTEND or call.expiry > now for call in self._queue)
 
-    def _dial(self, address: str, now: int, scouts: bool = False) -> Link:
-        limit = _CONNECT_LIMIT if len(self._route.addresses) == 1 else _CONNECT_LIMIT_MANY
+    def _dial(self, address: str, now: int, is_poll: bool = False) -> Link:
+        limit = _CONNECT_TIMEOUT if len(self._route.addresses) == 1 else _CLUSTER_CONNECT_TIMEOUT
         link = Link(self, address, now + limit)
         self._generation += 1
-        link.generation, link.scouts, link.of_holder = self._generation, scouts, self._holds(now)
-        link.heard, link.failed_peer = now, self._route.failed_peers.get(address)
-        link.channel = self._generation if scouts else self._next_channel()
+        link.generation, link.is_poll, link.had_live_lease = self._generation, is_poll, self._has_live_lease(now)
+        link.last_read_at, link.failed_peer = now, self._route.failed_peers.get(address)
+        link.channel = self._generation if is_poll else self._next_channel()
         self._links.add(link)
         self.changed.append(link)
-        self.watch(link.deadline)
+        self.schedule_tick(link.deadline)
         return link
 
     def _next_channel(self) -> int:
@@ -530,102 +550,102 @@ class Core(Endings):
     def expects_delay(self, link: Link, now: int) -> bool:
         return self._search.expects_delay(link.address, now)
 
-    def overdue(self, link: Link, now: int) -> None:
+    def handle_link_timeout(self, link: Link, now: int) -> None:
         """The link has not opened, or closed, in time. If its server may be busy, it stays as a scout (§2.13)."""
         if not self._search.may_wait(link, now):
-            self.end(link, link.timeout(), now)
+            self.close_link(link, link.timeout_error(), now)
             return
-        link.deadline = now + _CONNECT_LIMIT_MANY
-        self.watch(link.deadline)
-        if link is self._link and not link.leads and all(one is link for one in self._search.scouts):
-            link.scouts = True
-            self._route.missed(link.timeout(), link.peer)
-            self._vacate(now)
+        link.deadline = now + _CLUSTER_CONNECT_TIMEOUT
+        self.schedule_tick(link.deadline)
+        if link is self._current and not link.presumed_leader and all(one is link for one in self._search.polls):
+            link.is_poll = True
+            self._route.handle_failure(link.timeout_error(), link.peer)
+            self._retire_current(now)
 
-    def others(self, link: Link) -> list[str]:
+    def other_addresses(self, link: Link) -> list[str]:
         """Return the addresses of the other servers."""
         return [address for address in self._route.addresses if address != link.address]
 
     def suspect(self, link: Link, now: int) -> None:
         """The link has not answered a probe. Find out whether another server leads by now (§2.13)."""
         address, when = self._leader
-        if address != link.address and when > link.heard:
-            if self._route.steer(address):
-                self._vacate(now)
+        if address != link.address and when > link.last_read_at:
+            if self._route.redirect(address):
+                self._retire_current(now)
             link.give_up("the server is silent, and another one leads", now)
             return
         self._search.note_silence(link.address, now)
         if other := self._search.next_address(link):
-            self._dial(other, now, scouts=True)
+            self._dial(other, now, is_poll=True)
 
-    def found_leader(self, scout: Link, now: int) -> None:
+    def handle_leader_found(self, poll: Link, now: int) -> None:
         """A server has answered a scout's hello. The scout takes the calls, unless the client has no use for it."""
-        current = self._link
-        suspects = [link for link in self._links if link.suspected and link.address != scout.address]
-        is_wanted = bool(self._queue) if current is None else current.scouts or not current.open
+        current = self._current
+        suspects = [link for link in self._links if link.suspected and link.address != poll.address]
+        is_wanted = bool(self._queue) if current is None else current.is_poll or not current.open
         if not suspects and not is_wanted:
-            self._close(scout)
+            self._discard(poll)
             return
-        self._route.steer(scout.address)
-        if current is not scout:
-            self._vacate(now)
+        self._route.redirect(poll.address)
+        if current is not poll:
+            self._retire_current(now)
         for link in suspects:
             link.give_up("the server is silent, and another one leads", now)
-        for link in [link for link in self._links if link is not scout and (link.scouts or not link.open)]:
-            self._close(link)
-        self._link = scout
-        scout.reinstate()
+        for link in [link for link in self._links if link is not poll and (link.is_poll or not link.open)]:
+            self._discard(link)
+        self._current = poll
+        poll.reinstate()
         self._generation += 1
-        scout.take_channel(self._next_channel(), self._generation)
+        poll.take_channel(self._next_channel(), self._generation)
 
-    def welcomed(self, link: Link, now: int) -> None:
+    def hello_answered(self, link: Link, now: int) -> None:
         """The link has answered its hello, as only a leader does."""
         self._leader, self.level = (link.address, now), link.level
         self.outage.end()
         for other in [*self._links, *self._broken]:
             if other.channel == link.channel and other.generation < link.generation:
-                other.fenced = True
+                other.takeover_done = True
                 self._broken.pop(other, None)
-        if link is self._link:
-            self._fence(now)
+        if link is self._current:
+            self._take_over_stale_channels(now)
         for other in [other for other in self._links if other.suspected and other.address != link.address]:
             self.suspect(other, now)
 
-    def proved(self, link: Link) -> None:
+    def mark_responsive(self, link: Link) -> None:
         """The link has answered a request."""
         link.peer = None
-        if link is self._link:
-            self._route.proved()
+        if link is self._current:
+            self._route.mark_responsive()
 
-    def steer(self, link: Link, leader: str, now: int) -> None:
+    def handle_redirect(self, link: Link, leader: str, now: int) -> None:
         """A server has said where the leader is: new calls go there."""
-        link.silenced = False
-        if link is self._link and self._route.steer(leader):
-            self._vacate(now)
+        link.retired_for_silence = False
+        if link is self._current and self._route.redirect(leader):
+            self._retire_current(now)
 
-    def silent(self, link: Link, now: int) -> None:
+    def handle_silence(self, link: Link, now: int) -> None:
         """The server has not answered in time. The link gets no more calls."""
-        if link is self._link:
-            self._route.missed(TimeoutError(f"{link.address}: the server has not answered in time"), link.peer)
-            link.silenced = link.level == 2
+        if link is self._current:
+            self._route.handle_failure(TimeoutError(f"{link.address}: the server has not answered in time"), link.peer)
+            link.retired_for_silence = link.level == 2
             if link.has_extensions is not None:
                 self._search.note_silence(link.address, now)
-            self._vacate(now)
-        self._leave_if_idle(link, now)
+            self._retire_current(now)
+        self._close_if_idle(link, now)
 
-    def answered(self, link: Link, now: int) -> None:
+    def handle_input(self, link: Link, now: int) -> None:
         """The link may be of use again, or have nothing left to do."""
-        if link.silenced:
-            link.silenced = False
+        if link.retired_for_silence:
+            link.retired_for_silence = False
             self._maybe_reinstate(link, now)
-        if link is not self._link or ((self.closing or link.abandoned) and not self._queue):
-            self._leave_if_idle(link, now)
+        if link is not self._current or ((self.closing or link.abandoned) and not self._queue):
+            self._close_if_idle(link, now)
 
-    def refused(self, link: Link, now: int) -> None:
+    def handle_server_full(self, link: Link, now: int) -> None:
         """A full server has closed the link between its hellos. It may count a retired one that still works (§3.4)."""
         for other in list(self._links):
-            works = other.level == 2 and not other.silenced
-            if self._link is None and other.address == link.address and works:
+            works = other.level == 2 and not other.retired_for_silence
+            if self._current is None and other.address == link.address and works:
                 self._maybe_reinstate(other, now)
 
     def _maybe_reinstate(self, link: Link, now: int) -> None:
@@ -633,89 +653,99 @@ class Core(Endings):
 
         No later link has its channel then (see dial).
         """
-        if not link.acquires or link.ended or link.shut or self._leader[0] != link.address:
+        if not link.acquires or link.closed or link.half_close or self._leader[0] != link.address:
             return
-        successor, self._link, self._channel = self._link, link, link.channel
+        successor, self._current, self._channel = self._current, link, link.channel
         link.reinstate()
-        self._route.steer(link.address)
-        self._route.proved()
+        self._route.redirect(link.address)
+        self._route.mark_responsive()
         self.outage.end()
         if successor and successor.open:
             successor.retire()
-            self._leave_if_idle(successor, now)
+            self._close_if_idle(successor, now)
         elif successor:
-            self._close(successor)
+            self._discard(successor)
 
-    def _give_up_channel(self, link: Link, now: int) -> None:
+    def _mark_stale(self, link: Link, now: int) -> None:
         """The link is not used any more. If it was dropped, the server will not see it close."""
-        if link.silenced:
-            link.silenced = False
-            self._unfenced.add(link.channel)
-            self._fence(now)
+        if link.retired_for_silence:
+            link.retired_for_silence = False
+            self._stale_channels.add(link.channel)
+            self._take_over_stale_channels(now)
 
     def _retry_takeover(self, keep: Call, now: int) -> None:
         """Try once a second to take over the channels for which this keep waits (§7.7)."""
         channels = {link.channel for link in self._broken if link.may_shorten(keep)}
-        if channels and now >= self._takeover_at and not any(link.fences for link in self._links):
+        if channels and now >= self._takeover_at and not any(link.takeover_only for link in self._links):
             self._takeover_at = now + SECOND
             for link in self._links:
-                if link.acquires and link.level == 2 and not link.shut:
+                if link.acquires and link.level == 2 and not link.half_close:
                     link.ping()  # a full server would evict a silent link, and end its waits (E12.4)
-            self._unfenced |= channels
-            self._fence(now)
+            self._stale_channels |= channels
+            self._take_over_stale_channels(now)
 
-    def _fence(self, now: int) -> None:
+    def _take_over_stale_channels(self, now: int) -> None:
         """Make the server close the links that were given up: they count against max_connections (§7.7)."""
-        link = self._link
+        link = self._current
         if link is None or link.has_extensions is None or self.closing:
             return
-        for channel in self._unfenced - {other.channel for other in self._links if other is link or other.acquires}:
-            fence = self._dial(link.address, now, scouts=True)
-            fence.scouts, fence.fences, fence.channel = False, True, channel
-        self._unfenced.clear()
+        for channel in self._stale_channels - {
+            other.channel for other in self._links if other is link or other.acquires
+        }:
+            takeover = self._dial(link.address, now, is_poll=True)
+            takeover.is_poll, takeover.takeover_only, takeover.channel = False, True, channel
+        self._stale_channels.clear()
 
-    def interrupted(self, link: Link, now: int) -> None:
+    def handle_interrupted_send(self, link: Link, now: int) -> None:
         """The link cannot send any more, and gets no more calls."""
-        link.shut = True
-        if link is self._link:
-            self._vacate(now)
+        link.half_close = True
+        if link is self._current:
+            self._retire_current(now)
 
-    def _vacate(self, now: int) -> None:
+    def _retire_current(self, now: int) -> None:
         """The link that takes calls takes no more. Another one is connected when there are calls."""
-        link, self._link = self._link, None
+        link, self._current = self._current, None
         if link:
             link.retire()
         if link and link.has_extensions is None:
             self.outage.handle_failure(self._route.error, now)
-        if link and link.proven and link.has_extensions and now < self._held_until and not self.closing:
+        if link and link.responsive and link.has_extensions and now < self._held_until and not self.closing:
             # Only to reconnect: operators see that the holder lives (§7.6).
             self._cancel(0, b"hello\r", self._held_until)
-        self._connect_at = now + self._route.pause()
+        self._connect_at = now + self._route.backoff()
 
-    def _leave_if_idle(self, link: Link, now: int) -> None:
+    def _close_if_idle(self, link: Link, now: int) -> None:
         """Leave a link that owes no caller an answer. It is read on if a grant may be on its way."""
-        if link.acquires or link.left or link.ended or not link.open or link.scouts or link.fences or link.busy:
+        if (
+            link.acquires
+            or link.lingering
+            or link.closed
+            or not link.open
+            or link.is_poll
+            or link.takeover_only
+            or link.busy
+        ):
             return
-        if link is self._link:
+        if link is self._current:
             if link.has_extensions and self._queue:  # it sends the cancellations itself
                 return
-            self._vacate(now)
-        self._give_up_channel(link, now)
+            self._retire_current(now)
+        self._mark_stale(link, now)
         if not link.abandoned:
-            if not link.releases:  # stray extensions
-                self._close(link)
+            if not link.repeatables:  # stray extensions
+                self._discard(link)
             return
-        link.left = link.shut = True  # closing our side makes the server drop what is still in its queue
-        link.left_at, link.deadline = now, max(now + _LINGER_LIMIT, link.waits_until)
-        self.watch(link.deadline)
+        link.lingering = link.half_close = True  # closing our side makes the server drop what is still in its queue
+        link.lingering_since, link.deadline = now, max(now + _MIN_LINGER_TIME, link.abandoned_wait_end)
+        self.schedule_tick(link.deadline)
         self.changed.append(link)
 
-    def _close(self, link: Link) -> None:
-        link.ended = True
+    def _discard(self, link: Link) -> None:
+        link.closed = True
         self._links.discard(link)
         self.changed.append(link)
 
-    def end(
+    def close_link(
         self,
         link: Link,
         error: Exception,
@@ -726,59 +756,59 @@ class Core(Endings):
         electing: bool = False,
     ) -> None:
         """A link is over. Settle its calls, or queue them again if they were certainly not executed (§2.5)."""
-        if link.ended:
+        if link.closed:
             return
-        self.hold_stale |= not link.left  # the server may have been restarted with another MAX_HOLD
-        self._close(link)
-        may_deliver = link.level == 2 and not unexecuted and not link.fenced
+        self.max_hold_stale |= not link.lingering  # the server may have been restarted with another MAX_HOLD
+        self._discard(link)
+        may_deliver = link.level == 2 and not unexecuted and not link.takeover_done
         if may_deliver and link.has_unanswered_keep:  # longer keeps wait for a takeover (§5.5)
-            self._broken[link] = now + STRAY_LIMIT
-        self._give_up_channel(link, now)
-        if link.dns_failure and not link.proven:  # a refusal may be that of a stranger, and must end no wait (§4.2)
+            self._broken[link] = now + TOMBSTONE_TTL
+        self._mark_stale(link, now)
+        if link.dns_failure and not link.responsive:  # a refusal may be that of a stranger, and must end no wait (§4.2)
             error = ConnectionError(f"{link.address}: {link.dns_failure}; at the previous address: {error}")
-        if link is self._link:
-            if link.proven:
+        if link is self._current:
+            if link.responsive:
                 self._search.note_loss(link.address, now)
             if leader == link.address:
                 link.peer = None
                 self._route.handle_balancer()
-            if (leader and self._route.steer(leader)) or (link.proven and not unexecuted):
+            if (leader and self._route.redirect(leader)) or (link.responsive and not unexecuted):
                 self._route.error = error  # another connection is tried at once
             else:
-                self._route.missed(error, link.peer, electing)
-            self._vacate(now)
-        elif link.scouts and leader and not link.leads:
-            self._follow(leader, now)
+                self._route.handle_failure(error, link.peer, electing)
+            self._retire_current(now)
+        elif link.is_poll and leader and not link.presumed_leader:
+            self._follow_poll_redirect(leader, now)
         acquires = list(link.acquires.values())
-        releases = [call for calls in link.releases.values() for call in calls]
+        repeatables = [call for calls in link.repeatables.values() for call in calls]
         if unexecuted and not self.closing:
             for call in acquires:
-                call.repeated |= link.level == 2 or call.survives
-                self.watch(call.deadline)
+                call.is_retry |= link.level == 2 or call.survives
+                self.schedule_tick(call.deadline)
             # In front: they came first. An acquire must not pass the cancel or release of an earlier grant of its key.
             later, self._queue = self._queue, {}
-            self.again(releases, now, resent=False)
+            self.requeue(repeatables, now, resent=False)
             self._queue |= dict.fromkeys(acquires) | later
         else:
             for call in acquires:
                 if link.has_extensions is not False:
                     self.cancel(call, now)
-                self.settle(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
-            self.again(releases, now, resent=not unexecuted)
-        if self._link is None and self._route.refused():
-            self._refuse(error)
+                self.complete(call, IndeterminateError(f"the connection closed without an answer: {error}"), error)
+            self.requeue(repeatables, now, resent=not unexecuted)
+        if self._current is None and self._route.all_refused():
+            self._fail_queued(error)
 
-    def _follow(self, leader: str, now: int) -> None:
+    def _follow_poll_redirect(self, leader: str, now: int) -> None:
         """Follow the redirect of a scout, with the link to that address or another scout."""
         with contextlib.suppress(ValueError):
             check_address(leader)
             known = next((link for link in self._links if link.address == leader), None)
-            (known or self._dial(leader, now, scouts=True)).leads = True
+            (known or self._dial(leader, now, is_poll=True)).presumed_leader = True
 
-    def _refuse(self, error: Exception) -> None:
+    def _fail_queued(self, error: Exception) -> None:
         """Every server refuses this client: waiting would change nothing (§4)."""
         for call in self._take_queued():
-            if call.kind in _WITHOUT_EFFECT:
-                self.settle(call, HandshakeError(str(error)), error)
+            if call.kind in _UNEXECUTED_IF_QUEUED:
+                self.complete(call, HandshakeError(str(error)), error)
             else:
-                self.settle_unsent(call)
+                self.fail_unsent(call)

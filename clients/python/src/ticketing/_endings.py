@@ -10,112 +10,114 @@ from abc import abstractmethod
 from ._errors import IndeterminateError, NoExtensionsError, NotHeldError
 from ._inputs import SECOND
 from ._leases import Leases
-from ._state import FREED, GIVEN_UP, NEVER, RELIED_ON, Call, Lease, State
+from ._state import FREED_NOTE, NEVER, RELEASE_STATES, RELIED_ON, Call, Lease, State
 
 
 def is_lost(lease: Lease, now: int) -> bool:
     """Tell whether the lock is lost. Any thread may ask, and the answer is final."""
-    if lease.state in RELIED_ON and now >= lease.ends:
-        lease.ends = 0
+    if lease.state in RELIED_ON and now >= lease.expiry:
+        lease.expiry = 0
         return True
     return lease.state is State.LOST
 
 
-def hold_limit(max_hold: int) -> str:
+def describe_max_hold(max_hold: int) -> str:
     return f"the server's MAX_HOLD is {max_hold} s" + ("" if max_hold else ", so no lease is extended")
 
 
-class Endings(Leases):
+class TicketTransitions(Leases):
     closed: bool
 
     @abstractmethod
     def check_open(self) -> None: ...
     @abstractmethod
-    def release(self, key: bytes, token: int, ends: int, resent: bool, now: int, of: Lease | None = None) -> Call: ...
+    def release(self, key: bytes, token: int, expiry: int, resent: bool, now: int, of: Lease | None = None) -> Call: ...
     @abstractmethod
     def resend_release(self, lease: Lease) -> None: ...
     @abstractmethod
-    def cause(self, lease: Lease, now: int) -> str: ...
+    def explain_loss(self, lease: Lease, now: int) -> str: ...
 
     def release_lease(self, lease: Lease, now: int) -> Call:
         """Return the release to wait for: the last one, or a new one if there is none or it had no verdict."""
-        call = lease.release
+        call = lease.last_release
         if call is not None and (call.error is None or isinstance(call.error, NotHeldError)):
             return call
         if self.closed:
             self.check_open()
-        resent, lost = lease.state in GIVEN_UP, is_lost(lease, now)
-        note = self.cause(lease, now) if lost else lease.note or FREED
-        lease.resends &= resent or lease.state is State.HELD  # never for a key that may have been kept
+        resent, lost = lease.state in RELEASE_STATES, is_lost(lease, now)
+        note = self.explain_loss(lease, now) if lost else lease.loss_note or FREED_NOTE
+        lease.resends_release &= resent or lease.state is State.HELD  # never for a key that may have been kept
         lease.state = State.LOST if lost else State.RELEASING
         self.forget(lease)
-        call = lease.release = self.release(lease.key, lease.token, lease.ends, resent, now, lease)
-        call.note = note
+        call = lease.last_release = self.release(lease.key, lease.token, lease.expiry, resent, now, lease)
+        call.loss_note = note
         return call
 
     def keep_lease(self, lease: Lease, seconds: float, max_hold: int, by_work: bool, now: int) -> Call | None:
         """Leave the key locked until so long after its grant. Return the call to wait for, if there is one."""
         duration = round(seconds * SECOND)
-        until = lease.received + duration  # from the answer on, so that the key is never free too early
+        until = lease.received_at + duration  # from the answer on, so that the key is never free too early
         if until <= now:
-            completes = lease.state not in GIVEN_UP and not is_lost(lease, now)
+            completes = lease.state not in RELEASE_STATES and not is_lost(lease, now)
             release = self.release_lease(lease, now)
             release.kept_until = until if completes else 0
             return release
-        if lease.state in GIVEN_UP:
+        if lease.state in RELEASE_STATES:
             raise NotHeldError("the ticket was released")
-        if is_lost(lease, now) or now >= lease.ends:  # after a crash, the server could accept it (protocol.md §3.11)
-            raise NotHeldError("the lease has expired" + self.cause(lease, now))
-        if seconds > max_hold and lease.granted + duration > lease.ends:
-            raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {hold_limit(max_hold)}")
-        whole = min(-(-(until - now) // SECOND), (lease.received + max_hold * SECOND - now) // SECOND)
+        if is_lost(lease, now) or now >= lease.expiry:  # after a crash, the server could accept it (protocol.md §3.11)
+            raise NotHeldError("the lease has expired" + self.explain_loss(lease, now))
+        if seconds > max_hold and lease.granted_after + duration > lease.expiry:
+            raise NoExtensionsError(f"the key cannot stay locked for {seconds:g} s: {describe_max_hold(max_hold)}")
+        whole = min(-(-(until - now) // SECOND), (lease.received_at + max_hold * SECOND - now) // SECOND)
         if seconds > max_hold or whole == 0:
-            self._kept(lease, until, State.KEPT)
+            self._mark_kept(lease, until, State.KEPT)
             self.release_later(lease, until)
             return None
-        call = self._extension(lease, whole, now)
-        call.limit, call.ending, call.kept_until = lease.granted + max_hold * SECOND, lease, until
-        if by_work and self.extends(lease):
-            call.resumes, call.retry_until = True, lease.ends - lease.seconds * SECOND // 3
+        call = self._new_extension(lease, whole, now)
+        call.max_expiry, call.ticket_lease, call.kept_until = lease.granted_after + max_hold * SECOND, lease, until
+        if by_work and self.is_renewing(lease):
+            call.resumes_renewals, call.retry_until = True, lease.expiry - lease.seconds * SECOND // 3
         self._submit(call)
         self.stop_renewing(lease)
         if lease.state is State.HELD:
             lease.state = State.KEEPING
         return call
 
-    def _kept(self, lease: Lease, until: int, state: State) -> None:
-        lease.done, lease.state, lease.ends = True, state, min(lease.ends, until)
+    def _mark_kept(self, lease: Lease, until: int, state: State) -> None:
+        lease.work_done, lease.state, lease.expiry = True, state, min(lease.expiry, until)
         if state is State.KEPT:
             self.forget(lease)
         else:  # the work is still told of the expiry
             self.stop_renewing(lease)
-            self.watch(lease.ends)
+            self.schedule_tick(lease.expiry)
 
-    def _keep_ended(self, call: Call, lease: Lease) -> None:
-        if lease.state in GIVEN_UP or lease.state is State.LOST:
+    def _handle_keep_outcome(self, call: Call, lease: Lease) -> None:
+        if lease.state in RELEASE_STATES or lease.state is State.LOST:
             return
         if isinstance(call.error, NotHeldError):
-            lease.state, lease.ends, lease.note = State.LOST, 0, FREED
-            self.watch(0)
-        elif lease.ends == 0:  # it was reported lost meanwhile
+            lease.state, lease.expiry, lease.loss_note = State.LOST, 0, FREED_NOTE
+            self.schedule_tick(0)
+        elif lease.expiry == 0:  # it was reported lost meanwhile
             lease.state = State.LOST
         elif call.error is None or isinstance(call.error, IndeterminateError):
             certain = call.error is None or lease.state is State.KEPT
-            self._kept(lease, call.kept_until, State.KEPT if certain else State.DOUBTFUL_KEEP)
+            self._mark_kept(lease, call.kept_until, State.KEPT if certain else State.DOUBTFUL_KEEP)
         elif lease.state is State.KEEPING:
             lease.state = State.HELD
-            if call.resumes and lease.in_block:
-                lease.due = call.began if lease.due == NEVER else lease.due  # its renewal may have been dropped
-                self._look_after(lease)
+            if call.resumes_renewals and lease.in_block:
+                lease.due_at = (
+                    call.wait_start if lease.due_at == NEVER else lease.due_at
+                )  # its renewal may have been dropped
+                self._schedule_lease(lease)
 
-    def _release_ended(self, call: Call, lease: Lease) -> None:
+    def _handle_release_outcome(self, call: Call, lease: Lease) -> None:
         if lease.state is not State.RELEASING:
             return
         if isinstance(call.error, NotHeldError):  # that error tells the work
-            lease.state, lease.ends, lease.note = State.LOST, 0, call.note
+            lease.state, lease.expiry, lease.loss_note = State.LOST, 0, call.loss_note
         else:
             lease.state = State.RELEASED if call.error is None else State.DOUBTFUL_RELEASE
-            lease.done |= call.kept_until > 0
-            if isinstance(call.error, IndeterminateError) and lease.resends and lease.block_ended:
-                lease.resends = False
+            lease.work_done |= call.kept_until > 0
+            if isinstance(call.error, IndeterminateError) and lease.resends_release and lease.block_ended:
+                lease.resends_release = False
                 self.resend_release(lease)

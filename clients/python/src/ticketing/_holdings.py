@@ -16,7 +16,7 @@ class Holdings:
         self._until_sweep -= 1
         if self._until_sweep < 0:
             for old in self._all():
-                if old.ends <= now:
+                if old.expiry <= now:
                     self.discard(old)
             self._until_sweep = 1024 + len(self._by_key)
         for key in lease.key.split(b" "):
@@ -31,11 +31,11 @@ class Holdings:
 
     def of(self, keys: bytes, now: int) -> list[Lease]:
         """Return the leases that hold any key of this set."""
-        return [lease for key in keys.split(b" ") for lease in self._by_key.get(key, ()) if now < lease.ends]
+        return [lease for key in keys.split(b" ") for lease in self._by_key.get(key, ()) if now < lease.expiry]
 
     def any(self, now: int) -> bool:
         """Tell whether any lease still runs."""
-        return any(now < lease.ends for leases in self._by_key.values() for lease in leases)
+        return any(now < lease.expiry for leases in self._by_key.values() for lease in leases)
 
     def others_work(self, caller: object) -> bool:
         """Tell whether another thread or task is inside a block."""

@@ -75,7 +75,7 @@ def check_flag(name: str, value: bool) -> bool:
     return bool(value)
 
 
-def check_holders(limit: int | None, shared: bool, slots: int) -> int:
+def check_holder_limit(limit: int | None, shared: bool, slots: int) -> int:
     """Return the limit as it is sent."""
     if (limit is not None) + check_flag("shared", shared) + bool(slots) > 1:
         raise InvalidInputError("only one of limit, shared and slots can be given")

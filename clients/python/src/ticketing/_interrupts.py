@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from ._block import Block
 
 
-class _Guard:
+class _ExitDescriptor:
     def __init__(self, method: Callable[..., None]) -> None:
         self._method = method
 
@@ -65,4 +65,4 @@ class GuardedExit(Block, ABC):
         self._finalizer = None
 
     if not TYPE_CHECKING:
-        __exit__ = _Guard(__exit__)
+        __exit__ = _ExitDescriptor(__exit__)

@@ -24,22 +24,24 @@ from ._errors import (
 from ._inputs import MAX_LEASE, MAX_WAIT, MILLISECOND, SECOND, check_address
 from ._requests import acquire_request, repeatable_request
 from ._secrets import Secrets
-from ._state import HANDSHAKE_LIMIT, IMMEDIATE_LIMIT, NEVER, STORE_LIMIT, Call, Kind
+from ._state import HANDSHAKE_TIMEOUT, IMMEDIATE_TIMEOUT, NEVER, STORE_TIMEOUT, Call, Kind
 from ._tls import Tls
 
-_GRACE = 250 * MILLISECOND  # an answer of the server may come this late (§2.7)
-_STALL = 50 * MILLISECOND  # when the client notices so late that time is up, the whole process stood still (§2.7)
-_REPEAT_AFTER = SECOND  # a release without an answer is sent again, then after twice that (§3.4)
-_TLS_LIMIT = 5 * SECOND
-_GREETING_LIMIT = 3 * SECOND
-_HELLO_LIMIT = 3 * SECOND  # for its answer, if a call depends on that
-_NUDGE_AFTER = 250 * MILLISECOND
+_REPLY_GRACE = 250 * MILLISECOND  # an answer of the server may come this late (§2.7)
+_STALL_THRESHOLD = (
+    50 * MILLISECOND
+)  # when the client notices so late that time is up, the whole process stood still (§2.7)
+_RESEND_AFTER = SECOND  # a release without an answer is sent again, then after twice that (§3.4)
+_TLS_TIMEOUT = 5 * SECOND
+_GREETING_TIMEOUT = 3 * SECOND
+_HELLO_TIMEOUT = 3 * SECOND  # for its answer, if a call depends on that
+_NUDGE_DELAY = 250 * MILLISECOND
 _PROBE_SPACING = MILLISECOND  # between probes when many calls wait (§2.11)
-_LOOK_INTERVAL = SECOND // 2  # between looks whether a server hangs, while calls wait (§2.12)
-_SILENT_LOOKS = 10  # without a byte: then a probe is sent. After as many more, the server hangs
-_SUSPECT_LOOKS = 2  # the same in a cluster, but after as many more the others are asked who leads (§2.13)
-_OUTLASTS_HANG = 15 * SECOND  # such a wait has time for another attempt after that of a hung server (§8.4)
-STRAY_LIMIT = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
+_SILENCE_CHECK_INTERVAL = SECOND // 2  # between looks whether a server hangs, while calls wait (§2.12)
+_HANG_CHECKS = 10  # without a byte: then a probe is sent. After as many more, the server hangs
+_SUSPECT_CHECKS = 2  # the same in a cluster, but after as many more the others are asked who leads (§2.13)
+_WAIT_OUTLASTING_HANG = 15 * SECOND  # such a wait has time for another attempt after that of a hung server (§8.4)
+TOMBSTONE_TTL = 60 * SECOND  # by then the server has closed a connection that delivers nothing (protocol.md §1.9)
 _CANNOT_STORE = (
     "the server is unavailable: its disk cannot store the extension"
     "; or, after a crash, the hold has no place in its quota"
@@ -47,10 +49,10 @@ _CANNOT_STORE = (
 _LIMIT_HINT = "; the server may have reached MAX_CONNECTIONS, or the user its max_connections"
 _EXTENSIONS = (Kind.EXTEND, Kind.MAX_HOLD)
 _DEPEND_ON_LEVEL = (*_EXTENSIONS, Kind.INSPECT)
-_ANSWERS = {
+_KINDS_BY_REPLY = {
     codec.RELEASED: (Kind.RELEASE, Kind.COMPENSATION),
-    codec.EXTENDED: (*_EXTENSIONS, Kind.STRAY),
-    codec.NOT_HELD: (Kind.RELEASE, Kind.COMPENSATION, *_EXTENSIONS, Kind.STRAY),
+    codec.EXTENDED: (*_EXTENSIONS, Kind.TOMBSTONE),
+    codec.NOT_HELD: (Kind.RELEASE, Kind.COMPENSATION, *_EXTENSIONS, Kind.TOMBSTONE),
     codec.CANCELLED: (Kind.CANCEL,),
     codec.INSPECTED: (Kind.INSPECT,),
 }
@@ -63,29 +65,29 @@ class LinkOwner(Protocol):
     secrets: Secrets
     hello: bytes
     max_hold: int
-    hold_stale: bool
+    max_hold_stale: bool
     tls: ssl.SSLContext | None
 
-    def watch(self, time: int) -> None: ...
-    def settle(self, call: Call, error: TicketingError | None = None) -> None: ...
-    def again(self, calls: list[Call], now: int, resent: bool) -> None: ...
+    def schedule_tick(self, time: int) -> None: ...
+    def complete(self, call: Call, error: TicketingError | None = None) -> None: ...
+    def requeue(self, calls: list[Call], now: int, resent: bool) -> None: ...
     def compensate(self, key: bytes, token: int, now: int) -> None: ...
     def cancel(self, call: Call, now: int) -> None: ...
     def stop_extending(self) -> None: ...
-    def races(self, call: Call, own: Link) -> bool: ...
+    def has_racing_extension(self, call: Call, own: Link) -> bool: ...
     def park(self, call: Call, until: int) -> None: ...
-    def others(self, link: Link) -> list[str]: ...
+    def other_addresses(self, link: Link) -> list[str]: ...
     def suspect(self, link: Link, now: int) -> None: ...
-    def found_leader(self, scout: Link, now: int) -> None: ...
-    def overdue(self, link: Link, now: int) -> None: ...
+    def handle_leader_found(self, poll: Link, now: int) -> None: ...
+    def handle_link_timeout(self, link: Link, now: int) -> None: ...
     def expects_delay(self, link: Link, now: int) -> bool: ...
-    def welcomed(self, link: Link, now: int) -> None: ...
-    def proved(self, link: Link) -> None: ...
-    def steer(self, link: Link, leader: str, now: int) -> None: ...
-    def silent(self, link: Link, now: int) -> None: ...
-    def answered(self, link: Link, now: int) -> None: ...
-    def refused(self, link: Link, now: int) -> None: ...
-    def end(
+    def hello_answered(self, link: Link, now: int) -> None: ...
+    def mark_responsive(self, link: Link) -> None: ...
+    def handle_redirect(self, link: Link, leader: str, now: int) -> None: ...
+    def handle_silence(self, link: Link, now: int) -> None: ...
+    def handle_input(self, link: Link, now: int) -> None: ...
+    def handle_server_full(self, link: Link, now: int) -> None: ...
+    def close_link(
         self, link: Link, error: Exception, now: int, *, unexecuted: bool = ..., leader: str = ..., electing: bool = ...
     ) -> None: ...
 
@@ -97,74 +99,74 @@ class Link:
     resolving = False  # the front end looks up its host
     connected = False
     open = False  # it was greeted: requests may be sent
-    left = False  # it is only read until the server closes
-    left_at = NEVER
-    ended = False
-    shut = False  # close the sending side when everything is sent
-    proven = False  # it has answered a request
+    lingering = False  # it is only read until the server closes
+    lingering_since = NEVER
+    closed = False
+    half_close = False  # close the sending side when everything is sent
+    responsive = False  # it has answered a request
     has_extensions: bool | None = None  # None: its hellos are not answered yet
     level = 0  # of the extensions
     channel = generation = 0  # §7.7
-    scouts = False  # it only asks whether its server leads, with the first hello (§2.13)
-    fences = False  # it only takes over a channel (§7.7)
-    fenced = False  # a later link has taken over its channel, so no further request of it executes
-    leads = False  # a redirect or an earlier answer has said that its server leads
-    of_holder = False  # a lease was running when it was dialled
+    is_poll = False  # it only asks whether its server leads, with the first hello (§2.13)
+    takeover_only = False  # it only takes over a channel (§7.7)
+    takeover_done = False  # a later link has taken over its channel, so no further request of it executes
+    presumed_leader = False  # a redirect or an earlier answer has said that its server leads
+    had_live_lease = False  # a lease was running when it was dialled
     dns_failure = ""  # "no such host", if it goes to the previous address
-    heard = 0  # when something was last received, or else when it was dialled
-    silent_looks = 0  # since then; late ones do not count
+    last_read_at = 0  # when something was last received, or else when it was dialled
+    silent_checks = 0  # since then; late ones do not count
     suspected = False  # another server may lead by now
-    silenced = False  # it was retired for silence, and has not answered since (§3.4)
+    retired_for_silence = False  # it was retired for silence, and has not answered since (§3.4)
     transport: object = None  # the front end's
     peer: object = None  # the socket address that the front end has dialled last, until a request is answered
     failed_peer: object = None  # that of the last link to this address that came to nothing
 
-    _look_at = NEVER  # NEVER: no call waits
+    _silence_check_at = NEVER  # NEVER: no call waits
     _pinged = False  # since something was last received
     _retired = False  # it takes no more calls
     _max_hold = 0  # as H has said
     _user = ""  # likewise
     _name = ""  # of the last hello; empty: the client's
-    _hello_by = NEVER
+    _hello_deadline = NEVER
     _nudge_at = NEVER
     _tls: Tls | None = None
-    _rest = b""  # a reply that is not whole yet
+    _partial_reply = b""  # a reply that is not whole yet
 
     def __init__(self, core: LinkOwner, address: str, deadline: int) -> None:
         self.address = address
         self.deadline = deadline  # of connecting, of the greeting, or of lingering
         self.acquires: dict[int, Call] = {}  # unanswered, by owner
         self.abandoned: dict[int, bytes] = {}  # keys by owner: their callers have left
-        self.waits_until = 0  # the last wait of an abandoned attempt is over at the server
-        self.releases: dict[tuple[int, bytes], list[Call]] = {}  # unanswered, by token and key; extensions too
+        self.abandoned_wait_end = 0  # the last wait of an abandoned attempt is over at the server
+        self.repeatables: dict[tuple[int, bytes], list[Call]] = {}  # unanswered, by token and key; extensions too
         self._core = core
         self._out: list[bytes] = []
         self._probes: dict[bytes, tuple[int, list[Call]]] = {}  # when sent, and for which calls, by key
 
     # The connection
 
-    def time_share(self, addresses: int, now: int) -> float:
+    def dial_timeout(self, addresses: int, now: int) -> float:
         """Return for how many seconds to try the first of these addresses of the host."""
         return max(0.1, (self.deadline - now) / SECOND / addresses)
 
     @property
-    def uses_unknown_host(self) -> bool:
+    def may_use_stale_address(self) -> bool:
         """Whether it may connect to the previous address after "no such host" (§4.2)."""
-        return self.of_holder and getattr(self._core.tls, "check_hostname", False)
+        return self.had_live_lease and getattr(self._core.tls, "check_hostname", False)
 
-    def begin(self, now: int) -> None:
+    def handle_connected(self, now: int) -> None:
         """It is connected. The server speaks first."""
         self.connected = True
-        self.deadline = now + _GREETING_LIMIT
+        self.deadline = now + _GREETING_TIMEOUT
         if self._core.tls is not None:
-            self.deadline = now + _TLS_LIMIT
+            self.deadline = now + _TLS_TIMEOUT
             self._tls = Tls(self._core.tls, check_address(self.address)[0])
             self._core.changed.append(self)
         elif not self._core.secrets.pick():
-            self._nudge_at = now + _NUDGE_AFTER
-            self._core.watch(self._nudge_at)
+            self._nudge_at = now + _NUDGE_DELAY
+            self._core.schedule_tick(self._nudge_at)
 
-    def lost(self, error: Exception | None, now: int) -> None:
+    def handle_closed(self, error: Exception | None, now: int) -> None:
         """The connection has ended, or could not be made."""
         closed = error is None or isinstance(error, (ConnectionResetError, BrokenPipeError))
         hint = _LIMIT_HINT if closed and self.has_extensions is None else ""
@@ -173,11 +175,11 @@ class Link:
         elif not isinstance(error, TicketingError):
             cause, error = error, ConnectionError(f"{self.address}: {error}{hint}")
             error.__cause__ = cause
-        self._core.end(self, error, now)
+        self._core.close_link(self, error, now)
         if hint and self.level == 1:
-            self._core.refused(self, now)
+            self._core.handle_server_full(self, now)
 
-    def timeout(self) -> TimeoutError:
+    def timeout_error(self) -> TimeoutError:
         """Return what keeps the link from opening."""
         why = "the connection was not established in time"
         if self.resolving:
@@ -186,7 +188,7 @@ class Link:
             why = "the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server"
         return TimeoutError(f"{self.address}: {why}")
 
-    def take(self) -> bytes:
+    def take_output(self) -> bytes:
         """Return what is to be sent now."""
         data = b"".join(self._out)
         self._out.clear()
@@ -194,7 +196,7 @@ class Link:
 
     def take_channel(self, channel: int, generation: int) -> None:
         """Make a scout an ordinary link, with the second hello."""
-        self.scouts, self.channel, self.generation = False, channel, generation
+        self.is_poll, self.channel, self.generation = False, channel, generation
         self._write(codec.channel_frame(channel, generation))
 
     def _write(self, data: bytes) -> None:
@@ -206,30 +208,32 @@ class Link:
     @property
     def busy(self) -> bool:
         """Whether an answer is awaited, other than that to a stray extension."""
-        return bool(self.acquires or self.left) or any(
-            call.kind is not Kind.STRAY for calls in self.releases.values() for call in calls
+        return bool(self.acquires or self.lingering) or any(
+            call.kind is not Kind.TOMBSTONE for calls in self.repeatables.values() for call in calls
         )
 
     @property
     def has_unanswered_keep(self) -> bool:
-        return any(self._sets_lease(call) for calls in self.releases.values() for call in calls)
+        return any(self._sets_lease(call) for calls in self.repeatables.values() for call in calls)
 
     def may_shorten(self, keep: Call) -> bool:
-        return any(self._sets_lease(call) and call.seconds < keep.seconds for call in self.releases.get(keep.slot, ()))
+        return any(
+            self._sets_lease(call) and call.seconds < keep.seconds for call in self.repeatables.get(keep.reply_key, ())
+        )
 
     def _sets_lease(self, call: Call) -> bool:
-        return call.kind in (Kind.EXTEND, Kind.STRAY) and not (call.extends and self.level == 2)
+        return call.kind in (Kind.EXTEND, Kind.TOMBSTONE) and not (call.renewed_lease and self.level == 2)
 
-    def ready(self, calls: Iterable[Call], now: int) -> bool:
+    def can_send(self, calls: Iterable[Call], now: int) -> bool:
         """Tell whether these calls can be sent, or depend on the answer to the hello (§7.1)."""
-        if self.scouts:
+        if self.is_poll:
             return False
         if self.has_extensions is None and any(
-            call.needs_extensions or call.survives or call.repeated or call.kind in _DEPEND_ON_LEVEL for call in calls
+            call.needs_extensions or call.survives or call.is_retry or call.kind in _DEPEND_ON_LEVEL for call in calls
         ):
-            limit = HANDSHAKE_LIMIT if self._core.expects_delay(self, now) else _HELLO_LIMIT
-            self._hello_by = min(self._hello_by, now + limit)
-            self._core.watch(self._hello_by)
+            limit = HANDSHAKE_TIMEOUT if self._core.expects_delay(self, now) else _HELLO_TIMEOUT
+            self._hello_deadline = min(self._hello_deadline, now + limit)
+            self._core.schedule_tick(self._hello_deadline)
             return False
         return True
 
@@ -238,17 +242,17 @@ class Link:
         for call in calls:
             if (call.needs_extensions and not self.has_extensions) or (call.kind is Kind.INSPECT and self.level < 2):
                 kind = IndeterminateError if call.resent and call.kind is not Kind.INSPECT else UnsupportedError
-                self._core.settle(call, kind("the server does not support this"))
+                self._core.complete(call, kind("the server does not support this"))
             elif call.kind is Kind.ACQUIRE:
                 self._send_acquire(call, now)
             elif call.background and now >= call.deadline:
-                self._core.settle(call, IndeterminateError("the lease has expired"))
+                self._core.complete(call, IndeterminateError("the lease has expired"))
             elif self.has_extensions and not self._max_hold and call.kind in _EXTENSIONS:  # N would read as a lost key
                 self._core.stop_extending()
-                self._core.settle(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
+                self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
             elif self.has_extensions and call.kind is Kind.MAX_HOLD:
                 call.token = self._max_hold
-                self._core.settle(call)
+                self._core.complete(call)
             else:
                 self._send_repeatable(call, now)
         self._core.changed.append(self)
@@ -257,52 +261,54 @@ class Link:
         # The wait is rounded up at the last moment (§2.3).
         unit = MILLISECOND if call.survives and self.level == 2 else SECOND
         wait = 0 if call.immediate else -((now - call.deadline) // unit) * unit
-        call.since, call.path = now, (self.address, self.channel)
-        call.overdue = max(call.deadline, now + wait + _GRACE)
-        call.partial = wait > MAX_WAIT * SECOND and not self.has_extensions
-        if call.partial:
+        call.lease_start, call.sent_on = now, (self.address, self.channel)
+        call.reply_deadline = max(call.deadline, now + wait + _REPLY_GRACE)
+        call.wait_truncated = wait > MAX_WAIT * SECOND and not self.has_extensions
+        if call.wait_truncated:
             wait = MAX_WAIT * SECOND
         if self._checks_by_ping(call):
-            call.overdue = min(call.deadline, now + _REPEAT_AFTER // 2)
+            call.reply_deadline = min(call.deadline, now + _RESEND_AFTER // 2)
         elif call.immediate:  # with slots, the deadline is that of the whole wait
-            call.overdue = min(call.overdue, now + IMMEDIATE_LIMIT)
+            call.reply_deadline = min(call.reply_deadline, now + IMMEDIATE_TIMEOUT)
         elif call.survives:
-            call.overdue = call.deadline + SECOND + _GRACE
+            call.reply_deadline = call.deadline + SECOND + _REPLY_GRACE
             if self.level == 2:  # it does no worse than a wait of 0 (§8.4)
-                call.overdue = max(call.overdue, call.began + IMMEDIATE_LIMIT)
-                call.check_at = NEVER
-                if not call.repeated and (wait < _OUTLASTS_HANG or now - self.heard >= SECOND):
-                    call.check_at = now + SECOND
-                    self._core.watch(call.check_at)
+                call.reply_deadline = max(call.reply_deadline, call.wait_start + IMMEDIATE_TIMEOUT)
+                call.ping_check_at = NEVER
+                if not call.is_retry and (wait < _WAIT_OUTLASTING_HANG or now - self.last_read_at >= SECOND):
+                    call.ping_check_at = now + SECOND
+                    self._core.schedule_tick(call.ping_check_at)
         if wait:
-            call.probe_at = now + self._probe_interval(call.lease)
-            self._core.watch(call.probe_at)
-        if self._look_at == NEVER:
-            self._look_at, self.silent_looks = now + _LOOK_INTERVAL, 0
-            self._core.watch(self._look_at)
+            call.probe_at = now + self._probe_interval(call.lease_seconds)
+            self._core.schedule_tick(call.probe_at)
+        if self._silence_check_at == NEVER:
+            self._silence_check_at, self.silent_checks = now + _SILENCE_CHECK_INTERVAL, 0
+            self._core.schedule_tick(self._silence_check_at)
         self.acquires[call.id] = call
-        self._core.watch(call.overdue)
+        self._core.schedule_tick(call.reply_deadline)
         if call.name != self._name:
-            self._rename(call.name)
+            self._set_holder_name(call.name)
         self._out.append(acquire_request(call, wait, self.level, now))
 
     def _checks_by_ping(self, call: Call) -> bool:
         """Tell whether an acquire is given up once a ping is unanswered, which leaves time for another (§8.4)."""
-        return call.immediate and call.survives and not call.repeated and self.level == 2
+        return call.immediate and call.survives and not call.is_retry and self.level == 2
 
     def _send_repeatable(self, call: Call, now: int) -> None:
-        patience = STORE_LIMIT if call.seconds > MAX_LEASE else _REPEAT_AFTER
+        resend_timeout = STORE_TIMEOUT if call.seconds > MAX_LEASE else _RESEND_AFTER
         if self.level == 2:
-            call.checked, patience = 0, _REPEAT_AFTER // 2
-        call.since, call.overdue = now, min(call.deadline, now + (patience << call.repeats))
-        call.racing = call.kind is Kind.EXTEND and call.extends is None and self._core.races(call, self)
-        self._core.watch(call.overdue)
-        self.releases.setdefault(call.slot, []).append(call)
+            call.pinged_at, resend_timeout = 0, _RESEND_AFTER // 2
+        call.lease_start, call.reply_deadline = now, min(call.deadline, now + (resend_timeout << call.resend_count))
+        call.may_be_undone = (
+            call.kind is Kind.EXTEND and call.renewed_lease is None and self._core.has_racing_extension(call, self)
+        )
+        self._core.schedule_tick(call.reply_deadline)
+        self.repeatables.setdefault(call.reply_key, []).append(call)
         if call.name != self._name and call.kind is Kind.EXTEND:
-            self._rename(call.name)
+            self._set_holder_name(call.name)
         self._out.append(repeatable_request(call, self.level))
 
-    def _rename(self, name: str) -> None:
+    def _set_holder_name(self, name: str) -> None:
         """Give the acquires and extensions that follow this name (§7.11)."""
         self._name = name
         self._out.append(self._hello)
@@ -315,7 +321,7 @@ class Link:
         """The caller has left. A grant that still comes is released (§2.7)."""
         del self.acquires[call.id]
         self.abandoned[call.id] = call.key
-        self.waits_until = max(self.waits_until, call.overdue)
+        self.abandoned_wait_end = max(self.abandoned_wait_end, call.reply_deadline)
         if self.has_extensions is not False:
             self._core.cancel(call, now)
         if self._retired:
@@ -323,11 +329,11 @@ class Link:
 
     def forget(self, release: Call) -> None:
         """Stop waiting for the answer to a release, if it was sent here."""
-        calls = self.releases.get(release.slot, [])
+        calls = self.repeatables.get(release.reply_key, [])
         if release in calls:
             calls.remove(release)
             if not calls:
-                del self.releases[release.slot]
+                del self.repeatables[release.reply_key]
 
     def retire(self) -> None:
         """It takes no more calls."""
@@ -341,7 +347,7 @@ class Link:
 
     def _cancel_here(self, owner: int) -> None:
         """A cancellation on another link could overtake its acquire, so a copy goes behind it (§7.3)."""
-        if self.has_extensions and not self.ended and not self.shut:
+        if self.has_extensions and not self.closed and not self.half_close:
             self._write(codec.cancel_frame(owner, self.abandoned[owner]))
 
     def give_up(self, why: str, now: int) -> None:
@@ -349,104 +355,114 @@ class Link:
         self.suspected = False
         for call in list(self.acquires.values()):
             self.abandon(call, now)
-            self._core.settle(call, IndeterminateError(why))
-        self._core.silent(self, now)
+            self._core.complete(call, IndeterminateError(why))
+        self._core.handle_silence(self, now)
 
     def tick(self, now: int) -> None:
         """End what is overdue, and send probes."""
-        if self.open and not (self.left or self.scouts or self.fences):
-            self._sweep(now)
+        if self.open and not (self.lingering or self.is_poll or self.takeover_only):
+            self._check_calls(now)
             return
         if self.deadline <= now:
-            self._core.overdue(self, now)
+            self._core.handle_link_timeout(self, now)
             return
         if self._nudge_at <= now:
             # A server that speaks TLS waits for the client to begin. Empty frames make it refuse the client.
             self._nudge_at = NEVER
             self._write(b"\n" * 5)
-        self._core.watch(min(self._nudge_at, self.deadline))
+        self._core.schedule_tick(min(self._nudge_at, self.deadline))
 
-    def _sweep(self, now: int) -> None:
-        self._look(now)
-        silent = self.has_extensions is None and self._hello_by <= now
-        self._core.watch(self._look_at)
+    def _check_calls(self, now: int) -> None:
+        self._check_silence(now)
+        silent = self.has_extensions is None and self._hello_deadline <= now
+        self._core.schedule_tick(self._silence_check_at)
         for call in list(self.acquires.values()):
             if self._checks_by_ping(call):
                 self._maybe_wait_longer(call, now)
-            if call.overdue <= now and not call.extended and now - call.overdue >= _STALL:
-                call.extended, call.overdue = True, now + _GRACE  # the answer may lie unread in the socket
-            if call.check_at <= now:
-                self._check_reached(call, now)
-            if call.overdue <= now or call.unreached:
+            if call.reply_deadline <= now and not call.grace_used and now - call.reply_deadline >= _STALL_THRESHOLD:
+                call.grace_used, call.reply_deadline = (
+                    True,
+                    now + _REPLY_GRACE,
+                )  # the answer may lie unread in the socket
+            if call.ping_check_at <= now:
+                self._check_ping(call, now)
+            if call.reply_deadline <= now or call.arrival_unconfirmed:
                 silent = True
                 self.abandon(call, now)
-                self._core.settle(call, IndeterminateError("the server has not answered in time"))
+                self._core.complete(call, IndeterminateError("the server has not answered in time"))
                 continue
-            if call.probe_at <= now + self._probe_interval(call.lease) // 4:
+            if call.probe_at <= now + self._probe_interval(call.lease_seconds) // 4:
                 self._probe(call, now)
-            self._core.watch(min(call.overdue, call.probe_at, call.check_at))
-        for id, calls in list(self.releases.items()):
+            self._core.schedule_tick(min(call.reply_deadline, call.probe_at, call.ping_check_at))
+        for id, calls in list(self.repeatables.items()):
             for call in calls:
                 self._maybe_wait_longer(call, now)
-            late = [call for call in calls if call.overdue <= now]
+            late = [call for call in calls if call.reply_deadline <= now]
             calls[:] = [
-                call if call.overdue > now else _stray(call, now)
+                call if call.reply_deadline > now else _tombstone(call, now)
                 for call in calls
-                if call.overdue > now or call.kind is Kind.EXTEND
+                if call.reply_deadline > now or call.kind is Kind.EXTEND
             ]
             for call in calls:
-                self._core.watch(call.overdue)
+                self._core.schedule_tick(call.reply_deadline)
             if not calls:
-                del self.releases[id]
+                del self.repeatables[id]
             for call in late:
                 silent = True
-                call.repeats += 1
-            self._core.again(late, now, resent=True)
+                call.resend_count += 1
+            self._core.requeue(late, now, resent=True)
         if silent:
-            self._core.silent(self, now)
+            self._core.handle_silence(self, now)
 
     def _maybe_wait_longer(self, call: Call, now: int) -> None:
         """A server that answers a hello is only waiting for its disk (§7.8)."""
-        if self.level == 2 and call.overdue <= now < call.deadline and self.heard >= call.checked:
-            call.checked, call.overdue = now, min(call.deadline, now + (_REPEAT_AFTER // 2 << call.repeats))
+        if self.level == 2 and call.reply_deadline <= now < call.deadline and self.last_read_at >= call.pinged_at:
+            call.pinged_at, call.reply_deadline = (
+                now,
+                min(call.deadline, now + (_RESEND_AFTER // 2 << call.resend_count)),
+            )
             self.ping()
 
-    def _check_reached(self, call: Call, now: int) -> None:
+    def _check_ping(self, call: Call, now: int) -> None:
         """Ping behind a first attempt, and give it up if nothing comes: a NAT may have dropped the link (§8.4)."""
-        if not call.checked:
-            call.checked, call.check_at = now, now + SECOND
+        if not call.pinged_at:
+            call.pinged_at, call.ping_check_at = now, now + SECOND
             self.ping()
-        elif self.heard >= call.checked:
-            call.check_at = NEVER
-        elif now - call.check_at >= _STALL and not call.extended:  # the answer may lie unread in the socket
-            call.extended, call.check_at = True, now + _GRACE
+        elif self.last_read_at >= call.pinged_at:
+            call.ping_check_at = NEVER
+        elif (
+            now - call.ping_check_at >= _STALL_THRESHOLD and not call.grace_used
+        ):  # the answer may lie unread in the socket
+            call.grace_used, call.ping_check_at = True, now + _REPLY_GRACE
         else:
-            call.unreached = True
+            call.arrival_unconfirmed = True
 
     def ping(self) -> None:
         if not self._pinged:
             self._pinged = True
             self._write(self._hello)
 
-    def _look(self, now: int) -> None:
+    def _check_silence(self, now: int) -> None:
         """Look whether something has come. If not for a while, send a probe, and act if that is in vain too."""
-        if now < self._look_at:
+        if now < self._silence_check_at:
             return
         if not self.acquires:
-            self._look_at, self.suspected = NEVER, False
+            self._silence_check_at, self.suspected = NEVER, False
             return
-        if now - self._look_at < _STALL:  # otherwise this process was stopped, and answers may lie unread in the socket
-            self.silent_looks += 1
-        self._look_at = now + _LOOK_INTERVAL
-        in_cluster = bool(self._core.others(self))
-        patience = _SUSPECT_LOOKS if in_cluster else _SILENT_LOOKS
-        if self.silent_looks >= patience and not self._probes:
+        if (
+            now - self._silence_check_at < _STALL_THRESHOLD
+        ):  # otherwise this process was stopped, and answers may lie unread in the socket
+            self.silent_checks += 1
+        self._silence_check_at = now + _SILENCE_CHECK_INTERVAL
+        in_cluster = bool(self._core.other_addresses(self))
+        threshold = _SUSPECT_CHECKS if in_cluster else _HANG_CHECKS
+        if self.silent_checks >= threshold and not self._probes:
             waiting = next((call for call in self.acquires.values() if call.probe_at != NEVER), None)
             if waiting is not None:
-                self.silent_looks, waiting.probe_at = patience, now
-        if self.silent_looks >= 2 * _SILENT_LOOKS:
+                self.silent_checks, waiting.probe_at = threshold, now
+        if self.silent_checks >= 2 * _HANG_CHECKS:
             self.give_up("the server hangs: it has sent nothing for 10 s", now)
-        elif in_cluster and self.silent_looks >= 2 * patience:
+        elif in_cluster and self.silent_checks >= 2 * threshold:
             self.suspected = True
             self._core.suspect(self, now)
 
@@ -455,7 +471,7 @@ class Link:
 
     def _probe_interval(self, lease: int) -> int:
         """Return how often the since of a waiting call is renewed."""
-        waiting = len(self.acquires) + len(self.releases)
+        waiting = len(self.acquires) + len(self.repeatables)
         return min(max(lease * SECOND // 10, waiting * _PROBE_SPACING), lease * SECOND // 3)
 
     def _probe(self, call: Call, now: int) -> None:
@@ -467,70 +483,70 @@ class Link:
             calls.append(call)
             call.probe_at = NEVER
         else:  # one is under way for others
-            call.probe_at = now + self._probe_interval(call.lease)
+            call.probe_at = now + self._probe_interval(call.lease_seconds)
 
-    def _probed(self, key: bytes) -> None:
+    def _handle_probe_reply(self, key: bytes) -> None:
         sent, calls = self._probes.pop(key, (0, []))
         for call in calls:
             if call.id not in self.acquires:  # its grant came before this answer
                 continue
-            call.since = sent
-            call.probe_at = sent + self._probe_interval(call.lease)
-            self._core.watch(call.probe_at)
+            call.lease_start = sent
+            call.probe_at = sent + self._probe_interval(call.lease_seconds)
+            self._core.schedule_tick(call.probe_at)
 
     # Replies
 
-    def received(self, data: bytes, now: int) -> None:
+    def handle_data(self, data: bytes, now: int) -> None:
         """Take what the server sent."""
-        if self.ended:
+        if self.closed:
             return
-        self.heard, self.silent_looks, self.suspected, self._pinged = now, 0, False, False
+        self.last_read_at, self.silent_checks, self.suspected, self._pinged = now, 0, False, False
         try:
             if self._tls is not None:
                 data = self._tls.receive(data)
                 if not self.open:
                     self._core.changed.append(self)  # the handshake has something to send
-            self._read(self._rest + data if self._rest else data, now)
+            self._read(self._partial_reply + data if self._partial_reply else data, now)
             if self._tls is not None and self._tls.closed:
-                self.lost(None, now)
+                self.handle_closed(None, now)
         except ssl.SSLError as error:
             why = "the server does not speak TLS" if error.reason == "WRONG_VERSION_NUMBER" else f"TLS: {error}"
-            self._core.end(self, HandshakeError(f"{self.address}: {why}"), now)
+            self._core.close_link(self, HandshakeError(f"{self.address}: {why}"), now)
         except codec.MalformedError as error:
             kind = ConnectionError if self.open else HandshakeError
-            self._core.end(self, kind(f"{self.address}: {error}"), now)
-        self._core.answered(self, now)
+            self._core.close_link(self, kind(f"{self.address}: {error}"), now)
+        self._core.handle_input(self, now)
 
     def _read(self, data: bytes, now: int) -> None:
-        at = 0 if self.open else self._greeted(data)
-        while self.open and at < len(data) and not self.ended:
+        at = 0 if self.open else self._handle_greeting(data)
+        while self.open and at < len(data) and not self.closed:
             reply = codec.parse_reply(data, at, self.has_extensions is not False)
             if reply is None:
                 break
             op, token, owner, text, at = reply
             if op in b"ATBUV":
                 self._match_acquire(op, token, owner, text, now)
-            elif op == codec.WELCOME or (op == codec.NOT_HELD and token in (codec.HELLO, codec.HELLO_2)):
+            elif op == codec.HELLO_REPLY or (op == codec.NOT_HELD and token in (codec.HELLO, codec.HELLO_2)):
                 self._match_hello(op, token, text, now)
             elif op == codec.INSPECTED:
                 if call := self._take_call(op, owner, b""):
-                    call.answer = text
-                    self._core.settle(call)
+                    call.inspect_reply = text
+                    self._core.complete(call)
             elif op == codec.REFUSED:
                 self._match_refusal(owner, text[0], text[1], text[2:], now)
-            elif op in _ANSWERS:
+            elif op in _KINDS_BY_REPLY:
                 self._match_release(op, token or owner, text, now)
             elif op == codec.LEADER:  # says nothing about calls (protocol.md §9)
-                self._core.steer(self, text.decode(errors="replace"), now)
+                self._core.handle_redirect(self, text.decode(errors="replace"), now)
             elif op == codec.MOVED:
                 leader = text.decode(errors="replace")
                 error = ConnectionError(f"{self.address}: the leader is at {leader!r}")
-                self._core.end(self, error, now, unexecuted=True, leader=leader)
+                self._core.close_link(self, error, now, unexecuted=True, leader=leader)
             elif op == codec.ERROR:
-                self._refused(text.decode(errors="replace"), now)
-        self._rest = data[at:]
+                self._handle_error_frame(text.decode(errors="replace"), now)
+        self._partial_reply = data[at:]
 
-    def _greeted(self, data: bytes) -> int:
+    def _handle_greeting(self, data: bytes) -> int:
         """Answer the greeting once it is whole, and return where the replies begin."""
         if data[:1] == b"\x15":  # a TLS alert
             raise codec.MalformedError("the server requires TLS")
@@ -546,43 +562,43 @@ class Link:
         if required:
             self._write(codec.digest(secret, nonce) + b"\n")
         self._write(self._core.hello)
-        if not self.scouts:
+        if not self.is_poll:
             self._write(codec.channel_frame(self.channel, self.generation))
         self.open = True
         self._nudge_at = NEVER
         return end + 1
 
-    def _refused(self, reason: str, now: int) -> None:
+    def _handle_error_frame(self, reason: str, now: int) -> None:
         """The server ends the connection with a reason, which says what became of the calls (protocol.md §6)."""
         text = f"{self.address}: the server says {reason!r}"
         if reason == "auth_failed":
             self._core.secrets.handle_rejected(self._secret)
-            self._core.end(self, HandshakeError(text + ": the secret is wrong"), now, unexecuted=True)
+            self._core.close_link(self, HandshakeError(text + ": the secret is wrong"), now, unexecuted=True)
             return
         if reason == "bad_op":  # it has no extensions
             self._core.stop_extending()
-            for calls in self.releases.values():
+            for calls in self.repeatables.values():
                 for call in [call for call in calls if call.kind in _EXTENSIONS]:
                     calls.remove(call)
-                    self._core.settle(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
+                    self._core.complete(call, NoExtensionsError("the server's MAX_HOLD is 0: it extends no lease"))
         unexecuted = reason in ("no_leader", "not_active")
-        self._core.end(self, ConnectionError(text), now, unexecuted=unexecuted, electing=reason == "no_leader")
+        self._core.close_link(self, ConnectionError(text), now, unexecuted=unexecuted, electing=reason == "no_leader")
 
     def _match_hello(self, op: int, max_hold: int, text: bytes, now: int) -> None:
         if self.has_extensions is not None:
             return
-        if self.scouts:
-            self._core.found_leader(self, now)
-            if self.ended:
+        if self.is_poll:
+            self._core.handle_leader_found(self, now)
+            if self.closed:
                 return
-        if op == codec.WELCOME:
+        if op == codec.HELLO_REPLY:
             self.level, self._max_hold = self.level + 1, max_hold
             self._user = text.partition(b"=")[2].decode(errors="replace")
-            self._core.max_hold, self._core.hold_stale = max_hold, False
+            self._core.max_hold, self._core.max_hold_stale = max_hold, False
         if op == codec.NOT_HELD or self.level == 2:
-            self.has_extensions, self.fences = self.level > 0, False
+            self.has_extensions, self.takeover_only = self.level > 0, False
             self._core.secrets.handle_accepted(self._secret)
-            self._core.welcomed(self, now)
+            self._core.hello_answered(self, now)
 
     def _match_acquire(self, op: int, token: int, owner: int, key: bytes, now: int) -> None:
         call = self.acquires.get(owner)
@@ -596,65 +612,67 @@ class Link:
         if call.key != key:
             raise codec.MalformedError("the server answered an attempt with another key")
         del self.acquires[owner]
-        self._prove()
+        self._mark_responsive()
         if op == codec.GRANTED:
             call.token = token
-            self._core.settle(call)
+            self._core.complete(call)
         elif op == codec.TIMEOUT:
-            self._core.settle(call, WaitTimeoutError("timed out waiting for the lock: another program has the key"))
+            self._core.complete(call, WaitTimeoutError("timed out waiting for the lock: another program has the key"))
         elif op == codec.UNAVAILABLE:
-            self._core.settle(call, PausedError("the server is unavailable: paused after a crash or recovery"))
+            self._core.complete(call, PausedError("the server is unavailable: paused after a crash or recovery"))
         elif op == codec.UNSUPPORTED:
-            self._core.settle(call, UnsupportedError("the server does not support this until every member is upgraded"))
+            self._core.complete(
+                call, UnsupportedError("the server does not support this until every member is upgraded")
+            )
         else:
-            self._core.settle(call, BusyError("a limit of the server is reached"))
+            self._core.complete(call, BusyError("a limit of the server is reached"))
 
     def _take_call(self, op: int, id: int, key: bytes) -> Call | None:
         """Return the oldest call that this reply answers, unless it was given up."""
-        calls = self.releases.get((id, key)) or self.releases.get((0, key)) or []  # the question for MAX_HOLD
-        call = next((one for one in calls if one.kind in _ANSWERS.get(op, ())), None)
+        calls = self.repeatables.get((id, key)) or self.repeatables.get((0, key)) or []  # the question for MAX_HOLD
+        call = next((one for one in calls if one.kind in _KINDS_BY_REPLY.get(op, ())), None)
         if call is None:
             return None
         calls.remove(call)
         if not calls:
-            del self.releases[call.slot]
-        self._prove()
-        return None if call.kind is Kind.STRAY else call
+            del self.repeatables[call.reply_key]
+        self._mark_responsive()
+        return None if call.kind is Kind.TOMBSTONE else call
 
     def _match_release(self, op: int, token: int, key: bytes, now: int) -> None:
         if token == 0 and op == codec.NOT_HELD:
-            self._probed(key)
+            self._handle_probe_reply(key)
             return
         call = self._take_call(op, token, key)
         if call is None:
             return
         call.token, call.confirmed = token, op != codec.NOT_HELD
         if call.kind is Kind.CANCEL:  # on another channel of the same server, it may have overtaken its acquire
-            call.confirmed = call.path[0] != self.address or call.path[1] == self.channel
-            self._core.settle(call)
-        elif call.confirmed and call.racing:
+            call.confirmed = call.sent_on[0] != self.address or call.sent_on[1] == self.channel
+            self._core.complete(call)
+        elif call.confirmed and call.may_be_undone:
             call.resent = True
             call.error = IndeterminateError("an earlier extension is unanswered, and may still shorten the lease")
             self._core.park(call, now)
-        elif call.confirmed or (call.resent and now < call.ends):  # an earlier one has probably released it (§3.2)
-            self._core.settle(call)
-        elif call.kind is Kind.EXTEND and self.level < 2 and now + call.seconds * SECOND > call.limit:
+        elif call.confirmed or (call.resent and now < call.expiry):  # an earlier one has probably released it (§3.2)
+            self._core.complete(call)
+        elif call.kind is Kind.EXTEND and self.level < 2 and now + call.seconds * SECOND > call.max_expiry:
             self._above_max_hold(call, now)  # the key may be held (§5.3)
         else:
             again = ", or an earlier release did it, whose answer was lost" if call.resent else ""
             text = "the token does not hold the key: its lease has expired"
-            self._core.settle(call, NotHeldError(text + again + call.note))
+            self._core.complete(call, NotHeldError(text + again + call.loss_note))
 
     def _above_max_hold(self, call: Call, now: int) -> None:
-        shorter = call.seconds - 1 - (now - call.since) // SECOND
-        if now + call.seconds * SECOND <= call.limit:
-            self._core.settle(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
-        elif call.extends is None and shorter > 0:  # keep takes what MAX_HOLD still allows
+        shorter = call.seconds - 1 - (now - call.lease_start) // SECOND
+        if now + call.seconds * SECOND <= call.max_expiry:
+            self._core.complete(call, NoExtensionsError(f"the server's MAX_HOLD is {self._max_hold} s now"))
+        elif call.renewed_lease is None and shorter > 0:  # keep takes what MAX_HOLD still allows
             call.seconds = shorter
-            self._core.again([call], now, resent=False)
+            self._core.requeue([call], now, resent=False)
         else:
             text = "the server refuses an extension, which may have come too late for its MAX_HOLD"
-            self._core.settle(call, IndeterminateError(text))
+            self._core.complete(call, IndeterminateError(text))
 
     def _match_refusal(self, id: int, op: int, reason: int, key: bytes, now: int) -> None:
         if op == codec.GRANTED:
@@ -668,28 +686,32 @@ class Link:
             refusal = RefusedError(f"the server refuses the request, with reason {reason}")
             if reason == codec.DENIED:
                 refusal = DeniedError(f"access to {call.key.decode()!r} is denied for user {self._user!r}")
-            if call.resent and call.kind in (Kind.RELEASE, Kind.EXTEND) and call.extends is None:
-                self._core.settle(call, IndeterminateError(f"{refusal}; an earlier copy may have been executed"))
+            if call.resent and call.kind in (Kind.RELEASE, Kind.EXTEND) and call.renewed_lease is None:
+                self._core.complete(call, IndeterminateError(f"{refusal}; an earlier copy may have been executed"))
             else:
-                self._core.settle(call, refusal)
+                self._core.complete(call, refusal)
         elif reason == codec.ABOVE_MAX_HOLD:
             self._above_max_hold(call, now)
         else:
             kind = IndeterminateError if call.resent else UnavailableError
             call.error = kind(_CANNOT_STORE)
-            if call.extends is None and now + _REPEAT_AFTER < call.retry_until:
-                self._core.park(call, now + _REPEAT_AFTER)
+            if call.renewed_lease is None and now + _RESEND_AFTER < call.retry_until:
+                self._core.park(call, now + _RESEND_AFTER)
             else:
-                self._core.settle(call, call.error)
+                self._core.complete(call, call.error)
 
-    def _prove(self) -> None:
-        if not self.proven:
-            self.proven = True
-            self._core.proved(self)
+    def _mark_responsive(self) -> None:
+        if not self.responsive:
+            self.responsive = True
+            self._core.mark_responsive(self)
 
 
-def _stray(call: Call, now: int) -> Call:
+def _tombstone(call: Call, now: int) -> Call:
     """Return what takes the place of an overdue extension, and its reply."""
-    stray = Call(Kind.STRAY, call.id, call.key, 0)
-    stray.seconds, stray.extends, stray.overdue = call.seconds, call.extends, now + STRAY_LIMIT
-    return stray
+    tombstone = Call(Kind.TOMBSTONE, call.id, call.key, 0)
+    tombstone.seconds, tombstone.renewed_lease, tombstone.reply_deadline = (
+        call.seconds,
+        call.renewed_lease,
+        now + TOMBSTONE_TTL,
+    )
+    return tombstone

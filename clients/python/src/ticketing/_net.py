@@ -11,15 +11,15 @@ from typing import Any
 
 from ._inputs import check_address
 
-Found = list[Any]  # as getaddrinfo returns it
-STALE_AFTER = 0.25  # seconds to wait for a look-up before the previous answer is used
+AddrInfos = list[Any]  # as getaddrinfo returns it
+LOOKUP_TIMEOUT = 0.25  # seconds to wait for a look-up before the previous answer is used
 _NO_SUCH_HOST = socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)
 
 
 class UnknownHostError(OSError):
     """The answer "no such host" for a host that had addresses before. Another server may have them by now."""
 
-    def __init__(self, message: str, previous: Found) -> None:
+    def __init__(self, message: str, previous: AddrInfos) -> None:
         super().__init__(message)
         self.previous = previous
 
@@ -31,14 +31,14 @@ class Resolver:
     """Looks up names on threads of its own. A slow look-up outlives its link, and serves a later one."""
 
     def __init__(self) -> None:
-        self._pending: dict[str, Future[Found]] = {}
-        self._previous: dict[str, Found] = {}
+        self._pending: dict[str, Future[AddrInfos]] = {}
+        self._previous: dict[str, AddrInfos] = {}
         self._unknown: dict[str, str] = {}  # the message, if a look-up has said "no such host" since
 
-    def look_up(self, address: str, uses_unknown: bool = False) -> tuple[Future[Found], bool]:
+    def look_up(self, address: str, may_use_stale: bool = False) -> tuple[Future[AddrInfos], bool]:
         """Return the look-up in flight, and whether to call previous if it is slow."""
         host, port = check_address(address)
-        new: Future[Found] = Future()
+        new: Future[AddrInfos] = Future()
         new.set_running_or_notify_cancel()  # no waiter can cancel it
         with contextlib.suppress(ValueError):
             ipaddress.IPv4Address(host)
@@ -46,15 +46,15 @@ class Resolver:
             return new, False
         future = self._pending.setdefault(address, new)
         if future is new:
-            threading.Thread(target=self._ask, args=(address,), name="ticketing-dns", daemon=True).start()
-        return future, address in self._previous and (uses_unknown or address not in self._unknown)
+            threading.Thread(target=self._query, args=(address,), name="ticketing-dns", daemon=True).start()
+        return future, address in self._previous and (may_use_stale or address not in self._unknown)
 
-    def previous(self, address: str) -> Found:
+    def previous(self, address: str) -> AddrInfos:
         if unknown := self._unknown.get(address):
             raise UnknownHostError(unknown, self._previous[address])
         return self._previous[address]
 
-    def _ask(self, address: str) -> None:
+    def _query(self, address: str) -> None:
         try:
             self._previous[address] = socket.getaddrinfo(*check_address(address), type=socket.SOCK_STREAM)
             self._unknown.pop(address, None)
@@ -73,7 +73,7 @@ class Resolver:
             self._pending.pop(address).set_result(found)
 
 
-def start_after(found: Found, failed: object) -> Found:
+def start_after(found: AddrInfos, failed: object) -> AddrInfos:
     """Rotate the addresses so that the failed one comes last (§4.2).
 
     The first address family stays in front, because the other one may be unreachable.
@@ -84,7 +84,7 @@ def start_after(found: Found, failed: object) -> Found:
     return found
 
 
-def tune(sock: socket.socket) -> None:
+def set_socket_options(sock: socket.socket) -> None:
     """Send at once, and find a dead peer within half a minute."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

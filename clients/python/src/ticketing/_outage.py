@@ -16,7 +16,7 @@ class Outage:
 
     def __init__(self) -> None:
         self._candidacies: list[str] = []  # the keys of the calls of lead that run
-        self._began: int | None = None  # when the first connection failed
+        self._started_at: int | None = None  # when the first connection failed
         self._warned = False
 
     @contextlib.contextmanager
@@ -33,13 +33,13 @@ class Outage:
         keys = self._candidacies.copy()
         if not keys:
             self.end()
-        elif self._began is None:
-            self._began = now
-        elif now - self._began >= _WARN_AFTER and not self._warned:
+        elif self._started_at is None:
+            self._started_at = now
+        elif now - self._started_at >= _WARN_AFTER and not self._warned:
             self._warned = True
             logging.getLogger("ticketing").warning(
                 "lead of %r reaches no server, and keeps trying: %s", keys[0], reason
             )
 
     def end(self) -> None:
-        self._began, self._warned = None, False
+        self._started_at, self._warned = None, False

@@ -26,12 +26,12 @@ class BaseRunner:
         self._inodes: dict[socket.socket, int] = {}
         _runners.add(self)
 
-    def own(self, sock: socket.socket) -> socket.socket:
+    def track_socket(self, sock: socket.socket) -> socket.socket:
         """Note a socket that a forked child must not keep."""
         self._inodes = {one: inode for one, inode in self._inodes.items() if one.fileno() >= 0} | {sock: _inode(sock)}
         return sock
 
-    def disown(self) -> None:
+    def drop_inherited_sockets(self) -> None:
         """Drop the parent's sockets. A daemon may have closed their descriptors, and reused the numbers."""
         inodes, self._inodes = self._inodes, {}
         for sock, inode in inodes.items():
@@ -53,7 +53,7 @@ _runners: weakref.WeakSet[BaseRunner] = weakref.WeakSet()
 
 def _after_fork() -> None:
     for runner in list(_runners):
-        runner.disown()
+        runner.drop_inherited_sockets()
 
 
 if hasattr(os, "register_at_fork"):  # it does not run after a fork in C, so clients also compare the pid
@@ -78,7 +78,7 @@ class BaseClient(Generic[_Runner]):
         if runner is None:
             for there, old in list(self._runners.items()):
                 if old.pid != here[0]:
-                    old.disown()
+                    old.drop_inherited_sockets()
                     self._runners.pop(there, None)
             # There is no lock: it could be inherited locked. A runner that is never used holds no resource.
             runner = self._runners.setdefault(here, self._runner_type(self._settings.core(), Resolver()))

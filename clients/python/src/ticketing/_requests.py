@@ -9,13 +9,15 @@ from ._state import Call, Kind
 
 def acquire_request(call: Call, wait: int, level: int, now: int) -> bytes:
     """The wait is in nanoseconds, and whole seconds below level 2."""
-    if level == 2 and (call.survives or call.repeated):
-        waited = min(now - call.began, MAX_LONG_WAIT * SECOND) if call.repeated else 0
+    if level == 2 and (call.survives or call.is_retry):
+        waited = min(now - call.wait_start, MAX_LONG_WAIT * SECOND) if call.is_retry else 0
         times = waited // MILLISECOND, now // MILLISECOND
-        return codec.wait_frame(call.id, wait // MILLISECOND, call.lease, call.holders, call.mixes, *times, call.key)
+        return codec.wait_frame(
+            call.id, wait // MILLISECOND, call.lease_seconds, call.holder_limit, call.mixes_limits, *times, call.key
+        )
     if level and (call.needs_extensions or call.survives):
-        return codec.acquire_with_frame(call.id, wait // SECOND, call.lease, call.holders, call.key)
-    return codec.acquire_frame(call.id, wait // SECOND, call.lease, call.key)
+        return codec.acquire_with_frame(call.id, wait // SECOND, call.lease_seconds, call.holder_limit, call.key)
+    return codec.acquire_frame(call.id, wait // SECOND, call.lease_seconds, call.key)
 
 
 def repeatable_request(call: Call, level: int) -> bytes:
@@ -27,5 +29,5 @@ def repeatable_request(call: Call, level: int) -> bytes:
         return codec.release_frame(call.id, call.key)
     if level == 0:
         return codec.extend_frame(call.id, call.seconds, call.key)
-    mode = codec.KEEP if call.extends is None else codec.RENEW if level == 2 else codec.SET
-    return codec.extend_with_frame(call.id, call.seconds, call.holders, mode, call.key)
+    mode = codec.KEEP if call.renewed_lease is None else codec.RENEW if level == 2 else codec.SET
+    return codec.extend_with_frame(call.id, call.seconds, call.holder_limit, mode, call.key)

@@ -33,16 +33,16 @@ from ._core import Core
 from ._errors import TicketingError
 from ._inputs import SECOND
 from ._link import Link
-from ._net import Resolver, tune
+from ._net import Resolver, set_socket_options
 from ._process import BaseRunner
 from ._sockets import Connection, connect, poll, refresh_secret
-from ._state import CLOSE_LIMIT, NEVER, Call, Lease
+from ._state import CLOSE_TIMEOUT, NEVER, Call, Lease
 from ._steps import Steps
-from ._sync import Mutex, Runtime, Users, Waiter
+from ._sync import Dependents, Mutex, Runtime, Waiter
 
 _Begun = TypeVar("_Begun", Call, "Call | None")
 
-_NAP = 0.05  # seconds; a first renewal can be that late, of the two thirds of a lease that it has
+_HELPER_INTERVAL = 0.05  # seconds; a first renewal can be that late, of the two thirds of a lease that it has
 
 
 class Runner(BaseRunner):
@@ -51,8 +51,8 @@ class Runner(BaseRunner):
         self._runtime = runtime = Runtime()
         self.ident = runtime.ident
         self._main = runtime.main
-        self._users = Users()  # threads other than the main one
-        self._threadless = False  # the main thread makes a call itself, because no other can be started
+        self._dependents = Dependents()  # threads other than the main one
+        self._cannot_start_threads = False  # the main thread makes a call itself, because no other can be started
         self._exiting = False  # see _take_over
         self._sender = 0  # the thread that sends; 0: none
         self._callers: set[int] = set()  # threads that acquire or release
@@ -62,12 +62,12 @@ class Runner(BaseRunner):
         self._reader = 0  # the thread that reads; 0: none
         self._waiting: dict[Waiter, Call] = {}  # other threads
         self._helper: Waiter | None = None  # wakes the thread that reads when no caller does
-        self._help_until = 0  # that thread ends afterwards, unless it is needed
+        self._helper_exit_at = 0  # that thread ends afterwards, unless it is needed
         self._wake_at = NEVER  # the reader looks at the core then
         self._read_at = 0  # the last time
         self._connections: dict[Link, Connection] = {}
         self._wakers: list[socket.socket] = []  # the reader's end and the other one; made for the first link
-        self._ended: list[socket.socket] = []  # to close when the reader does not poll them
+        self._to_close: list[socket.socket] = []  # to close when the reader does not poll them
 
     def drive(self, steps: Steps[object]) -> None:
         """Run the steps of an acquire."""
@@ -82,7 +82,7 @@ class Runner(BaseRunner):
         def stop() -> None:
             steps.close()
             if call is not None:  # the exception may have come between two steps
-                self.core.leave(call, clock())
+                self.core.abandon(call, clock())
 
         try:
             self._callers.add(me)
@@ -93,7 +93,7 @@ class Runner(BaseRunner):
         except TicketingError:
             raise
         except BaseException:
-            self.soon(stop)
+            self.defer(stop)
             raise
         finally:
             self._callers.discard(me)
@@ -103,7 +103,7 @@ class Runner(BaseRunner):
         me = self.ident()
         if me in self._callers or me in self._mutex.threads or me == self._reader:
             # The garbage collector can end a block on a thread that is inside this client. To wait would be a deadlock.
-            self.soon(begin)
+            self.defer(begin)
             return
         try:
             self._callers.add(me)
@@ -113,11 +113,11 @@ class Runner(BaseRunner):
         if call is not None and call.error is not None:
             raise call.error
 
-    def soon(self, action: Callable[[], object]) -> None:
+    def defer(self, action: Callable[[], object]) -> None:
         """Run something under the mutex: now, or when this thread leaves it. If interrupted, it is run again."""
         me = self.ident()
         inside = me in self._mutex.threads
-        if me == self._main and self._exclude_main():
+        if me == self._main and self._update_main_exclusion():
             self._post(action)
             return
         try:
@@ -125,21 +125,23 @@ class Runner(BaseRunner):
             self._run_deferred()
         except BaseException:
             if not inside:
-                self._resume()
+                self._clean_up_after_interrupt()
             raise
 
-    def _exclude_main(self, own: Lease | None = None) -> bool:
+    def _update_main_exclusion(self, own: Lease | None = None) -> bool:
         if sys.is_finalizing():
-            self._take_over()
+            self._handle_interpreter_exit()
             return False
-        return self._users.exclude_main(not self._threadless and self.core.guards_beside(own))
+        return self._dependents.update_main_exclusion(
+            not self._cannot_start_threads and self.core.tracks_other_leases(own)
+        )
 
-    def _take_over(self) -> None:
+    def _handle_interpreter_exit(self) -> None:
         """The exiting interpreter ends a generator's block. Other threads have stopped for good, and none can start."""
         if self._exiting:
             return
         self._exiting, self._reader, self._sender = True, 0, 0
-        self._users.clear()
+        self._dependents.clear()
         self._waiting.clear()
         self._callers &= {self._main}
         self._mutex.lock = threading.RLock()  # _poll takes it without entering the mutex
@@ -151,12 +153,12 @@ class Runner(BaseRunner):
         """Have another thread run something under the mutex."""
         try:
             self._deferred.append(action)
-            self._have_deferred_run()
+            self._wake_for_deferred()
         except BaseException:
-            self._have_deferred_run()
+            self._wake_for_deferred()
             raise
 
-    def _have_deferred_run(self) -> None:
+    def _wake_for_deferred(self) -> None:
         if self._reader not in (0, self._main):
             self._wake()  # it takes the mutex at least once more
             return
@@ -166,7 +168,7 @@ class Runner(BaseRunner):
         try:
             _thread.start_new_thread(self._run_deferred, ())  # a Thread would take locks that others need
         except RuntimeError:  # the interpreter is exiting
-            self._users.clear()
+            self._dependents.clear()
             self._run_deferred()
 
     def _run_deferred(self) -> None:
@@ -176,19 +178,19 @@ class Runner(BaseRunner):
                     with contextlib.suppress(TicketingError):  # the client was closed
                         self._deferred[0]()
                     self._deferred.popleft()
-                self._turn_alone()
+                self._turn_and_ensure_reader()
 
     def _recover(self) -> None:
         self.core.recover(clock())
         self._helper = None  # its start may have been interrupted
         for link in self._connections:
-            link.ended = True
+            link.closed = True
             self.core.changed.append(link)
         for waiter in self._waiting:
             waiter.signal()
         self._wake()
 
-    def _resume(self) -> None:
+    def _clean_up_after_interrupt(self) -> None:
         me = self.ident()
         self._mutex.reset()
         with self._mutex:
@@ -200,19 +202,19 @@ class Runner(BaseRunner):
             if self._reader == me:
                 self._reader = 0
             self._waiting = {waiter: call for waiter, call in self._waiting.items() if waiter.thread != me}
-            self._turn_alone()
+            self._turn_and_ensure_reader()
 
     def close(self) -> None:
         try:
             self._close()
         except BaseException:
-            self._resume()
+            self._clean_up_after_interrupt()
             raise
 
     def _close(self) -> None:
-        limit, me = clock() + CLOSE_LIMIT, self.ident()
+        limit, me = clock() + CLOSE_TIMEOUT, self.ident()
         if me == self._main:
-            self._exclude_main()  # decides whether it may read
+            self._update_main_exclusion()  # decides whether it may read
         elif not self._enter_to_close():
             return
         interrupts = self._reader == me  # this is a signal handler, and the reader goes on after it
@@ -223,7 +225,7 @@ class Runner(BaseRunner):
             self._turn()
             self._wake()  # the call of the reader may have ended
             if self._reader == self._main != me:
-                self._maybe_relieve_main()
+                self._maybe_preempt_main()
         while clock() < limit:
             with self._mutex:
                 callers, busy = self._callers - {me} or self.core.holdings.others_work(me), self.core.busy
@@ -251,9 +253,9 @@ class Runner(BaseRunner):
 
     def _enter_to_close(self) -> bool:
         """A handler that waits for this thread may have interrupted the main one inside the mutex. Then that closes."""
-        self._users.enter()
-        while not self._mutex.lock.acquire(timeout=CLOSE_LIMIT / SECOND):
-            if self._main in self._mutex.threads and self._users.main_excluded:
+        self._dependents.register_thread()
+        while not self._mutex.lock.acquire(timeout=CLOSE_TIMEOUT / SECOND):
+            if self._main in self._mutex.threads and self._dependents.main_excluded:
                 self._deferred.append(self._close_at_once)
                 if self._main in self._mutex.threads:  # so it has yet to run what is deferred
                     return False
@@ -270,47 +272,47 @@ class Runner(BaseRunner):
     def run(self, begin: Callable[[], _Begun], own: Lease | None = None) -> _Begun:
         """Begin a call, and return it when it is settled."""
         if self.ident() != self._main:
-            self._users.enter()
-        elif self._exclude_main(own):
+            self._dependents.register_thread()
+        elif self._update_main_exclusion(own):
             return self._delegate(begin)
         try:
             with self._mutex:
-                self._catch_up()
+                self._read_idle_sockets()
                 try:
                     call = begin()
                 except (StopIteration, TicketingError):  # the steps are done
-                    if self.core.wants_turn or self.core.guards:
-                        self._turn_alone()
+                    if self.core.needs_advance or self.core.tracks_leases:
+                        self._turn_and_ensure_reader()
                     raise
                 self._turn()
-                if call is None or call.settled:
-                    self._hand_over()
+                if call is None or call.completed:
+                    self._ensure_reader()
                     return call
-                waiter = self._enlist(call)
+                waiter = self._become_reader_or_waiter(call)
             while waiter is not None:
                 waiter.wait()
-                if waiter.thread == self._main and self._users.main_excluded:
-                    self._post(partial(self._forget, waiter))
+                if waiter.thread == self._main and self._dependents.main_excluded:
+                    self._post(partial(self._remove_waiter, waiter))
                     break
                 with self._mutex:
-                    self._forget(waiter)
-                    if call.settled:
-                        self._hand_over()
+                    self._remove_waiter(waiter)
+                    if call.completed:
+                        self._ensure_reader()
                         return call
-                    waiter = self._enlist(call)
+                    waiter = self._become_reader_or_waiter(call)
             else:
-                self._read(lambda: call.settled)
+                self._read(lambda: call.completed)
         except (StopIteration, TicketingError):
             raise
         except BaseException:  # KeyboardInterrupt
-            self._resume()
+            self._clean_up_after_interrupt()
             raise
-        return call if call.settled else self._delegate(lambda: call)
+        return call if call.completed else self._delegate(lambda: call)
 
-    def _forget(self, waiter: Waiter) -> None:
+    def _remove_waiter(self, waiter: Waiter) -> None:
         self._waiting.pop(waiter, None)
 
-    def _catch_up(self) -> None:
+    def _read_idle_sockets(self) -> None:
         """A server may have closed its connection while nobody read."""
         if self._connections and not self._reader and clock() > self._read_at + SECOND // 1000:
             self._handle([connection.socket.fileno() for connection in self._connections.values()])
@@ -325,13 +327,13 @@ class Runner(BaseRunner):
             if self.ident() == self._main:  # no thread could be started, so none could read the reply either
                 waiter.signal()
                 return
-            self._catch_up()
+            self._read_idle_sockets()
             try:
                 calls.append(call := begin())
             except Exception as error:
                 errors.append(error)
                 call = None
-            if call is None or call.settled:
+            if call is None or call.completed:
                 waiter.signal()
             else:
                 _notify(call, waiter)
@@ -343,31 +345,31 @@ class Runner(BaseRunner):
         if calls:
             return calls[0]
         try:
-            self._threadless = True
+            self._cannot_start_threads = True
             return self.run(begin)
         finally:
-            self._threadless = False
+            self._cannot_start_threads = False
 
-    def _enlist(self, call: Call) -> Waiter | None:
+    def _become_reader_or_waiter(self, call: Call) -> Waiter | None:
         """Make this thread the reader, or return what it is to wait for."""
         me = self.ident()
         if self._reader == self._main:
-            self._maybe_relieve_main()
+            self._maybe_preempt_main()
         if not self._reader and self._may_read(me):
             self._reader = me
             return None
         waiter = Waiter(self._runtime)
         self._waiting[waiter] = call
         _notify(call, waiter)
-        self._hand_over()
+        self._ensure_reader()
         return waiter
 
     def _may_read(self, thread: int) -> bool:
-        return thread != self._main or self._exiting or not (self._users.main_excluded or self.core.guards)
+        return thread != self._main or self._exiting or not (self._dependents.main_excluded or self.core.tracks_leases)
 
-    def _maybe_relieve_main(self) -> None:
+    def _maybe_preempt_main(self) -> None:
         """Take the reader's role from the main thread if other threads have come."""
-        if self._users.main_excluded:
+        if self._dependents.main_excluded:
             self._reader = 0
             with contextlib.suppress(OSError, IndexError):  # the client was closed
                 self._wakers[0].send(b"!")  # only the main thread polls the other end
@@ -383,19 +385,19 @@ class Runner(BaseRunner):
             self._read_at = clock()
             with self._mutex:
                 if self.pid != os.getpid():  # a greenlet survives a fork
-                    self.disown()
+                    self.drop_inherited_sockets()
                     self.core.close(clock())
                     self.core.abort(clock())
-                if self._ended:
-                    _close_all(self._ended)
+                if self._to_close:
+                    _close_all(self._to_close)
                 self._handle(ready)
                 self._turn()
                 if done():
                     if self._reader == me:
                         self._reader = 0
-                        if self._ended:
-                            _close_all(self._ended)
-                    self._hand_over()
+                        if self._to_close:
+                            _close_all(self._to_close)
+                    self._ensure_reader()
                     return
 
     def _poll(self, seconds: float) -> list[int]:
@@ -409,11 +411,11 @@ class Runner(BaseRunner):
                     writes.append(reads[-1])
         return [] if self.pid != os.getpid() else poll(self._runtime.select, reads, writes, seconds)
 
-    def _hand_over(self) -> None:
+    def _ensure_reader(self) -> None:
         """If something is in flight and no thread reads, have one do it."""
         if self._reader == self._main:
-            self._maybe_relieve_main()
-        if self._reader or self._exiting or not ((busy := self.core.busy) or self.core.unattended):
+            self._maybe_preempt_main()
+        if self._reader or self._exiting or not ((busy := self.core.busy) or self.core.has_background_work):
             return
         woken = False
         for waiter in self._waiting:
@@ -427,38 +429,38 @@ class Runner(BaseRunner):
             return
         if self._helper is None:
             self._helper = Waiter(self._runtime)
-            threading.Thread(target=self._help, args=(self._helper,), name="ticketing", daemon=True).start()
-        self._help_until = clock() + SECOND
+            threading.Thread(target=self._run_helper, args=(self._helper,), name="ticketing", daemon=True).start()
+        self._helper_exit_at = clock() + SECOND
         if busy or self._waiting:  # leases can wait until it looks by itself
             self._helper.signal()
 
-    def _help(self, waiter: Waiter) -> None:
+    def _run_helper(self, waiter: Waiter) -> None:
         """Read when asked, or when a job has outlasted a nap. To wake it for each short job would double its cost."""
         while True:
-            waiter.wait_for(_NAP)
+            waiter.wait_for(_HELPER_INTERVAL)
             with self._mutex:
                 if self._helper is not waiter:
                     return
-                needed = self.core.busy or self.core.unattended
-                if self.core.closed or (not needed and clock() > self._help_until):
+                needed = self.core.busy or self.core.has_background_work
+                if self.core.closed or (not needed and clock() > self._helper_exit_at):
                     self._helper = None
                     return
                 if waiter.signalled:
                     waiter = self._helper = Waiter(self._runtime)
             if needed:
-                self._read_alone()
+                self._read_in_background()
 
-    def _read_alone(self) -> None:
+    def _read_in_background(self) -> None:
         """Read as long as something has to be done for which no caller waits."""
         with self._mutex:
-            if self._reader or self.core.closed or not (self.core.busy or self.core.unattended):
+            if self._reader or self.core.closed or not (self.core.busy or self.core.has_background_work):
                 return
             self._reader = self.ident()
         try:
-            self._read(lambda: not self.core.unattended and (not self.core.busy or self._has_successor()))
+            self._read(lambda: not self.core.has_background_work and (not self.core.busy or self._has_successor()))
         except BaseException:  # a greenlet can be killed
             self._helper = None
-            self._resume()
+            self._clean_up_after_interrupt()
             raise
 
     def _has_successor(self) -> bool:
@@ -472,20 +474,20 @@ class Runner(BaseRunner):
         core.advance(clock())
         while core.changed:
             self._apply(core.changed.pop())
-        if core.settled:
-            for call in core.settled:
+        if core.completed:
+            for call in core.completed:
                 if isinstance(call.waiter, list):
                     for waiter in call.waiter:
                         waiter.signal()
-            core.settled.clear()
-        if core.next < self._wake_at and self._reader and self._reader != self.ident():
+            core.completed.clear()
+        if core.next_tick_at < self._wake_at and self._reader and self._reader != self.ident():
             self._wake()
-        self._wake_at = core.next
+        self._wake_at = core.next_tick_at
 
-    def _turn_alone(self) -> None:
+    def _turn_and_ensure_reader(self) -> None:
         """The same when this thread will not wait for the outcome."""
         self._turn()
-        self._hand_over()
+        self._ensure_reader()
 
     def _wake(self) -> None:
         """Have the reader look at the core."""
@@ -495,11 +497,11 @@ class Runner(BaseRunner):
     def _apply(self, link: Link) -> None:
         connection = self._connections.get(link)
         if connection is None:
-            if self._exiting and not link.ended:  # connecting needs a thread, so the leases must expire
+            if self._exiting and not link.closed:  # connecting needs a thread, so the leases must expire
                 self.core.abort(clock())
-            elif link.transport is None and not link.ended:
+            elif link.transport is None and not link.closed:
                 if not self._wakers:
-                    wakers = [self.own(sock) for sock in socket.socketpair()]
+                    wakers = [self.track_socket(sock) for sock in socket.socketpair()]
                     for sock in wakers:
                         sock.setblocking(False)
                     self._wakers = wakers
@@ -507,20 +509,20 @@ class Runner(BaseRunner):
                     target=self._dial, args=(link,), name="ticketing-connect", daemon=True
                 )
                 link.transport.start()
-        elif link.ended:
+        elif link.closed:
             del self._connections[link]
             self._unsent.pop(link, None)
-            connection.ended = True
+            connection.closed = True
             if not connection.sending:
                 self._discard(connection.socket)
         else:
-            connection.unsent += link.take()
+            connection.unsent += link.take_output()
             if not connection.blocked:
                 self._unsent[link] = connection
 
     def _discard(self, sock: socket.socket) -> None:
         if self._reader:
-            self._ended.append(sock)
+            self._to_close.append(sock)
             self._wake()
         else:
             sock.close()
@@ -544,12 +546,12 @@ class Runner(BaseRunner):
             except OSError as error:
                 if error.errno is None:  # a signal handler has raised TimeoutError
                     raise
-                link.lost(error, clock())
+                link.handle_closed(error, clock())
                 continue
             if data:
-                link.received(data, clock())
+                link.handle_data(data, clock())
             else:
-                link.lost(None, clock())
+                link.handle_closed(None, clock())
 
     def _send(self) -> None:
         """Send what is queued, without the mutex. What other threads queue meanwhile leaves in one packet."""
@@ -565,7 +567,7 @@ class Runner(BaseRunner):
             except BaseException:  # KeyboardInterrupt: what may have left must not leave twice
                 with self._mutex.lock:
                     connection.sending, connection.unsent = False, b""
-                    self.core.interrupted(link, clock())
+                    self.core.handle_interrupted_send(link, clock())
                     self._sent(link, connection, False)
                     self._sender = 0
                 raise
@@ -577,13 +579,13 @@ class Runner(BaseRunner):
 
     def _sent(self, link: Link, connection: Connection, full: bool) -> None:
         """Go on with a connection after a send."""
-        if connection.ended:
+        if connection.closed:
             self._discard(connection.socket)
         elif full:
             connection.blocked = True
             self._wake()
-        elif link.shut and not connection.unsent:
-            link.shut = False
+        elif link.half_close and not connection.unsent:
+            link.half_close = False
             with contextlib.suppress(OSError):
                 connection.socket.shutdown(socket.SHUT_WR)
 
@@ -594,20 +596,20 @@ class Runner(BaseRunner):
             refresh_secret(core.secrets)
             sock = connect(link, self.resolver)
             sock.setblocking(False)
-            tune(sock)
+            set_socket_options(sock)
         except OSError as failed:
             error = failed
         with self._mutex:
-            if core.closed or link.ended or self.pid != os.getpid():
+            if core.closed or link.closed or self.pid != os.getpid():
                 if sock is not None:
                     sock.close()
                 return
             if error is not None or sock is None:
-                link.lost(error, clock())
+                link.handle_closed(error, clock())
             else:
-                self._connections[link] = Connection(self.own(sock))
-                link.begin(clock())
-            self._turn_alone()
+                self._connections[link] = Connection(self.track_socket(sock))
+                link.handle_connected(clock())
+            self._turn_and_ensure_reader()
             if self._reader:
                 self._wake()
 

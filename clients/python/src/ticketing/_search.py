@@ -15,26 +15,26 @@ import itertools
 from ._inputs import SECOND
 from ._link import Link
 from ._route import Route
-from ._state import HANDSHAKE_LIMIT
+from ._state import HANDSHAKE_TIMEOUT
 
-_STORM_TIME = 30 * SECOND  # after the loss of a server, the others may be busy with handshakes for so long
-_MAX_SCOUTS = 2  # with two, one frozen address delays no search
+_STORM_DURATION = 30 * SECOND  # after the loss of a server, the others may be busy with handshakes for so long
+_MAX_POLLS = 2  # with two, one frozen address delays no search
 
 
-class Search:
+class LeaderSearch:
     """Decides from the core's route and links. It changes neither."""
 
     def __init__(self, route: Route, links: set[Link], tls: bool) -> None:
         self._route = route
         self._links = links
         self._tls = tls
-        self._lost = ""  # the address of the last server that was lost
-        self._storm_ends = 0
+        self._lost_address = ""  # the address of the last server that was lost
+        self._storm_until = 0
         self._round = itertools.cycle(route.addresses)  # strictly in turn, so that slow addresses starve no other
 
     def note_loss(self, address: str, now: int) -> None:
         """A server that had answered has closed the connection."""
-        self._lost, self._storm_ends = address, now + _STORM_TIME
+        self._lost_address, self._storm_until = address, now + _STORM_DURATION
 
     def note_silence(self, address: str, now: int) -> None:
         """Silence is a loss too, unless that server is busy with the clients of another."""
@@ -43,30 +43,30 @@ class Search:
 
     def expects_delay(self, address: str, now: int) -> bool:
         """Tell whether a slow server is more likely busy with handshakes than gone."""
-        return self._tls and now < self._storm_ends and address != self._lost
+        return self._tls and now < self._storm_until and address != self._lost_address
 
     def may_wait(self, link: Link, now: int) -> bool:
         """Tell whether a link stays open although its handshake is overdue."""
-        if link.left or now >= link.heard + HANDSHAKE_LIMIT:
+        if link.lingering or now >= link.last_read_at + HANDSHAKE_TIMEOUT:
             return False
         return self._is_one_node(link) and self.expects_delay(link.address, now)
 
     def _is_one_node(self, link: Link) -> bool:
         """The only configured address may reach another node with each connection."""
-        return link.leads or len(self._route.addresses) > 1
+        return link.presumed_leader or len(self._route.addresses) > 1
 
     @property
-    def scouts(self) -> list[Link]:
-        return [link for link in self._links if link.scouts]
+    def polls(self) -> list[Link]:
+        return [link for link in self._links if link.is_poll]
 
-    def _awaited(self) -> Link | None:
+    def _awaited_poll(self) -> Link | None:
         """Return the scout to wait for instead of dialling another, or None if there is room."""
-        scouts = self.scouts
-        return next((one for one in scouts if one.leads), scouts[0] if len(scouts) >= _MAX_SCOUTS else None)
+        polls = self.polls
+        return next((one for one in polls if one.presumed_leader), polls[0] if len(polls) >= _MAX_POLLS else None)
 
     def next_address(self, silent: Link) -> str | None:
         """Return the address to ask while callers wait on a silent link, or None if it is time to wait."""
-        if self._awaited() is not None:
+        if self._awaited_poll() is not None:
             return None
         asked = {link.address for link in self._links if link.has_extensions is None and self._is_one_node(link)}
         for _ in self._route.addresses:
@@ -75,10 +75,10 @@ class Search:
                 return address
         return None
 
-    def scout_for_calls(self) -> Link | None:
+    def poll_for_calls(self) -> Link | None:
         """Return the scout that queued calls should wait for, or None if they need a new link."""
         route = self._route
-        scout = next((one for one in self.scouts if one.address == route.target), None)
-        if scout is None and not route.vouched and route.target != self._lost:
-            scout = self._awaited()
-        return scout if scout is not None and self._is_one_node(scout) else None
+        poll = next((one for one in self.polls if one.address == route.target), None)
+        if poll is None and not route.target_confirmed and route.target != self._lost_address:
+            poll = self._awaited_poll()
+        return poll if poll is not None and self._is_one_node(poll) else None

@@ -17,8 +17,8 @@ SecretSetting = str | bytes | os.PathLike[str] | Callable[[], str | bytes] | Non
 
 _MAX_FILE = 64 << 10  # the server's limit too
 # Seconds that a connection waits for the source before it uses the last secret, and if a server has rejected that one.
-_WAIT = 0.25
-_WAIT_IF_REJECTED = 1.0
+_READ_TIMEOUT = 0.25
+_LONG_READ_TIMEOUT = 1.0
 
 
 class Secrets:
@@ -30,13 +30,13 @@ class Secrets:
             path = Path(os.fsdecode(given)).absolute()  # a daemon changes its directory
             if path.is_file():  # a pipe can be read only once
                 self._source = functools.partial(_read_again, path)
-            spellings = _require(_read_file(path))
+            variants = _require(_read_file(path))
         elif callable(given):
             self._source = given
-            spellings = _require(given())
+            variants = _require(given())
         else:
-            spellings = read_secret(given)
-        self._spellings = spellings  # of the last secret; empty if the client has none
+            variants = read_secret(given)
+        self._spellings = variants  # of the last secret; empty if the client has none
         self._accepted = b""  # by a server, most recently
         self._first = 0  # the spelling to begin with
         self._rejects = 0  # since the secret has changed or was accepted
@@ -59,7 +59,7 @@ class Secrets:
             except RuntimeError as error:  # the interpreter is exiting, or out of threads
                 self._maybe_warn(repr(error))
                 self._reading.pop(os.getpid()).set_result(None)
-        return reading, _WAIT_IF_REJECTED if self._rejects else _WAIT
+        return reading, _LONG_READ_TIMEOUT if self._rejects else _READ_TIMEOUT
 
     def handle_slow_read(self) -> None:
         """A connection goes on with the last secret. The read serves a later one."""
@@ -73,8 +73,8 @@ class Secrets:
         return choices[(self._first + self._rejects) % len(choices)] if choices else b""
 
     def handle_accepted(self, secret: bytes) -> None:
-        spellings = self._spellings
-        self._accepted, self._first, self._rejects = secret, spellings.index(secret) if secret in spellings else 0, 0
+        variants = self._spellings
+        self._accepted, self._first, self._rejects = secret, variants.index(secret) if secret in variants else 0, 0
 
     def handle_rejected(self, secret: bytes) -> None:
         if secret == self.pick():  # otherwise the client has moved on already
@@ -83,11 +83,11 @@ class Secrets:
     def _read(self, source: Callable[[], object]) -> None:
         pid, begun = os.getpid(), time.monotonic()
         try:
-            spellings = _require(source())
-            if spellings[0] != self._spellings[0]:
+            variants = _require(source())
+            if variants[0] != self._spellings[0]:
                 self._first = self._rejects = 0
-            self._spellings = spellings
-            self._warned = self._warned and time.monotonic() - begun >= _WAIT
+            self._spellings = variants
+            self._warned = self._warned and time.monotonic() - begun >= _READ_TIMEOUT
         except BaseException as error:  # sys.exit() would end this thread silently
             self._maybe_warn(f"{type(error).__name__}: {error}")
         finally:
@@ -100,10 +100,10 @@ class Secrets:
 
 
 def _require(given: object) -> list[bytes]:
-    spellings = read_secret(given)
-    if not spellings:
+    variants = read_secret(given)
+    if not variants:
         raise ValueError("the secret file or function gives no secret")
-    return spellings
+    return variants
 
 
 def _read_file(path: Path) -> bytes:

@@ -9,21 +9,21 @@ from typing import Any
 
 from ._clock import clock
 from ._link import Link
-from ._net import STALE_AFTER, Found, Resolver, UnknownHostError, start_after
+from ._net import LOOKUP_TIMEOUT, AddrInfos, Resolver, UnknownHostError, start_after
 from ._secrets import Secrets
 
 
 class Connection:
     """The socket of a link, and what it has not taken yet."""
 
-    __slots__ = ("blocked", "ended", "sending", "socket", "unsent")
+    __slots__ = ("blocked", "closed", "sending", "socket", "unsent")
 
     def __init__(self, sock: socket.socket) -> None:
         self.socket = sock
         self.unsent = b""
         self.blocked = False  # the socket takes no more for now
         self.sending = False  # a thread is within send
-        self.ended = False
+        self.closed = False
 
     def send(self) -> tuple[int, bool]:
         """Send what the socket takes. Return how much that was, and whether the socket is full."""
@@ -64,24 +64,24 @@ def connect(link: Link, resolver: Resolver) -> socket.socket:
     try:
         found = _look_up(link, resolver)
     except UnknownHostError as unknown:
-        if not link.uses_unknown_host:
+        if not link.may_use_stale_address:
             raise
         found, link.dns_failure = unknown.previous, str(unknown)
     link.resolving = False
     for i, (*kind, _, address) in enumerate(start_after(found, link.failed_peer)):
         link.peer = address
         try:
-            return _connect_to(kind, address, link.time_share(len(found) - i, clock()))
+            return _connect_to(kind, address, link.dial_timeout(len(found) - i, clock()))
         except OSError:
             if i == len(found) - 1:
                 raise
     raise OSError("the host has no address")
 
 
-def _look_up(link: Link, resolver: Resolver) -> Found:
-    look_up, has_previous = resolver.look_up(link.address, link.uses_unknown_host)
+def _look_up(link: Link, resolver: Resolver) -> AddrInfos:
+    look_up, has_previous = resolver.look_up(link.address, link.may_use_stale_address)
     try:
-        return look_up.result(STALE_AFTER if has_previous else link.time_share(1, clock()))
+        return look_up.result(LOOKUP_TIMEOUT if has_previous else link.dial_timeout(1, clock()))
     except futures.TimeoutError:
         if not has_previous:
             raise OSError("the DNS look-up has not finished in time") from None

@@ -27,14 +27,14 @@ from ._errors import (
 )
 from ._inputs import MAX_WAIT, SECOND
 from ._inspect import describe, parse_info
-from ._state import IMMEDIATE_LIMIT, Call, Lease
+from ._state import IMMEDIATE_TIMEOUT, Call, Lease
 
 _Result = TypeVar("_Result")
 Steps = Generator[Call, None, _Result]
 
 _FIRST_LEASE = 30  # seconds (§8.5)
-_POLL = SECOND // 10
-_EXPLAIN_LIMIT = SECOND  # a timeout is reported so much later at most, to name the holder
+_RETRY_DELAY = SECOND // 10
+_DIAGNOSIS_TIMEOUT = SECOND  # a timeout is reported so much later at most, to name the holder
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ class Terms:
 
     def deadline(self, now: int) -> int:
         """Return when a call that begins now ends. It is one for all that the call does (§2.1)."""
-        return now + (self.wait * SECOND or IMMEDIATE_LIMIT)
+        return now + (self.wait * SECOND or IMMEDIATE_TIMEOUT)
 
 
 def acquire(
@@ -73,27 +73,31 @@ def acquire(
     A caller that can be interrupted before it has the result passes the list to fill.
     """
     leases = [] if leases is None else leases
-    job, full = terms.leads or terms.holds, terms.lease
-    if job and terms.wait and _FIRST_LEASE < full <= max_hold - _FIRST_LEASE:
+    is_job, full = terms.leads or terms.holds, terms.lease
+    if is_job and terms.wait and _FIRST_LEASE < full <= max_hold - _FIRST_LEASE:
         terms = replace(terms, lease=_FIRST_LEASE)
     try:
         while len(leases) < len(keys):
             key = keys[len(leases)]
-            one = _one_of(core, key, terms, deadline) if terms.slots else _wait_for(core, key, terms, deadline, caller)
+            one = (
+                _acquire_slot(core, key, terms, deadline)
+                if terms.slots
+                else _wait_for(core, key, terms, deadline, caller)
+            )
             lease = yield from one
             leases.append(lease)
             lease.caller = caller
-            if job:
-                core.end_early(lease)
+            if is_job:
+                core.apply_expiry_margin(lease)
             if terms.extend and max_hold:  # also while the other keys are waited for
-                core.keep_extending(lease, max_hold)
+                core.start_renewing(lease, max_hold)
             elif terms.extend:
-                lease.note = "; the server's MAX_HOLD is 0, so no lease is extended"
-            if terms.lease < full and not (yield from _lengthen(core, lease, full)):
+                lease.loss_note = "; the server's MAX_HOLD is 0, so no lease is extended"
+            if terms.lease < full and not (yield from _extend_first_lease(core, lease, full)):
                 if core.closing or clock() >= deadline or core.max_hold != max_hold:
-                    raise IndeterminateError(f"the first lease was not extended{lease.note}")
-                give_back(core, leases)
-                yield core.pause(clock() + _POLL)
+                    raise IndeterminateError(f"the first lease was not extended{lease.loss_note}")
+                release_all(core, leases)
+                yield core.pause(clock() + _RETRY_DELAY)
         if len(leases) > 1 or terms.slots:
             for lease in leases:
                 core.check_budget(lease, terms.budget, clock())
@@ -101,19 +105,19 @@ def acquire(
             for lease in leases:
                 core.on_lost(lease, partial(on_lost, lease))
     except BaseException:
-        give_back(core, leases)
+        release_all(core, leases)
         raise
     return leases
 
 
-def _lengthen(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
+def _extend_first_lease(core: Core, lease: Lease, seconds: int) -> Steps[bool]:
     """Wait until a short first lease is extended, and tell whether it is. Work may block whatever would do it later."""
-    short = lease.ends
-    if renewal := core.lengthen(lease, seconds, clock()):
+    short = lease.expiry
+    if renewal := core.extend_to(lease, seconds, clock()):
         yield renewal
-    while lease.ends == short and core.extends(lease):  # the core tries again
-        yield core.pause(clock() + _POLL)
-    return lease.ends > max(short, clock() + _job_budget(seconds))
+    while lease.expiry == short and core.is_renewing(lease):  # the core tries again
+        yield core.pause(clock() + _RETRY_DELAY)
+    return lease.expiry > max(short, clock() + _job_budget(seconds))
 
 
 def _job_budget(lease: int) -> int:
@@ -127,40 +131,40 @@ def back_off(core: Core) -> Steps[None]:
     core.check_open()
 
 
-def give_back(core: Core, leases: list[Lease]) -> None:
+def release_all(core: Core, leases: list[Lease]) -> None:
     while leases:
-        core.give_back(leases[-1], clock())
+        core.release_in_background(leases[-1], clock())
         leases.pop()
 
 
 def _wait_for(core: Core, key: bytes, terms: Terms, deadline: int, caller: object) -> Steps[Lease]:
     """Acquire a key or a set, in as many attempts as the terms allow (§8.4)."""
-    unsure: list[Call] = []  # attempts that may have been granted
+    in_doubt: list[Call] = []  # attempts that may have been granted
     attempts, wait, limit = 0, terms.wait, deadline
-    began = deadline - terms.deadline(0)
+    wait_start = deadline - terms.deadline(0)
     while True:
         call = _attempt(core, key, terms, wait, deadline)
-        call.began = began
-        call.survives, call.mixes, call.repeated = terms.survives, terms.holds, attempts > 0
+        call.wait_start = wait_start
+        call.survives, call.mixes_limits, call.is_retry = terms.survives, terms.holds, attempts > 0
         attempts += 1
         try:
             return (yield from _outcome(core, call, terms))
         except TicketingError as failed:
             error = failed
-        unsure = [one for one in unsure if not (one.cancellation and one.cancellation.confirmed)]
-        if call.unreached:  # a wait of 0 would have this time
-            limit = max(limit, began + IMMEDIATE_LIMIT)
+        in_doubt = [one for one in in_doubt if not (one.cancellation and one.cancellation.confirmed)]
+        if call.arrival_unconfirmed:  # a wait of 0 would have this time
+            limit = max(limit, wait_start + IMMEDIATE_TIMEOUT)
         if deadline <= clock() < limit and _is_unanswered(call) and not core.closing:
             wait, deadline = 0, limit
-        elif not terms.survives or core.closing or clock() >= deadline or not _is_transient(call, error, terms):
+        elif not terms.survives or core.closing or clock() >= deadline or not _is_retryable(call, error, terms):
             break
         if isinstance(call.error, IndeterminateError):
-            unsure.append(call)
-        if attempts > 1 and clock() < call.since + SECOND:
+            in_doubt.append(call)
+        if attempts > 1 and clock() < call.lease_start + SECOND:
             yield core.pause(min(deadline, clock() + random.randrange(SECOND // 20, SECOND // 5)))
         if core.closing or clock() >= limit:
             break
-    if unsure and not isinstance(error, IndeterminateError):
+    if in_doubt and not isinstance(error, IndeterminateError):
         raise IndeterminateError(f"an earlier attempt may have been granted; then: {error}") from error
     if isinstance(error, WaitTimeoutError):
         error = yield from _explain(core, key, terms, caller, error)
@@ -171,12 +175,12 @@ def _is_unanswered(call: Call) -> bool:
     return isinstance(call.error, (IndeterminateError, UnavailableError)) and not isinstance(call.error, PausedError)
 
 
-def _is_transient(call: Call, error: TicketingError, terms: Terms) -> bool:
+def _is_retryable(call: Call, error: TicketingError, terms: Terms) -> bool:
     if isinstance(error, InsufficientLeaseError):
         return terms.budget == 0  # this process has stalled
     if isinstance(error, BusyError):
-        return call.repeated
-    return isinstance(error, IndeterminateError) or (call.partial and isinstance(error, WaitTimeoutError))
+        return call.is_retry
+    return isinstance(error, IndeterminateError) or (call.wait_truncated and isinstance(error, WaitTimeoutError))
 
 
 def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitTimeoutError) -> Steps[WaitTimeoutError]:
@@ -192,9 +196,9 @@ def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitT
         and not terms.leads
         and (terms.holds or terms.wait or 1 < terms.holders < SHARED)
     ):
-        for call in [core.inspect(key, clock() + _EXPLAIN_LIMIT) for key in keys.split(b" ")]:
+        for call in [core.inspect(key, clock() + _DIAGNOSIS_TIMEOUT) for key in keys.split(b" ")]:
             yield call
-            if call.error is None and ((info := parse_info(call.key, call.answer)).holders or info.reserved):
+            if call.error is None and ((info := parse_info(call.key, call.inspect_reply)).holders or info.reserved):
                 if info.own and not own:
                     text = "timed out waiting for the lock: this client has the key"
                 return WaitTimeoutError(f"{text}; {describe(info, 1 if terms.holds else terms.holders)}")
@@ -202,24 +206,24 @@ def _explain(core: Core, keys: bytes, terms: Terms, caller: object, error: WaitT
 
 
 def _attempt(core: Core, key: bytes, terms: Terms, wait: int, deadline: int) -> Call:
-    began, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
+    wait_start, long = deadline - terms.deadline(0), terms.wait > MAX_WAIT and not terms.holds
     call = core.acquire(key, wait == 0, terms.lease, deadline, terms.holders, long or bool(terms.name))
-    call.began, call.job, call.name = began, terms.leads or terms.holds, terms.name
+    call.wait_start, call.is_job, call.name = wait_start, terms.leads or terms.holds, terms.name
     return call
 
 
 def _outcome(core: Core, call: Call, terms: Terms) -> Steps[Lease]:
     try:
         yield call
-        return core.collect(call, _job_budget(terms.lease) if call.job else terms.budget, clock())
+        return core.accept_grant(call, _job_budget(terms.lease) if call.is_job else terms.budget, clock())
     except TicketingError:
         raise
     except BaseException:
-        core.leave(call, clock())
+        core.abandon(call, clock())
         raise
 
 
-def _one_of(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[Lease]:
+def _acquire_slot(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[Lease]:
     """Acquire one of the keys key/1, key/2 and so on: the first that is free, or else the first that becomes free."""
     keys = [b"%s/%d" % (key, i + 1) for i in range(terms.slots)]
     first = random.randrange(terms.slots)
@@ -233,17 +237,17 @@ def _one_of(core: Core, key: bytes, terms: Terms, deadline: int) -> Steps[Lease]
     granted: Call | None = None
     try:
         yield core.first_of(calls)
-        granted = next((call for call in calls if call.settled and call.error is None), None)
+        granted = next((call for call in calls if call.completed and call.error is None), None)
     finally:
         for call in calls:
             if call is not granted:
-                core.leave(call, clock())
+                core.abandon(call, clock())
     failed = next((call for call in calls if isinstance(call.error, IndeterminateError)), calls[0])
-    lease = core.collect(granted or failed, terms.budget, clock())
+    lease = core.accept_grant(granted or failed, terms.budget, clock())
     try:
         # The work may block the event loop. Then nothing would release the other slots.
-        yield core.withdrawn(calls, clock() + min(SECOND, terms.lease * SECOND // 10))
+        yield core.wait_for_cancels(calls, clock() + min(SECOND, terms.lease * SECOND // 10))
     except BaseException:
-        core.give_back(lease, clock())
+        core.release_in_background(lease, clock())
         raise
     return lease

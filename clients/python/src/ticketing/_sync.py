@@ -35,32 +35,34 @@ class Runtime:
             self.select = importlib.import_module("gevent.select")
 
 
-class Users:
+class Dependents:
     """Those who depend on the client beside the main thread: threads for as long as they live, and tickets."""
 
     def __init__(self) -> None:
-        self.alive: set[weakref.ref[_Mark]] = set()
+        self.alive: set[weakref.ref[_ThreadMarker]] = set()
         self._local = threading.local()
-        self._tickets = False  # when the main thread last entered, other tickets than that of its call were guarded
-        self._handlers = True  # the program may have signal handlers of its own
+        self._has_other_tickets = (
+            False  # when the main thread last entered, other tickets than that of its call were guarded
+        )
+        self._may_have_handlers = True  # the program may have signal handlers of its own
 
-    def exclude_main(self, tickets: bool) -> bool:
+    def update_main_exclusion(self, has_other_tickets: bool) -> bool:
         """Tell the main thread, as it enters, whether it must keep out. No other thread can set a handler meanwhile."""
-        self._tickets = tickets
-        self._handlers = not (self.alive or tickets) or _has_handlers()
+        self._has_other_tickets = has_other_tickets
+        self._may_have_handlers = not (self.alive or has_other_tickets) or _has_handlers()
         return self.main_excluded
 
     @property
     def main_excluded(self) -> bool:
-        return self._handlers and (self._tickets or bool(self.alive))
+        return self._may_have_handlers and (self._has_other_tickets or bool(self.alive))
 
     def clear(self) -> None:
         self.alive.clear()
-        self._tickets = False
+        self._has_other_tickets = False
 
-    def enter(self) -> None:
+    def register_thread(self) -> None:
         if not hasattr(self._local, "mark"):
-            self._local.mark = mark = _Mark()  # is freed when its thread exits
+            self._local.mark = mark = _ThreadMarker()  # is freed when its thread exits
             self.alive.add(weakref.ref(mark, self.alive.discard))
 
 
@@ -71,7 +73,7 @@ def _has_handlers() -> bool:
         return True
 
 
-class _Mark:
+class _ThreadMarker:
     pass
 
 

@@ -21,7 +21,7 @@ from ._inputs import (
     Duration,
     check_duration,
     check_flag,
-    check_holders,
+    check_holder_limit,
     check_keep,
     check_key,
     check_name,
@@ -78,7 +78,7 @@ def make_terms(
         keep,
         slots,
         leads,
-        check_holders(limit, shared, slots),
+        check_holder_limit(limit, shared, slots),
         holds,
         survives=holds or leads or long_wait is not None,
     )

@@ -17,21 +17,21 @@ from ._inspect import KeyInfo, parse_info
 from ._interrupts import GuardedExit
 from ._process import BaseClient
 from ._runner import Runner
-from ._state import RELEASE_LIMIT, Lease
-from ._steps import Terms, acquire, back_off, give_back
+from ._state import RELEASE_TIMEOUT, Lease
+from ._steps import Terms, acquire, back_off, release_all
 from ._terms import check_keys, check_set, hold_terms, lead_terms, make_terms
 from ._ticket import (
     BaseTicket,
     Tickets,
-    check_hold,
+    abandon_tickets,
+    begin_block,
+    check_max_hold,
     check_nesting,
     check_work,
     end_block,
-    enter,
+    is_retryable,
     learn_max_hold,
-    leave,
     log,
-    passes,
 )
 
 _Result = TypeVar("_Result")
@@ -83,10 +83,10 @@ class Client(BaseClient[Runner]):
     def inspect(self, key: str) -> KeyInfo:
         """Return who holds a key, and how many wait for it. An older server raises `UnsupportedError`."""
         runner, data = self._runner, check_key(key)
-        call = runner.run(lambda: runner.core.inspect(data, clock() + RELEASE_LIMIT))
+        call = runner.run(lambda: runner.core.inspect(data, clock() + RELEASE_TIMEOUT))
         if call.error is not None:
             raise call.error
-        return parse_info(data, call.answer)
+        return parse_info(data, call.inspect_reply)
 
     def lock(
         self,
@@ -221,9 +221,9 @@ class Client(BaseClient[Runner]):
                         try:
                             result = work(ticket)
                         finally:
-                            lost = not ticket.held and not ticket._lease.done
+                            lost = not ticket.held and not ticket._lease.work_done
                 except Exception as error:
-                    if ticket is None and isinstance(error, TicketingError) and passes(error):
+                    if ticket is None and isinstance(error, TicketingError) and is_retryable(error):
                         log.info("not leading %r yet: %s", key, error)
                         self._runner.drive(back_off(self._runner.core))
                     elif not lost:
@@ -241,8 +241,8 @@ class Client(BaseClient[Runner]):
         if terms.holds:
             check_nesting(self, keys[0], terms, caller)
         if terms.extend or terms.keep > MAX_LEASE:
-            max_hold = self._ask_max_hold(deadline)
-            check_hold(max_hold, terms)
+            max_hold = self._query_max_hold(deadline)
+            check_max_hold(max_hold, terms)
         leases: list[Lease] = []
         try:
             runner.drive(acquire(runner.core, keys, terms, deadline, max_hold, caller, leases, on_lost))
@@ -250,7 +250,7 @@ class Client(BaseClient[Runner]):
         except TicketingError:
             raise
         except BaseException:
-            runner.soon(partial(give_back, runner.core, leases))  # a step may still run on another thread
+            runner.defer(partial(release_all, runner.core, leases))  # a step may still run on another thread
             raise
 
     def release(self, key: str | list[str], token: int) -> None:
@@ -262,17 +262,17 @@ class Client(BaseClient[Runner]):
 
     def max_hold(self) -> int:
         """Return for how many seconds in all a key can be held by extending its lease. 0: no lease is extended."""
-        return self._ask_max_hold(clock() + 5 * SECOND)
+        return self._query_max_hold(clock() + 5 * SECOND)
 
-    def _ask_max_hold(self, deadline: int) -> int:
+    def _query_max_hold(self, deadline: int) -> int:
         runner = self._runner
-        known = runner.core.max_hold > 0 and not runner.core.hold_stale
+        known = runner.core.max_hold > 0 and not runner.core.max_hold_stale
         while not known:
-            call = runner.run(lambda: runner.core.ask_max_hold(deadline, clock()))
+            call = runner.run(lambda: runner.core.query_max_hold(deadline, clock()))
             if isinstance(call.error, UnsupportedError):
                 # A server without extensions may close the connection, so the question has its own.
                 with contextlib.closing(Runner(self._settings.core(runner.core.addresses), runner.resolver)) as other:
-                    call = other.run(partial(other.core.ask_max_hold, deadline, clock(), alone=True))
+                    call = other.run(partial(other.core.query_max_hold, deadline, clock(), dedicated=True))
             known = learn_max_hold(runner.core, call, deadline)
         return runner.core.max_hold
 
@@ -307,7 +307,7 @@ class Ticket(BaseTicket):
             self._runner.release(lambda: self._runner.core.release_lease(self._lease, clock()), self._lease)
         except BaseException:
             if self._unreleased:  # interrupted before the release began
-                self._runner.soon(partial(self._give_back, self._runner.core))
+                self._runner.defer(partial(self._release_in_background, self._runner.core))
             raise
         self._warn_if_unconfirmed()
 
@@ -329,7 +329,7 @@ class Ticket(BaseTicket):
             self._runner.release(lambda: core.keep_lease(self._lease, seconds, max_hold, by_work, clock()), own)
         except BaseException:
             if not by_work:  # nobody may ever release it (§9.2)
-                self._runner.soon(partial(core.forget, self._lease))
+                self._runner.defer(partial(core.forget, self._lease))
             raise
 
 
@@ -366,13 +366,13 @@ class _Hold(GuardedExit):
         try:
             self._keeps, self._ended = self._terms.keep > 0, False  # an earlier wait may have failed
             self._tickets = self._client._acquire(self._keys, self._terms, self._lose if self._terms.extend else None)
-            enter(self._tickets, self._terms)
+            begin_block(self._tickets, self._terms)
         except BaseException:
             self._keeps, self._ended = False, True
             self._abandon()
             self._finalizer = None
             if not self._tickets:
-                self._vacate()
+                self._allow_reentry()
             raise
         return self._tickets
 
@@ -396,7 +396,7 @@ class _Hold(GuardedExit):
         end_block(self._tickets)
         if any(ticket._unreleased for ticket in self._tickets):
             runner = self._tickets[0]._runner
-            runner.soon(partial(leave, runner.core, self._tickets, self._keeps))
+            runner.defer(partial(abandon_tickets, runner.core, self._tickets, self._keeps))
 
     def _exit(self, error: BaseException | None) -> None:
         self._keeps = keeps = self._keeps and error is None

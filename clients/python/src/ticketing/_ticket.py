@@ -11,7 +11,7 @@ from typing import Literal, SupportsIndex, TypeVar, overload
 
 from ._clock import clock
 from ._core import Core
-from ._endings import hold_limit, is_lost
+from ._endings import describe_max_hold, is_lost
 from ._errors import (
     ClientClosedError,
     HandshakeError,
@@ -57,13 +57,13 @@ class BaseTicket:
     @property
     def remaining(self) -> float:
         """Seconds until the lease ends; 0 afterwards. It never promises more than the server's lease has."""
-        return max(0, self._lease.ends - clock()) / SECOND
+        return max(0, self._lease.expiry - clock()) / SECOND
 
     @property
     def given_back(self) -> bool:
         """Whether it was released, or left to stay locked. In a forked child it is true: the key is the parent's."""
         lease = self._lease
-        return lease.state not in (State.HELD, State.LOST) or lease.release is not None or self._pid != os.getpid()
+        return lease.state not in (State.HELD, State.LOST) or lease.last_release is not None or self._pid != os.getpid()
 
     @property
     def release_confirmed(self) -> bool:
@@ -72,15 +72,15 @@ class BaseTicket:
         It is false after a successful release that had to be sent again and found the key gone: either the first
         one was executed, or the server lost the lock in a restart.
         """
-        return self._lease.release is not None and self._lease.release.confirmed
+        return self._lease.last_release is not None and self._lease.last_release.confirmed
 
     def _warn_if_unconfirmed(self) -> None:
-        call = self._lease.release
-        if call is not None and call.settled and not call.confirmed:
+        call = self._lease.last_release
+        if call is not None and call.completed and not call.confirmed:
             log.warning("the release of %r is not confirmed: a reply was lost, or the server lost the lock", self.key)
 
     def _warn_of_loss(self, core: Core) -> None:
-        log.warning("the lock %r is lost, and its work must stop%s", self.key, core.cause(self._lease, clock()))
+        log.warning("the lock %r is lost, and its work must stop%s", self.key, core.explain_loss(self._lease, clock()))
 
     def _inherited(self) -> bool:
         if self._pid == os.getpid():
@@ -105,13 +105,13 @@ class BaseTicket:
     def _relied_on(self) -> bool:
         """Whether the work is to be told of a loss: it has neither released nor kept the key."""
         lease = self._lease
-        return (lease.state in RELIED_ON or lease.state is State.LOST) and lease.release is None
+        return (lease.state in RELIED_ON or lease.state is State.LOST) and lease.last_release is None
 
     @property
     def _unreleased(self) -> bool:
         """Whether the key needs a release that has not begun. An exception can interrupt one before that."""
         lease = self._lease
-        if lease.release is not None or self._pid != os.getpid():
+        if lease.last_release is not None or self._pid != os.getpid():
             return False
         return lease.state in _UNRELEASED or is_lost(lease, clock())
 
@@ -126,13 +126,13 @@ class BaseTicket:
         doubtful = self._lease.state is State.DOUBTFUL_RELEASE
         return "release" if doubtful or self._unreleased else None
 
-    def _give_back(self, core: Core) -> None:
+    def _release_in_background(self, core: Core) -> None:
         """Release the key without waiting for it."""
         if self._unreleased and not core.closed:
             core.release_lease(self._lease, clock())
 
     def _expired(self, core: Core, names: str) -> LeaseExpiredError:
-        cause = core.cause(self._lease, clock())
+        cause = core.explain_loss(self._lease, clock())
         return LeaseExpiredError(f"the lease of {names} expired before the block did{cause}")
 
     def __repr__(self) -> str:
@@ -155,20 +155,20 @@ class Tickets(list[_Ticket]):
         return super().__getitem__(at)
 
 
-def leave(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> None:
+def abandon_tickets(core: Core, tickets: Sequence[BaseTicket], keeps: bool) -> None:
     """Release the remaining keys without waiting. Those that are to stay locked are so until their leases end."""
     for ticket in tickets:
         if keeps:
             core.forget(ticket._lease)
         else:
-            ticket._give_back(core)
+            ticket._release_in_background(core)
 
 
 # A pool may run unrelated blocks on one thread, and a new task inherits its context. So both must match.
 _enclosing: ContextVar[tuple[BaseTicket, ...]] = ContextVar("ticketing", default=())
 
 
-def enter(tickets: Sequence[BaseTicket], terms: Terms) -> None:
+def begin_block(tickets: Sequence[BaseTicket], terms: Terms) -> None:
     """Note that a block begins."""
     for ticket in tickets:
         ticket._lease.in_block = True
@@ -189,7 +189,7 @@ def check_nesting(client: object, keys: bytes, terms: Terms, caller: object) -> 
         lease = outer._lease
         if lease.block_ended or outer._client is not client:
             continue
-        if outer.held and lease.caller == caller and 1 in (lease.holders, terms.holders):
+        if outer.held and lease.caller == caller and 1 in (lease.holder_limit, terms.holders):
             for key in set(outer.keys).intersection(keys.decode().split(" ")):
                 raise NestedHoldError(f"the caller already holds {key!r} in an enclosing hold: {_NOT_REENTRANT}")
 
@@ -200,28 +200,28 @@ def check_work(work: object) -> None:
         raise InvalidInputError("work is a generator function, so it would run after the release: iterate inside it")
 
 
-def check_hold(max_hold: int, terms: Terms) -> None:
+def check_max_hold(max_hold: int, terms: Terms) -> None:
     """Raise an error before the work begins if the server does not allow so long a lock."""
     if terms.extend and not terms.leads and max_hold == 0:
-        raise NoExtensionsError(hold_limit(0) + ": set it, such as MAX_HOLD=24h, or use lock() with a budget")
+        raise NoExtensionsError(describe_max_hold(0) + ": set it, such as MAX_HOLD=24h, or use lock() with a budget")
     if terms.keep > max_hold and (terms.holds or terms.keep > MAX_LEASE):
-        raise NoExtensionsError(f"{hold_limit(max_hold)}; keep is {terms.keep:g} s")
+        raise NoExtensionsError(f"{describe_max_hold(max_hold)}; keep is {terms.keep:g} s")
 
 
-def learn_max_hold(core: Core, question: Call, deadline: int) -> bool:
+def learn_max_hold(core: Core, query: Call, deadline: int) -> bool:
     """Take the answer. Return False if no server was reached and there is time to ask again."""
-    error = question.error
+    error = query.error
     if error is None or isinstance(error, NoExtensionsError):
-        core.max_hold, core.hold_stale = question.token, False  # 0 if there are no extensions
+        core.max_hold, core.max_hold_stale = query.token, False  # 0 if there are no extensions
         return True
     if core.max_hold > 0 and not core.closing:  # the last answer counts
-        core.hold_stale = False
+        core.max_hold_stale = False
         return True
-    if not passes(error) or clock() >= deadline:
+    if not is_retryable(error) or clock() >= deadline:
         raise error
     return False
 
 
-def passes(error: TicketingError) -> bool:
+def is_retryable(error: TicketingError) -> bool:
     """Tell whether an acquire may end otherwise later."""
     return not isinstance(error, (HandshakeError, InvalidInputError, ClientClosedError, UnsupportedError, RefusedError))
