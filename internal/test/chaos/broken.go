@@ -15,12 +15,12 @@ import (
 
 // A mistake is a change of the source that makes the service wrong in one way.
 type mistake struct {
-	Name   string
-	Edits  []edit
-	Only   []string // the faults that bring it to light
-	Single bool     // it needs no cluster
-	Quiet  bool     // it shows when there is no load
-	Misfit bool     // the replicated state refuses it before any client is told
+	Name           string
+	Edits          []edit
+	Only           []string // the faults that bring it to light
+	Single         bool     // it needs no cluster
+	Quiet          bool     // it shows when there is no load
+	RefusedByState bool     // the replicated state refuses it before any client is told
 }
 
 // An edit changes one file. What it replaces must be there once, or building
@@ -77,7 +77,7 @@ func (m *mistake) find(ctx context.Context, cfg Config, out io.Writer) (bool, er
 		return false, err
 	}
 	for i := range report.Violations {
-		if v := &report.Violations[i]; v.Check != "run" || m.Misfit && strings.Contains(v.What, misfit) {
+		if v := &report.Violations[i]; v.Check != "run" || m.RefusedByState && strings.Contains(v.What, stateRefusalText) {
 			return true, nil
 		}
 	}
@@ -93,7 +93,7 @@ func (m *mistake) build(ctx context.Context, binary, dir string) error {
 	replace := map[string]string{}
 	for i, e := range m.Edits {
 		path := filepath.Join(root, filepath.FromSlash(e.File))
-		text, err := e.spoiled(cmp.Or(replace[path], path))
+		text, err := e.apply(cmp.Or(replace[path], path))
 		if err != nil {
 			return err
 		}
@@ -118,8 +118,8 @@ func (m *mistake) build(ctx context.Context, binary, dir string) error {
 	return nil
 }
 
-// spoiled returns the file with the mistake.
-func (e *edit) spoiled(path string) (string, error) {
+// apply returns the file with the mistake.
+func (e *edit) apply(path string) (string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "", err

@@ -56,7 +56,7 @@ func (n *node) prepare() error {
 			{"truncate", "--size", diskSize, n.imageFile()},
 			{"mkfs.ext4", "-q", "-F", n.imageFile()},
 		} {
-			if err := feed("", step[0], step[1:]...); err != nil {
+			if err := runTool("", step[0], step[1:]...); err != nil {
 				return err
 			}
 		}
@@ -66,7 +66,7 @@ func (n *node) prepare() error {
 }
 
 func (n *node) mountImage() error {
-	return feed("", "mount", "-o", "loop,noatime", n.imageFile(), n.Data)
+	return runTool("", "mount", "-o", "loop,noatime", n.imageFile(), n.Data)
 }
 
 // cutPower makes the disk fail from now on, with the loss of all that was not

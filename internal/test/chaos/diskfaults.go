@@ -35,8 +35,8 @@ func fullDisk(ctx context.Context, n *nemesis) (string, func() error, error) {
 	}, nil
 }
 
-// noticing is how long a node may run on a disk that fails every write.
-const noticing = 10 * time.Second
+// diskFailureTimeout is how long a node may run on a disk that fails every write.
+const diskFailureTimeout = 10 * time.Second
 
 // diskFailure makes every write of a node fail. It must end and say so, and goes
 // on when it has its disk back, without what was not synced.
@@ -46,10 +46,10 @@ func diskFailure(_ context.Context, n *nemesis) (string, func() error, error) {
 		return "", nil, err
 	}
 	return one.Name, func() error {
-		err, ended := one.awaitEnd(n.within(noticing))
+		err, ended := one.awaitExit(n.timeout(diskFailureTimeout))
 		switch {
 		case !ended:
-			n.problem("%s runs on a disk that has failed for %v", one.Name, n.within(noticing))
+			n.problem("%s runs on a disk that has failed for %v", one.Name, n.timeout(diskFailureTimeout))
 			one.kill()
 		case err == nil:
 			n.problem("%s exited with code 0 on a failed disk", one.Name)

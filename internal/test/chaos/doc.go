@@ -3,7 +3,7 @@
 // live in, the faults, the load through the official client, and the order of a
 // run; package history, below it, owns the record and the checkers.
 //
-// A run takes place in a process of its own (space.go): in a network namespace
+// A run takes place in a process of its own (namespace.go): in a network namespace
 // that has only a loopback interface, where node i is 127.0.1.i and client j is
 // 127.0.2.j, so that rules of nftables can part any two of them (net.go); in a
 // mount namespace, where each node's disk is a small file system that can be

@@ -9,14 +9,14 @@ import (
 
 // faults is everything that is done to a cluster.
 var faults = []fault{
-	{name: "cut one way", wire: true, inject: cutOneWay},
-	{name: "cut both ways", wire: true, inject: cutBothWays},
-	{name: "bridge", wire: true, inject: bridge},
-	{name: "one-way partition", wire: true, inject: deafOrDumb},
-	{name: "rejecting firewall", wire: true, inject: rejectingFirewall},
-	{name: "clients cut", single: true, wire: true, inject: clientsCut},
-	{name: "loss", wire: true, inject: lossBetweenNodes},
-	{name: "client loss", single: true, wire: true, inject: lossToClients},
+	{name: "cut one way", networkOnly: true, inject: cutOneWay},
+	{name: "cut both ways", networkOnly: true, inject: cutBothWays},
+	{name: "bridge", networkOnly: true, inject: bridge},
+	{name: "one-way partition", networkOnly: true, inject: oneWayPartition},
+	{name: "rejecting firewall", networkOnly: true, inject: rejectingFirewall},
+	{name: "clients cut", single: true, networkOnly: true, inject: clientsCut},
+	{name: "loss", networkOnly: true, inject: lossBetweenNodes},
+	{name: "client loss", single: true, networkOnly: true, inject: lossToClients},
 	{name: "reset", single: true, inject: resets},
 	{name: "pause", single: true, inject: pause},
 	{name: "pause all", inject: pauseAll},
@@ -26,10 +26,10 @@ var faults = []fault{
 	{name: "full disk", inject: fullDisk},
 	{name: "disk failure", image: true, inject: diskFailure},
 	{name: "power cut", image: true, inject: powerCut},
-	{name: "damaged log", inject: loses(damage)},
-	{name: "truncated log", inject: loses(truncate)},
-	{name: "lost files", inject: loses(loseFiles)},
-	{name: "old copy", inject: loses(restoreOld)},
+	{name: "damaged log", inject: dataLoss(damage)},
+	{name: "truncated log", inject: dataLoss(truncate)},
+	{name: "lost files", inject: dataLoss(loseFiles)},
+	{name: "old copy", inject: dataLoss(restoreOld)},
 	{name: "replaced", inject: replaceNode},
 	{name: "transfer", inject: transfer},
 	{name: "two leaders", inject: twoLeaders},
@@ -45,7 +45,7 @@ var faults = []fault{
 // cutOneWay drops what one node sends to another.
 func cutOneWay(_ context.Context, n *nemesis) (string, func() error, error) {
 	from := n.victim()
-	to := n.but(from)
+	to := n.anyExcept(from)
 	heal, err := n.cluster.net.add(rule{from.Host, to.Host, dropAll})
 	return fmt.Sprintf("%s cannot reach %s", from.Name, to.Name), heal, err
 }
@@ -64,13 +64,13 @@ func cutBothWays(_ context.Context, n *nemesis) (string, func() error, error) {
 // bridge parts two nodes that both reach the third.
 func bridge(_ context.Context, n *nemesis) (string, func() error, error) {
 	a := n.victim()
-	b := n.but(a)
+	b := n.anyExcept(a)
 	heal, err := n.cluster.net.add(both(a.Host, b.Host, dropAll)...)
 	return fmt.Sprintf("%s and %s cannot reach each other", a.Name, b.Name), heal, err
 }
 
-// deafOrDumb drops all that one node hears from the others, or tells them.
-func deafOrDumb(_ context.Context, n *nemesis) (string, func() error, error) {
+// oneWayPartition drops all that one node hears from the others, or tells them.
+func oneWayPartition(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	deaf := n.random.IntN(2) == 0
 	var rules []rule
@@ -93,7 +93,7 @@ func rejectingFirewall(_ context.Context, n *nemesis) (string, func() error, err
 	one := n.victim()
 	others := n.others(one)
 	if n.random.IntN(3) == 0 {
-		others = []*node{n.but(one)}
+		others = []*node{n.anyExcept(one)}
 	}
 	var rules []rule
 	for _, m := range others {
@@ -125,28 +125,28 @@ func clientsCut(_ context.Context, n *nemesis) (string, func() error, error) {
 
 // lossBetweenNodes drops a share of what nodes send each other.
 func lossBetweenNodes(_ context.Context, n *nemesis) (string, func() error, error) {
-	share := 5 + n.random.IntN(36)
+	percent := 5 + n.random.IntN(36)
 	var rules []rule
 	for _, a := range n.cluster.current() {
 		for _, b := range n.others(a) {
-			rules = append(rules, rule{a.Host, b.Host, dropShare(share)})
+			rules = append(rules, rule{a.Host, b.Host, dropPercent(percent)})
 		}
 	}
 	heal, err := n.cluster.net.add(rules...)
-	return fmt.Sprintf("%d %% between all nodes", share), heal, err
+	return fmt.Sprintf("%d %% between all nodes", percent), heal, err
 }
 
 // lossToClients drops a share of what goes between nodes and clients.
 func lossToClients(_ context.Context, n *nemesis) (string, func() error, error) {
-	share := 5 + n.random.IntN(26)
+	percent := 5 + n.random.IntN(26)
 	var rules []rule
 	for _, m := range n.cluster.current() {
 		for i := range n.clients {
-			rules = append(rules, both(m.Host, clientIP(i), dropShare(share))...)
+			rules = append(rules, both(m.Host, clientIP(i), dropPercent(percent))...)
 		}
 	}
 	heal, err := n.cluster.net.add(rules...)
-	return fmt.Sprintf("%d %% between nodes and clients", share), heal, err
+	return fmt.Sprintf("%d %% between nodes and clients", percent), heal, err
 }
 
 // resets ends connections, some times in a row.
@@ -190,14 +190,14 @@ func pauseAll(_ context.Context, n *nemesis) (string, func() error, error) {
 	}, nil
 }
 
-// gone heals a fault of which nothing is left to undo but that nodes do not run.
-func gone() error { return nil }
+// nothingToHeal heals a fault of which nothing is left to undo but that nodes do not run.
+func nothingToHeal() error { return nil }
 
 // kill ends a node as a crash does.
 func kill(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	one.kill()
-	return one.Name, gone, nil
+	return one.Name, nothingToHeal, nil
 }
 
 // killAll ends every node within a moment.
@@ -205,16 +205,16 @@ func killAll(_ context.Context, n *nemesis) (string, func() error, error) {
 	for _, i := range n.random.Perm(len(n.cluster.current())) {
 		n.cluster.current()[i].kill()
 	}
-	return "every node", gone, nil
+	return "every node", nothingToHeal, nil
 }
 
-// stopping is how long a node may take to end: its drain, and handing over.
-const stopping = 15 * time.Second
+// stopTimeout is how long a node may take to end: its drain, and handing over.
+const stopTimeout = 15 * time.Second
 
 // restart ends a node as an operator does, and it is started again at once.
 func restart(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
-	if err := one.stop(n.within(stopping)); err != nil {
+	if err := one.stop(n.timeout(stopTimeout)); err != nil {
 		n.problem("shutdown of %s: %v", one.Name, err)
 	}
 	return one.Name, nil, nil
@@ -227,9 +227,9 @@ func transfer(ctx context.Context, n *nemesis) (string, func() error, error) {
 	if leader == nil {
 		return "no leader is known", nil, nil
 	}
-	to := n.but(leader)
+	to := n.anyExcept(leader)
 	what := fmt.Sprintf("%s to %s", leader.Name, to.Name)
-	waiter, err := post(ctx, leader, fmt.Sprint("sentinel", n.drawn))
+	waiter, err := newSentinel(ctx, leader, fmt.Sprint("sentinel", n.drawn))
 	if err != nil {
 		return what + ": " + err.Error(), nil, nil // it does not lead any more
 	}
@@ -237,7 +237,7 @@ func transfer(ctx context.Context, n *nemesis) (string, func() error, error) {
 		waiter.conn.Close()
 		return what + ", refused: " + err.Error(), nil, nil // others are at work too
 	}
-	said, took, err := waiter.told(n.within(notLater))
+	said, took, err := waiter.awaitReply(n.timeout(noticeTimeout))
 	if err != nil || said == "" || said[0] != 'M' && said[0] != 'L' && said != "Eno_leader" {
 		n.problem("leadership moved from %s, and a waiter there was told %q, %v, after %v", leader.Name, said, err, took)
 	}

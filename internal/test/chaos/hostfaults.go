@@ -34,9 +34,9 @@ func (c *cluster) useDNS() (err error) {
 
 // mustGrant reports a problem if no key can be had while a fault lasts.
 func (n *nemesis) mustGrant(ctx context.Context, during string) {
-	for end := time.Now().Add(n.within(recovery)); ctx.Err() == nil && !n.grants(ctx); n.sleep(ctx, 5*time.Millisecond) {
+	for end := time.Now().Add(n.timeout(recoveryTimeout)); ctx.Err() == nil && !n.grants(ctx); n.sleep(ctx, 5*time.Millisecond) {
 		if time.Now().After(end) {
-			n.problem("no grant for %v with %s", n.within(recovery), during)
+			n.problem("no grant for %v with %s", n.timeout(recoveryTimeout), during)
 			return
 		}
 	}
@@ -45,7 +45,7 @@ func (n *nemesis) mustGrant(ctx context.Context, during string) {
 // restartWith restarts a node with more settings, for one process. The returned function stops that.
 func (n *nemesis) restartWith(ctx context.Context, one *node, settings ...string) (stop func() error, err error) {
 	stop = func() error {
-		if err := one.stop(n.within(stopping)); err != nil {
+		if err := one.stop(n.timeout(stopTimeout)); err != nil {
 			n.problem("shutdown of %s: %v", one.Name, err)
 		}
 		return nil
@@ -93,7 +93,7 @@ func newAddress(ctx context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	stop, err := n.restartWith(ctx, one, "CLUSTER_LISTEN="+strings.Replace(one.PeerAddr(), "127.0.1.", "127.0.4.", 1))
 	if len(n.cluster.current()) >= voters {
-		n.but(one).kill()
+		n.anyExcept(one).kill()
 	}
 	n.mustGrant(ctx, "a new address")
 	return one.Name, stop, err
@@ -104,7 +104,7 @@ func otherSettings(ctx context.Context, n *nemesis) (string, func() error, error
 	one := n.victim()
 	stop, err := n.restartWith(ctx, one, "MAX_HOLD=0s")
 	if len(n.cluster.current()) >= voters {
-		n.but(one).kill()
+		n.anyExcept(one).kill()
 	}
 	n.mustGrant(ctx, "different settings")
 	return one.Name, stop, err

@@ -27,14 +27,14 @@ func (c clock) at(t time.Time) history.Instant { return history.Instant(t.Sub(c.
 
 // A load is the clients of a run and what they were told.
 type load struct {
-	clock   clock
-	seed    uint64
-	addrs   []string
-	clients []*client.Client
-	workers []*worker
-	others  []*worker // those that do as they are told
-	cold    atomic.Uint64
-	counts  [history.Extended + 1]atomic.Uint64 // by outcome
+	clock        clock
+	seed         uint64
+	addrs        []string
+	clients      []*client.Client
+	workers      []*worker
+	extraWorkers []*worker // those that do as they are told
+	cold         atomic.Uint64
+	counts       [history.Extended + 1]atomic.Uint64 // by outcome
 
 	ended sync.WaitGroup
 }
@@ -104,7 +104,7 @@ func (l *load) close() {
 // history returns every call there was. The workers must have ended.
 func (l *load) history() []history.Op {
 	var ops []history.Op
-	for _, w := range slices.Concat(l.workers, l.others) {
+	for _, w := range slices.Concat(l.workers, l.extraWorkers) {
 		ops = append(ops, w.ops...)
 	}
 	return ops
@@ -199,7 +199,7 @@ func releaseOutcome(err error) history.Outcome {
 
 // newProbe makes a worker with a client of its own that no fault touches.
 func (l *load) newProbe(addrs []string) (*worker, error) {
-	workers, err := l.aside("127.0.3.1", addrs, 1)
+	workers, err := l.newExtraWorkers("127.0.3.1", addrs, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -208,11 +208,11 @@ func (l *load) newProbe(addrs []string) (*worker, error) {
 
 // newSweepers makes workers that share a client that no fault touches.
 func (l *load) newSweepers(addrs []string, count int) ([]*worker, error) {
-	return l.aside("127.0.3.2", addrs, count)
+	return l.newExtraWorkers("127.0.3.2", addrs, count)
 }
 
-// aside makes workers that do as they are told, and whose calls count.
-func (l *load) aside(ip string, addrs []string, count int) ([]*worker, error) {
+// newExtraWorkers makes workers that do as they are told, and whose calls count.
+func (l *load) newExtraWorkers(ip string, addrs []string, count int) ([]*worker, error) {
 	c, err := client.New(client.Config{Addrs: addrs, DialContext: dialFrom(ip)})
 	if err != nil {
 		return nil, err
@@ -220,9 +220,9 @@ func (l *load) aside(ip string, addrs []string, count int) ([]*worker, error) {
 	l.clients = append(l.clients, c)
 	var made []*worker
 	for range count {
-		id := len(l.workers) + len(l.others)
+		id := len(l.workers) + len(l.extraWorkers)
 		w := &worker{load: l, id: id, client: c, other: c, random: rand.New(rand.NewPCG(l.seed, uint64(id)))}
-		l.others = append(l.others, w)
+		l.extraWorkers = append(l.extraWorkers, w)
 		made = append(made, w)
 	}
 	return made, nil

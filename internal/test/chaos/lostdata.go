@@ -13,25 +13,25 @@ import (
 
 // A spoiler does something to the data of a node, which runs, and leaves the node
 // killed.
-type spoiler func(n *nemesis, one *node) (what string, err error)
+type corrupter func(n *nemesis, one *node) (what string, err error)
 
-// loses is a fault in which a node loses data and is started again at once, while
+// dataLoss is a fault in which a node loses data and is started again at once, while
 // the others may have no leader. It must not make the cluster forget anything. If
 // it stops by itself, it is replaced as its message says.
-func loses(spoil spoiler) func(context.Context, *nemesis) (string, func() error, error) {
+func dataLoss(corrupt corrupter) func(context.Context, *nemesis) (string, func() error, error) {
 	return func(ctx context.Context, n *nemesis) (string, func() error, error) {
 		one := n.victim()
-		what, err := spoil(n, one)
+		what, err := corrupt(n, one)
 		if err != nil {
 			return "", nil, err
 		}
-		what, one.spoiled = one.Name+": "+what, true
+		what, one.corrupted = one.Name+": "+what, true
 		if err := one.start(ctx); err != nil {
 			n.lost = append(n.lost, one)
-			return what + "; it does not start", gone, nil
+			return what + "; it does not start", nothingToHeal, nil
 		}
 		return what, func() error {
-			if err, ended := one.awaitEnd(noticing / 2); ended {
+			if err, ended := one.awaitExit(diskFailureTimeout / 2); ended {
 				n.say("%s exited: %v", one.Name, err)
 				n.lost = append(n.lost, one)
 			}
@@ -106,7 +106,7 @@ func loseFiles(n *nemesis, one *node) (string, error) {
 func restoreOld(n *nemesis, one *node) (string, error) {
 	copied := filepath.Join(one.dir, one.Name+".old")
 	defer os.RemoveAll(copied)
-	if err := feed("", "cp", "-r", "--sparse=always", one.Data, copied); err != nil {
+	if err := runTool("", "cp", "-r", "--sparse=always", one.Data, copied); err != nil {
 		return "", err
 	}
 	age := n.between(100*time.Millisecond, 2*time.Second)
@@ -114,7 +114,7 @@ func restoreOld(n *nemesis, one *node) (string, error) {
 	one.kill()
 	err := one.wipe()
 	for _, part := range []string{"wal", "snap"} {
-		err = errors.Join(err, feed("", "cp", "-r", "--sparse=always", filepath.Join(copied, part), one.Data))
+		err = errors.Join(err, runTool("", "cp", "-r", "--sparse=always", filepath.Join(copied, part), one.Data))
 	}
 	return fmt.Sprintf("its data is %v old", age.Round(time.Millisecond)), err
 }
@@ -136,7 +136,7 @@ func (n *nemesis) replace(ctx context.Context, one *node) error {
 		{[]string{"remove", one.Name}, "is not a member"},
 		{[]string{"add", one.Name, "--peer", one.PeerAddr(), "--client", one.ClientAddr()}, "is a member"},
 	} {
-		for deadline := time.Now().Add(2 * n.within(recovery)); ; n.sleep(ctx, asking) {
+		for deadline := time.Now().Add(2 * n.timeout(recoveryTimeout)); ; n.sleep(ctx, statusInterval) {
 			if leader := n.leader(); leader != nil {
 				if err = n.cluster.control(ctx, leader, change.args...); err == nil || strings.Contains(err.Error(), change.done) {
 					break
@@ -152,7 +152,7 @@ func (n *nemesis) replace(ctx context.Context, one *node) error {
 			return err
 		}
 	}
-	one.spoiled = false
+	one.corrupted = false
 	n.say("%s is replaced", one.Name)
 	return nil
 }

@@ -26,7 +26,7 @@ func (c *cluster) changeMembers(ctx context.Context, n *nemesis) (what string, h
 		return what + ", refused: " + err.Error(), nil, nil
 	}
 	delete(c.members, gone.Name)
-	if err := gone.stop(n.within(stopping)); err != nil {
+	if err := gone.stop(n.timeout(stopTimeout)); err != nil {
 		what += fmt.Sprintf(" (%v)", err)
 	}
 	return what, nil, gone.wipe()

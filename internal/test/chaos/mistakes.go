@@ -65,7 +65,7 @@ var mistakes = []mistake{
 		Only:  []string{"transfer"},
 	},
 	{
-		Name: "key sets: mail posted before records", Misfit: true,
+		Name: "key sets: mail posted before records", RefusedByState: true,
 		Edits: []edit{{"loop/member.go", "m.submitTurn()\n",
 			"if m.loop.shard.HasWork() { m.loop.postShardMail(); time.Sleep(time.Millisecond) }\nm.submitTurn()\n"}},
 		Only: []string{"transfer"},

@@ -64,9 +64,9 @@ func (w *worker) call(ctx context.Context, op *history.Op) (*client.Ticket, erro
 	return w.client.Acquire(ctx, op.Key, 0, wait, lease, mode)
 }
 
-// inLine sends acquires with the same first key in one write, so that their order is known.
+// pipelined sends acquires with the same first key in one write, so that their order is known.
 // It does nothing unless the node that it draws is the leader.
-func (w *worker) inLine(ctx context.Context) {
+func (w *worker) pipelined(ctx context.Context) {
 	conn, err := dialFrom(sentinelIP)(ctx, "tcp", w.load.addrs[w.random.IntN(len(w.load.addrs))])
 	if err != nil {
 		return
@@ -87,7 +87,7 @@ func (w *worker) inLine(ctx context.Context) {
 	for i := range ops {
 		op := &ops[i]
 		*op = w.drawMixed(first, mixedKeys)
-		op.Place, op.Call, op.Return, op.Outcome = i+1, sent, sent, history.Indeterminate
+		op.Position, op.Call, op.Return, op.Outcome = i+1, sent, sent, history.Indeterminate
 		requests = codec.AppendAcquireWith(requests, uint64(i), uint32(op.Wait), op.Lease, op.Limit, op.Key)
 	}
 	conn.Write(requests)

@@ -33,11 +33,11 @@ type nemesis struct {
 // A fault breaks something. It returns what it did, and how it is undone; a
 // nil heal is a fault that is over when it returns.
 type fault struct {
-	name   string
-	single bool // it makes sense with one server
-	image  bool // it needs disks that can fail
-	wire   bool // it is about the network alone, so that it may overlap with any other
-	inject func(ctx context.Context, n *nemesis) (what string, heal func() error, err error)
+	name        string
+	single      bool // it makes sense with one server
+	image       bool // it needs disks that can fail
+	networkOnly bool // it is about the network alone, so that it may overlap with any other
+	inject      func(ctx context.Context, n *nemesis) (what string, heal func() error, err error)
 }
 
 func newNemesis(c *cluster, w *watch, seed uint64, clients int, only []string, say func(string, ...any)) *nemesis {
@@ -53,8 +53,8 @@ func newNemesis(c *cluster, w *watch, seed uint64, clients int, only []string, s
 	return n
 }
 
-// within returns how long something may take that should take at most d.
-func (n *nemesis) within(d time.Duration) time.Duration {
+// timeout returns how long something may take that should take at most d.
+func (n *nemesis) timeout(d time.Duration) time.Duration {
 	if n.busy {
 		return d + servertest.Patience
 	}
@@ -78,13 +78,13 @@ func (n *nemesis) next() fault {
 	return n.deck[(n.drawn-1)%len(n.deck)]
 }
 
-// second draws a fault that may overlap with any other; false if there is none.
-func (n *nemesis) second() (fault, bool) {
-	wires := slices.DeleteFunc(slices.Clone(n.deck), func(f fault) bool { return !f.wire })
-	if len(wires) == 0 {
+// nextNetworkFault draws a fault that may overlap with any other; false if there is none.
+func (n *nemesis) nextNetworkFault() (fault, bool) {
+	networkFaults := slices.DeleteFunc(slices.Clone(n.deck), func(f fault) bool { return !f.networkOnly })
+	if len(networkFaults) == 0 {
 		return fault{}, false
 	}
-	return wires[n.random.IntN(len(wires))], true
+	return networkFaults[n.random.IntN(len(networkFaults))], true
 }
 
 // round does one fault, or two that overlap, and undoes them. It returns an
@@ -92,7 +92,7 @@ func (n *nemesis) second() (fault, bool) {
 func (n *nemesis) round(ctx context.Context) error {
 	heals, err := n.inject(ctx, n.next(), nil)
 	if err == nil && len(heals) > 0 && n.random.IntN(4) == 0 {
-		if f, ok := n.second(); ok {
+		if f, ok := n.nextNetworkFault(); ok {
 			n.sleep(ctx, n.between(300*time.Millisecond, time.Second))
 			heals, err = n.inject(ctx, f, heals)
 		}
@@ -106,7 +106,7 @@ func (n *nemesis) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return n.revive(ctx)
+	return n.restartStopped(ctx)
 }
 
 func (n *nemesis) inject(ctx context.Context, f fault, heals []func() error) ([]func() error, error) {
@@ -122,17 +122,17 @@ func (n *nemesis) inject(ctx context.Context, f fault, heals []func() error) ([]
 	return heals, nil
 }
 
-// revive starts the members that do not run.
-func (n *nemesis) revive(ctx context.Context) error {
+// restartStopped starts the members that do not run.
+func (n *nemesis) restartStopped(ctx context.Context) error {
 	for _, m := range n.cluster.current() {
 		err, ended := m.reap()
 		switch {
 		case !ended:
 		case m.removed():
-			if err := n.left(m); err != nil {
+			if err := n.noteRemoved(m); err != nil {
 				return err
 			}
-		case m.spoiled: // it noticed late
+		case m.corrupted: // it noticed late
 			n.lost = append(n.lost, m)
 		default:
 			n.problem("%s exited unexpectedly: %v; its log: %s", m.Name, err, m.logFile())
@@ -160,7 +160,7 @@ func (n *nemesis) reconcile(ctx context.Context) error {
 	if n.cluster.single || leader == nil {
 		return nil
 	}
-	s, err := n.watch.ask(ctx, leader)
+	s, err := n.watch.poll(ctx, leader)
 	if err != nil || !s.Serving {
 		return nil // the next time, then
 	}
@@ -170,8 +170,8 @@ func (n *nemesis) reconcile(ctx context.Context) error {
 	}
 	for _, m := range n.cluster.nodes {
 		if n.cluster.members[m.Name] && !members[m.Name] {
-			m.stop(n.within(stopping))
-			if err := n.left(m); err != nil {
+			m.stop(n.timeout(stopTimeout))
+			if err := n.noteRemoved(m); err != nil {
 				return err
 			}
 		}
@@ -180,8 +180,8 @@ func (n *nemesis) reconcile(ctx context.Context) error {
 	return n.cluster.startMembers(ctx)
 }
 
-// left notes that a node is no member any more, although its removal was not answered.
-func (n *nemesis) left(m *node) error {
+// noteRemoved notes that a node is no member any more, although its removal was not answered.
+func (n *nemesis) noteRemoved(m *node) error {
 	n.say("%s has left after all", m.Name)
 	delete(n.cluster.members, m.Name)
 	return m.wipe()
@@ -226,10 +226,10 @@ func (n *nemesis) leader() *node {
 }
 
 // any draws a member.
-func (n *nemesis) any() *node { return n.but(nil) }
+func (n *nemesis) any() *node { return n.anyExcept(nil) }
 
-// but draws a member that is not the given one.
-func (n *nemesis) but(other *node) *node {
+// anyExcept draws a member that is not the given one.
+func (n *nemesis) anyExcept(other *node) *node {
 	nodes := slices.DeleteFunc(n.cluster.current(), func(m *node) bool { return m == other })
 	return nodes[n.random.IntN(len(nodes))]
 }

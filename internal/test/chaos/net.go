@@ -30,8 +30,8 @@ const (
 	reject  = "tcp flags & rst == 0 reject with tcp reset" // the resets themselves pass
 )
 
-// dropShare loses a share of the packets at random.
-func dropShare(percent int) string { return fmt.Sprintf("numgen random mod 100 < %d drop", percent) }
+// dropPercent loses a share of the packets at random.
+func dropPercent(percent int) string { return fmt.Sprintf("numgen random mod 100 < %d drop", percent) }
 
 // add puts rules in force; the returned function ends them.
 func (n *network) add(rules ...rule) (end func() error, err error) {
@@ -63,16 +63,16 @@ func (n *network) load() error {
 		fmt.Fprintf(&b, "  ip saddr %s ip daddr %s %s\n", r.from, r.to, r.what)
 	}
 	b.WriteString(" }\n}\n")
-	return feed(b.String(), "nft", "-f", "-")
+	return runTool(b.String(), "nft", "-f", "-")
 }
 
 // reset ends every connection between two addresses, both ends at once.
 func reset(a, b string) error {
-	return feed("", "ss", "--kill", "--tcp", "--no-header", "src", a, "dst", b)
+	return runTool("", "ss", "--kill", "--tcp", "--no-header", "src", a, "dst", b)
 }
 
-// feed runs a tool on an input and wants it to succeed.
-func feed(input string, name string, args ...string) error {
+// runTool runs a tool on an input and wants it to succeed.
+func runTool(input string, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
 	cmd.Stdin = strings.NewReader(input)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -93,7 +93,7 @@ func TestLoss(t *testing.T) {
 	}
 	n := newNetwork()
 	a, b := listen(t, one), listen(t, two)
-	end, err := n.add(rule{one, two, dropShare(50)})
+	end, err := n.add(rule{one, two, dropPercent(50)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,12 +18,12 @@ import (
 // A node is one server process, over all its restarts.
 type node struct {
 	servertest.Member
-	dir      string // of its log, beside its disk
-	binary   string
-	settings []string
-	disk     diskKind
-	stderr   *os.File // of the next process; nil: the log file
-	spoiled  bool     // its data is old or damaged: it may end by itself
+	dir       string // of its log, beside its disk
+	binary    string
+	settings  []string
+	disk      diskKind
+	stderr    *os.File // of the next process; nil: the log file
+	corrupted bool     // its data is old or damaged: it may end by itself
 
 	mu      sync.Mutex
 	process *servertest.Process // nil when it does not run
@@ -92,14 +92,14 @@ func (n *node) forget() *servertest.Process {
 
 // stop asks the node to end, and kills it when it takes longer than patience.
 // It returns how the node ended.
-func (n *node) stop(patience time.Duration) error {
+func (n *node) stop(timeout time.Duration) error {
 	p := n.forget()
 	if p == nil {
 		return nil
 	}
 	_ = p.Signal(syscall.SIGTERM)
 	_ = p.Signal(syscall.SIGCONT)
-	err := p.Wait(patience)
+	err := p.Wait(timeout)
 	if errors.Is(err, servertest.ErrHung) {
 		_ = p.Signal(syscall.SIGQUIT) // its goroutines to the log
 		_ = p.Wait(5 * time.Second)
@@ -115,13 +115,13 @@ func (n *node) running() bool {
 	return n.process != nil && n.process.Running()
 }
 
-// awaitEnd waits until the process ends by itself, and then does what reap does.
-func (n *node) awaitEnd(patience time.Duration) (error, bool) {
+// awaitExit waits until the process ends by itself, and then does what reap does.
+func (n *node) awaitExit(timeout time.Duration) (error, bool) {
 	n.mu.Lock()
 	p := n.process
 	n.mu.Unlock()
 	if p != nil {
-		_ = p.Wait(patience)
+		_ = p.Wait(timeout)
 	}
 	return n.reap()
 }

@@ -30,8 +30,8 @@ type Report struct {
 	Violations []history.Violation
 }
 
-// shown is how many violations are printed; all are in report.json.
-const shown = 5
+// maxPrinted is how many violations are printed; all are in report.json.
+const maxPrinted = 5
 
 // String is the summary.
 func (r *Report) String() string {
@@ -45,7 +45,7 @@ func (r *Report) String() string {
 	fmt.Fprintf(&b, "no grant    for %v at most\n", r.Gap.Round(time.Millisecond))
 	fmt.Fprintf(&b, "lateness    %v at most: a client's expiry time beyond the latest possible one on the server\n", r.Lateness.Round(time.Microsecond))
 	fmt.Fprintf(&b, "violations  %d\n", len(r.Violations))
-	for i := range r.Violations[:min(shown, len(r.Violations))] {
+	for i := range r.Violations[:min(maxPrinted, len(r.Violations))] {
 		fmt.Fprintf(&b, "  %v", &r.Violations[i])
 	}
 	return b.String()
@@ -112,8 +112,8 @@ func longestGap(ops []history.Op) (most time.Duration) {
 	return most
 }
 
-// misfit is in the last words of a leader whose records the replicated state has refused.
-const misfit = "decided what the state of the cluster does not allow"
+// stateRefusalText is in the last words of a leader whose records the replicated state has refused.
+const stateRefusalText = "decided what the state of the cluster does not allow"
 
 // crashes returns the lines of a log that tell of a mistake of the program.
 func crashes(path string) (lines []string) {
@@ -125,7 +125,7 @@ func crashes(path string) (lines []string) {
 	scan := bufio.NewScanner(f)
 	for scan.Scan() {
 		line := scan.Text()
-		for _, bad := range []string{"panic:", "panic while", "panicked", "fatal error:", "DATA RACE", misfit} {
+		for _, bad := range []string{"panic:", "panic while", "panicked", "fatal error:", "DATA RACE", stateRefusalText} {
 			if strings.Contains(line, bad) {
 				lines = append(lines, line)
 			}

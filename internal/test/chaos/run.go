@@ -31,14 +31,14 @@ type Config struct {
 }
 
 const (
-	// recovery is how long a cluster with nothing broken may take until it
+	// recoveryTimeout is how long a cluster with nothing broken may take until it
 	// serves again: an election, and the backoff of a client that had given up.
-	recovery = 10 * time.Second
-	// endOfLeases is when every key can be had again after load and faults have
+	recoveryTimeout = 10 * time.Second
+	// sweepTimeout is when every key can be had again after load and faults have
 	// ended: the longest lease in use, begun anew, and an election.
-	endOfLeases = 3*time.Second + recovery
-	// busy is what calls may take longer because the machine is slow.
-	busy = 3 * time.Second
+	sweepTimeout = 3*time.Second + recoveryTimeout
+	// callSlack is what calls may take longer because the machine is slow.
+	callSlack = 3 * time.Second
 )
 
 // A run is everything of one run while it goes on.
@@ -56,7 +56,7 @@ type run struct {
 	report Report
 }
 
-func notified() (context.Context, context.CancelFunc) {
+func signalContext() (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 }
 
@@ -79,9 +79,9 @@ func (cfg *Config) run(ctx context.Context, out io.Writer) error {
 	if err := r.prepare(ctx); err != nil {
 		return err
 	}
-	err := r.breakThings(ctx)
+	err := r.injectFaults(ctx)
 	if err == nil {
-		err = r.settle()
+		err = r.finish()
 	}
 	r.load.close()
 	r.watch.end()
@@ -92,7 +92,7 @@ func (cfg *Config) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	r.judge()
+	r.check()
 	if err := r.report.write(r.cfg.Dir, r.load.history(), len(r.report.Violations) > 0); err != nil {
 		return err
 	}
@@ -138,11 +138,11 @@ func (r *run) prepare(ctx context.Context) error {
 	if r.probe, err = r.load.newProbe(r.cluster.clientAddrs()); err != nil {
 		return err
 	}
-	return r.served(ctx)
+	return r.awaitService(ctx)
 }
 
-// breakThings has load and faults until the run's time is over.
-func (r *run) breakThings(ctx context.Context) error {
+// injectFaults has load and faults until the run's time is over.
+func (r *run) injectFaults(ctx context.Context) error {
 	working, stop := context.WithCancel(context.Background())
 	defer stop()
 	r.load.start(working)
@@ -161,7 +161,7 @@ func (r *run) breakThings(ctx context.Context) error {
 			break
 		}
 		if err = r.nemesis.round(ctx); err == nil {
-			err = r.whole(context.WithoutCancel(ctx))
+			err = r.awaitHealthy(context.WithoutCancel(ctx))
 		}
 	}
 	done()
@@ -192,9 +192,9 @@ func (r *run) progress(ctx context.Context) {
 	}
 }
 
-// whole waits until the cluster serves, and makes members and processes agree.
-func (r *run) whole(ctx context.Context) error {
-	if err := r.served(ctx); err != nil {
+// awaitHealthy waits until the cluster serves, and makes members and processes agree.
+func (r *run) awaitHealthy(ctx context.Context) error {
+	if err := r.awaitService(ctx); err != nil {
 		return err
 	}
 	return r.nemesis.reconcile(ctx)
@@ -204,21 +204,21 @@ func (r *run) grants(ctx context.Context) bool {
 	r.probe.probes++
 	t := r.probe.acquire(ctx, fmt.Sprint("probe", r.probe.probes), 0, 5) // the lease outlasts a commit on slow disks
 	if t != nil {
-		r.probe.give(ctx, t)
+		r.probe.releaseTicket(ctx, t)
 	}
 	return t != nil
 }
 
-// served waits until the cluster, with nothing broken, serves again, and notes
+// awaitService waits until the cluster, with nothing broken, serves again, and notes
 // when that takes too long. It starts servers that end by themselves meanwhile.
-func (r *run) served(ctx context.Context) error {
+func (r *run) awaitService(ctx context.Context) error {
 	from := time.Now()
-	most := r.nemesis.within(recovery)
+	most := r.nemesis.timeout(recoveryTimeout)
 	for time.Since(from) < 3*most {
 		if r.grants(ctx) {
 			break
 		}
-		if err := r.nemesis.revive(ctx); err != nil {
+		if err := r.nemesis.restartStopped(ctx); err != nil {
 			return err
 		}
 		time.Sleep(5 * time.Millisecond)
@@ -231,14 +231,14 @@ func (r *run) served(ctx context.Context) error {
 	return nil
 }
 
-// settle waits for the end of all leases, and for the nodes to be alike, and
+// finish waits for the end of all leases, and for the nodes to be alike, and
 // ends them.
-func (r *run) settle() error {
+func (r *run) finish() error {
 	ctx := context.Background()
-	if err := r.nemesis.revive(ctx); err != nil {
+	if err := r.nemesis.restartStopped(ctx); err != nil {
 		return err
 	}
-	if err := r.whole(ctx); err != nil {
+	if err := r.awaitHealthy(ctx); err != nil {
 		return err
 	}
 	r.say("the load has ended; are all keys free again?")
@@ -246,14 +246,14 @@ func (r *run) settle() error {
 		return err
 	}
 	if !r.cfg.Single {
-		waiting, cancel := context.WithTimeout(ctx, r.nemesis.within(recovery))
-		if !r.watch.alike(waiting, r.cluster.current()) {
+		waiting, cancel := context.WithTimeout(ctx, r.nemesis.timeout(recoveryTimeout))
+		if !r.watch.awaitSameIndex(waiting, r.cluster.current()) {
 			r.nemesis.problem("without load, the nodes did not all apply the same index")
 		}
 		cancel()
 	}
 	return each(r.cluster.current(), func(n *node) error {
-		if err := n.stop(r.nemesis.within(stopping)); err != nil {
+		if err := n.stop(r.nemesis.timeout(stopTimeout)); err != nil {
 			r.nemesis.problem("shutdown of %s: %v", n.Name, err)
 		}
 		return nil
@@ -274,8 +274,8 @@ func (r *run) sweep(ctx context.Context) error {
 		all.Go(func() {
 			w := sweepers[i]
 			for range 5 { // on a busy machine, the lead may still change
-				if t := w.acquire(ctx, key, int(r.nemesis.within(endOfLeases)/time.Second), 1); t != nil {
-					w.give(ctx, t)
+				if t := w.acquire(ctx, key, int(r.nemesis.timeout(sweepTimeout)/time.Second), 1); t != nil {
+					w.releaseTicket(ctx, t)
 					return
 				}
 				if got := w.ops[len(w.ops)-1].Outcome; got != history.Indeterminate && got != history.NotExecuted {
@@ -288,14 +288,14 @@ func (r *run) sweep(ctx context.Context) error {
 	all.Wait()
 	for i, op := range refused {
 		if op != nil {
-			r.nemesis.problem("%v after everything had ended, %q could still not be had: %v", endOfLeases, keys[i], op)
+			r.nemesis.problem("%v after everything had ended, %q could still not be had: %v", sweepTimeout, keys[i], op)
 		}
 	}
 	return nil
 }
 
-// judge runs the checkers.
-func (r *run) judge() {
+// check runs the checkers.
+func (r *run) check() {
 	ops := r.load.history()
 	r.say("%d calls are checked", len(ops))
 	rep := &r.report
@@ -309,7 +309,7 @@ func (r *run) judge() {
 	rep.Gap = longestGap(ops)
 	marks, term, changes := r.watch.summary()
 	rep.Term, rep.Elections = term, changes
-	rep.Violations = append(history.Check(ops), history.Patience(ops, r.nemesis.within(busy))...)
+	rep.Violations = append(history.Check(ops), history.Durations(ops, r.nemesis.timeout(callSlack))...)
 	rep.Violations = append(rep.Violations, r.nemesis.found...)
 	bad, compared := history.Hashes(marks)
 	rep.Violations = append(rep.Violations, bad...)

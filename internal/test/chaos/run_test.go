@@ -137,7 +137,7 @@ func TestMistakesFollowTheCode(t *testing.T) {
 	}
 	for _, m := range mistakes {
 		for _, e := range m.Edits {
-			if _, err := e.spoiled(filepath.Join(root, e.File)); err != nil {
+			if _, err := e.apply(filepath.Join(root, e.File)); err != nil {
 				t.Errorf("%s: %v", m.Name, err)
 			}
 			if e.Old == e.New {
@@ -151,7 +151,7 @@ func TestMistakesFollowTheCode(t *testing.T) {
 		}
 	}
 	e := edit{"go.mod", "no such text", "y"}
-	if _, err := e.spoiled(filepath.Join(root, e.File)); err == nil {
+	if _, err := e.apply(filepath.Join(root, e.File)); err == nil {
 		t.Error("what is not there was replaced")
 	}
 }

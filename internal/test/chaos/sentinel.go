@@ -21,8 +21,8 @@ type sentinel struct {
 // sentinelIP is its address; no fault touches it.
 const sentinelIP = "127.0.3.3"
 
-// notLater is how long a waiter may wait to be told that the lead has moved.
-const notLater = 2 * time.Second
+// noticeTimeout is how long a waiter may wait to be told that the lead has moved.
+const noticeTimeout = 2 * time.Second
 
 // connect opens a connection to a node.
 func connect(ctx context.Context, n *node) (*sentinel, error) {
@@ -30,7 +30,7 @@ func connect(ctx context.Context, n *node) (*sentinel, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn.SetDeadline(time.Now().Add(notLater))
+	conn.SetDeadline(time.Now().Add(noticeTimeout))
 	if err := auth.Login(conn, nil); err != nil {
 		conn.Close()
 		return nil, err
@@ -38,8 +38,8 @@ func connect(ctx context.Context, n *node) (*sentinel, error) {
 	return &sentinel{conn: conn}, nil
 }
 
-// post holds a key at a node and waits for it.
-func post(ctx context.Context, n *node, key string) (*sentinel, error) {
+// newSentinel holds a key at a node and waits for it.
+func newSentinel(ctx context.Context, n *node, key string) (*sentinel, error) {
 	s, err := connect(ctx, n)
 	if err != nil {
 		return nil, err
@@ -57,9 +57,9 @@ func post(ctx context.Context, n *node, key string) (*sentinel, error) {
 	return s, nil
 }
 
-// told returns what the waiter is told from now on, and after how long; nothing if
+// awaitReply returns what the waiter is told from now on, and after how long; nothing if
 // it takes longer than most.
-func (s *sentinel) told(most time.Duration) (what string, took time.Duration, err error) {
+func (s *sentinel) awaitReply(most time.Duration) (what string, took time.Duration, err error) {
 	defer s.conn.Close()
 	from := time.Now()
 	s.conn.SetDeadline(from.Add(most))

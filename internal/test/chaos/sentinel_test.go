@@ -44,18 +44,18 @@ func TestSentinelHearsM(t *testing.T) {
 			}()
 		}
 	}()
-	s, err := post(t.Context(), n, "k")
+	s, err := newSentinel(t.Context(), n, "k")
 	for range 20 { // on a busy machine, the answer may come late
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			break
 		}
-		s, err = post(t.Context(), n, "k")
+		s, err = newSentinel(t.Context(), n, "k")
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	close(tell)
-	if said, _, err := s.told(servertest.Patience); said != "M127.0.1.2:5225" || err != nil {
+	if said, _, err := s.awaitReply(servertest.Patience); said != "M127.0.1.2:5225" || err != nil {
 		t.Errorf("told %q, %v", said, err)
 	}
 }
@@ -71,7 +71,7 @@ func TestSentinelWithoutAWord(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if _, err := post(t.Context(), n, "k"); err == nil {
+	if _, err := newSentinel(t.Context(), n, "k"); err == nil {
 		t.Error("a node that says nothing granted a key")
 	}
 }

@@ -40,7 +40,7 @@ func twoLeaders(ctx context.Context, n *nemesis) (string, func() error, error) {
 	if err != nil {
 		return fmt.Sprintf("%s after %s: %v", next.Name, old.Name, err), heal, nil
 	}
-	there.conn.SetDeadline(time.Now().Add(notLater))
+	there.conn.SetDeadline(time.Now().Add(noticeTimeout))
 	asked := time.Now()
 	there.conn.Write(codec.AppendRelease(nil, token, []byte(key)))
 	reply, err := there.read()
@@ -57,7 +57,7 @@ func twoLeaders(ctx context.Context, n *nemesis) (string, func() error, error) {
 
 // successor waits for another leader than the old one.
 func (n *nemesis) successor(ctx context.Context, old *node) *node {
-	for from := time.Now(); time.Since(from) < recovery && ctx.Err() == nil; {
+	for from := time.Now(); time.Since(from) < recoveryTimeout && ctx.Err() == nil; {
 		for _, m := range n.others(old) {
 			if s, err := n.watch.get(ctx, m); err == nil && s.Serving {
 				return m

@@ -12,8 +12,8 @@ import (
 	"ticketing.example/internal/test/chaos/history"
 )
 
-// asking is how often nodes are asked what they are.
-const asking = 250 * time.Millisecond
+// statusInterval is how often nodes are asked what they are.
+const statusInterval = 250 * time.Millisecond
 
 // A watch asks the nodes for their status all the time. It reaches them from an
 // address that no fault touches.
@@ -21,15 +21,15 @@ type watch struct {
 	nodes []*node
 	http  http.Client
 
-	mu       sync.Mutex
-	last     map[string]status // by node
-	marks    map[history.Mark]bool
-	lead     string // who led last, of those that said so
-	term     uint64 // in which term
-	changes  int    // of the leader
-	ended    sync.WaitGroup
-	cancel   context.CancelFunc
-	onChange func(leader string, term uint64)
+	mu         sync.Mutex
+	last       map[string]status // by node
+	marks      map[history.Mark]bool
+	leaderName string // who led last, of those that said so
+	term       uint64 // in which term
+	changes    int    // of the leader
+	ended      sync.WaitGroup
+	cancel     context.CancelFunc
+	onChange   func(leader string, term uint64)
 }
 
 // status is what matters of what a node says at /cluster.
@@ -60,10 +60,10 @@ func (w *watch) start() {
 	w.cancel = cancel
 	for _, n := range w.nodes {
 		w.ended.Go(func() {
-			tick := time.NewTicker(asking)
+			tick := time.NewTicker(statusInterval)
 			defer tick.Stop()
 			for ctx.Err() == nil {
-				w.ask(ctx, n)
+				w.poll(ctx, n)
 				select {
 				case <-tick.C:
 				case <-ctx.Done():
@@ -79,8 +79,8 @@ func (w *watch) end() {
 	w.http.CloseIdleConnections()
 }
 
-// ask gets a node's status. A node that does not answer has none.
-func (w *watch) ask(ctx context.Context, n *node) (status, error) {
+// poll gets a node's status. A node that does not answer has none.
+func (w *watch) poll(ctx context.Context, n *node) (status, error) {
 	s, err := w.get(ctx, n)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,10 +93,10 @@ func (w *watch) ask(ctx context.Context, n *node) (status, error) {
 		w.marks[history.Mark{Node: n.Name, Index: p.Index, Hash: p.Hash}] = true
 	}
 	if s.Serving && s.Term > w.term {
-		w.lead, w.term = n.Name, s.Term
+		w.leaderName, w.term = n.Name, s.Term
 		w.changes++
 		if w.onChange != nil {
-			w.onChange(w.lead, w.term)
+			w.onChange(w.leaderName, w.term)
 		}
 	}
 	return s, nil
@@ -122,7 +122,7 @@ func (w *watch) get(ctx context.Context, n *node) (s status, err error) {
 func (w *watch) leader() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.lead
+	return w.leaderName
 }
 
 // summary returns what was seen in all.
@@ -135,15 +135,15 @@ func (w *watch) summary() (marks []history.Mark, term uint64, changes int) {
 	return marks, w.term, w.changes
 }
 
-// alike waits until all nodes have applied the same index, so that their states
+// awaitSameIndex waits until all nodes have applied the same index, so that their states
 // can be compared, and reports whether they did. It returns false at once
 // when a node has ended.
-func (w *watch) alike(ctx context.Context, nodes []*node) bool {
+func (w *watch) awaitSameIndex(ctx context.Context, nodes []*node) bool {
 	for ctx.Err() == nil && !slices.ContainsFunc(nodes, func(n *node) bool { return !n.running() }) {
 		indexes := map[uint64]bool{}
 		answered := 0
 		for _, n := range nodes {
-			if s, err := w.ask(ctx, n); err == nil {
+			if s, err := w.poll(ctx, n); err == nil {
 				indexes[s.Applied] = true
 				answered++
 			}

@@ -18,14 +18,14 @@ func Answers(ops []Op) (all []Violation) {
 		o := &ops[i]
 		switch {
 		case o.Outcome == TimedOut && o.Return.Sub(o.Call) < o.wait():
-			all = append(all, found(check, []*Op{o}, "a wait of %v timed out after %v", o.wait(), o.Return.Sub(o.Call)))
+			all = append(all, newViolation(check, []*Op{o}, "a wait of %v timed out after %v", o.wait(), o.Return.Sub(o.Call)))
 		case o.Outcome == Released:
 			g := grants[o.Token]
 			if g != nil && (g.Key != o.Key || o.Return < g.Call) {
-				all = append(all, found(check, []*Op{g, o}, "token %d released what it cannot have held", o.Token))
+				all = append(all, newViolation(check, []*Op{g, o}, "token %d released what it cannot have held", o.Token))
 			}
 			if first := released[o.Token]; first != nil {
-				all = append(all, found(check, []*Op{first, o}, "token %d released %q twice", o.Token, o.Key))
+				all = append(all, newViolation(check, []*Op{first, o}, "token %d released %q twice", o.Token, o.Key))
 			}
 			released[o.Token] = o
 		}
@@ -33,13 +33,13 @@ func Answers(ops []Op) (all []Violation) {
 	return all
 }
 
-// Patience checks that every call ended: an acquire within its wait (5 s for a
+// Durations checks that every call ended: an acquire within its wait (5 s for a
 // wait of 0), a release within its 5 s, an extension within 15 s, all with what the client's rules add
 // for a verdict under way, and with the slack given for a busy machine.
-func Patience(ops []Op, slack time.Duration) (all []Violation) {
+func Durations(ops []Op, slack time.Duration) (all []Violation) {
 	const (
-		unanswered = 5 * time.Second         // client §2.4, §3.1
-		settlement = 1250 * time.Millisecond // client §2.7
+		unanswered   = 5 * time.Second         // client §2.4, §3.1
+		outcomeGrace = 1250 * time.Millisecond // client §2.7
 	)
 	for i := range ops {
 		o := &ops[i]
@@ -50,8 +50,8 @@ func Patience(ops []Op, slack time.Duration) (all []Violation) {
 		if o.Kind == Acquire && o.Wait > 0 {
 			limit = o.wait()
 		}
-		if took := o.Return.Sub(o.Call); took > limit+settlement+slack {
-			all = append(all, found("patience", []*Op{o}, "a call took %v, and %v was the most it may take", took, limit+settlement))
+		if took := o.Return.Sub(o.Call); took > limit+outcomeGrace+slack {
+			all = append(all, newViolation("patience", []*Op{o}, "a call took %v, and %v was the most it may take", took, limit+outcomeGrace))
 		}
 	}
 	return all

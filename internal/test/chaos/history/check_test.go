@@ -163,7 +163,7 @@ func TestPatience(t *testing.T) {
 		{release(1, Indeterminate, 0, 7250), true},
 		{release(1, Indeterminate, 0, 7251), false},
 	} {
-		if got := Patience([]Op{c.op}, time.Second); (len(got) == 0) != c.ok {
+		if got := Durations([]Op{c.op}, time.Second); (len(got) == 0) != c.ok {
 			t.Errorf("%v: %v", &c.op, got)
 		}
 	}

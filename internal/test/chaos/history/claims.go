@@ -27,7 +27,7 @@ func Claims(claims []*Claim) (all []Violation) {
 	open := map[string][]*Claim{}
 	for _, c := range slices.SortedFunc(slices.Values(claims), func(a, b *Claim) int { return cmp.Compare(a.From, b.From) }) {
 		if c.Denied {
-			all = append(all, found("not held", nil, "a holder was told that it holds nothing:%v", c))
+			all = append(all, newViolation("not held", nil, "a holder was told that it holds nothing:%v", c))
 		}
 		if c.To <= c.From {
 			continue
@@ -35,7 +35,7 @@ func Claims(claims []*Claim) (all []Violation) {
 		for key := range strings.FieldsSeq(c.Key) {
 			holders := append(slices.DeleteFunc(open[key], func(h *Claim) bool { return h.To <= c.From }), c)
 			if open[key] = holders; len(holders) > int(c.Limit) || holders[0].Limit != c.Limit {
-				all = append(all, found("claims", nil, "%q had conflicting holders: %v", key, holders))
+				all = append(all, newViolation("claims", nil, "%q had conflicting holders: %v", key, holders))
 			}
 		}
 	}

@@ -7,7 +7,7 @@
 //	Answers    does no single answer contradict itself: early ends of waits, two releases of one token?
 //	Order      are pipelined acquires of a key granted first in, first out?
 //	Hashes     did replicas that applied the same entries come to the same state?
-//	Patience   did every call end when it had to?
+//	Durations  did every call end when it had to?
 //
 // What is unknown is taken to have happened at whatever time, or never, as it
 // suits the service: a violation is certain. What the checkers rely on is said

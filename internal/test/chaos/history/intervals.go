@@ -52,7 +52,7 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 				window = append(window, r)
 			}
 		}
-		all = append(all, found("intervals", window, "%q was held under tokens %d and %d at once, from %.6f to %.6f",
+		all = append(all, newViolation("intervals", window, "%q was held under tokens %d and %d at once, from %.6f to %.6f",
 			c.grant.Key, a.grant.Token, c.grant.Token, seconds(c.from), seconds(min(a.to, c.to))))
 	}
 	return all

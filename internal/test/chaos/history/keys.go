@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// patience is how long porcupine may think about one key.
-	patience = 30 * time.Second
-	// narrowed is of how many keys the violating window is looked for, which
+	// checkTimeout is how long porcupine may think about one key.
+	checkTimeout = 30 * time.Second
+	// maxNarrowed is of how many keys the violating window is looked for, which
 	// takes a while.
-	narrowed = 5
+	maxNarrowed = 5
 )
 
 // Keys checks for each key that some order of decisions explains every answer
@@ -35,17 +35,17 @@ func Keys(ops []Op, b Bounds) (all []Violation) {
 			all = append(all, lostHolds(part, b)...)
 			continue
 		}
-		switch explain(part, b, 0, Never, free) {
+		switch linearize(part, b, 0, Never, free) {
 		case porcupine.Illegal:
-			if len(all) >= narrowed {
-				all = append(all, found("keys", nil, "the history of %q is not linearizable", key))
+			if len(all) >= maxNarrowed {
+				all = append(all, newViolation("keys", nil, "the history of %q is not linearizable", key))
 				continue
 			}
 			window := narrow(part, b)
-			all = append(all, found("keys", window, "the history of %q is not linearizable (%d calls show it)",
+			all = append(all, newViolation("keys", window, "the history of %q is not linearizable (%d calls show it)",
 				key, len(window)))
 		case porcupine.Unknown:
-			all = append(all, found("keys", nil, "the linearizability check of %q timed out after %v", key, patience))
+			all = append(all, newViolation("keys", nil, "the linearizability check of %q timed out after %v", key, checkTimeout))
 		}
 	}
 	return all
@@ -59,7 +59,7 @@ func narrow(ops []*Op, b Bounds) (window []*Op) {
 	}
 	slices.Sort(ends)
 	illegal := func(from, to Instant, state uint64) bool {
-		return explain(ops, b, from, to, state) == porcupine.Illegal
+		return linearize(ops, b, from, to, state) == porcupine.Illegal
 	}
 	// Calls that had not returned at the end of a shorter window may have had
 	// their effect or not, so that a longer one is illegal too.
@@ -139,10 +139,10 @@ func (s step) take(state uint64) (ok bool, next uint64) {
 	}
 }
 
-// explain asks porcupine about the calls on one key that had not returned
+// linearize asks porcupine about the calls on one key that had not returned
 // before from, and those that were made until to; what had not returned by then
 // may have happened or not.
-func explain(ops []*Op, b Bounds, from, to Instant, initial uint64) porcupine.CheckResult {
+func linearize(ops []*Op, b Bounds, from, to Instant, initial uint64) porcupine.CheckResult {
 	model := porcupine.Model{
 		Init: func() any { return initial },
 		Step: func(state, input, _ any) (bool, any) {
@@ -150,24 +150,24 @@ func explain(ops []*Op, b Bounds, from, to Instant, initial uint64) porcupine.Ch
 			return ok, next
 		},
 	}
-	p := puzzle{b: b, from: from, to: to}
+	p := keyHistory{b: b, from: from, to: to}
 	p.add(ops)
-	return porcupine.CheckOperationsTimeout(model, p.steps, patience)
+	return porcupine.CheckOperationsTimeout(model, p.steps, checkTimeout)
 }
 
 // A puzzle is the steps about one key whose order is to be found.
-type puzzle struct {
+type keyHistory struct {
 	b        Bounds
 	from, to Instant
 	steps    []porcupine.Operation
 }
 
 // put adds a step that was taken at some instant from call to last.
-func (p *puzzle) put(a action, token uint64, call, last Instant) {
+func (p *keyHistory) put(a action, token uint64, call, last Instant) {
 	p.steps = append(p.steps, porcupine.Operation{Input: step{a, token}, Call: int64(call), Return: int64(last)})
 }
 
-func (p *puzzle) add(ops []*Op) {
+func (p *keyHistory) add(ops []*Op) {
 	var grants []*Op
 	loose := map[uint64]Instant{} // when a token's hold can end unseen
 	unknown := Never              // when an acquire without an answer was first called

@@ -11,7 +11,7 @@ func lostHolds(ops []*Op, b Bounds) (all []Violation) {
 	releases := firstReleases(ops)
 	for _, o := range ops {
 		if r := releases[o.Token]; o.Outcome == Granted && r != nil && r.Key == o.Key && r.Outcome == NotHeld && !r.Retried && r.Return < b.earliestEnd(o) {
-			all = append(all, found("keys", []*Op{o, r}, "token %d lost %q, or a part of it, during its lease", o.Token, o.Key))
+			all = append(all, newViolation("keys", []*Op{o, r}, "token %d lost %q, or a part of it, during its lease", o.Token, o.Key))
 		}
 	}
 	return all
@@ -22,12 +22,12 @@ func lostHolds(ops []*Op, b Bounds) (all []Violation) {
 func Order(ops []Op) (all []Violation) {
 	last := map[[2]int64]*Op{} // by worker and call
 	for _, o := range grantsByToken(ops) {
-		if o.Place == 0 {
+		if o.Position == 0 {
 			continue
 		}
 		write := [2]int64{int64(o.Worker), int64(o.Call)}
-		if other := last[write]; other != nil && other.Place > o.Place {
-			all = append(all, found("order", []*Op{o, other}, "token %d overtook token %d", other.Token, o.Token))
+		if other := last[write]; other != nil && other.Position > o.Position {
+			all = append(all, newViolation("order", []*Op{o, other}, "token %d overtook token %d", other.Token, o.Token))
 		}
 		last[write] = o
 	}

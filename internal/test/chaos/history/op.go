@@ -63,20 +63,20 @@ func (o Outcome) String() string {
 
 // Op is one call of a client.
 type Op struct {
-	Worker  int
-	Kind    Kind
-	Key     string // a set has spaces between its keys
-	Limit   uint16 // of an acquire, as in the protocol; 0: exclusive
-	Place   int    // of an acquire among those of one write, from 1; 0: sent alone
-	Token   uint64 // of a grant and of a release; otherwise 0
-	Wait    uint8  // of an acquire, in seconds
-	Lease   uint8  // of an acquire, in seconds
-	Outcome Outcome
-	Call    Instant // before the call
-	Return  Instant // after it
-	Ends    Instant // of a grant: when the client takes the lease to end
-	Retried bool    // of a release: it was sent more than once, so a NotHeld may be the answer to its own success
-	Error   string  // what the client said
+	Worker   int
+	Kind     Kind
+	Key      string // a set has spaces between its keys
+	Limit    uint16 // of an acquire, as in the protocol; 0: exclusive
+	Position int    // of an acquire among those of one write, from 1; 0: sent alone
+	Token    uint64 // of a grant and of a release; otherwise 0
+	Wait     uint8  // of an acquire, in seconds
+	Lease    uint8  // of an acquire, in seconds
+	Outcome  Outcome
+	Call     Instant // before the call
+	Return   Instant // after it
+	Ends     Instant // of a grant: when the client takes the lease to end
+	Retried  bool    // of a release: it was sent more than once, so a NotHeld may be the answer to its own success
+	Error    string  // what the client said
 }
 
 func (o *Op) lease() time.Duration { return time.Duration(o.Lease) * time.Second }
@@ -149,7 +149,7 @@ func (v *Violation) String() string {
 	return b.String()
 }
 
-func found(check string, window []*Op, format string, args ...any) Violation {
+func newViolation(check string, window []*Op, format string, args ...any) Violation {
 	v := Violation{Check: check, What: fmt.Sprintf(format, args...)}
 	for _, o := range window {
 		v.Window = append(v.Window, *o)

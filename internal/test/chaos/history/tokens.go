@@ -14,9 +14,9 @@ func Tokens(ops []Op) (all []Violation) {
 	for i, o := range grants {
 		switch {
 		case o.Token == 0:
-			all = append(all, found(check, []*Op{o}, "token 0 was issued"))
+			all = append(all, newViolation(check, []*Op{o}, "token 0 was issued"))
 		case i > 0 && grants[i-1].Token == o.Token:
-			all = append(all, found(check, []*Op{grants[i-1], o}, "token %d was issued twice", o.Token))
+			all = append(all, newViolation(check, []*Op{grants[i-1], o}, "token %d was issued twice", o.Token))
 		}
 	}
 
@@ -33,7 +33,7 @@ func Tokens(ops []Op) (all []Violation) {
 			returns = returns[1:]
 		}
 		if top != nil && o.Token < top.Token {
-			all = append(all, found(check, []*Op{top, o}, "token %d was issued after token %d had been answered", o.Token, top.Token))
+			all = append(all, newViolation(check, []*Op{top, o}, "token %d was issued after token %d had been answered", o.Token, top.Token))
 		}
 	}
 	return all

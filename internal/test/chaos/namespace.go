@@ -85,7 +85,7 @@ func inside(text string) error {
 	if err := syscall.Mount("proc", "/proc", "proc", 0, ""); err != nil { // strace finds threads there
 		return fmt.Errorf("mounting /proc: %w", err)
 	}
-	ctx, stop := notified()
+	ctx, stop := signalContext()
 	defer stop()
 	return cfg.run(ctx, os.Stdout)
 }

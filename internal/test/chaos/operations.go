@@ -14,9 +14,9 @@ const (
 	warmKeys = 64
 )
 
-// strangers is one in how many workers does nothing but come anew: when there
+// newcomerEvery is one in how many workers does nothing but come anew: when there
 // are two leaders for a moment, a client must be there that sees the new one.
-const strangers = 12
+const newcomerEvery = 12
 
 // epoch is how long keys have the same names. A key that a lost call
 // may hold proves less than one of which all is known; new names begin anew.
@@ -27,31 +27,31 @@ const epoch = 12 * time.Second
 func (w *worker) work(ctx context.Context) {
 	calls := context.WithoutCancel(ctx)
 	for ctx.Err() == nil {
-		if w.id%strangers == 0 {
-			w.strange(calls)
+		if w.id%newcomerEvery == 0 {
+			w.asNewClient(calls)
 		} else {
-			w.habit()(calls)
+			w.drawOperation()(calls)
 		}
 		w.pause(20 * time.Millisecond)
 	}
 }
 
-// habit draws what to do next.
-func (w *worker) habit() func(context.Context) {
-	habits := []struct {
-		share int
-		do    func(context.Context)
+// drawOperation draws what to do next.
+func (w *worker) drawOperation() func(context.Context) {
+	operations := []struct {
+		weight int
+		do     func(context.Context)
 	}{
-		{40, w.quick}, {15, w.queue}, {20, w.twice}, {2, w.hoard}, {4, w.forget}, {3, w.late}, {8, w.foreign}, {3, w.leave}, {2, w.forge}, {2, w.strange},
-		{40, w.mixed}, {6, w.inLine},
+		{40, w.quick}, {15, w.queue}, {20, w.twice}, {2, w.abandonHot}, {4, w.abandonWarm}, {3, w.releaseLate}, {8, w.releaseByOther}, {3, w.cancelWait}, {2, w.releaseForged}, {2, w.asNewClient},
+		{40, w.mixed}, {6, w.pipelined},
 	}
 	draw := 0
-	for _, h := range habits {
-		draw += h.share
+	for _, h := range operations {
+		draw += h.weight
 	}
 	draw = w.random.IntN(draw)
-	for _, h := range habits {
-		if draw -= h.share; draw < 0 {
+	for _, h := range operations {
+		if draw -= h.weight; draw < 0 {
 			return h.do
 		}
 	}
@@ -80,14 +80,14 @@ func (w *worker) twice(ctx context.Context) {
 	w.hold(ctx, key, 0, w.seconds(1, 3), time.Millisecond)
 }
 
-// hoard takes a key that others want and never gives it back.
-func (w *worker) hoard(ctx context.Context) { w.acquire(ctx, w.hot(), w.seconds(1, 4), 1) }
+// abandonHot takes a key that others want and never gives it back.
+func (w *worker) abandonHot(ctx context.Context) { w.acquire(ctx, w.hot(), w.seconds(1, 4), 1) }
 
-// forget takes a key and never gives it back.
-func (w *worker) forget(ctx context.Context) { w.acquire(ctx, w.warm(), 0, w.seconds(1, 3)) }
+// abandonWarm takes a key and never gives it back.
+func (w *worker) abandonWarm(ctx context.Context) { w.acquire(ctx, w.warm(), 0, w.seconds(1, 3)) }
 
-// late gives a key back when its lease has ended, or is just about to.
-func (w *worker) late(ctx context.Context) {
+// releaseLate gives a key back when its lease has ended, or is just about to.
+func (w *worker) releaseLate(ctx context.Context) {
 	key := w.warm()
 	if t := w.acquire(ctx, key, 0, 1); t != nil {
 		time.Sleep(time.Until(t.Deadline()) + time.Duration(w.random.IntN(40)-15)*time.Millisecond)
@@ -95,8 +95,8 @@ func (w *worker) late(ctx context.Context) {
 	}
 }
 
-// foreign takes a key that is given back by another client.
-func (w *worker) foreign(ctx context.Context) {
+// releaseByOther takes a key that is given back by another client.
+func (w *worker) releaseByOther(ctx context.Context) {
 	key := w.warm()
 	if t := w.acquire(ctx, key, w.seconds(0, 1), w.seconds(1, 3)); t != nil {
 		w.pause(10 * time.Millisecond)
@@ -104,9 +104,9 @@ func (w *worker) foreign(ctx context.Context) {
 	}
 }
 
-// forge releases a key that another worker may hold, with a token that was
+// releaseForged releases a key that another worker may hold, with a token that was
 // never issued for it.
-func (w *worker) forge(ctx context.Context) {
+func (w *worker) releaseForged(ctx context.Context) {
 	key, token := w.hot(), uint64(w.id+1)
 	if t := w.acquire(ctx, fmt.Sprint("cold", w.load.cold.Add(1)), 0, 1); t != nil {
 		token = t.Token()
@@ -114,9 +114,9 @@ func (w *worker) forge(ctx context.Context) {
 	w.release(key, token, func() error { return w.client.Release(ctx, key, token) })
 }
 
-// strange acquires a key as a new client that knows one node. A client that has been
+// asNewClient acquires a key as a new client that knows one node. A client that has been
 // there for long, and may take an old leader for the leader, releases it.
-func (w *worker) strange(ctx context.Context) {
+func (w *worker) asNewClient(ctx context.Context) {
 	addrs := w.load.addrs
 	newcomer, err := client.New(client.Config{
 		Addrs: addrs[w.random.IntN(len(addrs)):][:1], DialContext: dialFrom(clientIP(w.id % len(w.load.clients))),
@@ -138,14 +138,14 @@ func (w *worker) strange(ctx context.Context) {
 	}
 }
 
-// leave waits for a key and then does not any more.
-func (w *worker) leave(ctx context.Context) {
+// cancelWait waits for a key and then does not any more.
+func (w *worker) cancelWait(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(w.random.IntN(500))*time.Millisecond)
 	defer cancel()
-	key := fmt.Sprintf("left%d.%d", w.random.IntN(hotKeys), w.era())
+	key := fmt.Sprintf("left%d.%d", w.random.IntN(hotKeys), w.epochNumber())
 	if t := w.acquire(ctx, key, w.seconds(1, 4), 1); t != nil {
 		w.pause(300 * time.Millisecond)
-		w.give(context.WithoutCancel(ctx), t)
+		w.releaseTicket(context.WithoutCancel(ctx), t)
 	}
 }
 
@@ -153,19 +153,23 @@ func (w *worker) leave(ctx context.Context) {
 func (w *worker) hold(ctx context.Context, key string, wait, lease int, most time.Duration) {
 	if t := w.acquire(ctx, key, wait, lease); t != nil {
 		w.pause(most)
-		w.give(ctx, t)
+		w.releaseTicket(ctx, t)
 	}
 }
 
-func (w *worker) give(ctx context.Context, t *client.Ticket) {
+func (w *worker) releaseTicket(ctx context.Context, t *client.Ticket) {
 	w.release(t.Key(), t.Token(), func() error { return t.Release(ctx) })
 }
 
-func (w *worker) warm() string { return fmt.Sprintf("warm%d.%d", w.random.IntN(warmKeys), w.era()) }
-func (w *worker) hot() string  { return fmt.Sprintf("hot%d.%d", w.random.IntN(hotKeys), w.era()) }
+func (w *worker) warm() string {
+	return fmt.Sprintf("warm%d.%d", w.random.IntN(warmKeys), w.epochNumber())
+}
+func (w *worker) hot() string {
+	return fmt.Sprintf("hot%d.%d", w.random.IntN(hotKeys), w.epochNumber())
+}
 
-// era counts the epochs.
-func (w *worker) era() int { return int(time.Duration(w.load.clock.now()) / epoch) }
+// epochNumber counts the epochs.
+func (w *worker) epochNumber() int { return int(time.Duration(w.load.clock.now()) / epoch) }
 
 func (w *worker) seconds(least, most int) int { return least + w.random.IntN(most-least+1) }
 
