@@ -13,25 +13,25 @@ import (
 	"strings"
 )
 
-// A mistake is a change of the source that makes the service wrong in one way.
+// A mistake is a planted bug: a few edits of the server's source that a chaos run must detect.
 type mistake struct {
 	Name           string
 	Edits          []edit
-	Only           []string // the faults that bring it to light
-	Single         bool     // it needs no cluster
-	Quiet          bool     // it shows when there is no load
-	RefusedByState bool     // the replicated state refuses it before any client is told
+	Only           []string // the faults that expose the bug; empty means all
+	Single         bool     // the bug is tested on a single node
+	Quiet          bool     // the bug shows only without load
+	RefusedByState bool     // the replicated state rejects the bad record before any client sees it
 }
 
-// An edit changes one file. What it replaces must be there once, or building
-// fails: the list follows the code.
+// An edit replaces text in one source file. Old must occur exactly once, or the build
+// fails, so that the edits cannot go out of date unnoticed.
 type edit struct {
-	File     string // within the module
+	File     string // relative to the module root
 	Old, New string
 }
 
-// FindMistakes makes a run with each known mistake built in that has the given
-// text in its name, and returns an error unless each is found.
+// FindMistakes does one chaos run for each planted bug whose name contains named.
+// It returns an error unless every bug is detected.
 func FindMistakes(ctx context.Context, cfg Config, named string, out io.Writer) error {
 	var missed []string
 	for _, m := range mistakes {
@@ -56,8 +56,8 @@ func FindMistakes(ctx context.Context, cfg Config, named string, out io.Writer) 
 	return nil
 }
 
-// find builds the mistake in and reports whether a run of it finds a violation
-// of what clients were told; that a server ended does not count.
+// find builds a server with the bug, and reports whether a run detects a violation in
+// what clients were told. A server that merely crashes does not count.
 func (m *mistake) find(ctx context.Context, cfg Config, out io.Writer) (bool, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "")
 	if err != nil {
@@ -84,7 +84,7 @@ func (m *mistake) find(ctx context.Context, cfg Config, out io.Writer) (bool, er
 	return false, nil
 }
 
-// build builds the server with the mistake; no file of the module changes.
+// build builds the server with the bug. It uses an overlay, so no file of the module changes.
 func (m *mistake) build(ctx context.Context, binary, dir string) error {
 	root, err := moduleRoot(ctx)
 	if err != nil {
@@ -118,7 +118,7 @@ func (m *mistake) build(ctx context.Context, binary, dir string) error {
 	return nil
 }
 
-// apply returns the file with the mistake.
+// apply returns the text of the file at path with the edit made.
 func (e *edit) apply(path string) (string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -130,7 +130,6 @@ func (e *edit) apply(path string) (string, error) {
 	return strings.Replace(string(text), e.Old, e.New, 1), nil
 }
 
-// moduleRoot is the directory of the module.
 func moduleRoot(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}").Output()
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 // A cluster is the nodes of a run, and the network between them.
 type cluster struct {
 	net     *network
-	dns     *servertest.DNS // nil: nodes know each other by IP addresses
-	nodes   []*node         // all there can be; the last one, the spare, joins and leaves
+	dns     *servertest.DNS // nil if nodes know each other by IP address
+	nodes   []*node         // members and the spare node, which joins and leaves
 	members map[string]bool
 	binary  string
 	dir     string
@@ -25,10 +25,10 @@ type cluster struct {
 	disk    diskKind
 }
 
-// voters is how many nodes a cluster begins with.
+// voters is the number of initial members.
 const voters = 3
 
-// newCluster plans the nodes in a directory. Nothing runs yet.
+// newCluster lays out the nodes in dir without starting them.
 func newCluster(binary, dir string, disk diskKind, single bool) *cluster {
 	c := &cluster{net: newNetwork(), members: map[string]bool{}, binary: binary, dir: dir, single: single, disk: disk}
 	count := voters + 1
@@ -96,7 +96,7 @@ func (c *cluster) startMembers(ctx context.Context) error {
 	return each(c.current(), func(n *node) error { return n.start(ctx) })
 }
 
-// each does something with every node at once.
+// each calls do for all nodes concurrently.
 func each(nodes []*node, do func(n *node) error) error {
 	errs := make([]error, len(nodes))
 	var all sync.WaitGroup
@@ -107,14 +107,14 @@ func each(nodes []*node, do func(n *node) error) error {
 	return errors.Join(errs...)
 }
 
-// kill ends everything.
+// kill kills every node.
 func (c *cluster) kill() {
 	for _, n := range c.nodes {
 		n.kill()
 	}
 }
 
-// control runs a command of the cluster against a node.
+// control runs `ticketing cluster` with args against the given node.
 func (c *cluster) control(ctx context.Context, at *node, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskKind is what a node's data lies on.
+// diskKind is the kind of file system that holds a node's data.
 type diskKind uint8
 
 const (
@@ -17,16 +17,15 @@ const (
 	plain diskKind = iota
 	// memory is a small file system in memory, which can be filled.
 	memory
-	// image is a small file system in a file, which can be filled and can fail:
-	// the kernel then drops what was not synced, as at a loss of power.
+	// image is a small ext4 file system in a file. It can be filled, and it can fail:
+	// the kernel then drops unsynced writes, as in a power loss.
 	image
 )
 
-// diskSize is room for a few files of a log and some snapshots.
+// diskSize has room for a few WAL segments and snapshots.
 const diskSize = "192M"
 
-// bestDisk is the kind that can do most of those that this machine has. It is
-// tried in a directory of the run.
+// bestDisk returns image if this machine can mount one in dir, and memory otherwise.
 func bestDisk(dir string) diskKind {
 	n := newNode(dir, 0, image)
 	defer os.Remove(n.imageFile())
@@ -38,10 +37,10 @@ func bestDisk(dir string) diskKind {
 	return image
 }
 
-// imageFile is the file in which a disk of kind image lies.
+// imageFile returns the path of the node's file system image.
 func (n *node) imageFile() string { return filepath.Join(n.dir, n.Name+".img") }
 
-// prepare makes the node's disk.
+// prepare creates and mounts the node's disk.
 func (n *node) prepare() error {
 	if err := os.MkdirAll(n.Data, 0o755); err != nil {
 		return err
@@ -69,8 +68,7 @@ func (n *node) mountImage() error {
 	return runTool("", "mount", "-o", "loop,noatime", n.imageFile(), n.Data)
 }
 
-// cutPower makes the disk fail from now on, with the loss of all that was not
-// synced.
+// cutPower makes all further I/O on the node's disk fail, and discards unsynced writes.
 func (n *node) cutPower() error {
 	const (
 		shutdown   = 0x8004587d // EXT4_IOC_SHUTDOWN
@@ -84,8 +82,7 @@ func (n *node) cutPower() error {
 	return unix.IoctlSetPointerInt(int(d.Fd()), shutdown, noLogFlush)
 }
 
-// repair gives the node the disk as it was before the failure. The process must
-// have ended.
+// repair remounts the disk after cutPower. The node's process must have exited.
 func (n *node) repair() error {
 	if err := unix.Unmount(n.Data, 0); err != nil {
 		return fmt.Errorf("the disk of %s: %w", n.Name, err)
@@ -93,8 +90,7 @@ func (n *node) repair() error {
 	return n.mountImage()
 }
 
-// fill takes all of the room on the node's disk; the returned function gives it
-// back.
+// fill uses up all free space on the node's disk. The returned function frees it again.
 func (n *node) fill() (end func() error, err error) {
 	path := filepath.Join(n.Data, "filler")
 	f, err := os.Create(path)

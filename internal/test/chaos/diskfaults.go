@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// fullDisk takes the room on a node's disk. The node may end, if it says why;
-// its start on a full disk may fail.
+// fullDisk fills a node's disk. The node may exit with an error, and may fail to start
+// while the disk is full.
 func fullDisk(ctx context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	empty, err := one.fill()
@@ -16,7 +16,7 @@ func fullDisk(ctx context.Context, n *nemesis) (string, func() error, error) {
 		return "", nil, err
 	}
 	what := one.Name
-	if n.random.IntN(2) == 0 { // what it finds when it starts is another matter
+	if n.random.IntN(2) == 0 { // also test a start on a full disk
 		one.kill()
 		if err := one.start(ctx); err != nil && !errors.Is(err, context.Canceled) {
 			what += ", which does not start on it"
@@ -35,11 +35,11 @@ func fullDisk(ctx context.Context, n *nemesis) (string, func() error, error) {
 	}, nil
 }
 
-// diskFailureTimeout is how long a node may run on a disk that fails every write.
+// diskFailureTimeout is how long a node may keep running on a disk that fails every write.
 const diskFailureTimeout = 10 * time.Second
 
-// diskFailure makes every write of a node fail. It must end and say so, and goes
-// on when it has its disk back, without what was not synced.
+// diskFailure makes every write of a node fail. The node must exit with an error. Healing
+// gives it the disk back, without its unsynced writes.
 func diskFailure(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	if err := one.cutPower(); err != nil {
@@ -60,8 +60,7 @@ func diskFailure(_ context.Context, n *nemesis) (string, func() error, error) {
 	}, nil
 }
 
-// powerCut ends nodes at an instant, with the loss of all that was not synced:
-// one of them, or all.
+// powerCut kills one node or all of them at the same instant, and discards their unsynced writes.
 func powerCut(_ context.Context, n *nemesis) (string, func() error, error) {
 	nodes, what := n.cluster.current(), "every node"
 	if n.random.IntN(2) == 0 {

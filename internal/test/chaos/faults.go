@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// faults is everything that is done to a cluster.
+// faults lists every fault that the nemesis can inject.
 var faults = []fault{
 	{name: "cut one way", networkOnly: true, inject: cutOneWay},
 	{name: "cut both ways", networkOnly: true, inject: cutBothWays},
@@ -50,7 +50,7 @@ func cutOneWay(_ context.Context, n *nemesis) (string, func() error, error) {
 	return fmt.Sprintf("%s cannot reach %s", from.Name, to.Name), heal, err
 }
 
-// cutBothWays parts one node from the others; clients still reach it.
+// cutBothWays partitions one node from the others. Clients still reach it.
 func cutBothWays(_ context.Context, n *nemesis) (string, func() error, error) {
 	alone := n.victim()
 	var rules []rule
@@ -61,7 +61,7 @@ func cutBothWays(_ context.Context, n *nemesis) (string, func() error, error) {
 	return alone.Name + " is alone", heal, err
 }
 
-// bridge parts two nodes that both reach the third.
+// bridge partitions two nodes from each other, while both still reach the third.
 func bridge(_ context.Context, n *nemesis) (string, func() error, error) {
 	a := n.victim()
 	b := n.anyExcept(a)
@@ -69,7 +69,7 @@ func bridge(_ context.Context, n *nemesis) (string, func() error, error) {
 	return fmt.Sprintf("%s and %s cannot reach each other", a.Name, b.Name), heal, err
 }
 
-// oneWayPartition drops all that one node hears from the others, or tells them.
+// oneWayPartition drops either all packets from the other nodes to one node, or all from it to them.
 func oneWayPartition(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	deaf := n.random.IntN(2) == 0
@@ -103,7 +103,7 @@ func rejectingFirewall(_ context.Context, n *nemesis) (string, func() error, err
 	return fmt.Sprintf("%s refuses %d nodes", one.Name, len(others)), heal, err
 }
 
-// clientsCut parts one node from half of the clients, one way or both.
+// clientsCut partitions one node from half of the clients, in one direction or both.
 func clientsCut(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	way := n.random.IntN(3)
@@ -123,7 +123,7 @@ func clientsCut(_ context.Context, n *nemesis) (string, func() error, error) {
 	return fmt.Sprintf("half of the clients and %s, %s", one.Name, [...]string{"to it", "from it", "both ways"}[way]), heal, err
 }
 
-// lossBetweenNodes drops a share of what nodes send each other.
+// lossBetweenNodes drops 5 to 40 % of the packets between nodes.
 func lossBetweenNodes(_ context.Context, n *nemesis) (string, func() error, error) {
 	percent := 5 + n.random.IntN(36)
 	var rules []rule
@@ -136,7 +136,7 @@ func lossBetweenNodes(_ context.Context, n *nemesis) (string, func() error, erro
 	return fmt.Sprintf("%d %% between all nodes", percent), heal, err
 }
 
-// lossToClients drops a share of what goes between nodes and clients.
+// lossToClients drops 5 to 30 % of the packets between nodes and clients.
 func lossToClients(_ context.Context, n *nemesis) (string, func() error, error) {
 	percent := 5 + n.random.IntN(26)
 	var rules []rule
@@ -149,7 +149,7 @@ func lossToClients(_ context.Context, n *nemesis) (string, func() error, error) 
 	return fmt.Sprintf("%d %% between nodes and clients", percent), heal, err
 }
 
-// resets ends connections, some times in a row.
+// resets resets a node's connections to its peers and to one client, up to four times in a row.
 func resets(ctx context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	times := 1 + n.random.IntN(4)
@@ -167,15 +167,14 @@ func resets(ctx context.Context, n *nemesis) (string, func() error, error) {
 	return fmt.Sprintf("connections of %s, %d times", one.Name, times), nil, nil
 }
 
-// pause stops a node, which does not notice, for longer or shorter than an
-// election takes.
+// pause freezes a node with SIGSTOP. The freeze may be longer or shorter than an election.
 func pause(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	one.signal(syscall.SIGSTOP)
 	return one.Name, func() error { one.signal(syscall.SIGCONT); return nil }, nil
 }
 
-// pauseAll stops every node at once, and lets them go on one after another.
+// pauseAll freezes every node at once, and resumes them one after another.
 func pauseAll(_ context.Context, n *nemesis) (string, func() error, error) {
 	nodes := n.cluster.current()
 	for _, m := range nodes {
@@ -190,17 +189,17 @@ func pauseAll(_ context.Context, n *nemesis) (string, func() error, error) {
 	}, nil
 }
 
-// nothingToHeal heals a fault of which nothing is left to undo but that nodes do not run.
+// nothingToHeal is the heal of a fault that only leaves nodes stopped. The nemesis restarts those.
 func nothingToHeal() error { return nil }
 
-// kill ends a node as a crash does.
+// kill kills one node with SIGKILL.
 func kill(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	one.kill()
 	return one.Name, nothingToHeal, nil
 }
 
-// killAll ends every node within a moment.
+// killAll kills every node, in random order.
 func killAll(_ context.Context, n *nemesis) (string, func() error, error) {
 	for _, i := range n.random.Perm(len(n.cluster.current())) {
 		n.cluster.current()[i].kill()
@@ -208,10 +207,10 @@ func killAll(_ context.Context, n *nemesis) (string, func() error, error) {
 	return "every node", nothingToHeal, nil
 }
 
-// stopTimeout is how long a node may take to end: its drain, and handing over.
+// stopTimeout is how long a graceful shutdown may take, with its drain and leadership transfer.
 const stopTimeout = 15 * time.Second
 
-// restart ends a node as an operator does, and it is started again at once.
+// restart shuts a node down gracefully. The nemesis starts it again at once.
 func restart(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	if err := one.stop(n.timeout(stopTimeout)); err != nil {
@@ -220,8 +219,8 @@ func restart(_ context.Context, n *nemesis) (string, func() error, error) {
 	return one.Name, nil, nil
 }
 
-// transfer moves the lead to a node of our choice. Who waits at the old leader
-// is told at once.
+// transfer moves leadership to another node, and checks that a waiter at the old leader
+// is told promptly.
 func transfer(ctx context.Context, n *nemesis) (string, func() error, error) {
 	leader := n.leader()
 	if leader == nil {
@@ -231,11 +230,11 @@ func transfer(ctx context.Context, n *nemesis) (string, func() error, error) {
 	what := fmt.Sprintf("%s to %s", leader.Name, to.Name)
 	waiter, err := newSentinel(ctx, leader, fmt.Sprint("sentinel", n.drawn))
 	if err != nil {
-		return what + ": " + err.Error(), nil, nil // it does not lead any more
+		return what + ": " + err.Error(), nil, nil // the node has lost leadership
 	}
 	if err := n.cluster.control(ctx, leader, "transfer", to.Name); err != nil {
 		waiter.conn.Close()
-		return what + ", refused: " + err.Error(), nil, nil // others are at work too
+		return what + ", refused: " + err.Error(), nil, nil // a refusal is no violation
 	}
 	said, took, err := waiter.awaitReply(n.timeout(noticeTimeout))
 	if err != nil || said == "" || said[0] != 'M' && said[0] != 'L' && said != "Eno_leader" {

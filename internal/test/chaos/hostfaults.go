@@ -15,7 +15,7 @@ import (
 
 // These faults are ordinary conditions of a host. The cluster must keep granting during each.
 
-// useDNS makes the nodes know each other by names, with a proxy set that does not exist.
+// useDNS makes the nodes address each other by name. It also sets a dead HTTP proxy, which they must ignore.
 func (c *cluster) useDNS() (err error) {
 	if c.dns, err = servertest.StartDNS(c.dir); err != nil {
 		return err
@@ -32,7 +32,7 @@ func (c *cluster) useDNS() (err error) {
 	return nil
 }
 
-// mustGrant reports a problem if no key can be had while a fault lasts.
+// mustGrant reports a problem unless the cluster grants a key within recoveryTimeout.
 func (n *nemesis) mustGrant(ctx context.Context, during string) {
 	for end := time.Now().Add(n.timeout(recoveryTimeout)); ctx.Err() == nil && !n.grants(ctx); n.sleep(ctx, 5*time.Millisecond) {
 		if time.Now().After(end) {
@@ -42,7 +42,7 @@ func (n *nemesis) mustGrant(ctx context.Context, during string) {
 	}
 }
 
-// restartWith restarts a node with more settings, for one process. The returned function stops that.
+// restartWith restarts a node with extra settings, which apply to that process only. stop shuts it down.
 func (n *nemesis) restartWith(ctx context.Context, one *node, settings ...string) (stop func() error, err error) {
 	stop = func() error {
 		if err := one.stop(n.timeout(stopTimeout)); err != nil {
@@ -88,7 +88,7 @@ func slowDNS(ctx context.Context, n *nemesis) (string, func() error, error) {
 	return fmt.Sprintf("%v, and %s restarts", by, one.Name), func() error { n.cluster.dns.Delay(0); return nil }, err
 }
 
-// newAddress restarts a node at an address that DNS does not have, and then needs it for the quorum.
+// newAddress restarts a node at an address that DNS does not have, and kills another, so that the quorum needs it.
 func newAddress(ctx context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	stop, err := n.restartWith(ctx, one, "CLUSTER_LISTEN="+strings.Replace(one.PeerAddr(), "127.0.1.", "127.0.4.", 1))
@@ -110,6 +110,7 @@ func otherSettings(ctx context.Context, n *nemesis) (string, func() error, error
 	return one.Name, stop, err
 }
 
+// killAtStart kills a node, and kills it again while it reopens its WAL.
 func killAtStart(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	one.kill()
@@ -120,7 +121,7 @@ func killAtStart(_ context.Context, n *nemesis) (string, func() error, error) {
 	return one.Name, nil, err
 }
 
-// fullStderr restarts every node with a stderr that takes nothing.
+// fullStderr restarts every node with stderr on a full pipe, so that writing a log line blocks.
 func fullStderr(ctx context.Context, n *nemesis) (string, func() error, error) {
 	r, w, err := os.Pipe()
 	if err != nil {

@@ -25,15 +25,15 @@ func (c clock) now() history.Instant { return c.at(time.Now()) }
 
 func (c clock) at(t time.Time) history.Instant { return history.Instant(t.Sub(c.epoch)) }
 
-// A load is the clients of a run and what they were told.
+// A load is the clients of a run, and the workers that call them and record the outcomes.
 type load struct {
 	clock        clock
 	seed         uint64
 	addrs        []string
 	clients      []*client.Client
 	workers      []*worker
-	extraWorkers []*worker // those that do as they are told
-	cold         atomic.Uint64
+	extraWorkers []*worker                           // the probe and the sweepers, which make no random calls
+	cold         atomic.Uint64                       // counter for the names of keys that are used once
 	counts       [history.Extended + 1]atomic.Uint64 // by outcome
 
 	ended sync.WaitGroup
@@ -42,9 +42,9 @@ type load struct {
 // clientIP is the address of client i, from 0.
 func clientIP(i int) string { return fmt.Sprintf("127.0.2.%d", i+1) }
 
-// newLoad makes clients, each with an address of its own. Most know all nodes,
-// each beginning with another; one in three knows a single one and finds the
-// leader by what that one says. They say in log what becomes of their sessions.
+// newLoad creates the clients, each with its own IP address, and the workers. Most clients know
+// all nodes, each starting with a different one. Every third client knows a single node, and
+// finds the leader by redirect. The clients log their connection events to log.
 func newLoad(clk clock, seed uint64, addrs []string, clients, workers int, log io.Writer) (*load, error) {
 	l := &load{clock: clk, seed: seed, addrs: addrs}
 	for i := range clients {
@@ -70,7 +70,7 @@ func newLoad(clk clock, seed uint64, addrs []string, clients, workers int, log i
 	return l, nil
 }
 
-// dialFrom dials from an address.
+// dialFrom returns a dial function that uses ip as its source address.
 func dialFrom(ip string) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	dialer := net.Dialer{
 		LocalAddr:       &net.TCPAddr{IP: net.ParseIP(ip)},
@@ -80,7 +80,7 @@ func dialFrom(ip string) func(ctx context.Context, network, addr string) (net.Co
 	return dialer.DialContext
 }
 
-// start lets the workers work until ctx ends.
+// start runs the workers until ctx is done.
 func (l *load) start(ctx context.Context) {
 	for _, w := range l.workers {
 		l.ended.Add(1)
@@ -94,14 +94,13 @@ func (l *load) start(ctx context.Context) {
 // end waits for the workers.
 func (l *load) end() { l.ended.Wait() }
 
-// close closes the clients.
 func (l *load) close() {
 	for _, c := range l.clients {
 		c.Close()
 	}
 }
 
-// history returns every call there was. The workers must have ended.
+// history returns all recorded calls. The workers must have returned.
 func (l *load) history() []history.Op {
 	var ops []history.Op
 	for _, w := range slices.Concat(l.workers, l.extraWorkers) {
@@ -110,7 +109,7 @@ func (l *load) history() []history.Op {
 	return ops
 }
 
-// calls is how many calls have returned.
+// calls returns the number of completed calls.
 func (l *load) calls() (n uint64) {
 	for i := range l.counts {
 		n += l.counts[i].Load()
@@ -126,10 +125,10 @@ type worker struct {
 	other  *client.Client // for releases by another client
 	random *rand.Rand
 	ops    []history.Op
-	probes int // of a probe: how often it asked
+	probes int // the probe worker's count of acquires, for unique key names
 }
 
-// record keeps a call that has returned.
+// record adds a completed call to the history.
 func (w *worker) record(op history.Op) {
 	w.load.counts[op.Outcome].Add(1)
 	w.ops = append(w.ops, op)
@@ -153,10 +152,10 @@ func (w *worker) attempt(ctx context.Context, op history.Op) *client.Ticket {
 	return t
 }
 
-// acquireOutcome says what an error means for the history.
+// acquireOutcome maps an acquire's error to its outcome in the history.
 func acquireOutcome(err error) history.Outcome {
 	if _, late := errors.AsType[*client.InsufficientLeaseError](err); late {
-		return history.Indeterminate // it was granted, and is being given back
+		return history.Indeterminate // the key was granted, and the client is releasing it
 	}
 	switch {
 	case errors.Is(err, client.ErrBusy):
@@ -169,7 +168,7 @@ func acquireOutcome(err error) history.Outcome {
 	return history.Indeterminate
 }
 
-// release gives a ticket back and records it.
+// release calls do, which must release the key, and records the outcome.
 func (w *worker) release(key string, token uint64, do func() error) {
 	op := history.Op{Worker: w.id, Kind: history.Release, Key: key, Token: token}
 	op.Call = w.load.clock.now()
@@ -197,7 +196,7 @@ func releaseOutcome(err error) history.Outcome {
 	return history.Indeterminate
 }
 
-// newProbe makes a worker with a client of its own that no fault touches.
+// newProbe creates the worker that tests for availability. No network fault affects its client.
 func (l *load) newProbe(addrs []string) (*worker, error) {
 	workers, err := l.newExtraWorkers("127.0.3.1", addrs, 1)
 	if err != nil {
@@ -206,12 +205,12 @@ func (l *load) newProbe(addrs []string) (*worker, error) {
 	return workers[0], nil
 }
 
-// newSweepers makes workers that share a client that no fault touches.
+// newSweepers creates the workers for the final sweep. No network fault affects their client.
 func (l *load) newSweepers(addrs []string, count int) ([]*worker, error) {
 	return l.newExtraWorkers("127.0.3.2", addrs, count)
 }
 
-// newExtraWorkers makes workers that do as they are told, and whose calls count.
+// newExtraWorkers creates workers that the caller drives. Their calls are part of the history.
 func (l *load) newExtraWorkers(ip string, addrs []string, count int) ([]*worker, error) {
 	c, err := client.New(client.Config{Addrs: addrs, DialContext: dialFrom(ip)})
 	if err != nil {
@@ -228,7 +227,7 @@ func (l *load) newExtraWorkers(ip string, addrs []string, count int) ([]*worker,
 	return made, nil
 }
 
-// lastKeys are the keys that were in use in the last epoch.
+// lastKeys returns the keys, other than cold ones, that were used within the last epoch.
 func (l *load) lastKeys() (keys []string) {
 	var last history.Instant
 	for _, w := range l.workers {

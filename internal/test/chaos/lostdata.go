@@ -11,13 +11,12 @@ import (
 	"time"
 )
 
-// A spoiler does something to the data of a node, which runs, and leaves the node
-// killed.
+// A corrupter kills a running node and damages its data. It returns a description of the damage.
 type corrupter func(n *nemesis, one *node) (what string, err error)
 
-// dataLoss is a fault in which a node loses data and is started again at once, while
-// the others may have no leader. It must not make the cluster forget anything. If
-// it stops by itself, it is replaced as its message says.
+// dataLoss returns a fault in which a node loses data and restarts at once, possibly while
+// the others have no leader. The cluster must not forget anything. If the node refuses to
+// run, the nemesis replaces it, as its error message advises.
 func dataLoss(corrupt corrupter) func(context.Context, *nemesis) (string, func() error, error) {
 	return func(ctx context.Context, n *nemesis) (string, func() error, error) {
 		one := n.victim()
@@ -40,7 +39,7 @@ func dataLoss(corrupt corrupter) func(context.Context, *nemesis) (string, func()
 	}
 }
 
-// lastLog returns the node's last log file, and how much of it is used.
+// lastLog returns the node's last WAL segment, and its length without trailing zeros.
 func (n *node) lastLog() (path string, used int, err error) {
 	files, err := filepath.Glob(filepath.Join(n.Data, "wal", "*.wal")) // sorted
 	if err == nil && len(files) == 0 {
@@ -54,7 +53,7 @@ func (n *node) lastLog() (path string, used int, err error) {
 	return path, len(bytes.TrimRight(data, "\x00")), err
 }
 
-// damage changes a byte of the log.
+// damage flips one bit in the last WAL segment.
 func damage(n *nemesis, one *node) (string, error) {
 	one.kill()
 	path, used, err := one.lastLog()
@@ -75,7 +74,7 @@ func damage(n *nemesis, one *node) (string, error) {
 	return fmt.Sprintf("byte %d of the %d of its log is changed", at, used), err
 }
 
-// truncate cuts the log.
+// truncate cuts the last WAL segment at a random offset.
 func truncate(n *nemesis, one *node) (string, error) {
 	one.kill()
 	path, used, err := one.lastLog()
@@ -86,7 +85,7 @@ func truncate(n *nemesis, one *node) (string, error) {
 	return fmt.Sprintf("its log is cut to %d of %d bytes", at, used), os.Truncate(path, at)
 }
 
-// loseFiles removes everything, the log, or the log's last file.
+// loseFiles removes all data, the whole WAL, or its last segment.
 func loseFiles(n *nemesis, one *node) (string, error) {
 	one.kill()
 	switch n.random.IntN(3) {
@@ -102,7 +101,7 @@ func loseFiles(n *nemesis, one *node) (string, error) {
 	return "the last file of the log is gone", os.Remove(path)
 }
 
-// restoreOld gives the node a copy of its data that was made while it ran.
+// restoreOld rolls the node's data back to a copy that was made while it ran.
 func restoreOld(n *nemesis, one *node) (string, error) {
 	copied := filepath.Join(one.dir, one.Name+".old")
 	defer os.RemoveAll(copied)
@@ -119,19 +118,18 @@ func restoreOld(n *nemesis, one *node) (string, error) {
 	return fmt.Sprintf("its data is %v old", age.Round(time.Millisecond)), err
 }
 
-// replaceNode replaces a node that runs: its data moves to an empty disk through
-// the other nodes.
+// replaceNode replaces a healthy node with an empty one, which copies the data from the others.
 func replaceNode(_ context.Context, n *nemesis) (string, func() error, error) {
 	one := n.victim()
 	return one.Name, func() error { n.lost = append(n.lost, one); return nil }, nil
 }
 
-// replace does with a node that lost its data what its message says.
+// replace removes a node from the cluster, wipes its disk, and adds it again.
 func (n *nemesis) replace(ctx context.Context, one *node) error {
 	var err error
 	for _, change := range []struct {
 		args []string
-		done string // how it is refused when it was done before: a change of the leader can lose the answer
+		done string // the refusal that means "already done": a failover can lose the first reply
 	}{
 		{[]string{"remove", one.Name}, "is not a member"},
 		{[]string{"add", one.Name, "--peer", one.PeerAddr(), "--client", one.ClientAddr()}, "is a member"},

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// changeMembers lets the spare node join, or, when it is a member, lets a
-// member leave that is then wiped and becomes the spare.
+// changeMembers adds the spare node to the cluster. If all nodes are members, it removes
+// and wipes one, which becomes the spare.
 func (c *cluster) changeMembers(ctx context.Context, n *nemesis) (what string, heal func() error, err error) {
 	via := n.leader()
 	if via == nil {
@@ -15,10 +15,10 @@ func (c *cluster) changeMembers(ctx context.Context, n *nemesis) (what string, h
 	if spare := c.absent(); spare != nil {
 		what = spare.Name + " joins"
 		if err := c.control(ctx, via, "add", spare.Name, "--peer", spare.PeerAddr(), "--client", spare.ClientAddr()); err != nil {
-			return what + ", refused: " + err.Error(), nil, nil // others are at work too
+			return what + ", refused: " + err.Error(), nil, nil // a refusal is no violation
 		}
 		c.members[spare.Name] = true
-		return what, nil, nil // it is started as every member is
+		return what, nil, nil // the nemesis starts every member that is not running
 	}
 	gone := n.any()
 	what = gone.Name + " leaves"
@@ -32,7 +32,7 @@ func (c *cluster) changeMembers(ctx context.Context, n *nemesis) (what string, h
 	return what, nil, gone.wipe()
 }
 
-// absent is the node that is no member, or nil.
+// absent returns the node that is not a member, or nil.
 func (c *cluster) absent() *node {
 	for _, n := range c.nodes {
 		if !c.members[n.Name] {

@@ -1,6 +1,6 @@
 package chaos
 
-// mistakes is what a run must find.
+// mistakes lists the planted bugs that a chaos run must detect (broken.go).
 var mistakes = []mistake{
 	{
 		Name: "answers before the log has committed what they tell",

@@ -13,11 +13,12 @@ import (
 )
 
 const (
-	mixedKeys = 10 // never renamed, so the final sweep finds one that stays blocked
+	mixedKeys = 10 // these keys keep their names, so the final sweep finds any that stays blocked
 	extension = 3  // seconds; no lease is longer, so no extension shortens one
 )
 
-// drawMixed draws an acquire with a given first key: a lock, a set, a semaphore or a reader.
+// drawMixed draws an acquire of a lock, a set, a semaphore or a read lock. Its first key has the
+// number first, and a set's other keys have numbers in [first, of).
 func (w *worker) drawMixed(first, of int) history.Op {
 	op := history.Op{Worker: w.id, Kind: history.Acquire, Wait: uint8(w.seconds(0, 2)), Lease: uint8(w.seconds(1, extension))}
 	op.Limit = []uint16{1, 2, 2, codec.LimitShared, 1}[w.random.IntN(5)]
@@ -64,8 +65,8 @@ func (w *worker) call(ctx context.Context, op *history.Op) (*client.Ticket, erro
 	return w.client.Acquire(ctx, op.Key, 0, wait, lease, mode)
 }
 
-// pipelined sends acquires with the same first key in one write, so that their order is known.
-// It does nothing unless the node that it draws is the leader.
+// pipelined sends acquires with the same first key in one write, so that their order of arrival
+// is known. It does nothing unless the node that it picks is the leader.
 func (w *worker) pipelined(ctx context.Context) {
 	conn, err := dialFrom(sentinelIP)(ctx, "tcp", w.load.addrs[w.random.IntN(len(w.load.addrs))])
 	if err != nil {

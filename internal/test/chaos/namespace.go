@@ -17,15 +17,15 @@ import (
 // insideVariable carries the Config to the process inside the namespaces.
 const insideVariable = "CHAOS_JOB"
 
-// ErrFound: a run found violations.
+// ErrFound means that a run found violations.
 var ErrFound = errors.New("violations were found")
 
-// exitFound is how the process inside tells its parent of ErrFound.
+// exitFound is the exit code by which the process inside reports ErrFound.
 const exitFound = 3
 
-// Enter does a run in namespaces of its own, with this program as the process
-// inside: its main must call [Inside] first. Nothing started there outlives the
-// call. What the run reports goes to out.
+// Enter does a run in new namespaces, by executing this program again. The program's
+// main must call [Inside] first. Nothing started there outlives the call. The run's
+// output goes to out.
 func Enter(ctx context.Context, cfg Config, out io.Writer) error {
 	text, err := json.Marshal(cfg)
 	if err != nil {
@@ -36,7 +36,7 @@ func Enter(ctx context.Context, cfg Config, out io.Writer) error {
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.SysProcAttr = servertest.Isolated()
-	// The signal at the parent's death is tied to the thread that started it.
+	// Pdeathsig fires when the thread that started the child exits, so keep that thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	err = cmd.Run()
@@ -56,8 +56,7 @@ func Missing() error {
 	return servertest.CanIsolate()
 }
 
-// Inside does the run and ends the program when it is the one that [Enter]
-// started; otherwise it returns.
+// Inside does the run and exits if this process was started by [Enter]. Otherwise it returns.
 func Inside() {
 	text, ok := os.LookupEnv(insideVariable)
 	if !ok {

@@ -12,31 +12,31 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// A nemesis breaks things, one after another, now and then two at once.
+// A nemesis injects faults one after another, and sometimes two at once.
 type nemesis struct {
 	cluster *cluster
 	watch   *watch
 	random  *rand.Rand
 	clients int
-	busy    bool    // see Config
-	deck    []fault // of these each is drawn once before any is drawn again
+	busy    bool    // Config.Busy
+	deck    []fault // shuffled; each fault is drawn once before any is repeated
 	drawn   int
-	grants  func(context.Context) bool // asks for a free key once
+	grants  func(context.Context) bool // tries to lock a fresh key once
 	say     func(format string, args ...any)
 
-	lost     []*node        // they lost their data, and are to be replaced
-	done     map[string]int // faults by kind
-	problems []string       // what a fault showed to be wrong
+	lost     []*node        // nodes that have lost their data and must be replaced
+	done     map[string]int // how often each fault was injected
+	problems []string       // misbehaviour of the servers that a fault has exposed
 	found    []history.Violation
 }
 
-// A fault breaks something. It returns what it did, and how it is undone; a
-// nil heal is a fault that is over when it returns.
+// A fault is one way to break the cluster. inject returns a description, and a function
+// that undoes the fault. A nil heal means that the fault is already over.
 type fault struct {
 	name        string
-	single      bool // it makes sense with one server
-	image       bool // it needs disks that can fail
-	networkOnly bool // it is about the network alone, so that it may overlap with any other
+	single      bool // the fault also applies to a single node
+	image       bool // the fault needs disks of kind image
+	networkOnly bool // the fault only changes packet rules, so it may overlap with any other
 	inject      func(ctx context.Context, n *nemesis) (what string, heal func() error, err error)
 }
 
@@ -53,7 +53,7 @@ func newNemesis(c *cluster, w *watch, seed uint64, clients int, only []string, s
 	return n
 }
 
-// timeout returns how long something may take that should take at most d.
+// timeout returns d, plus a generous allowance if the machine is busy.
 func (n *nemesis) timeout(d time.Duration) time.Duration {
 	if n.busy {
 		return d + servertest.Patience
@@ -61,7 +61,7 @@ func (n *nemesis) timeout(d time.Duration) time.Duration {
 	return d
 }
 
-// Faults are the names of what a run can do to a cluster.
+// Faults returns the names of all faults.
 func Faults() (names []string) {
 	for _, f := range faults {
 		names = append(names, f.name)
@@ -78,7 +78,7 @@ func (n *nemesis) next() fault {
 	return n.deck[(n.drawn-1)%len(n.deck)]
 }
 
-// nextNetworkFault draws a fault that may overlap with any other; false if there is none.
+// nextNetworkFault draws a fault that may overlap with any other. It returns false if there is none.
 func (n *nemesis) nextNetworkFault() (fault, bool) {
 	networkFaults := slices.DeleteFunc(slices.Clone(n.deck), func(f fault) bool { return !f.networkOnly })
 	if len(networkFaults) == 0 {
@@ -87,8 +87,8 @@ func (n *nemesis) nextNetworkFault() (fault, bool) {
 	return networkFaults[n.random.IntN(len(networkFaults))], true
 }
 
-// round does one fault, or two that overlap, and undoes them. It returns an
-// error when the tools fail, not when the cluster does.
+// round injects one fault, or two that overlap, and heals them. It returns an
+// error when the test's tools fail; the cluster's failures go to n.problems.
 func (n *nemesis) round(ctx context.Context) error {
 	heals, err := n.inject(ctx, n.next(), nil)
 	if err == nil && len(heals) > 0 && n.random.IntN(4) == 0 {
@@ -122,7 +122,7 @@ func (n *nemesis) inject(ctx context.Context, f fault, heals []func() error) ([]
 	return heals, nil
 }
 
-// restartStopped starts the members that do not run.
+// restartStopped starts the members that are not running, and replaces those that have lost their data.
 func (n *nemesis) restartStopped(ctx context.Context) error {
 	for _, m := range n.cluster.current() {
 		err, ended := m.reap()
@@ -132,7 +132,7 @@ func (n *nemesis) restartStopped(ctx context.Context) error {
 			if err := n.noteRemoved(m); err != nil {
 				return err
 			}
-		case m.corrupted: // it noticed late
+		case m.corrupted: // the node noticed the damage late
 			n.lost = append(n.lost, m)
 		default:
 			n.problem("%s exited unexpectedly: %v; its log: %s", m.Name, err, m.logFile())
@@ -153,8 +153,8 @@ func (n *nemesis) restartStopped(ctx context.Context) error {
 	return n.cluster.startMembers(ctx)
 }
 
-// reconcile makes members and processes agree with what the leader says: of a
-// change that was not answered it is not known whether it was made.
+// reconcile starts and stops nodes to match the leader's list of members. A membership
+// change without a reply may or may not have been made.
 func (n *nemesis) reconcile(ctx context.Context) error {
 	leader := n.leader()
 	if n.cluster.single || leader == nil {
@@ -162,7 +162,7 @@ func (n *nemesis) reconcile(ctx context.Context) error {
 	}
 	s, err := n.watch.poll(ctx, leader)
 	if err != nil || !s.Serving {
-		return nil // the next time, then
+		return nil // retried after the next round
 	}
 	members := map[string]bool{}
 	for _, m := range s.Members {
@@ -180,7 +180,7 @@ func (n *nemesis) reconcile(ctx context.Context) error {
 	return n.cluster.startMembers(ctx)
 }
 
-// noteRemoved notes that a node is no member any more, although its removal was not answered.
+// noteRemoved records that a node has been removed, although its removal got no reply, and wipes it.
 func (n *nemesis) noteRemoved(m *node) error {
 	n.say("%s has left after all", m.Name)
 	delete(n.cluster.members, m.Name)
@@ -204,7 +204,7 @@ func (n *nemesis) sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// victim draws a member: the leader every other time, when it is known.
+// victim picks the leader half of the time, if it is known, and otherwise a random member.
 func (n *nemesis) victim() *node {
 	if n.random.IntN(2) == 0 {
 		if leader := n.leader(); leader != nil {
@@ -214,7 +214,7 @@ func (n *nemesis) victim() *node {
 	return n.any()
 }
 
-// leader is the member that is known to lead, or nil.
+// leader returns the last known leader, or nil.
 func (n *nemesis) leader() *node {
 	name := n.watch.leader()
 	for _, m := range n.cluster.current() {
@@ -225,16 +225,16 @@ func (n *nemesis) leader() *node {
 	return nil
 }
 
-// any draws a member.
+// any picks a random member.
 func (n *nemesis) any() *node { return n.anyExcept(nil) }
 
-// anyExcept draws a member that is not the given one.
+// anyExcept picks a random member that is not other.
 func (n *nemesis) anyExcept(other *node) *node {
 	nodes := slices.DeleteFunc(n.cluster.current(), func(m *node) bool { return m == other })
 	return nodes[n.random.IntN(len(nodes))]
 }
 
-// others are the members but one.
+// others returns all members except the given one.
 func (n *nemesis) others(but *node) []*node {
 	return slices.DeleteFunc(n.cluster.current(), func(m *node) bool { return m == but })
 }

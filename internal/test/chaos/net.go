@@ -9,11 +9,11 @@ import (
 	"sync"
 )
 
-// A network holds the rules between addresses. The namespace is this run's own,
-// so that all of its rules are replaced at once.
+// A network manages the nftables rules that partition nodes and clients. The network
+// namespace belongs to this run, so every change replaces the whole rule set.
 type network struct {
 	mu    sync.Mutex
-	rules map[rule]int // how many faults want it
+	rules map[rule]int // reference counts, because two faults may want the same rule
 }
 
 // A rule is what happens to the packets from one address to another.
@@ -24,16 +24,16 @@ type rule struct {
 
 func newNetwork() *network { return &network{rules: map[rule]int{}} }
 
-// The ways packets are treated.
+// Values of rule.what.
 const (
 	dropAll = "drop"
 	reject  = "tcp flags & rst == 0 reject with tcp reset" // the resets themselves pass
 )
 
-// dropPercent loses a share of the packets at random.
+// dropPercent returns a rule.what that drops packets at random.
 func dropPercent(percent int) string { return fmt.Sprintf("numgen random mod 100 < %d drop", percent) }
 
-// add puts rules in force; the returned function ends them.
+// add installs rules. The returned function removes them.
 func (n *network) add(rules ...rule) (end func() error, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -53,7 +53,7 @@ func (n *network) add(rules ...rule) (end func() error, err error) {
 	return end, n.load()
 }
 
-// load makes the kernel's rules those that are wanted, in one step.
+// load atomically replaces the kernel's rules with n.rules.
 func (n *network) load() error {
 	var b strings.Builder
 	b.WriteString("flush ruleset\ntable ip chaos {\n chain out {\n  type filter hook output priority 0; policy accept;\n")
@@ -66,12 +66,12 @@ func (n *network) load() error {
 	return runTool(b.String(), "nft", "-f", "-")
 }
 
-// reset ends every connection between two addresses, both ends at once.
+// reset kills every TCP connection from address a to address b.
 func reset(a, b string) error {
 	return runTool("", "ss", "--kill", "--tcp", "--no-header", "src", a, "dst", b)
 }
 
-// runTool runs a tool on an input and wants it to succeed.
+// runTool runs a command with the given stdin. Its error includes the command's output.
 func runTool(input string, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
 	cmd.Stdin = strings.NewReader(input)

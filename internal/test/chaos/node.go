@@ -15,18 +15,18 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// A node is one server process, over all its restarts.
+// A node is one server, across all its restarts.
 type node struct {
 	servertest.Member
-	dir       string // of its log, beside its disk
+	dir       string // holds the log file and the disk
 	binary    string
 	settings  []string
 	disk      diskKind
-	stderr    *os.File // of the next process; nil: the log file
-	corrupted bool     // its data is old or damaged: it may end by itself
+	stderr    *os.File // for the next process; nil means the log file
+	corrupted bool     // the node's data is old or damaged, so it may exit by itself
 
 	mu      sync.Mutex
-	process *servertest.Process // nil when it does not run
+	process *servertest.Process // nil while the node is not running
 	paused  bool
 }
 
@@ -66,7 +66,7 @@ func (n *node) signal(s syscall.Signal) {
 	if n.process == nil {
 		return
 	}
-	_ = n.process.Signal(s) // it may have ended
+	_ = n.process.Signal(s) // the process may have exited
 	switch s {
 	case syscall.SIGSTOP:
 		n.paused = true
@@ -75,7 +75,7 @@ func (n *node) signal(s syscall.Signal) {
 	}
 }
 
-// kill ends the node with SIGKILL and waits until it is gone.
+// kill sends SIGKILL and waits for the process to exit.
 func (n *node) kill() {
 	if p := n.forget(); p != nil {
 		p.Kill()
@@ -90,8 +90,8 @@ func (n *node) forget() *servertest.Process {
 	return p
 }
 
-// stop asks the node to end, and kills it when it takes longer than patience.
-// It returns how the node ended.
+// stop sends SIGTERM, and kills the node if it has not exited after timeout.
+// It returns the result of Process.Wait.
 func (n *node) stop(timeout time.Duration) error {
 	p := n.forget()
 	if p == nil {
@@ -101,21 +101,20 @@ func (n *node) stop(timeout time.Duration) error {
 	_ = p.Signal(syscall.SIGCONT)
 	err := p.Wait(timeout)
 	if errors.Is(err, servertest.ErrHung) {
-		_ = p.Signal(syscall.SIGQUIT) // its goroutines to the log
+		_ = p.Signal(syscall.SIGQUIT) // dumps the goroutines to the log
 		_ = p.Wait(5 * time.Second)
 		p.Kill()
 	}
 	return err
 }
 
-// running reports whether the process is there.
 func (n *node) running() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.process != nil && n.process.Running()
 }
 
-// awaitExit waits until the process ends by itself, and then does what reap does.
+// awaitExit waits up to timeout for the process to exit by itself, and then calls reap.
 func (n *node) awaitExit(timeout time.Duration) (error, bool) {
 	n.mu.Lock()
 	p := n.process
@@ -126,8 +125,7 @@ func (n *node) awaitExit(timeout time.Duration) (error, bool) {
 	return n.reap()
 }
 
-// reap forgets a process that ended by itself and returns how it ended; false
-// when it runs.
+// reap returns the exit error and true if the process has exited by itself, and forgets the process.
 func (n *node) reap() (error, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -139,7 +137,7 @@ func (n *node) reap() (error, bool) {
 	return err, true
 }
 
-// removed reports whether the node has ended because the others had removed it.
+// removed reports whether the node's last log line says that it was removed from the cluster.
 func (n *node) removed() bool {
 	log, _ := os.ReadFile(n.logFile())
 	log = bytes.TrimSpace(log)

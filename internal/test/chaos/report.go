@@ -15,25 +15,25 @@ import (
 	"ticketing.example/internal/test/chaos/history"
 )
 
-// Report is what a run came to. It is in report.json of the run's directory.
+// Report is the result of a run. It is stored as report.json in the run's directory.
 type Report struct {
 	Seed       uint64
 	Calls      int
 	Outcomes   map[string]int
 	Faults     map[string]int
-	Elections  int           // changes of the leader that were seen
-	Term       uint64        // the last one
+	Elections  int           // leader changes that were observed
+	Term       uint64        // the last leader's term
 	Compared   int           // indexes at which states were compared
-	Recovery   time.Duration // the longest time without service when nothing was broken any more
+	Recovery   time.Duration // the longest outage after all faults were healed
 	Gap        time.Duration // the longest time without a grant
 	Lateness   time.Duration // see history.Lateness
 	Violations []history.Violation
 }
 
-// maxPrinted is how many violations are printed; all are in report.json.
+// maxPrinted limits the violations in the summary. report.json has them all.
 const maxPrinted = 5
 
-// String is the summary.
+// String returns the summary.
 func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed        %d\n", r.Seed)
@@ -51,7 +51,7 @@ func (r *Report) String() string {
 	return b.String()
 }
 
-// counts lists numbers by name, the greatest first.
+// counts formats the entries of m, largest first.
 func counts(m map[string]int) string {
 	var parts []string
 	for _, name := range slices.SortedFunc(maps.Keys(m), func(a, b string) int {
@@ -62,8 +62,7 @@ func counts(m map[string]int) string {
 	return strings.Join(parts, ", ")
 }
 
-// write leaves the report in the directory, and the history when it is asked
-// for: one call a line, as JSON.
+// write stores the report in dir and, if withHistory is set, the calls as JSON lines.
 func (r *Report) write(dir string, ops []history.Op, withHistory bool) error {
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
@@ -87,7 +86,7 @@ func (r *Report) write(dir string, ops []history.Op, withHistory bool) error {
 	return out.Flush()
 }
 
-// ReadReport reads what a run in that directory came to.
+// ReadReport reads the report of the run in dir.
 func ReadReport(dir string) (*Report, error) {
 	text, err := os.ReadFile(filepath.Join(dir, "report.json"))
 	if err != nil {
@@ -112,10 +111,10 @@ func longestGap(ops []history.Op) (most time.Duration) {
 	return most
 }
 
-// stateRefusalText is in the last words of a leader whose records the replicated state has refused.
+// stateRefusalText is part of the last log line of a leader whose records the replicated state has rejected.
 const stateRefusalText = "decided what the state of the cluster does not allow"
 
-// crashes returns the lines of a log that tell of a mistake of the program.
+// crashes returns the lines of a log file that show a panic, a data race or a rejected record.
 func crashes(path string) (lines []string) {
 	f, err := os.Open(path)
 	if err != nil {

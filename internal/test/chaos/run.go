@@ -16,32 +16,32 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// Config is a run. It travels to the process inside as JSON.
+// Config describes a run. It is passed as JSON to the process inside the namespaces.
 type Config struct {
-	Binary   string        // the server
-	Dir      string        // made by the caller: disks, logs, and the history
-	Duration time.Duration // of the faults; what comes before and after takes a while too
-	Seed     uint64        // of what is drawn; what servers do with it differs from run to run
-	Single   bool          // one server and no cluster
-	Only     []string      // faults; empty: all
-	Workers  int           // 0: 48
-	Quiet    bool          // no workers at all
-	Clients  int           // 0: 6
-	Busy     bool          // the machine has other work: that something takes long is no violation
+	Binary   string        // path of the server program
+	Dir      string        // existing directory for disks, logs and the history
+	Duration time.Duration // how long faults are injected; start-up and checks take extra time
+	Seed     uint64        // fixes the random choices, but not the servers' timing
+	Single   bool          // run a single node instead of a cluster
+	Only     []string      // names of the faults to inject; empty means all
+	Workers  int           // 0 means 48
+	Quiet    bool          // run no workers at all
+	Clients  int           // 0 means 6
+	Busy     bool          // the machine has other work, so timeouts are generous
 }
 
 const (
-	// recoveryTimeout is how long a cluster with nothing broken may take until it
-	// serves again: an election, and the backoff of a client that had given up.
+	// recoveryTimeout is how long a healed cluster may take to serve again. It covers
+	// an election and a client's reconnect backoff.
 	recoveryTimeout = 10 * time.Second
-	// sweepTimeout is when every key can be had again after load and faults have
-	// ended: the longest lease in use, begun anew, and an election.
+	// sweepTimeout is how soon every key must be free after load and faults have stopped.
+	// It covers the longest lease in use, restarted, and an election.
 	sweepTimeout = 3*time.Second + recoveryTimeout
-	// callSlack is what calls may take longer because the machine is slow.
+	// callSlack is how far a call may overrun its limit because the machine is slow.
 	callSlack = 3 * time.Second
 )
 
-// A run is everything of one run while it goes on.
+// A run is the state of one chaos run.
 type run struct {
 	cfg     Config
 	out     io.Writer
@@ -50,9 +50,9 @@ type run struct {
 	watch   *watch
 	load    *load
 	nemesis *nemesis
-	probe   *worker // asks, from an address that no fault touches, whether there is service
+	probe   *worker // tests availability, from an address that no fault affects
 
-	mu     sync.Mutex // of out
+	mu     sync.Mutex // guards out
 	report Report
 }
 
@@ -60,7 +60,7 @@ func signalContext() (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 }
 
-// run does the run. It returns ErrFound when there are violations.
+// run starts the cluster, injects faults and checks the history. It returns ErrFound if there are violations.
 func (cfg *Config) run(ctx context.Context, out io.Writer) error {
 	if cfg.Workers == 0 {
 		cfg.Workers = 48
@@ -85,7 +85,7 @@ func (cfg *Config) run(ctx context.Context, out io.Writer) error {
 	}
 	r.load.close()
 	r.watch.end()
-	if _, ok := errors.AsType[*servertest.StartError](err); ok { // after it had served: a fault did this
+	if _, ok := errors.AsType[*servertest.StartError](err); ok { // the node had served before, so a fault caused this
 		r.nemesis.problem("a server does not start again: %v", err)
 		err = nil
 	}
@@ -111,7 +111,7 @@ func (r *run) say(format string, args ...any) {
 	fmt.Fprintf(r.out, "%7.1fs  %s\n", time.Since(r.clock.epoch).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// prepare starts the servers and makes the clients, and waits for service.
+// prepare starts the servers, creates the clients, and waits for the first grant.
 func (r *run) prepare(ctx context.Context) error {
 	if err := r.cluster.net.load(); err != nil {
 		return err
@@ -141,7 +141,7 @@ func (r *run) prepare(ctx context.Context) error {
 	return r.awaitService(ctx)
 }
 
-// injectFaults has load and faults until the run's time is over.
+// injectFaults runs the load and the nemesis for cfg.Duration.
 func (r *run) injectFaults(ctx context.Context) error {
 	working, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -174,7 +174,7 @@ func (r *run) injectFaults(ctx context.Context) error {
 	return err
 }
 
-// progress prints a line now and then.
+// progress prints the call rate every 5 s.
 func (r *run) progress(ctx context.Context) {
 	const every = 5 * time.Second
 	tick := time.NewTicker(every)
@@ -192,7 +192,7 @@ func (r *run) progress(ctx context.Context) {
 	}
 }
 
-// awaitHealthy waits until the cluster serves, and makes members and processes agree.
+// awaitHealthy waits until the cluster serves, and then reconciles the running nodes with its members.
 func (r *run) awaitHealthy(ctx context.Context) error {
 	if err := r.awaitService(ctx); err != nil {
 		return err
@@ -209,8 +209,8 @@ func (r *run) grants(ctx context.Context) bool {
 	return t != nil
 }
 
-// awaitService waits until the cluster, with nothing broken, serves again, and notes
-// when that takes too long. It starts servers that end by themselves meanwhile.
+// awaitService waits until the healed cluster grants a key, and reports a problem if that
+// takes too long. Meanwhile it restarts servers that have exited.
 func (r *run) awaitService(ctx context.Context) error {
 	from := time.Now()
 	most := r.nemesis.timeout(recoveryTimeout)
@@ -231,8 +231,8 @@ func (r *run) awaitService(ctx context.Context) error {
 	return nil
 }
 
-// finish waits for the end of all leases, and for the nodes to be alike, and
-// ends them.
+// finish checks that all keys become free and that all nodes apply the same index.
+// Then it shuts the nodes down.
 func (r *run) finish() error {
 	ctx := context.Background()
 	if err := r.nemesis.restartStopped(ctx); err != nil {
@@ -260,8 +260,8 @@ func (r *run) finish() error {
 	})
 }
 
-// sweep takes every key of the last epoch. A key that is not granted by then
-// has no holder: every call has returned, and every lease has ended.
+// sweep acquires every key of the last epoch. All calls have returned, and all leases
+// expire within the wait, so a key that is not granted is stuck.
 func (r *run) sweep(ctx context.Context) error {
 	keys := r.load.lastKeys()
 	sweepers, err := r.load.newSweepers(r.cluster.clientAddrs(), len(keys))
@@ -273,7 +273,7 @@ func (r *run) sweep(ctx context.Context) error {
 	for i, key := range keys {
 		all.Go(func() {
 			w := sweepers[i]
-			for range 5 { // on a busy machine, the lead may still change
+			for range 5 { // on a busy machine, the leader may still change
 				if t := w.acquire(ctx, key, int(r.nemesis.timeout(sweepTimeout)/time.Second), 1); t != nil {
 					w.releaseTicket(ctx, t)
 					return
@@ -294,7 +294,7 @@ func (r *run) sweep(ctx context.Context) error {
 	return nil
 }
 
-// check runs the checkers.
+// check runs the checkers and fills in the report.
 func (r *run) check() {
 	ops := r.load.history()
 	r.say("%d calls are checked", len(ops))

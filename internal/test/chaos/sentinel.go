@@ -10,18 +10,17 @@ import (
 	"ticketing.example/codec"
 )
 
-// A sentinel is a connection to one node on which a client waits for a key. It
-// does not look for another node, as the official client does, so that it sees
-// what a waiter is told when the node is not the leader any more.
+// A sentinel is a raw connection to one node. Unlike the Go client it never fails over,
+// so it sees exactly what a waiter is told when that node loses leadership.
 type sentinel struct {
 	conn net.Conn
 	buf  []byte
 }
 
-// sentinelIP is its address; no fault touches it.
+// sentinelIP is the source address of sentinels. No fault affects it.
 const sentinelIP = "127.0.3.3"
 
-// noticeTimeout is how long a waiter may wait to be told that the lead has moved.
+// noticeTimeout is how soon a waiter must be told that leadership has moved.
 const noticeTimeout = 2 * time.Second
 
 // connect opens a connection to a node.
@@ -38,7 +37,7 @@ func connect(ctx context.Context, n *node) (*sentinel, error) {
 	return &sentinel{conn: conn}, nil
 }
 
-// newSentinel holds a key at a node and waits for it.
+// newSentinel acquires key at node n, and then queues a second acquire behind that hold.
 func newSentinel(ctx context.Context, n *node, key string) (*sentinel, error) {
 	s, err := connect(ctx, n)
 	if err != nil {
@@ -57,8 +56,8 @@ func newSentinel(ctx context.Context, n *node, key string) (*sentinel, error) {
 	return s, nil
 }
 
-// awaitReply returns what the waiter is told from now on, and after how long; nothing if
-// it takes longer than most.
+// awaitReply returns the next reply's frame letter and text, and how long it took. It fails
+// if no reply comes within most, and always closes the connection.
 func (s *sentinel) awaitReply(most time.Duration) (what string, took time.Duration, err error) {
 	defer s.conn.Close()
 	from := time.Now()

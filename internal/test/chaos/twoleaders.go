@@ -9,10 +9,10 @@ import (
 	"ticketing.example/internal/test/chaos/history"
 )
 
-// twoLeaders parts the leader from the others, and when they have another, lets
-// the new one grant a key and asks the old one to release it, which may still
-// believe in itself. It must not say that the key is not held. Without other
-// load nothing but a proof of the lead keeps it from that.
+// twoLeaders tests for stale reads. It partitions the leader from the other nodes, acquires a
+// key at the new leader, and releases it at the old one, which may still believe that it leads.
+// The old leader must not reply "not held". Without other load, only the confirmation of
+// leadership before a read prevents that.
 func twoLeaders(ctx context.Context, n *nemesis) (string, func() error, error) {
 	old := n.leader()
 	if old == nil {
@@ -21,7 +21,7 @@ func twoLeaders(ctx context.Context, n *nemesis) (string, func() error, error) {
 	key := fmt.Sprint("twice", n.drawn)
 	there, err := connect(ctx, old)
 	if err != nil {
-		return err.Error(), nil, nil // it does not run
+		return err.Error(), nil, nil // the node is not running
 	}
 	defer there.conn.Close()
 	var rules []rule
@@ -55,7 +55,7 @@ func twoLeaders(ctx context.Context, n *nemesis) (string, func() error, error) {
 	return fmt.Sprintf("%s after %s, which says %s after %v", next.Name, old.Name, said, time.Since(asked).Round(time.Millisecond)), heal, nil
 }
 
-// successor waits for another leader than the old one.
+// successor waits for a node other than old to serve as leader. It returns nil after recoveryTimeout.
 func (n *nemesis) successor(ctx context.Context, old *node) *node {
 	for from := time.Now(); time.Since(from) < recoveryTimeout && ctx.Err() == nil; {
 		for _, m := range n.others(old) {
@@ -68,7 +68,7 @@ func (n *nemesis) successor(ctx context.Context, old *node) *node {
 	return nil
 }
 
-// grantedAt takes a key at a node and returns the token.
+// grantedAt acquires a key at the given node and returns the token.
 func grantedAt(ctx context.Context, at *node, key string) (uint64, error) {
 	s, err := connect(ctx, at)
 	if err != nil {

@@ -12,11 +12,11 @@ import (
 	"ticketing.example/internal/test/chaos/history"
 )
 
-// statusInterval is how often nodes are asked what they are.
+// statusInterval is how often each node's status is polled.
 const statusInterval = 250 * time.Millisecond
 
-// A watch asks the nodes for their status all the time. It reaches them from an
-// address that no fault touches.
+// A watch polls the status of all nodes, to track the leader and collect state hashes.
+// It connects from an address that no fault affects.
 type watch struct {
 	nodes []*node
 	http  http.Client
@@ -24,24 +24,24 @@ type watch struct {
 	mu         sync.Mutex
 	last       map[string]status // by node
 	marks      map[history.Mark]bool
-	leaderName string // who led last, of those that said so
-	term       uint64 // in which term
-	changes    int    // of the leader
+	leaderName string // the serving leader with the highest term so far
+	term       uint64 // that leader's term
+	changes    int    // number of leader changes
 	ended      sync.WaitGroup
 	cancel     context.CancelFunc
 	onChange   func(leader string, term uint64)
 }
 
-// status is what matters of what a node says at /cluster.
+// status is the part of a node's /cluster reply that a run needs.
 type status struct {
 	Leader  string `json:"leader"`
-	Serving bool   `json:"serving"` // it leads, and executes requests
+	Serving bool   `json:"serving"` // the node is the leader and executes requests
 	Term    uint64 `json:"term"`
 	Applied uint64 `json:"applied"`
 	Members []struct {
 		Name string `json:"name"`
 	} `json:"members"`
-	// Hashes are of its state at some indexes.
+	// Hashes are hashes of the node's state at some log indexes.
 	Hashes []struct {
 		Index uint64 `json:"index"`
 		Hash  string `json:"hash"`
@@ -79,7 +79,7 @@ func (w *watch) end() {
 	w.http.CloseIdleConnections()
 }
 
-// poll gets a node's status. A node that does not answer has none.
+// poll fetches and records a node's status. If the node does not answer, its last status is dropped.
 func (w *watch) poll(ctx context.Context, n *node) (status, error) {
 	s, err := w.get(ctx, n)
 	w.mu.Lock()
@@ -118,14 +118,13 @@ func (w *watch) get(ctx context.Context, n *node) (s status, err error) {
 	return s, json.NewDecoder(resp.Body).Decode(&s)
 }
 
-// leader is who led when it was last asked, in the highest term there was.
+// leader returns the name of the last known leader.
 func (w *watch) leader() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.leaderName
 }
 
-// summary returns what was seen in all.
 func (w *watch) summary() (marks []history.Mark, term uint64, changes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,8 +135,7 @@ func (w *watch) summary() (marks []history.Mark, term uint64, changes int) {
 }
 
 // awaitSameIndex waits until all nodes have applied the same index, so that their states
-// can be compared, and reports whether they did. It returns false at once
-// when a node has ended.
+// can be compared. It returns false when ctx is done or a node has exited.
 func (w *watch) awaitSameIndex(ctx context.Context, nodes []*node) bool {
 	for ctx.Err() == nil && !slices.ContainsFunc(nodes, func(n *node) bool { return !n.running() }) {
 		indexes := map[uint64]bool{}

@@ -2,9 +2,9 @@ package history
 
 import "time"
 
-// Answers checks what answers say by themselves: a wait does not end early
-// (protocol §3.6), a token releases its key once (§4.1), only the key it was
-// issued for, and not before it was issued.
+// Answers checks the replies that are wrong whatever the order of calls. A wait must not time
+// out early (protocol §3.6). A token releases only once (§4.1), only the key that it was issued
+// for, and not before it was issued.
 func Answers(ops []Op) (all []Violation) {
 	const check = "answers"
 	grants := map[uint64]*Op{}
@@ -33,9 +33,9 @@ func Answers(ops []Op) (all []Violation) {
 	return all
 }
 
-// Durations checks that every call ended: an acquire within its wait (5 s for a
-// wait of 0), a release within its 5 s, an extension within 15 s, all with what the client's rules add
-// for a verdict under way, and with the slack given for a busy machine.
+// Durations checks that every call returned in time: an acquire within its wait (5 s for a
+// wait of 0), a release within 5 s, an extension within 15 s. Each limit is raised by the client's
+// grace period for a reply in flight, and by slack for a busy machine.
 func Durations(ops []Op, slack time.Duration) (all []Violation) {
 	const (
 		unanswered   = 5 * time.Second         // client §2.4, §3.1
@@ -44,7 +44,7 @@ func Durations(ops []Op, slack time.Duration) (all []Violation) {
 	for i := range ops {
 		o := &ops[i]
 		limit := unanswered
-		if o.Kind == Extend { // it may wait for a disk
+		if o.Kind == Extend { // an extension may wait for a disk
 			limit = 3 * unanswered
 		}
 		if o.Kind == Acquire && o.Wait > 0 {

@@ -5,26 +5,24 @@ import (
 	"time"
 )
 
-// Bounds says when grants were decided, as narrowly as a history allows.
+// Bounds holds, for each grant, the narrowest interval in which the server can have decided it.
 //
-// A grant was decided after it was asked for and before it was answered. And
-// tokens are issued in the order of decisions, over all keys, so it was decided
-// after every grant of a smaller token was asked for, and before any of a
-// greater one was answered. [Tokens] finds a service that issues tokens in
-// another order, so users of Bounds may rely on it.
+// A grant was decided between its request and its reply. Tokens are issued in the order of
+// decisions, over all keys. So a grant was also decided after the request of every grant with
+// a smaller token, and before the reply of every grant with a greater one. [Tokens] reports
+// a server that issues tokens in another order, so users of Bounds may rely on this.
 //
-// From the decision follows the lease: it ends no earlier than the lease's
-// length after it. There is no bound for the latest end: a lease begins when
-// the grant is durable, and begins anew under a new leader.
+// A lease expires no earlier than its length after the decision. It has no latest expiry:
+// the lease starts when the grant is durable, and may restart under a new leader.
 type Bounds struct {
 	grants   map[uint64]span    // by token
 	extended map[uint64]Instant // by token: the earliest expiry after its extensions
 }
 
-// A span is when a grant was decided: not before first, not after last.
+// A span is the interval in which a grant was decided.
 type span struct{ first, last Instant }
 
-// NewBounds looks at every grant of the history.
+// NewBounds computes the bounds of every grant in ops.
 func NewBounds(ops []Op) Bounds {
 	grants := grantsByToken(ops)
 	b := Bounds{grants: make(map[uint64]span, len(grants)), extended: map[uint64]Instant{}}
@@ -53,7 +51,7 @@ func NewBounds(ops []Op) Bounds {
 // decided returns the bounds of a grant.
 func (b Bounds) decided(o *Op) span { return b.grants[o.Token] }
 
-// earliestEnd returns the earliest instant at which the lease can have ended.
+// earliestEnd returns the earliest instant at which the grant's lease can have expired.
 func (b Bounds) earliestEnd(o *Op) Instant {
 	return max(b.grants[o.Token].first.Add(o.lease()), b.extended[o.Token])
 }
@@ -78,8 +76,8 @@ func grantsByToken(ops []Op) []*Op {
 	return grants
 }
 
-// Lateness is by how much clients took leases to end later than they may have
-// ended: what the answer took to be read. A service cannot make it smaller.
+// Lateness returns the most by which a client's expiry time exceeded the latest possible decision
+// plus the lease. The cause is the reply's transit time, which no server can remove.
 func Lateness(ops []Op) (most time.Duration) {
 	b := NewBounds(ops)
 	for i := range ops {

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// Claim is a hold as its caller was told it, by a library or over HTTP.
+// Claim is a hold as a library or the HTTP API reported it to the caller.
 type Claim struct {
 	Key      string // a set has spaces between its keys
 	Limit    uint16 // as in the protocol
 	Token    uint64
-	From, To Instant  // the caller could rely on the lock for this time
-	Denied   bool     // it was told "not held" within that time
+	From, To Instant  // the interval in which the caller could rely on the lock
+	Denied   bool     // the caller was told "not held" within that interval
 	Told     []string // each answer, for the report
 }
 
@@ -21,8 +21,8 @@ func (c *Claim) String() string {
 	return fmt.Sprintf("\n    %q limit %d token %d from %.3f to %.3f: %s", c.Key, c.Limit, c.Token, seconds(c.From), seconds(c.To), strings.Join(c.Told, "; "))
 }
 
-// Claims checks that claims never conflict, and that "not held" was true. Unlike Intervals, it
-// takes every answer at its word.
+// Claims checks that claims never conflict, and that no holder was told "not held". Unlike
+// Intervals, it does not allow for the transit time of replies.
 func Claims(claims []*Claim) (all []Violation) {
 	open := map[string][]*Claim{}
 	for _, c := range slices.SortedFunc(slices.Values(claims), func(a, b *Claim) int { return cmp.Compare(a.From, b.From) }) {

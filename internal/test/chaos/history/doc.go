@@ -1,18 +1,18 @@
-// Package history judges what clients of a lock service saw. It owns the record
-// of a call and the checkers, each of which finds one kind of contradiction.
+// Package history checks what the clients of a lock service saw. It owns the record
+// of a call ([Op]) and the checkers, each of which finds one kind of violation.
 //
-//	Keys       per key, by porcupine: is there an order of decisions that explains every answer?
+//	Keys       is the history of each key linearizable (checked with porcupine)?
 //	Intervals  does no client hold a key while another certainly holds it?
 //	Tokens     do tokens rise in the order of the grants, over all keys?
-//	Answers    does no single answer contradict itself: early ends of waits, two releases of one token?
+//	Answers    does no wait time out early, and no token release twice?
 //	Order      are pipelined acquires of a key granted first in, first out?
 //	Hashes     did replicas that applied the same entries come to the same state?
-//	Durations  did every call end when it had to?
+//	Durations  did every call return in time?
 //
-// What is unknown is taken to have happened at whatever time, or never, as it
-// suits the service: a violation is certain. What the checkers rely on is said
-// at [Bounds].
+// A call with an unknown outcome may have taken effect at any time after it began, or
+// never. The checkers assume whatever favours the server, so a reported violation is
+// certain. [Bounds] describes what they infer about timing. "protocol §n" cites
+// docs/reference/protocol.md, and "client §n" cites docs/reference/client-rules.md.
 //
-// The package never reads a clock, and knows neither servers nor faults. The
-// chaos run calls it, and its tests, with histories written by hand.
+// The package never reads a clock, and knows neither servers nor faults.
 package history

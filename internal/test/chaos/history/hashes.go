@@ -6,16 +6,15 @@ import (
 	"slices"
 )
 
-// Mark is what a replica said of its state after it had applied the entry with
-// that index.
+// Mark is the hash of a replica's state after it has applied the entry at Index.
 type Mark struct {
 	Node  string
 	Index uint64
 	Hash  string
 }
 
-// Hashes checks that equal indexes mean equal states. Compared is how many
-// indexes two nodes or more spoke of; with 0 nothing was checked.
+// Hashes checks that replicas have equal states at equal indexes. compared is the number of
+// indexes that at least two nodes reported; if it is 0, nothing was checked.
 func Hashes(marks []Mark) (all []Violation, compared int) {
 	byIndex := map[uint64]map[string]Mark{} // index, node
 	for _, m := range marks {

@@ -2,14 +2,13 @@ package history
 
 import "slices"
 
-// Intervals checks the hold that clients believed in: from the answer until the
-// release was asked for, or until the lease may have ended. No two of one key
-// share an instant, unless they have the same limit and stay within it.
+// Intervals checks mutual exclusion. A client holds a key from the grant's reply until it
+// sends the release, or until the lease may have expired. Holds of one key must not overlap,
+// unless they have the same limit and stay within it.
 //
-// A client counts the lease from the reading of the answer, so what it believes
-// in lasts longer than the lease by what the answer took. That much, which
-// [Lateness] measures and only a fencing token covers, is no fault of the
-// service and does not count here.
+// A client counts its lease from the reply, so it overestimates the lease by the reply's
+// transit time. [Lateness] measures that excess, which only a fencing token covers. It is no
+// fault of the server, and is cut off here.
 func Intervals(ops []Op, b Bounds) (all []Violation) {
 	keys, parts := ByKey(ops)
 	for _, key := range keys {
@@ -18,7 +17,7 @@ func Intervals(ops []Op, b Bounds) (all []Violation) {
 	return all
 }
 
-// overlaps finds holds of one key that share an instant.
+// overlaps returns the conflicting holds among the calls on one key.
 func overlaps(ops []*Op, b Bounds) (all []Violation) {
 	type hold struct {
 		grant, release *Op // release may be nil
@@ -58,7 +57,7 @@ func overlaps(ops []*Op, b Bounds) (all []Violation) {
 	return all
 }
 
-// firstReleases returns, by token, the release that was asked for first.
+// firstReleases returns each token's earliest release that may have been executed.
 func firstReleases(ops []*Op) map[uint64]*Op {
 	first := map[uint64]*Op{}
 	for _, o := range ops {

@@ -10,23 +10,20 @@ import (
 )
 
 const (
-	// checkTimeout is how long porcupine may think about one key.
+	// checkTimeout limits one linearizability check.
 	checkTimeout = 30 * time.Second
-	// maxNarrowed is of how many keys the violating window is looked for, which
-	// takes a while.
+	// maxNarrowed is the number of violations whose shortest window is searched for, which is slow.
 	maxNarrowed = 5
 )
 
-// Keys checks for each key that some order of decisions explains every answer
-// (protocol §3, §4, §10). The key is free or held by one token; a grant needs
-// it free, Released needs that token to hold it, NotHeld needs it not to, and a
-// timeout needs it held.
+// Keys checks that the history of each key is linearizable (protocol §3, §4, §10).
+// In the model, a key is free or held by one token. A grant needs the key free, Released
+// needs that token to hold it, NotHeld needs that token not to, and a timeout needs it held.
 //
-// What happens unseen is an action of its own that may be taken at any time
-// since it became possible, or not at all: the end of a lease, from the
-// earliest instant that Bounds allows; a release that was not answered, from
-// its call. A timeout is explained by any acquire without an answer: that one
-// may have been granted.
+// An event that no client saw is an optional step, which may happen at any time after it
+// became possible: a lease's expiry, from the earliest instant that Bounds allows, and an
+// unanswered release, from its call. An unanswered acquire may have been granted, so it
+// explains any later timeout.
 func Keys(ops []Op, b Bounds) (all []Violation) {
 	keys, parts := ByKey(ops)
 	for _, key := range keys {
@@ -51,7 +48,7 @@ func Keys(ops []Op, b Bounds) (all []Violation) {
 	return all
 }
 
-// narrow returns the fewest calls in a row, in time, that cannot be explained.
+// narrow finds, by binary search, a shortest time window that is not linearizable, and returns its calls.
 func narrow(ops []*Op, b Bounds) (window []*Op) {
 	var ends []Instant
 	for _, o := range ops {
@@ -61,8 +58,8 @@ func narrow(ops []*Op, b Bounds) (window []*Op) {
 	illegal := func(from, to Instant, state uint64) bool {
 		return linearize(ops, b, from, to, state) == porcupine.Illegal
 	}
-	// Calls that had not returned at the end of a shorter window may have had
-	// their effect or not, so that a longer one is illegal too.
+	// Find the window's end. Calls in flight at the end count as optional, so every window
+	// that extends an illegal one is illegal too.
 	i, _ := slices.BinarySearchFunc(ends, true, func(end Instant, _ bool) int {
 		if illegal(0, end, free) {
 			return 0
@@ -73,7 +70,7 @@ func narrow(ops []*Op, b Bounds) (window []*Op) {
 	if i < len(ends) {
 		last = ends[i]
 	}
-	// And nothing is known of the state in which a window begins.
+	// Find the window's start. The key's state at that point is unknown.
 	i, _ = slices.BinarySearchFunc(ends, true, func(end Instant, _ bool) int {
 		if illegal(end, last, anything) {
 			return -1
@@ -95,19 +92,19 @@ func narrow(ops []*Op, b Bounds) (window []*Op) {
 // The state of a key is the token that holds it, or one of these.
 const (
 	free     uint64 = 0
-	anything uint64 = math.MaxUint64 // not known
+	anything uint64 = math.MaxUint64 // the state is unknown
 )
 
-// An action is what may be done to a key, or be seen of it.
+// An action is a transition or an observation of a key's state in the model.
 type action uint8
 
 const (
 	grant      action = iota // the token takes the free key
-	maybeGrant               // the token takes it if it is free, or this did not happen
-	freed                    // the token, which holds it, gives it back
-	maybeFreed               // the token gives it back if it holds it, or this did not happen
-	notHeld                  // the token does not hold it
-	held                     // something holds it
+	maybeGrant               // like grant, but has no effect if the key is held
+	freed                    // the holder's token frees the key
+	maybeFreed               // like freed, but has no effect unless the token holds the key
+	notHeld                  // the token does not hold the key
+	held                     // some token holds the key
 )
 
 type step struct {
@@ -139,9 +136,8 @@ func (s step) take(state uint64) (ok bool, next uint64) {
 	}
 }
 
-// linearize asks porcupine about the calls on one key that had not returned
-// before from, and those that were made until to; what had not returned by then
-// may have happened or not.
+// linearize runs porcupine on the calls of one key that overlap the window from..to.
+// A call that is still in flight at to may or may not have taken effect.
 func linearize(ops []*Op, b Bounds, from, to Instant, initial uint64) porcupine.CheckResult {
 	model := porcupine.Model{
 		Init: func() any { return initial },
@@ -155,7 +151,7 @@ func linearize(ops []*Op, b Bounds, from, to Instant, initial uint64) porcupine.
 	return porcupine.CheckOperationsTimeout(model, p.steps, checkTimeout)
 }
 
-// A puzzle is the steps about one key whose order is to be found.
+// A keyHistory is the input for porcupine: the model's steps for one key within a time window.
 type keyHistory struct {
 	b        Bounds
 	from, to Instant
@@ -169,8 +165,8 @@ func (p *keyHistory) put(a action, token uint64, call, last Instant) {
 
 func (p *keyHistory) add(ops []*Op) {
 	var grants []*Op
-	loose := map[uint64]Instant{} // when a token's hold can end unseen
-	unknown := Never              // when an acquire without an answer was first called
+	loose := map[uint64]Instant{} // by token: from when the hold can end without a client seeing it
+	unknown := Never              // the call time of the first indeterminate acquire
 	for _, o := range ops {
 		switch {
 		case o.Return < p.from || o.Call > p.to:
@@ -196,7 +192,7 @@ func (p *keyHistory) add(ops []*Op) {
 			}
 		case o.Outcome == Released && seen:
 			p.put(freed, o.Token, o.Call, o.Return)
-			delete(loose, o.Token) // it held until then
+			delete(loose, o.Token) // the token held the key until this release
 		case o.Outcome == NotHeld && seen && o.Retried:
 			p.put(maybeFreed, o.Token, o.Call, o.Return)
 		case o.Outcome == NotHeld && seen:
@@ -206,11 +202,11 @@ func (p *keyHistory) add(ops []*Op) {
 				loose[o.Token] = min(since, o.Call)
 			}
 		case o.Outcome == TimedOut && seen && o.Return < unknown:
-			// It was held when the wait ended.
+			// The key was held when the wait timed out.
 			p.put(held, 0, min(o.Call.Add(o.wait()), o.Return), o.Return)
 		}
 	}
-	// A hold that ends unseen does so before the next grant, if it matters.
+	// A hold that ended unseen must have ended before the next grant.
 	slices.SortFunc(grants, func(a, b *Op) int { return cmp.Compare(a.Token, b.Token) })
 	next := Never
 	for _, o := range slices.Backward(grants) {

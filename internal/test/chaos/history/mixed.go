@@ -2,11 +2,11 @@ package history
 
 import "strings"
 
-// isPlain reports whether the model of [Keys] knows the call: one key, exclusive, no extension.
+// isPlain reports whether the model of [Keys] covers the call: one key, exclusive, no extension.
 func (o *Op) isPlain() bool { return o.Kind != Extend && o.Limit <= 1 && !strings.Contains(o.Key, " ") }
 
-// lostHolds stands in for the model on the other keys: until its lease can have expired, the
-// first release of a hold finds it, with all its keys.
+// lostHolds is the weaker check for keys that the model does not cover: a hold's first
+// release must not get NotHeld before the lease can have expired.
 func lostHolds(ops []*Op, b Bounds) (all []Violation) {
 	releases := firstReleases(ops)
 	for _, o := range ops {

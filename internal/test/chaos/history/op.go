@@ -20,21 +20,20 @@ func (t Instant) Sub(u Instant) time.Duration { return time.Duration(t - u) }
 // Add returns t+d.
 func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 
-// Kind is what was asked.
+// Kind is the type of a request.
 type Kind uint8
 
-// The requests there are.
+// The kinds of request.
 const (
 	Acquire Kind = iota + 1
 	Release
-	Extend // by Op.Lease, which must not shorten the lease
+	Extend // extends by Op.Lease, which must not shorten the lease
 )
 
 // Outcome is what a client was told.
 type Outcome uint8
 
-// The outcomes. Those of the first line are of acquires, those of the second of
-// releases, those of the third of both.
+// The outcomes, in groups: of an acquire, of a release, of any request, of an extension.
 const (
 	Granted Outcome = iota + 1
 	TimedOut
@@ -43,8 +42,8 @@ const (
 	Released
 	NotHeld
 
-	NotExecuted   // certainly nothing was done
-	Indeterminate // it may have happened, at any time since the call
+	NotExecuted   // the request certainly had no effect
+	Indeterminate // the request may take effect at any time after the call
 
 	Extended
 )
@@ -66,17 +65,17 @@ type Op struct {
 	Worker   int
 	Kind     Kind
 	Key      string // a set has spaces between its keys
-	Limit    uint16 // of an acquire, as in the protocol; 0: exclusive
-	Position int    // of an acquire among those of one write, from 1; 0: sent alone
-	Token    uint64 // of a grant and of a release; otherwise 0
-	Wait     uint8  // of an acquire, in seconds
-	Lease    uint8  // of an acquire, in seconds
+	Limit    uint16 // an acquire's holder limit, as in the protocol; 0 means exclusive
+	Position int    // an acquire's position in a pipelined write, from 1; 0 if sent alone
+	Token    uint64 // the token granted, released or extended; otherwise 0
+	Wait     uint8  // seconds
+	Lease    uint8  // seconds
 	Outcome  Outcome
-	Call     Instant // before the call
-	Return   Instant // after it
-	Ends     Instant // of a grant: when the client takes the lease to end
-	Retried  bool    // of a release: it was sent more than once, so a NotHeld may be the answer to its own success
-	Error    string  // what the client said
+	Call     Instant // read just before the call
+	Return   Instant // read just after the call
+	Ends     Instant // when a granted lease expires, in the client's view
+	Retried  bool    // the release was resent, so NotHeld may mean that an earlier copy succeeded
+	Error    string
 }
 
 func (o *Op) lease() time.Duration { return time.Duration(o.Lease) * time.Second }
@@ -112,8 +111,8 @@ func seconds(t Instant) float64 { return time.Duration(t).Seconds() }
 // byCall sorts by the instant of the call.
 func byCall(a, b *Op) int { return cmp.Compare(a.Call, b.Call) }
 
-// ByKey parts a history by key, each in order of calls, and returns the keys in
-// order too. A call on a set is in the part of each of its keys.
+// ByKey groups a history by key, each group sorted by call time, and returns the sorted
+// keys. A call on a set is in the group of each of its keys.
 func ByKey(ops []Op) (keys []string, parts map[string][]*Op) {
 	parts = map[string][]*Op{}
 	for i := range ops {
@@ -132,14 +131,14 @@ func ByKey(ops []Op) (keys []string, parts map[string][]*Op) {
 	return keys, parts
 }
 
-// Violation is a contradiction, with the calls that show it.
+// Violation is a broken guarantee, with the calls that show it.
 type Violation struct {
-	Check  string // the checker
+	Check  string // the checker's name
 	What   string // one sentence
-	Window []Op   // in order of calls: as few as show it
+	Window []Op   // the fewest calls that show the violation, by call time
 }
 
-// String is the sentence, and a line for each call.
+// String returns the description, and one line for each call.
 func (v *Violation) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n", v.Check, v.What)

@@ -5,9 +5,8 @@ import (
 	"slices"
 )
 
-// Tokens checks protocol §5: a token is issued once, is at least 1, and is
-// greater than that of every grant that was answered before this one was asked
-// for, whatever their keys.
+// Tokens checks protocol §5: a token is issued once and is at least 1. It is also greater
+// than the token of every grant, on any key, whose reply came before its own request.
 func Tokens(ops []Op) (all []Violation) {
 	const check = "tokens"
 	grants := grantsByToken(ops)

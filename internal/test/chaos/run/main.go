@@ -1,6 +1,5 @@
-// Command run breaks a cluster under load and judges what its clients saw, once
-// or with each of the known mistakes built in. `make chaos` and `make chaos-broken`
-// call it.
+// Command run injects faults into a cluster under load and checks what its clients saw.
+// With -broken it does one run for each planted bug. `make chaos` and `make chaos-broken` call it.
 package main
 
 import (
@@ -63,7 +62,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	err = chaos.Enter(ctx, cfg, os.Stdout)
 	switch {
-	case errors.Is(err, chaos.ErrFound): // the run has said where its traces are
+	case errors.Is(err, chaos.ErrFound): // the run has printed where its history and logs are
 		return err
 	case err != nil:
 		return fmt.Errorf("%w; logs are in %s", err, made)
