@@ -109,35 +109,35 @@ func (c *Config) Validate() error {
 
 // Server answers the admin endpoint's requests.
 type Server struct {
-	source  Source
-	cluster Cluster // nil: a single node
-	build   api.Build
-	log     *slog.Logger
-	token   auth.Secret
-	reader  auth.Secret // Config.ReadToken
-	private bool        // Config.TokenForReads
-	hosts   []string
-	procs   *procs.Governor
-	hung    func() bool
-	dropped func() uint64
-	full    func() bool // Config.StateDiskFull
-	handler http.Handler
-	conns   *connlimit.Limiter
-	listing chan struct{} // has an item while the list of keys is read
-	patience
-	sampler sampler
-	history *history.Recorder            // may be nil
-	blocked atomic.Pointer[[]blockedKey] // of watchBlocked; nil: it has not looked yet
-	gaveUp  uint64                       // attempts, at the last look of watchBlocked, which alone uses it
-	panics  atomic.Uint64                // of handlers, each a defect
+	source          Source
+	cluster         Cluster // nil: a single node
+	build           api.Build
+	log             *slog.Logger
+	token           auth.Secret
+	readToken       auth.Secret // Config.ReadToken
+	tokenForReads   bool        // Config.TokenForReads
+	hosts           []string
+	procs           *procs.Governor
+	hung            func() bool
+	droppedLogLines func() uint64
+	stateDiskFull   func() bool // Config.StateDiskFull
+	handler         http.Handler
+	conns           *connlimit.Limiter
+	listing         chan struct{} // has an item while the list of keys is read
+	timeouts
+	sampler    sampler
+	history    *history.Recorder            // may be nil
+	blocked    atomic.Pointer[[]blockedKey] // of watchBlocked; nil: it has not looked yet
+	lastGaveUp uint64                       // attempts, at the last look of watchBlocked, which alone uses it
+	panics     atomic.Uint64                // of handlers, each a defect
 
-	reload      func(context.Context) error
-	reloadError func() string
-	oldRequests func() uint64 // Config.OldSecretRequests
+	reload            func(context.Context) error
+	reloadError       func() string
+	oldSecretRequests func() uint64 // Config.OldSecretRequests
 }
 
-// patience is how long clients may take; tests have more of it.
-type patience struct{ header, read, write, idle, shutdown time.Duration }
+// timeouts is how long clients may take; tests have more of it.
+type timeouts struct{ header, read, write, idle, shutdown time.Duration }
 
 // New makes a Server; Serve starts it.
 func New(cfg Config) (*Server, error) {
@@ -146,20 +146,20 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		source: cfg.Source, cluster: cfg.Cluster, build: cfg.Build, log: cfg.Logger, procs: cfg.Processors,
-		token: bytes.TrimSpace(cfg.Token), reader: bytes.TrimSpace(cfg.ReadToken), reload: cfg.Reload, reloadError: cfg.ReloadError,
-		private: cfg.TokenForReads, history: cfg.History, hung: cfg.Hung, dropped: cfg.DroppedLogLines, full: cfg.StateDiskFull,
-		hosts:   ownHosts(cfg.Hosts),
+		token: bytes.TrimSpace(cfg.Token), readToken: bytes.TrimSpace(cfg.ReadToken), reload: cfg.Reload, reloadError: cfg.ReloadError,
+		tokenForReads: cfg.TokenForReads, history: cfg.History, hung: cfg.Hung, droppedLogLines: cfg.DroppedLogLines, stateDiskFull: cfg.StateDiskFull,
+		hosts:   allowedHosts(cfg.Hosts),
 		listing: make(chan struct{}, 1),
-		conns:   connlimit.New(MaxConnections, connlimit.EvictServing), patience: patience{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},
+		conns:   connlimit.New(MaxConnections, connlimit.EvictServing), timeouts: timeouts{headerTimeout, readTimeout, writeTimeout, idleTimeout, shutdownTimeout},
 	}
 	if s.hung == nil {
 		s.hung = func() bool { return false }
 	}
-	if s.dropped == nil {
-		s.dropped = func() uint64 { return 0 }
+	if s.droppedLogLines == nil {
+		s.droppedLogLines = func() uint64 { return 0 }
 	}
-	if s.oldRequests = cfg.OldSecretRequests; s.oldRequests == nil {
-		s.oldRequests = func() uint64 { return 0 }
+	if s.oldSecretRequests = cfg.OldSecretRequests; s.oldSecretRequests == nil {
+		s.oldSecretRequests = func() uint64 { return 0 }
 	}
 	if s.reloadError == nil {
 		s.reloadError = func() string { return "" }
@@ -170,10 +170,10 @@ func New(cfg Config) (*Server, error) {
 	}
 	mux.HandleFunc("GET /healthz", s.handleHealth)
 	mux.HandleFunc("GET /readyz", s.handleReady)
-	mux.HandleFunc("GET /status", s.ofLeader(s.handleStatus))
+	mux.HandleFunc("GET /status", s.onLeaderIfRequested(s.handleStatus))
 	mux.HandleFunc("GET /{$}", handlePage)
 	mux.HandleFunc("POST /resume", s.onLeader(s.handleResume))
-	mux.HandleFunc("GET /history", s.ofLeader(s.handleSamples))
+	mux.HandleFunc("GET /history", s.onLeaderIfRequested(s.handleSamples))
 	mux.HandleFunc("GET /history/events", s.handleEvents)
 	mux.HandleFunc("GET /history/top", s.handleTop)
 	mux.HandleFunc("GET /keys", s.onLeader(s.handleKeys))
@@ -182,7 +182,7 @@ func New(cfg Config) (*Server, error) {
 	mux.HandleFunc("GET /connections", s.onLeader(s.handleConnections))
 	mux.HandleFunc("POST /connections/end", s.onLeader(s.handleEndConnection))
 	mux.Handle("GET /metrics", s.metricsHandler())
-	s.addCluster(mux)
+	s.addClusterRoutes(mux)
 	addProfiles(mux)
 	s.handler = s.guard(mux)
 	return s, nil
@@ -223,7 +223,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	case <-ctx.Done():
 	}
 	cancel()
-	grace, done := context.WithTimeout(context.Background(), s.patience.shutdown)
+	grace, done := context.WithTimeout(context.Background(), s.timeouts.shutdown)
 	defer done()
 	if server.Shutdown(grace) != nil {
 		server.Close()
@@ -247,14 +247,14 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			if cause == http.ErrAbortHandler {
 				panic(cause)
 			}
-			s.panicked("request "+r.URL.Path, cause)
+			s.logPanic("request "+r.URL.Path, cause)
 			http.Error(w, "internal error; see the log", http.StatusInternalServerError)
 		}()
 		h := w.Header()
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		if !slices.Contains(anyHostPaths, r.URL.Path) && !isFromNode(r) && !s.answersTo(r.Host) {
+		if !slices.Contains(anyHostPaths, r.URL.Path) && !isFromNode(r) && !s.isAllowedHost(r.Host) {
 			refuseHost(w, r)
 			return
 		}
@@ -262,7 +262,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			http.Error(w, "requests from other sites are refused: enter this address directly, or use curl", http.StatusForbidden)
 			return
 		}
-		if r.Method != http.MethodGet && r.Method != http.MethodHead && bears(r, s.reader) {
+		if r.Method != http.MethodGet && r.Method != http.MethodHead && hasBearerToken(r, s.readToken) {
 			writeJSON(w, http.StatusForbidden, api.ClusterAnswer{Error: "the read token allows no change: use the admin token"})
 			return
 		}
@@ -304,8 +304,8 @@ func (s *Server) handleReady(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// panicked counts and logs a recovered panic with its stack.
-func (s *Server) panicked(where string, cause any) {
+// logPanic counts and logs a recovered panic with its stack.
+func (s *Server) logPanic(where string, cause any) {
 	s.panics.Add(1)
 	s.log.Error("admin endpoint panicked", "where", where, "cause", cause, "stack", string(debug.Stack()))
 }

@@ -156,9 +156,9 @@ func listen(t *testing.T, s *Server) (url string, stop func() error) {
 	return "http://" + ln.Addr().String(), stop
 }
 
-func TestServeEndsWithRequestsUnderWay(t *testing.T) {
+func TestServeStopsWithRequestsInFlight(t *testing.T) {
 	s := newServer(t, newFake())
-	s.patience.shutdown = time.Minute
+	s.timeouts.shutdown = time.Minute
 	url, stop := listen(t, s)
 	answered := make(chan error, 1)
 	begun := make(chan struct{})
@@ -202,7 +202,7 @@ func TestServeReturnsTheListenersError(t *testing.T) {
 // What idles makes room, the longest idle first; what is at work does not.
 func TestConnectionsAreLimited(t *testing.T) {
 	s := newServer(t, newFake())
-	s.patience = patience{time.Hour, time.Hour, time.Hour, time.Hour, time.Second} // only room closes connections
+	s.timeouts = timeouts{time.Hour, time.Hour, time.Hour, time.Hour, time.Second} // only room closes connections
 	url, _ := listen(t, s)
 	addr := strings.TrimPrefix(url, "http://")
 	const request = "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// blockedStep is how often the server looks for keys that clients cannot get.
-	blockedStep = time.Minute
+	// blockedCheckInterval is how often the server looks for keys that clients cannot get.
+	blockedCheckInterval = time.Minute
 
 	// Each key in a metric costs Prometheus a series. So only those are there that one client
-	// has held for blockedAfter, and of these the longest held ones.
-	blockedAfter = 5 * time.Minute
-	blockedShown = 10
+	// has held for blockedMinHold, and of these the longest held ones.
+	blockedMinHold = 5 * time.Minute
+	maxBlockedKeys = 10
 )
 
 // blockedKey is a key that one client holds and others want.
@@ -28,7 +28,7 @@ type blockedKey struct {
 // watchBlocked measures, until ctx is done, for how long the same client has held a key that
 // others want.
 func (s *Server) watchBlocked(ctx context.Context) {
-	next := time.NewTicker(blockedStep)
+	next := time.NewTicker(blockedCheckInterval)
 	defer next.Stop()
 	for {
 		select {
@@ -45,20 +45,20 @@ func (s *Server) watchBlocked(ctx context.Context) {
 // since the last time.
 func (s *Server) findBlocked(ctx context.Context, now time.Time) (all []blockedKey) {
 	snap := s.snapshot(ctx, 0)
-	total := addUp(&snap)
+	total := sumLoops(&snap)
 	gaveUp := total.shard.TimedOut + total.shard.Left
-	asked := gaveUp != s.gaveUp
-	s.gaveUp = gaveUp
-	if !asked && gauge(&snap, "waiters").Used == 0 {
+	anyGaveUp := gaveUp != s.lastGaveUp
+	s.lastGaveUp = gaveUp
+	if !anyGaveUp && findGauge(&snap, "waiters").Used == 0 {
 		return nil
 	}
-	lately := now.Add(-blockedStep - time.Second) // GaveUp is to the second
+	lately := now.Add(-blockedCheckInterval - time.Second) // GaveUp is to the second
 	err := s.eachKey(ctx, func(*loop.Lock) bool { return true }, func(one *loop.Lock, _ bool) {
 		if one.Reserved || one.Kept && one.Waiters == 0 { // another key is the cause, or nothing is wrong
 			return
 		}
 		held := now.Sub(one.Granted)
-		if one.Granted.IsZero() || held < blockedAfter || one.Waiters == 0 && !one.GaveUp.After(lately) {
+		if one.Granted.IsZero() || held < blockedMinHold || one.Waiters == 0 && !one.GaveUp.After(lately) {
 			return
 		}
 		// A listing is not atomic, and a duplicate series would fail the whole scrape.
@@ -67,7 +67,7 @@ func (s *Server) findBlocked(ctx context.Context, now time.Time) (all []blockedK
 		}
 		all = append(all, blockedKey{string(one.Key), held})
 		slices.SortFunc(all, func(a, b blockedKey) int { return cmp.Compare(b.held, a.held) })
-		all = all[:min(len(all), blockedShown)]
+		all = all[:min(len(all), maxBlockedKeys)]
 	})
 	if err != nil { // a follower has no locks
 		return nil

@@ -51,7 +51,7 @@ func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err != nil {
-		s.answerKeys(w, nil, err)
+		s.writeKeys(w, nil, err)
 		return
 	}
 	writeJSON(w, http.StatusOK, answer)
@@ -74,16 +74,16 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 		case one.Set != nil && (one.Set[0] != string(one.Key) || !slices.ContainsFunc(one.Set, matches)):
 			return
 		}
-		holder := s.nameOf(one.Name, one.Connection)
+		holder := s.holderName(one.Name, one.Connection)
 		if !strings.Contains(holder, want.Holder) {
 			return
 		}
 		answer.Holds, answer.LastToken = answer.Holds+1, max(answer.LastToken, one.Token)
-		if answer.Holders[holder] > 0 || len(answer.Holders) < maxPage {
+		if answer.Holders[holder] > 0 || len(answer.Holders) < maxPageSize {
 			answer.Holders[holder]++
 		}
 		if len(answer.First) < freePreview {
-			answer.First = append(answer.First, s.describe(one, now))
+			answer.First = append(answer.First, s.describeKey(one, now))
 		}
 		keys += max(1, len(one.Set))
 		if answer.More = keys > maxFreedAtOnce; !answer.More {
@@ -94,8 +94,8 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 	return answer, holds, err
 }
 
-// nameOf is what --holder is compared with: the client's own name, or else its address.
-func (s *Server) nameOf(name string, connection uint32) string {
+// holderName is what --holder is compared with: the client's own name, or else its address.
+func (s *Server) holderName(name string, connection uint32) string {
 	if name != "" {
 		return name
 	}

@@ -39,10 +39,10 @@ type Cluster interface {
 // changeTimeout is how long an answer waits for a change, within writeTimeout.
 const changeTimeout = 8 * time.Second
 
-// maxChange is the largest body of a change.
-const maxChange = 4 << 10
+// maxChangeBytes is the largest body of a change.
+const maxChangeBytes = 4 << 10
 
-func (s *Server) addCluster(mux *http.ServeMux) {
+func (s *Server) addClusterRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /cluster", s.handleCluster)
 	for path, change := range map[string]func(context.Context, *api.ClusterChange) error{
 		"add": func(ctx context.Context, c *api.ClusterChange) error {
@@ -96,7 +96,7 @@ func (s *Server) handleChange(w http.ResponseWriter, r *http.Request, change fun
 	err := change(ctx, &body)
 	s.withError(err).Info("cluster change", "change", r.URL.Path, "name", body.Name, "peer", body.Peer, "client", body.Client,
 		"from", r.RemoteAddr)
-	code, answer := s.outcome(err)
+	code, answer := s.responseFor(err)
 	writeJSON(w, code, answer)
 }
 
@@ -110,12 +110,12 @@ func (s *Server) withError(err error) *slog.Logger {
 
 // readChange reads the body of a change.
 func readChange(r *http.Request, into any) error {
-	body, err := io.ReadAll(io.LimitReader(r.Body, maxChange+1))
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
 	if err != nil {
 		return fmt.Errorf("reading the body: %w", err)
 	}
-	if len(body) > maxChange {
-		return fmt.Errorf("the body has more than %d bytes", maxChange)
+	if len(body) > maxChangeBytes {
+		return fmt.Errorf("the body has more than %d bytes", maxChangeBytes)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
@@ -125,9 +125,9 @@ func readChange(r *http.Request, into any) error {
 	return nil
 }
 
-// outcome is the answer for what became of a change, or of a question that only the leader
+// responseFor is the answer for what became of a change, or of a question that only the leader
 // can answer.
-func (s *Server) outcome(err error) (int, api.ClusterAnswer) {
+func (s *Server) responseFor(err error) (int, api.ClusterAnswer) {
 	switch {
 	case err == nil:
 		return http.StatusOK, api.ClusterAnswer{}

@@ -265,7 +265,7 @@ func TestClusterChangesThatAreRefused(t *testing.T) {
 		"a proxy's signature": {good, []string{"Via", "1.1 proxy"}, 403},
 		"no JSON":             {"name=n2", nil, 400},
 		"another field":       {`{"name":"n2","force":true}`, nil, 400},
-		"no end":              {`{"name":"` + strings.Repeat("n", maxChange) + `"}`, nil, 400},
+		"no end":              {`{"name":"` + strings.Repeat("n", maxChangeBytes) + `"}`, nil, 400},
 		"nothing":             {"", nil, 400},
 	} {
 		if code, answer := post(t, url, "/cluster/remove", c.body, c.header...); code != c.code || answer.Error == "" {
@@ -299,7 +299,7 @@ func TestTheLargestChange(t *testing.T) {
 	for _, c := range []struct {
 		size int
 		err  string
-	}{{maxChange, "<nil>"}, {maxChange + 1, "the body has more than 4096 bytes"}} {
+	}{{maxChangeBytes, "<nil>"}, {maxChangeBytes + 1, "the body has more than 4096 bytes"}} {
 		change := `{"name": "n4"}`
 		body := strings.Repeat(" ", c.size-len(change)) + change
 		var got api.ClusterChange
@@ -339,7 +339,7 @@ func TestChangesComeFromThisMachine(t *testing.T) {
 		}
 		r.RemoteAddr = c.remote
 		r.Header.Set("Content-Type", "application/json")
-		if code, why := mayChange(r); (code == 0) != c.may {
+		if code, why := refuseTokenlessChange(r); (code == 0) != c.may {
 			t.Errorf("from %s at %s: %d %s", c.remote, c.local, code, why)
 		}
 	}

@@ -20,7 +20,7 @@ func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
 	defer cancel()
 	query := r.URL.Query()
-	limit, err := number(query, "limit", defaultKeys, 1, maxPage)
+	limit, err := intParam(query, "limit", defaultPageSize, 1, maxPageSize)
 	if err != nil {
 		writeJSON(w, http.StatusBadRequest, api.ClusterAnswer{Error: err.Error()})
 		return
@@ -32,7 +32,7 @@ func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 	}
 	all, err := s.source.Connections(ctx)
 	if err != nil {
-		code, refusal := s.outcome(err)
+		code, refusal := s.responseFor(err)
 		writeJSON(w, code, refusal)
 		return
 	}
@@ -87,6 +87,6 @@ func (s *Server) handleEndConnection(w http.ResponseWriter, r *http.Request) {
 		err = errors.New("nothing is closed: that connection is already closed")
 	}
 	s.withError(err).Warn("operator request to close a connection", "client", c.Addr.String(), "ended", ended, "from", r.RemoteAddr)
-	code, answer := s.outcome(err)
+	code, answer := s.responseFor(err)
 	writeJSON(w, code, answer)
 }

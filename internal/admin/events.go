@@ -21,11 +21,11 @@ const memberTimeout = 3 * time.Second
 
 var errNoHistory = errors.New("no history is recorded: HISTORY is false")
 
-var ongoingMissing = api.Coverage{Error: "the node did not list what is in progress in time"}
+var inProgressMissing = api.Coverage{Error: "the node did not list what is in progress in time"}
 
-// gather asks the other members for their part of an answer, unless a member is asking. The
+// queryMembers asks the other members for their part of an answer, unless a member is asking. The
 // parts are by member name.
-func gather[T any](s *Server, r *http.Request, path string) (parts map[string]T, missing []api.Coverage) {
+func queryMembers[T any](s *Server, r *http.Request, path string) (parts map[string]T, missing []api.Coverage) {
 	parts = map[string]T{}
 	if s.cluster == nil || isFromNode(r) {
 		return parts, nil
@@ -34,12 +34,12 @@ func gather[T any](s *Server, r *http.Request, path string) (parts map[string]T,
 	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, m := range status.Members {
 		if m.Name == status.Node {
 			continue
 		}
-		asking.Go(func() {
+		wg.Go(func() {
 			var part T
 			code, body, err := s.cluster.AskMember(ctx, m.Name, path)
 			mu.Lock()
@@ -54,11 +54,11 @@ func gather[T any](s *Server, r *http.Request, path string) (parts map[string]T,
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return parts, missing
 }
 
-func byNode(coverage ...[]api.Coverage) []api.Coverage {
+func sortedCoverage(coverage ...[]api.Coverage) []api.Coverage {
 	all := slices.Concat(coverage...)
 	slices.SortFunc(all, func(a, b api.Coverage) int { return cmp.Compare(a.Node, b.Node) })
 	return all
@@ -91,7 +91,7 @@ func parseHistoryQuery(query url.Values, allowed []string) (q history.Query, err
 		return q, errors.New("since must not be after until")
 	}
 	q.Key, q.Prefix, q.Holder = query.Get("key"), query.Get("prefix"), query.Get("holder")
-	q.Limit, err = number(query, "limit", defaultKeys, 1, maxPage)
+	q.Limit, err = intParam(query, "limit", defaultPageSize, 1, maxPageSize)
 	return q, err
 }
 
@@ -100,7 +100,7 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	parts, missing := gather[api.Events](s, r, r.URL.RequestURI())
+	parts, missing := queryMembers[api.Events](s, r, r.URL.RequestURI())
 	all := s.history.Events(q)
 	for _, part := range parts {
 		all.Matching += part.Matching
@@ -109,11 +109,11 @@ func (s *Server) handleEvents(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 	defer cancel()
-	if err := s.addOngoing(ctx, &q, &all); err != nil {
-		missing = append(missing, ongoingMissing)
+	if err := s.addInProgress(ctx, &q, &all); err != nil {
+		missing = append(missing, inProgressMissing)
 	}
 	slices.SortStableFunc(all.Events, func(a, b api.Event) int { return b.Time.Compare(a.Time) })
-	all.Events, all.Coverage = all.Events[:min(q.Limit, len(all.Events))], byNode(all.Coverage, missing)
+	all.Events, all.Coverage = all.Events[:min(q.Limit, len(all.Events))], sortedCoverage(all.Coverage, missing)
 	writeJSON(w, http.StatusOK, all)
 }
 
@@ -124,19 +124,19 @@ func (s *Server) handleTop(w http.ResponseWriter, r *http.Request) {
 	}
 	// A key may lead the sum without leading on any node.
 	query := r.URL.Query()
-	query.Set("limit", fmt.Sprint(maxPage))
-	parts, missing := gather[api.Top](s, r, "/history/top?"+query.Encode())
+	query.Set("limit", fmt.Sprint(maxPageSize))
+	parts, missing := queryMembers[api.Top](s, r, "/history/top?"+query.Encode())
 	now := time.Now()
-	all := s.history.Top(now, history.Query{Prefix: q.Prefix, Holder: q.Holder, Limit: maxPage})
+	all := s.history.Top(now, history.Query{Prefix: q.Prefix, Holder: q.Holder, Limit: maxPageSize})
 	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 	defer cancel()
 	if err := s.eachWait(ctx, &q, now, func(e api.Event) {
 		all.Keys = append(all.Keys, api.TopKey{Key: e.Key, WaitedSeconds: e.WaitedSeconds, Waiting: 1})
 	}); err != nil {
-		missing = append(missing, ongoingMissing)
+		missing = append(missing, inProgressMissing)
 	}
 	for _, part := range parts {
 		all.Keys, all.Coverage = append(all.Keys, part.Keys...), append(all.Coverage, part.Coverage...)
 	}
-	writeJSON(w, http.StatusOK, api.Top{Keys: api.Rank(all.Keys, q.Limit), Coverage: byNode(all.Coverage, missing)})
+	writeJSON(w, http.StatusOK, api.Top{Keys: api.Rank(all.Keys, q.Limit), Coverage: sortedCoverage(all.Coverage, missing)})
 }

@@ -49,8 +49,8 @@ func isCrossSite(r *http.Request) bool {
 	return profile || r.Header.Get("Sec-Fetch-Dest") != "document"
 }
 
-// answersTo reports whether a Host header names this endpoint.
-func (s *Server) answersTo(header string) bool {
+// isAllowedHost reports whether a Host header names this endpoint.
+func (s *Server) isAllowedHost(header string) bool {
 	host := hostOf(header)
 	if isLocal(host) || !strings.Contains(host, ".") || slices.Contains(s.hosts, host) {
 		return true
@@ -76,8 +76,8 @@ func isLocal(host string) bool {
 	return host == "localhost" || err == nil && addr.IsLoopback()
 }
 
-// ownHosts are the names that were given, and that of this machine.
-func ownHosts(given []string) (all []string) {
+// allowedHosts are the names that were given, and that of this machine.
+func allowedHosts(given []string) (all []string) {
 	for _, name := range given {
 		all = append(all, strings.ToLower(name))
 	}
@@ -99,8 +99,8 @@ var publicPaths = []string{"/healthz", "/readyz", "/"}
 // refuseAnonymous reports why a request is not served under ADMIN_REQUIRE_TOKEN; empty: it is.
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	switch {
-	case !s.private || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
-	case bears(r, s.reader): // Server.guard has refused its changes
+	case !s.tokenForReads || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
+	case hasBearerToken(r, s.readToken): // Server.guard has refused its changes
 	case strings.HasPrefix(r.Header.Get("Authorization"), "Bearer "):
 		_, why = s.refuseChange(r)
 	default:
@@ -117,26 +117,26 @@ func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 	case isFromNode(r):
 		return 0, ""
 	case !given:
-		return mayChange(r)
+		return refuseTokenlessChange(r)
 	case len(s.token) == 0:
 		return http.StatusForbidden, "this node has no admin token: set ADMIN_TOKEN_FILE"
-	case !bears(r, s.token):
+	case !hasBearerToken(r, s.token):
 		return http.StatusForbidden, "the admin token is wrong"
 	}
 	return 0, ""
 }
 
-// bears reports whether a request carries a token. Blanks around a token do not count, because
+// hasBearerToken reports whether a request carries a token. Blanks around a token do not count, because
 // HTTP drops some of them.
-func bears(r *http.Request, token []byte) bool {
+func hasBearerToken(r *http.Request, token []byte) bool {
 	given, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	return ok && len(token) > 0 && subtle.ConstantTimeCompare([]byte(strings.TrimSpace(given)), token) == 1
 }
 
-// mayChange reports why a request without the admin token must not change anything; code 0:
+// refuseTokenlessChange reports why a request without the admin token must not change anything; code 0:
 // it may. It must come from this machine, not through a proxy that speaks for others, and
 // from no web page but the dashboard at a local address.
-func mayChange(r *http.Request) (code int, why string) {
+func refuseTokenlessChange(r *http.Request) (code int, why string) {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "Via"} {
 		if r.Header.Get(name) != "" {
 			return http.StatusForbidden, "changes through a proxy need the admin token"

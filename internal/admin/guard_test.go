@@ -10,7 +10,7 @@ import (
 // A page whose own name leads to this endpoint (DNS rebinding) reads nothing.
 func TestForeignHosts(t *testing.T) {
 	s := newServer(t, newFake())
-	s.hosts = ownHosts([]string{"Locks.Example.com"})
+	s.hosts = allowedHosts([]string{"Locks.Example.com"})
 	for host, code := range map[string]int{
 		"127.0.0.1:5280": 200, "[::1]:5280": 200, "[::1]": 200, "10.1.2.3": 200, "localhost:5280": 200, "LOCALHOST": 200, "": 200,
 		"ticketing-0:5280": 200, "ticketing-0.ticketing.prod.svc.cluster.local:5280": 200, "node.internal": 200,
@@ -113,7 +113,7 @@ func TestChangesFromBrowsers(t *testing.T) {
 
 func TestReadsThatNeedTheToken(t *testing.T) {
 	s := newServer(t, newFake())
-	s.token, s.private = []byte("s3cret"), true
+	s.token, s.tokenForReads = []byte("s3cret"), true
 	for header, want := range map[string]int{"": 401, "Bearer ": 401, "Bearer wrong": 401, "s3cret": 401, "Bearer s3cret": 200} {
 		r, w := httptest.NewRequest("GET", "/keys", nil), httptest.NewRecorder()
 		r.RemoteAddr = "127.0.0.1:5000"
@@ -139,10 +139,10 @@ func TestChangeByHTTP10(t *testing.T) {
 func TestHistory(t *testing.T) {
 	var h sampler
 	snap := busySnapshot(0)
-	for i := range historyLength + 5 {
-		h.add(&snap, started.Add(historyStep*time.Duration(i)))
+	for i := range maxSamples + 5 {
+		h.add(&snap, started.Add(sampleInterval*time.Duration(i)))
 	}
-	if len(h.samples) != historyLength || h.samples[0].At != started.Add(5*historyStep).UnixMilli() {
+	if len(h.samples) != maxSamples || h.samples[0].At != started.Add(5*sampleInterval).UnixMilli() {
 		t.Fatalf("%d samples from %d on", len(h.samples), h.samples[0].At)
 	}
 	if one := h.samples[0]; one.Granted != 2000 || one.Expiries != 120 || one.Busy != 182 || one.Keys != 7 || one.Waiters != 14800 || one.Connections != 41 {

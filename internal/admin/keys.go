@@ -19,11 +19,11 @@ import (
 
 // Limits of /keys.
 const (
-	defaultKeys = 100     // on a page unless asked otherwise
-	maxPage     = 1000    // keys on a page
-	maxOffset   = 100_000 // of a page: to see more, search
-	maxQueue    = 1000    // waiters, and holders, that are shown of a key
-	listTimeout = 8 * time.Second
+	defaultPageSize = 100     // on a page unless asked otherwise
+	maxPageSize     = 1000    // keys on a page
+	maxOffset       = 100_000 // of a page: to see more, search
+	maxQueue        = 1000    // waiters, and holders, that are shown of a key
+	listTimeout     = 8 * time.Second
 )
 
 // keyOrders are the ways to sort held keys: what comes first is what an operator looks for.
@@ -35,12 +35,12 @@ var keyOrders = map[string]func(a, b *loop.Lock) int{
 		if a.Waiters != 0 && b.Waiters != 0 {
 			return a.WaitingSince.Compare(b.WaitingSince)
 		}
-		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), cmp.Compare(wanted(b), wanted(a)), a.Granted.Compare(b.Granted))
+		return cmp.Or(cmp.Compare(b.Waiters, a.Waiters), cmp.Compare(gaveUpRank(b), gaveUpRank(a)), a.Granted.Compare(b.Granted))
 	},
 }
 
-// wanted is 1 if clients ask for a key that do not wait for it.
-func wanted(lock *loop.Lock) float64 { return oneIf(!lock.GaveUp.IsZero()) }
+// gaveUpRank is 1 if clients ask for a key that do not wait for it.
+func gaveUpRank(lock *loop.Lock) float64 { return oneIf(!lock.GaveUp.IsZero()) }
 
 // handleKeys answers with a page of held keys, or with one key and its queue.
 func (s *Server) handleKeys(w http.ResponseWriter, r *http.Request) {
@@ -49,7 +49,7 @@ func (s *Server) handleKeys(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	if query.Has("key") {
 		answer, err := s.oneKey(ctx, query.Get("key"))
-		s.answerKeys(w, answer, err)
+		s.writeKeys(w, answer, err)
 		return
 	}
 	search, err := parseSearch(query)
@@ -65,12 +65,12 @@ func (s *Server) handleKeys(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	answer, err := s.searchKeys(ctx, search)
-	s.answerKeys(w, answer, err)
+	s.writeKeys(w, answer, err)
 }
 
-func (s *Server) answerKeys(w http.ResponseWriter, answer *api.Keys, err error) {
+func (s *Server) writeKeys(w http.ResponseWriter, answer *api.Keys, err error) {
 	if err != nil {
-		code, refusal := s.outcome(err)
+		code, refusal := s.responseFor(err)
 		writeJSON(w, code, refusal)
 		return
 	}
@@ -97,13 +97,13 @@ func parseSearch(query url.Values) (k keySearch, err error) {
 	if k.order = keyOrders[cmp.Or(query.Get("sort"), "wait")]; k.order == nil {
 		return k, fmt.Errorf("sort is %q: must be age, left, waiters or wait", query.Get("sort"))
 	}
-	if k.offset, err = number(query, "offset", 0, 0, maxOffset); err == nil {
-		k.limit, err = number(query, "limit", defaultKeys, 1, maxPage)
+	if k.offset, err = intParam(query, "offset", 0, 0, maxOffset); err == nil {
+		k.limit, err = intParam(query, "limit", defaultPageSize, 1, maxPageSize)
 	}
 	return k, err
 }
 
-func number(query url.Values, name string, otherwise, least, most int) (int, error) {
+func intParam(query url.Values, name string, otherwise, least, most int) (int, error) {
 	if !query.Has(name) {
 		return otherwise, nil
 	}
@@ -114,17 +114,17 @@ func number(query url.Values, name string, otherwise, least, most int) (int, err
 	return n, nil
 }
 
-// selects reports whether a hold passes every filter of a search.
-func (s *Server) selects(k *keySearch, one *loop.Lock) bool {
+// matchesSearch reports whether a hold passes every filter of a search.
+func (s *Server) matchesSearch(k *keySearch, one *loop.Lock) bool {
 	has := func(text, part string) bool { return part == "" || strings.Contains(strings.ToLower(text), part) }
 	if !bytes.HasPrefix(one.Key, []byte(k.prefix)) || k.text != "" && !has(string(one.Key), k.text) {
 		return false
 	}
-	if k.holder != "" && !strings.Contains(s.nameOf(one.Name, one.Connection), k.holder) {
+	if k.holder != "" && !strings.Contains(s.holderName(one.Name, one.Connection), k.holder) {
 		return false
 	}
 	return k.search == "" || has(string(one.Key), k.search) || has(one.Name, k.search) || has(one.User, k.search) ||
-		has(s.nameOf("", one.Connection), k.search)
+		has(s.holderName("", one.Connection), k.search)
 }
 
 // eachKey calls f once for each held key, with its oldest holder that matches, or else with its oldest.
@@ -160,14 +160,14 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 		first = first[:min(most, len(first))]
 		full = len(first) == most
 	}
-	selects := func(one *loop.Lock) bool { return s.selects(&k, one) }
+	selects := func(one *loop.Lock) bool { return s.matchesSearch(&k, one) }
 	err := s.eachKey(ctx, selects, func(one *loop.Lock, matched bool) {
 		answer.Held++
 		if !matched {
 			return
 		}
 		answer.Matching++
-		if len(first) >= most+maxPage {
+		if len(first) >= most+maxPageSize {
 			keepFirst()
 		}
 		if full && k.order(one, &first[most-1]) > 0 {
@@ -183,7 +183,7 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 	keepFirst()
 	now := time.Now()
 	for i := k.offset; i < len(first); i++ {
-		answer.Keys = append(answer.Keys, s.describe(&first[i], now))
+		answer.Keys = append(answer.Keys, s.describeKey(&first[i], now))
 	}
 	return answer, nil
 }
@@ -196,7 +196,7 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 		return answer, err
 	}
 	now := time.Now()
-	one := s.describe(&lock, now)
+	one := s.describeKey(&lock, now)
 	if lock.Reserved {
 		one.Awaits = s.awaitedBy(ctx, &lock)
 	}
@@ -206,7 +206,7 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 			return nil, err
 		}
 		for i := range shares {
-			answer.Shares = append(answer.Shares, s.describe(&shares[i], now))
+			answer.Shares = append(answer.Shares, s.describeKey(&shares[i], now))
 		}
 	}
 	for _, w := range queue {
@@ -229,7 +229,7 @@ func (s *Server) awaitedBy(ctx context.Context, reservation *loop.Lock) string {
 	return ""
 }
 
-func (s *Server) describe(lock *loop.Lock, now time.Time) api.Key {
+func (s *Server) describeKey(lock *loop.Lock, now time.Time) api.Key {
 	key := string(lock.Key)
 	k := api.Key{
 		Key: key, Label: keyLabel(key), Token: lock.Token, Holder: s.client(lock.Connection),
@@ -299,6 +299,6 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	} else if err == nil && !freed {
 		err = errors.New("nothing is freed: that token does not hold the key any more")
 	}
-	code, answer := s.outcome(err)
+	code, answer := s.responseFor(err)
 	writeJSON(w, code, answer)
 }

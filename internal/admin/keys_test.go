@@ -203,22 +203,22 @@ func TestBlockedKeys(t *testing.T) {
 		{Key: []byte("held by an unknown client"), Waiters: 5},
 		{Key: []byte("asked for long ago"), Granted: now.Add(-5 * time.Hour), GaveUp: now.Add(-2 * time.Minute)},
 		{Key: []byte("a"), Granted: now.Add(-4 * time.Hour), GaveUp: now.Add(-30 * time.Second)},
-		{Key: []byte("held for a short time"), Granted: now.Add(-blockedAfter + 1), Waiters: 5},
-		{Key: []byte("d"), Granted: now.Add(-blockedAfter), Waiters: 5},
+		{Key: []byte("held for a short time"), Granted: now.Add(-blockedMinHold + 1), Waiters: 5},
+		{Key: []byte("d"), Granted: now.Add(-blockedMinHold), Waiters: 5},
 	}
 	s := newServer(t, source)
 	blocked := s.findBlocked(t.Context(), now)
-	if want := []blockedKey{{"a", 4 * time.Hour}, {"b", 3 * time.Hour}, {"c\n", 2 * time.Hour}, {"d", blockedAfter}}; !slices.Equal(blocked, want) {
+	if want := []blockedKey{{"a", 4 * time.Hour}, {"b", 3 * time.Hour}, {"c\n", 2 * time.Hour}, {"d", blockedMinHold}}; !slices.Equal(blocked, want) {
 		t.Errorf("blocked: %v, want %v", blocked, want)
 	}
 	s.blocked.Store(&blocked)
 	if got, _ := scrape(t, s); got[`ticketing_blocked_seconds{key=c\n}`] != 7200 || got["ticketing_blocked_seconds{key=d}"] != 300 {
 		t.Errorf("the metrics do not have the blocked keys: %v", got)
 	}
-	for range blockedShown {
+	for range maxBlockedKeys {
 		source.locks = append(source.locks, loop.Lock{Key: fmt.Append(nil, "more", len(source.locks)), Granted: now.Add(-210 * time.Minute), Waiters: 1})
 	}
-	if blocked = s.findBlocked(t.Context(), now); len(blocked) != blockedShown || blocked[0].key != "a" || blocked[9].held != 210*time.Minute {
+	if blocked = s.findBlocked(t.Context(), now); len(blocked) != maxBlockedKeys || blocked[0].key != "a" || blocked[9].held != 210*time.Minute {
 		t.Errorf("of many: %v", blocked)
 	}
 	left := uint64(0)

@@ -17,8 +17,8 @@ type fromNodeKey struct{}
 
 func isFromNode(r *http.Request) bool { return r.Context().Value(fromNodeKey{}) != nil }
 
-// passedOn are the requests that nodes pass on to each other.
-var passedOn = map[string]bool{
+// forwardablePaths are the requests that nodes pass on to each other.
+var forwardablePaths = map[string]bool{
 	"/status": true, "/history": true, "/keys": true, "/keys/free": true, "/connections": true, "/connections/end": true,
 	"/cluster/add": true, "/cluster/remove": true, "/cluster/transfer": true, "/resume": true,
 	"/history/events": true, "/history/top": true, "/keys/free-matching": true,
@@ -27,7 +27,7 @@ var passedOn = map[string]bool{
 // ForNodes returns the handler for requests that other nodes of the cluster pass on.
 func (s *Server) ForNodes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !passedOn[r.URL.Path] {
+		if !forwardablePaths[r.URL.Path] {
 			writeJSON(w, http.StatusForbidden, api.ClusterAnswer{Error: "this request cannot be forwarded"})
 			return
 		}
@@ -56,7 +56,7 @@ func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 		// Not r.Context(): the change may be that this node is removed, which ends it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)
 		defer cancel()
-		body, err := io.ReadAll(io.LimitReader(r.Body, maxChange+1))
+		body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
 		r.Body = io.NopCloser(bytes.NewReader(body)) // for next
 		var code int
 		var answer []byte
@@ -76,8 +76,8 @@ func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// ofLeader is onLeader for requests with ?of=leader.
-func (s *Server) ofLeader(next http.HandlerFunc) http.HandlerFunc {
+// onLeaderIfRequested is onLeader for requests with ?of=leader.
+func (s *Server) onLeaderIfRequested(next http.HandlerFunc) http.HandlerFunc {
 	leader := s.onLeader(next)
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("of") == "leader" {

@@ -74,7 +74,7 @@ var (
 	loopWaitersDesc     = desc("loop_waiters", "Attempts that wait at one loop now.", "loop")
 	loopAgeDesc         = desc("loop_published_age_seconds", "Age of a loop's statistics; well over a second means that it is hung.", "loop")
 
-	tlsUnderWayDesc  = desc("tls_handshakes_in_progress", "TLS handshakes in flight.")
+	tlsInFlightDesc  = desc("tls_handshakes_in_progress", "TLS handshakes in flight.")
 	tlsHandshakeDesc = desc("tls_handshakes_total", "TLS handshakes made, by result; failed ones are in ticketing_connections_closed_total.", "result")
 	tlsNotAfterDesc  = desc("tls_certificate_not_after_timestamp_seconds", "Expiry time of the server certificate; only with TLS.")
 
@@ -110,12 +110,12 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			c.server.panicked("metrics", cause)
+			c.server.logPanic("metrics", cause)
 			ch <- prometheus.NewInvalidMetric(buildDesc, fmt.Errorf("collecting panicked: %v", cause))
 		}
 	}()
 	snap := c.server.snapshot(context.Background(), 0)
-	total := addUp(&snap)
+	total := sumLoops(&snap)
 	out := sink{ch}
 	build := c.server.build
 	out.gauge(buildDesc, 1, build.Version, build.Commit, build.GoVersion)
@@ -130,10 +130,10 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		lostEvents = h.Dropped() + h.DroppedLines()
 	}
 	out.counter(lostEventsDesc, lostEvents)
-	out.counter(droppedLogDesc, c.server.dropped())
-	out.gauge(stateFullDesc, oneIf(c.server.full != nil && c.server.full()))
+	out.counter(droppedLogDesc, c.server.droppedLogLines())
+	out.gauge(stateFullDesc, oneIf(c.server.stateDiskFull != nil && c.server.stateDiskFull()))
 	out.gauge(reloadFailedDesc, oneIf(c.server.reloadError() != ""))
-	out.counter(oldSecretDesc, c.server.oldRequests())
+	out.counter(oldSecretDesc, c.server.oldSecretRequests())
 	out.state(&snap)
 	out.access(&snap)
 	out.work(&snap, &total)
@@ -162,9 +162,9 @@ func (s sink) state(snap *loop.Snapshot) {
 	s.gauge(startedDesc, float64(snap.Started.UnixMilli())/1000)
 	s.gauge(pauseDesc, max(0, time.Until(snap.PausedUntil).Seconds()))
 	s.gauge(stateFailingDesc, oneIf(snap.StateError != ""))
-	s.gauge(connectionsDesc, float64(gauge(snap, "connections").Used))
-	s.gauge(waitersDesc, float64(gauge(snap, "waiters").Used))
-	s.gauge(keysDesc, float64(gauge(snap, "keys").Used))
+	s.gauge(connectionsDesc, float64(findGauge(snap, "connections").Used))
+	s.gauge(waitersDesc, float64(findGauge(snap, "waiters").Used))
+	s.gauge(keysDesc, float64(findGauge(snap, "keys").Used))
 	for _, g := range snap.Gauges {
 		s.gauge(limitDesc, float64(g.Limit), g.Name)
 		s.gauge(inUseDesc, float64(g.Used), g.Name)
@@ -204,8 +204,8 @@ func (s sink) work(snap *loop.Snapshot, total *totals) {
 	for reason, n := range total.refusals(snap) {
 		s.counter(refusalsDesc, n, reason)
 	}
-	s.ch <- seconds(waitDesc, &c.WaitNanos)
-	s.ch <- seconds(holdDesc, &c.HoldNanos)
+	s.ch <- secondsHistogram(waitDesc, &c.WaitNanos)
+	s.ch <- secondsHistogram(holdDesc, &c.HoldNanos)
 }
 
 func (s sink) connections(snap *loop.Snapshot, total *totals) {
@@ -213,14 +213,14 @@ func (s sink) connections(snap *loop.Snapshot, total *totals) {
 	s.counter(acceptErrorsDesc, snap.AcceptErrors)
 	s.counter(panicsDesc, snap.Panics)
 	if t := snap.TLS; t != nil {
-		s.gauge(tlsUnderWayDesc, float64(t.Handshakes))
+		s.gauge(tlsInFlightDesc, float64(t.Handshakes))
 		s.counter(tlsHandshakeDesc, t.Full, "full")
 		s.counter(tlsHandshakeDesc, t.Resumed, "resumed")
 		if !t.NotAfter.IsZero() {
 			s.gauge(tlsNotAfterDesc, float64(t.NotAfter.Unix()))
 		}
 	}
-	for reason, n := range total.ended {
+	for reason, n := range total.closed {
 		s.counter(closedDesc, n, loop.EndReason(reason).String())
 	}
 }
@@ -234,12 +234,12 @@ func (s sink) loops(snap *loop.Snapshot, now time.Time) {
 		s.gauge(loopConnectionsDesc, float64(l.Connections), label)
 		s.gauge(loopKeysDesc, float64(l.Keys), label)
 		s.gauge(loopWaitersDesc, float64(l.Waiters), label)
-		s.gauge(loopAgeDesc, age(l, now).Seconds(), label)
+		s.gauge(loopAgeDesc, snapshotAge(l, now).Seconds(), label)
 	}
 }
 
-// age is how long ago a loop published its numbers, never negative.
-func age(l *loop.LoopSnapshot, now time.Time) time.Duration {
+// snapshotAge is how long ago a loop published its numbers, never negative.
+func snapshotAge(l *loop.LoopSnapshot, now time.Time) time.Duration {
 	return max(0, now.Sub(l.At))
 }
 
@@ -273,10 +273,10 @@ func (s *Server) metricsHandler() http.Handler {
 	all := promhttp.HandlerFor(registry, options)
 	withoutKeys := promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		families, err := registry.Gather()
-		return slices.DeleteFunc(families, namesKeys), err
+		return slices.DeleteFunc(families, hasKeyLabel), err
 	}), options)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s.answersTo(r.Host) {
+		if s.isAllowedHost(r.Host) {
 			all.ServeHTTP(w, r)
 		} else {
 			withoutKeys.ServeHTTP(w, r)
@@ -284,8 +284,8 @@ func (s *Server) metricsHandler() http.Handler {
 	})
 }
 
-// namesKeys looks at the first series: a gathered family has at least one, all with the same labels.
-func namesKeys(family *dto.MetricFamily) bool {
+// hasKeyLabel looks at the first series: a gathered family has at least one, all with the same labels.
+func hasKeyLabel(family *dto.MetricFamily) bool {
 	return slices.ContainsFunc(family.GetMetric()[0].GetLabel(), func(l *dto.LabelPair) bool { return l.GetName() == "key" })
 }
 
@@ -367,13 +367,13 @@ func (s sink) cluster(c *replica.Status) {
 	s.counter(leadersDesc, c.Counts.Leaders)
 	s.counter(misfitsDesc, c.Counts.Misfits)
 	s.counter(snapshotsDesc, c.Counts.Snapshots)
-	s.ch <- seconds(fsyncDesc, &c.Fsync)
+	s.ch <- secondsHistogram(fsyncDesc, &c.Fsync)
 }
 
-// seconds turns a histogram of nanoseconds into one of seconds. Our buckets count
+// secondsHistogram turns a histogram of nanoseconds into one of seconds. Our buckets count
 // separately, and those of Prometheus include all lower ones. A duration of exactly a
 // bound is above it here and below it for Prometheus: that nanosecond is ignored.
-func seconds(d *prometheus.Desc, h *histogram.Durations) prometheus.Metric {
+func secondsHistogram(d *prometheus.Desc, h *histogram.Durations) prometheus.Metric {
 	buckets := make(map[float64]uint64, histogram.Buckets-1)
 	var count uint64
 	for i, n := range h.Buckets {

@@ -45,11 +45,11 @@ func addProfiles(mux *http.ServeMux) {
 	handle("profile", http.HandlerFunc(pprof.Profile))
 	handle("symbol", http.HandlerFunc(pprof.Symbol))
 	handle("trace", http.HandlerFunc(pprof.Trace))
-	handle("block", &contention{name: "block", on: func() func() {
+	handle("block", &contentionProfile{name: "block", on: func() func() {
 		runtime.SetBlockProfileRate(blockRateNanos)
 		return func() { runtime.SetBlockProfileRate(0) }
 	}})
-	handle("mutex", &contention{name: "mutex", on: func() func() {
+	handle("mutex", &contentionProfile{name: "mutex", on: func() func() {
 		before := runtime.SetMutexProfileFraction(mutexFraction)
 		return func() { runtime.SetMutexProfileFraction(before) }
 	}})
@@ -62,57 +62,57 @@ func programName(w http.ResponseWriter, _ *http.Request) {
 	w.Write([]byte(os.Args[0]))
 }
 
-// contention serves a profile that costs something while it is taken. It is
+// contentionProfile serves a profile that costs something while it is taken. It is
 // switched on by a request, for the seconds that the request looks, and off
 // when the last request that needs it ends; the server runs without it
 // otherwise.
-type contention struct {
+type contentionProfile struct {
 	name string
 	on   func() (off func())
 
-	mu      sync.Mutex
-	looking int    // requests that look now
-	off     func() // set while looking > 0
+	mu     sync.Mutex
+	active int    // requests that look now
+	off    func() // set while looking > 0
 }
 
-func (c *contention) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *contentionProfile) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	seconds := contentionSeconds
 	if text := query.Get("seconds"); text != "" {
 		seconds, _ = strconv.Atoi(text) // judged before
 	}
-	look := time.Duration(seconds) * time.Second
-	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(look + writeTimeout))
+	duration := time.Duration(seconds) * time.Second
+	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(duration + writeTimeout))
 	c.begin()
 	defer c.end()
 	if debug := query.Get("debug"); debug != "" && debug != "0" {
 		// Text shows all that was ever seen, with this look included.
 		select {
-		case <-time.After(look):
+		case <-time.After(duration):
 		case <-r.Context().Done():
 		}
 		query.Del("seconds")
 	} else {
 		query.Set("seconds", strconv.Itoa(seconds))
 	}
-	asked := r.Clone(r.Context())
-	asked.URL.RawQuery = query.Encode()
-	pprof.Handler(c.name).ServeHTTP(w, asked)
+	request := r.Clone(r.Context())
+	request.URL.RawQuery = query.Encode()
+	pprof.Handler(c.name).ServeHTTP(w, request)
 }
 
-func (c *contention) begin() {
+func (c *contentionProfile) begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.looking == 0 {
+	if c.active == 0 {
 		c.off = c.on()
 	}
-	c.looking++
+	c.active++
 }
 
-func (c *contention) end() {
+func (c *contentionProfile) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.looking--; c.looking == 0 {
+	if c.active--; c.active == 0 {
 		c.off()
 	}
 }

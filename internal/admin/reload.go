@@ -31,6 +31,6 @@ func (s *Server) handleReload(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		err = fmt.Errorf("%s%w", api.ReloadFailed, err)
 	}
-	code, answer := s.outcome(err)
+	code, answer := s.responseFor(err)
 	writeJSON(w, code, answer)
 }

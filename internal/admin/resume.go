@@ -13,11 +13,11 @@ func (s *Server) handleResume(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, code, api.ResumeAnswer{Error: why})
 		return
 	}
-	if log, ok := s.cluster.(interface{ Resume(context.Context) error }); ok {
+	if cluster, ok := s.cluster.(interface{ Resume(context.Context) error }); ok {
 		ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 		defer cancel()
-		if err := log.Resume(ctx); err != nil {
-			code, answer := s.outcome(err)
+		if err := cluster.Resume(ctx); err != nil {
+			code, answer := s.responseFor(err)
 			writeJSON(w, code, answer)
 			return
 		}

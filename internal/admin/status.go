@@ -76,7 +76,7 @@ func followerPause(c *replica.Status) time.Time {
 
 func makeStatus(snap *loop.Snapshot, build api.Build, queues int, now time.Time) *api.Status {
 	longest := longestQueues(snap.Loops, queues)
-	total := addUp(snap)
+	total := sumLoops(snap)
 	status := &api.Status{
 		Version: build.Version, Commit: build.Commit, GoVersion: build.GoVersion,
 		Started: snap.Started, UptimeSeconds: now.Sub(snap.Started).Seconds(),
@@ -110,7 +110,7 @@ func makeStatus(snap *loop.Snapshot, build api.Build, queues int, now time.Time)
 	for i := range snap.Loops {
 		l := &snap.Loops[i]
 		status.Loops = append(status.Loops, api.LoopStatus{
-			Connections: l.Connections, Keys: l.Keys, Waiters: l.Waiters, AgeSeconds: age(l, now).Seconds(),
+			Connections: l.Connections, Keys: l.Keys, Waiters: l.Waiters, AgeSeconds: snapshotAge(l, now).Seconds(),
 		})
 	}
 	for _, q := range longest {
@@ -120,8 +120,8 @@ func makeStatus(snap *loop.Snapshot, build api.Build, queues int, now time.Time)
 }
 
 func makeTotals(snap *loop.Snapshot, total *totals) api.Totals {
-	closed := make(map[string]uint64, len(total.ended))
-	for reason, n := range total.ended {
+	closed := make(map[string]uint64, len(total.closed))
+	for reason, n := range total.closed {
 		closed[loop.EndReason(reason).String()] = n
 	}
 	c := &total.shard

@@ -12,10 +12,10 @@ type totals struct {
 	shard        shard.Counters
 	busyInFlight uint64
 	busyState    uint64
-	ended        [loop.EndReasons]uint64
+	closed       [loop.EndReasons]uint64
 }
 
-func addUp(snap *loop.Snapshot) totals {
+func sumLoops(snap *loop.Snapshot) totals {
 	var t totals
 	for i := range snap.Loops {
 		l := &snap.Loops[i]
@@ -23,12 +23,12 @@ func addUp(snap *loop.Snapshot) totals {
 		t.busyInFlight += l.BusyInFlight
 		t.busyState += l.BusyState
 		for reason, n := range l.Ended {
-			t.ended[reason] += n
+			t.closed[reason] += n
 		}
 	}
 	if snap.TLS != nil {
 		for reason, n := range snap.TLS.Ended {
-			t.ended[reason] += n
+			t.closed[reason] += n
 		}
 	}
 	return t
@@ -55,8 +55,8 @@ func (t *totals) busy() uint64 {
 	return c.BusyQueue + c.BusyWaiters + c.BusyKeys + c.BusyTokens + c.BusyQuota + t.busyInFlight + t.busyState
 }
 
-// gauge returns the row of §7 with that name, or a zero one.
-func gauge(snap *loop.Snapshot, name string) loop.Gauge {
+// findGauge returns the row of §7 with that name, or a zero one.
+func findGauge(snap *loop.Snapshot, name string) loop.Gauge {
 	for _, g := range snap.Gauges {
 		if g.Name == name {
 			return g

@@ -1,7 +1,7 @@
 // Package api holds what a node's admin endpoint takes and answers, as JSON.
 //
 // It owns the names and shapes of /status, /cluster and the others, and asks for them
-// (ask.go). Both ends import it: package admin, which answers, and the commands, which
+// (client.go). Both ends import it: package admin, which answers, and the commands, which
 // ask and run on systems that the server does not run on.
 package api
 

@@ -19,16 +19,16 @@ import (
 )
 
 const (
-	// askTimeout bounds the exchange with one node: longer than a node takes for a
+	// requestTimeout bounds the exchange with one node: longer than a node takes for a
 	// change at most.
-	askTimeout = 12 * time.Second
+	requestTimeout = 12 * time.Second
 
-	// awakeTimeout is how long one of several nodes has to answer at all.
-	awakeTimeout = 3 * time.Second
+	// healthCheckTimeout is how long one of several nodes has to answer at all.
+	healthCheckTimeout = 3 * time.Second
 
-	// maxAnswer is what is read of an answer: some hundred loops with the longest queues
+	// maxResponseBytes is what is read of an answer: some hundred loops with the longest queues
 	// of the longest keys are far below it.
-	maxAnswer = 16 << 20
+	maxResponseBytes = 16 << 20
 )
 
 // Refusal is the answer of a node that does not do what it was asked.
@@ -64,7 +64,7 @@ func Ask(ctx context.Context, addr string, token []byte, method, path string, bo
 		}
 		return &Refusal{ClusterAnswer{Error: fmt.Sprintf("no answer, and the change may have been made: %v", err), Unknown: true}}
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, askTimeout, errors.New("no answer within "+askTimeout.String()))
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errors.New("no answer within "+requestTimeout.String()))
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+path, bytes.NewReader(body))
 	if err != nil {
@@ -81,9 +81,9 @@ func Ask(ctx context.Context, addr string, token []byte, method, path string, bo
 		return nil, lost(err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
-	if len(answer) > maxAnswer {
-		return nil, fmt.Errorf("the answer has more than %d MiB: ask for less", maxAnswer>>20)
+	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
+	if len(answer) > maxResponseBytes {
+		return nil, fmt.Errorf("the answer has more than %d MiB: ask for less", maxResponseBytes>>20)
 	}
 	switch {
 	case err != nil:
@@ -103,7 +103,7 @@ func Ask(ctx context.Context, addr string, token []byte, method, path string, bo
 // of a node that does not lead, if one has answered.
 func AskLeader(ctx context.Context, addrs []string, token []byte, method, path string, body []byte) ([]byte, error) {
 	var lost, notLeader, unreachable error
-	for _, addr := range awakeFirst(ctx, addrs) {
+	for _, addr := range responsiveFirst(ctx, addrs) {
 		answer, err := Ask(ctx, addr, token, method, path, body)
 		if err == nil {
 			return answer, nil
@@ -127,12 +127,12 @@ func AskLeader(ctx context.Context, addrs []string, token []byte, method, path s
 	return nil, cmp.Or(lost, notLeader, unreachable)
 }
 
-// awakeFirst moves the node that answers first to the front: one that hangs would be waited for.
-func awakeFirst(ctx context.Context, addrs []string) []string {
+// responsiveFirst moves the node that answers first to the front: one that hangs would be waited for.
+func responsiveFirst(ctx context.Context, addrs []string) []string {
 	if len(addrs) == 1 {
 		return addrs
 	}
-	ctx, cancel := context.WithTimeout(ctx, awakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
 	defer cancel()
 	answers := make(chan string, len(addrs))
 	for _, addr := range addrs {
@@ -163,7 +163,7 @@ func send(req *http.Request) (*http.Response, error) {
 			if err != nil {
 				return nil, err
 			}
-			return &adminConn{Conn: conn, asked: make(chan struct{})}, nil
+			return &adminConn{Conn: conn, requestSent: make(chan struct{})}, nil
 		},
 	}
 	resp, err := transport.RoundTrip(req)
@@ -177,25 +177,25 @@ func send(req *http.Request) (*http.Response, error) {
 // comes before its request, so nothing is read until then.
 type adminConn struct {
 	net.Conn
-	once  sync.Once
-	asked chan struct{} // closed by the first Write, or by Close
+	once        sync.Once
+	requestSent chan struct{} // closed by the first Write, or by Close
 }
 
 // Write implements net.Conn.
 func (c *adminConn) Write(b []byte) (int, error) {
-	defer c.once.Do(func() { close(c.asked) })
+	defer c.once.Do(func() { close(c.requestSent) })
 	return c.Conn.Write(b)
 }
 
 // Close implements net.Conn.
 func (c *adminConn) Close() error {
-	c.once.Do(func() { close(c.asked) })
+	c.once.Do(func() { close(c.requestSent) })
 	return c.Conn.Close()
 }
 
 // Read implements net.Conn.
 func (c *adminConn) Read(b []byte) (int, error) {
-	<-c.asked
+	<-c.requestSent
 	n, err := c.Conn.Read(b)
 	if line, _, ok := bytes.Cut(b[:n], []byte("\n")); ok {
 		if _, greets := auth.ParseGreeting(line); greets {

@@ -13,8 +13,8 @@ import (
 
 // The history is what the page shows of the last hour when it opens.
 const (
-	historyStep   = 10 * time.Second
-	historyLength = int(time.Hour/historyStep) + 1
+	sampleInterval = 10 * time.Second
+	maxSamples     = int(time.Hour/sampleInterval) + 1
 )
 
 type sampler struct {
@@ -22,12 +22,12 @@ type sampler struct {
 	samples []api.Sample // oldest first
 }
 
-// run takes a sample every historyStep until ctx is done.
-func (h *sampler) run(ctx context.Context, look func(context.Context, int) loop.Snapshot) {
-	next := time.NewTicker(historyStep)
+// run takes a sample every sampleInterval until ctx is done.
+func (h *sampler) run(ctx context.Context, snapshot func(context.Context, int) loop.Snapshot) {
+	next := time.NewTicker(sampleInterval)
 	defer next.Stop()
 	for {
-		snap := look(ctx, 0)
+		snap := snapshot(ctx, 0)
 		h.add(&snap, time.Now())
 		select {
 		case <-ctx.Done():
@@ -38,17 +38,17 @@ func (h *sampler) run(ctx context.Context, look func(context.Context, int) loop.
 }
 
 func (h *sampler) add(snap *loop.Snapshot, now time.Time) {
-	total := addUp(snap)
+	total := sumLoops(snap)
 	totals := makeTotals(snap, &total)
 	one := api.Sample{
 		At: now.UnixMilli(), Granted: totals.Granted, Released: totals.Released, Expiries: totals.Expiries, Timeout: totals.Timeout,
-		Busy: totals.Busy, Keys: gauge(snap, "keys").Used, Waiters: gauge(snap, "waiters").Used, Connections: gauge(snap, "connections").Used,
+		Busy: totals.Busy, Keys: findGauge(snap, "keys").Used, Waiters: findGauge(snap, "waiters").Used, Connections: findGauge(snap, "connections").Used,
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.samples) == historyLength {
+	if len(h.samples) == maxSamples {
 		copy(h.samples, h.samples[1:])
-		h.samples = h.samples[:historyLength-1]
+		h.samples = h.samples[:maxSamples-1]
 	}
 	h.samples = append(h.samples, one)
 }
@@ -56,14 +56,14 @@ func (h *sampler) add(snap *loop.Snapshot, now time.Time) {
 func (h *sampler) read() api.History {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return api.History{StepSeconds: int(historyStep / time.Second), Samples: append([]api.Sample{}, h.samples...)}
+	return api.History{StepSeconds: int(sampleInterval / time.Second), Samples: append([]api.Sample{}, h.samples...)}
 }
 
 // handleSamples answers with this node's samples, or with ?of=cluster the sum of all reachable nodes.
 func (s *Server) handleSamples(w http.ResponseWriter, r *http.Request) {
 	answer := s.sampler.read()
 	if s.cluster != nil && r.URL.Query().Get("of") == "cluster" {
-		parts, coverage := gather[api.History](s, r, "/history")
+		parts, coverage := queryMembers[api.History](s, r, "/history")
 		parts[s.cluster.Status().Node] = answer
 		var all [][]api.Sample
 		for node, part := range parts {
@@ -72,7 +72,7 @@ func (s *Server) handleSamples(w http.ResponseWriter, r *http.Request) {
 				coverage = append(coverage, api.Coverage{Node: node, Since: time.UnixMilli(part.Samples[0].At).UTC()})
 			}
 		}
-		answer.Samples, answer.Coverage = sumSamples(all, time.Now()), byNode(coverage)
+		answer.Samples, answer.Coverage = sumSamples(all, time.Now()), sortedCoverage(coverage)
 	}
 	writeJSON(w, http.StatusOK, answer)
 }
@@ -81,7 +81,7 @@ func (s *Server) handleSamples(w http.ResponseWriter, r *http.Request) {
 // node counts with that sample's counters, so that its appearance is not a burst.
 func sumSamples(nodes [][]api.Sample, now time.Time) []api.Sample {
 	sums := []api.Sample{}
-	for at := now.Add(-time.Hour); !at.After(now); at = at.Add(historyStep) {
+	for at := now.Add(-time.Hour); !at.After(now); at = at.Add(sampleInterval) {
 		sum, covered := api.Sample{At: at.UnixMilli()}, false
 		for _, samples := range nodes {
 			taken := sort.Search(len(samples), func(i int) bool { return samples[i].At > sum.At })

@@ -77,7 +77,7 @@ func ModeOf(limit int) Mode {
 
 // GaveUpAgo returns how long ago GaveUp was, by the server's clock; false: no client
 // has given up.
-func (k *Key) GaveUpAgo() (ago time.Duration, asked bool) {
+func (k *Key) GaveUpAgo() (ago time.Duration, ok bool) {
 	if k.GaveUp.IsZero() || k.Granted.IsZero() {
 		return 0, false
 	}

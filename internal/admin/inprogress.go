@@ -15,8 +15,8 @@ import (
 
 // The history records a hold or a wait when it ends. Those in progress are read from the shards.
 
-// ofLeaderOnly ignores that this node does not lead: the leader's part of the answer has them.
-func ofLeaderOnly(err error) error {
+// ignoreNotLeader ignores that this node does not lead: the leader's part of the answer has them.
+func ignoreNotLeader(err error) error {
 	if errors.Is(err, replica.ErrNotLeader) {
 		return nil
 	}
@@ -25,15 +25,15 @@ func ofLeaderOnly(err error) error {
 
 // eachWait calls f for the waits in progress that match.
 func (s *Server) eachWait(ctx context.Context, q *history.Query, now time.Time, f func(api.Event)) error {
-	return ofLeaderOnly(s.source.Waiters(ctx, func(key string, w *loop.Waiting) {
-		if name := s.nameOf(w.Name, w.Connection); q.Matches(key, name, w.Since, now) {
+	return ignoreNotLeader(s.source.Waiters(ctx, func(key string, w *loop.Waiting) {
+		if name := s.holderName(w.Name, w.Connection); q.Matches(key, name, w.Since, now) {
 			f(api.Event{Time: now.UTC(), Key: key, Name: name, User: w.User, WaitedSeconds: max(0, now.Sub(w.Since).Seconds()), Mode: api.ModeOf(w.Limit)})
 		}
 	}))
 }
 
-// addOngoing adds the holds and waits in progress that match: the oldest holds, then the oldest waits.
-func (s *Server) addOngoing(ctx context.Context, q *history.Query, all *api.Events) error {
+// addInProgress adds the holds and waits in progress that match: the oldest holds, then the oldest waits.
+func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.Events) error {
 	now := time.Now()
 	keepFirst := func() {
 		slices.SortFunc(all.InProgress, func(a, b api.Event) int {
@@ -44,19 +44,19 @@ func (s *Server) addOngoing(ctx context.Context, q *history.Query, all *api.Even
 	defer keepFirst()
 	add := func(e api.Event) {
 		all.MatchingInProgress++
-		if all.InProgress = append(all.InProgress, e); len(all.InProgress) >= q.Limit+maxPage {
+		if all.InProgress = append(all.InProgress, e); len(all.InProgress) >= q.Limit+maxPageSize {
 			keepFirst()
 		}
 	}
 	addHold := func(h *loop.Lock) {
-		if name := s.nameOf(h.Name, h.Connection); !h.Reserved && !h.Granted.IsZero() && q.Matches(string(h.Key), name, h.Granted, now) {
+		if name := s.holderName(h.Name, h.Connection); !h.Reserved && !h.Granted.IsZero() && q.Matches(string(h.Key), name, h.Granted, now) {
 			add(api.Event{
 				Time: now.UTC(), Key: string(h.Key), Name: name, User: h.User, Granted: h.Granted.UTC(),
 				HeldSeconds: max(0, now.Sub(h.Granted).Seconds()), Mode: api.ModeOf(h.Limit), SetSize: len(h.Set),
 			})
 		}
 	}
-	return errors.Join(ofLeaderOnly(s.eachHold(ctx, q.Key, addHold)), s.eachWait(ctx, q, now, add))
+	return errors.Join(ignoreNotLeader(s.eachHold(ctx, q.Key, addHold)), s.eachWait(ctx, q, now, add))
 }
 
 // eachHold calls f at least for the holds of a key; for all if it is empty.
