@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	pollEvery     = 250 * time.Millisecond
-	progressEvery = 5 * time.Second
-	briefWait     = 5 * time.Second
+	pollInterval     = 250 * time.Millisecond
+	progressInterval = 5 * time.Second
+	briefWaitTimeout = 5 * time.Second
 )
 
 // ErrNewFounders ends a run before any change. The caller is to make all nodes initial members, and run again.
@@ -37,20 +37,20 @@ type run struct {
 	agents map[string]Agent
 
 	mu      sync.Mutex // for Print, while several nodes are asked
-	waiting map[string]*wait
+	waiting map[string]*waitState
 }
 
-// wait is how long a node has been waited for, since the last step.
-type wait struct {
+// waitState is how long a node has been waited for, since the last step.
+type waitState struct {
 	began, shown time.Time
 	brief        bool
 }
 
 // Run returns nil if every member serves with the wanted files, or would after a dry run's plan.
 func Run(cfg Config) error {
-	r := &run{Config: cfg, agents: map[string]Agent{}, waiting: map[string]*wait{},
+	r := &run{Config: cfg, agents: map[string]Agent{}, waiting: map[string]*waitState{},
 		actual: plan.Actual{Nodes: map[string]*plan.State{}, Refused: map[string]string{}}}
-	defer func() { r.onEach(func(_ string, agent Agent) { agent.Close() }) }()
+	defer func() { r.forEachAgent(func(_ string, agent Agent) { agent.Close() }) }()
 	if err := r.connect(); err != nil {
 		return err
 	}
@@ -62,13 +62,13 @@ func Run(cfg Config) error {
 		return ErrNewFounders
 	}
 	if r.DryRun {
-		r.learn()
+		r.updateFacts()
 		return r.preview()
 	}
 	if err := r.converge(); err != nil {
 		return err
 	}
-	return r.conclude(plan.Outcomes(r.Wanted, r.actual))
+	return r.summarize(plan.Outcomes(r.Wanted, r.actual))
 }
 
 func (r *run) printf(format string, args ...any) {
@@ -96,7 +96,7 @@ func (r *run) connect() error {
 			continue
 		}
 		r.agents[n.Name] = agent
-		switch response := r.ask(n.Name, Request{Lock: &r.Options}); {
+		switch response := r.call(n.Name, Request{Lock: &r.Options}); {
 		case response.Busy:
 			return fmt.Errorf("%s: %s; nothing was changed", n.Name, response.Error)
 		case response.Error != "":
@@ -111,13 +111,13 @@ func (r *run) connect() error {
 
 func (r *run) showProgress(node string, activity func() string) (stop func()) {
 	began := time.Now()
-	return Every(progressEvery, func() {
+	return Every(progressInterval, func() {
 		r.printf("%s: %s (%v)", node, activity(), time.Since(began).Round(time.Second))
 	})
 }
 
-// ask notes the node's report, or that it is lost. The response then has an error.
-func (r *run) ask(node string, request Request) Response {
+// call notes the node's report, or that it is lost. The response then has an error.
+func (r *run) call(node string, request Request) Response {
 	agent, state := r.agents[node], r.actual.Nodes[node]
 	if state.Unreachable != "" {
 		return Response{Error: state.Unreachable}
@@ -155,7 +155,7 @@ func (r *run) ask(node string, request Request) Response {
 	return got.Response
 }
 
-func (r *run) onEach(f func(node string, agent Agent)) {
+func (r *run) forEachAgent(f func(node string, agent Agent)) {
 	var all sync.WaitGroup
 	for node, agent := range r.agents {
 		all.Go(func() { f(node, agent) })
@@ -169,7 +169,7 @@ func (r *run) checkNode(node string) (warnings []string) {
 	if r.Wanted.Bootstrapped {
 		bundle = bundle.Joining()
 	}
-	response := r.ask(node, Request{Check: bundle})
+	response := r.call(node, Request{Check: bundle})
 	r.actual.Nodes[node].Reject(response.Error, r.Wanted.Alone)
 	return response.Warnings
 }
@@ -178,7 +178,7 @@ func (r *run) checkNode(node string) (warnings []string) {
 func (r *run) check() {
 	var warnings []string
 	nodes := map[string][]string{}
-	r.onEach(func(node string, _ Agent) {
+	r.forEachAgent(func(node string, _ Agent) {
 		own := r.checkNode(node)
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -201,8 +201,8 @@ func (r *run) check() {
 	}
 }
 
-// learn takes in the facts, and sends the folders again when it first sees the cluster.
-func (r *run) learn() plan.Facts {
+// updateFacts takes in the facts, and sends the folders again when it first sees the cluster.
+func (r *run) updateFacts() plan.Facts {
 	facts := plan.Learn(r.Wanted, r.actual)
 	for _, name := range facts.Kept {
 		r.printf("%s: not removed, because its host has the member's data", name)
@@ -210,7 +210,7 @@ func (r *run) learn() plan.Facts {
 	isNews := facts.Bootstrapped && !r.Wanted.Bootstrapped
 	r.Wanted.Bootstrapped, r.Wanted.Removals = facts.Bootstrapped, facts.Removals
 	if isNews {
-		r.onEach(func(node string, _ Agent) { r.checkNode(node) })
+		r.forEachAgent(func(node string, _ Agent) { r.checkNode(node) })
 	}
 	return facts
 }
@@ -218,7 +218,7 @@ func (r *run) learn() plan.Facts {
 // converge ends once two observations in a row leave no step: the nodes' reports are not of one instant.
 func (r *run) converge() error {
 	for idle := 0; ; {
-		facts := r.learn()
+		facts := r.updateFacts()
 		if r.Remember != nil {
 			if err := r.Remember(facts); err != nil {
 				return err
@@ -229,15 +229,15 @@ func (r *run) converge() error {
 			if idle++; idle == 2 {
 				return nil
 			}
-			time.Sleep(pollEvery)
+			time.Sleep(pollInterval)
 		case steps[0].Action == plan.Wait:
 			idle = 0
 			r.await(steps)
 		default:
 			idle = 0
-			r.take(steps)
+			r.execute(steps)
 		}
-		r.onEach(func(node string, _ Agent) { r.ask(node, Request{Bootstrapped: facts.Bootstrapped}) })
+		r.forEachAgent(func(node string, _ Agent) { r.call(node, Request{Bootstrapped: facts.Bootstrapped}) })
 	}
 }
 
@@ -245,24 +245,24 @@ func (r *run) await(steps []plan.Step) {
 	now := time.Now()
 	for _, step := range steps {
 		if w := r.waiting[step.On]; w == nil || w.brief != step.Brief {
-			r.waiting[step.On] = &wait{now, now, step.Brief}
+			r.waiting[step.On] = &waitState{now, now, step.Brief}
 		}
 		w, limit := r.waiting[step.On], r.Timeout
 		if step.Brief {
-			limit = min(limit, briefWait)
+			limit = min(limit, briefWaitTimeout)
 		}
 		switch waited := now.Sub(w.began); {
 		case waited >= limit:
 			r.actual.Record(step, "")
-		case now.Sub(w.shown) >= progressEvery:
+		case now.Sub(w.shown) >= progressInterval:
 			w.shown = now
 			r.printf("%s: waiting: %s (%v of %v)", step.On, step.Why, waited.Round(time.Second), limit)
 		}
 	}
-	time.Sleep(pollEvery)
+	time.Sleep(pollInterval)
 }
 
-func (r *run) take(steps []plan.Step) {
+func (r *run) execute(steps []plan.Step) {
 	clear(r.waiting)
 	for _, step := range steps {
 		r.printf("%s", r.describe(step))
@@ -270,7 +270,7 @@ func (r *run) take(steps []plan.Step) {
 	responses := make([]Response, len(steps))
 	var all sync.WaitGroup
 	for i, step := range steps {
-		all.Go(func() { responses[i] = r.ask(step.On, Request{Step: &step, Bootstrapped: r.Wanted.Bootstrapped}) })
+		all.Go(func() { responses[i] = r.call(step.On, Request{Step: &step, Bootstrapped: r.Wanted.Bootstrapped}) })
 	}
 	all.Wait()
 	for i, step := range steps {
@@ -333,7 +333,7 @@ func (r *run) preview() error {
 	return nil
 }
 
-func (r *run) conclude(outcomes []plan.Outcome) error {
+func (r *run) summarize(outcomes []plan.Outcome) error {
 	var failed, exposed, connected, unguarded []string
 	r.printf("")
 	for _, o := range outcomes {

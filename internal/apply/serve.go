@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// protocol is the version of the JSON lines between cluster apply and cluster install --stdio. The
+// protocolVersion is the version of the JSON lines between cluster apply and cluster install --stdio. The
 // workstation sends requests, and empty lines as its heartbeat. Fields may be added.
-const protocol = 1
+const protocolVersion = 1
 
 // message is a line from the node: a heartbeat, unless it has a response.
 type message struct {
@@ -21,7 +21,7 @@ type message struct {
 
 // Serve answers requests until the workstation is gone, and calls heard for each sign of it. A step
 // that has begun is finished even then, so that a failed restart is still undone.
-func Serve(agent Agent, in io.Reader, out io.Writer, heard func()) error {
+func Serve(agent Agent, in io.Reader, out io.Writer, onHeartbeat func()) error {
 	requests, beats := make(chan []byte, 1), make(chan struct{}, 1)
 	go func() {
 		defer close(requests)
@@ -30,7 +30,7 @@ func Serve(agent Agent, in io.Reader, out io.Writer, heard func()) error {
 			if err != nil {
 				return
 			}
-			heard()
+			onHeartbeat()
 			select {
 			case beats <- struct{}{}:
 			default:
@@ -41,7 +41,7 @@ func Serve(agent Agent, in io.Reader, out io.Writer, heard func()) error {
 		}
 	}()
 	send := func(r *Response) {
-		_ = json.NewEncoder(out).Encode(message{protocol, agent.Activity(), r}) // a lost connection ends the input too
+		_ = json.NewEncoder(out).Encode(message{protocolVersion, agent.Activity(), r}) // a lost connection ends the input too
 	}
 	send(nil)
 	for {

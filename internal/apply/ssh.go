@@ -28,22 +28,22 @@ const (
 // ErrTooOld is the error of a node whose program has no cluster install.
 var ErrTooOld = errors.New("its ticketing package is too old for cluster apply")
 
-// remote is an agent behind ssh.
-type remote struct {
-	cmd      *exec.Cmd
-	stderr   strings.Builder // may be read once exited is closed
-	printed  string          // the last line of output if no agent has answered; may be read once messages is closed
-	exited   chan struct{}
-	messages chan message // closed when the output ends
-	activity atomic.Value // string
+// remoteAgent is an agent behind ssh.
+type remoteAgent struct {
+	cmd         *exec.Cmd
+	stderr      strings.Builder // may be read once exited is closed
+	loginOutput string          // the last line of output if no agent has answered; may be read once messages is closed
+	exited      chan struct{}
+	messages    chan message // closed when the output ends
+	activity    atomic.Value // string
 
-	writing sync.Mutex
+	writeMu sync.Mutex
 	in      io.WriteCloser
 }
 
 // Dial starts the agent on a host.
 func Dial(user, host string) (Agent, error) {
-	r := &remote{exited: make(chan struct{}), messages: make(chan message, 16)}
+	r := &remoteAgent{exited: make(chan struct{}), messages: make(chan message, 16)}
 	r.cmd = exec.Command("ssh", "-T", "-l", user, host, remoteCommand)
 	out, stdout := io.Pipe()
 	r.cmd.Stdout, r.cmd.Stderr = stdout, &r.stderr
@@ -56,30 +56,30 @@ func Dial(user, host string) (Agent, error) {
 		return nil, err
 	}
 	go func() {
-		_ = r.cmd.Wait() // whyExited reads the state
+		_ = r.cmd.Wait() // exitError reads the state
 		close(r.exited)
 		stdout.Close()
 	}()
 	go r.read(out)
 	hello, err := r.receive(loginTimeout)
-	if err == nil && hello.Protocol != protocol {
+	if err == nil && hello.Protocol != protocolVersion {
 		r.Close()
 		err = errors.New("its ticketing package is too new for this cluster apply: upgrade this program")
 	}
 	if err != nil {
 		return nil, err
 	}
-	go r.beat()
+	go r.sendHeartbeats()
 	return r, nil
 }
 
-func (r *remote) read(out io.Reader) {
+func (r *remoteAgent) read(out io.Reader) {
 	defer close(r.messages)
 	answered := false
 	for lines := bufio.NewReader(out); ; {
 		line, err := lines.ReadString('\n')
 		if text := strings.TrimSpace(line); text != "" && !answered {
-			r.printed = text
+			r.loginOutput = text
 		}
 		if err != nil {
 			return
@@ -87,29 +87,29 @@ func (r *remote) read(out io.Reader) {
 		var m message
 		// A login script may print anything.
 		if at := strings.Index(line, `{"ticketing_apply":`); at >= 0 && json.Unmarshal([]byte(line[at:]), &m) == nil {
-			answered, r.printed = true, ""
+			answered, r.loginOutput = true, ""
 			r.messages <- m
 		}
 	}
 }
 
-func (r *remote) beat() {
+func (r *remoteAgent) sendHeartbeats() {
 	defer Every(Heartbeat, func() { r.send(nil) })()
 	<-r.exited
 }
 
 // send ignores a failure, which receive reports with its cause.
-func (r *remote) send(line []byte) {
-	r.writing.Lock()
-	defer r.writing.Unlock()
+func (r *remoteAgent) send(line []byte) {
+	r.writeMu.Lock()
+	defer r.writeMu.Unlock()
 	_, _ = r.in.Write(append(line, '\n'))
 }
 
-func (r *remote) receive(within time.Duration) (message, error) {
+func (r *remoteAgent) receive(within time.Duration) (message, error) {
 	select {
 	case m, open := <-r.messages:
 		if !open {
-			return m, r.whyExited()
+			return m, r.exitError()
 		}
 		return m, nil
 	case <-time.After(within):
@@ -118,7 +118,7 @@ func (r *remote) receive(within time.Duration) (message, error) {
 	}
 }
 
-func (r *remote) whyExited() error {
+func (r *remoteAgent) exitError() error {
 	const usageError = 2
 	lines := strings.FieldsFunc(r.stderr.String(), func(c rune) bool { return c == '\r' || c == '\n' })
 	lines = slices.DeleteFunc(lines, func(line string) bool { // the login goes on after these
@@ -130,17 +130,17 @@ func (r *remote) whyExited() error {
 		return ErrTooOld
 	case last == "":
 		last = fmt.Sprintf("ssh: %v", r.cmd.ProcessState)
-	case strings.Contains(last, "Permission denied (") || strings.Contains(last, "Too many authentication failures") || strings.Contains(r.printed, "login as"):
+	case strings.Contains(last, "Permission denied (") || strings.Contains(last, "Too many authentication failures") || strings.Contains(r.loginOutput, "login as"):
 		last += " To log in as another user, pass --ssh-user"
 	}
-	if r.printed != "" { // a shell such as nologin gives its reason there
-		last += "; the login printed: " + r.printed
+	if r.loginOutput != "" { // a shell such as nologin gives its reason there
+		last += "; the login printed: " + r.loginOutput
 	}
 	return errors.New(last)
 }
 
 // Do implements Agent.
-func (r *remote) Do(request Request) (Response, error) {
+func (r *remoteAgent) Do(request Request) (Response, error) {
 	line, err := json.Marshal(request)
 	if err != nil {
 		return Response{}, err
@@ -160,13 +160,13 @@ func (r *remote) Do(request Request) (Response, error) {
 }
 
 // Activity implements Agent.
-func (r *remote) Activity() string {
+func (r *remoteAgent) Activity() string {
 	text, _ := r.activity.Load().(string)
 	return text
 }
 
 // Close implements Agent.
-func (r *remote) Close() {
+func (r *remoteAgent) Close() {
 	r.in.Close()
 	select {
 	case <-r.exited:

@@ -19,20 +19,20 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// refusalPatience is how long a refused change of the membership is repeated: one late answer of a
+// refusalRetryTimeout is how long a refused change of the membership is repeated: one late answer of a
 // member makes the leader doubt the quorum.
-const refusalPatience = 10 * time.Second
+const refusalRetryTimeout = 10 * time.Second
 
-// admin is the admin endpoint of the running process.
-type admin struct {
+// adminClient is the admin endpoint of the running process.
+type adminClient struct {
 	addr             string // empty: there is none
 	token, readToken []byte // nil unless it requires them, since the requests come from its own host
 }
 
-func adminOf(now *observation) admin {
-	a := admin{addr: adminAddr(now.process)}
-	if private, _ := strconv.ParseBool(now.process["ADMIN_REQUIRE_TOKEN"]); private {
-		a.token, a.readToken = now.loaded.AdminToken, readToken(now.process["ADMIN_READ_TOKEN_FILE"])
+func newAdminClient(obs *observation) adminClient {
+	a := adminClient{addr: adminAddr(obs.process)}
+	if private, _ := strconv.ParseBool(obs.process["ADMIN_REQUIRE_TOKEN"]); private {
+		a.token, a.readToken = obs.loaded.AdminToken, readToken(obs.process["ADMIN_READ_TOKEN_FILE"])
 	}
 	return a
 }
@@ -54,7 +54,7 @@ func adminAddr(settings prepare.Settings) string {
 }
 
 // status falls back on /readyz, which needs no token.
-func (a admin) status() (ready bool, cluster *replica.Status) {
+func (a adminClient) status() (ready bool, cluster *replica.Status) {
 	if a.addr == "" {
 		return false, nil
 	}
@@ -71,7 +71,7 @@ func (a admin) status() (ready bool, cluster *replica.Status) {
 }
 
 // oldConnections counts those with an old or removed secret, which a reload has not closed.
-func (a admin) oldConnections() int {
+func (a adminClient) oldConnections() int {
 	var all api.Connections
 	body, err := api.Ask(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
 	if err != nil || json.Unmarshal(body, &all) != nil || all.OldSecret == nil {
@@ -80,7 +80,7 @@ func (a admin) oldConnections() int {
 	return *all.OldSecret
 }
 
-func (a admin) post(path string, request any) error {
+func (a adminClient) post(path string, request any) error {
 	if a.addr == "" {
 		return errors.New("the node has no admin port")
 	}
@@ -92,10 +92,10 @@ func (a admin) post(path string, request any) error {
 }
 
 // changeMember looks at the members before each attempt, and until this node knows of the change.
-func (h *Host) changeMember(now *observation, step plan.Step) error {
-	a, m, began := adminOf(now), step.Member, time.Now()
+func (h *Host) changeMember(obs *observation, step plan.Step) error {
+	a, m, began := newAdminClient(obs), step.Member, time.Now()
 	h.activity.Store(fmt.Sprintf("waiting for the cluster to %s %s", step.Action, m.Name))
-	return until(h.Timeout, func() (done bool, err error) {
+	return pollUntil(h.Timeout, func() (done bool, err error) {
 		ready, status := a.status()
 		if !ready || status == nil || status.Applied == 0 {
 			return false, errors.New("the node that was to ask the leader is not ready")
@@ -109,6 +109,6 @@ func (h *Host) changeMember(now *observation, step plan.Step) error {
 			return false, errors.New("the change has not reached this node")
 		}
 		refused, ok := errors.AsType[*api.Refusal](err)
-		return ok && !refused.NotLeader && !refused.Unknown && time.Since(began) > refusalPatience, err
+		return ok && !refused.NotLeader && !refused.Unknown && time.Since(began) > refusalRetryTimeout, err
 	})
 }

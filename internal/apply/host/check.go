@@ -18,11 +18,11 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// staging is where the new files are checked. It is in memory, and the lock keeps other runs out.
-const staging = "/run/ticketing-install"
+// stagingDir is where the new files are checked. It is in memory, and the lock keeps other runs out.
+const stagingDir = "/run/ticketing-install"
 
-// open takes the folder, and waits until the service neither starts nor stops.
-func (h *Host) open(bundle *prepare.Bundle) error {
+// loadBundle takes the folder, and waits until the service neither starts nor stops.
+func (h *Host) loadBundle(bundle *prepare.Bundle) error {
 	if err := bundle.Validate(); err != nil {
 		return err
 	}
@@ -47,51 +47,51 @@ func (h *Host) open(bundle *prepare.Bundle) error {
 
 // check runs serve --check on a copy of the folder, as the service's user.
 func (h *Host) check() (warnings []string, err error) {
-	now, err := h.observe()
+	obs, err := h.observe()
 	if err != nil {
 		return nil, err
 	}
-	switch other := now.process["CLUSTER_NODE_ID"]; {
-	case now.process != nil && other == "" && !h.NoStart:
+	switch other := obs.process["CLUSTER_NODE_ID"]; {
+	case obs.process != nil && other == "" && !h.NoStart:
 		return nil, errors.New("a single server runs here: stop it first, and import its locks if it has any; see docs/operating/cluster.md")
-	case other != "" && !now.Running:
+	case other != "" && !obs.Running:
 		return nil, fmt.Errorf("node %s runs here: only if it is to be given up, stop it, and move the contents of its data directory away", other)
-	case adminAddr(now.target) == "" && !h.NoStart:
+	case adminAddr(obs.target) == "" && !h.NoStart:
 		return nil, errors.New("ADMIN_ADDR must have a fixed port, on loopback if you like: reloads and readiness are checked there")
 	}
 	for _, name := range slices.Sorted(maps.Keys(h.wanted)) {
-		if now.target[name] != h.wanted[name] {
+		if obs.target[name] != h.wanted[name] {
 			return nil, fmt.Errorf("a drop-in of %s overrides %s: remove it there", unitName, name)
 		}
 	}
-	if err := os.RemoveAll(staging); err != nil {
+	if err := os.RemoveAll(stagingDir); err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(staging)
-	if err := h.writeFiles(staging, h.bundle.Files); err != nil {
+	defer os.RemoveAll(stagingDir)
+	if err := h.writeFiles(stagingDir, h.bundle.Files); err != nil {
 		return nil, err
 	}
-	settings := maps.Clone(now.target)
+	settings := maps.Clone(obs.target)
 	for variable, value := range settings {
 		if name, ok := h.inBundle(value); ok {
-			settings[variable] = staging + "/" + name
+			settings[variable] = stagingDir + "/" + name
 		}
 	}
-	if !now.HasData || now.OtherCA {
-		h.askOthers(settings, now.Disk)
+	if !obs.HasData || obs.OtherCA {
+		h.queryPeers(settings, obs.Disk)
 	}
 	settings["LOG_FORMAT"], settings["LOG_LEVEL"] = "json", "warn"
 	if h.NoStart { // a single server's state may be there, since the import comes later
-		settings["CLUSTER_DATA_DIR"], settings["STATE_DIR"] = staging+"/.no-data", ""
+		settings["CLUSTER_DATA_DIR"], settings["STATE_DIR"] = stagingDir+"/.no-data", ""
 	}
-	return h.runCheck(now.unit, settings)
+	return h.runCheck(obs.unit, settings)
 }
 
 func (h *Host) runCheck(u unit, settings prepare.Settings) (warnings []string, err error) {
 	if files, err := strconv.ParseUint(u["LimitNOFILE"], 10, 64); err == nil {
 		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: files, Max: files}) // the check reports a limit that is too low
 	}
-	ctx, cancel := h.bounded("checking the files")
+	ctx, cancel := h.waitContext("checking the files")
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", "serve", "--check")
 	cmd.Args[0], cmd.Dir, cmd.SysProcAttr = "ticketing", "/", &syscall.SysProcAttr{Credential: &h.account}
@@ -99,7 +99,7 @@ func (h *Host) runCheck(u unit, settings prepare.Settings) (warnings []string, e
 		cmd.Env = append(cmd.Env, name+"="+value)
 	}
 	out, err := cmd.CombinedOutput()
-	warnings, fatal := parseLog(strings.ReplaceAll(string(out), staging, prepare.Etc))
+	warnings, fatal := parseLog(strings.ReplaceAll(string(out), stagingDir, prepare.Etc))
 	if err != nil {
 		return warnings, errors.New(cmp.Or(fatal, "serve --check: "+cmp.Or(context.Cause(ctx), err).Error()))
 	}

@@ -31,14 +31,14 @@ type record struct {
 	Revision     plan.Revision `json:"revision"`
 	Bootstrapped bool          `json:"bootstrapped"`
 	Files        []string      `json:"files"` // those that were installed
-	Loaded       loaded        `json:"loaded"`
+	Loaded       loadedFiles   `json:"loaded"`
 
 	// Fallback has the settings that the member last ran with, from before a restart until that has succeeded.
 	Fallback prepare.Settings `json:"fallback,omitempty"`
 }
 
-// loaded is what one process has read at its start.
-type loaded struct {
+// loadedFiles is what one process has read at its start.
+type loadedFiles struct {
 	Invocation string            `json:"invocation"`
 	Files      map[string]string `json:"files"`       // digests by setting; a missing one is unknown
 	AdminToken []byte            `json:"admin_token"` // the process needs it after the file is replaced
@@ -77,17 +77,17 @@ func (h *Host) saveRecord() error {
 	return h.writeFiles(prepare.Etc, map[string][]byte{prepare.InstalledFile: append(data, '\n')})
 }
 
-// remember records what an observation has shown, on a node that has been given a folder.
-func (h *Host) remember(now *observation, bootstrapped bool) error {
+// recordObservation records what an observation has shown, on a node that has been given a folder.
+func (h *Host) recordObservation(obs *observation, bootstrapped bool) error {
 	if h.DryRun || h.record.Revision.Number == 0 {
 		return nil
 	}
-	h.record.Bootstrapped = h.record.Bootstrapped || bootstrapped || now.HasData
-	if now.Ready {
+	h.record.Bootstrapped = h.record.Bootstrapped || bootstrapped || obs.HasData
+	if obs.Ready {
 		h.record.Fallback = nil
 	}
-	if now.Running {
-		h.record.Loaded = now.loaded
+	if obs.Running {
+		h.record.Loaded = obs.loaded
 	}
 	return h.saveRecord()
 }
@@ -128,13 +128,13 @@ func (h *Host) changedFiles() (names []string) {
 
 // install gives the node the folder's files. Without settings, the environment file keeps its text,
 // so that a crash does not put settings into effect that no restart has tried.
-func (h *Host) install(now *observation, settings bool) error {
+func (h *Host) install(obs *observation, settings bool) error {
 	m, r := &h.bundle.Manifest, &h.record
 	r.Revision = plan.Revision{Number: len(m.Revisions), ID: m.Revisions[len(m.Revisions)-1]}
-	r.Bootstrapped = r.Bootstrapped || m.Bootstrapped || now.HasData
+	r.Bootstrapped = r.Bootstrapped || m.Bootstrapped || obs.HasData
 	r.Files = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(r.Files, maps.Keys(h.bundle.Files)))))
-	if now.Running {
-		r.Loaded = now.loaded
+	if obs.Running {
+		r.Loaded = obs.loaded
 	}
 	if err := h.saveRecord(); err != nil {
 		return err

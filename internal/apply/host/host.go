@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	lockFile  = "/run/ticketing-install.lock"
-	pollEvery = 100 * time.Millisecond
+	lockFile     = "/run/ticketing-install.lock"
+	pollInterval = 100 * time.Millisecond
 )
 
 // Host is this machine, for one run.
@@ -34,14 +34,14 @@ type Host struct {
 	lock      atomic.Pointer[os.File]
 	activity  atomic.Value // string
 
-	bundle  *prepare.Bundle
-	wanted  prepare.Settings // those of the bundle
-	checked bool
-	account account
-	record  record
-	answers plan.Answers
-	enabled bool      // this run has enabled the unit
-	attempt time.Time // when this run last started the node
+	bundle    *prepare.Bundle
+	wanted    prepare.Settings // those of the bundle
+	checked   bool
+	account   account
+	record    record
+	answers   plan.Answers
+	enabled   bool      // this run has enabled the unit
+	lastStart time.Time // when this run last started the node
 }
 
 // New returns the agent. variables are the names of the server's settings.
@@ -59,13 +59,13 @@ func (h *Host) Do(request apply.Request) (response apply.Response, _ error) {
 	case h.lock.Load() == nil:
 		return response, errors.New("a request came before the lock")
 	case request.Check != nil:
-		if err = h.open(request.Check); err == nil {
+		if err = h.loadBundle(request.Check); err == nil {
 			response.Warnings, err = h.check()
 		}
 		h.checked = err == nil
 	case request.Step != nil:
 		h.record.Bootstrapped = h.record.Bootstrapped || request.Bootstrapped
-		response.Unloaded, err = h.take(*request.Step)
+		response.Unloaded, err = h.execute(*request.Step)
 	}
 	if h.bundle != nil {
 		err = cmp.Or(h.report(request, &response), err)
@@ -78,46 +78,46 @@ func (h *Host) Do(request apply.Request) (response apply.Response, _ error) {
 
 // report adds the state that a request has left.
 func (h *Host) report(request apply.Request, response *apply.Response) error {
-	now, err := h.observe()
+	obs, err := h.observe()
 	if err == nil && request.Check == nil { // after a check, the run may yet be refused
-		err = h.remember(now, request.Bootstrapped)
+		err = h.recordObservation(obs, request.Bootstrapped)
 	}
 	if err != nil {
 		return err
 	}
-	response.Report = &now.Report
-	if request.Step != nil && request.Step.Action == plan.Reload && now.Status != nil && now.Status.Serving {
-		response.OldConnections = adminOf(now).oldConnections()
+	response.Report = &obs.Report
+	if request.Step != nil && request.Step.Action == plan.Reload && obs.Status != nil && obs.Status.Serving {
+		response.OldConnections = newAdminClient(obs).oldConnections()
 	}
 	return nil
 }
 
-func (h *Host) take(step plan.Step) (unloaded string, err error) {
+func (h *Host) execute(step plan.Step) (unloaded string, err error) {
 	if h.DryRun || !h.checked && step.Action != plan.Add && step.Action != plan.Remove {
 		return "", fmt.Errorf("%s needs a passed check, and no dry run", step.Action)
 	}
-	now, err := h.observe()
+	obs, err := h.observe()
 	if err != nil {
 		return "", err
 	}
-	if step.KeepStopped && now.unit["ActiveState"] == "activating" {
+	if step.KeepStopped && obs.unit["ActiveState"] == "activating" {
 		if err := h.systemctl("stop"); err != nil {
 			return "", err
 		}
 	}
 	switch step.Action {
 	case plan.Install:
-		if err = h.install(now, true); err == nil && !now.unit.isActive() {
+		if err = h.install(obs, true); err == nil && !obs.unit.isActive() {
 			err = h.prune()
 		}
 	case plan.Reload:
-		return h.reload(now)
+		return h.reload(obs)
 	case plan.Start, plan.Restart:
-		err = h.restart(now, step)
+		err = h.restart(obs, step)
 	case plan.Stop:
-		err = h.giveUp(errors.New(lastWords(h.attempt, "it has exited")))
+		err = h.stopAfterFailure(errors.New(exitReason(h.lastStart, "it has exited")))
 	case plan.Add, plan.Remove:
-		err = h.changeMember(now, step)
+		err = h.changeMember(obs, step)
 	default:
 		err = fmt.Errorf("this package does not know the step %q: upgrade it", step.Action)
 	}
@@ -154,16 +154,16 @@ func (h *Host) takeLock() error {
 	}
 	h.activity.Store("waiting for an earlier run to finish")
 	var touched time.Time
-	signs := 0
-	err = until(4*h.Timeout+apply.MaxSilence, func() (bool, error) {
+	mtimeChanges := 0
+	err = pollUntil(4*h.Timeout+apply.MaxSilence, func() (bool, error) {
 		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
 			return true, err
 		}
 		if info, err := f.Stat(); err == nil && !info.ModTime().Equal(touched) {
 			touched = info.ModTime()
-			signs++
+			mtimeChanges++
 		}
-		if signs > 2 { // the first is the old time, and the second may have been in flight
+		if mtimeChanges > 2 { // the first is the old time, and the second may have been in flight
 			return true, errBusy
 		}
 		return false, errBusy
@@ -176,17 +176,17 @@ func (h *Host) takeLock() error {
 	return nil
 }
 
-// until polls until try is done or the time is up, and returns its last error.
-func until(within time.Duration, try func() (done bool, err error)) error {
-	for began := time.Now(); ; time.Sleep(pollEvery) {
+// pollUntil polls until try is done or the time is up, and returns its last error.
+func pollUntil(within time.Duration, try func() (done bool, err error)) error {
+	for began := time.Now(); ; time.Sleep(pollInterval) {
 		if done, err := try(); done || time.Since(began) >= within {
 			return err
 		}
 	}
 }
 
-// bounded returns the context for one wait.
-func (h *Host) bounded(activity string) (context.Context, context.CancelFunc) {
+// waitContext returns the context for one wait.
+func (h *Host) waitContext(activity string) (context.Context, context.CancelFunc) {
 	h.activity.Store(activity)
 	return context.WithTimeoutCause(context.Background(), h.Timeout, fmt.Errorf("timed out after %v", h.Timeout))
 }

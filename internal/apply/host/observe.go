@@ -40,7 +40,7 @@ type observation struct {
 	unit    unit
 	process prepare.Settings // its environment; nil: none runs
 	target  prepare.Settings // the environment that the folder would give it
-	loaded  loaded
+	loaded  loadedFiles
 
 	settingsDiffer bool
 }
@@ -50,28 +50,28 @@ func (h *Host) observe() (*observation, error) {
 	if err != nil {
 		return nil, err
 	}
-	now := &observation{unit: u}
-	if now.target, err = u.environment(h.wanted); err != nil {
+	obs := &observation{unit: u}
+	if obs.target, err = u.environment(h.wanted); err != nil {
 		return nil, err
 	}
-	if now.process, err = environmentOf(u); err != nil {
+	if obs.process, err = environmentOf(u); err != nil {
 		return nil, err
 	}
-	now.Revision, now.OtherCA, now.Changed = h.record.Revision, h.hasOtherCA(), h.changedFiles()
-	now.Disk, now.HasData = readData(h.wanted["CLUSTER_DATA_DIR"])
-	now.Bootstrapped, now.Answers = h.record.Bootstrapped, h.answers
-	now.Joins, now.Fresh = !installedSettings().Bootstraps(), true
-	now.Running = now.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
-	if now.Running {
-		now.loaded = h.loadedBy(now)
-		now.Ready, now.Status = adminOf(now).status()
-		h.compare(now)
-	} else if now.process != nil {
-		now.OtherNode = now.process["CLUSTER_NODE_ID"]
-	} else if installed := installedSettings()["CLUSTER_NODE_ID"]; now.HasData && installed != h.wanted["CLUSTER_NODE_ID"] {
-		now.OtherNode = installed
+	obs.Revision, obs.OtherCA, obs.Changed = h.record.Revision, h.hasOtherCA(), h.changedFiles()
+	obs.Disk, obs.HasData = inspectDataDir(h.wanted["CLUSTER_DATA_DIR"])
+	obs.Bootstrapped, obs.Answers = h.record.Bootstrapped, h.answers
+	obs.Joins, obs.Fresh = !installedSettings().Bootstraps(), true
+	obs.Running = obs.process["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]
+	if obs.Running {
+		obs.loaded = h.loadedBy(obs)
+		obs.Ready, obs.Status = newAdminClient(obs).status()
+		h.findOutdated(obs)
+	} else if obs.process != nil {
+		obs.OtherNode = obs.process["CLUSTER_NODE_ID"]
+	} else if installed := installedSettings()["CLUSTER_NODE_ID"]; obs.HasData && installed != h.wanted["CLUSTER_NODE_ID"] {
+		obs.OtherNode = installed
 	}
-	return now, nil
+	return obs, nil
 }
 
 func environmentOf(u unit) (prepare.Settings, error) {
@@ -103,46 +103,46 @@ func (h *Host) isSetting(name string) bool {
 	return slices.Contains(h.variables, name) || strings.HasPrefix(name, "GO") // of the Go runtime
 }
 
-// compare names what only a restart would change. It names no value: one may be a secret.
-func (h *Host) compare(now *observation) {
-	both := maps.Clone(now.process)
-	maps.Copy(both, now.target)
+// findOutdated names what only a restart would change. It names no value: one may be a secret.
+func (h *Host) findOutdated(obs *observation) {
+	both := maps.Clone(obs.process)
+	maps.Copy(both, obs.target)
 	for _, name := range slices.Sorted(maps.Keys(both)) {
-		running, isSet := now.process[name]
-		wanted, isWanted := now.target[name]
+		running, isSet := obs.process[name]
+		wanted, isWanted := obs.target[name]
 		switch {
-		case !h.isSetting(name), name == plan.Join && now.HasData:
+		case !h.isSetting(name), name == plan.Join && obs.HasData:
 			continue
 		case running != wanted || isSet != isWanted:
-			now.Outdated, now.settingsDiffer = append(now.Outdated, name), true
-		case slices.Contains(startupFiles, name) && now.loaded.Files[name] != digest(h.wantedFile(wanted)):
-			now.Outdated = append(now.Outdated, filepath.Base(wanted))
+			obs.Outdated, obs.settingsDiffer = append(obs.Outdated, name), true
+		case slices.Contains(startupFiles, name) && obs.loaded.Files[name] != digest(h.wantedFile(wanted)):
+			obs.Outdated = append(obs.Outdated, filepath.Base(wanted))
 		default:
 			continue
 		}
-		now.OldSecrets = now.OldSecrets || isSet && slices.Contains(accessSettings, name)
+		obs.OldSecrets = obs.OldSecrets || isSet && slices.Contains(accessSettings, name)
 	}
-	if h.record.Fallback != nil && !now.Ready && now.Outdated == nil {
-		now.Outdated = []string{"an interrupted restart"}
+	if h.record.Fallback != nil && !obs.Ready && obs.Outdated == nil {
+		obs.Outdated = []string{"an interrupted restart"}
 	}
 }
 
 // loadedBy returns what the process has read at its start. A file's change time shows whether it is
 // still the same: unlike the modification time, tar and cp cannot set it back.
-func (h *Host) loadedBy(now *observation) loaded {
-	if h.record.Loaded.Invocation == now.unit["InvocationID"] {
+func (h *Host) loadedBy(obs *observation) loadedFiles {
+	if h.record.Loaded.Invocation == obs.unit["InvocationID"] {
 		return h.record.Loaded
 	}
-	l := loadedNow(now)
-	maps.DeleteFunc(l.Files, func(name, _ string) bool { return !isOlder(now.process[name], now.unit.started()) })
+	l := loadedNow(obs)
+	maps.DeleteFunc(l.Files, func(name, _ string) bool { return !isOlder(obs.process[name], obs.unit.started()) })
 	return l
 }
 
 // loadedNow returns what a process has read if it has just started.
-func loadedNow(now *observation) loaded {
-	l := loaded{Invocation: now.unit["InvocationID"], Files: map[string]string{}, AdminToken: readToken(now.process["ADMIN_TOKEN_FILE"])}
+func loadedNow(obs *observation) loadedFiles {
+	l := loadedFiles{Invocation: obs.unit["InvocationID"], Files: map[string]string{}, AdminToken: readToken(obs.process["ADMIN_TOKEN_FILE"])}
 	for _, name := range startupFiles {
-		if data, err := os.ReadFile(now.process[name]); err == nil {
+		if data, err := os.ReadFile(obs.process[name]); err == nil {
 			l.Files[name] = digest(data)
 		}
 	}
@@ -186,13 +186,13 @@ func certificates(text []byte) (all []string) {
 	return all
 }
 
-// readData returns the member id in a data directory, and whether it has the data of a cluster. Every
+// inspectDataDir returns the member id in a data directory, and whether it has the data of a cluster. Every
 // member has a snapshot, since a cluster begins with one; a node that waits for its cluster has only a log.
-func readData(dir string) (id string, hasData bool) {
+func inspectDataDir(dir string) (id string, hasData bool) {
 	snapshots, _ := fileutil.ReadDir(filepath.Join(dir, "snap"), fileutil.WithExt(".snap")) // the check reports damage
 	logs, _ := fileutil.ReadDir(filepath.Join(dir, "wal"), fileutil.WithExt(".wal"))
 	for _, name := range logs { // a running node may delete one, or begin another
-		id = readID(filepath.Join(dir, "wal", name))
+		id = readMemberID(filepath.Join(dir, "wal", name))
 		if id != "" {
 			break
 		}
@@ -200,8 +200,8 @@ func readData(dir string) (id string, hasData bool) {
 	return id, len(snapshots) > 0
 }
 
-// readID reads the metadata, which follows a checksum at the start of each file of the log.
-func readID(path string) string {
+// readMemberID reads the metadata, which follows a checksum at the start of each file of the log.
+func readMemberID(path string) string {
 	f, err := os.Open(path)
 	if err != nil {
 		return ""

@@ -30,11 +30,11 @@ func TestWhatARestartWouldChange(t *testing.T) {
 		"the same token":          {token, token, "new", nil, false},
 		"another token":           {token, token, "old", []string{"token"}, true},
 	} {
-		now := &observation{process: settings{}, target: c.target, loaded: loaded{Files: map[string]string{"ADMIN_TOKEN_FILE": digest([]byte(c.loadedToken))}}}
+		now := &observation{process: settings{}, target: c.target, loaded: loadedFiles{Files: map[string]string{"ADMIN_TOKEN_FILE": digest([]byte(c.loadedToken))}}}
 		if c.process != nil {
 			now.process = c.process
 		}
-		if h.compare(now); !slices.Equal(now.Outdated, c.outdated) || now.OldSecrets != c.oldSecrets {
+		if h.findOutdated(now); !slices.Equal(now.Outdated, c.outdated) || now.OldSecrets != c.oldSecrets {
 			t.Errorf("%s: outdated %v, old secrets %v", name, now.Outdated, now.OldSecrets)
 		}
 	}

@@ -16,36 +16,36 @@ import (
 )
 
 // reload installs the files, and has a running node load them even if none has changed.
-func (h *Host) reload(now *observation) (unloaded string, err error) {
-	if err := h.install(now, now.Running && !now.settingsDiffer); err != nil {
+func (h *Host) reload(obs *observation) (unloaded string, err error) {
+	if err := h.install(obs, obs.Running && !obs.settingsDiffer); err != nil {
 		return "", err
 	}
-	if !now.Running { // but a process that is starting may have read the old files
+	if !obs.Running { // but a process that is starting may have read the old files
 		u, err := h.awaitUnit()
 		if err != nil {
 			return "", err
 		}
-		if u.isChanging() {
+		if u.isTransitioning() {
 			return "the reload is not confirmed: the service is still " + u["ActiveState"], nil
 		}
-		if now, err = h.observe(); err != nil || !now.Running {
+		if obs, err = h.observe(); err != nil || !obs.Running {
 			return "", err
 		}
 	}
 	h.activity.Store("waiting for the reload")
-	if err := adminOf(now).post("/reload", api.Reload{PID: now.unit.pid()}); err != nil {
+	if err := newAdminClient(obs).post("/reload", api.Reload{PID: obs.unit.pid()}); err != nil {
 		unloaded = err.Error()
 		if !strings.HasPrefix(unloaded, api.ReloadFailed) {
 			unloaded = "the reload is not confirmed: " + unloaded
-			_, _ = query("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // the better of two bad outcomes
+			_, _ = runWithTimeout("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // the better of two bad outcomes
 		}
 	}
-	if unloaded == "" && !now.settingsDiffer && h.record.Fallback == nil {
+	if unloaded == "" && !obs.settingsDiffer && h.record.Fallback == nil {
 		if err := h.prune(); err != nil {
 			return "", err
 		}
 	}
-	return unloaded, h.enable(now.unit)
+	return unloaded, h.enable(obs.unit)
 }
 
 func (h *Host) enable(u unit) error {
@@ -57,46 +57,46 @@ func (h *Host) enable(u unit) error {
 }
 
 // restart puts the wanted settings into effect, on a running or a stopped node.
-func (h *Host) restart(now *observation, step plan.Step) error {
-	if step.Action == plan.Start && now.Running && now.Outdated == nil { // systemd has been faster
-		unloaded, err := h.reload(now)
+func (h *Host) restart(obs *observation, step plan.Step) error {
+	if step.Action == plan.Start && obs.Running && obs.Outdated == nil { // systemd has been faster
+		unloaded, err := h.reload(obs)
 		if unloaded != "" {
 			return errors.New(unloaded)
 		}
 		return err
 	}
 	previous := installedSettings()
-	if step.Action == plan.Start && !now.HasData { // they may be a founder's, which would bootstrap a second cluster
+	if step.Action == plan.Start && !obs.HasData { // they may be a founder's, which would bootstrap a second cluster
 		previous, h.record.Fallback = nil, nil
 	}
-	if step.Action == plan.Restart && now.Running && h.record.Fallback == nil {
-		fallback, err := h.ownSettings(now)
+	if step.Action == plan.Restart && obs.Running && h.record.Fallback == nil {
+		fallback, err := h.processSettings(obs)
 		if err != nil {
 			return err
 		}
 		h.record.Fallback = fallback
 	}
-	if err := h.install(now, true); err != nil {
+	if err := h.install(obs, true); err != nil {
 		return err
 	}
 	cause := h.launch(step.AwaitReady)
 	switch {
 	case cause == nil:
 		h.record.Fallback = nil
-		return errors.Join(h.prune(), h.enable(now.unit))
+		return errors.Join(h.prune(), h.enable(obs.unit))
 	case h.record.Fallback != nil:
 		return h.fallBack(cause, step.AwaitReady)
 	case previous["CLUSTER_NODE_ID"] == h.wanted["CLUSTER_NODE_ID"]:
-		return errors.Join(h.giveUp(cause), h.restore(previous))
+		return errors.Join(h.stopAfterFailure(cause), h.restore(previous))
 	}
-	return h.giveUp(cause)
+	return h.stopAfterFailure(cause)
 }
 
-// ownSettings returns the process's settings that do not come from the unit. The environment file
+// processSettings returns the process's settings that do not come from the unit. The environment file
 // would not do, because it may have changed since the start.
-func (h *Host) ownSettings(now *observation) (prepare.Settings, error) {
-	ofUnit, err := now.unit.environment(nil)
-	own := maps.Clone(now.process)
+func (h *Host) processSettings(obs *observation) (prepare.Settings, error) {
+	ofUnit, err := obs.unit.environment(nil)
+	own := maps.Clone(obs.process)
 	maps.DeleteFunc(own, func(name, value string) bool {
 		given, isSet := ofUnit[name]
 		return !h.isSetting(name) || isSet && given == value || name == "AUTH_SECRET"
@@ -106,26 +106,26 @@ func (h *Host) ownSettings(now *observation) (prepare.Settings, error) {
 
 // launch replaces the process. One that exits has failed, although systemd starts it again.
 func (h *Host) launch(awaitReady bool) error {
-	h.attempt = time.Now()
+	h.lastStart = time.Now()
 	if err := h.systemctl("restart"); err != nil {
-		return errors.New(lastWords(h.attempt, err.Error()))
+		return errors.New(exitReason(h.lastStart, err.Error()))
 	}
 	invocation := ""
-	return until(h.Timeout, func() (done bool, err error) {
-		now, err := h.observe()
+	return pollUntil(h.Timeout, func() (done bool, err error) {
+		obs, err := h.observe()
 		switch {
 		case err != nil:
 			return false, err
-		case !now.Running || invocation != "" && invocation != now.unit["InvocationID"]:
-			return true, errors.New(lastWords(h.attempt, "it has exited"))
+		case !obs.Running || invocation != "" && invocation != obs.unit["InvocationID"]:
+			return true, errors.New(exitReason(h.lastStart, "it has exited"))
 		}
-		invocation, h.record.Loaded = now.unit["InvocationID"], loadedNow(now)
-		if now.Ready || !awaitReady {
+		invocation, h.record.Loaded = obs.unit["InvocationID"], loadedNow(obs)
+		if obs.Ready || !awaitReady {
 			return true, nil
 		}
 		why := "its admin port does not answer"
-		if now.Status != nil {
-			why = now.Status.NotReady
+		if obs.Status != nil {
+			why = obs.Status.NotReady
 		}
 		h.activity.Store("waiting until it is ready: " + why)
 		return false, fmt.Errorf("not ready after %v: %s", h.Timeout, why)
@@ -145,8 +145,8 @@ func (h *Host) fallBack(cause error, awaitReady bool) error {
 	return fmt.Errorf("the restart failed, so it runs with the previous settings: %w", cause)
 }
 
-// giveUp keeps systemd from trying again, with a node that was not running as a member.
-func (h *Host) giveUp(cause error) error {
+// stopAfterFailure keeps systemd from trying again, with a node that was not running as a member.
+func (h *Host) stopAfterFailure(cause error) error {
 	err := h.systemctl("stop")
 	if err == nil && h.enabled {
 		err = h.systemctl("disable")

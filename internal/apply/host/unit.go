@@ -28,8 +28,8 @@ const (
 	queryTimeout = 30 * time.Second
 )
 
-// command runs a tool of systemd, with output that does not depend on the user's settings.
-func command(ctx context.Context, name string, args ...string) (string, error) {
+// runCommand runs a tool of systemd, with output that does not depend on the user's settings.
+func runCommand(ctx context.Context, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	var stderr strings.Builder
 	cmd.Env, cmd.Stderr = []string{"TZ=UTC", "LC_ALL=C"}, &stderr
@@ -41,17 +41,17 @@ func command(ctx context.Context, name string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-func query(name string, args ...string) (string, error) {
+func runWithTimeout(name string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
-	return command(ctx, name, args...)
+	return runCommand(ctx, name, args...)
 }
 
 // systemctl does something to the unit.
 func (h *Host) systemctl(verb string) error {
-	ctx, cancel := h.bounded("waiting for systemctl " + verb)
+	ctx, cancel := h.waitContext("waiting for systemctl " + verb)
 	defer cancel()
-	_, err := command(ctx, "systemctl", verb, unitName)
+	_, err := runCommand(ctx, "systemctl", verb, unitName)
 	return err
 }
 
@@ -59,7 +59,7 @@ func (h *Host) systemctl(verb string) error {
 type unit map[string]string
 
 func showUnit() (unit, error) {
-	out, err := query("systemctl", "show", unitName, "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,InvocationID,"+
+	out, err := runWithTimeout("systemctl", "show", unitName, "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,InvocationID,"+
 		"User,Group,Environment,EnvironmentFiles,LimitNOFILE,ExecMainStartTimestamp,ExecMainStartTimestampMonotonic")
 	u := unit{}
 	for line := range strings.Lines(out) {
@@ -72,9 +72,9 @@ func showUnit() (unit, error) {
 // awaitUnit returns the unit once it neither starts nor stops, or the time is up.
 func (h *Host) awaitUnit() (u unit, err error) {
 	h.activity.Store("waiting for the service to start or stop")
-	err = until(h.Timeout, func() (done bool, err error) {
+	err = pollUntil(h.Timeout, func() (done bool, err error) {
 		u, err = showUnit()
-		return err != nil || !u.isChanging(), err
+		return err != nil || !u.isTransitioning(), err
 	})
 	return u, err
 }
@@ -88,8 +88,8 @@ func (u unit) isActive() bool {
 	return u.pid() != 0 && (u["ActiveState"] == "active" || u["ActiveState"] == "reloading")
 }
 
-// isChanging reports whether the process starts or stops. The pause between two attempts is neither.
-func (u unit) isChanging() bool {
+// isTransitioning reports whether the process starts or stops. The pause between two attempts is neither.
+func (u unit) isTransitioning() bool {
 	return u["ActiveState"] == "deactivating" || u["ActiveState"] == "activating" && !strings.Contains(u["SubState"], "auto-restart")
 }
 
@@ -121,7 +121,7 @@ func (u unit) environmentFiles() (paths []string) {
 
 // environment returns what the process would get if the node's environment file had these settings.
 func (u unit) environment(settings prepare.Settings) (prepare.Settings, error) {
-	ofManager, err := query("systemctl", "show-environment")
+	ofManager, err := runWithTimeout("systemctl", "show-environment")
 	all := prepare.ParseSettings([]byte(ofManager))
 	for _, word := range environmentWord.FindAllString(u["Environment"], -1) {
 		if plain, err := strconv.Unquote(word); err == nil {
@@ -168,10 +168,10 @@ func (u unit) account() (a account, err error) {
 	return a, nil
 }
 
-// lastWords returns the error that the server has exited with since a time, or else what is known.
-func lastWords(since time.Time, known string) string {
-	_, _ = query("journalctl", "--sync") // otherwise the last lines may be missing
-	out, _ := query("journalctl", "--unit="+unitName, "--output=cat", "--lines=200", fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000))
+// exitReason returns the error that the server has exited with since a time, or else what is known.
+func exitReason(since time.Time, known string) string {
+	_, _ = runWithTimeout("journalctl", "--sync") // otherwise the last lines may be missing
+	out, _ := runWithTimeout("journalctl", "--unit="+unitName, "--output=cat", "--lines=200", fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000))
 	warnings, fatal := parseLog(out)
 	if len(warnings) > 0 {
 		known += "; its last warning: " + warnings[len(warnings)-1]

@@ -20,10 +20,10 @@ type Facts struct {
 // Learn returns the facts as they are now. They must be stored before the next step, so that a
 // removal is known to be done before its replacement is added.
 func Learn(w Wanted, a Actual) Facts {
-	s := newSituation(w, a)
+	s := newPlanner(w, a)
 	facts := Facts{Bootstrapped: s.Bootstrapped, Removals: s.pendingRemovals()}
 	for _, n := range w.Nodes {
-		if m := s.member(n.Name); s.current && m != nil && m.ID != "" && !s.isLeaving(n.Name) {
+		if m := s.member(n.Name); s.viewIsCurrent && m != nil && m.ID != "" && !s.isLeaving(n.Name) {
 			facts.Members = append(facts.Members, *m)
 			if slices.ContainsFunc(w.Removals, func(r Removal) bool { return r.Name == n.Name && (r.ID == "" || r.ID == m.ID) }) {
 				facts.Kept = append(facts.Kept, n.Name)
@@ -33,26 +33,26 @@ func Learn(w Wanted, a Actual) Facts {
 	return facts
 }
 
-// target says whether the member with a removal's name is the one that the removal means.
-type target int
+// targetState says whether the member with a removal's name is the one that the removal means.
+type targetState int
 
 const (
-	targetUnknown target = iota
+	targetUnknown targetState = iota
 	targetPresent
 	targetGone
 )
 
-func (s *situation) targetOf(r Removal) target {
+func (s *planner) targetOf(r Removal) targetState {
 	m, successor, host := s.member(r.Name), s.wanted(r.Name), s.state(r.Name)
 	mayStay := successor != nil && successor.Readded && m != nil && m.ID == r.ID
-	presentIf := func(same bool) target {
+	presentIf := func(same bool) targetState {
 		if same {
 			return targetPresent
 		}
 		return targetGone
 	}
 	switch {
-	case !s.current:
+	case !s.viewIsCurrent:
 		return targetUnknown
 	case m == nil:
 		return targetGone
@@ -70,17 +70,17 @@ func (s *situation) targetOf(r Removal) target {
 
 // isSameMember reports whether a node is the cluster's member of its name. A stopped node at another
 // address may have a copy of the member's data, which must never vote.
-func (s *situation) isSameMember(n Node) bool {
+func (s *planner) isSameMember(n Node) bool {
 	m, state := s.member(n.Name), s.state(n.Name)
 	hasItsData := m != nil && m.ID == state.Disk
 	return hasItsData && (m.Peer == n.Peer || state.Running)
 }
 
-func (s *situation) pendingRemovals() []Removal {
+func (s *planner) pendingRemovals() []Removal {
 	return slices.DeleteFunc(slices.Clone(s.Removals), func(r Removal) bool { return s.targetOf(r) == targetGone })
 }
 
-func (s *situation) isLeaving(name string) bool {
+func (s *planner) isLeaving(name string) bool {
 	return slices.ContainsFunc(s.pendingRemovals(), func(r Removal) bool { return r.Name == name })
 }
 
@@ -89,16 +89,16 @@ const (
 	seeRecover = "docs/operating/recover.md"
 )
 
-// obstacle says why a node must not be started or restarted; empty: it may.
-func (s *situation) obstacle(n Node) string {
+// startBlocker says why a node must not be started or restarted; empty: it may.
+func (s *planner) startBlocker(n Node) string {
 	state, m := s.state(n.Name), s.member(n.Name)
 	isOtherDisk := m == nil || m.ID != state.Disk
 	mayBeCopy := s.isLeaving(n.Name) && !s.isSameMember(n)
 	needsEmptying := state.HasData && (isOtherDisk || mayBeCopy)
 	switch {
-	case needsEmptying && s.current:
+	case needsEmptying && s.viewIsCurrent:
 		return "its data is not that of a member: stop it, and move the contents of its data directory away; see " + seeMembers
-	case s.isLeaving(n.Name) && (s.current || !state.HasData):
+	case s.isLeaving(n.Name) && (s.viewIsCurrent || !state.HasData):
 		return "the member that it replaces is not removed yet"
 	case n.Expired != "" && state.Running:
 		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
@@ -110,7 +110,7 @@ func (s *situation) obstacle(n Node) string {
 		}
 		return "its data directory is empty, and it cannot find the cluster, since no initial member runs with data: " +
 			"replace the member, at the same address if you like; see " + seeMembers
-	case m != nil || n.Founders != nil && s.current:
+	case m != nil || n.Founders != nil && s.viewIsCurrent:
 		return "its data directory is empty, and the cluster exists: put its data back, or replace the member; see " + seeMembers
 	case n.Founders != nil && s.Bootstrapped:
 		return "its data directory is empty, and it could bootstrap a second cluster: see " + seeMembers +
@@ -122,18 +122,18 @@ func (s *situation) obstacle(n Node) string {
 	case n.Founders == nil:
 		return "it is not added to the cluster yet"
 	}
-	if gone := s.goneFounders(n); len(gone) > 0 {
+	if gone := s.removedInitialMembers(n); len(gone) > 0 {
 		return fmt.Sprintf("it can bootstrap only with %s, which was removed: make every node reachable, or begin again with a new directory",
 			strings.Join(gone, ", "))
 	}
 	return ""
 }
 
-func (s *situation) runsWithData(name string) bool {
+func (s *planner) runsWithData(name string) bool {
 	return s.wanted(name) != nil && s.state(name).Unreachable == "" && s.state(name).isMember()
 }
 
-func (s *situation) goneFounders(n Node) []string {
+func (s *planner) removedInitialMembers(n Node) []string {
 	return slices.DeleteFunc(slices.Clone(n.Founders), func(name string) bool {
 		other := s.wanted(name)
 		return other != nil && other.Founders != nil
@@ -143,10 +143,10 @@ func (s *situation) goneFounders(n Node) []string {
 // NeedsNewFounders reports whether an initial member was removed before the first start, so that the
 // wanted nodes must bootstrap the cluster instead. None of them has seen it, and the removed ones are no quorum.
 func NeedsNewFounders(w Wanted, a Actual) bool {
-	s := newSituation(w, a)
-	reached := s.those(func(Node, *State) bool { return true })
+	s := newPlanner(w, a)
+	reached := s.nodesWhere(func(Node, *State) bool { return true })
 	return !s.Alone && !s.Bootstrapped && len(reached) == len(w.Nodes) && slices.ContainsFunc(w.Nodes, func(n Node) bool {
-		gone := len(s.goneFounders(n))
+		gone := len(s.removedInitialMembers(n))
 		return gone > 0 && gone <= len(n.Founders)/2
 	})
 }
@@ -155,18 +155,18 @@ func NeedsNewFounders(w Wanted, a Actual) bool {
 const lostAfterSeconds = 5
 
 // isWorkingVoter asks all nodes, since one of them may only have a broken link.
-func (s *situation) isWorkingVoter(m *replica.Member) bool {
+func (s *planner) isWorkingVoter(m *replica.Member) bool {
 	answers := func(seen replica.Member) bool {
 		return seen.ID == m.ID && seen.Health != nil && seen.Health.SilentSeconds < lostAfterSeconds
 	}
-	witnesses := s.those(func(_ Node, state *State) bool {
+	witnesses := s.nodesWhere(func(_ Node, state *State) bool {
 		return state.Status != nil && slices.ContainsFunc(state.Status.Members, answers)
 	})
 	return m.Voter && witnesses != nil
 }
 
-// newcomers returns the nodes that are to join, and have not done so yet.
-func (s *situation) newcomers() []Node {
+// joiningNodes returns the nodes that are to join, and have not done so yet.
+func (s *planner) joiningNodes() []Node {
 	return slices.DeleteFunc(slices.Clone(s.Wanted.Nodes), func(n Node) bool {
 		m := s.member(n.Name)
 		hasVote := m != nil && m.Voter && !s.isLeaving(n.Name)
@@ -174,52 +174,52 @@ func (s *situation) newcomers() []Node {
 	})
 }
 
-// isInTheWay reports whether a node needs the name, address or place of a member that is to leave.
-func (s *situation) isInTheWay(r Removal, n Node) bool {
+// blocksJoin reports whether a node needs the name, address or place of a member that is to leave.
+func (s *planner) blocksJoin(r Removal, n Node) bool {
 	if s.targetOf(r) != targetPresent {
 		return false
 	}
-	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksPlace(n)
+	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksCapacity(n)
 }
 
-// lacksPlace reports whether the cluster is full. Clients of protocol 3 list exactly the slots of the
+// lacksCapacity reports whether the cluster is full. Clients of protocol 3 list exactly the slots of the
 // wanted nodes, so a node that takes one must not join while they are all taken.
-func (s *situation) lacksPlace(n Node) bool {
+func (s *planner) lacksCapacity(n Node) bool {
 	taken := len(s.view.Members)
-	lacksSlot := n.TakesSlot && taken-len(s.strangers()) >= len(s.Wanted.Nodes)
+	lacksSlot := n.TakesSlot && taken-len(s.unlistedMembers()) >= len(s.Wanted.Nodes)
 	return s.member(n.Name) == nil && (taken >= clusterstate.MaxMembers || lacksSlot)
 }
 
-func (s *situation) mustWait(n Node) bool {
-	return slices.ContainsFunc(s.Removals, func(r Removal) bool { return s.isInTheWay(r, n) })
+func (s *planner) awaitsRemoval(n Node) bool {
+	return slices.ContainsFunc(s.Removals, func(r Removal) bool { return s.blocksJoin(r, n) })
 }
 
-// whyNeeded says why a working voter must stay for now; empty: it may go. It goes once all newcomers
+// removalBlocker says why a working voter must stay for now; empty: it may go. It goes once all newcomers
 // have joined, or to make way for one, if the rest have passed their checks and wait for their turn.
-func (s *situation) whyNeeded(r Removal) string {
-	newcomers := s.newcomers()
-	for _, n := range newcomers {
+func (s *planner) removalBlocker(r Removal) string {
+	joiningNodes := s.joiningNodes()
+	for _, n := range joiningNodes {
 		state := s.state(n.Name)
 		hasOtherData := state.HasData && !s.isSameMember(n)
 		switch {
 		case !state.isUsable() || hasOtherData || n.Expired != "":
 			return "it still works, and its replacement cannot be installed: " + n.Name
-		case s.mustWait(n) && state.Isolated:
+		case s.awaitsRemoval(n) && state.Isolated:
 			return "it still works, and " + n.Name + " reaches no member's peer port"
-		case !s.mustWait(n):
+		case !s.awaitsRemoval(n):
 			return "it still works, and " + n.Name + " has not joined yet"
 		}
 	}
-	if len(newcomers) > 0 && !slices.ContainsFunc(newcomers, func(n Node) bool { return s.isInTheWay(r, n) }) {
-		return "it still works, and " + newcomers[0].Name + " has not joined yet"
+	if len(joiningNodes) > 0 && !slices.ContainsFunc(joiningNodes, func(n Node) bool { return s.blocksJoin(r, n) }) {
+		return "it still works, and " + joiningNodes[0].Name + " has not joined yet"
 	}
 	return ""
 }
 
 // changeMembers removes lost members first, so that they no longer count towards the quorum. Then it
 // adds, and working voters go last.
-func (s *situation) changeMembers() []Step {
-	if s.Alone || !s.current {
+func (s *planner) changeMembers() []Step {
+	if s.Alone || !s.viewIsCurrent {
 		return nil
 	}
 	var lost, added, working []Step
@@ -228,30 +228,30 @@ func (s *situation) changeMembers() []Step {
 		case s.targetOf(r) != targetPresent:
 		case !s.isWorkingVoter(m):
 			lost = append(lost, Step{Action: Remove, Member: Member{Name: m.Name, ID: m.ID}})
-		case s.whyNeeded(r) == "":
+		case s.removalBlocker(r) == "":
 			working = append(working, Step{Action: Remove, Member: Member{Name: m.Name, ID: m.ID}})
 		}
 	}
-	for _, n := range s.newcomers() {
+	for _, n := range s.joiningNodes() {
 		state := s.state(n.Name)
 		canStart := state.isUsable() && !state.HasData
-		if canStart && s.member(n.Name) == nil && !s.mustWait(n) {
+		if canStart && s.member(n.Name) == nil && !s.awaitsRemoval(n) {
 			added = append(added, Step{Action: Add, Member: Member{Name: n.Name, Peer: n.Peer, Client: n.Client}})
 		}
 	}
 	for _, step := range slices.Concat(lost, added, working) {
-		through := s.those(func(n Node, state *State) bool {
+		through := s.nodesWhere(func(n Node, state *State) bool {
 			return state.Ready && state.Status != nil && n.Name != step.Member.Name
 		})
 		if through != nil && s.Refused[step.Member.Name] == "" {
-			return each(through[:1], step)
+			return stepsFor(through[:1], step)
 		}
 	}
 	return nil
 }
 
-// strangers returns the members that the directory neither lists nor removes.
-func (s *situation) strangers() (names []string) {
+// unlistedMembers returns the members that the directory neither lists nor removes.
+func (s *planner) unlistedMembers() (names []string) {
 	if s.Alone || s.view == nil {
 		return nil
 	}

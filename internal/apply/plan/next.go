@@ -75,8 +75,8 @@ func Refuse(w Wanted, a Actual) error {
 
 // Next returns the steps to take now, all at once; nil: the run is over.
 func Next(w Wanted, a Actual) []Step {
-	s := newSituation(w, a)
-	phases := []func() []Step{s.install, s.start, s.guard, s.changeMembers, s.awaitReady, s.restart, s.awaitAnswers, s.awaitAgreement}
+	s := newPlanner(w, a)
+	phases := []func() []Step{s.install, s.start, s.installJoin, s.changeMembers, s.awaitReady, s.restart, s.awaitPeerPorts, s.awaitAgreement}
 	if w.NoStart {
 		phases = phases[:1]
 	}
@@ -96,7 +96,7 @@ func (s *State) isMember() bool {
 	return s.Running && (s.Ready || s.HasData || s.Status != nil && len(s.Status.Members) > 0)
 }
 
-func each(names []string, step Step) (steps []Step) {
+func stepsFor(names []string, step Step) (steps []Step) {
 	for _, step.On = range names {
 		steps = append(steps, step)
 	}
@@ -104,12 +104,12 @@ func each(names []string, step Step) (steps []Step) {
 }
 
 // install comes first, and does not depend on other nodes: it may be what revokes a secret.
-func (s *situation) install() []Step {
+func (s *planner) install() []Step {
 	step := Step{Action: Reload}
 	if s.NoStart {
 		step.Action = Install
 	}
-	steps := each(s.those(func(_ Node, state *State) bool { return state.isUsable() && !state.Installed }), step)
+	steps := stepsFor(s.nodesWhere(func(_ Node, state *State) bool { return state.isUsable() && !state.Installed }), step)
 	for i, step := range steps {
 		state := s.state(step.On)
 		steps[i].KeepStopped = s.Bootstrapped && !state.HasData && !state.Running
@@ -118,36 +118,36 @@ func (s *situation) install() []Step {
 }
 
 // start also restarts nodes that still wait for their cluster: perhaps for lack of the new settings.
-func (s *situation) start() []Step {
-	stopped := s.those(func(n Node, state *State) bool {
+func (s *planner) start() []Step {
+	stopped := s.nodesWhere(func(n Node, state *State) bool {
 		due := !state.Running || !state.isMember() && state.Outdated != nil
-		return due && state.isUsable() && !state.Started && !state.Restarted && s.obstacle(n) == ""
+		return due && state.isUsable() && !state.Started && !state.Restarted && s.startBlocker(n) == ""
 	})
-	exited := s.those(func(_ Node, state *State) bool { return state.isUsable() && state.Started && !state.Running })
-	return append(each(stopped, Step{Action: Start}), each(exited, Step{Action: Stop})...)
+	exited := s.nodesWhere(func(_ Node, state *State) bool { return state.isUsable() && state.Started && !state.Running })
+	return append(stepsFor(stopped, Step{Action: Start}), stepsFor(exited, Step{Action: Stop})...)
 }
 
-// guard gives CLUSTER_JOIN to the members that need no restart.
-func (s *situation) guard() []Step {
-	return each(s.those(func(_ Node, state *State) bool {
+// installJoin gives CLUSTER_JOIN to the members that need no restart.
+func (s *planner) installJoin() []Step {
+	return stepsFor(s.nodesWhere(func(_ Node, state *State) bool {
 		upToDate := state.isMember() && state.Outdated == nil
-		due := state.LacksJoin && !state.Guarded
+		due := state.LacksJoin && !state.SettingsInstalled
 		return due && upToDate && state.isUsable()
 	}), Step{Action: Install})
 }
 
-func (s *situation) needsRestart(n Node, state *State) bool {
-	return state.isUsable() && state.isMember() && state.Outdated != nil && !state.Started && !state.Restarted && s.obstacle(n) == ""
+func (s *planner) needsRestart(n Node, state *State) bool {
+	return state.isUsable() && state.isMember() && state.Outdated != nil && !state.Started && !state.Restarted && s.startBlocker(n) == ""
 }
 
 // awaitReady waits for the nodes that can become ready by themselves.
-func (s *situation) awaitReady() (steps []Step) {
-	running := s.those(func(_ Node, state *State) bool { return state.Running })
+func (s *planner) awaitReady() (steps []Step) {
+	running := s.nodesWhere(func(_ Node, state *State) bool { return state.Running })
 	for _, name := range running {
 		n, state := s.wanted(name), s.state(name)
 		step := Step{Action: Wait, On: name, Why: state.whyNotReady()}
 		switch {
-		case state.Ready || state.Overdue || s.obstacle(*n) != "":
+		case state.Ready || state.TimedOut || s.startBlocker(*n) != "":
 			continue
 		case s.needsRestart(*n, state): // which may be the cure
 			outage, _ := s.outage(name)
@@ -172,8 +172,8 @@ func (s *State) whyNotReady() string {
 	return s.Status.NotReady
 }
 
-// failure names a node whose failure ends the restarts, since the next node might fail alike.
-func (s *situation) failure() string {
+// failedNode names a node whose failure ends the restarts, since the next node might fail alike.
+func (s *planner) failedNode() string {
 	for _, n := range s.Wanted.Nodes {
 		state := s.state(n.Name)
 		if state.Failed != "" || state.Rejected != "" && state.Running && state.Unreachable == "" {
@@ -184,9 +184,9 @@ func (s *situation) failure() string {
 }
 
 // restart takes the nodes that are not ready first, and the leader last.
-func (s *situation) restart() []Step {
-	due := s.those(s.needsRestart)
-	if due == nil || s.failure() != "" {
+func (s *planner) restart() []Step {
+	due := s.nodesWhere(s.needsRestart)
+	if due == nil || s.failedNode() != "" {
 		return nil
 	}
 	rank := func(name string) int {
@@ -203,7 +203,7 @@ func (s *situation) restart() []Step {
 	switch {
 	case outage == "" || s.AllowOutage:
 		return []Step{{Action: Restart, On: name, AwaitReady: recovers, Why: outage}}
-	case s.Alone && len(s.voters()) >= 3 && !s.state(name).Overdue: // one late answer is no outage
+	case s.Alone && len(s.voters()) >= 3 && !s.state(name).TimedOut: // one late answer is no outage
 		return []Step{{Action: Wait, On: name, Why: outage, Brief: true}}
 	}
 	return nil
@@ -217,7 +217,7 @@ const (
 
 // outage says why the cluster would not serve while a node restarts; empty: it would. recovers
 // is set if there is a quorum once the node is back.
-func (s *situation) outage(name string) (why string, recovers bool) {
+func (s *planner) outage(name string) (why string, recovers bool) {
 	voters := s.voters()
 	var absent []string
 	ready := 0
@@ -242,35 +242,35 @@ func (s *situation) outage(name string) (why string, recovers bool) {
 	return why, ready+1 >= quorum
 }
 
-func (s *situation) isReady(name string) bool {
+func (s *planner) isReady(name string) bool {
 	m := s.member(name)
 	if s.wanted(name) != nil {
 		state := s.state(name)
 		return state.Unreachable == "" && state.Ready && (m == nil || state.Status == nil || m.ID == state.Disk)
 	}
-	return isSound(m)
+	return isHealthy(m)
 }
 
-func isSound(m *replica.Member) bool {
+func isHealthy(m *replica.Member) bool {
 	return m.Health != nil && m.Health.SilentSeconds < maxSilentSeconds && m.Health.Behind < maxBehind
 }
 
 // awaitAgreement waits until the members have heard of each other's new settings.
-func (s *situation) awaitAgreement() (steps []Step) {
-	if !s.isSettled() {
+func (s *planner) awaitAgreement() (steps []Step) {
+	if !s.isConverged() {
 		return nil
 	}
 	for _, n := range s.Wanted.Nodes {
-		if state := s.state(n.Name); state.mismatch() != "" && !state.Overdue {
+		if state := s.state(n.Name); state.mismatch() != "" && !state.TimedOut {
 			steps = append(steps, Step{Action: Wait, On: n.Name, Why: state.mismatch()})
 		}
 	}
 	return steps
 }
 
-// isSettled reports whether nothing is left that would explain a difference between members.
-func (s *situation) isSettled() bool {
-	hasOtherMembers := s.strangers() != nil || len(s.pendingRemovals()) > 0
+// isConverged reports whether nothing is left that would explain a difference between members.
+func (s *planner) isConverged() bool {
+	hasOtherMembers := s.unlistedMembers() != nil || len(s.pendingRemovals()) > 0
 	isPartialRun := s.Alone || s.NoStart
 	return !isPartialRun && !hasOtherMembers && !slices.ContainsFunc(s.Wanted.Nodes, func(n Node) bool { return s.problem(n) != "" })
 }

@@ -18,18 +18,18 @@ type Outcome struct {
 
 // Outcomes describes the wanted nodes, and then the members that should not be there.
 func Outcomes(w Wanted, a Actual) (all []Outcome) {
-	s := newSituation(w, a)
-	settled := s.isSettled()
+	s := newPlanner(w, a)
+	converged := s.isConverged()
 	for _, n := range w.Nodes {
 		state := s.state(n.Name)
-		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.isExposed(w.NoStart)}
+		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.mayAcceptOldSecret(w.NoStart)}
 		lacksJoin := state.LacksJoin || state.Unreachable != "" || slices.Contains(state.Outdated, Join) && !state.isMember()
 		o.MayBootstrap = s.Bootstrapped && n.Founders != nil && lacksJoin
-		if s.Alone && state.isMisplaced() { // the run says nothing of the node, which is elsewhere
+		if s.Alone && state.isWrongHost() { // the run says nothing of the node, which is elsewhere
 			o.Exposed, o.MayBootstrap = false, false
 		}
 		o.OldConnections = state.Running && state.OldConnections > 0
-		if settled {
+		if converged {
 			o.Text = state.mismatch()
 		}
 		o.OK = o.Text == ""
@@ -41,7 +41,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	if w.NoStart {
 		return all
 	}
-	for _, name := range s.strangers() {
+	for _, name := range s.unlistedMembers() {
 		all = append(all, Outcome{Name: name, Exposed: true,
 			Text: "a member that the directory does not list, and left alone: add it with cluster prepare, or run ticketing cluster remove on a node"})
 	}
@@ -49,8 +49,8 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 		why := "no ready member was reached. If the directory lists none, name one again with cluster prepare, and remove it " +
 			"once the new nodes have joined. If the quorum is lost for good, see " + seeRecover
 		if s.targetOf(r) == targetPresent {
-			why = cmp.Or(s.whyNeeded(r), "no other ready member was reached")
-		} else if s.current {
+			why = cmp.Or(s.removalBlocker(r), "no other ready member was reached")
+		} else if s.viewIsCurrent {
 			why = "only its host can tell it from its replacement"
 		}
 		all = append(all, Outcome{Name: r.Name, Exposed: true, Text: "not removed yet: " + cmp.Or(s.Refused[r.Name], why)})
@@ -58,17 +58,17 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	return all
 }
 
-func (s *State) isExposed(noStart bool) bool {
+func (s *State) mayAcceptOldSecret(noStart bool) bool {
 	return s.Unreachable != "" || !s.Installed || s.Running && (noStart || s.Unloaded != "" || s.OldSecrets)
 }
 
-func (s *State) isMisplaced() bool {
+func (s *State) isWrongHost() bool {
 	return s.Unreachable == "" && s.Rejected != "" && s.OtherNode != ""
 }
 
 // problem says why a node does not serve with the wanted files; empty: it does.
-func (s *situation) problem(n Node) string {
-	own, unreached := s.ownProblem(n), s.whyUnreached(n)
+func (s *planner) problem(n Node) string {
+	own, unreached := s.localProblem(n), s.whyUnreached(n)
 	switch {
 	case unreached == "":
 		return own
@@ -78,8 +78,8 @@ func (s *situation) problem(n Node) string {
 	return own + "; " + unreached
 }
 
-// ownProblem is the part of a node's problem that needs no other member as a witness.
-func (s *situation) ownProblem(n Node) string {
+// localProblem is the part of a node's problem that needs no other member as a witness.
+func (s *planner) localProblem(n Node) string {
 	state := s.state(n.Name)
 	now := "stopped; "
 	switch {
@@ -89,7 +89,7 @@ func (s *situation) ownProblem(n Node) string {
 		now = "not ready; the quorum is lost (if for good, see " + seeRecover + "); "
 	case state.Running:
 		now = "not ready; "
-	case state.isMisplaced():
+	case state.isWrongHost():
 		now = "not on this host; "
 	}
 	switch {
@@ -103,8 +103,8 @@ func (s *situation) ownProblem(n Node) string {
 		return ""
 	case s.Refused[n.Name] != "" && !s.isLeaving(n.Name):
 		return now + "not added: " + s.Refused[n.Name]
-	case s.obstacle(n) != "":
-		return now + s.obstacle(n)
+	case s.startBlocker(n) != "":
+		return now + s.startBlocker(n)
 	case !state.Running:
 		return "stopped: see journalctl -u ticketing there"
 	case state.Outdated != nil:
@@ -117,7 +117,7 @@ func (s *situation) ownProblem(n Node) string {
 		if !s.Bootstrapped {
 			return now + "the cluster bootstraps once all of " + strings.Join(n.Founders, ", ") + " run and reach each other's peer port"
 		}
-		if s.current && state.Isolated && !state.HasData {
+		if s.viewIsCurrent && state.Isolated && !state.HasData {
 			return now + state.whyNotReady() + "; its check has reached no member's peer port: is a firewall in the way?"
 		}
 		return now + state.whyNotReady()
@@ -126,12 +126,12 @@ func (s *situation) ownProblem(n Node) string {
 }
 
 // waitsForOthers is no failure of a node that is installed alone: the next hosts come after it.
-func (s *situation) waitsForOthers(n Node, state *State) bool {
+func (s *planner) waitsForOthers(n Node, state *State) bool {
 	return s.Alone && (!s.Bootstrapped && len(n.Founders) > 1 || state.Status != nil && state.Status.QuorumLost)
 }
 
-func (s *situation) whyNotRestarted(name string) string {
-	if failed := s.failure(); failed != "" {
+func (s *planner) whyNotRestarted(name string) string {
+	if failed := s.failedNode(); failed != "" {
 		return ", which was not tried after the failure of " + failed
 	}
 	if outage, _ := s.outage(name); outage != "" && !s.AllowOutage {
@@ -140,7 +140,7 @@ func (s *situation) whyNotRestarted(name string) string {
 	return ""
 }
 
-func (s *situation) describe(state *State) string {
+func (s *planner) describe(state *State) string {
 	switch {
 	case s.NoStart && state.Running:
 		return "has the files, and has not loaded them"
@@ -161,7 +161,7 @@ func (a Actual) Record(step Step, failure string) {
 	state := a.Nodes[step.On]
 	switch {
 	case step.Action == Wait:
-		state.Overdue = true
+		state.TimedOut = true
 	case step.Action == Add || step.Action == Remove:
 		a.Refused[step.Member.Name] = failure
 	case failure != "":
@@ -169,14 +169,14 @@ func (a Actual) Record(step Step, failure string) {
 	case step.Action == Stop:
 		state.Failed = "it has exited"
 	case step.Action == Install || step.Action == Reload:
-		state.Installed, state.Guarded = true, step.Action == Install
+		state.Installed, state.SettingsInstalled = true, step.Action == Install
 	default:
 		state.Started, state.Restarted = step.Action == Start, step.Action == Restart
-		state.Unloaded, state.OldConnections, state.Overdue = "", 0, false
+		state.Unloaded, state.OldConnections, state.TimedOut = "", 0, false
 	}
 	if slices.Contains([]Action{Start, Restart}, step.Action) && failure == "" {
 		for _, other := range a.Nodes { // it may be what they have waited for
-			other.Overdue = false
+			other.TimedOut = false
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (s *State) Observe(r Report, lacksSettings bool) {
 // Reject notes the result of a node's check, after its report. failure is empty if it has passed.
 func (s *State) Reject(failure string, alone bool) {
 	switch s.Rejected = failure; {
-	case !s.isMisplaced():
+	case !s.isWrongHost():
 	case alone:
 		s.Rejected = "is this the wrong folder? This host needs that of " + s.OtherNode + ". Otherwise: " + failure
 	default:

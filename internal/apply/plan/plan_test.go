@@ -328,7 +328,7 @@ func TestReloadsComeFirstAndExposedNodesAreNamed(t *testing.T) {
 	w.outdate("n1 n2")
 	w.cutOff("n3")
 	w.node("n2").OldSecrets, w.node("n4").Rejected = true, "bad"
-	if got, want := Next(w.Wanted, w.Actual), each([]string{"n1", "n2", "n5"}, Step{Action: Reload}); !slices.Equal(got, want) {
+	if got, want := Next(w.Wanted, w.Actual), stepsFor([]string{"n1", "n2", "n5"}, Step{Action: Reload}); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	_, outcomes := Preview(w.Wanted, w.Actual)
@@ -391,7 +391,7 @@ func TestAnOutdatedNodeDecidesNothing(t *testing.T) {
 		if c.stopped != "" {
 			want = targetUnknown
 		}
-		if got := newSituation(w.Wanted, w.Actual).targetOf(w.Removals[0]); got != want {
+		if got := newPlanner(w.Wanted, w.Actual).targetOf(w.Removals[0]); got != want {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}

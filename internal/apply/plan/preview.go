@@ -20,7 +20,7 @@ func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 		if steps == nil {
 			return all, Outcomes(w, a)
 		}
-		s := newSituation(w, a)
+		s := newPlanner(w, a)
 		for _, step := range steps {
 			a.Record(step, "")
 			if step.Action != Wait {
@@ -32,7 +32,7 @@ func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 }
 
 // predict changes the reports as successful steps would.
-func (s *situation) predict(steps []Step) {
+func (s *planner) predict(steps []Step) {
 	view := replica.Status{Applied: 1}
 	if s.view != nil {
 		view = replica.Status{Applied: s.view.Applied + 1, Leader: s.view.Leader, QuorumLost: s.view.QuorumLost, Members: slices.Clone(s.view.Members)}
@@ -53,7 +53,7 @@ func (s *situation) predict(steps []Step) {
 			view.Members = slices.DeleteFunc(view.Members, func(m replica.Member) bool { return m.Name == step.Member.Name })
 		}
 	}
-	running := s.those(func(_ Node, state *State) bool { return state.Running })
+	running := s.nodesWhere(func(_ Node, state *State) bool { return state.Running })
 	if s.view == nil { // those with data are taken for the members
 		for _, n := range s.Wanted.Nodes {
 			if state := s.state(n.Name); state.HasData || !s.Bootstrapped && n.Founders != nil {
@@ -83,7 +83,7 @@ func (s *situation) predict(steps []Step) {
 }
 
 // commonHealth returns a member's health for the one view that all nodes get: what any of them has heard.
-func (s *situation) commonHealth(m *replica.Member) *replica.Health {
+func (s *planner) commonHealth(m *replica.Member) *replica.Health {
 	switch {
 	case s.hasReadyWitness(m):
 		return s.lastAnswer(m)

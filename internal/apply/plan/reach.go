@@ -11,7 +11,7 @@ import (
 
 // healthSeenBy returns the health of a member as a node knows it; nil: the member has never answered it.
 // canTell is false if the node tells no status, or is not another member that knows this one.
-func (s *situation) healthSeenBy(witness string, m *replica.Member) (health *replica.Health, canTell bool) {
+func (s *planner) healthSeenBy(witness string, m *replica.Member) (health *replica.Health, canTell bool) {
 	status := s.state(witness).Status
 	if status == nil || witness == m.Name {
 		return nil, false
@@ -25,8 +25,8 @@ func (s *situation) healthSeenBy(witness string, m *replica.Member) (health *rep
 }
 
 // lastAnswer returns the latest answer from a member's peer port to another member; nil: none is known.
-func (s *situation) lastAnswer(m *replica.Member) (latest *replica.Health) {
-	for _, witness := range s.those(func(Node, *State) bool { return true }) {
+func (s *planner) lastAnswer(m *replica.Member) (latest *replica.Health) {
+	for _, witness := range s.nodesWhere(func(Node, *State) bool { return true }) {
 		health, _ := s.healthSeenBy(witness, m)
 		if health != nil && (latest == nil || health.SilentSeconds < latest.SilentSeconds) {
 			latest = health
@@ -35,21 +35,21 @@ func (s *situation) lastAnswer(m *replica.Member) (latest *replica.Health) {
 	return latest
 }
 
-func (s *situation) hasAnsweredWithin(seconds float64, m *replica.Member) bool {
+func (s *planner) hasAnsweredWithin(seconds float64, m *replica.Member) bool {
 	answer := s.lastAnswer(m)
 	return answer != nil && answer.SilentSeconds < seconds
 }
 
 // isUnreachedFor reports whether a member runs, and its peer port has answered no other member for so long.
-func (s *situation) isUnreachedFor(seconds float64, name string) bool {
+func (s *planner) isUnreachedFor(seconds float64, name string) bool {
 	m := s.member(name)
 	isRunningMember := m != nil && s.state(name).Running
 	return isRunningMember && !s.hasAnsweredWithin(seconds, m) && s.hasReadyWitness(m)
 }
 
 // hasReadyWitness reports whether a member's silence means anything: a node that is not ready may be cut off itself.
-func (s *situation) hasReadyWitness(m *replica.Member) bool {
-	witnesses := s.those(func(n Node, other *State) bool {
+func (s *planner) hasReadyWitness(m *replica.Member) bool {
+	witnesses := s.nodesWhere(func(n Node, other *State) bool {
 		_, canTell := s.healthSeenBy(n.Name, m)
 		return canTell && other.Ready
 	})
@@ -57,7 +57,7 @@ func (s *situation) hasReadyWitness(m *replica.Member) bool {
 }
 
 // hasJoined reports whether a voter that was added can take the place of another one.
-func (s *situation) hasJoined(m *replica.Member) bool {
+func (s *planner) hasJoined(m *replica.Member) bool {
 	state := s.state(m.Name)
 	isDown := state.Unreachable != "" || !state.Running
 	wasTried := state.Started || state.Restarted || state.Failed != ""
@@ -72,18 +72,18 @@ func (s *situation) hasJoined(m *replica.Member) bool {
 	return state.Ready && s.hasAnsweredWithin(lostAfterSeconds, m)
 }
 
-// awaitAnswers gives a member that has just started the time to be asked, before the run blames its firewall.
-func (s *situation) awaitAnswers() []Step {
-	silent := s.those(func(n Node, state *State) bool {
-		return state.Ready && !state.Overdue && s.isUnreachedFor(maxSilentSeconds, n.Name)
+// awaitPeerPorts gives a member that has just started the time to be asked, before the run blames its firewall.
+func (s *planner) awaitPeerPorts() []Step {
+	silent := s.nodesWhere(func(n Node, state *State) bool {
+		return state.Ready && !state.TimedOut && s.isUnreachedFor(maxSilentSeconds, n.Name)
 	})
-	return each(silent, Step{Action: Wait, Why: "no other member reaches its peer port", Brief: true})
+	return stepsFor(silent, Step{Action: Wait, Why: "no other member reaches its peer port", Brief: true})
 }
 
 // whyUnreached is empty unless a member runs, and no other member reaches it.
-func (s *situation) whyUnreached(n Node) string {
+func (s *planner) whyUnreached(n Node) string {
 	isUnreached := !s.NoStart && s.state(n.Name).Unreachable == "" && s.isUnreachedFor(lostAfterSeconds, n.Name)
-	if !isUnreached || s.obstacle(n) != "" { // with an obstacle, the member may be another process
+	if !isUnreached || s.startBlocker(n) != "" { // with an obstacle, the member may be another process
 		return ""
 	}
 	return "no other member reaches its peer port " + s.member(n.Name).Peer + ": open its host's firewall for peers and clients; see " + seeMembers

@@ -91,12 +91,12 @@ type State struct {
 
 	OldConnections int // those with an old or removed secret that its reload has left open
 
-	Installed bool // it has been given its secrets, access rules and certificates
-	Guarded   bool // it has been given its settings too, without a restart
-	LacksJoin bool // the cluster exists, and the node is not known to have CLUSTER_JOIN
-	Started   bool // from standstill
-	Restarted bool
-	Overdue   bool // a wait for it has timed out
+	Installed         bool // it has been given its secrets, access rules and certificates
+	SettingsInstalled bool // it has been given its settings too, without a restart
+	LacksJoin         bool // the cluster exists, and the node is not known to have CLUSTER_JOIN
+	Started           bool // from standstill
+	Restarted         bool
+	TimedOut          bool // a wait for it has timed out
 }
 
 // Actual is all that a run knows.
@@ -106,18 +106,18 @@ type Actual struct {
 	Refused map[string]string
 }
 
-// situation is the input of a decision.
-type situation struct {
+// planner is the input of a decision.
+type planner struct {
 	Wanted
 	Actual
 	// view is the most recent status that has the members; nil: there is none.
 	view *replica.Status
-	// current is set if view is that of a ready node, and so may be relied on for who is no member.
-	current bool
+	// viewIsCurrent is set if view is that of a ready node, and so may be relied on for who is no member.
+	viewIsCurrent bool
 }
 
-func newSituation(w Wanted, a Actual) *situation {
-	s := &situation{Wanted: w, Actual: a}
+func newPlanner(w Wanted, a Actual) *planner {
+	s := &planner{Wanted: w, Actual: a}
 	for _, n := range w.Nodes {
 		state := a.Nodes[n.Name]
 		if state.Unreachable != "" {
@@ -126,15 +126,15 @@ func newSituation(w Wanted, a Actual) *situation {
 		// A node whose disk hangs reports no index, and members without their ids.
 		knowsMembers := state.Status != nil && state.Status.Applied > 0
 		s.Bootstrapped = s.Bootstrapped || state.Bootstrapped || state.HasData || knowsMembers
-		if knowsMembers && (s.view == nil || state.Ready && !s.current || state.Ready == s.current && state.Status.Applied > s.view.Applied) {
-			s.view, s.current = state.Status, state.Ready
+		if knowsMembers && (s.view == nil || state.Ready && !s.viewIsCurrent || state.Ready == s.viewIsCurrent && state.Status.Applied > s.view.Applied) {
+			s.view, s.viewIsCurrent = state.Status, state.Ready
 		}
 	}
 	return s
 }
 
 // member returns nil for a name that the cluster is not known to have.
-func (s *situation) member(name string) *replica.Member {
+func (s *planner) member(name string) *replica.Member {
 	if s.view != nil {
 		if i := slices.IndexFunc(s.view.Members, func(m replica.Member) bool { return m.Name == name }); i >= 0 {
 			return &s.view.Members[i]
@@ -144,17 +144,17 @@ func (s *situation) member(name string) *replica.Member {
 }
 
 // wanted returns nil for a name that the directory does not list.
-func (s *situation) wanted(name string) *Node {
+func (s *planner) wanted(name string) *Node {
 	if i := slices.IndexFunc(s.Wanted.Nodes, func(n Node) bool { return n.Name == name }); i >= 0 {
 		return &s.Wanted.Nodes[i]
 	}
 	return nil
 }
 
-func (s *situation) state(name string) *State { return s.Actual.Nodes[name] }
+func (s *planner) state(name string) *State { return s.Actual.Nodes[name] }
 
-// those returns the wanted nodes that can be reached and meet a condition.
-func (s *situation) those(meets func(Node, *State) bool) (names []string) {
+// nodesWhere returns the wanted nodes that can be reached and meet a condition.
+func (s *planner) nodesWhere(meets func(Node, *State) bool) (names []string) {
 	for _, n := range s.Wanted.Nodes {
 		if state := s.state(n.Name); state.Unreachable == "" && meets(n, state) {
 			names = append(names, n.Name)
@@ -164,7 +164,7 @@ func (s *situation) those(meets func(Node, *State) bool) (names []string) {
 }
 
 // voters assumes the wanted nodes if no node tells the members.
-func (s *situation) voters() (names []string) {
+func (s *planner) voters() (names []string) {
 	if s.view == nil {
 		for _, n := range s.Wanted.Nodes {
 			names = append(names, n.Name)

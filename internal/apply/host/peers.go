@@ -20,8 +20,8 @@ import (
 
 const helloTimeout = 5 * time.Second
 
-// askOthers sends the directory's other nodes a hello from no member of any cluster, and so changes nothing there.
-func (h *Host) askOthers(settings prepare.Settings, disk string) {
+// queryPeers sends the directory's other nodes a hello from no member of any cluster, and so changes nothing there.
+func (h *Host) queryPeers(settings prepare.Settings, disk string) {
 	config, err := credentials.LoadNodeTLS(settings["CLUSTER_TLS_CERT_FILE"], settings["CLUSTER_TLS_KEY_FILE"], settings["CLUSTER_TLS_CA_FILE"])
 	if err != nil { // the check reports it
 		return
@@ -30,7 +30,7 @@ func (h *Host) askOthers(settings prepare.Settings, disk string) {
 	members, failures := make([][]state.Member, len(h.bundle.Manifest.Others)), make([]error, len(h.bundle.Manifest.Others))
 	var all sync.WaitGroup
 	for i, addr := range h.bundle.Manifest.Others {
-		all.Go(func() { members[i], failures[i] = askMembers(client, addr) })
+		all.Go(func() { members[i], failures[i] = queryMembers(client, addr) })
 	}
 	all.Wait()
 	known := slices.Concat(members...)
@@ -42,8 +42,8 @@ func (h *Host) askOthers(settings prepare.Settings, disk string) {
 	})
 }
 
-// askMembers returns none for a node without data.
-func askMembers(client *http.Client, addr string) ([]state.Member, error) {
+// queryMembers returns none for a node without data.
+func queryMembers(client *http.Client, addr string) ([]state.Member, error) {
 	response, err := client.Post("https://"+addr+"/ticketing/hello", "application/json", strings.NewReader(`{"id":"1"}`))
 	if err != nil {
 		return nil, err
