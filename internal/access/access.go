@@ -52,17 +52,17 @@ func hashOf(secret []byte) [sha256.Size]byte {
 
 // Authenticate runs a step of a handshake with each secret, whichever is right, and returns the
 // one that it accepts. Policy.Secrets must not be nil.
-func (p *Policy) Authenticate(step func(*auth.Secrets) (int, auth.Verdict)) (login *Login, used int, verdict auth.Verdict) {
-	verdict = auth.Denied
+func (p *Policy) Authenticate(step func(*auth.Secrets) (int, auth.Verdict)) (login *Login, used int, outcome auth.Verdict) {
+	outcome = auth.Denied
 	for _, l := range p.logins {
 		switch n, v := step(l.secret); v {
 		case auth.Accepted:
-			login, used, verdict = l, n, v
+			login, used, outcome = l, n, v
 		case auth.NeedMore, auth.TooLong:
 			return nil, 0, v
 		}
 	}
-	return login, used, verdict
+	return login, used, outcome
 }
 
 // Bearer returns the secret that an HTTP bearer token is, or nil.

@@ -21,30 +21,30 @@ import (
 )
 
 const (
-	maxFile = 1 << 20
+	maxFileBytes = 1 << 20
 
 	// maxSecrets bounds the time of a handshake, which tries each on an event loop.
 	maxSecrets = 256
 
-	// maxKeys is how many keys a valid file can have, if each field is written as users.NAME.FIELD.
-	maxKeys = 3 * (3*maxSecrets + 2*quota.MaxPrefixes)
+	// maxTOMLKeys is how many keys a valid file can have, if each field is written as users.NAME.FIELD.
+	maxTOMLKeys = 3 * (3*maxSecrets + 2*quota.MaxPrefixes)
 )
 
 var userName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
 // File is ACCESS_FILE, over all its readings.
 type File struct {
-	Path    string
-	secrets map[string]*credentials.Secrets // by path; each notices a file that is half written
-	named   []string                        // see SecretFiles
+	Path        string
+	secrets     map[string]*credentials.Secrets // by path; each notices a file that is half written
+	secretFiles []string                        // see SecretFiles
 }
 
 // SecretFiles returns each secret_file of the last reading, as the file spells it.
-func (f *File) SecretFiles() []string { return f.named }
+func (f *File) SecretFiles() []string { return f.secretFiles }
 
 // Load reads the file and its secret files. admin are the secrets of AUTH_SECRET, or nil.
 func (f *File) Load(admin *auth.Secrets) (*Policy, error) {
-	f.named = nil
+	f.secretFiles = nil
 	p, err := f.load(admin)
 	if err != nil {
 		return nil, setting.Refuse("ACCESS_FILE (--access-file)", f.Path, err.Error())
@@ -53,7 +53,7 @@ func (f *File) Load(admin *auth.Secrets) (*Policy, error) {
 }
 
 func (f *File) load(admin *auth.Secrets) (*Policy, error) {
-	text, err := credentials.ReadText(f.Path, maxFile)
+	text, err := credentials.ReadText(f.Path, maxFileBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (f *File) load(admin *auth.Secrets) (*Policy, error) {
 	}
 	p := &Policy{Quotas: map[string]quota.Limits{}, byHash: map[[sha256.Size]byte]*Login{}}
 	if err := cmp.Or(
-		root.allow("users", "quotas"),
+		root.checkFields("users", "quotas"),
 		p.addLogins(nil, admin),
 		root.each("users", func(name string, t table) error { return f.addUser(p, name, t) }),
 		root.each("quotas", p.addQuota),
@@ -94,9 +94,9 @@ func (f *File) load(admin *auth.Secrets) (*Policy, error) {
 
 func (f *File) addUser(p *Policy, name string, t table) error {
 	if !userName.MatchString(name) {
-		return t.fail("", "the user name %q must be 1 to 64 letters, digits and . _ -", name)
+		return t.errorf("", "the user name %q must be 1 to 64 letters, digits and . _ -", name)
 	}
-	unknown := t.allow("secret_file", "prefixes", "max_connections")
+	unknown := t.checkFields("secret_file", "prefixes", "max_connections")
 	prefixes, badPrefixes := t.prefixes()
 	connections, badLimit := t.limit("max_connections", 1)
 	if err := cmp.Or(unknown, badPrefixes, badLimit); err != nil {
@@ -106,15 +106,15 @@ func (f *File) addUser(p *Policy, name string, t table) error {
 	p.Users = append(p.Users, u)
 	path, _ := t.fields["secret_file"].(string)
 	if path == "" {
-		return t.fail("secret_file", "user %s needs a secret_file: the path of a file, in quotes", name)
+		return t.errorf("secret_file", "user %s needs a secret_file: the path of a file, in quotes", name)
 	}
-	f.named = append(f.named, path)
+	f.secretFiles = append(f.secretFiles, path)
 	secrets, err := f.readSecrets(path)
 	if err == nil {
 		err = p.addLogins(u, secrets)
 	}
 	if err != nil {
-		return t.fail("secret_file", "user %s: %v", name, err)
+		return t.errorf("secret_file", "user %s: %v", name, err)
 	}
 	return nil
 }
@@ -153,15 +153,15 @@ func (p *Policy) addLogins(u *User, secrets *auth.Secrets) error {
 func (p *Policy) addQuota(prefix string, t table) error {
 	holds, badHolds := t.limit("holds", 0)
 	waiters, badWaiters := t.limit("waiters", 0)
-	if err := cmp.Or(t.allow("holds", "waiters"), t.checkPrefix("", prefix), badHolds, badWaiters); err != nil {
+	if err := cmp.Or(t.checkFields("holds", "waiters"), t.checkPrefix("", prefix), badHolds, badWaiters); err != nil {
 		return err
 	}
 	if len(p.Quotas) == quota.MaxPrefixes {
-		return t.fail("", "more than %d quotas", quota.MaxPrefixes)
+		return t.errorf("", "more than %d quotas", quota.MaxPrefixes)
 	}
 	for shorter := range p.Quotas { // they come in ascending order
 		if strings.HasPrefix(prefix, shorter) {
-			return t.fail("", "overlapping quotas: %q begins with %q, and a key must have only one quota", prefix, shorter)
+			return t.errorf("", "overlapping quotas: %q begins with %q, and a key must have only one quota", prefix, shorter)
 		}
 	}
 	p.Quotas[prefix] = quota.Limits{Holds: holds, Waiters: waiters}

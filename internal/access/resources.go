@@ -112,7 +112,7 @@ func (p *Policy) quotaGaps(field string, serverLimit int, limit func(quota.Limit
 	for _, l := range p.Quotas {
 		sum += limit(l) % quota.Unlimited
 	}
-	return p.gaps(field, sum, (serverLimit*9-1)/10, func(u *User) string {
+	return p.limitGaps(field, sum, (serverLimit*9-1)/10, func(u *User) string {
 		for _, prefix := range u.Prefixes.All() {
 			if limit(p.limitsOf(prefix)) == quota.Unlimited {
 				return fmt.Sprintf("no quota limits the %s of user %s in %q", field, u.Name, prefix)
@@ -127,7 +127,7 @@ func connectionGaps(p *Policy, server Limits) []string {
 	for _, u := range p.Users {
 		sum += u.MaxConnections % quota.Unlimited
 	}
-	return p.gaps("max_connections", sum, server.Connections, func(u *User) string {
+	return p.limitGaps("max_connections", sum, server.Connections, func(u *User) string {
 		if u.MaxConnections == quota.Unlimited {
 			return fmt.Sprintf("user %s has no max_connections", u.Name)
 		}
@@ -135,8 +135,8 @@ func connectionGaps(p *Policy, server Limits) []string {
 	})
 }
 
-// gaps reports a sum above the room, and the first user without a limit. A sole user needs none.
-func (p *Policy) gaps(field string, sum, room int, unlimited func(*User) string) (gaps []string) {
+// limitGaps reports a sum above the room, and the first user without a limit. A sole user needs none.
+func (p *Policy) limitGaps(field string, sum, room int, unlimited func(*User) string) (gaps []string) {
 	if sum > room {
 		gaps = append(gaps, fmt.Sprintf("%s add up to %d, and the server has room for %d", field, sum, room))
 	}

@@ -19,8 +19,8 @@ type table struct {
 	fields map[string]any
 }
 
-// fail returns an error about a field, or about the table if it lacks that field.
-func (t table) fail(field, format string, args ...any) error {
+// errorf returns an error about a field, or about the table if it lacks that field.
+func (t table) errorf(field, format string, args ...any) error {
 	return fmt.Errorf("line %d: %s", lineOf(t.text, append(slices.Clip(t.path), field)), fmt.Sprintf(format, args...))
 }
 
@@ -60,9 +60,9 @@ func checkKeyCount(text []byte) error {
 	var count func(*unstable.Node) error
 	count = func(n *unstable.Node) error {
 		if n.Kind == unstable.Key {
-			if keys++; keys > maxKeys {
+			if keys++; keys > maxTOMLKeys {
 				return fmt.Errorf("line %d: more than %d keys: a file may have at most %d secrets and %d quotas",
-					parser.Shape(n.Raw).Start.Line, maxKeys, maxSecrets, quota.MaxPrefixes)
+					parser.Shape(n.Raw).Start.Line, maxTOMLKeys, maxSecrets, quota.MaxPrefixes)
 			}
 		}
 		for children := n.Children(); children.Next(); {
@@ -80,10 +80,10 @@ func checkKeyCount(text []byte) error {
 	return nil
 }
 
-func (t table) allow(fields ...string) error {
+func (t table) checkFields(fields ...string) error {
 	for _, field := range slices.Sorted(maps.Keys(t.fields)) {
 		if !slices.Contains(fields, field) {
-			return t.fail(field, "unknown field %.40q: must be one of %s", field, strings.Join(fields, ", "))
+			return t.errorf(field, "unknown field %.40q: must be one of %s", field, strings.Join(fields, ", "))
 		}
 	}
 	return nil
@@ -92,7 +92,7 @@ func (t table) allow(fields ...string) error {
 func (t table) child(field string) (table, error) {
 	fields, ok := t.fields[field].(map[string]any)
 	if !ok && t.fields[field] != nil {
-		return table{}, t.fail(field, `%.40q must be a table, as in [users.NAME] and [quotas."PREFIX"]`, field)
+		return table{}, t.errorf(field, `%.40q must be a table, as in [users.NAME] and [quotas."PREFIX"]`, field)
 	}
 	return table{t.text, append(slices.Clip(t.path), field), fields}, nil
 }
@@ -119,7 +119,7 @@ func (t table) limit(field string, least int64) (int, error) {
 	case t.fields[field] == nil:
 		return quota.Unlimited, nil
 	case !ok || n < least || n > most:
-		return 0, t.fail(field, "%s is %#v: must be a whole number in %d..%d, or left out for no limit", field, t.fields[field], least, most)
+		return 0, t.errorf(field, "%s is %#v: must be a whole number in %d..%d, or left out for no limit", field, t.fields[field], least, most)
 	}
 	return int(n), nil
 }
@@ -135,7 +135,7 @@ func (t table) prefixes() (all []string, err error) {
 		}
 	}
 	if len(all) == 0 || len(all) != len(list) || len(all) > quota.MaxPrefixes {
-		return nil, t.fail("prefixes", `prefixes must be a list of 1..%d strings, such as ["billing/"]; [""] allows all keys`, quota.MaxPrefixes)
+		return nil, t.errorf("prefixes", `prefixes must be a list of 1..%d strings, such as ["billing/"]; [""] allows all keys`, quota.MaxPrefixes)
 	}
 	return all, nil
 }
@@ -143,9 +143,9 @@ func (t table) prefixes() (all []string, err error) {
 func (t table) checkPrefix(field, prefix string) error {
 	switch {
 	case prefix != "" && !codec.CheckKey(prefix):
-		return t.fail(field, "no key can begin with %.140q: a prefix must be at most %d bytes without spaces or line breaks", prefix, codec.MaxKey)
+		return t.errorf(field, "no key can begin with %.140q: a prefix must be at most %d bytes without spaces or line breaks", prefix, codec.MaxKey)
 	case strings.HasSuffix(prefix, "*"):
-		return t.fail(field, "%q is a pattern: write the prefix without *", prefix)
+		return t.errorf(field, "%q is a pattern: write the prefix without *", prefix)
 	}
 	return nil
 }

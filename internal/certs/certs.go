@@ -17,9 +17,9 @@ import (
 	"time"
 )
 
-// authorityValid is for how long authorities are valid: a new one has to reach every
+// caValidity is for how long authorities are valid: a new one has to reach every
 // node. No certificate is valid for longer.
-const authorityValid = 10 * 365 * 24 * time.Hour
+const caValidity = 10 * 365 * 24 * time.Hour
 
 // The authorities' files are called this, and .crt or .key.
 const (
@@ -29,11 +29,11 @@ const (
 
 // Certificate is one that is asked for.
 type Certificate struct {
-	file  string // without .crt and .key
-	by    string // authority
-	name  string
-	hosts []string // none: of a client
-	both  bool     // shown where the node connects as well
+	file       string // without .crt and .key
+	issuer     string // authority
+	name       string
+	hosts      []string // none: of a client
+	alsoClient bool     // shown where the node connects as well
 
 	former []string // hosts that Update adds when it issues the certificate, and does not require
 }
@@ -46,17 +46,17 @@ func (w Certificate) Keeping(former []string) Certificate {
 
 // Node is a certificate for a node of a cluster.
 func Node(name string, hosts []string) Certificate {
-	return Certificate{file: name, by: nodesCA, name: name, hosts: hosts, both: true}
+	return Certificate{file: name, issuer: nodesCA, name: name, hosts: hosts, alsoClient: true}
 }
 
 // Server is a certificate for the client port of a server.
 func Server(name string, hosts []string) Certificate {
-	return Certificate{file: name + "-server", by: clientsCA, name: name, hosts: hosts}
+	return Certificate{file: name + "-server", issuer: clientsCA, name: name, hosts: hosts}
 }
 
 // Client is a certificate for a client to show.
 func Client(name string) Certificate {
-	return Certificate{file: name + "-client", by: clientsCA, name: name}
+	return Certificate{file: name + "-client", issuer: clientsCA, name: name}
 }
 
 // Make writes certificates, and the authorities that are not there yet, to files in a
@@ -67,19 +67,19 @@ func Make(dir string, all []Certificate, valid time.Duration) (made []string, er
 		return nil, err
 	}
 	if err := d.make(all); err != nil {
-		d.removeMade()
+		d.removeCreated()
 		return nil, err
 	}
-	return d.told, nil
+	return d.notes, nil
 }
 
 // directory is where certificates are made.
 type directory struct {
-	dir   string
-	now   time.Time
-	valid time.Duration
-	made  []string
-	told  []string
+	dir     string
+	now     time.Time
+	valid   time.Duration
+	created []string
+	notes   []string
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.dir, name) }
@@ -106,16 +106,16 @@ func (d *directory) make(all []Certificate) error {
 		return err
 	}
 	for _, ca := range []string{nodesCA, clientsCA} {
-		of := slices.DeleteFunc(slices.Clone(all), func(w Certificate) bool { return w.by != ca })
+		of := slices.DeleteFunc(slices.Clone(all), func(w Certificate) bool { return w.issuer != ca })
 		if len(of) == 0 {
 			continue
 		}
-		by, err := d.authority(ca)
+		issuer, err := d.loadOrCreateCA(ca)
 		if err != nil {
 			return err
 		}
 		for _, w := range of {
-			if err := d.issue(by, w); err != nil {
+			if err := d.issue(issuer, w); err != nil {
 				return err
 			}
 		}
@@ -123,35 +123,35 @@ func (d *directory) make(all []Certificate) error {
 	return nil
 }
 
-// authority returns the authority that is in the directory, or makes it.
-func (d *directory) authority(name string) (*Authority, error) {
+// loadOrCreateCA returns the authority that is in the directory, or makes it.
+func (d *directory) loadOrCreateCA(name string) (*Authority, error) {
 	crt, key := d.path(name+".crt"), d.path(name+".key")
 	_, crtErr := os.Lstat(crt)
 	_, keyErr := os.Lstat(key)
 	if crtErr == nil && keyErr == nil {
-		return loadAuthority(crt, key)
+		return loadCA(crt, key)
 	}
 	if crtErr == nil || keyErr == nil {
 		return nil, fmt.Errorf("only one of %s and %s exists: restore the other, or move it away for a new CA", crt, key)
 	}
-	by, err := NewAuthority("Ticketing "+strings.TrimSuffix(name, "-ca")+" authority", d.now, authorityValid)
+	issuer, err := NewAuthority("Ticketing "+strings.TrimSuffix(name, "-ca")+" authority", d.now, caValidity)
 	if err != nil {
 		return nil, err
 	}
-	if err := d.write(name, &by.Certificate); err != nil {
+	if err := d.write(name, &issuer.Certificate); err != nil {
 		return nil, err
 	}
-	d.tell(name, "CA for "+strings.TrimSuffix(name, "-ca"), by.Leaf.NotAfter)
-	return by, nil
+	d.addNote(name, "CA for "+strings.TrimSuffix(name, "-ca"), issuer.Leaf.NotAfter)
+	return issuer, nil
 }
 
-func (d *directory) issue(by *Authority, w Certificate) error {
+func (d *directory) issue(issuer *Authority, w Certificate) error {
 	until := d.now.Add(d.valid)
-	if until.After(by.Leaf.NotAfter) {
+	if until.After(issuer.Leaf.NotAfter) {
 		return fmt.Errorf("%s.crt would be valid until %s, but its CA only until %s: shorten --valid, or move the CA away for a new one",
-			w.file, day(until), day(by.Leaf.NotAfter))
+			w.file, formatDate(until), formatDate(issuer.Leaf.NotAfter))
 	}
-	cert, err := by.Issue(w.name, w.hosts, w.both, d.now, until)
+	cert, err := issuer.Issue(w.name, w.hosts, w.alsoClient, d.now, until)
 	if err != nil {
 		return err
 	}
@@ -162,18 +162,18 @@ func (d *directory) issue(by *Authority, w Certificate) error {
 	if len(w.hosts) > 0 {
 		what = "server " + w.name + " at " + strings.Join(w.hosts, ", ")
 	}
-	if w.both {
+	if w.alsoClient {
 		what = "node " + w.name + " at " + strings.Join(w.hosts, ", ")
 	}
-	d.tell(w.file, what, until)
+	d.addNote(w.file, what, until)
 	return nil
 }
 
-func (d *directory) tell(file, what string, until time.Time) {
-	d.told = append(d.told, fmt.Sprintf("%s.{crt,key}: %s, valid until %s", d.path(file), what, day(until)))
+func (d *directory) addNote(file, what string, until time.Time) {
+	d.notes = append(d.notes, fmt.Sprintf("%s.{crt,key}: %s, valid until %s", d.path(file), what, formatDate(until)))
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
 // write makes NAME.crt and NAME.key.
 func (d *directory) write(name string, c *tls.Certificate) error {
@@ -192,13 +192,13 @@ func (d *directory) create(path string, data []byte, mode os.FileMode) error {
 	if err != nil {
 		return err
 	}
-	d.made = append(d.made, path)
+	d.created = append(d.created, path)
 	_, err = f.Write(data)
 	return errors.Join(err, f.Close())
 }
 
-func (d *directory) removeMade() {
-	for _, path := range d.made {
+func (d *directory) removeCreated() {
+	for _, path := range d.created {
 		os.Remove(path)
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// renewWithin is how long before its expiry Update warns of a certificate.
-const renewWithin = 30 * 24 * time.Hour
+// expiryWarningPeriod is how long before its expiry Update warns of a certificate.
+const expiryWarningPeriod = 30 * 24 * time.Hour
 
 // Update is Make for a directory that may have some of the certificates. It replaces those that lack
 // a host, or all with renew, but never one of another CA. It needs a CA's key only to issue one.
 // undo puts the files back as they were, except for new CAs.
-func Update(dir string, all []Certificate, valid time.Duration, renew bool) (told []string, undo func() error, err error) {
+func Update(dir string, all []Certificate, valid time.Duration, renew bool) (notes []string, undo func() error, err error) {
 	d := &directory{dir: dir, now: time.Now()}
 	var wanted []Certificate
 	for _, w := range all {
@@ -25,7 +25,7 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (tol
 		leaf, err := readCertificate(path)
 		switch {
 		case errors.Is(err, os.ErrNotExist):
-			if err := d.checkKey(w); err != nil {
+			if err := d.checkCAKey(w); err != nil {
 				return nil, nil, err
 			}
 		case err != nil:
@@ -35,8 +35,8 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (tol
 				return nil, nil, err
 			}
 		default:
-			if leaf.NotAfter.Sub(d.now) < renewWithin {
-				d.told = append(d.told, fmt.Sprintf("%s is valid only until %s: use --renew with ticketing cluster prepare", path, day(leaf.NotAfter)))
+			if leaf.NotAfter.Sub(d.now) < expiryWarningPeriod {
+				d.notes = append(d.notes, fmt.Sprintf("%s is valid only until %s: use --renew with ticketing cluster prepare", path, formatDate(leaf.NotAfter)))
 			}
 			continue
 		}
@@ -49,7 +49,7 @@ func Update(dir string, all []Certificate, valid time.Duration, renew bool) (tol
 	}
 	undo = d.snapshot(wanted)
 	made, err := d.replace(wanted, valid)
-	return append(d.told, made...), undo, err
+	return append(d.notes, made...), undo, err
 }
 
 // snapshot returns a function that restores the files of some certificates, or their absence.
@@ -83,8 +83,8 @@ func HasExpired(text []byte) bool {
 	return err == nil && time.Now().After(leaf.NotAfter)
 }
 
-// checkKey refuses to issue a certificate from a CA whose key is kept elsewhere.
-func (d *directory) checkKey(w Certificate) error {
+// checkCAKey refuses to issue a certificate from a CA whose key is kept elsewhere.
+func (d *directory) checkCAKey(w Certificate) error {
 	var missing []string
 	for _, ca := range []string{nodesCA, clientsCA} {
 		_, crtErr := os.Stat(d.path(ca + ".crt"))
@@ -92,7 +92,7 @@ func (d *directory) checkKey(w Certificate) error {
 			missing = append(missing, d.path(ca+".key"))
 		}
 	}
-	if !slices.Contains(missing, d.path(w.by+".key")) {
+	if !slices.Contains(missing, d.path(w.issuer+".key")) {
 		return nil
 	}
 	return fmt.Errorf("a new %s.crt needs its CA: put back %s, and run this again; afterwards the keys can go offline again",
@@ -100,16 +100,16 @@ func (d *directory) checkKey(w Certificate) error {
 }
 
 func (d *directory) checkReplaceable(leaf *x509.Certificate, w Certificate) error {
-	if err := d.checkKey(w); err != nil {
+	if err := d.checkCAKey(w); err != nil {
 		return err
 	}
-	by, err := loadAuthority(d.path(w.by+".crt"), d.path(w.by+".key"))
+	issuer, err := loadCA(d.path(w.issuer+".crt"), d.path(w.issuer+".key"))
 	if err != nil {
 		return fmt.Errorf("a new %s.crt needs its CA: %w", w.file, err)
 	}
-	if leaf.CheckSignatureFrom(by.Leaf) != nil {
+	if leaf.CheckSignatureFrom(issuer.Leaf) != nil {
 		return fmt.Errorf("%s must be issued anew for %v, but it is not from %s.crt: replace it yourself, or move it and its key away",
-			d.path(w.file+".crt"), w.hosts, w.by)
+			d.path(w.file+".crt"), w.hosts, w.issuer)
 	}
 	return nil
 }

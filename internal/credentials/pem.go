@@ -6,10 +6,10 @@ import (
 	"ticketing.example/auth"
 )
 
-// joints repairs files that were concatenated with byte order marks, or without final newlines.
-var joints = strings.NewReplacer("\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
+// pemBoundaryFixer repairs files that were concatenated with byte order marks, or without final newlines.
+var pemBoundaryFixer = strings.NewReplacer("\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
 
 // cleanPEM returns a PEM file in the form that encoding/pem reads, which skips other blocks silently.
 func cleanPEM(file []byte) []byte {
-	return []byte(joints.Replace(string(auth.DecodeText(file))) + "\n")
+	return []byte(pemBoundaryFixer.Replace(string(auth.DecodeText(file))) + "\n")
 }

@@ -23,17 +23,17 @@ const (
 func (c *ClientTLS) Load() (*tls.Config, error) {
 	switch {
 	case c.Cert.Given != c.Key.Given:
-		return nil, apart(clientCert, clientKey)
+		return nil, incompletePairError(clientCert, clientKey)
 	case c.Cert.Given && !c.CA.Given:
 		return nil, &setting.Error{Name: clientCert, Problem: "is given without " + clientCA + ", which turns TLS on"}
 	case !c.CA.Given:
 		return nil, nil
 	}
-	authorities, err := loadAuthorities(pemFile{clientCA, c.CA.Value})
+	roots, err := loadCAPool(pemFile{clientCA, c.CA.Value})
 	if err != nil {
 		return nil, err
 	}
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: authorities}
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
 	if c.Cert.Given {
 		pair, err := loadPair(pemFile{clientCert, c.Cert.Value}, pemFile{clientKey, c.Key.Value})
 		if err != nil {
@@ -59,7 +59,7 @@ const (
 func (s *ServerTLS) Load() (*tls.Config, error) {
 	switch {
 	case s.Cert.Given != s.Key.Given:
-		return nil, apart(serverCert, serverKey)
+		return nil, incompletePairError(serverCert, serverKey)
 	case s.ClientCA.Given && !s.Cert.Given:
 		return nil, &setting.Error{Name: serverClientCA, Problem: "is given without " + serverCert + ", which turns TLS on"}
 	case !s.Cert.Given:
@@ -71,7 +71,7 @@ func (s *ServerTLS) Load() (*tls.Config, error) {
 	}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
 	if s.ClientCA.Given {
-		if cfg.ClientCAs, err = loadAuthorities(pemFile{serverClientCA, s.ClientCA.Value}); err != nil {
+		if cfg.ClientCAs, err = loadCAPool(pemFile{serverClientCA, s.ClientCA.Value}); err != nil {
 			return nil, err
 		}
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
@@ -101,24 +101,24 @@ func (n *NodeTLS) Check() error {
 	if err != nil {
 		return err
 	}
-	pool, err := loadAuthorities(pemFile{nodeCA, n.CA.Value})
+	pool, err := loadCAPool(pemFile{nodeCA, n.CA.Value})
 	if err != nil {
 		return err
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, der := range pair.Certificate[1:] {
 		if cert, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(cert)
+			intermediates.AddCert(cert)
 		}
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: pool, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage}})
+		_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: pool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
 		var invalid x509.CertificateInvalidError
 		if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
 			continue // a warning of the log: the other nodes' clocks count
 		}
 		if err != nil {
-			return cert.bad(err, "a certificate that "+nodeCA+" has signed, valid for both client and server authentication")
+			return cert.invalid(err, "a certificate that "+nodeCA+" has signed, valid for both client and server authentication")
 		}
 	}
 	return nil
@@ -134,7 +134,7 @@ func LoadNodeTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	if _, err := current(); err != nil {
 		return nil, err
 	}
-	pool, err := loadAuthorities(pemFile{nodeCA, caFile})
+	pool, err := loadCAPool(pemFile{nodeCA, caFile})
 	if err != nil {
 		return nil, err
 	}
@@ -145,8 +145,8 @@ func LoadNodeTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	}, nil
 }
 
-// apart is the error for one of two settings that need each other.
-func apart(one, other string) error {
+// incompletePairError is the error for one of two settings that need each other.
+func incompletePairError(one, other string) error {
 	return &setting.Error{Name: one + " and " + other, Problem: "must be set together: one of them is missing"}
 }
 
@@ -160,7 +160,7 @@ type pemFile struct{ name, path string }
 func (f pemFile) read() ([]byte, error) {
 	data, err := ReadPEM(f.path)
 	if err != nil {
-		return nil, f.bad(err, "a file in PEM")
+		return nil, f.invalid(err, "a file in PEM")
 	}
 	return data, nil
 }
@@ -174,19 +174,19 @@ func ReadPEM(path string) ([]byte, error) {
 	return cleanPEM(data), nil
 }
 
-func (f pemFile) bad(err error, allowed string) error {
+func (f pemFile) invalid(err error, allowed string) error {
 	return setting.Refuse(f.name, f.path, err.Error()+"; must be "+allowed)
 }
 
-// loadAuthorities reads the certificates of the authorities that may vouch for a peer.
-func loadAuthorities(file pemFile) (*x509.CertPool, error) {
+// loadCAPool reads the certificates of the authorities that may vouch for a peer.
+func loadCAPool(file pemFile) (*x509.CertPool, error) {
 	data, err := file.read()
 	if err != nil {
 		return nil, err
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(data) {
-		return nil, file.bad(errors.New("no certificate in it"), "a PEM certificate file")
+		return nil, file.invalid(errors.New("no certificate in it"), "a PEM certificate file")
 	}
 	return pool, nil
 }
@@ -203,7 +203,7 @@ func loadPair(cert, key pemFile) (tls.Certificate, error) {
 	}
 	pair, err := tls.X509KeyPair(certData, keyData)
 	if err != nil {
-		return tls.Certificate{}, cert.bad(err, "a certificate with the key that "+key.name+" names")
+		return tls.Certificate{}, cert.invalid(err, "a certificate with the key that "+key.name+" names")
 	}
 	return pair, nil
 }

@@ -12,8 +12,8 @@ import (
 // freedKey is the event of a key that an operator has freed.
 type freedKey struct {
 	slot
-	after uint64 // the ring's written at that time
-	older *freedKey
+	ringPosition uint64 // the ring's written at that time
+	older        *freedKey
 }
 
 // freedKeys has one writer and one reader, and neither waits for the other.

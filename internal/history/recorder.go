@@ -28,7 +28,7 @@ import (
 const (
 	ringSlots       = 8192 // of all loops together
 	collectInterval = 100 * time.Millisecond
-	collectPiece    = 128 // notes between two yields: some 100 µs
+	notesPerYield   = 128 // notes between two yields: some 100 µs
 	maxEvents       = 12_000
 	maxPerSeries    = 1000 // holds of one key, and likewise its timeouts
 	topMinutes      = 60
@@ -55,7 +55,7 @@ type Recorder struct {
 
 	mu    sync.Mutex // its holder is the one reader of the rings
 	store store
-	top   top
+	top   topKeys
 	added uint64 // notes
 }
 
@@ -66,8 +66,8 @@ type ring struct {
 	freed         freedKeys
 
 	// The writer's: slots that each quota has taken of the second half, and read at that time.
-	taken   [1 + quota.MaxPrefixes]uint16
-	takenAt uint64
+	usedByQuota [1 + quota.MaxPrefixes]uint16
+	resetAt     uint64
 }
 
 // admits reports whether the ring has room for a note. Its second half is divided among the
@@ -78,11 +78,11 @@ func (q *ring) admits(keys []byte, slots uint8, quotas *quota.Table) bool {
 	if used > size || used <= size/2 || quotas == nil {
 		return used <= size
 	}
-	if read-q.takenAt >= size/2 {
-		clear(q.taken[:])
-		q.takenAt = read
+	if read-q.resetAt >= size/2 {
+		clear(q.usedByQuota[:])
+		q.resetAt = read
 	}
-	taken := &q.taken[1+quotas.Index(keys)]
+	taken := &q.usedByQuota[1+quotas.Index(keys)]
 	if int(*taken)*(1+len(quotas.All())) >= len(q.slots)/2 {
 		return false
 	}
@@ -103,7 +103,7 @@ func (s *slot) fill(r *record, connection uint32, key []byte) {
 
 // New returns an empty Recorder whose coverage starts at now.
 func New(cfg Config, now time.Time) *Recorder {
-	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{parts: map[string]*part{}, series: map[seriesID]*series{}}}
+	r := &Recorder{cfg: cfg, started: now, rings: make([]ring, cfg.Loops), store: store{partitions: map[string]*partition{}, series: map[seriesID]*series{}}}
 	for i := range r.rings {
 		r.rings[i].slots = make([]slot, ringSlots/cfg.Loops)
 	}
@@ -130,7 +130,7 @@ func (r *Recorder) Observe(loop int, at time.Time, n shard.Note) {
 		var key []byte
 		key, rest, _ = bytes.Cut(rest, space)
 		if freed {
-			k := &freedKey{after: next}
+			k := &freedKey{ringPosition: next}
 			k.fill(&rec, n.Connection, key)
 			q.freed.push(k)
 		} else {
@@ -174,7 +174,7 @@ func (r *Recorder) collectLocked() {
 		q := &r.rings[i]
 		end := q.written.Load() // first, so that no key freed before it is left for later
 		for _, k := range q.freed.take() {
-			r.readRing(q, k.after)
+			r.readRing(q, k.ringPosition)
 			r.add(&k.slot)
 		}
 		r.readRing(q, end)
@@ -188,7 +188,7 @@ func (r *Recorder) readRing(q *ring, end uint64) {
 }
 
 func (r *Recorder) add(s *slot) {
-	if r.added++; r.added%collectPiece == 0 {
+	if r.added++; r.added%notesPerYield == 0 {
 		runtime.Gosched() // the loops may have no other processor
 	}
 	key := string(s.key[:s.keyLen])
@@ -242,8 +242,8 @@ func (r *Recorder) Events(q Query) api.Events {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.collectLocked()
-	found, lost := r.store.find(q, r.quotas.Load())
-	answer := api.Events{Matching: len(found), Events: []api.Event{}, Coverage: r.coverage(time.Unix(0, lost))}
+	found, evictedUpTo := r.store.find(q, r.quotas.Load())
+	answer := api.Events{Matching: len(found), Events: []api.Event{}, Coverage: r.coverage(time.Unix(0, evictedUpTo))}
 	for _, e := range found[:min(len(found), q.Limit)] {
 		answer.Events = append(answer.Events, e.event(e.series.key, r.cfg.Node))
 	}
@@ -261,13 +261,13 @@ func (r *Recorder) Top(now time.Time, q Query) api.Top {
 		return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(q.Since)}
 	}
 	rows := []api.TopKey{}
-	found, lost := r.store.find(q, r.quotas.Load()) // the sums have no names
+	found, evictedUpTo := r.store.find(q, r.quotas.Load()) // the sums have no names
 	for _, e := range found {
 		if row, counts := e.topRow(e.series.key); counts {
 			rows = append(rows, row)
 		}
 	}
-	return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(time.Unix(0, max(lost, q.Since.UnixNano())))}
+	return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(time.Unix(0, max(evictedUpTo, q.Since.UnixNano())))}
 }
 
 func (r *Recorder) coverage(since time.Time) []api.Coverage {

@@ -47,14 +47,14 @@ func (r *record) event(key, node string) api.Event {
 // not evict other keys, and a key's timeouts do not evict its holds.
 // Likewise, the keys of a quota lose no event to others while they have less than an equal part of the store.
 type store struct {
-	parts  map[string]*part // by the prefix of the quota; empty for keys without one
-	series map[seriesID]*series
-	length int
+	partitions map[string]*partition // by the prefix of the quota; empty for keys without one
+	series     map[seriesID]*series
+	length     int
 }
 
-type part struct {
-	list.List       // of *entry, oldest first
-	lost      int64 // time of the newest event evicted because the store was full
+type partition struct {
+	list.List         // of *entry, oldest first
+	evictedUpTo int64 // time of the newest event evicted because the store was full
 }
 
 type seriesID struct {
@@ -64,10 +64,10 @@ type seriesID struct {
 
 type series struct {
 	seriesID
-	part           *part
+	partition      *partition
 	oldest, newest *list.Element
 	length         int
-	lost           int64 // time of its newest evicted event
+	evictedUpTo    int64 // time of its newest evicted event
 }
 
 type entry struct {
@@ -82,13 +82,13 @@ func (s *store) add(prefix, key string, r record) {
 	id := seriesID{key, r.ending == shard.ByTimeout}
 	own := s.series[id]
 	if own == nil {
-		if s.parts[prefix] == nil {
-			s.parts[prefix] = &part{}
+		if s.partitions[prefix] == nil {
+			s.partitions[prefix] = &partition{}
 		}
-		own = &series{seriesID: id, part: s.parts[prefix]}
+		own = &series{seriesID: id, partition: s.partitions[prefix]}
 		s.series[id] = own
 	}
-	e := own.part.PushBack(&entry{record: r, series: own})
+	e := own.partition.PushBack(&entry{record: r, series: own})
 	if own.length++; own.length == 1 {
 		own.oldest = e
 	} else {
@@ -99,17 +99,17 @@ func (s *store) add(prefix, key string, r record) {
 	case own.length > maxPerSeries:
 		s.evictOldest(own)
 	case s.length > maxEvents:
-		from := s.oversized(own.part)
+		from := s.evictionPartition(own.partition)
 		first := entryOf(from.Front())
-		from.lost = max(from.lost, first.at)
+		from.evictedUpTo = max(from.evictedUpTo, first.at)
 		s.evictOldest(first.series)
 	}
 }
 
-// oversized returns a part with more than an equal share of a full store, if possible the given one.
-func (s *store) oversized(p *part) *part {
-	for _, other := range s.parts {
-		if p.Len()*len(s.parts) > maxEvents {
+// evictionPartition returns a part with more than an equal share of a full store, if possible the given one.
+func (s *store) evictionPartition(p *partition) *partition {
+	for _, other := range s.partitions {
+		if p.Len()*len(s.partitions) > maxEvents {
 			break
 		}
 		p = other
@@ -119,37 +119,37 @@ func (s *store) oversized(p *part) *part {
 
 func (s *store) evictOldest(of *series) {
 	s.length--
-	e := of.part.Remove(of.oldest).(*entry)
-	of.oldest, of.lost = e.next, max(of.lost, e.at)
+	e := of.partition.Remove(of.oldest).(*entry)
+	of.oldest, of.evictedUpTo = e.next, max(of.evictedUpTo, e.at)
 	if of.length--; of.length == 0 {
 		delete(s.series, of.seriesID)
 	}
 }
 
 // find returns all matches, newest first, and the time up to which some may have been evicted.
-func (s *store) find(q Query, quotas *quota.Table) (found []*entry, lost int64) {
+func (s *store) find(q Query, quotas *quota.Table) (found []*entry, evictedUpTo int64) {
 	within := quotas.Find([]byte(cmp.Or(q.Key, q.Prefix)))
-	for prefix, p := range s.parts {
+	for prefix, p := range s.partitions {
 		if within == nil || within.Prefix == prefix {
-			lost = max(lost, p.lost)
+			evictedUpTo = max(evictedUpTo, p.evictedUpTo)
 		}
-		found, lost = p.find(&q, found, lost)
+		found, evictedUpTo = p.find(&q, found, evictedUpTo)
 	}
 	slices.SortStableFunc(found, func(a, b *entry) int { return cmp.Compare(b.at, a.at) })
-	return found, lost
+	return found, evictedUpTo
 }
 
-func (p *part) find(q *Query, found []*entry, lost int64) ([]*entry, int64) {
+func (p *partition) find(q *Query, found []*entry, evictedUpTo int64) ([]*entry, int64) {
 	for at := p.Back(); at != nil; at = at.Prev() {
 		e := entryOf(at)
 		if !q.hasKey(e.series.key) {
 			continue
 		}
-		lost = max(lost, e.series.lost)
+		evictedUpTo = max(evictedUpTo, e.series.evictedUpTo)
 		end := time.Unix(0, e.at)
 		if q.Matches(e.series.key, e.name, end.Add(-e.held-e.waited), end) {
 			found = append(found, e)
 		}
 	}
-	return found, lost
+	return found, evictedUpTo
 }

@@ -9,8 +9,8 @@ import (
 	"ticketing.example/shard"
 )
 
-// top sums waits by minute and key. It forgets the least contended keys, so sums are lower bounds.
-type top struct {
+// topKeys sums waits by minute and key. It forgets the least contended keys, so sums are lower bounds.
+type topKeys struct {
 	past    []minute // oldest first
 	current minute
 }
@@ -29,7 +29,7 @@ func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	return row, row.Timeouts > 0 || r.waited >= time.Second
 }
 
-func (t *top) add(key string, r *record, quotas *quota.Table) {
+func (t *topKeys) add(key string, r *record, quotas *quota.Table) {
 	row, counts := r.topRow(key)
 	if !counts {
 		return
@@ -61,7 +61,7 @@ func mostContended(rows []api.TopKey, limit int, quotas *quota.Table) []api.TopK
 	return rows[:min(limit, len(rows))]
 }
 
-func (t *top) rowsSince(since time.Time) []api.TopKey {
+func (t *topKeys) rowsSince(since time.Time) []api.TopKey {
 	rows := []api.TopKey{}
 	for _, m := range append(slices.Clip(t.past), t.current) {
 		if !m.start.Before(since) {

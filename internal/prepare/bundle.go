@@ -43,15 +43,15 @@ func ReadBundle(dir string) (*Bundle, error) {
 		err = json.Unmarshal(data, &b.Manifest)
 	}
 	if err != nil {
-		return nil, refuse("%s must be a node's folder, such as prod/n1, that this release's cluster prepare has written or updated: %w", dir, err)
+		return nil, inputErrorf("%s must be a node's folder, such as prod/n1, that this release's cluster prepare has written or updated: %w", dir, err)
 	}
 	for _, name := range b.Manifest.Names {
 		if b.Files[name], err = os.ReadFile(filepath.Join(dir, name)); err != nil {
-			return nil, refuse("the folder is incomplete: %w", err)
+			return nil, inputErrorf("the folder is incomplete: %w", err)
 		}
 	}
 	if err := b.Validate(); err != nil {
-		return nil, refuse("%s: %w", dir, err)
+		return nil, inputErrorf("%s: %w", dir, err)
 	}
 	return b, nil
 }

@@ -97,7 +97,7 @@ func (p *preparation) findOutdated(wanted map[string][]byte) (outdated []string,
 	slices.Sort(all)
 	for _, file := range slices.Compact(all) {
 		if !filepath.IsLocal(file) {
-			return nil, refuse("%s is damaged: %q is not in %s", p.path(recordFile), file, p.Dir)
+			return nil, inputErrorf("%s is damaged: %q is not in %s", p.path(recordFile), file, p.Dir)
 		}
 		want, isWanted := wanted[file]
 		switch data, err := os.ReadFile(p.path(file)); {
@@ -116,7 +116,7 @@ func (p *preparation) findOutdated(wanted map[string][]byte) (outdated []string,
 		}
 	}
 	if edited != nil {
-		return nil, refuse("no folder was changed, because edits would be lost in %s. Move each edit to the source, delete the edited copy, and run this again",
+		return nil, inputErrorf("no folder was changed, because edits would be lost in %s. Move each edit to the source, delete the edited copy, and run this again",
 			strings.Join(edited, ", "))
 	}
 	return outdated, nil

@@ -16,15 +16,15 @@ type Node struct {
 	Hosts []string `json:"hosts"` // the first is its address; its certificates have all
 }
 
-// reserved matches the names whose folder or certificate could collide with another file.
-var reserved = regexp.MustCompile(`(?i)^(client|common|secrets|admin-token|read-token|.*-(ca|server)|.*\.(env|crt|key|toml|json|secret))$`)
+// reservedName matches the names whose folder or certificate could collide with another file.
+var reservedName = regexp.MustCompile(`(?i)^(client|common|secrets|admin-token|read-token|.*-(ca|server)|.*\.(env|crt|key|toml|json|secret))$`)
 
 func isMistypedIP(host string) bool {
 	return strings.Trim(host, "0123456789.") == "" && net.ParseIP(host) == nil
 }
 
-// chooseNodes applies the request to the recorded nodes.
-func (p *preparation) chooseNodes() error {
+// updateNodes applies the request to the recorded nodes.
+func (p *preparation) updateNodes() error {
 	r, round := p.record, 0
 	for _, m := range r.Nodes {
 		round = max(round, m.Round+1)
@@ -38,7 +38,7 @@ func (p *preparation) chooseNodes() error {
 	for _, name := range p.Remove {
 		old := r.find(name)
 		if old == nil {
-			return refuse("--remove=%s: %s has no such node", name, p.Dir)
+			return inputErrorf("--remove=%s: %s has no such node", name, p.Dir)
 		}
 		if old.Unseen && slices.ContainsFunc(p.Request.Nodes, func(n Node) bool { return n.Name == name && n.Hosts[0] == old.Hosts[0] }) {
 			continue // the command is repeated before its replacement has joined
@@ -48,21 +48,21 @@ func (p *preparation) chooseNodes() error {
 		p.Removed = append(p.Removed, name)
 	}
 	if len(r.Nodes) == 0 && len(p.Removed) > 0 {
-		return refuse("--remove would leave no member: for a new cluster, use a new --dir; to move this one, keep a member until the new nodes have joined")
+		return inputErrorf("--remove would leave no member: for a new cluster, use a new --dir; to move this one, keep a member until the new nodes have joined")
 	}
 	for i, n := range p.Request.Nodes {
 		sameFolder := func(other Node) bool { return strings.EqualFold(other.Name, n.Name) }
 		known, mistyped := r.find(n.Name), slices.IndexFunc(n.Hosts, isMistypedIP)
 		switch {
-		case reserved.MatchString(n.Name):
-			return refuse("the node name %q could collide with another file in %s: choose another", n.Name, p.Dir)
+		case reservedName.MatchString(n.Name):
+			return inputErrorf("the node name %q could collide with another file in %s: choose another", n.Name, p.Dir)
 		case slices.ContainsFunc(p.Request.Nodes[:i], sameFolder),
 			known == nil && slices.ContainsFunc(r.Nodes, func(m *member) bool { return sameFolder(m.Node) }):
-			return refuse("duplicate node name %q: names must differ in more than case", n.Name)
+			return inputErrorf("duplicate node name %q: names must differ in more than case", n.Name)
 		case net.ParseIP(n.Hosts[0]).IsUnspecified():
-			return refuse("%s=%s: must be an address that other hosts can connect to", n.Name, n.Hosts[0])
+			return inputErrorf("%s=%s: must be an address that other hosts can connect to", n.Name, n.Hosts[0])
 		case mistyped >= 0:
-			return refuse("%s=%s: neither an IP address nor a host name", n.Name, n.Hosts[mistyped])
+			return inputErrorf("%s=%s: neither an IP address nor a host name", n.Name, n.Hosts[mistyped])
 		case known == nil:
 			r.Nodes = append(r.Nodes, &member{Node: n, Round: round, Unseen: slices.Contains(p.Removed, n.Name)})
 		default:
@@ -76,9 +76,9 @@ func (p *preparation) chooseNodes() error {
 	}
 	switch {
 	case len(r.Nodes) == 0:
-		return refuse("%s has no nodes yet: name them as NAME=HOST, such as n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3", p.Dir)
+		return inputErrorf("%s has no nodes yet: name them as NAME=HOST, such as n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3", p.Dir)
 	case len(r.Nodes) > state.MaxMembers:
-		return refuse("%d nodes: a cluster has at most %d", len(r.Nodes), state.MaxMembers)
+		return inputErrorf("%d nodes: a cluster has at most %d", len(r.Nodes), state.MaxMembers)
 	}
 	return nil
 }

@@ -84,13 +84,13 @@ type Folder struct {
 // InputError is a mistake in the request or in a file.
 type InputError struct{ error }
 
-func refuse(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
+func inputErrorf(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
 
 // preparation is one run.
 type preparation struct {
 	Request
 	Result
-	teamsOff bool // common.env says so
+	accessRulesOff bool // common.env says so
 }
 
 func (p *preparation) path(names ...string) string {
@@ -102,7 +102,7 @@ func (p *preparation) path(names ...string) string {
 func Run(r Request) (*Result, error) {
 	p := &preparation{Request: r, Result: Result{dir: r.Dir}}
 	for _, step := range []func() error{
-		p.readRecord, p.chooseNodes, p.checkSources, p.configure, p.checkTeams, p.createSources, p.protectSources, p.collectFiles, p.planFolders,
+		p.readRecord, p.updateNodes, p.checkSources, p.configure, p.checkAccessRules, p.createSources, p.protectSources, p.collectFiles, p.planFolders,
 	} {
 		if err := step(); err != nil {
 			return &p.Result, err
@@ -138,8 +138,8 @@ func (p *preparation) createSources() error {
 		former := p.record.formerHosts(f.Name)
 		wanted = append(wanted, certs.Node(f.Name, f.Hosts).Keeping(former), certs.Server(f.Name, served).Keeping(former))
 	}
-	told, undo, err := certs.Update(p.Dir, wanted, p.Valid, p.Renew)
-	p.Notes, p.undo = append(p.Notes, told...), undo
+	notes, undo, err := certs.Update(p.Dir, wanted, p.Valid, p.Renew)
+	p.Notes, p.undo = append(p.Notes, notes...), undo
 	return err
 }
 
@@ -151,7 +151,7 @@ func (p *preparation) collectFiles() error {
 		for _, variable := range f.Settings.names() {
 			value := f.Settings[variable]
 			local[variable] = value
-			if !namesFile(variable) {
+			if !isFileSetting(variable) {
 				continue
 			}
 			name, inside := strings.CutPrefix(value, Etc+"/")
@@ -182,7 +182,7 @@ func (p *preparation) collectFiles() error {
 			if own := p.path(f.Name + ".env"); exists(own) {
 				sources += " and " + own
 			}
-			return refuse("settings of %s (from %s): %w", f.Name, sources, err)
+			return inputErrorf("settings of %s (from %s): %w", f.Name, sources, err)
 		}
 	}
 	return nil
@@ -194,13 +194,13 @@ func (p *preparation) collect(f *Folder, namedBy, name string) error {
 	top, _, _ := strings.Cut(name, "/")
 	switch {
 	case !filepath.IsLocal(name) || name == EnvFile || name == ManifestFile || name == InstalledFile || top == ClientFolder || p.record.find(top) != nil:
-		return refuse("%s names %q: must be a file in %s, outside the generated folders, with a path relative to it", namedBy, name, p.Dir)
+		return inputErrorf("%s names %q: must be a file in %s, outside the generated folders, with a path relative to it", namedBy, name, p.Dir)
 	case strings.HasSuffix(name, "-ca.key"):
-		return refuse("%s names %q: the key of a CA must stay in %s", namedBy, name, p.Dir)
+		return inputErrorf("%s names %q: the key of a CA must stay in %s", namedBy, name, p.Dir)
 	}
-	text, err := credentials.ReadText(p.path(name), maxSource)
+	text, err := credentials.ReadText(p.path(name), maxSourceBytes)
 	if err != nil {
-		return refuse("%s, which %s names: %w", p.path(name), namedBy, err)
+		return inputErrorf("%s, which %s names: %w", p.path(name), namedBy, err)
 	}
 	if len(text) > 0 && text[len(text)-1] != '\n' { // a reload would take it for half written
 		f.files[name] = append(text, '\n')
@@ -229,7 +229,7 @@ func (p *preparation) collectUsers(f *Folder) error {
 	}
 	for _, file := range rules.SecretFiles() {
 		if filepath.IsAbs(file) {
-			return refuse("%s: secret_file %q must be a path relative to this file, so that it can be copied to the nodes", rules.Path, file)
+			return inputErrorf("%s: secret_file %q must be a path relative to this file, so that it can be copied to the nodes", rules.Path, file)
 		}
 		file = filepath.Join(filepath.Dir(name), file)
 		if err := p.collect(f, rules.Path, file); err != nil {

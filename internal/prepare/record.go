@@ -83,7 +83,7 @@ func (p *preparation) readRecord() error {
 		err = errors.New("unknown format")
 	}
 	if err != nil {
-		return refuse("%s is damaged, or from a newer release: %w; restore it from a backup", p.path(recordFile), err)
+		return inputErrorf("%s is damaged, or from a newer release: %w; restore it from a backup", p.path(recordFile), err)
 	}
 	return nil
 }

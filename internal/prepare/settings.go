@@ -33,28 +33,28 @@ LOG_FORMAT=json
 #ADMIN_REQUIRE_TOKEN=true
 `
 
-// maxSource is the size of the largest file that a server reads.
-const maxSource = 1 << 20
+// maxSourceBytes is the size of the largest file that a server reads.
+const maxSourceBytes = 1 << 20
 
 var (
-	// derived follow from the arguments and the file of secrets.
-	derived = []string{"CLUSTER_NODE_ID", "CLUSTER_PEERS", "AUTH_SECRET", "AUTH_SECRET_FILE"}
-	// onlyCommon must be equal on all nodes, and onlyOwn concern one.
-	onlyCommon = []string{"CLUSTER_NAME", "MAX_HOLD", "ACCESS_FILE", "ADMIN_REQUIRE_TOKEN"}
-	onlyOwn    = []string{"CLUSTER_JOIN", "V3_SLOT", "CLUSTER_TLS_CERT_FILE", "CLUSTER_TLS_KEY_FILE"}
+	// derivedSettings follow from the arguments and the file of secrets.
+	derivedSettings = []string{"CLUSTER_NODE_ID", "CLUSTER_PEERS", "AUTH_SECRET", "AUTH_SECRET_FILE"}
+	// clusterWideSettings must be equal on all nodes, and perNodeSettings concern one.
+	clusterWideSettings = []string{"CLUSTER_NAME", "MAX_HOLD", "ACCESS_FILE", "ADMIN_REQUIRE_TOKEN"}
+	perNodeSettings     = []string{"CLUSTER_JOIN", "V3_SLOT", "CLUSTER_TLS_CERT_FILE", "CLUSTER_TLS_KEY_FILE"}
 )
 
 // configure works out the settings of each folder.
 func (p *preparation) configure() error {
-	common, err := p.readSettings(CommonFile, commonTemplate, onlyOwn, "concerns one node: put it into "+p.path("NAME.env"))
+	common, err := p.readSettings(CommonFile, commonTemplate, perNodeSettings, "concerns one node: put it into "+p.path("NAME.env"))
 	if err != nil {
 		return err
 	}
 	rules, given := common["ACCESS_FILE"]
-	p.teamsOff = given && rules == ""
+	p.accessRulesOff = given && rules == ""
 	var addrs []string
 	for _, m := range p.record.Nodes {
-		own, err := p.readSettings(m.Name+".env", "", onlyCommon, "must be equal on all nodes: put it into "+p.path(CommonFile))
+		own, err := p.readSettings(m.Name+".env", "", clusterWideSettings, "must be equal on all nodes: put it into "+p.path(CommonFile))
 		if err != nil {
 			return err
 		}
@@ -105,18 +105,18 @@ func (p *preparation) configureNode(m *member, common, own Settings) (*Folder, e
 	f := &Folder{Node: m.Node, Settings: s, New: m.Peers == nil, PeerAddr: addressOf("CLUSTER_LISTEN"), ClientAddr: addressOf("LISTEN_ADDR")}
 	for _, listener := range []string{"CLUSTER_LISTEN", "LISTEN_ADDR"} {
 		if !setting.HostPort(addressOf(listener)).Connectable() {
-			return nil, refuse("%s of %s is %q: must be host:port, with a port other than 0", listener, m.Name, s[listener])
+			return nil, inputErrorf("%s of %s is %q: must be host:port, with a port other than 0", listener, m.Name, s[listener])
 		}
 	}
 	if advertised, given := s["CLUSTER_ADVERTISE_CLIENT"]; given {
 		if f.ClientAddr = advertised; !setting.HostPort(advertised).Connectable() {
-			return nil, refuse("CLUSTER_ADVERTISE_CLIENT of %s is %q: must be a host:port that clients can connect to", m.Name, advertised)
+			return nil, inputErrorf("CLUSTER_ADVERTISE_CLIENT of %s is %q: must be a host:port that clients can connect to", m.Name, advertised)
 		}
 	}
 	s["CLUSTER_ADVERTISE_CLIENT"] = f.ClientAddr
 	for _, other := range p.Result.Nodes {
 		if strings.EqualFold(other.PeerAddr, f.PeerAddr) {
-			return nil, refuse("duplicate address: %s and %s are both at %s; give each its own host, or use --remove=%s", other.Name, f.Name, f.PeerAddr, other.Name)
+			return nil, inputErrorf("duplicate address: %s and %s are both at %s; give each its own host, or use --remove=%s", other.Name, f.Name, f.PeerAddr, other.Name)
 		}
 	}
 	return f, nil
@@ -150,7 +150,7 @@ func (m *member) defaults() Settings {
 	return s
 }
 
-func namesFile(variable string) bool {
+func isFileSetting(variable string) bool {
 	return strings.HasSuffix(variable, "_FILE") || variable == "TICKETING_TLS_CA"
 }
 
@@ -164,12 +164,12 @@ var assignment = regexp.MustCompile(`^(?:export\s+)?(\w+)\s*=(?:\s*"([^"']*)"|\s
 
 // readSettings reads an environment file, or ifMissing. The last assignment to a variable counts.
 func (p *preparation) readSettings(name, ifMissing string, misplaced []string, why string) (Settings, error) {
-	text, err := credentials.ReadText(p.path(name), maxSource)
+	text, err := credentials.ReadText(p.path(name), maxSourceBytes)
 	if errors.Is(err, os.ErrNotExist) {
 		text, err = []byte(ifMissing), nil
 	}
 	if err != nil {
-		return nil, refuse("%s: %w", p.path(name), err)
+		return nil, inputErrorf("%s: %w", p.path(name), err)
 	}
 	s := Settings{}
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
@@ -178,20 +178,20 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 		}
 		where, parts := fmt.Sprintf("%s, line %d", p.path(name), i+1), assignment.FindStringSubmatch(line)
 		if parts == nil { // the line is not quoted: it may be a secret
-			return nil, refuse("%s: must be NAME=value, with quotes only around the whole value, or a comment that starts with #", where)
+			return nil, inputErrorf("%s: must be NAME=value, with quotes only around the whole value, or a comment that starts with #", where)
 		}
 		variable, value := parts[1], strings.TrimSpace(parts[2]+parts[3]+parts[4])
 		switch {
-		case slices.Contains(derived, variable):
-			return nil, refuse("%s: %s cannot be set: nodes come from the command's arguments, and secrets from %s", where, variable, p.path(SecretsFile))
+		case slices.Contains(derivedSettings, variable):
+			return nil, inputErrorf("%s: %s cannot be set: nodes come from the command's arguments, and secrets from %s", where, variable, p.path(SecretsFile))
 		case slices.Contains(misplaced, variable):
-			return nil, refuse("%s: %s %s", where, variable, why)
+			return nil, inputErrorf("%s: %s %s", where, variable, why)
 		case !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl):
-			return nil, refuse("%s: the value of %s must be UTF-8 without control characters", where, variable)
+			return nil, inputErrorf("%s: the value of %s must be UTF-8 without control characters", where, variable)
 		case variable == "ACCESS_FILE" && value == "": // turns teams off
-		case namesFile(variable) && value == "":
-			return nil, refuse("%s: %s is empty: must be the name of a file in %s", where, variable, p.Dir)
-		case namesFile(variable) && !path.IsAbs(value):
+		case isFileSetting(variable) && value == "":
+			return nil, inputErrorf("%s: %s is empty: must be the name of a file in %s", where, variable, p.Dir)
+		case isFileSetting(variable) && !path.IsAbs(value):
 			value = Etc + "/" + value
 		}
 		s[variable] = value

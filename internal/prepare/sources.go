@@ -28,7 +28,7 @@ func (p *preparation) checkSources() error {
 		case copied != "":
 			advice = " or from " + copied
 		}
-		return refuse("%s is missing, and is not generated again because nodes may depend on it: restore it from a backup%s", p.path(name), advice)
+		return inputErrorf("%s is missing, and is not generated again because nodes may depend on it: restore it from a backup%s", p.path(name), advice)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func (p *preparation) lastSettings(m *member) Settings {
 func (p *preparation) adviseOnCommon() string {
 	common := Settings{}
 	for _, m := range p.record.Nodes {
-		text, _ := credentials.ReadText(p.path(m.Name+".env"), maxSource) // it is optional
+		text, _ := credentials.ReadText(p.path(m.Name+".env"), maxSourceBytes) // it is optional
 		own, defaults := ParseSettings(text), m.defaults()
 		defaults["CLUSTER_ADVERTISE_CLIENT"] = ""
 		if exists(p.path(accessFile)) {
@@ -67,7 +67,7 @@ func (p *preparation) adviseOnCommon() string {
 		maps.DeleteFunc(last, func(variable, value string) bool {
 			_, isOwn := own[variable]
 			usual, hasDefault := defaults[variable]
-			return isOwn || hasDefault && value == usual || slices.Contains(derived, variable) || slices.Contains(onlyOwn, variable) ||
+			return isOwn || hasDefault && value == usual || slices.Contains(derivedSettings, variable) || slices.Contains(perNodeSettings, variable) ||
 				variable == "CLUSTER_ADVERTISE_CLIENT" && hostOf(value) == m.Hosts[0]
 		})
 		maps.Copy(common, last)
@@ -78,18 +78,18 @@ func (p *preparation) adviseOnCommon() string {
 	return ", or create it with the settings of the nodes' folders, one per line: " + strings.ReplaceAll(strings.TrimSpace(common.Lines()), "\n", " ")
 }
 
-// checkTeams refuses to drop the access rules unless the operator says so.
-func (p *preparation) checkTeams() error {
+// checkAccessRules refuses to drop the access rules unless the operator says so.
+func (p *preparation) checkAccessRules() error {
 	had := p.record.Teams || slices.ContainsFunc(p.record.Nodes, func(m *member) bool {
 		return p.record.Files[m.Name+"/"+accessFile] != "" || p.lastSettings(m)["ACCESS_FILE"] != ""
 	})
 	p.record.Teams = p.Result.Nodes[0].Settings["ACCESS_FILE"] != ""
 	switch {
-	case had && !p.record.Teams && !p.teamsOff:
-		return refuse("the nodes have access rules, but %s is missing and %s names no other file. That would lock out the teams, and open the admin port: "+
+	case had && !p.record.Teams && !p.accessRulesOff:
+		return inputErrorf("the nodes have access rules, but %s is missing and %s names no other file. That would lock out the teams, and open the admin port: "+
 			"restore it from a backup or from a node's folder. To turn teams off on purpose, put the line ACCESS_FILE= into %[2]s",
 			p.path(accessFile), p.path(CommonFile))
-	case p.teamsOff && exists(p.path(accessFile)):
+	case p.accessRulesOff && exists(p.path(accessFile)):
 		p.Notes = append(p.Notes, p.path(accessFile)+" is ignored: "+p.path(CommonFile)+" has ACCESS_FILE=")
 	}
 	return nil
@@ -107,7 +107,7 @@ func (p *preparation) checkComment(f *Folder, name string) error {
 		copied, _ := os.ReadFile(p.path(m.Name, name))
 		return bytes.Equal(copied, f.files[name]) || p.record.Files[m.Name+"/"+name] == hashOf(f.files[name])
 	}) {
-		return refuse("%s. Put a secret into the file; to lock a team out, remove its user from the access rules", problem)
+		return inputErrorf("%s. Put a secret into the file; to lock a team out, remove its user from the access rules", problem)
 	}
 	if note := "warning: " + problem + ". Replace it"; !slices.Contains(p.Notes, note) {
 		p.Notes = append(p.Notes, note)
@@ -115,8 +115,8 @@ func (p *preparation) checkComment(f *Folder, name string) error {
 	return nil
 }
 
-// private matches the sources that only their owner may use. The mode of the directory protects the rest.
-var private = regexp.MustCompile(`^(secrets|admin-token|read-token|prepared\.json|.*\.(key|secret))$`)
+// privateSource matches the sources that only their owner may use. The mode of the directory protects the rest.
+var privateSource = regexp.MustCompile(`^(secrets|admin-token|read-token|prepared\.json|.*\.(key|secret))$`)
 
 // protectSources repairs modes, which version control and some copies lose.
 func (p *preparation) protectSources() error {
@@ -130,7 +130,7 @@ func (p *preparation) protectSources() error {
 	}
 	paths := []string{p.Dir}
 	for _, entry := range entries {
-		if private.MatchString(entry.Name()) {
+		if privateSource.MatchString(entry.Name()) {
 			paths = append(paths, p.path(entry.Name()))
 		}
 	}

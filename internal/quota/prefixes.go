@@ -23,8 +23,8 @@ type Prefixes struct {
 type link int16
 
 type branch struct {
-	at   int
-	next [256]link // by the key's byte there
+	offset int
+	next   [256]link // by the key's byte there
 }
 
 // NewPrefixes leaves out each prefix that a shorter one covers.
@@ -46,14 +46,14 @@ func (p *Prefixes) build(from, to int) link {
 		return link(1 + from)
 	}
 	var b branch
-	for p.all[from][b.at] == p.all[to-1][b.at] {
-		b.at++
+	for p.all[from][b.offset] == p.all[to-1][b.offset] {
+		b.offset++
 	}
 	for end := from; from < to; from = end {
-		for end < to && p.all[end][b.at] == p.all[from][b.at] {
+		for end < to && p.all[end][b.offset] == p.all[from][b.offset] {
 			end++
 		}
-		b.next[p.all[from][b.at]] = p.build(from, end)
+		b.next[p.all[from][b.offset]] = p.build(from, end)
 	}
 	p.branches = append(p.branches, b)
 	return link(-len(p.branches))
@@ -62,27 +62,27 @@ func (p *Prefixes) build(from, to int) link {
 // Pattern tests for one prefix in a few instructions. Requests come in runs with the same prefix,
 // so a caller keeps the last one, and calls Find only if that does not match.
 type Pattern struct {
-	least, at   int    // length of a key; where its second word begins
-	mask        uint64 // of both words
-	first, last uint64
+	minKeyLen, lastOffset int    // length of a key; where its second word begins
+	mask                  uint64 // of both words
+	first, last           uint64
 }
 
 func patternOf(prefix string) Pattern {
 	if len(prefix) > 16 {
-		return Pattern{least: math.MaxInt}
+		return Pattern{minKeyLen: math.MaxInt}
 	}
 	var text [16]byte
 	copy(text[:], prefix)
-	p := Pattern{least: max(8, len(prefix)), at: max(0, len(prefix)-8), mask: 1<<(8*min(8, len(prefix))) - 1}
-	p.first, p.last = binary.LittleEndian.Uint64(text[:]), binary.LittleEndian.Uint64(text[p.at:])
+	p := Pattern{minKeyLen: max(8, len(prefix)), lastOffset: max(0, len(prefix)-8), mask: 1<<(8*min(8, len(prefix))) - 1}
+	p.first, p.last = binary.LittleEndian.Uint64(text[:]), binary.LittleEndian.Uint64(text[p.lastOffset:])
 	return p
 }
 
 // Matches is true only if the key has the prefix. It is also false for a nil Pattern, a key below
 // 8 bytes, and a prefix above 16.
 func (p *Pattern) Matches(key []byte) bool {
-	return p != nil && len(key) >= p.least &&
-		binary.LittleEndian.Uint64(key)&p.mask == p.first && binary.LittleEndian.Uint64(key[p.at:])&p.mask == p.last
+	return p != nil && len(key) >= p.minKeyLen &&
+		binary.LittleEndian.Uint64(key)&p.mask == p.first && binary.LittleEndian.Uint64(key[p.lastOffset:])&p.mask == p.last
 }
 
 // Pattern returns that of the prefix of a key, or nil if it has none.
@@ -101,10 +101,10 @@ func (p *Prefixes) Find(key []byte) int {
 	at := p.root
 	for at < 0 {
 		b := &p.branches[-1-at]
-		if b.at >= len(key) {
+		if b.offset >= len(key) {
 			return -1
 		}
-		at = b.next[key[b.at]]
+		at = b.next[key[b.offset]]
 	}
 	if at > 0 {
 		if prefix := p.all[at-1]; len(key) >= len(prefix) && string(key[:len(prefix)]) == prefix {

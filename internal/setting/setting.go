@@ -39,8 +39,8 @@ func (e *Error) Error() string {
 		return e.Name + " " + e.Problem
 	}
 	value := e.Value
-	if len(value) > shownValue {
-		value = strings.ToValidUTF8(value[:shownValue], "") + "...\""
+	if len(value) > maxShownBytes {
+		value = strings.ToValidUTF8(value[:maxShownBytes], "") + "...\""
 	}
 	text := e.Name + " is " + value + ": " + e.Problem
 	if e.Advice != "" {
@@ -49,13 +49,13 @@ func (e *Error) Error() string {
 	return text
 }
 
-// shownValue is how many bytes of a refused value an error shows: enough to
+// maxShownBytes is how many bytes of a refused value an error shows: enough to
 // find it again, and one line.
-const shownValue = 100
+const maxShownBytes = 100
 
-// nameOf is what errors call a flag or an argument: a flag by its variable too, whichever
+// displayName is what errors call a flag or an argument: a flag by its variable too, whichever
 // of them the value came from.
-func nameOf(value *kong.Value) string {
+func displayName(value *kong.Value) string {
 	switch {
 	case value.Flag == nil:
 		return strings.ToUpper(value.Name)
@@ -70,28 +70,28 @@ func nameOf(value *kong.Value) string {
 func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) error {
 	allowed := ctx.Value.Tag.Get("range")
 	if ctx.Scan.Peek().IsEOL() {
-		return &Error{Name: nameOf(ctx.Value), Problem: "has no value: must be " + allowed}
+		return &Error{Name: displayName(ctx.Value), Problem: "has no value: must be " + allowed}
 	}
 	token, err := ctx.Scan.PopValue(ctx.Value.Name)
 	given := fmt.Sprint(token.Value)
-	text := clean(given)
+	text := trimValue(given)
 	if ctx.Value.Target.Type() == reflect.TypeFor[Secret]() || ctx.Value.Tag.PlaceHolder == "TEXT" {
 		text = given
 	}
 	// A directory of the literal name may hold data from an earlier start.
 	if ctx.Value.Tag.PlaceHolder == "DIR" && (text != given || strings.HasPrefix(text, "~/")) {
-		return Refuse(nameOf(ctx.Value), given, "the quotes, white space or ~ would be part of the directory's name: remove them, or write ./NAME/ if they are meant")
+		return Refuse(displayName(ctx.Value), given, "the quotes, white space or ~ would be part of the directory's name: remove them, or write ./NAME/ if they are meant")
 	}
 	if ctx.Value.Tag.PlaceHolder == "TEXT" && !utf8.ValidString(given) {
-		return Refuse(nameOf(ctx.Value), given, notUTF8)
+		return Refuse(displayName(ctx.Value), given, notUTF8)
 	}
 	if err == nil && parse(text, allowed) {
 		return nil
 	}
-	refused := Refuse(nameOf(ctx.Value), given, "must be "+allowed)
-	if _, isNumber := strconv.ParseFloat(given, 64); isNumber == nil && isDurations(allowed) {
+	refused := Refuse(displayName(ctx.Value), given, "must be "+allowed)
+	if _, isNumber := strconv.ParseFloat(given, 64); isNumber == nil && isDurationRange(allowed) {
 		refused.Problem = "the unit is missing, as in " + given + "s; " + refused.Problem
-	} else if _, err := parseDuration(text); err != nil && isDurations(allowed) {
+	} else if _, err := parseDuration(text); err != nil && isDurationRange(allowed) {
 		refused.Problem += "; the units are ms, s, m, h, d and w"
 	} else {
 		refused.Advice = ctx.Value.Tag.Get("advice")
@@ -111,14 +111,14 @@ func DecodeVerbatim(ctx *kong.DecodeContext, target reflect.Value) error {
 	}
 	given := fmt.Sprint(token.Value)
 	if !utf8.ValidString(given) && !ctx.Value.Passthrough && ctx.Value.Tag.PlaceHolder != "FILE" {
-		return Refuse(nameOf(ctx.Value), given, notUTF8)
+		return Refuse(displayName(ctx.Value), given, notUTF8)
 	}
 	target.SetString(given)
 	return nil
 }
 
-// isDurations reports whether a range tag is one of durations.
-func isDurations(allowed string) bool {
+// isDurationRange reports whether a range tag is one of durations.
+func isDurationRange(allowed string) bool {
 	low, _, _ := strings.Cut(allowed, "..")
 	_, err := time.ParseDuration(low)
 	return err == nil && low != "0"

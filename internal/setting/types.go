@@ -178,12 +178,12 @@ func (n *NodeName) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// maxName is the longest name of a node.
-const maxName = 64
+// maxNodeNameLen is the longest name of a node.
+const maxNodeNameLen = 64
 
 // Valid reports whether the name can be one.
 func (n NodeName) Valid() bool {
-	if n == "" || len(n) > maxName || n[0] == '.' || n[0] == '-' {
+	if n == "" || len(n) > maxNodeNameLen || n[0] == '.' || n[0] == '-' {
 		return false
 	}
 	return strings.Trim(string(n), "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// clean removes what environment files leave around a value: white space and quotes.
-func clean(text string) string {
+// trimValue removes what environment files leave around a value: white space and quotes.
+func trimValue(text string) string {
 	text = strings.TrimSpace(text)
 	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
 		return strings.TrimSpace(text[1 : n-1])

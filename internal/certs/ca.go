@@ -33,8 +33,8 @@ func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, 
 	return &Authority{own}, err
 }
 
-// loadAuthority reads an authority that was made before.
-func loadAuthority(crt, key string) (*Authority, error) {
+// loadCA reads an authority that was made before.
+func loadCA(crt, key string) (*Authority, error) {
 	pair, err := tls.LoadX509KeyPair(crt, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", crt, key, err)
@@ -47,7 +47,7 @@ func loadAuthority(crt, key string) (*Authority, error) {
 
 // Issue makes a certificate for a server at hosts, for a client if there are
 // none, or for both.
-func (a *Authority) Issue(name string, hosts []string, both bool, now, until time.Time) (tls.Certificate, error) {
+func (a *Authority) Issue(name string, hosts []string, alsoClient bool, now, until time.Time) (tls.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
 		NotBefore: now.Add(-clockSkew), NotAfter: until,
@@ -56,7 +56,7 @@ func (a *Authority) Issue(name string, hosts []string, both bool, now, until tim
 	if len(hosts) > 0 {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
-	if len(hosts) == 0 || both {
+	if len(hosts) == 0 || alsoClient {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageClientAuth)
 	}
 	for _, host := range hosts {
@@ -81,11 +81,11 @@ func (a *Authority) Sign(template *x509.Certificate) (c tls.Certificate, err err
 			return c, err
 		}
 	}
-	by, signer := a.Leaf, a.PrivateKey
+	issuer, signer := a.Leaf, a.PrivateKey
 	if signer == nil {
-		by, signer = template, key
+		issuer, signer = template, key
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, by, &key.PublicKey, signer)
+	der, err := x509.CreateCertificate(rand.Reader, template, issuer, &key.PublicKey, signer)
 	if err != nil {
 		return c, err
 	}
