@@ -50,8 +50,8 @@ func (n *Node) maybeUpdate(was, now state.Member) {
 	})
 }
 
-// introduce replicates what has changed of this node itself, if it leads.
-func (n *Node) introduce() {
+// updateOwnMember replicates what has changed of this node itself, if it leads.
+func (n *Node) updateOwnMember() {
 	if v := n.view.Load(); v.Role != core.Follower {
 		if m, ok := v.member(n.id); ok {
 			n.maybeUpdate(m, state.Member{Name: n.cfg.Node, ID: n.id, Peer: n.cfg.peerAddr(), Client: n.cfg.Client})

@@ -38,7 +38,7 @@ type Config struct {
 	SnapshotEvery uint64       // entries between two snapshots; 0: 20,000
 	Logger        *slog.Logger // nil: nothing is logged
 
-	requestTimeout, confirmWithin time.Duration // tests set them; 0: the constants of these names
+	requestTimeout, diskCheckTimeout time.Duration // tests set them; 0: the constants of these names
 }
 
 // Peer is a node and where the others reach it.
@@ -82,7 +82,7 @@ func (c *Config) Validate() error {
 	if err := checkClientAddr("CLUSTER_ADVERTISE_CLIENT", c.Client); err != nil {
 		return err
 	}
-	if err := checkAddr("CLUSTER_LISTEN", c.listen()); err != nil {
+	if err := checkAddr("CLUSTER_LISTEN", c.listenAddr()); err != nil {
 		return err
 	}
 	switch {
@@ -91,9 +91,9 @@ func (c *Config) Validate() error {
 	case (c.CertFile == "") != (c.KeyFile == "") || (c.CertFile == "") != (c.CAFile == ""):
 		return fmt.Errorf("CLUSTER_TLS_CERT_FILE=%q, CLUSTER_TLS_KEY_FILE=%q, CLUSTER_TLS_CA_FILE=%q: set all three or none",
 			c.CertFile, c.KeyFile, c.CAFile)
-	case c.CertFile == "" && !c.AllowInsecure && !isLoopback(c.listen()):
+	case c.CertFile == "" && !c.AllowInsecure && !isLoopback(c.listenAddr()):
 		return fmt.Errorf("CLUSTER_LISTEN=%q is not a loopback address: set CLUSTER_TLS_CERT_FILE, _KEY_FILE and _CA_FILE"+
-			" (`ticketing certs` generates them), or ALLOW_INSECURE=true", c.listen())
+			" (`ticketing certs` generates them), or ALLOW_INSECURE=true", c.listenAddr())
 	case c.Slot != nil && *c.Slot > MaxSlot:
 		return fmt.Errorf("V3_SLOT=%d: must be 0..%d", *c.Slot, MaxSlot)
 	case c.Loops < 1:
@@ -134,15 +134,15 @@ func (c *Config) checkPeers() error {
 	return nil
 }
 
-// inOrder returns the peers in the order of their names.
-func inOrder(peers []Peer) []Peer {
+// sortedByName returns the peers in the order of their names.
+func sortedByName(peers []Peer) []Peer {
 	return slices.SortedFunc(slices.Values(peers), func(a, b Peer) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // peersText is CLUSTER_PEERS, alike on all nodes that have the same.
 func (c *Config) peersText() string {
 	var text []string
-	for _, p := range inOrder(c.Peers) {
+	for _, p := range sortedByName(c.Peers) {
 		text = append(text, p.Name+"="+p.Addr)
 	}
 	return strings.Join(text, ",")
@@ -158,7 +158,7 @@ func (c *Config) peerAddr() string {
 	return c.Listen
 }
 
-func (c *Config) listen() string { return cmp.Or(c.Listen, c.peerAddr()) }
+func (c *Config) listenAddr() string { return cmp.Or(c.Listen, c.peerAddr()) }
 
 func checkName(setting, name string) error {
 	if name == "" || len(name) > maxName || strings.ContainsFunc(name, func(r rune) bool {

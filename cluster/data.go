@@ -34,7 +34,7 @@ func exportFault(err error) error {
 func CheckData(cfg *Config) error {
 	k, err := storage.Check(cfg.Dir, cfg.Cluster, cfg.Node)
 	if err == nil {
-		_, err = cfg.checkBlank(k)
+		_, err = cfg.checkBootstrap(k)
 	}
 	if err != nil || k == nil {
 		return err
@@ -47,12 +47,12 @@ func CheckData(cfg *Config) error {
 }
 
 func newIdentity(cfg *Config) storage.Identity {
-	return storage.NewIdentity(cfg.Cluster, cfg.Node, new(cfg.foundingSlot()))
+	return storage.NewIdentity(cfg.Cluster, cfg.Node, new(cfg.initialSlot()))
 }
 
 // openData reads what was kept, or makes a disk without data.
 func (n *Node) openData() error {
-	var k *storage.Kept
+	var k *storage.Contents
 	lock, err := storage.Lock(n.cfg.Dir)
 	if err != nil {
 		return err
@@ -63,14 +63,14 @@ func (n *Node) openData() error {
 			return err
 		}
 		if n.identity, err = storage.ReadIdentity(k.Metadata, n.cfg.Dir, n.cfg.Cluster, n.cfg.Node); err == nil {
-			n.noBootstrap, err = n.cfg.checkBlank(k)
+			n.noBootstrap, err = n.cfg.checkBootstrap(k)
 		}
-		n.waits.Store(true)
-		if n.cfg.Found && !k.Blank() {
+		n.checkingDisk.Store(true)
+		if n.cfg.Found && !k.IsBlank() {
 			n.log.Warn("remove CLUSTER_FORCE_BOOTSTRAP: the cluster exists, and nodes that lose their data would bootstrap a second one")
 		}
 	} else {
-		if n.noBootstrap, err = n.cfg.checkBlank(nil); err != nil {
+		if n.noBootstrap, err = n.cfg.checkBootstrap(nil); err != nil {
 			return err
 		}
 		n.identity = newIdentity(&n.cfg)
@@ -78,11 +78,11 @@ func (n *Node) openData() error {
 		if n.disk, err = storage.Create(n.cfg.Dir, metadata, n.log); err != nil {
 			return err
 		}
-		k = &storage.Kept{}
+		k = &storage.Contents{}
 	}
 	if err == nil {
 		n.id = n.identity.ID
-		err = n.boot(k)
+		err = n.newCore(k)
 	}
 	if err == nil {
 		if err = storage.RecordMaxHold(n.cfg.Dir, n.cfg.MaxHold); err != nil {
@@ -95,8 +95,8 @@ func (n *Node) openData() error {
 	return err
 }
 
-// boot makes the core of what was kept.
-func (n *Node) boot(k *storage.Kept) error {
+// newCore makes the core of what was kept.
+func (n *Node) newCore(k *storage.Contents) error {
 	log, machine, err := k.Load()
 	if err != nil {
 		return n.disk.Fault("load the state", err)
@@ -108,14 +108,14 @@ func (n *Node) boot(k *storage.Kept) error {
 	n.peers.Store(newPeerTable(notes))
 	var boot [8]byte
 	rand.Read(boot[:])
-	n.snapshot = k.Snapshot.GetMetadata().GetIndex()
+	n.snapshotIndex = k.Snapshot.GetMetadata().GetIndex()
 	n.core, err = core.New(core.Config{
 		ID: n.id, Boot: binary.BigEndian.Uint64(boot[:]), Loops: n.cfg.Loops,
-		Storage: log, Machine: machine, Logger: raftLog{n.log}, Waits: n.waits.Load(),
+		Storage: log, Machine: machine, Logger: raftLog{n.log}, Waits: n.checkingDisk.Load(),
 	})
 	if err == nil {
-		n.position = n.core.Position()
-		n.view.Store(n.look())
+		n.startPosition = n.core.Position()
+		n.view.Store(n.currentView())
 	}
 	return err
 }
@@ -124,61 +124,61 @@ func (n *Node) boot(k *storage.Kept) error {
 // waits for the next write, unless it says which members there are: after a restart a node knows
 // them as of the index on its disk.
 func (n *Node) save(r *core.Ready, members bool) error {
-	n.since.add(r.Entries)
+	n.sinceSnapshot.add(r.Entries)
 	if !raft.IsEmptyHardState(r.HardState) {
-		n.hard = r.HardState
+		n.unsavedHardState = r.HardState
 	}
 	if !r.MustSync && !members {
 		return nil
 	}
 	start := time.Now()
 	err := n.write(func() error {
-		if err := n.disk.Save(n.hard, r.Entries); err != nil || r.MustSync {
+		if err := n.disk.Save(n.unsavedHardState, r.Entries); err != nil || r.MustSync {
 			return err
 		}
 		return n.disk.Sync()
 	})
-	n.meter.synced(time.Since(start))
-	n.hard = nil
+	n.meter.recordSync(time.Since(start))
+	n.unsavedHardState = nil
 	return err
 }
 
 // maybeSnapshot begins to write a snapshot when the log has grown enough. The
 // state is put into bytes at once and written beside the passes.
 func (n *Node) maybeSnapshot() error {
-	if n.making || n.core.Machine().Index() < n.snapshot+n.cfg.SnapshotEvery && n.since.bytes < snapshotBytes {
+	if n.snapshotting || n.core.Machine().Index() < n.snapshotIndex+n.cfg.SnapshotEvery && n.sinceSnapshot.bytes < snapshotBytes {
 		return nil
 	}
-	keep := n.since.keep(n.cfg.SnapshotEvery)
-	n.since = growth{}
+	keep := n.sinceSnapshot.entriesToKeep(n.cfg.SnapshotEvery)
+	n.sinceSnapshot = logGrowth{}
 	s, err := n.core.Snapshot()
 	if err != nil || s == nil {
 		return err
 	}
-	if n.hard != nil { // a log must not know a snapshot of an entry that it does not know to be agreed on
-		if err := n.write(func() error { return n.disk.Save(n.hard, nil) }); err != nil {
+	if n.unsavedHardState != nil { // a log must not know a snapshot of an entry that it does not know to be agreed on
+		if err := n.write(func() error { return n.disk.Save(n.unsavedHardState, nil) }); err != nil {
 			return err
 		}
-		n.hard = nil
+		n.unsavedHardState = nil
 	}
-	n.making = true
+	n.snapshotting = true
 	n.saving.Go(func() {
-		err := n.disk.KeepSnapshot(s)
-		n.inbox.call(func(*core.Core) { n.noteSaved(s.GetMetadata().GetIndex(), keep, err) })
+		err := n.disk.SaveLocalSnapshot(s)
+		n.inbox.call(func(*core.Core) { n.snapshotSaved(s.GetMetadata().GetIndex(), keep, err) })
 	})
 	return nil
 }
 
-// noteSaved lets go of what a snapshot on the disk has made superfluous.
-func (n *Node) noteSaved(index, keep uint64, err error) {
-	n.making = false
+// snapshotSaved lets go of what a snapshot on the disk has made superfluous.
+func (n *Node) snapshotSaved(index, keep uint64, err error) {
+	n.snapshotting = false
 	if err != nil {
 		n.log.Error("the node stops", "error", err)
 		n.stop(err)
 		return
 	}
-	if index > n.snapshot {
-		n.snapshot = index
+	if index > n.snapshotIndex {
+		n.snapshotIndex = index
 		n.meter.snapshots.Add(1)
 		if index > keep {
 			n.core.Compact(index - keep)

@@ -55,15 +55,15 @@ func snapshotAfterCrash(t *testing.T, n *Node) uint64 {
 func TestOwnSnapshotIsFound(t *testing.T) {
 	n := byHand(t)
 	n.leadsAlone(t)
-	if n.since.bytes == 0 {
+	if n.sinceSnapshot.bytes == 0 {
 		t.Error("the entry with which the lead began is not counted")
 	}
-	n.since.bytes = snapshotBytes
+	n.sinceSnapshot.bytes = snapshotBytes
 	if err := n.maybeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
-	if n.since != (growth{}) {
-		t.Errorf("the next snapshot counts what this one has: %+v", n.since)
+	if n.sinceSnapshot != (logGrowth{}) {
+		t.Errorf("the next snapshot counts what this one has: %+v", n.sinceSnapshot)
 	}
 	n.saving.Wait()
 	if got, want := snapshotAfterCrash(t, n), n.core.Machine().Index(); got != want {
@@ -97,11 +97,11 @@ func TestEntriesMembersAndVotesAreSynced(t *testing.T) {
 	}
 	synced := func(what string) {
 		t.Helper()
-		before, measured := fsyncs(t), n.meter.count
+		before, measured := fsyncs(t), n.meter.syncCount
 		if err := n.pass(); err != nil {
 			t.Fatal(err)
 		}
-		if fsyncs(t) == before || n.meter.count == measured {
+		if fsyncs(t) == before || n.meter.syncCount == measured {
 			t.Errorf("%s is not synced, or the time that took is not measured", what)
 		}
 	}

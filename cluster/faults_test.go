@@ -33,9 +33,9 @@ func TestDiskThatFailsStopsOneNode(t *testing.T) {
 // The other nodes may agree on all that a leader submitted before it failed, from any loop.
 func TestLeaderThatFailsIsSureOfNothing(t *testing.T) {
 	s := newServer()
-	calls := newLeadCalls(s, nil)
+	calls := newLeadershipNotifier(s, nil)
 	calls.epoch = 1
-	calls.giveUp(2)
+	calls.deposeAfterFailure(2)
 	if want := []uint64{math.MaxUint64, math.MaxUint64}; len(s.deposed) != 1 || !slices.Equal(s.deposed[0].Proposed, want) {
 		t.Errorf("deposed with %+v, want %d", s.deposed, want)
 	}
@@ -44,7 +44,7 @@ func TestLeaderThatFailsIsSureOfNothing(t *testing.T) {
 // Without it, the server would say "not executed" of a turn that the next leader commits.
 func TestDeposedServerLearnsWhatWasProposed(t *testing.T) {
 	s := newServer()
-	calls := newLeadCalls(s, nil)
+	calls := newLeadershipNotifier(s, nil)
 	calls.add(core.Notice{Kind: core.NoticeDepose, Epoch: 1, Proposed: []uint64{4, 7}}, nil)
 	if err := calls.queue[0](); err != nil || len(s.deposed) != 1 || !slices.Equal(s.deposed[0].Proposed, []uint64{4, 7}) {
 		t.Errorf("deposed with %+v: %v", s.deposed, err)
@@ -72,7 +72,7 @@ func TestNodeFarBehindGetsASnapshot(t *testing.T) {
 	if s := r.same(); s.Keys != 60 {
 		t.Errorf("%d keys", s.Keys)
 	}
-	if back.meter.received.Load() == 0 {
+	if back.meter.snapshotsReceived.Load() == 0 {
 		t.Error("it was given the log")
 	}
 	names := []string{"n1", "n2", "n3"}

@@ -122,7 +122,7 @@ func TestChoiceOfASlot(t *testing.T) {
 		{4, 3, false, 1},
 		{1, 1, true, 2},
 	} {
-		n.note(fmt.Sprint("n", step.id), &helloAnswer{hello: hello{ID: step.id, Slot: &step.slot, SlotChosen: step.chosen}})
+		n.noteAnswer(fmt.Sprint("n", step.id), &helloAnswer{hello: hello{ID: step.id, Slot: &step.slot, SlotChosen: step.chosen}})
 		if n.Slot() != step.want {
 			t.Errorf("step %d: slot %d, want %d", i, n.Slot(), step.want)
 		}
@@ -133,7 +133,7 @@ func TestGateLearnsOfAMemberThatIsDown(t *testing.T) {
 	n := byHand(t)
 	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3", ID: 3})
 	for i, format := range []int{ownFormat, 0, ownFormat} {
-		n.note("n2", &helloAnswer{hello: hello{ID: 2, Format: ownFormat}, Traits: map[uint64]storage.Traits{3: {Format: format}}})
+		n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, Format: ownFormat}, Traits: map[uint64]storage.Traits{3: {Format: format}}})
 		if n.ExtendedRecords() != (i == 0) {
 			t.Errorf("step %d: open is %v", i, i != 0)
 		}

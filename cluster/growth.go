@@ -13,21 +13,21 @@ const (
 	keptEntries = 5_000
 	keptBytes   = 32 << 20
 
-	entryBytes = 64 // of an entry besides its data, about
+	entryOverhead = 64 // of an entry besides its data, about
 )
 
-// growth is by how much the log has grown.
-type growth struct{ entries, bytes uint64 }
+// logGrowth is by how much the log has grown.
+type logGrowth struct{ entries, bytes uint64 }
 
-func (g *growth) add(entries []*raftpb.Entry) {
+func (g *logGrowth) add(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		g.entries++
-		g.bytes += entryBytes + uint64(len(e.GetData()))
+		g.bytes += entryOverhead + uint64(len(e.GetData()))
 	}
 }
 
-// keep returns how many of the entries are worth keeping.
-func (g *growth) keep(every uint64) uint64 {
+// entriesToKeep returns how many of the entries are worth keeping.
+func (g *logGrowth) entriesToKeep(every uint64) uint64 {
 	kept := min(keptEntries, every)
 	if g.bytes > keptBytes {
 		kept = min(kept, g.entries*keptBytes/g.bytes)

@@ -10,22 +10,22 @@ import (
 )
 
 func TestWhatIsKeptIsBoundedByEntriesAndBytes(t *testing.T) {
-	var g growth
+	var g logGrowth
 	g.add([]*raftpb.Entry{{Data: make([]byte, 100)}, {}})
-	if g.entries != 2 || g.bytes != 100+2*entryBytes {
+	if g.entries != 2 || g.bytes != 100+2*entryOverhead {
 		t.Errorf("%+v", g)
 	}
 	for _, c := range []struct {
-		g           growth
+		g           logGrowth
 		every, want uint64
 	}{
-		{growth{20_000, 1 << 20}, defaultSnapshotEvery, keptEntries},
-		{growth{20_000, keptBytes}, defaultSnapshotEvery, keptEntries},
-		{growth{1000, 64 << 20}, defaultSnapshotEvery, 500},
-		{growth{64, 64 << 20}, defaultSnapshotEvery, 32},
-		{growth{10, 1000}, 10, 10},
+		{logGrowth{20_000, 1 << 20}, defaultSnapshotEvery, keptEntries},
+		{logGrowth{20_000, keptBytes}, defaultSnapshotEvery, keptEntries},
+		{logGrowth{1000, 64 << 20}, defaultSnapshotEvery, 500},
+		{logGrowth{64, 64 << 20}, defaultSnapshotEvery, 32},
+		{logGrowth{10, 1000}, 10, 10},
 	} {
-		if got := c.g.keep(c.every); got != c.want {
+		if got := c.g.entriesToKeep(c.every); got != c.want {
 			t.Errorf("%+v, a snapshot every %d: %d entries are kept, want %d", c.g, c.every, got, c.want)
 		}
 	}
@@ -36,7 +36,7 @@ func TestLargeEntriesMakeASnapshot(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1)
 	n := r.leader()
-	n.inbox.call(func(*core.Core) { n.since.bytes = snapshotBytes })
+	n.inbox.call(func(*core.Core) { n.sinceSnapshot.bytes = snapshotBytes })
 	for i := 0; n.meter.snapshots.Load() == 0; i++ { // the test's time ends if none is made
 		r.grant(fmt.Sprint("key", i))
 	}

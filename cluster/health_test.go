@@ -18,10 +18,10 @@ import (
 func TestHealth(t *testing.T) {
 	n := byHand(t)
 	n.meter.commit.Store(10)
-	n.note("n2", &helloAnswer{Applied: 7, hello: hello{ID: 2, Sync: 5 * time.Millisecond, Disk: diskSpace{1, 2}}})
+	n.noteAnswer("n2", &helloAnswer{Applied: 7, hello: hello{ID: 2, Sync: 5 * time.Millisecond, Disk: diskSpace{1, 2}}})
 	n.meter.commit.Store(20)
 	for silent, behind := range map[time.Duration]uint64{-time.Hour: 3, time.Hour: 13} {
-		n.peers.Load().of(2).at = time.Now().Add(-silent)
+		n.peers.Load().of(2).answeredAt = time.Now().Add(-silent)
 		got := *n.healthOf("n2")
 		got.SilentSeconds = 0
 		if want := (replica.Health{Behind: behind, WriteSeconds: 0.005, DiskFree: 1, DiskSize: 2}); got != want {
@@ -29,7 +29,7 @@ func TestHealth(t *testing.T) {
 		}
 	}
 	for millis := range 15 {
-		n.meter.synced(time.Duration(millis*millis) * time.Millisecond)
+		n.meter.recordSync(time.Duration(millis*millis) * time.Millisecond)
 	}
 	if got := n.healthOf("n1").WriteSeconds; got != 0.049 {
 		t.Errorf("a write takes %v s as a rule, want 0.049", got)
@@ -43,7 +43,7 @@ func TestDiskSpaceIsWatched(t *testing.T) {
 		go n.watchSpace()
 		for range 2 {
 			n.space.Store(&diskSpace{})
-			time.Sleep(spaceEvery)
+			time.Sleep(spaceInterval)
 			synctest.Wait()
 			if n.space.Load().Size == 0 {
 				t.Error("it is not measured")
@@ -71,7 +71,7 @@ func TestStatusOfMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.passes(t)
-	s := n.ask(n.core)
+	s := n.coreStatus(n.core)
 	if s.Role != "leader" || !s.Serving || s.Leader != "n1" || s.Commit != 4 || s.Applied != 4 || len(s.Members) != 3 {
 		t.Fatalf("%+v", s)
 	}
@@ -99,7 +99,7 @@ func TestStatusOfLearner(t *testing.T) {
 	s.Metadata.ConfState = &raftpb.ConfState{Voters: []uint64{2}, Learners: []uint64{n.id}}
 	n.core.Found(s)
 	n.passes(t)
-	if s := n.ask(n.core); s.Role != "learner" || s.Members[0].Voter || !s.Members[1].Voter {
+	if s := n.coreStatus(n.core); s.Role != "learner" || s.Members[0].Voter || !s.Members[1].Voter {
 		t.Errorf("%+v", s)
 	}
 }
@@ -135,8 +135,8 @@ func TestHealthEndsWithTheMember(t *testing.T) {
 func TestAnotherDiskDoesNotAnswerForAMember(t *testing.T) {
 	n := byHand(t)
 	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
-	n.note("n2", &helloAnswer{hello: hello{ID: 22, Empty: true}})
-	n.note("n3", &helloAnswer{hello: hello{ID: 3, Empty: true}})
+	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 22, Empty: true}})
+	n.noteAnswer("n3", &helloAnswer{hello: hello{ID: 3, Empty: true}})
 	if got := n.healthOf("n2"); got != nil {
 		t.Errorf("n2 is heard: %+v", got)
 	}

@@ -27,22 +27,22 @@ const (
 	helloPath = "/ticketing/hello"
 	maxHello  = 64 << 10
 
-	redialEvery = 30 * time.Second // so that a bad certificate shows before a wire needs it
+	redialInterval = 30 * time.Second // so that a bad certificate shows before a wire needs it
 )
 
 // hello is what a node says of itself.
 type hello struct {
-	Cluster string `json:"cluster"`
-	Node    string `json:"node"`
-	ID      uint64 `json:"id,string"`
-	Peer    string `json:"peer"`
-	Client  string `json:"client"`
-	Peers   string `json:"peers"` // CLUSTER_PEERS
-	Empty   bool   `json:"empty"` // it has no data of any cluster
-	Found   bool   `json:"found"` // CLUSTER_FOUND
-	Waits   bool   `json:"waits"` // it asks how far its own disk must be
-	Term    uint64 `json:"term"`  // that its disk was in when it started
-	Wire    bool   `json:"wire"`  // it understands wires
+	Cluster          string `json:"cluster"`
+	Node             string `json:"node"`
+	ID               uint64 `json:"id,string"`
+	Peer             string `json:"peer"`
+	Client           string `json:"client"`
+	Peers            string `json:"peers"` // CLUSTER_PEERS
+	Empty            bool   `json:"empty"` // it has no data of any cluster
+	ForceBootstrap   bool   `json:"found"` // CLUSTER_FOUND
+	CheckingDisk     bool   `json:"waits"` // it asks how far its own disk must be
+	Term             uint64 `json:"term"`  // that its disk was in when it started
+	SupportsPeerConn bool   `json:"wire"`  // it understands wires
 
 	Format     int               `json:"format,omitempty"` // the highest record format that it can apply
 	Settings   *replica.Settings `json:"settings,omitempty"`
@@ -60,7 +60,7 @@ type hello struct {
 
 	Sync    time.Duration  `json:"sync"`              // how long its disk takes for a write, as a rule
 	Stalls  bool           `json:"stalls,omitempty"`  // its disk has stalled lately
-	Stalled *time.Duration `json:"stalled,omitempty"` // for how long within stallMemory; nil up to release 0.4.0
+	Stalled *time.Duration `json:"stalled,omitempty"` // for how long within stallWindow; nil up to release 0.4.0
 	Disk    diskSpace      `json:"disk"`
 }
 
@@ -78,26 +78,26 @@ type helloAnswer struct {
 
 	Traits map[uint64]storage.Traits `json:"traits,omitempty"` // of the members
 
-	SecretProof  []byte `json:"secret_proof,omitempty"` // for the SecretShare of the member that asks
-	otherSecrets bool   // not sent: ask has found that the proof differs from its own
+	SecretProof   []byte `json:"secret_proof,omitempty"` // for the SecretShare of the member that asks
+	secretsDiffer bool   // not sent: ask has found that the proof differs from its own
 
-	Wired      []uint64              `json:"wired,omitempty"`      // members that it has a wire to
+	Connected  []uint64              `json:"wired,omitempty"`      // members that it has a wire to
 	Reaches    map[string]netip.Addr `json:"reaches,omitempty"`    // where it reaches peers that have a DNS name
 	Unresolved bool                  `json:"unresolved,omitempty"` // its DNS does not lead to the node that asks
 }
 
-// lists reports whether a disk is a member, as far as the answering node knows.
-func (a *helloAnswer) lists(id uint64) bool { return (&view{Members: a.Members}).isMember(id) }
+// hasMember reports whether a disk is a member, as far as the answering node knows.
+func (a *helloAnswer) hasMember(id uint64) bool { return (&view{Members: a.Members}).isMember(id) }
 
 func (n *Node) hello() hello {
 	secrets := n.secrets.Load()
 	return hello{
 		Cluster: n.cfg.Cluster, Node: n.cfg.Node, ID: n.id, Peer: n.cfg.peerAddr(), Client: n.cfg.Client,
-		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, Found: n.cfg.Found,
-		Waits: n.waits.Load(), Term: n.position.Term, Wire: true, Sync: time.Duration(n.meter.median.Load()), Disk: *n.space.Load(),
-		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.settings(), Started: n.began.UnixNano(),
-		SlotChosen: n.givenSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
-		SecretShare: secrets.Share(), secrets: secrets, ReloadError: n.reloadError(), Stalls: n.writing.stallsLately(),
+		Peers: n.cfg.peersText(), Empty: len(n.view.Load().Members) == 0, ForceBootstrap: n.cfg.Found,
+		CheckingDisk: n.checkingDisk.Load(), Term: n.startPosition.Term, SupportsPeerConn: true, Sync: time.Duration(n.meter.medianSync.Load()), Disk: *n.space.Load(),
+		FirstToken: n.cfg.FirstToken, Format: ownFormat, Slot: new(n.Slot()), Settings: n.settings(), Started: n.started.UnixNano(),
+		SlotChosen: n.configuredSlot() == NoSlot, Supersedes: n.peers.Load().supersedes, NoBootstrap: n.noBootstrap,
+		SecretShare: secrets.Share(), secrets: secrets, ReloadError: n.reloadError(), Stalls: n.writing.stalledRecently(),
 		Stalled: new(n.writing.history().total(time.Now())),
 	}
 }
@@ -109,9 +109,9 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	n.maybeRetire(&h)
+	n.stopIfSuperseded(&h)
 	v := n.view.Load()
-	a := helloAnswer{hello: n.hello(), Applied: n.meter.applied.Load(), Members: v.Members, MembersAt: v.At, Traits: n.peers.Load().traits(v.isMember)}
+	a := helloAnswer{hello: n.hello(), Applied: n.meter.applied.Load(), Members: v.Members, MembersAt: v.Index, Traits: n.peers.Load().traits(v.isMember)}
 	if n.mayConnect(h.ID) {
 		n.noteTraits(&h)
 	}
@@ -127,7 +127,7 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 	case v.Role == core.Leading: // it has applied all that was agreed on before
 		a.Refused, a.Final = n.admit(v, &h)
 	}
-	if h.Waits {
+	if h.CheckingDisk {
 		if err := n.do(r.Context(), func(c *core.Core) error { a.Seen = c.Seen(h.ID, h.Term); return nil }); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
@@ -147,8 +147,8 @@ func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string,
 	a.Reaches = book.Working()
 	a.Unresolved = !transport.IsLiteral(m.Peer) && (n.peers.Load().named(m.Name).Started != h.Started || !book.InDNS(m.Peer))
 	for _, id := range v.Voters {
-		if n.isWired(id) {
-			a.Wired = append(a.Wired, id)
+		if n.isConnected(id) {
+			a.Connected = append(a.Connected, id)
 		}
 	}
 }
@@ -160,13 +160,13 @@ func (l *links) helloClient() *http.Client {
 		conn, err := l.book.Dial(ctx, network, addr)
 		if tcp, ok := conn.(*net.TCPConn); ok {
 			if raw, err := tcp.SyscallConn(); err == nil {
-				_ = sys.SetUserTimeout(raw, dialTimeout) // else deadAfter stays
+				_ = sys.SetUserTimeout(raw, dialTimeout) // else tcpUserTimeout stays
 			}
 		}
 		return conn, err
 	}
 	return &http.Client{Timeout: l.client.Timeout, Transport: &http.Transport{
-		TLSClientConfig: l.tls, TLSHandshakeTimeout: wireTimeout, DialContext: dial, MaxIdleConnsPerHost: 1, IdleConnTimeout: silentFor,
+		TLSClientConfig: l.tls, TLSHandshakeTimeout: upgradeTimeout, DialContext: dial, MaxIdleConnsPerHost: 1, IdleConnTimeout: unreachableAfter,
 	}}
 }
 
@@ -174,15 +174,15 @@ func (l *links) helloClient() *http.Client {
 // tries other addresses, asks DNS and checks certificates.
 func (l *links) maybeRedial(p *peer) {
 	id, addr := p.member.ID, p.member.Peer
-	steady := l.said(p).ID == id && l.node.isWired(id) && (transport.IsLiteral(addr) || l.book.InDNS(addr))
-	if !steady || time.Since(p.dialed) > redialEvery {
+	steady := l.infoOf(p).ID == id && l.node.isConnected(id) && (transport.IsLiteral(addr) || l.book.InDNS(addr))
+	if !steady || time.Since(p.lastRedial) > redialInterval {
 		p.client.CloseIdleConnections()
-		p.dialed = time.Now()
+		p.lastRedial = time.Now()
 	}
 }
 
-// ask asks one node.
-func ask(ctx context.Context, client *http.Client, base string, h hello) (a helloAnswer, err error) {
+// sendHello asks one node.
+func sendHello(ctx context.Context, client *http.Client, base string, h hello) (a helloAnswer, err error) {
 	body, err := json.Marshal(h)
 	if err != nil {
 		return a, err
@@ -202,6 +202,6 @@ func ask(ctx context.Context, client *http.Client, base string, h hello) (a hell
 	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxHello)); err == nil { // to its end, to keep the connection
 		err = json.Unmarshal(body, &a)
 	}
-	a.otherSecrets = a.SecretProof != nil && !bytes.Equal(a.SecretProof, h.secrets.Proof(a.SecretShare))
+	a.secretsDiffer = a.SecretProof != nil && !bytes.Equal(a.SecretProof, h.secrets.Proof(a.SecretShare))
 	return a, err
 }

@@ -45,14 +45,14 @@ func TestHellosKeepTheirConnection(t *testing.T) {
 	p := &peer{member: member, client: n.links.helloClient()}
 	kept := func(age time.Duration) bool {
 		dialed := time.Now().Add(-age)
-		p.dialed = dialed
+		p.lastRedial = dialed
 		n.links.maybeRedial(p)
-		return p.dialed.Equal(dialed)
+		return p.lastRedial.Equal(dialed)
 	}
 	if !servertest.Until(func() bool { return kept(0) }) {
 		t.Error("each hello dials")
 	}
-	if kept(2 * redialEvery) {
+	if kept(2 * redialInterval) {
 		t.Error("a certificate is never checked again")
 	}
 	if p.member.ID++; kept(0) {
@@ -87,8 +87,8 @@ func TestOnlyALaterListSaysThatANodeWasRemoved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.view.Store(&view{At: 5, Members: []state.Member{{ID: 1, Name: "n1"}, {ID: n.id, Name: "n4"}}})
-		n.links.refused(&peer{member: state.Member{ID: 1, Name: "n1"}},
+		n.view.Store(&view{Index: 5, Members: []state.Member{{ID: 1, Name: "n1"}, {ID: n.id, Name: "n4"}}})
+		n.links.checkRefusal(&peer{member: state.Member{ID: 1, Name: "n1"}},
 			&helloAnswer{hello: hello{Cluster: "test", ID: c.id}, MembersAt: c.at, Members: []state.Member{{ID: c.id, Name: "n1"}}})
 		stopped := false
 		select {

@@ -16,45 +16,45 @@ const maxMessages = 8192
 
 // inbox is what came in since the last pass, from any goroutine.
 type inbox struct {
-	mu     sync.Mutex
-	in     arrivals
-	limit  int    // messages
-	wake   func() // called when something is put in; nil: the node has ended
-	called bool   // wake was called since the last take: one signal is enough
+	mu       sync.Mutex
+	pending  arrivals
+	limit    int    // messages
+	wake     func() // signaled when something is put in; nil: the node has ended
+	signaled bool   // wake was called since the last take: one signal is enough
 }
 
 type arrivals struct {
 	turns    []replica.Turn
 	messages []*raftpb.Message
 	calls    []func(*core.Core)
-	wires    []*transport.Wire
+	conns    []*transport.PeerConn
 }
 
 func newInbox(wake func()) *inbox { return &inbox{wake: wake, limit: maxMessages} }
 
 // signal wakes the node. The caller holds mu, so that the descriptor is not closed.
 func (b *inbox) signal() {
-	if !b.called && b.wake != nil {
-		b.called = true
+	if !b.signaled && b.wake != nil {
+		b.signaled = true
 		b.wake()
 	}
 }
 
-func (b *inbox) turn(t replica.Turn) {
+func (b *inbox) addTurn(t replica.Turn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.in.turns = append(b.in.turns, t)
+	b.pending.turns = append(b.pending.turns, t)
 	b.signal()
 }
 
-// message reports whether there was room.
-func (b *inbox) message(m *raftpb.Message) bool {
+// addMessage reports whether there was room.
+func (b *inbox) addMessage(m *raftpb.Message) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.in.messages) >= b.limit {
+	if len(b.pending.messages) >= b.limit {
 		return false
 	}
-	b.in.messages = append(b.in.messages, m)
+	b.pending.messages = append(b.pending.messages, m)
 	b.signal()
 	return true
 }
@@ -63,28 +63,28 @@ func (b *inbox) message(m *raftpb.Message) bool {
 func (b *inbox) call(f func(*core.Core)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.in.calls = append(b.in.calls, f)
+	b.pending.calls = append(b.pending.calls, f)
 	b.signal()
 }
 
-// wire gives the node a connection.
-func (b *inbox) wire(w *transport.Wire) {
+// addConn gives the node a connection.
+func (b *inbox) addConn(w *transport.PeerConn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.wake == nil {
 		w.Close()
 		return
 	}
-	b.in.wires = append(b.in.wires, w)
+	b.pending.conns = append(b.pending.conns, w)
 	b.signal()
 }
 
-// takeWires returns the new connections alone.
-func (b *inbox) takeWires() (wires []*transport.Wire) {
+// takeConns returns the new connections alone.
+func (b *inbox) takeConns() (conns []*transport.PeerConn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	wires, b.in.wires = b.in.wires, nil
-	return wires
+	conns, b.pending.conns = b.pending.conns, nil
+	return conns
 }
 
 // take returns what came in and leaves the memory of old for what comes.
@@ -94,9 +94,9 @@ func (b *inbox) take(old arrivals) arrivals {
 	clear(old.calls)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.called = false
-	in := b.in
-	b.in = arrivals{turns: old.turns[:0], messages: old.messages[:0], calls: old.calls[:0]}
+	b.signaled = false
+	in := b.pending
+	b.pending = arrivals{turns: old.turns[:0], messages: old.messages[:0], calls: old.calls[:0]}
 	return in
 }
 
@@ -105,7 +105,7 @@ func (b *inbox) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.wake = nil
-	for _, w := range b.in.wires {
+	for _, w := range b.pending.conns {
 		w.Close()
 	}
 }

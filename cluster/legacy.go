@@ -110,7 +110,7 @@ func (n *Node) handleLegacyMessage(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil || proto.Unmarshal(body, m) != nil:
 		http.Error(w, "the body is not a Raft message", http.StatusBadRequest)
-	case m.GetTo() == n.id && !n.inbox.message(m):
+	case m.GetTo() == n.id && !n.inbox.addMessage(m):
 		http.Error(w, "too many messages are queued", http.StatusServiceUnavailable)
 	default:
 		w.WriteHeader(http.StatusNoContent)

@@ -19,7 +19,7 @@ import (
 // Raft sends a node nothing until it learns what became of a snapshot.
 func TestEverySnapshotIsReported(t *testing.T) {
 	n := byHand(t)
-	n.mesh.Add(wireTo(t, 2))
+	n.mesh.Add(connTo(t, 2))
 	for _, to := range []uint64{2, 3} {
 		n.mesh.Send([]*raftpb.Message{{To: &to, Type: raftpb.MsgSnap.Enum()}})
 		if told := len(n.inbox.take(arrivals{}).calls); told != 1 {
@@ -29,15 +29,15 @@ func TestEverySnapshotIsReported(t *testing.T) {
 }
 
 // A question that failed, for instance in DNS, says nothing about the wire.
-func TestHealthyWireStays(t *testing.T) {
+func TestHealthyPeerConnStays(t *testing.T) {
 	n := byHand(t)
-	w := wireTo(t, 2)
+	w := connTo(t, 2)
 	n.mesh.Add(w)
 	n.links.link(state.Member{ID: w.To, Name: "n2", Peer: n.cfg.Peers[1].Addr})
 	p := n.links.known["n2"]
-	n.links.hear(&answer{peer: p, err: errors.New("timeout")})
-	n.links.hear(&answer{peer: p, said: helloAnswer{hello: hello{Node: "n2", ID: w.To}}})
-	if err := n.takeIn(); err != nil || w.Closed() {
+	n.links.handleAnswer(&helloResult{peer: p, err: errors.New("timeout")})
+	n.links.handleAnswer(&helloResult{peer: p, answer: helloAnswer{hello: hello{Node: "n2", ID: w.To}}})
+	if err := n.feedCore(); err != nil || w.Closed() {
 		t.Errorf("closed: %v, error: %v", w.Closed(), err)
 	}
 }
@@ -90,7 +90,7 @@ func TestWhichMessagesAreTaken(t *testing.T) {
 		}
 		return nil
 	}
-	waiting := func() [2]int { return [2]int{len(n.received), len(n.inbox.in.messages)} }
+	waiting := func() [2]int { return [2]int{len(n.received), len(n.inbox.pending.messages)} }
 	if err := take(&raftpb.Message{To: new(n.id + 1)}); err != nil || waiting() != [2]int{} {
 		t.Errorf("a message for another disk: %v, %d wait", err, waiting())
 	}
@@ -114,7 +114,7 @@ func TestSnapshotOfAnotherVersionEndsTheNode(t *testing.T) {
 	}
 	s.Data[7] = ownFormat + 1
 	n.receive(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: new(n.id), From: new(uint64(2)), Term: new(uint64(1)), Snapshot: s})
-	if err := n.takeIn(); err == nil || !strings.Contains(err.Error(), "update this node") {
+	if err := n.feedCore(); err == nil || !strings.Contains(err.Error(), "update this node") {
 		t.Errorf("it goes on: %v", err)
 	}
 }

@@ -169,8 +169,8 @@ func TestEmptyNodeSaysWhyItWaits(t *testing.T) {
 	var log bytes.Buffer
 	n.cfg.Join, n.log = true, slog.New(slog.NewTextHandler(&log, nil))
 	for _, age := range []time.Duration{-time.Hour, missingAfter, time.Hour} {
-		n.began = time.Now().Add(-age)
-		n.links.maybeFound()
+		n.started = time.Now().Add(-age)
+		n.links.maybeBootstrap()
 		if got := strings.Count(log.String(), "CLUSTER_JOIN=true"); got > 1 || (got == 1) != (age > 0) {
 			t.Errorf("after %v it has logged %q", age, &log)
 		}
@@ -212,7 +212,7 @@ func TestDisksThatWouldBeLeft(t *testing.T) {
 		other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"id": "%d"}`, id) }))
 		v := &view{Voters: []uint64{n.id, 2, 3}, Members: []state.Member{
 			{Name: "n1", ID: n.id, Peer: n.cfg.peerAddr()}, {Name: "n2", ID: 2}, {Name: "n3", ID: 3, Peer: other.Listener.Addr().String()}}}
-		if err := n.leavesMajority(t.Context(), v, 2); !errors.Is(err, want) {
+		if err := n.checkQuorumWithout(t.Context(), v, 2); !errors.Is(err, want) {
 			t.Errorf("the disk at the address of node 3 has ID %d: %v", id, err)
 		}
 		other.Close()
@@ -234,7 +234,7 @@ func TestOldCopyTakesNoPart(t *testing.T) {
 	for _, was := range []string{"leader", "follower"} {
 		t.Run(was, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t, 3, func(c *Config) { c.confirmWithin = servertest.Patience })
+			r := newRig(t, 3, func(c *Config) { c.diskCheckTimeout = servertest.Patience })
 			leader := r.grant("old")
 			r.same()
 			victim := leader
@@ -275,12 +275,12 @@ func TestClearlyFasterDisks(t *testing.T) {
 		{50 * time.Millisecond, 10 * time.Millisecond, 1},
 		{400 * time.Microsecond, 100 * time.Microsecond, 0},
 	} {
-		n.meter.median.Store(int64(c.own))
+		n.meter.medianSync.Store(int64(c.own))
 		n.links.known["n2"] = &peer{member: state.Member{Name: "n2", ID: 2}}
-		n.note("n2", &helloAnswer{hello: hello{ID: 2, Sync: c.other}})
-		n.links.slower = 0
-		if n.links.maybeHandOver(); n.links.slower != c.faster {
-			t.Errorf("%v beside %v: clearly faster at %d looks, want %d", c.other, c.own, n.links.slower, c.faster)
+		n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, Sync: c.other}})
+		n.links.slowChecks = 0
+		if n.links.maybeTransferForSlowDisk(); n.links.slowChecks != c.faster {
+			t.Errorf("%v beside %v: clearly faster at %d looks, want %d", c.other, c.own, n.links.slowChecks, c.faster)
 		}
 	}
 }
@@ -294,8 +294,8 @@ func TestLaggingLeaderHandsOver(t *testing.T) {
 	n.log = slog.New(slog.NewTextHandler(&log, nil))
 	for _, lag := range []time.Duration{maxDiskLag - 1, maxDiskLag} {
 		n.writing.lag.Store(int64(lag))
-		n.links.maybeHandOver()
-		for n.links.handingOver.Load() {
+		n.links.maybeTransferForSlowDisk()
+		for n.links.transferring.Load() {
 			time.Sleep(time.Millisecond)
 		}
 		if strings.Contains(log.String(), "transferring leadership") != (lag == maxDiskLag) {
@@ -318,10 +318,10 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 	writes[slow] = 50 * time.Millisecond
 	measure := func() { // again and again: an election writes, and that is measured too
 		for n, took := range writes {
-			n.meter.median.Store(int64(took))
+			n.meter.medianSync.Store(int64(took))
 		}
 	}
-	for end := time.Now().Add(time.Duration(slowFor+2) * helloEvery); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(time.Duration(minSlowChecks+2) * helloInterval); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		measure()
 	}
 	if strings.Contains(log.String(), "transferring leadership") { // it may have lost the lead because the machine is slow

@@ -19,9 +19,9 @@ import (
 // been done.
 var ErrRefused = errors.New("refused")
 
-// retryEvery is how often a change of the members is tried again: raft takes
+// retryInterval is how often a change of the members is tried again: raft takes
 // one at a time and drops the others.
-const retryEvery = 100 * time.Millisecond
+const retryInterval = 100 * time.Millisecond
 
 // do runs f on the core's goroutine and returns what it returns. If the error is a context's, f may have run,
 // or may still run.
@@ -38,11 +38,11 @@ func (n *Node) do(ctx context.Context, f func(*core.Core) error) error {
 	}
 }
 
-// until proposes a change again and again until done says that it is applied. If this node loses the lead
+// proposeUntil proposes a change again and again until done says that it is applied. If this node loses the lead
 // meanwhile, the next leader may still make the change. The first entry of a later term shows whether it did:
 // no entry of an earlier term comes after it.
-func (n *Node) until(ctx context.Context, done func(*view) bool, propose func(*core.Core) error) error {
-	ticker := time.NewTicker(retryEvery)
+func (n *Node) proposeUntil(ctx context.Context, done func(*view) bool, propose func(*core.Core) error) error {
+	ticker := time.NewTicker(retryInterval)
 	defer ticker.Stop()
 	proposed := uint64(0) // the term of the last proposal; 0: there was none
 	for !done(n.view.Load()) {
@@ -90,7 +90,7 @@ func (n *Node) AddMember(ctx context.Context, name, peer, client string) error {
 	if len(v.Members) >= state.MaxMembers {
 		return fmt.Errorf("member limit (%d) reached: %w", len(v.Members), ErrRefused)
 	}
-	return n.until(ctx, func(v *view) bool { _, ok := v.named(name); return ok },
+	return n.proposeUntil(ctx, func(v *view) bool { _, ok := v.named(name); return ok },
 		func(c *core.Core) error { return c.SetMember(m) })
 }
 
@@ -113,10 +113,10 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	if v.Role == core.Follower {
 		return replica.ErrNotLeader
 	}
-	if err := n.leavesMajority(ctx, v, m.ID); err != nil {
+	if err := n.checkQuorumWithout(ctx, v, m.ID); err != nil {
 		return err
 	}
-	return n.until(ctx, func(v *view) bool { is, ok := v.named(name); return !ok || m.ID != 0 && is.ID != m.ID },
+	return n.proposeUntil(ctx, func(v *view) bool { is, ok := v.named(name); return !ok || m.ID != 0 && is.ID != m.ID },
 		func(c *core.Core) error {
 			if is, _ := c.Machine().Named(name); m.ID == 0 && is.ID != 0 {
 				return fmt.Errorf("node %s has just joined, and was not removed: repeat the command: %w", name, ErrRefused)
@@ -125,9 +125,9 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 		})
 }
 
-// leavesMajority asks the voters that a removal would leave whether they are there.
+// checkQuorumWithout asks the voters that a removal would leave whether they are there.
 // The leader's own knowledge is up to a second old.
-func (n *Node) leavesMajority(ctx context.Context, v *view, removed uint64) error {
+func (n *Node) checkQuorumWithout(ctx context.Context, v *view, removed uint64) error {
 	left := slices.DeleteFunc(slices.Clone(v.Voters), func(id uint64) bool { return id == removed })
 	if len(left) == len(v.Voters) {
 		return nil // it has no vote
@@ -136,18 +136,18 @@ func (n *Node) leavesMajority(ctx context.Context, v *view, removed uint64) erro
 	for _, id := range left {
 		m, _ := v.member(id)
 		go func() {
-			said, err := ask(ctx, n.links.client, n.cfg.scheme()+"://"+m.Peer, n.hello())
-			answers <- err == nil && said.ID == id
+			answer, err := sendHello(ctx, n.links.client, n.cfg.scheme()+"://"+m.Peer, n.hello())
+			answers <- err == nil && answer.ID == id
 		}()
 	}
-	there := 0
+	reachable := 0
 	for range left {
 		if <-answers {
-			there++
+			reachable++
 		}
 	}
-	if there < len(left)/2+1 {
-		return fmt.Errorf("of the %d remaining voters only %d are reachable, which is no quorum: %w", len(left), there, ErrRefused)
+	if reachable < len(left)/2+1 {
+		return fmt.Errorf("of the %d remaining voters only %d are reachable, which is no quorum: %w", len(left), reachable, ErrRefused)
 	}
 	return nil
 }
@@ -206,7 +206,7 @@ const maxSuccessorLag = 1000
 func preferredSuccessors(others []core.Progress, peers *peerTable, now time.Time) (ids []uint64) {
 	slices.SortStableFunc(others, func(a, b core.Progress) int { return cmp.Compare(b.Match, a.Match) })
 	for _, p := range others {
-		answers, lag := now.Sub(peers.of(p.ID).at) <= silentFor, others[0].Match-p.Match
+		answers, lag := now.Sub(peers.of(p.ID).answeredAt) <= unreachableAfter, others[0].Match-p.Match
 		if answers && lag <= maxSuccessorLag {
 			ids = append(ids, p.ID)
 		}
@@ -226,11 +226,11 @@ func (n *Node) awaitLeader(ctx context.Context, wanted uint64) error {
 			leader, _ := v.member(v.Lead)
 			return fmt.Errorf("another node was elected: %s is the leader", leader.Name)
 		}
-		going := false
-		if err := n.do(ctx, func(c *core.Core) error { going = c.Role() == core.Follower || c.Transferring(); return nil }); err != nil {
+		inProgress := false
+		if err := n.do(ctx, func(c *core.Core) error { inProgress = c.Role() == core.Follower || c.Transferring(); return nil }); err != nil {
 			return err
 		}
-		if !going {
+		if !inProgress {
 			return fmt.Errorf("leadership transfer timed out: %w", ErrRefused)
 		}
 		select {

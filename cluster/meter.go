@@ -11,28 +11,28 @@ import (
 // meter is what is counted and measured outside the core. It may be read by any
 // goroutine.
 type meter struct {
-	commit, applied atomic.Uint64 // indexes
-	leaders         atomic.Uint64 // changes of the leader seen
-	snapshots       atomic.Uint64 // of this node's own state, written
-	received        atomic.Uint64 // snapshots that came from a leader
+	commit, applied   atomic.Uint64 // indexes
+	leaders           atomic.Uint64 // changes of the leader seen
+	snapshots         atomic.Uint64 // of this node's own state, written
+	snapshotsReceived atomic.Uint64 // snapshots that came from a leader
 
-	last   [15]time.Duration // writes that were waited for; only the node's goroutine uses it
-	count  int
-	median atomic.Int64 // of them, in ns
+	recentSyncs [15]time.Duration // writes that were waited for; only the node's goroutine uses it
+	syncCount   int
+	medianSync  atomic.Int64 // of them, in ns
 
 	fsync [histogram.Buckets]atomic.Uint64
 	nanos atomic.Uint64
 }
 
-// synced counts how long it took until a write was on the disk.
-func (m *meter) synced(took time.Duration) {
+// recordSync counts how long it took until a write was on the disk.
+func (m *meter) recordSync(took time.Duration) {
 	m.fsync[histogram.Bucket(int64(took))].Add(1)
 	m.nanos.Add(uint64(took))
-	m.last[m.count%len(m.last)] = took
-	if m.count++; m.count >= len(m.last) {
-		sorted := m.last
+	m.recentSyncs[m.syncCount%len(m.recentSyncs)] = took
+	if m.syncCount++; m.syncCount >= len(m.recentSyncs) {
+		sorted := m.recentSyncs
 		slices.Sort(sorted[:])
-		m.median.Store(int64(sorted[len(sorted)/2]))
+		m.medianSync.Store(int64(sorted[len(sorted)/2]))
 	}
 }
 

@@ -25,34 +25,34 @@ import (
 
 // Node is one node of a cluster.
 type Node struct {
-	cfg   Config
-	id    uint64 // of the disk
-	began time.Time
+	cfg     Config
+	id      uint64 // of the disk
+	started time.Time
 
 	noBootstrap string // why no cluster may be bootstrapped with this node; empty: one may
 
-	position core.Position // how far the disk was at the start
-	log      *slog.Logger
-	inbox    *inbox
-	ln       net.Listener
-	view     atomic.Pointer[view]
-	waits    atomic.Bool   // for the other nodes to confirm that its disk is not an old copy
-	redirect atomic.Uint64 // core.Redirect, as of the last pass
-	wasReady atomic.Bool
-	meter    meter
-	traits   traits
-	secrets  atomic.Pointer[credentials.Comparer] // nil: clients need none
-	writing  diskWrite
-	newest   sync.Map // by peer ID: the *transport.Wire that was made last
+	startPosition core.Position // how far the disk was at the start
+	log           *slog.Logger
+	inbox         *inbox
+	ln            net.Listener
+	view          atomic.Pointer[view]
+	checkingDisk  atomic.Bool   // for the other nodes to confirm that its disk is not an old copy
+	redirect      atomic.Uint64 // core.Redirect, as of the last pass
+	wasReady      atomic.Bool
+	meter         meter
+	traits        traits
+	secrets       atomic.Pointer[credentials.Comparer] // nil: clients need none
+	writing       writeMonitor
+	latestConns   sync.Map // by peer ID: the *transport.Wire that was made last
 
 	lastCounts   atomic.Pointer[replica.Counts] // of the last Status that the core answered; nil: none
 	space        atomic.Pointer[diskSpace]
 	peers        atomic.Pointer[peerTable]
 	notesChanged chan struct{} // holds one
 
-	tunnels   tunnels
-	operators atomic.Pointer[http.Handler] // nil: there is no admin endpoint
-	questions atomic.Int32                 // to it, that are being answered
+	tunnels       tunnels
+	adminHandler  atomic.Pointer[http.Handler] // nil: there is no admin endpoint
+	adminRequests atomic.Int32                 // to it, that are being answered
 
 	stopOnce sync.Once
 	stopped  chan struct{} // closed when the node is to stop
@@ -61,20 +61,20 @@ type Node struct {
 	disk     *storage.Disk
 	identity storage.Identity
 	server   replica.Server
-	calls    *leadCalls
+	notifier *leadershipNotifier
 	links    *links
 	saving   sync.WaitGroup
 
 	// Of the goroutine that drives the node.
-	core          *core.Core
-	mesh          *transport.Mesh
-	received      []*raftpb.Message
-	receivedBytes int // of the entries in received
-	arrivals      arrivals
-	hard          *raftpb.HardState // not on the disk yet, because it only moves the commit index; nil: none
-	snapshot      uint64            // index of the last one on the disk
-	making        bool              // a snapshot is being written
-	since         growth            // the last snapshot was begun
+	core             *core.Core
+	mesh             *transport.Mesh
+	received         []*raftpb.Message
+	receivedBytes    int // of the entries in received
+	arrivals         arrivals
+	unsavedHardState *raftpb.HardState // not on the disk yet, because it only moves the commit index; nil: none
+	snapshotIndex    uint64            // index of the last one on the disk
+	snapshotting     bool              // a snapshot is being written
+	sinceSnapshot    logGrowth         // the last snapshot was begun
 }
 
 // Open checks the settings, takes the node's address and reads its disk. The
@@ -89,7 +89,7 @@ func Open(cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, began: time.Now(), log: cfg.Logger, stopped: make(chan struct{}), notesChanged: make(chan struct{}, 1)}
+	n := &Node{cfg: cfg, started: time.Now(), log: cfg.Logger, stopped: make(chan struct{}), notesChanged: make(chan struct{}, 1)}
 	n.writing.begun = make(chan struct{}, 1)
 	n.space.Store(&diskSpace{})
 	var err error
@@ -113,23 +113,23 @@ func Open(cfg Config) (*Node, error) {
 }
 
 // Submit takes a turn of the server. It never blocks.
-func (n *Node) Submit(t replica.Turn) { n.inbox.turn(t) }
+func (n *Node) Submit(t replica.Turn) { n.inbox.addTurn(t) }
 
 // Run takes part in the cluster and leads the server, until ctx is done or the
 // node cannot go on; the error says why, and what to do.
 func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	n.server = server
-	n.calls = newLeadCalls(server, func(err error) { n.stop(fmt.Errorf("the server cannot assume leadership: %w", err)) })
+	n.notifier = newLeadershipNotifier(server, func(err error) { n.stop(fmt.Errorf("the server cannot assume leadership: %w", err)) })
 	defer n.close()
 	n.links.start()
 	n.publish()
 	n.measureSpace()
 	var running sync.WaitGroup
-	running.Go(func() { n.calls.run(n.stopped) })
+	running.Go(func() { n.notifier.run(n.stopped) })
 	running.Go(func() { n.links.run(n.stopped) })
 	running.Go(n.watchSpace)
-	running.Go(n.standIn)
-	running.Go(n.keepNotes)
+	running.Go(n.runHeartbeater)
+	running.Go(n.persistNotes)
 	running.Go(func() {
 		select {
 		case <-ctx.Done():
@@ -140,7 +140,7 @@ func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	n.drive()
 	running.Wait()
 	if n.err != nil {
-		n.calls.giveUp(n.cfg.Loops)
+		n.notifier.deposeAfterFailure(n.cfg.Loops)
 	}
 	n.links.stop()
 	n.saving.Wait()
@@ -151,8 +151,8 @@ func (n *Node) Run(ctx context.Context, server replica.Server) error {
 func (n *Node) close() {
 	n.inbox.close()
 	n.mesh.Close()
-	if n.hard != nil && n.err == nil {
-		_ = n.disk.Save(n.hard, nil) // close syncs; without it the leader says it again
+	if n.unsavedHardState != nil && n.err == nil {
+		_ = n.disk.Save(n.unsavedHardState, nil) // close syncs; without it the leader says it again
 	}
 	n.disk.Close()
 	n.ln.Close()
@@ -182,7 +182,7 @@ func (n *Node) drive() {
 			n.core.Tick()
 		}
 		if err == nil {
-			err = n.takeIn()
+			err = n.feedCore()
 		}
 		if err == nil && n.core.HasReady() {
 			err = n.pass()
@@ -203,16 +203,16 @@ func (n *Node) stopOnPanic() {
 	}
 	n.log.Error("fatal Raft error", "reason", p, "stack", string(debug.Stack()))
 	if _, ofLog := p.(raftPanic); ofLog {
-		n.stop(fmt.Errorf("fatal Raft error: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, storage.StartAnew))
+		n.stop(fmt.Errorf("fatal Raft error: %v; the data in %s contradicts the other nodes: %s", p, n.cfg.Dir, storage.AdviceDataLost))
 	} else {
 		n.stop(fmt.Errorf("fatal Raft error: %w: %v: %s", storage.ErrPanic, p, storage.Advice(storage.ErrPanic)))
 	}
 }
 
-// takeIn gives the core what has come in.
-func (n *Node) takeIn() error {
+// feedCore gives the core what has come in.
+func (n *Node) feedCore() error {
 	n.arrivals = n.inbox.take(n.arrivals)
-	for _, w := range n.arrivals.wires {
+	for _, w := range n.arrivals.conns {
 		n.mesh.Add(w)
 	}
 	for _, messages := range [][]*raftpb.Message{n.received, n.arrivals.messages} {
@@ -235,7 +235,7 @@ func (n *Node) takeIn() error {
 
 // pass is one pass of the core.
 func (n *Node) pass() error {
-	r, err := n.core.Ready(time.Since(n.began))
+	r, err := n.core.Ready(time.Since(n.started))
 	if errors.Is(err, core.ErrDefect) {
 		return fmt.Errorf("%w: start the node again, and report this", err)
 	}
@@ -243,7 +243,7 @@ func (n *Node) pass() error {
 		return fmt.Errorf("%w: update this node to the release that the others run; its data is intact", err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %s", err, storage.StartAnew)
+		return fmt.Errorf("%w: %s", err, storage.AdviceDataLost)
 	}
 	n.mesh.Send(r.Messages)
 	n.redirect.Store(n.core.Redirect())
@@ -254,7 +254,7 @@ func (n *Node) pass() error {
 			n.server.Confirm(notice.Loop, notice.Seq)
 		default:
 			members = members || notice.Kind == core.NoticeMembers
-			n.calls.add(*notice, n.core)
+			n.notifier.add(*notice, n.core)
 			news = true
 		}
 	}
@@ -262,8 +262,8 @@ func (n *Node) pass() error {
 		if err := n.write(func() error { return n.disk.SaveSnapshot(r.Snapshot) }); err != nil {
 			return err
 		}
-		n.snapshot = r.Snapshot.GetMetadata().GetIndex()
-		n.meter.received.Add(1)
+		n.snapshotIndex = r.Snapshot.GetMetadata().GetIndex()
+		n.meter.snapshotsReceived.Add(1)
 		news = true
 	}
 	if err := n.save(r, members || !raft.IsEmptySnap(r.Snapshot)); err != nil {

@@ -67,12 +67,12 @@ func TestLeasesThatANewLeaderGets(t *testing.T) {
 	}
 	granted := n.core.Clock()
 	n.passes(t)
-	n.began = n.began.Add(-10 * time.Second) // time passes
+	n.started = n.started.Add(-10 * time.Second) // time passes
 	if err := n.pass(); err != nil {
 		t.Fatal(err)
 	}
-	n.calls.add(core.Notice{Kind: core.NoticeLead}, n.core)
-	if err := n.calls.queue[len(n.calls.queue)-1](); err != nil {
+	n.notifier.add(core.Notice{Kind: core.NoticeLead}, n.core)
+	if err := n.notifier.queue[len(n.notifier.queue)-1](); err != nil {
 		t.Fatal(err)
 	}
 	want := replica.Held{Key: "a", Token: 1, Lease: 30 * time.Second, Elapsed: n.core.Clock() - granted - state.AgreeWithin}
@@ -119,7 +119,7 @@ func TestAddressesAreReplicated(t *testing.T) {
 	} {
 		was, _ := n.core.Machine().Member(n.id)
 		n.maybeUpdate(was, now)
-		if err := n.takeIn(); err != nil {
+		if err := n.feedCore(); err != nil {
 			t.Fatal(err)
 		}
 		n.passes(t)
@@ -149,7 +149,7 @@ func TestMembersThatAreNotAdded(t *testing.T) {
 }
 
 // Only a node that votes can take the lead. The lead stays where it is if another one is named.
-func TestNodesThatCannotTakeTheLead(t *testing.T) {
+func TestNodesThatCannotLead(t *testing.T) {
 	n := byHand(t)
 	n.leadsAlone(t)
 	if err := errors.Join(n.core.AddLearner(state.Member{Name: "learner", ID: 2}), n.core.SetMember(state.Member{Name: "awaited"})); err != nil {
@@ -176,7 +176,7 @@ func TestNodesThatCannotTakeTheLead(t *testing.T) {
 }
 
 // The named node may fail while it takes the lead, and a third one be elected.
-func TestAnotherNodeTakesTheLead(t *testing.T) {
+func TestAnotherNodeWinsDuringATransfer(t *testing.T) {
 	n := byHand(t)
 	n.view.Store(&view{Lead: 3, Members: []state.Member{{Name: "n2", ID: 2}, {Name: "n3", ID: 3}}})
 	for wanted, ok := range map[uint64]bool{0: true, 2: false, 3: true} {
@@ -188,7 +188,7 @@ func TestAnotherNodeTakesTheLead(t *testing.T) {
 
 // A leader that loses the lead while it adds a node says only what is certain: that the node was added, or that it never
 // will be.
-func TestLeadIsLostDuringAChange(t *testing.T) {
+func TestLeadershipIsLostDuringAChange(t *testing.T) {
 	for want, kept := range map[error]uint64{nil: 1, replica.ErrNotLeader: 0} { // entries of this leader that the next one has
 		n := byHand(t)
 		n.leadsAlone(t)
@@ -197,7 +197,7 @@ func TestLeadIsLostDuringAChange(t *testing.T) {
 		go func() { added <- n.AddMember(t.Context(), "n4", "host:1", "host:2") }()
 		asked := func() { // returns when AddMember has asked the core
 			t.Helper()
-			if !servertest.Until(func() bool { return n.takeIn() != nil || len(n.arrivals.calls) > 0 || len(added) > 0 }) {
+			if !servertest.Until(func() bool { return n.feedCore() != nil || len(n.arrivals.calls) > 0 || len(added) > 0 }) {
 				t.Fatal("the change is not proposed")
 			}
 		}
@@ -236,7 +236,7 @@ func TestAwaitedNodeJoinsWhileItIsRemoved(t *testing.T) {
 	removed := make(chan error, 1)
 	go func() { removed <- n.RemoveMember(t.Context(), "n4") }()
 	if !servertest.Until(func() bool {
-		if err := n.takeIn(); err != nil {
+		if err := n.feedCore(); err != nil {
 			t.Error(err)
 		}
 		if len(n.arrivals.calls) > 0 {
@@ -370,7 +370,7 @@ func TestTurnsWithoutEndAreConfirmed(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 3)
 	n := r.leader()
-	r.wiredTo(t, n, 2)
+	r.awaitConnected(t, n, 2)
 	const most = 2000
 	submitted := make(chan int, 1) // turns until the first was confirmed
 	var next func(*core.Core)

@@ -10,20 +10,20 @@ import (
 // The part of the peerTable that must outlast a restart is stored as storage.Notes. Members also pass
 // it on, to nodes that join while another one is down.
 
-// notesRetry is the pause after a failed write.
-const notesRetry = 5 * time.Second
+// notesRetryDelay is the pause after a failed write.
+const notesRetryDelay = 5 * time.Second
 
 func newPeerTable(notes *storage.Notes) *peerTable {
-	t := &peerTable{byID: map[uint64]*heard{}, answering: map[string]uint64{}, slot: notes.Slot, supersedes: notes.Supersedes}
-	t.recall(notes.Peers)
+	t := &peerTable{byID: map[uint64]*peerInfo{}, idByName: map[string]uint64{}, slot: notes.Slot, supersedes: notes.Supersedes}
+	t.mergeTraits(notes.Peers)
 	return t
 }
 
-// recall takes second-hand traits of nodes that this process has not heard from. Of two formats the
+// mergeTraits takes second-hand traits of nodes that this process has not heard from. Of two formats the
 // lower one counts, since the node may have been downgraded.
-func (t *peerTable) recall(all map[uint64]storage.Traits) {
+func (t *peerTable) mergeTraits(all map[uint64]storage.Traits) {
 	for id, traits := range all {
-		if known := t.byID[id]; known == nil || known.greeted.IsZero() && traits.Format <= known.Format {
+		if known := t.byID[id]; known == nil || known.traitsAt.IsZero() && traits.Format <= known.Format {
 			h := t.edit(id)
 			if h.Format = traits.Format; h.slot() == NoSlot {
 				h.Slot = traits.Slot
@@ -48,7 +48,7 @@ func (n *Node) notesOf(t *peerTable) *storage.Notes {
 		Slot: t.slot, Supersedes: t.supersedes, SupersededBy: t.supersededBy}
 }
 
-// maybeSaveNotes has keepNotes write the published table if its notes differ from those of old.
+// maybeSaveNotes has persistNotes write the published table if its notes differ from those of old.
 func (n *Node) maybeSaveNotes(old *peerTable) {
 	if !reflect.DeepEqual(n.notesOf(old), n.notesOf(n.peers.Load())) {
 		select {
@@ -58,8 +58,8 @@ func (n *Node) maybeSaveNotes(old *peerTable) {
 	}
 }
 
-// keepNotes writes the notes until the node stops, so that no hello waits for the disk.
-func (n *Node) keepNotes() {
+// persistNotes writes the notes until the node stops, so that no hello waits for the disk.
+func (n *Node) persistNotes() {
 	var retry <-chan time.Time
 	for stopped := false; !stopped; {
 		select {
@@ -73,7 +73,7 @@ func (n *Node) keepNotes() {
 		retry = nil
 		if err := n.notesOf(n.peers.Load()).Write(n.cfg.Dir); err != nil {
 			n.log.Warn("cannot store what is known of the peers", "error", err)
-			retry = time.After(notesRetry)
+			retry = time.After(notesRetryDelay)
 		}
 	}
 }

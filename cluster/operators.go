@@ -19,17 +19,17 @@ import (
 // to the leader, over the port for other nodes: its certificates say who may ask there.
 
 const (
-	operatorsPath   = "/ticketing/operators"
-	maxOperatorsSay = 16 << 20 // bytes of an answer
-	maxQuestions    = 32       // that are answered at once: each has a descriptor, and its answer in memory
+	operatorsPath    = "/ticketing/operators"
+	maxAdminResponse = 16 << 20 // bytes of an answer
+	maxAdminRequests = 32       // that are answered at once: each has a descriptor, and its answer in memory
 )
 
 // AnswerOperators sets what answers the questions that other nodes pass on.
-func (n *Node) AnswerOperators(h http.Handler) { n.operators.Store(&h) }
+func (n *Node) AnswerOperators(h http.Handler) { n.adminHandler.Store(&h) }
 
-// noBrowsers refuses what web pages send. Without TLS, a page that an operator has open could
+// rejectBrowsers refuses what web pages send. Without TLS, a page that an operator has open could
 // ask here: browsers say where such a POST comes from.
-func noBrowsers(next http.Handler) http.Handler {
+func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
 			http.Error(w, "this port is for the nodes of the cluster", http.StatusForbidden)
@@ -39,9 +39,9 @@ func noBrowsers(next http.Handler) http.Handler {
 	})
 }
 
-// isPeer reports whether a Host header is an address by which nodes know each other. A page
+// isPeerHost reports whether a Host header is an address by which nodes know each other. A page
 // whose own name leads here (DNS rebinding) has another one.
-func (n *Node) isPeer(host string) bool {
+func (n *Node) isPeerHost(host string) bool {
 	if _, err := netip.ParseAddrPort(host); err == nil {
 		return true
 	}
@@ -49,19 +49,19 @@ func (n *Node) isPeer(host string) bool {
 }
 
 func (n *Node) handleOperators(w http.ResponseWriter, r *http.Request) {
-	if !n.isPeer(r.Host) {
+	if !n.isPeerHost(r.Host) {
 		http.Error(w, "this port is for the nodes of the cluster", http.StatusForbidden)
 		return
 	}
-	defer n.questions.Add(-1)
-	h, refused := n.operators.Load(), ""
+	defer n.adminRequests.Add(-1)
+	h, refused := n.adminHandler.Load(), ""
 	switch {
-	case n.questions.Add(1) > maxQuestions:
-		refused = fmt.Sprintf("has %d forwarded requests in flight: try again", maxQuestions)
+	case n.adminRequests.Add(1) > maxAdminRequests:
+		refused = fmt.Sprintf("has %d forwarded requests in flight: try again", maxAdminRequests)
 	case h == nil:
 		refused = "leads, and its ADMIN_ADDR is empty"
 	default:
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(adminResponseTimeout))
 		http.StripPrefix(operatorsPath, *h).ServeHTTP(w, r)
 		return
 	}
@@ -78,7 +78,7 @@ func (n *Node) AskLeader(ctx context.Context, method, path string, body []byte) 
 	if !known || v.Role != core.Follower {
 		return 0, nil, replica.ErrNotLeader
 	}
-	return n.askOperators(ctx, leader, method, path, body)
+	return n.forwardAdmin(ctx, leader, method, path, body)
 }
 
 // AskMember gets a page of another member's admin endpoint.
@@ -87,10 +87,10 @@ func (n *Node) AskMember(ctx context.Context, name, path string) (code int, answ
 	if !known {
 		return 0, nil, fmt.Errorf("%s is not a member", name)
 	}
-	return n.askOperators(ctx, m, http.MethodGet, path, nil)
+	return n.forwardAdmin(ctx, m, http.MethodGet, path, nil)
 }
 
-func (n *Node) askOperators(ctx context.Context, m state.Member, method, path string, body []byte) (code int, answer []byte, err error) {
+func (n *Node) forwardAdmin(ctx context.Context, m state.Member, method, path string, body []byte) (code int, answer []byte, err error) {
 	client := &http.Client{Transport: n.links.client.Transport} // ctx has the timeout
 	req, err := http.NewRequestWithContext(ctx, method, n.cfg.scheme()+"://"+m.Peer+operatorsPath+path, bytes.NewReader(body))
 	if err != nil {
@@ -102,9 +102,9 @@ func (n *Node) askOperators(ctx context.Context, m state.Member, method, path st
 		return 0, nil, fmt.Errorf("asking %s: %w", m.Name, err)
 	}
 	defer resp.Body.Close()
-	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxOperatorsSay+1))
-	if len(answer) > maxOperatorsSay {
-		return 0, nil, fmt.Errorf("the answer of %s has more than %d MiB: ask for less", m.Name, maxOperatorsSay>>20)
+	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAdminResponse+1))
+	if len(answer) > maxAdminResponse {
+		return 0, nil, fmt.Errorf("the answer of %s has more than %d MiB: ask for less", m.Name, maxAdminResponse>>20)
 	}
 	return resp.StatusCode, answer, err
 }

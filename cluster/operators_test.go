@@ -16,7 +16,7 @@ import (
 func TestLongAnswersOfLeader(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 2)
-	answer := make([]byte, maxOperatorsSay+1)
+	answer := make([]byte, maxAdminResponse+1)
 	for _, n := range r.nodes {
 		n.AnswerOperators(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch r.URL.Path {
@@ -40,7 +40,7 @@ func TestLongAnswersOfLeader(t *testing.T) {
 	if _, err := ask("/late"); err != nil {
 		t.Errorf("a late answer: %v", err)
 	}
-	if got, err := ask("/longest"); err != nil || len(got) != maxOperatorsSay {
+	if got, err := ask("/longest"); err != nil || len(got) != maxAdminResponse {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
 	if got, err := ask("/longer"); err == nil || !strings.Contains(err.Error(), "has more than 16 MiB") || got != nil {
@@ -55,7 +55,7 @@ func TestQuestionsAreFew(t *testing.T) {
 	answer := make(chan struct{})
 	n.AnswerOperators(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-answer }))
 	ask := func() int {
-		resp, err := http.Get("http://" + n.cfg.listen() + operatorsPath + "/keys")
+		resp, err := http.Get("http://" + n.cfg.listenAddr() + operatorsPath + "/keys")
 		if err != nil {
 			t.Error(err)
 			return 0
@@ -63,8 +63,8 @@ func TestQuestionsAreFew(t *testing.T) {
 		resp.Body.Close()
 		return resp.StatusCode
 	}
-	codes := make(chan int, maxQuestions+1)
-	for range maxQuestions + 1 {
+	codes := make(chan int, maxAdminRequests+1)
+	for range maxAdminRequests + 1 {
 		go func() { codes <- ask() }()
 	}
 	select {
@@ -73,10 +73,10 @@ func TestQuestionsAreFew(t *testing.T) {
 			t.Errorf("one question too many: %d", code)
 		}
 	case <-time.After(servertest.Patience):
-		t.Errorf("%d questions are answered at once", maxQuestions+1)
+		t.Errorf("%d questions are answered at once", maxAdminRequests+1)
 	}
 	close(answer)
-	for range maxQuestions {
+	for range maxAdminRequests {
 		if code := <-codes; code != http.StatusOK {
 			t.Errorf("a question: %d", code)
 		}

@@ -10,8 +10,8 @@ const (
 	// maxLag is how long a ready node may lack an entry that another member has applied.
 	maxLag = 5 * time.Second
 
-	// dnsPatience is how long a starting node stays unready for DNS caches that have its old address.
-	dnsPatience = time.Minute
+	// dnsTimeout is how long a starting node stays unready for DNS caches that have its old address.
+	dnsTimeout = time.Minute
 
 	// quorumLostAfter is how long voters must be silent until the status reports a lost quorum.
 	quorumLostAfter = 5 * time.Second
@@ -27,19 +27,19 @@ func (n *Node) whyNotReady() string {
 		return "this node has no vote yet"
 	}
 	starting, applied := !n.wasReady.Load(), n.meter.applied.Load()
-	if starting && v.Lead == n.id && n.calls.served.Load() == 0 {
+	if starting && v.Lead == n.id && n.notifier.servedEpoch.Load() == 0 {
 		return "this node was elected, and is still loading the locks"
 	}
 	for _, m := range v.Members {
 		h := n.peers.Load().named(m.Name)
-		if h.ID != m.ID || time.Since(h.at) > silentFor {
+		if h.ID != m.ID || time.Since(h.answeredAt) > unreachableAfter {
 			if starting && m.ID == v.Lead && m.ID != n.id {
 				return fmt.Sprintf("the leader %s has not answered yet", m.Name)
 			}
 			continue
 		}
-		if applied < h.goal && (!h.reached && starting || time.Since(h.goalSet) > maxLag) {
-			return fmt.Sprintf("this node is %d entries behind %s", max(h.Applied, h.goal)-applied, m.Name)
+		if applied < h.catchUpIndex && (!h.caughtUpOnce && starting || time.Since(h.catchUpSetAt) > maxLag) {
+			return fmt.Sprintf("this node is %d entries behind %s", max(h.Applied, h.catchUpIndex)-applied, m.Name)
 		}
 		if starting {
 			if why := n.whyNotJoined(v, m.Name, h); why != "" {
@@ -53,13 +53,13 @@ func (n *Node) whyNotReady() string {
 
 // whyNotJoined holds a rolling update back until the next node can stop without an outage: this
 // one is connected to every running voter, and can be found by its name.
-func (n *Node) whyNotJoined(v *view, name string, h *heard) string {
-	for _, id := range h.Wired {
-		if other, _ := v.member(id); id != n.id && slices.Contains(v.Voters, id) && !n.isWired(id) {
+func (n *Node) whyNotJoined(v *view, name string, h *peerInfo) string {
+	for _, id := range h.Connected {
+		if other, _ := v.member(id); id != n.id && slices.Contains(v.Voters, id) && !n.isConnected(id) {
 			return fmt.Sprintf("no connection to %s yet", other.Name)
 		}
 	}
-	if h.Unresolved && time.Since(n.began) < dnsPatience {
+	if h.Unresolved && time.Since(n.started) < dnsTimeout {
 		return fmt.Sprintf("%s does not find this node in DNS yet", name)
 	}
 	return ""
@@ -69,15 +69,15 @@ func (n *Node) whyNotJoined(v *view, name string, h *heard) string {
 // came back with an empty disk is no voter.
 func (n *Node) quorumLost() bool {
 	v := n.view.Load()
-	if v.Lead != 0 || len(v.Voters) == 0 || time.Since(n.began) < quorumLostAfter {
+	if v.Lead != 0 || len(v.Voters) == 0 || time.Since(n.started) < quorumLostAfter {
 		return false
 	}
-	there := 0
+	reachable := 0
 	for _, id := range v.Voters {
 		m, _ := v.member(id)
-		if h := n.peers.Load().named(m.Name); id == n.id || h.ID == id && time.Since(h.at) < quorumLostAfter {
-			there++
+		if h := n.peers.Load().named(m.Name); id == n.id || h.ID == id && time.Since(h.answeredAt) < quorumLostAfter {
+			reachable++
 		}
 	}
-	return there <= len(v.Voters)/2
+	return reachable <= len(v.Voters)/2
 }

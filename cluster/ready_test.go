@@ -14,7 +14,7 @@ func TestStartingLeaderIsReadyOnceItServes(t *testing.T) {
 	if n.Ready() {
 		t.Error("ready before the server leads")
 	}
-	go n.calls.run(t.Context().Done())
+	go n.notifier.run(t.Context().Done())
 	if !servertest.Until(n.Ready) {
 		t.Error("not ready:", n.whyNotReady())
 	}
@@ -28,15 +28,15 @@ func TestLeaderReportsServingOnceItHasTheLocks(t *testing.T) {
 	if serving() {
 		t.Error("serving before the server has the locks")
 	}
-	go n.calls.run(t.Context().Done())
+	go n.notifier.run(t.Context().Done())
 	if !servertest.Until(serving) {
 		t.Fatal("not serving")
 	}
 
 	loading := &n.server.(*server).mu
 	loading.Lock()
-	n.calls.add(core.Notice{Kind: core.NoticeDepose, Epoch: 1}, n.core)
-	n.calls.add(core.Notice{Kind: core.NoticeLead, Epoch: 2}, n.core)
+	n.notifier.add(core.Notice{Kind: core.NoticeDepose, Epoch: 1}, n.core)
+	n.notifier.add(core.Notice{Kind: core.NoticeLead, Epoch: 2}, n.core)
 	if serving() {
 		t.Error("serving with the locks of the term before")
 	}

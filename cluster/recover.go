@@ -52,7 +52,7 @@ func recoverData(ctx context.Context, cfg Config, pause *time.Duration, successo
 	if !fileutil.Exist(cfg.Dir) {
 		return nil, noData
 	}
-	k, lock, err := takeData(cfg.Dir, "recovery")
+	k, lock, err := lockAndRead(cfg.Dir, "recovery")
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func recoverData(ctx context.Context, cfg Config, pause *time.Duration, successo
 			id.Supersedes = append(id.Supersedes, m.ID)
 		}
 	}
-	r.Backup, err = plant(cfg.Dir, id, machine.Members(), seed)
+	r.Backup, err = writeInitialState(cfg.Dir, id, machine.Members(), seed)
 	return r, err
 }
 
@@ -120,7 +120,7 @@ func skipTokens(counter uint64, now time.Time) (uint64, error) {
 }
 
 // replay applies the whole log: entries that this node did not know to be committed may have been.
-func replay(k *storage.Kept) (id storage.Identity, _ *state.Machine, _ error) {
+func replay(k *storage.Contents) (id storage.Identity, _ *state.Machine, _ error) {
 	if err := json.Unmarshal(k.Metadata, &id); err != nil {
 		return id, nil, err
 	}
@@ -156,5 +156,5 @@ func refuseRunning(ctx context.Context, members []state.Member) error {
 
 // Resume ends the pause after a recovery for all later leaders. Only the leader can do so.
 func (n *Node) Resume(ctx context.Context) error {
-	return n.until(ctx, func(v *view) bool { return !v.Paused }, (*core.Core).Resume)
+	return n.proposeUntil(ctx, func(v *view) bool { return !v.Paused }, (*core.Core).Resume)
 }

@@ -154,9 +154,9 @@ func TestOneCommandAtATime(t *testing.T) {
 
 func TestWhenABlankNodeMayBootstrap(t *testing.T) {
 	for _, c := range []struct {
-		files            string
-		firstToken       uint64
-		starts, mayFound bool
+		files                string
+		firstToken           uint64
+		starts, mayBootstrap bool
 	}{
 		{"", 0, true, true},
 		{"state", 0, false, false},
@@ -172,8 +172,8 @@ func TestWhenABlankNodeMayBootstrap(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for _, k := range []*storage.Kept{nil, {}} { // no log, and an empty one
-			if why, err := cfg.checkBlank(k); (err == nil) != c.starts || (err == nil && why == "") != c.mayFound {
+		for _, k := range []*storage.Contents{nil, {}} { // no log, and an empty one
+			if why, err := cfg.checkBootstrap(k); (err == nil) != c.starts || (err == nil && why == "") != c.mayBootstrap {
 				t.Errorf("%+v: %q, %v", c, why, err)
 			}
 		}

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// checkEvery is the time before each dial. A leader that lives has usually made a new wire by then.
-	checkEvery = 5 * time.Millisecond
+	// leaderCheckInterval is the time before each dial. A leader that lives has usually made a new wire by then.
+	leaderCheckInterval = 5 * time.Millisecond
 
-	// checks is how often a lost leader is dialled. The listeners of a dying process may be the last to close.
-	checks = 40
+	// maxLeaderChecks is how often a lost leader is dialled. The listeners of a dying process may be the last to close.
+	maxLeaderChecks = 40
 )
 
 // checkLeader tells the core for as long as the leader, whose wire has ended, refuses both nodes and clients. Then
@@ -30,21 +30,21 @@ func (l *links) checkLeader(leader uint64) {
 	report := sync.OnceFunc(func() {
 		n.log.Info("the leader refuses connections: the election begins without waiting for its silence")
 	})
-	for range checks {
-		time.Sleep(checkEvery)
+	for range maxLeaderChecks {
+		time.Sleep(leaderCheckInterval)
 		v := n.view.Load()
 		m, ok := v.member(leader)
-		if !ok || ctx.Err() != nil || n.isWired(leader) || v.Lead != leader && v.Lead != 0 {
+		if !ok || ctx.Err() != nil || n.isConnected(leader) || v.Lead != leader && v.Lead != 0 {
 			return
 		}
-		if refuses(l.book.Dial(ctx, "tcp", m.Peer)) && refuses(n.cfg.dialer().DialContext(ctx, "tcp", m.Client)) {
+		if isConnRefused(l.book.Dial(ctx, "tcp", m.Peer)) && isConnRefused(n.cfg.dialer().DialContext(ctx, "tcp", m.Client)) {
 			report()
 			n.inbox.call(func(c *core.Core) { _ = c.Step(&raftpb.Message{Type: raftpb.MsgForgetLeader.Enum(), From: &leader}) })
 		}
 	}
 }
 
-func refuses(conn net.Conn, err error) bool {
+func isConnRefused(conn net.Conn, err error) bool {
 	if err == nil {
 		conn.Close()
 	}

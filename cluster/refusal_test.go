@@ -32,7 +32,7 @@ func TestLeaderIsForgottenOnlyIfBothAddressesRefuse(t *testing.T) {
 			}
 			n.passes(t)
 			n.links.checkLeader(2)
-			if err := n.takeIn(); err != nil {
+			if err := n.feedCore(); err != nil {
 				t.Fatal(err)
 			}
 			if n.passes(t); n.core.Leader() == 0 && !c.forgotten {
@@ -50,7 +50,7 @@ func TestInheritedLeaseMayHaveYetToBegin(t *testing.T) {
 	n.core.Submit(replica.Turn{Seq: 1, Epoch: 1, Records: replica.AppendRecord(nil,
 		&replica.Record{Kind: replica.RecordGrant, Token: 1, Lease: 10, Key: []byte("a")})})
 	n.passes(t)
-	calls := newLeadCalls(n.server, nil)
+	calls := newLeadershipNotifier(n.server, nil)
 	calls.add(core.Notice{Kind: core.NoticeLead, Epoch: 2}, n.core)
 	if err := calls.queue[0](); err != nil || n.core.Machine().Len() != 1 {
 		t.Fatalf("%d keys, error %v", n.core.Machine().Len(), err)

@@ -163,7 +163,7 @@ func byHand(t *testing.T) *Node {
 	n.links.start()
 	t.Cleanup(n.links.stop)
 	n.server = newServer()
-	n.calls = newLeadCalls(n.server, func(err error) { t.Error(err) })
+	n.notifier = newLeadershipNotifier(n.server, func(err error) { t.Error(err) })
 	return n
 }
 

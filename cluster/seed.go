@@ -21,12 +21,12 @@ func Import(cfg Config, seed state.Seed) error {
 	if err := errors.Join(checkName("CLUSTER_NAME", cfg.Cluster), cfg.checkPeers()); err != nil {
 		return err
 	}
-	k, lock, err := takeData(cfg.Dir, "import")
+	k, lock, err := lockAndRead(cfg.Dir, "import")
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
-	if lostLog := k == nil && storage.HasSnapshots(cfg.Dir) && storage.CheckFinished(cfg.Dir, nil) == nil; lostLog || !k.Blank() {
+	if lostLog := k == nil && storage.HasSnapshots(cfg.Dir) && storage.CheckFinished(cfg.Dir, nil) == nil; lostLog || !k.IsBlank() {
 		return fmt.Errorf("%s %w: if an earlier import wrote it, that import is complete, and the nodes can be started; "+
 			"a cluster that was bootstrapped without the import cannot take it over. That data was not changed", cfg.Dir, statedir.ErrTargetUsed)
 	}
@@ -34,13 +34,13 @@ func Import(cfg Config, seed state.Seed) error {
 	for _, p := range cfg.Peers {
 		members = append(members, state.Member{Name: p.Name, Peer: p.Addr})
 	}
-	_, err = plant(cfg.Dir, newIdentity(&cfg), members, seed)
+	_, err = writeInitialState(cfg.Dir, newIdentity(&cfg), members, seed)
 	return err
 }
 
-// takeData locks the directory of a stopped node, undoes an interrupted command, and returns the
+// lockAndRead locks the directory of a stopped node, undoes an interrupted command, and returns the
 // data; nil if there is none.
-func takeData(dir, purpose string) (k *storage.Kept, lock io.Closer, err error) {
+func lockAndRead(dir, purpose string) (k *storage.Contents, lock io.Closer, err error) {
 	if lock, err = storage.Lock(dir); err == nil {
 		if err = storage.Rollback(dir); err == nil && storage.Exists(dir) {
 			var d *storage.Disk
@@ -58,8 +58,8 @@ func takeData(dir, purpose string) (k *storage.Kept, lock io.Closer, err error) 
 	return k, lock, err
 }
 
-// plant writes the new data beside the old, and then swaps them. After a recovery it returns where the old data is.
-func plant(dir string, id storage.Identity, members []state.Member, seed state.Seed) (backup string, err error) {
+// writeInitialState writes the new data beside the old, and then swaps them. After a recovery it returns where the old data is.
+func writeInitialState(dir string, id storage.Identity, members []state.Member, seed state.Seed) (backup string, err error) {
 	members = slices.Clone(members)
 	for i := range members {
 		if members[i].ID = 0; members[i].Name == id.Node {

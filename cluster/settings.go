@@ -52,7 +52,7 @@ func (n *Node) reloadError() string {
 // CompareAccess sets the digest of the rules of ACCESS_FILE, so that members with others are reported.
 func (n *Node) CompareAccess(digest string) {
 	n.traits.access.Store(digest)
-	n.compareTraits()
+	n.refreshTraits()
 }
 
 // CompareSecrets sets the fingerprint of the accepted client secrets, so that members with others are
@@ -61,11 +61,11 @@ func (n *Node) CompareSecrets(fingerprint []byte) {
 	n.secrets.Store(credentials.NewComparer(fingerprint))
 }
 
-// judgeTraits is called with mu held.
-func (n *Node) judgeTraits(peers *peerTable, v *view) {
+// applyTraits is called with mu held.
+func (n *Node) applyTraits(peers *peerTable, v *view) {
 	t := &n.traits
-	t.extended.Store(peers.allow(v, extendedFormat))
-	t.mixed.Store(peers.allow(v, mixedFormat))
+	t.extended.Store(peers.allowsFormat(v, extendedFormat))
+	t.mixed.Store(peers.allowsFormat(v, mixedFormat))
 	if now := peers.duplicateSlots(v); !slices.Equal(now, t.duplicates) {
 		if t.duplicates = now; len(now) > 0 {
 			n.log.Warn("duplicate slots: if clients use protocol 3, give each node its own V3_SLOT", "duplicates", strings.Join(now, "; "))
@@ -97,7 +97,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	if own == nil {
 		return ""
 	}
-	var unknown, auth, ruled, longer int
+	var unknown, auth, withAccess, longer int
 	replaceable := false
 	for _, voter := range v.Voters {
 		other := t.of(voter)
@@ -109,18 +109,18 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 			auth++
 		}
 		if other.Settings.Access != "" && (other.Settings.Auth || !own.Auth) {
-			ruled++
+			withAccess++
 		}
 		if other.Settings.MaxHoldSeconds > own.MaxHoldSeconds {
 			longer++
-			replaceable = replaceable || time.Since(other.greeted) < silentFor && (other.Settings.Auth || !own.Auth) &&
+			replaceable = replaceable || time.Since(other.traitsAt) < unreachableAfter && (other.Settings.Auth || !own.Auth) &&
 				(other.Settings.Access != "" || own.Access == "")
 		}
 	}
 	switch half := len(v.Voters) / 2; {
 	case !own.Auth && auth > 0 && auth+unknown > half:
 		return "it has no AUTH_SECRET, and the majority requires one"
-	case own.Access == "" && ruled > 0 && ruled+unknown > half:
+	case own.Access == "" && withAccess > 0 && withAccess+unknown > half:
 		return "it has no ACCESS_FILE, or is too old for it, and the majority has one"
 	case replaceable && longer+unknown > half:
 		return shortMaxHold
@@ -130,11 +130,11 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 
 // mismatches describes all that members disagree on.
 func (n *Node) mismatches(t *peerTable, v *view) []string {
-	return append(n.otherClusters(t, v), t.otherSettings(v, n.cfg.Node)...)
+	return append(n.otherClusters(t, v), t.settingMismatches(v, n.cfg.Node)...)
 }
 
-// otherSettings describes each setting that differs between members.
-func (t *peerTable) otherSettings(v *view, self string) (all []string) {
+// settingMismatches describes each setting that differs between members.
+func (t *peerTable) settingMismatches(v *view, self string) (all []string) {
 	compare := func(name string, show func(*replica.Settings) string) {
 		var each []string
 		values := map[string]bool{}
@@ -156,7 +156,7 @@ func (t *peerTable) otherSettings(v *view, self string) (all []string) {
 	})
 	var others []string
 	for _, m := range v.Members {
-		if h := t.of(m.ID); h.otherSecrets && time.Since(h.at) < silentFor {
+		if h := t.of(m.ID); h.secretsDiffer && time.Since(h.answeredAt) < unreachableAfter {
 			others = append(others, m.Name)
 		}
 	}
@@ -166,7 +166,7 @@ func (t *peerTable) otherSettings(v *view, self string) (all []string) {
 	compare("ACCESS_FILE", func(s *replica.Settings) string { return cmp.Or(s.Access, "unset") })
 	for _, m := range v.Members {
 		own, _ := v.named(self)
-		if h, s := t.of(m.ID), t.of(own.ID).Settings; s != nil && s.Access != "" && !h.at.IsZero() && h.Format < mixedFormat {
+		if h, s := t.of(m.ID), t.of(own.ID).Settings; s != nil && s.Access != "" && !h.answeredAt.IsZero() && h.Format < mixedFormat {
 			all = append(all, fmt.Sprintf("ACCESS_FILE: %s runs an older release, which serves without users and quotas; upgrade it", m.Name))
 		}
 	}

@@ -14,33 +14,33 @@ import (
 // can take from clients and from the log.
 const MaxSilentConns = 64
 
-// untilWhole counts a connection as silent until its whole request has arrived. It limits the
+// limitRequests counts a connection as silent until its whole request has arrived. It limits the
 // request to timeout and maxBody.
-func untilWhole(conns *connlimit.Limiter, timeout time.Duration, next http.Handler) http.Handler {
+func limitRequests(conns *connlimit.Limiter, timeout time.Duration, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body == http.NoBody {
 			conns.Serving(r)
 		} else {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout))
 			with := *r // the server looks at the body of r when it answers
-			with.Body = &body{http.MaxBytesReader(w, r.Body, maxBody), func() { conns.Serving(r) }}
+			with.Body = &notifyingBody{http.MaxBytesReader(w, r.Body, maxBody), func() { conns.Serving(r) }}
 			r = &with
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// body calls whole when it has been read to its end.
-type body struct {
+// notifyingBody calls whole when it has been read to its end.
+type notifyingBody struct {
 	io.ReadCloser
-	whole func()
+	onEOF func()
 }
 
 // Read implements io.Reader.
-func (b *body) Read(p []byte) (int, error) {
+func (b *notifyingBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err == io.EOF {
-		b.whole()
+		b.onEOF()
 	}
 	return n, err
 }

@@ -32,8 +32,8 @@ func TestSilentPeersAreFew(t *testing.T) {
 			n := newRig(t, 1, change...).leader()
 			client := &http.Client{Transport: n.links.client.Transport}
 			client.Timeout = 20 * time.Second
-			conns := silence(t, n.cfg.listen(), with)
-			if _, err := ask(t.Context(), client, n.cfg.scheme()+"://"+n.cfg.listen(), n.hello()); err != nil {
+			conns := silence(t, n.cfg.listenAddr(), with)
+			if _, err := sendHello(t.Context(), client, n.cfg.scheme()+"://"+n.cfg.listenAddr(), n.hello()); err != nil {
 				t.Errorf("beside them: %v", err)
 			}
 			for end := time.Now().Add(servertest.Patience); len(conns) > MaxSilentConns && time.Now().Before(end); {
@@ -47,8 +47,8 @@ func TestSilentPeersAreFew(t *testing.T) {
 }
 
 // hasEnded reports whether the other side closes a connection in time.
-func hasEnded(c net.Conn, patience time.Duration) bool {
-	c.SetReadDeadline(time.Now().Add(patience))
+func hasEnded(c net.Conn, timeout time.Duration) bool {
+	c.SetReadDeadline(time.Now().Add(timeout))
 	_, err := io.Copy(io.Discard, c)
 	return !errors.Is(err, os.ErrDeadlineExceeded)
 }
@@ -87,7 +87,7 @@ func TestHalfRequestsEnd(t *testing.T) {
 	for _, path := range []string{helloPath, "/raft", operatorsPath + "/keys/free", "/nothing"} {
 		t.Run(path, func(t *testing.T) {
 			t.Parallel()
-			c, err := net.Dial("tcp", n.cfg.listen())
+			c, err := net.Dial("tcp", n.cfg.listenAddr())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -109,13 +109,13 @@ func TestLongRequestsAreRefused(t *testing.T) {
 	var read int64
 	var err error
 	request := httptest.NewRequest(http.MethodPost, "/raft", strings.NewReader(strings.Repeat("x", maxBody+1)))
-	untilWhole(connlimit.New(1, connlimit.IgnoreServing), 0, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, err = io.Copy(io.Discard, r.Body) })).
+	limitRequests(connlimit.New(1, connlimit.IgnoreServing), 0, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { read, err = io.Copy(io.Discard, r.Body) })).
 		ServeHTTP(httptest.NewRecorder(), request)
 	if read != maxBody || err == nil {
 		t.Errorf("%d bytes are read: %v", read, err)
 	}
 	n := newRig(t, 1).leader()
-	resp, err := http.Post("http://"+n.cfg.listen()+"/raft/snapshot", "", nil)
+	resp, err := http.Post("http://"+n.cfg.listenAddr()+"/raft/snapshot", "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

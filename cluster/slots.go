@@ -12,13 +12,13 @@ const (
 	NoSlot  = 255
 )
 
-func (c *Config) position() int {
+func (c *Config) peerIndex() int {
 	return slices.IndexFunc(c.Peers, func(p Peer) bool { return p.Name == c.Node })
 }
 
-// foundingSlot is the node's position in CLUSTER_PEERS. A node that joins chooses a slot later.
-func (c *Config) foundingSlot() uint8 {
-	i := c.position()
+// initialSlot is the node's position in CLUSTER_PEERS. A node that joins chooses a slot later.
+func (c *Config) initialSlot() uint8 {
+	i := c.peerIndex()
 	if c.Join || i < 0 || i > MaxSlot {
 		return NoSlot
 	}
@@ -29,31 +29,31 @@ func (c *Config) foundingSlot() uint8 {
 func (n *Node) Slot() uint8 { return n.slotIn(n.peers.Load()) }
 
 func (n *Node) slotIn(t *peerTable) uint8 {
-	if given := n.givenSlot(); given != NoSlot || t.slot == nil {
+	if given := n.configuredSlot(); given != NoSlot || t.slot == nil {
 		return given
 	}
 	return *t.slot
 }
 
-// givenSlot is the slot that follows from the settings, or NoSlot.
-func (n *Node) givenSlot() uint8 {
+// configuredSlot is the slot that follows from the settings, or NoSlot.
+func (n *Node) configuredSlot() uint8 {
 	switch {
 	case n.cfg.Slot != nil:
 		return *n.cfg.Slot
 	case n.identity.Slot != nil:
 		return *n.identity.Slot
 	}
-	return n.cfg.foundingSlot()
+	return n.cfg.initialSlot()
 }
 
 // maybeChooseSlot gives a member without a slot a vacant one, once it knows those of all others.
 // If two choose the same, the one whose name sorts last chooses again.
 func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
-	if n.givenSlot() != NoSlot || !v.isMember(n.id) {
+	if n.configuredSlot() != NoSlot || !v.isMember(n.id) {
 		return
 	}
 	own := n.slotIn(t)
-	needed, foundingList := own == NoSlot, false
+	needed, sameInitialPeers := own == NoSlot, false
 	var taken [NoSlot + 1]bool
 	for _, m := range v.Members {
 		if m.ID == 0 || m.ID == n.id {
@@ -64,12 +64,12 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 			return
 		}
 		taken[h.slot()] = true
-		needed = needed || h.slot() == own && !h.at.IsZero() && (!h.SlotChosen || m.Name < n.cfg.Node)
-		foundingList = foundingList || !h.SlotChosen && h.Peers == n.cfg.peersText()
+		needed = needed || h.slot() == own && !h.answeredAt.IsZero() && (!h.SlotChosen || m.Name < n.cfg.Node)
+		sameInitialPeers = sameInitialPeers || !h.SlotChosen && h.Peers == n.cfg.peersText()
 	}
 	// Several slots may be vacant. A replacement usually has the CLUSTER_PEERS of the node that it replaces.
-	slot := n.cfg.position()
-	if slot < 0 || slot > MaxSlot || taken[slot] || slot >= len(v.Members) && !foundingList {
+	slot := n.cfg.peerIndex()
+	if slot < 0 || slot > MaxSlot || taken[slot] || slot >= len(v.Members) && !sameInitialPeers {
 		slot = slices.Index(taken[:MaxSlot+1], false)
 	}
 	if needed && slot >= 0 {

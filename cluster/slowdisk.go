@@ -9,24 +9,24 @@ import (
 
 // Every grant waits for the leader's disk, so a leader leaves a slow one. Four triggers decide that, in this order:
 //
-//  1. One write outlasts leaderPatience: the stand-in sends no more heartbeats, and the followers elect another
-//     leader (standin.go). Only this works while a write hangs, because a transfer needs the leader's disk.
+//  1. One write outlasts leaderWriteTimeout: the stand-in sends no more heartbeats, and the followers elect another
+//     leader (heartbeater.go). Only this works while a write hangs, because a transfer needs the leader's disk.
 //  2. The disk stalls now, and another has stalled clearly less of late: a transfer to that one (steadierDisk, stalls.go).
 //  3. The disk has lagged behind a quorum of followers for maxDiskLag: a transfer to the longest log. The median of
 //     the next trigger follows too slowly if each write takes long.
-//  4. Another disk's median sync has been clearly faster for slowFor: a transfer to that one (fasterDisk).
+//  4. Another disk's median sync has been clearly faster for minSlowChecks: a transfer to that one (fasterDisk).
 
 const (
 	// A disk is clearly faster if a write takes a third of the time, and this much
 	// less.
 	fasterBy = 2 * time.Millisecond
 
-	// slowFor is at how many looks in a row that must be so.
-	slowFor = int(3 * time.Second / helloEvery)
+	// minSlowChecks is at how many looks in a row that must be so.
+	minSlowChecks = int(3 * time.Second / helloInterval)
 
-	// passOverFor is how long a node is no candidate after a transfer to it has failed. It may be far
+	// transferBackoff is how long a node is no candidate after a transfer to it has failed. It may be far
 	// behind or lack a wire, and each attempt holds up grants.
-	passOverFor = 10 * time.Second
+	transferBackoff = 10 * time.Second
 )
 
 // isFaster reports whether one median sync time is clearly below another; 0 is an unknown one.
@@ -48,57 +48,57 @@ func fasterDisk(ownSync, ownStalled time.Duration, candidates []*hello) (best *h
 // candidates returns what the other voters have said that answer and are fit to lead.
 func (l *links) candidates(v *view) (all []*hello) {
 	for name, p := range l.known {
-		if at, failed := l.failedHandOver.Load(name); failed && time.Since(at.(time.Time)) < passOverFor {
+		if at, failed := l.failedTransfers.Load(name); failed && time.Since(at.(time.Time)) < transferBackoff {
 			continue
 		}
-		if said, id := l.said(p), p.member.ID; p.silent == 0 && said.ID == id && slices.Contains(v.Voters, id) && l.node.whyUnfit(id) == "" {
-			all = append(all, &said.hello)
+		if info, id := l.infoOf(p), p.member.ID; p.failures == 0 && info.ID == id && slices.Contains(v.Voters, id) && l.node.whyUnfit(id) == "" {
+			all = append(all, &info.hello)
 		}
 	}
 	return all
 }
 
-// maybeHandOver checks the last three triggers.
-func (l *links) maybeHandOver() {
+// maybeTransferForSlowDisk checks the last three triggers.
+func (l *links) maybeTransferForSlowDisk() {
 	n, v := l.node, l.node.view.Load()
-	if v.Role != core.Leading || l.handingOver.Load() {
-		l.slower = 0
+	if v.Role != core.Leading || l.transferring.Load() {
+		l.slowChecks = 0
 		return
 	}
-	stalls, own, candidates := n.writing.history(), time.Duration(n.meter.median.Load()), l.candidates(v)
+	stalls, own, candidates := n.writing.history(), time.Duration(n.meter.medianSync.Load()), l.candidates(v)
 	now := time.Now()
 	if best := steadierDisk(now, stalls, own, candidates); best != nil {
 		n.log.Warn("slow disk: transferring leadership", "stalled", stalls.total(now), "node", best.Node, "its_stalled", best.stalledAtMost())
-		l.handOver(best.Node)
+		l.startTransfer(best.Node)
 		return
 	}
 	if lag := time.Duration(n.writing.lag.Load()); lag >= maxDiskLag {
 		n.log.Warn("slow disk: transferring leadership", "lag", lag)
-		l.handOver("")
+		l.startTransfer("")
 		return
 	}
 	best := fasterDisk(own, stalls.total(now), candidates)
 	if best == nil {
-		l.slower = 0
+		l.slowChecks = 0
 		return
 	}
-	if l.slower++; l.slower < slowFor {
+	if l.slowChecks++; l.slowChecks < minSlowChecks {
 		return
 	}
-	l.slower = 0
+	l.slowChecks = 0
 	n.log.Warn("slow disk: transferring leadership", "sync", own, "node", best.Node, "its_sync", best.Sync)
-	l.handOver(best.Node)
+	l.startTransfer(best.Node)
 }
 
-// handOver transfers leadership in the background; without a name, to the voter with the longest log.
+// startTransfer transfers leadership in the background; without a name, to the voter with the longest log.
 // It has no timeout, which the leader's own stall would use up: the core gives up a transfer by itself.
-func (l *links) handOver(name string) {
+func (l *links) startTransfer(name string) {
 	n := l.node
-	l.handingOver.Store(true)
+	l.transferring.Store(true)
 	go func() {
-		defer l.handingOver.Store(false)
+		defer l.transferring.Store(false)
 		if err := n.Transfer(l.ctx, name); err != nil && l.ctx.Err() == nil {
-			l.failedHandOver.Store(name, time.Now())
+			l.failedTransfers.Store(name, time.Now())
 			n.log.Warn("leadership transfer failed", "node", name, "error", err)
 		}
 	}()

@@ -12,24 +12,24 @@ type stall struct{ began, ended time.Time }
 // stallHistory holds a disk's recent stalls, the oldest first. It is never modified.
 type stallHistory []stall
 
-// with adds a stall or prolongs the last one, and drops those that are older than stallMemory.
+// with adds a stall or prolongs the last one, and drops those that are older than stallWindow.
 func (h stallHistory) with(s stall) stallHistory {
 	return append(slices.DeleteFunc(slices.Clone(h), func(old stall) bool {
-		return old.began.Equal(s.began) || s.ended.Sub(old.ended) >= stallMemory
+		return old.began.Equal(s.began) || s.ended.Sub(old.ended) >= stallWindow
 	}), s)
 }
 
-// total returns the stalled time within stallMemory.
+// total returns the stalled time within stallWindow.
 func (h stallHistory) total(now time.Time) (sum time.Duration) {
 	for _, s := range h {
-		sum += max(0, min(now.Sub(s.began), stallMemory)-now.Sub(s.ended))
+		sum += max(0, min(now.Sub(s.began), stallWindow)-now.Sub(s.ended))
 	}
 	return sum
 }
 
 // stallingAt reports whether a stall is in flight or has just ended.
 func (h stallHistory) stallingAt(now time.Time) bool {
-	return len(h) > 0 && now.Sub(h[len(h)-1].ended) < 2*helloEvery
+	return len(h) > 0 && now.Sub(h[len(h)-1].ended) < 2*helloInterval
 }
 
 // stalledAtMost returns a node's stalled time, or the worst case if it does not tell.
@@ -40,7 +40,7 @@ func (h *hello) stalledAtMost() time.Duration {
 	case !h.Stalls && h.Settings != nil && h.Settings.ClientTLS != "": // release 0.4.0, the first that would report a stall
 		return 0
 	}
-	return stallMemory
+	return stallWindow
 }
 
 // steadierDisk returns the candidate that a stalling leader should transfer leadership to, or nil if
@@ -54,7 +54,7 @@ func steadierDisk(now time.Time, own stallHistory, ownSync time.Duration, candid
 		if c.Stalled == nil && isFaster(ownSync, c.Sync) {
 			continue // release 0.4.0 would hand it back
 		}
-		if c.Sync >= standInEvery && c.Sync > leaderSlack*ownSync {
+		if c.Sync >= heartbeatInterval && c.Sync > slowWriteFactor*ownSync {
 			continue // each of its writes would count as lag, so it would hand it back too
 		}
 		stalled := c.stalledAtMost()

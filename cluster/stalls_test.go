@@ -38,11 +38,11 @@ type transferAt struct {
 
 // transfers lets disk 0 lead, and decides at each hello for 90 s.
 func transfers(disks ...stallPattern) (all []transferAt) {
-	for now, leader := time.Duration(0), 0; now < 3*stallMemory/2; now += helloEvery {
+	for now, leader := time.Duration(0), 0; now < 3*stallWindow/2; now += helloInterval {
 		var others []*hello
 		for i, d := range disks {
 			if i != leader { // its answer is one hello old
-				others = append(others, &hello{ID: uint64(i), Stalled: new(d.at(now - helloEvery).total(epoch.Add(now - helloEvery)))})
+				others = append(others, &hello{ID: uint64(i), Stalled: new(d.at(now - helloInterval).total(epoch.Add(now - helloInterval)))})
 			}
 		}
 		if best := steadierDisk(epoch.Add(now), disks[leader].at(now), 0, others); best != nil {
@@ -83,7 +83,7 @@ func drawDuration(t *rapid.T, label string, least, most time.Duration) time.Dura
 func TestEqualDisksKeepTheirLeader(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		length := drawDuration(t, "length", minStall, 2*time.Second)
-		period := length + drawDuration(t, "gap", 2*helloEvery, stallMemory)
+		period := length + drawDuration(t, "gap", 2*helloInterval, stallWindow)
 		disks := make([]stallPattern, rapid.IntRange(2, 5).Draw(t, "disks"))
 		for i := range disks {
 			disks[i] = stallPattern{drawDuration(t, "first", 0, period), length, period}
@@ -153,9 +153,9 @@ func TestStallingDiskDoesNotHandOverToOneThatAlwaysLags(t *testing.T) {
 		syncs []time.Duration
 		want  time.Duration // 0: no transfer
 	}{
-		{time.Millisecond, []time.Duration{standInEvery}, 0},
-		{time.Millisecond, []time.Duration{standInEvery - 1}, standInEvery - 1},
-		{standInEvery, []time.Duration{2 * standInEvery}, 2 * standInEvery},
+		{time.Millisecond, []time.Duration{heartbeatInterval}, 0},
+		{time.Millisecond, []time.Duration{heartbeatInterval - 1}, heartbeatInterval - 1},
+		{heartbeatInterval, []time.Duration{2 * heartbeatInterval}, 2 * heartbeatInterval},
 		{time.Millisecond, []time.Duration{9 * time.Millisecond, time.Millisecond, 8 * time.Millisecond}, time.Millisecond},
 	} {
 		var candidates []*hello
@@ -169,7 +169,7 @@ func TestStallingDiskDoesNotHandOverToOneThatAlwaysLags(t *testing.T) {
 }
 
 func TestStalledTimeOfTheLastMinute(t *testing.T) {
-	var w diskWrite
+	var w writeMonitor
 	write := func(began, took time.Duration) {
 		w.begin(epoch.Add(began))
 		w.maybeNoteStall(epoch.Add(began + took/2))
@@ -197,21 +197,21 @@ func TestOnlyFitVotersThatAnswerAreCandidates(t *testing.T) {
 		members = append(members, state.Member{Name: fmt.Sprint("n", id+2), ID: id + 2})
 	}
 	n.found(t, members...)
-	n.links.update()
+	n.links.syncMembers()
 	for _, m := range members {
-		n.note(m.Name, &helloAnswer{hello: hello{Node: m.Name, ID: m.ID, Settings: &replica.Settings{Auth: m.ID != 2}}})
+		n.noteAnswer(m.Name, &helloAnswer{hello: hello{Node: m.Name, ID: m.ID, Settings: &replica.Settings{Auth: m.ID != 2}}})
 	}
-	n.links.known["n3"].silent = 1
-	n.note("n4", &helloAnswer{hello: hello{Node: "n4", ID: 9}}) // its disk was replaced
+	n.links.known["n3"].failures = 1
+	n.noteAnswer("n4", &helloAnswer{hello: hello{Node: "n4", ID: 9}}) // its disk was replaced
 	if got := n.links.candidates(n.view.Load()); len(got) != 1 || got[0].Node != "n5" {
 		t.Errorf("%d candidates: %v", len(got), got)
 	}
 	n.stop(nil) // so that a transfer fails
-	n.links.handOver("n5")
-	if !servertest.Until(func() bool { return !n.links.handingOver.Load() }) || len(n.links.candidates(n.view.Load())) != 0 {
+	n.links.startTransfer("n5")
+	if !servertest.Until(func() bool { return !n.links.transferring.Load() }) || len(n.links.candidates(n.view.Load())) != 0 {
 		t.Error("a failed transfer is tried again at once")
 	}
-	n.links.failedHandOver.Store("n5", time.Now().Add(-passOverFor))
+	n.links.failedTransfers.Store("n5", time.Now().Add(-transferBackoff))
 	if len(n.links.candidates(n.view.Load())) != 1 {
 		t.Error("a failed transfer is never tried again")
 	}

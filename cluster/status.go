@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// statusPatience is how long Status waits for the goroutine of the core, which is
+	// statusTimeout is how long Status waits for the goroutine of the core, which is
 	// busy for as long as a write to its disk takes.
-	statusPatience = time.Second
+	statusTimeout = time.Second
 
 	// hashesShown is how many hashes of the past a status has.
 	hashesShown = 8
@@ -22,7 +22,7 @@ const (
 // Status asks the node. Before it has found its cluster, or when its disk hangs,
 // it has hardly more than the members and what was counted before.
 func (n *Node) Status() replica.Status {
-	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
 	s := replica.Status{Role: "follower", Members: []replica.Member{}}
 	asked := make(chan replica.Status, 1)
@@ -50,19 +50,19 @@ func (n *Node) Status() replica.Status {
 
 // status is ask, but a leader serves only when its server has loaded the locks.
 func (n *Node) status(c *core.Core) replica.Status {
-	s := n.ask(c)
-	s.Serving = s.Serving && n.calls.serves()
+	s := n.coreStatus(c)
+	s.Serving = s.Serving && n.notifier.isServing()
 	return s
 }
 
-// ask reads the core, on its goroutine.
-func (n *Node) ask(c *core.Core) replica.Status {
+// coreStatus reads the core, on its goroutine.
+func (n *Node) coreStatus(c *core.Core) replica.Status {
 	m := c.Machine()
 	lead := c.Leader()
 	leader, _ := m.Member(lead)
 	s := replica.Status{
 		Role: "follower", Serving: c.Role() == core.Leading, Term: c.Term(), Leader: leader.Name, LeaderClient: leader.Client,
-		Commit: c.Commit(), Applied: m.Index(), SnapshotIndex: n.snapshot, Keys: m.Len(), Token: m.Counter(), Counts: *c.Counts(),
+		Commit: c.Commit(), Applied: m.Index(), SnapshotIndex: n.snapshotIndex, Keys: m.Len(), Token: m.Counter(), Counts: *c.Counts(),
 	}
 	if until, ok := m.Pause(); ok {
 		s.Keys, s.PauseSeconds = s.Keys-1, max(0, until-c.Clock()).Seconds()

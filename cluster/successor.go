@@ -34,9 +34,9 @@ func union(lists ...[]uint64) []uint64 {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
-// maybeRetire stops the node for good if h is from a successor of its cluster. Any member's ID shows
+// stopIfSuperseded stops the node for good if h is from a successor of its cluster. Any member's ID shows
 // that: this node may have joined after the recovered data was written.
-func (n *Node) maybeRetire(h *hello) {
+func (n *Node) stopIfSuperseded(h *hello) {
 	v, own := n.view.Load(), n.peers.Load().supersedes
 	ours := func(id uint64) bool { return (id == n.id || v.isMember(id)) && !slices.Contains(own, id) }
 	if h.Cluster == n.cfg.Cluster && !v.isMember(h.ID) && slices.ContainsFunc(h.Supersedes, ours) {
@@ -49,11 +49,11 @@ func (n *Node) maybeRetire(h *hello) {
 // already, staying away would only endanger the quorum.
 func (l *links) rival() (found *helloAnswer) {
 	for _, p := range l.known {
-		switch said := &l.said(p).helloAnswer; {
-		case said.lists(l.node.id) && !said.Waits:
+		switch answer := &l.infoOf(p).helloAnswer; {
+		case answer.hasMember(l.node.id) && !answer.CheckingDisk:
 			return nil
-		case l.node.isRival(said):
-			found = said
+		case l.node.isRival(answer):
+			found = answer
 		}
 	}
 	return found
@@ -72,7 +72,7 @@ func (n *Node) isRival(a *helloAnswer) bool {
 		}
 	}
 	leads := a.Refused != "" // in a cluster of the same name, only the leader refuses
-	return a.Cluster == n.cfg.Cluster && len(v.Members) > 0 && !a.lists(n.id) && (leads || joined == 1)
+	return a.Cluster == n.cfg.Cluster && len(v.Members) > 0 && !a.hasMember(n.id) && (leads || joined == 1)
 }
 
 func (n *Node) errRival(a *helloAnswer) error {
@@ -85,7 +85,7 @@ func (n *Node) errRival(a *helloAnswer) error {
 func (n *Node) otherClusters(t *peerTable, v *view) (all []string) {
 	for _, m := range v.Members {
 		switch h := t.named(m.Name); {
-		case time.Since(h.at) >= silentFor:
+		case time.Since(h.answeredAt) >= unreachableAfter:
 		case slices.Contains(t.supersedes, h.ID): // release 0.2.0 does not stop by itself
 			all = append(all, fmt.Sprintf("CLUSTER_DATA_DIR: %s runs with data from before the recovery, and may grant the same keys; "+
 				"stop it, and start it with an empty directory", m.Name))

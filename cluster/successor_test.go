@@ -11,7 +11,7 @@ import (
 func TestWhoIsARival(t *testing.T) {
 	n := byHand(t)
 	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
-	n.links.update()
+	n.links.syncMembers()
 	n.updatePeers(func(t *peerTable) { t.supersedes = []uint64{9} })
 	for name, c := range map[string]struct {
 		members        []uint64 // as n3 sees them
@@ -30,8 +30,8 @@ func TestWhoIsARival(t *testing.T) {
 		for _, id := range c.members {
 			other.Members = append(other.Members, state.Member{ID: id})
 		}
-		n.note("n3", other)
-		n.note("n2", &helloAnswer{hello: hello{Cluster: "test", ID: 2, Waits: !c.ownRuns}, Members: n.view.Load().Members})
+		n.noteAnswer("n3", other)
+		n.noteAnswer("n2", &helloAnswer{hello: hello{Cluster: "test", ID: 2, CheckingDisk: !c.ownRuns}, Members: n.view.Load().Members})
 		if (n.links.rival() != nil) != c.rival {
 			t.Errorf("%s: rival is %v", name, !c.rival)
 		}
@@ -43,12 +43,14 @@ func TestOtherClustersAreReported(t *testing.T) {
 	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3"})
 	n.updatePeers(func(t *peerTable) { t.supersedes = []uint64{9} })
 	for id, want := range map[uint64]string{7: "n3 belongs to another cluster", 9: "n3 runs with data from before"} {
-		n.note("n3", &helloAnswer{hello: hello{Cluster: "test", ID: id}, Members: []state.Member{{ID: id}}})
-		age := func(by time.Duration) { n.updatePeers(func(t *peerTable) { t.edit(id).at = time.Now().Add(-by) }) }
+		n.noteAnswer("n3", &helloAnswer{hello: hello{Cluster: "test", ID: id}, Members: []state.Member{{ID: id}}})
+		age := func(by time.Duration) {
+			n.updatePeers(func(t *peerTable) { t.edit(id).answeredAt = time.Now().Add(-by) })
+		}
 		if age(-time.Hour); !strings.Contains(strings.Join(n.mismatches(n.peers.Load(), n.view.Load()), ""), want) {
 			t.Errorf("not reported: %s", want)
 		}
-		if age(silentFor); len(n.mismatches(n.peers.Load(), n.view.Load())) != 0 {
+		if age(unreachableAfter); len(n.mismatches(n.peers.Load(), n.view.Load())) != 0 {
 			t.Errorf("reported after it has stopped: %s", want)
 		}
 	}
@@ -71,11 +73,11 @@ func TestWhoIsASuccessor(t *testing.T) {
 		{Cluster: "test", ID: 7, Supersedes: []uint64{0, 8}},
 		{Cluster: "test", ID: 2, Supersedes: []uint64{n.id}},
 	} {
-		if n.maybeRetire(&h); n.err != nil {
+		if n.stopIfSuperseded(&h); n.err != nil {
 			t.Fatalf("%+v: %v", h, n.err)
 		}
 	}
-	if n.maybeRetire(&hello{Cluster: "test", ID: 7, Supersedes: []uint64{2}}); n.err == nil {
+	if n.stopIfSuperseded(&hello{Cluster: "test", ID: 7, Supersedes: []uint64{2}}); n.err == nil {
 		t.Error("a node that joined after the recovered data was written goes on")
 	}
 }

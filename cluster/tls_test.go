@@ -44,7 +44,7 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 	for name, certs := range map[string][]tls.Certificate{"none": nil, "a foreign one": {pair}} {
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: certs}}}
-		resp, err := client.Post("https://"+n.cfg.listen()+helloPath, "application/json", bytes.NewReader([]byte("{}")))
+		resp, err := client.Post("https://"+n.cfg.listenAddr()+helloPath, "application/json", bytes.NewReader([]byte("{}")))
 		if err == nil {
 			resp.Body.Close()
 			t.Errorf("with certificate %s it was answered %s", name, resp.Status)
@@ -57,9 +57,9 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 	impostor.StartTLS()
 	defer impostor.Close()
 	for what, connect := range map[string]func() error{
-		"a question": func() error { _, err := ask(t.Context(), n.links.client, impostor.URL, n.hello()); return err },
+		"a question": func() error { _, err := sendHello(t.Context(), n.links.client, impostor.URL, n.hello()); return err },
 		"a wire": func() error {
-			_, err := n.links.dialWire(t.Context(), 2, impostor.Listener.Addr().String())
+			_, err := n.links.dialPeer(t.Context(), 2, impostor.Listener.Addr().String())
 			return err
 		},
 	} {
@@ -71,7 +71,7 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 			t.Errorf("%s to a host with a foreign certificate: %v", what, err)
 		}
 	}
-	if resp, err := http.Post("http://"+n.cfg.listen()+helloPath, "application/json", bytes.NewReader([]byte("{}"))); err == nil {
+	if resp, err := http.Post("http://"+n.cfg.listenAddr()+helloPath, "application/json", bytes.NewReader([]byte("{}"))); err == nil {
 		resp.Body.Close()
 		if resp.StatusCode == http.StatusOK {
 			t.Error("it answers without TLS")

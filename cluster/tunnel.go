@@ -45,15 +45,15 @@ func (n *Node) DialLeader(ctx context.Context) (net.Conn, error) {
 		return n.tunnels.dial()
 	}
 	// A leader that hangs closes nothing, and would be waited for.
-	term, cancel := context.WithCancel(context.Background())
-	go n.watchLeader(term, leader.ID, cancel)
+	tunnelCtx, cancel := context.WithCancel(context.Background())
+	go n.watchLeader(tunnelCtx, leader.ID, cancel)
 	defer context.AfterFunc(ctx, cancel)()
-	conn, err := n.links.upgrade(term, tunnelPath, leader.ID, leader.Peer)
+	conn, err := n.links.upgrade(tunnelCtx, tunnelPath, leader.ID, leader.Peer)
 	if err != nil {
 		cancel()
 		return nil, fmt.Errorf("connecting to the leader %s: %w", leader.Name, err)
 	}
-	context.AfterFunc(term, func() { conn.Close() })
+	context.AfterFunc(tunnelCtx, func() { conn.Close() })
 	return &tunnel{conn, cancel}, nil
 }
 

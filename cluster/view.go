@@ -13,7 +13,7 @@ type view struct {
 	Role     core.Role
 	Term     uint64
 	Lead     uint64
-	At       uint64 // index that the members are of
+	Index    uint64 // index that the members are of
 	Members  []state.Member
 	Voters   []uint64
 	Learners []uint64
@@ -57,10 +57,10 @@ func (n *Node) paused() bool {
 	return ok
 }
 
-// look returns the view of the core as it is.
-func (n *Node) look() *view {
+// currentView returns the view of the core as it is.
+func (n *Node) currentView() *view {
 	return &view{
-		Role: n.core.Role(), Term: n.core.Term(), Lead: n.core.Leader(), At: n.core.Machine().Index(),
+		Role: n.core.Role(), Term: n.core.Term(), Lead: n.core.Leader(), Index: n.core.Machine().Index(),
 		Format: n.core.Machine().Format(), Paused: n.paused(),
 		Members:  n.core.Machine().Members(),
 		Voters:   slices.Clone(n.core.Conf().GetVoters()),
@@ -69,14 +69,14 @@ func (n *Node) look() *view {
 }
 
 func (n *Node) publish() {
-	old, v := n.view.Load(), n.look()
+	old, v := n.view.Load(), n.currentView()
 	n.view.Store(v)
 	before, _ := old.member(old.Lead)
 	if leader, ok := v.member(v.Lead); ok && leader.ID != before.ID {
 		n.meter.leaders.Add(1)
 		n.log.Info("leader elected", "leader", leader.Name, "term", v.Term)
 	}
-	n.compareTraits()
+	n.refreshTraits()
 	n.links.membersChanged()
 	if _, was := old.member(n.id); was {
 		if _, is := v.member(n.id); !is {

@@ -47,21 +47,21 @@ func (c *Core) apply(e *raftpb.Entry) error {
 		}
 	}
 	if own {
-		c.settle(h.Seq)
+		c.ownEntryApplied(h.Seq)
 	}
 	return nil
 }
 
-// settle confirms the turns of an own entry.
-func (c *Core) settle(seq uint64) {
+// ownEntryApplied confirms the turns of an own entry.
+func (c *Core) ownEntryApplied(seq uint64) {
 	if c.role != Leading {
-		c.turns.settled = max(c.turns.settled, seq)
+		c.turns.appliedSeq = max(c.turns.appliedSeq, seq)
 		return
 	}
-	if b := c.turns.firstEntry(); b != nil && c.doubt == 0 && c.clock.now-b.began > sureFor+state.AgreeWithin {
-		c.doubtLead() // a majority may have acknowledged it before another node was elected
+	if b := c.turns.firstEntry(); b != nil && c.verifySeq == 0 && c.clock.now-b.began > leadershipValidFor+state.AgreeWithin {
+		c.verifyLeadership() // a majority may have acknowledged it before another node was elected
 	}
-	if !c.turns.settle(seq) {
+	if !c.turns.completeEntry(seq) {
 		c.depose()
 	}
 }
@@ -90,50 +90,50 @@ func (c *Core) applyConf(e *raftpb.Entry) error {
 	}
 	c.conf = c.raft.ApplyConfChange(cc)
 	if c.role == Leading {
-		c.doubtLead() // asks again: the answer of a node that was removed does not count
+		c.verifyLeadership() // asks again: the answer of a node that was removed does not count
 	}
 	c.notice(Notice{Kind: NoticeMembers})
 	return nil
 }
 
-// proved takes note of a read index.
-func (c *Core) proved(ctx []byte) {
+// handleReadState takes note of a read index.
+func (c *Core) handleReadState(ctx []byte) {
 	if c.role == Leading && len(ctx) == 8 {
 		seq := binary.BigEndian.Uint64(ctx)
 		switch {
-		case c.doubt == 0 || seq < c.doubt:
-		case c.clock.now-c.asked > sureFor: // it stood still again
-			c.doubtLead()
+		case c.verifySeq == 0 || seq < c.verifySeq:
+		case c.clock.now-c.verifyStart > leadershipValidFor: // it stood still again
+			c.verifyLeadership()
 		default:
-			c.doubt = 0
+			c.verifySeq = 0
 		}
-		c.turns.prove(seq)
+		c.turns.completeReads(seq)
 	}
 }
 
-// doubtLead withholds confirmations until a majority has said that this node still
+// verifyLeadership withholds confirmations until a majority has said that this node still
 // leads. Another node may have been elected: this one stood still, or an entry took long. A lease that it
 // confirmed now could have ended there.
-func (c *Core) doubtLead() {
-	c.turns.reads++
-	c.doubt, c.asked = c.turns.reads, c.clock.now
-	c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, c.doubt))
+func (c *Core) verifyLeadership() {
+	c.turns.readSeq++
+	c.verifySeq, c.verifyStart = c.turns.readSeq, c.clock.now
+	c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, c.verifySeq))
 }
 
 // confirm tells the server what has been confirmed.
 func (c *Core) confirm() {
-	if c.doubt != 0 {
+	if c.verifySeq != 0 {
 		return
 	}
-	for loop, seq := range c.turns.confirm {
+	for loop, seq := range c.turns.toConfirm {
 		if seq != 0 {
 			if invariants.Debug {
 				invariants.Assert(c.role == Leading, "only a leader confirms")
-				invariants.Assert(c.turns.told[loop] < seq && seq <= c.turns.submitted[loop], "confirmations rise, and are of submitted turns")
-				c.turns.told[loop] = seq
+				invariants.Assert(c.turns.notified[loop] < seq && seq <= c.turns.submitted[loop], "confirmations rise, and are of submitted turns")
+				c.turns.notified[loop] = seq
 			}
 			c.notice(Notice{Kind: NoticeConfirm, Loop: loop, Seq: seq})
-			c.turns.confirm[loop] = 0
+			c.turns.toConfirm[loop] = 0
 		}
 	}
 	c.turns.clockLimit = forever

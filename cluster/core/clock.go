@@ -13,10 +13,10 @@ import (
 // applied after it was proposed; so no new leader's clock is ahead of the one
 // before, and no lease ends early.
 type clock struct {
-	reading time.Duration // of the cluster's clock at now
-	now     time.Duration // of this process's clock, at the last pass
-	resumes time.Duration // of this process's clock: the reading is paused until then (early.go)
-	entry   uint64        // the tick at which this node proposed its last entry
+	reading       time.Duration // of the cluster's clock at now
+	now           time.Duration // of this process's clock, at the last pass
+	pausedUntil   time.Duration // of this process's clock: the reading is paused until then (early.go)
+	lastEntryTick uint64        // the tick at which this node proposed its last entry
 }
 
 // forever is a time that no clock reaches.
@@ -27,10 +27,10 @@ const forever = time.Duration(math.MaxInt64)
 func (c *Core) advance(now time.Duration) {
 	k := &c.clock
 	passed := now - k.now
-	k.reading += max(0, now-max(k.now, k.resumes))
+	k.reading += max(0, now-max(k.now, k.pausedUntil))
 	k.now = now
-	if c.role == Leading && passed > sureFor && (c.doubt == 0 || now-c.asked > sureFor) {
-		c.doubtLead()
+	if c.role == Leading && passed > leadershipValidFor && (c.verifySeq == 0 || now-c.verifyStart > leadershipValidFor) {
+		c.verifyLeadership()
 	}
 	if b := c.turns.firstEntry(); b != nil {
 		k.reading = min(k.reading, b.clock+state.AgreeWithin)
@@ -39,10 +39,12 @@ func (c *Core) advance(now time.Duration) {
 }
 
 // Clock returns what the cluster's clock read at the last pass, less the time for which it is yet to be paused.
-func (c *Core) Clock() time.Duration { return c.clock.reading - max(0, c.clock.resumes-c.clock.now) }
+func (c *Core) Clock() time.Duration {
+	return c.clock.reading - max(0, c.clock.pausedUntil-c.clock.now)
+}
 
-// timeIsDue reports whether the others must be told the time: keys are held, and
+// clockEntryDue reports whether the others must be told the time: keys are held, and
 // no entry has said it for a while.
-func (c *Core) timeIsDue() bool {
-	return c.proposes() && c.machine.Len() > 0 && c.ticks-c.clock.entry >= timeTicks
+func (c *Core) clockEntryDue() bool {
+	return c.mayPropose() && c.machine.Len() > 0 && c.ticks-c.clock.lastEntryTick >= clockEntryTicks
 }

@@ -27,14 +27,14 @@ func TestLeasesGoOnWithANewLeader(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	granted := w.now
 	for _, next := range []uint64{2, 3, 1} {
 		w.tick(50)
 		if err := n.Transfer(next); err != nil {
 			t.Fatal(err)
 		}
-		w.settle()
+		w.runUntilIdle()
 		if n = w.nodes[next]; n.Role() != Leading {
 			t.Fatalf("node %d is %v", next, n.Role())
 		}
@@ -51,7 +51,7 @@ func TestLeasesGoOnAfterARestart(t *testing.T) {
 	n := w.elect(1)
 	w.now = time.Hour
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	if _, err := n.Snapshot(); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestLeasesGoOnAfterARestart(t *testing.T) {
 }
 
 // A client that gets a late answer believes in its lease from then on.
-func TestLeaseOfAGrantThatWasAgreedOnLate(t *testing.T) {
+func TestLeaseOfAGrantThatWasCommittedLate(t *testing.T) {
 	const lease = 10 * time.Second
 	// The leader dies when it has answered: the next one learns of the agreement while it is elected. After more
 	// ticks, the leader would first ask the others whether it leads, and they would learn of it then.
@@ -95,7 +95,7 @@ func TestLeaseOfAGrantThatWasAgreedOnLate(t *testing.T) {
 			if err := n.Transfer(2); err != nil {
 				t.Fatal(err)
 			}
-			w.settle()
+			w.runUntilIdle()
 		}
 		if w.nodes[2].Role() != Leading {
 			t.Fatalf("node 2 is %v", w.nodes[2].Role())
@@ -113,16 +113,16 @@ func TestTimeIsToldOnlyWhileKeysAreHeld(t *testing.T) {
 		w := newNet(t, nodes)
 		n := w.elect(1)
 		before := n.Machine().Index()
-		w.tick(5 * timeTicks)
+		w.tick(5 * clockEntryTicks)
 		if got := n.Machine().Index() - before; got != 0 {
 			t.Errorf("%d nodes: %d entries without a key", nodes, got)
 		}
 		n.submit(0, 1, grant("a", 1))
-		w.settle()
+		w.runUntilIdle()
 		before = n.Machine().Index()
-		w.tick(5 * timeTicks)
+		w.tick(5 * clockEntryTicks)
 		if got := n.Machine().Index() - before; got != 5 {
-			t.Errorf("%d nodes: %d entries in %d ticks, want 5", nodes, got, 5*timeTicks)
+			t.Errorf("%d nodes: %d entries in %d ticks, want 5", nodes, got, 5*clockEntryTicks)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestSlowDiskConfirms(t *testing.T) {
 			w.pass(id)
 		}
 		if n.ready.MustSync {
-			w.now += sureFor + 1
+			w.now += leadershipValidFor + 1
 		}
 	}
 	if n.confirmed[0] < turns/2 {
@@ -148,7 +148,7 @@ func TestSlowDiskConfirms(t *testing.T) {
 
 // A leader that stood still has the acknowledgements of a majority, but another
 // node may lead by now. It confirms nothing before a majority says that none does.
-func TestLeaderThatStoodStillIsNotSure(t *testing.T) {
+func TestStalledLeaderVerifiesLeadership(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		w := newNet(t, 3)
 		n := w.elect(1)
@@ -184,7 +184,7 @@ func TestLeaderThatStoodStillIsNotSure(t *testing.T) {
 			t.Errorf("%v again, it has confirmed turn %d of the lead that ended", n.Role(), n.confirmed[0])
 		}
 		n.submit(0, 2, grant("b", 2))
-		w.settle()
+		w.runUntilIdle()
 		if n.confirmed[0] != 2 {
 			t.Errorf("in the next lead it has confirmed turn %d, want 2", n.confirmed[0])
 		}
@@ -210,7 +210,7 @@ func TestLateAcknowledgements(t *testing.T) {
 		w.pass(2)
 		w.pass(3)
 		for range 3 { // the leader is slow, and never stands still
-			w.now += sureFor
+			w.now += leadershipValidFor
 			w.pass(1)
 		}
 		for _, m := range late {
@@ -232,7 +232,7 @@ func TestLateAcknowledgements(t *testing.T) {
 
 // A node that was removed while it was asked who leads does not answer any more.
 func TestLastNodeIsSure(t *testing.T) {
-	for _, writes := range []time.Duration{0, sureFor + 1} { // for how long the leader writes the removal
+	for _, writes := range []time.Duration{0, leadershipValidFor + 1} { // for how long the leader writes the removal
 		w := newNet(t, 2)
 		n := w.elect(1)
 		two, _ := n.Machine().Member(2)
@@ -260,7 +260,7 @@ func TestLeaseOfAGrantThatWaitsForTheProof(t *testing.T) {
 	w.pass(1)
 	w.pass(2)
 	w.pass(3)
-	w.now += sureFor + 1 // the leader stands still
+	w.now += leadershipValidFor + 1 // the leader stands still
 	w.lost = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgHeartbeatResp }
 	w.tick(7)
 	if n.confirmed[0] != 0 {
@@ -277,7 +277,7 @@ func TestLeaseOfAGrantThatWaitsForTheProof(t *testing.T) {
 	if err := n.Transfer(2); err != nil {
 		t.Fatal(err)
 	}
-	w.settle()
+	w.runUntilIdle()
 	honest := answered + lease - w.now
 	if left := w.nodes[2].leaseOf(t); left < honest {
 		t.Errorf("the lease lasts %v more; it was to last %v", left, honest)

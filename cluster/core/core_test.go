@@ -24,7 +24,7 @@ func TestLeaderServesAfterAnEntryOfItsOwnTerm(t *testing.T) {
 		t.Fatalf("right after the election the node is %v, want elected", n.Role())
 	}
 	n.submit(0, 1, grant("early", 1))
-	w.settle()
+	w.runUntilIdle()
 	if n.Role() != Leading || len(n.leads) != 1 || n.leads[0].Epoch != 1 {
 		t.Fatalf("the node is %v and was told to lead %d times", n.Role(), len(n.leads))
 	}
@@ -56,7 +56,7 @@ func TestTurnsOfAPassAreOneEntry(t *testing.T) {
 	n.submit(0, 1, grant("a", 1))
 	n.submit(1, 1, grant("b", 2))
 	n.submit(0, 2, grant("c", 3))
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed != [loops]uint64{2, 1} {
 		t.Errorf("confirmed %v", n.confirmed)
 	}
@@ -79,9 +79,9 @@ func TestNothingIsConfirmedWithoutAMajority(t *testing.T) {
 	w.cut[2], w.cut[3] = true, true
 	n.submit(0, 1, grant("a", 1))
 	n.submit(1, 1, nil)
-	w.settle()
+	w.runUntilIdle()
 	n.submit(1, 2, nil)
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed != [loops]uint64{} {
 		t.Fatalf("confirmed %v without a majority", n.confirmed)
 	}
@@ -98,14 +98,14 @@ func TestReadsTakeAReadIndexAndNoEntry(t *testing.T) {
 	before := n.Machine().Index()
 	n.submit(0, 1, nil)
 	n.submit(1, 1, nil)
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed != [loops]uint64{1, 1} || n.Machine().Index() != before || n.Counts().Reads != 1 {
 		t.Errorf("confirmed %v, %d entries, %d read indexes", n.confirmed, n.Machine().Index()-before, n.Counts().Reads)
 	}
 	w.cut[2], w.cut[3] = true, true
 	n.Submit(replica.Turn{Loop: 1, Seq: 2, Epoch: n.epoch}) // reveals nothing, and is in the same batch
 	n.submit(0, 2, nil)
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed[0] != 1 {
 		t.Error("a read was confirmed by a leader that is cut off")
 	}
@@ -117,14 +117,14 @@ func TestSilentTurnsKeepTheirPlace(t *testing.T) {
 	n := w.elect(1)
 	w.cut[2], w.cut[3] = true, true
 	n.Submit(replica.Turn{Loop: 0, Seq: 1, Epoch: n.epoch})
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed[0] != 1 {
 		t.Error("a turn with nothing to prove waits")
 	}
 	n.submit(0, 2, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	n.Submit(replica.Turn{Loop: 0, Seq: 3, Epoch: n.epoch})
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed[0] != 1 {
 		t.Errorf("turn %d overtook one that is not confirmed", n.confirmed[0])
 	}
@@ -135,7 +135,7 @@ func TestDeposedLeaderSaysWhatMayYetBeApplied(t *testing.T) {
 	n := w.elect(1)
 	w.cut[1] = true
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	w.elect2(t, 2)
 	w.cut[1] = false
 	n.submit(0, 2, grant("b", 2)) // it does not know yet
@@ -157,7 +157,7 @@ func TestDeposedLeaderSaysWhatMayYetBeApplied(t *testing.T) {
 }
 
 // An entry that a majority has when the lead is lost is confirmed, so its clients get their answers.
-func TestDeposedLeaderConfirmsWhatIsAgreedOn(t *testing.T) {
+func TestDeposedLeaderConfirmsWhatIsCommitted(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
@@ -201,7 +201,7 @@ func TestLeaderWithoutMajorityDoesNotNameItself(t *testing.T) {
 	for seq := uint64(1); len(n.deposes) == 0; seq++ {
 		n.Tick()
 		n.submit(0, seq, grant("a", seq))
-		w.settle()
+		w.runUntilIdle()
 	}
 	if got := n.deposes[0].Leader; got != "" {
 		t.Errorf("the leader is said to be at %q", got)
@@ -217,7 +217,7 @@ func (w *net) elect2(t *testing.T, id uint64) {
 				n.Tick()
 			}
 		}
-		w.settle()
+		w.runUntilIdle()
 		if w.nodes[id].Role() == Leading {
 			return
 		}
@@ -226,7 +226,7 @@ func (w *net) elect2(t *testing.T, id uint64) {
 				if err := n.Transfer(id); err != nil {
 					t.Fatal(err)
 				}
-				w.settle()
+				w.runUntilIdle()
 			}
 		}
 	}
@@ -249,7 +249,7 @@ func TestTransferHandsOverWhatIsConfirmedAndNothingElse(t *testing.T) {
 	}
 	n.submit(0, 2, grant("b", 2))
 	w.send(1, n.Persisted())
-	w.settle()
+	w.runUntilIdle()
 	if n.Role() != Follower || n.confirmed[0] != 1 {
 		t.Fatalf("the old leader is %v and has confirmed %d", n.Role(), n.confirmed[0])
 	}
@@ -270,13 +270,13 @@ func TestTransferWaitsForTheProof(t *testing.T) {
 	n.submit(0, 1, grant("a", 1))
 	w.pass(1)
 	w.pass(2)
-	w.now += sureFor + 1 // the leader stands still
+	w.now += leadershipValidFor + 1 // the leader stands still
 	w.lost = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgHeartbeatResp }
-	w.settle()
+	w.runUntilIdle()
 	if err := n.Transfer(2); err != nil {
 		t.Fatal(err)
 	}
-	w.settle()
+	w.runUntilIdle()
 	w.lost = nil
 	w.tick(1)
 	if n.confirmed[0] != 1 || w.nodes[2].Role() != Leading {
@@ -291,11 +291,11 @@ func TestTransferToTheNodeThatIsFurthest(t *testing.T) {
 		n := w.elect(1)
 		w.cut[behind] = true
 		n.submit(0, 1, grant("a", 1))
-		w.settle()
+		w.runUntilIdle()
 		if err := n.Transfer(0); err != nil {
 			t.Fatal(err)
 		}
-		w.settle()
+		w.runUntilIdle()
 		if got := w.nodes[furthest].Role(); got != Leading {
 			t.Errorf("node %d is %v", furthest, got)
 		}
@@ -310,7 +310,7 @@ func TestTransferNamesTheNextLeader(t *testing.T) {
 	if err := n.Transfer(2); err != nil {
 		t.Fatal(err)
 	}
-	w.settle()
+	w.runUntilIdle()
 	if got := n.deposes[0].Leader; next.Client == "" || got != next.Client {
 		t.Errorf("the leader is said to be at %q, want %q", got, next.Client)
 	}
@@ -358,7 +358,7 @@ func TestTransferToTheDeadIsGivenUp(t *testing.T) {
 	}
 	w.lost = func(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 }
 	n.submit(0, 2, grant("b", 2))
-	w.settle()
+	w.runUntilIdle()
 	if err := n.Transfer(2); err != nil {
 		t.Fatal(err)
 	}
@@ -373,7 +373,7 @@ func TestEntryThatDoesNotFitEndsItsNode(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	n.submit(0, 2, grant("a", 2)) // held
 	w.pass(1)
 	w.pass(2)
@@ -405,13 +405,13 @@ func TestNewcomerLearnsThenVotes(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	w.start(4, raft.NewMemoryStorage())
 	w.nodes[4].clock.now = -time.Hour // its process has waited for long
 	if err := n.AddLearner(state.Member{ID: 4, Name: "n4", Client: "c4"}); err != nil {
 		t.Fatal(err)
 	}
-	w.settle()
+	w.runUntilIdle()
 	if got := len(w.nodes[4].Conf().GetLearners()); got != 1 {
 		t.Errorf("the newcomer knows %d learners, want itself", got)
 	}
@@ -424,7 +424,7 @@ func TestNewcomerLearnsThenVotes(t *testing.T) {
 	if err := n.AddLearner(state.Member{ID: 5, Name: "n3"}); err != nil { // the name of another disk
 		t.Fatal(err)
 	}
-	w.settle()
+	w.runUntilIdle()
 	if got := n.Conf().GetLearners(); len(got) != 1 {
 		t.Errorf("the learners are %d, want node 4 alone", got)
 	}
@@ -439,7 +439,7 @@ func TestNewcomerLearnsThenVotes(t *testing.T) {
 	if err := n.Transfer(4); err != nil {
 		t.Fatal(err)
 	}
-	w.settle()
+	w.runUntilIdle()
 	if w.nodes[4].Role() != Leading {
 		t.Fatalf("the newcomer is %v", w.nodes[4].Role())
 	}
@@ -486,7 +486,7 @@ func TestOthersProposeNothingHere(t *testing.T) {
 			t.Errorf("%v: %v", kind, err)
 		}
 	}
-	w.settle()
+	w.runUntilIdle()
 	if n.Machine().Index() != before || n.Role() != Leading {
 		t.Errorf("%d entries, %v", n.Machine().Index()-before, n.Role())
 	}
@@ -521,7 +521,7 @@ func TestActiveMeansHeardOfLately(t *testing.T) {
 func TestNodeThatWaitsTakesNoPart(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.nodes[3]
-	n.waits = true
+	n.passive = true
 	w.cut[1] = true
 	w.tick(3 * electionTicks)
 	if w.nodes[2].Role() != Follower || n.Term() != 1 || n.raft.BasicStatus().RaftState != raft.StateFollower {
@@ -550,17 +550,17 @@ func TestLearnerThatLagsHasNoVote(t *testing.T) {
 		if err := n.AddLearner(state.Member{ID: 4, Name: "n4"}); err != nil {
 			t.Fatal(err)
 		}
-		w.settle()
+		w.runUntilIdle()
 		if c.entries > 0 {
 			w.lost = func(m *raftpb.Message) bool { return m.GetTo() == 4 && m.GetType() == raftpb.MsgApp }
 		}
 		for i := range c.entries {
 			n.submit(0, i+1, grant(fmt.Sprint(i), i+1))
-			w.settle()
+			w.runUntilIdle()
 		}
 		if c.silent {
 			w.cut[4] = true
-			delete(n.heard, 4)
+			delete(n.lastHeard, 4)
 		}
 		w.tick(2 * promoteTicks)
 		if votes := len(n.Conf().GetVoters()) == 4; votes != c.votes {

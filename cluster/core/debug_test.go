@@ -12,8 +12,8 @@ import (
 func TestDebugBites(t *testing.T) {
 	for name, mistake := range map[string]func(*Core){
 		"a turn is submitted twice":         func(c *Core) { c.Submit(replica.Turn{Seq: 1, Epoch: c.epoch}) },
-		"a confirmation before the commit":  func(c *Core) { c.propose(); c.turns.take(c.turns.at(c.turns.head)) },
-		"a confirmation of no turn":         func(c *Core) { c.turns.confirm[0] = 2; c.confirm() },
+		"a confirmation before the commit":  func(c *Core) { c.propose(); c.turns.pop(c.turns.at(c.turns.head)) },
+		"a confirmation of no turn":         func(c *Core) { c.turns.toConfirm[0] = 2; c.confirm() },
 		"an epoch begins with an old turn":  func(c *Core) { c.serve() },
 		"a proposal in another term's name": func(c *Core) { c.leadTerm--; c.propose() },
 	} {

@@ -50,6 +50,6 @@
 // confirmed is below 16 MiB of records; see limits.go for what raft is allowed.
 //
 // Where to read on: turns.go is the queue, pass.go is Ready and Persisted,
-// apply.go is what an entry does, lead.go is how roles change, clock.go is what
+// apply.go is what an entry does, leadership.go is how roles change, clock.go is what
 // leases are measured by, and succession.go and early.go replace a lost leader.
 package core

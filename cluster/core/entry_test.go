@@ -39,7 +39,7 @@ func TestRaftCopiesWhatIsProposed(t *testing.T) {
 	}
 	w.send(1, slices.Clone(r.Messages))
 	w.send(1, n.Persisted())
-	w.settle()
+	w.runUntilIdle()
 	w.tick(1)
 	w.equal()
 	if n.Machine().Len() != 1 {

@@ -65,10 +65,10 @@ func (c *Core) message(kind raftpb.MessageType, to uint64) *raftpb.Message {
 // noteSlowVoter takes the sign that KeepAlive sends to a candidate.
 func (c *Core) noteSlowVoter(m *raftpb.Message) {
 	if !c.isLeader && m.GetTerm() == c.term && c.raft.BasicStatus().RaftState == raft.StateCandidate {
-		c.voteDue = c.ticks + voteTicks
+		c.awaitVoteUntil = c.ticks + voteTicks
 	}
 }
 
 func (c *Core) awaitsVote() bool {
-	return c.ticks <= c.voteDue && c.raft.BasicStatus().RaftState == raft.StateCandidate
+	return c.ticks <= c.awaitVoteUntil && c.raft.BasicStatus().RaftState == raft.StateCandidate
 }

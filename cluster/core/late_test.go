@@ -22,7 +22,7 @@ func TestLateFollower(t *testing.T) {
 		t.Fatal("a follower is late after a tick")
 	}
 	leader.submit(0, 1, grant("key", 1))
-	w.settle()
+	w.runUntilIdle()
 	if late() != 1 {
 		t.Fatalf("%d followers are late after an entry, want the slower one", late())
 	}
@@ -38,7 +38,7 @@ func TestLateFollower(t *testing.T) {
 	w.cut[3] = true // the other one is needed, whichever was faster
 	for seq := uint64(2); seq < 5; seq++ {
 		leader.submit(0, seq, grant("key"+string('0'+rune(seq)), seq))
-		w.settle()
+		w.runUntilIdle()
 		if leader.IsLate(2) {
 			t.Fatalf("a follower is late whose acknowledgement was needed")
 		}
@@ -55,7 +55,7 @@ func TestFirstOfFiveIsNotLate(t *testing.T) {
 		w.cut[id] = true
 	}
 	leader.submit(0, 1, grant("key", 1))
-	w.settle()
+	w.runUntilIdle()
 	last, _ := leader.storage.LastIndex()
 	for _, from := range []uint64{2, 3, 2, 4} {
 		m := &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: &from, To: new(uint64(1)), Term: new(leader.Term()), Index: &last}

@@ -11,16 +11,16 @@ const (
 	// TickMillis is how long a tick is, in milliseconds.
 	TickMillis = 50
 
-	electionTicks  = 10 // silence of a leader before its followers elect another; up to twice that, at random
-	heartbeatTicks = 1
-	transferTicks  = 2 * electionTicks // for what is proposed to commit before the lead is handed over
-	promoteTicks   = 4                 // between two looks at the learners
-	timeTicks      = 16                // between two entries while keys are held, so that the clock is known to all
+	electionTicks   = 10 // silence of a leader before its followers elect another; up to twice that, at random
+	heartbeatTicks  = 1
+	transferTicks   = 2 * electionTicks // for what is proposed to commit before the lead is handed over
+	promoteTicks    = 4                 // between two looks at the learners
+	clockEntryTicks = 16                // between two entries while keys are held, so that the clock is known to all
 )
 
-// sureFor is how long a leader is sure that it leads after a majority has heard of
+// leadershipValidFor is how long a leader is sure that it leads after a majority has heard of
 // it: its followers elect no other after so short a silence.
-const sureFor = (electionTicks - 1) * TickMillis * time.Millisecond
+const leadershipValidFor = (electionTicks - 1) * TickMillis * time.Millisecond
 
 const (
 	// maxEntry is at how many bytes of records an entry is closed and the next

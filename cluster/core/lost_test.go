@@ -16,7 +16,7 @@ func newNetWithSnapshot(t *testing.T) *net {
 	w.cut[3] = true
 	for i := range uint64(5) {
 		n.submit(0, i+1, grant(fmt.Sprint("key", i), i+1))
-		w.settle()
+		w.runUntilIdle()
 	}
 	s, err := n.Snapshot()
 	if err != nil {
@@ -89,7 +89,7 @@ func TestLostEntryIsSentAgain(t *testing.T) {
 		return false
 	}
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed[0] != 1 || appends != 2 {
 		t.Errorf("turn %d is confirmed after %d appends, want 2", n.confirmed[0], appends)
 	}
@@ -99,7 +99,7 @@ func TestLostEntryIsSentAgain(t *testing.T) {
 }
 
 // What a node has seen of the disk of another one tells an old copy of it apart.
-func TestDisksAreWitnessed(t *testing.T) {
+func TestDiskPositionsAreTracked(t *testing.T) {
 	w := newNet(t, 5)
 	n := w.elect(1)
 	witness := func(by, of *node) {
@@ -109,7 +109,7 @@ func TestDisksAreWitnessed(t *testing.T) {
 		}
 	}
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	for id := uint64(2); id <= 5; id++ {
 		witness(n, w.nodes[id])
 	}
@@ -119,13 +119,13 @@ func TestDisksAreWitnessed(t *testing.T) {
 
 // A node must not be taken for an old copy because of entries that it never had, or that a later leader
 // took back.
-func TestNoMoreIsWitnessedThanThereWas(t *testing.T) {
+func TestTrackedPositionIsNeverAhead(t *testing.T) {
 	w := newNet(t, 5)
 	n := w.elect(1)
 	w.cut[5] = true
 	behind := w.nodes[5].Position().Index
 	n.submit(0, 1, grant("a", 1))
-	w.settle()
+	w.runUntilIdle()
 	agreed := n.Commit()
 	if err := n.Step(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: new(uint64(5)), To: new(uint64(1)), Term: new(n.Term()),
 		Reject: new(true), Index: &agreed, RejectHint: &behind, LogTerm: new(n.Term())}); err != nil {
@@ -133,7 +133,7 @@ func TestNoMoreIsWitnessedThanThereWas(t *testing.T) {
 	}
 	w.cut[3], w.cut[4] = true, true
 	n.submit(0, 2, grant("b", 2)) // that only node 2 gets
-	w.settle()
+	w.runUntilIdle()
 	for id, want := range map[uint64]uint64{2: agreed, 5: behind} {
 		if got := n.Seen(id, n.Term()+1).Index; got > want {
 			t.Errorf("node %d is said to have had entry %d, want %d at most", id, got, want)

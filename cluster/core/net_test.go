@@ -155,8 +155,8 @@ func (n *node) hear(t *testing.T, notice Notice) {
 	}
 }
 
-// settle does passes until no node has anything to do.
-func (w *net) settle() {
+// runUntilIdle does passes until no node has anything to do.
+func (w *net) runUntilIdle() {
 	w.t.Helper()
 	for busy := true; busy; {
 		busy = false
@@ -178,7 +178,7 @@ func (w *net) tick(n int) {
 				w.nodes[id].Tick()
 			}
 		}
-		w.settle()
+		w.runUntilIdle()
 	}
 }
 
@@ -186,7 +186,7 @@ func (w *net) tick(n int) {
 func (w *net) elect(id uint64) *node {
 	w.t.Helper()
 	w.nodes[id].Campaign()
-	w.settle()
+	w.runUntilIdle()
 	if w.nodes[id].Role() != Leading {
 		w.t.Fatalf("node %d is %v, want leading", id, w.nodes[id].Role())
 	}

@@ -15,7 +15,7 @@ func (c *Core) Resume() error {
 
 // tickPause removes an expired pause from the state.
 func (c *Core) tickPause() {
-	if until, ok := c.machine.Pause(); ok && c.proposes() && c.clock.reading >= until {
+	if until, ok := c.machine.Pause(); ok && c.mayPropose() && c.clock.reading >= until {
 		_ = c.Resume() // the next tick tries again
 	}
 }

@@ -10,15 +10,15 @@ import (
 // one was lost. Every read causes a heartbeat, and a slow disk acknowledges late. So a follower
 // would get the same entries thousands of times.
 
-// noteBeat reports whether raft is to see a heartbeat response. Only the first of a tick may cause
+// admitHeartbeatAck reports whether raft is to see a heartbeat response. Only the first of a tick may cause
 // an append. A read that needs a dropped response is proved by the next tick's heartbeat.
-func (c *Core) noteBeat(from uint64) bool {
-	if !c.answered[from] {
-		c.answered[from] = true
-		c.beats = append(c.beats, from)
+func (c *Core) admitHeartbeatAck(from uint64) bool {
+	if !c.ackedThisTick[from] {
+		c.ackedThisTick[from] = true
+		c.heartbeatAcks = append(c.heartbeatAcks, from)
 		return true
 	}
-	return !c.isIn(from, tracker.StateProbe)
+	return !c.hasProgressState(from, tracker.StateProbe)
 }
 
 // trimProbe takes the entries out of a probe that repeats the last one. If that one was lost, they
@@ -28,14 +28,14 @@ func (c *Core) trimProbe(m *raftpb.Message) {
 		return
 	}
 	at := Position{m.GetTerm(), m.GetIndex()}
-	if c.appended[m.GetTo()] == at && c.isIn(m.GetTo(), tracker.StateProbe) {
+	if c.lastAppend[m.GetTo()] == at && c.hasProgressState(m.GetTo(), tracker.StateProbe) {
 		m.Entries = nil
 	}
-	c.appended[m.GetTo()] = at
+	c.lastAppend[m.GetTo()] = at
 }
 
-// isIn reports whether this node replicates to a follower in that state.
-func (c *Core) isIn(follower uint64, want tracker.StateType) (is bool) {
+// hasProgressState reports whether this node replicates to a follower in that state.
+func (c *Core) hasProgressState(follower uint64, want tracker.StateType) (is bool) {
 	c.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		is = is || id == follower && p.State == want
 	})

@@ -17,7 +17,7 @@ func TestReadsDoNotRepeatAProbe(t *testing.T) {
 	for seq < missed {
 		seq++
 		leader.submit(0, seq, grant(fmt.Sprint(seq), seq))
-		w.settle()
+		w.runUntilIdle()
 	}
 	leader.Unreachable(3)
 	w.cut[3] = false
@@ -34,7 +34,7 @@ func TestReadsDoNotRepeatAProbe(t *testing.T) {
 		for range 20 {
 			seq++
 			leader.submit(0, seq, nil)
-			w.settle()
+			w.runUntilIdle()
 		}
 	}
 	if appends != ticks || entries != missed {
@@ -42,7 +42,7 @@ func TestReadsDoNotRepeatAProbe(t *testing.T) {
 	}
 	w.cut[2] = true
 	leader.submit(0, seq+1, nil)
-	w.settle()
+	w.runUntilIdle()
 	if w.tick(1); leader.confirmed[0] != seq+1 {
 		t.Error("a read that needs node 3 is not confirmed")
 	}

@@ -43,7 +43,7 @@ func TestNodeWithTheLogLeadsAtOnce(t *testing.T) {
 	leader := w.elect(1)
 	w.cut[2] = true
 	leader.submit(0, 1, grant("key", 1))
-	w.settle()
+	w.runUntilIdle()
 	w.cut[2], w.cut[1] = false, true
 	w.nodes[2].Disconnected(1)
 	w.nodes[3].Disconnected(1)
@@ -59,7 +59,7 @@ func TestVotesOfFiveAreNotSplit(t *testing.T) {
 	leader := w.elect(1)
 	w.cut[2], w.cut[5] = true, true
 	leader.submit(0, 1, grant("key", 1))
-	w.settle()
+	w.runUntilIdle()
 	w.cut[2], w.cut[5], w.cut[1] = false, false, true
 	for id := uint64(2); id <= 5; id++ {
 		w.nodes[id].Disconnected(1)
@@ -68,7 +68,7 @@ func TestVotesOfFiveAreNotSplit(t *testing.T) {
 		vote := [2]uint64{m.GetFrom(), m.GetTo()}
 		return m.GetType() == raftpb.MsgVote && (vote == [2]uint64{4, 2} || vote == [2]uint64{3, 5})
 	}
-	w.tick(electionTicks + turnTicks + 1)
+	w.tick(electionTicks + campaignTicks + 1)
 	if w.nodes[3].Role() != Leading {
 		t.Errorf("node 3 is %v, node 4 is %v", w.nodes[3].Role(), w.nodes[4].Role())
 	}
@@ -82,7 +82,7 @@ func TestSecondInLine(t *testing.T) {
 	for id := uint64(3); id <= 5; id++ {
 		w.nodes[id].Disconnected(1)
 	}
-	w.tick(electionTicks + turnTicks)
+	w.tick(electionTicks + campaignTicks)
 	if w.nodes[3].Role() != Leading {
 		t.Errorf("node 3 is %v", w.nodes[3].Role())
 	}

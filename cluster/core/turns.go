@@ -43,24 +43,24 @@ type turns struct {
 	head  int     // count of batches ever taken out
 	tail  int     // count of batches ever put in
 
-	seq      uint64   // of the last entry proposed, since the start of the process
-	settled  uint64   // of the last of them that was applied
-	reads    uint64   // of the last read index asked for
-	proposed []uint64 // by loop: the last turn that was ever in an entry
-	confirm  []uint64 // by loop: the last turn confirmed, of which the server is not told yet; 0: none
+	seq        uint64   // of the last entry proposed, since the start of the process
+	appliedSeq uint64   // of the last of them that was applied
+	readSeq    uint64   // of the last read index asked for
+	proposed   []uint64 // by loop: the last turn that was ever in an entry
+	toConfirm  []uint64 // by loop: the last turn confirmed, of which the server is not told yet; 0: none
 
 	clockLimit time.Duration // the clock stands still here until the core has told the server of the entries in confirm
 
 	entry []byte // reused after each proposal: raft copies what it is given (TestRaftCopiesWhatIsProposed)
 
-	submitted, told []uint64 // only in debug builds; by loop: the last turn submitted, and in a NoticeConfirm
+	submitted, notified []uint64 // only in debug builds; by loop: the last turn submitted, and in a NoticeConfirm
 }
 
 func (q *turns) init(loops int) {
 	q.proposed = make([]uint64, loops)
-	q.confirm = make([]uint64, loops)
+	q.toConfirm = make([]uint64, loops)
 	if invariants.Debug {
-		q.submitted, q.told = make([]uint64, loops), make([]uint64, loops)
+		q.submitted, q.notified = make([]uint64, loops), make([]uint64, loops)
 	}
 	q.clockLimit = forever
 	q.ring = make([]batch, 64)
@@ -96,10 +96,10 @@ func (q *turns) push() *batch {
 // pass, unless it grows beyond maxEntry; one read index if no turn has records.
 func (c *Core) propose() {
 	q := &c.turns
-	if !c.proposes() {
+	if !c.mayPropose() {
 		return
 	}
-	if len(q.queue) == 0 && c.timeIsDue() {
+	if len(q.queue) == 0 && c.clockEntryDue() {
 		q.entry = state.EncodeBatch(q.entry[:0], c.header(q.seq+1))
 		if c.proposeEntry() == nil {
 			c.depose()
@@ -119,10 +119,10 @@ func (c *Core) propose() {
 	q.queue = q.queue[:0]
 }
 
-// proposes reports whether this node proposes now. While it doubts its lead, it does not: each write
+// mayPropose reports whether this node proposes now. While it doubts its lead, it does not: each write
 // to a slow disk would be a reason for the next doubt, and nothing would ever be confirmed.
-func (c *Core) proposes() bool {
-	return c.role == Leading && (c.transfer.to == 0 || c.keepsMargin()) && c.doubt == 0
+func (c *Core) mayPropose() bool {
+	return c.role == Leading && (c.transfer.to == 0 || c.inMargin()) && c.verifySeq == 0
 }
 
 func (c *Core) header(seq uint64) state.Header {
@@ -140,7 +140,7 @@ func (c *Core) proposeEntry() *batch {
 	if c.raft.Propose(q.entry) != nil {
 		return nil
 	}
-	c.clock.entry = c.ticks
+	c.clock.lastEntryTick = c.ticks
 	q.seq++
 	b := q.push()
 	b.seq, b.clock, b.began = q.seq, c.clock.reading, c.clock.now
@@ -176,13 +176,13 @@ func (c *Core) proposeSome(queue []replica.Turn) (n int) {
 		c.counts.Proposals++
 		c.counts.Turns += uint64(n)
 	case reads:
-		q.reads++
-		b.seq, b.read = q.reads, true
-		c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, q.reads))
+		q.readSeq++
+		b.seq, b.read = q.readSeq, true
+		c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, q.readSeq))
 		c.counts.Reads++
 	default:
 		b.read, b.done = true, true // it only keeps its place
-		q.takeDone()
+		q.popDone()
 	}
 	return n
 }
@@ -197,50 +197,50 @@ func (q *turns) firstEntry() *batch {
 	return nil
 }
 
-// settle takes note that an own entry has been applied. Everything before it is
+// completeEntry takes note that an own entry has been applied. Everything before it is
 // confirmed with it: a majority accepted it after all that was decided. It
 // reports false if another entry was due.
-func (q *turns) settle(seq uint64) bool {
-	q.settled = seq
+func (q *turns) completeEntry(seq uint64) bool {
+	q.appliedSeq = seq
 	for q.head < q.tail {
 		b := q.at(q.head)
 		if !b.read && b.seq != seq {
 			return false
 		}
-		q.take(b)
+		q.pop(b)
 		if !b.read {
-			q.takeDone()
+			q.popDone()
 			return true
 		}
 	}
 	return false
 }
 
-// prove notes that this node still led after this read index was asked for. That proves all earlier ones too.
-func (q *turns) prove(seq uint64) {
+// completeReads notes that this node still led after this read index was asked for. That proves all earlier ones too.
+func (q *turns) completeReads(seq uint64) {
 	for i := q.head; i < q.tail; i++ {
 		if b := q.at(i); b.read && b.seq <= seq {
 			b.done = true
 		}
 	}
-	q.takeDone()
+	q.popDone()
 }
 
-func (q *turns) takeDone() {
+func (q *turns) popDone() {
 	for q.head < q.tail && q.at(q.head).done {
-		q.take(q.at(q.head))
+		q.pop(q.at(q.head))
 	}
 }
 
-// take takes the first batch out and confirms it.
-func (q *turns) take(b *batch) {
+// pop takes the first batch out and confirms it.
+func (q *turns) pop(b *batch) {
 	if invariants.Debug {
 		invariants.Assert(b == q.at(q.head), "batches are confirmed in order")
-		invariants.Assert(b.read || b.seq == q.settled, "an entry is confirmed when it is applied")
-		invariants.Assert(!b.read || b.done || q.firstEntry() != nil && q.firstEntry().seq == q.settled, "a read is confirmed by its proof, or by a later entry")
+		invariants.Assert(b.read || b.seq == q.appliedSeq, "an entry is confirmed when it is applied")
+		invariants.Assert(!b.read || b.done || q.firstEntry() != nil && q.firstEntry().seq == q.appliedSeq, "a read is confirmed by its proof, or by a later entry")
 	}
 	for loop, seq := range b.upTo {
-		q.confirm[loop] = max(q.confirm[loop], seq)
+		q.toConfirm[loop] = max(q.toConfirm[loop], seq)
 	}
 	if !b.read {
 		q.clockLimit = min(q.clockLimit, b.clock+state.AgreeWithin)
@@ -253,7 +253,7 @@ func (q *turns) take(b *batch) {
 func (q *turns) reset() (dropped int) {
 	dropped = len(q.queue)
 	clear(q.queue)
-	clear(q.confirm)
+	clear(q.toConfirm)
 	q.clockLimit = forever
 	q.queue = q.queue[:0]
 	q.head = q.tail

@@ -40,9 +40,9 @@ func TestTurnsAreConfirmedInOrderOrDeposed(t *testing.T) {
 			case step == 6:
 				w.pass(1)
 			case step == 7:
-				w.settle()
+				w.runUntilIdle()
 			case step == 8:
-				w.settle()
+				w.runUntilIdle()
 				alone = !alone
 				w.cut[2], w.cut[3] = alone, alone
 				frozen = n.confirmed
@@ -54,7 +54,7 @@ func TestTurnsAreConfirmedInOrderOrDeposed(t *testing.T) {
 			}
 		}
 		clear(w.cut)
-		w.settle()
+		w.runUntilIdle()
 		w.tick(2)
 		if len(n.deposes) == 0 {
 			if n.confirmed != seq {
@@ -121,7 +121,7 @@ func TestLargeTurnsAreSeveralEntries(t *testing.T) {
 		}
 		n.submit(0, seq, records)
 	}
-	w.settle()
+	w.runUntilIdle()
 	if got := n.Machine().Index() - before; got != 2 {
 		t.Errorf("%d entries", got)
 	}
@@ -144,7 +144,7 @@ func TestFollowerCatchesUpPieceByPiece(t *testing.T) {
 			records = replica.AppendRecord(records, &replica.Record{Kind: replica.RecordRelease, Token: token, Key: []byte(key)})
 		}
 		n.submit(0, seq, records)
-		w.settle()
+		w.runUntilIdle()
 	}
 	most, piece := 0, 0
 	w.lost = func(m *raftpb.Message) bool {
@@ -196,9 +196,9 @@ func TestSilentTurnWaitsBehindARead(t *testing.T) {
 	n := w.elect(1)
 	w.cut[2], w.cut[3] = true, true
 	n.submit(0, 1, nil)
-	w.settle()
+	w.runUntilIdle()
 	n.Submit(replica.Turn{Loop: 1, Seq: 1, Epoch: n.epoch})
-	w.settle()
+	w.runUntilIdle()
 	if n.confirmed != [loops]uint64{} {
 		t.Errorf("confirmed %v", n.confirmed)
 	}
@@ -249,12 +249,12 @@ func TestTurnsOfAnEpochThatIsOverAreDropped(t *testing.T) {
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
 	n.depose()
-	w.settle()
+	w.runUntilIdle()
 	if n.epoch != 2 {
 		t.Fatalf("epoch %d", n.epoch)
 	}
 	n.Submit(replica.Turn{Loop: 0, Seq: 3, Epoch: 1, Records: grant("b", 3)})
-	w.settle()
+	w.runUntilIdle()
 	if n.Machine().Len() != 0 || n.confirmed[0] != 0 || n.Counts().Dropped != 2 {
 		t.Errorf("%d keys, confirmed %d, dropped %d", n.Machine().Len(), n.confirmed[0], n.Counts().Dropped)
 	}
@@ -269,7 +269,7 @@ func TestNextEpochKnowsWhatWasProposed(t *testing.T) {
 	n.submit(0, 1, grant("a", 1))
 	w.pass(1)
 	n.depose()
-	w.settle()
+	w.runUntilIdle()
 	if n.Role() != Deposed || len(n.leads) != 1 {
 		t.Fatalf("the node is %v", n.Role())
 	}
@@ -279,7 +279,7 @@ func TestNextEpochKnowsWhatWasProposed(t *testing.T) {
 		t.Fatalf("the node is %v with %d keys", n.Role(), n.Machine().Len())
 	}
 	n.submit(0, 2, grant("b", 2))
-	w.settle()
+	w.runUntilIdle()
 	if got := n.deposes[0].Proposed[0]; n.confirmed[0] != 2 || got != 1 {
 		t.Errorf("confirmed %d; of the lead before, turn %d was the last that was proposed, want 1", n.confirmed[0], got)
 	}

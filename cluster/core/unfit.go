@@ -11,7 +11,7 @@ func (c *Core) isUnfit(id uint64) bool { return slices.Contains(c.unfit, id) }
 // tickUnfit gets rid of a leadership that this node must not use.
 func (c *Core) tickUnfit() {
 	switch {
-	case !c.isLeader || !c.isUnfit(c.id) || c.Transferring() || c.keepsMargin():
+	case !c.isLeader || !c.isUnfit(c.id) || c.Transferring() || c.inMargin():
 	case c.role == Leading:
 		if c.Transfer(0) != nil {
 			c.depose()

@@ -19,7 +19,7 @@ type client struct {
 	last  bool     // it asks nothing any more
 }
 
-const patience = 4 * time.Second // until a client takes its connection for dead
+const clientTimeout = 4 * time.Second // until a client takes its connection for dead
 
 func newClient(w *world, index int) *client {
 	c := &client{w: w, index: index, at: 1}
@@ -65,7 +65,7 @@ func (c *client) act() {
 		}
 		n.deliver(func() { n.server.handle(r) })
 	})
-	w.after(patience, func() {
+	w.after(clientTimeout, func() {
 		if c.asked == r {
 			n.deliver(func() { n.server.leave(c) })
 			c.hear(&answer{request: r, outcome: unknown})
@@ -117,7 +117,7 @@ func (c *client) hear(a *answer) {
 }
 
 // serving reports whether a node leads and everything is settled there.
-func (n *node) settled() bool {
+func (n *node) isIdle() bool {
 	if !n.up || n.core.Role() == core.Elected || n.core.Role() == core.Deposed {
 		return false
 	}

@@ -27,12 +27,12 @@ type stateAt struct {
 
 // judge holds what clients were told against each other.
 type judge struct {
-	w        *world
-	verdict  error
-	states   map[uint64]stateAt
-	beliefs  map[string][]*belief // by key, in the order they were told
-	tokens   map[uint64]*belief
-	greatest uint64 // token that a client was told of
+	w         *world
+	violation error
+	states    map[uint64]stateAt
+	beliefs   map[string][]*belief // by key, in the order they were told
+	tokens    map[uint64]*belief
+	greatest  uint64 // token that a client was told of
 
 	grants, answers int
 }
@@ -43,8 +43,8 @@ func (j *judge) init(w *world) {
 }
 
 func (j *judge) wrong(format string, args ...any) {
-	if j.verdict == nil {
-		j.verdict = fmt.Errorf("at %.6f s: %s", float64(j.w.now)/1e9, fmt.Sprintf(format, args...))
+	if j.violation == nil {
+		j.violation = fmt.Errorf("at %.6f s: %s", float64(j.w.now)/1e9, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -140,7 +140,7 @@ func (j *judge) answered(a *answer) {
 
 // end judges the world when its faults have long ended.
 func (j *judge) end() {
-	if j.verdict != nil {
+	if j.violation != nil {
 		return
 	}
 	l := j.w.leader()
@@ -149,7 +149,7 @@ func (j *judge) end() {
 		return
 	}
 	for _, n := range j.w.nodes {
-		if n.up && !n.settled() {
+		if n.up && !n.isIdle() {
 			j.wrong("node %d has turns that were neither confirmed nor deposed", n.id)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 
 // The laws of queues, which no single client can see.
 
-// inTurn judges a grant: no attempt that arrived earlier for the same first key still waits.
-func (j *judge) inTurn(s *server, r *request) {
+// checkOrder judges a grant: no attempt that arrived earlier for the same first key still waits.
+func (j *judge) checkOrder(s *server, r *request) {
 	for _, other := range s.parked {
 		if other.arrival < r.arrival && other.keys()[0] == r.keys()[0] {
 			j.wrong("an attempt on %q overtakes one on %q", r.key, other.key)

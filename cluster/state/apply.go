@@ -118,7 +118,7 @@ func (m *Machine) applyBatch(records []byte) error {
 		m.rollBack()
 	}
 	for _, u := range m.undo {
-		if err == nil && !u.added && len(m.spare) < keptHolds {
+		if err == nil && !u.added && len(m.spare) < maxSpareHolds {
 			m.spare = append(m.spare, u.hold)
 		}
 	}
@@ -141,7 +141,7 @@ func (m *Machine) applyRecord(r *replica.Record) error {
 		next, ends := m.newHold(), m.leaseEnd(r.Lease)
 		next.Held = h.Held
 		next.Lease, next.Ends, next.Kept = h.Lease+ends-h.Ends, ends, r.Kind == replica.RecordKeep
-		m.hold(next)
+		m.addHold(next)
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (m *Machine) applyGrant(r *replica.Record) error {
 		return misfit("token %d is not greater than %d, the last of the term before", r.Token, m.termCounter)
 	}
 	m.counter = max(m.counter, r.Token)
-	m.hold(h)
+	m.addHold(h)
 	return nil
 }
 
@@ -168,8 +168,8 @@ func (m *Machine) leaseEnd(lease uint32) time.Duration { return m.clock + AgreeW
 
 func seconds(n uint32) time.Duration { return time.Duration(n) * time.Second }
 
-// keptHolds is how many ended holds are kept for use again.
-const keptHolds = 4096
+// maxSpareHolds is how many ended holds are kept for use again.
+const maxSpareHolds = 4096
 
 func (m *Machine) newHold() *hold {
 	last := len(m.spare) - 1
@@ -181,7 +181,7 @@ func (m *Machine) newHold() *hold {
 	return h
 }
 
-func (m *Machine) hold(h *hold) {
+func (m *Machine) addHold(h *hold) {
 	m.undo = append(m.undo, undo{h, true})
 	m.holds.add(h)
 }

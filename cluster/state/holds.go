@@ -12,14 +12,14 @@ import (
 // holds are the locks of a Machine.
 type holds struct {
 	keys    map[string]*hold            // exclusive holds, by their first key
-	covered map[string]struct{}         // the other keys of sets
+	setKeys map[string]struct{}         // the other keys of sets
 	shared  map[string]map[uint64]*hold // by key and token; no inner map is empty
 	count   int                         // keys of exclusive holds, plus shared holds
 	hash    uint64                      // XOR of the hash of each hold
 }
 
 func newHolds() holds {
-	return holds{keys: map[string]*hold{}, covered: map[string]struct{}{}, shared: map[string]map[uint64]*hold{}}
+	return holds{keys: map[string]*hold{}, setKeys: map[string]struct{}{}, shared: map[string]map[uint64]*hold{}}
 }
 
 // Held is a hold on a key or a key set.
@@ -65,7 +65,7 @@ func (s *holds) check(h *hold, mix bool) error {
 		if s.count == len(s.keys) { // there are only plain locks
 			continue
 		}
-		if _, ok := s.covered[key]; ok {
+		if _, ok := s.setKeys[key]; ok {
 			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
 		}
 		holders := s.shared[key]
@@ -99,7 +99,7 @@ func (s *holds) add(h *hold) {
 	key, rest, more := cutKey(h.Key)
 	for s.keys[key] = h; more; s.count++ {
 		key, rest, more = cutKey(rest)
-		s.covered[key] = struct{}{}
+		s.setKeys[key] = struct{}{}
 	}
 }
 
@@ -115,7 +115,7 @@ func (s *holds) remove(h *hold) {
 	key, rest, more := cutKey(h.Key)
 	for delete(s.keys, key); more; s.count-- {
 		key, rest, more = cutKey(rest)
-		delete(s.covered, key)
+		delete(s.setKeys, key)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // changed, or breaking what every state keeps.
 var ErrSnapshot = errors.New("corrupt snapshot")
 
-func bad(format string, args ...any) error {
+func corrupt(format string, args ...any) error {
 	return fmt.Errorf(format+": %w", append(args, ErrSnapshot)...)
 }
 
@@ -24,18 +24,18 @@ func bad(format string, args ...any) error {
 func Load(data []byte) (*Machine, error) {
 	const head, tail = len(snapshotMagic) + 4, 4
 	if len(data) < head || string(data[:len(snapshotMagic)]) != snapshotMagic {
-		return nil, bad("%d bytes do not begin like one", len(data))
+		return nil, corrupt("%d bytes do not begin like one", len(data))
 	}
 	v := binary.BigEndian.Uint32(data[len(snapshotMagic):])
 	if v < SnapshotVersion || v > MixedSnapshotVersion {
 		return nil, fmt.Errorf("snapshot of version %d, this program knows versions %d and %d and %d: %w", v, SnapshotVersion, ExtendedSnapshotVersion, MixedSnapshotVersion, ErrVersion)
 	}
 	if len(data) < head+tail {
-		return nil, bad("%d bytes are too few", len(data))
+		return nil, corrupt("%d bytes are too few", len(data))
 	}
 	end := len(data) - tail
 	if want, got := binary.BigEndian.Uint32(data[end:]), crc32.Checksum(data[:end], castagnoli); want != got {
-		return nil, bad("checksum %08x, want %08x", got, want)
+		return nil, corrupt("checksum %08x, want %08x", got, want)
 	}
 	m := New()
 	m.extended, m.mixed = v >= ExtendedSnapshotVersion, v >= MixedSnapshotVersion
@@ -43,15 +43,15 @@ func Load(data []byte) (*Machine, error) {
 	m.index, m.term, m.counter, m.termCounter = r.number(), r.number(), r.number(), r.number()
 	m.clock = time.Duration(r.number())
 	if m.termCounter > m.counter {
-		return nil, bad("the term began with token %d, the last is %d", m.termCounter, m.counter)
+		return nil, corrupt("the term began with token %d, the last is %d", m.termCounter, m.counter)
 	}
 	for _, load := range []func(*reader) error{m.loadMembers, m.loadKeys} {
 		if err := load(&r); err != nil {
 			return nil, err
 		}
 	}
-	if r.cut || len(r.data) != 0 {
-		return nil, bad("its length is not what its content says")
+	if r.truncated || len(r.data) != 0 {
+		return nil, corrupt("its length is not what its content says")
 	}
 	m.maybeCheckpoint()
 	return m, nil
@@ -61,13 +61,13 @@ func (m *Machine) loadMembers(r *reader) error {
 	for range r.count(8 + 3) {
 		member, rest, ok := parseMember(r.data)
 		if !ok {
-			return bad("no member")
+			return corrupt("no member")
 		}
 		if n := len(m.members); n > 0 && m.members[n-1].Name >= member.Name {
-			return bad("members are not in order")
+			return corrupt("members are not in order")
 		}
 		if err := m.setMember(member); err != nil {
-			return bad("%v", err)
+			return corrupt("%v", err)
 		}
 		r.data = rest
 	}
@@ -77,7 +77,7 @@ func (m *Machine) loadMembers(r *reader) error {
 func (m *Machine) loadKeys(r *reader) error {
 	count := r.count(8 + 8 + 8 + 1 + 1)
 	if count > MaxKeys {
-		return bad("%d keys, the limit is %d", count, MaxKeys)
+		return corrupt("%d keys, the limit is %d", count, MaxKeys)
 	}
 	m.holds.keys = make(map[string]*hold, count)
 	var last Held
@@ -85,15 +85,15 @@ func (m *Machine) loadKeys(r *reader) error {
 		h, ok := m.readHold(r)
 		switch {
 		case !ok || h.Lease < codec.MinLease*time.Second:
-			return bad("key %q with a lease of %v", h.Key, h.Lease)
+			return corrupt("key %q with a lease of %v", h.Key, h.Lease)
 		case snapshotOrder(last, h) >= 0:
-			return bad("key %q after %q", h.Key, last.Key)
+			return corrupt("key %q after %q", h.Key, last.Key)
 		case h.Token == 0 || h.Token > m.counter:
-			return bad("key %q is held by token %d, the last is %d", h.Key, h.Token, m.counter)
+			return corrupt("key %q is held by token %d, the last is %d", h.Key, h.Token, m.counter)
 		}
 		one := &hold{Held: h}
 		if err := m.holds.check(one, m.mixed); err != nil {
-			return bad("%v", err)
+			return corrupt("%v", err)
 		}
 		m.holds.add(one)
 		last = h
@@ -121,13 +121,13 @@ func (m *Machine) readHold(r *reader) (h Held, ok bool) {
 // reader takes fields from the front of data. When there are not enough bytes
 // it is cut, and everything it gives from then on is zero.
 type reader struct {
-	data []byte
-	cut  bool
+	data      []byte
+	truncated bool
 }
 
 func (r *reader) take(n int) []byte {
 	if len(r.data) < n {
-		r.data, r.cut = nil, true
+		r.data, r.truncated = nil, true
 		return nil
 	}
 	b := r.data[:n]
@@ -158,7 +158,7 @@ func (r *reader) count(size int) int {
 	}
 	n := binary.BigEndian.Uint32(b)
 	if uint64(n)*uint64(size) > uint64(len(r.data)) {
-		r.data, r.cut = nil, true
+		r.data, r.truncated = nil, true
 		return 0
 	}
 	return int(n)

@@ -13,12 +13,12 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// StartAnew is the way out for a node that has lost what it had promised to
+// AdviceDataLost is the way out for a node that has lost what it had promised to
 // remember.
-const StartAnew = "check the disk, then " + ReplaceNode
+const AdviceDataLost = "check the disk, then " + AdviceReplaceNode
 
-// ReplaceNode says how to replace a member.
-const ReplaceNode = "while the other nodes run, remove the node with `ticketing cluster remove`, move CLUSTER_DATA_DIR away, " +
+// AdviceReplaceNode says how to replace a member.
+const AdviceReplaceNode = "while the other nodes run, remove the node with `ticketing cluster remove`, move CLUSTER_DATA_DIR away, " +
 	"add it again with `ticketing cluster add` and start it with CLUSTER_JOIN=true"
 
 // ErrPanic is a defect of the program. It says nothing about the data.
@@ -35,18 +35,18 @@ var advices = []struct {
 	{fileutil.ErrLocked, "another process uses that directory: stop it, or set another CLUSTER_DATA_DIR"},
 	{fs.ErrPermission, "let the user of the server read and write that directory and start the node again"},
 	{syscall.EROFS, "mount that file system for writing and start the node again"},
-	{state.ErrVersion, "start the program that wrote it; or, to stay with this one, " + ReplaceNode},
+	{state.ErrVersion, "start the program that wrote it; or, to stay with this one, " + AdviceReplaceNode},
 	{syscall.ENOTDIR, "set CLUSTER_DATA_DIR to a directory"},
 	{errMaybeIntact, "if release 0.1.0 was killed during its last start here, nothing is lost: " +
-		"run `truncate -s 32M` on that file in wal/ and start the node again; otherwise " + StartAnew},
-	{errDamaged, "data on the disk has changed: " + StartAnew},
-	{wal.ErrCRCMismatch, "data on the disk has changed: " + StartAnew},
-	{snap.ErrCRCMismatch, "data on the disk has changed: " + StartAnew},
-	{snap.ErrEmptySnapshot, "data on the disk is gone: " + StartAnew},
-	{wal.ErrSnapshotNotFound, "data on the disk is gone: " + StartAnew},
-	{wal.ErrFileNotFound, "data on the disk is gone: " + StartAnew},
-	{fs.ErrNotExist, "data on the disk is gone: " + StartAnew},
-	{io.ErrUnexpectedEOF, "data on the disk is gone: " + StartAnew},
+		"run `truncate -s 32M` on that file in wal/ and start the node again; otherwise " + AdviceDataLost},
+	{errDamaged, "data on the disk has changed: " + AdviceDataLost},
+	{wal.ErrCRCMismatch, "data on the disk has changed: " + AdviceDataLost},
+	{snap.ErrCRCMismatch, "data on the disk has changed: " + AdviceDataLost},
+	{snap.ErrEmptySnapshot, "data on the disk is gone: " + AdviceDataLost},
+	{wal.ErrSnapshotNotFound, "data on the disk is gone: " + AdviceDataLost},
+	{wal.ErrFileNotFound, "data on the disk is gone: " + AdviceDataLost},
+	{fs.ErrNotExist, "data on the disk is gone: " + AdviceDataLost},
+	{io.ErrUnexpectedEOF, "data on the disk is gone: " + AdviceDataLost},
 }
 
 // Advice says what to do about an error.
@@ -56,5 +56,5 @@ func Advice(err error) string {
 			return r.advice
 		}
 	}
-	return StartAnew
+	return AdviceDataLost
 }

@@ -33,7 +33,7 @@ const (
 func init() { wal.SegmentSizeBytes = walSegment }
 
 // Disk is what a node keeps: a write-ahead log of what raft must not forget, and
-// snapshots of the state. One goroutine uses it; only KeepSnapshot may run beside it. After an error it must not be
+// snapshots of the state. One goroutine uses it; only SaveLocalSnapshot may run beside it. After an error it must not be
 // used again: only a new start can tell what is on the disk.
 type Disk struct {
 	dir string
@@ -43,22 +43,24 @@ type Disk struct {
 	wal   *wal.WAL
 	snaps *snap.Snapshotter
 
-	syncing sync.Mutex // keeps KeepSnapshot out of WAL.Sync, the one method that takes no lock
+	syncing sync.Mutex // keeps SaveLocalSnapshot out of WAL.Sync, the one method that takes no lock
 }
 
-// Kept is what was found on the disk.
-type Kept struct {
+// Contents is what was found on the disk.
+type Contents struct {
 	Metadata []byte
 	Snapshot *raftpb.Snapshot // empty if there is none yet
 	Hard     *raftpb.HardState
 	Entries  []*raftpb.Entry // behind the snapshot
 }
 
-// Blank reports whether the node has never been part of a cluster. k may be nil.
-func (k *Kept) Blank() bool { return k == nil || raft.IsEmptySnap(k.Snapshot) && len(k.Entries) == 0 }
+// IsBlank reports whether the node has never been part of a cluster. k may be nil.
+func (k *Contents) IsBlank() bool {
+	return k == nil || raft.IsEmptySnap(k.Snapshot) && len(k.Entries) == 0
+}
 
 // Load puts what was kept into memory.
-func (k *Kept) Load() (*raft.MemoryStorage, *state.Machine, error) {
+func (k *Contents) Load() (*raft.MemoryStorage, *state.Machine, error) {
 	storage, machine := raft.NewMemoryStorage(), state.New()
 	if !raft.IsEmptySnap(k.Snapshot) {
 		var err error
@@ -108,23 +110,23 @@ func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
 
 // Open reads what a node has kept in dir. A log whose last record was cut
 // short, as a crash leaves it, is mended; any other damage is an error.
-func Open(dir string, log *slog.Logger) (*Disk, *Kept, error) {
+func Open(dir string, log *slog.Logger) (*Disk, *Contents, error) {
 	d := &Disk{dir: dir, log: log, lg: newZap(log)}
 	d.snaps = snap.New(d.lg, d.snapDir())
-	if err := d.atTail(d.beginReopen); err != nil {
+	if err := d.withTail(d.beginReopen); err != nil {
 		return nil, nil, d.Fault("read the log", err)
 	}
 	k, err := d.read()
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		log.Warn("dropped an incomplete, unacknowledged record at the end of the log",
 			"dir", d.walDir())
-		if err := d.atTail((*tail).cut); err != nil {
+		if err := d.withTail((*tail).zeroTornWrite); err != nil {
 			return nil, nil, d.Fault("repair the log", err)
 		}
 		k, err = d.read()
 	}
 	if err != nil {
-		return nil, nil, errors.Join(err, d.atTail((*tail).lengthen))
+		return nil, nil, errors.Join(err, d.withTail((*tail).restoreSize))
 	}
 	if err := d.endReopen(); err != nil {
 		d.Close()
@@ -133,7 +135,7 @@ func Open(dir string, log *slog.Logger) (*Disk, *Kept, error) {
 	return d, k, nil
 }
 
-func (d *Disk) atTail(do func(*tail) error) error {
+func (d *Disk) withTail(do func(*tail) error) error {
 	t, err := openTail(d.walDir())
 	if err != nil {
 		return err
@@ -142,7 +144,7 @@ func (d *Disk) atTail(do func(*tail) error) error {
 	return do(t)
 }
 
-func (d *Disk) read() (k *Kept, err error) {
+func (d *Disk) read() (k *Contents, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			d.log.Error("panic while reading the log", "reason", p, "stack", string(debug.Stack()))
@@ -153,8 +155,8 @@ func (d *Disk) read() (k *Kept, err error) {
 	if err != nil {
 		return nil, d.Fault("read the log", err)
 	}
-	k = &Kept{}
-	if k.Snapshot, err = d.newest(known); err != nil {
+	k = &Contents{}
+	if k.Snapshot, err = d.newestSnapshot(known); err != nil {
 		return nil, err
 	}
 	m := k.Snapshot.GetMetadata()
@@ -174,11 +176,11 @@ func (d *Disk) read() (k *Kept, err error) {
 	return k, nil
 }
 
-// newest returns the newest snapshot the log knows of. Files it does not know
+// newestSnapshot returns the newest snapshot the log knows of. Files it does not know
 // are of a crash between the two, and are worth nothing.
-func (d *Disk) newest(known []*walpb.Snapshot) (*raftpb.Snapshot, error) {
+func (d *Disk) newestSnapshot(known []*walpb.Snapshot) (*raftpb.Snapshot, error) {
 	last := &walpb.Snapshot{}
-	for _, s := range known { // not always in order: KeepSnapshot may run beside SaveSnapshot
+	for _, s := range known { // not always in order: SaveLocalSnapshot may run beside SaveSnapshot
 		if s.GetIndex() > last.GetIndex() {
 			last = s
 		}
@@ -230,13 +232,13 @@ func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
 	return nil
 }
 
-// KeepSnapshot writes a snapshot of this node's own state, and removes what it has made
+// SaveLocalSnapshot writes a snapshot of this node's own state, and removes what it has made
 // superfluous. It may run beside save, and beside SaveSnapshot of one that came from the leader.
-func (d *Disk) KeepSnapshot(s *raftpb.Snapshot) error {
+func (d *Disk) SaveLocalSnapshot(s *raftpb.Snapshot) error {
 	if err := d.SaveSnapshot(s); err != nil {
 		return err
 	}
-	return d.drop(s.GetMetadata().GetIndex())
+	return d.purge(s.GetMetadata().GetIndex())
 }
 
 func (d *Disk) noteSnapshot(s *raftpb.Snapshot) error {
@@ -248,9 +250,9 @@ func (d *Disk) noteSnapshot(s *raftpb.Snapshot) error {
 	})
 }
 
-// drop removes what no restart needs: log files that end before index, and old
+// purge removes what no restart needs: log files that end before index, and old
 // snapshots.
-func (d *Disk) drop(index uint64) error {
+func (d *Disk) purge(index uint64) error {
 	d.syncing.Lock()
 	err := d.wal.ReleaseLockTo(index)
 	d.syncing.Unlock()
@@ -259,7 +261,7 @@ func (d *Disk) drop(index uint64) error {
 	}
 	names, err := fileutil.ReadDir(d.walDir())
 	if err == nil {
-		err = d.dropUnlocked(names)
+		err = d.purgeSegments(names)
 	}
 	if err == nil {
 		names, err = fileutil.ReadDir(d.snapDir())
@@ -277,8 +279,8 @@ func (d *Disk) drop(index uint64) error {
 	return nil
 }
 
-// dropUnlocked removes log files in their order up to the first that is in use.
-func (d *Disk) dropUnlocked(names []string) error {
+// purgeSegments removes log files in their order up to the first that is in use.
+func (d *Disk) purgeSegments(names []string) error {
 	slices.Sort(names)
 	for _, name := range names {
 		if !strings.HasSuffix(name, ".wal") {

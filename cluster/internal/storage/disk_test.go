@@ -106,7 +106,7 @@ func tear(t *testing.T, dir string) (whole int) {
 	const sector = 512
 	spoil(t, only(t, dir+"/wal/*.wal"), bytes.Repeat([]byte{10}, 50), func(b []byte, _ int) []byte {
 		for _, at := range kindsOfRecords(b)[wal.EntryType] {
-			if _, size := record(b[at:]); at+size <= sector {
+			if _, size := decodeRecord(b[at:]); at+size <= sector {
 				whole++
 			}
 		}
@@ -144,7 +144,7 @@ func TestTornLastRecordIsMended(t *testing.T) {
 func kindsOfRecords(data []byte) (at map[int64][]int) {
 	at = map[int64][]int{}
 	for off := 0; ; {
-		r, size := record(data[off:])
+		r, size := decodeRecord(data[off:])
 		if r == nil {
 			return at
 		}
@@ -317,7 +317,7 @@ func TestNewestSnapshotIsNotTheLastInTheLog(t *testing.T) {
 		return &raftpb.HardState{Term: new(uint64(2)), Commit: new(index)}
 	}
 	err = errors.Join(d.SaveSnapshot(snapshotAt(100, 2)), d.Save(commit(100), nil),
-		d.KeepSnapshot(snapshotAt(9, 2)), d.Save(commit(101), entriesOf(101, 101, 2)), d.Close())
+		d.SaveLocalSnapshot(snapshotAt(9, 2)), d.Save(commit(101), entriesOf(101, 101, 2)), d.Close())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -353,7 +353,7 @@ func TestDropKeepsWhatARestartNeeds(t *testing.T) {
 		}
 	}
 	before, _ := filepath.Glob(dir + "/wal/*.wal")
-	if err := d.KeepSnapshot(s); err != nil {
+	if err := d.SaveLocalSnapshot(s); err != nil {
 		t.Fatal(err)
 	}
 	after, _ := filepath.Glob(dir + "/wal/*.wal")

@@ -24,7 +24,7 @@ import (
 // it did after any leader election in that format.
 
 // upgradeFormat1 translates whatever part of k is in format 1.
-func (k *Kept) upgradeFormat1() (err error) {
+func (k *Contents) upgradeFormat1() (err error) {
 	var id Identity
 	if json.Unmarshal(k.Metadata, &id) != nil || id.Version != 1 {
 		return nil // ReadIdentity reports bad metadata

@@ -44,7 +44,7 @@ func UsableID(id uint64) uint64 {
 // ReadIdentity reads the metadata of a log, and holds it against the settings.
 func ReadIdentity(data []byte, dir, cluster, node string) (id Identity, err error) {
 	if err := json.Unmarshal(data, &id); err != nil {
-		return id, fmt.Errorf("the log in %s has no node identity: %w: %s", dir, err, StartAnew)
+		return id, fmt.Errorf("the log in %s has no node identity: %w: %s", dir, err, AdviceDataLost)
 	}
 	switch {
 	case id.Version != IdentityVersion:

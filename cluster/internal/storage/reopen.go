@@ -19,9 +19,9 @@ const reopenMarker = "reopening-"
 
 // beginReopen repairs what an interrupted start left, checks the log and sets the marker.
 func (d *Disk) beginReopen(t *tail) error {
-	marker := filepath.Join(d.dir, fmt.Sprintf("%s%s-%d", reopenMarker, filepath.Base(t.Name()), t.end))
+	marker := filepath.Join(d.dir, fmt.Sprintf("%s%s-%d", reopenMarker, filepath.Base(t.Name()), t.validEnd))
 	if fileutil.Exist(marker) {
-		if err := t.lengthen(); err != nil {
+		if err := t.restoreSize(); err != nil {
 			return err
 		}
 	}

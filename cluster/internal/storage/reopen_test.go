@@ -12,7 +12,7 @@ import (
 func TestShortLogAfterAnInterruptedStart(t *testing.T) {
 	for lost, want := range map[int64]error{0: nil, 8: errDamaged} {
 		d := &Disk{dir: filled(t)}
-		if err := d.atTail(func(end *tail) error { return errors.Join(d.beginReopen(end), end.Truncate(end.end-lost)) }); err != nil {
+		if err := d.withTail(func(end *tail) error { return errors.Join(d.beginReopen(end), end.Truncate(end.validEnd-lost)) }); err != nil {
 			t.Fatal(err)
 		}
 		opened, k, err := Open(d.dir, slog.New(slog.DiscardHandler))
@@ -33,7 +33,7 @@ func TestShortLogWithoutAMarker(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	for lost, offered := range map[int64]bool{0: true, 8: false} {
 		d := &Disk{dir: filled(t)}
-		if err := d.atTail(func(end *tail) error { return end.Truncate(end.end - lost) }); err != nil {
+		if err := d.withTail(func(end *tail) error { return end.Truncate(end.validEnd - lost) }); err != nil {
 			t.Fatal(err)
 		}
 		_, _, err := Open(d.dir, log)

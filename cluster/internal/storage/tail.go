@@ -32,9 +32,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // tail is the log's last file, locked.
 type tail struct {
 	*fileutil.LockedFile
-	size int64
-	end  int64  // of the records that can be read one after another
-	rest []byte // what lies behind them
+	size     int64
+	validEnd int64  // of the records that can be read one after another
+	rest     []byte // what lies behind them
 }
 
 func openTail(dir string) (*tail, error) {
@@ -60,7 +60,7 @@ func openTail(dir string) (*tail, error) {
 		f.Close()
 		return nil, err
 	}
-	end := whole(data)
+	end := validPrefix(data)
 	return &tail{f, int64(len(data)), int64(end), data[end:]}, nil
 }
 
@@ -80,42 +80,42 @@ func readAll(f *os.File) ([]byte, error) {
 func (t *tail) check() error {
 	if t.size < wal.SegmentSizeBytes { // room is made before the first write
 		cause := errDamaged
-		if t.end > 0 && t.end == t.size {
+		if t.validEnd > 0 && t.validEnd == t.size {
 			cause = errMaybeIntact
 		}
 		return fmt.Errorf("%w: %s was truncated to %d bytes; a file of the log never has less than %d",
 			cause, filepath.Base(t.Name()), t.size, wal.SegmentSizeBytes)
 	}
-	if !synced(t.rest) {
+	if !hasLaterWrite(t.rest) {
 		return nil
 	}
-	return fmt.Errorf("%w at byte %d of %s, with later writes behind it", errDamaged, t.end, filepath.Base(t.Name()))
+	return fmt.Errorf("%w at byte %d of %s, with later writes behind it", errDamaged, t.validEnd, filepath.Base(t.Name()))
 }
 
-// lengthen gives the file its size back. etcd's reader cuts off the part without records and
+// restoreSize gives the file its size back. etcd's reader cuts off the part without records and
 // appends it anew, for which a full disk has no room.
-func (t *tail) lengthen() error {
+func (t *tail) restoreSize() error {
 	t.size = max(t.size, wal.SegmentSizeBytes)
 	return t.Truncate(t.size)
 }
 
-// cut removes what a crash left of the last write.
-func (t *tail) cut() error {
+// zeroTornWrite removes what a crash left of the last write.
+func (t *tail) zeroTornWrite() error {
 	used := len(bytes.TrimRight(t.rest, "\x00"))
 	if used == 0 {
 		return io.ErrUnexpectedEOF // it is another file that ends too early
 	}
-	if _, err := t.WriteAt(make([]byte, used), t.end); err != nil {
+	if _, err := t.WriteAt(make([]byte, used), t.validEnd); err != nil {
 		return err
 	}
 	return fileutil.Fsync(t.File)
 }
 
-// whole returns where the records end that can be read one after another.
-func whole(data []byte) (end int) {
+// validPrefix returns where the records end that can be read one after another.
+func validPrefix(data []byte) (end int) {
 	var crc uint32
 	for {
-		r, size := record(data[end:])
+		r, size := decodeRecord(data[end:])
 		if r == nil {
 			return end
 		}
@@ -128,16 +128,16 @@ func whole(data []byte) (end int) {
 	}
 }
 
-// synced reports whether data, at whose beginning a record is missing, holds
+// hasLaterWrite reports whether data, at whose beginning a record is missing, holds
 // proof of a write that was synced after that record's. What a crash leaves was
 // written since the last sync, any part of it: hard states that do no more than
 // move the commit index, which are not synced, and behind them the entries and
 // the hard state of one write. Entries, a hard state and again entries are never
 // left by a crash.
-func synced(data []byte) bool {
+func hasLaterWrite(data []byte) bool {
 	used := len(bytes.TrimRight(data, "\x00"))
 	for at := 0; at < used; at += 8 { // records are padded to that
-		r, size := record(data[at:])
+		r, size := decodeRecord(data[at:])
 		entries, state := false, false
 		for next := at; r != nil; {
 			switch r.GetType() {
@@ -154,7 +154,7 @@ func synced(data []byte) bool {
 			}
 			next += size
 			crc := r.GetCrc()
-			r, size = record(data[next:])
+			r, size = decodeRecord(data[next:])
 			if r != nil && crc32.Update(crc, castagnoli, r.GetData()) != r.GetCrc() {
 				break
 			}
@@ -163,9 +163,9 @@ func synced(data []byte) bool {
 	return false
 }
 
-// record returns the record at the beginning of data, and how many bytes it
+// decodeRecord returns the record at the beginning of data, and how many bytes it
 // takes; nil if there is none.
-func record(data []byte) (*walpb.Record, int) {
+func decodeRecord(data []byte) (*walpb.Record, int) {
 	const frame = 8 // the length, and in the last byte how much is padded
 	if len(data) < frame {
 		return nil, 0

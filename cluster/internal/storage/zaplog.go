@@ -9,13 +9,13 @@ import (
 )
 
 // etcd's packages log through zap. bridge hands what they log to slog.
-type bridge struct {
+type slogCore struct {
 	to *slog.Logger
 }
 
 // newZap returns a zap logger that logs to a slog logger. What zap calls
 // info is of interest to those who look into a fault only, so it becomes debug.
-func newZap(to *slog.Logger) *zap.Logger { return zap.New(&bridge{to}) }
+func newZap(to *slog.Logger) *zap.Logger { return zap.New(&slogCore{to}) }
 
 var levels = map[zapcore.Level]slog.Level{
 	zapcore.DebugLevel: slog.LevelDebug,
@@ -31,17 +31,17 @@ func slogLevel(l zapcore.Level) slog.Level {
 }
 
 // Enabled is part of zapcore.Core.
-func (b *bridge) Enabled(l zapcore.Level) bool {
+func (b *slogCore) Enabled(l zapcore.Level) bool {
 	return b.to.Enabled(context.Background(), slogLevel(l))
 }
 
 // With is part of zapcore.Core.
-func (b *bridge) With(fields []zapcore.Field) zapcore.Core {
-	return &bridge{b.to.With(attrs(fields)...)}
+func (b *slogCore) With(fields []zapcore.Field) zapcore.Core {
+	return &slogCore{b.to.With(attrs(fields)...)}
 }
 
 // Check is part of zapcore.Core.
-func (b *bridge) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.CheckedEntry {
+func (b *slogCore) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.CheckedEntry {
 	if b.Enabled(e.Level) {
 		return c.AddCore(e, b)
 	}
@@ -49,13 +49,13 @@ func (b *bridge) Check(e zapcore.Entry, c *zapcore.CheckedEntry) *zapcore.Checke
 }
 
 // Write is part of zapcore.Core.
-func (b *bridge) Write(e zapcore.Entry, fields []zapcore.Field) error {
+func (b *slogCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	b.to.Log(context.Background(), slogLevel(e.Level), e.Message, attrs(fields)...)
 	return nil
 }
 
 // Sync is part of zapcore.Core.
-func (b *bridge) Sync() error { return nil }
+func (b *slogCore) Sync() error { return nil }
 
 func attrs(fields []zapcore.Field) []any {
 	enc := zapcore.NewMapObjectEncoder()

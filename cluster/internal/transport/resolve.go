@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	lookupTimeout = 30 * time.Second       // outlasts silent name servers, at 5 s each
-	lookupEvery   = time.Second            // minimum time between two lookups of a name
-	dialStagger   = 100 * time.Millisecond // head start of an address over the next one
+	lookupTimeout  = 30 * time.Second       // outlasts silent name servers, at 5 s each
+	lookupInterval = time.Second            // minimum time between two lookups of a name
+	dialStagger    = 100 * time.Millisecond // head start of an address over the next one
 )
 
 // AddressBook connects to peers by name without depending on DNS. It keeps using the address that
@@ -36,7 +36,7 @@ func NewAddressBook(ctx context.Context, dialer *net.Dialer) *AddressBook {
 // addresses is what is known of one name. A zero address is none.
 type addresses struct {
 	good     netip.Addr   // accepted the last connection
-	wrong    netip.Addr   // accepted one, but the peer did not answer there
+	failed   netip.Addr   // accepted one, but the peer did not answer there
 	source   netip.Addr   // the peer last connected from here
 	reported netip.Addr   // another member reaches the peer here
 	resolved []netip.Addr // by the last successful lookup
@@ -53,7 +53,7 @@ func (a *addresses) candidates() (all []netip.Addr) {
 			all = append(all, ip)
 		}
 	}
-	if i := slices.Index(all, a.wrong); i >= 0 && a.wrong != a.good {
+	if i := slices.Index(all, a.failed); i >= 0 && a.failed != a.good {
 		all = slices.Concat(all[i+1:], all[:i+1]) // each gets its turn at the front
 	}
 	// A peer whose name has only IPv4 addresses may connect from IPv6, or the reverse. That is no
@@ -117,7 +117,7 @@ func (b *AddressBook) await(ctx context.Context, addr string) ([]netip.Addr, err
 
 // maybeLookUp starts a lookup. The caller holds mu.
 func (b *AddressBook) maybeLookUp(addr string, a *addresses) {
-	if a.pending != nil || time.Since(a.lookedUp) < lookupEvery {
+	if a.pending != nil || time.Since(a.lookedUp) < lookupInterval {
 		return
 	}
 	a.pending = make(chan struct{})
@@ -195,7 +195,7 @@ func (b *AddressBook) Reported(addr string, ip netip.Addr) {
 func (b *AddressBook) Failed(addr string) {
 	b.with(addr, func(a *addresses) {
 		if a.good.IsValid() {
-			a.good, a.wrong = netip.Addr{}, a.good
+			a.good, a.failed = netip.Addr{}, a.good
 		}
 	})
 }

@@ -57,9 +57,9 @@ func TestAddressBookLeavesAReusedAddress(t *testing.T) {
 func TestAddressBookPrefersTheFamilyOfTheName(t *testing.T) {
 	named, source := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("fd00::1")
 	for what, a := range map[string]addresses{
-		"after a restart":           {wrong: named, source: source},
+		"after a restart":           {failed: named, source: source},
 		"reached before the lookup": {good: source, source: source},
-		"reported by another":       {wrong: named, reported: source},
+		"reported by another":       {failed: named, reported: source},
 	} {
 		a.resolved = []netip.Addr{named}
 		if got := a.candidates(); len(got) != 2 || got[0] != named || got[1] != source {

@@ -16,8 +16,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// wirePair returns both ends of a wire.
-func wirePair(t *testing.T, encrypted bool) (a, b *Wire) {
+// connPair returns both ends of a wire.
+func connPair(t *testing.T, encrypted bool) (a, b *PeerConn) {
 	t.Helper()
 	var server, client *tls.Config
 	if encrypted {
@@ -32,7 +32,7 @@ func wirePair(t *testing.T, encrypted bool) (a, b *Wire) {
 	}
 	defer ln.Close()
 	if encrypted {
-		ln = tls.NewListener(sockets{ln}, server)
+		ln = tls.NewListener(socketListener{ln}, server)
 	}
 	ends := make(chan net.Conn, 1)
 	go func() {
@@ -56,10 +56,10 @@ func wirePair(t *testing.T, encrypted bool) (a, b *Wire) {
 		}
 		conn = c
 	}
-	if a, err = NewWire(2, conn); err != nil {
+	if a, err = NewPeerConn(2, conn); err != nil {
 		t.Fatal(err)
 	}
-	if b, err = NewWire(1, <-ends); err != nil {
+	if b, err = NewPeerConn(1, <-ends); err != nil {
 		t.Fatal(err)
 	}
 	for _, fd := range []int{a.fd, b.fd} { // so that it does not take much at once
@@ -80,10 +80,10 @@ func appendOf(index uint64, size int) *raftpb.Message {
 }
 
 // What a wire takes arrives whole and in order, also what the socket does not take at once.
-func TestWireCarriesMessages(t *testing.T) {
+func TestPeerConnCarriesMessages(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
-			a, b := wirePair(t, encrypted)
+			a, b := connPair(t, encrypted)
 			sizes := []int{0, 1, 100, 16 << 10, 3 << 20, 5, MaxQueued, 7}
 			var messages []*raftpb.Message
 			for i, size := range sizes {
@@ -118,7 +118,7 @@ func TestWireCarriesMessages(t *testing.T) {
 			if len(got) != len(sizes) || refused == 0 {
 				t.Errorf("%d of %d messages arrived; refused %d times", len(got), len(sizes), refused)
 			}
-			if len(a.out) != 0 || cap(b.in) > keptWire {
+			if len(a.out) != 0 || cap(b.in) > maxIdleBuffer {
 				t.Errorf("%d bytes wait, %d bytes are kept", len(a.out), cap(b.in))
 			}
 			if a.add(appendOf(0, maxFrame)) {
@@ -133,9 +133,9 @@ func TestWireCarriesMessages(t *testing.T) {
 }
 
 // A frame that is too long, and one that is no message, end the wire.
-func TestWireRefusesOtherBytes(t *testing.T) {
+func TestPeerConnRefusesOtherBytes(t *testing.T) {
 	for _, bad := range []string{"\xff\xff\xff\xff", "\x00\x00\x00\x02\xff\xff"} {
-		a, b := wirePair(t, false)
+		a, b := connPair(t, false)
 		if _, errno := writeRaw(a.fd, []byte(bad)); errno != 0 {
 			t.Fatal(errno)
 		}
@@ -150,10 +150,10 @@ func TestWireRefusesOtherBytes(t *testing.T) {
 }
 
 // A node that sends without a pause is read in pieces: after each, the node does its other work.
-func TestWireIsReadInPieces(t *testing.T) {
+func TestPeerConnIsReadInPieces(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
-			a, b := wirePair(t, encrypted)
+			a, b := connPair(t, encrypted)
 			if err := errors.Join(unix.SetsockoptInt(a.fd, unix.SOL_SOCKET, unix.SO_SNDBUF, 1<<20), unix.SetsockoptInt(b.fd, unix.SOL_SOCKET, unix.SO_RCVBUF, 1<<20)); err != nil {
 				t.Fatal(err)
 			}
@@ -203,8 +203,8 @@ func TestTicks(t *testing.T) {
 }
 
 func TestOnlyEntriesAreHeldBack(t *testing.T) {
-	w, _ := wirePair(t, false)
-	mesh := &Mesh{wires: []*Wire{w}, hooks: Hooks{MayHold: func(to uint64) bool { return to == 3 }}}
+	w, _ := connPair(t, false)
+	mesh := &Mesh{conns: []*PeerConn{w}, hooks: Hooks{MayDelay: func(to uint64) bool { return to == 3 }}}
 	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum()}
 	for name, c := range map[string]struct {
 		to       uint64
@@ -216,7 +216,7 @@ func TestOnlyEntriesAreHeldBack(t *testing.T) {
 		"a heartbeat":                {3, []*raftpb.Message{beat}, false},
 		"a heartbeat behind entries": {3, []*raftpb.Message{appendOf(1, 10), beat}, false},
 		"a heartbeat before entries": {3, []*raftpb.Message{beat, appendOf(1, 10)}, false},
-		"many entries":               {3, []*raftpb.Message{appendOf(1, keptWire)}, false},
+		"many entries":               {3, []*raftpb.Message{appendOf(1, maxIdleBuffer)}, false},
 	} {
 		w.To = c.to
 		for _, m := range c.messages {
@@ -226,7 +226,7 @@ func TestOnlyEntriesAreHeldBack(t *testing.T) {
 		if waits := len(w.frames) > 0; waits != c.waits {
 			t.Errorf("%s: waits %v", name, waits)
 		}
-		if millis := mesh.waitMillis(); c.waits && (millis < 0 || millis > HoldMillis) {
+		if millis := mesh.waitMillis(); c.waits && (millis < 0 || millis > DelayMillis) {
 			t.Errorf("%s: the node may wait for %d ms", name, millis)
 		}
 		mesh.flush(true)

@@ -12,30 +12,30 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// leadCalls are the calls that tell the server about the lead, in order and on a
+// leadershipNotifier are the calls that tell the server about the lead, in order and on a
 // goroutine of their own: the server takes a while to load its keys, and the
 // consensus must not miss a heartbeat meanwhile. Confirmations do not pass here.
 // They cannot overtake: what they confirm was submitted after a Lead, and no turn
 // of an epoch is confirmed after its Depose is queued.
-type leadCalls struct {
-	server replica.Server
-	failed func(error)
-	epoch  uint64 // of the lead that the server was given last; 0: it was deposed. For the goroutine of run
+type leadershipNotifier struct {
+	server  replica.Server
+	onError func(error)
+	epoch   uint64 // of the lead that the server was given last; 0: it was deposed. For the goroutine of run
 
-	queued uint64        // epoch of the latest Lead that was added; 0: it was deposed. For the goroutine of add
-	served atomic.Uint64 // epoch in which the server took over the keys last; 0: it never did
+	queuedEpoch uint64        // epoch of the latest Lead that was added; 0: it was deposed. For the goroutine of add
+	servedEpoch atomic.Uint64 // epoch in which the server took over the keys last; 0: it never did
 
 	mu    sync.Mutex
 	queue []func() error
 	wake  chan struct{}
 }
 
-func newLeadCalls(server replica.Server, failed func(error)) *leadCalls {
-	return &leadCalls{server: server, failed: failed, wake: make(chan struct{}, 1)}
+func newLeadershipNotifier(server replica.Server, failed func(error)) *leadershipNotifier {
+	return &leadershipNotifier{server: server, onError: failed, wake: make(chan struct{}, 1)}
 }
 
 // add queues the call for a notice about the lead.
-func (l *leadCalls) add(n core.Notice, c *core.Core) {
+func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 	var f func() error
 	switch n.Kind {
 	case core.NoticeLead:
@@ -50,17 +50,17 @@ func (l *leadCalls) add(n core.Notice, c *core.Core) {
 			keys = append(keys, replica.Held{Key: held.Key, Token: held.Token, Lease: held.Lease, Elapsed: held.Lease - left, Terms: held.Terms})
 		}
 		s := replica.State{Counter: c.Machine().Counter(), Keys: slices.Values(keys), Pause: pause}
-		l.queued = n.Epoch
+		l.queuedEpoch = n.Epoch
 		f = func() error {
 			l.epoch = n.Epoch
 			err := l.server.Lead(n.Epoch, s)
 			if err == nil {
-				l.served.Store(n.Epoch)
+				l.servedEpoch.Store(n.Epoch)
 			}
 			return err
 		}
 	case core.NoticeDepose:
-		l.queued = 0
+		l.queuedEpoch = 0
 		f = func() error {
 			l.epoch = 0
 			l.server.Depose(n.Epoch, replica.Deposed{Proposed: n.Proposed, Leader: n.Leader})
@@ -80,20 +80,22 @@ func (l *leadCalls) add(n core.Notice, c *core.Core) {
 	}
 }
 
-// serves reports whether the server has taken over the keys of the current lead. It is
+// isServing reports whether the server has taken over the keys of the current lead. It is
 // called on the goroutine of add.
-func (l *leadCalls) serves() bool { return l.queued != 0 && l.served.Load() == l.queued }
+func (l *leadershipNotifier) isServing() bool {
+	return l.queuedEpoch != 0 && l.servedEpoch.Load() == l.queuedEpoch
+}
 
-// giveUp ends the lead of a node that fails, after run has returned. The other nodes may still agree on
+// deposeAfterFailure ends the lead of a node that fails, after run has returned. The other nodes may still agree on
 // any turn that was submitted.
-func (l *leadCalls) giveUp(loops int) {
+func (l *leadershipNotifier) deposeAfterFailure(loops int) {
 	if l.epoch != 0 {
 		l.server.Depose(l.epoch, replica.Deposed{Proposed: slices.Repeat([]uint64{math.MaxUint64}, loops)})
 	}
 }
 
 // run makes the calls until stop is closed.
-func (l *leadCalls) run(stop <-chan struct{}) {
+func (l *leadershipNotifier) run(stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
@@ -106,7 +108,7 @@ func (l *leadCalls) run(stop <-chan struct{}) {
 		l.mu.Unlock()
 		for _, f := range queue {
 			if err := f(); err != nil {
-				l.failed(err)
+				l.onError(err)
 				return
 			}
 		}

@@ -15,11 +15,11 @@ func (c *Core) Position() Position {
 	return Position{c.term, last}
 }
 
-// witness records what a message proves about its sender's disk. A node
+// notePosition records what a message proves about its sender's disk. A node
 // names no term before it is written, acknowledges no entry before that, and as
 // the leader counts no entry as agreed on before it has written it itself. What is
 // agreed on stays in the log.
-func (c *Core) witness(m *raftpb.Message) {
+func (c *Core) notePosition(m *raftpb.Message) {
 	p := c.seen[m.GetFrom()]
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
@@ -49,4 +49,4 @@ func (c *Core) Seen(id, term uint64) Position {
 }
 
 // TakePart ends the wait of a node that was made with Config.Waits.
-func (c *Core) TakePart() { c.waits = false }
+func (c *Core) TakePart() { c.passive = false }

@@ -17,27 +17,27 @@ import (
 // A Wire is a connection to another node that carries raft's messages both ways, each behind
 // its length. The goroutine that drives the node reads it and writes to it, so that no other
 // goroutine has to run for a message.
-type Wire struct {
+type PeerConn struct {
 	To  uint64    // ID of the other node
 	fd  int       // -1 when it is closed
 	tls *tls.Conn // nil: not encrypted
 
-	frames  []byte // messages to be sent
-	urgent  bool   // one of frames must not wait, or out is not empty
-	out     []byte // bytes for the socket
-	backlog bool   // the socket did not take all of out
-	polled  bool   // epoll reports when the socket takes more
-	in      []byte // received, and not parsed yet
-	left    int    // bytes that receive may still read
+	frames         []byte // messages to be sent
+	urgent         bool   // one of frames must not wait, or out is not empty
+	out            []byte // bytes for the socket
+	backlog        bool   // the socket did not take all of out
+	watchingOutput bool   // epoll reports when the socket takes more
+	in             []byte // received, and not parsed yet
+	readBudget     int    // bytes that receive may still read
 
 	closed atomic.Bool // any goroutine may read it
 }
 
 const (
-	frameHead = 4        // bytes: the length of the message
-	maxFrame  = 64 << 20 // bytes of a message: room for the largest snapshot
-	readAhead = 16 << 10
-	keptWire  = 64 << 10 // bytes of a buffer that are kept while there is nothing in it
+	frameHead     = 4        // bytes: the length of the message
+	maxFrame      = 64 << 20 // bytes of a message: room for the largest snapshot
+	readAhead     = 16 << 10
+	maxIdleBuffer = 64 << 10 // bytes of a buffer that are kept while there is nothing in it
 
 	// MaxQueued is at how many unsent bytes a wire drops further messages, which raft repeats. It is
 	// twice what raft keeps in flight to a follower.
@@ -49,7 +49,7 @@ const (
 )
 
 // add takes a message to be sent, and reports whether it did.
-func (w *Wire) add(m *raftpb.Message) bool {
+func (w *PeerConn) add(m *raftpb.Message) bool {
 	if len(w.frames)+len(w.out) >= MaxQueued {
 		return false
 	}
@@ -65,7 +65,7 @@ func (w *Wire) add(m *raftpb.Message) bool {
 }
 
 // flush writes what the socket takes. The rest waits for the next flush.
-func (w *Wire) flush() error {
+func (w *PeerConn) flush() error {
 	if len(w.frames) > 0 {
 		if w.tls != nil {
 			if _, err := w.tls.Write(w.frames); err != nil { // into out
@@ -74,7 +74,7 @@ func (w *Wire) flush() error {
 		} else {
 			w.out = append(w.out, w.frames...)
 		}
-		w.frames = empty(w.frames)
+		w.frames = resetBuffer(w.frames)
 	}
 	if len(w.out) == 0 {
 		return nil
@@ -89,7 +89,7 @@ func (w *Wire) flush() error {
 	case w.backlog: // out is the end of a larger buffer
 		w.out = nil
 	default:
-		w.out = empty(w.out)
+		w.out = resetBuffer(w.out)
 	}
 	w.backlog = len(w.out) > 0
 	w.urgent = w.backlog
@@ -97,11 +97,11 @@ func (w *Wire) flush() error {
 }
 
 // stalled reports whether TCP is retransmitting, after pauses that double each time.
-func (w *Wire) stalled() bool { return retransmits(w.fd) }
+func (w *PeerConn) stalled() bool { return retransmits(w.fd) }
 
-// empty returns an empty buffer; the memory of a burst is not kept.
-func empty(b []byte) []byte {
-	if cap(b) > keptWire {
+// resetBuffer returns an empty buffer; the memory of a burst is not kept.
+func resetBuffer(b []byte) []byte {
+	if cap(b) > maxIdleBuffer {
 		return nil
 	}
 	return b[:0]
@@ -109,8 +109,8 @@ func empty(b []byte) []byte {
 
 // receive reads what has come, up to maxReceive bytes, and hands over the messages in it. What
 // is left in the socket is reported again by the next wait for events.
-func (w *Wire) receive(take func(*raftpb.Message)) error {
-	w.left = maxReceive
+func (w *PeerConn) receive(take func(*raftpb.Message)) error {
+	w.readBudget = maxReceive
 	for {
 		if free := cap(w.in) - len(w.in); free < readAhead {
 			w.in = append(make([]byte, 0, 2*cap(w.in)+readAhead), w.in...)
@@ -124,7 +124,7 @@ func (w *Wire) receive(take func(*raftpb.Message)) error {
 			}
 		}
 		switch {
-		case err == errNothing || err == nil && n < len(room) && w.tls == nil:
+		case err == errWouldBlock || err == nil && n < len(room) && w.tls == nil:
 			return nil
 		case err != nil:
 			return err
@@ -132,22 +132,22 @@ func (w *Wire) receive(take func(*raftpb.Message)) error {
 	}
 }
 
-func (w *Wire) read(b []byte) (int, error) {
+func (w *PeerConn) read(b []byte) (int, error) {
 	if w.tls != nil {
 		return w.tls.Read(b) // from the socket below
 	}
 	return w.readSocket(b)
 }
 
-func (w *Wire) readSocket(b []byte) (int, error) {
-	if w.left == 0 {
-		return 0, errNothing
+func (w *PeerConn) readSocket(b []byte) (int, error) {
+	if w.readBudget == 0 {
+		return 0, errWouldBlock
 	}
-	n, errno := readRaw(w.fd, b[:min(len(b), w.left)])
-	w.left -= n
+	n, errno := readRaw(w.fd, b[:min(len(b), w.readBudget)])
+	w.readBudget -= n
 	switch {
 	case errno == syscall.EAGAIN || errno == syscall.EINTR:
-		return 0, errNothing
+		return 0, errWouldBlock
 	case errno != 0:
 		return 0, errno
 	case n == 0:
@@ -157,7 +157,7 @@ func (w *Wire) readSocket(b []byte) (int, error) {
 }
 
 // parse hands over the messages that are whole.
-func (w *Wire) parse(take func(*raftpb.Message)) error {
+func (w *PeerConn) parse(take func(*raftpb.Message)) error {
 	at := 0
 	for len(w.in)-at >= frameHead {
 		size := int(binary.BigEndian.Uint32(w.in[at:]))
@@ -178,7 +178,7 @@ func (w *Wire) parse(take func(*raftpb.Message)) error {
 	switch at {
 	case 0: // a long message comes in many pieces
 	case len(w.in):
-		w.in = empty(w.in)
+		w.in = resetBuffer(w.in)
 	default:
 		w.in = append(w.in[:0], w.in[at:]...)
 	}
@@ -186,10 +186,10 @@ func (w *Wire) parse(take func(*raftpb.Message)) error {
 }
 
 // Closed reports whether the wire has ended. Any goroutine may ask.
-func (w *Wire) Closed() bool { return w.closed.Load() }
+func (w *PeerConn) Closed() bool { return w.closed.Load() }
 
 // Close ends a wire that no Mesh has.
-func (w *Wire) Close() {
+func (w *PeerConn) Close() {
 	if w.fd >= 0 {
 		closeRaw(w.fd)
 		w.fd = -1
@@ -197,35 +197,35 @@ func (w *Wire) Close() {
 	}
 }
 
-// errNothing is the error of a read when nothing has come. After a handshake crypto/tls keeps
+// errWouldBlock is the error of a read when nothing has come. After a handshake crypto/tls keeps
 // any error but a temporary one, and then the connection would be over.
-var errNothing error = nothingCame{}
+var errWouldBlock error = wouldBlockError{}
 
-type nothingCame struct{}
+type wouldBlockError struct{}
 
-func (nothingCame) Error() string   { return "read timed out" }
-func (nothingCame) Timeout() bool   { return true }
-func (nothingCame) Temporary() bool { return true }
+func (wouldBlockError) Error() string   { return "read timed out" }
+func (wouldBlockError) Timeout() bool   { return true }
+func (wouldBlockError) Temporary() bool { return true }
 
 // socket is the connection below TLS. During the handshake it is Conn. Then it is the
 // descriptor of the wire: reads do not block, and writes go to the wire's output.
 type socket struct {
 	net.Conn
-	wire *Wire // nil during the handshake
+	peerConn *PeerConn // nil during the handshake
 }
 
 // Read implements net.Conn.
 func (s *socket) Read(b []byte) (int, error) {
-	if s.wire != nil {
-		return s.wire.readSocket(b)
+	if s.peerConn != nil {
+		return s.peerConn.readSocket(b)
 	}
 	return s.Conn.Read(b)
 }
 
 // Write implements net.Conn.
 func (s *socket) Write(b []byte) (int, error) {
-	if s.wire != nil {
-		s.wire.out = append(s.wire.out, b...)
+	if s.peerConn != nil {
+		s.peerConn.out = append(s.peerConn.out, b...)
 		return len(b), nil
 	}
 	return s.Conn.Write(b)
@@ -236,13 +236,13 @@ func TLSClient(conn net.Conn, cfg *tls.Config) *tls.Conn { return tls.Client(&so
 
 // TLSListener is tls.NewListener for connections that can become wires.
 func TLSListener(ln net.Listener, cfg *tls.Config) net.Listener {
-	return tls.NewListener(sockets{ln}, cfg)
+	return tls.NewListener(socketListener{ln}, cfg)
 }
 
-type sockets struct{ net.Listener }
+type socketListener struct{ net.Listener }
 
 // Accept implements net.Listener.
-func (l sockets) Accept() (net.Conn, error) {
+func (l socketListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -250,10 +250,10 @@ func (l sockets) Accept() (net.Conn, error) {
 	return &socket{Conn: c}, nil
 }
 
-// NewWire makes a wire of a connection. The wire has a descriptor of its own, which Go's
+// NewPeerConn makes a wire of a connection. The wire has a descriptor of its own, which Go's
 // poller does not know. conn is closed in any case.
-func NewWire(to uint64, conn net.Conn) (*Wire, error) {
-	w := &Wire{To: to, fd: -1}
+func NewPeerConn(to uint64, conn net.Conn) (*PeerConn, error) {
+	w := &PeerConn{To: to, fd: -1}
 	below := conn
 	if c, ok := conn.(*tls.Conn); ok {
 		w.tls, below = c, c.NetConn()
@@ -278,7 +278,7 @@ func NewWire(to uint64, conn net.Conn) (*Wire, error) {
 		return nil, err
 	}
 	if s != nil {
-		s.wire = w
+		s.peerConn = w
 	}
 	return w, nil
 }

@@ -7,32 +7,32 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-func TestLeaderPatience(t *testing.T) {
+func TestLeaderWriteTimeout(t *testing.T) {
 	const fast, stall = 50 * time.Millisecond, 1500 * time.Millisecond
 	n := byHand(t)
 	n.found(t, state.Member{Name: "n2", ID: 2}, state.Member{Name: "n3", ID: 3})
-	n.meter.synced(stall)
+	n.meter.recordSync(stall)
 	now := time.Now()
 	write := func(took, others time.Duration) {
 		n.writing.begin(now)
-		n.writing.others, now = others, now.Add(took)
+		n.writing.quorumTook, now = others, now.Add(took)
 		n.writing.end(now)
 	}
-	want := func(when string, patience time.Duration) {
+	want := func(when string, timeout time.Duration) {
 		t.Helper()
-		n.writing.others = fast
-		if got := n.leaderPatience(); got != patience {
-			t.Errorf("%s: %v, want %v", when, got, patience)
+		n.writing.quorumTook = fast
+		if got := n.leaderWriteTimeout(); got != timeout {
+			t.Errorf("%s: %v, want %v", when, got, timeout)
 		}
 	}
-	n.note("stranger", &helloAnswer{hello: hello{ID: 9, Stalls: true}})
-	want("only its own disk stalls", leaderSlack*fast)
-	n.note("n2", &helloAnswer{hello: hello{ID: 2, Stalls: true}})
+	n.noteAnswer("stranger", &helloAnswer{hello: hello{ID: 9, Stalls: true}})
+	want("only its own disk stalls", slowWriteFactor*fast)
+	n.noteAnswer("n2", &helloAnswer{hello: hello{ID: 2, Stalls: true}})
 	want("another disk stalls too", maxDiskLag)
 	write(stall, fast)
 	want("after one slow write", maxDiskLag-stall)
 	write(stall, fast)
-	want("after two", leaderSlack*fast)
+	want("after two", slowWriteFactor*fast)
 	write(time.Millisecond, 0)
 	want("after a fast write", maxDiskLag)
 	write(minStall, fast)
@@ -42,10 +42,10 @@ func TestLeaderPatience(t *testing.T) {
 	now = now.Add(time.Second)
 	write(minStall, fast)
 	want("after one that followed soon", maxDiskLag-3*minStall-time.Second)
-	write(stall, stall/leaderSlack)
+	write(stall, stall/slowWriteFactor)
 	want("after a write that was slow everywhere", maxDiskLag)
-	n.peers.Load().of(2).at = time.Now().Add(-stallMemory)
-	want("the other node has gone", leaderSlack*fast)
+	n.peers.Load().of(2).answeredAt = time.Now().Add(-stallWindow)
+	want("the other node has gone", slowWriteFactor*fast)
 }
 
 func TestHelloTellsOfAStallForAWhile(t *testing.T) {
@@ -58,7 +58,7 @@ func TestHelloTellsOfAStallForAWhile(t *testing.T) {
 	if n.maybeKeepAlive(); !n.hello().Stalls {
 		t.Error("not during the stall")
 	}
-	n.writing.stalled.Store(new(time.Now().Add(-stallMemory)))
+	n.writing.lastStall.Store(new(time.Now().Add(-stallWindow)))
 	if n.hello().Stalls {
 		t.Error("long after it")
 	}

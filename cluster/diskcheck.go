@@ -9,31 +9,31 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// confirmWithin is how long a node that starts waits for members that do not
+// diskCheckTimeout is how long a node that starts waits for members that do not
 // answer.
-const confirmWithin = 2 * time.Second
+const diskCheckTimeout = 2 * time.Second
 
-// maybeTakePart lets a node with data vote when the other members have confirmed
+// maybeFinishDiskCheck lets a node with data vote when the other members have confirmed
 // that they have seen no later state of its disk. A disk that is an old copy, or
 // that lost its last writes, has forgotten what the node promised; its vote could
 // undo what was agreed on.
-func (l *links) maybeTakePart() {
+func (l *links) maybeFinishDiskCheck() {
 	n := l.node
-	if !n.waits.Load() {
+	if !n.checkingDisk.Load() {
 		return
 	}
 	// A member that has not joined knows nothing of this disk. One question shows whether it runs a rival cluster.
-	announced := func(p *peer) bool { return p.member.ID == 0 && p.silent > 0 && len(n.view.Load().Members) != 0 }
+	announced := func(p *peer) bool { return p.member.ID == 0 && p.failures > 0 && len(n.view.Load().Members) != 0 }
 	for _, p := range l.known {
-		switch seen := l.said(p).Seen; {
-		case l.said(p).ID == 0 && !announced(p):
-			if time.Since(p.heard) < cmp.Or(n.cfg.confirmWithin, confirmWithin) {
+		switch seen := l.infoOf(p).Seen; {
+		case l.infoOf(p).ID == 0 && !announced(p):
+			if time.Since(p.lastAnswer) < cmp.Or(n.cfg.diskCheckTimeout, diskCheckTimeout) {
 				return
 			}
-		case seen.Term > n.position.Term || seen.Index > n.position.Index:
+		case seen.Term > n.startPosition.Term || seen.Index > n.startPosition.Index:
 			n.stop(fmt.Errorf("the data in %s ends at entry %d of term %d, but node %s has seen it at entry %d of term %d: "+
 				"it is an old copy, or its last writes were lost; if you have the newer data, start the node with it; else %s",
-				n.cfg.Dir, n.position.Index, n.position.Term, p.member.Name, seen.Index, seen.Term, storage.ReplaceNode))
+				n.cfg.Dir, n.startPosition.Index, n.startPosition.Term, p.member.Name, seen.Index, seen.Term, storage.AdviceReplaceNode))
 			return
 		}
 	}
@@ -41,6 +41,6 @@ func (l *links) maybeTakePart() {
 		n.stop(n.errRival(rival))
 		return
 	}
-	n.waits.Store(false)
+	n.checkingDisk.Store(false)
 	n.inbox.call((*core.Core).TakePart)
 }

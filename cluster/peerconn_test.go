@@ -16,8 +16,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// wireTo returns a wire to a node that reads nothing.
-func wireTo(t *testing.T, id uint64) *transport.Wire {
+// connTo returns a wire to a node that reads nothing.
+func connTo(t *testing.T, id uint64) *transport.PeerConn {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -28,7 +28,7 @@ func wireTo(t *testing.T, id uint64) *transport.Wire {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, err := transport.NewWire(id, conn)
+	w, err := transport.NewPeerConn(id, conn)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,21 +53,21 @@ func TestWhatMayWait(t *testing.T) {
 	answer(2, raftpb.MsgVoteResp, n.core.Term())
 	answer(2, raftpb.MsgAppResp, n.core.Term())
 	answer(3, raftpb.MsgAppResp, n.core.Term()) // too late to matter
-	if n.mayHold(2) || !n.mayHold(3) {
-		t.Errorf("entries that are needed wait: %v; others: %v", n.mayHold(2), n.mayHold(3))
+	if n.mayDelay(2) || !n.mayDelay(3) {
+		t.Errorf("entries that are needed wait: %v; others: %v", n.mayDelay(2), n.mayDelay(3))
 	}
-	if n.meter.median.Store(int64(time.Second)); n.mayHold(3) {
+	if n.meter.medianSync.Store(int64(time.Second)); n.mayDelay(3) {
 		t.Error("entries wait although the disk is slow")
 	}
 }
 
 // A new wire takes the place of the one before, which may hang. When the wire to the leader has ended, the
 // node stands for election as soon as the leader was silent for long enough.
-func TestWiresThatEnd(t *testing.T) {
+func TestPeerConnsThatClose(t *testing.T) {
 	n := byHand(t)
 	n.found(t, state.Member{Name: "n2", ID: 2})
-	before := wireTo(t, 2)
-	after := wireTo(t, 2)
+	before := connTo(t, 2)
+	after := connTo(t, 2)
 	n.mesh.Add(before)
 	n.mesh.Add(after)
 	if after.Closed() || !before.Closed() {
@@ -78,11 +78,11 @@ func TestWiresThatEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.passes(t)
-	n.mesh.Cut(2)
+	n.mesh.Disconnect(2)
 	for range 500 / core.TickMillis {
 		n.core.Tick()
 	}
-	r, err := n.core.Ready(time.Since(n.began))
+	r, err := n.core.Ready(time.Since(n.started))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,17 +92,17 @@ func TestWiresThatEnd(t *testing.T) {
 	n.core.Persisted()
 }
 
-// wiredTo waits until a node has wires to all others.
-func (r *rig) wiredTo(t *testing.T, n *running, others int) {
+// awaitConnected waits until a node has wires to all others.
+func (r *rig) awaitConnected(t *testing.T, n *running, others int) {
 	t.Helper()
 	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		wires := 0
+		conns := 0
 		for _, id := range n.view.Load().Voters {
-			if n.isWired(id) {
-				wires++
+			if n.isConnected(id) {
+				conns++
 			}
 		}
-		if wires == others {
+		if conns == others {
 			return
 		}
 	}
@@ -111,21 +111,21 @@ func (r *rig) wiredTo(t *testing.T, n *running, others int) {
 
 // Nodes have wires to each other, with TLS too. One that breaks is replaced, and nothing that
 // is decided meanwhile is lost.
-func TestNodesHaveWires(t *testing.T) {
+func TestNodesHavePeerConns(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Config){"plain": func(*Config) {}, "TLS": withCertificates(t)} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, 3, change)
 			for round := range 5 {
 				for _, n := range r.nodes {
-					r.wiredTo(t, n, 2)
+					r.awaitConnected(t, n, 2)
 				}
 				for i := range 20 {
 					if i == 10 {
 						broken := r.other(r.leader())
 						broken.inbox.call(func(*core.Core) {
 							for _, id := range broken.view.Load().Voters {
-								broken.mesh.Cut(id)
+								broken.mesh.Disconnect(id)
 							}
 						})
 					}
@@ -141,20 +141,20 @@ func TestNodesHaveWires(t *testing.T) {
 
 // Only a member gets a wire: another host can neither take the places of
 // members, nor end the wires that this node has made.
-func TestWiresAreForMembers(t *testing.T) {
+func TestPeerConnsAreForMembers(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 3)
 	r.leader()
 	for _, n := range r.nodes {
-		r.wiredTo(t, n, 2)
+		r.awaitConnected(t, n, 2)
 	}
 	for _, n := range r.nodes {
 		for _, from := range append([]uint64{0, 4711}, n.view.Load().Voters...) {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.cfg.listen()+wirePath, nil)
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.cfg.listenAddr()+peerConnPath, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			for name, value := range map[string]string{"Connection": "Upgrade", "Upgrade": wireProtocol, "Ticketing-Cluster": n.cfg.Cluster,
+			for name, value := range map[string]string{"Connection": "Upgrade", "Upgrade": upgradeProtocol, "Ticketing-Cluster": n.cfg.Cluster,
 				"Ticketing-From": fmt.Sprintf("%x", from), "Ticketing-To": fmt.Sprintf("%x", n.id)} {
 				req.Header.Set(name, value)
 			}

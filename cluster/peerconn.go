@@ -22,19 +22,19 @@ import (
 // the other one asks: it may have a new address.
 
 const (
-	wirePath     = "/ticketing/wire"
-	wireProtocol = "ticketing-wire"
-	wireTimeout  = 10 * time.Second // for TLS and the answer: a node that is very busy takes seconds
-	maxAnswer    = 1 << 10          // bytes of the answer
+	peerConnPath       = "/ticketing/wire"
+	upgradeProtocol    = "ticketing-wire"
+	upgradeTimeout     = 10 * time.Second // for TLS and the answer: a node that is very busy takes seconds
+	maxUpgradeResponse = 1 << 10          // bytes of the answer
 )
 
-// handleWire makes the connection of a request a wire.
-func (n *Node) handleWire(w http.ResponseWriter, r *http.Request) {
+// handlePeerConn makes the connection of a request a wire.
+func (n *Node) handlePeerConn(w http.ResponseWriter, r *http.Request) {
 	from, conn := n.acceptUpgrade(w, r)
 	if conn == nil {
 		return
 	}
-	if err := n.join(from, conn); err != nil {
+	if err := n.adoptNetConn(from, conn); err != nil {
 		n.log.Debug("peer connection rejected", "from", from, "error", err)
 	}
 }
@@ -43,7 +43,7 @@ func (n *Node) handleWire(w http.ResponseWriter, r *http.Request) {
 func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, net.Conn) {
 	from, err := strconv.ParseUint(r.Header.Get("Ticketing-From"), 16, 64)
 	to := fmt.Sprintf("%x", n.id)
-	if err != nil || r.Header.Get("Upgrade") != wireProtocol || r.Header.Get("Ticketing-To") != to || r.Header.Get("Ticketing-Cluster") != n.cfg.Cluster {
+	if err != nil || r.Header.Get("Upgrade") != upgradeProtocol || r.Header.Get("Ticketing-To") != to || r.Header.Get("Ticketing-Cluster") != n.cfg.Cluster {
 		http.Error(w, "this is node "+to+" of cluster "+n.cfg.Cluster, http.StatusPreconditionFailed)
 		return 0, nil
 	}
@@ -56,7 +56,7 @@ func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, ne
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return 0, nil
 	}
-	_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", wireProtocol)
+	_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", upgradeProtocol)
 	if err != nil {
 		conn.Close()
 		return 0, nil
@@ -64,9 +64,9 @@ func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, ne
 	return from, conn
 }
 
-// join makes conn a wire and gives it to the node.
-func (n *Node) join(to uint64, conn net.Conn) error {
-	w, err := transport.NewWire(to, conn)
+// adoptNetConn makes conn a wire and gives it to the node.
+func (n *Node) adoptNetConn(to uint64, conn net.Conn) error {
+	w, err := transport.NewPeerConn(to, conn)
 	if err != nil {
 		return err
 	}
@@ -74,15 +74,15 @@ func (n *Node) join(to uint64, conn net.Conn) error {
 	return nil
 }
 
-func (n *Node) adopt(w *transport.Wire) {
-	n.newest.Store(w.To, w)
-	n.inbox.wire(w)
+func (n *Node) adopt(w *transport.PeerConn) {
+	n.latestConns.Store(w.To, w)
+	n.inbox.addConn(w)
 }
 
-// isWired reports whether there is a wire to a node. Any goroutine may ask.
-func (n *Node) isWired(id uint64) bool {
-	w, ok := n.newest.Load(id)
-	return ok && !w.(*transport.Wire).Closed()
+// isConnected reports whether there is a wire to a node. Any goroutine may ask.
+func (n *Node) isConnected(id uint64) bool {
+	w, ok := n.latestConns.Load(id)
+	return ok && !w.(*transport.PeerConn).Closed()
 }
 
 // mayConnect reports whether id is another member, by this node's log or by the newer one of a
@@ -91,9 +91,9 @@ func (n *Node) mayConnect(id uint64) bool {
 	v := n.view.Load()
 	_, member := v.member(id)
 	peers := n.peers.Load()
-	for name := range peers.answering {
+	for name := range peers.idByName {
 		m, _ := v.named(name)
-		if h := peers.named(name); h.lists(id) && h.MembersAt > v.At && (m.ID == h.ID || len(v.Members) == 0) {
+		if h := peers.named(name); h.hasMember(id) && h.MembersAt > v.Index && (m.ID == h.ID || len(v.Members) == 0) {
 			member = true
 		}
 	}
@@ -115,36 +115,36 @@ func (n *Node) reportSnapshotSent(id uint64) {
 	n.inbox.call(func(c *core.Core) { c.SnapshotSent(id, true) })
 }
 
-// dialWire asks another node for a wire.
-func (l *links) dialWire(ctx context.Context, to uint64, addr string) (*transport.Wire, error) {
-	conn, err := l.upgrade(ctx, wirePath, to, addr)
+// dialPeer asks another node for a wire.
+func (l *links) dialPeer(ctx context.Context, to uint64, addr string) (*transport.PeerConn, error) {
+	conn, err := l.upgrade(ctx, peerConnPath, to, addr)
 	if err != nil {
 		return nil, err
 	}
-	return transport.NewWire(to, conn)
+	return transport.NewPeerConn(to, conn)
 }
 
 // upgrade opens a connection that another member takes with acceptUpgrade.
 func (l *links) upgrade(ctx context.Context, path string, to uint64, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, wireTimeout)
+	ctx, cancel := context.WithTimeout(ctx, upgradeTimeout)
 	defer cancel()
 	cfg := &l.node.cfg
-	below, err := l.book.Dial(ctx, "tcp", addr)
+	tcpConn, err := l.book.Dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { below.SetDeadline(time.Unix(1, 0)) })
+	stop := context.AfterFunc(ctx, func() { tcpConn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	conn := below
+	conn := tcpConn
 	if l.tls != nil {
 		encryption := l.tls.Clone()
 		encryption.ServerName, _, _ = net.SplitHostPort(addr)
-		conn = transport.TLSClient(below, encryption)
+		conn = transport.TLSClient(tcpConn, encryption)
 	}
 	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: Upgrade\r\nUpgrade: %s\r\nTicketing-Cluster: %s\r\nTicketing-From: %x\r\nTicketing-To: %x\r\n\r\n",
-		path, addr, wireProtocol, cfg.Cluster, l.node.id, to)
+		path, addr, upgradeProtocol, cfg.Cluster, l.node.id, to)
 	if err == nil {
-		err = readSwitch(conn)
+		err = readUpgradeResponse(conn)
 	}
 	if err != nil {
 		conn.Close()
@@ -153,11 +153,11 @@ func (l *links) upgrade(ctx context.Context, path string, to uint64, addr string
 	return conn, nil
 }
 
-// readSwitch reads the answer to the request, and nothing behind it.
-func readSwitch(conn io.Reader) error {
+// readUpgradeResponse reads the answer to the request, and nothing behind it.
+func readUpgradeResponse(conn io.Reader) error {
 	var answer []byte
 	for b := make([]byte, 1); !strings.HasSuffix(string(answer), "\r\n\r\n"); {
-		if len(answer) == maxAnswer {
+		if len(answer) == maxUpgradeResponse {
 			return errors.New("the answer is too long")
 		}
 		if _, err := io.ReadFull(conn, b); err != nil {
@@ -190,19 +190,19 @@ func (n *Node) receive(m *raftpb.Message) {
 // hooks connect the mesh to the core.
 func (n *Node) hooks() transport.Hooks {
 	return transport.Hooks{
-		Receive: n.receive, Closed: n.wireClosed, Lost: n.reportLost, SnapshotSent: n.reportSnapshotSent, MayHold: n.mayHold,
+		Receive: n.receive, Closed: n.peerConnClosed, Lost: n.reportLost, SnapshotSent: n.reportSnapshotSent, MayDelay: n.mayDelay,
 		Divert: func(m *raftpb.Message) bool { p := n.links.legacyPeer(m.GetTo()); return p != nil && p.add(m) },
 	}
 }
 
-func (n *Node) wireClosed(to uint64) {
+func (n *Node) peerConnClosed(to uint64) {
 	n.core.Disconnected(to)
 	n.maybeCheckLeader(to)
 	n.reportLost(to, false)  // what was on its way may be lost
 	n.links.membersChanged() // a new one is made at once
 }
 
-// mayHold reports whether a follower is late, and this node's own disk would not prolong its wait.
-func (n *Node) mayHold(to uint64) bool {
-	return n.core.IsLate(to) && n.meter.median.Load() <= int64(transport.HoldMillis*time.Millisecond)
+// mayDelay reports whether a follower is late, and this node's own disk would not prolong its wait.
+func (n *Node) mayDelay(to uint64) bool {
+	return n.core.IsLate(to) && n.meter.medianSync.Load() <= int64(transport.DelayMillis*time.Millisecond)
 }

@@ -20,10 +20,10 @@ import (
 // CLUSTER_FOUND=true founds a cluster without it.
 const missingAfter = 3 * time.Second
 
-// checkBlank guards a node that has no cluster yet against forgetting earlier locks and tokens. It
+// checkBootstrap guards a node that has no cluster yet against forgetting earlier locks and tokens. It
 // returns an error if the node must not start, and a reason if it may only join an existing cluster.
-func (c *Config) checkBlank(k *storage.Kept) (noBootstrap string, err error) {
-	if err := storage.CheckFinished(c.Dir, k); err != nil || !k.Blank() {
+func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err error) {
+	if err := storage.CheckFinished(c.Dir, k); err != nil || !k.IsBlank() {
 		return "", err
 	}
 	dirs := []string{c.Dir}
@@ -49,80 +49,80 @@ func (c *Config) checkBlank(k *storage.Kept) (noBootstrap string, err error) {
 	return noBootstrap, nil
 }
 
-// maybeFound founds a new cluster if none of CLUSTER_PEERS has data. All of them
+// maybeBootstrap founds a new cluster if none of CLUSTER_PEERS has data. All of them
 // must say so: one that does not answer may have the data of the cluster, and
 // hold locks. The node whose name comes first does it for all.
-func (l *links) maybeFound() {
+func (l *links) maybeBootstrap() {
 	n := l.node
 	if len(n.view.Load().Members) != 0 {
 		return
 	}
 	if n.cfg.Join {
-		if time.Since(n.began) >= missingAfter { // most have joined by then
-			l.explain("this node has no data, and CLUSTER_JOIN=true: it needs another node of CLUSTER_PEERS that is a running member; " +
+		if time.Since(n.started) >= missingAfter { // most have joined by then
+			l.logWaitReason("this node has no data, and CLUSTER_JOIN=true: it needs another node of CLUSTER_PEERS that is a running member; " +
 				"if it has lost its data, stop it and see docs/operating/recover.md")
 		}
 		return
 	}
 	if n.noBootstrap != "" {
-		l.explain("%s", n.noBootstrap)
+		l.logWaitReason("%s", n.noBootstrap)
 		return
 	}
 	first := max(n.cfg.FirstToken, 1)
 	var members []state.Member
-	var missing, founders []string // names
-	otherFounds := false           // CLUSTER_FOUND is set there
-	for _, p := range inOrder(n.cfg.Peers) {
+	var missing, bootstrappers []string // names
+	otherForces := false                // CLUSTER_FOUND is set there
+	for _, p := range sortedByName(n.cfg.Peers) {
 		if p.Name == n.cfg.Node {
 			members = append(members, state.Member{Name: p.Name, ID: n.id, Peer: p.Addr, Client: n.cfg.Client})
-			founders = append(founders, p.Name)
+			bootstrappers = append(bootstrappers, p.Name)
 			continue
 		}
 		other := l.known[p.Name]
-		switch said := l.said(other); {
-		case other.silent != 0 || said.ID == 0:
-			if time.Since(other.heard) < missingAfter {
+		switch info := l.infoOf(other); {
+		case other.failures != 0 || info.ID == 0:
+			if time.Since(other.lastAnswer) < missingAfter {
 				return
 			}
 			missing = append(missing, p.Name)
 			members = append(members, state.Member{Name: p.Name, Peer: p.Addr})
-		case said.Cluster != n.cfg.Cluster:
-			l.explain("CLUSTER_NAME=%q, but node %s is of cluster %q", n.cfg.Cluster, p.Name, said.Cluster)
+		case info.Cluster != n.cfg.Cluster:
+			l.logWaitReason("CLUSTER_NAME=%q, but node %s is of cluster %q", n.cfg.Cluster, p.Name, info.Cluster)
 			return
-		case said.lists(n.id):
+		case info.hasMember(n.id):
 			return // it is being founded, with this node
-		case !said.Empty:
-			l.explain("node %s has the data of a cluster; this node waits for its leader: start the nodes that have data", p.Name)
+		case !info.Empty:
+			l.logWaitReason("node %s has the data of a cluster; this node waits for its leader: start the nodes that have data", p.Name)
 			return
-		case said.NoBootstrap != "":
-			l.explain("node %s: %s", p.Name, said.NoBootstrap)
+		case info.NoBootstrap != "":
+			l.logWaitReason("node %s: %s", p.Name, info.NoBootstrap)
 			return
-		case said.Peers != n.cfg.peersText():
-			l.explain("CLUSTER_PEERS=%q, but node %s has CLUSTER_PEERS=%q: it must be identical on all initial members", n.cfg.peersText(), p.Name, said.Peers)
+		case info.Peers != n.cfg.peersText():
+			l.logWaitReason("CLUSTER_PEERS=%q, but node %s has CLUSTER_PEERS=%q: it must be identical on all initial members", n.cfg.peersText(), p.Name, info.Peers)
 			return
-		case said.Node != p.Name:
-			l.explain("CLUSTER_PEERS has node %s at %s, but the node there has CLUSTER_NODE_ID=%s: correct that or CLUSTER_PEERS", p.Name, p.Addr, said.Node)
+		case info.Node != p.Name:
+			l.logWaitReason("CLUSTER_PEERS has node %s at %s, but the node there has CLUSTER_NODE_ID=%s: correct that or CLUSTER_PEERS", p.Name, p.Addr, info.Node)
 			return
 		default:
-			members = append(members, state.Member{Name: p.Name, ID: said.ID, Peer: p.Addr, Client: said.Client})
-			first = max(first, said.FirstToken)
-			otherFounds = otherFounds || said.Found
-			if said.Found || !n.cfg.Found {
-				founders = append(founders, p.Name)
+			members = append(members, state.Member{Name: p.Name, ID: info.ID, Peer: p.Addr, Client: info.Client})
+			first = max(first, info.FirstToken)
+			otherForces = otherForces || info.ForceBootstrap
+			if info.ForceBootstrap || !n.cfg.Found {
+				bootstrappers = append(bootstrappers, p.Name)
 			}
 		}
 	}
 	switch {
-	case !n.cfg.Found && otherFounds:
+	case !n.cfg.Found && otherForces:
 		return // another node was told to found it
 	case len(missing) > 0 && !n.cfg.Found:
-		l.explain("a new cluster needs all nodes of CLUSTER_PEERS, and %s cannot be reached: start what is missing;"+
+		l.logWaitReason("a new cluster needs all nodes of CLUSTER_PEERS, and %s cannot be reached: start what is missing;"+
 			" if its data is lost for good, set CLUSTER_FORCE_BOOTSTRAP=true on the other nodes", strings.Join(missing, ", "))
 		return
 	case len(missing) > len(n.cfg.Peers)/2 || len(missing) == len(n.cfg.Peers)-len(missing):
-		l.explain("CLUSTER_FORCE_BOOTSTRAP=true needs a quorum of CLUSTER_PEERS, and %s cannot be reached", strings.Join(missing, ", "))
+		l.logWaitReason("CLUSTER_FORCE_BOOTSTRAP=true needs a quorum of CLUSTER_PEERS, and %s cannot be reached", strings.Join(missing, ", "))
 		return
-	case founders[0] != n.cfg.Node:
+	case bootstrappers[0] != n.cfg.Node:
 		return
 	}
 	start, err := genesis(state.Seed{Counter: first - 1}, members)

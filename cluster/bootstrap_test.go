@@ -14,11 +14,11 @@ import (
 )
 
 // A new cluster is founded by one node, when no other node can have the data of a cluster.
-func TestFounding(t *testing.T) {
+func TestBootstrap(t *testing.T) {
 	n := byHand(t)
 	l, settings := n.links, n.cfg
 	said := map[string]*helloAnswer{}
-	missing := func(p *peer) { p.silent = 1 }
+	missing := func(p *peer) { p.failures = 1 }
 	for name, c := range map[string]struct {
 		node   string // empty: n1
 		found  bool   // CLUSTER_FOUND
@@ -36,32 +36,32 @@ func TestFounding(t *testing.T) {
 		"it is founded already": {change: func(o map[string]*peer) { said["n2"].Members = []state.Member{{ID: n.id}} }},
 		"one is missing":        {change: func(o map[string]*peer) { missing(o["n3"]) }, want: "n3 cannot be reached"},
 		"one is given up":       {found: true, change: func(o map[string]*peer) { missing(o["n3"]) }, want: "founds"},
-		"one may still answer":  {found: true, change: func(o map[string]*peer) { missing(o["n3"]); o["n3"].heard = time.Now().Add(time.Hour) }},
+		"one may still answer":  {found: true, change: func(o map[string]*peer) { missing(o["n3"]); o["n3"].lastAnswer = time.Now().Add(time.Hour) }},
 		"two are missing":       {found: true, change: func(o map[string]*peer) { missing(o["n2"]); missing(o["n3"]) }, want: "needs a quorum"},
 		"half is missing":       {found: true, change: func(o map[string]*peer) { missing(o["n2"]); n.cfg.Peers = n.cfg.Peers[:2] }, want: "needs a quorum"},
-		"n2 has CLUSTER_FOUND":  {change: func(o map[string]*peer) { said["n2"].Found = true }},
+		"n2 has CLUSTER_FOUND":  {change: func(o map[string]*peer) { said["n2"].ForceBootstrap = true }},
 		"the first one is told to wait": {node: "n2", found: true, want: "founds",
 			change: func(o map[string]*peer) { missing(o["n3"]) }},
 		"the first one is told to found": {node: "n2", found: true,
-			change: func(o map[string]*peer) { missing(o["n3"]); said["n1"].Found = true }},
+			change: func(o map[string]*peer) { missing(o["n3"]); said["n1"].ForceBootstrap = true }},
 	} {
-		n.cfg, l.known, l.explained = settings, map[string]*peer{}, ""
+		n.cfg, l.known, l.waitReason = settings, map[string]*peer{}, ""
 		n.cfg.Found = c.found
 		if c.node != "" {
 			n.cfg.Node = c.node
 		}
 		for i, p := range settings.Peers {
 			said[p.Name] = &helloAnswer{hello: hello{Cluster: "test", Node: p.Name, ID: uint64(i + 1), Peers: settings.peersText(), Empty: true}}
-			l.known[p.Name] = &peer{member: state.Member{Name: p.Name}, heard: time.Now().Add(-time.Hour)}
+			l.known[p.Name] = &peer{member: state.Member{Name: p.Name}, lastAnswer: time.Now().Add(-time.Hour)}
 		}
 		if c.change != nil {
 			c.change(l.known)
 		}
 		for name, a := range said {
-			n.note(name, a)
+			n.noteAnswer(name, a)
 		}
-		l.maybeFound()
-		got := l.explained
+		l.maybeBootstrap()
+		got := l.waitReason
 		if len(n.inbox.take(arrivals{}).calls) > 0 {
 			got += "founds"
 		}
@@ -84,7 +84,7 @@ func TestNodeWithDataWaits(t *testing.T) {
 	}
 	defer again.close()
 	vote := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: new(n.id), Term: new(uint64(9))}
-	if err := again.core.Step(vote); !errors.Is(err, core.ErrIgnored) || !again.waits.Load() {
+	if err := again.core.Step(vote); !errors.Is(err, core.ErrIgnored) || !again.checkingDisk.Load() {
 		t.Errorf("it takes a request for its vote: %v", err)
 	}
 }
@@ -99,24 +99,24 @@ func TestNodeWithDataAsks(t *testing.T) {
 		"seen as it is":           {said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 5, Index: 10}}},
 		"seen in a later term":    {said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 6}}, waits: true, ends: true},
 		"seen with an entry more": {said: helloAnswer{hello: hello{ID: 2}, Seen: core.Position{Term: 5, Index: 11}}, waits: true, ends: true},
-		"no answer yet":           {other: peer{heard: time.Now().Add(time.Hour)}, waits: true},
-		"no answer for long":      {other: peer{heard: time.Now().Add(-time.Hour)}},
+		"no answer yet":           {other: peer{lastAnswer: time.Now().Add(time.Hour)}, waits: true},
+		"no answer for long":      {other: peer{lastAnswer: time.Now().Add(-time.Hour)}},
 	} {
 		n := byHand(t)
-		n.position = core.Position{Term: 5, Index: 10}
-		n.waits.Store(true)
+		n.startPosition = core.Position{Term: 5, Index: 10}
+		n.checkingDisk.Store(true)
 		c.other.member = state.Member{Name: "n2", ID: 2}
 		n.links.known["n2"] = &c.other
-		n.note("n2", &c.said)
-		n.links.maybeTakePart()
+		n.noteAnswer("n2", &c.said)
+		n.links.maybeFinishDiskCheck()
 		ends := false
 		select {
 		case <-n.stopped:
 			ends = true
 		default:
 		}
-		if ends != c.ends || n.waits.Load() != c.waits {
-			t.Errorf("%s: it ends %v, waits %v", name, ends, n.waits.Load())
+		if ends != c.ends || n.checkingDisk.Load() != c.waits {
+			t.Errorf("%s: it ends %v, waits %v", name, ends, n.checkingDisk.Load())
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 func (c *Core) changeRole() {
 	if s := c.rd.SoftState; s != nil {
 		c.isLeader, c.lead = s.RaftState == raft.StateLeader, s.Lead
-		if c.lead != 0 && c.lead != c.lost {
-			c.lost = 0
+		if c.lead != 0 && c.lead != c.lostLeader {
+			c.lostLeader = 0
 		}
 	}
 	if h := c.rd.HardState; !raft.IsEmptyHardState(h) {
@@ -38,10 +38,10 @@ func (c *Core) changeRole() {
 	case c.isUnfit(c.id):
 	case c.role == Elected && c.machine.Term() == c.term:
 		c.serve() // all that any earlier leader confirmed is applied
-	case c.role == Deposed && c.turns.settled == c.turns.seq:
+	case c.role == Deposed && c.turns.appliedSeq == c.turns.seq:
 		c.serve()
 	}
-	c.follow()
+	c.announceLeader()
 }
 
 // serve lets the server execute requests.
@@ -52,8 +52,8 @@ func (c *Core) serve() {
 	}
 	c.role = Leading
 	c.epoch++
-	c.doubt = 0
-	c.turns.settled = c.turns.seq // what is not applied by now never will be
+	c.verifySeq = 0
+	c.turns.appliedSeq = c.turns.seq // what is not applied by now never will be
 	c.notice(Notice{Kind: NoticeLead, Epoch: c.epoch})
 }
 
@@ -65,19 +65,19 @@ func (c *Core) depose() {
 	c.transfer = transfer{}
 	c.counts.Dropped += uint64(c.turns.reset())
 	client := c.otherLeader()
-	if c.lead == 0 && handed.told {
+	if c.lead == 0 && handed.started {
 		// Nearly certain, and known in a moment: a client that asks before that gets
 		// the right address, and not that there is no leader.
 		next, _ := c.machine.Member(handed.to)
-		client, c.presumed, c.handedTo = next.Client, electionTicks, handed.to
+		client, c.presumedTicks, c.presumedLeader = next.Client, electionTicks, handed.to
 	}
 	c.notice(Notice{Kind: NoticeDepose, Epoch: c.epoch, Leader: client, Proposed: slices.Clone(c.turns.proposed)})
 }
 
-// follow tells the server who leads, if that has changed.
-func (c *Core) follow() {
-	if client := c.otherLeader(); client != c.following {
-		c.following = client
+// announceLeader tells the server who leads, if that has changed.
+func (c *Core) announceLeader() {
+	if client := c.otherLeader(); client != c.announcedLeader {
+		c.announcedLeader = client
 		c.notice(Notice{Kind: NoticeFollow, Leader: client})
 	}
 }
@@ -96,8 +96,8 @@ func (c *Core) Redirect() uint64 {
 	switch {
 	case c.lead == c.id:
 		return 0
-	case c.lead == 0 && c.presumed > 0:
-		return c.handedTo
+	case c.lead == 0 && c.presumedTicks > 0:
+		return c.presumedLeader
 	}
 	return c.lead
 }
@@ -105,10 +105,10 @@ func (c *Core) Redirect() uint64 {
 // tickPresumed takes back that the node the lead was handed to leads, if no
 // node does after all.
 func (c *Core) tickPresumed() {
-	if c.presumed == 0 {
+	if c.presumedTicks == 0 {
 		return
 	}
-	if c.presumed--; c.presumed == 0 && c.lead == 0 {
+	if c.presumedTicks--; c.presumedTicks == 0 && c.lead == 0 {
 		c.notice(Notice{Kind: NoticeFollow})
 	}
 }
@@ -117,9 +117,9 @@ func (c *Core) tickPresumed() {
 // and when all that was proposed is confirmed, the other node is told to stand
 // for election at once.
 type transfer struct {
-	to    uint64 // 0: none
-	told  bool
-	ticks int
+	to      uint64 // 0: none
+	started bool
+	ticks   int
 }
 
 // Transfer hands the lead over to another voter, or to the one that has most of
@@ -134,7 +134,7 @@ func (c *Core) Transfer(to uint64) error {
 		return fmt.Errorf("no other node can become leader now: %w", ErrIgnored)
 	}
 	c.transfer = transfer{to: to}
-	c.maybeHandOver()
+	c.maybeStartTransfer()
 	return nil
 }
 
@@ -155,10 +155,10 @@ func (c *Core) successor(wanted uint64) uint64 {
 // Transferring reports whether the lead is being handed over.
 func (c *Core) Transferring() bool { return c.transfer.to != 0 }
 
-// maybeHandOver tells the other node, once nothing is unconfirmed.
-func (c *Core) maybeHandOver() {
-	if t := &c.transfer; t.to != 0 && !t.told && c.turns.unconfirmed() == 0 && c.doubt == 0 && !c.keepsMargin() {
-		t.told = true
+// maybeStartTransfer tells the other node, once nothing is unconfirmed.
+func (c *Core) maybeStartTransfer() {
+	if t := &c.transfer; t.to != 0 && !t.started && c.turns.unconfirmed() == 0 && c.verifySeq == 0 && !c.inMargin() {
+		t.started = true
 		c.raft.TransferLeader(t.to)
 	}
 }
@@ -166,12 +166,12 @@ func (c *Core) maybeHandOver() {
 // tickTransfer gives a transfer up that takes too long.
 func (c *Core) tickTransfer() {
 	t := &c.transfer
-	if t.to == 0 || c.keepsMargin() {
+	if t.to == 0 || c.inMargin() {
 		return
 	}
 	t.ticks++
 	failed := t.ticks > transferTicks
-	if t.told {
+	if t.started {
 		failed = c.raft.BasicStatus().LeadTransferee == 0 // raft has given up
 	}
 	if failed {
