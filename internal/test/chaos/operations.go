@@ -8,22 +8,22 @@ import (
 	"ticketing.example/client"
 )
 
-// How many keys there are. Cold keys are as many as it takes.
+// Hot keys are contended, warm keys rarely. Cold keys are used by one worker only, and have no limit.
 const (
 	hotKeys  = 3
 	warmKeys = 64
 )
 
-// newcomerEvery is one in how many workers does nothing but come anew: when there
-// are two leaders for a moment, a client must be there that sees the new one.
+// Every newcomerEvery-th worker only acts as a new client. If two nodes briefly believe that
+// they lead, some client must reach the new leader while the others still talk to the old one.
 const newcomerEvery = 12
 
-// epoch is how long keys have the same names. A key that a lost call
-// may hold proves less than one of which all is known; new names begin anew.
+// epoch is how long hot and warm keys keep their names. A key that an indeterminate acquire
+// may hold is harder to check, so fresh names restore a known state.
 const epoch = 12 * time.Second
 
-// work makes calls until ctx ends. The last one is ended by its own limits, not
-// by ctx, so that its outcome is the service's.
+// work makes calls until ctx is done. The calls do not inherit the cancellation, so that the
+// last one also has the server's outcome.
 func (w *worker) work(ctx context.Context) {
 	calls := context.WithoutCancel(ctx)
 	for ctx.Err() == nil {
@@ -36,7 +36,7 @@ func (w *worker) work(ctx context.Context) {
 	}
 }
 
-// drawOperation draws what to do next.
+// drawOperation picks the worker's next operation at random, by weight.
 func (w *worker) drawOperation() func(context.Context) {
 	operations := []struct {
 		weight int
@@ -58,12 +58,12 @@ func (w *worker) drawOperation() func(context.Context) {
 	panic("not reached")
 }
 
-// quick takes a key for a moment, or not at all.
+// quick tries to lock a key without waiting, and holds it briefly.
 func (w *worker) quick(ctx context.Context) {
 	w.hold(ctx, w.warm(), 0, w.seconds(1, 3), 10*time.Millisecond)
 }
 
-// queue waits for a key that others want too, and now and then lets them wait.
+// queue waits for a contended key, and sometimes holds it long enough for a queue to form.
 func (w *worker) queue(ctx context.Context) {
 	most := 30 * time.Millisecond
 	if w.random.IntN(8) == 0 {
@@ -80,13 +80,13 @@ func (w *worker) twice(ctx context.Context) {
 	w.hold(ctx, key, 0, w.seconds(1, 3), time.Millisecond)
 }
 
-// abandonHot takes a key that others want and never gives it back.
+// abandonHot acquires a contended key and lets its lease expire.
 func (w *worker) abandonHot(ctx context.Context) { w.acquire(ctx, w.hot(), w.seconds(1, 4), 1) }
 
-// abandonWarm takes a key and never gives it back.
+// abandonWarm does the same with a warm key.
 func (w *worker) abandonWarm(ctx context.Context) { w.acquire(ctx, w.warm(), 0, w.seconds(1, 3)) }
 
-// releaseLate gives a key back when its lease has ended, or is just about to.
+// releaseLate releases a key just before or after its lease expires.
 func (w *worker) releaseLate(ctx context.Context) {
 	key := w.warm()
 	if t := w.acquire(ctx, key, 0, 1); t != nil {
@@ -95,7 +95,7 @@ func (w *worker) releaseLate(ctx context.Context) {
 	}
 }
 
-// releaseByOther takes a key that is given back by another client.
+// releaseByOther acquires a key with one client and releases it with another.
 func (w *worker) releaseByOther(ctx context.Context) {
 	key := w.warm()
 	if t := w.acquire(ctx, key, w.seconds(0, 1), w.seconds(1, 3)); t != nil {
@@ -105,7 +105,7 @@ func (w *worker) releaseByOther(ctx context.Context) {
 }
 
 // releaseForged releases a key that another worker may hold, with a token that was
-// never issued for it.
+// never issued for that key.
 func (w *worker) releaseForged(ctx context.Context) {
 	key, token := w.hot(), uint64(w.id+1)
 	if t := w.acquire(ctx, fmt.Sprint("cold", w.load.cold.Add(1)), 0, 1); t != nil {
@@ -114,21 +114,21 @@ func (w *worker) releaseForged(ctx context.Context) {
 	w.release(key, token, func() error { return w.client.Release(ctx, key, token) })
 }
 
-// asNewClient acquires a key as a new client that knows one node. A client that has been
-// there for long, and may take an old leader for the leader, releases it.
+// asNewClient acquires a key with a new client that knows one node. The worker's long-lived
+// client, which may still talk to a deposed leader, then releases it.
 func (w *worker) asNewClient(ctx context.Context) {
 	addrs := w.load.addrs
 	newcomer, err := client.New(client.Config{
 		Addrs: addrs[w.random.IntN(len(addrs)):][:1], DialContext: dialFrom(clientIP(w.id % len(w.load.clients))),
 	})
 	if err != nil {
-		panic(err) // the addresses were good before
+		panic(err) // the other clients have accepted these addresses
 	}
 	defer newcomer.Close()
 	regular := w.client
 	w.client = newcomer
 	key := fmt.Sprint("cold", w.load.cold.Add(1))
-	// Briefly: there may be a node that answers.
+	// Give up soon: this node may be unreachable while another one answers.
 	brief, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
 	t := w.acquire(brief, key, 0, w.seconds(1, 3))
@@ -138,7 +138,7 @@ func (w *worker) asNewClient(ctx context.Context) {
 	}
 }
 
-// cancelWait waits for a key and then does not any more.
+// cancelWait waits for a key, and gives up within half a second.
 func (w *worker) cancelWait(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(w.random.IntN(500))*time.Millisecond)
 	defer cancel()
@@ -149,7 +149,7 @@ func (w *worker) cancelWait(ctx context.Context) {
 	}
 }
 
-// hold takes a key, has it for a while, and gives it back.
+// hold acquires a key, holds it for a random time below most, and releases it.
 func (w *worker) hold(ctx context.Context, key string, wait, lease int, most time.Duration) {
 	if t := w.acquire(ctx, key, wait, lease); t != nil {
 		w.pause(most)
@@ -168,10 +168,9 @@ func (w *worker) hot() string {
 	return fmt.Sprintf("hot%d.%d", w.random.IntN(hotKeys), w.epochNumber())
 }
 
-// epochNumber counts the epochs.
 func (w *worker) epochNumber() int { return int(time.Duration(w.load.clock.now()) / epoch) }
 
 func (w *worker) seconds(least, most int) int { return least + w.random.IntN(most-least+1) }
 
-// pause waits for a while of at most d.
+// pause sleeps for a random time below d.
 func (w *worker) pause(d time.Duration) { time.Sleep(time.Duration(w.random.Int64N(int64(d)))) }

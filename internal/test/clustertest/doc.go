@@ -1,9 +1,7 @@
-// Package clustertest tries clusters as their operators run them: real
-// processes of the real binary, brought up by their environment alone, looked
-// at and changed by the commands, and used by the official client and by hand
-// over raw connections. Every node has a loopback address of its own.
+// Package clustertest tests clusters as operators run them: real processes, configured by
+// their environment, managed with the CLI, and used through the Go client and raw connections.
+// Every node has its own loopback address.
 //
-// It is about bring-up, changes, restarts and fail-over, one after the other.
-// What must hold while a cluster is broken in earnest is judged by
-// internal/test/chaos. Nothing imports it.
+// It covers bootstrap, membership changes, restarts and failover, one at a time. Overlapping
+// random faults are the subject of internal/test/chaos. Nothing imports this package.
 package clustertest

@@ -13,8 +13,8 @@ import (
 
 func recording() bool { return os.Getenv("TEST_BASELINE") != "" }
 
-// Check fails for each line of the named baseline that is not among today's facts. The calling
-// test's package is two directories below the module root.
+// Check fails the test for each line of the named baseline that is missing from facts, which describe
+// the current surface. The calling test's package must be two directories below the module root.
 func Check(t *testing.T, name string, facts []string) {
 	t.Helper()
 	path := filepath.Join("../../internal/test/compat/testdata", name+".txt")

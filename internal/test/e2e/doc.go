@@ -1,15 +1,13 @@
-// Package e2e judges the server from outside. It owns the black-box suite:
-// raw bytes over real TCP sockets against the real binary, started as a
-// process of its own for each test and ended by SIGKILL.
+// Package e2e is the black-box test suite of the server: raw bytes over real TCP sockets
+// against the real binary, which each test starts and kills.
 //
-// It knows the wire protocol and the operating manual and nothing else: of the
-// project it imports only what starts the server, and it writes and reads frames
-// by hand, so a defect of the codec cannot hide behind itself. What it says about
-// time compares two readings of one clock.
+// The tests rely only on the wire protocol and the manual. They write and parse frames by
+// hand, so that a defect in the codec cannot hide itself. Assertions about time compare two
+// readings of one clock. "§n" cites docs/reference/protocol.md.
 //
 // Nothing imports it; `go test ./internal/test/e2e` runs it. Settings:
 //
-//	E2E_FULL=1    the greatest number of connections the protocol allows
+//	E2E_FULL=1    open as many connections as the protocol allows
 //
-// Package servertest has settings for the server, package seed for what is drawn.
+// Package servertest has more settings for the server, and package seed for random seeds.
 package e2e

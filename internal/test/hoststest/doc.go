@@ -1,5 +1,5 @@
 // Package hoststest tests cluster apply and cluster install on hosts with real systemd, sshd and sudo.
 //
-// Each host is a copy of this machine in namespaces of its own, and so is the workstation. They have
-// keys that the test makes, and a network that leads nowhere else. The tests need root.
+// Each host, and the workstation, is a copy of this machine in its own namespaces. They have
+// SSH keys that the test generates, and an isolated network. The tests need root.
 package hoststest

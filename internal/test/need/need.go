@@ -1,6 +1,6 @@
-// Package need is how a test leaves the quick level, which a plain go test runs: by being slow, or by
-// depending on a tool or a privilege. Such a test runs with TEST_ALL=1, as in make test-all, or if -run selects it.
-// If the machine lacks what it needs, it is skipped; with TEST_STRICT=1 it fails instead.
+// Package need marks tests that a plain go test (the "quick level") skips, because they are slow or need
+// a tool or a privilege. Such a test runs with TEST_ALL=1, as in make test-all, or if -run selects it.
+// If the machine lacks a prerequisite, the test is skipped; with TEST_STRICT=1 it fails instead.
 // The table in .ci/deps says how each tool is installed.
 package need
 
@@ -13,13 +13,13 @@ import (
 	"testing"
 )
 
-// These begin the message of a skipped test, for the summary of a run.
+// Prefixes of skip messages, which the summary of a test run looks for.
 const (
 	Deferred = "not at the quick level: use -run, TEST_ALL=1 or make test-all"
 	Lacking  = "missing prerequisite: "
 )
 
-// RunVariable has a new value in each run of make test-all.
+// RunVariable is an environment variable that has a new value in each run of make test-all.
 const RunVariable = "TEST_RUN"
 
 // All reports whether the tests beyond the quick level run too.
@@ -40,7 +40,7 @@ func Slow(t testing.TB) {
 	}
 }
 
-// SlowPackage is for TestMain: it ends the process at the quick level. The go command does not cache that result.
+// SlowPackage is for TestMain: it exits the process at the quick level. The go command does not cache that result.
 func SlowPackage() {
 	flag.Parse()
 	if !All() {
@@ -49,8 +49,8 @@ func SlowPackage() {
 	}
 }
 
-// Require is Slow, and then ends the test if err, the result of probing for a prerequisite, is not nil.
-// A probe that mounts, boots or filters something must itself come after Slow.
+// Require calls Slow, and then skips or fails the test if err, the result of probing for a prerequisite, is
+// not nil. Call Slow before a probe that has side effects, such as a mount.
 func Require(t testing.TB, err error) {
 	t.Helper()
 	Slow(t)
@@ -60,7 +60,7 @@ func Require(t testing.TB, err error) {
 	if os.Getenv("TEST_STRICT") == "1" {
 		t.Fatalf("%v; TEST_STRICT=1 skips nothing: run make deps, and test as root", err)
 	}
-	_ = os.Getenv(RunVariable) // so the go command does not use this result again, when the tool may be there
+	_ = os.Getenv(RunVariable) // keeps the go command from caching this skip, as the tool may be installed later
 	t.Skip(Lacking + strings.Join(strings.Fields(err.Error()), " "))
 }
 
@@ -70,7 +70,7 @@ func Missing(t testing.TB, format string, args ...any) {
 	Require(t, fmt.Errorf(format, args...))
 }
 
-// Tool is Slow, requires a command, and returns its path.
+// Tool calls Slow, requires that a command is installed, and returns its path.
 func Tool(t testing.TB, name string) string {
 	t.Helper()
 	Slow(t)

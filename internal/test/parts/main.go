@@ -1,7 +1,7 @@
-// Command parts runs one part of make test or make test-all, and sums up all parts. It owns what those print.
+// Command parts runs one part of make test or make test-all (a make target, such as race), or sums up all parts.
 //
-//	parts run DIR NAME COMMAND ARG...   keeps the command's output in DIR, and prints a line, with the log of a failure
-//	parts sum DIR                       prints the skips and the verdict, and exits 1 if a part has failed
+//	parts run DIR NAME COMMAND ARG...   stores the command's output in DIR; prints a summary line, and the log on failure
+//	parts sum DIR                       prints the skips and the totals, and exits 1 if a part has failed
 //
 // A part's tests are those that go test -json reports. A part without any, such as a linter, counts as one test.
 package main
@@ -47,7 +47,7 @@ func run(out io.Writer, dir, name string, command []string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	log, err := os.Create(path + ".log") // not a pipe, which a stray process could keep open
+	log, err := os.Create(path + ".log") // not a pipe, which a leftover process could keep open
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func run(out io.Writer, dir, name string, command []string) error {
 }
 
 func sum(out io.Writer, dir string) error {
-	paths, _ := filepath.Glob(filepath.Join(dir, "*.log")) // a part that was cut short has only that
+	paths, _ := filepath.Glob(filepath.Join(dir, "*.log")) // an interrupted part has a .log but no .json
 	if len(paths) == 0 {
 		return fmt.Errorf("no part has run in %s", dir)
 	}

@@ -46,11 +46,11 @@ type event struct{ Action, Package, Test, Output string }
 // transcript is the output of one test or package.
 type transcript struct {
 	strings.Builder
-	sound bool // it has passed or was skipped
+	sound bool // the test passed or was skipped
 }
 
-// parse counts the tests in a part's output. The log has all other lines, and the output of each test
-// that has failed or never ended.
+// parse counts the tests in a part's output. The returned log has the lines that are not test events, and
+// the output of each test that failed or never finished.
 func parse(part, output string, failed bool) (r result, log string) {
 	r.Missing = map[string][]string{}
 	var inOrder []*transcript

@@ -1,3 +1,3 @@
 // Package recipes runs the examples of the manual exactly as they are printed, against real servers.
-// It also checks the output and the messages that the pages show. It has tests alone.
+// It also checks the output and the messages that the pages show. It has only tests.
 package recipes

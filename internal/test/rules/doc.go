@@ -1,10 +1,8 @@
-// Package rules holds what the whole project promises about its own shape: who
-// may import whom, which packages know no clock, that each package says what it
-// is for. It owns no code but tests; nothing calls it but `go test`.
+// Package rules tests the structure of the project: which packages may import which,
+// which must not read a clock, and that each has a package comment. It has only tests.
 //
-// A rule reads the source, it never builds or runs it. Each stands beside
-// planted violations that it must find and exceptions that it must let pass, so
-// a rule cannot go blind unnoticed.
+// A rule reads source code and never builds or runs it. Each rule is itself tested on
+// violations that it must find and on exceptions that it must accept.
 //
 // A new package goes into the table in imports_test.go; until it does, the rules
 // fail.

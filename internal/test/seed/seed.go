@@ -1,15 +1,15 @@
-// Package seed gives tests that draw at random what they draw from. Every run
-// draws the same, so that a test that passes once passes always. New seeds are
-// for `make fuzz`. The environment says so:
+// Package seed provides the seeds of randomized tests. By default every run uses the
+// same seeds, so that results are repeatable. The environment can ask for others, as
+// `make fuzz` does:
 //
 //	SEED=n    that seed alone
 //	SEED=new  new seeds
 //
-// A seed that failed once belongs to testdata/seeds of its package, on a line
-// with the name of the test: from then on every run has it.
+// Add a seed that has failed to testdata/seeds of its package, on a line with the
+// test's name. Every later run then includes it.
 //
-// Importing the package does the same for the property tests of rapid, which
-// keep what failed in testdata/rapid.
+// Importing this package also fixes the seed of property tests that use rapid, which
+// keep their failures in testdata/rapid.
 package seed
 
 import (
@@ -29,7 +29,7 @@ const (
 	kept     = "testdata/seeds"
 )
 
-// What the variable asks for: new seeds, or one; neither: those of every run.
+// fresh is true for SEED=new, and single is n for SEED=n. Without SEED, both are zero.
 var fresh, single = func() (bool, uint64) {
 	switch text := os.Getenv(variable); text {
 	case "":
@@ -53,8 +53,8 @@ func init() {
 	}
 }
 
-// All returns the seeds of a run of the test: the n first ones and those that
-// failed once, or what the environment asks for.
+// All returns the seeds for a test: 1..n, or n random ones with SEED=new, followed by
+// those in testdata/seeds. With SEED set to a number, it returns only that one.
 func All(t testing.TB, n int) (seeds []uint64) {
 	t.Helper()
 	if single != 0 {
@@ -70,7 +70,7 @@ func All(t testing.TB, n int) (seeds []uint64) {
 	return append(seeds, failed(t)...)
 }
 
-// failed returns the seeds that are kept for the test.
+// failed returns the test's entries in testdata/seeds.
 func failed(t testing.TB) (seeds []uint64) {
 	t.Helper()
 	text, err := os.ReadFile(kept)
@@ -101,7 +101,7 @@ func failed(t testing.TB) (seeds []uint64) {
 	return seeds
 }
 
-// Each runs a test with each of [All] seeds, and says how to repeat a failure.
+// Each runs a subtest for each seed of [All], and stops at the first failure with [Advice].
 func Each(t *testing.T, n int, run func(t *testing.T, seed uint64)) {
 	t.Helper()
 	for _, seed := range All(t, n) {

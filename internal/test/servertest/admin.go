@@ -13,7 +13,7 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// scraper keeps no connections: they would count among the server's files.
+// scraper closes each connection, which would otherwise count among the server's open files.
 var scraper = &http.Client{Timeout: Patience, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // Ask gets a page of the admin endpoint.
@@ -31,7 +31,7 @@ func ask(addr, path string) (status int, body string, err error) {
 	return resp.StatusCode, string(b), err
 }
 
-// Metrics is one scrape: value by name and labels, as Prometheus writes them.
+// Metrics is one scrape: values by series, such as `name{label="x"}`.
 type Metrics map[string]float64
 
 // Sum adds up a metric over all its labels.
@@ -44,9 +44,9 @@ func (m Metrics) Sum(name string) (sum float64) {
 	return sum
 }
 
-// ReadMetrics scrapes the server until what its loops tell is not older than the
-// question: of a busy loop the last numbers are shown. The server ends a connection on
-// which this process is slow.
+// ReadMetrics scrapes the server until every loop's figures are newer than the request;
+// a busy loop shows its last published ones. It also retries when the server has closed the
+// connection because this process was slow.
 func (p *Process) ReadMetrics() (Metrics, error) {
 	for begin := time.Now(); ; {
 		asked := time.Now()
@@ -96,8 +96,7 @@ func parseMetrics(text string) (Metrics, error) {
 	return m, nil
 }
 
-// clusterStatus asks a node; the zero status is that of a node that does not
-// answer.
+// clusterStatus fetches a node's status. It returns the zero value if the node does not answer.
 func clusterStatus(addr string) (s replica.Status) {
 	if _, body, err := ask(addr, "/cluster"); err != nil || json.Unmarshal([]byte(body), &s) != nil {
 		return replica.Status{}

@@ -13,9 +13,9 @@ import (
 	"ticketing.example/internal/certs"
 )
 
-// Authority vouches for the certificates of a test, and writes them to files.
+// Authority is a test's CA. It issues certificates and writes them to files.
 type Authority struct {
-	File string // its own certificate
+	File string // path of the CA certificate
 	Pool *x509.CertPool
 
 	t    testing.TB
@@ -23,13 +23,13 @@ type Authority struct {
 	made *certs.Authority
 }
 
-// Certificate is one with the files that it is in.
+// Certificate is a key pair with the paths of its PEM files.
 type Certificate struct {
 	tls.Certificate
 	CertFile, KeyFile string
 }
 
-// NewAuthority makes an authority whose files are removed when the test is over.
+// NewAuthority creates a CA whose files are removed when the test finishes.
 func NewAuthority(t testing.TB) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: t.TempDir(), Pool: x509.NewCertPool()}
@@ -42,7 +42,7 @@ func NewAuthority(t testing.TB) *Authority {
 	return a
 }
 
-// Issue makes a certificate for either side of a connection to 127.0.0.1 or [Host].
+// Issue creates a client and server certificate that is valid for 127.0.0.1 and [Host].
 func (a *Authority) Issue(name string) *Certificate {
 	a.t.Helper()
 	return a.Sign(&x509.Certificate{
@@ -52,7 +52,7 @@ func (a *Authority) Issue(name string) *Certificate {
 	})
 }
 
-// Sign makes any certificate.
+// Sign issues a certificate from any template.
 func (a *Authority) Sign(template *x509.Certificate) *Certificate {
 	a.t.Helper()
 	c, err := a.made.Sign(template)

@@ -15,14 +15,14 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// Settings of all tests that run the program, from the environment.
+// Environment variables that configure all tests that run the program.
 const (
-	binaryVariable = "TEST_BINARY" // path of a program to test; nothing is built then
-	raceVariable   = "TEST_RACE"   // not empty: built with the race detector
+	binaryVariable = "TEST_BINARY" // path of a program to test instead of building one
+	raceVariable   = "TEST_RACE"   // if not empty, build with the race detector
 	tagsVariable   = "TEST_TAGS"   // build tags
 )
 
-// Program returns the path of the program, and builds it if it is not there yet.
+// Program returns the path of the ticketing program, which it builds on first use.
 func Program(t testing.TB) string {
 	t.Helper()
 	trackSources()
@@ -33,8 +33,8 @@ func Program(t testing.TB) string {
 	return path
 }
 
-// Build builds the program and returns its path. All tests and tools share one
-// file below bin: the first call builds it, for every package that is tested.
+// Build builds the program, once per process, and returns its path. All tests and
+// tools share one file in bin/test.
 var Build = sync.OnceValues(func() (path string, err error) {
 	if path = os.Getenv(binaryVariable); path != "" {
 		return filepath.Abs(path)
@@ -73,7 +73,7 @@ var Build = sync.OnceValues(func() (path string, err error) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building the server: %w\n%s", err, out)
 	}
-	return path, os.Chmod(path, 0o755) // for tests that run it as another user, whatever the umask is
+	return path, os.Chmod(path, 0o755) // some tests run the program as another user, whatever the umask
 })
 
 // moduleRoot returns the directory of the server's module, also when the caller
@@ -86,8 +86,8 @@ func moduleRoot() (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// lock keeps other processes from building at the same time. The go command
-// must not see the file: it would run tests again because of it.
+// lock takes a file lock, so that only one process builds at a time. It bypasses package os,
+// because the go command would treat the file as a test input and invalidate its cache.
 func lock(path string) (unlock func(), err error) {
 	fd, err := unix.Open(path, unix.O_CREAT|unix.O_RDWR|unix.O_CLOEXEC, 0o644)
 	if err != nil {
@@ -105,10 +105,10 @@ func lock(path string) (unlock func(), err error) {
 	return func() { unix.Close(fd) }, nil
 }
 
-// trackSources shows the go command that a test depends on the program's source.
-// No import leads there, and a cached result would hide a change. The go command
-// notes the files that a test looks at, from the start of the first test on. Their
-// paths are relative: others would mean this clone's files in another clone too.
+// trackSources makes the go command's test cache depend on the program's source. A test does
+// not import that source, so a cached result could hide a change. The go command records the
+// files that a running test stats. The paths are relative, because absolute ones would make
+// another clone's cached result depend on this clone's files.
 var trackSources = sync.OnceFunc(func() {
 	here, err := os.Getwd()
 	if err != nil {

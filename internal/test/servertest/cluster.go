@@ -21,8 +21,8 @@ const (
 	peerPort   = "5290"
 )
 
-// Member says where a node of a cluster is: a host of its own, with the usual
-// ports, and a directory that outlives its process.
+// Member locates a cluster node: its own loopback address with the default ports,
+// and a data directory that outlives its process.
 type Member struct {
 	Name string // n1, n2, ...
 	Host string
@@ -38,12 +38,11 @@ func (m *Member) AdminAddr() string { return net.JoinHostPort(m.Host, adminPort)
 // PeerAddr is where the other nodes connect.
 func (m *Member) PeerAddr() string { return net.JoinHostPort(m.Host, peerPort) }
 
-// Status is what the node says of its cluster; the zero value if it does not
-// answer.
+// Status returns the node's view of its cluster, or the zero value if it does not answer.
 func (m *Member) Status() replica.Status { return clusterStatus(m.AdminAddr()) }
 
-// NewMember returns node i, counted from 1, of a cluster. Its network is the
-// first three bytes of an address; data directories are made in dir.
+// NewMember returns node i, counted from 1. network is the first three bytes of its
+// IP address, and its data directory is in dir.
 func NewMember(network, dir string, i int) Member {
 	name := "n" + strconv.Itoa(i)
 	return Member{Name: name, Host: network + "." + strconv.Itoa(i), Data: filepath.Join(dir, name)}
@@ -58,7 +57,7 @@ func Peers(members ...*Member) string {
 	return strings.Join(all, ",")
 }
 
-// Settings are those of the node; peers are the nodes that the cluster begins with.
+// Settings returns the node's environment. peers lists the initial members.
 func (m *Member) Settings(peers string) []string {
 	return []string{
 		"LISTEN_ADDR=" + m.ClientAddr(), "ADMIN_ADDR=" + m.AdminAddr(),
@@ -66,8 +65,7 @@ func (m *Member) Settings(peers string) []string {
 	}
 }
 
-// FreeNetwork returns the first three bytes of loopback addresses that nothing
-// uses now.
+// FreeNetwork returns the first three bytes of a range of loopback addresses that no cluster uses.
 func FreeNetwork() string {
 	for {
 		network := fmt.Sprintf("127.%d.%d", 1+rand.IntN(250), rand.IntN(250))
@@ -79,25 +77,24 @@ func FreeNetwork() string {
 	}
 }
 
-// Cluster is the nodes of a test. Its methods, and those of its nodes, end the
-// test when they fail.
+// Cluster is a test's cluster. Its methods, and those of its nodes, fail the test on error.
 type Cluster struct {
 	Nodes    []*Node
-	Settings []string // of every node
+	Settings []string // applied to every node
 
 	t            testing.TB
 	network, dir string
 	peers        string
 }
 
-// Node is a node over all its processes.
+// Node is one member, across its restarts.
 type Node struct {
 	Member
 	*Server // the last process; nil before the first
 	c       *Cluster
 }
 
-// NewCluster makes a cluster of some nodes that are not started yet.
+// NewCluster creates a cluster whose nodes are not started yet.
 func NewCluster(t testing.TB, nodes int, settings ...string) *Cluster {
 	c := &Cluster{t: t, network: FreeNetwork(), dir: DataDir(t), Settings: settings}
 	var first []*Member
@@ -116,14 +113,14 @@ func (c *Cluster) Add() *Node {
 	return n
 }
 
-// Command is ticketing serve for this node.
+// Command returns the `ticketing serve` command for this node.
 func (n *Node) Command(settings ...string) *exec.Cmd {
 	n.c.t.Helper()
 	all := slices.Concat([]string{"LOOPS=2"}, n.Settings(n.c.peers), n.c.Settings, settings)
 	return Command(Program(n.c.t), all...)
 }
 
-// Start starts the node, or starts it again with the data that it has.
+// Start starts the node, or restarts it with its existing data.
 func (n *Node) Start(settings ...string) *Node {
 	n.c.t.Helper()
 	n.Server = StartCommand(n.c.t, n.Command(settings...))
@@ -133,8 +130,8 @@ func (n *Node) Start(settings ...string) *Node {
 // Running reports whether the node has a process.
 func (n *Node) Running() bool { return n.Server != nil && n.Server.Running() }
 
-// Members are the names of the members as the node sees them, in order; learners
-// have a question mark.
+// Members returns the sorted names of the members as the node sees them. A learner's
+// name ends in "?".
 func (n *Node) Members() (names []string) {
 	for _, m := range n.Status().Members {
 		if !m.Voter {
@@ -167,8 +164,7 @@ func (c *Cluster) Until(what string, ok func() bool) {
 	c.t.Fatalf("not after %v: %s", Patience, what)
 }
 
-// Settled waits until one of the running nodes serves and all of them know it,
-// and returns it.
+// Settled waits until a leader serves and all running nodes know it, and returns the leader.
 func (c *Cluster) Settled() (leader *Node) {
 	c.t.Helper()
 	c.Until("one leader that all follow", func() bool {
@@ -206,7 +202,7 @@ func (c *Cluster) Follower(leader *Node) *Node {
 	return nil
 }
 
-// ClientAddrs are where clients connect, of all nodes.
+// ClientAddrs returns the client addresses of all nodes.
 func (c *Cluster) ClientAddrs() (all []string) {
 	for _, n := range c.Nodes {
 		all = append(all, n.ClientAddr())
@@ -214,8 +210,7 @@ func (c *Cluster) ClientAddrs() (all []string) {
 	return all
 }
 
-// AdminAddrs are those of all nodes, with commas between them, as commands take
-// them.
+// AdminAddrs returns the admin addresses of all nodes, separated by commas as for --admin-addr.
 func (c *Cluster) AdminAddrs() string {
 	var all []string
 	for _, n := range c.Nodes {
@@ -224,8 +219,7 @@ func (c *Cluster) AdminAddrs() string {
 	return strings.Join(all, ",")
 }
 
-// LeadersSeen returns how many changes of the leader the nodes have seen, all
-// together.
+// LeadersSeen returns the sum of the leader changes that each node has seen.
 func (c *Cluster) LeadersSeen() (changes uint64) {
 	for _, n := range c.Nodes {
 		changes += n.Status().Counts.Leaders
@@ -233,10 +227,9 @@ func (c *Cluster) LeadersSeen() (changes uint64) {
 	return changes
 }
 
-// Run runs ticketing cluster with the admin endpoints of all nodes, unless args
-// name one, and returns what it printed. If the leader changes meanwhile, or other
-// nodes are late, a command can fail, or do its work without an answer: then all
-// nodes are asked again.
+// Run runs `ticketing cluster` and returns its output. It uses the admin endpoints of all
+// nodes, unless args name one. During a leader change, or when nodes lag, a command can fail or
+// succeed without a reply. Run then tries again with all nodes, up to three times in all.
 func (c *Cluster) Run(args ...string) string {
 	c.t.Helper()
 	all := "--admin-addr=" + c.AdminAddrs()
@@ -256,8 +249,7 @@ func (c *Cluster) Run(args ...string) string {
 	}
 }
 
-// Run runs a command of the program, which must end with an exit code, and
-// returns what it printed to stdout and stderr.
+// Run runs the program with args, checks its exit code, and returns its stdout and stderr.
 func Run(t testing.TB, code int, args ...string) string {
 	t.Helper()
 	out, got := Output(t, args...)
@@ -267,7 +259,7 @@ func Run(t testing.TB, code int, args ...string) string {
 	return out
 }
 
-// Output is [Run] for a command that may end with any exit code.
+// Output is like [Run], but returns the exit code instead of checking it.
 func Output(t testing.TB, args ...string) (out string, code int) {
 	t.Helper()
 	cmd := exec.Command(Program(t), args...)

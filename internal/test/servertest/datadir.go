@@ -7,17 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memory is a directory in memory. On a busy machine, a disk can take seconds to sync a file.
+// memory is a tmpfs. On a busy machine, a disk can take seconds to sync a file.
 const memory = "/dev/shm"
 
-// DataDir returns a directory of the test for the logs of a cluster, which take 64 MiB at a
-// time. It is in memory if there is room.
+// DataDir returns a temporary directory for a cluster's WALs, which grow in steps of 64 MiB.
+// It is in memory if there is room.
 func DataDir(t testing.TB) string {
 	t.Helper()
 	return quickDir(t, 4<<30)
 }
 
-// SocketDir returns a directory of the test for Unix sockets, whose paths must be short.
+// SocketDir returns a temporary directory for Unix sockets, whose paths must be short.
 func SocketDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "ticketing-")
@@ -32,7 +32,7 @@ func SocketDir(t testing.TB) string {
 	return dir
 }
 
-// StateDir returns a directory of the test for a STATE_DIR. It is in memory if there is room.
+// StateDir returns a temporary directory for STATE_DIR. It is in memory if there is room.
 func StateDir(t testing.TB) string {
 	t.Helper()
 	return quickDir(t, 16<<20)

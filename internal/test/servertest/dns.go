@@ -43,10 +43,10 @@ func StartDNS(dir string) (*DNS, error) {
 // Close stops the server.
 func (d *DNS) Close() { d.conn.Close() }
 
-// Publish points the DNS name of a node to its present host.
+// Publish points a node's DNS name to its current host.
 func (d *DNS) Publish(m *Member) { d.Point(m.dnsName(), m.Host) }
 
-// Point gives a name IPv4 addresses, which answers have in this order.
+// Point sets the IPv4 addresses of a name, in the order in which answers list them.
 func (d *DNS) Point(name string, ips ...string) { d.hosts.Store(name, ips) }
 
 // DNSFailure is the response code of an answer without an address.
@@ -88,7 +88,7 @@ func (d *DNS) serve() {
 	}
 }
 
-// answer has A records, or none (RFC 1035, 4.1).
+// answer builds the response to a query: A records, or none (RFC 1035, 4.1).
 func (d *DNS) answer(query []byte) []byte {
 	const header, typeA = 12, 1
 	var labels []string

@@ -1,12 +1,12 @@
-// Package servertest builds the ticketing program and runs it for tests and for
-// tools: one server, a cluster, or a client command. It starts processes, sends them signals, and
-// reads their addresses, logs, status and metrics. It speaks no protocol of
-// clients and judges nothing. [StartPostgres] starts a database for the examples that need one.
+// Package servertest builds the ticketing program and runs it for tests and tools: one
+// server, a cluster, or a client command. It starts processes, sends them signals, and reads
+// their addresses, logs, status and metrics. [StartPostgres] starts a database for the
+// examples that need one. "§n" cites docs/reference/protocol.md.
 //
-// A test calls [Start] or [NewCluster], whose methods end the test when
-// something fails. A tool calls [Launch], which returns errors. Settings:
+// A test calls [Start] or [NewCluster], whose methods fail the test on error. A tool
+// calls [Launch], which returns errors. Environment variables:
 //
-//	TEST_BINARY=path  the program, instead of one that is built
-//	TEST_RACE=1       it is built with the race detector
-//	TEST_TAGS=...     build tags for it; by default debug, if the caller is built with that
+//	TEST_BINARY=path  test this program instead of building one
+//	TEST_RACE=1       build the program with the race detector
+//	TEST_TAGS=...     its build tags; the default is debug if the caller has that tag
 package servertest

@@ -14,7 +14,7 @@ import (
 	"ticketing.example/internal/test/need"
 )
 
-// Job is a client command of a test.
+// Job is a client command, such as `ticketing lock`, that a test runs in the background.
 type Job struct {
 	Cmd      *exec.Cmd
 	Out, Err *Log          // empty if the command has a stdout or stderr of its own
@@ -22,11 +22,11 @@ type Job struct {
 	t        testing.TB
 }
 
-// GivenLease spares ticketing lock the message that says how long its command may take.
+// GivenLease sets an explicit lease, so that `ticketing lock` prints no notice about how long its command may run.
 const GivenLease = "TICKETING_LEASE=250s"
 
-// ClientCommand prepares a client command of the server s, if any, with no
-// variable but extra ones. PATH must lead to ticketing.
+// ClientCommand prepares a client command for the server s, which may be nil. Its environment
+// is minimal, plus environ. ticketing must be on PATH.
 func ClientCommand(s *Server, environ []string, args ...string) *exec.Cmd {
 	cmd := exec.Command("ticketing", args...)
 	cmd.Env = Environ(append([]string{GivenLease}, environ...)...)
@@ -36,9 +36,9 @@ func ClientCommand(s *Server, environ []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// Release has client commands release a key until the server has answered. If the answer comes late,
-// as on a busy machine, the release is sent again. The second copy finds the key released, which is
-// exit code 12.
+// Release runs `ticketing release` until the server has answered. On a busy machine the client
+// may resend the release. The second copy then finds the key released, so exit code 12 counts
+// as success.
 func Release(t testing.TB, s *Server, environ []string, key, token string) {
 	t.Helper()
 	var out []byte
@@ -52,7 +52,7 @@ func Release(t testing.TB, s *Server, environ []string, key, token string) {
 	}
 }
 
-// StartJob starts a client command, which ends with the test.
+// StartJob starts a client command, and kills it when the test finishes.
 func StartJob(t testing.TB, cmd *exec.Cmd) *Job {
 	t.Helper()
 	j := &Job{Cmd: cmd, Out: &Log{}, Err: &Log{}, Ended: make(chan struct{}), t: t}
@@ -79,8 +79,8 @@ func StartJob(t testing.TB, cmd *exec.Cmd) *Job {
 	return j
 }
 
-// StartOnTerminal runs a shell script in a session of its own with a terminal, and
-// returns what is typed into. Its output is the job's stdout.
+// StartOnTerminal runs a shell script in a new session on a pseudo-terminal. The terminal's
+// output goes to the job's Out.
 func StartOnTerminal(t testing.TB, s *Server, script string, args ...string) (*Job, *Keyboard) {
 	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
@@ -105,7 +105,7 @@ func StartOnTerminal(t testing.TB, s *Server, script string, args ...string) (*J
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	j := StartJob(t, cmd)
-	go func() { // what the terminal shows, until no process has it open any more
+	go func() { // copies the output until no process has the terminal open
 		buffer := make([]byte, 4096)
 		for {
 			n, err := keyboard.Read(buffer)
@@ -118,13 +118,12 @@ func StartOnTerminal(t testing.TB, s *Server, script string, args ...string) (*J
 	return j, &Keyboard{keyboard, t}
 }
 
-// Keyboard is that of a terminal.
+// Keyboard is the input side of a pseudo-terminal.
 type Keyboard struct {
 	file *os.File
 	t    testing.TB
 }
 
-// Type types keys.
 func (k *Keyboard) Type(keys string) {
 	k.t.Helper()
 	if _, err := k.file.WriteString(keys); err != nil {
@@ -132,8 +131,7 @@ func (k *Keyboard) Type(keys string) {
 	}
 }
 
-// Says waits for text on stdout behind an offset, and returns the offset behind
-// it.
+// Says waits for text on stdout after the offset from, and returns the offset of its end.
 func (j *Job) Says(from int, text string) int {
 	j.t.Helper()
 	behind, ok := j.Out.Await(from, text)
@@ -151,7 +149,6 @@ func (j *Job) Reports(text string) {
 	}
 }
 
-// Signal sends a signal.
 func (j *Job) Signal(s syscall.Signal) {
 	j.t.Helper()
 	if err := j.Cmd.Process.Signal(s); err != nil {
@@ -159,7 +156,7 @@ func (j *Job) Signal(s syscall.Signal) {
 	}
 }
 
-// Ends waits until the process has ended, and every other one that has its stdout or stderr.
+// Ends waits until the process, and every process that shares its stdout or stderr, has exited.
 func (j *Job) Ends() {
 	j.t.Helper()
 	select {
@@ -169,8 +166,8 @@ func (j *Job) Ends() {
 	}
 }
 
-// Exits waits as Ends does, and checks the exit code. It removes from stderr the lines
-// in which a command says that it waits for a connection: on a busy machine any command may write them.
+// Exits calls Ends and checks the exit code. It filters stderr with [WithoutOutages], because
+// on a busy machine any command may have to wait for a connection.
 func (j *Job) Exits(code int) (stdout, stderr string) {
 	j.t.Helper()
 	j.Ends()

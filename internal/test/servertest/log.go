@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// Log gathers what a process writes, while others read it. Its zero value is
-// empty and ready.
+// Log collects a process's output, and is safe for concurrent use. The zero value is ready to use.
 type Log struct {
 	mu    sync.Mutex
 	text  strings.Builder
-	grown chan struct{} // closed at the next write; nil: no test waits for it
+	grown chan struct{} // closed at the next write; nil if no test waits
 }
 
 // Write appends p. It never fails.
@@ -33,8 +32,8 @@ func (l *Log) String() string {
 	return l.text.String()
 }
 
-// Await waits until text is there behind an offset, and returns the offset
-// behind it; false if it does not come within Patience.
+// Await waits until text appears after the offset from, and returns the offset of its end.
+// ok is false if that takes longer than Patience.
 func (l *Log) Await(from int, text string) (behind int, ok bool) {
 	timeout := time.After(Patience)
 	for {

@@ -15,13 +15,13 @@ import (
 	"ticketing.example/internal/test/need"
 )
 
-// Postgres is a PostgreSQL of the test's own, on a socket in its directory.
+// Postgres is a temporary PostgreSQL server that listens on a Unix socket.
 type Postgres struct {
 	bin, dir string
-	as       *syscall.Credential // it refuses to run as root
+	as       *syscall.Credential // PostgreSQL refuses to run as root
 }
 
-// StartPostgres skips the test when PostgreSQL is not installed.
+// StartPostgres starts the server, or skips the test if PostgreSQL is not installed.
 func StartPostgres(t *testing.T) *Postgres {
 	t.Helper()
 	need.Slow(t)
@@ -80,7 +80,7 @@ func StartPostgres(t *testing.T) *Postgres {
 
 func (pg *Postgres) command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(pg.bin, name), args...)
-	cmd.Dir, cmd.Env = pg.dir, append(os.Environ(), "LC_ALL=C") // the test reads what it says
+	cmd.Dir, cmd.Env = pg.dir, append(os.Environ(), "LC_ALL=C") // the test parses the output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: pg.as, Pdeathsig: syscall.SIGKILL}
 	return cmd
 }
@@ -90,7 +90,7 @@ func (pg *Postgres) Psql() *exec.Cmd {
 	return pg.command("psql", "-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-h", pg.dir, "-U", "test", "postgres")
 }
 
-// Env returns the variables that lead a client of libpq to it.
+// Env returns the variables that point a libpq client to the server.
 func (pg *Postgres) Env() []string {
 	return []string{"PGHOST=" + pg.dir, "PGUSER=test", "PGDATABASE=postgres"}
 }

@@ -15,26 +15,26 @@ import (
 	"time"
 )
 
-// Patience bounds every wait for something that must happen. It only ends a test
+// Patience bounds every wait for something that must happen. It only stops a test
 // that hangs: no result depends on how long anything takes.
 const Patience = time.Minute
 
-// Host is where the servers of this process listen. No other package listens on it.
+// Host is the loopback address of this process's servers. It is random, so that test packages do not collide.
 var Host = fmt.Sprintf("127.%d.%d.1", 1+rand.IntN(250), rand.IntN(250))
 
-// Command is ticketing serve with these settings and none of the caller's, on
-// free ports of [Host] unless they say otherwise.
+// Command returns `ticketing serve` with only the given settings in its environment. By
+// default it listens on free ports of [Host].
 func Command(program string, settings ...string) *exec.Cmd {
 	cmd := exec.Command(program, "serve")
 	cmd.Env = append(Environ("LISTEN_ADDR="+FreeAddr(), "ADMIN_ADDR="+FreeAddr()), settings...)
 	return cmd
 }
 
-// Environ is what any command of the program needs, and these variables.
+// Environ returns the minimal environment of the program, plus variables.
 func Environ(variables ...string) []string {
 	return append([]string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"),
-		"GORACE=atexit_sleep_ms=0", // a racy build waits for a second otherwise
+		"GORACE=atexit_sleep_ms=0", // a build with the race detector would wait for a second at exit
 	}, variables...)
 }
 
@@ -43,14 +43,14 @@ type Process struct {
 	Cmd    *exec.Cmd
 	Client string // address for clients, as the server printed it
 	Admin  string // address for HTTP; empty when that is off
-	Log    *Log   // what it writes to stderr; empty if the command has a place of its own for it
+	Log    *Log   // its stderr; empty if the caller has set Cmd.Stderr
 
-	ended chan struct{} // closed when the process is gone
-	err   error         // of Wait, then
+	ended chan struct{} // closed when the process has exited
+	err   error         // the result of Cmd.Wait; set before ended is closed
 }
 
-// Launch starts a command that becomes a server, and returns when it serves. The
-// process ends with this one at the latest.
+// Launch starts a server and returns when it serves. The server is killed when this
+// process exits, at the latest.
 func Launch(cmd *exec.Cmd) (*Process, error) {
 	told := &announcement{done: make(chan struct{})}
 	cmd.Stdout = told
@@ -116,8 +116,8 @@ func launch(cmd *exec.Cmd, serves func() bool) (*Process, error) {
 
 var firstPort, ports = rand.Int64N(20_000), new(atomic.Int64)
 
-// FreeAddr returns an address of [Host] that nothing listens on. Neither this function nor the kernel
-// gives its port to anyone else, so a server can be started there again and again.
+// FreeAddr returns an unused address on [Host]. The port is below the ephemeral range and is
+// not returned again soon, so a server can be restarted on it.
 func FreeAddr() string {
 	for {
 		addr := fmt.Sprint(Host, ":", 10_000+(firstPort+ports.Add(1))%20_000)
@@ -129,7 +129,7 @@ func FreeAddr() string {
 	}
 }
 
-// StartError says that a server ended before it served.
+// StartError means that a server exited before it served.
 type StartError struct {
 	Cmd *exec.Cmd
 	Log string
@@ -139,8 +139,7 @@ func (e *StartError) Error() string {
 	return strings.TrimSpace(fmt.Sprintf("%v ended before it served: %v\n%s", e.Cmd.Args, e.Cmd.ProcessState, e.Log))
 }
 
-// announcement reads the addresses that a server prints. That of its clients is
-// the last one.
+// announcement parses the addresses that a server prints on stdout. The client address comes last.
 type announcement struct {
 	line          strings.Builder
 	client, admin string
@@ -156,7 +155,7 @@ func (a *announcement) Write(b []byte) (int, error) {
 		what, addr, _ := strings.Cut(a.line.String(), " ")
 		a.line.Reset()
 		switch {
-		case a.client != "": // it has said all that is of interest
+		case a.client != "": // ignore later output
 		case what == "admin":
 			a.admin = addr
 		case what == "client":
@@ -167,10 +166,9 @@ func (a *announcement) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Pid returns the number of the process.
 func (p *Process) Pid() int { return p.Cmd.Process.Pid }
 
-// Signal sends a signal. It fails when the process has ended.
+// Signal sends a signal. It fails if the process has exited.
 func (p *Process) Signal(s syscall.Signal) error { return p.Cmd.Process.Signal(s) }
 
 // Pause stops processes with SIGSTOP, and returns when none of them runs: signals that
@@ -193,16 +191,16 @@ func Pause(t testing.TB, pids ...int) {
 	}
 }
 
-// Kill ends the process with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
-	_ = p.Cmd.Process.Kill() // it may have ended
+	_ = p.Cmd.Process.Kill() // the process may have exited
 	<-p.ended
 }
 
-// Ended returns a channel that is closed when the process is gone.
+// Ended returns a channel that is closed when the process has exited.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// Running reports whether the process is there.
+// Running reports whether the process has not exited yet.
 func (p *Process) Running() bool {
 	select {
 	case <-p.ended:
@@ -212,11 +210,11 @@ func (p *Process) Running() bool {
 	}
 }
 
-// ErrHung says that a process did not end.
+// ErrHung means that a process did not exit in time.
 var ErrHung = errors.New("the process did not end")
 
-// Wait waits until the process ends by itself, and returns what exec.Cmd.Wait
-// does; ErrHung if it still runs after a time.
+// Wait waits for the process to exit, and returns the result of exec.Cmd.Wait, or
+// ErrHung if it is still running after within.
 func (p *Process) Wait(within time.Duration) error {
 	select {
 	case <-p.ended:
@@ -229,8 +227,8 @@ func (p *Process) Wait(within time.Duration) error {
 	return p.err
 }
 
-// Stop asks the process to end with SIGTERM, and kills it if it still runs after
-// a time. It fails when the process had ended before.
+// Stop sends SIGTERM, and kills the process if it is still running after within.
+// It returns an error if the process had already exited.
 func (p *Process) Stop(within time.Duration) error {
 	if !p.Running() {
 		return fmt.Errorf("%v had ended by itself: %v\n%s", p.Cmd.Args, p.Cmd.ProcessState, p.Log)

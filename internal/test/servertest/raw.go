@@ -12,7 +12,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// Raw is a connection without a client. It stays open until the test ends.
+// Raw is a connection on which a test writes frames by hand. It stays open until the test finishes.
 type Raw struct {
 	net.Conn
 	t  testing.TB
@@ -42,12 +42,12 @@ func (r *Raw) Login(secret string) *Raw {
 	return r
 }
 
-// Acquire writes an acquire with a lease of 250 s. If the connection has ended, there is nothing to read.
+// Acquire writes an acquire with a lease of 250 s. It ignores a write error, which the next read reveals.
 func (r *Raw) Acquire(wait uint8, owner uint64, key string) {
 	_, _ = r.Write(codec.AppendAcquire(nil, owner, wait, codec.MaxLease, key))
 }
 
-// Line reads a reply without binary fields. It passes over the greeting of a server without a secret.
+// Line reads a reply without binary fields. It skips the greeting of a server without a secret.
 func (r *Raw) Line() string {
 	r.t.Helper()
 	text, err := r.in.ReadString('\n')

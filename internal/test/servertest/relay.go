@@ -11,11 +11,12 @@ import (
 type Route struct {
 	Addr  string        // of the server
 	Delay time.Duration // in each direction
-	// Drops, unless it is nil, is asked about each read, and with no data about the end of the stream.
+	// Drops, if not nil, decides whether to discard the data of each read. It is called with nil
+	// data at the end of the stream, and may discard that too.
 	Drops func(data []byte, toServer bool) bool
 }
 
-// Relay forwards the connections of l until the test ends. route is called for each, counted from 0.
+// Relay is a TCP proxy for the connections of l, until the test finishes. It calls route for each, counting from 0.
 func Relay(t testing.TB, l net.Listener, route func(n int) Route) {
 	var all sync.WaitGroup
 	over := make(chan struct{})
@@ -54,7 +55,7 @@ func (r Route) serve(front net.Conn, over <-chan struct{}) {
 	}
 }
 
-// carry copies one direction, and reports whether it has passed its end on.
+// carry copies one direction of a connection, and reports whether it has forwarded the end of the stream.
 func (r Route) carry(to, from net.Conn, toServer bool) bool {
 	type chunk struct {
 		data []byte
@@ -76,7 +77,7 @@ func (r Route) carry(to, from net.Conn, toServer bool) bool {
 	for c := range chunks {
 		time.Sleep(time.Until(c.due))
 		if _, err := to.Write(c.data); err != nil {
-			from.Close() // as a peer does whose other side has gone
+			from.Close() // the destination is gone
 		}
 	}
 	if r.Drops != nil && r.Drops(nil, toServer) {

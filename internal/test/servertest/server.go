@@ -17,7 +17,7 @@ import (
 // permitted, the test is skipped.
 const manyFiles = 16384
 
-// Server is the process of a test. Its methods end the test when they fail.
+// Server is a test's server process. Its methods fail the test on error.
 type Server struct {
 	*Process
 	t testing.TB
@@ -30,7 +30,7 @@ func Start(t testing.TB, settings ...string) *Server {
 	return StartCommand(t, Command(Program(t), settings...))
 }
 
-// StartCommand is [Start] for a command that becomes a server.
+// StartCommand is like [Start], for any command that runs a server.
 func StartCommand(t testing.TB, cmd *exec.Cmd) *Server {
 	t.Helper()
 	p, err := Launch(cmd)
@@ -50,7 +50,7 @@ func StartCommand(t testing.TB, cmd *exec.Cmd) *Server {
 	return s
 }
 
-// checkLog fails the test for what no server may ever log.
+// checkLog fails the test if the log shows a panic or a data race. It prints the log of a failed test.
 func (s *Server) checkLog() {
 	log := s.Log.String()
 	for _, bad := range []string{"panic", "DATA RACE", "fatal error", "goroutine "} {
@@ -66,8 +66,7 @@ func (s *Server) checkLog() {
 	}
 }
 
-// Again starts the server again after it has ended: with the same settings, on
-// the same addresses, and with more settings if there are any.
+// Again restarts a server that has exited, with the same addresses and settings, plus the given ones.
 func (s *Server) Again(settings ...string) *Server {
 	s.t.Helper()
 	cmd := exec.Command(s.Cmd.Path)
@@ -77,8 +76,7 @@ func (s *Server) Again(settings ...string) *Server {
 	return StartCommand(s.t, cmd)
 }
 
-// Fails runs a command that must end by itself before it serves, with an exit
-// code, and returns what it wrote to stderr.
+// Fails checks that a server exits with the given code before it serves, and returns its stderr.
 func Fails(t testing.TB, code int, cmd *exec.Cmd) (log string) {
 	t.Helper()
 	p, err := Launch(cmd)
@@ -93,7 +91,6 @@ func Fails(t testing.TB, code int, cmd *exec.Cmd) (log string) {
 	return failed.Log
 }
 
-// Signal sends a signal: SIGSTOP stops the process until SIGCONT.
 func (s *Server) Signal(sig syscall.Signal) {
 	s.t.Helper()
 	if err := s.Process.Signal(sig); err != nil {
@@ -101,8 +98,7 @@ func (s *Server) Signal(sig syscall.Signal) {
 	}
 }
 
-// Exits waits for the process to end by itself, with an exit code; -1: by a
-// signal. It returns the log.
+// Exits waits for the process to exit, checks its exit code (-1 means a signal), and returns the log.
 func (s *Server) Exits(code int) string {
 	s.t.Helper()
 	if err := s.Wait(Patience); err == ErrHung {
@@ -114,8 +110,7 @@ func (s *Server) Exits(code int) string {
 	return s.Log.String()
 }
 
-// Logs waits until the log holds text behind an offset, and returns the offset
-// behind it.
+// Logs waits for text in the log after the offset from, and returns the offset of its end.
 func (s *Server) Logs(from int, text string) int {
 	s.t.Helper()
 	behind, ok := s.Log.Await(from, text)
@@ -154,8 +149,7 @@ func (s *Server) AwaitMetric(series string, want float64) {
 	}
 }
 
-// Until polls until ok returns true; false if that does not happen within
-// Patience.
+// Until polls until ok returns true. It returns false if that takes longer than Patience.
 func Until(ok func() bool) bool {
 	for end := time.Now().Add(Patience); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -165,12 +159,12 @@ func Until(ok func() bool) bool {
 	return true
 }
 
-// Linger is how long a server reads on behind an error (§6.2). What a client sends later may cost
-// it the error.
+// Linger is how long a server keeps reading after it has sent an error (§6.2). Data that a client
+// sends later causes a reset, which may discard the unread error.
 const Linger = time.Second
 
-// CutOff reports whether a connection broke because its client wrote on for too long after
-// the server had ended it.
+// CutOff reports whether err is a reset that came because the client kept writing for longer
+// than Linger after the server had ended the connection.
 func CutOff(err error, ended time.Time) bool {
 	return (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) && time.Since(ended) > Linger
 }
@@ -189,6 +183,6 @@ func Conclusive(t testing.TB, scenario func() bool) {
 	t.Fatalf("the machine stalled in each of %d tries", tries)
 }
 
-// MoveLoops is the setting that makes loops change threads often, so that a test meets loops on one
-// thread, on several, and on their way.
+// MoveLoops is the setting that moves event loops between threads often, so that a test covers loops
+// that share a thread, loops on their own threads, and the moves.
 const MoveLoops = "TICKETING_TEST_MOVE_LOOPS=50ms"

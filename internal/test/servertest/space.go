@@ -13,10 +13,9 @@ import (
 	"ticketing.example/internal/test/need"
 )
 
-// Isolated asks for namespaces of its own for a process: a network with nothing
-// but a loopback interface, mounts that do not get out, and processes that end
-// with it. Without root the process is root in a user namespace, where the kernel
-// permits that.
+// Isolated returns attributes that start a process in new namespaces: a network with
+// only a loopback interface, private mounts, and children that die with it. Without root,
+// the process becomes root in a user namespace, if the kernel permits that.
 func Isolated() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID,
@@ -40,8 +39,8 @@ func CanIsolate() error {
 	return nil
 }
 
-// Settle is called by a process that is [Isolated]: from here on its mounts stay
-// inside, and its loopback interface is up.
+// Settle sets up the namespaces of an [Isolated] process, from inside: it makes the mounts
+// private and brings the loopback interface up.
 func Settle() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("making mounts private: %w", err)
@@ -65,9 +64,9 @@ func Settle() error {
 // insideVariable says that a test runs in namespaces of its own.
 const insideVariable = "TEST_ISOLATED"
 
-// Isolate runs the test again in namespaces of its own, and reports whether this
-// is there: a test that gets false returns. It is skipped where namespaces cannot
-// be made.
+// Isolate runs the calling test again in new namespaces. It returns true in that inner run.
+// In the outer run it returns false, and the test must then return. The test is skipped where
+// namespaces cannot be created.
 func Isolate(t *testing.T) (inside bool) {
 	t.Helper()
 	if os.Getenv(insideVariable) != "" {

@@ -12,9 +12,8 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// Together is for TestMain: so many parallel tests run at once unless the command line
-// says how many. By default there are as many as processors, and tests that run a server
-// mostly wait.
+// Together is for TestMain: it sets how many parallel tests run at once, unless -parallel is
+// given. Go's default is one per CPU, which is too few for tests that mostly wait for a server.
 func Together(tests int) {
 	flag.Parse()
 	chosen := false
@@ -27,8 +26,7 @@ func Together(tests int) {
 	}
 }
 
-// AddToPath is for TestMain: PATH leads to the program from then on, under the name
-// ticketing. The program is built if it is not there yet.
+// AddToPath is for TestMain: it builds the program and puts it on PATH as ticketing.
 func AddToPath() {
 	program, err := Build()
 	if err != nil {
@@ -42,12 +40,12 @@ func AddToPath() {
 	os.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }
 
-// RestoreSignals has new processes get all signals as a shell leaves them. After nohup make
-// test, they would ignore SIGHUP otherwise.
+// RestoreSignals gives child processes the default disposition of terminating signals. Under
+// `nohup make test`, they would otherwise ignore SIGHUP.
 func RestoreSignals() {
 	for _, s := range signals.Ending {
 		if signal.Ignored(s) {
-			signal.Notify(make(chan os.Signal, 1), s) // what is caught here is neither caught nor ignored in a new process
+			signal.Notify(make(chan os.Signal, 1), s) // exec resets a caught signal to its default, but keeps an ignored one
 		}
 	}
 }

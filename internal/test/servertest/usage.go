@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Footprint is what a process holds on to.
+// Footprint is the resources that a process uses.
 type Footprint struct {
 	Goroutines, Files int
 	Heap, Resident    int // bytes
@@ -20,7 +20,7 @@ func (f Footprint) String() string {
 	return fmt.Sprintf("%d goroutines, %d files, %d KiB of heap, %d KiB resident", f.Goroutines, f.Files, f.Heap>>10, f.Resident>>10)
 }
 
-// Footprint collects garbage first.
+// Footprint measures the server after a garbage collection.
 func (p *Process) Footprint() (f Footprint, err error) {
 	if _, _, err := p.Ask("/debug/pprof/heap?gc=1"); err != nil {
 		return f, err
@@ -37,7 +37,7 @@ func (p *Process) Footprint() (f Footprint, err error) {
 	return f, errors.Join(err1, err2)
 }
 
-// Resident is the memory of the process in bytes.
+// Resident returns the resident memory of the process, in bytes.
 func (p *Process) Resident() (bytes int, err error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Pid()))
 	if err != nil {
@@ -48,13 +48,12 @@ func (p *Process) Resident() (bytes int, err error) {
 	return bytes << 10, err
 }
 
-// CPU is the processor time that all threads of the process have used, those that
-// have ended included.
+// CPU returns the CPU time of all threads of the process, including those that have exited.
 func (p *Process) CPU() time.Duration {
 	var ts unix.Timespec
 	clock := int32(^p.Pid()<<3 | 2) // what clock_getcpuclockid makes of a pid
 	if err := unix.ClockGettime(clock, &ts); err != nil {
-		return 0 // it has ended
+		return 0 // the process has exited
 	}
 	return time.Duration(ts.Nano())
 }

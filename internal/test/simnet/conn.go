@@ -31,11 +31,11 @@ type Conn struct {
 	addr     netip.AddrPort
 	peer     *Conn
 	changed  sync.Cond // wakes Read
-	flight   []packet  // on their way to this end
-	stalled  time.Time // nothing arrives before
+	flight   []packet  // packets in flight to this end
+	stalled  time.Time // no packet is delivered to this end before this time
 	received []byte
-	deadline time.Time   // of Read; zero: none
-	alarm    *time.Timer // for deadline
+	deadline time.Time   // the read deadline; zero means none
+	alarm    *time.Timer // wakes Read at the deadline
 	broken   error
 
 	eof, closed bool
@@ -108,8 +108,8 @@ func (c *Conn) Stall(d time.Duration, from, towards bool) {
 	}
 }
 
-// Drop loses all that is sent from now on, as a NAT does that has forgotten the connection. It is
-// for the client's end.
+// Drop discards all that is sent from now on, like a NAT that has forgotten the connection. Call
+// it on the client's end.
 func (c *Conn) Drop() {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()

@@ -1,6 +1,6 @@
 // Package simnet is a faulty TCP network in memory, for the virtual time of a synctest bubble. It delays and
 // splits what is written. A test can stall, drop or reset a connection, and kill or unplug a host. Writes never
-// block, so it has no backpressure. Package whole calls it.
+// block, so it has no backpressure. The simulation in package whole uses it.
 package simnet
 
 import (
@@ -19,9 +19,9 @@ type Network struct {
 	mu        sync.Mutex
 	random    *rand.Rand
 	listeners map[netip.AddrPort]*listener
-	unplugged map[netip.Addr]time.Time // until when
+	unplugged map[netip.Addr]time.Time // by host: when its outage ends
 	conns     []*Conn                  // the clients' ends
-	port      uint16                   // of the last client
+	port      uint16                   // the last client port that was assigned
 }
 
 // New returns an empty network.
@@ -29,7 +29,7 @@ func New(seed uint64) *Network {
 	return &Network{random: rand.New(rand.NewPCG(seed, 1)), listeners: map[netip.AddrPort]*listener{}, unplugged: map[netip.Addr]time.Time{}}
 }
 
-// latency is that of one packet.
+// latency draws the delay of one packet.
 func (n *Network) latency() time.Duration {
 	return time.Duration(50+n.random.IntN(2000)) * time.Microsecond
 }
@@ -134,7 +134,7 @@ func (n *Network) Open() []*Conn {
 	return slices.DeleteFunc(slices.Clone(n.conns), func(c *Conn) bool { return c.closed || c.broken != nil })
 }
 
-// Kill is the death of the process on a host: its ports close, and its connections are reset.
+// Kill simulates the death of a host's process: its ports close, and its connections are reset.
 func (n *Network) Kill(host netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
