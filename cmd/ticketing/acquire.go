@@ -21,24 +21,24 @@ func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 	if err := c.checkKind(false); err != nil {
 		return settingFailed(err)
 	}
-	c.settle(defaultWait, 30*time.Second)
+	c.setDefaults(defaultWait, 30*time.Second)
 	signal.Ignore(syscall.SIGPIPE) // a broken pipe is the error of a write: the key must not be left behind
 	cl, err := c.connect(p.environ)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	c.observer = c.config
+	c.observerConfig = c.config
 	p.keyboard.Watch()
 	caught, stop := signals.Catch(signals.Ending)
 	defer stop()
-	t, err := c.attempt(ctx, p, cl, []string{c.Key}, caught)
+	t, err := c.waitForKeys(ctx, p, cl, []string{c.Key}, caught)
 	if err != nil {
 		return err
 	}
 	if _, err := fmt.Fprintln(p.stdout, t[0].Token()); err != nil {
 		if released := t.Release(ctx); released != nil {
-			p.complain(callText(released))
+			p.printError(trimErrorPrefix(released))
 		}
 		return fmt.Errorf("the token cannot be printed, so the key is released: %w", err)
 	}

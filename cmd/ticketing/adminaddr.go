@@ -29,18 +29,18 @@ func withAdminAddrHint(err error) error {
 
 // noteDefaultAdminAddr says which server an admin command asks, if that is the default and clients use another host.
 func (p *process) noteDefaultAdminAddr(chosen *kong.Context) {
-	if _, asks := chosen.Selected().Target.Addr().Interface().(adminCommand); !asks {
+	if _, isAdminCommand := chosen.Selected().Target.Addr().Interface().(adminCommand); !isAdminCommand {
 		return
 	}
 	isAdminAddr := func(flag *kong.Flag) bool { return flag != nil && flag.Name == "admin-addr" }
 	isGiven := slices.ContainsFunc(chosen.Path, func(step *kong.Path) bool { return isAdminAddr(step.Flag) })
-	servers, _ := lookup(p.environ, "TICKETING_ADDR")
+	servers, _ := lookupEnv(p.environ, "TICKETING_ADDR")
 	if isGiven || slices.ContainsFunc(strings.Split(servers, ","), mayBeThisHost) {
 		return
 	}
 	flags := chosen.Flags()
-	asked := flags[slices.IndexFunc(flags, isAdminAddr)].Default
-	p.complain(fmt.Errorf("asking the server at %s, not TICKETING_ADDR=%s; --admin-addr (ADMIN_ADDR) names another admin endpoint", asked, servers))
+	defaultAddr := flags[slices.IndexFunc(flags, isAdminAddr)].Default
+	p.printError(fmt.Errorf("asking the server at %s, not TICKETING_ADDR=%s; --admin-addr (ADMIN_ADDR) names another admin endpoint", defaultAddr, servers))
 }
 
 // mayBeThisHost is false for the address of another host. It asks no DNS server, which could delay the command.

@@ -33,8 +33,8 @@ type clusterApplyCmd struct {
 	applyFlags
 }
 
-// reissuedValid is the lifetime of a certificate that apply has to issue, as for a new advertised name.
-const reissuedValid = 365 * 24 * time.Hour
+// reissuedCertLifetime is the lifetime of a certificate that apply has to issue, as for a new advertised name.
+const reissuedCertLifetime = 365 * 24 * time.Hour
 
 // Run updates the folders, and then the nodes.
 func (c *clusterApplyCmd) Run(p *process) error {
@@ -44,7 +44,7 @@ func (c *clusterApplyCmd) Run(p *process) error {
 	if !prepare.IsPrepared(c.Dir.Value) {
 		return setting.Refuse("--dir", c.Dir.Value, "must be a directory that ticketing cluster prepare has written")
 	}
-	request := prepare.Request{Dir: c.Dir.Value, Valid: reissuedValid, DryRun: c.DryRun}
+	request := prepare.Request{Dir: c.Dir.Value, Valid: reissuedCertLifetime, DryRun: c.DryRun}
 	err := c.apply(p, request)
 	request.NewFounders = errors.Is(err, apply.ErrNewFounders)
 	if request.NewFounders {

@@ -80,8 +80,10 @@ func inVirtualTime(t *testing.T, f func(t *testing.T, srv *scripted.Server, cl *
 func ask(t *testing.T, wait, lease time.Duration, keys []string, f func(srv *scripted.Server, ask func() (client.Tickets, error))) {
 	inVirtualTime(t, func(t *testing.T, srv *scripted.Server, cl *client.Client) {
 		var flags attemptFlags
-		flags.settle(wait, lease)
-		f(srv, func() (client.Tickets, error) { return flags.ask(t.Context(), new(process), cl, keys, nil) })
+		flags.setDefaults(wait, lease)
+		f(srv, func() (client.Tickets, error) {
+			return flags.acquireWithRetries(t.Context(), new(process), cl, keys, nil)
+		})
 	})
 }
 
@@ -102,8 +104,8 @@ func TestAFullServerIsSpared(t *testing.T) {
 func TestALostGrantIsNoTimeout(t *testing.T) {
 	ask(t, 30*time.Second, 250*time.Second, []string{"k"}, func(srv *scripted.Server, ask func() (client.Tickets, error)) {
 		srv.Script(scripted.CutReply(0, scripted.Honest()))
-		if _, err := ask(); callCode(err, true) != exitIndeterminate {
-			t.Errorf("exit code %d: %v", callCode(err, true), err)
+		if _, err := ask(); callExitCode(err, true) != exitIndeterminate {
+			t.Errorf("exit code %d: %v", callExitCode(err, true), err)
 		}
 	})
 }
@@ -118,7 +120,7 @@ func TestLockExtendsWhileItWaits(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if left := time.Until(endOf(all)); most > 0 && left < 5*time.Second {
+			if left := time.Until(earliestExpiry(all)); most > 0 && left < 5*time.Second {
 				t.Errorf("the first lease ends after %v", left)
 			}
 		})

@@ -61,8 +61,8 @@ type benchRunCmd struct {
 }
 
 const (
-	exitViolations    = 1
-	defaultBenchLasts = 10 * time.Second
+	exitViolations       = 1
+	defaultBenchDuration = 10 * time.Second
 )
 
 // Run loads a server and prints what it found. A first signal ends the run and
@@ -79,7 +79,7 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process) error {
 	}
 	defer outputs.close()
 	inProcess := c.Addr == ""
-	if err := benchFiles(cfg, inProcess); err != nil {
+	if err := checkBenchFileLimit(cfg, inProcess); err != nil {
 		return err
 	}
 	if inProcess {
@@ -92,23 +92,23 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process) error {
 	}
 	running, stop := untilFirstSignal(ctx)
 	defer stop()
-	shown := bench.NewDisplay(p.stderr)
-	cfg.Progress = shown.Tell
+	display := bench.NewDisplay(p.stderr)
+	cfg.Progress = display.Tell
 	result, err := bench.Run(running, *cfg)
-	shown.End()
+	display.End()
 	switch {
 	case result == nil && running.Err() != nil:
 		return &exitError{exitNoSession, errors.New("interrupted by a signal while connecting")}
 	case result == nil:
 		return benchFailed(err)
 	}
-	result.Program = "ticketing " + build().Version
+	result.Program = "ticketing " + currentBuild().Version
 	result.Setup.InProcess = inProcess
-	return c.tell(p, result, outputs, err)
+	return c.printResult(p, result, outputs, err)
 }
 
-// tell prints and writes the result; failed is what ended the run early.
-func (c *benchRunCmd) tell(p *process, result *bench.Result, outputs *benchOutputs, failed error) error {
+// printResult prints and writes the result; failed is what ended the run early.
+func (c *benchRunCmd) printResult(p *process, result *bench.Result, outputs *benchOutputs, failed error) error {
 	if err := result.WriteTable(p.stdout); err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (c *benchRunCmd) config(environ []string) (*bench.Config, error) {
 	case cfg.Duration > 0 && cfg.Ops > 0:
 		return nil, settingFailed(errors.New("--duration and --ops are both given: use only one"))
 	case cfg.Duration == 0 && cfg.Ops == 0:
-		cfg.Duration = defaultBenchLasts
+		cfg.Duration = defaultBenchDuration
 	}
 	switch {
 	case c.Addr != "":
@@ -330,9 +330,9 @@ func (s *benchServer) stop() {
 	<-s.ended
 }
 
-// benchFiles refuses a run that does not fit under the limit of open files,
+// checkBenchFileLimit refuses a run that does not fit under the limit of open files,
 // which Go has raised as far as it goes.
-func benchFiles(cfg *bench.Config, inProcess bool) error {
+func checkBenchFileLimit(cfg *bench.Config, inProcess bool) error {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		return fmt.Errorf("reading RLIMIT_NOFILE: %w", err)

@@ -139,7 +139,7 @@ func TestBenchDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := bench.Defaults()
-	want.Addrs, want.Duration = []string{"h:1"}, defaultBenchLasts
+	want.Addrs, want.Duration = []string{"h:1"}, defaultBenchDuration
 	if got.Connections != want.Connections || got.Pipeline != want.Pipeline || got.Threads != want.Threads ||
 		got.Keys != want.Keys || got.KeySize != want.KeySize || got.Dist != want.Dist || got.Wait != want.Wait ||
 		got.Lease != want.Lease || got.Hold != want.Hold || got.Rate != want.Rate || got.Duration != want.Duration ||

@@ -187,7 +187,7 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 }
 
 // A certificate may end with its authority, and not after it.
-func TestCertificatesAndTheEndOfTheirAuthority(t *testing.T) {
+func TestCertificatesAndTheExpiryOfTheirCA(t *testing.T) {
 	dir := t.TempDir()
 	if _, stderr, code := runCerts(t, dir, "--valid=87600h", "--client=c"); code != 0 {
 		t.Errorf("with a new authority: %d %s", code, stderr)
@@ -248,7 +248,7 @@ func TestNamesAndHostsOfCertificates(t *testing.T) {
 }
 
 // A directory that cannot be written to is said to be so.
-func TestCertificatesWithoutAPlace(t *testing.T) {
+func TestCertificatesWithUnusableDirectory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	writeFile(t, file, "")
 	if _, stderr, code := runCerts(t, file, "n1=h"); code != exitEnvironment || !strings.Contains(stderr, file) {

@@ -25,8 +25,8 @@ type connectFlags struct {
 	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster."`
 	credentialFlags
 
-	holder string        // the program in the default holder name; empty: this one
-	config client.Config // of the client, with the secret as it was first read; connect sets it
+	holderProgram string        // the program in the default holder name; empty: this one
+	config        client.Config // of the client, with the secret as it was first read; connect sets it
 }
 
 // credentialFlags prove the identity of the client, and say which servers it trusts.
@@ -36,8 +36,8 @@ type credentialFlags struct {
 	TLSCert    setting.Text `name:"tls-cert" env:"TICKETING_TLS_CERT" range:"a PEM certificate file" placeholder:"FILE" help:"Client certificate chain. Needs --tls-key."`
 	TLSKey     setting.Text `name:"tls-key" env:"TICKETING_TLS_KEY" range:"a PEM private key file" placeholder:"FILE" help:"Client private key."`
 
-	fileByFlag   bool // SecretFile is from the command line, and overrides AUTH_SECRET
-	ownsVariable bool // AUTH_SECRET holds a secret for Ticketing, and not one of the application; load sets it
+	fileByFlag         bool // SecretFile is from the command line, and overrides AUTH_SECRET
+	ownsSecretVariable bool // AUTH_SECRET holds a secret for Ticketing, and not one of the application; load sets it
 }
 
 // attemptFlags are the inputs of one acquire (§1 of the client's rules).
@@ -50,9 +50,9 @@ type attemptFlags struct {
 	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
 	Name          string                  `env:"TICKETING_NAME" shown:"host, program (CMD with lock) and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
 
-	atomic   bool          // the keys are one set
-	slots    bool          // the key stands for KEY/1..KEY/N
-	observer client.Config // for a second client, which asks who holds the key
+	atomic         bool          // the keys are one set
+	slots          bool          // the key stands for KEY/1..KEY/N
+	observerConfig client.Config // for a second client, which asks who holds the key
 }
 
 // renewInterval bounds how long a command runs on after an operator has freed its key.
@@ -64,8 +64,8 @@ func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg := client.Config{Addrs: f.Addr.List(), TLS: encryption, Sessions: 1, Program: f.holder, RenewInterval: renewInterval}
-	cfg.Secret = spelled(secrets)
+	cfg := client.Config{Addrs: f.Addr.List(), TLS: encryption, Sessions: 1, Program: f.holderProgram, RenewInterval: renewInterval}
+	cfg.Secret = firstSecret(secrets)
 	f.config = cfg
 	if f.SecretFile.Given {
 		cfg.Secret, cfg.SecretFunc = nil, f.rereadSecret(environ, secrets)
@@ -96,9 +96,9 @@ func (f *credentialFlags) load(environ []string) (all *auth.Secrets, encryption 
 	return all, encryption, err
 }
 
-// given returns the flags as a command line has them. With the same environment
+// commandLine returns the flags as a command line has them. With the same environment
 // they connect another process to the same server.
-func (f *connectFlags) given() []string {
+func (f *connectFlags) commandLine() []string {
 	all := []string{"--addr=" + string(f.Addr)}
 	for name, value := range map[string]setting.Text{
 		"--secret-file=": f.SecretFile, "--tls-ca=": f.TLSCA, "--tls-cert=": f.TLSCert, "--tls-key=": f.TLSKey,
@@ -127,8 +127,8 @@ func (f *attemptFlags) checkKind(slots bool) error {
 	return nil
 }
 
-// settle fills in the defaults.
-func (f *attemptFlags) settle(wait, lease time.Duration) {
+// setDefaults fills in the defaults.
+func (f *attemptFlags) setDefaults(wait, lease time.Duration) {
 	if !f.Wait.Given {
 		f.Wait.Value = setting.Seconds(wait)
 	}
@@ -140,26 +140,26 @@ func (f *attemptFlags) settle(wait, lease time.Duration) {
 const (
 	defaultWait = 30 * time.Second
 
-	// retryMin and retryMax bound the pause before the server is asked again; it
+	// minRetryDelay and maxRetryDelay bound the pause before the server is asked again; it
 	// doubles in between, and the upper half is random.
-	retryMin = 50 * time.Millisecond
-	retryMax = time.Second
-	// immediateLimit is what an attempt with wait 0 has to reach the server
+	minRetryDelay = 50 * time.Millisecond
+	maxRetryDelay = time.Second
+	// tryLockConnectTimeout is what an attempt with wait 0 has to reach the server
 	// (client-rules.md §2.4).
-	immediateLimit = 5 * time.Second
+	tryLockConnectTimeout = 5 * time.Second
 )
 
-// attempt waits for the keys. A signal ends the waiting; a grant that comes
+// waitForKeys waits for the keys. A signal ends the waiting; a grant that comes
 // together with it is released.
-func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Client, keys []string, caught <-chan os.Signal, opts ...client.Option) (client.Tickets, error) {
+func (f *attemptFlags) waitForKeys(ctx context.Context, p *process, cl *client.Client, keys []string, caught <-chan os.Signal, opts ...client.Option) (client.Tickets, error) {
 	waiting, stop := signals.Until(ctx, caught)
-	t, err := f.ask(waiting, p, cl, keys, opts)
+	t, err := f.acquireWithRetries(waiting, p, cl, keys, opts)
 	stop()
-	if ended := interrupted(waiting, "waiting for "+strconv.Quote(strings.Join(keys, " "))); ended != nil {
+	if signalErr := interrupted(waiting, "waiting for "+strconv.Quote(strings.Join(keys, " "))); signalErr != nil {
 		if t != nil {
 			t.Release(waiting) // sent; Close waits for its answer
 		}
-		return nil, ended
+		return nil, signalErr
 	}
 	if errors.Is(err, client.ErrUnsupported) {
 		err = fmt.Errorf("%w; --limit, --shared, --atomic, --name (TICKETING_NAME) and a --wait above 255s need a newer server", err)
@@ -189,9 +189,9 @@ func (f *attemptFlags) attempt(ctx context.Context, p *process, cl *client.Clien
 	return t, nil
 }
 
-// ask waits for the keys. The client's long wait survives outages; a command also tries again
+// acquireWithRetries waits for the keys. The client's long wait survives outages; a command also tries again
 // if the server is full, or a grant came too late for the work budget.
-func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, keys []string, opts []client.Option) (client.Tickets, error) {
+func (f *attemptFlags) acquireWithRetries(ctx context.Context, p *process, cl *client.Client, keys []string, opts []client.Option) (client.Tickets, error) {
 	opts = append(opts, client.Lease(time.Duration(f.Lease.Value)), client.Name(f.Name))
 	if f.Limit > 0 {
 		opts = append(opts, client.Limit(int(f.Limit)))
@@ -205,24 +205,24 @@ func (f *attemptFlags) ask(ctx context.Context, p *process, cl *client.Client, k
 	if f.Shared {
 		opts = append(opts, client.Shared())
 	}
-	ends := time.Now().Add(time.Duration(f.Wait.Value))
-	connected := ends // by then
+	deadline := time.Now().Add(time.Duration(f.Wait.Value))
+	connectDeadline := deadline // by then
 	if f.Wait.Value == 0 {
-		connected = ends.Add(immediateLimit)
+		connectDeadline = deadline.Add(tryLockConnectTimeout)
 	}
-	defer f.reportWait(p, cl, keys, connected)()
-	for pause := retryMin; ; pause = min(2*pause, retryMax) {
+	defer f.reportWait(p, cl, keys, connectDeadline)()
+	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		all := opts
-		if len(keys) > 1 && !f.atomic && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(ends)/10) {
+		if len(keys) > 1 && !f.atomic && 2*f.Wait.Value > f.Lease.Value && serverExtends(ctx, cl, time.Until(deadline)/10) {
 			all = append(all, client.AutoExtend()) // waiting for the other keys could use up half of the first lease
 		}
-		all = append(all, client.LongWait(max(0, time.Until(ends))))
+		all = append(all, client.LongWait(max(0, time.Until(deadline))))
 		t, err := f.acquire(ctx, cl, keys, all)
-		if err == nil || !mayRetry(err) || time.Until(ends) <= pause {
+		if err == nil || !isRetryable(err) || time.Until(deadline) <= delay {
 			return t, err
 		}
 		select {
-		case <-time.After(pause/2 + rand.N(pause/2)):
+		case <-time.After(delay/2 + rand.N(delay/2)):
 		case <-ctx.Done():
 			return nil, err
 		}
@@ -241,15 +241,15 @@ func (f *attemptFlags) acquire(ctx context.Context, cl *client.Client, keys []st
 }
 
 // serverExtends asks for so long whether the server extends leases.
-func serverExtends(ctx context.Context, cl *client.Client, patience time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func serverExtends(ctx context.Context, cl *client.Client, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	most, err := cl.MaxHold(ctx)
-	return err == nil && most > 0
+	maxHold, err := cl.MaxHold(ctx)
+	return err == nil && maxHold > 0
 }
 
-// mayRetry reports whether another attempt may end otherwise.
-func mayRetry(err error) bool {
+// isRetryable reports whether another attempt may end otherwise.
+func isRetryable(err error) bool {
 	short, late := errors.AsType[*client.InsufficientLeaseError](err)
 	return late && short.Budget < short.Lease || errors.Is(err, client.ErrBusy)
 }
@@ -262,18 +262,18 @@ func callFailed(c *client.Client, err error) error {
 	if errors.Is(err, client.ErrBusy) {
 		err = fmt.Errorf("%w; a full quota, or a full or slow disk, can also cause this: see `ticketing status`", err)
 	}
-	return &exitError{callCode(err, c.Stats().Connects > 0), callText(err)}
+	return &exitError{callExitCode(err, c.Stats().Connects > 0), trimErrorPrefix(err)}
 }
 
-// callText drops the prefix that a message on stderr gets anyway.
-func callText(err error) error {
+// trimErrorPrefix drops the prefix that a message on stderr gets anyway.
+func trimErrorPrefix(err error) error {
 	return errors.New(strings.TrimPrefix(err.Error(), "ticketing: "))
 }
 
-// callCode is the exit code for the error of a call. A release that is not
+// callExitCode is the exit code for the error of a call. A release that is not
 // answered for want of a session may still have been sent over an earlier one;
 // connected says that there was one.
-func callCode(err error, connected bool) int {
+func callExitCode(err error, connected bool) int {
 	class := client.ClassOf(err)
 	var short *client.InsufficientLeaseError
 	switch {
@@ -301,11 +301,11 @@ func callCode(err error, connected bool) int {
 // what is named, or nil when none did.
 func interrupted(ctx context.Context, doing string) error {
 	if s := signals.Cause(ctx); s != 0 {
-		return endedBy(s, doing)
+		return signalError(s, doing)
 	}
 	return nil
 }
 
-func endedBy(s syscall.Signal, doing string) error {
+func signalError(s syscall.Signal, doing string) error {
 	return &exitError{exitSignal + int(s), errors.New(signals.Name(s) + " while " + doing)}
 }

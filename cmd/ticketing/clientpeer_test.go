@@ -49,7 +49,7 @@ func newPeer(t *testing.T, cfg *tls.Config, otherwise scripted.Order) *peer {
 // awaits waits for the n-th request.
 func (p *peer) awaits(t *testing.T, n int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if _, err := p.Await(ctx, n); err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestExitCodesOfCalls(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{"granted", scripted.Grant(18446744073709551615), "acquire k", exitDone, ""},
+		{"granted", scripted.Grant(18446744073709551615), "acquire k", exitOK, ""},
 		{"timeout", scripted.Timeout(), "acquire k", exitTimeout, "timed out waiting for the lock (not granted)"},
 		{"busy", scripted.Busy(), "acquire k --wait=0s", exitBusy, "a limit of the server is reached (not granted)"},
 		{"cut", scripted.CutAfter(), "acquire k --wait=0s", exitIndeterminate, "indeterminate: "},
@@ -83,7 +83,7 @@ func TestExitCodesOfCalls(t *testing.T) {
 		{"shared and slots", scripted.Busy(), "lock k --shared --slots=2 -- true", exitSetting, "--shared and --slots (TICKETING_SLOTS) cannot"},
 		{"shared set", scripted.Busy(), "lock k --also=l --atomic --shared -- true", exitSetting, "--shared and --atomic cannot"},
 		{"old server", scripted.Busy(), "acquire k --wait=20m", exitSetting, "--wait above 255s"},
-		{"released", scripted.Released(), "release k 7", exitDone, ""},
+		{"released", scripted.Released(), "release k 7", exitOK, ""},
 		{"not held", scripted.NotHeld(), "release k 7", exitNotHeld, "the token did not hold the key"},
 		{"release: silence", scripted.Silent(), "release k 7", exitIndeterminate, "indeterminate: "},
 		{"release: cut", scripted.CutAfter(), "release k 7", exitIndeterminate, "indeterminate: "},

@@ -24,7 +24,7 @@ func (f *credentialFlags) AfterApply(ctx *kong.Context) error {
 func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
 	secrets := &credentials.Secrets{ValueName: secretVariable, File: f.SecretFile, FileName: "AUTH_SECRET_FILE (--secret-file)"}
 	if !f.fileByFlag {
-		secrets.Value.Value, secrets.Value.Given = lookup(environ, secretVariable)
+		secrets.Value.Value, secrets.Value.Given = lookupEnv(environ, secretVariable)
 	}
 	return secrets
 }
@@ -37,8 +37,8 @@ func (f *credentialFlags) loadSecrets(environ []string) (*auth.Secrets, error) {
 	if source.Value.Given && source.File.Given {
 		return nil, fmt.Errorf("%w; if %s belongs to your application, give the file with the flag --secret-file", err, secretVariable)
 	}
-	variable, _ := lookup(environ, secretVariable)
-	f.ownsVariable = !f.fileByFlag || containsSecret(variable, all)
+	variable, _ := lookupEnv(environ, secretVariable)
+	f.ownsSecretVariable = !f.fileByFlag || containsSecret(variable, all)
 	return all, err
 }
 
@@ -49,8 +49,8 @@ func containsSecret(text string, secrets *auth.Secrets) bool {
 	})
 }
 
-// spelled returns the first secret as the client takes it. With a byte order mark, the client tries both spellings.
-func spelled(secrets *auth.Secrets) []byte {
+// firstSecret returns the first secret as the client takes it. With a byte order mark, the client tries both spellings.
+func firstSecret(secrets *auth.Secrets) []byte {
 	secret, marked := secrets.First()
 	if marked != nil {
 		return marked
@@ -65,13 +65,13 @@ func (f *credentialFlags) rereadSecret(environ []string, loaded *auth.Secrets) f
 	return func(context.Context) ([]byte, error) {
 		if first := loaded; first != nil {
 			loaded = nil
-			return spelled(first), nil
+			return firstSecret(first), nil
 		}
 		secrets, err := source.Load()
 		if err != nil && !warned {
 			fmt.Fprintf(os.Stderr, "ticketing: warning: using the last secret: %s\n", oneLine(err.Error()))
 		}
 		warned = err != nil
-		return spelled(secrets), err
+		return firstSecret(secrets), err
 	}
 }

@@ -24,11 +24,11 @@ func TestClientSecrets(t *testing.T) {
 		code    int
 		says    string
 	}{
-		{"a file", nil, []string{"--secret-file=" + dir + "/old"}, exitDone, ""},
-		{"a file by its variable", []string{"AUTH_SECRET_FILE=" + dir + "/old"}, nil, exitDone, ""},
-		{"a file of several", nil, []string{"--secret-file=" + dir + "/both"}, exitDone, ""},
-		{"a variable", []string{"AUTH_SECRET=  s3cret one "}, nil, exitDone, ""},
-		{"a file beside another variable", []string{"AUTH_SECRET=new"}, []string{"--secret-file=" + dir + "/old"}, exitDone, ""},
+		{"a file", nil, []string{"--secret-file=" + dir + "/old"}, exitOK, ""},
+		{"a file by its variable", []string{"AUTH_SECRET_FILE=" + dir + "/old"}, nil, exitOK, ""},
+		{"a file of several", nil, []string{"--secret-file=" + dir + "/both"}, exitOK, ""},
+		{"a variable", []string{"AUTH_SECRET=  s3cret one "}, nil, exitOK, ""},
+		{"a file beside another variable", []string{"AUTH_SECRET=new"}, []string{"--secret-file=" + dir + "/old"}, exitOK, ""},
 		{"another file beside the variable", []string{"AUTH_SECRET=  s3cret one "}, []string{"--secret-file=" + dir + "/new"}, exitNoSession, "auth_failed"},
 		{"another one", nil, []string{"--secret-file=" + dir + "/new"}, exitNoSession, "auth_failed"},
 		{"none", nil, nil, exitNoSession, "the server requires a secret"},
@@ -40,7 +40,7 @@ func TestClientSecrets(t *testing.T) {
 	}
 	for i, c := range cases {
 		_, stderr := all[i].Exits(c.code)
-		if c.code == exitDone && stderr != "" || c.code != exitDone && strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, c.says) {
+		if c.code == exitOK && stderr != "" || c.code != exitOK && strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, c.says) {
 			t.Errorf("%s: stderr %q", c.name, stderr)
 		}
 		if strings.Contains(stderr, "s3cret") {
@@ -74,7 +74,7 @@ func TestCommandKeepsTheApplicationsSecret(t *testing.T) {
 		{[]string{"AUTH_SECRET=first"}, "--wait=30s", "unset"},
 	} {
 		cmd := servertest.ClientCommand(s, c.environ, "lock", "k", c.flag, "--", "sh", "-c", `printf %s "${AUTH_SECRET-unset}"`)
-		if got, _ := servertest.StartJob(t, cmd).Exits(exitDone); got != c.want {
+		if got, _ := servertest.StartJob(t, cmd).Exits(exitOK); got != c.want {
 			t.Errorf("%q %s: CMD has %q, want %q", c.environ, c.flag, got, c.want)
 		}
 	}
@@ -82,7 +82,7 @@ func TestCommandKeepsTheApplicationsSecret(t *testing.T) {
 	job := servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=of the app"}, "lock", "k", flag, "--", "sh", "-c", "echo ready; exec sleep 600"))
 	job.Says(0, "ready\n")
 	job.Signal(syscall.SIGKILL)
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", flag, "--wait=100s")).Exits(exitDone)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", flag, "--wait=100s")).Exits(exitOK)
 }
 
 func TestLockRereadsItsSecretFile(t *testing.T) {
@@ -103,7 +103,7 @@ func TestLockRereadsItsSecretFile(t *testing.T) {
 	job.Reports("using the last secret")
 	writeFile(t, dir+"/secret", "new\n")
 	writeFile(t, dir+"/done", "")
-	if _, stderr := job.Exits(exitDone); strings.Count(stderr, "\n") != 1 {
+	if _, stderr := job.Exits(exitOK); strings.Count(stderr, "\n") != 1 {
 		t.Errorf("want one warning, and a release: stderr %q", stderr)
 	}
 }

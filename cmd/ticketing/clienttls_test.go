@@ -32,9 +32,9 @@ func TestClientTLS(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{"in order", open.addr, []string{"--tls-ca=" + a.File}, exitDone, ""},
+		{"in order", open.addr, []string{"--tls-ca=" + a.File}, exitOK, ""},
 		{"unknown authority", open.addr, []string{"--tls-ca=" + stranger.File}, exitNoSession, "the server's certificate is not accepted"},
-		{"with a certificate", closed.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + own.CertFile, "--tls-key=" + own.KeyFile}, exitDone, ""},
+		{"with a certificate", closed.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + own.CertFile, "--tls-key=" + own.KeyFile}, exitOK, ""},
 		{"without a certificate", closed.addr, []string{"--tls-ca=" + a.File}, exitNoSession, "does not accept the client's certificate"},
 		{"another's certificate", closed.addr, []string{"--tls-ca=" + a.File, "--tls-cert=" + strange.CertFile, "--tls-key=" + strange.KeyFile}, exitNoSession, "does not accept the client's certificate"},
 		{"TLS 1.1", outdated.addr, []string{"--tls-ca=" + a.File}, exitNoSession, "TLS"},
@@ -90,9 +90,9 @@ func TestCommandsOverTLS(t *testing.T) {
 		code   int
 		says   string
 	}{
-		{"acquire", open, []string{"acquire", ca}, exitDone, ""},
-		{"lock", open, []string{"lock", ca, "--", "true"}, exitDone, ""},
-		{"lock with a certificate", closed, append([]string{"lock"}, append(shown, "--", "true")...), exitDone, ""},
+		{"acquire", open, []string{"acquire", ca}, exitOK, ""},
+		{"lock", open, []string{"lock", ca, "--", "true"}, exitOK, ""},
+		{"lock with a certificate", closed, append([]string{"lock"}, append(shown, "--", "true")...), exitOK, ""},
 		{"release", closed, append([]string{"release"}, append(shown, "1")...), exitNotHeld, "did not hold"},
 		{"unknown authority", open, []string{"acquire", "--tls-ca=" + stranger.File}, exitNoSession, "the server's certificate is not accepted"},
 		{"no certificate", closed, []string{"acquire", ca}, exitNoSession, "does not accept the client's certificate"},
@@ -103,7 +103,7 @@ func TestCommandsOverTLS(t *testing.T) {
 		args := append([]string{c.args[0], "k" + strconv.Itoa(i)}, c.args[1:]...)
 		cmd := servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + c.server.Client}, args...)
 		_, stderr := servertest.StartJob(t, cmd).Exits(c.code)
-		if !strings.Contains(stderr, c.says) || c.code != exitDone && strings.Count(stderr, "\n") != 1 {
+		if !strings.Contains(stderr, c.says) || c.code != exitOK && strings.Count(stderr, "\n") != 1 {
 			t.Errorf("%s: stderr %q, want one line with %q", c.name, stderr, c.says)
 		}
 	}
@@ -112,7 +112,7 @@ func TestCommandsOverTLS(t *testing.T) {
 	plain.Logs(0, "the client speaks TLS")
 
 	bench := servertest.ClientCommand(nil, []string{"TICKETING_ADDR=" + closed.Client}, append([]string{"bench", "--ops=200", "--warmup=0s"}, shown...)...)
-	if stdout, _ := servertest.StartJob(t, bench).Exits(exitDone); !strings.Contains(stdout, "200") {
+	if stdout, _ := servertest.StartJob(t, bench).Exits(exitOK); !strings.Contains(stdout, "200") {
 		t.Errorf("bench over TLS: %q", stdout)
 	}
 	if _, metrics := open.Get("/metrics"); !strings.Contains(metrics, `ticketing_connections_closed_total{reason="plaintext"}`) ||

@@ -70,20 +70,20 @@ type clusterTransferCmd struct {
 	Name *setting.NodeName `arg:"" optional:"" range:"1 to 64 letters, digits and . _ -" help:"CLUSTER_NODE_ID of the new leader. Default: the best candidate."`
 }
 
-// statusWithin is how long a node has for its status. It needs 1 s if its disk hangs.
-const statusWithin = 3 * time.Second
+// statusTimeout is how long a node has for its status. It needs 1 s if its disk hangs.
+const statusTimeout = 3 * time.Second
 
 // Run shows the cluster as each node sees it, in the order in which the nodes are named. If a
 // node does not answer, the command shows the others and fails.
 func (c *clusterStatusCmd) Run(ctx context.Context, p *process) error {
 	addrs := c.AdminAddr.List()
 	var failed error
-	for i, answer := range askNodes(ctx, addrs, c.readToken(), statusWithin) {
+	for i, answer := range queryNodes(ctx, addrs, c.readToken(), statusTimeout) {
 		if answer.err != nil {
 			failed = &exitError{exitNoSession, fmt.Errorf("cluster status of %s: %w", addrs[i], withAdminAddrHint(answer.err))}
 			if len(addrs) > 1 {
-				p.complain(failed)
-				failed = statusError(exitNoSession)
+				p.printError(failed)
+				failed = silentExit(exitNoSession)
 			}
 			continue
 		}
@@ -103,29 +103,29 @@ func (c *clusterStatusCmd) Run(ctx context.Context, p *process) error {
 	return failed
 }
 
-// statusAnswer is the answer to the question for a node's status.
-type statusAnswer struct {
+// statusResponse is the answer to the question for a node's status.
+type statusResponse struct {
 	body   []byte
 	status replica.Status
 	err    error
 }
 
-// askNodes asks all nodes at once.
-func askNodes(ctx context.Context, addrs []string, token []byte, within time.Duration) []statusAnswer {
-	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("no answer within %v", within))
+// queryNodes asks all nodes at once.
+func queryNodes(ctx context.Context, addrs []string, token []byte, timeout time.Duration) []statusResponse {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
-	all := make([]statusAnswer, len(addrs))
-	var asked sync.WaitGroup
+	all := make([]statusResponse, len(addrs))
+	var queries sync.WaitGroup
 	for i, addr := range addrs {
-		asked.Go(func() {
+		queries.Go(func() {
 			answer := &all[i]
 			answer.body, answer.err = api.Ask(ctx, addr, token, http.MethodGet, "/cluster", nil)
 			if answer.err == nil && (json.Unmarshal(answer.body, &answer.status) != nil || answer.status.Node == "") {
-				answer.err = errNoNode
+				answer.err = errNotTicketingNode
 			}
 		})
 	}
-	asked.Wait()
+	queries.Wait()
 	return all
 }
 
@@ -153,7 +153,7 @@ func (c *clusterAddCmd) Run(ctx context.Context, p *process) error {
 
 // onlyOtherMember returns the name of the member if the cluster had only one; empty: it had more, or no node tells.
 func (c *clusterAddCmd) onlyOtherMember(ctx context.Context) string {
-	for _, answer := range askNodes(ctx, c.AdminAddr.List(), c.readToken(), statusWithin) {
+	for _, answer := range queryNodes(ctx, c.AdminAddr.List(), c.readToken(), statusTimeout) {
 		others := slices.DeleteFunc(answer.status.Members, func(m replica.Member) bool { return m.Name == string(c.Name) })
 		if len(others) == 1 {
 			return others[0].Name
@@ -189,11 +189,11 @@ func (c *clusterTransferCmd) Run(ctx context.Context, p *process) error {
 }
 
 const (
-	// leaderAsked is how often the nodes are asked while none knows a leader, and
-	// leaderPause the pause in between: the lead may move meanwhile, and does when the
+	// maxLeaderAttempts is how often the nodes are asked while none knows a leader, and
+	// leaderRetryDelay the pause in between: the lead may move meanwhile, and does when the
 	// leader itself is to be removed.
-	leaderAsked = 5
-	leaderPause = 300 * time.Millisecond
+	maxLeaderAttempts = 5
+	leaderRetryDelay  = 300 * time.Millisecond
 )
 
 // change has the leader make a change.
@@ -206,18 +206,18 @@ func (f *nodesFlags) change(ctx context.Context, what string, body *api.ClusterC
 	if err != nil {
 		return err
 	}
-	for asked := 1; ; asked++ {
+	for attempt := 1; ; attempt++ {
 		_, err := api.AskLeader(ctx, f.AdminAddr.List(), token, http.MethodPost, "/cluster/"+what, data)
 		var refused *api.Refusal
-		if !errors.As(err, &refused) || !refused.NotLeader || asked == leaderAsked {
+		if !errors.As(err, &refused) || !refused.NotLeader || attempt == maxLeaderAttempts {
 			return adminFailed("cluster "+what, err)
 		}
-		time.Sleep(leaderPause)
+		time.Sleep(leaderRetryDelay)
 	}
 }
 
-// errNoNode is for an answer that no node gives.
-var errNoNode = errors.New("the answer is not that of a ticketing node")
+// errNotTicketingNode is for an answer that no node gives.
+var errNotTicketingNode = errors.New("the answer is not that of a ticketing node")
 
 // adminFailed adds the failed request to the error of an admin endpoint, and chooses the exit code.
 func adminFailed(what string, err error) error {

@@ -202,7 +202,7 @@ func TestClusterStatusAsksAllAtOnce(t *testing.T) {
 		t.Cleanup(server.Close)
 		addrs = append(addrs, server.Listener.Addr().String())
 	}
-	for i, said := range askNodes(t.Context(), addrs, nil, time.Minute) {
+	for i, said := range queryNodes(t.Context(), addrs, nil, time.Minute) {
 		if said.err != nil || said.status.Node != fmt.Sprint("n", i+1) {
 			t.Errorf("node %d: %+v", i+1, said)
 		}
@@ -212,7 +212,7 @@ func TestClusterStatusAsksAllAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hangs.Close()
-	if said := askNodes(t.Context(), []string{hangs.Addr().String()}, nil, 10*time.Millisecond); said[0].err == nil || said[0].err.Error() != "no answer within 10ms" {
+	if said := queryNodes(t.Context(), []string{hangs.Addr().String()}, nil, 10*time.Millisecond); said[0].err == nil || said[0].err.Error() != "no answer within 10ms" {
 		t.Errorf("a node that hangs: %v", said[0].err)
 	}
 }

@@ -69,7 +69,7 @@ func (c *conformCmd) Run(ctx context.Context, p *process) error {
 	}
 	fmt.Fprintf(p.stdout, "%d passed, %d failed, %d not supported\n", passed, failed, skipped)
 	if failed > 0 {
-		return statusError(exitEnvironment)
+		return silentExit(exitEnvironment)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func (c *connectionsCmd) Run(ctx context.Context, p *process) error {
 	body, err := api.AskLeader(ctx, c.AdminAddr.List(), c.readToken(), http.MethodGet, "/connections?"+query.Encode(), nil)
 	var all api.Connections
 	if err == nil && (json.Unmarshal(body, &all) != nil || all.Connections == nil) {
-		err = errNoNode
+		err = errNotTicketingNode
 	}
 	switch {
 	case err != nil:

@@ -11,7 +11,7 @@ import (
 
 // Exit codes; docs/reference/cli.md lists them for users.
 const (
-	exitDone        = 0
+	exitOK          = 0
 	exitEnvironment = 1 // the settings are right and the machine says no
 	exitSetting     = 2 // a bad setting, flag or command: nothing was started
 
@@ -21,7 +21,7 @@ const (
 	exitNotHeld       = 12
 	exitIndeterminate = 13
 	exitNoSession     = 14  // nothing was asked of a server
-	exitLeaseEnded    = 15  // lock: the lease ended while its command still ran
+	exitLeaseExpired  = 15  // lock: the lease ended while its command still ran
 	exitDenied        = 16  // the user may not use the key
 	exitSignal        = 128 // added to the number of the signal that ended it
 )
@@ -35,11 +35,11 @@ type exitError struct {
 func (e *exitError) Error() string { return e.err.Error() }
 func (e *exitError) Unwrap() error { return e.err }
 
-// statusError is an exit code that says all there is to say: no message comes
+// silentExit is an exit code that says all there is to say: no message comes
 // with it.
-type statusError int
+type silentExit int
 
-func (e statusError) Error() string { return "exit status " + strconv.Itoa(int(e)) }
+func (e silentExit) Error() string { return "exit status " + strconv.Itoa(int(e)) }
 
 func settingFailed(err error) error { return &exitError{exitSetting, err} }
 
@@ -48,10 +48,10 @@ func exitCode(err error) int {
 	var chosen *exitError
 	var refused *setting.Error
 	var usage *kong.ParseError
-	var status statusError
+	var status silentExit
 	switch {
 	case err == nil:
-		return exitDone
+		return exitOK
 	case errors.As(err, &status):
 		return int(status)
 	case errors.As(err, &chosen):

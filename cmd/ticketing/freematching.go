@@ -34,14 +34,14 @@ func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
 
 // freeMatching shows the holds that match, and frees them once the operator agrees. Later grants stay.
 func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte, want *api.FreeMatching) error {
-	ask := func() (answer api.Matching, err error) {
+	send := func() (answer api.Matching, err error) {
 		body, _ := json.Marshal(want)
 		if body, err = api.AskLeader(ctx, c.AdminAddr.List(), token, http.MethodPost, "/keys/free-matching", body); err == nil {
 			err = json.Unmarshal(body, &answer)
 		}
 		return answer, adminFailed("keys", err)
 	}
-	found, err := ask()
+	found, err := send()
 	if err != nil {
 		return err
 	} else if found.Holds == 0 {
@@ -54,7 +54,7 @@ func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte,
 	want.UpToToken = found.LastToken
 	freed := 0
 	for part := (api.Matching{More: true}); part.More && err == nil; freed += part.Freed {
-		part, err = ask()
+		part, err = send()
 	}
 	fmt.Fprintf(p.stdout, "freed: %d of %d\n", freed, found.Holds)
 	if found.Paused {
@@ -69,7 +69,7 @@ func writeMatching(out io.Writer, found *api.Matching) {
 		row("KEYS", "HELD", "LEFT", userCell("USER"), "HOLDER", "TOKEN")
 		for _, k := range found.First {
 			row(cmp.Or(strings.Join(k.Set, " "), label(&k)), seconds(k.HeldSeconds), seconds(k.LeftSeconds), userCell(k.User),
-				holderName(k.Name, k.Holder)+tags(&k), k.Token)
+				holderName(k.Name, k.Holder)+formatTags(&k), k.Token)
 		}
 	})
 	if more := found.Holds - len(found.First); more > 0 {

@@ -57,7 +57,7 @@ func (c *historyCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	return showAnswer(ctx, p, &c.nodesFlags, "history", "/history/events?"+c.addTo(query).Encode(), c.JSON, writeEvents)
+	return queryAndPrint(ctx, p, &c.nodesFlags, "history", "/history/events?"+c.addTo(query).Encode(), c.JSON, writeEvents)
 }
 
 func (c *historyCmd) query(now time.Time) (url.Values, error) {
@@ -119,10 +119,10 @@ func endOfUnit(text string, t time.Time) time.Time {
 
 // Run shows the most contended keys.
 func (c *topCmd) Run(ctx context.Context, p *process) error {
-	return showAnswer(ctx, p, &c.nodesFlags, "top", "/history/top?"+c.addTo(url.Values{"limit": {strconv.Itoa(int(c.Limit))}}).Encode(), c.JSON, writeTop)
+	return queryAndPrint(ctx, p, &c.nodesFlags, "top", "/history/top?"+c.addTo(url.Values{"limit": {strconv.Itoa(int(c.Limit))}}).Encode(), c.JSON, writeTop)
 }
 
-func showAnswer[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
+func queryAndPrint[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
 	var answer T
 	body, err := api.AskLeader(ctx, nodes.AdminAddr.List(), nodes.readToken(), http.MethodGet, path, nil)
 	if err == nil {

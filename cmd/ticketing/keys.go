@@ -135,8 +135,8 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 }
 
 // holdToFree returns the hold of a token, or with token 0 the only hold.
-func holdToFree(k *api.Key, shares []api.Key, token uint64) (*api.Key, error) {
-	share := slices.IndexFunc(shares, func(s api.Key) bool { return s.Token == token })
+func holdToFree(k *api.Key, sharedHolds []api.Key, token uint64) (*api.Key, error) {
+	index := slices.IndexFunc(sharedHolds, func(s api.Key) bool { return s.Token == token })
 	switch {
 	case k.Reserved:
 		return nil, fmt.Errorf("%s is reserved by %s, which waits for another key of the set %s; free that one",
@@ -145,8 +145,8 @@ func holdToFree(k *api.Key, shares []api.Key, token uint64) (*api.Key, error) {
 		return nil, fmt.Errorf("%s has %d holders; add the token of one, which `ticketing keys KEY` lists, or use --all", label(k), k.Holders)
 	case token == 0 || token == k.Token:
 		return k, nil
-	case share >= 0:
-		return &shares[share], nil
+	case index >= 0:
+		return &sharedHolds[index], nil
 	case k.Holders > 1: // not all may be listed: the server decides
 		return &api.Key{Label: k.Label, Token: token, Holders: k.Holders}, nil
 	}
@@ -169,8 +169,8 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 			row("KEY", "HELD", "LEFT", "WAITERS", "LONGEST WAIT", userCell("USER"), "HOLDER", "OWNER", "TOKEN")
 			for i := range keys.Keys {
 				k := &keys.Keys[i]
-				row(label(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds),
-					userCell(userOf(k.User, k.Holder)), holders(k), owner(k), k.Token)
+				row(label(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), formatWaiters(k), seconds(k.LongestWaitSeconds),
+					userCell(userOf(k.User, k.Holder)), formatHolders(k), formatOwner(k), k.Token)
 			}
 		})
 	}
@@ -179,9 +179,9 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 }
 
 // writeKey writes a key with its holder and its queue. Other keys contain its name.
-func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
+func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%s is held by %s", label(k), holders(k))
+	fmt.Fprintf(&text, "%s is held by %s", label(k), formatHolders(k))
 	if k.HolderUnknown != "" {
 		fmt.Fprintf(&text, ": %s", oneLine(k.HolderUnknown))
 	}
@@ -195,23 +195,23 @@ func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 	if k.Awaits != "" {
 		fmt.Fprintln(&text, "waits for:", oneLine(k.Awaits))
 	}
-	if user := userOf(k.User, k.Holder); user != "" && len(shares) == 0 {
+	if user := userOf(k.User, k.Holder); user != "" && len(sharedHolds) == 0 {
 		fmt.Fprintln(&text, "user:", oneLine(user))
 	}
-	if len(shares) > 0 {
+	if len(sharedHolds) > 0 {
 		tableWithUsers(&text, func(row func(cells ...any)) {
 			row("TOKEN", "OWNER", "HELD", "LEFT", userCell("USER"), "HOLDER")
-			for _, s := range shares {
+			for _, s := range sharedHolds {
 				if s.Holders = 0; s.Mode == k.Mode {
 					s.Mode = api.Mode{}
 				}
-				row(s.Token, owner(&s), seconds(s.HeldSeconds), seconds(s.LeftSeconds), userCell(userOf(s.User, s.Holder)), holders(&s))
+				row(s.Token, formatOwner(&s), seconds(s.HeldSeconds), seconds(s.LeftSeconds), userCell(userOf(s.User, s.Holder)), formatHolders(&s))
 			}
 		})
 	} else {
 		table(&text, func(row func(cells ...any)) {
 			row("TOKEN", "OWNER", "HELD", "LEFT", "WAITERS", "LONGEST WAIT")
-			row(k.Token, owner(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), waiters(k), seconds(k.LongestWaitSeconds))
+			row(k.Token, formatOwner(k), seconds(k.HeldSeconds), seconds(k.LeftSeconds), formatWaiters(k), seconds(k.LongestWaitSeconds))
 		})
 	}
 	if len(k.Queue) > 0 {
@@ -219,7 +219,7 @@ func writeKey(out io.Writer, k *api.Key, shares []api.Key, others int) error {
 			row("QUEUE", userCell("USER"), "CLIENT", "OWNER", "WAITED", "LEFT")
 			for i := range k.Queue {
 				w := &k.Queue[i]
-				row(i+1, userCell(userOf(w.User, w.Client)), holderName(w.Name, w.Client)+tags(&api.Key{Mode: w.Mode}),
+				row(i+1, userCell(userOf(w.User, w.Client)), holderName(w.Name, w.Client)+formatTags(&api.Key{Mode: w.Mode}),
 					w.Owner, seconds(w.WaitedSeconds), seconds(w.LeftSeconds))
 			}
 		})
@@ -245,33 +245,33 @@ func userOf(user string, c *api.Client) string {
 	return user
 }
 
-// waiters is how many clients wait for a key. If none does, it says when one last gave up.
-func waiters(k *api.Key) string {
+// formatWaiters is how many clients wait for a key. If none does, it says when one last gave up.
+func formatWaiters(k *api.Key) string {
 	if ago, asked := k.GaveUpAgo(); asked {
 		return fmt.Sprintf("0 (wanted %s ago)", ago.Round(time.Second))
 	}
 	return fmt.Sprint(k.Waiters)
 }
 
-// owner is the number that the holder chose for its attempt.
-func owner(k *api.Key) string {
+// formatOwner is the number that the holder chose for its attempt.
+func formatOwner(k *api.Key) string {
 	if k.Owner == nil {
 		return "unknown"
 	}
 	return strconv.FormatUint(*k.Owner, 10)
 }
 
-// holders names the oldest holder of a key, and says how the key is held.
-func holders(k *api.Key) string {
+// formatHolders names the oldest holder of a key, and says how the key is held.
+func formatHolders(k *api.Key) string {
 	text := holderName(k.Name, k.Holder)
 	if k.Holders > 1 {
 		text += fmt.Sprintf(" and %d more", k.Holders-1)
 	}
-	return text + tags(k)
+	return text + formatTags(k)
 }
 
-// tags is empty for a plain lock.
-func tags(k *api.Key) (text string) {
+// formatTags is empty for a plain lock.
+func formatTags(k *api.Key) (text string) {
 	if k.Mode != (api.Mode{}) || k.Set != nil {
 		text = " [" + modeName(k.Mode, len(k.Set)) + "]"
 	}

@@ -29,9 +29,9 @@ const (
 	outerVariable = "_TICKETING_OUTER_KEYS"
 )
 
-// maxKillLead bounds how long before the end of the lease SIGKILL is sent, so that
+// maxKillMargin bounds how long before the end of the lease SIGKILL is sent, so that
 // nothing is left when the next client gets the key: a tenth of the lease.
-const maxKillLead = 500 * time.Millisecond
+const maxKillMargin = 500 * time.Millisecond
 
 type lockCmd struct {
 	Key     string   `arg:"" help:"Key to lock: 1..128 bytes, no spaces."`
@@ -66,7 +66,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		err = c.checkKind(c.slots)
 	}
 	if err == nil {
-		err = c.settleKeep()
+		err = c.resolveKeep()
 	}
 	if err != nil {
 		return settingFailed(err)
@@ -74,14 +74,14 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	c.MinWorkBudget = max(c.MinWorkBudget, setting.Seconds(c.Lease.Value.Whole()/4)) // client rules §8.4
 	for _, key := range c.Also {
 		if strings.Contains(key, ",") {
-			p.complain(fmt.Errorf("warning: --also=%q is one key with a comma in it; repeat --also for several keys", key))
+			p.printError(fmt.Errorf("warning: --also=%q is one key with a comma in it; repeat --also for several keys", key))
 		}
 	}
 	if len(c.Also) > 0 && c.Limit > 1 {
-		p.complain(fmt.Errorf("warning: --limit=%d also applies to --also=%q; for an exclusive key, nest the locks: ticketing lock %q --limit=%[1]d -- ticketing lock %[2]q -- CMD",
+		p.printError(fmt.Errorf("warning: --limit=%d also applies to --also=%q; for an exclusive key, nest the locks: ticketing lock %q --limit=%[1]d -- ticketing lock %[2]q -- CMD",
 			c.Limit, c.Also[0], c.Key))
 	}
-	c.holder = filepath.Base(argv[0])
+	c.holderProgram = filepath.Base(argv[0])
 	// With SIGPIPE caught, a message to a closed stderr is the error of a write and
 	// does not end this process. If it were ignored, the command would inherit that.
 	_, stopPipe := signals.Catch([]syscall.Signal{syscall.SIGPIPE})
@@ -91,27 +91,27 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		return err
 	}
 	defer cl.Close()
-	c.observer = c.config
+	c.observerConfig = c.config
 	p.keyboard.Watch()
 	caught, stop := signals.Catch(signals.Ending)
 	defer stop()
-	g, err := guard.Start(p.environ, &p.keyboard, p.complain)
+	g, err := guard.Start(p.environ, &p.keyboard, p.printError)
 	if err != nil {
 		return err
 	}
 	defer func() { cl.Close(); g.Close() }() // the guard last: until then it releases the keys if this process is killed
-	t, err := c.attempt(ctx, p, cl, append(c.Also, c.Key), caught, c.options()...)
+	t, err := c.waitForKeys(ctx, p, cl, append(c.Also, c.Key), caught, c.options()...)
 	if err != nil {
 		return c.skipQuietly(err)
 	}
 	select {
 	case s := <-caught: // just before there was a command to pass it on to
 		releaseKey(ctx, p, t)
-		return endedBy(s.(syscall.Signal), "starting "+strconv.Quote(argv[0]))
+		return signalError(s.(syscall.Signal), "starting "+strconv.Quote(argv[0]))
 	default:
 	}
-	stopExtending := c.extend(ctx, p, t)
-	report, err := g.Run(c.job(t, path, argv, p.environ), func() time.Time { return endOf(t) }, caught)
+	stopExtending := c.startExtending(ctx, p, t)
+	report, err := g.Run(c.job(t, path, argv, p.environ), func() time.Time { return earliestExpiry(t) }, caught)
 	stopExtending()
 	if err != nil {
 		releaseKey(ctx, p, t)
@@ -126,7 +126,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	case report.LeaseEnded:
 		explainLoss(p, t)
 		t.Release(releasing) // the next client need not wait for what is left of the lease
-		return statusError(exitLeaseEnded)
+		return silentExit(exitLeaseExpired)
 	}
 	status := commandStatus(report.Status)
 	if status != nil || c.Keep == 0 {
@@ -139,12 +139,12 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 // explainLoss says why the lease was not extended.
 func explainLoss(p *process, all client.Tickets) {
 	if slices.ContainsFunc(all, (*client.Ticket).AtMaxHold) {
-		p.complain(errors.New("the server's MAX_HOLD has ended the lock: raise it for longer commands"))
+		p.printError(errors.New("the server's MAX_HOLD has ended the lock: raise it for longer commands"))
 		return
 	}
 	for _, t := range all {
 		if cause := t.RenewalErr(); cause != nil {
-			p.complain(fmt.Errorf("the lock on %q is lost: %w", t.Key(), cause))
+			p.printError(fmt.Errorf("the lock on %q is lost: %w", t.Key(), cause))
 		}
 	}
 }
@@ -154,24 +154,24 @@ func (c *lockCmd) keep(ctx context.Context, p *process, all client.Tickets) (sta
 	for _, t := range all {
 		err := t.Keep(ctx, time.Duration(c.Keep))
 		if call, ok := errors.AsType[*client.CallError](err); ok && call.Op == "keep" {
-			p.complain(fmt.Errorf("CMD has succeeded, but its key may not stay locked: %w", callText(err)))
-			status = statusError(exitIndeterminate)
+			p.printError(fmt.Errorf("CMD has succeeded, but its key may not stay locked: %w", trimErrorPrefix(err)))
+			status = silentExit(exitIndeterminate)
 		} else if err != nil {
-			p.complain(callText(err))
+			p.printError(trimErrorPrefix(err))
 		}
 	}
 	return status
 }
 
-// settleKeep fills in the defaults. A client that waits until the end of --keep would
+// resolveKeep fills in the defaults. A client that waits until the end of --keep would
 // run its command as well.
-func (c *lockCmd) settleKeep() error {
+func (c *lockCmd) resolveKeep() error {
 	keep := time.Duration(c.Keep)
 	if keep == 0 {
-		c.settle(defaultWait, longestLease)
+		c.setDefaults(defaultWait, longestLease)
 		return nil
 	}
-	c.settle(min(defaultWait, (keep/3).Truncate(time.Second)), longestLease)
+	c.setDefaults(min(defaultWait, (keep/3).Truncate(time.Second)), longestLease)
 	if wait := c.Wait.Value; wait.Whole() >= keep {
 		most := setting.Seconds(keep).Whole() - time.Second
 		return setting.Refuse("TICKETING_WAIT (--wait)", time.Duration(wait).String(), fmt.Sprintf("must be at most %v, less than --keep", most))
@@ -183,25 +183,25 @@ func (c *lockCmd) settleKeep() error {
 // longestLease is the default, because lock releases the key as soon as its command ends.
 const longestLease = codec.MaxLease * time.Second
 
-// extendAfter is how long a command runs before the server is asked to extend the lease: most
+// extendDelay is how long a command runs before the server is asked to extend the lease: most
 // are over by then. A tenth of the lease, if that is less.
-const extendAfter = 5 * time.Second
+const extendDelay = 5 * time.Second
 
-// extend has the leases extended for as long as the command runs, until stop. If the server does
+// startExtending has the leases extended for as long as the command runs, until stop. If the server does
 // not do that, stderr says how long the command can run, unless --lease did.
-func (c *lockCmd) extend(ctx context.Context, p *process, t client.Tickets) (stop func()) {
+func (c *lockCmd) startExtending(ctx context.Context, p *process, t client.Tickets) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	lease := c.Lease.Value.Whole()
 	go func() {
 		defer close(ended)
-		warned, pause := false, min(extendAfter, lease/10)
+		warned, delay := false, min(extendDelay, lease/10)
 		if len(t) > 1 {
-			pause = 0 // the first lease has run since before the last grant
+			delay = 0 // the first lease has run since before the last grant
 		}
-		for ; ; pause = retryMax {
+		for ; ; delay = maxRetryDelay {
 			select {
-			case <-time.After(pause):
+			case <-time.After(delay):
 			case <-ctx.Done():
 				return
 			}
@@ -212,12 +212,12 @@ func (c *lockCmd) extend(ctx context.Context, p *process, t client.Tickets) (sto
 				return
 			case errors.Is(err, client.ErrNoExtensions):
 				if !c.Lease.Given {
-					p.complain(errors.New("the server's MAX_HOLD is 0: " + limit))
+					p.printError(errors.New("the server's MAX_HOLD is 0: " + limit))
 				}
 				return
 			case !warned:
 				warned = true
-				p.complain(fmt.Errorf("the lease is not extended yet: %w; if this goes on, %s", callText(err), limit))
+				p.printError(fmt.Errorf("the lease is not extended yet: %w; if this goes on, %s", trimErrorPrefix(err), limit))
 			}
 		}
 	}()
@@ -243,13 +243,13 @@ func (c *lockCmd) options() []client.Option {
 
 func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) guard.Job {
 	lease := c.Lease.Value.Whole()
-	job := guard.Job{Path: path, Argv: argv, Lead: min(lease/10, maxKillLead), Grace: min(time.Duration(c.Grace), lease/4), Keep: c.Keep != 0}
+	job := guard.Job{Path: path, Argv: argv, Lead: min(lease/10, maxKillMargin), Grace: min(time.Duration(c.Grace), lease/4), Keep: c.Keep != 0}
 	job.Linger = time.Duration(c.Linger)
 	var keys, tokens []string
 	for _, t := range all {
 		key, token := t.Key(), strconv.FormatUint(t.Token(), 10)
 		keys, tokens = append(keys, key), append(tokens, token)
-		release := append([]string{"release"}, c.connectFlags.given()...)
+		release := append([]string{"release"}, c.connectFlags.commandLine()...)
 		for _, also := range t.Keys()[1:] {
 			release = append(release, "--also="+also)
 		}
@@ -260,8 +260,8 @@ func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) g
 	return job
 }
 
-// endOf is when the first of the leases ends.
-func endOf(all client.Tickets) time.Time {
+// earliestExpiry is when the first of the leases ends.
+func earliestExpiry(all client.Tickets) time.Time {
 	first := all[0].Deadline()
 	for _, t := range all[1:] {
 		if end := t.Deadline(); end.Before(first) {
@@ -316,7 +316,7 @@ func (c *lockCmd) commandEnviron(environ []string, key, token string) []string {
 	for _, entry := range environ {
 		switch name, _, _ := strings.Cut(entry, "="); name {
 		case secretVariable:
-			if !c.ownsVariable {
+			if !c.ownsSecretVariable {
 				all = append(all, entry)
 			}
 		case keyVariable, tokenVariable, outerVariable:
@@ -333,8 +333,8 @@ func (c *lockCmd) commandEnviron(environ []string, key, token string) []string {
 
 // enclosingKeys returns the keys of each ticketing lock that this process runs under.
 func enclosingKeys(environ []string) []string {
-	outer, _ := lookup(environ, outerVariable)
-	inner, _ := lookup(environ, keyVariable)
+	outer, _ := lookupEnv(environ, outerVariable)
+	inner, _ := lookupEnv(environ, keyVariable)
 	return strings.FieldsFunc(outer+" "+inner, func(r rune) bool { return r == ' ' })
 }
 
@@ -342,12 +342,12 @@ func enclosingKeys(environ []string) []string {
 // code: the command has run.
 func releaseKey(ctx context.Context, p *process, t client.Tickets) {
 	if err := t.Release(ctx); err != nil {
-		p.complain(callText(err))
+		p.printError(trimErrorPrefix(err))
 		return
 	}
 	for _, one := range t {
 		if !one.ReleaseConfirmed() {
-			p.complain(fmt.Errorf("the release of %q is not confirmed: a reply was lost, or the server lost the lock", one.Key()))
+			p.printError(fmt.Errorf("the release of %q is not confirmed: a reply was lost, or the server lost the lock", one.Key()))
 		}
 	}
 }
@@ -356,9 +356,9 @@ func releaseKey(ctx context.Context, p *process, t client.Tickets) {
 func commandStatus(status syscall.WaitStatus) error {
 	switch {
 	case status.Signaled():
-		return statusError(exitSignal + int(status.Signal()))
+		return silentExit(exitSignal + int(status.Signal()))
 	case status.ExitStatus() != 0:
-		return statusError(status.ExitStatus())
+		return silentExit(status.ExitStatus())
 	}
 	return nil
 }

@@ -30,5 +30,5 @@ func (c *lockCmd) skipQuietly(err error) error {
 	if _, held := errors.AsType[heldError](err); !held || !c.Conflict.given {
 		return err
 	}
-	return statusError(c.Conflict.value)
+	return silentExit(c.Conflict.value)
 }

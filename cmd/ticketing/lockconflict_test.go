@@ -23,7 +23,7 @@ func TestOnlyAConflictIsQuiet(t *testing.T) {
 		}
 	}
 	for _, key := range []string{"k", "k/1"} {
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--lease=250s")).Exits(exitDone)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--lease=250s")).Exits(exitOK)
 	}
 	for _, kind := range []string{"--keep=10m", "--shared", "--limit=2", "--slots=1", "--also=a", "--also=a --atomic"} {
 		lock(0, "", append(strings.Fields(kind), "k", "--conflict-exit-code=0", "--", "echo", "was run")...)
@@ -68,7 +68,7 @@ func TestWaitingLineNamesTheHolder(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
 	for _, key := range []string{"m", "m/1"} {
-		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--lease=250s", "--name=backup")).Exits(exitDone)
+		servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", key, "--lease=250s", "--name=backup")).Exits(exitOK)
 	}
 	for flags, key := range map[string]string{"": "m", "--also=a --also=z": "m", "--also=b --also=z --atomic": "m", "--slots=1": "m/1"} {
 		servertest.Conclusive(t, func() bool { // a stalled server leaves the holder out
@@ -85,7 +85,7 @@ func TestWaitingLineNamesTheHolder(t *testing.T) {
 func TestWaitingLineWithoutAnAnswer(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
-	token, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitDone)
+	token, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
 	l := servertest.Listen(t)
 	servertest.Relay(t, l, func(int) servertest.Route {
 		observer := s.Metrics().Sum("ticketing_waiters") > 0
@@ -95,7 +95,7 @@ func TestWaitingLineWithoutAnAnswer(t *testing.T) {
 	r.Says(r.Says(0, `" until `), "\n")
 	servertest.Release(t, s, nil, "k", strings.TrimSpace(token))
 	r.Says(0, "was run\n")
-	if shown, _ := r.Exits(exitDone); strings.Contains(shown, "held by") {
+	if shown, _ := r.Exits(exitOK); strings.Contains(shown, "held by") {
 		t.Errorf("the question was answered: %s", shown)
 	}
 }

@@ -58,7 +58,7 @@ func TestLockOfAKeyThatIsFreed(t *testing.T) {
 		job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=6s", "--", "sh", "-c", "echo ready; sleep 60"))
 		job.Says(0, "ready\n")
 		servertest.Run(t, 0, "keys", "free", "k", "--admin-addr="+s.Admin)
-		if _, stderr := job.Exits(exitLeaseEnded); !strings.Contains(stderr, "does not answer") { // on a busy machine it may be late
+		if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "does not answer") { // on a busy machine it may be late
 			return
 		}
 	}
@@ -100,7 +100,7 @@ func TestLockWhenExtensionsEnd(t *testing.T) {
 		if key == "stopped" { // the other one may have ended
 			r.Signal(syscall.SIGCONT)
 		}
-		if _, stderr := r.Exits(exitLeaseEnded); !strings.Contains(stderr, "the lease of ") || key == "limit" && !strings.Contains(stderr, "MAX_HOLD") {
+		if _, stderr := r.Exits(exitLeaseExpired); !strings.Contains(stderr, "the lease of ") || key == "limit" && !strings.Contains(stderr, "MAX_HOLD") {
 			t.Errorf("%s: stderr %q", key, stderr)
 		}
 	}
@@ -181,7 +181,7 @@ func TestLockKeepDefaults(t *testing.T) {
 	} {
 		c := lockCmd{Keep: setting.Span(tc.keep)}
 		c.Lease = setting.OptionalSeconds{Given: tc.lease != 0, Value: setting.Seconds(tc.lease)}
-		err := c.settleKeep()
+		err := c.resolveKeep()
 		if wait, lease := time.Duration(c.Wait.Value), time.Duration(c.Lease.Value); err != nil || wait != tc.wantWait || lease != tc.wantLease {
 			t.Errorf("%+v: wait %v, lease %v, %v", tc, wait, lease, err)
 		}

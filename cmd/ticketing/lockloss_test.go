@@ -21,7 +21,7 @@ func TestLockSoonNoticesThatItsKeyWasFreed(t *testing.T) {
 	job := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--", "sh", "-c", "echo ready; sleep 75"))
 	job.Says(0, "ready\n")
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "free", "k")).Exits(0)
-	if _, stderr := job.Exits(exitLeaseEnded); !strings.Contains(stderr, "the server no longer has the lock; an operator may have freed it") {
+	if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "the server no longer has the lock; an operator may have freed it") {
 		t.Errorf("stderr %q", stderr)
 	}
 }
@@ -34,7 +34,7 @@ func TestLockNamesARevokedSecret(t *testing.T) {
 	s.Signal(syscall.SIGKILL)
 	s.Exits(-1)
 	start(t, []string{"MAX_HOLD=1h", "AUTH_SECRET=the-new-secret-of-this-server", "LISTEN_ADDR=" + s.Client})
-	if _, stderr := job.Exits(exitLeaseEnded); !strings.Contains(stderr, "the secret is wrong") {
+	if _, stderr := job.Exits(exitLeaseExpired); !strings.Contains(stderr, "the secret is wrong") {
 		t.Errorf("stderr %q", stderr)
 	}
 }

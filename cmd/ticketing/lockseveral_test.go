@@ -23,7 +23,7 @@ func TestLockJob(t *testing.T) {
 			t.Fatal(err)
 		}
 		first := all[0].Deadline()
-		if !endOf(all).Equal(first) || !endOf(client.Tickets{all[1], all[0]}).Equal(first) {
+		if !earliestExpiry(all).Equal(first) || !earliestExpiry(client.Tickets{all[1], all[0]}).Equal(first) {
 			t.Error("the end is not that of the first lease")
 		}
 		c := lockCmd{Grace: setting.Span(5 * time.Second)}

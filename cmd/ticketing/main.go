@@ -52,13 +52,13 @@ func (p *process) unblockOutput() (dropped func() uint64) {
 func (p *process) main(ctx context.Context, args []string) int {
 	var err error
 	if guard.IsMain() {
-		err = guard.Main(ctx, args, p.complain, p.run)
+		err = guard.Main(ctx, args, p.printError, p.run)
 	} else {
 		err = p.run(ctx, args)
 	}
-	var status statusError
+	var status silentExit
 	if err != nil && !errors.As(err, &status) {
-		p.complain(err)
+		p.printError(err)
 	}
 	deadline := time.Now().Add(logFlushTimeout)
 	for _, buffer := range p.buffers {
@@ -67,7 +67,7 @@ func (p *process) main(ctx context.Context, args []string) int {
 	return exitCode(err)
 }
 
-// complain tells of an error, as one line on stderr.
-func (p *process) complain(err error) {
+// printError tells of an error, as one line on stderr.
+func (p *process) printError(err error) {
 	fmt.Fprintf(p.stderr, "ticketing: %s\n", oneLine(err.Error()))
 }

@@ -58,7 +58,7 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
-	got := exitDone
+	got := exitOK
 	if err := ts.Exec(args[1], args[2:]...); err != nil {
 		var exit *exec.ExitError
 		if !errors.As(err, &exit) {
@@ -106,7 +106,7 @@ func TestLookupTellsEmptyFromUnset(t *testing.T) {
 		value string
 		ok    bool
 	}{"A": {"", true}, "B": {"x=y", true}, "C": {"", false}} {
-		if value, ok := lookup(environ, name); value != want.value || ok != want.ok {
+		if value, ok := lookupEnv(environ, name); value != want.value || ok != want.ok {
 			t.Errorf("%s: %q %v", name, value, ok)
 		}
 	}

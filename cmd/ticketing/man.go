@@ -15,7 +15,7 @@ type manCmd struct{}
 func (manCmd) Run(p *process, ctx *kong.Context) error {
 	page := &manualPage{}
 	app := ctx.Model
-	page.line(".TH", "TICKETING", "1", "", "ticketing "+build().Version)
+	page.line(".TH", "TICKETING", "1", "", "ticketing "+currentBuild().Version)
 	page.WriteString(".nh\n.ad l\n") // a flag's name is not split between two lines
 	page.line(".SH", "NAME")
 	page.text(app.Name + " - " + strings.TrimSuffix(lowerFirst(app.Help), "."))

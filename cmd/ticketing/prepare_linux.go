@@ -28,7 +28,7 @@ func checkPrepared(settings prepare.Settings, complete bool) error {
 	}
 	command, err := parser.Parse([]string{"serve"})
 	if err != nil {
-		return plain(err)
+		return simplifyParseError(err)
 	}
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")

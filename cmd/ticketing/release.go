@@ -35,8 +35,8 @@ func (c *releaseCmd) Run(ctx context.Context, p *process) error {
 	if err == nil {
 		return nil
 	}
-	if ended := interrupted(releasing, "waiting for the answer to the release of "+strconv.Quote(c.Key)); ended != nil {
-		return ended
+	if signalErr := interrupted(releasing, "waiting for the answer to the release of "+strconv.Quote(c.Key)); signalErr != nil {
+		return signalErr
 	}
 	return callFailed(cl, err)
 }

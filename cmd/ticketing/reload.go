@@ -24,7 +24,7 @@ type reloadCmd struct {
 
 // Run waits for the result of the reload.
 func (c *reloadCmd) Run(ctx context.Context, p *process) error {
-	err := c.ask(ctx)
+	err := c.requestReload(ctx)
 	if err == nil {
 		_, err = fmt.Fprintln(p.stdout, "reloaded")
 		return err
@@ -32,7 +32,7 @@ func (c *reloadCmd) Run(ctx context.Context, p *process) error {
 	if refused, ok := errors.AsType[*api.Refusal](err); c.PID == 0 || ok && strings.HasPrefix(refused.Error(), api.ReloadFailed) {
 		return err
 	}
-	p.complain(fmt.Errorf("%w; sending SIGHUP and checking the files instead", err))
+	p.printError(fmt.Errorf("%w; sending SIGHUP and checking the files instead", err))
 	server, err := os.FindProcess(int(c.PID))
 	if err == nil {
 		err = server.Signal(syscall.SIGHUP)
@@ -43,7 +43,7 @@ func (c *reloadCmd) Run(ctx context.Context, p *process) error {
 	return p.run(ctx, []string{"serve", "--check"})
 }
 
-func (c *reloadCmd) ask(ctx context.Context) error {
+func (c *reloadCmd) requestReload(ctx context.Context) error {
 	if c.AdminAddr == "" {
 		return setting.Refuse("ADMIN_ADDR (--admin-addr)", "", "must be the host:port of the node's admin endpoint")
 	}

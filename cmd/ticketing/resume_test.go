@@ -12,23 +12,23 @@ import (
 func TestResume(t *testing.T) {
 	t.Parallel()
 	s := start(t, []string{"STATE_DIR=" + servertest.StateDir(t)})
-	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitDone)
+	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--lease=250s")).Exits(exitOK)
 	s.Kill()
 	s = s.Again()
 	s.Logs(0, "`ticketing resume` cancels the pause")
 	servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=0s")).Exits(exitNoSession)
-	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "status")).Exits(exitDone); !strings.Contains(out, "no key is granted until ") {
+	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "status")).Exits(exitOK); !strings.Contains(out, "no key is granted until ") {
 		t.Errorf("status: %s", out)
 	}
 	waiting := servertest.StartJob(t, servertest.ClientCommand(s, nil, "acquire", "k", "--wait=200s"))
 	s.AwaitMetric("ticketing_waiters", 1)
-	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "k")).Exits(exitDone); !strings.Contains(out, "it may be free") {
+	if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "keys", "k")).Exits(exitOK); !strings.Contains(out, "it may be free") {
 		t.Errorf("keys: %s", out)
 	}
 	for _, want := range []string{"keys are granted again\n", "there was no pause: keys are granted\n"} {
-		if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "resume")).Exits(exitDone); out != want {
+		if out, _ := servertest.StartJob(t, servertest.ClientCommand(s, nil, "resume")).Exits(exitOK); out != want {
 			t.Errorf("resume: %q, want %q", out, want)
 		}
 	}
-	waiting.Exits(exitDone)
+	waiting.Exits(exitOK)
 }

@@ -100,8 +100,8 @@ func TestRanges(t *testing.T) {
 					name, n, allowed, flagErr, variableErr, server.Validate())
 			}
 			want := fmt.Sprintf("%s (%s) is %q: must be %d..%d", name, flag, strconv.Itoa(n), low, high)
-			if !allowed && (plain(flagErr).Error() != want || plain(variableErr).Error() != want) {
-				t.Errorf("%v, %v: want %s", plain(flagErr), plain(variableErr), want)
+			if !allowed && (simplifyParseError(flagErr).Error() != want || simplifyParseError(variableErr).Error() != want) {
+				t.Errorf("%v, %v: want %s", simplifyParseError(flagErr), simplifyParseError(variableErr), want)
 			}
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// patience bounds every wait for something that is to happen; no test depends
+// waitTimeout bounds every wait for something that is to happen; no test depends
 // on how long anything takes.
-const patience = servertest.Patience
+const waitTimeout = servertest.Patience
 
 // start runs ticketing serve on free ports of loopback until the test is over: this test
 // binary, which runs as the program (TestMain).

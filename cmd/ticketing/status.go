@@ -25,7 +25,7 @@ func (c *statusCmd) Run(ctx context.Context, p *process) error {
 	body, err := api.Ask(ctx, string(c.AdminAddr), c.readToken(), http.MethodGet, "/status", nil)
 	var status api.Status
 	if err == nil && (json.Unmarshal(body, &status) != nil || status.GoVersion == "") {
-		err = errNoNode
+		err = errNotTicketingNode
 	}
 	if err != nil {
 		return &exitError{exitNoSession, fmt.Errorf("status of %s: %w", c.AdminAddr, withAdminAddrHint(err))}

@@ -25,8 +25,8 @@ func TestSurfaceOfCommands(t *testing.T) {
 	}
 	facts := commandFacts("ticketing", parser.Model.Node)
 	for name, code := range map[string]int{
-		"done": exitDone, "environment": exitEnvironment, "setting": exitSetting, "timeout": exitTimeout, "busy": exitBusy,
-		"not held": exitNotHeld, "indeterminate": exitIndeterminate, "no session": exitNoSession, "lease ended": exitLeaseEnded,
+		"done": exitOK, "environment": exitEnvironment, "setting": exitSetting, "timeout": exitTimeout, "busy": exitBusy,
+		"not held": exitNotHeld, "indeterminate": exitIndeterminate, "no session": exitNoSession, "lease ended": exitLeaseExpired,
 		"denied": exitDenied, "signal": exitSignal, "violations": exitViolations,
 	} {
 		facts = append(facts, fmt.Sprintf("exit %d: %s", code, name))

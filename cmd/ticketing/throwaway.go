@@ -15,16 +15,16 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// notThrowaway are the flags, beside those of a cluster, that would make a throwaway server
+// throwawayConflicts are the flags, beside those of a cluster, that would make a throwaway server
 // reachable from other hosts, store something, or print something else.
-var notThrowaway = []string{"listen-addr", "admin-addr", "http-addr", "v3-addr", "allow-insecure", "state-dir", "history-log", "check"}
+var throwawayConflicts = []string{"listen-addr", "admin-addr", "http-addr", "v3-addr", "allow-insecure", "state-dir", "history-log", "check"}
 
 // makeThrowaway sets the defaults of --throwaway, and refuses the flags that contradict it.
 func (c *serveCmd) makeThrowaway(command *kong.Context) error {
 	given := map[string]bool{}
 	for _, step := range command.Path {
 		if f := step.Flag; f != nil {
-			if given[f.Name] = true; slices.Contains(notThrowaway, f.Name) || f.Tag.Get("group") == "Cluster" {
+			if given[f.Name] = true; slices.Contains(throwawayConflicts, f.Name) || f.Tag.Get("group") == "Cluster" {
 				return &setting.Error{Name: "--" + f.Name, Problem: "cannot be used with --throwaway, which runs a single node on free loopback ports and stores nothing"}
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// injected matches the variables that Kubernetes sets in every container beside a
+// kubernetesVariable matches the variables that Kubernetes sets in every container beside a
 // Service whose name begins with "ticketing". They are not settings.
-var injected = regexp.MustCompile(`^TICKETING(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
+var kubernetesVariable = regexp.MustCompile(`^TICKETING(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
 // variablesOf returns the variables that a command or one below it takes.
 func variablesOf(node *kong.Node) (all []string) {
@@ -33,7 +33,7 @@ func checkVariables(app *kong.Node, environ []string) error {
 	known = slices.Compact(known)
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
-		if strings.HasPrefix(name, "TICKETING_") && !slices.Contains(known, name) && !injected.MatchString(name) && !strings.HasPrefix(name, "TICKETING_TEST_") {
+		if strings.HasPrefix(name, "TICKETING_") && !slices.Contains(known, name) && !kubernetesVariable.MatchString(name) && !strings.HasPrefix(name, "TICKETING_TEST_") {
 			return settingFailed(fmt.Errorf("unknown variable %s: settings have no prefix, as in MAX_KEYS; with one there are only %s", name, strings.Join(known, ", ")))
 		}
 	}
@@ -53,7 +53,7 @@ func misspelt(command *kong.Node, environ []string) (all []misspeltVariable) {
 			continue
 		}
 		for _, name := range names {
-			if distance(strings.ToUpper(given), name) <= len(name)/6 {
+			if editDistance(strings.ToUpper(given), name) <= len(name)/6 {
 				all = append(all, misspeltVariable{given, name})
 				break
 			}
@@ -62,8 +62,8 @@ func misspelt(command *kong.Node, environ []string) (all []misspeltVariable) {
 	return all
 }
 
-// distance is how many letters must be added, removed or replaced to make b of a.
-func distance(a, b string) int {
+// editDistance is how many letters must be added, removed or replaced to make b of a.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

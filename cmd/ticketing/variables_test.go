@@ -28,7 +28,7 @@ func TestSettingsThatAreReported(t *testing.T) {
 	path := t.TempDir() + "/secrets"
 	writeFile(t, path, "one\ntw")
 	unterminated := start(t, nil, "--auth-secret-file="+path)
-	servertest.StartJob(t, servertest.ClientCommand(unterminated, []string{"AUTH_SECRET=# old\r\ntw\r\n"}, "acquire", "k")).Exits(exitDone)
+	servertest.StartJob(t, servertest.ClientCommand(unterminated, []string{"AUTH_SECRET=# old\r\ntw\r\n"}, "acquire", "k")).Exits(exitOK)
 	writeFile(t, path, "one\ntwo\n")
 	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestSettingsThatAreReported(t *testing.T) {
 	writeFile(t, path, "three")
 	s.Signal(syscall.SIGHUP)
 	s.Logs(0, "keeping the previous secrets")
-	servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=two"}, "acquire", "k")).Exits(exitDone)
+	servertest.StartJob(t, servertest.ClientCommand(s, []string{"AUTH_SECRET=two"}, "acquire", "k")).Exits(exitOK)
 }
 
 func TestUnknownVariables(t *testing.T) {

@@ -16,13 +16,13 @@ type versionCmd struct{}
 
 // Run prints the version, the commit and the Go version.
 func (versionCmd) Run(p *process) error {
-	b := build()
+	b := currentBuild()
 	_, err := fmt.Fprintf(p.stdout, "ticketing %s\ncommit %s\n%s %s/%s\n", b.Version, b.Commit, b.GoVersion, runtime.GOOS, runtime.GOARCH)
 	return err
 }
 
-// build returns what the Go tool has noted in the binary.
-func build() api.Build {
+// currentBuild returns what the Go tool has noted in the binary.
+func currentBuild() api.Build {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		info = &debug.BuildInfo{}

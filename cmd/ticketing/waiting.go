@@ -12,27 +12,27 @@ import (
 )
 
 const (
-	// outageLimit is how long there is no connection before stderr says so.
-	outageLimit = time.Second
-	// outagePoll is how often the connection is looked at.
-	outagePoll = 100 * time.Millisecond
-	// holderLimit is how long the line that announces a wait is held back for the holder's name.
-	holderLimit = 2 * time.Second
+	// waitReportDelay is how long there is no connection before stderr says so.
+	waitReportDelay = time.Second
+	// connectionPollInterval is how often the connection is looked at.
+	connectionPollInterval = 100 * time.Millisecond
+	// holderLookupTimeout is how long the line that announces a wait is held back for the holder's name.
+	holderLookupTimeout = 2 * time.Second
 )
 
 // reportWait says on stderr, once for each time without a connection, what is in the way and until
 // when it is tried, until stop is called. On a terminal it also says once that the keys are waited
 // for, and who holds them.
-func (f *attemptFlags) reportWait(p *process, cl *client.Client, keys []string, ends time.Time) (stop func()) {
+func (f *attemptFlags) reportWait(p *process, cl *client.Client, keys []string, deadline time.Time) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		poll := time.NewTicker(outagePoll)
+		poll := time.NewTicker(connectionPollInterval)
 		defer poll.Stop()
-		key, until := strings.Join(keys, " "), ends.Format(time.TimeOnly)
+		key, until := strings.Join(keys, " "), deadline.Format(time.TimeOnly)
 		var since time.Time // when there was no connection first; zero: there is one
-		said := false
+		reported := false
 		begun, announce := time.Now(), isTerminal(p.stderr) && !isNull(p.stderr.(*os.File))
 		holder := make(chan string, 1)
 		for {
@@ -40,19 +40,19 @@ func (f *attemptFlags) reportWait(p *process, cl *client.Client, keys []string, 
 			case now := <-poll.C:
 				switch reason := cl.Unavailable(); {
 				case reason == nil:
-					since, said = time.Time{}, false
-					if announce && now.Sub(begun) >= outageLimit {
+					since, reported = time.Time{}, false
+					if announce && now.Sub(begun) >= waitReportDelay {
 						announce = false
 						go f.findHolder(ctx, keys, holder)
 					}
 				case since.IsZero():
 					since = now
-				case !said && now.Sub(since) >= outageLimit:
-					said = true
-					p.complain(fmt.Errorf("waiting for %q: no connection yet: %w; trying until %s", key, reason, until))
+				case !reported && now.Sub(since) >= waitReportDelay:
+					reported = true
+					p.printError(fmt.Errorf("waiting for %q: no connection yet: %w; trying until %s", key, reason, until))
 				}
 			case text := <-holder:
-				p.complain(fmt.Errorf("waiting for %q until %s%s", key, until, text))
+				p.printError(fmt.Errorf("waiting for %q until %s%s", key, until, text))
 			case <-ctx.Done():
 				return
 			}
@@ -70,13 +70,13 @@ func isNull(file *os.File) bool {
 // findHolder sends the end of the line that announces a wait; it is empty if the holder is unknown.
 // It has a client of its own, which nobody waits for: closing a client waits for its unanswered requests.
 func (f *attemptFlags) findHolder(ctx context.Context, keys []string, found chan<- string) {
-	cl, err := client.New(f.observer)
+	cl, err := client.New(f.observerConfig)
 	if err != nil {
 		found <- ""
 		return
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(ctx, holderLimit)
+	ctx, cancel := context.WithTimeout(ctx, holderLookupTimeout)
 	defer cancel()
 	// Keys are taken in sorted order, so this process may itself hold those before the one that it waits for.
 	for _, key := range slices.Backward(slices.Sorted(slices.Values(keys))) {

@@ -16,16 +16,16 @@ import (
 // own, ahead of that one (E12.6). The client knows only names. It gets a handle as the name, and the
 // connection replaces the hello that has the handle by those two.
 
-// holders are those of the requests in progress.
-type holders struct {
+// holderTable are those of the requests in progress.
+type holderTable struct {
 	last     atomic.Uint64 // no handle is used twice: the client sends a hello only when the name changes
 	byHandle sync.Map      // of holder
 }
 
 type holder struct{ user, name string }
 
-// nameOf returns the name to give the client for a request. It is valid until done is called.
-func (g *Gateway) nameOf(r *http.Request, req *request) (name string, done func()) {
+// clientNameFor returns the name to give the client for a request. It is valid until done is called.
+func (g *Gateway) clientNameFor(r *http.Request, req *request) (name string, done func()) {
 	if g.cfg.Access == nil {
 		return req.holder(r), func() {}
 	}
@@ -34,42 +34,42 @@ func (g *Gateway) nameOf(r *http.Request, req *request) (name string, done func(
 	return handle, func() { g.holders.byHandle.Delete(handle) }
 }
 
-// attributing is the connection to the leader on a server with ACCESS_FILE.
-type attributing struct {
+// attributingConn is the connection to the leader on a server with ACCESS_FILE.
+type attributingConn struct {
 	net.Conn
 	g      *Gateway
-	open   context.Context // done after Close
-	closed context.CancelFunc
+	ctx    context.Context // done after Close
+	cancel context.CancelFunc
 
 	writing chan struct{} // has an item during a write, which may block; it guards the fields below
-	wire    codec.Wire
+	parser  codec.Wire
 	out     []byte
 }
 
-func (g *Gateway) attribute(conn net.Conn) *attributing {
-	c := &attributing{Conn: conn, g: g, writing: make(chan struct{}, 1), wire: codec.Wire{Extends: true}}
-	c.open, c.closed = context.WithCancel(context.Background())
+func (g *Gateway) newAttributingConn(conn net.Conn) *attributingConn {
+	c := &attributingConn{Conn: conn, g: g, writing: make(chan struct{}, 1), parser: codec.Wire{Extends: true}}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
 
-func (c *attributing) lock()   { c.writing <- struct{}{} }
-func (c *attributing) unlock() { <-c.writing }
+func (c *attributingConn) lock()   { c.writing <- struct{}{} }
+func (c *attributingConn) unlock() { <-c.writing }
 
 // Close implements net.Conn.
-func (c *attributing) Close() error {
-	c.closed()
+func (c *attributingConn) Close() error {
+	c.cancel()
 	return c.Conn.Close()
 }
 
 // Write implements net.Conn. The client writes whole frames.
-func (c *attributing) Write(frames []byte) (int, error) {
+func (c *attributingConn) Write(frames []byte) (int, error) {
 	c.lock()
 	defer c.unlock()
 	c.out = c.out[:0]
 	var command codec.Command
 	var scratch []byte
 	for rest := frames; len(rest) > 0; {
-		size, _ := c.wire.Parse(rest, &command, &scratch)
+		size, _ := c.parser.Parse(rest, &command, &scratch)
 		if size == 0 {
 			c.out = append(c.out, rest...)
 			break
@@ -92,7 +92,7 @@ func (c *attributing) Write(frames []byte) (int, error) {
 }
 
 // appendHellos translates a hello. One without a handle in use is the first, or a ping.
-func (c *attributing) appendHellos(text []byte) {
+func (c *attributingConn) appendHellos(text []byte) {
 	id, handle, _ := codec.ParseHello(text)
 	h := holder{name: c.g.cfg.Name}
 	if known, ok := c.g.holders.byHandle.Load(handle); ok {
@@ -105,7 +105,7 @@ func (c *attributing) appendHellos(text []byte) {
 }
 
 // CloseWrite half-closes the connection.
-func (c *attributing) CloseWrite() error {
+func (c *attributingConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}

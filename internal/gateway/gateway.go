@@ -38,14 +38,14 @@ const (
 	smallBodyBytes = 4 << 10 // enough for the largest key set
 	maxLargeBodies = 64      // read at once, which bounds the memory of slow senders
 
-	headerTimeout = 5 * time.Second  // also for the TLS handshake
-	readTimeout   = 10 * time.Second // for the whole request
-	writeTimeout  = 10 * time.Second
-	idleTimeout   = 2 * time.Minute // above the minute for which proxies usually keep a connection
-	shutdownGrace = 500 * time.Millisecond
-	readyTimeout  = 500 * time.Millisecond
-	redialPause   = 25 * time.Millisecond
-	spareTime     = 15 * time.Minute // after a request, for which the next one finds a processor
+	headerTimeout      = 5 * time.Second  // also for the TLS handshake
+	readTimeout        = 10 * time.Second // for the whole request
+	writeTimeout       = 10 * time.Second
+	idleTimeout        = 2 * time.Minute // above the minute for which proxies usually keep a connection
+	shutdownGrace      = 500 * time.Millisecond
+	readyTimeout       = 500 * time.Millisecond
+	redialDelay        = 25 * time.Millisecond
+	spareProcessorTime = 15 * time.Minute // after a request, for which the next one finds a processor
 )
 
 //go:embed openapi.json
@@ -74,13 +74,13 @@ type Gateway struct {
 	locks            *client.Client
 	secrets          atomic.Pointer[auth.Secrets]
 	users            users
-	holders          holders
+	holders          holderTable
 	tls              atomic.Pointer[tls.Config]
 	connections      *connlimit.Limiter
 	pools            pools
 	acquires, others queue
-	extensions       extensions
-	awaited          awaited
+	extensionLocks   extensionLocks
+	waitingUsers     waitingUsers
 	waiters          atomic.Int64
 	largeBodies      atomic.Int64
 	dialFailed       atomic.Bool // the last time
@@ -92,10 +92,10 @@ func New(cfg Config) *Gateway {
 	g := &Gateway{cfg: cfg, connections: connlimit.New(cfg.Connections, connlimit.KeepServing)}
 	g.pools.init(&cfg)
 	for _, q := range []*queue{&g.acquires, &g.others} {
-		q.lines, q.ask = map[string]*line{}, func(key string) { _, _ = g.locks.Inspect(context.Background(), key) }
+		q.byUser, q.barrier = map[string]*userQueue{}, func(key string) { _, _ = g.locks.Inspect(context.Background(), key) }
 	}
-	g.extensions.underWay = map[extensionID]*extensionTurn{}
-	g.awaited.byKeys = map[string]awaitedKeys{}
+	g.extensionLocks.byID = map[extensionID]*extensionLock{}
+	g.waitingUsers.byKeys = map[string]waitingUser{}
 	g.SetSecrets(cfg.Secrets)
 	g.users.acquires = map[string]map[*request]context.CancelCauseFunc{}
 	g.SetAccess(cfg.Access)
@@ -168,14 +168,14 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := g.cfg.Dial(ctx)
 		if g.dialFailed.Store(err != nil); err == nil {
 			if g.cfg.Access != nil {
-				conn = g.attribute(conn)
+				conn = g.newAttributingConn(conn)
 			}
 			return conn, nil
 		}
 		select {
 		case <-ctx.Done():
 			return nil, err
-		case <-time.After(redialPause):
+		case <-time.After(redialDelay):
 		}
 	}
 }
@@ -196,7 +196,7 @@ func (g *Gateway) reachesLeader(ctx context.Context) bool {
 
 func (g *Gateway) handle(w http.ResponseWriter, r *http.Request) {
 	g.cfg.Processors.Enter()
-	defer g.cfg.Processors.LeaveSpare(spareTime)
+	defer g.cfg.Processors.LeaveSpare(spareProcessorTime)
 	if err := g.route(w, r); err != nil {
 		problemOf(err).write(w)
 	}
@@ -252,7 +252,7 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 	if err != nil {
 		return err
 	}
-	if req.divided = g.divides(); req.divided {
+	if req.perUserLimits = g.hasUsers(); req.perUserLimits {
 		done, err := g.admitConnection(&req, g.users.policy.Load())
 		if err != nil {
 			return err

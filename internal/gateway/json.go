@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// members yields the names and raw values of a valid JSON object, duplicates included. A
+// objectMembers yields the names and raw values of a valid JSON object, duplicates included. A
 // json.Decoder would do the same for a tenth of the whole request's CPU time.
-func members(object []byte) iter.Seq2[string, []byte] {
+func objectMembers(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		from, colon, depth, quoted := 1, 0, 0, false
 		for i := 1; i < len(object); i++ {

@@ -24,7 +24,7 @@ func FuzzBody(f *testing.F) {
 		if json.Unmarshal(body, &want) != nil || !utf8.Valid(body) {
 			return
 		}
-		got := maps.Collect(members(bytes.TrimSpace(body)))
+		got := maps.Collect(objectMembers(bytes.TrimSpace(body)))
 		if !maps.EqualFunc(got, want, func(a []byte, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
 			t.Errorf("%q, want %q", got, want)
 		}

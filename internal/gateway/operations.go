@@ -50,7 +50,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	stopWatching := func() {}
 	if req.waitSeconds > 0 {
 		defer g.waiters.Add(-1)
-		if g.waiters.Add(1) > int64(g.cfg.Waiters) && !req.divided {
+		if g.waiters.Add(1) > int64(g.cfg.Waiters) && !req.perUserLimits {
 			return busy.because("%d HTTP requests are already waiting on this node", g.cfg.Waiters)
 		}
 		ctx, stopWatching = g.watchCaller(ctx, w, r)
@@ -64,11 +64,11 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	defer leave()
 	if req.waitSeconds > 0 {
 		req.waitSeconds = max(1, req.waitSeconds-int(time.Since(begun)/time.Second))
-		if req.divided {
-			defer g.awaited.add(req)()
+		if req.perUserLimits {
+			defer g.waitingUsers.add(req)()
 		}
 	}
-	name, forget := g.nameOf(r, req)
+	name, forget := g.clientNameFor(r, req)
 	defer forget()
 	options := append(make([]client.Option, 0, 5), req.kind(), client.Name(name),
 		client.LongWait(seconds(req.waitSeconds)), client.Lease(seconds(cmp.Or(req.leaseSeconds, defaultLeaseSeconds))))
@@ -77,7 +77,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	} else if req.limit > 1 {
 		options = append(options, client.NameHolder()) // another limit may be the reason for a timeout
 	}
-	attempt, stopAttempt := g.queueCancel(ctx, req)
+	attempt, stopAttempt := g.withQueuedCancel(ctx, req)
 	var ticket *client.Ticket
 	if len(req.keys) == 1 {
 		ticket, err = g.locks.Acquire(attempt, req.keys[0], 0, options...)
@@ -135,8 +135,8 @@ func (req *request) holder(r *http.Request) string {
 // extend ignores the request's context, as release and inspect do. That context also ends for a
 // caller that has only half-closed its connection, and still reads.
 func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) error {
-	if req.divided {
-		leave, err := g.extensions.enter(extensionID{req.user(), req.token})
+	if req.perUserLimits {
+		leave, err := g.extensionLocks.enter(extensionID{req.user(), req.token})
 		if err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) e
 	}
 	defer leave()
 	lease := seconds(req.leaseSeconds)
-	name, forget := g.nameOf(r, req)
+	name, forget := g.clientNameFor(r, req)
 	defer forget()
 	err = g.locks.ExtendWith(context.Background(), req.keys, req.token, lease, req.kind(), client.Name(name))
 	if err == nil {

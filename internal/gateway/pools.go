@@ -18,29 +18,29 @@ type pools struct {
 }
 
 type pool struct {
-	limit  int
-	beside *pool // its places are not free either; may be nil
-	used   int
-	byUser map[string]int
+	capacity int
+	sibling  *pool // its places are not free either; may be nil
+	used     int
+	byUser   map[string]int
 }
 
 func (p *pools) init(cfg *Config) {
-	p.waits = pool{limit: cfg.Connections - cfg.Connections/8, beside: &p.others, byUser: map[string]int{}}
-	p.others = pool{limit: cfg.Connections, beside: &p.waits, byUser: map[string]int{}}
-	p.unbounded = pool{limit: cfg.Waiters, byUser: map[string]int{}}
-	p.largeBodies = pool{limit: maxLargeBodies, byUser: map[string]int{}}
+	p.waits = pool{capacity: cfg.Connections - cfg.Connections/8, sibling: &p.others, byUser: map[string]int{}}
+	p.others = pool{capacity: cfg.Connections, sibling: &p.waits, byUser: map[string]int{}}
+	p.unbounded = pool{capacity: cfg.Waiters, byUser: map[string]int{}}
+	p.largeBodies = pool{capacity: maxLargeBodies, byUser: map[string]int{}}
 }
 
 func (p *pool) hasRoom(user string) bool {
-	free := p.limit - p.used
-	if p.beside != nil {
-		free -= p.beside.used
+	free := p.capacity - p.used
+	if p.sibling != nil {
+		free -= p.sibling.used
 	}
 	return p.byUser[user] == 0 || p.byUser[user] < 3*free
 }
 
 // take takes a place in each of some pools, or in none.
-func (p *pools) take(user string, from ...*pool) (give func(), ok bool) {
+func (p *pools) take(user string, from ...*pool) (release func(), ok bool) {
 	add := func(n int) {
 		for _, one := range from {
 			one.used += n
@@ -60,8 +60,8 @@ func (p *pools) take(user string, from ...*pool) (give func(), ok bool) {
 	}, true
 }
 
-// divides reports whether the pools apply. Otherwise each limit is for all callers together.
-func (g *Gateway) divides() bool {
+// hasUsers reports whether the pools apply. Otherwise each limit is for all callers together.
+func (g *Gateway) hasUsers() bool {
 	p := g.users.policy.Load()
 	return p != nil && len(p.Users) > 0
 }
@@ -83,7 +83,7 @@ func (g *Gateway) admitConnection(req *request, policy *access.Policy) (done fun
 
 // admitLargeBody counts a body above smallBodyBytes until done is called.
 func (g *Gateway) admitLargeBody(req *request) (done func(), ok bool) {
-	if g.divides() {
+	if g.hasUsers() {
 		return g.pools.take(req.user(), &g.pools.largeBodies)
 	}
 	done = func() { g.largeBodies.Add(-1) }

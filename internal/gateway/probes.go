@@ -12,35 +12,35 @@ import (
 // leader a probe is a request like any other, so it queues as its user's acquires do. A late probe is
 // safe: a grant then counts from an earlier instant.
 
-// awaited has the user that last began to wait for each key or set.
-type awaited struct {
+// waitingUsers has the user that last began to wait for each key or set.
+type waitingUsers struct {
 	mu     sync.Mutex
-	byKeys map[string]awaitedKeys
+	byKeys map[string]waitingUser
 }
 
-type awaitedKeys struct {
+type waitingUser struct {
 	user     string
 	requests int
 }
 
 // add notes a waiting request until done is called.
-func (a *awaited) add(req *request) (done func()) {
+func (a *waitingUsers) add(req *request) (done func()) {
 	keys := strings.Join(req.keys, " ")
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.byKeys[keys] = awaitedKeys{req.user(), a.byKeys[keys].requests + 1}
+	a.byKeys[keys] = waitingUser{req.user(), a.byKeys[keys].requests + 1}
 	return func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		if w := a.byKeys[keys]; w.requests > 1 {
-			a.byKeys[keys] = awaitedKeys{w.user, w.requests - 1}
+			a.byKeys[keys] = waitingUser{w.user, w.requests - 1}
 		} else {
 			delete(a.byKeys, keys)
 		}
 	}
 }
 
-func (a *awaited) userOf(keys []byte) (user string, ok bool) {
+func (a *waitingUsers) userOf(keys []byte) (user string, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	w, ok := a.byKeys[string(keys)]
@@ -48,11 +48,11 @@ func (a *awaited) userOf(keys []byte) (user string, ok bool) {
 }
 
 // queueProbe sends a probe when it is its user's turn. It reports false if the frame is to be sent now.
-func (c *attributing) queueProbe(command *codec.Command, frame []byte) bool {
+func (c *attributingConn) queueProbe(command *codec.Command, frame []byte) bool {
 	if command.Verb != codec.VerbRelease || command.Token != 0 {
 		return false
 	}
-	user, ok := c.g.awaited.userOf(command.Keys)
+	user, ok := c.g.waitingUsers.userOf(command.Keys)
 	if !ok {
 		return false
 	}
@@ -60,7 +60,7 @@ func (c *attributing) queueProbe(command *codec.Command, frame []byte) bool {
 	frame = bytes.Clone(frame)
 	go func() {
 		// The queue does not see the reply, so watch takes the place back.
-		if _, err := c.g.acquires.enter(c.open, user, first, seconds(codec.MaxLongWait)); err == nil {
+		if _, err := c.g.acquires.enter(c.ctx, user, first, seconds(codec.MaxLongWait)); err == nil {
 			c.lock()
 			defer c.unlock()
 			_, _ = c.Conn.Write(frame) // the client's reader finds out about a broken connection

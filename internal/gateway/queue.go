@@ -15,62 +15,62 @@ import (
 // but the reply to a later request does.
 
 const (
-	// queuePlaces is divided like the leader's budgets: a user takes a place while it has fewer than are
-	// left, or fewer than leastPlaces. One user gets half, which stays below 256 with both queues.
-	queuePlaces, leastPlaces = 224, 4
+	// queueCapacity is divided like the leader's budgets: a user takes a place while it has fewer than are
+	// left, or fewer than minUserPermits. One user gets half, which stays below 256 with both queues.
+	queueCapacity, minUserPermits = 224, 4
 
-	queueTime = 5 * time.Second // unless the request may wait longer anyway
+	queueTimeout = 5 * time.Second // unless the request may wait longer anyway
 
 	// How long replies are waited for before the leader is asked: while requests queue, and otherwise.
-	askSoon, askLate = 5 * time.Millisecond, 250 * time.Millisecond
+	congestedBarrierDelay, idleBarrierDelay = 5 * time.Millisecond, 250 * time.Millisecond
 )
 
-var errQueued = unavailable.because("the request was not executed: it was queued behind too many others of the same user")
+var errQueueTimeout = unavailable.because("the request was not executed: it was queued behind too many others of the same user")
 
 // queue is for acquires, or for all other requests, so that acquires never block releases.
 type queue struct {
-	ask func(key string) // returns when the leader has decided the requests that were sent before
+	barrier func(key string) // returns when the leader has decided the requests that were sent before
 
-	mu    sync.Mutex
-	lines map[string]*line // by user
-	used  int
+	mu     sync.Mutex
+	byUser map[string]*userQueue // by user
+	used   int
 }
 
-type line struct {
-	newer, older *cohort   // older: ask is in flight for it
-	waiting      list.List // of *place
-	key          string    // of the newest place
-	watched      bool
+type userQueue struct {
+	newer, older *permitBatch // older: ask is in flight for it
+	waiting      list.List    // of *place
+	key          string       // of the newest place
+	reclaiming   bool
 	congested    chan struct{} // has an item when a request has queued
 }
 
-// cohort counts places that are given back together.
-type cohort struct{ places int }
+// permitBatch counts places that are given back together.
+type permitBatch struct{ permits int }
 
-type place struct {
+type permit struct {
 	key      string
-	cohort   *cohort // nil while it queues
+	batch    *permitBatch // nil while it queues
 	admitted chan struct{}
 }
 
 // enter waits for a place, which leave gives back.
-func (q *queue) enter(ctx context.Context, user, key string, patience time.Duration) (leave func(), err error) {
+func (q *queue) enter(ctx context.Context, user, key string, timeout time.Duration) (leave func(), err error) {
 	q.mu.Lock()
-	l := q.lines[user]
+	l := q.byUser[user]
 	if l == nil {
-		l = &line{newer: &cohort{}, older: &cohort{}, congested: make(chan struct{}, 1)}
-		q.lines[user] = l
+		l = &userQueue{newer: &permitBatch{}, older: &permitBatch{}, congested: make(chan struct{}, 1)}
+		q.byUser[user] = l
 	}
-	p := &place{key: key, admitted: make(chan struct{})}
+	p := &permit{key: key, admitted: make(chan struct{})}
 	queued := l.waiting.PushBack(p)
 	q.admit(l)
-	admitted := p.cohort != nil
+	admitted := p.batch != nil
 	q.mu.Unlock()
 	leave = func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if l.waiting.Remove(queued); p.cohort != nil && p.cohort.places > 0 {
-			p.cohort.places--
+		if l.waiting.Remove(queued); p.batch != nil && p.batch.permits > 0 {
+			p.batch.permits--
 			q.used--
 		}
 		q.admit(l)
@@ -85,23 +85,23 @@ func (q *queue) enter(ctx context.Context, user, key string, patience time.Durat
 		if err = context.Cause(ctx); err != errRevoked {
 			err = notExecuted(err)
 		}
-	case <-time.After(patience):
-		err = errQueued
+	case <-time.After(timeout):
+		err = errQueueTimeout
 	}
 	leave()
 	return nil, err
 }
 
 // admit gives places to the first of a line.
-func (q *queue) admit(l *line) {
-	for l.waiting.Len() > 0 && l.newer.places+l.older.places < max(leastPlaces, queuePlaces-q.used) {
-		p := l.waiting.Remove(l.waiting.Front()).(*place)
-		p.cohort, l.key = l.newer, p.key
-		l.newer.places++
+func (q *queue) admit(l *userQueue) {
+	for l.waiting.Len() > 0 && l.newer.permits+l.older.permits < max(minUserPermits, queueCapacity-q.used) {
+		p := l.waiting.Remove(l.waiting.Front()).(*permit)
+		p.batch, l.key = l.newer, p.key
+		l.newer.permits++
 		q.used++
-		if close(p.admitted); !l.watched {
-			l.watched = true
-			go q.watch(l)
+		if close(p.admitted); !l.reclaiming {
+			l.reclaiming = true
+			go q.reclaim(l)
 		}
 	}
 	if l.waiting.Len() > 0 && len(l.congested) == 0 {
@@ -109,28 +109,28 @@ func (q *queue) admit(l *line) {
 	}
 }
 
-// watch takes back the places of decided requests, for as long as the line has any.
-func (q *queue) watch(l *line) {
+// reclaim takes back the places of decided requests, for as long as the line has any.
+func (q *queue) reclaim(l *userQueue) {
 	for {
 		select {
 		case <-l.congested:
-			time.Sleep(askSoon)
-		case <-time.After(askLate):
+			time.Sleep(congestedBarrierDelay)
+		case <-time.After(idleBarrierDelay):
 		}
 		q.mu.Lock()
-		if l.watched = l.newer.places > 0; !l.watched {
+		if l.reclaiming = l.newer.permits > 0; !l.reclaiming {
 			q.mu.Unlock()
 			return
 		}
-		l.older, l.newer = l.newer, &cohort{}
+		l.older, l.newer = l.newer, &permitBatch{}
 		key := l.key
 		q.mu.Unlock()
 
-		q.ask(key)
+		q.barrier(key)
 
 		q.mu.Lock()
-		q.used -= l.older.places
-		l.older.places = 0
+		q.used -= l.older.permits
+		l.older.permits = 0
 		q.admit(l)
 		q.mu.Unlock()
 	}
@@ -141,13 +141,13 @@ func (g *Gateway) enqueue(ctx context.Context, q *queue, req *request) (leave fu
 	if g.cfg.Access == nil {
 		return func() {}, nil
 	}
-	return q.enter(ctx, req.user(), req.keys[0], max(queueTime, seconds(req.waitSeconds)))
+	return q.enter(ctx, req.user(), req.keys[0], max(queueTimeout, seconds(req.waitSeconds)))
 }
 
-// queueCancel returns the context for an acquire. When ctx is done the client sends a cancel, which
+// withQueuedCancel returns the context for an acquire. When ctx is done the client sends a cancel, which
 // needs a place as any request does. Nothing awaits its reply, so watch takes that place back.
-func (g *Gateway) queueCancel(ctx context.Context, req *request) (_ context.Context, stop func()) {
-	if !req.divided {
+func (g *Gateway) withQueuedCancel(ctx context.Context, req *request) (_ context.Context, stop func()) {
+	if !req.perUserLimits {
 		return ctx, func() {}
 	}
 	queued, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -160,11 +160,11 @@ func (g *Gateway) queueCancel(ctx context.Context, req *request) (_ context.Cont
 	return queued, func() { stopWaiting(); cancel(nil) }
 }
 
-// extensions lets each user have one extension of a token in flight. The client sends those of a
+// extensionLocks lets each user have one extension of a token in flight. The client sends those of a
 // hold one by one. If they waited there, watch would take back their places before they are sent.
-type extensions struct {
-	mu       sync.Mutex
-	underWay map[extensionID]*extensionTurn
+type extensionLocks struct {
+	mu   sync.Mutex
+	byID map[extensionID]*extensionLock
 }
 
 type extensionID struct {
@@ -172,32 +172,32 @@ type extensionID struct {
 	token uint64
 }
 
-type extensionTurn struct {
+type extensionLock struct {
 	taken    chan struct{} // has an item while one is in flight
 	requests int
 }
 
-func (x *extensions) enter(id extensionID) (leave func(), err error) {
+func (x *extensionLocks) enter(id extensionID) (leave func(), err error) {
 	x.mu.Lock()
-	turn := x.underWay[id]
-	if turn == nil {
-		turn = &extensionTurn{taken: make(chan struct{}, 1)}
-		x.underWay[id] = turn
+	lock := x.byID[id]
+	if lock == nil {
+		lock = &extensionLock{taken: make(chan struct{}, 1)}
+		x.byID[id] = lock
 	}
-	turn.requests++
+	lock.requests++
 	x.mu.Unlock()
 	forget := func() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		if turn.requests--; turn.requests == 0 {
-			delete(x.underWay, id)
+		if lock.requests--; lock.requests == 0 {
+			delete(x.byID, id)
 		}
 	}
 	select {
-	case turn.taken <- struct{}{}:
-		return func() { <-turn.taken; forget() }, nil
-	case <-time.After(2 * queueTime):
+	case lock.taken <- struct{}{}:
+		return func() { <-lock.taken; forget() }, nil
+	case <-time.After(2 * queueTimeout):
 		forget()
-		return nil, errQueued
+		return nil, errQueueTimeout
 	}
 }

@@ -20,7 +20,7 @@ import (
 // request is the body of any operation. A field that is absent or null is zero.
 type request struct {
 	login                            *access.Login // of a user; nil: it may use all keys
-	divided                          bool          // it counts in the pools
+	perUserLimits                    bool          // it counts in the pools
 	arrived                          time.Time
 	keys                             []string
 	token                            uint64
@@ -70,7 +70,7 @@ func (req *request) parse(body []byte, op operation) error {
 	}
 	var given []string
 	var emptyKeys []byte // generated clients send an unset array as []
-	for field, value := range members(body) {
+	for field, value := range objectMembers(body) {
 		switch {
 		case !slices.Contains(op.fields, field):
 			return badField(field, "is unknown: must be one of "+strings.Join(op.fields, ", "))
@@ -81,19 +81,19 @@ func (req *request) parse(body []byte, op operation) error {
 		case field == "keys" && value[0] == '[' && string(bytes.TrimSpace(value[1:])) == "]":
 			emptyKeys = value
 		case string(value) != "null":
-			if err := req.take(field, value, op); err != nil {
+			if err := req.setOrRefuse(field, value, op); err != nil {
 				return err
 			}
 			given = append(given, field)
 		}
 	}
 	if emptyKeys != nil && req.keys == nil {
-		return req.take("keys", emptyKeys, op)
+		return req.setOrRefuse("keys", emptyKeys, op)
 	}
-	return req.check(given, op)
+	return req.validate(given, op)
 }
 
-func (req *request) take(field string, value []byte, op operation) error {
+func (req *request) setOrRefuse(field string, value []byte, op operation) error {
 	if ok, rule := req.set(field, value, op); !ok {
 		return badField(field, fmt.Sprintf("is %.140s: must be %s", value, rule))
 	}
@@ -145,7 +145,7 @@ func setInteger(into *int, value []byte, least, most int) (ok bool, rule string)
 	return true, ""
 }
 
-func (req *request) check(given []string, op operation) error {
+func (req *request) validate(given []string, op operation) error {
 	switch {
 	case slices.Contains(given, "key") == slices.Contains(given, "keys") && slices.Contains(op.fields, "keys"):
 		return badField("key", `or "keys" is required, but not both`)

@@ -130,7 +130,7 @@ func (w *teams) until(what string, mu *sync.Mutex, ok func() bool) {
 func (w *teams) decides(key string) (decided bool) {
 	w.until("", &w.mu, func() bool {
 		decided = strings.Contains(w.records, key)
-		return decided || time.Since(w.heldAt) > queueTime
+		return decided || time.Since(w.heldAt) > queueTimeout
 	})
 	return decided
 }
@@ -210,7 +210,7 @@ func (w *teams) fillLeaderConnection() bool {
 		w.Error("b is refused")
 	}
 	for _, q := range []*queue{&w.acquires, &w.others} {
-		w.until("waiters do not keep their places", &q.mu, func() bool { return q.used+q.lines["a"].waiting.Len() == 0 })
+		w.until("waiters do not keep their places", &q.mu, func() bool { return q.used+q.byUser["a"].waiting.Len() == 0 })
 	}
 	return true
 }
@@ -228,7 +228,7 @@ func (w *teams) stateAnothersToken() bool {
 	w.requests.Go(func() { w.b.post(w.Context(), "extend", fmt.Sprintf(extend, "b/k", token)) })
 	decided := w.decides("b/k")
 	w.until("", &w.others.mu, func() bool {
-		if line := w.others.lines["a"]; line.newer.places+line.older.places > 1 {
+		if line := w.others.byUser["a"]; line.newer.permits+line.older.permits > 1 {
 			w.Error("extensions that wait for one of the same hold have places, which they will lose before they are sent")
 		}
 		return true
@@ -242,7 +242,7 @@ func (w *teams) hangUp() bool {
 	t := w.T
 	token := w.b.want("ok", "acquire", `{"key": "b/held", "lease_seconds": 250}`).Token
 	w.a.want("ok", "acquire", `{"key": "open/k", "lease_seconds": 250}`)
-	w.until("", &w.pools.mu, func() bool { w.pools.unbounded.limit = 1000; return true })
+	w.until("", &w.pools.mu, func() bool { w.pools.unbounded.capacity = 1000; return true })
 	const callers = 400
 	var hangUps []func()
 	for range callers {
@@ -255,10 +255,10 @@ func (w *teams) hangUp() bool {
 	for _, hangUp := range hangUps {
 		hangUp()
 	}
-	w.until("cancels have arrived", new(sync.Mutex), func() bool { return waiters() <= callers-queuePlaces/2 })
+	w.until("cancels have arrived", new(sync.Mutex), func() bool { return waiters() <= callers-queueCapacity/2 })
 	w.until("", &w.mu, func() bool { w.records = ""; return true })
 	w.until("the others are known", &w.others.mu, func() bool {
-		return w.waiters.Load() == 0 || w.others.lines["a"] != nil && w.others.lines["a"].waiting.Len() >= int(w.waiters.Load())
+		return w.waiters.Load() == 0 || w.others.byUser["a"] != nil && w.others.byUser["a"].waiting.Len() >= int(w.waiters.Load())
 	})
 	w.requests.Go(func() { w.b.post(t.Context(), "release", fmt.Sprintf(`{"key": "b/held", "token": "%d"}`, token)) })
 	if !w.decides("b/held") {

@@ -21,7 +21,7 @@ func bootTime() time.Duration {
 // for which the machine was suspended.
 type alarm struct {
 	file  *os.File
-	rings chan struct{}
+	fired chan struct{}
 }
 
 func newAlarm() (*alarm, error) {
@@ -29,7 +29,7 @@ func newAlarm() (*alarm, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("timerfd_create", err)
 	}
-	a := &alarm{file: os.NewFile(uintptr(fd), "alarm"), rings: make(chan struct{}, 1)}
+	a := &alarm{file: os.NewFile(uintptr(fd), "alarm"), fired: make(chan struct{}, 1)}
 	go func() {
 		var times [8]byte
 		for {
@@ -37,7 +37,7 @@ func newAlarm() (*alarm, error) {
 				return
 			}
 			select {
-			case a.rings <- struct{}{}:
+			case a.fired <- struct{}{}:
 			default:
 			}
 		}

@@ -16,17 +16,17 @@ import (
 // started by the guard, to which the kernel gives every process below it that
 // loses its parent (PR_SET_CHILD_SUBREAPER).
 type child struct {
-	pid    int        // of the process, and of the group
-	events chan event // closed when no process is left below the guard
+	pid    int             // of the process, and of the group
+	events chan childEvent // closed when no process is left below the guard
 
-	mu    sync.Mutex
-	ended bool // the process is reaped: its number may be another's
+	mu     sync.Mutex
+	reaped bool // the process is reaped: its number may be another's
 }
 
-// event is a change of the command. Its end comes once.
-type event struct {
-	stopped syscall.Signal // by which signal it was stopped; 0: it has ended
-	status  syscall.WaitStatus
+// childEvent is a change of the command. Its end comes once.
+type childEvent struct {
+	stopSignal syscall.Signal // by which signal it was stopped; 0: it has ended
+	status     syscall.WaitStatus
 }
 
 // startChild runs the program. Its standard files are those of this process,
@@ -42,7 +42,7 @@ func startChild(path string, argv, environ []string, tty *terminal) (*child, err
 			Pdeathsig: syscall.SIGKILL,
 		},
 	}
-	if tty.offered() {
+	if tty.startsInForeground() {
 		attr.Sys.Foreground, attr.Sys.Ctty = true, tty.fd
 	}
 	pid, err := syscall.ForkExec(path, argv, attr)
@@ -51,14 +51,14 @@ func startChild(path string, argv, environ []string, tty *terminal) (*child, err
 	}
 	if err != nil {
 		if attr.Sys.Foreground {
-			tty.move(tty.own) // the group that has it is gone
+			tty.setForeground(tty.lockGroup) // the group that has it is gone
 		}
 		return nil, err
 	}
 	if attr.Sys.Foreground {
 		tty.borrower = pid
 	}
-	c := &child{pid: pid, events: make(chan event)}
+	c := &child{pid: pid, events: make(chan childEvent)}
 	go c.reap()
 	return c, nil
 }
@@ -68,7 +68,7 @@ func startChild(path string, argv, environ []string, tty *terminal) (*child, err
 func (c *child) signal(s syscall.Signal) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended {
+	if c.reaped {
 		return nil
 	}
 	return syscall.Kill(-c.pid, s)
@@ -89,12 +89,12 @@ func (c *child) reap() {
 			c.mu.Lock()
 			var status syscall.WaitStatus
 			syscall.Wait4(c.pid, &status, syscall.WNOHANG, nil)
-			c.ended = true
+			c.reaped = true
 			c.mu.Unlock()
-			c.events <- event{status: status}
+			c.events <- childEvent{status: status}
 		default:
 			if info, err = waitid(unix.P_PID, c.pid, unix.WSTOPPED|unix.WNOHANG); err == nil && info.pid != 0 {
-				c.events <- event{stopped: syscall.Signal(info.status)}
+				c.events <- childEvent{stopSignal: syscall.Signal(info.status)}
 			}
 		}
 	}

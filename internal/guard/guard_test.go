@@ -37,7 +37,7 @@ func marked(t *testing.T, entry string) (all []int) {
 // guardOf returns the guard of a command under a lock.
 func guardOf(t *testing.T, r *servertest.Job) int {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 		if err != nil {
 			t.Fatal(err)
@@ -80,12 +80,12 @@ func TestNothingOutlivesTheLock(t *testing.T) {
 		happens func(t *testing.T, r *servertest.Job)
 		code    int
 	}{
-		{"the lease expires", short, func(*testing.T, *servertest.Job) {}, exitLeaseEnded},
+		{"the lease expires", short, func(*testing.T, *servertest.Job) {}, exitLeaseExpired},
 		{"the command ends", long, func(t *testing.T, r *servertest.Job) { r.Signal(syscall.SIGUSR1) }, 5},
 		{"ticketing lock is killed", long, func(t *testing.T, r *servertest.Job) { r.Signal(syscall.SIGKILL) }, -1},
-		{"ticketing lock is stopped", short, func(t *testing.T, r *servertest.Job) { r.Signal(syscall.SIGSTOP) }, exitLeaseEnded},
+		{"ticketing lock is stopped", short, func(t *testing.T, r *servertest.Job) { r.Signal(syscall.SIGSTOP) }, exitLeaseExpired},
 		{"the guard is killed", long, func(t *testing.T, r *servertest.Job) { syscall.Kill(guardOf(t, r), syscall.SIGKILL) }, exitSignal + int(syscall.SIGKILL)},
-		{"the guard is stopped", short, func(t *testing.T, r *servertest.Job) { syscall.Kill(guardOf(t, r), syscall.SIGSTOP) }, exitLeaseEnded},
+		{"the guard is stopped", short, func(t *testing.T, r *servertest.Job) { syscall.Kill(guardOf(t, r), syscall.SIGSTOP) }, exitLeaseExpired},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -149,7 +149,7 @@ func TestLockIsKilledAfterItsCommand(t *testing.T) {
 		syscall.Kill(withoutWitness(readChildren(guard))[0], syscall.SIGUSR1)
 		awaitEndOfCommand(t, guard)
 		r.Signal(syscall.SIGKILL)
-		if !servertest.Until(func() bool { p, err := readProcess(guard); return err != nil || p.ended() }) {
+		if !servertest.Until(func() bool { p, err := readProcess(guard); return err != nil || p.isZombie() }) {
 			t.Fatal("the guard does not end")
 		}
 		if held := s.Holds("k"); held != c.held {
@@ -200,7 +200,7 @@ func TestLockEndsWhatForksAndExits(t *testing.T) {
 			t.Fatal(err)
 		}
 		left := marked(t, mark)
-		r.Exits(exitLeaseEnded)
+		r.Exits(exitLeaseExpired)
 		if ready() && len(left) == 0 {
 			return
 		}
@@ -272,7 +272,7 @@ func TestLockInAUnitPassesSignalsOnOnce(t *testing.T) {
 func TestSignalsHeldByTheGuard(t *testing.T) {
 	const s, other = syscall.SIGTERM, syscall.SIGHUP
 	now := time.Now()
-	ticks := func(p *passing, n int) (passed []syscall.Signal) {
+	ticks := func(p *filter, n int) (passed []syscall.Signal) {
 		for range n {
 			passed = append(passed, p.tick()...)
 		}
@@ -280,34 +280,34 @@ func TestSignalsHeldByTheGuard(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		run  func(p *passing) []syscall.Signal
+		run  func(p *filter) []syscall.Signal
 		want []syscall.Signal
 	}{
-		{"the guard gets it last", func(p *passing) []syscall.Signal {
-			p.relay(other, now)
-			p.relay(s, now)
+		{"the guard gets it last", func(p *filter) []syscall.Signal {
+			p.addRelayed(other, now)
+			p.addRelayed(s, now)
 			early := ticks(p, holdTicks-1)
-			p.drop(s, now)
+			p.addDirect(s, now)
 			return append(early, ticks(p, 1)...)
 		}, []syscall.Signal{other}},
-		{"the guard gets it first", func(p *passing) []syscall.Signal {
-			p.drop(s, now)
-			p.relay(s, now.Add(togetherIn))
-			p.relay(other, now)
+		{"the guard gets it first", func(p *filter) []syscall.Signal {
+			p.addDirect(s, now)
+			p.addRelayed(s, now.Add(duplicateWindow))
+			p.addRelayed(other, now)
 			return ticks(p, holdTicks)
 		}, []syscall.Signal{other}},
-		{"the guard got it from another sender", func(p *passing) []syscall.Signal {
-			p.drop(s, now)
-			p.relay(s, now.Add(togetherIn+1))
+		{"the guard got it from another sender", func(p *filter) []syscall.Signal {
+			p.addDirect(s, now)
+			p.addRelayed(s, now.Add(duplicateWindow+1))
 			return ticks(p, holdTicks)
 		}, []syscall.Signal{s}},
-		{"the guard does not get it", func(p *passing) []syscall.Signal {
-			p.relay(s, now)
-			p.relay(s, now)
+		{"the guard does not get it", func(p *filter) []syscall.Signal {
+			p.addRelayed(s, now)
+			p.addRelayed(s, now)
 			return ticks(p, holdTicks)
 		}, []syscall.Signal{s, s}},
 	} {
-		p := new(passing)
+		p := new(filter)
 		if got := c.run(p); !slices.Equal(got, c.want) {
 			t.Errorf("%s: the command gets %v, want %v", c.name, got, c.want)
 		}
@@ -324,7 +324,7 @@ func TestExitCodeAtTheEndOfTheLease(t *testing.T) {
 	s := servertest.Start(t)
 	var wrong []string
 	begun := time.Now()
-	for try := 0; time.Since(begun) < patience; try++ { // the machine may stand still when a command or its lease ends
+	for try := 0; time.Since(begun) < waitTimeout; try++ { // the machine may stand still when a command or its lease ends
 		wrong = nil
 		var all []*servertest.Job
 		for i := range 20 {
@@ -335,7 +335,7 @@ func TestExitCodeAtTheEndOfTheLease(t *testing.T) {
 			<-r.Ended
 			stderr := servertest.WithoutOutages(r.Err.String())
 			switch code := r.Cmd.ProcessState.ExitCode(); {
-			case code == 0 && stderr == "", code == exitLeaseEnded && strings.Contains(stderr, "the lease of "):
+			case code == 0 && stderr == "", code == exitLeaseExpired && strings.Contains(stderr, "the lease of "):
 			default:
 				wrong = append(wrong, fmt.Sprintf("%v: exit code %d, stderr %q", r.Cmd.Args, code, stderr))
 			}

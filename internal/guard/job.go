@@ -26,10 +26,10 @@ type Report struct {
 	Interrupted bool // Ctrl-C was typed while the command had the foreground
 }
 
-// order is a job with the end of its lease, by bootTime; extensions move it.
-type order struct {
+// startMessage is a job with the end of its lease, by bootTime; extensions move it.
+type startMessage struct {
 	Job
-	Ends time.Duration
+	Expiry time.Duration
 }
 
 // bootTimeOf is when t comes on the clock of bootTime. If this process is

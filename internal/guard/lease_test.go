@@ -38,7 +38,7 @@ func TestLeaseEndsTheCommand(t *testing.T) {
 		{"its child ignores SIGTERM", short, []string{"probe", "forks", "stubborn"}, ""},
 	}
 	var wrong []string
-	for begun := time.Now(); time.Since(begun) < patience; { // a machine that stands still gives no time between SIGTERM and SIGKILL
+	for begun := time.Now(); time.Since(begun) < waitTimeout; { // a machine that stands still gives no time between SIGTERM and SIGKILL
 		wrong = nil
 		var all []*servertest.Job
 		for _, c := range cases {
@@ -49,7 +49,7 @@ func TestLeaseEndsTheCommand(t *testing.T) {
 			all = append(all, r)
 		}
 		for i, c := range cases {
-			stdout, stderr := all[i].Exits(exitLeaseEnded)
+			stdout, stderr := all[i].Exits(exitLeaseExpired)
 			// On a busy machine ticketing lock may be the one that kills it.
 			if !strings.HasPrefix(stdout, "ready\n"+c.out) ||
 				!strings.Contains(stderr, " and CMD still runs: it gets SIGTERM now, and SIGKILL at expiry\n") ||
@@ -73,9 +73,9 @@ func TestLeaseWithoutAGraceTime(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	s := servertest.Start(t)
-	for begun := time.Now(); time.Since(begun) < patience; {
+	for begun := time.Now(); time.Since(begun) < waitTimeout; {
 		r := servertest.StartJob(t, servertest.ClientCommand(s, nil, "lock", "k", "--lease=5s", "--grace=0s", "--", "probe", "stubborn"))
-		_, stderr := r.Exits(exitLeaseEnded)
+		_, stderr := r.Exits(exitLeaseExpired)
 		if stderr == `ticketing: the lease of "k" is expiring and CMD still runs: it gets SIGKILL`+"\n" {
 			return
 		}

@@ -29,9 +29,9 @@ import (
 // group of ticketing lock, or for all processes of that name, spares the guard.
 const guardName = "lock-guard"
 
-// besides are signals that do not ask a process to end. ticketing lock only
+// nonTerminating are signals that do not ask a process to end. ticketing lock only
 // passes them on to its command.
-var besides = []syscall.Signal{syscall.SIGCONT, syscall.SIGTSTP, syscall.SIGWINCH}
+var nonTerminating = []syscall.Signal{syscall.SIGCONT, syscall.SIGTSTP, syscall.SIGWINCH}
 
 // IsMain reports whether this process was started as a guard: then it calls Main.
 func IsMain() bool { return filepath.Base(os.Args[0]) == guardName }
@@ -49,35 +49,35 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	}
 	unix.CloseOnExec(fd)
 	os.WriteFile("/proc/self/comm", []byte(guardName), 0) // the name that killall looks for
-	direct, _ := signals.Catch(slices.Concat(signals.Ending, besides))
+	direct, _ := signals.Catch(slices.Concat(signals.Ending, nonTerminating))
 	signals.Catch([]syscall.Signal{syscall.SIGPIPE}) // see lockCmd.Run in cmd/ticketing
-	lock, err := net.FileConn(os.NewFile(uintptr(fd), "ticketing lock"))
+	conn, err := net.FileConn(os.NewFile(uintptr(fd), "ticketing lock"))
 	if err != nil {
 		return err
 	}
-	in, out := gob.NewDecoder(lock), gob.NewEncoder(lock)
-	var job order
+	in, out := gob.NewDecoder(conn), gob.NewEncoder(conn)
+	var job startMessage
 	if in.Decode(&job) != nil {
 		return nil // the key was not granted
 	}
-	news := make(chan relayed) // closed when ticketing lock was killed
+	updates := make(chan updateMessage) // closed when ticketing lock was killed
 	go func() {
-		defer close(news)
+		defer close(updates)
 		for {
-			var r relayed
+			var r updateMessage
 			if in.Decode(&r) != nil {
 				return
 			}
-			news <- r
+			updates <- r
 		}
 	}()
-	report, err := watchCommand(&job, warn, direct, news)
+	report, err := watchCommand(&job, warn, direct, updates)
 	if err != nil {
 		return err
 	}
 	out.Encode(report) // it fails if ticketing lock was killed, which news says
 	succeeded := report == Report{Interrupted: report.Interrupted}
-	if !lockIsKilled(news, job.Ends) || succeeded && job.Keep {
+	if !awaitLockKilled(updates, job.Expiry) || succeeded && job.Keep {
 		return nil
 	}
 	for _, args := range job.Release {
@@ -86,24 +86,24 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	return err
 }
 
-// lockIsKilled waits until ticketing lock is killed, or has released the keys and ends this
+// awaitLockKilled waits until ticketing lock is killed, or has released the keys and ends this
 // process. It reports false if the lease ends first, as when ticketing lock is stopped.
-func lockIsKilled(news <-chan relayed, ends time.Duration) bool {
-	over := time.After(ends - bootTime())
+func awaitLockKilled(updates <-chan updateMessage, expiry time.Duration) bool {
+	expired := time.After(expiry - bootTime())
 	for {
 		select {
-		case _, more := <-news:
+		case _, more := <-updates:
 			if !more {
 				return true
 			}
-		case <-over:
+		case <-expired:
 			return false
 		}
 	}
 }
 
 // watchCommand runs the command and returns when nothing of it is left.
-func watchCommand(job *order, warn func(error), direct <-chan os.Signal, news <-chan relayed) (Report, error) {
+func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, updates <-chan updateMessage) (Report, error) {
 	if err := adoptOrphans(); err != nil {
 		return Report{}, err
 	}
@@ -114,8 +114,8 @@ func watchCommand(job *order, warn func(error), direct <-chan os.Signal, news <-
 	// The kernel kills the command when the thread that started it ends: this
 	// goroutine keeps its thread until the process ends.
 	runtime.LockOSThread()
-	w := &watch{warn: warn, job: job, alarm: alarm, relayed: news, direct: direct, tty: openTerminal(os.Getppid())}
-	if bootTime() >= job.Ends-job.Lead {
+	w := &watcher{warn: warn, job: job, alarm: alarm, updates: updates, direct: direct, tty: openTerminal(os.Getppid())}
+	if bootTime() >= job.Expiry-job.Lead {
 		warn(fmt.Errorf("the lease of %q expired before CMD started", job.Key))
 		return Report{LeaseEnded: true}, nil
 	}

@@ -49,7 +49,7 @@ const clockPoll = 50 * time.Millisecond
 
 // Run runs the command until it has ended. ends says when the lease ends now. The terminal
 // signals the command, which is in the same process group.
-func (g *Guard) Run(job Job, ends func() time.Time, caught chan os.Signal) (report Report, err error) {
+func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal) (report Report, err error) {
 	cmd := &exec.Cmd{
 		Path: job.Path, Args: job.Argv, Env: job.Environ,
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
@@ -57,22 +57,22 @@ func (g *Guard) Run(job Job, ends func() time.Time, caught chan os.Signal) (repo
 	if err := cmd.Start(); err != nil {
 		if script := shellCommand(job.Path, job.Argv, err); script != nil && job.Path != script[0] {
 			job.Path, job.Argv = script[0], script
-			return g.Run(job, ends, caught)
+			return g.Run(job, leaseExpiry, caught)
 		}
 		report.Failure = syscall.EINVAL
 		errors.As(err, &report.Failure)
 		return report, nil
 	}
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
 		cmd.Wait() // ProcessState says how it ended
-		close(ended)
+		close(exited)
 	}()
 	clock := time.NewTicker(clockPoll)
 	defer clock.Stop()
 	for {
 		select {
-		case <-ended:
+		case <-exited:
 			report.Status = cmd.ProcessState.Sys().(syscall.WaitStatus)
 			return report, nil
 		case s := <-caught:
@@ -80,15 +80,15 @@ func (g *Guard) Run(job Job, ends func() time.Time, caught chan os.Signal) (repo
 				cmd.Process.Signal(s)
 			}
 		case <-clock.C:
-			end := bootTimeOf(ends())
+			expiry := bootTimeOf(leaseExpiry())
 			switch now := bootTime(); {
-			case now >= end-job.Lead:
+			case now >= expiry-job.Lead:
 				cmd.Process.Kill()
 				if !report.LeaseEnded {
 					report.LeaseEnded = true
 					g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed", job.Key))
 				}
-			case now >= end-job.Grace && !report.LeaseEnded:
+			case now >= expiry-job.Grace && !report.LeaseEnded:
 				report.LeaseEnded = true
 				cmd.Process.Signal(syscall.SIGTERM) // Windows has none
 				g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed at expiry", job.Key))

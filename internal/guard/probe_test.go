@@ -34,14 +34,14 @@ import (
 //	forks ARG...       has a process of its group be probe ARG..., and stays
 //	floods             runs a command under a guard that is stopped and gets many signals
 func probe() {
-	time.AfterFunc(patience, func() { os.Exit(99) }) // nothing is left of a test that failed
+	time.AfterFunc(waitTimeout, func() { os.Exit(99) }) // nothing is left of a test that failed
 	if len(os.Args) < 2 {
 		os.Exit(98)
 	}
 	awaitWitness()
 	switch os.Args[1] {
 	case "signals":
-		probeSignals(slices.Concat(signals.Ending, besides), os.Args[2], os.Args[3])
+		probeSignals(slices.Concat(signals.Ending, nonTerminating), os.Args[2], os.Args[3])
 	case "ends":
 		probeSignals(signals.Ending, "1", "0")
 	case "finishes":
@@ -69,7 +69,7 @@ func probe() {
 		fmt.Println("ready")
 		select {}
 	case "ignored":
-		for _, s := range slices.Concat(signals.Ending, besides) {
+		for _, s := range slices.Concat(signals.Ending, nonTerminating) {
 			if signal.Ignored(s) {
 				fmt.Println(unix.SignalName(s))
 			}

@@ -19,10 +19,10 @@ import (
 type processState struct {
 	state                  byte // 'Z' and 'X': it has ended
 	parent, group, session int
-	started                uint64 // with the number it names one process for ever
+	startTime              uint64 // with the number it names one process for ever
 }
 
-func (s processState) ended() bool { return s.state == 'Z' || s.state == 'X' }
+func (s processState) isZombie() bool { return s.state == 'Z' || s.state == 'X' }
 
 func readProcess(pid int) (processState, error) {
 	var s processState
@@ -36,16 +36,16 @@ func readProcess(pid int) (processState, error) {
 	}
 	_, err = fmt.Sscanf(string(bytes.Join(fields[:4], []byte(" "))), "%c %d %d %d", &s.state, &s.parent, &s.group, &s.session)
 	if err == nil {
-		s.started, err = strconv.ParseUint(string(fields[19]), 10, 64)
+		s.startTime, err = strconv.ParseUint(string(fields[19]), 10, 64)
 	}
 	return s, err
 }
 
 // descendants returns the living processes that this one has started, and those
 // that they have started. What is below one of others is left out.
-func descendants(others []int) (map[int]processState, error) {
-	all, err := descendantsAndEnded(others)
-	maps.DeleteFunc(all, func(_ int, s processState) bool { return s.ended() })
+func descendants(excluded []int) (map[int]processState, error) {
+	all, err := descendantsWithZombies(excluded)
+	maps.DeleteFunc(all, func(_ int, s processState) bool { return s.isZombie() })
 	return all, err
 }
 
@@ -60,7 +60,7 @@ func descendantNames() (names []string) {
 	return names
 }
 
-func descendantsAndEnded(others []int) (map[int]processState, error) {
+func descendantsWithZombies(excluded []int) (map[int]processState, error) {
 	children := readChildren
 	if _, err := os.Stat("/proc/thread-self/children"); err != nil { // a kernel without CONFIG_PROC_CHILDREN
 		byParent, err := scanChildren()
@@ -74,7 +74,7 @@ func descendantsAndEnded(others []int) (map[int]processState, error) {
 		for _, pid := range children(parents[0]) {
 			_, seen := all[pid] // its parent has ended meanwhile
 			s, err := readProcess(pid)
-			if seen || err != nil || slices.Contains(others, pid) {
+			if seen || err != nil || slices.Contains(excluded, pid) {
 				continue
 			}
 			all[pid] = s
@@ -122,10 +122,10 @@ func scanChildren() (map[int][]int, error) {
 //
 // SIGKILL goes to the whole group of each, also of one that has ended: a program that forks and
 // exits all the time has another process when a signal comes, but keeps its group.
-func signalDescendants(s syscall.Signal, others []int, choose func(processState) bool) (err error) {
-	all, err := descendantsAndEnded(others)
-	parents, _ := syscall.Getpgid(os.Getppid())
-	spared := []int{syscall.Getpgrp(), parents}
+func signalDescendants(s syscall.Signal, excluded []int, choose func(processState) bool) (err error) {
+	all, err := descendantsWithZombies(excluded)
+	parentGroup, _ := syscall.Getpgid(os.Getppid())
+	spared := []int{syscall.Getpgrp(), parentGroup}
 	for pid, state := range all {
 		if !choose(state) {
 			continue
@@ -133,11 +133,11 @@ func signalDescendants(s syscall.Signal, others []int, choose func(processState)
 		if s == syscall.SIGKILL && state.group > 1 && !slices.Contains(spared, state.group) { // 0: led from another namespace
 			syscall.Kill(-state.group, s) // the process itself follows, with its error
 		}
-		if state.ended() {
+		if state.isZombie() {
 			continue
 		}
 		p, _ := os.FindProcess(pid) // from here on it names one process, which is then compared with the one seen
-		if again, gone := readProcess(pid); gone == nil && again.started == state.started {
+		if again, gone := readProcess(pid); gone == nil && again.startTime == state.startTime {
 			if failed := p.Signal(s); failed != nil && !errors.Is(failed, os.ErrProcessDone) {
 				err = failed
 			}

@@ -10,14 +10,14 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// patience bounds every wait for something that is to happen; no test depends
+// waitTimeout bounds every wait for something that is to happen; no test depends
 // on how long anything takes.
-const patience = servertest.Patience
+const waitTimeout = servertest.Patience
 
 // Exit codes of ticketing lock; docs/reference/cli.md lists them.
 const (
-	exitLeaseEnded = 15
-	exitSignal     = 128
+	exitLeaseExpired = 15
+	exitSignal       = 128
 )
 
 // TestMain has PATH lead to the program, which is built, and to this test binary as probe, a

@@ -19,19 +19,19 @@ import (
 // starts in the background, ticketing lock passes the terminal's signals on, and
 // the command is lent the foreground when it is stopped for want of it.
 type terminal struct {
-	fd       int // -1: there is none
-	job      int // the process of ticketing lock
-	own      int // its group, which is the job that a shell sees
-	borrower int // the group that was lent the foreground; 0: none
+	fd        int // -1: there is none
+	lockPID   int // the process of ticketing lock
+	lockGroup int // its group, which is the job that a shell sees
+	borrower  int // the group that was lent the foreground; 0: none
 }
 
-func openTerminal(job int) *terminal {
+func openTerminal(lockPID int) *terminal {
 	fd, err := unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOCTTY, 0)
-	own, gone := unix.Getpgid(job)
+	lockGroup, gone := unix.Getpgid(lockPID)
 	if err != nil || gone != nil {
 		fd = -1
 	}
-	return &terminal{fd: fd, job: job, own: own}
+	return &terminal{fd: fd, lockPID: lockPID, lockGroup: lockGroup}
 }
 
 // foreground returns the group that has the foreground; 0 without a terminal.
@@ -46,21 +46,21 @@ func (t *terminal) foreground() int {
 	return int(group)
 }
 
-// offered reports whether the command is to start in the foreground.
-func (t *terminal) offered() bool {
+// startsInForeground reports whether the command is to start in the foreground.
+func (t *terminal) startsInForeground() bool {
 	for _, file := range []int{0, 1, 2} {
 		if _, err := unix.IoctlGetTermios(file, unix.TCGETS); err != nil {
 			return false
 		}
 	}
-	return t.foreground() == t.own
+	return t.foreground() == t.lockGroup
 }
 
 // lend moves the foreground from the job's group to another.
 func (t *terminal) lend(group int) {
 	t.borrower = group
-	if t.foreground() == t.own {
-		t.move(group)
+	if t.foreground() == t.lockGroup {
+		t.setForeground(group)
 	}
 }
 
@@ -74,21 +74,21 @@ func (t *terminal) lendAgain() {
 // takeBack undoes lend, unless a shell has moved the foreground meanwhile.
 func (t *terminal) takeBack() {
 	if t.borrower != 0 && t.foreground() == t.borrower {
-		t.move(t.own)
+		t.setForeground(t.lockGroup)
 	}
 }
 
-// move needs SIGTTOU to be ignored, since this process is in the background
+// setForeground needs SIGTTOU to be ignored, since this process is in the background
 // itself. The command is started by then and does not inherit that.
-func (t *terminal) move(group int) {
+func (t *terminal) setForeground(group int) {
 	signal.Ignore(syscall.SIGTTOU)
 	_ = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group) // it fails when the terminal is gone
 }
 
-// orphaned reports whether no shell is there that could continue the job once it
+// isOrphaned reports whether no shell is there that could continue the job once it
 // is stopped (POSIX: an orphaned process group).
-func (t *terminal) orphaned() bool {
-	self, err := readProcess(t.job)
+func (t *terminal) isOrphaned() bool {
+	self, err := readProcess(t.lockPID)
 	for err == nil {
 		var parent processState
 		if parent, err = readProcess(self.parent); err != nil || parent.session != self.session {

@@ -13,7 +13,7 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// watch stands over a command while it runs under a lock. The guard runs it.
+// watcher stands over a command while it runs under a lock. The guard runs it.
 //
 //	            the grace time begins:         the lease is about to end:
 //	running ──── SIGTERM ────────▶ ending ──── SIGKILL ─────────▶ killing
@@ -23,145 +23,145 @@ import (
 //	   └─────────────────────────────────────────────────────────────┘
 //
 // In each of them it is over when no process is left below the guard.
-type watch struct {
+type watcher struct {
 	warn    func(error)
-	job     *order
+	job     *startMessage
 	child   *child
 	tty     *terminal
 	witness witness // in the command's group, while the command lives
 	alarm   *alarm
-	relayed <-chan relayed   // what ticketing lock gets; closed when it has ended
-	direct  <-chan os.Signal // what the guard itself gets
+	updates <-chan updateMessage // what ticketing lock gets; closed when it has ended
+	direct  <-chan os.Signal     // what the guard itself gets
 
-	state      watchState
-	next       time.Duration // when the state is left or repeated, by bootTime
-	repeat     time.Duration // killing: until the next SIGKILL
-	passing    passing
-	gone       bool          // the command has ended; others that it started may live
-	lingerEnds time.Duration // once gone: when those are terminated, by bootTime
-	cutShort   bool          // once gone: they get no time, because a signal killed the command
-	sigterm    sigtermReach
-	status     syscall.WaitStatus
-	leaseEnded bool // before the command did
-	wasShell   bool // at Ctrl-C, the command was a shell with job control
+	state          watchState
+	nextStepAt     time.Duration // when the state is left or repeated, by bootTime
+	killInterval   time.Duration // killing: until the next SIGKILL
+	filter         filter
+	exited         bool          // the command has ended; others that it started may live
+	lingerDeadline time.Duration // once gone: when those are terminated, by bootTime
+	lingerSkipped  bool          // once gone: they get no time, because a signal killed the command
+	sigterm        sigtermProgress
+	status         syscall.WaitStatus
+	leaseExpired   bool // before the command did
+	wasShell       bool // at Ctrl-C, the command was a shell with job control
 }
 
 type watchState uint8
 
 const (
 	watchRunning watchState = iota
-	watchEnding
+	watchTerminating
 	watchKilling
 )
 
-// sigtermReach is how far the latest SIGTERM for ticketing lock has come.
-type sigtermReach uint8
+// sigtermProgress is how far the latest SIGTERM for ticketing lock has come.
+type sigtermProgress uint8
 
 const (
-	sigtermNone  sigtermReach = iota
-	sigtermHeld               // it is not passed on yet
-	sigtermGroup              // the command's group has it
-	sigtermAll                // the guard got it too, so its sender signals every process
+	sigtermNone  sigtermProgress = iota
+	sigtermHeld                  // it is not passed on yet
+	sigtermGroup                 // the command's group has it
+	sigtermAll                   // the guard got it too, so its sender signals every process
 )
 
 const (
-	// killRepeat is when SIGKILL is sent again, to what was started meanwhile; it
-	// doubles up to killRepeatMax for what cannot be killed.
-	killRepeat    = 5 * time.Millisecond
-	killRepeatMax = time.Second
+	// minKillInterval is when SIGKILL is sent again, to what was started meanwhile; it
+	// doubles up to maxKillInterval for what cannot be killed.
+	minKillInterval = 5 * time.Millisecond
+	maxKillInterval = time.Second
 )
 
-func (w *watch) run() Report {
-	w.extended(w.job.Ends)
+func (w *watcher) run() Report {
+	w.setExpiry(w.job.Expiry)
 	ctrlC := w.witness.exited()
 	for {
 		select {
 		case <-ctrlC:
-			w.wasShell = !w.gone && controlsJobs(w.child.pid)
+			w.wasShell = !w.exited && isInteractiveShell(w.child.pid)
 			w.witness.finish()
 		case e, more := <-w.child.events:
 			switch {
 			case !more:
-				interrupted := w.witness.saw && (!w.wasShell || w.status.Signaled())
-				return Report{Status: w.status, LeaseEnded: w.leaseEnded, Interrupted: interrupted}
-			case e.stopped != 0:
-				w.stopped(e.stopped)
+				interrupted := w.witness.sawCtrlC && (!w.wasShell || w.status.Signaled())
+				return Report{Status: w.status, LeaseEnded: w.leaseExpired, Interrupted: interrupted}
+			case e.stopSignal != 0:
+				w.handleStop(e.stopSignal)
 			default:
-				w.ended(e.status)
+				w.handleExit(e.status)
 			}
-		case r, more := <-w.relayed:
+		case r, more := <-w.updates:
 			switch {
 			case !more:
-				w.relayed = nil
+				w.updates = nil
 				w.kill()
-			case r.Ends != 0:
-				w.extended(r.Ends)
+			case r.Expiry != 0:
+				w.setExpiry(r.Expiry)
 			default:
-				if r.Typed && !w.gone {
-					tellWitnesses(w.child.pid)
+				if r.IsCtrlC && !w.exited {
+					notifyWitnesses(w.child.pid)
 				}
 				if r.Signal == syscall.SIGTERM {
 					w.sigterm = max(w.sigterm, sigtermHeld)
 				}
-				w.passing.relay(r.Signal, time.Now())
+				w.filter.addRelayed(r.Signal, time.Now())
 			}
 		case s := <-w.direct:
 			if s == syscall.SIGTERM {
 				w.sigterm = sigtermAll
 			}
-			w.passing.drop(s.(syscall.Signal), time.Now())
-		case <-w.passing.ticks():
-			for _, s := range w.passing.tick() {
+			w.filter.addDirect(s.(syscall.Signal), time.Now())
+		case <-w.filter.ticks():
+			for _, s := range w.filter.tick() {
 				if s == noSignal {
-					w.diedOfSIGTERM()
+					w.handleDeathBySIGTERM()
 				} else {
-					w.pass(s)
+					w.forward(s)
 				}
 			}
-		case <-w.alarm.rings:
-			if bootTime() >= w.next {
+		case <-w.alarm.fired:
+			if bootTime() >= w.nextStepAt {
 				w.step()
 			}
 		}
 	}
 }
 
-// extended records that the lease now ends at another time. It is too late for a command
+// setExpiry records that the lease now ends at another time. It is too late for a command
 // that is being ended.
-func (w *watch) extended(ends time.Duration) {
-	w.job.Ends = ends
+func (w *watcher) setExpiry(expiry time.Duration) {
+	w.job.Expiry = expiry
 	if w.state != watchRunning {
 		return
 	}
-	at := ends - max(w.job.Grace, w.job.Lead)
-	if w.gone {
-		at = min(at, w.lingerEnds)
+	at := expiry - max(w.job.Grace, w.job.Lead)
+	if w.exited {
+		at = min(at, w.lingerDeadline)
 	}
 	w.wakeAt(at)
 }
 
-func (w *watch) wakeAt(at time.Duration) {
-	w.next = at
+func (w *watcher) wakeAt(at time.Duration) {
+	w.nextStepAt = at
 	w.alarm.set(at)
 }
 
 // step is what time does to the state.
-func (w *watch) step() {
+func (w *watcher) step() {
 	if w.state != watchRunning {
 		w.kill()
 		return
 	}
-	if w.gone {
-		w.endLeftovers()
+	if w.exited {
+		w.terminateLeftovers()
 		return
 	}
-	w.leaseEnded = true
+	w.leaseExpired = true
 	what, err := "it gets SIGKILL", error(nil)
 	if w.job.Grace <= w.job.Lead {
 		err = w.kill()
 	} else {
 		what = "it gets SIGTERM now, and SIGKILL at expiry"
-		err = w.terminate(w.job.Ends - w.job.Lead)
+		err = w.terminate(w.job.Expiry - w.job.Lead)
 	}
 	if err != nil {
 		what = "it cannot be killed: " + err.Error()
@@ -169,13 +169,13 @@ func (w *watch) step() {
 	w.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: %s", w.job.Key, what))
 }
 
-// ended takes note that the command has ended. What it has started may finish under the lock,
+// handleExit takes note that the command has ended. What it has started may finish under the lock,
 // as the xz of "tee >(xz)" must, unless a signal has cut the job short.
-func (w *watch) ended(status syscall.WaitStatus) {
+func (w *watcher) handleExit(status syscall.WaitStatus) {
 	now := bootTime()
-	w.gone, w.status, w.lingerEnds = true, status, now+w.job.Linger
-	if !w.leaseEnded && now >= w.job.Ends {
-		w.leaseEnded = true
+	w.exited, w.status, w.lingerDeadline = true, status, now+w.job.Linger
+	if !w.leaseExpired && now >= w.job.Expiry {
+		w.leaseExpired = true
 		w.warn(fmt.Errorf("the lease of %q expired before %s saw CMD exit", w.job.Key, guardName))
 	}
 	w.tty.takeBack()
@@ -183,23 +183,23 @@ func (w *watch) ended(status syscall.WaitStatus) {
 	switch {
 	case !status.Signaled():
 	case status.Signal() != syscall.SIGTERM || w.job.Linger == 0:
-		w.lingerEnds, w.cutShort = now, true
+		w.lingerDeadline, w.lingerSkipped = now, true
 	case w.sigterm == sigtermNone: // when a unit is stopped, the command can die before its watchers get the signal
-		w.passing.hold(noSignal)
+		w.filter.hold(noSignal)
 	default:
-		w.diedOfSIGTERM()
+		w.handleDeathBySIGTERM()
 	}
-	w.extended(w.job.Ends)
+	w.setExpiry(w.job.Expiry)
 }
 
-// diedOfSIGTERM lets the descendants stop gracefully if the signal was meant for the whole job. Each
+// handleDeathBySIGTERM lets the descendants stop gracefully if the signal was meant for the whole job. Each
 // gets it once, because many programs take a second one as an order to exit at once.
-func (w *watch) diedOfSIGTERM() {
+func (w *watcher) handleDeathBySIGTERM() {
 	switch {
 	case w.state != watchRunning: // all are being terminated
 	case w.sigterm == sigtermNone:
-		w.lingerEnds, w.cutShort = bootTime(), true
-		w.extended(w.job.Ends)
+		w.lingerDeadline, w.lingerSkipped = bootTime(), true
+		w.setExpiry(w.job.Expiry)
 	default:
 		if w.sigterm == sigtermGroup {
 			signalDescendants(syscall.SIGTERM, nil, func(p processState) bool { return p.group != w.child.pid })
@@ -208,15 +208,15 @@ func (w *watch) diedOfSIGTERM() {
 	}
 }
 
-// endLeftovers terminates the descendants of a command that has exited, and names them.
-func (w *watch) endLeftovers() {
+// terminateLeftovers terminates the descendants of a command that has exited, and names them.
+func (w *watcher) terminateLeftovers() {
 	now, names, why := bootTime(), descendantNames(), "--linger gives them more time"
-	if w.cutShort {
+	if w.lingerSkipped {
 		why = "a signal killed CMD"
-	} else if now < w.lingerEnds {
+	} else if now < w.lingerDeadline {
 		why = "the lease is expiring"
 	}
-	w.terminate(min(now+w.job.Grace, w.job.Ends-w.job.Lead))
+	w.terminate(min(now+w.job.Grace, w.job.Expiry-w.job.Lead))
 	if len(names) > 0 {
 		w.warn(fmt.Errorf("terminating processes that CMD left running: %s; %s", strings.Join(names, ", "), why))
 	}
@@ -224,41 +224,41 @@ func (w *watch) endLeftovers() {
 
 // terminate asks all processes to end, wakes those that are stopped, and kills
 // them at the given time.
-func (w *watch) terminate(killAt time.Duration) error {
-	w.state = watchEnding
+func (w *watcher) terminate(killAt time.Duration) error {
+	w.state = watchTerminating
 	err := w.signalAll(syscall.SIGTERM)
 	w.signalAll(syscall.SIGCONT)
 	w.wakeAt(killAt)
 	return err
 }
 
-func (w *watch) kill() error {
+func (w *watcher) kill() error {
 	if w.state != watchKilling {
-		w.state, w.repeat = watchKilling, killRepeat
+		w.state, w.killInterval = watchKilling, minKillInterval
 	}
 	err := w.signalAll(syscall.SIGKILL)
-	w.wakeAt(bootTime() + w.repeat)
-	w.repeat = min(2*w.repeat, killRepeatMax)
+	w.wakeAt(bootTime() + w.killInterval)
+	w.killInterval = min(2*w.killInterval, maxKillInterval)
 	return err
 }
 
 // signalAll sends s to the command's group at once, and to others below the
 // guard one by one.
-func (w *watch) signalAll(s syscall.Signal) error {
+func (w *watcher) signalAll(s syscall.Signal) error {
 	err := w.child.signal(s)
-	failed := signalDescendants(s, nil, func(p processState) bool { return w.gone || p.group != w.child.pid })
+	failed := signalDescendants(s, nil, func(p processState) bool { return w.exited || p.group != w.child.pid })
 	if err == nil {
 		err = failed
 	}
 	return err
 }
 
-// pass hands a signal on to the command's group.
-func (w *watch) pass(s syscall.Signal) {
+// forward hands a signal on to the command's group.
+func (w *watcher) forward(s syscall.Signal) {
 	if s == syscall.SIGCONT {
 		w.tty.lendAgain()
 	}
-	if !w.gone {
+	if !w.exited {
 		w.child.signal(s)
 		if s == syscall.SIGTERM {
 			w.sigterm = sigtermGroup
@@ -272,35 +272,35 @@ func (w *watch) pass(s syscall.Signal) {
 	}
 }
 
-// stopped does what job control wants done when the command was stopped.
-func (w *watch) stopped(by syscall.Signal) {
+// handleStop does what job control wants done when the command was stopped.
+func (w *watcher) handleStop(by syscall.Signal) {
 	foreground := w.tty.foreground()
-	switch wants := by == syscall.SIGTTIN || by == syscall.SIGTTOU; {
+	switch needsTerminal := by == syscall.SIGTTIN || by == syscall.SIGTTOU; {
 	case foreground == 0:
 		// No terminal, no shell: the sender of the signal will continue the command.
-	case wants && (foreground == w.tty.own || foreground == w.child.pid):
+	case needsTerminal && (foreground == w.tty.lockGroup || foreground == w.child.pid):
 		w.tty.lend(w.child.pid)
 		w.child.signal(syscall.SIGCONT)
 	case by == syscall.SIGSTOP:
-	case !w.tty.orphaned():
-		w.stopAlong()
-	case !wants:
+	case !w.tty.isOrphaned():
+		w.stopLockGroup()
+	case !needsTerminal:
 		w.child.signal(syscall.SIGCONT) // as the kernel spares an orphaned group
 	}
 }
 
-// stopAlong stops the group of ticketing lock, so that the shell sees a job that
+// stopLockGroup stops the group of ticketing lock, so that the shell sees a job that
 // has stopped. SIGCONT is how the shell continues it. It is not SIGTSTP, which
 // ticketing lock catches.
-func (w *watch) stopAlong() {
+func (w *watcher) stopLockGroup() {
 	w.tty.takeBack()
-	syscall.Kill(-w.tty.own, syscall.SIGSTOP)
+	syscall.Kill(-w.tty.lockGroup, syscall.SIGSTOP)
 }
 
-// passing holds each signal that ticketing lock got back for a moment. If the
+// filter holds each signal that ticketing lock got back for a moment. If the
 // guard gets the same one, the sender signals every process there is, as systemd
 // does with a unit: then the command has got it already, and gets it once.
-type passing struct {
+type filter struct {
 	held   []heldSignal                 // in the order in which they came
 	direct map[syscall.Signal]time.Time // what the guard got first, and when
 	ticker *time.Ticker                 // nil: nothing is held
@@ -314,15 +314,15 @@ type heldSignal struct {
 // A hold is counted in ticks, because a ticker drops those that a process without
 // CPU time misses: such a guard has not got its own signal yet either.
 const (
-	holdTick   = 10 * time.Millisecond
-	holdTicks  = 10
-	togetherIn = 10 * time.Second // signals that the guard got longer ago have another sender
+	holdTick        = 10 * time.Millisecond
+	holdTicks       = 10
+	duplicateWindow = 10 * time.Second // signals that the guard got longer ago have another sender
 )
 
-func (p *passing) relay(s syscall.Signal, now time.Time) {
+func (p *filter) addRelayed(s syscall.Signal, now time.Time) {
 	at, ok := p.direct[s]
 	delete(p.direct, s)
-	if ok && now.Sub(at) <= togetherIn {
+	if ok && now.Sub(at) <= duplicateWindow {
 		return
 	}
 	p.hold(s)
@@ -331,14 +331,14 @@ func (p *passing) relay(s syscall.Signal, now time.Time) {
 // noSignal is held only to learn when a hold is over.
 const noSignal = syscall.Signal(0)
 
-func (p *passing) hold(s syscall.Signal) {
+func (p *filter) hold(s syscall.Signal) {
 	p.held = append(p.held, heldSignal{s, holdTicks})
 	if p.ticker == nil {
 		p.ticker = time.NewTicker(holdTick)
 	}
 }
 
-func (p *passing) drop(s syscall.Signal, now time.Time) {
+func (p *filter) addDirect(s syscall.Signal, now time.Time) {
 	if i := slices.IndexFunc(p.held, func(h heldSignal) bool { return h.signal == s }); i >= 0 {
 		p.held = slices.Delete(p.held, i, i+1)
 		return
@@ -350,7 +350,7 @@ func (p *passing) drop(s syscall.Signal, now time.Time) {
 }
 
 // ticks returns the channel of the ticker.
-func (p *passing) ticks() <-chan time.Time {
+func (p *filter) ticks() <-chan time.Time {
 	if p.ticker == nil {
 		return nil
 	}
@@ -358,7 +358,7 @@ func (p *passing) ticks() <-chan time.Time {
 }
 
 // tick returns the signals that are passed on now.
-func (p *passing) tick() (due []syscall.Signal) {
+func (p *filter) tick() (due []syscall.Signal) {
 	for i := range p.held {
 		p.held[i].ticks--
 	}

@@ -18,22 +18,22 @@ import (
 //
 // It has no exit signal, so a wait for any child overlooks it. It dies with its parent.
 type witness struct {
-	pid int // 0: it has exited, or could not be started
-	saw bool
+	pid      int // 0: it has exited, or could not be started
+	sawCtrlC bool
 }
 
 const witnessName = "lock-witness\x00"
 
 // A process takes its pending signals in the order of their numbers, so witnessExit comes last.
 const (
-	witnessTold = syscall.Signal(63) // counts as Ctrl-C: see tellWitnesses
-	witnessExit = syscall.Signal(64)
+	witnessCtrlC = syscall.Signal(63) // counts as Ctrl-C: see notifyWitnesses
+	witnessExit  = syscall.Signal(64)
 )
 
 const (
-	sawCtrlC   = 1    // the exit code of a witness
-	fromKernel = 0x80 // SI_KERNEL, the sender of a terminal's signals
-	sigsetSize = 8
+	exitSawCtrlC = 1    // the exit code of a witness
+	fromKernel   = 0x80 // SI_KERNEL, the sender of a terminal's signals
+	sigsetSize   = 8
 )
 
 // start starts the witness in the group of this process. If that fails, it sees nothing.
@@ -69,7 +69,7 @@ func forkWitness(parent uintptr) int {
 	if now, _, _ := syscall.RawSyscall6(unix.SYS_GETPPID, 0, 0, 0, 0, 0, 0); now != parent {
 		syscall.RawSyscall6(unix.SYS_EXIT, 0, 0, 0, 0, 0, 0)
 	}
-	awaited := uint64(1<<(syscall.SIGINT-1) | 1<<(witnessTold-1) | 1<<(witnessExit-1))
+	awaited := uint64(1<<(syscall.SIGINT-1) | 1<<(witnessCtrlC-1) | 1<<(witnessExit-1))
 	var info unix.Siginfo
 	for {
 		got, _, errno := syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&awaited)), uintptr(unsafe.Pointer(&info)), 0, sigsetSize, 0, 0)
@@ -77,8 +77,8 @@ func forkWitness(parent uintptr) int {
 		case errno == syscall.EINTR: // it was stopped and continued
 		case errno != 0, s == witnessExit:
 			syscall.RawSyscall6(unix.SYS_EXIT, 0, 0, 0, 0, 0, 0)
-		case s == witnessTold, info.Code == fromKernel:
-			syscall.RawSyscall6(unix.SYS_EXIT, sawCtrlC, 0, 0, 0, 0, 0)
+		case s == witnessCtrlC, info.Code == fromKernel:
+			syscall.RawSyscall6(unix.SYS_EXIT, exitSawCtrlC, 0, 0, 0, 0, 0)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (w *witness) exited() <-chan struct{} {
 // finish has the witness exit, and reports whether it has ever seen Ctrl-C.
 func (w *witness) finish() bool {
 	if w.pid == 0 {
-		return w.saw
+		return w.sawCtrlC
 	}
 	syscall.Kill(w.pid, witnessExit)
 	for {
@@ -113,21 +113,21 @@ func (w *witness) finish() bool {
 		var status syscall.WaitStatus
 		_, err := syscall.Wait4(w.pid, &status, unix.WALL|unix.WUNTRACED, nil)
 		if err != syscall.EINTR && !status.Stopped() {
-			w.pid, w.saw = 0, status.ExitStatus() == sawCtrlC
-			return w.saw
+			w.pid, w.sawCtrlC = 0, status.ExitStatus() == exitSawCtrlC
+			return w.sawCtrlC
 		}
 	}
 }
 
-// tellWitnesses tells the witnesses of other locks in a group that the next SIGINT stands for
+// notifyWitnesses tells the witnesses of other locks in a group that the next SIGINT stands for
 // Ctrl-C. That carries it through nested locks.
-func tellWitnesses(group int) {
+func notifyWitnesses(group int) {
 	byParent, _ := scanChildren()
 	delete(byParent, os.Getpid())
 	for _, children := range byParent {
 		for _, pid := range children {
 			if found, err := syscall.Getpgid(pid); err == nil && found == group && isWitness(pid) {
-				syscall.Kill(pid, witnessTold)
+				syscall.Kill(pid, witnessCtrlC)
 			}
 		}
 	}

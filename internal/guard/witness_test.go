@@ -48,7 +48,7 @@ func TestWitnessesEndWithAKilledLock(t *testing.T) {
 	syscall.Kill(lock, syscall.SIGKILL)
 	lives := func(pid int) bool {
 		state, err := readProcess(pid)
-		return err == nil && !state.ended() && isWitness(pid)
+		return err == nil && !state.isZombie() && isWitness(pid)
 	}
 	if !servertest.Until(func() bool { return !slices.ContainsFunc(witnesses, lives) && !s.Holds("witnessed") }) {
 		t.Error("a witness lives on, or the key is still locked")

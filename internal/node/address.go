@@ -18,16 +18,16 @@ const resolveTimeout = 5 * time.Second
 // Address is a host:port setting. Its name is looked up once, so that the address that was
 // checked is the address that is bound.
 type Address struct {
-	Bind     string // the host is an IP address or empty
-	Loopback bool   // only this machine can reach it
-	name     string // how errors call the setting
-	given    string
+	Bind        string // the host is an IP address or empty
+	Loopback    bool   // only this machine can reach it
+	settingName string // how errors call the setting
+	given       string
 }
 
 // Resolve turns the host of a setting into an address. A name counts as
 // loopback when all its addresses are; an empty host means all interfaces.
 func Resolve(ctx context.Context, name, given string) (*Address, error) {
-	a := &Address{Bind: given, name: name, given: given}
+	a := &Address{Bind: given, settingName: name, given: given}
 	host, port, err := net.SplitHostPort(given)
 	if err != nil {
 		return nil, a.Refuse("must be host:port")
@@ -41,7 +41,7 @@ func Resolve(ctx context.Context, name, given string) (*Address, error) {
 	default:
 		chosen, loopback, err := lookUp(ctx, host)
 		if err != nil {
-			return nil, a.cannot(err.Error())
+			return nil, a.refuseOnMachine(err.Error())
 		}
 		a.Bind, a.Loopback = net.JoinHostPort(chosen.String(), port), loopback
 	}
@@ -50,18 +50,18 @@ func Resolve(ctx context.Context, name, given string) (*Address, error) {
 
 // Refuse returns an error that names the setting.
 func (a *Address) Refuse(problem string) *setting.Error {
-	return setting.Refuse(a.name, a.given, problem)
+	return setting.Refuse(a.settingName, a.given, problem)
 }
 
-// cannot returns the error for an address that this machine cannot use.
-func (a *Address) cannot(problem string) *setting.Error {
+// refuseOnMachine returns the error for an address that this machine cannot use.
+func (a *Address) refuseOnMachine(problem string) *setting.Error {
 	err := a.Refuse(problem)
 	err.Machine = true
 	return err
 }
 
-// unbound names the setting when err says that the address could not be bound.
-func (a *Address) unbound(err error) error {
+// bindError names the setting when err says that the address could not be bound.
+func (a *Address) bindError(err error) error {
 	var bind *net.OpError
 	if !errors.As(err, &bind) {
 		return err
@@ -71,7 +71,7 @@ func (a *Address) unbound(err error) error {
 	if errors.As(err, &cause) {
 		err = cause.Err
 	}
-	return a.cannot(err.Error() + "; must be an address of this machine with a free port")
+	return a.refuseOnMachine(err.Error() + "; must be an address of this machine with a free port")
 }
 
 // lookUp returns the address of a host name that is bound, the first of

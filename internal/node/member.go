@@ -9,9 +9,9 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// handOverPatience is how long a node that ends waits for another to take the lead. After
+// leadershipTransferTimeout is how long a node that ends waits for another to take the lead. After
 // that it ends anyway, and the others elect a leader.
-const handOverPatience = 3 * time.Second
+const leadershipTransferTimeout = 3 * time.Second
 
 // memberConfig adds the settings that are not the cluster's own, and that members compare.
 func (c *Config) memberConfig() cluster.Config {
@@ -34,9 +34,9 @@ func (c *Config) memberConfig() cluster.Config {
 	return member
 }
 
-// takePart runs the node's part in the cluster until leave is called, which
+// startMember runs the node's part in the cluster until leave is called, which
 // returns when it has ended. An error that ends it before is sent to failed.
-func (n *node) takePart(ctx context.Context) (failed <-chan error, leave func()) {
+func (n *node) startMember(ctx context.Context) (failed <-chan error, stop func()) {
 	errs := make(chan error, 1)
 	if n.member == nil {
 		return errs, func() {}
@@ -53,13 +53,13 @@ func (n *node) takePart(ctx context.Context) (failed <-chan error, leave func())
 	return errs, func() { cancel(); <-ended }
 }
 
-// handOver gives the lead away before a node that leads ends, so that clients
+// transferLeadership gives the lead away before a node that leads ends, so that clients
 // find another leader at once and not after an election.
-func (n *node) handOver() {
+func (n *node) transferLeadership() {
 	if n.member == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), handOverPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), leadershipTransferTimeout)
 	defer cancel()
 	start := time.Now()
 	err := n.member.Transfer(ctx, "")

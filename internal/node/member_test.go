@@ -26,7 +26,7 @@ func TestLeadThatComesDuringTheEnd(t *testing.T) {
 	await := func(ctx context.Context, failure, end error) error {
 		failures, ends := make(chan error), make(chan error)
 		go func() { failures <- failure; ends <- end }()
-		return n.await(ctx, func() {}, make(chan os.Signal), ends, failures)
+		return n.handleSignals(ctx, func() {}, make(chan os.Signal), ends, failures)
 	}
 	draining, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -47,7 +47,7 @@ func TestLeadThatComesDuringTheEnd(t *testing.T) {
 	}
 	failures := make(chan error, 1)
 	failures <- other
-	if got := n.await(draining, func() {}, nil, nil, failures); !errors.Is(got, other) {
+	if got := n.handleSignals(draining, func() {}, nil, nil, failures); !errors.Is(got, other) {
 		t.Errorf("another failure during a drain: %v", got)
 	}
 }
@@ -72,5 +72,5 @@ func leadAfterTheEnd(t *testing.T, n *node) (failed <-chan error, leave func()) 
 	if err := n.server.Serve(over); err != nil {
 		t.Fatal(err)
 	}
-	return n.takePart(t.Context())
+	return n.startMember(t.Context())
 }

@@ -82,12 +82,12 @@ type node struct {
 	oldSecrets   oldSecretCallers  // likewise
 }
 
-// readyPoll is how often a server that starts is asked whether it serves.
-const readyPoll = time.Millisecond
+// readyPollInterval is how often a server that starts is asked whether it serves.
+const readyPollInterval = time.Millisecond
 
-// repeatedSignal is how long after the first signal another one does not end the drain: GNU
+// repeatedSignalWindow is how long after the first signal another one does not end the drain: GNU
 // timeout sends two.
-const repeatedSignal = time.Second
+const repeatedSignalWindow = time.Second
 
 var errSecondSignal = errors.New("second signal: exiting before the drain completed")
 
@@ -134,19 +134,19 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	if n.server, err = loop.New(server); err != nil {
 		if errors.Is(err, loop.ErrV3Addr) {
-			return cfg.V3.unbound(err)
+			return cfg.V3.bindError(err)
 		}
-		return cfg.Client.unbound(err)
+		return cfg.Client.bindError(err)
 	}
-	n.divideHistory()
+	n.setHistoryQuotas()
 	if n.member != nil {
 		n.member.AcceptTunnels(n.server.Dial)
 	}
-	endAdmin, err := n.startAdmin(ctx, adminListener, server.State)
+	stopAdmin, err := n.startAdmin(ctx, adminListener, server.State)
 	if err != nil {
 		return err
 	}
-	defer endAdmin()
+	defer stopAdmin()
 	return n.serve(ctx, signals, adminListener)
 }
 
@@ -157,7 +157,7 @@ func (n *node) bindAdmin() (net.Listener, error) {
 	}
 	ln, err := net.Listen("tcp", n.Admin.Bind)
 	if err != nil {
-		return nil, n.Admin.unbound(err)
+		return nil, n.Admin.bindError(err)
 	}
 	n.WarnIfAdminIsOpen()
 	return ln, nil
@@ -171,7 +171,7 @@ func (c *Config) WarnIfAdminIsOpen() {
 }
 
 // startAdmin serves the admin endpoint until the returned func is called.
-func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.Dir) (end func(), err error) {
+func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.Dir) (stop func(), err error) {
 	if ln == nil {
 		return func() {}, nil
 	}
@@ -214,37 +214,37 @@ func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListene
 	if err := n.awaitReady(ended); err != nil {
 		return err
 	}
-	failed, leave := n.takePart(ctx)
-	defer leave()
+	failed, stopMember := n.startMember(ctx)
+	defer stopMember()
 	defer n.startGateway()()
 	n.announce(adminListener)
 	n.systemd.ready()
 	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopWatching()
-	go n.systemd.watch(watching, n.server.Snapshot)
+	go n.systemd.runWatchdog(watching, n.server.Snapshot)
 	go n.watchLoops(watching)
-	return n.await(ctx, drain, signals, ended, failed)
+	return n.handleSignals(ctx, drain, signals, ended, failed)
 }
 
-// await handles signals until the server has ended or the node's part in the cluster has
+// handleSignals handles signals until the server has ended or the node's part in the cluster has
 // failed. The first signal that ends a process begins the drain.
-func (n *node) await(ctx context.Context, drain func(), signals <-chan os.Signal, ended, failed <-chan error) error {
-	var draining time.Time // since when; zero: not yet
-	var unserved error     // of the part in the cluster, because the server stopped first
+func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan os.Signal, ended, failed <-chan error) error {
+	var drainStart time.Time // since when; zero: not yet
+	var memberErr error      // of the part in the cluster, because the server stopped first
 	for {
 		select {
 		case err := <-ended:
 			switch {
 			case err != nil:
 				return fmt.Errorf("serving: %w", err)
-			case ctx.Err() == nil && unserved != nil:
-				return unserved
+			case ctx.Err() == nil && memberErr != nil:
+				return memberErr
 			}
 			n.log.Info("ended")
 			return nil
 		case err := <-failed: // requests that are not answered by now never will be
 			if errors.Is(err, loop.ErrStopped) {
-				unserved = err // a lead that came during the last moment of a drain, or the server says why in a moment
+				memberErr = err // a lead that came during the last moment of a drain, or the server says why in a moment
 				continue
 			}
 			return err
@@ -254,15 +254,15 @@ func (n *node) await(ctx context.Context, drain func(), signals <-chan os.Signal
 			switch {
 			case s == syscall.SIGHUP:
 				_ = n.reload() // which has logged it
-			case !draining.IsZero() && time.Since(draining) < repeatedSignal:
-			case !draining.IsZero():
+			case !drainStart.IsZero() && time.Since(drainStart) < repeatedSignalWindow:
+			case !drainStart.IsZero():
 				return errSecondSignal
 			default:
-				draining = time.Now()
+				drainStart = time.Now()
 				n.log.Info("draining", "signal", s.String())
 				n.systemd.stopping()
 				go func() {
-					n.handOver()
+					n.transferLeadership()
 					drain()
 				}()
 			}
@@ -272,7 +272,7 @@ func (n *node) await(ctx context.Context, drain func(), signals <-chan os.Signal
 
 // awaitReady returns when the server serves, or its error when it ended before.
 func (n *node) awaitReady(ended <-chan error) error {
-	poll := time.NewTicker(readyPoll)
+	poll := time.NewTicker(readyPollInterval)
 	defer poll.Stop()
 	for !n.server.Ready() {
 		select {

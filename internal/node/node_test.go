@@ -68,7 +68,7 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 	}
 	s.Signal(syscall.SIGTERM)
 	s.Logs(0, "draining")
-	time.Sleep(repeatedSignal)
+	time.Sleep(repeatedSignalWindow)
 	s.Signal(syscall.SIGTERM)
 	s.Exits(1)
 	s.Logs(0, "ticketing: second signal")

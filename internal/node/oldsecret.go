@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// oldSecretPause is the time between two log lines about one caller.
-	oldSecretPause = time.Minute
+	// oldSecretLogInterval is the time between two log lines about one caller.
+	oldSecretLogInterval = time.Minute
 	// maxOldCallers bounds the callers that are logged in that time.
 	maxOldCallers = 100
 )
@@ -30,7 +30,7 @@ func (o *oldSecretCallers) note(log *slog.Logger, user, client string) {
 	host, _, _ := net.SplitHostPort(client)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if time.Since(o.since) > oldSecretPause {
+	if time.Since(o.since) > oldSecretLogInterval {
 		o.logged, o.since = map[[2]string]bool{}, time.Now()
 	}
 	if caller := [2]string{user, host}; !o.logged[caller] && len(o.logged) < maxOldCallers {

@@ -71,7 +71,7 @@ func (n *node) reloadSecrets() error {
 		n.gateway.SetSecrets(secrets)
 	}
 	n.compareWithMembers(secrets, policy)
-	n.divideHistory()
+	n.setHistoryQuotas()
 	n.WarnIfUserIsAdmin(policy)
 	if n.log.Info("reload: secrets reloaded", "secrets", secrets.Len()); policy != nil {
 		n.log.Info("reload: ACCESS_FILE reloaded", "users", len(policy.Users), "quotas", len(policy.Quotas))

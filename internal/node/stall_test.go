@@ -68,7 +68,7 @@ func TestFullPipeStallsNothing(t *testing.T) {
 		t.Error("no dropped line is counted")
 	}
 	servertest.Run(t, 0, "acquire", "key", "--addr="+addr)
-	if err := p.Stop(patience); err != nil {
+	if err := p.Stop(waitTimeout); err != nil {
 		t.Errorf("SIGTERM: %v", err)
 	}
 }

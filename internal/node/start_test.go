@@ -15,9 +15,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// patience bounds every wait for something that is to happen; no test depends
+// waitTimeout bounds every wait for something that is to happen; no test depends
 // on how long anything takes.
-const patience = servertest.Patience
+const waitTimeout = servertest.Patience
 
 // server is a ticketing serve process of a test.
 type server struct {

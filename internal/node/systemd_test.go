@@ -44,7 +44,7 @@ func next(t *testing.T, told <-chan string) string {
 	select {
 	case text := <-told:
 		return text
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("systemd is told nothing")
 		return ""
 	}
@@ -140,7 +140,7 @@ func TestAlive(t *testing.T) {
 		"one never started": {[]time.Duration{0, 1 << 62}, false, false},
 		"all have ended":    {[]time.Duration{time.Hour, time.Hour}, true, true},
 	} {
-		s := snapshooter(func(context.Context, int) loop.Snapshot {
+		s := snapshotFunc(func(context.Context, int) loop.Snapshot {
 			snap := loop.Snapshot{Stopped: c.stopped}
 			for _, age := range c.ages {
 				snap.Loops = append(snap.Loops, loop.LoopSnapshot{At: time.Now().Add(-age)})
@@ -165,7 +165,7 @@ func TestWatchdogOfAHangingLoop(t *testing.T) {
 	looks := 0
 	go func() {
 		defer close(ended)
-		m.watch(ctx, func(context.Context, int) loop.Snapshot {
+		m.runWatchdog(ctx, func(context.Context, int) loop.Snapshot {
 			at := time.Now().Add(time.Hour) // answers, however slow this machine is
 			if looks++; looks <= 20 {
 				at = time.Time{}
@@ -196,7 +196,7 @@ func TestWatchdogOfABusyLoop(t *testing.T) {
 	go func() {
 		defer close(ended)
 		at := time.Now()
-		m.watch(ctx, func(context.Context, int) loop.Snapshot {
+		m.runWatchdog(ctx, func(context.Context, int) loop.Snapshot {
 			snap := loop.Snapshot{Loops: []loop.LoopSnapshot{{At: at}}}
 			at = time.Now()
 			return snap

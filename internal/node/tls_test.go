@@ -29,13 +29,13 @@ func TestReloadTLS(t *testing.T) {
 		return err
 	}
 	dial := func(trusts *servertest.Authority, shows *servertest.Certificate) (*tls.Conn, error) {
-		d := tls.Dialer{NetDialer: &net.Dialer{Timeout: patience}, Config: &tls.Config{RootCAs: trusts.Pool, Certificates: []tls.Certificate{shows.Certificate}}}
+		d := tls.Dialer{NetDialer: &net.Dialer{Timeout: waitTimeout}, Config: &tls.Config{RootCAs: trusts.Pool, Certificates: []tls.Certificate{shows.Certificate}}}
 		nc, err := d.Dial("tcp", s.Client)
 		if err != nil {
 			return nil, err
 		}
 		t.Cleanup(func() { nc.Close() })
-		_ = nc.SetDeadline(time.Now().Add(patience))
+		_ = nc.SetDeadline(time.Now().Add(waitTimeout))
 		c := nc.(*tls.Conn)
 		return c, talk(c)
 	}

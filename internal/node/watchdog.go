@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// A loop is hung when it has missed hungAfter probes in a row. Probes are counted instead of
+// A loop is hung when it has missed hungAfterProbes probes in a row. Probes are counted instead of
 // time, so that a pause of the whole process is not taken for a hung loop.
 const (
-	probeEvery = time.Second
-	hungAfter  = 5
+	probeInterval   = time.Second
+	hungAfterProbes = 5
 )
 
 // watchLoops maintains n.hung until ctx is done. While a loop is hung, the node transfers
@@ -20,7 +20,7 @@ func (n *node) watchLoops(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(probeEvery):
+		case <-time.After(probeInterval):
 		}
 		snap := n.server.Snapshot(ctx, 0)
 		if snap.Stopped {
@@ -30,7 +30,7 @@ func (n *node) watchLoops(ctx context.Context) {
 		for i := range snap.Loops {
 			if at := snap.Loops[i].At; !at.Equal(published[i]) {
 				published[i], missed[i] = at, 0
-			} else if missed[i]++; missed[i] >= hungAfter {
+			} else if missed[i]++; missed[i] >= hungAfterProbes {
 				hung = append(hung, i)
 			}
 		}
@@ -43,6 +43,6 @@ func (n *node) watchLoops(ctx context.Context) {
 		if !n.hung.Swap(true) {
 			n.log.Error("an event loop is hung: save /debug/pprof/goroutine?debug=2 for a report, and restart this node", "loops", hung)
 		}
-		n.handOver()
+		n.transferLeadership()
 	}
 }

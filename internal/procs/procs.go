@@ -24,9 +24,9 @@ import (
 	"time"
 )
 
-// quiet is how long after the last work the spare processors are kept: each
+// lowerDelay is how long after the last work the spare processors are kept: each
 // change stops the world for some tens of microseconds.
-const quiet = 200 * time.Millisecond
+const lowerDelay = 200 * time.Millisecond
 
 // Governor decides how many processors there are. A nil Governor leaves the
 // number alone. Its methods may be called from any goroutine but an event loop's.
@@ -34,22 +34,22 @@ type Governor struct {
 	capped bool // many is the operator's
 	spare  int
 
-	mu        sync.Mutex
-	threads   int // of loops and writers
-	many      int // GOMAXPROCS while more than the loops are at work
-	active    int // callers between Enter and Leave
-	raised    bool
-	lower     *time.Timer
-	spareEnds time.Time // until then there is a spare processor in any case
+	mu         sync.Mutex
+	threads    int // of loops and writers
+	maxProcs   int // GOMAXPROCS while more than the loops are at work
+	active     int // callers between Enter and Leave
+	raised     bool
+	lowerTimer *time.Timer
+	spareUntil time.Time // until then there is a spare processor in any case
 }
 
 // New returns a Governor for a process with that many threads of event loops, and of goroutines
 // that wait for a disk. An operator's GOMAXPROCS is the most it uses. It starts with
 // the spare processors there: the process that starts up is at work.
 func New(loops, writers int) *Governor {
-	g := &Governor{many: runtime.GOMAXPROCS(0), raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
+	g := &Governor{maxProcs: runtime.GOMAXPROCS(0), raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
 	g.AddThreads(loops + writers)
-	g.lower = time.AfterFunc(quiet, g.settle)
+	g.lowerTimer = time.AfterFunc(lowerDelay, g.lowerIfIdle)
 	return g
 }
 
@@ -62,7 +62,7 @@ func (g *Governor) AddThreads(n int) {
 	defer g.mu.Unlock()
 	g.threads += n
 	if !g.capped {
-		g.many = max(g.many, g.threads+1)
+		g.maxProcs = max(g.maxProcs, g.threads+1)
 	}
 	g.apply()
 }
@@ -71,12 +71,12 @@ func (g *Governor) AddThreads(n int) {
 func (g *Governor) apply() {
 	switch {
 	case g.raised:
-		runtime.GOMAXPROCS(g.many)
-	case time.Now().Before(g.spareEnds):
-		runtime.GOMAXPROCS(min(g.threads+1, g.many))
-		g.lower.Reset(time.Until(g.spareEnds))
+		runtime.GOMAXPROCS(g.maxProcs)
+	case time.Now().Before(g.spareUntil):
+		runtime.GOMAXPROCS(min(g.threads+1, g.maxProcs))
+		g.lowerTimer.Reset(time.Until(g.spareUntil))
 	default:
-		runtime.GOMAXPROCS(min(g.threads+g.spare, g.many))
+		runtime.GOMAXPROCS(min(g.threads+g.spare, g.maxProcs))
 	}
 }
 
@@ -90,7 +90,7 @@ func (g *Governor) Enter() {
 	g.active++
 	if !g.raised {
 		g.raised = true
-		runtime.GOMAXPROCS(g.many)
+		runtime.GOMAXPROCS(g.maxProcs)
 	}
 }
 
@@ -105,11 +105,11 @@ func (g *Governor) LeaveSpare(d time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if d > 0 {
-		g.spareEnds = time.Now().Add(d)
+		g.spareUntil = time.Now().Add(d)
 	}
 	g.active--
 	if g.active == 0 {
-		g.lower.Reset(quiet)
+		g.lowerTimer.Reset(lowerDelay)
 	}
 }
 
@@ -118,7 +118,7 @@ func (g *Governor) Close() {
 	g.Enter() // for good
 }
 
-func (g *Governor) settle() {
+func (g *Governor) lowerIfIdle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.active == 0 {

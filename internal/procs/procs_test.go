@@ -34,7 +34,7 @@ func TestGovernor(t *testing.T) {
 	}
 	g.Enter()
 	g.Leave()
-	g.settle() // a timer that was set before the second Enter
+	g.lowerIfIdle() // a timer that was set before the second Enter
 	if runtime.GOMAXPROCS(0) != many {
 		t.Fatalf("the first worker was left with %d processors, want %d", runtime.GOMAXPROCS(0), many)
 	}
@@ -55,7 +55,7 @@ func TestGovernor(t *testing.T) {
 	}
 	wg.Wait()
 	g.Close()
-	g.settle()
+	g.lowerIfIdle()
 	if runtime.GOMAXPROCS(0) != many {
 		t.Fatalf("after Close %d processors, want %d", runtime.GOMAXPROCS(0), many)
 	}
@@ -88,7 +88,7 @@ func TestSpareProcessorStaysForItsTime(t *testing.T) {
 	g.AddThreads(1)
 	eventually(t, 3)
 	g.Enter()
-	g.LeaveSpare(2 * quiet)
+	g.LeaveSpare(2 * lowerDelay)
 	eventually(t, 2)
 }
 
@@ -111,6 +111,6 @@ func TestSpareProcessorIsWithinTheOperatorsMost(t *testing.T) {
 	defer g.Close()
 	g.Enter()
 	g.LeaveSpare(time.Hour)
-	g.settle()
+	g.lowerIfIdle()
 	eventually(t, 2)
 }

@@ -285,8 +285,8 @@ func TestPowerCut(t *testing.T) {
 	}
 
 	// Only later updates commit to the database. Each meta page on the disk has them.
-	defer func(usual time.Duration) { secondMetaPatience = usual }(secondMetaPatience)
-	secondMetaPatience = time.Hour
+	defer func(usual time.Duration) { secondMetaSyncTimeout = usual }(secondMetaSyncTimeout)
+	secondMetaSyncTimeout = time.Hour
 	d, want := busy(t, filepath.Join(path, "dir"))
 	cutPower(t, d)
 	d.Close()

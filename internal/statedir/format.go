@@ -19,17 +19,17 @@ import (
 )
 
 const (
-	title = "ticketing state "
+	headerPrefix = "ticketing state "
 	// The versions. The second is written only for a key set or a hold with terms, so that
 	// the release before can take over whenever it could understand the locks.
 	version         = "1"
 	extendedVersion = "2"
 	databaseVersion = "3" // only while a server runs, and after its crash
 
-	databaseTitle = title + databaseVersion + "\n"
+	databaseHeader = headerPrefix + databaseVersion + "\n"
 
-	// frameSize is the most that a state has beside its locks.
-	frameSize = int64(len(databaseTitle + "tokens 9223372036854775807\npause 4294967295\nend 01234567\n"))
+	// maxStateOverhead is the most that a state has beside its locks.
+	maxStateOverhead = int64(len(databaseHeader + "tokens 9223372036854775807\npause 4294967295\nend 01234567\n"))
 
 	// bufferSize is also the longest line that every release reads.
 	bufferSize = 64 << 10
@@ -38,12 +38,12 @@ const (
 	linePadding = bufferSize - 4<<10
 )
 
-func newSum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
+func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
 // encode writes a state, with as much of the padding as its lines can carry. A key has neither a
 // space nor a newline in it, so a line needs no quotes.
 func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock], padding int64) error {
-	sum := newSum()
+	sum := newChecksum()
 	size := bufferSize
 	if locks == nil {
 		size = 128
@@ -54,7 +54,7 @@ func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock], padding
 		return int(n)
 	}
 	w := bufio.NewWriterSize(io.MultiWriter(out, sum), size)
-	line := appendNumber([]byte(title+version+"\ntokens"), p.Tokens, zeros())
+	line := appendNumber([]byte(headerPrefix+version+"\ntokens"), p.Tokens, zeros())
 	line = appendNumber(append(line, "\npause"...), uint64(wholeSeconds(p.Pause)), zeros())
 	line = append(line, '\n')
 	_, _ = w.Write(line) // Flush returns the error
@@ -69,7 +69,7 @@ func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock], padding
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	_, err := io.WriteString(out, endOf(sum))
+	_, err := io.WriteString(out, checksumLine(sum))
 	return err
 }
 
@@ -123,7 +123,7 @@ func appendLock(line []byte, l *Lock, zeros int) []byte {
 	return append(append(append(line, ' '), l.Key...), '\n')
 }
 
-func endOf(sum hash.Hash32) string {
+func checksumLine(sum hash.Hash32) string {
 	return fmt.Sprintf("end %08x\n", sum.Sum32())
 }
 
@@ -144,7 +144,7 @@ func (r *reader) next() ([]byte, error) {
 		return nil, err
 	}
 	if bytes.HasPrefix(line, []byte("end ")) {
-		if _, err := r.in.Peek(1); err != io.EOF || string(line) != endOf(r.sum) {
+		if _, err := r.in.Peek(1); err != io.EOF || string(line) != checksumLine(r.sum) {
 			return nil, errDamaged
 		}
 		return nil, io.EOF
@@ -169,12 +169,12 @@ func (r *reader) number(name string, limit uint64) (uint64, error) {
 
 // decode reads what encode wrote, and nothing else.
 func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
-	r := reader{bufio.NewReaderSize(in, bufferSize), newSum()}
+	r := reader{bufio.NewReaderSize(in, bufferSize), newChecksum()}
 	first, err := r.next()
 	if err != nil && err != errDamaged && err != io.EOF {
 		return p, err
 	}
-	switch written, ok := bytes.CutPrefix(first, []byte(title)); {
+	switch written, ok := bytes.CutPrefix(first, []byte(headerPrefix)); {
 	case !ok:
 		return p, errForeign
 	case string(written) != version && string(written) != extendedVersion && string(written) != databaseVersion:

@@ -17,7 +17,7 @@ const (
 // ErrTargetUsed is wrapped by the error of an import into a directory that has a cluster's data.
 var ErrTargetUsed = errors.New("already has the data of a cluster node")
 
-func has(path, name string) bool {
+func hasFile(path, name string) bool {
 	_, err := os.Stat(filepath.Join(path, name))
 	return err == nil
 }
@@ -25,19 +25,19 @@ func has(path, name string) bool {
 // Used reports whether a single node has left state in a directory that clients or a cluster may rely on.
 func Used(path string) bool {
 	info, err := os.Stat(filepath.Join(path, stateFile))
-	return err == nil && !info.IsDir() && (!isUnused(path) || has(path, importingFile) || Imported(path))
+	return err == nil && !info.IsDir() && (!isUnused(path) || hasFile(path, importingFile) || Imported(path))
 }
 
 // Imported reports whether a cluster has taken over the state in a directory.
-func Imported(path string) bool { return has(path, importedFile) }
+func Imported(path string) bool { return hasFile(path, importedFile) }
 
 // refuseCluster returns why a single node must not use a directory.
 func refuseCluster(path string) error {
-	if has(path, "wal") || has(path, "staged.tmp") {
+	if hasFile(path, "wal") || hasFile(path, "staged.tmp") {
 		return explain(path, errCluster)
 	}
 	for _, mark := range []string{importedFile, importingFile} {
-		if has(path, mark) {
+		if hasFile(path, mark) {
 			return errImported(path, mark)
 		}
 	}
@@ -54,7 +54,7 @@ func (d *Dir) Import(write func() error) error {
 	if Imported(d.path) {
 		return errImported(d.path, importedFile)
 	}
-	repeated := has(d.path, importingFile)
+	repeated := hasFile(d.path, importingFile)
 	if err := errors.Join(os.WriteFile(d.file(importingFile), nil, 0o600), d.dir.Sync()); err != nil {
 		return explain(d.path, err)
 	}

@@ -32,18 +32,18 @@ const (
 )
 
 const (
-	// fillStep is how many leases a transaction adds to a new database. It keeps several copies of them in memory.
-	fillStep = 16384
+	// fillBatchSize is how many leases a transaction adds to a new database. It keeps several copies of them in memory.
+	fillBatchSize = 16384
 
-	// readerPatience is how long a server waits for a Check that reads the database.
-	readerPatience = 30 * time.Second
+	// fileLockTimeout is how long a server waits for a Check that reads the database.
+	fileLockTimeout = 30 * time.Second
 )
 
-// secondMetaPatience is how long a commit waits for the sync of its second meta page. On a slower
+// secondMetaSyncTimeout is how long a commit waits for the sync of its second meta page. On a slower
 // disk, a third sync in a row would make requests time out, so it ends in the background. Tests raise it.
-var secondMetaPatience = 100 * time.Millisecond
+var secondMetaSyncTimeout = 100 * time.Millisecond
 
-var errDisturbed = errors.New("its file \"leases\" was removed or changed by another program")
+var errModifiedExternally = errors.New("its file \"leases\" was removed or changed by another program")
 
 // database is the file "leases" of a running server. bbolt trusts its pages, and a bad one can
 // end the process. So it only gets a file that it has just created, and loses it at the first doubt.
@@ -51,18 +51,18 @@ type database struct {
 	path     string
 	db       *bolt.DB
 	file     *os.File    // not bbolt's, whose syncs must see every write error
-	left     fs.FileInfo // the file as the last commit has left it
+	lastStat fs.FileInfo // the file as the last commit has left it
 	empty    bool        // it has no leases
 	panicked bool        // bbolt may still hold its mutexes
 }
 
 // createDatabase writes all leases to a new file.
-func createDatabase(path string, s *stored, now time.Duration) (_ *database, err error) {
+func createDatabase(path string, s *leaseTable, now time.Duration) (_ *database, err error) {
 	b := &database{path: path}
 	if b.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600); err != nil {
 		return nil, err
 	}
-	if err := b.guard(func() error { return b.fill(s, now) }); err != nil {
+	if err := b.catchPanic(func() error { return b.fill(s, now) }); err != nil {
 		b.close()
 		_ = os.Remove(path)
 		return nil, err
@@ -70,64 +70,64 @@ func createDatabase(path string, s *stored, now time.Duration) (_ *database, err
 	return b, nil
 }
 
-func (b *database) fill(s *stored, now time.Duration) (err error) {
+func (b *database) fill(s *leaseTable, now time.Duration) (err error) {
 	// Without a stored list of free pages, a commit does not grow with their number. On Linux,
 	// the commit's own sync covers a new file size.
-	options := bolt.Options{Timeout: readerPatience, NoFreelistSync: true, FreelistType: bolt.FreelistMapType, NoGrowSync: true, NoSync: true}
+	options := bolt.Options{Timeout: fileLockTimeout, NoFreelistSync: true, FreelistType: bolt.FreelistMapType, NoGrowSync: true, NoSync: true}
 	if b.db, err = bolt.Open(b.path, 0o600, &options); err != nil {
 		return fmt.Errorf("opening and memory-mapping %s: %w", b.path, err)
 	}
 	ids := slices.AppendSeq(make([]leaseID, 0, len(s.all)), maps.Keys(s.all))
 	slices.SortFunc(ids, leaseID.compare)
 	for first := true; first || len(ids) > 0; first = false {
-		n := min(fillStep, len(ids))
+		n := min(fillBatchSize, len(ids))
 		if err := b.put(s, ids[:n], now, 1); err != nil { // new leases have higher tokens, so few go between these
 			return err
 		}
 		ids = ids[n:]
 	}
-	if err := b.repeatMeta(); err != nil {
+	if err := b.commitEmpty(); err != nil {
 		return err
 	}
 	if err := b.file.Sync(); err != nil {
 		return err
 	}
-	b.left, err = b.file.Stat()
+	b.lastStat, err = b.file.Stat()
 	return err
 }
 
 // commit writes the changes of some leases. After an error, the database must be closed.
-func (b *database) commit(s *stored, changed []leaseID, now time.Duration) error {
-	if !isUnchanged(b.path, b.left) {
-		return errDisturbed
+func (b *database) commit(s *leaseTable, changed []leaseID, now time.Duration) error {
+	if !isUnchanged(b.path, b.lastStat) {
+		return errModifiedExternally
 	}
 	if b.empty && len(changed) == 0 {
 		return nil
 	}
 	slices.SortFunc(changed, leaseID.compare)
-	err := b.guard(func() error {
+	err := b.catchPanic(func() error {
 		if err := b.put(s, slices.Compact(changed), now, bolt.DefaultFillPercent); err != nil {
 			return err
 		}
-		return b.repeatMeta()
+		return b.commitEmpty()
 	})
 	if err != nil {
 		return err
 	}
-	if b.left, err = b.file.Stat(); err != nil {
+	if b.lastStat, err = b.file.Stat(); err != nil {
 		return err
 	}
 	synced := make(chan error, 1)
 	go func() { synced <- b.file.Sync() }()
 	select {
 	case err = <-synced:
-	case <-time.After(secondMetaPatience):
+	case <-time.After(secondMetaSyncTimeout):
 	}
 	return err
 }
 
 // put commits the present state of some leases.
-func (b *database) put(s *stored, ids []leaseID, now time.Duration, fill float64) error {
+func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fill float64) error {
 	tx, err := b.db.Begin(true) // after a panic, DB.Update would walk all pages on a goroutine of its own
 	if err != nil {
 		return err
@@ -161,8 +161,8 @@ func (b *database) put(s *stored, ids []leaseID, now time.Duration, fill float64
 	return tx.Commit()
 }
 
-// repeatMeta makes the empty commit, and does not sync it. The next real commit is synced.
-func (b *database) repeatMeta() error {
+// commitEmpty makes the empty commit, and does not sync it. The next real commit is synced.
+func (b *database) commitEmpty() error {
 	tx, err := b.db.Begin(true)
 	if err != nil {
 		return err
@@ -173,8 +173,8 @@ func (b *database) repeatMeta() error {
 	return tx.Commit()
 }
 
-// guard turns a panic of bbolt, or a fault in its memory map, into an error.
-func (b *database) guard(f func() error) (err error) {
+// catchPanic turns a panic of bbolt, or a fault in its memory map, into an error.
+func (b *database) catchPanic(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {

@@ -143,7 +143,7 @@ func TestKillDuringTheMigrationLosesNothing(t *testing.T) {
 // A new database is written in parts.
 func TestLargeDatabase(t *testing.T) {
 	path := servertest.StateDir(t)
-	for _, count := range []int{fillStep + 1, fillStep, 0} {
+	for _, count := range []int{fillBatchSize + 1, fillBatchSize, 0} {
 		d := open(t, path)
 		update(t, d, 0, keptRange(1, count)...)
 		if err := d.database.db.View(func(tx *bolt.Tx) error { return <-tx.Check() }); err != nil {
@@ -235,7 +235,7 @@ func TestStartDoesNotHoldTheDatabaseInMemory(t *testing.T) {
 
 // The text lists the leases while there is no database. One that has expired would come back for a second, or for ever.
 func TestExpiredLeasesAreNotListed(t *testing.T) {
-	var s stored
+	var s leaseTable
 	all := keptRange(1, 3)
 	all[0].Expires, all[1].Expires = time.Minute-time.Second, time.Minute
 	s.apply(all)

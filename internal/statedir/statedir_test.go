@@ -150,10 +150,10 @@ func TestContentOutOfRange(t *testing.T) {
 		"tokens 9\npause 1\nlock 1 1 " + long + "\n",
 		"tokens 9\npause 1\nkey 1 1 k\n",
 	} {
-		lines = title + version + "\n" + lines
-		sum := newSum()
+		lines = headerPrefix + version + "\n" + lines
+		sum := newChecksum()
 		sum.Write([]byte(lines))
-		if _, err := decode(strings.NewReader(lines+endOf(sum)), func(Lock) {}); !errors.Is(err, errDamaged) {
+		if _, err := decode(strings.NewReader(lines+checksumLine(sum)), func(Lock) {}); !errors.Is(err, errDamaged) {
 			t.Errorf("%q: %v", lines, err)
 		}
 	}

@@ -43,9 +43,9 @@ func (l leaseState) appendValue(b []byte) []byte {
 	return replica.AppendTerms(binary.BigEndian.AppendUint64(b, uint64(l.expires)), &l.terms)
 }
 
-// stored is what the directory should hold. The files are copies of it, and a running server never
+// leaseTable is what the directory should hold. The files are copies of it, and a running server never
 // reads them back, so whatever happens to them cannot spread.
-type stored struct {
+type leaseTable struct {
 	all         map[leaseID]leaseState
 	unconfirmed map[leaseID]bool // added since the last successful Update; nil before the first
 	sum         uint64           // of the hashes of their pairs in the database
@@ -54,7 +54,7 @@ type stored struct {
 }
 
 // apply makes the changes, and returns which leases they are about.
-func (s *stored) apply(changes []Lease) []leaseID {
+func (s *leaseTable) apply(changes []Lease) []leaseID {
 	if s.all == nil {
 		s.all = make(map[leaseID]leaseState, len(changes))
 	}
@@ -64,7 +64,7 @@ func (s *stored) apply(changes []Lease) []leaseID {
 		ids[i] = id
 		old, known := s.all[id]
 		if known {
-			hash, size := weigh(id, old)
+			hash, size := hashAndSize(id, old)
 			s.sum, s.size = s.sum-hash, s.size-size
 		}
 		if c.Expires == 0 {
@@ -73,7 +73,7 @@ func (s *stored) apply(changes []Lease) []leaseID {
 			continue
 		}
 		next := leaseState{c.Expires, c.Terms}
-		hash, size := weigh(id, next)
+		hash, size := hashAndSize(id, next)
 		s.all[id], s.sum, s.size = next, s.sum+hash, s.size+size
 		if !known && s.unconfirmed != nil {
 			s.unconfirmed[id] = true
@@ -85,16 +85,16 @@ func (s *stored) apply(changes []Lease) []leaseID {
 	return ids
 }
 
-// weigh returns what a lease adds to sum and size.
-func weigh(id leaseID, l leaseState) (hash uint64, size int64) {
-	const frame = len("hold  9223372036854775807 4294967295 \n")
+// hashAndSize returns what a lease adds to sum and size.
+func hashAndSize(id leaseID, l leaseState) (hash uint64, size int64) {
+	const overhead = len("hold  9223372036854775807 4294967295 \n")
 	var keyRoom, valueRoom [256]byte
 	key, value := id.appendKey(keyRoom[:0]), l.appendValue(valueRoom[:0])
-	return hashPair(key, value), int64(frame + 2*(len(value)-8) + len(id.keys))
+	return hashPair(key, value), int64(overhead + 2*(len(value)-8) + len(id.keys))
 }
 
 // locks yields the leases that have not expired, except for some.
-func (s *stored) locks(now time.Duration, except map[leaseID]bool) iter.Seq[Lock] {
+func (s *leaseTable) locks(now time.Duration, except map[leaseID]bool) iter.Seq[Lock] {
 	return func(yield func(Lock) bool) {
 		var key []byte
 		for id, l := range s.all {

@@ -59,7 +59,7 @@ func must(t *testing.T, errs ...error) {
 // start does what a server does before its first grant, and returns the leases that it found.
 func start(t *testing.T, what, path string) (d *Dir, found []Lease, err error) {
 	t.Helper()
-	verdict := Check(path)
+	checkErr := Check(path)
 	if d, err = Open(path); err == nil {
 		var locks []Lock
 		_, locks, _, err = read(d)
@@ -73,8 +73,8 @@ func start(t *testing.T, what, path string) (d *Dir, found []Lease, err error) {
 			d.Close()
 		}
 	}
-	if (verdict == nil) != (err == nil) {
-		t.Fatalf("%s: Check says %v, and the start %v", what, verdict, err)
+	if (checkErr == nil) != (err == nil) {
+		t.Fatalf("%s: Check says %v, and the start %v", what, checkErr, err)
 	}
 	slices.SortFunc(found, func(a, b Lease) int { return int(a.Token) - int(b.Token) })
 	return d, found, err
@@ -309,8 +309,8 @@ func TestDatabaseComesBack(t *testing.T) {
 	d, _ := busy(t, filepath.Join(servertest.StateDir(t), "dir"))
 	defer d.Close()
 	must(t, os.Remove(d.file(leasesFile)))
-	for _, now := range []time.Duration{0, rebuildEvery - 1, rebuildEvery} {
-		if update(t, d, now); (d.Fallback() == nil) != (now == rebuildEvery) || has(d.path, leasesFile) != (now == rebuildEvery) || d.Full() {
+	for _, now := range []time.Duration{0, rebuildInterval - 1, rebuildInterval} {
+		if update(t, d, now); (d.Fallback() == nil) != (now == rebuildInterval) || hasFile(d.path, leasesFile) != (now == rebuildInterval) || d.Full() {
 			t.Errorf("after %v: %v", now, d.Fallback())
 		}
 	}
@@ -321,10 +321,10 @@ func TestLossOfAnOldDatabaseIsReported(t *testing.T) {
 	d, _ := busy(t, filepath.Join(servertest.StateDir(t), "dir"))
 	defer d.Close()
 	must(t, os.Remove(d.file(leasesFile)))
-	if update(t, d, 2*rebuildEvery); !errors.Is(d.Fallback(), errDisturbed) {
+	if update(t, d, 2*rebuildInterval); !errors.Is(d.Fallback(), errModifiedExternally) {
 		t.Errorf("the write that meets the loss: %v", d.Fallback())
 	}
-	if update(t, d, 2*rebuildEvery); d.Fallback() != nil {
+	if update(t, d, 2*rebuildInterval); d.Fallback() != nil {
 		t.Errorf("the next write: %v", d.Fallback())
 	}
 }
@@ -437,7 +437,7 @@ func TestLeasesFillTheDisk(t *testing.T) {
 		t.Errorf("a crash would restore %d leases, want %d; error %v", len(locks), count-10, err)
 	}
 	update(t, d, 0, released(keptRange(1, count+9000))...)
-	if update(t, d, rebuildEvery, kept(1)); d.Full() || d.Fallback() != nil {
+	if update(t, d, rebuildInterval, kept(1)); d.Full() || d.Fallback() != nil {
 		t.Errorf("with room again: %v", d.Fallback())
 	}
 	d.Close()
