@@ -26,74 +26,72 @@ import (
 // open dashboards need, and low enough that the endpoint cannot starve the
 // lock server of file descriptors or memory.
 const (
-	// MaxConnections is how many admin connections are served at once. One
-	// more takes the place of another. Package node reserves file
-	// descriptors for them.
+	// MaxConnections is how many admin connections are served at once. A further connection evicts an
+	// existing one. Package node reserves file descriptors for them.
 	MaxConnections = 64
 
-	maxScrapes      = 4                // concurrent /metrics requests; one more gets 503
-	maxHeaderBytes  = 16 << 10         // of one request
-	headerTimeout   = 5 * time.Second  // until the request's head is there
-	readTimeout     = 10 * time.Second // until the whole request is there
-	writeTimeout    = 10 * time.Second // for the answer; profiles prolong it by their own length
-	idleTimeout     = 15 * time.Second // of a kept connection between requests
-	shutdownTimeout = time.Second      // for requests under way when the process ends
-	snapshotTimeout = time.Second      // after it, what the loops published last is shown
+	maxScrapes      = 4 // concurrent /metrics requests; one more gets 503
+	maxHeaderBytes  = 16 << 10
+	headerTimeout   = 5 * time.Second  // for reading the request's headers
+	readTimeout     = 10 * time.Second // for reading the whole request
+	writeTimeout    = 10 * time.Second // for the response; a profile extends it by its own duration
+	idleTimeout     = 15 * time.Second // for a keep-alive connection between requests
+	shutdownTimeout = time.Second      // for requests in flight at shutdown
+	snapshotTimeout = time.Second      // after this, the loops' last published figures are used
 )
 
-// Source is the server as this package sees it. *loop.Server is one.
+// Source is the lock server as this package sees it. *loop.Server implements it.
 type Source interface {
-	// Snapshot returns what the loops last published, with up to queues of the
-	// longest queues of each; it never makes a loop wait.
+	// Snapshot returns the figures that the event loops last published, including each loop's longest queues,
+	// at most queues of them. It never blocks a loop.
 	Snapshot(ctx context.Context, queues int) loop.Snapshot
 	// Ready reports whether new work is accepted: not starting, not draining.
 	Ready() bool
-	// PausedUntil returns when the pause after a crash ends: no key is granted before.
-	// Zero: there is none.
+	// PausedUntil returns the end of the pause after a crash, during which no key is granted, or zero.
 	PausedUntil() time.Time
-	// Resume ends the pause after a crash, and reports whether there was one.
+	// Resume cancels the pause after a crash, and reports whether there was one.
 	Resume() (paused bool, err error)
 	// Locks calls f for every holder of every key. It never makes a loop wait for long.
 	Locks(ctx context.Context, f func(*loop.Lock)) error
-	// Waiters is Locks for the attempts in all queues.
+	// Waiters calls f for every queued acquire.
 	Waiters(ctx context.Context, f func(key string, w *loop.Waiting)) error
 	// Lock returns a held key and the first of its waiters.
 	Lock(ctx context.Context, key string, waiters int) (lock loop.Lock, queue []loop.Waiting, held bool, err error)
 	// Holders returns the oldest holders of a key.
 	Holders(ctx context.Context, key string, most int) ([]loop.Lock, error)
-	// Free releases a key for an operator, if the token holds it.
+	// Free releases a key for an operator, if the fencing token still holds it.
 	Free(ctx context.Context, key string, token uint64) (freed bool, err error)
 	// FreeAll is Free for many holds, and returns how many it has freed.
 	FreeAll(ctx context.Context, holds []loop.Lock) (int, error)
-	// Connections returns the connections that are served.
+	// Connections returns the open client connections.
 	Connections(ctx context.Context) ([]loop.LiveConnection, error)
-	// EndConnection closes a connection, and reports whether it was there.
+	// EndConnection closes a connection, and reports whether it was open.
 	EndConnection(ctx context.Context, number uint32) (bool, error)
 	// Connection returns the connection with a number, if it is still known.
 	Connection(number uint32) (c loop.Connection, known bool)
 }
 
-// Config is what New needs; Cluster and Processors may be left out.
+// Config configures a Server. Only Source and Logger are required.
 type Config struct {
 	Source        Source
 	Cluster       Cluster // nil: a single node
 	Build         api.Build
 	Logger        *slog.Logger
-	Hosts         []string        // names by which requests may ask for this endpoint, beside those of guard.go
+	Hosts         []string        // Host header values to accept besides those of guard.go
 	Token         auth.Secret     // allows changes from other machines; empty: there is none
 	TokenForReads bool            // every request but the health checks needs Token, or ReadToken
-	ReadToken     auth.Secret     // allows no change; empty: there is none
-	Processors    *procs.Governor // told of requests: they shall not wait for an event loop's processor
+	ReadToken     auth.Secret     // allows only reads; empty: there is none
+	Processors    *procs.Governor // is told of requests, so that an event loop does not keep the CPU from them
 
 	History         *history.Recorder // nil: none is recorded
-	Hung            func() bool       // whether an event loop does not respond; nil: never
-	DroppedLogLines func() uint64     // nil: none are dropped
-	StateDiskFull   func() bool       // whether STATE_DIR lacks room; nil: never
+	Hung            func() bool       // reports whether an event loop is unresponsive; may be nil
+	DroppedLogLines func() uint64     // may be nil
+	StateDiskFull   func() bool       // reports whether STATE_DIR lacks space; may be nil
 
 	Reload      func(context.Context) error // reads secrets and certificates again; nil: there is no such route
-	ReloadError func() string               // why the last reload failed, or empty; nil: none fails
+	ReloadError func() string               // returns why the last reload failed, or ""; may be nil
 
-	OldSecretRequests func() uint64 // of the HTTP API; nil: none
+	OldSecretRequests func() uint64 // counts HTTP API requests with an old secret; may be nil
 }
 
 // Validate reports the first missing field.
@@ -114,29 +112,29 @@ type Server struct {
 	build           api.Build
 	log             *slog.Logger
 	token           auth.Secret
-	readToken       auth.Secret // Config.ReadToken
-	tokenForReads   bool        // Config.TokenForReads
+	readToken       auth.Secret
+	tokenForReads   bool
 	hosts           []string
 	procs           *procs.Governor
 	hung            func() bool
 	droppedLogLines func() uint64
-	stateDiskFull   func() bool // Config.StateDiskFull
+	stateDiskFull   func() bool
 	handler         http.Handler
 	conns           *connlimit.Limiter
-	listing         chan struct{} // has an item while the list of keys is read
+	listing         chan struct{} // a semaphore that admits one /keys listing at a time
 	timeouts
 	sampler    sampler
 	history    *history.Recorder            // may be nil
-	blocked    atomic.Pointer[[]blockedKey] // of watchBlocked; nil: it has not looked yet
-	lastGaveUp uint64                       // attempts, at the last look of watchBlocked, which alone uses it
-	panics     atomic.Uint64                // of handlers, each a defect
+	blocked    atomic.Pointer[[]blockedKey] // the latest result of watchBlocked; nil before its first check
+	lastGaveUp uint64                       // acquires that had timed out or left at that check; owned by watchBlocked
+	panics     atomic.Uint64                // recovered handler panics
 
 	reload            func(context.Context) error
 	reloadError       func() string
-	oldSecretRequests func() uint64 // Config.OldSecretRequests
+	oldSecretRequests func() uint64
 }
 
-// timeouts is how long clients may take; tests have more of it.
+// timeouts are the HTTP server's timeouts. Tests lengthen them.
 type timeouts struct{ header, read, write, idle, shutdown time.Duration }
 
 // New makes a Server; Serve starts it.
@@ -191,12 +189,10 @@ func New(cfg Config) (*Server, error) {
 // Handler returns the endpoint's handler, for tests and for other listeners.
 func (s *Server) Handler() http.Handler { return s.handler }
 
-// Serve answers requests on ln until ctx is done, lets requests under way end
-// for a short time, and closes ln. It returns nil after such an end and the
-// listener's error otherwise.
+// Serve answers requests on ln until ctx is done, gives requests in flight a moment to finish, and closes ln.
+// It returns nil after such a shutdown, and the listener's error otherwise.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
-	// Requests live in a context of their own: a profile under way must end
-	// when the process does, not hold it up.
+	// Requests get their own context, so that a running profile is cancelled instead of delaying the exit.
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	server := &http.Server{
 		Handler:           s.handler,
@@ -232,8 +228,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	return nil
 }
 
-// guard gives every answer its common headers and turns a panic of a handler
-// into a counted and logged 500.
+// guard is the middleware of all routes. It sets common headers, applies the access checks of guard.go, and
+// turns a handler's panic into a counted and logged 500.
 func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.procs.Enter()
@@ -295,7 +291,7 @@ func (s *Server) handleReady(w http.ResponseWriter, _ *http.Request) {
 	case why != "":
 		w.WriteHeader(http.StatusServiceUnavailable)
 		fmt.Fprintln(w, "not ready:", why)
-	default: // during a pause too: clients shall connect, and queue
+	default: // also during the pause after a crash, so that clients connect and queue
 		answer := "ready"
 		if pause := api.DescribePause(s.source.PausedUntil(), time.Now()); pause != "" {
 			answer += ", but " + pause
@@ -310,7 +306,7 @@ func (s *Server) logPanic(where string, cause any) {
 	s.log.Error("admin endpoint panicked", "where", where, "cause", cause, "stack", string(debug.Stack()))
 }
 
-// snapshot is the one way this package looks at the server.
+// snapshot returns the server's figures. Ready also accounts for hung loops and the cluster's state.
 func (s *Server) snapshot(ctx context.Context, queues int) loop.Snapshot {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()

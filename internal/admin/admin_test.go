@@ -199,10 +199,10 @@ func TestServeReturnsTheListenersError(t *testing.T) {
 	}
 }
 
-// What idles makes room, the longest idle first; what is at work does not.
+// At the limit, the longest idle connection is evicted; active connections are not.
 func TestConnectionsAreLimited(t *testing.T) {
 	s := newServer(t, newFake())
-	s.timeouts = timeouts{time.Hour, time.Hour, time.Hour, time.Hour, time.Second} // only room closes connections
+	s.timeouts = timeouts{time.Hour, time.Hour, time.Hour, time.Hour, time.Second} // only eviction closes connections
 	url, _ := listen(t, s)
 	addr := strings.TrimPrefix(url, "http://")
 	const request = "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -290,7 +290,7 @@ func TestProfilesAreLimited(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var looking sync.WaitGroup
 	for range maxProfiles {
-		looking.Go(func() { // the question below may have the last place just then
+		looking.Go(func() { // the request below may hold the last permit just then
 			for get(ctx, "/debug/pprof/block?seconds=300") == http.StatusServiceUnavailable {
 			}
 		})

@@ -10,23 +10,21 @@ import (
 )
 
 const (
-	// blockedCheckInterval is how often the server looks for keys that clients cannot get.
 	blockedCheckInterval = time.Minute
 
-	// Each key in a metric costs Prometheus a series. So only those are there that one client
-	// has held for blockedMinHold, and of these the longest held ones.
+	// Each key in a metric costs Prometheus a series, so only long holds are reported, and only the longest.
 	blockedMinHold = 5 * time.Minute
 	maxBlockedKeys = 10
 )
 
-// blockedKey is a key that one client holds and others want.
+// blockedKey is a key that one client has held for a long time while others want it. The metric
+// ticketing_blocked_seconds reports these keys.
 type blockedKey struct {
 	key  string
 	held time.Duration
 }
 
-// watchBlocked measures, until ctx is done, for how long the same client has held a key that
-// others want.
+// watchBlocked refreshes Server.blocked periodically, until ctx is done.
 func (s *Server) watchBlocked(ctx context.Context) {
 	next := time.NewTicker(blockedCheckInterval)
 	defer next.Stop()
@@ -41,8 +39,8 @@ func (s *Server) watchBlocked(ctx context.Context) {
 	}
 }
 
-// findBlocked reads the list of keys only if a client waits for one, or did not get one
-// since the last time.
+// findBlocked returns the blocked keys, longest hold first. It scans the keys only if a client is waiting, or
+// has given up (timed out or disconnected) since the last check.
 func (s *Server) findBlocked(ctx context.Context, now time.Time) (all []blockedKey) {
 	snap := s.snapshot(ctx, 0)
 	total := sumLoops(&snap)
@@ -52,9 +50,11 @@ func (s *Server) findBlocked(ctx context.Context, now time.Time) (all []blockedK
 	if !anyGaveUp && findGauge(&snap, "waiters").Used == 0 {
 		return nil
 	}
-	lately := now.Add(-blockedCheckInterval - time.Second) // GaveUp is to the second
+	lately := now.Add(-blockedCheckInterval - time.Second) // GaveUp has a resolution of one second
 	err := s.eachKey(ctx, func(*loop.Lock) bool { return true }, func(one *loop.Lock, _ bool) {
-		if one.Reserved || one.Kept && one.Waiters == 0 { // another key is the cause, or nothing is wrong
+		// A reserved key belongs to a key set that is blocked by another key. A kept key stays locked on
+		// purpose.
+		if one.Reserved || one.Kept && one.Waiters == 0 {
 			return
 		}
 		held := now.Sub(one.Granted)

@@ -15,14 +15,17 @@ import (
 
 const (
 	maxFreedAtOnce = 50_000 // keys, so that a request stays within its timeout
-	freePreview    = 20     // holds that an answer shows
+	freePreview    = 20     // holds listed in a response
 
-	// recordTimeout is how long after its start a request waits for HISTORY_LOG. The wait keeps the
-	// next request from overrunning the log; its limit lets keys be freed while the log stalls.
+	// recordTimeout limits how long a request waits for its events to reach HISTORY_LOG, counted from the
+	// request's start. Waiting keeps the next request from overrunning the log; the limit lets keys be freed
+	// while the log stalls.
 	recordTimeout = 3 * time.Second
 )
 
-// handleFreeMatching shows the holds that match, or frees those that an earlier answer has counted.
+// handleFreeMatching serves POST /keys/free-matching, which takes two requests. The first only previews the
+// matching holds, and returns their highest fencing token. The second passes that token as UpToToken and
+// frees them. Tokens only grow, so a hold granted after the preview is never freed.
 func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 	if code, why := s.refuseChange(r); code != 0 {
 		writeJSON(w, code, api.ClusterAnswer{Error: why})
@@ -57,8 +60,9 @@ func (s *Server) handleFreeMatching(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, answer)
 }
 
-// matchingHolds counts the holds that match, and returns as many as one request frees. A set
-// matches by any of its keys. Reservations and the unknown holders of a pause never do.
+// matchingHolds counts the holds that match, and returns as many as one request frees. A key set matches if
+// any of its keys does. Keys that a waiting set has only reserved never match, nor do the unknown holders in
+// the pause after a crash.
 func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (answer api.Matching, holds []loop.Lock, err error) {
 	matches := func(key string) bool {
 		return strings.HasPrefix(key, want.Prefix) && (want.Key == "" || key == want.Key)
@@ -94,7 +98,7 @@ func (s *Server) matchingHolds(ctx context.Context, want *api.FreeMatching) (ans
 	return answer, holds, err
 }
 
-// holderName is what --holder is compared with: the client's own name, or else its address.
+// holderName returns the text that holder filters match: the name that the client gave, or else its address.
 func (s *Server) holderName(name string, connection uint32) string {
 	if name != "" {
 		return name

@@ -17,29 +17,26 @@ import (
 	"ticketing.example/loop"
 )
 
-// Cluster is the node's part in a cluster, as this package sees it; *cluster.Node is one.
-// The three changes return when they are done, refused or failed. With the error of ctx,
-// the outcome is not known.
+// Cluster is this node's view of the cluster; *cluster.Node implements it. AddMember, RemoveMember and
+// Transfer block until the change succeeds or fails. If they return ctx's error, the outcome is unknown.
 type Cluster interface {
 	Status() replica.Status
-	// AddMember takes a node in: it is given the log, and votes when it has caught up.
+	// AddMember adds a node as a learner, which gets a vote once it has caught up.
 	AddMember(ctx context.Context, name, peer, client string) error
-	// RemoveMember takes a node out for good.
+	// RemoveMember removes a member permanently.
 	RemoveMember(ctx context.Context, name string) error
-	// Transfer hands the lead to a node, or to the one best suited if name is
-	// empty.
+	// Transfer transfers leadership to a node, or to the best suited one if name is empty.
 	Transfer(ctx context.Context, name string) error
-	// AskLeader passes a request on to the leader. The error wraps replica.ErrNotLeader when
-	// there is no other node that leads.
+	// AskLeader forwards a request to the leader. The error wraps replica.ErrNotLeader if no other node is
+	// the leader.
 	AskLeader(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error)
-	// AskMember gets a page of another member.
+	// AskMember sends a GET request to another member.
 	AskMember(ctx context.Context, name, path string) (code int, answer []byte, err error)
 }
 
-// changeTimeout is how long an answer waits for a change, within writeTimeout.
+// changeTimeout limits how long a handler waits for a change. It is below writeTimeout.
 const changeTimeout = 8 * time.Second
 
-// maxChangeBytes is the largest body of a change.
 const maxChangeBytes = 4 << 10
 
 func (s *Server) addClusterRoutes(mux *http.ServeMux) {
@@ -108,7 +105,7 @@ func (s *Server) withError(err error) *slog.Logger {
 	return s.log.With("error", err)
 }
 
-// readChange reads the body of a change.
+// readChange decodes the JSON body of a POST request, and rejects unknown fields.
 func readChange(r *http.Request, into any) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
 	if err != nil {
@@ -125,8 +122,7 @@ func readChange(r *http.Request, into any) error {
 	return nil
 }
 
-// responseFor is the answer for what became of a change, or of a question that only the leader
-// can answer.
+// responseFor maps the result of a change, or of a leader-only query, to an HTTP status and body.
 func (s *Server) responseFor(err error) (int, api.ClusterAnswer) {
 	switch {
 	case err == nil:

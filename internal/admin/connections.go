@@ -14,8 +14,8 @@ import (
 	"ticketing.example/loop"
 )
 
-// handleConnections answers with the connections of clients: those that wait for most keys
-// first, then those that have most to read.
+// handleConnections serves GET /connections. Connections with the most queued acquires come first, then those
+// with the most unread reply bytes.
 func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
 	defer cancel()
@@ -64,7 +64,7 @@ func (s *Server) handleConnections(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, answer)
 }
 
-// handleEndConnection closes the connection of a client.
+// handleEndConnection closes a client's connection, if both its number and its address match the request.
 func (s *Server) handleEndConnection(w http.ResponseWriter, r *http.Request) {
 	if code, why := s.refuseChange(r); code != 0 {
 		writeJSON(w, code, api.ClusterAnswer{Error: why})

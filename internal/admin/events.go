@@ -16,15 +16,18 @@ import (
 	"ticketing.example/internal/history"
 )
 
-// memberTimeout is how long an answer waits for another member's part.
+// This file serves /history/events and /history/top. Each node records its own history (package history), so
+// a response merges the records of all members with the holds and waits still in progress.
+
+// memberTimeout limits the wait for the other members' responses.
 const memberTimeout = 3 * time.Second
 
 var errNoHistory = errors.New("no history is recorded: HISTORY is false")
 
 var inProgressMissing = api.Coverage{Error: "the node did not list what is in progress in time"}
 
-// queryMembers asks the other members for their part of an answer, unless a member is asking. The
-// parts are by member name.
+// queryMembers sends a GET request to all other members, and returns their responses by name, and the members
+// that failed. It does nothing if r itself came from a member.
 func queryMembers[T any](s *Server, r *http.Request, path string) (parts map[string]T, missing []api.Coverage) {
 	parts = map[string]T{}
 	if s.cluster == nil || isFromNode(r) {
@@ -64,7 +67,7 @@ func sortedCoverage(coverage ...[]api.Coverage) []api.Coverage {
 	return all
 }
 
-// historyQuery reads the parameters of a request, or answers it with an error.
+// historyQuery parses a request's parameters. If it fails, it has written the error response.
 func (s *Server) historyQuery(w http.ResponseWriter, r *http.Request, allowed ...string) (q history.Query, ok bool) {
 	if s.history == nil {
 		writeJSON(w, http.StatusNotFound, api.ClusterAnswer{Error: errNoHistory.Error()})
@@ -122,7 +125,7 @@ func (s *Server) handleTop(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	// A key may lead the sum without leading on any node.
+	// Fetch the maximum from each node: a key may top the sum without being at the top on any node.
 	query := r.URL.Query()
 	query.Set("limit", fmt.Sprint(maxPageSize))
 	parts, missing := queryMembers[api.Top](s, r, "/history/top?"+query.Encode())

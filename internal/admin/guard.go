@@ -14,19 +14,19 @@ import (
 	"strings"
 )
 
-// This file decides which requests may read, and which may change something. A browser on an
-// operator's machine sends requests here for any web page that it has open. The page cannot
-// read the answers, because they permit no other origin, unless the page's own name leads
-// here (DNS rebinding). So the endpoint answers only to names that an attacker cannot have.
+// This file decides which requests may read, and which may make changes. A browser on an operator's machine
+// sends requests here on behalf of any web page that it has open. The same-origin policy keeps the page from
+// reading the responses, unless the page's own host name resolves to this endpoint (DNS rebinding). So the
+// endpoint accepts only Host names that an attacker cannot own.
 
-// privateSuffixes are of names that cannot be registered.
+// privateSuffixes are DNS suffixes under which no name can be registered publicly.
 var privateSuffixes = []string{".localhost", ".local", ".internal", ".svc", ".cluster.local", ".home.arpa"}
 
 // anyHostPaths are served under any name, because probes and scrapers use whichever they have.
 var anyHostPaths = []string{"/healthz", "/readyz", "/metrics"}
 
-// isCrossSite reports whether a page of another origin has caused a read. Such a page may only
-// link to this endpoint, and not to a profile, which costs CPU time. refuseChange judges writes.
+// isCrossSite reports whether r is a read that a page of another origin has caused. Such a page may only link
+// to this endpoint, and not to a profile, which costs CPU time. refuseChange checks writes.
 func isCrossSite(r *http.Request) bool {
 	if r.Method == http.MethodPost {
 		return false
@@ -36,8 +36,8 @@ func isCrossSite(r *http.Request) bool {
 	case "same-origin", "none":
 		return false
 	case "":
-		// Over plain HTTP, browsers send Sec-Fetch-Site only to loopback, and a page can
-		// suppress Referer. So elsewhere no browser gets a profile.
+		// Over plain HTTP, browsers send Sec-Fetch-Site only to loopback, and a page can suppress Referer. So
+		// on other addresses, profiles are refused to all browsers.
 		if profile {
 			return strings.HasPrefix(r.UserAgent(), "Mozilla/")
 		}
@@ -49,7 +49,7 @@ func isCrossSite(r *http.Request) bool {
 	return profile || r.Header.Get("Sec-Fetch-Dest") != "document"
 }
 
-// isAllowedHost reports whether a Host header names this endpoint.
+// isAllowedHost reports whether a Host header is safe from DNS rebinding.
 func (s *Server) isAllowedHost(header string) bool {
 	host := hostOf(header)
 	if isLocal(host) || !strings.Contains(host, ".") || slices.Contains(s.hosts, host) {
@@ -70,13 +70,13 @@ func hostOf(header string) string {
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
 }
 
-// isLocal reports whether a name can only be that of this machine.
+// isLocal reports whether host is localhost or a loopback address.
 func isLocal(host string) bool {
 	addr, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && addr.IsLoopback()
 }
 
-// allowedHosts are the names that were given, and that of this machine.
+// allowedHosts returns the given names and this machine's host name, in lower case.
 func allowedHosts(given []string) (all []string) {
 	for _, name := range given {
 		all = append(all, strings.ToLower(name))
@@ -87,20 +87,19 @@ func allowedHosts(given []string) (all []string) {
 	return all
 }
 
-// refuseHost answers a request for another name.
 func refuseHost(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, fmt.Sprintf("this endpoint does not answer to the name %q: use an IP address, or add the name to ADMIN_HOSTS", hostOf(r.Host)),
 		http.StatusMisdirectedRequest)
 }
 
-// publicPaths need no token: probes have none, and the dashboard's page has no data and asks for it.
+// publicPaths need no token: health probes have none, and the dashboard's page contains no data.
 var publicPaths = []string{"/healthz", "/readyz", "/"}
 
-// refuseAnonymous reports why a request is not served under ADMIN_REQUIRE_TOKEN; empty: it is.
+// refuseAnonymous returns why ADMIN_REQUIRE_TOKEN forbids a request, or "" if the request is allowed.
 func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	switch {
 	case !s.tokenForReads || isFromNode(r) || slices.Contains(publicPaths, r.URL.Path):
-	case hasBearerToken(r, s.readToken): // Server.guard has refused its changes
+	case hasBearerToken(r, s.readToken): // Server.guard has already refused changes with this token
 	case strings.HasPrefix(r.Header.Get("Authorization"), "Bearer "):
 		_, why = s.refuseChange(r)
 	default:
@@ -109,8 +108,8 @@ func (s *Server) refuseAnonymous(r *http.Request) (why string) {
 	return why
 }
 
-// refuseChange reports why a request must not change anything; code 0: it may. With
-// the admin token a change may come from anywhere: no foreign web page knows it.
+// refuseChange returns the status and reason for refusing a change, or code 0 if it is allowed. With the
+// admin token a change may come from anywhere, because no foreign web page knows the token.
 func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 	given := strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 	switch {
@@ -126,23 +125,22 @@ func (s *Server) refuseChange(r *http.Request) (code int, why string) {
 	return 0, ""
 }
 
-// hasBearerToken reports whether a request carries a token. Blanks around a token do not count, because
-// HTTP drops some of them.
+// hasBearerToken reports whether a request carries token. It ignores surrounding white space, because HTTP
+// drops some of it.
 func hasBearerToken(r *http.Request, token []byte) bool {
 	given, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	return ok && len(token) > 0 && subtle.ConstantTimeCompare([]byte(strings.TrimSpace(given)), token) == 1
 }
 
-// refuseTokenlessChange reports why a request without the admin token must not change anything; code 0:
-// it may. It must come from this machine, not through a proxy that speaks for others, and
-// from no web page but the dashboard at a local address.
+// refuseTokenlessChange is refuseChange for a request without the admin token. The request must come from
+// this machine, not through a proxy, and from no web page but the dashboard at a local address.
 func refuseTokenlessChange(r *http.Request) (code int, why string) {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "Via"} {
 		if r.Header.Get(name) != "" {
 			return http.StatusForbidden, "changes through a proxy need the admin token"
 		}
 	}
-	if !r.ProtoAtLeast(1, 1) { // as nginx asks by default, without any of these headers
+	if !r.ProtoAtLeast(1, 1) { // nginx proxies with HTTP/1.0 by default, and adds none of these headers
 		return http.StatusForbidden, "changes over HTTP/1.0 need the admin token: they may come through a proxy"
 	}
 	if !fromThisMachine(r) {

@@ -13,9 +13,10 @@ import (
 	"ticketing.example/loop"
 )
 
-// The history records a hold or a wait when it ends. Those in progress are read from the shards.
+// Package history records a hold or a wait only when it is over. This file reads those still in progress from
+// the lock server, and adds them to the responses of /history/events and /history/top.
 
-// ignoreNotLeader ignores that this node does not lead: the leader's part of the answer has them.
+// ignoreNotLeader drops ErrNotLeader: a follower has no holds or waits, and the leader's response lists them.
 func ignoreNotLeader(err error) error {
 	if errors.Is(err, replica.ErrNotLeader) {
 		return nil
@@ -59,7 +60,8 @@ func (s *Server) addInProgress(ctx context.Context, q *history.Query, all *api.E
 	return errors.Join(ignoreNotLeader(s.eachHold(ctx, q.Key, addHold)), s.eachWait(ctx, q, now, add))
 }
 
-// eachHold calls f at least for the holds of a key; for all if it is empty.
+// eachHold calls f for the holds of key, or for all holds if key is empty or has too many holders to fetch.
+// The caller must therefore filter.
 func (s *Server) eachHold(ctx context.Context, key string, f func(*loop.Lock)) error {
 	if key != "" {
 		if holds, err := s.source.Holders(ctx, key, maxQueue); len(holds) < maxQueue {

@@ -17,16 +17,19 @@ import (
 	"ticketing.example/loop"
 )
 
+// This file serves /keys, which lists the held keys, and /keys/free. A loop.Lock is one hold of one key, so a
+// semaphore or read lock appears once for each holder.
+
 // Limits of /keys.
 const (
-	defaultPageSize = 100     // on a page unless asked otherwise
-	maxPageSize     = 1000    // keys on a page
-	maxOffset       = 100_000 // of a page: to see more, search
-	maxQueue        = 1000    // waiters, and holders, that are shown of a key
+	defaultPageSize = 100
+	maxPageSize     = 1000
+	maxOffset       = 100_000
+	maxQueue        = 1000 // waiters, and holders, listed for one key
 	listTimeout     = 8 * time.Second
 )
 
-// keyOrders are the ways to sort held keys: what comes first is what an operator looks for.
+// keyOrders maps the values of ?sort= to comparisons. Each puts the keys that need attention first.
 var keyOrders = map[string]func(a, b *loop.Lock) int{
 	"age":     func(a, b *loop.Lock) int { return a.Granted.Compare(b.Granted) },
 	"left":    func(a, b *loop.Lock) int { return a.Ends.Compare(b.Ends) },
@@ -39,7 +42,7 @@ var keyOrders = map[string]func(a, b *loop.Lock) int{
 	},
 }
 
-// gaveUpRank is 1 if clients ask for a key that do not wait for it.
+// gaveUpRank is 1 if a client has given up on the key, which shows contention even without a queue; else 0.
 func gaveUpRank(lock *loop.Lock) float64 { return oneIf(!lock.GaveUp.IsZero()) }
 
 // handleKeys answers with a page of held keys, or with one key and its queue.
@@ -58,7 +61,7 @@ func (s *Server) handleKeys(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	select {
-	case s.listing <- struct{}{}: // one at a time: with a million keys it is work
+	case s.listing <- struct{}{}: // one listing at a time, because scanning a million keys is expensive
 		defer func() { <-s.listing }()
 	case <-ctx.Done():
 		writeJSON(w, http.StatusServiceUnavailable, api.ClusterAnswer{Error: "too many key listings in progress: try again"})
@@ -77,11 +80,11 @@ func (s *Server) writeKeys(w http.ResponseWriter, answer *api.Keys, err error) {
 	writeJSON(w, http.StatusOK, answer)
 }
 
-// keySearch says which held keys are shown.
+// keySearch is the parsed query of /keys. An empty filter matches everything.
 type keySearch struct {
-	text           string // a part of the key, in lower case
-	search         string // a part of the key, the holder or its user, in lower case
-	prefix, holder string // as in api.FreeMatching
+	text           string // substring of the key, in lower case
+	search         string // substring of the key, the holder or its user, in lower case
+	prefix, holder string // see api.FreeMatching
 	order          func(a, b *loop.Lock) int
 	offset, limit  int
 }
@@ -127,7 +130,8 @@ func (s *Server) matchesSearch(k *keySearch, one *loop.Lock) bool {
 		has(s.holderName("", one.Connection), k.search)
 }
 
-// eachKey calls f once for each held key, with its oldest holder that matches, or else with its oldest.
+// eachKey calls f once for each held key. For a key with several holders, f gets the oldest holder that
+// matches, or the oldest of all if none does.
 func (s *Server) eachKey(ctx context.Context, matches func(*loop.Lock) bool, f func(one *loop.Lock, matched bool)) error {
 	type holder struct {
 		loop.Lock
@@ -149,12 +153,13 @@ func (s *Server) eachKey(ctx context.Context, matches func(*loop.Lock) bool, f f
 	return err
 }
 
-// searchKeys looks at every held key and keeps the first ones in the order asked for.
+// searchKeys scans all held keys and returns the requested page. To bound memory, it repeatedly sorts the
+// candidates and truncates them to offset+limit.
 func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error) {
 	most := k.offset + k.limit
 	answer := &api.Keys{Offset: k.offset, Keys: []api.Key{}}
 	var first []loop.Lock
-	full := false // first has begun with the first ones so far, as many as are wanted
+	full := false // if set, first[most-1] is a cutoff: keys that sort after it cannot be on the page
 	keepFirst := func() {
 		slices.SortFunc(first, func(a, b loop.Lock) int { return cmp.Or(k.order(&a, &b), slices.Compare(a.Key, b.Key)) })
 		first = first[:min(most, len(first))]
@@ -188,7 +193,7 @@ func (s *Server) searchKeys(ctx context.Context, k keySearch) (*api.Keys, error)
 	return answer, nil
 }
 
-// oneKey returns a key with its queue; no key if it is not held.
+// oneKey describes a key with its queue. The result has no keys if the key is not held.
 func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	lock, queue, held, err := s.source.Lock(ctx, key, maxQueue)
 	answer := &api.Keys{Keys: []api.Key{}, Paused: !s.source.PausedUntil().IsZero()}
@@ -219,7 +224,8 @@ func (s *Server) oneKey(ctx context.Context, key string) (*api.Keys, error) {
 	return answer, nil
 }
 
-// awaitedBy returns the first key that the set of a reservation does not have yet.
+// awaitedBy returns the key that a key set is waiting for. A set reserves its keys one by one before it is
+// granted, so this is the first key that it has not reserved yet.
 func (s *Server) awaitedBy(ctx context.Context, reservation *loop.Lock) string {
 	for _, key := range reservation.Set {
 		if l, _, _, err := s.source.Lock(ctx, key, 0); err == nil && (!l.Reserved || l.Owner != reservation.Owner || l.Connection != reservation.Connection) {
@@ -269,7 +275,7 @@ func client(c *loop.Connection) *api.Client {
 	return &api.Client{Number: c.Number, Address: c.Addr.String(), Name: c.Name, User: c.User, Ended: c.Ended}
 }
 
-// handleFree frees a key, if the token that the operator has seen still holds it.
+// handleFree frees a key, if the fencing token that the operator has seen still holds it.
 func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	if code, why := s.refuseChange(r); code != 0 {
 		writeJSON(w, code, api.ClusterAnswer{Error: why})
@@ -283,7 +289,7 @@ func (s *Server) handleFree(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
 	var lock loop.Lock
-	holders, _ := s.source.Holders(ctx, body.Key, maxQueue) // for the log; Free fails likewise
+	holders, _ := s.source.Holders(ctx, body.Key, maxQueue) // only for the log; Free reports any error
 	if i := slices.IndexFunc(holders, func(h loop.Lock) bool { return h.Token == body.Token }); i >= 0 {
 		lock = holders[i]
 	}

@@ -11,20 +11,19 @@ import (
 	"ticketing.example/internal/admin/api"
 )
 
-// fromNodeKey marks the context of a request that another node has passed on. That node has
-// checked whether the request is allowed.
+// fromNodeKey marks the context of a request that another node has forwarded. That node has already
+// authorized the request.
 type fromNodeKey struct{}
 
 func isFromNode(r *http.Request) bool { return r.Context().Value(fromNodeKey{}) != nil }
 
-// forwardablePaths are the requests that nodes pass on to each other.
 var forwardablePaths = map[string]bool{
 	"/status": true, "/history": true, "/keys": true, "/keys/free": true, "/connections": true, "/connections/end": true,
 	"/cluster/add": true, "/cluster/remove": true, "/cluster/transfer": true, "/resume": true,
 	"/history/events": true, "/history/top": true, "/keys/free-matching": true,
 }
 
-// ForNodes returns the handler for requests that other nodes of the cluster pass on.
+// ForNodes returns the handler for requests that other nodes of the cluster forward.
 func (s *Server) ForNodes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !forwardablePaths[r.URL.Path] {
@@ -35,7 +34,8 @@ func (s *Server) ForNodes() http.Handler {
 	})
 }
 
-// onLeader has the leader answer what only the leader knows, whichever node is asked.
+// onLeader wraps a handler that needs the leader's state. A follower that knows the leader forwards the
+// request there, after authorizing it if it is a change. Any other node runs next itself.
 func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if s.cluster == nil || isFromNode(r) {
@@ -53,11 +53,11 @@ func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 			}
 			s.log.Info("admin change forwarded to the leader", "change", r.URL.Path, "from", r.RemoteAddr)
 		}
-		// Not r.Context(): the change may be that this node is removed, which ends it.
+		// Detach from r.Context(): the change may remove this very node, which cancels that context.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)
 		defer cancel()
 		body, err := io.ReadAll(io.LimitReader(r.Body, maxChangeBytes+1))
-		r.Body = io.NopCloser(bytes.NewReader(body)) // for next
+		r.Body = io.NopCloser(bytes.NewReader(body)) // restore the body for next
 		var code int
 		var answer []byte
 		if err == nil {
@@ -68,7 +68,7 @@ func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 			w.Header().Set("Content-Type", "application/json; charset=utf-8")
 			w.WriteHeader(code)
 			w.Write(answer)
-		case errors.Is(err, replica.ErrNotLeader): // the lead has moved meanwhile
+		case errors.Is(err, replica.ErrNotLeader): // leadership has changed meanwhile
 			next(w, r)
 		default:
 			writeJSON(w, http.StatusBadGateway, api.ClusterAnswer{Error: err.Error(), Unknown: r.Method == http.MethodPost})
@@ -76,7 +76,7 @@ func (s *Server) onLeader(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// onLeaderIfRequested is onLeader for requests with ?of=leader.
+// onLeaderIfRequested applies onLeader only to requests with ?of=leader.
 func (s *Server) onLeaderIfRequested(next http.HandlerFunc) http.HandlerFunc {
 	leader := s.onLeader(next)
 	return func(w http.ResponseWriter, r *http.Request) {

@@ -11,7 +11,7 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// follower is a node whose questions another server answers, as the leader.
+// follower is a node that forwards requests to another server, its leader.
 type follower struct {
 	fakeCluster
 	leader http.Handler // nil: it does not answer

@@ -20,8 +20,7 @@ import (
 	"ticketing.example/loop"
 )
 
-// Every metric of a node, described once. docs/reference/metrics.md lists them for
-// readers; a test holds the two together.
+// The descriptions of a node's metrics. A test checks that docs/reference/metrics.md lists the same ones.
 var (
 	buildDesc = desc("build_info", "Build information; always 1.", "version", "commit", "goversion")
 
@@ -93,8 +92,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 	return d
 }
 
-// collector turns one snapshot of the server into metrics at each scrape. It
-// keeps no number of its own.
+// collector turns a snapshot of the server into metrics at each scrape. It keeps no state.
 type collector struct{ server *Server }
 
 // Describe implements prometheus.Collector.
@@ -104,9 +102,8 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. It runs on a goroutine of the
-// registry, where a panic would end the process: it is turned into a failed
-// scrape here.
+// Collect implements prometheus.Collector. It runs on a goroutine of the registry, where a panic would crash
+// the process, so it turns a panic into a failed scrape.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -170,8 +167,8 @@ func (s sink) state(snap *loop.Snapshot) {
 		s.gauge(inUseDesc, float64(g.Used), g.Name)
 		s.gauge(openDesc, oneIf(g.Open), g.Name)
 	}
-	// The longest queue is not looked for at every scrape, so this row of §7
-	// has a limit only; ticketing_refusals_total says whether it is reached.
+	// Scrapes do not search for the longest queue, so waiters_per_key reports only its limit.
+	// ticketing_refusals_total shows whether that is reached.
 	s.gauge(limitDesc, float64(snap.MaxWaiters), waitersPerKey)
 }
 
@@ -238,7 +235,7 @@ func (s sink) loops(snap *loop.Snapshot, now time.Time) {
 	}
 }
 
-// snapshotAge is how long ago a loop published its numbers, never negative.
+// snapshotAge returns how long ago a loop published its figures; never negative.
 func snapshotAge(l *loop.LoopSnapshot, now time.Time) time.Duration {
 	return max(0, now.Sub(l.At))
 }
@@ -250,8 +247,7 @@ func oneIf(b bool) float64 {
 	return 0
 }
 
-// registry returns a registry of this server's own: nothing that another
-// package registers globally shows up in it.
+// registry returns a private registry, so that metrics that other packages register globally stay out.
 func (s *Server) registry() *prometheus.Registry {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(
@@ -284,7 +280,7 @@ func (s *Server) metricsHandler() http.Handler {
 	})
 }
 
-// hasKeyLabel looks at the first series: a gathered family has at least one, all with the same labels.
+// hasKeyLabel checks only the first series: a gathered family has at least one, all with the same labels.
 func hasKeyLabel(family *dto.MetricFamily) bool {
 	return slices.ContainsFunc(family.GetMetric()[0].GetLabel(), func(l *dto.LabelPair) bool { return l.GetName() == "key" })
 }
@@ -321,7 +317,7 @@ var (
 	fsyncDesc     = desc("cluster_fsync_seconds", "Latency of Raft log writes, including fsync.")
 )
 
-// unreachableAfterSeconds is ten questions to a member, so that one late answer does not count.
+// unreachableAfterSeconds spans ten health checks of a member, so that one late reply does not count.
 const unreachableAfterSeconds = 5
 
 func (s sink) cluster(c *replica.Status) {
@@ -349,7 +345,7 @@ func (s sink) cluster(c *replica.Status) {
 		if m.Match != nil {
 			s.gauge(memberMatchDesc, float64(*m.Match), m.Name)
 		}
-		if m.ID != "" { // else it has not joined yet
+		if m.ID != "" { // a member without an ID has not joined yet
 			s.gauge(reachableDesc, oneIf(m.Health != nil && m.Health.SilentSeconds < unreachableAfterSeconds), m.Name)
 		}
 		if m.Name == c.Node && m.Health != nil && m.Health.DiskSize > 0 {
@@ -370,9 +366,8 @@ func (s sink) cluster(c *replica.Status) {
 	s.ch <- secondsHistogram(fsyncDesc, &c.Fsync)
 }
 
-// secondsHistogram turns a histogram of nanoseconds into one of seconds. Our buckets count
-// separately, and those of Prometheus include all lower ones. A duration of exactly a
-// bound is above it here and below it for Prometheus: that nanosecond is ignored.
+// secondsHistogram converts a histogram of nanoseconds to Prometheus's cumulative buckets of seconds. Upper
+// bounds are exclusive in h and inclusive in Prometheus; that nanosecond is ignored.
 func secondsHistogram(d *prometheus.Desc, h *histogram.Durations) prometheus.Metric {
 	buckets := make(map[float64]uint64, histogram.Buckets-1)
 	var count uint64

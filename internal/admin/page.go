@@ -26,12 +26,11 @@ var historyJS string
 var (
 	pageJS = textJS + historyJS + dashboardJS
 
-	// page is the dashboard as one document: nothing is loaded from elsewhere,
-	// so it works on a host without a way out.
+	// page is the dashboard as one self-contained document, so that it works without internet access.
 	page = []byte(strings.NewReplacer("/*css*/", pageCSS, "/*js*/", pageJS).Replace(pageHTML))
 
-	// pagePolicy lets the page run its own script, use its own style and ask
-	// this server, and nothing else: whatever a key may hold, it cannot act.
+	// pagePolicy is the Content-Security-Policy. It allows only the page's own script and style, and requests
+	// to this server, so that markup in a key cannot run.
 	pagePolicy = strings.Join([]string{
 		"default-src 'none'",
 		"script-src '" + sourceHash(pageJS) + "'",

@@ -71,7 +71,7 @@ func browse(t *testing.T, path, url string, more ...string) string {
 	return string(out)
 }
 
-// movingSource is a busy server that grants 100 more for every look at it.
+// movingSource is a busy server that grants 100 more keys with every snapshot.
 func movingSource() *fakeSource {
 	source := newFake()
 	for i, key := range nastyKeys {

@@ -11,15 +11,14 @@ import (
 )
 
 const (
-	contentionSeconds = 5      // how long a block or mutex profile looks unless told
-	maxProfileSeconds = 300    // how long any profile looks at most
-	maxProfiles       = 4      // requests for profiles at once; one more gets 503
+	contentionSeconds = 5      // default duration of a block or mutex profile
+	maxProfileSeconds = 300    // maximum duration of any profile
+	maxProfiles       = 4      // concurrent profile requests; one more gets 503
 	blockRateNanos    = 10_000 // one sample for each 10 µs blocked
 	mutexFraction     = 10     // one of 10 contended unlocks
 )
 
-// addProfiles serves what net/http/pprof does, on this endpoint only, to a few
-// at once and for a bounded time.
+// addProfiles registers the handlers of net/http/pprof on mux, with limits on concurrency and duration.
 func addProfiles(mux *http.ServeMux) {
 	free := make(chan struct{}, maxProfiles)
 	handle := func(path string, h http.Handler) {
@@ -55,38 +54,36 @@ func addProfiles(mux *http.ServeMux) {
 	}})
 }
 
-// programName is what pprof shows of the command line: the rest of it may hold
-// a secret, and this endpoint asks for no password.
+// programName replaces pprof.Cmdline, and omits the arguments: they may contain a secret, and by default
+// reads need no authentication.
 func programName(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Write([]byte(os.Args[0]))
 }
 
-// contentionProfile serves a profile that costs something while it is taken. It is
-// switched on by a request, for the seconds that the request looks, and off
-// when the last request that needs it ends; the server runs without it
-// otherwise.
+// contentionProfile serves the block or mutex profile. Sampling slows the server, so it is enabled only while
+// at least one request is collecting the profile.
 type contentionProfile struct {
 	name string
 	on   func() (off func())
 
 	mu     sync.Mutex
-	active int    // requests that look now
-	off    func() // set while looking > 0
+	active int    // requests that are collecting now
+	off    func() // set while active > 0
 }
 
 func (c *contentionProfile) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	seconds := contentionSeconds
 	if text := query.Get("seconds"); text != "" {
-		seconds, _ = strconv.Atoi(text) // judged before
+		seconds, _ = strconv.Atoi(text) // validated in addProfiles
 	}
 	duration := time.Duration(seconds) * time.Second
 	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(duration + writeTimeout))
 	c.begin()
 	defer c.end()
 	if debug := query.Get("debug"); debug != "" && debug != "0" {
-		// Text shows all that was ever seen, with this look included.
+		// The text format is cumulative, so sample for the duration, and then print the totals.
 		select {
 		case <-time.After(duration):
 		case <-r.Context().Done():

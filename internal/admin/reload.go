@@ -9,7 +9,8 @@ import (
 	"ticketing.example/internal/admin/api"
 )
 
-// handleReload is SIGHUP with an answer. It concerns this node alone, so it is never forwarded.
+// handleReload reloads secrets, access rules and certificates as SIGHUP does, and reports the result. It
+// concerns this node alone, so it is never forwarded.
 func (s *Server) handleReload(w http.ResponseWriter, r *http.Request) {
 	if code, why := s.refuseChange(r); code != 0 {
 		writeJSON(w, code, api.ClusterAnswer{Error: why})

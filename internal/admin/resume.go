@@ -7,7 +7,8 @@ import (
 	"ticketing.example/internal/admin/api"
 )
 
-// handleResume ends the pause after a crash.
+// handleResume cancels the pause after a crash or a cluster recovery, during which no key is granted because
+// forgotten holders may still be working.
 func (s *Server) handleResume(w http.ResponseWriter, r *http.Request) {
 	if code, why := s.refuseChange(r); code != 0 {
 		writeJSON(w, code, api.ResumeAnswer{Error: why})

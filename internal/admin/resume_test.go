@@ -23,8 +23,8 @@ func paused() *fakeSource {
 	return f
 }
 
-// A pause is told wherever an operator may look. The server is ready all the same:
-// clients shall connect, and queue.
+// The pause is reported wherever an operator may look. The server is still ready, so that clients connect and
+// queue.
 func TestPauseIsTold(t *testing.T) {
 	s := newServer(t, paused())
 	for path, want := range map[string]string{

@@ -11,12 +11,13 @@ import (
 	"ticketing.example/loop"
 )
 
-// The history is what the page shows of the last hour when it opens.
 const (
 	sampleInterval = 10 * time.Second
 	maxSamples     = int(time.Hour/sampleInterval) + 1
 )
 
+// sampler keeps the last hour of the node's counters and gauges, which /history serves for the dashboard's
+// charts.
 type sampler struct {
 	mu      sync.Mutex
 	samples []api.Sample // oldest first
@@ -77,8 +78,9 @@ func (s *Server) handleSamples(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, answer)
 }
 
-// sumSamples adds up the latest sample of each node at each step. Before its first sample, a
-// node counts with that sample's counters, so that its appearance is not a burst.
+// sumSamples merges the nodes' samples: for each interval of the last hour, it adds up each node's latest
+// sample. Before its first sample, a node contributes that sample's counters, so that its appearance does not
+// look like a burst.
 func sumSamples(nodes [][]api.Sample, now time.Time) []api.Sample {
 	sums := []api.Sample{}
 	for at := now.Add(-time.Hour); !at.After(now); at = at.Add(sampleInterval) {

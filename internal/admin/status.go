@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	waitersPerKey = "waiters_per_key" // the row of §7 that no admission guards
-	defaultQueues = 10                // longest queues in /status unless asked otherwise
-	maxQueues     = 100               // most that /status?queues=N gives
+	waitersPerKey = "waiters_per_key" // the per-key queue limit (§7), which has no gauge in a snapshot
+	defaultQueues = 10                // default of /status?queues=N, the number of longest queues listed
+	maxQueues     = 100
 
-	quotasTimeout = time.Second // for the leader's figures: /status must answer without a leader
+	quotasTimeout = time.Second // limits the query to the leader: /status must work without one
 )
 
 func (s *Server) handleStatus(w http.ResponseWriter, r *http.Request) {
@@ -51,7 +51,7 @@ func (s *Server) handleStatus(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, status)
 }
 
-// quotasOfLeader returns the use of the quotas, which only the leader counts; nil if none answers.
+// quotasOfLeader fetches the quota usage, which only the leader counts. It returns nil if no leader answers.
 func (s *Server) quotasOfLeader(r *http.Request) []api.Gauge {
 	if isFromNode(r) {
 		return nil
@@ -66,7 +66,8 @@ func (s *Server) quotasOfLeader(r *http.Request) []api.Gauge {
 	return leader.Quotas
 }
 
-// followerPause returns the end of the pause after a recovery, which only the leader's server knows of.
+// followerPause returns when the pause in grants after a cluster recovery is over, or zero. A follower takes
+// it from the cluster's status, because only the leader's lock server knows of the pause.
 func followerPause(c *replica.Status) time.Time {
 	if c.Serving || c.PauseSeconds == 0 {
 		return time.Time{}
@@ -133,8 +134,8 @@ func makeTotals(snap *loop.Snapshot, total *totals) api.Totals {
 	}
 }
 
-// longestQueues merges what each loop gave, longest first and by key where
-// they are equal, so that a page does not flicker.
+// longestQueues merges the loops' queues, longest first. Ties are ordered by key, so that the dashboard does
+// not flicker.
 func longestQueues(loops []loop.LoopSnapshot, limit int) []shard.Queue {
 	var all []shard.Queue
 	for i := range loops {
@@ -146,8 +147,8 @@ func longestQueues(loops []loop.LoopSnapshot, limit int) []shard.Queue {
 	return all[:min(limit, len(all))]
 }
 
-// keyLabel shows a key on one line: control characters, direction overrides
-// and all else that does not print become escapes.
+// keyLabel makes a key safe to display on one line, by escaping control characters, direction overrides and
+// everything else that is not printable.
 func keyLabel(key string) string {
 	quoted := strconv.Quote(key)
 	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)

@@ -5,14 +5,13 @@ import (
 	"ticketing.example/shard"
 )
 
-// totals is a snapshot added up over all loops: the numbers that /metrics and
-// /status both show, so that they cannot disagree. All count from the start of
-// the process.
+// totals has the counters of all event loops added up, since the start of the process. /metrics and /status
+// both use it, so that they cannot disagree.
 type totals struct {
 	shard        shard.Counters
-	busyInFlight uint64
-	busyState    uint64
-	closed       [loop.EndReasons]uint64
+	busyInFlight uint64                  // acquires refused because too many were in flight
+	busyState    uint64                  // acquires refused because STATE_DIR could not be written in time
+	closed       [loop.EndReasons]uint64 // closed connections, by reason
 }
 
 func sumLoops(snap *loop.Snapshot) totals {
@@ -34,8 +33,8 @@ func sumLoops(snap *loop.Snapshot) totals {
 	return t
 }
 
-// refusals returns what was refused at a limit of §7, by reason. Everything
-// but connections was answered with B.
+// refusals counts the requests refused at a server limit (§7), by reason. A refused acquire gets the busy
+// reply; a refused connection is closed.
 func (t *totals) refusals(snap *loop.Snapshot) map[string]uint64 {
 	return map[string]uint64{
 		"queue_full":         t.shard.BusyQueue,
@@ -49,13 +48,13 @@ func (t *totals) refusals(snap *loop.Snapshot) map[string]uint64 {
 	}
 }
 
-// busy returns how many acquires were answered with B, for whatever reason.
+// busy returns how many acquires got the busy reply, for any reason.
 func (t *totals) busy() uint64 {
 	c := &t.shard
 	return c.BusyQueue + c.BusyWaiters + c.BusyKeys + c.BusyTokens + c.BusyQuota + t.busyInFlight + t.busyState
 }
 
-// findGauge returns the row of §7 with that name, or a zero one.
+// findGauge returns the usage of the server limit with that name, or a zero gauge.
 func findGauge(snap *loop.Snapshot, name string) loop.Gauge {
 	for _, g := range snap.Gauges {
 		if g.Name == name {

@@ -19,19 +19,17 @@ import (
 )
 
 const (
-	// requestTimeout bounds the exchange with one node: longer than a node takes for a
-	// change at most.
+	// requestTimeout bounds a request to one node. It exceeds the server's own timeout for a change.
 	requestTimeout = 12 * time.Second
 
-	// healthCheckTimeout is how long one of several nodes has to answer at all.
+	// healthCheckTimeout bounds the search for a responsive node.
 	healthCheckTimeout = 3 * time.Second
 
-	// maxResponseBytes is what is read of an answer: some hundred loops with the longest queues
-	// of the longest keys are far below it.
+	// maxResponseBytes is far above the status of some hundred event loops with the longest queues and keys.
 	maxResponseBytes = 16 << 20
 )
 
-// Refusal is the answer of a node that does not do what it was asked.
+// Refusal is a node's error response.
 type Refusal struct{ ClusterAnswer }
 
 func (r *Refusal) Error() string {
@@ -50,8 +48,9 @@ type ConnectError struct{ error }
 
 func (e *ConnectError) Unwrap() error { return e.error }
 
-// Ask asks one node, with the admin token if there is one, and returns its answer. The
-// error is a Refusal if the node says no, or if a change may have been made without an answer.
+// Ask sends a request to one node's admin endpoint, with the admin token if there is one, and returns the
+// response body. The error is a Refusal if the node refuses, or if a change was sent and its outcome is
+// unknown.
 func Ask(ctx context.Context, addr string, token []byte, method, path string, body []byte) ([]byte, error) {
 	connected := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
@@ -98,9 +97,9 @@ func Ask(ctx context.Context, addr string, token []byte, method, path string, bo
 	return nil, &refused
 }
 
-// AskLeader asks nodes in turn, and passes over those that do not lead or do not answer.
-// If all of them are passed over, the error says that a change may have been made, or is that
-// of a node that does not lead, if one has answered.
+// AskLeader tries the nodes one after another, skipping those that are not the leader or do not answer. If it
+// skips all, it returns the most important error: an unknown outcome, then "not the leader", then a node that
+// is unreachable.
 func AskLeader(ctx context.Context, addrs []string, token []byte, method, path string, body []byte) ([]byte, error) {
 	var lost, notLeader, unreachable error
 	for _, addr := range responsiveFirst(ctx, addrs) {
@@ -118,7 +117,7 @@ func AskLeader(ctx context.Context, addrs []string, token []byte, method, path s
 			notLeader = err
 		case refused.Unknown:
 			lost = err
-		case lost != nil: // because the change has been made, perhaps
+		case lost != nil: // this refusal may be the result of the earlier attempt having succeeded
 			return nil, fmt.Errorf("%w; %v", lost, err)
 		default:
 			return nil, err
@@ -127,7 +126,8 @@ func AskLeader(ctx context.Context, addrs []string, token []byte, method, path s
 	return nil, cmp.Or(lost, notLeader, unreachable)
 }
 
-// responsiveFirst moves the node that answers first to the front: one that hangs would be waited for.
+// responsiveFirst moves the node that answers /healthz first to the front, so that a hung node causes no
+// delay.
 func responsiveFirst(ctx context.Context, addrs []string) []string {
 	if len(addrs) == 1 {
 		return addrs
@@ -153,8 +153,7 @@ func responsiveFirst(ctx context.Context, addrs []string) []string {
 
 var errClientPort = errors.New("this is the port for clients, not the admin endpoint")
 
-// send sends a request to an admin endpoint and nowhere else: no proxy, no
-// redirection.
+// send performs a request without a proxy, and follows no redirect.
 func send(req *http.Request) (*http.Response, error) {
 	transport := &http.Transport{
 		DisableKeepAlives: true,
@@ -173,8 +172,8 @@ func send(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// adminConn recognises the port for clients, which greets. Package http logs what
-// comes before its request, so nothing is read until then.
+// adminConn detects that it is connected to the lock protocol's port by mistake: that port sends a greeting
+// first. net/http logs data that arrives before its request, so Read blocks until the request is written.
 type adminConn struct {
 	net.Conn
 	once        sync.Once

@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// Event is a notable hold or a wait that timed out. A key set has one for each key.
+// Event records a finished hold or a wait that timed out. Releases after a wait and a hold of under a second
+// each are not recorded. A key set has one event for each key.
 type Event struct {
 	Time          time.Time `json:"time"` // when it ended
 	Key           string    `json:"key"`
-	Name          string    `json:"name"`           // of the client, else its address; empty: not known
-	User          string    `json:"user,omitempty"` // as in Key
+	Name          string    `json:"name"`           // the client's name, or else its address; empty if unknown
+	User          string    `json:"user,omitempty"` // the user in ACCESS_FILE
 	Ended         string    `json:"ended"`          // released, expired, kept, freed, canceled or timeout
 	WaitedSeconds float64   `json:"waited_seconds"`
 	HeldSeconds   float64   `json:"held_seconds"`
@@ -22,12 +23,12 @@ type Event struct {
 	Node    string `json:"node,omitempty"`
 }
 
-// Coverage says what one node contributes to an answer.
+// Coverage says how complete one node's contribution to a response is.
 type Coverage struct {
 	Node    string    `json:"node,omitempty"`
-	Since   time.Time `json:"since,omitzero"`    // its records are complete from then on, but for Dropped
-	Dropped uint64    `json:"dropped,omitempty"` // events that came too fast, since its start
-	Error   string    `json:"error,omitempty"`   // why it contributes nothing
+	Since   time.Time `json:"since,omitzero"`    // the node's records are complete from this time on, except for Dropped
+	Dropped uint64    `json:"dropped,omitempty"` // events lost to overload since the node started
+	Error   string    `json:"error,omitempty"`   // why the node contributed nothing
 }
 
 // Events is the answer of /history/events.
@@ -36,7 +37,8 @@ type Events struct {
 	Events   []Event    `json:"events"` // newest first
 	Coverage []Coverage `json:"coverage"`
 
-	// InProgress are holds and then waits, oldest first. Their Time is now, and Ended is empty.
+	// InProgress lists the current holds and then the current waits, oldest first. Their Time is now, and
+	// Ended is empty.
 	InProgress         []Event `json:"in_progress,omitempty"`
 	MatchingInProgress int     `json:"matching_in_progress,omitempty"`
 }
@@ -52,10 +54,11 @@ type TopKey struct {
 	Key           string  `json:"key"`
 	WaitedSeconds float64 `json:"waited_seconds"`
 	Timeouts      int     `json:"timeouts"`
-	Waiting       int     `json:"waiting,omitempty"` // now; WaitedSeconds has their waits so far
+	Waiting       int     `json:"waiting,omitempty"` // current waiters; WaitedSeconds includes their waits so far
 }
 
-// Rank adds up the rows of each key, and returns the limit keys with the longest wait. It reuses rows.
+// Rank adds up the rows of each key, and returns at most limit keys, longest total wait first. It overwrites
+// rows.
 func Rank(rows []TopKey, limit int) []TopKey {
 	slices.SortFunc(rows, func(a, b TopKey) int { return strings.Compare(a.Key, b.Key) })
 	sums := rows[:0]

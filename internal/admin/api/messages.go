@@ -7,67 +7,67 @@ import (
 	"ticketing.example/codec"
 )
 
-// ClusterChange is the body of a change: which fields it has depends on the
-// path.
+// ClusterChange is the body of POST /cluster/add, /cluster/remove and /cluster/transfer. Only add uses the
+// peer and client addresses.
 type ClusterChange struct {
 	Name   string `json:"name"`
 	Peer   string `json:"peer,omitempty"`
 	Client string `json:"client,omitempty"`
 }
 
-// ClusterAnswer is the answer to a change. It was done if Error is empty.
+// ClusterAnswer is the response to a change, and the body of most error responses. An empty Error means
+// success.
 type ClusterAnswer struct {
 	Error        string `json:"error,omitempty"`
-	NotLeader    bool   `json:"not_leader,omitempty"` // then the next two say which node is, if that is known
+	NotLeader    bool   `json:"not_leader,omitempty"` // Leader and LeaderClient then identify the leader, if known
 	Leader       string `json:"leader,omitempty"`
 	LeaderClient string `json:"leader_client,omitempty"`
-	Unknown      bool   `json:"unknown,omitempty"` // it may be done yet
+	Unknown      bool   `json:"unknown,omitempty"` // the change may have been made, or may still be made
 }
 
-// Keys is what /keys says, as JSON: a page of the held keys.
+// Keys is the response of /keys: a page of the held keys.
 type Keys struct {
-	Held     int   `json:"held"`     // keys in all
-	Matching int   `json:"matching"` // of them, those that the filters select
-	Offset   int   `json:"offset"`   // of the first of Keys among the matching ones
+	Held     int   `json:"held"`     // number of all held keys
+	Matching int   `json:"matching"` // number of keys that match the filters
+	Offset   int   `json:"offset"`   // index of Keys[0] among the matching keys
 	Keys     []Key `json:"keys"`
-	Shares   []Key `json:"shares,omitempty"` // if one shared key was asked for: its oldest holders
-	Paused   bool  `json:"paused,omitempty"` // if one key was asked for: it may have unknown holders from before a crash
+	Shares   []Key `json:"shares,omitempty"` // only with ?key=: the oldest holders of a shared key
+	Paused   bool  `json:"paused,omitempty"` // only with ?key=: the key may have unknown holders from before a crash
 }
 
-// Key is a held key. Tokens and owner numbers are strings, because JavaScript rounds large
-// numbers.
+// Key is a held key. Fencing tokens and owner IDs are JSON strings, because JavaScript rounds large numbers.
 type Key struct {
 	Key                string    `json:"key"`
-	Label              string    `json:"label"` // safe to show, as in QueueStatus
+	Label              string    `json:"label"` // Key, escaped for display
 	Token              uint64    `json:"token,string"`
-	Owner              *uint64   `json:"owner,string,omitempty"`   // nil: not known
+	Owner              *uint64   `json:"owner,string,omitempty"`   // the ID that the client chose for its acquire; nil if unknown
 	Holder             *Client   `json:"holder,omitempty"`         // nil: not known
 	HolderUnknown      string    `json:"holder_unknown,omitempty"` // why Holder is not known, in words
 	Granted            time.Time `json:"granted,omitzero"`         // zero: held by an unknown client, in the pause after a crash
 	HeldSeconds        float64   `json:"held_seconds"`
-	LeftSeconds        float64   `json:"left_seconds"` // until the lease ends
+	LeftSeconds        float64   `json:"left_seconds"` // until the lease expires
 	Waiters            int       `json:"waiters"`
 	LongestWaitSeconds float64   `json:"longest_wait_seconds"`
 	GaveUp             time.Time `json:"gave_up,omitzero"` // without waiters: when a client last gave up; zero: none has
-	Queue              []Waiter  `json:"queue,omitempty"`  // the first waiters, if a single key was asked for
+	Queue              []Waiter  `json:"queue,omitempty"`  // only with ?key=: the first waiters
 
-	Name string `json:"name,omitempty"` // that the holder gave itself
-	User string `json:"user,omitempty"` // of ACCESS_FILE, by the holder's secret; empty: none, or not known
+	Name string `json:"name,omitempty"` // the name that the holder gave itself
+	User string `json:"user,omitempty"` // the holder's user in ACCESS_FILE; empty if none or unknown
 	Mode
-	Holders  int      `json:"holders,omitempty"`  // of a shared key; the other fields describe the oldest
-	Set      []string `json:"set,omitempty"`      // all keys, if it belongs to a set
-	Kept     bool     `json:"kept,omitempty"`     // the work is done, and the lease runs out on purpose
-	Reserved bool     `json:"reserved,omitempty"` // by a set that waits for another key: Token is 0, and the times are of that wait
-	Awaits   string   `json:"awaits,omitempty"`   // that key, if a single key was asked for
+	Holders  int      `json:"holders,omitempty"`  // number of holders of a shared key; the other fields describe the oldest
+	Set      []string `json:"set,omitempty"`      // all keys of the set, if the key was acquired as part of one
+	Kept     bool     `json:"kept,omitempty"`     // the holder has finished, and lets the lease expire on purpose
+	Reserved bool     `json:"reserved,omitempty"` // a set has reserved the key and waits for another; Token is 0, and the times describe that wait
+	Awaits   string   `json:"awaits,omitempty"`   // only with ?key=: the key that the set waits for
 }
 
 // Mode says how a key is shared. Zero means exclusive.
 type Mode struct {
-	Limit  int  `json:"limit,omitempty"`  // of a semaphore
+	Limit  int  `json:"limit,omitempty"`  // a semaphore's maximum number of holders
 	Shared bool `json:"shared,omitempty"` // a read lock
 }
 
-// ModeOf translates a limit of the protocol.
+// ModeOf converts the protocol's limit field to a Mode.
 func ModeOf(limit int) Mode {
 	if limit > 1 && limit != codec.LimitShared {
 		return Mode{Limit: limit}
@@ -75,8 +75,8 @@ func ModeOf(limit int) Mode {
 	return Mode{Shared: limit == codec.LimitShared}
 }
 
-// GaveUpAgo returns how long ago GaveUp was, by the server's clock; false: no client
-// has given up.
+// GaveUpAgo returns how long ago a client last gave up on the key, by the server's clock. It reports false if
+// none has.
 func (k *Key) GaveUpAgo() (ago time.Duration, ok bool) {
 	if k.GaveUp.IsZero() || k.Granted.IsZero() {
 		return 0, false
@@ -86,21 +86,21 @@ func (k *Key) GaveUpAgo() (ago time.Duration, ok bool) {
 
 // Client is a connection that holds or awaits a key.
 type Client struct {
-	Number  uint32    `json:"number"` // of the connection, in this life of the server
+	Number  uint32    `json:"number"` // identifies the connection until the server restarts
 	Address string    `json:"address"`
-	Name    string    `json:"name,omitempty"` // in its certificate
-	User    string    `json:"user,omitempty"` // of ACCESS_FILE
+	Name    string    `json:"name,omitempty"` // the name in the client's certificate
+	User    string    `json:"user,omitempty"` // the user in ACCESS_FILE
 	Ended   time.Time `json:"ended,omitzero"` // zero while it is connected
 }
 
-// Waiter is an attempt in the queue of a key.
+// Waiter is a queued acquire.
 type Waiter struct {
 	Owner         uint64  `json:"owner,string"`
 	Client        *Client `json:"client,omitempty"`
 	WaitedSeconds float64 `json:"waited_seconds"`
-	LeftSeconds   float64 `json:"left_seconds"` // until its wait ends
+	LeftSeconds   float64 `json:"left_seconds"` // until the wait times out
 	Name          string  `json:"name,omitempty"`
-	User          string  `json:"user,omitempty"` // as in Key
+	User          string  `json:"user,omitempty"` // the user in ACCESS_FILE
 	Mode
 }
 
@@ -114,41 +114,41 @@ type FreeKey struct {
 type FreeMatching struct {
 	Key       string `json:"key,omitempty"`
 	Prefix    string `json:"prefix,omitempty"`
-	Holder    string `json:"holder,omitempty"`             // a part of its name, or of its address if it has none
+	Holder    string `json:"holder,omitempty"`             // substring of the holder's name, or of its address if it has none
 	UpToToken uint64 `json:"up_to_token,string,omitempty"` // LastToken of an earlier answer; 0 frees nothing
 }
 
 // Matching is the answer to a FreeMatching.
 type Matching struct {
 	Holds     int            `json:"holds"`
-	First     []Key          `json:"first"`
+	First     []Key          `json:"first"`   // a preview of the matching holds
 	Holders   map[string]int `json:"holders"` // holds by name, for up to 1000 names
 	LastToken uint64         `json:"last_token,string"`
 	Freed     int            `json:"freed"`
 	More      bool           `json:"more,omitempty"`   // one request does not free them all: repeat it
-	Paused    bool           `json:"paused,omitempty"` // as in Keys
+	Paused    bool           `json:"paused,omitempty"` // keys may have unknown holders from before a crash
 }
 
-// Connections is what /connections says, as JSON.
+// Connections is the response of /connections.
 type Connections struct {
-	Open        int          `json:"open"`        // connections in all
-	Matching    int          `json:"matching"`    // of them, those that contain the text that was asked for
-	Connections []Connection `json:"connections"` // the first of the matching ones: those that wait, then those that do not read
+	Open        int          `json:"open"`        // number of all connections
+	Matching    int          `json:"matching"`    // number of connections that match the filters
+	Connections []Connection `json:"connections"` // the first matches, by queued acquires and then by unread bytes
 
-	OldSecret *int `json:"old_secret,omitempty"` // open connections with an old secret; nil from releases up to 0.3.0
+	OldSecret *int `json:"old_secret,omitempty"` // number of connections with an old secret; nil from releases up to 0.3.0
 }
 
-// Connection is a client that is connected.
+// Connection is an open client connection.
 type Connection struct {
 	Client
-	ClientName  string    `json:"client_name,omitempty"` // that the client gave itself
+	ClientName  string    `json:"client_name,omitempty"` // the name that the client gave itself
 	Started     time.Time `json:"started"`
 	AgeSeconds  float64   `json:"age_seconds"`
-	Awaits      int       `json:"awaits"`       // attempts that wait
-	Awaited     []string  `json:"awaited"`      // labels of their keys, the first few
-	UnreadBytes int       `json:"unread_bytes"` // of replies that the client has not read
+	Awaits      int       `json:"awaits"`       // number of queued acquires
+	Awaited     []string  `json:"awaited"`      // the first few keys of those acquires, escaped for display
+	UnreadBytes int       `json:"unread_bytes"` // reply bytes that the client has not read
 
-	OldSecret bool `json:"old_secret,omitempty"` // its secret is not the first of its file, or no longer there
+	OldSecret bool `json:"old_secret,omitempty"` // the connection's secret is no longer first in its file, or was removed
 }
 
 // EndConnection is the body of POST /connections/end. Nothing happens if the connection with
@@ -169,11 +169,10 @@ const ReloadFailed = "reload failed: "
 // ResumeAnswer is the answer to POST /resume.
 type ResumeAnswer struct {
 	Error  string `json:"error,omitempty"`
-	Paused bool   `json:"paused"` // there was a pause, which has ended now
+	Paused bool   `json:"paused"` // there was a pause, and the request has cancelled it
 }
 
-// DescribePause says until when no key is granted, and why; empty when there is no
-// pause.
+// DescribePause returns a message about the pause after a crash, or "" if until is zero.
 func DescribePause(until, now time.Time) string {
 	if until.IsZero() {
 		return ""
@@ -182,14 +181,14 @@ func DescribePause(until, now time.Time) string {
 		"`ticketing resume` cancels the pause", until.Format(time.RFC3339), until.Sub(now).Round(time.Second))
 }
 
-// History is what /history says, as JSON: the last hour.
+// History is the response of /history: the samples of the last hour.
 type History struct {
 	StepSeconds int        `json:"step_seconds"`
 	Samples     []Sample   `json:"samples"`            // oldest first
 	Coverage    []Coverage `json:"coverage,omitempty"` // only with ?of=cluster
 }
 
-// Sample is a moment of the history. Counts are from the start of the process.
+// Sample has the counters and gauges at one moment. Counters start with the process.
 type Sample struct {
 	At          int64  `json:"at"` // milliseconds since 1970
 	Granted     uint64 `json:"granted"`

@@ -1,8 +1,10 @@
-// Polls the server every two seconds while the page is visible.
+// The main script of the admin dashboard. While the page is visible, poll() fetches /status every two
+// seconds, and redraws the charts, limits, held keys, connections and cluster members. page.go puts text.js
+// (DOM and fetch helpers) and history.js before this file.
 (() => {
   const pollMillis = 2000, rateSpanMillis = 10000, hourMillis = 3600000, stepMillis = 10000;
-  const quotasShown = 4; // the fullest, until all are asked for
-  // Charts: counts are shown as rates, levels as they are.
+  const quotasShown = 4; // only the fullest quotas are shown until the user expands the list
+  // A "count" is a counter, charted as a rate. A "level" is a gauge.
   const charts = [
     ["waiters", "Waiters", "level"], ["keys", "Active keys", "level"], ["connections", "Connections", "level"],
     ["granted", "Grants per second", "count"], ["released", "Releases per second", "count"],
@@ -12,12 +14,12 @@
     connections: "Connections", waiters: "Total waiters", waiters_per_key: "Longest queue",
     keys: "Active keys", acquires_in_flight: "Acquires in flight", releases_in_flight: "Releases in flight",
   };
-  // The last samples, of some seconds: {at, started, granted, ...}, oldest first; and the
-  // history of an hour, merged from all reachable nodes.
+  // samples has the last few polls, oldest first, for current rates. history has the last hour, merged from
+  // all reachable nodes.
   let samples = [], history = [], hasHistory = false;
 
   function sampleOf(status) {
-    const at = Date.parse(status.started) + status.uptime_seconds * 1000; // by the server's clock, as the history
+    const at = Date.parse(status.started) + status.uptime_seconds * 1000; // uses the server's clock, like the history
     const sample = { at, started: status.started, ...status.totals };
     for (const g of status.gauges) sample[g.name] = g.used;
     return sample;
@@ -32,12 +34,12 @@
 
   function remember(status) {
     const sample = sampleOf(status), before = samples[samples.length - 1];
-    // After a gap (the page was hidden), or when another process answers.
+    // Start over after a gap (the page was hidden), or when another process answers.
     if (before && (before.started !== sample.started || sample.at - before.at > stepMillis)) samples = [];
     samples = [...samples.slice(-9), sample];
   }
 
-  // An unreachable node delays these answers, so polling does not wait for them.
+  // An unreachable node delays the history requests, so poll() does not await them.
   let historyAsked = -Infinity;
   function maybeRefreshHistory() {
     if (performance.now() - historyAsked < stepMillis) return;
@@ -80,7 +82,7 @@
     picture.addEventListener("pointerleave", () => { mark.setAttribute("visibility", "hidden"); setText(under, ""); });
   }
 
-  // Charts begin where the history does, so that those of a young server can be read.
+  // The time axis starts with the history, so that the charts of a recently started server are readable.
   function showCharts(totals) {
     const now = samples[samples.length - 1];
     const span = Math.min(hourMillis, Math.max(5 * 60000, now.at - (history[0] ?? now).at));
@@ -162,7 +164,8 @@
     fillTable("refusals", rows, "");
   }
 
-  // A change is made after a question. The server says when it needs the admin token.
+  // propose opens the confirmation dialog for a change. If the server answers 401 or 403, the dialog asks for
+  // the admin token.
   let change = null, changeToken = ""; // a token that is given for a change is never stored
   function propose(text, yes, path, body, done, user) {
     showUser("ask-user", user);
@@ -214,10 +217,10 @@
 
   // Held keys.
   const pageSize = 15;
-  let opened = null, seen = null, limit = pageSize; // the key that is shown with its queue, and what is shown of it
+  let opened = null, seen = null, limit = pageSize; // opened is the key in the detail panel, and seen its last loaded state
   const holders = (k) => clientName(k.name, k.holder) + (k.holders > 1 ? ` and ${whole.format(k.holders - 1)} more` : "") + tags(k);
 
-  // clearOne shows a key of which nothing is known.
+  // clearOne empties the detail panel, and shows why there is no data.
   function clearOne(key, why) {
     seen = null;
     setText(byId("one-key"), printable(key));
@@ -230,20 +233,20 @@
   function openKey(key) {
     opened = key;
     clearOne(key ?? "", "Not loaded yet.");
-    window.history.replaceState(null, "", key === null ? "/" : "#" + encodeURIComponent(key)); // the address can be passed on
+    window.history.replaceState(null, "", key === null ? "/" : "#" + encodeURIComponent(key)); // makes the URL shareable
     byId("one").hidden = key === null;
     notify("");
     if (key !== null) showOne().then(() => byId("one-key").focus());
   }
 
-  // lateCell says of a key without a queue when a client last gave up.
+  // lateCell shows a key's longest wait or, if it has no queue, when a client last gave up.
   function lateCell(k) {
     if (k.waiters) return ["longest wait", duration(k.longest_wait_seconds), "number"];
     if (!k.gave_up || !k.granted) return ["longest wait", "–", "number"];
     return ["", `wanted ${duration(k.held_seconds - (Date.parse(k.gave_up) - Date.parse(k.granted)) / 1000)} ago`, "number"];
   }
 
-  // Rows do not move under a pointer that is about to click one.
+  // Polling leaves the table alone while the pointer is over it, so that rows do not move before a click.
   const pointed = () => matchMedia("(hover: hover)").matches && byId("keys").matches(":hover");
 
   function showKeys(answer, polled) {
@@ -349,7 +352,7 @@
     const askBy = (filter) => load("/keys?" + new URLSearchParams({ [filter]: byId("search").value, sort: byId("sort").value, limit }));
     let body = await askBy("search");
     if (body.code === 400) body = await askBy("text"); // a leader of release 0.3.0 or older searches only keys
-    if (mine !== question) return; // a later one is under way
+    if (mine !== question) return; // a newer search has superseded this one
     if (!body.error) {
       showKeys(body, polled);
     } else {
@@ -393,7 +396,7 @@
     "Free", "/keys/free", { key: k.key, token: k.token }, `Freed ${what}, held by ${who}.`, k.user);
   }
 
-  let of = ""; // whose numbers these are, if not this node's
+  let of = ""; // a caption suffix that names the leader, if the figures are not this node's
 
   function setState(name, text) {
     setText(byId("state"), text || name);
@@ -402,8 +405,8 @@
     document.title = (name === "ready" ? "" : `${name === "leaderless" ? text : name} – `) + "Ticketing";
   }
 
-  // stateOf says how a node does, and whether an operator should look after it. Nodes ask each
-  // other twice a second; the state that a node has not applied after some seconds is late.
+  // stateOf returns a member's state as text, and whether it needs an operator's attention. Members check
+  // each other twice a second.
   function stateOf(m) {
     const h = m.health;
     if (!h) return [m.id ? "has not answered yet" : "not joined: start it with CLUSTER_JOIN=true", true];
@@ -450,13 +453,12 @@
     propose(`Transfer leadership to ${name}? Clients connect there; all locks are kept.`, "Transfer", "/cluster/transfer", { name }, `Leadership was transferred to ${name}.`);
   });
 
-  // status is what this node says, and work what the node says that has the locks: of a
-  // cluster, the leader.
+  // status is this node's /status. work is that of the node with the locks, which in a cluster is the leader.
   async function show(status, work) {
     const leaderless = status.cluster && !status.cluster.leader;
     if (status.ready && status.paused_until) {
       const until = new Date(status.paused_until);
-      const left = (until - new Date(status.started)) / 1000 - status.uptime_seconds; // by the server's clock
+      const left = (until - new Date(status.started)) / 1000 - status.uptime_seconds; // uses the server's clock
       setState("paused", `no key is granted until ${until.toLocaleTimeString()} (${duration(left)} left), after a crash or recovery`);
     } else {
       setState(status.ready ? "ready" : status.draining ? "draining" : leaderless ? "leaderless" : "starting",
@@ -493,7 +495,7 @@
     asking = true;
     try {
       const token = signedIn, answer = await ask("/status");
-      if (token !== signedIn) return; // the answer is about the previous one
+      if (token !== signedIn) return; // the token has changed since the request was sent
       if (answer.ok || answer.status === 401) storeToken(answer.ok ? token : "");
       byId("logout").hidden = !token || answer.status === 401;
       byId("login").hidden = answer.status !== 401;
@@ -521,7 +523,7 @@
   byId("logout").addEventListener("click", () => {
     signedIn = "";
     storeToken("");
-    location.reload(); // which also drops what the page has read
+    location.reload(); // also discards the data that the page has loaded
   });
   function openLinked() {
     let key = location.hash.slice(1);

@@ -1,4 +1,5 @@
-// The contended keys, and the timeline of one key.
+// The dashboard's history sections: the most contended keys, and the timeline of one key's holds and waits.
+// The helpers are in text.js.
 
 /** @param {string | number} time */
 function clock(time) {

@@ -1,5 +1,6 @@
 "use strict";
-// Elements and wording that the parts of the page share. What a client chose is only ever set as text.
+// DOM, formatting and fetch helpers of the admin dashboard. Keys and names come from clients, so they are
+// only ever inserted as text, never as HTML.
 const byId = (id) => document.getElementById(id);
 const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const few = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
@@ -11,7 +12,7 @@ const make = (tag, className, ...children) => {
   e.append(...children);
   return e;
 };
-// cells makes the cells of a row. Each has the name that a phone shows before its text.
+// cells builds a row's cells. The narrow layout shows each cell's label before its text.
 const cells = (all) => all.map(([label, text, className]) => {
   const cell = make("td", className, text);
   cell.dataset.label = label;
@@ -30,7 +31,7 @@ function duration(seconds) {
   }).join(" ");
 }
 
-// The token of the sign-in survives a reload in sessionStorage, which only this tab and this origin
+// signedIn is the admin token. It survives a reload in sessionStorage, which only this tab and this origin
 // can read. A cookie would go to every port of the host, and localStorage would outlive the tab.
 let signedIn = "";
 try { signedIn = sessionStorage.getItem("token") ?? ""; } catch { /* storage is blocked */ }
