@@ -1,8 +1,9 @@
-// Package apply makes the nodes of a cluster match their folders.
+// Package apply makes the nodes of a cluster match the configuration that package prepare has written: one
+// folder of files per node.
 //
-// It asks an agent on each node for its state, has package plan decide, and carries out the steps.
-// The agent is package host: in this process for cluster install, and behind ssh for cluster apply.
-// Files travel on standard input, so that no secret is in an argument.
+// A run asks an agent on each node for its state, lets package plan choose the next steps, and executes them.
+// Package host implements the agent. It runs in this process for "cluster install", and behind ssh for
+// "cluster apply". Files travel on standard input, so that no secret appears in a command line.
 package apply
 
 import (
@@ -12,46 +13,48 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// Agent works on one node. It holds that node's lock from a request with Lock until Close.
+// Agent executes requests on one node. A request with Lock takes the node's lock, which keeps other runs out
+// until Close.
 type Agent interface {
-	// Do returns an error only if the agent is lost.
+	// Do returns an error only if the agent is no longer usable. Other failures are in Response.Error.
 	Do(Request) (Response, error)
-	// Activity says what Do is waiting for. It may be called meanwhile.
+	// Activity describes what Do is waiting for. It may be called concurrently with Do.
 	Activity() string
 	Close()
 }
 
-// Request is one of Lock, Check and Step, in that order. Without any, it asks only for a report.
+// Request has at most one of Lock, Check and Step; a run sends them in that order. With none, it only fetches
+// a report.
 type Request struct {
 	Lock  *Options        `json:"lock,omitempty"`
 	Check *prepare.Bundle `json:"check,omitempty"`
 	Step  *plan.Step      `json:"step,omitempty"`
 
-	Bootstrapped bool `json:"bootstrapped,omitempty"` // the node is to record that the cluster exists
+	Bootstrapped bool `json:"bootstrapped,omitempty"` // tells the node to record that the cluster exists
 }
 
-// Options hold for a whole run.
+// Options apply to a whole run.
 type Options struct {
 	DryRun  bool          `json:"dry_run"`
 	NoStart bool          `json:"no_start"`
-	Timeout time.Duration `json:"timeout"` // of each wait
+	Timeout time.Duration `json:"timeout"` // limits each wait
 }
 
 // Response is the result of a request.
 type Response struct {
 	Error    string       `json:"error,omitempty"`
-	Busy     bool         `json:"busy,omitempty"`     // the error is that another run has the lock
-	Unloaded string       `json:"unloaded,omitempty"` // the files are installed, and the reload has failed
+	Busy     bool         `json:"busy,omitempty"`     // Error is set because another run holds the lock
+	Unloaded string       `json:"unloaded,omitempty"` // why the reload failed, although the files were installed
 	Warnings []string     `json:"warnings,omitempty"`
 	Report   *plan.Report `json:"report,omitempty"` // nil: the node cannot be observed
 
-	OldConnections int `json:"old_connections,omitempty"` // after a reload, those with an old or removed secret
+	OldConnections int `json:"old_connections,omitempty"` // connections that still use an old or removed secret after a reload
 }
 
 const (
-	// Heartbeat is how often each end of a run shows that it is alive.
+	// Heartbeat is the interval at which each side of the ssh connection shows that it is alive.
 	Heartbeat = time.Second
-	// MaxSilence is how long the other end waits for that.
+	// MaxSilence is how long a side waits for a heartbeat before it gives up.
 	MaxSilence = 30 * time.Second
 )
 

@@ -18,16 +18,17 @@ const (
 	briefWaitTimeout = 5 * time.Second
 )
 
-// ErrNewFounders ends a run before any change. The caller is to make all nodes initial members, and run again.
+// ErrNewFounders aborts a run before any change. The caller should make all nodes initial members, which
+// bootstrap the cluster, and run again.
 var ErrNewFounders = errors.New("an initial member was removed before the first start, so the present nodes bootstrap the cluster")
 
 // Config describes a run.
 type Config struct {
 	Options
 	Wanted   plan.Wanted
-	Bundles  map[string]*prepare.Bundle // by node
+	Bundles  map[string]*prepare.Bundle // each node's configuration files, by name
 	Connect  func(node string) (Agent, error)
-	Remember func(plan.Facts) error // nil: there is no directory; a refused or dry run never calls it
+	Remember func(plan.Facts) error // persists what the run has learned; may be nil; not called in a refused or dry run
 	Print    func(line string)
 }
 
@@ -36,17 +37,19 @@ type run struct {
 	actual plan.Actual
 	agents map[string]Agent
 
-	mu      sync.Mutex // for Print, while several nodes are asked
+	mu      sync.Mutex // serializes Print while several nodes are called
 	waiting map[string]*waitState
 }
 
-// waitState is how long a node has been waited for, since the last step.
+// waitState tracks how long the run has waited for a node since the last step.
 type waitState struct {
 	began, shown time.Time
 	brief        bool
 }
 
-// Run returns nil if every member serves with the wanted files, or would after a dry run's plan.
+// Run locks all nodes, has each check its new files, and then executes the planner's steps until none is
+// left. It returns nil if every member serves with the wanted files, or in a dry run, if the plan would
+// achieve that.
 func Run(cfg Config) error {
 	r := &run{Config: cfg, agents: map[string]Agent{}, waiting: map[string]*waitState{},
 		actual: plan.Actual{Nodes: map[string]*plan.State{}, Refused: map[string]string{}}}
@@ -77,7 +80,8 @@ func (r *run) printf(format string, args ...any) {
 	r.Print(fmt.Sprintf(format, args...))
 }
 
-// connect takes the nodes in order: so ssh asks one question at a time, and of two runs one gets all locks.
+// connect connects to and locks the nodes one at a time, in order. That way ssh shows one prompt at a time,
+// and one of two concurrent runs gets all the locks.
 func (r *run) connect() error {
 	var old []string
 	for _, n := range r.Wanted.Nodes {
@@ -116,7 +120,8 @@ func (r *run) showProgress(node string, activity func() string) (stop func()) {
 	})
 }
 
-// call notes the node's report, or that it is lost. The response then has an error.
+// call sends a request to a node's agent, and records the report in the response. If the agent is lost, call
+// marks the node as unreachable, and the response has an error.
 func (r *run) call(node string, request Request) Response {
 	agent, state := r.agents[node], r.actual.Nodes[node]
 	if state.Unreachable != "" {
@@ -138,7 +143,7 @@ func (r *run) call(node string, request Request) Response {
 		done <- result{response, err}
 	}()
 	var got result
-	limit := 5*r.Timeout + 2*MaxSilence // a restart that is undone has four waits
+	limit := 5*r.Timeout + 2*MaxSilence // a restart that is rolled back waits four times
 	select {
 	case got = <-done:
 	case <-time.After(limit):
@@ -163,7 +168,8 @@ func (r *run) forEachAgent(f func(node string, agent Agent)) {
 	all.Wait()
 }
 
-// checkNode sends the node its folder: once the cluster exists, with CLUSTER_JOIN.
+// checkNode sends a node its files to validate. Once the cluster exists they include CLUSTER_JOIN, so that
+// the node cannot bootstrap a second cluster.
 func (r *run) checkNode(node string) (warnings []string) {
 	bundle := r.Bundles[node]
 	if r.Wanted.Bootstrapped {
@@ -174,7 +180,7 @@ func (r *run) checkNode(node string) (warnings []string) {
 	return response.Warnings
 }
 
-// check prints each warning once, with the nodes that have it.
+// check validates the files on all nodes. It prints each warning once, with the nodes that reported it.
 func (r *run) check() {
 	var warnings []string
 	nodes := map[string][]string{}
@@ -201,7 +207,8 @@ func (r *run) check() {
 	}
 }
 
-// updateFacts takes in the facts, and sends the folders again when it first sees the cluster.
+// updateFacts updates r.Wanted from the nodes' reports. When it first sees that the cluster exists, it sends
+// the files again, now with CLUSTER_JOIN.
 func (r *run) updateFacts() plan.Facts {
 	facts := plan.Learn(r.Wanted, r.actual)
 	for _, name := range facts.Kept {
@@ -215,7 +222,8 @@ func (r *run) updateFacts() plan.Facts {
 	return facts
 }
 
-// converge ends once two observations in a row leave no step: the nodes' reports are not of one instant.
+// converge plans, executes and observes in a loop. It stops only when two observations in a row leave no
+// step, because the nodes' reports are not taken at the same instant.
 func (r *run) converge() error {
 	for idle := 0; ; {
 		facts := r.updateFacts()

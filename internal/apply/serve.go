@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// protocolVersion is the version of the JSON lines between cluster apply and cluster install --stdio. The
-// workstation sends requests, and empty lines as its heartbeat. Fields may be added.
+// protocolVersion is the version of the JSON-lines protocol between "cluster apply" on the operator's
+// workstation and "cluster install --stdio" on a node. The workstation sends requests, and empty lines as
+// heartbeats. Fields may be added.
 const protocolVersion = 1
 
 // message is a line from the node: a heartbeat, unless it has a response.
@@ -19,8 +20,9 @@ type message struct {
 	Response *Response `json:"response,omitempty"`
 }
 
-// Serve answers requests until the workstation is gone, and calls heard for each sign of it. A step
-// that has begun is finished even then, so that a failed restart is still undone.
+// Serve is the node's side of the protocol. It passes requests to agent until the workstation disconnects or
+// falls silent, and calls onHeartbeat for every line received. A step in progress always finishes, so that a
+// failed restart is still rolled back.
 func Serve(agent Agent, in io.Reader, out io.Writer, onHeartbeat func()) error {
 	requests, beats := make(chan []byte, 1), make(chan struct{}, 1)
 	go func() {
@@ -41,7 +43,7 @@ func Serve(agent Agent, in io.Reader, out io.Writer, onHeartbeat func()) error {
 		}
 	}()
 	send := func(r *Response) {
-		_ = json.NewEncoder(out).Encode(message{protocolVersion, agent.Activity(), r}) // a lost connection ends the input too
+		_ = json.NewEncoder(out).Encode(message{protocolVersion, agent.Activity(), r}) // if the connection is lost, reading fails too
 	}
 	send(nil)
 	for {
@@ -54,7 +56,7 @@ func Serve(agent Agent, in io.Reader, out io.Writer, onHeartbeat func()) error {
 				return nil
 			}
 			var request Request
-			if json.Unmarshal(line, &request) != nil { // its error could quote a secret
+			if json.Unmarshal(line, &request) != nil { // the error is dropped because it could quote a secret
 				return errors.New("the input is not that of cluster apply")
 			}
 			stop := Every(Heartbeat, func() { send(nil) })

@@ -15,20 +15,21 @@ import (
 )
 
 const (
-	// loginTimeout bounds the connection too, and leaves time to answer a question of ssh.
+	// loginTimeout covers connecting and logging in, with time to answer a prompt of ssh.
 	loginTimeout = time.Minute
 	// exitTimeout is how long ssh has to exit by itself.
 	exitTimeout = 5 * time.Second
 
-	// remoteCommand is for any login shell. The full path is for sudo, whose PATH may lack /usr/local/bin.
+	// remoteCommand starts the agent as root, under any login shell. It gives sudo the full path, because
+	// sudo's PATH may lack /usr/local/bin.
 	remoteCommand = `sh -c 'PATH=$PATH:/usr/bin:/usr/local/bin; t=$(command -v ticketing) || { echo "the ticketing package is not installed" >&2; exit 127; }; ` +
 		`[ "$(id -u)" = 0 ] || set -- sudo -n; exec "$@" "$t" cluster install --stdio'`
 )
 
-// ErrTooOld is the error of a node whose program has no cluster install.
+// ErrTooOld means that a node's release lacks the "cluster install" command.
 var ErrTooOld = errors.New("its ticketing package is too old for cluster apply")
 
-// remoteAgent is an agent behind ssh.
+// remoteAgent is an Agent on another host, reached through an ssh subprocess. Serve is the other side.
 type remoteAgent struct {
 	cmd         *exec.Cmd
 	stderr      strings.Builder // may be read once exited is closed
@@ -56,7 +57,7 @@ func Dial(user, host string) (Agent, error) {
 		return nil, err
 	}
 	go func() {
-		_ = r.cmd.Wait() // exitError reads the state
+		_ = r.cmd.Wait() // exitError reads the exit status
 		close(r.exited)
 		stdout.Close()
 	}()
@@ -85,7 +86,7 @@ func (r *remoteAgent) read(out io.Reader) {
 			return
 		}
 		var m message
-		// A login script may print anything.
+		// Skip any text that a login script prints.
 		if at := strings.Index(line, `{"ticketing_apply":`); at >= 0 && json.Unmarshal([]byte(line[at:]), &m) == nil {
 			answered, r.loginOutput = true, ""
 			r.messages <- m
@@ -98,7 +99,7 @@ func (r *remoteAgent) sendHeartbeats() {
 	<-r.exited
 }
 
-// send ignores a failure, which receive reports with its cause.
+// send writes a line. It ignores errors, because receive reports the failure with its cause.
 func (r *remoteAgent) send(line []byte) {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
@@ -113,7 +114,7 @@ func (r *remoteAgent) receive(within time.Duration) (message, error) {
 		}
 		return m, nil
 	case <-time.After(within):
-		_ = r.cmd.Process.Kill() // it may just have exited
+		_ = r.cmd.Process.Kill() // ssh may just have exited
 		return message{}, fmt.Errorf("no answer over ssh within %v", within)
 	}
 }
@@ -121,7 +122,7 @@ func (r *remoteAgent) receive(within time.Duration) (message, error) {
 func (r *remoteAgent) exitError() error {
 	const usageError = 2
 	lines := strings.FieldsFunc(r.stderr.String(), func(c rune) bool { return c == '\r' || c == '\n' })
-	lines = slices.DeleteFunc(lines, func(line string) bool { // the login goes on after these
+	lines = slices.DeleteFunc(lines, func(line string) bool { // these messages are harmless
 		return strings.HasPrefix(line, "Could not chdir to home directory") || strings.HasPrefix(line, "Warning: Permanently added")
 	})
 	last := strings.Join(lines[max(0, len(lines)-2):], " ")
@@ -133,7 +134,7 @@ func (r *remoteAgent) exitError() error {
 	case strings.Contains(last, "Permission denied (") || strings.Contains(last, "Too many authentication failures") || strings.Contains(r.loginOutput, "login as"):
 		last += " To log in as another user, pass --ssh-user"
 	}
-	if r.loginOutput != "" { // a shell such as nologin gives its reason there
+	if r.loginOutput != "" { // a shell such as nologin prints its reason on stdout
 		last += "; the login printed: " + r.loginOutput
 	}
 	return errors.New(last)
@@ -145,7 +146,7 @@ func (r *remoteAgent) Do(request Request) (Response, error) {
 	if err != nil {
 		return Response{}, err
 	}
-	go r.send(line) // it blocks if the connection stalls
+	go r.send(line) // send blocks if the connection stalls
 	defer r.activity.Store("")
 	for {
 		m, err := r.receive(MaxSilence)
@@ -171,6 +172,6 @@ func (r *remoteAgent) Close() {
 	select {
 	case <-r.exited:
 	case <-time.After(exitTimeout):
-		_ = r.cmd.Process.Kill() // it may just have exited
+		_ = r.cmd.Process.Kill() // ssh may just have exited
 	}
 }

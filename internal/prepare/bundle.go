@@ -17,11 +17,11 @@ import (
 const (
 	// ManifestFile describes a node's folder, and is not installed.
 	ManifestFile = "manifest.json"
-	// InstalledFile is where a node records what it has, in Etc.
+	// InstalledFile is the file in Etc where a node records what was installed.
 	InstalledFile = "installed.json"
 )
 
-// Manifest is what a node must know of the directory that its folder is from.
+// Manifest is what a node must know about the configuration directory that its folder came from.
 type Manifest struct {
 	Revisions    []string `json:"revisions"`
 	Bootstrapped bool     `json:"bootstrapped"`
@@ -29,10 +29,10 @@ type Manifest struct {
 	Names        []string `json:"files"`
 }
 
-// Bundle is a node's folder in memory.
+// Bundle is a node's folder in memory: the files to install on that node, and their manifest.
 type Bundle struct {
 	Manifest Manifest          `json:"manifest"`
-	Files    map[string][]byte `json:"files"` // by path relative to Etc
+	Files    map[string][]byte `json:"files"` // keyed by path relative to Etc
 }
 
 // ReadBundle reads a copy of a node's folder.
@@ -69,7 +69,7 @@ func (b *Bundle) Validate() error {
 	return nil
 }
 
-// Settings returns those of the folder's environment file.
+// Settings parses the bundle's environment file.
 func (b *Bundle) Settings() Settings { return ParseSettings(b.Files[EnvFile]) }
 
 // Joining returns a copy of the folder that cannot bootstrap a cluster.
@@ -93,7 +93,7 @@ func (s Settings) Bootstraps() bool {
 	return s["CLUSTER_NODE_ID"] != "" && !joins
 }
 
-// Node returns the member that the folder is of.
+// Node describes the bundle's node for the planner.
 func (b *Bundle) Node() plan.Node {
 	s := b.Settings()
 	n := plan.Node{Name: s["CLUSTER_NODE_ID"], Client: s["CLUSTER_ADVERTISE_CLIENT"], TakesSlot: s["V3_ADDR"] != "" && s["V3_SLOT"] == ""}

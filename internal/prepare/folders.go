@@ -12,14 +12,16 @@ import (
 	"strings"
 )
 
-// A folder is installed with the service's group, which must read it, as nobody else may.
+// The service's group must be able to read an installed folder, and other users must not.
 const (
 	folderMode = 0o750
 	fileMode   = 0o640
 )
 
-// planFolders finds the files to write, and refuses to lose an edit. An interrupted run can be
-// repeated, because a file that is already right is no edit.
+// planFolders works out which files to write in the generated folders: one per node, and one for clients.
+// These files derive from the sources at the top of the directory, and the record has their hashes, so a
+// manual edit is detected and never overwritten. A file that already has the wanted content is not an edit,
+// so an interrupted run can be repeated.
 func (p *preparation) planFolders() error {
 	wanted, hashes := map[string][]byte{}, map[string]string{}
 	for _, f := range append(slices.Clone(p.Result.Nodes), p.Client) {
@@ -40,7 +42,8 @@ func (p *preparation) planFolders() error {
 	return nil
 }
 
-// nextRevision returns the same id in each copy of a directory that gets the same change.
+// nextRevision returns the ID of a new revision. It is deterministic, so copies of a directory that get the
+// same change agree on it.
 func (r *record) nextRevision(hashes map[string]string) string {
 	text := fmt.Sprintln(r.Revisions[max(0, len(r.Revisions)-1):], hashes, r.Removals) // a map is printed in order
 	for _, m := range r.Nodes {
@@ -76,7 +79,7 @@ func (p *preparation) writeFolders(outdated []string, wanted map[string][]byte) 
 	return nil
 }
 
-// warnOfClientFiles names those that change, since no command brings them to the clients.
+// warnOfClientFiles warns of changed client files, since no command distributes them to the clients.
 func (p *preparation) warnOfClientFiles(hashes map[string]string) {
 	var paths []string
 	for _, name := range slices.Sorted(maps.Keys(p.Client.files)) {
@@ -109,7 +112,7 @@ func (p *preparation) findOutdated(wanted map[string][]byte) (outdated []string,
 			return nil, err
 		case isWanted && bytes.Equal(data, want):
 		case hashOf(data) == p.record.Files[file],
-			hashOf(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))) == p.record.Files[file]: // as Git checks it out on Windows
+			hashOf(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))) == p.record.Files[file]: // Git on Windows converts line endings
 			outdated = append(outdated, file)
 		default:
 			edited = append(edited, fmt.Sprintf("%s (its source is %s)", p.path(file), p.sourceOf(file)))
@@ -151,7 +154,8 @@ func (p *preparation) removeDerived(file string) error {
 	return nil
 }
 
-// setModes ignores failures: protectSources has closed the directory or warned, and a node sets its own modes.
+// setModes ignores failures: protectSources has made the directory private or warned, and a node sets its own
+// modes.
 func (p *preparation) setModes(file string) {
 	_ = os.Chmod(p.path(file), fileMode)
 	for dir := filepath.Dir(file); dir != "."; dir = filepath.Dir(dir) {
@@ -159,7 +163,7 @@ func (p *preparation) setModes(file string) {
 	}
 }
 
-// writeFile replaces a file in one step.
+// writeFile replaces a file atomically.
 func writeFile(path string, data []byte, mode os.FileMode) error {
 	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
 	if err != nil {

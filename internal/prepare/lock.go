@@ -7,8 +7,9 @@ import (
 
 var errLocked = errors.New("locked")
 
-// Lock keeps other runs out of a directory until unlock is called or the process exits. A directory
-// that does not exist yet, or whose file system has no locks, stays unlocked: each node has a lock too.
+// Lock keeps other runs out of a directory until unlock is called or the process exits. If the directory does
+// not exist yet, or its file system has no locks, Lock succeeds without locking; each node has its own lock
+// too.
 func Lock(dir string) (unlock func(), err error) {
 	unlock, err = lockDir(dir)
 	switch {

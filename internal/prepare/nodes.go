@@ -13,17 +13,18 @@ import (
 // Node is a member of the cluster.
 type Node struct {
 	Name  string   `json:"name"`
-	Hosts []string `json:"hosts"` // the first is its address; its certificates have all
+	Hosts []string `json:"hosts"` // Hosts[0] is the node's address; its certificates name all
 }
 
-// reservedName matches the names whose folder or certificate could collide with another file.
+// reservedName matches the node names whose folder or certificate could collide with another file.
 var reservedName = regexp.MustCompile(`(?i)^(client|common|secrets|admin-token|read-token|.*-(ca|server)|.*\.(env|crt|key|toml|json|secret))$`)
 
 func isMistypedIP(host string) bool {
 	return strings.Trim(host, "0123456789.") == "" && net.ParseIP(host) == nil
 }
 
-// updateNodes applies the request to the recorded nodes.
+// updateNodes applies the request's removals, additions and address changes to the nodes that earlier runs
+// recorded (see member in record.go). Nodes that one run adds share a round; round 0 bootstraps the cluster.
 func (p *preparation) updateNodes() error {
 	r, round := p.record, 0
 	for _, m := range r.Nodes {
@@ -41,7 +42,7 @@ func (p *preparation) updateNodes() error {
 			return inputErrorf("--remove=%s: %s has no such node", name, p.Dir)
 		}
 		if old.Unseen && slices.ContainsFunc(p.Request.Nodes, func(n Node) bool { return n.Name == name && n.Hosts[0] == old.Hosts[0] }) {
-			continue // the command is repeated before its replacement has joined
+			continue // the same command is being repeated before the replacement has joined
 		}
 		r.Removals = append(r.Removals, plan.Removal{Name: name, Peer: old.peerAddr(), ID: old.Disk})
 		r.Nodes = slices.DeleteFunc(r.Nodes, func(m *member) bool { return m.Name == name })
@@ -83,7 +84,8 @@ func (p *preparation) updateNodes() error {
 	return nil
 }
 
-// updatePeers gives a new node its peers, and an old one their present addresses.
+// updatePeers maintains a node's CLUSTER_PEERS. A new node gets all current nodes. An existing node keeps its
+// list, with updated addresses.
 func (p *preparation) updatePeers(m *member) {
 	isNew := m.Peers == nil
 	for _, f := range p.Result.Nodes {
@@ -92,7 +94,7 @@ func (p *preparation) updatePeers(m *member) {
 		switch {
 		case isNew:
 			m.Peers = append(m.Peers, entry)
-		case i >= 0 && p.record.find(f.Name).Round <= m.Round: // else a later node has taken the name
+		case i >= 0 && p.record.find(f.Name).Round <= m.Round: // a higher round means that a later node has reused the name
 			m.Peers[i] = entry
 		}
 	}

@@ -1,9 +1,9 @@
 // Package prepare writes the configuration of a whole cluster into one directory.
 //
-// The top of the directory has the sources: settings, secrets, access rules and certificates. The
-// operator may edit them. Each node's folder, and that of clients, is derived from them, and is
-// only overwritten where it is still as this package left it. The package uses no network. The
-// commands cluster prepare and cluster apply call it.
+// The top of the directory has the sources: settings, secrets, access rules and certificates. The operator
+// may edit them. From the sources, the package generates a folder for each node and one for clients, and
+// never overwrites a generated file that was edited. The record, prepared.json, carries state from one run to
+// the next. The package uses no network. The commands "cluster prepare" and "cluster apply" call it.
 package prepare
 
 import (
@@ -23,7 +23,7 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// Etc is where a folder is installed.
+// Etc is where a node's folder is installed.
 const Etc = "/etc/ticketing"
 
 // Names in the directory.
@@ -41,32 +41,32 @@ const (
 	recordFile    = "prepared.json"
 )
 
-// Request says what is to change. Nodes that it does not name stay.
+// Request describes the changes to make. Nodes that it does not name are kept.
 type Request struct {
 	Dir         string
 	Nodes       []Node
-	Remove      []string // done first, so that a name can be used again
-	Renew       bool
-	Valid       time.Duration // of new certificates
+	Remove      []string      // done first, so that a name can be used again
+	Renew       bool          // reissue all certificates
+	Valid       time.Duration // validity period of new certificates
 	NewFounders bool          // the cluster has never run, and all present nodes are to bootstrap it
-	DryRun      bool          // not even modes are repaired
+	DryRun      bool          // do not even repair file modes
 
-	// Check judges a node's settings as the server would. Their files are named as in Dir. If
-	// complete is false, some of the files exist only on the node.
+	// Check validates a node's settings as the server would. File paths in them point into Dir. If complete
+	// is false, some of the files exist only on the node.
 	Check func(settings Settings, complete bool) error
 }
 
 // Result says what has changed.
 type Result struct {
-	Notes   []string // about the sources
+	Notes   []string // messages for the operator
 	Nodes   []*Folder
 	Client  *Folder
 	Removed []string
 
 	dir    string
 	record *record
-	write  func() error // writes the folders; nil: that is done
-	undo   func() error // puts the earlier certificates back; nil: the new ones stay
+	write  func() error // writes the folders; nil once called
+	undo   func() error // restores the previous certificates; nil once the result is saved
 }
 
 // Folder is the configuration of one node, or of clients.
@@ -75,7 +75,7 @@ type Folder struct {
 	PeerAddr, ClientAddr string
 	Settings             Settings
 	New                  bool     // the node was added by this run
-	Changed              []string // files
+	Changed              []string // names of the files that were written or removed
 
 	files    map[string][]byte
 	complete bool // no setting names a file outside Etc
@@ -86,19 +86,19 @@ type InputError struct{ error }
 
 func inputErrorf(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
 
-// preparation is one run.
+// preparation is the state of one Run.
 type preparation struct {
 	Request
 	Result
-	accessRulesOff bool // common.env says so
+	accessRulesOff bool // common.env has an empty ACCESS_FILE=
 }
 
 func (p *preparation) path(names ...string) string {
 	return filepath.Join(p.Dir, filepath.Join(names...))
 }
 
-// Run works out the folders, which Save writes. Even after a mistake in the input, missing sources
-// may have been created: the result has notes about them.
+// Run computes the folders, which Result.Save then writes. Even if Run fails, it may have created missing
+// sources; the result's notes list them.
 func Run(r Request) (*Result, error) {
 	p := &preparation{Request: r, Result: Result{dir: r.Dir}}
 	for _, step := range []func() error{
@@ -111,7 +111,7 @@ func Run(r Request) (*Result, error) {
 	return &p.Result, nil
 }
 
-// createSources creates the sources that never existed.
+// createSources creates the missing sources, and issues or updates the certificates.
 func (p *preparation) createSources() error {
 	if err := os.MkdirAll(p.Dir, 0o700); err != nil {
 		return err
@@ -188,7 +188,7 @@ func (p *preparation) collectFiles() error {
 	return nil
 }
 
-// collect adds a source to a folder.
+// collect adds the source file name to a folder. namedBy is the setting or file that refers to it.
 func (p *preparation) collect(f *Folder, namedBy, name string) error {
 	name = filepath.ToSlash(filepath.Clean(name))
 	top, _, _ := strings.Cut(name, "/")
@@ -202,7 +202,7 @@ func (p *preparation) collect(f *Folder, namedBy, name string) error {
 	if err != nil {
 		return inputErrorf("%s, which %s names: %w", p.path(name), namedBy, err)
 	}
-	if len(text) > 0 && text[len(text)-1] != '\n' { // a reload would take it for half written
+	if len(text) > 0 && text[len(text)-1] != '\n' { // without a final newline, a reload would treat the file as half written
 		f.files[name] = append(text, '\n')
 		return nil
 	}

@@ -14,30 +14,31 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// record is what a run leaves for the next one. Release 0.4.0 wrote the first three fields.
+// record is the content of prepared.json: the state that a run leaves for the next one. Release 0.4.0 wrote
+// only the first three fields.
 type record struct {
 	Format int               `json:"format"`
 	Nodes  []*member         `json:"nodes"`
-	Files  map[string]string `json:"files"` // hashes of the derived files as written, by path
+	Files  map[string]string `json:"files"` // hashes of the generated files as written, by path
 
-	Revisions    []string       `json:"revisions"` // an id for each change of the folders
+	Revisions    []string       `json:"revisions"` // an ID for each change of the folders
 	Removals     []plan.Removal `json:"removals,omitempty"`
 	Bootstrapped bool           `json:"bootstrapped,omitempty"`
-	Teams        bool           `json:"teams,omitempty"` // the folders have ACCESS_FILE
+	Teams        bool           `json:"teams,omitempty"` // the nodes' settings include ACCESS_FILE
 }
 
 const recordFormat = 1
 
-// member is a node as it is remembered.
+// member is a node's entry in the record.
 type member struct {
 	Node
-	Round int `json:"round"` // 0: it bootstraps the cluster; higher: it joins, after those with lower rounds
-	// Peers is its CLUSTER_PEERS: the nodes that there were when it was added. Later changes of
-	// the membership are in the Raft log, so they need no restart.
+	Round int `json:"round"` // 0 for an initial member; a node added later gets a higher round than all existing ones
+	// Peers is the node's CLUSTER_PEERS: the nodes that existed when it was added. Later membership changes
+	// are in the Raft log, so they need no restart.
 	Peers  []string `json:"peers"`
-	Former []string `json:"former,omitempty"` // earlier hosts, at which the cluster may still know it
-	Disk   string   `json:"disk,omitempty"`   // its id when it was last seen in the cluster
-	Unseen bool     `json:"unseen,omitempty"` // it was named together with --remove, and has not been seen in the cluster since
+	Former []string `json:"former,omitempty"` // earlier hosts, at which the cluster may still know the node
+	Disk   string   `json:"disk,omitempty"`   // the member ID when the node was last seen in the cluster
+	Unseen bool     `json:"unseen,omitempty"` // the node replaces one of the same name (--remove), and has not been seen in the cluster yet
 }
 
 func (m *member) peerAddr() string {
@@ -58,7 +59,8 @@ func (r *record) find(name string) *member {
 	return nil
 }
 
-// formerHosts returns those at which the cluster may still know a node, also if its removal is taken back.
+// formerHosts returns the earlier hosts at which the cluster may still know a node, including that of a
+// pending removal that may be cancelled.
 func (r *record) formerHosts(name string) []string {
 	m := r.find(name)
 	hosts := slices.Clone(m.Former)
@@ -92,7 +94,8 @@ func isDamaged(m *member) bool {
 	return m == nil || len(m.Hosts) == 0 || !setting.NodeName(m.Name).Valid()
 }
 
-// Save writes the folders, the record, and then the manifests: no node may get a revision that the record lacks.
+// Save writes the nodes' folders, the record, and last each folder's manifest, so that no node can get a
+// revision that the record lacks.
 func (r *Result) Save() error {
 	if write := r.write; write != nil {
 		r.write, r.undo = nil, nil
@@ -111,7 +114,7 @@ func (r *Result) Save() error {
 	return nil
 }
 
-// Close takes back the certificates that the run has issued, unless it was saved.
+// Close rolls back the certificates that the run has issued, unless the result was saved.
 func (r *Result) Close() error {
 	if r.undo == nil {
 		return nil
@@ -154,7 +157,7 @@ func (r *Result) Wanted() plan.Wanted {
 	return w
 }
 
-// Remember stores what has been learnt from the nodes.
+// Remember saves the facts that "cluster apply" has learned from the nodes.
 func (r *Result) Remember(facts plan.Facts) error {
 	r.record.Bootstrapped, r.record.Removals = facts.Bootstrapped, facts.Removals
 	for _, seen := range facts.Members {

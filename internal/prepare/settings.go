@@ -37,14 +37,16 @@ LOG_FORMAT=json
 const maxSourceBytes = 1 << 20
 
 var (
-	// derivedSettings follow from the arguments and the file of secrets.
+	// derivedSettings follow from the command's arguments and the secrets file, so the operator cannot set
+	// them.
 	derivedSettings = []string{"CLUSTER_NODE_ID", "CLUSTER_PEERS", "AUTH_SECRET", "AUTH_SECRET_FILE"}
-	// clusterWideSettings must be equal on all nodes, and perNodeSettings concern one.
+	// clusterWideSettings may appear only in common.env, and perNodeSettings only in a node's NAME.env.
 	clusterWideSettings = []string{"CLUSTER_NAME", "MAX_HOLD", "ACCESS_FILE", "ADMIN_REQUIRE_TOKEN"}
 	perNodeSettings     = []string{"CLUSTER_JOIN", "V3_SLOT", "CLUSTER_TLS_CERT_FILE", "CLUSTER_TLS_KEY_FILE"}
 )
 
-// configure works out the settings of each folder.
+// configure computes the settings of each node's folder, and of the clients' folder. A node gets the
+// defaults, overridden by common.env, overridden by its NAME.env.
 func (p *preparation) configure() error {
 	common, err := p.readSettings(CommonFile, commonTemplate, perNodeSettings, "concerns one node: put it into "+p.path("NAME.env"))
 	if err != nil {
@@ -63,7 +65,7 @@ func (p *preparation) configure() error {
 			return err
 		}
 		p.Result.Nodes = append(p.Result.Nodes, f)
-		if !slices.Contains(addrs, f.ClientAddr) { // a load balancer's is that of all
+		if !slices.Contains(addrs, f.ClientAddr) { // nodes behind a load balancer share an address
 			addrs = append(addrs, f.ClientAddr)
 		}
 	}
@@ -78,9 +80,10 @@ func (p *preparation) configure() error {
 	return nil
 }
 
-// noteUnusedSettings tells of a file such as N1.env, which the operator may believe to apply.
+// noteUnusedSettings warns of a file such as N1.env that matches no node, since the operator may believe that
+// it applies.
 func (p *preparation) noteUnusedSettings() {
-	entries, _ := os.ReadDir(p.Dir) // it may not exist yet
+	entries, _ := os.ReadDir(p.Dir) // the directory may not exist yet
 	for _, entry := range entries {
 		if node, ok := strings.CutSuffix(entry.Name(), ".env"); ok && entry.Name() != CommonFile && p.record.find(node) == nil {
 			p.Notes = append(p.Notes, p.path(entry.Name())+" is ignored: there is no node "+node)
@@ -122,8 +125,8 @@ func (p *preparation) configureNode(m *member, common, own Settings) (*Folder, e
 	return f, nil
 }
 
-// defaults listen on all addresses, because a host's public one may not be its own. Nodes on
-// loopback share a machine, so each binds only its own.
+// defaults returns a node's default settings. It listens on all interfaces, because a host's public address
+// may not be a local one. Nodes on loopback share a machine, so each binds only its own address.
 func (m *member) defaults() Settings {
 	listen, admin := "0.0.0.0", "127.0.0.1"
 	switch ip := net.ParseIP(m.Hosts[0]); {
@@ -159,10 +162,11 @@ func hostOf(addr string) string {
 	return host
 }
 
-// assignment matches a line as a shell or systemd takes it, with an optional comment behind it.
+// assignment matches NAME=value as a shell or systemd reads it, with an optional trailing comment.
 var assignment = regexp.MustCompile(`^(?:export\s+)?(\w+)\s*=(?:\s*"([^"']*)"|\s*'([^']*)'|([^"']*?))(?:\s+#.*)?$`)
 
-// readSettings reads an environment file, or ifMissing. The last assignment to a variable counts.
+// readSettings parses an environment file, or the text ifMissing if there is none. It rejects the variables
+// in misplaced with the reason why. The last assignment to a variable wins.
 func (p *preparation) readSettings(name, ifMissing string, misplaced []string, why string) (Settings, error) {
 	text, err := credentials.ReadText(p.path(name), maxSourceBytes)
 	if errors.Is(err, os.ErrNotExist) {
@@ -177,7 +181,7 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 			continue
 		}
 		where, parts := fmt.Sprintf("%s, line %d", p.path(name), i+1), assignment.FindStringSubmatch(line)
-		if parts == nil { // the line is not quoted: it may be a secret
+		if parts == nil { // the error omits the line, which may contain a secret
 			return nil, inputErrorf("%s: must be NAME=value, with quotes only around the whole value, or a comment that starts with #", where)
 		}
 		variable, value := parts[1], strings.TrimSpace(parts[2]+parts[3]+parts[4])
@@ -188,7 +192,7 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 			return nil, inputErrorf("%s: %s %s", where, variable, why)
 		case !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl):
 			return nil, inputErrorf("%s: the value of %s must be UTF-8 without control characters", where, variable)
-		case variable == "ACCESS_FILE" && value == "": // turns teams off
+		case variable == "ACCESS_FILE" && value == "": // turns the access rules off
 		case isFileSetting(variable) && value == "":
 			return nil, inputErrorf("%s: %s is empty: must be the name of a file in %s", where, variable, p.Dir)
 		case isFileSetting(variable) && !path.IsAbs(value):
@@ -199,7 +203,7 @@ func (p *preparation) readSettings(name, ifMissing string, misplaced []string, w
 	return s, nil
 }
 
-// ParseSettings reads an environment file that is in use, and skips the lines that it cannot read.
+// ParseSettings parses an environment file leniently: it skips invalid lines.
 func ParseSettings(text []byte) Settings {
 	s := Settings{}
 	for line := range strings.Lines(string(text)) {
@@ -231,7 +235,7 @@ func (s Settings) Lines() (text string) {
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]*$`)
 
-// Quote makes text one word of a shell.
+// Quote quotes text for a shell, if necessary.
 func Quote(text string) string {
 	if plainWord.MatchString(text) {
 		return text

@@ -13,8 +13,9 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// checkSources refuses to go on without a source that was in use. A new one in place of a lost one
-// would lock out every client or node.
+// checkSources fails if a source that earlier runs used is missing. Sources are the files at the top of the
+// directory, from which the nodes' folders are generated. Regenerating a lost secret or CA would lock out
+// every client or node.
 func (p *preparation) checkSources() error {
 	for _, name := range []string{CommonFile, SecretsFile, AdminTokenFile, readTokenFile, nodesCAFile, ClientsCAFile} {
 		copied := p.findCopy(name)
@@ -33,7 +34,7 @@ func (p *preparation) checkSources() error {
 	return nil
 }
 
-// findCopy returns the path of a source's copy in a folder; empty: there is none.
+// findCopy returns the path of a source's copy in a generated folder, or "".
 func (p *preparation) findCopy(source string) string {
 	folders := []string{ClientFolder}
 	for _, m := range p.record.Nodes {
@@ -47,17 +48,18 @@ func (p *preparation) findCopy(source string) string {
 	return ""
 }
 
-// lastSettings returns those in a node's folder, as an earlier run has left them.
+// lastSettings returns the settings that an earlier run wrote to a node's folder.
 func (p *preparation) lastSettings(m *member) Settings {
 	text, _ := os.ReadFile(p.path(m.Name, EnvFile)) // a new node has none
 	return ParseSettings(text)
 }
 
-// adviseOnCommon works out what a lost common.env had, since no folder has a copy of it.
+// adviseOnCommon returns advice for restoring a lost common.env. No folder has a copy, so it infers the
+// content from the nodes' generated settings.
 func (p *preparation) adviseOnCommon() string {
 	common := Settings{}
 	for _, m := range p.record.Nodes {
-		text, _ := credentials.ReadText(p.path(m.Name+".env"), maxSourceBytes) // it is optional
+		text, _ := credentials.ReadText(p.path(m.Name+".env"), maxSourceBytes) // the file is optional
 		own, defaults := ParseSettings(text), m.defaults()
 		defaults["CLUSTER_ADVERTISE_CLIENT"] = ""
 		if exists(p.path(accessFile)) {
@@ -78,7 +80,7 @@ func (p *preparation) adviseOnCommon() string {
 	return ", or create it with the settings of the nodes' folders, one per line: " + strings.ReplaceAll(strings.TrimSpace(common.Lines()), "\n", " ")
 }
 
-// checkAccessRules refuses to drop the access rules unless the operator says so.
+// checkAccessRules refuses to drop the access rules unless the operator has turned them off explicitly.
 func (p *preparation) checkAccessRules() error {
 	had := p.record.Teams || slices.ContainsFunc(p.record.Nodes, func(m *member) bool {
 		return p.record.Files[m.Name+"/"+accessFile] != "" || p.lastSettings(m)["ACCESS_FILE"] != ""
@@ -95,8 +97,8 @@ func (p *preparation) checkAccessRules() error {
 	return nil
 }
 
-// checkComment refuses a secret file of which only a comment is left. If a node has it already,
-// clients may use that text, and so it only warns.
+// checkComment refuses a secret file whose only line looks like a comment, because that line would become the
+// secret. If a node already has the file, clients may be using that secret, so it only warns.
 func (p *preparation) checkComment(f *Folder, name string) error {
 	name = filepath.ToSlash(filepath.Clean(name))
 	if !credentials.IsLikelyComment(p.path(name)) {
@@ -115,7 +117,7 @@ func (p *preparation) checkComment(f *Folder, name string) error {
 	return nil
 }
 
-// privateSource matches the sources that only their owner may use. The mode of the directory protects the rest.
+// privateSource matches the sources that only their owner may access. The directory's mode protects the rest.
 var privateSource = regexp.MustCompile(`^(secrets|admin-token|read-token|prepared\.json|.*\.(key|secret))$`)
 
 // protectSources repairs modes, which version control and some copies lose.
@@ -140,7 +142,7 @@ func (p *preparation) protectSources() error {
 		if err != nil || info.Mode().Perm()&0o077 == 0 {
 			continue
 		}
-		if info.Mode()&os.ModeSticky == 0 { // else it is shared on purpose, as /tmp is
+		if info.Mode()&os.ModeSticky == 0 { // a sticky directory, such as /tmp, is shared on purpose
 			_ = os.Chmod(path, info.Mode().Perm()&0o700) // some file systems ignore it without an error
 		}
 		if info, err = os.Stat(path); err == nil && info.Mode().Perm()&0o077 == 0 {

@@ -19,14 +19,14 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// refusalRetryTimeout is how long a refused change of the membership is repeated: one late answer of a
-// member makes the leader doubt the quorum.
+// refusalRetryTimeout is how long a refused membership change is retried. A refusal may be transient: one
+// late reply of a member makes the leader doubt the quorum.
 const refusalRetryTimeout = 10 * time.Second
 
-// adminClient is the admin endpoint of the running process.
+// adminClient calls the admin endpoint of the server process on this host.
 type adminClient struct {
 	addr             string // empty: there is none
-	token, readToken []byte // nil unless it requires them, since the requests come from its own host
+	token, readToken []byte // nil unless ADMIN_REQUIRE_TOKEN is set: local requests need no token otherwise
 }
 
 func newAdminClient(obs *observation) adminClient {
@@ -37,7 +37,8 @@ func newAdminClient(obs *observation) adminClient {
 	return a
 }
 
-// adminAddr returns an IP address, because the endpoint does not answer to every name; empty: none is known.
+// adminAddr returns the admin endpoint's address, or "" if it is unknown. It resolves the host to an IP
+// address, because the endpoint rejects unknown Host names.
 func adminAddr(settings prepare.Settings) string {
 	given, isSet := settings["ADMIN_ADDR"]
 	if !isSet {
@@ -53,7 +54,7 @@ func adminAddr(settings prepare.Settings) string {
 	return addr.String()
 }
 
-// status falls back on /readyz, which needs no token.
+// status fetches /status with either token. If both fail, it falls back on /readyz, which needs none.
 func (a adminClient) status() (ready bool, cluster *replica.Status) {
 	if a.addr == "" {
 		return false, nil
@@ -70,7 +71,7 @@ func (a adminClient) status() (ready bool, cluster *replica.Status) {
 	return err == nil, nil
 }
 
-// oldConnections counts those with an old or removed secret, which a reload has not closed.
+// oldConnections counts the connections with an old or removed secret, which a reload leaves open.
 func (a adminClient) oldConnections() int {
 	var all api.Connections
 	body, err := api.Ask(context.Background(), a.addr, a.token, http.MethodGet, "/connections?limit=1", nil)
@@ -91,7 +92,8 @@ func (a adminClient) post(path string, request any) error {
 	return err
 }
 
-// changeMember looks at the members before each attempt, and until this node knows of the change.
+// changeMember adds or removes a member, and retries until this node sees the change. It rereads the
+// membership before each attempt, so that it never removes a replacement with the same name.
 func (h *Host) changeMember(obs *observation, step plan.Step) error {
 	a, m, began := newAdminClient(obs), step.Member, time.Now()
 	h.activity.Store(fmt.Sprintf("waiting for the cluster to %s %s", step.Action, m.Name))

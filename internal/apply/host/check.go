@@ -18,10 +18,11 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// stagingDir is where the new files are checked. It is in memory, and the lock keeps other runs out.
+// stagingDir holds a copy of the new files during the check. It is in memory, and the run's lock protects it.
 const stagingDir = "/run/ticketing-install"
 
-// loadBundle takes the folder, and waits until the service neither starts nor stops.
+// loadBundle stores the node's new files in h, after verifying the systemd unit. It first waits for a start
+// or stop of the service to finish.
 func (h *Host) loadBundle(bundle *prepare.Bundle) error {
 	if err := bundle.Validate(); err != nil {
 		return err
@@ -45,7 +46,8 @@ func (h *Host) loadBundle(bundle *prepare.Bundle) error {
 	return nil
 }
 
-// check runs serve --check on a copy of the folder, as the service's user.
+// check validates the new files without installing them: it runs "serve --check" on a copy, as the service's
+// user.
 func (h *Host) check() (warnings []string, err error) {
 	obs, err := h.observe()
 	if err != nil {
@@ -81,7 +83,7 @@ func (h *Host) check() (warnings []string, err error) {
 		h.queryPeers(settings, obs.Disk)
 	}
 	settings["LOG_FORMAT"], settings["LOG_LEVEL"] = "json", "warn"
-	if h.NoStart { // a single server's state may be there, since the import comes later
+	if h.NoStart { // the data directory may still have a single server's state, which is imported later
 		settings["CLUSTER_DATA_DIR"], settings["STATE_DIR"] = stagingDir+"/.no-data", ""
 	}
 	return h.runCheck(obs.unit, settings)

@@ -18,35 +18,39 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// Root owns all, and only the service's group may read it.
+// This file installs a bundle, the configuration files that "cluster prepare" generated for this node, in
+// /etc/ticketing.
+
+// Root owns all installed files, and only the service's group may read them.
 const (
 	dirMode    = 0o750
 	fileMode   = 0o640
 	recordMode = 0o600
 )
 
-// record is what the node remembers, outside its data directory. Only root can read it, and its
-// digests and token never leave the node.
+// record is the agent's state between runs, stored in /etc/ticketing/installed.json. Only root can read it,
+// and its digests and token never leave the node.
 type record struct {
 	Revision     plan.Revision `json:"revision"`
 	Bootstrapped bool          `json:"bootstrapped"`
-	Files        []string      `json:"files"` // those that were installed
+	Files        []string      `json:"files"` // the files that the agent has installed, and may therefore remove
 	Loaded       loadedFiles   `json:"loaded"`
 
-	// Fallback has the settings that the member last ran with, from before a restart until that has succeeded.
+	// Fallback has the settings that the member last ran with. It is saved before a restart, and cleared once
+	// that succeeds.
 	Fallback prepare.Settings `json:"fallback,omitempty"`
 }
 
-// loadedFiles is what one process has read at its start.
+// loadedFiles describes the files that one server process read at its start.
 type loadedFiles struct {
-	Invocation string            `json:"invocation"`
+	Invocation string            `json:"invocation"`  // systemd's InvocationID of the process
 	Files      map[string]string `json:"files"`       // digests by setting; a missing one is unknown
-	AdminToken []byte            `json:"admin_token"` // the process needs it after the file is replaced
+	AdminToken []byte            `json:"admin_token"` // the process still expects this token after the file is replaced
 }
 
 func inEtc(name string) string { return filepath.Join(prepare.Etc, name) }
 
-// inBundle returns the name of the folder's file that is installed at a path.
+// inBundle maps a path in /etc/ticketing to the name of a file in the bundle, if there is one.
 func (h *Host) inBundle(path string) (name string, ok bool) {
 	name, inside := strings.CutPrefix(filepath.Clean(path), prepare.Etc+"/")
 	_, ok = h.bundle.Files[name]
@@ -54,7 +58,7 @@ func (h *Host) inBundle(path string) (name string, ok bool) {
 }
 
 func installedSettings() prepare.Settings {
-	text, _ := os.ReadFile(inEtc(prepare.EnvFile)) // it is optional
+	text, _ := os.ReadFile(inEtc(prepare.EnvFile)) // the file is optional
 	return prepare.ParseSettings(text)
 }
 
@@ -77,7 +81,8 @@ func (h *Host) saveRecord() error {
 	return h.writeFiles(prepare.Etc, map[string][]byte{prepare.InstalledFile: append(data, '\n')})
 }
 
-// recordObservation records what an observation has shown, on a node that has been given a folder.
+// recordObservation saves an observation in the record, unless this is a dry run or nothing was ever
+// installed.
 func (h *Host) recordObservation(obs *observation, bootstrapped bool) error {
 	if h.DryRun || h.record.Revision.Number == 0 {
 		return nil
@@ -126,8 +131,8 @@ func (h *Host) changedFiles() (names []string) {
 	return names
 }
 
-// install gives the node the folder's files. Without settings, the environment file keeps its text,
-// so that a crash does not put settings into effect that no restart has tried.
+// install writes the bundle's files to /etc/ticketing. If settings is false, the environment file keeps its
+// settings, so that a crash does not activate new ones that no restart has tried.
 func (h *Host) install(obs *observation, settings bool) error {
 	m, r := &h.bundle.Manifest, &h.record
 	r.Revision = plan.Revision{Number: len(m.Revisions), ID: m.Revisions[len(m.Revisions)-1]}
@@ -150,7 +155,8 @@ func (h *Host) install(obs *observation, settings bool) error {
 	return h.writeFiles(prepare.Etc, files)
 }
 
-// withWantedJoin returns earlier settings that bootstrap a cluster only if the wanted ones do.
+// withWantedJoin adds CLUSTER_JOIN to an earlier environment file, unless the wanted settings bootstrap a
+// cluster.
 func (h *Host) withWantedJoin(text []byte) []byte {
 	if h.wanted.Bootstraps() {
 		return text
@@ -158,7 +164,8 @@ func (h *Host) withWantedJoin(text []byte) []byte {
 	return prepare.WithJoin(text)
 }
 
-// prune removes the files that an earlier folder had. No process or environment file may still name them.
+// prune removes installed files that the bundle no longer has. Call it only when neither the running process
+// nor the environment file refers to them.
 func (h *Host) prune() error {
 	for _, name := range h.record.Files {
 		if _, wanted := h.bundle.Files[name]; wanted {
@@ -175,10 +182,10 @@ func (h *Host) prune() error {
 	return h.saveRecord()
 }
 
-// writeFiles replaces those that differ in text, owner or mode. It writes all before it renames any,
-// so that a full disk does not part a key from its certificate.
+// writeFiles replaces the files that differ in content, owner or mode. It writes all before it renames any,
+// so that a full disk cannot leave a key that does not match its certificate.
 func (h *Host) writeFiles(dir string, files map[string][]byte) error {
-	temporary := map[string]string{} // by final path
+	temporary := map[string]string{} // keyed by final path
 	for name, data := range files {
 		if err := h.makeDirs(dir, filepath.Dir(name)); err != nil {
 			return err
@@ -210,7 +217,8 @@ func (h *Host) writeFiles(dir string, files map[string][]byte) error {
 	return nil
 }
 
-// makeDirs closes each directory before it goes on to the next: others may have been able to write there.
+// makeDirs creates root/below. It restricts each directory's permissions before it descends, because other
+// users may have had write access.
 func (h *Host) makeDirs(root, below string) error {
 	path := root
 	if below != "." {

@@ -1,10 +1,11 @@
 //go:build linux
 
-// Package host is the agent of package apply: it checks and installs a node's folder, and
-// controls the systemd unit. It runs as root, on Linux.
+// Package host implements apply.Agent for the local machine: it checks and installs a node's configuration
+// files (its folder, or bundle), and controls the systemd unit. It runs as root, on Linux.
 //
-// It judges by the running process, since files on disk may never have been loaded. It removes only
-// files that it has installed, and never writes to the data directory. Read observe.go, then service.go.
+// It compares the wanted state with the running process, since files on disk may never have been loaded. It
+// removes only files that it has installed, and never writes to the data directory. Read observe.go, then
+// service.go.
 package host
 
 import (
@@ -27,21 +28,21 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
-// Host is this machine, for one run.
+// Host is the agent of this machine, for one run.
 type Host struct {
 	apply.Options
-	variables []string // the settings that the server reads
+	variables []string // the names of the server's settings
 	lock      atomic.Pointer[os.File]
 	activity  atomic.Value // string
 
 	bundle    *prepare.Bundle
-	wanted    prepare.Settings // those of the bundle
-	checked   bool
+	wanted    prepare.Settings // the settings in bundle
+	checked   bool             // bundle has passed its check
 	account   account
 	record    record
-	answers   plan.Answers
-	enabled   bool      // this run has enabled the unit
-	lastStart time.Time // when this run last started the node
+	answers   plan.Answers // replies of the other nodes during the check
+	enabled   bool         // this run has enabled the unit
+	lastStart time.Time    // when this run last started the node
 }
 
 // New returns the agent. variables are the names of the server's settings.
@@ -76,10 +77,10 @@ func (h *Host) Do(request apply.Request) (response apply.Response, _ error) {
 	return response, nil
 }
 
-// report adds the state that a request has left.
+// report observes the node after a request, and adds the result to the response.
 func (h *Host) report(request apply.Request, response *apply.Response) error {
 	obs, err := h.observe()
-	if err == nil && request.Check == nil { // after a check, the run may yet be refused
+	if err == nil && request.Check == nil { // a check must record nothing, because the run may still be refused
 		err = h.recordObservation(obs, request.Bootstrapped)
 	}
 	if err != nil {
@@ -92,6 +93,7 @@ func (h *Host) report(request apply.Request, response *apply.Response) error {
 	return nil
 }
 
+// execute performs a step. unloaded is why the reload failed, if only that did.
 func (h *Host) execute(step plan.Step) (unloaded string, err error) {
 	if h.DryRun || !h.checked && step.Action != plan.Add && step.Action != plan.Remove {
 		return "", fmt.Errorf("%s needs a passed check, and no dry run", step.Action)
@@ -137,16 +139,18 @@ func (h *Host) Close() {
 	}
 }
 
-// ShowAlive tells other runs that the one with the lock has not been interrupted.
+// ShowAlive touches the lock file, which tells other runs that the lock's holder has not been interrupted.
 func (h *Host) ShowAlive() {
 	if h.lock.Load() != nil {
-		_ = os.Chtimes(lockFile, time.Time{}, time.Now()) // without it, they wait for the lock
+		_ = os.Chtimes(lockFile, time.Time{}, time.Now()) // if this fails, other runs merely wait for the lock
 	}
 }
 
 var errBusy = errors.New("another cluster apply or install is running there")
 
-// takeLock refuses to wait for a live run. It waits for the agent of an interrupted one, which finishes its step.
+// takeLock takes the host's lock file. If another run holds it and keeps touching it (see ShowAlive),
+// takeLock soon fails with errBusy. Otherwise the holder was interrupted and is finishing its step, so
+// takeLock waits.
 func (h *Host) takeLock() error {
 	f, err := os.OpenFile(lockFile, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -163,7 +167,7 @@ func (h *Host) takeLock() error {
 			touched = info.ModTime()
 			mtimeChanges++
 		}
-		if mtimeChanges > 2 { // the first is the old time, and the second may have been in flight
+		if mtimeChanges > 2 { // the first is the initial reading, and the second may be a last heartbeat in flight
 			return true, errBusy
 		}
 		return false, errBusy
@@ -176,7 +180,7 @@ func (h *Host) takeLock() error {
 	return nil
 }
 
-// pollUntil polls until try is done or the time is up, and returns its last error.
+// pollUntil calls try until it is done or times out, and returns its last error.
 func pollUntil(within time.Duration, try func() (done bool, err error)) error {
 	for began := time.Now(); ; time.Sleep(pollInterval) {
 		if done, err := try(); done || time.Since(began) >= within {
@@ -185,7 +189,7 @@ func pollUntil(within time.Duration, try func() (done bool, err error)) error {
 	}
 }
 
-// waitContext returns the context for one wait.
+// waitContext publishes an activity, and returns a context with the run's timeout.
 func (h *Host) waitContext(activity string) (context.Context, context.CancelFunc) {
 	h.activity.Store(activity)
 	return context.WithTimeoutCause(context.Background(), h.Timeout, fmt.Errorf("timed out after %v", h.Timeout))

@@ -28,18 +28,18 @@ import (
 )
 
 var (
-	// startupFiles are the settings whose files a reload does not read.
+	// startupFiles are the settings whose files the server reads only at its start, not on a reload.
 	startupFiles = []string{"ADMIN_TOKEN_FILE", "ADMIN_READ_TOKEN_FILE", "CLUSTER_TLS_CA_FILE"}
-	// accessSettings decide whom the server accepts.
+	// accessSettings are the settings that control authentication and authorization.
 	accessSettings = append([]string{"AUTH_SECRET", "AUTH_SECRET_FILE", "ACCESS_FILE", "TLS_CLIENT_CA_FILE"}, startupFiles...)
 )
 
-// observation is the node at one moment.
+// observation is the state of this host's node at one moment, compared with the bundle of wanted files.
 type observation struct {
 	plan.Report
 	unit    unit
-	process prepare.Settings // its environment; nil: none runs
-	target  prepare.Settings // the environment that the folder would give it
+	process prepare.Settings // the running server's environment; nil if none runs
+	target  prepare.Settings // the environment that the server would get from the bundle
 	loaded  loadedFiles
 
 	settingsDiffer bool
@@ -82,7 +82,7 @@ func environmentOf(u unit) (prepare.Settings, error) {
 	if os.IsPermission(err) && !isZombie(u.pid()) {
 		return nil, err
 	}
-	if len(data) == 0 { // it has just exited
+	if len(data) == 0 { // the process has just exited
 		return nil, nil
 	}
 	all := prepare.Settings{}
@@ -98,12 +98,14 @@ func isZombie(pid int) bool {
 	return len(arguments) == 0
 }
 
-// isSetting tells the variables that matter from those that systemd adds.
+// isSetting reports whether a variable configures the server or the Go runtime, unlike those that systemd
+// adds.
 func (h *Host) isSetting(name string) bool {
-	return slices.Contains(h.variables, name) || strings.HasPrefix(name, "GO") // of the Go runtime
+	return slices.Contains(h.variables, name) || strings.HasPrefix(name, "GO")
 }
 
-// findOutdated names what only a restart would change. It names no value: one may be a secret.
+// findOutdated lists the settings and files that only a restart would change. It lists no values, which may
+// be secret.
 func (h *Host) findOutdated(obs *observation) {
 	both := maps.Clone(obs.process)
 	maps.Copy(both, obs.target)
@@ -127,8 +129,8 @@ func (h *Host) findOutdated(obs *observation) {
 	}
 }
 
-// loadedBy returns what the process has read at its start. A file's change time shows whether it is
-// still the same: unlike the modification time, tar and cp cannot set it back.
+// loadedBy returns what the process read at its start. Without a record of that, it trusts only files whose
+// ctime is before the start: unlike the mtime, tar and cp cannot set it back.
 func (h *Host) loadedBy(obs *observation) loadedFiles {
 	if h.record.Loaded.Invocation == obs.unit["InvocationID"] {
 		return h.record.Loaded
@@ -138,7 +140,7 @@ func (h *Host) loadedBy(obs *observation) loadedFiles {
 	return l
 }
 
-// loadedNow returns what a process has read if it has just started.
+// loadedNow reads the startup files as they are now, which is right for a process that has just started.
 func loadedNow(obs *observation) loadedFiles {
 	l := loadedFiles{Invocation: obs.unit["InvocationID"], Files: map[string]string{}, AdminToken: readToken(obs.process["ADMIN_TOKEN_FILE"])}
 	for _, name := range startupFiles {
@@ -156,13 +158,13 @@ func isOlder(path string, than time.Time) bool {
 }
 
 func readToken(path string) []byte {
-	token, _ := credentials.AdminToken(setting.Text{Given: path != "", Value: path}) // the server refuses a missing one
+	token, _ := credentials.AdminToken(setting.Text{Given: path != "", Value: path}) // the server reports a missing file
 	return token
 }
 
 func digest(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
-// wantedFile returns what a setting's file has once the folder is installed.
+// wantedFile returns the content that path will have once the bundle is installed.
 func (h *Host) wantedFile(path string) []byte {
 	if name, ok := h.inBundle(path); ok {
 		return h.bundle.Files[name]
@@ -171,7 +173,8 @@ func (h *Host) wantedFile(path string) []byte {
 	return data
 }
 
-// hasOtherCA allows a file with the old and the new CA, by which a CA is replaced.
+// hasOtherCA reports whether the installed and the wanted peer CA files have no certificate in common. An
+// overlap is enough, because a CA is rotated through a file with both the old and the new one.
 func (h *Host) hasOtherCA() bool {
 	path := h.wanted["CLUSTER_TLS_CA_FILE"]
 	has, _ := os.ReadFile(cmp.Or(installedSettings()["CLUSTER_TLS_CA_FILE"], path)) // a new host has none
@@ -186,12 +189,12 @@ func certificates(text []byte) (all []string) {
 	return all
 }
 
-// inspectDataDir returns the member id in a data directory, and whether it has the data of a cluster. Every
-// member has a snapshot, since a cluster begins with one; a node that waits for its cluster has only a log.
+// inspectDataDir returns the member ID in a data directory, and whether it has the data of a cluster. Every
+// member has a snapshot, since a cluster begins with one; a node that waits for its cluster has only a WAL.
 func inspectDataDir(dir string) (id string, hasData bool) {
 	snapshots, _ := fileutil.ReadDir(filepath.Join(dir, "snap"), fileutil.WithExt(".snap")) // the check reports damage
 	logs, _ := fileutil.ReadDir(filepath.Join(dir, "wal"), fileutil.WithExt(".wal"))
-	for _, name := range logs { // a running node may delete one, or begin another
+	for _, name := range logs { // try each segment, because a running node may delete or create one meanwhile
 		id = readMemberID(filepath.Join(dir, "wal", name))
 		if id != "" {
 			break
@@ -200,7 +203,7 @@ func inspectDataDir(dir string) (id string, hasData bool) {
 	return id, len(snapshots) > 0
 }
 
-// readMemberID reads the metadata, which follows a checksum at the start of each file of the log.
+// readMemberID reads the ID from a WAL segment's metadata record, which follows the initial checksum record.
 func readMemberID(path string) string {
 	f, err := os.Open(path)
 	if err != nil {
@@ -211,9 +214,9 @@ func readMemberID(path string) string {
 		ID uint64 `json:"id,string"`
 	}
 	var record walpb.Record
-	decoder := wal.NewDecoderAdvanced(true, fileutil.NewFileReader(f)) // the checksum continues from the file before
+	decoder := wal.NewDecoderAdvanced(true, fileutil.NewFileReader(f)) // tolerate checksum errors: the CRC continues from the previous segment
 	for range 2 {
-		_ = decoder.Decode(&record) // a damaged record is no metadata
+		_ = decoder.Decode(&record) // a damaged record fails the test below
 	}
 	if record.GetType() != wal.MetadataType || json.Unmarshal(record.Data, &identity) != nil {
 		return ""

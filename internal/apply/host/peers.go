@@ -20,7 +20,9 @@ import (
 
 const helloTimeout = 5 * time.Second
 
-// queryPeers sends the directory's other nodes a hello from no member of any cluster, and so changes nothing there.
+// queryPeers asks the other configured nodes for the cluster's members, and stores the conclusions in
+// h.answers. disk is the member ID in the local data directory. The request is the peer protocol's hello from
+// a sender that belongs to no cluster, so it changes nothing on those nodes.
 func (h *Host) queryPeers(settings prepare.Settings, disk string) {
 	config, err := credentials.LoadNodeTLS(settings["CLUSTER_TLS_CERT_FILE"], settings["CLUSTER_TLS_KEY_FILE"], settings["CLUSTER_TLS_CA_FILE"])
 	if err != nil { // the check reports it
@@ -42,7 +44,7 @@ func (h *Host) queryPeers(settings prepare.Settings, disk string) {
 	})
 }
 
-// queryMembers returns none for a node without data.
+// queryMembers returns the members that the node at addr knows: none if it has no data.
 func queryMembers(client *http.Client, addr string) ([]state.Member, error) {
 	response, err := client.Post("https://"+addr+"/ticketing/hello", "application/json", strings.NewReader(`{"id":"1"}`))
 	if err != nil {

@@ -15,12 +15,16 @@ import (
 	"ticketing.example/internal/prepare"
 )
 
-// reload installs the files, and has a running node load them even if none has changed.
+// This file executes the steps that reload, start and restart the systemd service. obs is the node's state
+// just before the step (observe.go), and h.wanted has the settings to put into effect.
+
+// reload installs the files, and has a running node load them even if none has changed. If the files are
+// installed but the reload fails or is not confirmed, unloaded says why.
 func (h *Host) reload(obs *observation) (unloaded string, err error) {
 	if err := h.install(obs, obs.Running && !obs.settingsDiffer); err != nil {
 		return "", err
 	}
-	if !obs.Running { // but a process that is starting may have read the old files
+	if !obs.Running { // a process that is just starting may have read the old files, so wait for it
 		u, err := h.awaitUnit()
 		if err != nil {
 			return "", err
@@ -37,7 +41,7 @@ func (h *Host) reload(obs *observation) (unloaded string, err error) {
 		unloaded = err.Error()
 		if !strings.HasPrefix(unloaded, api.ReloadFailed) {
 			unloaded = "the reload is not confirmed: " + unloaded
-			_, _ = runWithTimeout("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // the better of two bad outcomes
+			_, _ = runWithTimeout("systemctl", "kill", "--kill-who=main", fmt.Sprintf("--signal=%d", syscall.SIGHUP), unitName) // an unconfirmed reload is better than none
 		}
 	}
 	if unloaded == "" && !obs.settingsDiffer && h.record.Fallback == nil {
@@ -56,9 +60,10 @@ func (h *Host) enable(u unit) error {
 	return h.systemctl("enable")
 }
 
-// restart puts the wanted settings into effect, on a running or a stopped node.
+// restart starts or restarts the node with the wanted settings. If that fails, a member that was running is
+// rolled back to its previous settings, and any other node is left stopped.
 func (h *Host) restart(obs *observation, step plan.Step) error {
-	if step.Action == plan.Start && obs.Running && obs.Outdated == nil { // systemd has been faster
+	if step.Action == plan.Start && obs.Running && obs.Outdated == nil { // systemd has already started it
 		unloaded, err := h.reload(obs)
 		if unloaded != "" {
 			return errors.New(unloaded)
@@ -66,7 +71,7 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 		return err
 	}
 	previous := installedSettings()
-	if step.Action == plan.Start && !obs.HasData { // they may be a founder's, which would bootstrap a second cluster
+	if step.Action == plan.Start && !obs.HasData { // an initial member's old settings would bootstrap a second cluster
 		previous, h.record.Fallback = nil, nil
 	}
 	if step.Action == plan.Restart && obs.Running && h.record.Fallback == nil {
@@ -92,8 +97,8 @@ func (h *Host) restart(obs *observation, step plan.Step) error {
 	return h.stopAfterFailure(cause)
 }
 
-// processSettings returns the process's settings that do not come from the unit. The environment file
-// would not do, because it may have changed since the start.
+// processSettings returns the running process's settings, without those that the unit supplies. The
+// environment file cannot be used instead, because it may have changed since the start.
 func (h *Host) processSettings(obs *observation) (prepare.Settings, error) {
 	ofUnit, err := obs.unit.environment(nil)
 	own := maps.Clone(obs.process)
@@ -104,7 +109,8 @@ func (h *Host) processSettings(obs *observation) (prepare.Settings, error) {
 	return own, err
 }
 
-// launch replaces the process. One that exits has failed, although systemd starts it again.
+// launch restarts the service, and optionally waits until it is ready. An exit counts as a failure, even
+// though systemd starts the process again.
 func (h *Host) launch(awaitReady bool) error {
 	h.lastStart = time.Now()
 	if err := h.systemctl("restart"); err != nil {
@@ -145,7 +151,8 @@ func (h *Host) fallBack(cause error, awaitReady bool) error {
 	return fmt.Errorf("the restart failed, so it runs with the previous settings: %w", cause)
 }
 
-// stopAfterFailure keeps systemd from trying again, with a node that was not running as a member.
+// stopAfterFailure stops the service, so that systemd does not retry, and disables it if this run has enabled
+// it.
 func (h *Host) stopAfterFailure(cause error) error {
 	err := h.systemctl("stop")
 	if err == nil && h.enabled {
@@ -163,7 +170,8 @@ func (h *Host) restore(previous prepare.Settings) error {
 	return h.writeFiles(prepare.Etc, map[string][]byte{prepare.EnvFile: h.withWantedJoin([]byte(text))})
 }
 
-// withoutOldAccess replaces the settings by which earlier secrets or rules would be in effect again.
+// withoutOldAccess returns previous with its access settings replaced by the wanted ones, so that a rollback
+// does not bring back revoked secrets or rules.
 func withoutOldAccess(previous, wanted prepare.Settings) prepare.Settings {
 	s := maps.Clone(previous)
 	for _, name := range accessSettings {
@@ -171,7 +179,7 @@ func withoutOldAccess(previous, wanted prepare.Settings) prepare.Settings {
 		switch _, was := previous[name]; {
 		case isWanted && (was || name == "AUTH_SECRET_FILE"):
 			s[name] = value
-		case name != "TLS_CLIENT_CA_FILE": // without it, the server would accept more
+		case name != "TLS_CLIENT_CA_FILE": // dropping this one would stop requiring client certificates
 			delete(s, name)
 		}
 	}

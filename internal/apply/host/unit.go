@@ -28,7 +28,7 @@ const (
 	queryTimeout = 30 * time.Second
 )
 
-// runCommand runs a tool of systemd, with output that does not depend on the user's settings.
+// runCommand runs a systemd tool with a fixed locale and time zone, so that its output can be parsed.
 func runCommand(ctx context.Context, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	var stderr strings.Builder
@@ -47,7 +47,7 @@ func runWithTimeout(name string, args ...string) (string, error) {
 	return runCommand(ctx, name, args...)
 }
 
-// systemctl does something to the unit.
+// systemctl runs "systemctl VERB ticketing.service".
 func (h *Host) systemctl(verb string) error {
 	ctx, cancel := h.waitContext("waiting for systemctl " + verb)
 	defer cancel()
@@ -55,7 +55,8 @@ func (h *Host) systemctl(verb string) error {
 	return err
 }
 
-// unit has the properties of the service. The values of a repeated one are lines.
+// unit has the service's properties from "systemctl show". The values of a repeated property are joined by
+// newlines.
 type unit map[string]string
 
 func showUnit() (unit, error) {
@@ -69,7 +70,7 @@ func showUnit() (unit, error) {
 	return u, err
 }
 
-// awaitUnit returns the unit once it neither starts nor stops, or the time is up.
+// awaitUnit returns the unit once it is neither starting nor stopping, or after the timeout.
 func (h *Host) awaitUnit() (u unit, err error) {
 	h.activity.Store("waiting for the service to start or stop")
 	err = pollUntil(h.Timeout, func() (done bool, err error) {
@@ -88,15 +89,16 @@ func (u unit) isActive() bool {
 	return u.pid() != 0 && (u["ActiveState"] == "active" || u["ActiveState"] == "reloading")
 }
 
-// isTransitioning reports whether the process starts or stops. The pause between two attempts is neither.
+// isTransitioning reports whether the service is starting or stopping. The delay before an automatic restart
+// does not count.
 func (u unit) isTransitioning() bool {
 	return u["ActiveState"] == "deactivating" || u["ActiveState"] == "activating" && !strings.Contains(u["SubState"], "auto-restart")
 }
 
-// started returns a time at which the process had read no file yet. systemctl shows whole seconds; the
-// monotonic time adds the fraction, unless the clock has been set since.
+// started returns a lower bound of the process's start time. systemctl shows whole seconds; the monotonic
+// timestamp adds the fraction, unless the clock has been set since.
 func (u unit) started() time.Time {
-	second, _ := time.Parse("Mon 2006-01-02 15:04:05 MST", u["ExecMainStartTimestamp"]) // zero: all files are newer
+	second, _ := time.Parse("Mon 2006-01-02 15:04:05 MST", u["ExecMainStartTimestamp"]) // on error zero, so all files count as newer
 	micros, _ := strconv.ParseInt(u["ExecMainStartTimestampMonotonic"], 10, 64)
 	var monotonic unix.Timespec
 	now := time.Now()
@@ -140,7 +142,7 @@ func (u unit) environment(settings prepare.Settings) (prepare.Settings, error) {
 	return all, err
 }
 
-// account is whom the service runs as.
+// account is the user and groups that the service runs as.
 type account = syscall.Credential
 
 func (u unit) account() (a account, err error) {
@@ -168,7 +170,8 @@ func (u unit) account() (a account, err error) {
 	return a, nil
 }
 
-// exitReason returns the error that the server has exited with since a time, or else what is known.
+// exitReason returns the server's fatal error from the journal since a time. If there is none, it returns
+// known, with the last warning.
 func exitReason(since time.Time, known string) string {
 	_, _ = runWithTimeout("journalctl", "--sync") // otherwise the last lines may be missing
 	out, _ := runWithTimeout("journalctl", "--unit="+unitName, "--output=cat", "--lines=200", fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000))

@@ -9,12 +9,15 @@ import (
 	clusterstate "ticketing.example/cluster/state"
 )
 
-// Facts are what the directory must remember of the cluster.
+// This file plans membership changes. A voter that still works is removed only after the new nodes have
+// joined, unless one of them needs its name, its address or its room in the cluster. planner is in state.go.
+
+// Facts are observations of the cluster that the configuration directory stores for later runs.
 type Facts struct {
 	Bootstrapped bool
-	Removals     []Removal        // those that are not done
-	Kept         []string         // the members whose removal is cancelled
-	Members      []replica.Member // the wanted ones that have joined; others are unchanged
+	Removals     []Removal        // removals that are still pending
+	Kept         []string         // members whose removal is cancelled
+	Members      []replica.Member // wanted members that have joined; the stored facts of others stay unchanged
 }
 
 // Learn returns the facts as they are now. They must be stored before the next step, so that a
@@ -33,7 +36,8 @@ func Learn(w Wanted, a Actual) Facts {
 	return facts
 }
 
-// targetState says whether the member with a removal's name is the one that the removal means.
+// targetState says whether the member that a Removal refers to is still in the cluster. The name alone does
+// not tell, because a replacement may reuse it.
 type targetState int
 
 const (
@@ -42,6 +46,8 @@ const (
 	targetGone
 )
 
+// targetOf identifies the member by its ID if possible, and otherwise by the data on its host or by its peer
+// address.
 func (s *planner) targetOf(r Removal) targetState {
 	m, successor, host := s.member(r.Name), s.wanted(r.Name), s.state(r.Name)
 	mayStay := successor != nil && successor.Readded && m != nil && m.ID == r.ID
@@ -56,7 +62,7 @@ func (s *planner) targetOf(r Removal) targetState {
 		return targetUnknown
 	case m == nil:
 		return targetGone
-	case r.ID != "" && m.ID != "" && !mayStay: // a recovery takes the ids of the lost members
+	case r.ID != "" && m.ID != "" && !mayStay: // a recovery clears the IDs of the lost members
 		return presentIf(m.ID == r.ID)
 	case successor == nil:
 		return presentIf(m.Peer == r.Peer)
@@ -89,7 +95,7 @@ const (
 	seeRecover = "docs/operating/recover.md"
 )
 
-// startBlocker says why a node must not be started or restarted; empty: it may.
+// startBlocker returns why a node must not be started or restarted, or "" if it may.
 func (s *planner) startBlocker(n Node) string {
 	state, m := s.state(n.Name), s.member(n.Name)
 	isOtherDisk := m == nil || m.ID != state.Disk
@@ -104,7 +110,7 @@ func (s *planner) startBlocker(n Node) string {
 		return n.Expired + " has expired: run ticketing cluster prepare --renew, or replace your own certificate"
 	case state.HasData, s.Alone && state.Awaited:
 		return ""
-	case m != nil && (m.ID == "" || m.ID == state.Disk): // the cluster waits for it
+	case m != nil && (m.ID == "" || m.ID == state.Disk): // the cluster expects this node to join
 		if n.Founders == nil || slices.ContainsFunc(n.Founders, s.runsWithData) {
 			return ""
 		}
@@ -140,8 +146,9 @@ func (s *planner) removedInitialMembers(n Node) []string {
 	})
 }
 
-// NeedsNewFounders reports whether an initial member was removed before the first start, so that the
-// wanted nodes must bootstrap the cluster instead. None of them has seen it, and the removed ones are no quorum.
+// NeedsNewFounders reports whether an initial member was removed before the first start, so that the wanted
+// nodes must bootstrap the cluster instead. That is safe only if none of them has seen the cluster, and the
+// removed members cannot form a quorum.
 func NeedsNewFounders(w Wanted, a Actual) bool {
 	s := newPlanner(w, a)
 	reached := s.nodesWhere(func(Node, *State) bool { return true })
@@ -151,10 +158,11 @@ func NeedsNewFounders(w Wanted, a Actual) bool {
 	})
 }
 
-// lostAfterSeconds is the silence after which a voter no longer works. One late answer must not cost a vote.
+// lostAfterSeconds is how long a voter must be silent to count as lost. One late reply must not cost a vote.
 const lostAfterSeconds = 5
 
-// isWorkingVoter asks all nodes, since one of them may only have a broken link.
+// isWorkingVoter reports whether m is a voter that any node has heard from recently. One node's view is not
+// enough, because only its link to m may be broken.
 func (s *planner) isWorkingVoter(m *replica.Member) bool {
 	answers := func(seen replica.Member) bool {
 		return seen.ID == m.ID && seen.Health != nil && seen.Health.SilentSeconds < lostAfterSeconds
@@ -174,7 +182,8 @@ func (s *planner) joiningNodes() []Node {
 	})
 }
 
-// blocksJoin reports whether a node needs the name, address or place of a member that is to leave.
+// blocksJoin reports whether n can join only after removal r, because it needs that member's name or address,
+// or the cluster is full.
 func (s *planner) blocksJoin(r Removal, n Node) bool {
 	if s.targetOf(r) != targetPresent {
 		return false
@@ -182,8 +191,9 @@ func (s *planner) blocksJoin(r Removal, n Node) bool {
 	return r.Name == n.Name || s.member(r.Name).Peer == n.Peer || s.lacksCapacity(n)
 }
 
-// lacksCapacity reports whether the cluster is full. Clients of protocol 3 list exactly the slots of the
-// wanted nodes, so a node that takes one must not join while they are all taken.
+// lacksCapacity reports whether the cluster has no room for n. Besides the member limit, version 3 of the
+// wire protocol gives each node a numbered slot. Its clients list exactly the wanted nodes' slots, so a node
+// that takes a vacant slot must not join while all of those are taken.
 func (s *planner) lacksCapacity(n Node) bool {
 	taken := len(s.view.Members)
 	lacksSlot := n.TakesSlot && taken-len(s.unlistedMembers()) >= len(s.Wanted.Nodes)
@@ -194,8 +204,9 @@ func (s *planner) awaitsRemoval(n Node) bool {
 	return slices.ContainsFunc(s.Removals, func(r Removal) bool { return s.blocksJoin(r, n) })
 }
 
-// removalBlocker says why a working voter must stay for now; empty: it may go. It goes once all newcomers
-// have joined, or to make way for one, if the rest have passed their checks and wait for their turn.
+// removalBlocker returns why a working voter must stay for now, or "" if it may be removed. It may be removed
+// once all new nodes have joined. It may also make way for a node that it blocks, if all the nodes still to
+// join have passed their checks and only wait for a removal.
 func (s *planner) removalBlocker(r Removal) string {
 	joiningNodes := s.joiningNodes()
 	for _, n := range joiningNodes {
@@ -216,8 +227,8 @@ func (s *planner) removalBlocker(r Removal) string {
 	return ""
 }
 
-// changeMembers removes lost members first, so that they no longer count towards the quorum. Then it
-// adds, and working voters go last.
+// changeMembers returns the next membership change, if any. It removes lost members first, so that they no
+// longer count towards the quorum, then adds nodes, and removes working voters last.
 func (s *planner) changeMembers() []Step {
 	if s.Alone || !s.viewIsCurrent {
 		return nil
@@ -250,7 +261,7 @@ func (s *planner) changeMembers() []Step {
 	return nil
 }
 
-// unlistedMembers returns the members that the directory neither lists nor removes.
+// unlistedMembers returns the members that are neither wanted nor being removed.
 func (s *planner) unlistedMembers() (names []string) {
 	if s.Alone || s.view == nil {
 		return nil

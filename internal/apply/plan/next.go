@@ -9,31 +9,35 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
+// This file chooses the next steps of "cluster apply", which converges a cluster on the files in its
+// configuration directory. Each node's report and progress are a State (state.go). A node is outdated if only
+// a restart can put its wanted settings into effect.
+
 // Action is a kind of step.
 type Action string
 
-// The actions of a node. All but Wait are requests to it.
+// All actions but Wait are requests to a node's agent.
 const (
-	Install Action = "install" // all files, and nothing else
+	Install Action = "install" // install all files, without a reload or restart
 	Reload  Action = "reload"  // install all files but the settings, and reload if the node runs
 	Start   Action = "start"   // install the settings, start and enable; do not wait for the cluster
-	Restart Action = "restart" // the same, but put the previous settings back if it fails
-	Stop    Action = "stop"    // a node that was started and has exited; fails with the cause
-	Add     Action = "add"
-	Remove  Action = "remove"
-	Wait    Action = "wait" // observe again; after a timeout, the node is Overdue
+	Restart Action = "restart" // like Start, but roll back to the previous settings on failure
+	Stop    Action = "stop"    // stop the service of a node that exited after its start, and report the cause
+	Add     Action = "add"     // add a member
+	Remove  Action = "remove"  // remove a member
+	Wait    Action = "wait"    // observe again; after a timeout, the node is marked TimedOut
 )
 
 // Step is an action on one node.
 type Step struct {
 	Action Action `json:"action"`
-	On     string `json:"on"`
-	Member Member `json:"member"` // to add or remove
+	On     string `json:"on"`     // the node that executes the step
+	Member Member `json:"member"` // only for Add and Remove
 
-	AwaitReady  bool   `json:"await_ready"`  // a restart has failed unless the node becomes ready
-	KeepStopped bool   `json:"keep_stopped"` // systemd must not start the node once it has working files
-	Why         string `json:"-"`            // the outage of a restart, or what a wait is for
-	Brief       bool   `json:"-"`            // the wait may well be in vain
+	AwaitReady  bool   `json:"await_ready"`  // the restart fails unless the node becomes ready
+	KeepStopped bool   `json:"keep_stopped"` // keep systemd from starting the node once its files are valid
+	Why         string `json:"-"`            // the outage that a restart causes, or the reason for a wait
+	Brief       bool   `json:"-"`            // use a short timeout, because the wait may be futile
 }
 
 // Member is the subject of a change of the membership.
@@ -41,10 +45,11 @@ type Member struct {
 	Name   string `json:"name"`
 	Peer   string `json:"peer"`
 	Client string `json:"client"`
-	ID     string `json:"id"` // no member with another id is removed
+	ID     string `json:"id"` // Remove spares a member with a different ID
 }
 
-// Refuse returns an error if the directory is older than a node, or of another cluster.
+// Refuse returns an error if the configuration directory is older than a node's files, or belongs to another
+// cluster.
 func Refuse(w Wanted, a Actual) error {
 	var otherCA, later []string
 	otherCARuns := false
@@ -73,7 +78,8 @@ func Refuse(w Wanted, a Actual) error {
 	return nil
 }
 
-// Next returns the steps to take now, all at once; nil: the run is over.
+// Next returns the steps to execute now, concurrently, or nil if the run is finished. The phases are methods
+// of planner (state.go) in order of priority, and the first that has work wins.
 func Next(w Wanted, a Actual) []Step {
 	s := newPlanner(w, a)
 	phases := []func() []Step{s.install, s.start, s.installJoin, s.changeMembers, s.awaitReady, s.restart, s.awaitPeerPorts, s.awaitAgreement}
@@ -103,7 +109,8 @@ func stepsFor(names []string, step Step) (steps []Step) {
 	return steps
 }
 
-// install comes first, and does not depend on other nodes: it may be what revokes a secret.
+// install gives every usable node its files. It comes first and depends on no other node, because the files
+// may revoke a secret.
 func (s *planner) install() []Step {
 	step := Step{Action: Reload}
 	if s.NoStart {
@@ -117,7 +124,8 @@ func (s *planner) install() []Step {
 	return steps
 }
 
-// start also restarts nodes that still wait for their cluster: perhaps for lack of the new settings.
+// start starts stopped nodes, and stops the service of those that exited after a start. It also restarts
+// outdated nodes that still wait for their cluster, since the new settings may be what they lack.
 func (s *planner) start() []Step {
 	stopped := s.nodesWhere(func(n Node, state *State) bool {
 		due := !state.Running || !state.isMember() && state.Outdated != nil
@@ -127,7 +135,8 @@ func (s *planner) start() []Step {
 	return append(stepsFor(stopped, Step{Action: Start}), stepsFor(exited, Step{Action: Stop})...)
 }
 
-// installJoin gives CLUSTER_JOIN to the members that need no restart.
+// installJoin writes CLUSTER_JOIN on the members that need no restart, so that they cannot bootstrap a second
+// cluster after losing their data.
 func (s *planner) installJoin() []Step {
 	return stepsFor(s.nodesWhere(func(_ Node, state *State) bool {
 		upToDate := state.isMember() && state.Outdated == nil
@@ -149,7 +158,7 @@ func (s *planner) awaitReady() (steps []Step) {
 		switch {
 		case state.Ready || state.TimedOut || s.startBlocker(*n) != "":
 			continue
-		case s.needsRestart(*n, state): // which may be the cure
+		case s.needsRestart(*n, state): // the restart may be what makes it ready
 			outage, _ := s.outage(name)
 			step.Brief = outage == "" || state.Status != nil && state.Status.QuorumLost
 		case state.Status != nil && state.Status.QuorumLost && (s.Alone || len(running) <= len(s.voters())/2):
@@ -172,7 +181,8 @@ func (s *State) whyNotReady() string {
 	return s.Status.NotReady
 }
 
-// failedNode names a node whose failure ends the restarts, since the next node might fail alike.
+// failedNode returns a node whose failure stops further restarts, since the next node might fail alike; or
+// "".
 func (s *planner) failedNode() string {
 	for _, n := range s.Wanted.Nodes {
 		state := s.state(n.Name)
@@ -183,7 +193,7 @@ func (s *planner) failedNode() string {
 	return ""
 }
 
-// restart takes the nodes that are not ready first, and the leader last.
+// restart performs a rolling restart, one node per call: nodes that are not ready first, and the leader last.
 func (s *planner) restart() []Step {
 	due := s.nodesWhere(s.needsRestart)
 	if due == nil || s.failedNode() != "" {
@@ -203,20 +213,21 @@ func (s *planner) restart() []Step {
 	switch {
 	case outage == "" || s.AllowOutage:
 		return []Step{{Action: Restart, On: name, AwaitReady: recovers, Why: outage}}
-	case s.Alone && len(s.voters()) >= 3 && !s.state(name).TimedOut: // one late answer is no outage
+	case s.Alone && len(s.voters()) >= 3 && !s.state(name).TimedOut: // the outage may be only one late reply
 		return []Step{{Action: Wait, On: name, Why: outage, Brief: true}}
 	}
 	return nil
 }
 
 const (
-	// A member that cannot be asked counts as ready within these limits. Members greet twice a second.
+	// A member that the run does not contact counts as ready within these limits of silence and log entries
+	// behind. Members check each other twice a second.
 	maxSilentSeconds = 1.5
 	maxBehind        = 1000
 )
 
-// outage says why the cluster would not serve while a node restarts; empty: it would. recovers
-// is set if there is a quorum once the node is back.
+// outage returns why the cluster would not serve while a node restarts, or "" if it would. recovers reports
+// whether there is a quorum once the node is back.
 func (s *planner) outage(name string) (why string, recovers bool) {
 	voters := s.voters()
 	var absent []string
@@ -268,7 +279,7 @@ func (s *planner) awaitAgreement() (steps []Step) {
 	return steps
 }
 
-// isConverged reports whether nothing is left that would explain a difference between members.
+// isConverged reports whether all changes are complete, so that members should no longer differ in settings.
 func (s *planner) isConverged() bool {
 	hasOtherMembers := s.unlistedMembers() != nil || len(s.pendingRemovals()) > 0
 	isPartialRun := s.Alone || s.NoStart

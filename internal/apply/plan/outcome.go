@@ -6,17 +6,21 @@ import (
 	"strings"
 )
 
+// This file records the results of steps in each node's State, and turns the final states into the summary
+// that "cluster apply" prints. State and planner are in state.go.
+
 // Outcome is the state of one node or member at the end of a run.
 type Outcome struct {
 	Name, Text string
 	OK         bool
-	Exposed    bool // it is not known to be up to date, so it may still accept a removed secret
-	// OldConnections is set if some that are open use an old secret. The server does not say whether that is still in its file.
+	Exposed    bool // the node is not known to be up to date, so it may still accept a removed secret
+	// OldConnections is set if open connections use a secret that is being rotated out or was removed.
 	OldConnections bool
-	MayBootstrap   bool // it is an initial member that is not known to have CLUSTER_JOIN
+	MayBootstrap   bool // the node is an initial member without a known CLUSTER_JOIN, so it could bootstrap a second cluster
 }
 
-// Outcomes describes the wanted nodes, and then the members that should not be there.
+// Outcomes returns the final report of a run: the wanted nodes, and then the members that should not be
+// there.
 func Outcomes(w Wanted, a Actual) (all []Outcome) {
 	s := newPlanner(w, a)
 	converged := s.isConverged()
@@ -25,7 +29,7 @@ func Outcomes(w Wanted, a Actual) (all []Outcome) {
 		o := Outcome{Name: n.Name, Text: s.problem(n), Exposed: state.mayAcceptOldSecret(w.NoStart)}
 		lacksJoin := state.LacksJoin || state.Unreachable != "" || slices.Contains(state.Outdated, Join) && !state.isMember()
 		o.MayBootstrap = s.Bootstrapped && n.Founders != nil && lacksJoin
-		if s.Alone && state.isWrongHost() { // the run says nothing of the node, which is elsewhere
+		if s.Alone && state.isWrongHost() { // the command ran on another node's host, so it says nothing about this node
 			o.Exposed, o.MayBootstrap = false, false
 		}
 		o.OldConnections = state.Running && state.OldConnections > 0
@@ -66,7 +70,7 @@ func (s *State) isWrongHost() bool {
 	return s.Unreachable == "" && s.Rejected != "" && s.OtherNode != ""
 }
 
-// problem says why a node does not serve with the wanted files; empty: it does.
+// problem returns why a node does not serve with the wanted files, or "" if it does.
 func (s *planner) problem(n Node) string {
 	own, unreached := s.localProblem(n), s.whyUnreached(n)
 	switch {
@@ -78,7 +82,7 @@ func (s *planner) problem(n Node) string {
 	return own + "; " + unreached
 }
 
-// localProblem is the part of a node's problem that needs no other member as a witness.
+// localProblem is problem without the check that other members reach the node's peer port.
 func (s *planner) localProblem(n Node) string {
 	state := s.state(n.Name)
 	now := "stopped; "
@@ -125,7 +129,8 @@ func (s *planner) localProblem(n Node) string {
 	return ""
 }
 
-// waitsForOthers is no failure of a node that is installed alone: the next hosts come after it.
+// waitsForOthers reports whether a node of a single-node run is merely waiting for its peers. That is not a
+// failure: the operator installs the other hosts next.
 func (s *planner) waitsForOthers(n Node, state *State) bool {
 	return s.Alone && (!s.Bootstrapped && len(n.Founders) > 1 || state.Status != nil && state.Status.QuorumLost)
 }
@@ -175,14 +180,15 @@ func (a Actual) Record(step Step, failure string) {
 		state.Unloaded, state.OldConnections, state.TimedOut = "", 0, false
 	}
 	if slices.Contains([]Action{Start, Restart}, step.Action) && failure == "" {
-		for _, other := range a.Nodes { // it may be what they have waited for
+		for _, other := range a.Nodes { // the started node may be what the others were waiting for
 			other.TimedOut = false
 		}
 	}
 }
 
-// Observe notes a node's report. lacksSettings is set if the cluster exists, and the node's environment
-// file is not the wanted one: a node of release 0.5.0 tells no more than that, and would restart for CLUSTER_JOIN.
+// Observe stores a node's report. lacksSettings means that the cluster exists and the node's environment file
+// differs from the wanted one. A member is not restarted for CLUSTER_JOIN alone. Both rules serve nodes of
+// release 0.5.0, which do not report Joins, and list that setting as outdated.
 func (s *State) Observe(r Report, lacksSettings bool) {
 	s.Report, s.LacksJoin = r, lacksSettings && !r.Joins
 	if s.isMember() && slices.Equal(s.Outdated, []string{Join}) {
@@ -190,7 +196,7 @@ func (s *State) Observe(r Report, lacksSettings bool) {
 	}
 }
 
-// Reject notes the result of a node's check, after its report. failure is empty if it has passed.
+// Reject stores the result of a node's check; failure is empty if it passed. Call it after Observe.
 func (s *State) Reject(failure string, alone bool) {
 	switch s.Rejected = failure; {
 	case !s.isWrongHost():

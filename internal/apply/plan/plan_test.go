@@ -69,7 +69,7 @@ func (w *world) joined() {
 	w.node("n3").Report = Report{Disk: "second", HasData: true, Running: true, Ready: true, Status: w.status}
 }
 
-// recovered has the last node be the only one with data, after the first nodes have founded the cluster.
+// recovered has the last node be the only one with data, after the first nodes have bootstrapped the cluster.
 func (w *world) recovered(founders int) {
 	for i := range w.Wanted.Nodes {
 		n, m := &w.Wanted.Nodes[i], &w.status.Members[i]
@@ -339,7 +339,7 @@ func TestReloadsComeFirstAndExposedNodesAreNamed(t *testing.T) {
 	}
 }
 
-// Even a host that is to join may still have the settings of a founder.
+// Even a host that is to join may still have the settings of an initial member.
 func TestSystemdMustNotStartAnEmptyNode(t *testing.T) {
 	w := healthy(4)
 	w.replace("n3:1", "")

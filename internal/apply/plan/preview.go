@@ -7,7 +7,8 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// Preview returns the steps of a run in which none fails, without the waits, and how that run ends.
+// Preview simulates a run in which no step fails, for --dry-run. It returns the steps, without waits, and the
+// outcomes.
 func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 	a := Actual{Nodes: map[string]*State{}, Refused: map[string]string{}}
 	maps.Copy(a.Refused, now.Refused)
@@ -31,7 +32,8 @@ func Preview(w Wanted, now Actual) (all []Step, end []Outcome) {
 	}
 }
 
-// predict changes the reports as successful steps would.
+// predict updates the nodes' reports as if the steps had succeeded. All simulated members share one cluster
+// status.
 func (s *planner) predict(steps []Step) {
 	view := replica.Status{Applied: 1}
 	if s.view != nil {
@@ -54,7 +56,7 @@ func (s *planner) predict(steps []Step) {
 		}
 	}
 	running := s.nodesWhere(func(_ Node, state *State) bool { return state.Running })
-	if s.view == nil { // those with data are taken for the members
+	if s.view == nil { // no node reports the members, so assume the nodes with data, or the initial members of a new cluster
 		for _, n := range s.Wanted.Nodes {
 			if state := s.state(n.Name); state.HasData || !s.Bootstrapped && n.Founders != nil {
 				view.Members = append(view.Members, replica.Member{Name: n.Name, Peer: n.Peer, ID: state.Disk, Voter: true, Health: &replica.Health{}})
@@ -76,13 +78,13 @@ func (s *planner) predict(steps []Step) {
 			m.Voter, state.HasData, state.Status = m.Voter || state.Ready, true, &view
 		}
 		hasMoved := isMember && state.Restarted && m.Peer != s.wanted(name).Peer
-		if state.Ready && (!wasReady || hasMoved) { // its peer port is expected to answer
+		if state.Ready && (!wasReady || hasMoved) { // assume that the peer port will answer
 			m.Health = &replica.Health{}
 		}
 	}
 }
 
-// commonHealth returns a member's health for the one view that all nodes get: what any of them has heard.
+// commonHealth returns a member's health for the shared status, from what any node has heard of the member.
 func (s *planner) commonHealth(m *replica.Member) *replica.Health {
 	switch {
 	case s.hasReadyWitness(m):

@@ -6,11 +6,12 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// A node behind its own firewall dials out, so it joins, votes and is ready. Once it leads, clients
-// may reach no leader. Only the other members can tell: they ask at its peer port twice a second.
+// This file detects members whose peer port is blocked. A node behind a firewall can still dial out, so it
+// joins, votes and reports ready; but once it is the leader, clients may be unable to reach it. Only the
+// other members, the witnesses, can tell: each checks its peer port twice a second.
 
-// healthSeenBy returns the health of a member as a node knows it; nil: the member has never answered it.
-// canTell is false if the node tells no status, or is not another member that knows this one.
+// healthSeenBy returns m's health as witness knows it, or nil if m has never answered witness. canTell is
+// false if witness reports no status, or is not another member that knows m.
 func (s *planner) healthSeenBy(witness string, m *replica.Member) (health *replica.Health, canTell bool) {
 	status := s.state(witness).Status
 	if status == nil || witness == m.Name {
@@ -24,7 +25,7 @@ func (s *planner) healthSeenBy(witness string, m *replica.Member) (health *repli
 	return status.Members[other].Health, true
 }
 
-// lastAnswer returns the latest answer from a member's peer port to another member; nil: none is known.
+// lastAnswer returns the most recent reply of m's peer port to any other member, or nil.
 func (s *planner) lastAnswer(m *replica.Member) (latest *replica.Health) {
 	for _, witness := range s.nodesWhere(func(Node, *State) bool { return true }) {
 		health, _ := s.healthSeenBy(witness, m)
@@ -40,14 +41,16 @@ func (s *planner) hasAnsweredWithin(seconds float64, m *replica.Member) bool {
 	return answer != nil && answer.SilentSeconds < seconds
 }
 
-// isUnreachedFor reports whether a member runs, and its peer port has answered no other member for so long.
+// isUnreachedFor reports whether a running member's peer port has answered no other member for that many
+// seconds.
 func (s *planner) isUnreachedFor(seconds float64, name string) bool {
 	m := s.member(name)
 	isRunningMember := m != nil && s.state(name).Running
 	return isRunningMember && !s.hasAnsweredWithin(seconds, m) && s.hasReadyWitness(m)
 }
 
-// hasReadyWitness reports whether a member's silence means anything: a node that is not ready may be cut off itself.
+// hasReadyWitness reports whether a ready member can observe m. Otherwise m's silence proves nothing, because
+// a witness that is not ready may be partitioned itself.
 func (s *planner) hasReadyWitness(m *replica.Member) bool {
 	witnesses := s.nodesWhere(func(n Node, other *State) bool {
 		_, canTell := s.healthSeenBy(n.Name, m)
@@ -56,23 +59,24 @@ func (s *planner) hasReadyWitness(m *replica.Member) bool {
 	return witnesses != nil
 }
 
-// hasJoined reports whether a voter that was added can take the place of another one.
+// hasJoined reports whether an added voter works well enough to replace another voter.
 func (s *planner) hasJoined(m *replica.Member) bool {
 	state := s.state(m.Name)
 	isDown := state.Unreachable != "" || !state.Running
 	wasTried := state.Started || state.Restarted || state.Failed != ""
 	switch {
-	case len(s.Wanted.Nodes) == 1: // no other node can be asked
+	case len(s.Wanted.Nodes) == 1: // there is no witness
 		return true
 	case isDown && wasTried: // this run has seen it fail
 		return false
-	case isDown: // it may have been added long ago, and then holds nothing back
+	case isDown: // a member that was added long ago and is down now must not block removals
 		return s.lastAnswer(m) != nil
 	}
 	return state.Ready && s.hasAnsweredWithin(lostAfterSeconds, m)
 }
 
-// awaitPeerPorts gives a member that has just started the time to be asked, before the run blames its firewall.
+// awaitPeerPorts gives the other members time to reach a node that has just started, before the run blames
+// its firewall.
 func (s *planner) awaitPeerPorts() []Step {
 	silent := s.nodesWhere(func(n Node, state *State) bool {
 		return state.Ready && !state.TimedOut && s.isUnreachedFor(maxSilentSeconds, n.Name)
@@ -80,10 +84,10 @@ func (s *planner) awaitPeerPorts() []Step {
 	return stepsFor(silent, Step{Action: Wait, Why: "no other member reaches its peer port", Brief: true})
 }
 
-// whyUnreached is empty unless a member runs, and no other member reaches it.
+// whyUnreached returns a diagnosis if a member runs and no other member reaches it; otherwise "".
 func (s *planner) whyUnreached(n Node) string {
 	isUnreached := !s.NoStart && s.state(n.Name).Unreachable == "" && s.isUnreachedFor(lostAfterSeconds, n.Name)
-	if !isUnreached || s.startBlocker(n) != "" { // with an obstacle, the member may be another process
+	if !isUnreached || s.startBlocker(n) != "" { // if the node cannot start, the member may be another process
 		return ""
 	}
 	return "no other member reaches its peer port " + s.member(n.Name).Peer + ": open its host's firewall for peers and clients; see " + seeMembers

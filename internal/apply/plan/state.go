@@ -1,7 +1,8 @@
-// Package plan decides what cluster apply does next, from what is wanted and what the nodes report.
+// Package plan decides what "cluster apply" does next, from the wanted state and the nodes' reports.
 //
-// It is pure, and knows nothing of earlier runs: so a run after an interrupted one needs no special
-// case. Package apply observes the nodes, calls Refuse once, and then Next until no step is left.
+// The wanted state comes from the configuration directory that package prepare writes, with one folder of
+// files per node. Planning is pure and keeps no state between runs, so a run after an interrupted one needs
+// no special case. Package apply observes the nodes, calls Refuse once, and then Next until no step is left.
 package plan
 
 import (
@@ -17,10 +18,10 @@ const Join = "CLUSTER_JOIN"
 type Wanted struct {
 	Nodes        []Node
 	Removals     []Removal
-	Revisions    []string // the ids of the directory's revisions, oldest first
-	Bootstrapped bool     // the cluster has been seen
+	Revisions    []string // the IDs of the directory's revisions, oldest first
+	Bootstrapped bool     // the cluster is known to exist
 
-	Alone         bool // the run is on the only node of Nodes, and leaves the membership as it is
+	Alone         bool // "cluster install": Nodes has only the local node, and the membership is not changed
 	NoStart       bool
 	AllowOutage   bool
 	AllowRollback bool
@@ -29,90 +30,92 @@ type Wanted struct {
 // Node is a wanted member.
 type Node struct {
 	Name, Peer, Client string
-	Founders           []string // the nodes that it bootstraps the cluster with; nil: it joins
-	TakesSlot          bool     // it serves protocol 3, and takes a vacant slot when it joins
-	Readded            bool     // a command without --remove has named it last, which may undo a removal
-	Expired            string   // names a certificate of its folder that has expired
+	Founders           []string // the initial members that the node bootstraps the cluster with; nil if it joins
+	TakesSlot          bool     // the node serves wire protocol 3, and takes a vacant slot number when it joins
+	Readded            bool     // the node was last named without --remove, which may cancel a pending removal
+	Expired            string   // the name of an expired certificate in the node's folder, if any
 }
 
-// Removal is a member that is to leave. A later member may have its name, and its address too.
+// Removal is a member that is to leave. Its replacement may reuse its name and its address.
 type Removal struct {
 	Name string `json:"name"`
 	Peer string `json:"peer"`
-	ID   string `json:"id,omitempty"` // of its disk; empty: it was never seen
+	ID   string `json:"id,omitempty"` // the member ID; empty if the member was never seen
 }
 
-// Revision names one state of a directory. The id is a hash of that state and the previous id, so
-// two copies differ at the same number only if they were edited differently.
+// Revision identifies one version of the directory. ID is a hash of the contents and the previous ID, so two
+// copies differ at the same number only if they were edited differently.
 type Revision struct {
 	Number int    `json:"number"` // counts from 1; 0: none
 	ID     string `json:"id"`
 }
 
-// Report is what a node says of itself, compared with its folder.
+// Report is a node's description of its state, compared with its folder.
 type Report struct {
 	Revision     Revision `json:"revision"`
-	OtherCA      bool     `json:"other_ca"`     // it trusts none of the folder's CAs for peers
-	Bootstrapped bool     `json:"bootstrapped"` // it has seen the cluster
-	Joins        bool     `json:"joins"`        // its installed settings cannot bootstrap a cluster
+	OtherCA      bool     `json:"other_ca"`     // the node trusts none of the folder's CAs for peers
+	Bootstrapped bool     `json:"bootstrapped"` // the node has seen the cluster
+	Joins        bool     `json:"joins"`        // the installed settings cannot bootstrap a cluster
 	Answers
 
-	Disk    string `json:"disk"`     // the member id in its data directory; empty: none
-	HasData bool   `json:"has_data"` // a node that waits for its cluster has an id, and no data
+	Disk    string `json:"disk"`     // the member ID in the data directory, if any
+	HasData bool   `json:"has_data"` // false while the node waits for its cluster, although it has an ID
 	Fresh   bool   `json:"fresh"`    // always set: otherwise apply of release 0.5.0 may remove a replacement
 
-	// OtherNode names the node that the host runs instead, or whose settings it has beside data.
+	// OtherNode names a different node that runs on this host, or whose settings and data the host has.
 	OtherNode string `json:"other_node,omitempty"`
 
 	Changed []string `json:"changed"` // files that differ from the folder's
-	Running bool     `json:"running"` // as the node of the folder
+	Running bool     `json:"running"` // a process runs with the folder's node name
 	Ready   bool     `json:"ready"`
 	// Outdated names the settings and files that only a restart puts into effect.
 	Outdated []string `json:"outdated"`
-	// OldSecrets is set if secrets or access rules are among them.
+	// OldSecrets is set if Outdated includes secrets or access rules.
 	OldSecrets bool            `json:"old_secrets"`
-	Status     *replica.Status `json:"status"` // nil: it does not answer
+	Status     *replica.Status `json:"status"` // nil if the admin port does not answer
 }
 
-// Answers are what the other nodes have told a node at their peer ports, during its check.
+// Answers is what a node learned from the other nodes' peer ports during its check.
 type Answers struct {
-	Awaited     bool `json:"awaited"`       // the cluster waits for it
-	Isolated    bool `json:"isolated"`      // none of them has answered with data
-	OtherCARuns bool `json:"other_ca_runs"` // one of them has none of the folder's CAs
+	Awaited     bool `json:"awaited"`       // the cluster lists this node, and waits for it to join
+	Isolated    bool `json:"isolated"`      // no node with data answered
+	OtherCARuns bool `json:"other_ca_runs"` // some node's certificate is from none of the folder's CAs
 }
 
 // State is a node as one run knows it.
 type State struct {
 	Report
-	Unreachable string // why; the report is then void
-	Rejected    string // why its check has failed
-	Failed      string // why a step on it has failed
-	Unloaded    string // why its reload has failed
+	Unreachable string // why the node is unreachable; Report is then invalid
+	Rejected    string // why the check of its files failed
+	Failed      string // why a step failed
+	Unloaded    string // why the reload failed
 
-	OldConnections int // those with an old or removed secret that its reload has left open
+	OldConnections int // connections that still use an old or removed secret after the reload
 
-	Installed         bool // it has been given its secrets, access rules and certificates
-	SettingsInstalled bool // it has been given its settings too, without a restart
+	Installed         bool // this run has installed the secrets, access rules and certificates
+	SettingsInstalled bool // this run has installed the settings too, without a restart
 	LacksJoin         bool // the cluster exists, and the node is not known to have CLUSTER_JOIN
-	Started           bool // from standstill
+	Started           bool // this run has started the node, as opposed to restarting a member
 	Restarted         bool
-	TimedOut          bool // a wait for it has timed out
+	TimedOut          bool // a wait for the node has timed out
 }
 
-// Actual is all that a run knows.
+// Actual is the observed state of the cluster during a run.
 type Actual struct {
 	Nodes map[string]*State // has each wanted node
 	// Refused says why the cluster has not added or removed a member, by name.
 	Refused map[string]string
 }
 
-// planner is the input of a decision.
+// planner combines the wanted and the actual state for one decision.
 type planner struct {
 	Wanted
 	Actual
-	// view is the most recent status that has the members; nil: there is none.
+	// view is the best cluster status that a node reports: from a ready node if possible, and then with the
+	// highest applied index. It is nil if no node knows the members.
 	view *replica.Status
-	// viewIsCurrent is set if view is that of a ready node, and so may be relied on for who is no member.
+	// viewIsCurrent is set if view is from a ready node. Only then does a missing name prove that it is no
+	// member.
 	viewIsCurrent bool
 }
 
@@ -153,7 +156,7 @@ func (s *planner) wanted(name string) *Node {
 
 func (s *planner) state(name string) *State { return s.Actual.Nodes[name] }
 
-// nodesWhere returns the wanted nodes that can be reached and meet a condition.
+// nodesWhere returns the names of the reachable wanted nodes that meet a condition.
 func (s *planner) nodesWhere(meets func(Node, *State) bool) (names []string) {
 	for _, n := range s.Wanted.Nodes {
 		if state := s.state(n.Name); state.Unreachable == "" && meets(n, state) {
@@ -163,7 +166,7 @@ func (s *planner) nodesWhere(meets func(Node, *State) bool) (names []string) {
 	return names
 }
 
-// voters assumes the wanted nodes if no node tells the members.
+// voters returns the voters' names, or all wanted nodes if the membership is unknown.
 func (s *planner) voters() (names []string) {
 	if s.view == nil {
 		for _, n := range s.Wanted.Nodes {
