@@ -1,6 +1,8 @@
-// Package access owns ACCESS_FILE: which user a secret identifies, which keys that user may use,
-// and the limits of users and prefixes. It enforces nothing itself, and never prints a secret.
-// Packages loop and internal/gateway ask a Policy; a reload gives them another.
+// Package access parses ACCESS_FILE: which user a secret identifies, which keys that user may use, and the
+// limits of users and key prefixes. It enforces nothing itself, and never prints a secret. Packages loop and
+// internal/gateway consult a Policy, which a reload replaces.
+//
+// Citations with § refer to docs/reference/protocol.md, and those with E to protocol-extensions.md.
 package access
 
 import (
@@ -15,12 +17,12 @@ import (
 	"ticketing.example/internal/quota"
 )
 
-// Policy is the rules of one reading of the file. It never changes.
+// Policy is the immutable result of loading the file once.
 type Policy struct {
-	Users  []*User                 // by name
-	Quotas map[string]quota.Limits // by prefix
-	// Secrets are all that are accepted, those of AUTH_SECRET too; nil: clients need none. They
-	// say that a secret is required. Only Authenticate and Bearer say what it allows.
+	Users  []*User                 // sorted by name
+	Quotas map[string]quota.Limits // keyed by prefix
+	// Secrets has all accepted secrets, including those of AUTH_SECRET; nil means that clients need none. It
+	// only shows that a secret is required: use Authenticate or Bearer to learn what a secret allows.
 	Secrets *auth.Secrets
 
 	quotaPrefixes quota.Prefixes
@@ -28,14 +30,15 @@ type Policy struct {
 	byHash        map[[sha256.Size]byte]*Login
 }
 
-// User is who a secret stands for. A nil User is AUTH_SECRET, which may use all keys.
+// User is the identity behind a secret. A nil User stands for AUTH_SECRET, which may use all keys.
 type User struct {
 	Name           string
 	MaxConnections int // per node; quota.Unlimited if the file has none
 	Prefixes       quota.Prefixes
 }
 
-// UserHello is the client id of a hello in which the HTTP API names the user of its next requests (E12.6).
+// UserHello is a reserved client ID. The HTTP gateway sends all users' requests over one connection, and a
+// hello frame with this ID names the user of the requests that follow (E12.6).
 var UserHello = [codec.ClientIDSize]byte([]byte("ticketing/user/1"))
 
 // Login is one accepted secret.
@@ -45,13 +48,13 @@ type Login struct {
 	hash   [sha256.Size]byte
 }
 
-// hashOf leaves out the blanks that an HTTP header cannot carry, and a byte order mark.
+// hashOf hashes a secret without a byte order mark or surrounding blanks, which an HTTP header cannot carry.
 func hashOf(secret []byte) [sha256.Size]byte {
 	return sha256.Sum256(bytes.Trim(bytes.TrimPrefix(secret, []byte("\ufeff")), " \t"))
 }
 
-// Authenticate runs a step of a handshake with each secret, whichever is right, and returns the
-// one that it accepts. Policy.Secrets must not be nil.
+// Authenticate runs a handshake step against every secret, even after a match, and returns the login that
+// step accepts. used is the number of input bytes consumed. Policy.Secrets must not be nil.
 func (p *Policy) Authenticate(step func(*auth.Secrets) (int, auth.Verdict)) (login *Login, used int, outcome auth.Verdict) {
 	outcome = auth.Denied
 	for _, l := range p.logins {
@@ -65,13 +68,13 @@ func (p *Policy) Authenticate(step func(*auth.Secrets) (int, auth.Verdict)) (log
 	return login, used, outcome
 }
 
-// Bearer returns the secret that an HTTP bearer token is, or nil.
+// Bearer returns the login for an HTTP bearer token, or nil.
 func (p *Policy) Bearer(token string) *Login { return p.byHash[hashOf([]byte(token))] }
 
-// Current returns what a secret of an earlier policy is in this one, or nil if it was revoked.
+// Current returns this policy's login for a login of an earlier policy, or nil if its secret was revoked.
 func (p *Policy) Current(former *Login) *Login { return p.byHash[former.hash] }
 
-// Denied returns the first of a key or key set that the user may not use, or nil.
+// Denied returns the first key that the user may not use, or nil. keys is one key, or a space-separated set.
 func (u *User) Denied(keys []byte) []byte {
 	for u != nil && len(keys) > 0 {
 		key, rest := codec.CutKey(keys)
@@ -104,7 +107,7 @@ func (p *Policy) Digest() string {
 	return fmt.Sprintf("%.6x", sum.Sum(nil))
 }
 
-// Fingerprint is auth.Secrets.Fingerprint, but also depends on whose each secret is.
+// Fingerprint extends auth.Secrets.Fingerprint to cover which user each secret belongs to.
 func (p *Policy) Fingerprint() auth.Secret {
 	if len(p.Users) == 0 {
 		return p.Secrets.Fingerprint()

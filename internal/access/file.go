@@ -23,23 +23,23 @@ import (
 const (
 	maxFileBytes = 1 << 20
 
-	// maxSecrets bounds the time of a handshake, which tries each on an event loop.
+	// maxSecrets bounds the time of a handshake, which tries every secret on an event loop.
 	maxSecrets = 256
 
-	// maxTOMLKeys is how many keys a valid file can have, if each field is written as users.NAME.FIELD.
+	// maxTOMLKeys is how many TOML keys a valid file can have, if each field is written as users.NAME.FIELD.
 	maxTOMLKeys = 3 * (3*maxSecrets + 2*quota.MaxPrefixes)
 )
 
 var userName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
-// File is ACCESS_FILE, over all its readings.
+// File loads ACCESS_FILE, a TOML file of users and quotas, and keeps state between reloads.
 type File struct {
 	Path        string
-	secrets     map[string]*credentials.Secrets // by path; each notices a file that is half written
-	secretFiles []string                        // see SecretFiles
+	secrets     map[string]*credentials.Secrets // keyed by path; kept so that a reload detects a half-written file
+	secretFiles []string
 }
 
-// SecretFiles returns each secret_file of the last reading, as the file spells it.
+// SecretFiles returns the secret_file paths of the last Load, as written in the file.
 func (f *File) SecretFiles() []string { return f.secretFiles }
 
 // Load reads the file and its secret files. admin are the secrets of AUTH_SECRET, or nil.
@@ -77,7 +77,7 @@ func (f *File) load(admin *auth.Secrets) (*Policy, error) {
 	); err != nil {
 		return nil, err
 	}
-	if len(p.Users)+len(p.Quotas) == 0 { // as a file is while an editor writes it
+	if len(p.Users)+len(p.Quotas) == 0 { // an editor may have truncated the file to rewrite it
 		return nil, errors.New(`it is empty: must have a table [users.NAME] or [quotas."PREFIX"]`)
 	}
 	p.quotaPrefixes = quota.NewPrefixes(slices.Collect(maps.Keys(p.Quotas)))
@@ -159,7 +159,7 @@ func (p *Policy) addQuota(prefix string, t table) error {
 	if len(p.Quotas) == quota.MaxPrefixes {
 		return t.errorf("", "more than %d quotas", quota.MaxPrefixes)
 	}
-	for shorter := range p.Quotas { // they come in ascending order
+	for shorter := range p.Quotas { // quotas are added in ascending order, so a prefix comes before its extensions
 		if strings.HasPrefix(prefix, shorter) {
 			return t.errorf("", "overlapping quotas: %q begins with %q, and a key must have only one quota", prefix, shorter)
 		}

@@ -10,17 +10,18 @@ import (
 	"ticketing.example/internal/quota"
 )
 
-// Resource is a bounded resource or a shared table of a server.
+// Resource documents a bounded resource or shared table of the server, and how users are kept from exhausting
+// it for each other.
 type Resource struct {
 	Name    string
 	Part    Part
-	Divided string // how; docs/internals/sharing.md repeats it
-	Shared  bool   // it is not divided, and Divided says what follows from that
+	Divided string // how the resource is divided among users; docs/internals/sharing.md repeats the text
+	Shared  bool   // the resource is not divided, and Divided describes the consequence
 
-	gaps func(*Policy, Limits) []string // nil: no file can get it wrong
+	gaps func(*Policy, Limits) []string // finds gaps in a policy (see Gaps); nil if none is possible
 }
 
-// Part is where a Resource is. The tests of that package have a case for each that is divided.
+// Part is the component that owns a Resource. Its package has a test case for each divided resource.
 type Part uint8
 
 // The parts.
@@ -29,10 +30,10 @@ const (
 	Gateway             // internal/gateway, and its tunnel to the leader
 )
 
-// Limits are the server's own.
+// Limits are the server-wide limits.
 type Limits struct{ Keys, Waiters, Connections int }
 
-// Resources lists the limits and tables that users share. Add a row for each new one.
+// Resources lists the limits and tables that the users of ACCESS_FILE share. Add a row for each new one.
 var Resources = []Resource{
 	{Name: "active keys", Divided: "by the quota `holds`", gaps: holdGaps},
 	{Name: "holds that come back after a crash", Divided: "by the quota `holds`; stored and replicated holds always load"},
@@ -56,7 +57,7 @@ var Resources = []Resource{
 	{Part: Gateway, Name: "tunnels to the leader", Shared: true, Divided: "one per member, of 32; no user can open one"},
 }
 
-// Gaps says where the limits of the file do not keep one user from exhausting those of the server.
+// Gaps describes each way in which the policy still lets one user exhaust a server-wide limit.
 func (p *Policy) Gaps(maxKeys, maxWaiters, maxConnections int) (gaps []string) {
 	for _, r := range Resources {
 		if r.gaps != nil {
@@ -106,11 +107,12 @@ func waiterGaps(p *Policy, server Limits) []string {
 	return p.quotaGaps("waiters", server.Waiters, func(l quota.Limits) int { return l.Waiters })
 }
 
-// quotaGaps compares with the last use at which the admission is open (§7.4).
+// quotaGaps compares the sum of the quotas with the highest usage that the server still admits: it refuses
+// acquires from 90 % of serverLimit (§7.4).
 func (p *Policy) quotaGaps(field string, serverLimit int, limit func(quota.Limits) int) []string {
 	sum := 0
 	for _, l := range p.Quotas {
-		sum += limit(l) % quota.Unlimited
+		sum += limit(l) % quota.Unlimited // an unlimited quota adds 0
 	}
 	return p.limitGaps(field, sum, (serverLimit*9-1)/10, func(u *User) string {
 		for _, prefix := range u.Prefixes.All() {
@@ -135,7 +137,7 @@ func connectionGaps(p *Policy, server Limits) []string {
 	})
 }
 
-// limitGaps reports a sum above the room, and the first user without a limit. A sole user needs none.
+// limitGaps reports a sum of limits above room, and the first user without a limit. A sole user needs none.
 func (p *Policy) limitGaps(field string, sum, room int, unlimited func(*User) string) (gaps []string) {
 	if sum > room {
 		gaps = append(gaps, fmt.Sprintf("%s add up to %d, and the server has room for %d", field, sum, room))

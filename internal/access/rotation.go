@@ -6,9 +6,8 @@ import (
 	"ticketing.example/auth"
 )
 
-// IsOld reports whether a secret is not the first of its file, which is the one that clients use.
-// That is so for one that is being rotated out, or that a reload has removed. Without ACCESS_FILE, p
-// is nil, and plain are the accepted secrets.
+// IsOld reports whether a secret is being rotated out or was removed by a reload. Clients use the first
+// secret of a file, so any other is old. Without ACCESS_FILE, p is nil, and plain has the accepted secrets.
 func (p *Policy) IsOld(secret []byte, plain *auth.Secrets) bool {
 	hash := hashOf(secret)
 	if p == nil {

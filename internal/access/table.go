@@ -12,10 +12,11 @@ import (
 	"ticketing.example/internal/quota"
 )
 
-// table is a TOML table that can name the line of a mistake in it.
+// table is a decoded TOML table of ACCESS_FILE. It keeps the source text, so that errors can have line
+// numbers.
 type table struct {
-	text   []byte // of the whole file
-	path   []string
+	text   []byte   // the whole file
+	path   []string // the table's dotted key
 	fields map[string]any
 }
 
@@ -24,7 +25,7 @@ func (t table) errorf(field, format string, args ...any) error {
 	return fmt.Errorf("line %d: %s", lineOf(t.text, append(slices.Clip(t.path), field)), fmt.Sprintf(format, args...))
 }
 
-// lineOf returns the first line whose key has the most in common with a path.
+// lineOf returns the number of the first line whose key shares the longest prefix with path.
 func lineOf(text []byte, path []string) (line int) {
 	var parser unstable.Parser
 	var header []string
@@ -52,8 +53,8 @@ func lineOf(text []byte, path []string) (line int) {
 	return line
 }
 
-// checkKeyCount refuses a file whose decoding would be slow: the time grows with the square of its
-// keys. Each part of a dotted key counts. Mistakes of syntax are left to the decoder.
+// checkKeyCount refuses a file with too many TOML keys, because decoding time is quadratic in their number.
+// Each part of a dotted key counts. Syntax errors are left to the decoder.
 func checkKeyCount(text []byte) error {
 	var parser unstable.Parser
 	keys := 0

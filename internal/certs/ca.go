@@ -14,14 +14,13 @@ import (
 	"time"
 )
 
-// Authority is a private certificate authority: its certificate and key.
+// Authority is a private CA: its certificate and key.
 type Authority struct{ tls.Certificate }
 
-// clockSkew is how far behind the clock of a machine may be that is shown a
-// certificate right after it was made.
+// clockSkew backdates new certificates, so that a machine whose clock is behind accepts them.
 const clockSkew = time.Hour
 
-// NewAuthority makes an authority.
+// NewAuthority creates a self-signed CA.
 func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
@@ -33,7 +32,6 @@ func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, 
 	return &Authority{own}, err
 }
 
-// loadCA reads an authority that was made before.
 func loadCA(crt, key string) (*Authority, error) {
 	pair, err := tls.LoadX509KeyPair(crt, key)
 	if err != nil {
@@ -45,8 +43,8 @@ func loadCA(crt, key string) (*Authority, error) {
 	return &Authority{pair}, nil
 }
 
-// Issue makes a certificate for a server at hosts, for a client if there are
-// none, or for both.
+// Issue creates a server certificate for hosts, or a client certificate if there are none. With alsoClient, a
+// server certificate is valid for client authentication too.
 func (a *Authority) Issue(name string, hosts []string, alsoClient bool, now, until time.Time) (tls.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
@@ -69,8 +67,7 @@ func (a *Authority) Issue(name string, hosts []string, alsoClient bool, now, unt
 	return a.Sign(template)
 }
 
-// Sign makes a key and the certificate for it. An authority without a key signs
-// with the new one: its own.
+// Sign generates a key and signs a certificate for it. On a zero Authority, the certificate is self-signed.
 func (a *Authority) Sign(template *x509.Certificate) (c tls.Certificate, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -93,7 +90,7 @@ func (a *Authority) Sign(template *x509.Certificate) (c tls.Certificate, err err
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, err
 }
 
-// EncodePEM returns a certificate and its key as files have them.
+// EncodePEM encodes a certificate and its private key.
 func EncodePEM(c *tls.Certificate) (cert, key []byte, err error) {
 	private, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
 	if err != nil {

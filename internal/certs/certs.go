@@ -1,9 +1,9 @@
-// Package certs makes the certificates that TLS needs for a start: two private
-// authorities, and what they vouch for.
+// Package certs generates two private CAs, one for the nodes of a cluster and one for the client port, and
+// issues certificates from them.
 //
-// They are two because a program with a certificate of the nodes' authority is a node: a
-// client's certificate must not be one. The package writes files, and only Update replaces one.
-// The certs command and package internal/prepare call it.
+// The CAs are separate because any certificate of the nodes' CA authenticates its holder as a node, which a
+// client must not be able to do. Only Update replaces existing files. The certs command and package
+// internal/prepare call this package.
 package certs
 
 import (
@@ -17,28 +17,27 @@ import (
 	"time"
 )
 
-// caValidity is for how long authorities are valid: a new one has to reach every
-// node. No certificate is valid for longer.
+// caValidity is long, because a new CA must be distributed to every node. No certificate outlives its CA.
 const caValidity = 10 * 365 * 24 * time.Hour
 
-// The authorities' files are called this, and .crt or .key.
+// The base names of the CAs' .crt and .key files.
 const (
 	nodesCA   = "nodes-ca"
 	clientsCA = "clients-ca"
 )
 
-// Certificate is one that is asked for.
+// Certificate describes a certificate to issue.
 type Certificate struct {
 	file       string // without .crt and .key
-	issuer     string // authority
+	issuer     string // nodesCA or clientsCA
 	name       string
-	hosts      []string // none: of a client
-	alsoClient bool     // shown where the node connects as well
+	hosts      []string // empty for a client certificate
+	alsoClient bool     // valid for both server and client authentication
 
 	former []string // hosts that Update adds when it issues the certificate, and does not require
 }
 
-// Keeping returns the certificate of a node that others may still know by its former hosts.
+// Keeping returns w with former hosts, by which other nodes may still know this node.
 func (w Certificate) Keeping(former []string) Certificate {
 	w.former = former
 	return w
@@ -54,13 +53,13 @@ func Server(name string, hosts []string) Certificate {
 	return Certificate{file: name + "-server", issuer: clientsCA, name: name, hosts: hosts}
 }
 
-// Client is a certificate for a client to show.
+// Client is a certificate for client authentication.
 func Client(name string) Certificate {
 	return Certificate{file: name + "-client", issuer: clientsCA, name: name}
 }
 
-// Make writes certificates, and the authorities that are not there yet, to files in a
-// directory, and says what it has made. If something fails, nothing new is left behind.
+// Make writes the certificates, and any missing CA, to dir, and returns a line about each. If it fails, it
+// removes the files that it has created.
 func Make(dir string, all []Certificate, valid time.Duration) (made []string, err error) {
 	d := &directory{dir: dir, now: time.Now().Truncate(time.Second), valid: valid} // certificates have whole seconds
 	if err := d.check(all); err != nil {
@@ -73,18 +72,18 @@ func Make(dir string, all []Certificate, valid time.Duration) (made []string, er
 	return d.notes, nil
 }
 
-// directory is where certificates are made.
+// directory is the state of one Make or Update.
 type directory struct {
 	dir     string
 	now     time.Time
 	valid   time.Duration
-	created []string
-	notes   []string
+	created []string // paths to remove after a failure
+	notes   []string // messages for the operator
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.dir, name) }
 
-// check refuses to replace what is there, before anything is made.
+// check rejects duplicate names and existing files, before anything is written.
 func (d *directory) check(all []Certificate) error {
 	seen := map[string]bool{}
 	for _, w := range all {
@@ -123,7 +122,6 @@ func (d *directory) make(all []Certificate) error {
 	return nil
 }
 
-// loadOrCreateCA returns the authority that is in the directory, or makes it.
 func (d *directory) loadOrCreateCA(name string) (*Authority, error) {
 	crt, key := d.path(name+".crt"), d.path(name+".key")
 	_, crtErr := os.Lstat(crt)

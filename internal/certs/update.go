@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// expiryWarningPeriod is how long before its expiry Update warns of a certificate.
+// expiryWarningPeriod is how long before a certificate's expiry Update warns.
 const expiryWarningPeriod = 30 * 24 * time.Hour
 
-// Update is Make for a directory that may have some of the certificates. It replaces those that lack
-// a host, or all with renew, but never one of another CA. It needs a CA's key only to issue one.
-// undo puts the files back as they were, except for new CAs.
+// Update is Make for a directory that may already have some of the certificates. It reissues those that lack
+// a host, or all if renew is set, but refuses to replace a certificate from another CA. It needs a CA's key
+// only to issue. undo restores the previous files, but keeps new CAs.
 func Update(dir string, all []Certificate, valid time.Duration, renew bool) (notes []string, undo func() error, err error) {
 	d := &directory{dir: dir, now: time.Now()}
 	var wanted []Certificate
@@ -83,7 +83,7 @@ func HasExpired(text []byte) bool {
 	return err == nil && time.Now().After(leaf.NotAfter)
 }
 
-// checkCAKey refuses to issue a certificate from a CA whose key is kept elsewhere.
+// checkCAKey fails if w's CA exists but its key is missing, as when the operator keeps it offline.
 func (d *directory) checkCAKey(w Certificate) error {
 	var missing []string
 	for _, ca := range []string{nodesCA, clientsCA} {

@@ -9,13 +9,13 @@ import (
 	"slices"
 )
 
-// A Comparer lets two nodes find out whether they have the same secret, and nothing else about it.
-// A hash would not do: whoever sees it can try guesses offline.
+// A Comparer lets two nodes find out whether they have the same secret, and nothing else about it. Exchanging
+// hashes would let an observer guess the secret offline.
 //
-// It is a Diffie-Hellman exchange on P-256 whose generator is derived from the secret, as in SPEKE.
-// Each side shows a share, which is a random point whatever the secret is. Both arrive at the same
-// proof only with the same generator. So an observer learns nothing, and a caller tests one guess
-// per request, as on the client port. It authenticates nobody.
+// It is a Diffie-Hellman exchange on P-256 whose generator is derived from the secret, as in SPEKE. Each side
+// sends its key share, which is a random point whatever the secret is. Both compute the same proof only with
+// the same generator. So an observer learns nothing, and a caller can test one guess per request, as on the
+// client port. It does not authenticate either side.
 //
 // A nil Comparer has no share and no proof.
 type Comparer struct {
@@ -36,7 +36,8 @@ func NewComparer(secret []byte) *Comparer {
 	return c
 }
 
-// multiply multiplies a point by the key. Points are x coordinates; nil: x is not on the curve.
+// multiply multiplies a point, given as its x coordinate, by the private key. It returns nil if x is not on
+// the curve.
 func (c *Comparer) multiply(x []byte) []byte {
 	_, y := elliptic.UnmarshalCompressed(elliptic.P256(), append([]byte{2}, x...))
 	if y == nil {
@@ -50,7 +51,7 @@ func (c *Comparer) multiply(x []byte) []byte {
 	return product
 }
 
-// Share is what the other side needs for its Proof.
+// Share returns the public key share, which the other side passes to its Proof.
 func (c *Comparer) Share() []byte {
 	if c == nil {
 		return nil
@@ -58,7 +59,7 @@ func (c *Comparer) Share() []byte {
 	return c.share
 }
 
-// Proof equals that of the other side if the secrets are equal. It is nil for an invalid share.
+// Proof returns a value that is equal on both sides if their secrets are equal, or nil for an invalid share.
 func (c *Comparer) Proof(theirs []byte) []byte {
 	if c == nil {
 		return nil

@@ -9,7 +9,7 @@ import (
 // pemBoundaryFixer repairs files that were concatenated with byte order marks, or without final newlines.
 var pemBoundaryFixer = strings.NewReplacer("\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
 
-// cleanPEM returns a PEM file in the form that encoding/pem reads, which skips other blocks silently.
+// cleanPEM normalizes a PEM file, because encoding/pem silently skips malformed blocks.
 func cleanPEM(file []byte) []byte {
 	return []byte(pemBoundaryFixer.Replace(string(auth.DecodeText(file))) + "\n")
 }

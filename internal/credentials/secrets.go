@@ -21,23 +21,22 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// MaxSecretFile is the most that is read of a secret file: room for hundreds
-// of secrets, and a limit for a path that names something else.
+// MaxSecretFile is the size limit of a secret file in bytes. It allows hundreds of secrets, and guards
+// against a wrong path.
 const MaxSecretFile = 64 << 10
 
-// Secrets is where secrets come from: a file, a value, or nowhere.
+// Secrets loads secrets from a setting's value or from a file. Both may be unset.
 type Secrets struct {
 	Value               setting.Secret
 	File                setting.Text
-	ValueName, FileName string // how errors call them
+	ValueName, FileName string // the settings' names in errors
 	WholeFile           bool   // a reload refuses a file that has lost its final newline
 
 	terminated bool // the file ended with a newline when it was last read
 }
 
-// Load returns the secrets there are now, or nil without an error when none are
-// asked for. A setting that is given and holds no secret is an error: it never
-// means that no secret is needed.
+// Load returns the current secrets, or nil without an error if neither setting is given. A setting that is
+// given and holds no secret is an error: it never means that no secret is needed.
 func (s *Secrets) Load() (*auth.Secrets, error) {
 	switch {
 	case s.Value.Given && s.File.Given:
@@ -50,9 +49,8 @@ func (s *Secrets) Load() (*auth.Secrets, error) {
 	return nil, nil
 }
 
-// First returns the secret of a client: the value, or the first one of the file. While a
-// secret is being replaced, all nodes know the first one. Without either setting, First
-// returns nil and no error.
+// First returns the secret that a client uses: the value, or the first one in the file. During a rotation,
+// all nodes accept the first one. Without either setting, First returns nil and no error.
 func (s *Secrets) First() (auth.Secret, error) {
 	secrets, err := s.Load()
 	first, _ := secrets.First()
@@ -90,7 +88,7 @@ func (s *Secrets) fromFile() (secrets *auth.Secrets, err error) {
 // ReadableByAll reports whether every user of the machine can read the file of secrets.
 func (s *Secrets) ReadableByAll() bool {
 	info, err := os.Stat(s.File.Value)
-	return s.File.Given && err == nil && info.Mode().Perm()&0o004 != 0 && runtime.GOOS != "windows" // there, modes say nothing
+	return s.File.Given && err == nil && info.Mode().Perm()&0o004 != 0 && runtime.GOOS != "windows" // Windows has no such modes
 }
 
 // IsLikelyComment reports whether the only line of a secret file starts with "# ". That line is the
@@ -119,21 +117,21 @@ func ReadToken(file setting.Text, admin auth.Secret) (auth.Secret, error) {
 	return token, err
 }
 
-// ReadText returns a regular file of at most so many bytes as UTF-8, however an editor has saved it.
+// ReadText reads a regular file with a size limit, and converts it to UTF-8 from the encodings that editors
+// use.
 func ReadText(path string, most int) ([]byte, error) {
 	data, err := readSmall(path, most)
 	return auth.DecodeText(data), err
 }
 
-// readSmall reads a regular file of at most so many bytes. It never waits: a
-// pipe without a writer must not hold up a node that is told to read its
-// secrets again.
+// readSmall reads a regular file with a size limit in bytes. It opens the file without blocking, so that a
+// named pipe without a writer cannot stall a reload.
 func readSmall(path string, most int) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		var cause *os.PathError
 		if errors.As(err, &cause) {
-			err = cause.Err // the path is named already
+			err = cause.Err // the caller's message has the path
 		}
 		return nil, err
 	}

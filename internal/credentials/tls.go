@@ -8,18 +8,17 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// ClientTLS is a client's side of TLS: the authorities that it trusts, and the
-// certificate that it shows, if any.
+// ClientTLS has a client's TLS settings: the CAs that it trusts, and its optional client certificate.
 type ClientTLS struct{ CA, Cert, Key setting.Text }
 
-// How errors call these settings.
+// The settings' names in errors.
 const (
 	clientCA   = "TICKETING_TLS_CA (--tls-ca)"
 	clientCert = "TICKETING_TLS_CERT (--tls-cert)"
 	clientKey  = "TICKETING_TLS_KEY (--tls-key)"
 )
 
-// Load reads the files. It returns nil without an error when TLS is not asked for.
+// Load reads the files. It returns nil without an error if TLS is not configured.
 func (c *ClientTLS) Load() (*tls.Config, error) {
 	switch {
 	case c.Cert.Given != c.Key.Given:
@@ -44,18 +43,18 @@ func (c *ClientTLS) Load() (*tls.Config, error) {
 	return cfg, nil
 }
 
-// ServerTLS is TLS on the client port of a server: its certificate, and the authorities
-// of the certificates that clients must show, if any.
+// ServerTLS has the TLS settings of the client port: the server's certificate, and optionally the CAs for
+// required client certificates.
 type ServerTLS struct{ Cert, Key, ClientCA setting.Text }
 
-// How errors call these settings.
+// The settings' names in errors.
 const (
 	serverCert     = "TLS_CERT_FILE (--tls-cert-file)"
 	serverKey      = "TLS_KEY_FILE (--tls-key-file)"
 	serverClientCA = "TLS_CLIENT_CA_FILE (--tls-client-ca-file)"
 )
 
-// Load reads the files. It returns nil without an error when TLS is not asked for.
+// Load reads the files. It returns nil without an error if TLS is not configured.
 func (s *ServerTLS) Load() (*tls.Config, error) {
 	switch {
 	case s.Cert.Given != s.Key.Given:
@@ -79,19 +78,19 @@ func (s *ServerTLS) Load() (*tls.Config, error) {
 	return cfg, nil
 }
 
-// NodeTLS is TLS between the nodes of a cluster. Each shows its certificate where it
-// listens and where it connects.
+// NodeTLS has the settings for mutual TLS between nodes. A node uses one certificate as both server and
+// client.
 type NodeTLS struct{ Cert, Key, CA setting.Text }
 
-// How errors call these settings.
+// The settings' names in errors.
 const (
 	nodeCert = "CLUSTER_TLS_CERT_FILE (--cluster-tls-cert-file)"
 	nodeKey  = "CLUSTER_TLS_KEY_FILE (--cluster-tls-key-file)"
 	nodeCA   = "CLUSTER_TLS_CA_FILE (--cluster-tls-ca-file)"
 )
 
-// Check reports whether the files are of use to each other, which would otherwise show
-// in the other nodes' logs.
+// Check verifies that certificate, key and CA belong together. Otherwise a mismatch would show up only in the
+// other nodes' logs.
 func (n *NodeTLS) Check() error {
 	if !n.Cert.Given {
 		return nil
@@ -115,7 +114,7 @@ func (n *NodeTLS) Check() error {
 		_, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: pool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
 		var invalid x509.CertificateInvalidError
 		if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
-			continue // a warning of the log: the other nodes' clocks count
+			continue // expiry is only logged as a warning, because the other nodes' clocks decide
 		}
 		if err != nil {
 			return cert.invalid(err, "a certificate that "+nodeCA+" has signed, valid for both client and server authentication")
@@ -145,16 +144,15 @@ func LoadNodeTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	}, nil
 }
 
-// incompletePairError is the error for one of two settings that need each other.
+// incompletePairError is the error when only one of two dependent settings is given.
 func incompletePairError(one, other string) error {
 	return &setting.Error{Name: one + " and " + other, Problem: "must be set together: one of them is missing"}
 }
 
-// maxPEM is the most that is read of a file with certificates: the authorities
-// that a system trusts are a quarter of it.
+// maxPEM is the size limit of a PEM file: about four times a system's CA bundle.
 const maxPEM = 1 << 20
 
-// pemFile is a file in PEM, as a setting names it.
+// pemFile is the path of a PEM file, with the name of its setting for errors.
 type pemFile struct{ name, path string }
 
 func (f pemFile) read() ([]byte, error) {
@@ -165,7 +163,7 @@ func (f pemFile) read() ([]byte, error) {
 	return data, nil
 }
 
-// ReadPEM returns a file as plain PEM, however an editor has saved it.
+// ReadPEM reads a PEM file, and normalizes its encoding.
 func ReadPEM(path string) ([]byte, error) {
 	data, err := readSmall(path, maxPEM)
 	if err != nil {
@@ -178,7 +176,6 @@ func (f pemFile) invalid(err error, allowed string) error {
 	return setting.Refuse(f.name, f.path, err.Error()+"; must be "+allowed)
 }
 
-// loadCAPool reads the certificates of the authorities that may vouch for a peer.
 func loadCAPool(file pemFile) (*x509.CertPool, error) {
 	data, err := file.read()
 	if err != nil {

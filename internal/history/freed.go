@@ -6,17 +6,18 @@ import (
 	"sync/atomic"
 )
 
-// An operator can free more keys in one turn than a ring holds, and each must be recorded. So
-// their events pass the ring in a list that grows. Flush bounds it, by slowing the operator.
+// An operator can free more keys at once than an event loop's ring buffer holds, and none of these events may
+// be dropped. So they bypass the ring in an unbounded list. The admin endpoint calls Flush after each bulk
+// request, which slows the operator and so bounds the list.
 
 // freedKey is the event of a key that an operator has freed.
 type freedKey struct {
 	slot
-	ringPosition uint64 // the ring's written at that time
+	ringPosition uint64 // ring.written when the key was freed, to keep events in order
 	older        *freedKey
 }
 
-// freedKeys has one writer and one reader, and neither waits for the other.
+// freedKeys is a lock-free stack with one writer and one reader.
 type freedKeys struct{ newest atomic.Pointer[freedKey] }
 
 func (f *freedKeys) push(k *freedKey) {
@@ -42,7 +43,7 @@ type queuedLog interface {
 	Flush(ctx context.Context)
 }
 
-// Flush records what the loops have noted, and waits until the log has it or ctx is done.
+// Flush collects all pending events, and waits until the log has written them or ctx is done.
 func (r *Recorder) Flush(ctx context.Context) {
 	r.mu.Lock()
 	r.collectLocked()

@@ -1,8 +1,9 @@
-// Package history remembers notable holds and contended keys in bounded memory.
+// Package history records recent holds, timeouts and contended keys in bounded memory, for package admin.
 //
-// Event loops put notes into rings of their own, and a goroutine moves them to the store that
-// package admin reads. It never sees a token, and never makes a loop wait. A loop allocates only
-// for the keys that an operator frees.
+// A shard emits a note (shard.Note) when a hold or wait of interest is over. Each event loop writes its notes
+// to its own ring buffer, and drops them if that is full. A collector goroutine moves them to the store of
+// events (store.go) and to the wait totals (top.go). The package never sees a fencing token, and never blocks
+// a loop. A loop allocates only for the keys that an operator frees (freed.go).
 package history
 
 import (
@@ -26,26 +27,26 @@ import (
 
 // With the longest keys and names, these limits add up to about 9 MB.
 const (
-	ringSlots       = 8192 // of all loops together
+	ringSlots       = 8192 // divided among the loops
 	collectInterval = 100 * time.Millisecond
-	notesPerYield   = 128 // notes between two yields: some 100 µs
+	notesPerYield   = 128 // about 100 µs of work
 	maxEvents       = 12_000
-	maxPerSeries    = 1000 // holds of one key, and likewise its timeouts
+	maxPerSeries    = 1000 // holds of one key, and separately its timeouts
 	topMinutes      = 60
-	topPerMinute    = 128  // keys kept of a past minute
-	topRows         = 2048 // of the current minute; when full, they are summed and cut to half
+	topPerMinute    = 128  // keys kept for each past minute
+	topRows         = 2048 // rows of the current minute; when full, they are summed and cut to half
 )
 
 // Config configures a Recorder.
 type Config struct {
 	Loops   int
 	Node    string                         // empty: a single node
-	Address func(connection uint32) string // names a client that gave no name
-	User    func(connection uint32) string // of ACCESS_FILE; may be nil
+	Address func(connection uint32) string // returns a client's address, used if it gave no name
+	User    func(connection uint32) string // returns a client's user in ACCESS_FILE; may be nil
 	Log     io.Writer                      // gets each event as a JSON line and must not block; may be nil
 }
 
-// Recorder is a loop.Observer. Its other methods are for any goroutine but a loop's.
+// Recorder implements loop.Observer. Event loops may call only Observe; other goroutines call the rest.
 type Recorder struct {
 	cfg     Config
 	started time.Time
@@ -53,25 +54,27 @@ type Recorder struct {
 	dropped atomic.Uint64
 	quotas  atomic.Pointer[quota.Table]
 
-	mu    sync.Mutex // its holder is the one reader of the rings
+	mu    sync.Mutex // guards the fields below, and makes its holder the rings' only reader
 	store store
 	top   topKeys
-	added uint64 // notes
+	added uint64 // notes collected so far
 }
 
-// ring is a queue with one writer and one reader. The slots from read to written are the reader's.
+// ring is a single-producer, single-consumer queue. The slots from read up to written belong to the reader.
 type ring struct {
 	slots         []slot
 	written, read atomic.Uint64
 	freed         freedKeys
 
-	// The writer's: slots that each quota has taken of the second half, and read at that time.
+	// Only the writer uses these fields. usedByQuota counts the slots that each quota has taken while the
+	// ring was more than half full; index 0 is for keys without a quota. resetAt is the value of read when
+	// the counts were last cleared.
 	usedByQuota [1 + quota.MaxPrefixes]uint16
 	resetAt     uint64
 }
 
-// admits reports whether the ring has room for a note. Its second half is divided among the
-// quotas, so that a burst of one prefix leaves room for the others.
+// admits reports whether the ring has room for a note. The second half of its capacity is divided equally
+// among the quotas (limits per key prefix), so that a burst on one prefix leaves room for the others.
 func (q *ring) admits(keys []byte, slots uint8, quotas *quota.Table) bool {
 	read, size := q.read.Load(), uint64(len(q.slots))
 	used := q.written.Load() + uint64(slots) - read
@@ -110,7 +113,7 @@ func New(cfg Config, now time.Time) *Recorder {
 	return r
 }
 
-// SetQuotas names the prefixes that must not push each other's events out.
+// SetQuotas sets the key prefixes that must not displace each other's events.
 func (r *Recorder) SetQuotas(t *quota.Table) { r.quotas.Store(t) }
 
 // Observe implements loop.Observer.
@@ -152,8 +155,8 @@ func (r *Recorder) DroppedLines() uint64 {
 	return 0
 }
 
-// Run empties the rings until ctx is done, and once more then. It polls, because waking it
-// would cost a loop a mutex.
+// Run drains the rings periodically until ctx is done, and then a last time. It polls, because a wakeup would
+// make an event loop take a mutex.
 func (r *Recorder) Run(ctx context.Context) {
 	tick := time.NewTicker(collectInterval)
 	defer tick.Stop()
@@ -172,7 +175,7 @@ func (r *Recorder) Run(ctx context.Context) {
 func (r *Recorder) collectLocked() {
 	for i := range r.rings {
 		q := &r.rings[i]
-		end := q.written.Load() // first, so that no key freed before it is left for later
+		end := q.written.Load() // load before take, so that no key freed before this position is missed
 		for _, k := range q.freed.take() {
 			r.readRing(q, k.ringPosition)
 			r.add(&k.slot)
@@ -189,7 +192,7 @@ func (r *Recorder) readRing(q *ring, end uint64) {
 
 func (r *Recorder) add(s *slot) {
 	if r.added++; r.added%notesPerYield == 0 {
-		runtime.Gosched() // the loops may have no other processor
+		runtime.Gosched() // the event loops may need this CPU
 	}
 	key := string(s.key[:s.keyLen])
 	r.top.add(key, &s.record, r.quotas.Load())
@@ -219,11 +222,11 @@ func (r *Recorder) add(s *slot) {
 	}
 }
 
-// Query selects the events of a key whose wait or hold overlaps a period. A zero field but Limit
-// does not restrict.
+// Query selects events by key, holder and a period that their wait or hold overlaps. Except for Limit, a zero
+// field matches everything.
 type Query struct {
 	Key, Prefix  string
-	Holder       string // a part of the client's name
+	Holder       string // substring of the client's name
 	Since, Until time.Time
 	Limit        int
 }
@@ -261,7 +264,7 @@ func (r *Recorder) Top(now time.Time, q Query) api.Top {
 		return api.Top{Keys: api.Rank(rows, q.Limit), Coverage: r.coverage(q.Since)}
 	}
 	rows := []api.TopKey{}
-	found, evictedUpTo := r.store.find(q, r.quotas.Load()) // the sums have no names
+	found, evictedUpTo := r.store.find(q, r.quotas.Load()) // r.top has no holder names, so sum the stored events
 	for _, e := range found {
 		if row, counts := e.topRow(e.series.key); counts {
 			rows = append(rows, row)

@@ -11,13 +11,13 @@ import (
 	"ticketing.example/shard"
 )
 
-// record is an event without its key.
+// record is an event, a finished hold or a wait that timed out, without its key.
 type record struct {
 	name, user   string
-	at           int64 // its end, in nanoseconds since 1970
+	at           int64 // when the hold or wait was over, in Unix nanoseconds
 	waited, held time.Duration
 	limit        uint16
-	keys         uint8 // above 1 for a set
+	keys         uint8 // number of keys; above 1 for a set
 	kept         bool
 	ending       shard.Ending
 }
@@ -43,17 +43,21 @@ func (r *record) event(key, node string) api.Event {
 	return e
 }
 
-// store keeps the newest events. A full series replaces its own oldest event, so a hot key does
-// not evict other keys, and a key's timeouts do not evict its holds.
-// Likewise, the keys of a quota lose no event to others while they have less than an equal part of the store.
+// store keeps the newest maxEvents events, and evicts fairly. Each event is in two lists, both oldest first:
+//
+// Its series has either the holds or the timeouts of one key. A full series evicts its own oldest event, so a
+// hot key does not evict other keys, and a key's timeouts do not evict its holds.
+//
+// Its partition has the events of all keys under one quota's prefix. A full store evicts only from a
+// partition that has more than an equal share.
 type store struct {
-	partitions map[string]*partition // by the prefix of the quota; empty for keys without one
+	partitions map[string]*partition // keyed by quota prefix; "" for keys without a quota
 	series     map[seriesID]*series
 	length     int
 }
 
 type partition struct {
-	list.List         // of *entry, oldest first
+	list.List         // elements are *entry, oldest first
 	evictedUpTo int64 // time of the newest event evicted because the store was full
 }
 
@@ -73,7 +77,7 @@ type series struct {
 type entry struct {
 	record
 	series *series
-	next   *list.Element // in the series
+	next   *list.Element // the next newer event of the series
 }
 
 func entryOf(e *list.Element) *entry { return e.Value.(*entry) }
@@ -106,7 +110,7 @@ func (s *store) add(prefix, key string, r record) {
 	}
 }
 
-// evictionPartition returns a part with more than an equal share of a full store, if possible the given one.
+// evictionPartition returns a partition with more than an equal share of a full store, preferably p.
 func (s *store) evictionPartition(p *partition) *partition {
 	for _, other := range s.partitions {
 		if p.Len()*len(s.partitions) > maxEvents {

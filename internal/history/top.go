@@ -9,7 +9,8 @@ import (
 	"ticketing.example/shard"
 )
 
-// topKeys sums waits by minute and key. It forgets the least contended keys, so sums are lower bounds.
+// topKeys sums wait times and timeouts by minute and key, for /history/top. It forgets the least contended
+// keys, so the sums are lower bounds.
 type topKeys struct {
 	past    []minute // oldest first
 	current minute
@@ -20,7 +21,8 @@ type minute struct {
 	rows  []api.TopKey
 }
 
-// topRow returns what a record adds to the sums. A wait below a second is part of a ShortWaits note.
+// topRow returns what a record adds to the sums. Waits below a second do not count unless they timed out,
+// because the shard reports their total separately, in ShortWaits notes.
 func (r *record) topRow(key string) (row api.TopKey, counts bool) {
 	row = api.TopKey{Key: key, WaitedSeconds: r.waited.Seconds()}
 	if r.ending == shard.ByTimeout {
@@ -45,7 +47,8 @@ func (t *topKeys) add(key string, r *record, quotas *quota.Table) {
 	}
 }
 
-// mostContended sums rows and keeps a number of them: the first of each quota, then the second, and so on.
+// mostContended sums rows by key, and keeps at most limit. To be fair between quotas, it takes the most
+// contended key of each quota, then the second of each, and so on.
 func mostContended(rows []api.TopKey, limit int, quotas *quota.Table) []api.TopKey {
 	if quotas == nil {
 		return api.Rank(rows, limit)

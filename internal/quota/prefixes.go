@@ -10,24 +10,25 @@ import (
 // MaxPrefixes is how many prefixes one Prefixes can have.
 const MaxPrefixes = 1024
 
-// Prefixes finds the prefix of a key. It looks only at the bytes in which the prefixes
-// differ, and then compares the one candidate. It never changes; the zero value has none.
+// Prefixes is an immutable set of prefixes that finds the one a key begins with. It is a trie that branches
+// only on the bytes in which the prefixes differ, so Find ends by comparing the one candidate in full. The
+// zero value is empty.
 type Prefixes struct {
 	all      []string  // ascending; none begins with another
-	patterns []Pattern // as all
+	patterns []Pattern // parallel to all
 	root     link
 	branches []branch
 }
 
-// link is 1 + an index into all, or -1 - an index into branches; 0 leads nowhere.
+// link is an edge of the trie: 1+i for the leaf all[i], -1-i for branches[i], or 0 for none.
 type link int16
 
 type branch struct {
 	offset int
-	next   [256]link // by the key's byte there
+	next   [256]link // indexed by key[offset]
 }
 
-// NewPrefixes leaves out each prefix that a shorter one covers.
+// NewPrefixes builds the set, leaving out each prefix that a shorter one covers.
 func NewPrefixes(prefixes []string) Prefixes {
 	var p Prefixes
 	for _, one := range slices.Sorted(slices.Values(prefixes)) {
@@ -41,6 +42,7 @@ func NewPrefixes(prefixes []string) Prefixes {
 	return p
 }
 
+// build returns the subtree for all[from:to].
 func (p *Prefixes) build(from, to int) link {
 	if to-from == 1 {
 		return link(1 + from)
@@ -59,11 +61,12 @@ func (p *Prefixes) build(from, to int) link {
 	return link(-len(p.branches))
 }
 
-// Pattern tests for one prefix in a few instructions. Requests come in runs with the same prefix,
-// so a caller keeps the last one, and calls Find only if that does not match.
+// Pattern tests for one prefix of up to 16 bytes by comparing two 8-byte words, which may overlap.
+// Consecutive requests often share a prefix, so a caller caches the last Pattern, and calls Find only if that
+// does not match.
 type Pattern struct {
-	minKeyLen, lastOffset int    // length of a key; where its second word begins
-	mask                  uint64 // of both words
+	minKeyLen, lastOffset int    // lastOffset is where the second word begins
+	mask                  uint64 // applies to both words; hides the bytes beyond a short prefix
 	first, last           uint64
 }
 
@@ -78,14 +81,14 @@ func patternOf(prefix string) Pattern {
 	return p
 }
 
-// Matches is true only if the key has the prefix. It is also false for a nil Pattern, a key below
-// 8 bytes, and a prefix above 16.
+// Matches has no false positives. It has false negatives for a nil Pattern, a key below 8 bytes, and a prefix
+// above 16 bytes.
 func (p *Pattern) Matches(key []byte) bool {
 	return p != nil && len(key) >= p.minKeyLen &&
 		binary.LittleEndian.Uint64(key)&p.mask == p.first && binary.LittleEndian.Uint64(key[p.lastOffset:])&p.mask == p.last
 }
 
-// Pattern returns that of the prefix of a key, or nil if it has none.
+// Pattern returns the Pattern of the prefix that key begins with, or nil.
 func (p *Prefixes) Pattern(key []byte) *Pattern {
 	if i := p.Find(key); i >= 0 {
 		return &p.patterns[i]

@@ -1,6 +1,8 @@
-// Package quota owns the limits on holds and waiters per key prefix, and finds the prefix of a
-// key. Its counters are atomics that all shards share. It has no clock, lock or I/O, and knows no
-// user. Package internal/access makes a Table, and package shard counts in it.
+// Package quota implements limits on the holds and waiters of all keys with a prefix. Its counters are
+// atomics that all shards share. It has no clock, lock or I/O, and knows nothing of users. Package
+// internal/access supplies the limits, and package shard does the counting.
+//
+// Citations such as §7.7 refer to docs/reference/protocol.md.
 package quota
 
 import (
@@ -13,14 +15,14 @@ import (
 // Unlimited is the limit of a Counter that only counts.
 const Unlimited = math.MaxInt32
 
-// Counter is an exact limit. Any goroutine may use it.
+// Counter counts permits against an exact limit. It is safe for concurrent use.
 type Counter struct {
 	used, limit atomic.Int64
 	refused     atomic.Uint64
-	_           [40]byte // a cache line of its own
+	_           [40]byte // pads the Counter to a cache line
 }
 
-// Take takes one, or counts a refusal.
+// Take acquires one permit. At the limit, it counts a refusal and returns false.
 func (c *Counter) Take() bool {
 	for {
 		used := c.used.Load()
@@ -34,13 +36,13 @@ func (c *Counter) Take() bool {
 	}
 }
 
-// Add counts n more, whatever the limit is; a negative n gives some back.
+// Add adds n permits regardless of the limit; a negative n releases them.
 func (c *Counter) Add(n int) { c.used.Add(int64(n)) }
 
-// SetLimit takes nothing away: the use may stay above the new limit for a while.
+// SetLimit revokes no permits, so the usage may stay above the new limit for a while.
 func (c *Counter) SetLimit(limit int) { c.limit.Store(int64(limit)) }
 
-// Used returns how many are taken.
+// Used returns the number of permits taken.
 func (c *Counter) Used() int { return int(c.used.Load()) }
 
 // Limit returns the limit, or Unlimited.
@@ -49,24 +51,24 @@ func (c *Counter) Limit() int { return int(c.limit.Load()) }
 // Refused returns how often Take has failed.
 func (c *Counter) Refused() uint64 { return c.refused.Load() }
 
-// Quota bounds the keys with one prefix. Holds count as active keys do (§7.7).
+// Quota limits the keys with one prefix. A hold counts until it is released or its expiry is noticed (§7.7).
 type Quota struct {
 	Holds, Waiters Counter
 	Prefix         string
-	Pattern        *Pattern // of Prefix
+	Pattern        *Pattern // a fast test for Prefix
 }
 
-// Limits are those of a Quota.
+// Limits configures a Quota.
 type Limits struct{ Holds, Waiters int }
 
 // Table has quotas whose prefixes do not overlap. A nil Table has none.
 type Table struct {
 	prefixes Prefixes
-	quotas   []*Quota // as prefixes.All
+	quotas   []*Quota // parallel to prefixes.All()
 }
 
-// With returns a table of these quotas. With the same prefixes that is t, with the new limits.
-// Any other table starts with nothing used, so each shard has to count again.
+// With returns a table with the given limits. If the prefixes are unchanged, it updates and returns t.
+// Otherwise the new table starts with zero usage, so each shard must count its holds and waiters again.
 func (t *Table) With(limits map[string]Limits) *Table {
 	if len(limits) == 0 {
 		return nil
@@ -100,7 +102,7 @@ func (t *Table) Find(key []byte) *Quota {
 	return nil
 }
 
-// Index returns the place in All of the quota of a key, or -1. The table must not be nil.
+// Index returns the index in All of a key's quota, or -1. The table must not be nil.
 func (t *Table) Index(key []byte) int { return t.prefixes.Find(key) }
 
 // All returns the quotas by ascending prefix. The caller must not change the slice.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// trimValue removes what environment files leave around a value: white space and quotes.
+// trimValue removes the white space and quotes that environment files leave around a value.
 func trimValue(text string) string {
 	text = strings.TrimSpace(text)
 	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
@@ -33,7 +33,7 @@ func parseDuration(text string) (time.Duration, error) {
 		parts := durationTerm.FindStringSubmatch(term)
 		number, unit := parts[1], strings.ToLower(parts[2])
 		n, err := strconv.ParseFloat(number, 64)
-		if err != nil || parts[2] == "M" { // minutes or months
+		if err != nil || parts[2] == "M" { // "M" could mean minutes or months, so let it fail
 			return term
 		}
 		switch strings.TrimSuffix(unit, "s") {

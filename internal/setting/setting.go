@@ -1,12 +1,10 @@
-// Package setting has the types of the program's settings: flags and environment
-// variables, as kong reads them.
+// Package setting defines the types of the program's flags and environment variables, for the kong parser.
 //
-// It owns what a value may look like and how an error names it. The commands use the
-// types in their structs. The package reads no file and no variable.
+// It owns the syntax of values and the wording of their errors. The commands use the types in their structs.
+// The package reads no file and no variable.
 //
-// Each type checks its value against the flag's range tag, the same text that --help
-// and docs/reference/cli.md show, so that what is promised and what is checked cannot
-// differ.
+// Each type validates its value against the flag's "range" struct tag. --help and docs/reference/cli.md show
+// the same text, so documentation and validation cannot differ.
 package setting
 
 import (
@@ -23,13 +21,13 @@ import (
 // Error names a setting whose value is not allowed.
 type Error struct {
 	Name    string // "MAX_KEYS (--max-keys)"
-	Value   string // quoted; empty: not told, as of a secret
+	Value   string // quoted; empty to omit the value, as for a secret
 	Problem string // why, or what is allowed
-	Advice  string // what to do instead; empty: none
-	Machine bool   // the value is allowed, and this machine cannot do it
+	Advice  string // optional
+	Machine bool   // the value is valid, but this machine cannot support it
 }
 
-// Refuse returns an Error that tells the value.
+// Refuse returns an Error that includes the value.
 func Refuse(name, value, problem string) *Error {
 	return &Error{Name: name, Value: strconv.Quote(value), Problem: problem}
 }
@@ -49,12 +47,11 @@ func (e *Error) Error() string {
 	return text
 }
 
-// maxShownBytes is how many bytes of a refused value an error shows: enough to
-// find it again, and one line.
+// maxShownBytes truncates a value in an error: enough to recognize it, on one line.
 const maxShownBytes = 100
 
-// displayName is what errors call a flag or an argument: a flag by its variable too, whichever
-// of them the value came from.
+// displayName returns the name of a flag or argument in errors. It includes a flag's environment variable,
+// wherever the value came from.
 func displayName(value *kong.Value) string {
 	switch {
 	case value.Flag == nil:
@@ -65,8 +62,9 @@ func displayName(value *kong.Value) string {
 	return value.Flag.Envs[0] + " (--" + value.Flag.Name + ")"
 }
 
-// Decode hands the given text to parse; its false means that the range tag is
-// not kept. What looks like another flag is no value, as in "--loops -5".
+// Decode reads a flag's value, and passes it to parse with the flag's range tag. If parse returns false,
+// Decode returns an Error that says what is allowed. Text that looks like another flag, as in "--loops -5",
+// is rejected.
 func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) error {
 	allowed := ctx.Value.Tag.Get("range")
 	if ctx.Scan.Peek().IsEOL() {
@@ -78,7 +76,8 @@ func Decode(ctx *kong.DecodeContext, parse func(text, allowed string) bool) erro
 	if ctx.Value.Target.Type() == reflect.TypeFor[Secret]() || ctx.Value.Tag.PlaceHolder == "TEXT" {
 		text = given
 	}
-	// A directory of the literal name may hold data from an earlier start.
+	// Refuse instead of trimming or expanding: a directory with the literal name may hold data from an
+	// earlier start.
 	if ctx.Value.Tag.PlaceHolder == "DIR" && (text != given || strings.HasPrefix(text, "~/")) {
 		return Refuse(displayName(ctx.Value), given, "the quotes, white space or ~ would be part of the directory's name: remove them, or write ./NAME/ if they are meant")
 	}
@@ -117,15 +116,15 @@ func DecodeVerbatim(ctx *kong.DecodeContext, target reflect.Value) error {
 	return nil
 }
 
-// isDurationRange reports whether a range tag is one of durations.
+// isDurationRange reports whether a range tag is like "1s..5m".
 func isDurationRange(allowed string) bool {
 	low, _, _ := strings.Cut(allowed, "..")
 	_, err := time.ParseDuration(low)
 	return err == nil && low != "0"
 }
 
-// Bounds splits a range tag. It panics when the tag is no range: a mistake in
-// this program, which every start of it would show.
+// Bounds parses a range tag "low..high". It panics on a malformed tag, which is a bug that any start would
+// reveal.
 func Bounds[T any](allowed string, parse func(string) (T, error)) (low, high T) {
 	first, second, ok := strings.Cut(allowed, "..")
 	low, err1 := parse(first)

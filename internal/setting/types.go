@@ -10,7 +10,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Count is a number: range "1..256".
+// Count is an integer setting, with a range tag such as "1..256".
 type Count int
 
 // Decode implements kong.MapperValue.
@@ -23,7 +23,7 @@ func (c *Count) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// Span is a duration: range "0s..5m".
+// Span is a duration setting, with a range tag such as "0s..5m".
 type Span time.Duration
 
 // Decode implements kong.MapperValue.
@@ -53,7 +53,7 @@ func (s *Seconds) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// Whole is the duration as the protocol carries it.
+// Whole rounds the duration up to whole seconds.
 func (s Seconds) Whole() time.Duration {
 	return (time.Duration(s) + time.Second - 1).Truncate(time.Second)
 }
@@ -70,7 +70,7 @@ func (s *OptionalSeconds) Decode(ctx *kong.DecodeContext) error {
 	return s.Value.Decode(ctx)
 }
 
-// Word is one of several: range "text/json".
+// Word is an enumeration, with a range tag such as "text/json".
 type Word string
 
 // Decode implements kong.MapperValue.
@@ -85,7 +85,7 @@ func (w *Word) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// Toggle is on or off: range "true/false".
+// Toggle is a boolean setting.
 type Toggle bool
 
 // IsBool lets the flag stand without a value.
@@ -104,7 +104,7 @@ func (t *Toggle) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// Text is anything, told apart from not given.
+// Text is a string setting that distinguishes empty from unset.
 type Text struct {
 	Given bool
 	Value string
@@ -137,15 +137,14 @@ func (h *HostPort) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// Connectable reports whether others can connect to an address: that it is not
-// just what a server listens on.
+// Connectable reports whether h has a specific host and port, unlike a wildcard listen address.
 func (h HostPort) Connectable() bool {
 	host, port, err := net.SplitHostPort(string(h))
 	ip := net.ParseIP(host)
 	return err == nil && host != "" && (ip == nil || !ip.IsUnspecified()) && strings.Trim(port, "0") != ""
 }
 
-// Servers are one or several addresses to connect to, with commas between them.
+// Servers is a comma-separated list of addresses to connect to.
 type Servers string
 
 // List returns the addresses.
@@ -167,7 +166,7 @@ func (s *Servers) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// NodeName is the name of a node, by which files are called too.
+// NodeName is the name of a node. It is also used in file names.
 type NodeName string
 
 // Decode implements kong.MapperValue.
@@ -178,10 +177,9 @@ func (n *NodeName) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// maxNodeNameLen is the longest name of a node.
 const maxNodeNameLen = 64
 
-// Valid reports whether the name can be one.
+// Valid reports whether n is an allowed node name.
 func (n NodeName) Valid() bool {
 	if n == "" || len(n) > maxNodeNameLen || n[0] == '.' || n[0] == '-' {
 		return false
