@@ -13,10 +13,10 @@ func (s *Secrets) AcceptsBearer(token string) bool {
 	if s == nil || token == "" {
 		return false
 	}
-	given, right := sha256.Sum256([]byte(token)), 0
-	for _, secret := range append(slices.Clip(s.all), s.marked) {
+	given, matched := sha256.Sum256([]byte(token)), 0
+	for _, secret := range append(slices.Clip(s.all), s.withBOM) {
 		want := sha256.Sum256(bytes.Trim(secret, " \t"))
-		right |= subtle.ConstantTimeCompare(given[:], want[:])
+		matched |= subtle.ConstantTimeCompare(given[:], want[:])
 	}
-	return right == 1
+	return matched == 1
 }

@@ -50,17 +50,17 @@ func ParseSecrets(file []byte) (*Secrets, error) {
 	if err != nil {
 		return nil, err
 	}
-	if marked := append([]byte(byteOrderMark), lines[0]...); bytes.HasPrefix(file, marked) {
-		s.marked = marked
+	if withBOM := append([]byte(byteOrderMark), lines[0]...); bytes.HasPrefix(file, withBOM) {
+		s.withBOM = withBOM
 	}
 	return s, nil
 }
 
 // First returns the secret that a client uses. If it follows a byte order mark, marked is
 // the two together, which older releases take for the secret; otherwise nil.
-func (s *Secrets) First() (secret, marked Secret) {
+func (s *Secrets) First() (secret, withBOM Secret) {
 	if s.Len() == 0 {
 		return nil, nil
 	}
-	return bytes.Clone(s.all[0]), bytes.Clone(s.marked)
+	return bytes.Clone(s.all[0]), bytes.Clone(s.withBOM)
 }

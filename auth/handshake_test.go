@@ -192,11 +192,11 @@ func checkBothSides(t testing.TB, random, server, client []byte, behind string) 
 		t.Fatal(err)
 	}
 	h := Handshake{Nonce: nonce}
-	wire := &wire{in: *bytes.NewBuffer(append(greeting, "A reply"...))}
-	if err := Login(wire, client); err != nil || wire.in.String() != "A reply" {
-		t.Fatalf("client %q: %v, %q left", client, err, wire.in.String())
+	conn := &fakeConn{in: *bytes.NewBuffer(append(greeting, "A reply"...))}
+	if err := Login(conn, client); err != nil || conn.in.String() != "A reply" {
+		t.Fatalf("client %q: %v, %q left", client, err, conn.in.String())
 	}
-	n, v := h.Step(append(wire.out.Bytes(), behind...), secrets)
+	n, v := h.Step(append(conn.out.Bytes(), behind...), secrets)
 	want := Denied
 	if bytes.Equal(server, client) {
 		want = Accepted

@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// wire is a connection whose other side has said all it will say.
-type wire struct{ in, out bytes.Buffer }
+// fakeConn is a connection whose other side has said all it will say.
+type fakeConn struct{ in, out bytes.Buffer }
 
-func (w *wire) Read(b []byte) (int, error)  { return w.in.Read(b) }
-func (w *wire) Write(b []byte) (int, error) { return w.out.Write(b) }
+func (w *fakeConn) Read(b []byte) (int, error)  { return w.in.Read(b) }
+func (w *fakeConn) Write(b []byte) (int, error) { return w.out.Write(b) }
 
 func TestLogin(t *testing.T) {
 	right := refDigest([]byte("hush"), "aZ09-_xy") + "\n"
@@ -36,7 +36,7 @@ func TestLogin(t *testing.T) {
 		{"a part of it", "", "none no_non", "", io.EOF, "waiting for the greeting"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := &wire{}
+			w := &fakeConn{}
 			w.in.WriteString(c.server)
 			err := Login(w, []byte(c.secret))
 			if (err != nil) != (c.text != "") || c.err != nil && !errors.Is(err, c.err) || err != nil && !strings.Contains(err.Error(), c.text) {

@@ -11,8 +11,8 @@ import (
 // replaced by another while clients still use the first. They never change
 // once made and may be shared freely. A nil *Secrets accepts no digest.
 type Secrets struct {
-	all    []Secret // at least one; none is empty
-	marked Secret   // accepted too, see First
+	all     []Secret // at least one; none is empty
+	withBOM Secret   // accepted too, see First
 }
 
 // NewSecrets makes Secrets of copies of the given ones, byte for byte. None at
@@ -45,7 +45,7 @@ func (s *Secrets) Split() (each []*Secrets) {
 		each = append(each, &Secrets{all: s.all[i : i+1]})
 	}
 	if len(each) > 0 {
-		each[0].marked = s.marked
+		each[0].withBOM = s.withBOM
 	}
 	return each
 }
@@ -63,14 +63,14 @@ func (s *Secrets) accept(text []byte, nonce [NonceSize]byte) bool {
 	if s == nil {
 		return false
 	}
-	right := 0
+	matched := 0
 	for _, secret := range s.all {
 		want := digest(secret, nonce)
-		right |= subtle.ConstantTimeCompare(text, want[:])
+		matched |= subtle.ConstantTimeCompare(text, want[:])
 	}
-	if s.marked != nil {
-		want := digest(s.marked, nonce)
-		right |= subtle.ConstantTimeCompare(text, want[:])
+	if s.withBOM != nil {
+		want := digest(s.withBOM, nonce)
+		matched |= subtle.ConstantTimeCompare(text, want[:])
 	}
-	return right == 1
+	return matched == 1
 }

@@ -73,11 +73,11 @@ func (n *V3Node) Step(data []byte, nonce [V3NonceSize]byte, secrets *Secrets) (u
 	if secrets != nil {
 		accepted = secrets.all
 	}
-	right := 0
+	matched := 0
 	for _, secret := range accepted {
-		right |= subtle.ConstantTimeCompare(data[:V3ProofSize], n.Proof(secret, nonce))
+		matched |= subtle.ConstantTimeCompare(data[:V3ProofSize], n.Proof(secret, nonce))
 	}
-	if right == 0 {
+	if matched == 0 {
 		return 0, Denied
 	}
 	return V3ProofSize, Accepted
@@ -110,9 +110,9 @@ func LoginV3(conn io.ReadWriter, secret []byte, cluster string) (V3Node, error) 
 	if _, err := conn.Write(node.Proof(secret, [V3NonceSize]byte(hello[fixed+2:]))); err != nil {
 		return node, err
 	}
-	var verdict [1]byte
-	_, err := io.ReadFull(conn, verdict[:])
-	if err == nil && verdict[0] != V3Accepted {
+	var answer [1]byte
+	_, err := io.ReadFull(conn, answer[:])
+	if err == nil && answer[0] != V3Accepted {
 		err = ErrV3Refused
 	}
 	return node, err

@@ -204,15 +204,15 @@ func (w *Wire) AppendResult(dst []byte, r *Result) []byte {
 	case r.Status == StatusDenied:
 		return AppendRefused(dst, r.ID, requestOps[r.Tag], RefusalDenied, r.Keys)
 	case r.Status == StatusWelcome2 && len(r.Keys) > 0:
-		return appendAnswer(dst, OpWelcome, r.ID, UserPrefix+string(r.Keys))
+		return appendIDFrame(dst, OpWelcome, r.ID, UserPrefix+string(r.Keys))
 	case r.Status == StatusWelcome2:
-		return appendAnswer(dst, OpWelcome, r.ID, Level2)
+		return appendIDFrame(dst, OpWelcome, r.ID, Level2)
 	case r.Status == StatusWelcome:
-		return appendAnswer(dst, OpWelcome, r.ID, ExtensionLevel)
+		return appendIDFrame(dst, OpWelcome, r.ID, ExtensionLevel)
 	case r.Status == StatusUnavailable && w.Protocol == Protocol1:
 		return AppendTimeout(dst, r.ID, r.Keys)
 	}
-	return appendAnswer(dst, replyOps[r.Status], r.ID, r.Keys)
+	return appendIDFrame(dst, replyOps[r.Status], r.ID, r.Keys)
 }
 
 // AppendLeader appends the notification that names the leader, by address or by slot.

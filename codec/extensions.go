@@ -88,7 +88,7 @@ func AppendExtendWith[K ~string | ~[]byte](dst []byte, token uint64, seconds uin
 
 // AppendCancel appends the cancellation of an attempt.
 func AppendCancel[K ~string | ~[]byte](dst []byte, owner uint64, keys K) []byte {
-	return appendAnswer(dst, OpCancel, owner, keys)
+	return appendIDFrame(dst, OpCancel, owner, keys)
 }
 
 // parseExtension parses a frame that protocol 1 has refused for a reason.
@@ -106,7 +106,7 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 	default:
 		return 0, refused
 	}
-	keys, n, tooLong := longText(b, head)
+	keys, n, tooLong := scanExtendedText(b, head)
 	if tooLong {
 		return 0, ReasonLineTooLong
 	}
@@ -153,8 +153,8 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 	return n, ReasonNone
 }
 
-// longText returns the text behind a header, and the length of the frame: 0 while it is not whole.
-func longText(b []byte, head int) (text []byte, n int, tooLong bool) {
+// scanExtendedText returns the text behind a header, and the length of the frame: 0 while it is not whole.
+func scanExtendedText(b []byte, head int) (text []byte, n int, tooLong bool) {
 	if len(b) <= head {
 		return nil, 0, false
 	}
@@ -183,7 +183,7 @@ func ParseExtendedReply(b []byte, r *Reply) (n int, err error) {
 	default:
 		return 0, err
 	}
-	text, n, tooLong := longText(b, head)
+	text, n, tooLong := scanExtendedText(b, head)
 	switch {
 	case tooLong:
 		return 0, ErrReplyTooLong

@@ -14,7 +14,7 @@ func CheckKey[K ~string | ~[]byte](key K) bool {
 		return false
 	}
 	text := []byte(key)
-	return cleanText(text[plainPrefix(text):])
+	return isValidKeyText(text[plainPrefix(text):])
 }
 
 // scanRest finds the '\n' that ends the text at the front of b, of which the
@@ -26,13 +26,13 @@ func scanRest(b []byte, plain int) (length int, clean bool) {
 	if n < 0 {
 		return -1, false
 	}
-	return plain + n, cleanText(rest[:n])
+	return plain + n, isValidKeyText(rest[:n])
 }
 
-// cleanText reports whether text, which may lack plain bytes from its front,
+// isValidKeyText reports whether text, which may lack plain bytes from its front,
 // is valid UTF-8 without space or '\n'. It only reads text, in a way that the
 // compiler can see: CheckKey's strings are not copied.
-func cleanText(text []byte) bool {
+func isValidKeyText(text []byte) bool {
 	for _, c := range text {
 		if c == ' ' || c == '\n' {
 			return false

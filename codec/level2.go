@@ -96,7 +96,7 @@ func AppendRenew[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, 
 
 // AppendInspect appends the question who holds a key.
 func AppendInspect[K ~string | ~[]byte](dst []byte, id uint64, key K) []byte {
-	return appendAnswer(dst, OpInspect, id, key)
+	return appendIDFrame(dst, OpInspect, id, key)
 }
 
 // AppendRefused appends the refusal of a request with that op, and that token, owner or id.
@@ -160,7 +160,7 @@ func ParseReply2(b []byte, r *Reply2) (n int, err error) {
 	} else if Op(b[0]) != OpRefused {
 		return 0, err
 	}
-	text, n, tooLong := longText(b, head)
+	text, n, tooLong := scanExtendedText(b, head)
 	if tooLong {
 		return 0, ErrReplyTooLong
 	} else if n == 0 {

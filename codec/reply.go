@@ -94,28 +94,28 @@ func AppendGranted[K ~string | ~[]byte](dst []byte, token, owner uint64, key K) 
 
 // AppendTimeout says that the wait of the attempt owner ran out (§3).
 func AppendTimeout[K ~string | ~[]byte](dst []byte, owner uint64, key K) []byte {
-	return appendAnswer(dst, OpTimeout, owner, key)
+	return appendIDFrame(dst, OpTimeout, owner, key)
 }
 
 // AppendBusy says that a limit of §7 refuses the attempt owner.
 func AppendBusy[K ~string | ~[]byte](dst []byte, owner uint64, key K) []byte {
-	return appendAnswer(dst, OpBusy, owner, key)
+	return appendIDFrame(dst, OpBusy, owner, key)
 }
 
 // AppendReleased says that token held key and no longer does (§4).
 func AppendReleased[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
-	return appendAnswer(dst, OpReleased, token, key)
+	return appendIDFrame(dst, OpReleased, token, key)
 }
 
 // AppendExtended says that the lease of token ends when the client has asked for, or,
 // to a client that asked for MAX_HOLD, how many seconds that is (§4.6).
 func AppendExtended[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
-	return appendAnswer(dst, OpExtended, token, key)
+	return appendIDFrame(dst, OpExtended, token, key)
 }
 
 // AppendNotHeld says that token does not hold key, or that its lease was not extended (§4).
 func AppendNotHeld[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
-	return appendAnswer(dst, OpNotHeld, token, key)
+	return appendIDFrame(dst, OpNotHeld, token, key)
 }
 
 // AppendMoved names the leader's client address, host:port, to a client whose
@@ -139,8 +139,8 @@ func AppendError(dst []byte, reason Reason) []byte {
 	return appendNotice(dst, OpError, reasonWords[reason])
 }
 
-// appendAnswer appends a frame of an op, one number and a key.
-func appendAnswer[K ~string | ~[]byte](dst []byte, op Op, id uint64, key K) []byte {
+// appendIDFrame appends a frame of an op, one number and a key.
+func appendIDFrame[K ~string | ~[]byte](dst []byte, op Op, id uint64, key K) []byte {
 	dst = append(dst, byte(op))
 	dst = binary.BigEndian.AppendUint64(dst, id)
 	dst = append(dst, key...)

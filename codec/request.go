@@ -119,5 +119,5 @@ func AppendExtend[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32,
 // AppendRelease appends a release (§1) to dst. The caller answers for a legal
 // key ([CheckKey]).
 func AppendRelease[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
-	return appendAnswer(dst, OpRelease, token, key)
+	return appendIDFrame(dst, OpRelease, token, key)
 }

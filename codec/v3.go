@@ -79,7 +79,7 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	switch text := body[fixed:]; {
 	case c.Verb == VerbInvalid:
 	case op == OpAcquireSet || op == OpReleaseSet:
-		c.takeList(int(body[fixed-1]), text, scratch)
+		c.parseKeyList(int(body[fixed-1]), text, scratch)
 	case checkV3Key(text):
 		c.Keys, c.FirstKey = text, uint8(len(text))
 	default:
@@ -90,9 +90,9 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 
 func (c *Command) invalidate(fault Status) { c.Verb, c.Fault = VerbInvalid, fault }
 
-// takeList writes a list of keys to scratch as a key set. A wrong shape is reported
+// parseKeyList writes a list of keys to scratch as a key set. A wrong shape is reported
 // before a bad key, and that before a wrong order.
-func (c *Command) takeList(count int, list []byte, scratch *[]byte) {
+func (c *Command) parseKeyList(count int, list []byte, scratch *[]byte) {
 	start, found, legal, ascending := len(*scratch), 0, true, true
 	var last []byte
 	rest := list
@@ -121,7 +121,7 @@ func checkV3Key(key []byte) bool {
 		return false
 	}
 	rest := key[plainPrefix(key):]
-	return len(rest) == 0 || cleanText(rest) && bytes.IndexByte(rest, '\r') < 0
+	return len(rest) == 0 || isValidKeyText(rest) && bytes.IndexByte(rest, '\r') < 0
 }
 
 func appendV3Result(dst []byte, r *Result) []byte {

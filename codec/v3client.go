@@ -18,12 +18,12 @@ func AppendV3Release(dst []byte, id, token uint64, keys []byte) []byte {
 	return appendV3Request(dst, OpRelease, OpReleaseSet, id, fields[:], keys)
 }
 
-func appendV3Request(dst []byte, ofKey, ofSet Op, id uint64, fields, keys []byte) []byte {
+func appendV3Request(dst []byte, keyOp, setOp Op, id uint64, fields, keys []byte) []byte {
 	count := 1 + bytes.Count(keys, []byte{' '})
 	if count == 1 {
-		return append(append(appendV3Head(dst, ofKey, len(fields)+len(keys), id), fields...), keys...)
+		return append(append(appendV3Head(dst, keyOp, len(fields)+len(keys), id), fields...), keys...)
 	}
-	dst = append(append(appendV3Head(dst, ofSet, len(fields)+2+len(keys), id), fields...), uint8(count))
+	dst = append(append(appendV3Head(dst, setOp, len(fields)+2+len(keys), id), fields...), uint8(count))
 	for key := []byte(nil); len(keys) > 0; {
 		key, keys = CutKey(keys)
 		dst = append(append(dst, uint8(len(key))), key...)

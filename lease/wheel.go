@@ -18,11 +18,11 @@ type Timer uint32
 // Deadlines count in ticks of 2^18 ns: a timer is never early, and never late
 // by a tick or more if Expire is called at Next.
 type Wheel struct {
-	next  Instant // the earliest start of a slot with a timer; Never if there is none
-	seen  Instant // the latest now of Expire
-	done  int64   // no timer of this tick or an earlier one is left, but in the slot due
-	nodes slab.Slab[node]
-	slots slots
+	next     Instant // the earliest start of a slot with a timer; Never if there is none
+	lastNow  Instant // the latest now of Expire
+	doneTick int64   // no timer of this tick or an earlier one is left, but in the slot due
+	nodes    slab.Slab[node]
+	slots    slots
 }
 
 // A node is a pending timer. The nodes of a slot are a list, the newest first.
@@ -37,7 +37,7 @@ type node struct {
 // NewWheel returns an empty wheel. The instants of all calls are on the clock of
 // now.
 func NewWheel(now Instant) *Wheel {
-	w := &Wheel{next: Never, seen: now, done: int64(now >> tickShift)}
+	w := &Wheel{next: Never, lastNow: now, doneTick: int64(now >> tickShift)}
 	w.nodes.Free(w.nodes.Alloc()) // an emptied wheel shall be no larger than a new one
 	return w
 }
@@ -50,11 +50,11 @@ func (w *Wheel) Add(at Instant, value uint32) Timer {
 	n := w.node(t)
 	n.value = value
 	n.tick = tickOf(at)
-	if at <= w.seen {
-		w.put(t, n, due)
-		w.next = w.now() // a slot's start may be later
+	if at <= w.lastNow {
+		w.link(t, n, overdueSlot)
+		w.next = w.doneInstant() // a slot's start may be later
 	} else {
-		w.place(t, n)
+		w.schedule(t, n)
 	}
 	if invariants.Debug {
 		w.check()
@@ -69,10 +69,10 @@ func (w *Wheel) Cancel(t Timer) {
 		return
 	}
 	n := w.node(t)
-	if n.slot == none {
+	if n.slot == noSlot {
 		panic("lease: Cancel of a timer that is not pending")
 	}
-	w.take(t, n)
+	w.remove(t, n)
 	if invariants.Debug {
 		w.check()
 	}
@@ -98,12 +98,12 @@ func (w *Wheel) Cap() int { return w.nodes.Cap() }
 // tick is arbitrary. The caller may Add and Cancel between two calls. It gives
 // now as the monotonic clock does, never less than before.
 func (w *Wheel) Expire(now Instant) (value uint32, ok bool) {
-	w.seen = max(w.seen, now)
+	w.lastNow = max(w.lastNow, now)
 	for now >= w.next {
-		slot := uint16(due)
-		if !w.slots.has(due) {
+		slot := uint16(overdueSlot)
+		if !w.slots.has(overdueSlot) {
 			tick := int64(w.next >> tickShift)
-			w.done = tick - 1
+			w.doneTick = tick - 1
 			slot = slot0(tick)
 			if !w.slots.has(slot) {
 				w.cascade(tick)
@@ -113,28 +113,28 @@ func (w *Wheel) Expire(now Instant) (value uint32, ok bool) {
 		t := w.slots.first[slot]
 		n := w.node(t)
 		value = n.value
-		w.take(t, n)
+		w.remove(t, n)
 		if invariants.Debug {
 			w.check()
 		}
 		return value, true
 	}
-	w.done = max(w.done, int64(now>>tickShift)) // the nearer, the fewer moves
+	w.doneTick = max(w.doneTick, int64(now>>tickShift)) // the nearer, the fewer moves
 	return 0, false
 }
 
 // cascade moves the timers of the groups that begin with tick to the levels
 // below. The caller has advanced done to the tick before.
 func (w *Wheel) cascade(tick int64) {
-	w.move(slot1(tick))
+	w.reschedule(slot1(tick))
 	if tick&(1<<(2*nearBits)-1) == 0 {
-		w.move(slot2(tick))
+		w.reschedule(slot2(tick))
 	}
-	w.recompute()
+	w.recomputeNext()
 }
 
-// move places the timers of a slot anew.
-func (w *Wheel) move(slot uint16) {
+// reschedule places the timers of a slot anew.
+func (w *Wheel) reschedule(slot uint16) {
 	t := w.slots.first[slot]
 	if t == 0 {
 		return
@@ -143,20 +143,20 @@ func (w *Wheel) move(slot uint16) {
 	for t != 0 {
 		n := w.node(t)
 		next := n.next
-		w.place(t, n)
+		w.schedule(t, n)
 		t = next
 	}
 }
 
-// place puts a timer whose tick is not yet done into the slot it belongs in.
-func (w *Wheel) place(t Timer, n *node) {
-	slot, start := slotOf(n.tick, w.done)
-	w.put(t, n, slot)
+// schedule puts a timer whose tick is not yet done into the slot it belongs in.
+func (w *Wheel) schedule(t Timer, n *node) {
+	slot, start := slotOf(n.tick, w.doneTick)
+	w.link(t, n, slot)
 	w.next = min(w.next, Instant(start)<<tickShift)
 }
 
-// put makes a timer the first of a slot.
-func (w *Wheel) put(t Timer, n *node, slot uint16) {
+// link makes a timer the first of a slot.
+func (w *Wheel) link(t Timer, n *node, slot uint16) {
 	first := w.slots.first[slot]
 	n.slot, n.prev, n.next = slot, 0, first
 	if first != 0 {
@@ -165,8 +165,8 @@ func (w *Wheel) put(t Timer, n *node, slot uint16) {
 	w.slots.set(slot, t)
 }
 
-// take removes a timer and its node, and lets next follow if it stood for it.
-func (w *Wheel) take(t Timer, n *node) {
+// remove removes a timer and its node, and lets next follow if it stood for it.
+func (w *Wheel) remove(t Timer, n *node) {
 	if n.next != 0 {
 		w.node(n.next).prev = n.prev
 	}
@@ -175,29 +175,29 @@ func (w *Wheel) take(t Timer, n *node) {
 	} else if n.next != 0 {
 		w.slots.first[n.slot] = n.next
 	} else {
-		start := w.slots.start(n.slot, w.done)
+		start := w.slots.startTick(n.slot, w.doneTick)
 		w.slots.clear(n.slot)
 		if Instant(start)<<tickShift <= w.next {
-			w.recompute()
+			w.recomputeNext()
 		}
 	}
-	n.slot = none
+	n.slot = noSlot
 	w.nodes.Free(uint32(t))
 }
 
-// recompute finds next again.
-func (w *Wheel) recompute() {
-	if w.slots.has(due) {
-		w.next = w.now()
-	} else if tick, ok := w.slots.earliest(w.done); ok {
+// recomputeNext finds next again.
+func (w *Wheel) recomputeNext() {
+	if w.slots.has(overdueSlot) {
+		w.next = w.doneInstant()
+	} else if tick, ok := w.slots.earliest(w.doneTick); ok {
 		w.next = Instant(tick) << tickShift
 	} else {
 		w.next = Never
 	}
 }
 
-// now returns an instant that has passed, for what is due.
-func (w *Wheel) now() Instant { return Instant(w.done) << tickShift }
+// doneInstant returns an instant that has passed, for what is due.
+func (w *Wheel) doneInstant() Instant { return Instant(w.doneTick) << tickShift }
 
 func (w *Wheel) node(t Timer) *node { return w.nodes.At(uint32(t)) }
 
@@ -205,7 +205,7 @@ func (w *Wheel) node(t Timer) *node { return w.nodes.At(uint32(t)) }
 // outlive its deadline, an earlier one wakes the loop for nothing.
 func (w *Wheel) check() {
 	have := w.next
-	if w.recompute(); w.next != have {
+	if w.recomputeNext(); w.next != have {
 		panic(fmt.Sprintf("lease: next is %d, want %d", have, w.next))
 	}
 	if (w.Len() == 0) != (w.next == Never) {

@@ -30,23 +30,23 @@ type Limiter struct {
 	limit  int
 	policy Policy
 
-	mu    sync.Mutex
-	open  map[net.Conn]*entry
-	hosts map[string]*list.List // of idle *entry, oldest first; no list is empty
-	idle  int                   // entries in hosts
-	clock uint64                // orders the entries
+	mu         sync.Mutex
+	open       map[net.Conn]*entry
+	idleByHost map[string]*list.List // of idle *entry, oldest first; no list is empty
+	numIdle    int                   // entries in hosts
+	seq        uint64                // orders the entries
 }
 
 type entry struct {
-	conn  net.Conn
-	host  string
-	since uint64        // when it last became idle
-	idle  *list.Element // nil: serving
+	conn    net.Conn
+	host    string
+	idleSeq uint64        // when it last became idle
+	idle    *list.Element // nil: serving
 }
 
 // New returns a Limiter. The server must use its ConnState, and this package's ConnContext.
 func New(limit int, policy Policy) *Limiter {
-	return &Limiter{limit: limit, policy: policy, open: map[net.Conn]*entry{}, hosts: map[string]*list.List{}}
+	return &Limiter{limit: limit, policy: policy, open: map[net.Conn]*entry{}, idleByHost: map[string]*list.List{}}
 }
 
 type connKey struct{}
@@ -93,7 +93,7 @@ func (l *Limiter) Serving(r *http.Request) {
 func (l *Limiter) Idle() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.idle
+	return l.numIdle
 }
 
 func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn) {
@@ -109,7 +109,7 @@ func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn)
 	} else if state != http.StateIdle || e == nil { // closed, hijacked or evicted
 		return nil
 	}
-	if l.idle >= l.limit || l.policy != IgnoreServing && len(l.open) >= l.limit {
+	if l.numIdle >= l.limit || l.policy != IgnoreServing && len(l.open) >= l.limit {
 		victim := l.victim()
 		if victim == nil {
 			return conn
@@ -117,26 +117,26 @@ func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn)
 		l.remove(victim)
 		evicted = victim.conn
 	}
-	if l.hosts[e.host] == nil {
-		l.hosts[e.host] = list.New()
+	if l.idleByHost[e.host] == nil {
+		l.idleByHost[e.host] = list.New()
 	}
-	l.clock++
-	l.idle++
-	l.open[conn], e.since, e.idle = e, l.clock, l.hosts[e.host].PushBack(e)
+	l.seq++
+	l.numIdle++
+	l.open[conn], e.idleSeq, e.idle = e, l.seq, l.idleByHost[e.host].PushBack(e)
 	return evicted
 }
 
 // victim returns the connection to evict, or nil.
 func (l *Limiter) victim() (oldest *entry) {
 	most := 0
-	for _, idle := range l.hosts {
-		if e := idle.Front().Value.(*entry); idle.Len() > most || idle.Len() == most && e.since < oldest.since {
+	for _, idle := range l.idleByHost {
+		if e := idle.Front().Value.(*entry); idle.Len() > most || idle.Len() == most && e.idleSeq < oldest.idleSeq {
 			oldest, most = e, idle.Len()
 		}
 	}
 	if oldest == nil && l.policy == EvictServing {
 		for _, e := range l.open {
-			if oldest == nil || e.since < oldest.since {
+			if oldest == nil || e.idleSeq < oldest.idleSeq {
 				oldest = e
 			}
 		}
@@ -153,9 +153,9 @@ func (l *Limiter) endIdle(e *entry) {
 	if e.idle == nil {
 		return
 	}
-	if l.hosts[e.host].Remove(e.idle); l.hosts[e.host].Len() == 0 {
-		delete(l.hosts, e.host)
+	if l.idleByHost[e.host].Remove(e.idle); l.idleByHost[e.host].Len() == 0 {
+		delete(l.idleByHost, e.host)
 	}
 	e.idle = nil
-	l.idle--
+	l.numIdle--
 }

@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// atomicWrite is PIPE_BUF: other writers of a pipe cannot split a write up to this size.
-const atomicWrite = 4096
+// atomicWriteSize is PIPE_BUF: other writers of a pipe cannot split a write up to this size.
+const atomicWriteSize = 4096
 
-// reserve is the room for WriteReserved, in multiples of the limit. It is allocated only in use.
-const reserve = 64
+// reserveFactor is the room for WriteReserved, in multiples of the limit. It is allocated only in use.
+const reserveFactor = 64
 
 // Writer forwards lines in order from a goroutine of its own. It is safe for concurrent use.
 type Writer struct {
@@ -57,7 +57,7 @@ func (w *Writer) Write(lines []byte) (int, error) {
 func (w *Writer) WriteReserved(lines []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || w.reserved+len(lines) > reserve*w.limit {
+	if w.closed || w.reserved+len(lines) > reserveFactor*w.limit {
 		w.drop(lines)
 	} else {
 		w.reserved += len(lines)
@@ -107,7 +107,7 @@ func (w *Writer) forward(dst io.Writer) {
 	defer close(w.done)
 	for batch := w.swap(nil); len(batch) > 0; batch = w.swap(batch) {
 		for rest := batch; len(rest) > 0; {
-			chunk := rest[:min(len(rest), atomicWrite)]
+			chunk := rest[:min(len(rest), atomicWriteSize)]
 			if end := bytes.LastIndexByte(chunk, '\n'); end >= 0 {
 				chunk = chunk[:end+1]
 			}

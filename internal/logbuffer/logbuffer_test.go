@@ -32,7 +32,7 @@ func TestCloseFlushesInOrder(t *testing.T) {
 	var got, want strings.Builder
 	w := New(&got, 1<<20)
 	for i := range 100 {
-		fmt.Fprintln(io.MultiWriter(w, &want), i, strings.Repeat("x", i*atomicWrite/40))
+		fmt.Fprintln(io.MultiWriter(w, &want), i, strings.Repeat("x", i*atomicWriteSize/40))
 	}
 	if w.Close(time.Minute); got.String() != want.String() || w.Dropped() != 0 {
 		t.Errorf("wrote %d of %d bytes and dropped %d lines", got.Len(), want.Len(), w.Dropped())

@@ -13,7 +13,7 @@ func TestReserveAndFlush(t *testing.T) {
 	w := New(pipe, 2)
 	w.Write([]byte("0\n"))
 	r.Read(make([]byte, 1)) // the destination stalls within this line
-	for range reserve + 1 {
+	for range reserveFactor + 1 {
 		w.WriteReserved([]byte("r\n"))
 	}
 	w.Write([]byte("1\n"))
@@ -27,7 +27,7 @@ func TestReserveAndFlush(t *testing.T) {
 		pipe.Close()
 	}()
 	got, _ := io.ReadAll(r)
-	if want := "\n" + strings.Repeat("r\n", reserve) + "1\n"; string(got) != want || w.Dropped() != 2 {
+	if want := "\n" + strings.Repeat("r\n", reserveFactor) + "1\n"; string(got) != want || w.Dropped() != 2 {
 		t.Errorf("got %q and dropped %d, want %q and 2", got, w.Dropped(), want)
 	}
 	w.Close(time.Minute)

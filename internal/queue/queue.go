@@ -2,8 +2,8 @@
 // allocated. It has no lock.
 package queue
 
-// keptItems is how many items an empty queue may keep memory for.
-const keptItems = 1 << 16
+// maxIdleCapacity is how many items an empty queue may keep memory for.
+const maxIdleCapacity = 1 << 16
 
 // Queue is a ring that grows as needed. Its zero value is empty and ready.
 type Queue[T any] struct {
@@ -36,7 +36,7 @@ func (q *Queue[T]) Pop() (item T) {
 	item, q.items[q.head] = q.items[q.head], none
 	q.head = (q.head + 1) & (len(q.items) - 1)
 	q.count--
-	if q.count == 0 && len(q.items) > keptItems {
+	if q.count == 0 && len(q.items) > maxIdleCapacity {
 		*q = Queue[T]{}
 	}
 	return item

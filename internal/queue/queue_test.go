@@ -42,11 +42,11 @@ func TestMemory(t *testing.T) {
 			q.Pop()
 		}
 	}
-	fill(keptItems)
-	if n := testing.AllocsPerRun(10, func() { fill(keptItems) }); n != 0 {
+	fill(maxIdleCapacity)
+	if n := testing.AllocsPerRun(10, func() { fill(maxIdleCapacity) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
-	if fill(keptItems + 1); len(q.items) != 0 {
+	if fill(maxIdleCapacity + 1); len(q.items) != 0 {
 		t.Errorf("memory for %d items is kept", len(q.items))
 	}
 }

@@ -28,21 +28,21 @@ const (
 //
 // A slab must not be copied after its first use.
 type Slab[T any] struct {
-	chunks []*[ChunkItems]T // nil where a chunk was given back; the last is never nil
-	heads  []head           // one for each of chunks
-	open   []uint64         // bit c is set if chunk c is there and has a free item
-	low    int              // no word of open below this one has a bit set
-	made   int              // chunks that are not nil
-	live   int              // items handed out
-	spare  int              // 1 + the one chunk in which nothing is live; 0 if none
+	chunks     []*[ChunkItems]T // nil where a chunk was given back; the last is never nil
+	headers    []chunkHeader    // one for each of chunks
+	nonFull    []uint64         // bit c is set if chunk c is there and has a free item
+	searchFrom int              // no word of open below this one has a bit set
+	numChunks  int              // chunks that are not nil
+	live       int              // items handed out
+	spare      int              // 1 + the one chunk in which nothing is live; 0 if none
 }
 
 // A head says which items of a chunk are handed out. Heads stand beside the
 // chunks and not in them so that a chunk is exactly as large as its items.
-type head struct {
-	used  [ChunkItems / 64]uint64 // a bit an item; of chunk 0 the bit of index 0 is always set
-	live  uint16                  // items handed out; index 0 does not count
-	words uint8                   // bit w is set if used[w] has a clear bit
+type chunkHeader struct {
+	used         [ChunkItems / 64]uint64 // a bit an item; of chunk 0 the bit of index 0 is always set
+	live         uint16                  // items handed out; index 0 does not count
+	nonFullWords uint8                   // bit w is set if used[w] has a clear bit
 }
 
 // Alloc hands out an index that is not in use, never 0, and zeroes its item.
@@ -50,21 +50,21 @@ type head struct {
 // live gathers at the bottom and chunks at the top empty out. It allocates
 // memory only when every chunk is full.
 func (s *Slab[T]) Alloc() uint32 {
-	for s.low < len(s.open) && s.open[s.low] == 0 { // one word is 32,768 items
-		s.low++
+	for s.searchFrom < len(s.nonFull) && s.nonFull[s.searchFrom] == 0 { // one word is 32,768 items
+		s.searchFrom++
 	}
-	if s.low == len(s.open) {
+	if s.searchFrom == len(s.nonFull) {
 		s.grow()
 	}
-	c := s.low<<6 | bits.TrailingZeros64(s.open[s.low])
-	h := &s.heads[c]
-	w := bits.TrailingZeros8(h.words)
+	c := s.searchFrom<<6 | bits.TrailingZeros64(s.nonFull[s.searchFrom])
+	h := &s.headers[c]
+	w := bits.TrailingZeros8(h.nonFullWords)
 	b := bits.TrailingZeros64(^h.used[w])
 	h.used[w] |= 1 << b
 	if h.used[w] == ^uint64(0) {
-		h.words &^= 1 << w
-		if h.words == 0 {
-			s.open[s.low] &^= 1 << (c & 63)
+		h.nonFullWords &^= 1 << w
+		if h.nonFullWords == 0 {
+			s.nonFull[s.searchFrom] &^= 1 << (c & 63)
 		}
 	}
 	if h.live == 0 {
@@ -91,28 +91,28 @@ func (s *Slab[T]) At(i uint32) *T {
 // a second Free would give one item to two owners.
 func (s *Slab[T]) Free(i uint32) {
 	c, w, bit := int(i>>chunkShift), i&chunkMask>>6, uint64(1)<<(i&63)
-	if c >= len(s.heads) || i == 0 || s.heads[c].used[w]&bit == 0 {
+	if c >= len(s.headers) || i == 0 || s.headers[c].used[w]&bit == 0 {
 		panic("slab: Free of an index that is not in use")
 	}
 	if invariants.Debug {
 		scribble(s.At(i))
 	}
-	h := &s.heads[c]
+	h := &s.headers[c]
 	h.used[w] &^= bit
-	h.words |= 1 << w
-	s.open[c>>6] |= 1 << (c & 63)
-	s.low = min(s.low, c>>6)
+	h.nonFullWords |= 1 << w
+	s.nonFull[c>>6] |= 1 << (c & 63)
+	s.searchFrom = min(s.searchFrom, c>>6)
 	h.live--
 	s.live--
 	if h.live == 0 {
-		s.vacate(c)
+		s.handleEmptyChunk(c)
 	}
 }
 
 // Has reports whether an index is handed out.
 func (s *Slab[T]) Has(i uint32) bool {
 	c := int(i >> chunkShift)
-	return i != 0 && c < len(s.heads) && s.heads[c].used[i&chunkMask>>6]&(1<<(i&63)) != 0
+	return i != 0 && c < len(s.headers) && s.headers[c].used[i&chunkMask>>6]&(1<<(i&63)) != 0
 }
 
 // Len returns the number of items handed out.
@@ -120,7 +120,7 @@ func (s *Slab[T]) Len() int { return s.live }
 
 // Cap returns the number of items there is memory for. It is 0 before the first
 // Alloc and never less than one chunk's after it.
-func (s *Slab[T]) Cap() int { return max(0, s.made*ChunkItems-1) } // index 0 is no item
+func (s *Slab[T]) Cap() int { return max(0, s.numChunks*ChunkItems-1) } // index 0 is no item
 
 // Live calls f for the live items in order of their index, starting at from (0
 // begins), and returns where to go on: the index to pass as from in the next
@@ -130,11 +130,11 @@ func (s *Slab[T]) Cap() int { return max(0, s.made*ChunkItems-1) } // index 0 is
 func (s *Slab[T]) Live(from uint32, budget int, f func(i uint32)) (next uint32) {
 	from = max(from, 1) // index 0 is marked used and is no item
 	c, j := int(from>>chunkShift), from&chunkMask
-	for ; c < len(s.heads); budget-- { // f may free, and so shorten heads
+	for ; c < len(s.headers); budget-- { // f may free, and so shorten heads
 		if budget <= 0 {
 			return uint32(c<<chunkShift) | j
 		}
-		k, ok := s.heads[c].after(j)
+		k, ok := s.headers[c].nextLive(j)
 		if ok {
 			f(uint32(c<<chunkShift) | k)
 			j = k + 1
@@ -146,8 +146,8 @@ func (s *Slab[T]) Live(from uint32, budget int, f func(i uint32)) (next uint32) 
 	return 0
 }
 
-// after returns the first live item of the chunk at or behind j.
-func (h *head) after(j uint32) (uint32, bool) {
+// nextLive returns the first live item of the chunk at or behind j.
+func (h *chunkHeader) nextLive(j uint32) (uint32, bool) {
 	if h.live == 0 {
 		return 0, false
 	}
@@ -165,32 +165,32 @@ func (h *head) after(j uint32) (uint32, bool) {
 // grow makes a chunk, in the lowest place without one, and points low at it. It
 // is called when every chunk is full.
 func (s *Slab[T]) grow() {
-	if invariants.Debug && s.made == 0 {
+	if invariants.Debug && s.numChunks == 0 {
 		mustHoldNoPointers[T]()
 	}
 	c := len(s.chunks)
-	if s.made < c {
+	if s.numChunks < c {
 		c = slices.Index(s.chunks, nil)
 	} else {
 		s.chunks = append(s.chunks, nil)
-		s.heads = append(s.heads, head{})
-		if c>>6 == len(s.open) {
-			s.open = append(s.open, 0)
+		s.headers = append(s.headers, chunkHeader{})
+		if c>>6 == len(s.nonFull) {
+			s.nonFull = append(s.nonFull, 0)
 		}
 	}
 	s.chunks[c] = new([ChunkItems]T)
-	s.heads[c] = head{words: 0xff}
+	s.headers[c] = chunkHeader{nonFullWords: 0xff}
 	if c == 0 {
-		s.heads[0].used[0] = 1 // index 0 means none
+		s.headers[0].used[0] = 1 // index 0 means none
 	}
-	s.open[c>>6] |= 1 << (c & 63)
-	s.low = c >> 6
-	s.made++
+	s.nonFull[c>>6] |= 1 << (c & 63)
+	s.searchFrom = c >> 6
+	s.numChunks++
 }
 
-// vacate decides what becomes of chunk c, whose last item was freed. Of two
+// handleEmptyChunk decides what becomes of chunk c, whose last item was freed. Of two
 // chunks without an item the upper goes, so chunk 0 always stays.
-func (s *Slab[T]) vacate(c int) {
+func (s *Slab[T]) handleEmptyChunk(c int) {
 	if s.spare == 0 {
 		s.spare = c + 1
 		return
@@ -198,9 +198,9 @@ func (s *Slab[T]) vacate(c int) {
 	gone := max(c, s.spare-1)
 	s.spare = min(c, s.spare-1) + 1
 	s.chunks[gone] = nil
-	s.heads[gone] = head{}
-	s.open[gone>>6] &^= 1 << (gone & 63)
-	s.made--
+	s.headers[gone] = chunkHeader{}
+	s.nonFull[gone>>6] &^= 1 << (gone & 63)
+	s.numChunks--
 	if gone == len(s.chunks)-1 {
 		s.trim()
 	}
@@ -214,12 +214,12 @@ func (s *Slab[T]) trim() {
 		n--
 	}
 	s.chunks = s.chunks[:n]
-	s.heads = s.heads[:n]
-	s.open = s.open[:(n+63)>>6]
+	s.headers = s.headers[:n]
+	s.nonFull = s.nonFull[:(n+63)>>6]
 	if cap(s.chunks) >= 16 && cap(s.chunks) > 4*n {
 		s.chunks = slices.Clone(s.chunks)
-		s.heads = slices.Clone(s.heads)
-		s.open = slices.Clone(s.open)
+		s.headers = slices.Clone(s.headers)
+		s.nonFull = slices.Clone(s.nonFull)
 	}
 }
 

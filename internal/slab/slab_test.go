@@ -98,22 +98,22 @@ func walk(t *rapid.T, s *Slab[item], model map[uint32]uint64, budget int) (seen 
 func checkShape(t *rapid.T, s *Slab[item]) {
 	made, empty := 0, 0
 	for c, chunk := range s.chunks {
-		isOpen := s.open[c>>6]>>(c&63)&1 == 1
-		if isOpen != (s.heads[c].words != 0) || isOpen && c>>6 < s.low {
-			t.Fatalf("chunk %d: open %v, free words %b, low %d", c, isOpen, s.heads[c].words, s.low)
+		isOpen := s.nonFull[c>>6]>>(c&63)&1 == 1
+		if isOpen != (s.headers[c].nonFullWords != 0) || isOpen && c>>6 < s.searchFrom {
+			t.Fatalf("chunk %d: open %v, free words %b, low %d", c, isOpen, s.headers[c].nonFullWords, s.searchFrom)
 		}
 		if chunk == nil {
 			continue
 		}
 		made++
-		if s.heads[c].live == 0 {
+		if s.headers[c].live == 0 {
 			if empty++; empty > 1 || s.spare != c+1 {
 				t.Fatalf("chunk %d is empty, %d so far, spare %d", c, empty, s.spare)
 			}
 		}
 	}
-	if made != s.made || s.Cap() != max(0, made*ChunkItems-1) {
-		t.Fatalf("%d chunks made, counted %d, Cap %d", made, s.made, s.Cap())
+	if made != s.numChunks || s.Cap() != max(0, made*ChunkItems-1) {
+		t.Fatalf("%d chunks made, counted %d, Cap %d", made, s.numChunks, s.Cap())
 	}
 	if n := len(s.chunks); n > 0 && s.chunks[n-1] == nil {
 		t.Fatalf("the last of %d places is empty", n)

@@ -92,10 +92,10 @@ func (p *Poller) NewSignal() (Signal, error) {
 	return Signal(fd), nil
 }
 
-var one = [8]byte{1}
+var eventfdIncrement = [8]byte{1}
 
 // Send wakes the Poller. It must not follow Close.
-func (s Signal) Send() { transfer(unix.SYS_WRITE, int(s), one[:]) }
+func (s Signal) Send() { transfer(unix.SYS_WRITE, int(s), eventfdIncrement[:]) }
 
 // Epoch is a reading of the monotonic clock, from which alarms count. Here it is in nanoseconds.
 type Epoch int64

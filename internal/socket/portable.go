@@ -45,11 +45,11 @@ type file struct {
 	in, out []byte
 	sending int // bytes that send has taken from out, and not yet written
 
-	started bool // receive and send were started
-	eof     bool // nothing follows in
-	broken  bool
-	shut    bool // a FIN is due behind out
-	closed  bool
+	started    bool // receive and send were started
+	eof        bool // nothing follows in
+	broken     bool
+	finPending bool // a FIN is due behind out
+	closed     bool
 
 	poller   *Poller // nil: none reports it
 	interest Interest
@@ -68,8 +68,8 @@ func open(conn stream) int {
 	return fd
 }
 
-// lock takes the table's mutex, and returns the file of an open descriptor.
-func lock(fd int) *file {
+// lockFile takes the table's mutex, and returns the file of an open descriptor.
+func lockFile(fd int) *file {
 	table.Lock()
 	return table.files[fd]
 }
@@ -85,7 +85,7 @@ func (f *file) receive() {
 		f.in = append(f.in, buf[:n]...)
 		f.eof = err == io.EOF
 		f.broken = f.broken || err != nil && !f.eof
-		f.report()
+		f.markReady()
 		for err == nil && len(f.in) >= receiveBuffer && !f.closed {
 			f.changed.Wait()
 		}
@@ -99,11 +99,11 @@ func (f *file) send() {
 	defer f.conn.Close()
 	for last := false; !last; {
 		table.Lock()
-		for len(f.out) == 0 && !f.shut && !f.closed {
+		for len(f.out) == 0 && !f.finPending && !f.closed {
 			f.changed.Wait()
 		}
-		out, shut := f.out, f.shut
-		f.out, f.sending, f.shut, last = nil, len(out), false, f.closed
+		out, shut := f.out, f.finPending
+		f.out, f.sending, f.finPending, last = nil, len(out), false, f.closed
 		table.Unlock()
 		var err error
 		if len(out) > 0 {
@@ -115,7 +115,7 @@ func (f *file) send() {
 		table.Lock()
 		f.sending, f.broken = 0, f.broken || err != nil
 		if f.broken || f.interest != ForInput {
-			f.report()
+			f.markReady()
 		}
 		table.Unlock()
 	}
@@ -123,7 +123,7 @@ func (f *file) send() {
 
 // Read reads into b. It returns 0 bytes and no error when the client has sent its last byte.
 func Read(fd int, b []byte) (int, syscall.Errno) {
-	f := lock(fd)
+	f := lockFile(fd)
 	defer table.Unlock()
 	n := copy(b, f.in)
 	f.in = f.in[n:]
@@ -140,7 +140,7 @@ func Read(fd int, b []byte) (int, syscall.Errno) {
 
 // Write writes as much of b as the socket takes at once.
 func Write(fd int, b []byte) (int, syscall.Errno) {
-	f := lock(fd)
+	f := lockFile(fd)
 	defer table.Unlock()
 	n := min(len(b), sendBuffer-f.unacknowledged())
 	switch {
@@ -156,9 +156,9 @@ func Write(fd int, b []byte) (int, syscall.Errno) {
 
 // ShutdownWrite sends a FIN behind what was written.
 func ShutdownWrite(fd int) {
-	f := lock(fd)
+	f := lockFile(fd)
 	defer table.Unlock()
-	f.shut = true
+	f.finPending = true
 	f.changed.Broadcast()
 }
 
@@ -167,7 +167,7 @@ func Close(fd int) {
 	if fd < 0 {
 		return
 	}
-	f := lock(fd)
+	f := lockFile(fd)
 	defer table.Unlock()
 	table.files[fd], f.closed, f.poller = nil, true, nil
 	f.changed.Broadcast()
@@ -184,13 +184,13 @@ func Close(fd int) {
 // IsBroken reports whether the connection was reset or has timed out.
 func IsBroken(fd int) bool {
 	defer table.Unlock()
-	return lock(fd).broken
+	return lockFile(fd).broken
 }
 
 // Unacknowledged is how many bytes the connection has yet to take.
 func Unacknowledged(fd int) int {
 	defer table.Unlock()
-	return lock(fd).unacknowledged()
+	return lockFile(fd).unacknowledged()
 }
 
 // Blocking is a socket that a goroutine reads and writes with deadlines, before a Poller has it.
@@ -202,12 +202,12 @@ type Blocking struct {
 // Block takes a socket over. The result must be closed.
 func Block(fd int) Blocking {
 	defer table.Unlock()
-	return Blocking{lock(fd).conn, fd}
+	return Blocking{lockFile(fd).conn, fd}
 }
 
 // Unblock returns a descriptor for a Poller, which outlives Close.
 func (b Blocking) Unblock() (int, error) {
-	lock(b.fd).conn = nil
+	lockFile(b.fd).conn = nil
 	table.Unlock()
 	return open(b.stream), nil
 }

@@ -37,8 +37,8 @@ type Poller struct {
 // OpenPoller returns a Poller without descriptors.
 func OpenPoller() (*Poller, error) { return &Poller{work: sync.Cond{L: &table}}, nil }
 
-// report has the poller of f look at it in its next pass.
-func (f *file) report() {
+// markReady has the poller of f look at it in its next pass.
+func (f *file) markReady() {
 	if p := f.poller; p != nil && !f.queued {
 		f.queued, p.ready = true, append(p.ready, f)
 		p.work.Signal()
@@ -90,7 +90,7 @@ func (p *Poller) deliver(f *file, handle func(int, Events, Flags) error) error {
 	table.Lock()
 	defer table.Unlock()
 	if f.interest != ForChange && f.events() != (Events{}) {
-		f.report()
+		f.markReady()
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func (p *Poller) Add(fd int, i Interest) error {
 	if fd < 0 {
 		return syscall.EBADF
 	}
-	f := lock(fd)
+	f := lockFile(fd)
 	defer table.Unlock()
 	f.poller, f.interest = p, i
 	if f.conn != nil && !f.started {
@@ -117,7 +117,7 @@ func (p *Poller) Add(fd int, i Interest) error {
 		go f.receive()
 		go f.send()
 	}
-	f.report()
+	f.markReady()
 	return nil
 }
 
@@ -126,7 +126,7 @@ func (p *Poller) Change(fd int, i Interest) error { return p.Add(fd, i) }
 
 // Delete undoes Add.
 func (p *Poller) Delete(fd int) {
-	f := lock(fd)
+	f := lockFile(fd)
 	defer table.Unlock()
 	f.poller, f.queued = nil, false
 }
@@ -146,7 +146,7 @@ func (p *Poller) NewSignal() (Signal, error) {
 // Send wakes the Poller. It must not follow Close.
 func (s Signal) Send() {
 	defer table.Unlock()
-	lock(int(s)).report()
+	lockFile(int(s)).markReady()
 }
 
 // Epoch is a reading of the monotonic clock, from which alarms count.
@@ -163,7 +163,7 @@ func NewAlarm() (Alarm, error) { return Alarm{open(nil)}, nil }
 
 // Set replaces the time of the alarm. One in the past fires at once.
 func (a *Alarm) Set(from Epoch, after time.Duration) error {
-	f := lock(a.FD)
+	f := lockFile(a.FD)
 	defer table.Unlock()
 	wait := time.Until(time.Time(from).Add(after))
 	if f.timer != nil {
@@ -173,7 +173,7 @@ func (a *Alarm) Set(from Epoch, after time.Duration) error {
 	f.timer = time.AfterFunc(wait, func() {
 		table.Lock()
 		defer table.Unlock()
-		f.report()
+		f.markReady()
 	})
 	return nil
 }

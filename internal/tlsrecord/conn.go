@@ -17,9 +17,9 @@ const (
 	MaxSealed = 18 << 10 // bytes behind the header at most, in the version that allows most
 )
 
-// maxEmpty is how many bytes of records without data a client may send in a row: dozens of new
+// maxEmptyBytes is how many bytes of records without data a client may send in a row: dozens of new
 // keys, and not a message that never ends and that crypto/tls would keep up to 64 KiB of.
-const maxEmpty = 4096
+const maxEmptyBytes = 4096
 
 var errEmptyRecords = errors.New("too many records without data")
 
@@ -42,11 +42,11 @@ type Conn struct {
 	conn *tls.Conn
 	pipe pipe
 
-	empty   int  // bytes of records since the last one with data
-	covered int  // bytes of data that are in a record of pipe.out
-	sealed  int  // where that record ends
-	sent    int  // bytes of pipe.out that were sent
-	silent  bool // close_notify or an alert is the last record that may be sent
+	emptyBytes  int  // bytes of records since the last one with data
+	sealedData  int  // bytes of data that are in a record of pipe.out
+	sealedEnd   int  // where that record ends
+	sent        int  // bytes of pipe.out that were sent
+	writeClosed bool // close_notify or an alert is the last record that may be sent
 }
 
 // Accept makes the handshake on a socket, which must return no byte behind a record. cfg must have
@@ -71,34 +71,34 @@ func (c *Conn) Open(data, record []byte) (int, error) {
 	n, err := c.conn.Read(data)
 	c.pipe.in = nil
 	if n > 0 {
-		c.empty = 0
+		c.emptyBytes = 0
 		return n, nil
 	}
-	if c.empty += len(record); err == errNoRecord {
-		if c.empty <= maxEmpty {
+	if c.emptyBytes += len(record); err == errNoRecord {
+		if c.emptyBytes <= maxEmptyBytes {
 			return 0, nil
 		}
 		err = errEmptyRecords
 	}
-	c.silent = c.silent || err != nil && err != io.EOF
+	c.writeClosed = c.writeClosed || err != nil && err != io.EOF
 	return 0, err
 }
 
 // Seal encrypts as much of data as one record holds, unless earlier records are still to be sent.
 func (c *Conn) Seal(data []byte) error {
-	if c.pipe.out != nil || c.silent {
+	if c.pipe.out != nil || c.writeClosed {
 		return nil
 	}
-	c.covered = min(len(data), MaxData)
-	_, err := c.conn.Write(data[:c.covered])
-	c.silent, c.sealed = err != nil, c.Buffered()
+	c.sealedData = min(len(data), MaxData)
+	_, err := c.conn.Write(data[:c.sealedData])
+	c.writeClosed, c.sealedEnd = err != nil, c.Buffered()
 	return err
 }
 
 // SealEnd is Seal for close_notify, which tells the client that nothing was cut off.
 func (c *Conn) SealEnd() {
-	if c.pipe.out == nil && !c.silent {
-		c.silent = true
+	if c.pipe.out == nil && !c.writeClosed {
+		c.writeClosed = true
 		_ = c.conn.CloseWrite()
 	}
 }
@@ -114,8 +114,8 @@ func (c *Conn) Unsent() []byte {
 // Sent takes note that n bytes of Unsent were written, and returns how many bytes of Seal's data that completes.
 // The client can read nothing of a record before it has all of it.
 func (c *Conn) Sent(n int) (data int) {
-	if c.sent += n; c.sent >= c.sealed {
-		data, c.covered = c.covered, 0
+	if c.sent += n; c.sent >= c.sealedEnd {
+		data, c.sealedData = c.sealedData, 0
 	}
 	if c.sent == len(c.pipe.out.B) {
 		c.Free()
@@ -132,7 +132,7 @@ func (c *Conn) Buffered() int {
 }
 
 // Ended reports whether the last record was sent.
-func (c *Conn) Ended() bool { return c.silent && c.pipe.out == nil }
+func (c *Conn) Ended() bool { return c.writeClosed && c.pipe.out == nil }
 
 // Free drops the output, and returns its memory.
 func (c *Conn) Free() {

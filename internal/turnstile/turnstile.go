@@ -18,11 +18,11 @@ type Turnstile struct {
 }
 
 // New returns a turnstile with that many free slots.
-func New(slots int) *Turnstile { return &Turnstile{free: slots} }
+func New(permits int) *Turnstile { return &Turnstile{free: permits} }
 
-// abandonLook is how often a waiter checks its client. One that has left counts against
+// abandonCheckInterval is how often a waiter checks its client. One that has left counts against
 // MAX_CONNECTIONS until then.
-const abandonLook = 500 * time.Millisecond
+const abandonCheckInterval = 500 * time.Millisecond
 
 // Enter waits for a slot until a deadline, or until abandoned returns an error.
 func (t *Turnstile) Enter(until time.Time, abandoned func() error) (err error) {
@@ -33,7 +33,7 @@ func (t *Turnstile) Enter(until time.Time, abandoned func() error) (err error) {
 		return nil
 	}
 	admitted := make(chan struct{})
-	place := t.waiting.PushBack(admitted)
+	element := t.waiting.PushBack(admitted)
 	t.mu.Unlock()
 	for err == nil {
 		select {
@@ -41,14 +41,14 @@ func (t *Turnstile) Enter(until time.Time, abandoned func() error) (err error) {
 			if err = abandoned(); err == nil {
 				return nil
 			}
-		case <-time.After(min(abandonLook, time.Until(until))):
+		case <-time.After(min(abandonCheckInterval, time.Until(until))):
 			if err = abandoned(); !time.Now().Before(until) {
 				err = os.ErrDeadlineExceeded
 			}
 		}
 	}
 	t.mu.Lock()
-	t.waiting.Remove(place)
+	t.waiting.Remove(element)
 	t.mu.Unlock()
 	select {
 	case <-admitted:
