@@ -22,25 +22,25 @@ type Progress struct {
 
 // collector adds up what threads hand over, interval by interval.
 type collector struct {
-	run    *run
-	result *Result
-	parts  map[int]*part // the intervals that are not complete
-	ended  []int         // the last interval of each thread that has ended
-	total  [kinds]*hdrhistogram.Histogram
-	done   int64
-	spare  []*hdrhistogram.Histogram // empty ones, for parts
+	run           *run
+	result        *Result
+	partials      map[int]*partialInterval // the intervals that are not complete
+	lastIntervals []int                    // the last interval of each thread that has ended
+	total         [numKinds]*hdrhistogram.Histogram
+	done          int64
+	spare         []*hdrhistogram.Histogram // empty ones, for parts
 }
 
-// part is an interval of which some threads have handed over theirs.
-type part struct {
+// partialInterval is an interval of which some threads have handed over theirs.
+type partialInterval struct {
 	threads  int
 	from, to int64
-	counts   [kinds]int64
+	counts   [numKinds]int64
 	grants   *hdrhistogram.Histogram // latencies; nil: none
 }
 
 func newCollector(r *run, result *Result) *collector {
-	return &collector{run: r, result: result, parts: map[int]*part{}}
+	return &collector{run: r, result: result, partials: map[int]*partialInterval{}}
 }
 
 // add takes one tally, and keeps nothing of it.
@@ -57,15 +57,15 @@ func (c *collector) add(t *tally) {
 		index--
 	}
 	if t.last {
-		c.ended = append(c.ended, index)
+		c.lastIntervals = append(c.lastIntervals, index)
 	}
 	if index < t.index {
 		return
 	}
-	p := c.parts[t.index]
+	p := c.partials[t.index]
 	if p == nil {
-		p = &part{from: t.from}
-		c.parts[t.index] = p
+		p = &partialInterval{from: t.from}
+		c.partials[t.index] = p
 	}
 	p.threads++
 	p.to = max(p.to, t.to)
@@ -76,7 +76,7 @@ func (c *collector) add(t *tally) {
 		}
 	}
 	c.merge(&p.grants, t.latency[granted])
-	for _, index := range slices.Sorted(maps.Keys(c.parts)) {
+	for _, index := range slices.Sorted(maps.Keys(c.partials)) {
 		if !c.isComplete(index) {
 			break
 		}
@@ -87,8 +87,8 @@ func (c *collector) add(t *tally) {
 // isComplete reports whether each thread has handed over that interval, or has ended
 // before it.
 func (c *collector) isComplete(index int) bool {
-	threads := c.parts[index].threads
-	for _, last := range c.ended {
+	threads := c.partials[index].threads
+	for _, last := range c.lastIntervals {
 		if last < index {
 			threads++
 		}
@@ -113,8 +113,8 @@ func (c *collector) merge(into **hdrhistogram.Histogram, h *hdrhistogram.Histogr
 
 // complete makes a point of the series of an interval, and tells of it.
 func (c *collector) complete(index int) {
-	p := c.parts[index]
-	delete(c.parts, index)
+	p := c.partials[index]
+	delete(c.partials, index)
 	point := Point{From: seconds(p.from - c.result.start), Seconds: seconds(p.to - p.from), Counts: countsOf(p.counts)}
 	if p.grants != nil {
 		point.P50, point.P99, point.Max = p.grants.ValueAtQuantile(50), p.grants.ValueAtQuantile(99), p.grants.Max()
@@ -125,10 +125,10 @@ func (c *collector) complete(index int) {
 		c.result.Series = append(c.result.Series, point)
 		c.done += point.Counts.Attempts()
 	}
-	c.tell(index < 0, p, &point)
+	c.reportProgress(index < 0, p, &point)
 }
 
-func (c *collector) tell(warming bool, p *part, point *Point) {
+func (c *collector) reportProgress(warming bool, p *partialInterval, point *Point) {
 	cfg := &c.run.cfg
 	if cfg.Progress == nil {
 		return
@@ -138,7 +138,7 @@ func (c *collector) tell(warming bool, p *part, point *Point) {
 		Elapsed: time.Duration(p.to - c.result.start),
 		Rate:    float64(point.Counts.Attempts()) / point.Seconds,
 		P50:     time.Duration(point.P50), P99: time.Duration(point.P99),
-		Violations: c.run.found.total(), Ended: c.run.endCount(),
+		Violations: c.run.violations.total(), Ended: c.run.closedCount(),
 	}
 	if warming {
 		progress.Of = cfg.Warmup
@@ -149,7 +149,7 @@ func (c *collector) tell(warming bool, p *part, point *Point) {
 
 // finish completes the result.
 func (c *collector) finish(workers []*worker) {
-	for _, index := range slices.Sorted(maps.Keys(c.parts)) {
+	for _, index := range slices.Sorted(maps.Keys(c.partials)) {
 		c.complete(index)
 	}
 	r := c.result
@@ -163,7 +163,7 @@ func (c *collector) finish(workers []*worker) {
 	}
 	r.CPU.Process = workers[0].processCPU.Seconds()
 	r.Seconds = seconds(max(stop-r.start, 0))
-	var counts [kinds]int64
+	var counts [numKinds]int64
 	for _, point := range r.Series {
 		for kind, n := range point.Counts.list() {
 			counts[kind] += n
@@ -174,12 +174,12 @@ func (c *collector) finish(workers []*worker) {
 	c.run.mu.Lock()
 	r.Ends = c.run.ends
 	c.run.mu.Unlock()
-	c.run.found.mu.Lock()
-	r.Violations, r.ViolationCounts = c.run.found.kept, c.run.found.count
-	c.run.found.mu.Unlock()
+	c.run.violations.mu.Lock()
+	r.Violations, r.ViolationCounts = c.run.violations.kept, c.run.violations.count
+	c.run.violations.mu.Unlock()
 }
 
-func (r *run) endCount() int {
+func (r *run) closedCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ends.Count

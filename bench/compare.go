@@ -41,11 +41,11 @@ const (
 )
 
 // minIntervals is how many intervals each run must have to be judged, and
-// leastNoise the smallest difference that is taken for one: below it stands what
+// minNoise the smallest difference that is taken for one: below it stands what
 // no statistics of a single run show, such as the place of code in memory.
 const (
 	minIntervals = 8
-	leastNoise   = 0.01
+	minNoise     = 0.01
 )
 
 // sigmas is how many standard errors a difference must have.
@@ -79,14 +79,14 @@ func Compare(a, b *Result) *Comparison {
 }
 
 // add makes a row; it leaves out what a run does not have. A rate of 0 is a number too, a latency of 0 is none.
-func (c *Comparison) add(name, unit string, a, b *Result, more bool, total func(*Result) float64, point func(*Point) float64) {
+func (c *Comparison) add(name, unit string, a, b *Result, higherIsBetter bool, total func(*Result) float64, point func(*Point) float64) {
 	row := Row{Name: name, Unit: unit, A: total(a), B: total(b)}
-	if !(row.A > 0 && row.B > 0 || more && row.A+row.B > 0) {
+	if !(row.A > 0 && row.B > 0 || higherIsBetter && row.A+row.B > 0) {
 		return
 	}
 	row.Noise = noise(series(a, point), series(b, point))
 	diff := math.Log(row.Ratio())
-	if !more {
+	if !higherIsBetter {
 		diff = -diff
 	}
 	switch {
@@ -125,7 +125,7 @@ func noise(a, b []float64) float64 {
 	if len(a) < minIntervals || len(b) < minIntervals {
 		return math.NaN()
 	}
-	return max(sigmas*math.Hypot(relativeError(a), relativeError(b)), leastNoise)
+	return max(sigmas*math.Hypot(relativeError(a), relativeError(b)), minNoise)
 }
 
 // relativeError is the standard error of a mean, in parts of it. Neighbours that
@@ -145,8 +145,8 @@ func relativeError(values []float64) float64 {
 	if variance == 0 {
 		return 0
 	}
-	alike := min(max(covariance/variance, 0), 0.9)
-	return math.Sqrt(variance/(n-1)/n*(1+alike)/(1-alike)) / mean
+	autocorrelation := min(max(covariance/variance, 0), 0.9)
+	return math.Sqrt(variance/(n-1)/n*(1+autocorrelation)/(1-autocorrelation)) / mean
 }
 
 // warn tells what differs between the two beside the server.
@@ -191,7 +191,7 @@ func (c *Comparison) WriteTable(to io.Writer) error {
 	fmt.Fprintln(t, "\tA\tB\tB/A\tnoise\tB is\t")
 	for i := range c.Rows {
 		r := &c.Rows[i]
-		show := func(v float64) string { return grouped(v) + r.Unit }
+		show := func(v float64) string { return withCommas(v) + r.Unit }
 		if r.Unit == "ns" {
 			show = func(v float64) string { return latencyText(int64(v)) }
 		}

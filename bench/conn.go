@@ -25,31 +25,31 @@ const (
 
 // slot is one attempt at a time.
 type slot struct {
-	owner    uint64
-	token    uint64
-	floor    uint64 // greatest token received before the acquire was sent
-	sent     int64  // the request under way, at the earliest; 0: not written yet
-	due      int64  // what its latency counts from; 0: from sent
-	granted  int64  // received
-	begun    int64  // of the lease, at the earliest
-	key      uint32
-	state    slotState
-	measured bool // the attempt belongs to the measured ones
+	owner      uint64
+	token      uint64
+	tokenFloor uint64 // greatest token received before the acquire was sent
+	sentAt     int64  // the request under way, at the earliest; 0: not written yet
+	dueAt      int64  // what its latency counts from; 0: from sent
+	grantedAt  int64  // received
+	leaseStart int64  // of the lease, at the earliest
+	key        uint32
+	state      slotState
+	measured   bool // the attempt belongs to the measured ones
 }
 
 // An owner is the connection, a number that rises on it, and the slot.
 const (
 	slotBits = 12 // MaxPipeline
-	turnBits = 38
+	seqBits  = 38
 
 	ownerMark = 1 << 63 // keeps owners out of the range of protocol §1.11
 )
 
 // connOf is the connection that an owner was made for.
-func connOf(owner uint64) int { return int(owner &^ ownerMark >> (slotBits + turnBits)) }
+func connOf(owner uint64) int { return int(owner &^ ownerMark >> (slotBits + seqBits)) }
 
-// turn is the last grant of a key on a connection.
-type turn struct {
+// lastGrant is the last grant of a key on a connection.
+type lastGrant struct {
 	owner, token uint64
 	key          uint32
 }
@@ -60,11 +60,11 @@ type conn struct {
 	w  *worker
 	id uint32
 
-	slots    []slot
-	sets     []uint32 // SetSize keys for each slot; nil: single keys
-	next     uint64   // number of the next attempt
-	releases releaseTable
-	turns    []turn // by the key's low bits; nil where two attempts for a key hardly meet
+	slots      []slot
+	sets       []uint32 // SetSize keys for each slot; nil: single keys
+	nextSeq    uint64   // number of the next attempt
+	releases   releaseTable
+	lastGrants []lastGrant // by the key's low bits; nil where two attempts for a key hardly meet
 
 	queued   []uint16 // slots whose request is in Out and not stamped yet
 	answered bool     // something was received that is a reply
@@ -73,7 +73,7 @@ type conn struct {
 
 // newConn adds a connection to the worker's engine, which owns it even after an
 // error.
-func newConn(w *worker, id uint32, l link) (*conn, error) {
+func newConn(w *worker, id uint32, l socketFD) (*conn, error) {
 	cfg := w.cfg
 	c := &conn{
 		w: w, id: id,
@@ -82,7 +82,7 @@ func newConn(w *worker, id uint32, l link) (*conn, error) {
 		queued:   make([]uint16, 0, cfg.Pipeline),
 	}
 	if cfg.Pipeline > 1 && cfg.Wait > 0 && (cfg.Dist != Uniform || cfg.Keys <= 16*cfg.Pipeline) {
-		c.turns = make([]turn, powerOfTwo(2*cfg.Pipeline))
+		c.lastGrants = make([]lastGrant, powerOfTwo(2*cfg.Pipeline))
 	}
 	if cfg.SetSize > 1 {
 		c.sets = make([]uint32, cfg.Pipeline*cfg.SetSize)
@@ -102,24 +102,24 @@ func powerOfTwo(atLeast int) int {
 // acquire begins an attempt in an idle slot. due is 0 in the closed loop.
 func (c *conn) acquire(i uint16, due int64) {
 	w, s := c.w, &c.slots[i]
-	s.owner = ownerMark | uint64(c.id)<<(slotBits+turnBits) | (c.next&(1<<turnBits-1))<<slotBits | uint64(i)
-	c.next++
-	s.key = c.drawKeys(i)
-	s.floor, s.due, s.sent, s.state = w.floor, due, 0, acquiring
-	s.measured = w.counts(due)
+	s.owner = ownerMark | uint64(c.id)<<(slotBits+seqBits) | (c.nextSeq&(1<<seqBits-1))<<slotBits | uint64(i)
+	c.nextSeq++
+	s.key = c.sampleKeys(i)
+	s.tokenFloor, s.dueAt, s.sentAt, s.state = w.tokenFloor, due, 0, acquiring
+	s.measured = w.countIfMeasured(due)
 	if w.cfg.V3 {
 		c.Out = codec.AppendV3Acquire(c.Out, s.owner, w.wait, w.lease, c.keyText(i))
 	} else {
 		c.Out = codec.AppendAcquire(c.Out, s.owner, w.wait, w.lease, c.keyText(i))
 	}
 	c.queue(i)
-	w.open++
+	w.inFlight++
 }
 
 // release gives the grant of a slot back.
 func (c *conn) release(i uint16, due int64, key []byte) {
 	s := &c.slots[i]
-	s.due, s.sent, s.state = due, 0, releasing
+	s.dueAt, s.sentAt, s.state = due, 0, releasing
 	if c.w.cfg.V3 {
 		c.Out = codec.AppendV3Release(c.Out, ^s.owner, s.token, c.keyText(i))
 	} else {
@@ -138,16 +138,16 @@ func (c *conn) Receive(b []byte) (used int) {
 	c.w.now = c.w.clock()
 	for more := true; more && !c.Closed(); {
 		var size int
-		size, more = c.handleSome(b[used:])
+		size, more = c.handleBatch(b[used:])
 		used += size
 	}
 	return used
 }
 
-// readAhead asks for the states of the keys that are granted, which are far away
+// prefetchKeyStates asks for the states of the keys that are granted, which are far away
 // in memory. Asked for in one go, all of them come in the time of a few. It
 // returns nothing of meaning.
-func (c *conn) readAhead(replies []reply) (sum int64) {
+func (c *conn) prefetchKeyStates(replies []reply) (sum int64) {
 	if c.w.verify.locks != nil {
 		return 0
 	}
@@ -160,9 +160,9 @@ func (c *conn) readAhead(replies []reply) (sum int64) {
 	return sum
 }
 
-// handleSome handles whole replies at the front of b, as many as are looked at
+// handleBatch handles whole replies at the front of b, as many as are looked at
 // together, and returns the bytes they had and whether there may be more.
-func (c *conn) handleSome(b []byte) (used int, more bool) {
+func (c *conn) handleBatch(b []byte) (used int, more bool) {
 	w := c.w
 	replies, broken := w.replies[:0], error(nil)
 	for len(replies) < cap(replies) && used < len(b) {
@@ -174,7 +174,7 @@ func (c *conn) handleSome(b []byte) (used int, more bool) {
 		}
 		used += n
 	}
-	w.ahead = c.readAhead(replies)
+	w.prefetchSink = c.prefetchKeyStates(replies)
 	for i := range replies {
 		c.handle(&replies[i], w.now)
 		if c.Closed() {
@@ -196,9 +196,9 @@ func (c *conn) Sending() {
 	now := c.w.clock()
 	for _, i := range c.queued {
 		s := &c.slots[i]
-		s.sent = now
-		if s.due == 0 {
-			s.due = now
+		s.sentAt = now
+		if s.dueAt == 0 {
+			s.dueAt = now
 		}
 		if s.state == releasing {
 			c.releases.add(c.slots, i)
@@ -214,15 +214,15 @@ func (c *conn) Sending() {
 // malformed ends a connection whose bytes are no replies.
 func (c *conn) malformed(err error, rest []byte) {
 	shown := rest[:min(len(rest), 60)]
-	c.w.verify.found.add(Violation{
+	c.w.verify.violations.add(Violation{
 		Kind: Malformed, Connections: []int{int(c.id)}, Times: []float64{seconds(c.w.now)},
 		Text: fmt.Sprintf("connection %d at %s: %v: %q", c.id, instant(c.w.now), err, shown),
 	})
-	c.end(fmt.Errorf("malformed reply: %w", err))
+	c.abort(fmt.Errorf("malformed reply: %w", err))
 }
 
-// end gives the connection up.
-func (c *conn) end(err error) {
+// abort gives the connection up.
+func (c *conn) abort(err error) {
 	if !c.Closed() {
 		c.Close()
 		c.Ended(err)
@@ -244,11 +244,11 @@ func (c *conn) Ended(err error) {
 			w.indeterminate++
 		}
 		if s.measured {
-			w.pending--
+			w.measuredInFlight--
 		}
-		w.open--
+		w.inFlight--
 		s.state = idle
 	}
-	w.live--
-	w.run.connEnded(c.id, c.answered, err)
+	w.openConns--
+	w.run.connClosed(c.id, c.answered, err)
 }

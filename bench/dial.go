@@ -21,40 +21,40 @@ import (
 // server could not be had, or was not kept.
 var ErrNoSession = errors.New("no session")
 
-// dialers is how many connections are made at once.
-const dialers = 32
+// maxConcurrentDials is how many connections are made at once.
+const maxConcurrentDials = 32
 
-// link is a connection that is ready for requests: a descriptor that does not
+// socketFD is a connection that is ready for requests: a descriptor that does not
 // block.
-type link int
+type socketFD int
 
-// none is no link.
-const none link = -1
+// noSocket is no link.
+const noSocket socketFD = -1
 
-func (l link) close() {
-	if l != none {
+func (l socketFD) close() {
+	if l != noSocket {
 		_ = unix.Close(int(l))
 	}
 }
 
 // dialAll makes the connections of a run, all to the same address.
-func (r *run) dialAll(ctx context.Context) (links []link, err error) {
-	links = slices.Repeat([]link{none}, r.cfg.Connections)
+func (r *run) dialAll(ctx context.Context) (sockets []socketFD, err error) {
+	sockets = slices.Repeat([]socketFD{noSocket}, r.cfg.Connections)
 	defer func() {
 		if err != nil {
-			for _, l := range links {
+			for _, l := range sockets {
 				l.close()
 			}
 		}
 	}()
-	if links[0], err = r.dialFirst(ctx); err != nil {
-		return links, err
+	if sockets[0], err = r.dialFirst(ctx); err != nil {
+		return sockets, err
 	}
 	var work sync.WaitGroup
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	room := make(chan struct{}, dialers)
-	for i := 1; i < len(links); i++ {
+	room := make(chan struct{}, maxConcurrentDials)
+	for i := 1; i < len(sockets); i++ {
 		room <- struct{}{}
 		work.Go(func() {
 			defer func() { <-room }()
@@ -62,27 +62,27 @@ func (r *run) dialAll(ctx context.Context) (links []link, err error) {
 				return
 			}
 			var err error
-			if links[i], err = r.dial(ctx, r.addr, false); err != nil {
-				cancel(fmt.Errorf("%w: connection %d of %d to %s: %w", ErrNoSession, i+1, len(links), r.addr, err))
+			if sockets[i], err = r.dial(ctx, r.addr, false); err != nil {
+				cancel(fmt.Errorf("%w: connection %d of %d to %s: %w", ErrNoSession, i+1, len(sockets), r.addr, err))
 			}
 		})
 	}
 	work.Wait()
 	if ctx.Err() != nil {
-		return links, context.Cause(ctx)
+		return sockets, context.Cause(ctx)
 	}
-	return links, nil
+	return sockets, nil
 }
 
 // dial connects and shakes hands (§8), and if asked to, makes sure that the node
 // executes requests.
-func (r *run) dial(ctx context.Context, addr string, leads bool) (l link, err error) {
+func (r *run) dial(ctx context.Context, addr string, mustBeLeader bool) (l socketFD, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, auth.Timeout, fmt.Errorf("no session within %v; a server that requires TLS waits for a client with TLS", auth.Timeout))
 	defer cancel()
 	var dialer net.Dialer
 	raw, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return none, plainNetwork(err)
+		return noSocket, unwrapNetError(err)
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	defer stop()
@@ -96,21 +96,21 @@ func (r *run) dial(ctx context.Context, addr string, leads bool) (l link, err er
 		}
 	}()
 	if r.cfg.TLS != nil {
-		if conn, err = shakeTLS(ctx, raw, r.cfg.TLS, addr); err != nil {
-			return none, fmt.Errorf("TLS: %w", withLimitHint(err))
+		if conn, err = handshakeTLS(ctx, raw, r.cfg.TLS, addr); err != nil {
+			return noSocket, fmt.Errorf("TLS: %w", withLimitHint(err))
 		}
 	}
-	if err := r.login(conn, leads); err != nil {
-		return none, withLimitHint(err)
+	if err := r.login(conn, mustBeLeader); err != nil {
+		return noSocket, withLimitHint(err)
 	}
 	if !stop() {
-		return none, context.Cause(ctx)
+		return noSocket, context.Cause(ctx)
 	}
 	if r.cfg.TLS != nil {
 		return r.bridge(conn)
 	}
 	fd, err := engine.Detach(raw.(*net.TCPConn))
-	return link(fd), err
+	return socketFD(fd), err
 }
 
 // withLimitHint adds the likely cause of a connection that the server closes during the handshake.
@@ -121,8 +121,8 @@ func withLimitHint(err error) error {
 	return err
 }
 
-// plainNetwork drops what callers name themselves.
-func plainNetwork(err error) error {
+// unwrapNetError drops what callers name themselves.
+func unwrapNetError(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {
 		err = op.Err
@@ -134,7 +134,7 @@ func plainNetwork(err error) error {
 	return err
 }
 
-func shakeTLS(ctx context.Context, raw net.Conn, cfg *tls.Config, addr string) (net.Conn, error) {
+func handshakeTLS(ctx context.Context, raw net.Conn, cfg *tls.Config, addr string) (net.Conn, error) {
 	if cfg.ServerName == "" && !cfg.InsecureSkipVerify {
 		host, _, _ := net.SplitHostPort(addr)
 		cfg = cfg.Clone()
@@ -146,12 +146,12 @@ func shakeTLS(ctx context.Context, raw net.Conn, cfg *tls.Config, addr string) (
 
 // bridge gives a TLS connection a descriptor: one end of a pair of sockets, the
 // other end of which is copied from and to it.
-func (r *run) bridge(conn net.Conn) (link, error) {
+func (r *run) bridge(conn net.Conn) (socketFD, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return none, err
+		return noSocket, err
 	}
-	near, far := link(pair[0]), os.NewFile(uintptr(pair[1]), "far")
+	near, far := socketFD(pair[0]), os.NewFile(uintptr(pair[1]), "far")
 	inner, err := net.FileConn(far)
 	far.Close()
 	if err == nil {
@@ -159,7 +159,7 @@ func (r *run) bridge(conn net.Conn) (link, error) {
 	}
 	if err != nil {
 		near.close()
-		return none, err
+		return noSocket, err
 	}
 	// The end of either side is the end of both.
 	carry := func(dst, src net.Conn) {

@@ -13,16 +13,16 @@ import (
 // Display tells how far a run is: as a bar that is drawn over itself on a
 // terminal, and elsewhere as a line a second.
 type Display struct {
-	out     io.Writer
-	columns int // of the terminal; 0: out is none
-	told    time.Duration
-	warming bool
-	drawn   bool
+	out         io.Writer
+	columns     int // of the terminal; 0: out is none
+	lastPrinted time.Duration
+	warming     bool
+	drawn       bool
 }
 
 // NewDisplay returns one that writes to out, a terminal or not.
 func NewDisplay(out io.Writer) *Display {
-	d := &Display{out: out, told: -time.Second}
+	d := &Display{out: out, lastPrinted: -time.Second}
 	if file, ok := out.(*os.File); ok {
 		if size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ); err == nil {
 			d.columns = max(int(size.Col), 40)
@@ -34,18 +34,18 @@ func NewDisplay(out io.Writer) *Display {
 // Tell is called for each interval.
 func (d *Display) Tell(p Progress) {
 	if p.Warming != d.warming {
-		d.warming, d.told = p.Warming, -time.Second
+		d.warming, d.lastPrinted = p.Warming, -time.Second
 	}
-	text := lineOf(p)
+	text := progressLine(p)
 	if d.columns > 0 {
-		bar := barOf(shareOf(p), max(d.columns-len([]rune(text))-4, 0))
+		bar := progressBar(fractionDone(p), max(d.columns-len([]rune(text))-4, 0))
 		line := []rune(bar + text)
 		fmt.Fprintf(d.out, "\r%s\x1b[K", string(line[:min(len(line), d.columns-1)]))
 		d.drawn = true
 		return
 	}
-	if p.Elapsed-d.told >= time.Second-50*time.Millisecond {
-		d.told = p.Elapsed
+	if p.Elapsed-d.lastPrinted >= time.Second-50*time.Millisecond {
+		d.lastPrinted = p.Elapsed
 		fmt.Fprintln(d.out, text)
 	}
 }
@@ -57,8 +57,8 @@ func (d *Display) End() {
 	}
 }
 
-// shareOf is how much of the phase is done, 0 to 1.
-func shareOf(p Progress) float64 {
+// fractionDone is how much of the phase is done, 0 to 1.
+func fractionDone(p Progress) float64 {
 	switch {
 	case p.Of > 0:
 		return min(p.Elapsed.Seconds()/p.Of.Seconds(), 1)
@@ -68,17 +68,17 @@ func shareOf(p Progress) float64 {
 	return 0
 }
 
-func barOf(share float64, width int) string {
+func progressBar(fraction float64, width int) string {
 	width = min(width, 40)
 	if width < 8 {
 		return ""
 	}
-	full := int(share * float64(width))
+	full := int(fraction * float64(width))
 	return strings.Repeat("█", full) + strings.Repeat("░", width-full) + " "
 }
 
-// lineOf is a phase in words.
-func lineOf(p Progress) string {
+// progressLine is a phase in words.
+func progressLine(p Progress) string {
 	var text strings.Builder
 	if p.Warming {
 		text.WriteString("warm-up ")

@@ -20,30 +20,30 @@ func digitsFor(n int) int {
 	return digits
 }
 
-// keySet has the names of the keys: what is the same for all keys of a run and
+// keyNames has the names of the keys: what is the same for all keys of a run and
 // differs between runs, then the key's number in digits of the alphabet.
-type keySet struct {
-	stem   []byte
+type keyNames struct {
+	prefix []byte
 	digits int
 	count  uint32
 }
 
-func newKeySet(n, size int, random *rand.Rand) *keySet {
-	k := &keySet{digits: digitsFor(n), count: uint32(n)}
-	var stem strings.Builder
+func newKeyNames(n, size int, random *rand.Rand) *keyNames {
+	k := &keyNames{digits: digitsFor(n), count: uint32(n)}
+	var prefix strings.Builder
 	if size-k.digits >= 14 { // room for a name that says where the key comes from
-		stem.WriteString("bench:")
+		prefix.WriteString("bench:")
 	}
-	for stem.Len() < size-k.digits {
-		stem.WriteByte(alphabet[random.IntN(len(alphabet))])
+	for prefix.Len() < size-k.digits {
+		prefix.WriteByte(alphabet[random.IntN(len(alphabet))])
 	}
-	k.stem = []byte(stem.String())
+	k.prefix = []byte(prefix.String())
 	return k
 }
 
 // appendKey appends the name of key i.
-func (k *keySet) appendKey(dst []byte, i uint32) []byte {
-	dst = append(dst, k.stem...)
+func (k *keyNames) appendKey(dst []byte, i uint32) []byte {
+	dst = append(dst, k.prefix...)
 	for d := k.digits - 1; d >= 0; d-- {
 		dst = append(dst, alphabet[i>>(6*uint(d))&63])
 	}
@@ -54,17 +54,17 @@ func (k *keySet) appendKey(dst []byte, i uint32) []byte {
 const unknownKey = math.MaxUint32
 
 // number returns the key that text is the name of.
-func (k *keySet) number(text []byte) uint32 {
-	stem := len(k.stem)
-	if len(text) != stem+k.digits || string(text[:stem]) != string(k.stem) {
+func (k *keyNames) number(text []byte) uint32 {
+	prefix := len(k.prefix)
+	if len(text) != prefix+k.digits || string(text[:prefix]) != string(k.prefix) {
 		return unknownKey
 	}
-	i, strange := uint32(0), uint8(0)
-	for _, letter := range text[stem:] {
+	i, allDigits := uint32(0), uint8(0)
+	for _, letter := range text[prefix:] {
 		digit := digitOf[letter]
-		i, strange = i<<6|uint32(digit), strange|digit
+		i, allDigits = i<<6|uint32(digit), allDigits|digit
 	}
-	if strange >= noDigit || i >= k.count {
+	if allDigits >= noDigit || i >= k.count {
 		return unknownKey
 	}
 	return i
@@ -83,7 +83,7 @@ var digitOf = func() (values [256]uint8) {
 	return values
 }()
 
-func (k *keySet) name(i uint32) string { return string(k.appendKey(nil, i)) }
+func (k *keyNames) name(i uint32) string { return string(k.appendKey(nil, i)) }
 
 // reply is a reply with the number of its key.
 type reply struct {
@@ -99,8 +99,8 @@ const (
 
 // parse is codec.ParseReply. Nearly all replies are about keys of the run, so
 // their length is known and their key needs no other check.
-func (k *keySet) parse(b []byte, r *reply) (n int, err error) {
-	end := answerHead + len(k.stem) + k.digits
+func (k *keyNames) parse(b []byte, r *reply) (n int, err error) {
+	end := answerHead + len(k.prefix) + k.digits
 	if len(b) > end+8 {
 		switch op := codec.Op(b[0]); op {
 		case codec.OpGranted:

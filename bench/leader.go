@@ -17,7 +17,7 @@ func (m *movedError) Error() string { return "it does not lead, " + m.addr + " d
 
 // dialFirst finds the address that is used: of several the first whose node
 // executes requests, also where a node points to.
-func (r *run) dialFirst(ctx context.Context) (link, error) {
+func (r *run) dialFirst(ctx context.Context) (socketFD, error) {
 	several := len(r.cfg.Addrs) > 1
 	var failed []error
 	for left := slices.Clone(r.cfg.Addrs); len(left) > 0; {
@@ -35,7 +35,7 @@ func (r *run) dialFirst(ctx context.Context) (link, error) {
 			left = slices.Insert(left, 0, moved.addr)
 		}
 	}
-	return none, fmt.Errorf("%w: %w", ErrNoSession, errors.Join(failed...))
+	return noSocket, fmt.Errorf("%w: %w", ErrNoSession, errors.Join(failed...))
 }
 
 // probe asks for what changes nothing and only a node that executes requests

@@ -53,7 +53,7 @@ func TestDraw(t *testing.T) {
 	const keys, draws = 50, 400_000
 	even := slices.Repeat([]float64{1.0 / keys}, keys)
 	for dist, chances := range map[Dist][]float64{Uniform: even, Zipf: zipfWeights(keys)} {
-		d, random := newDraw(dist, keys), rand.NewPCG(7, 9)
+		d, random := newKeySampler(dist, keys), rand.NewPCG(7, 9)
 		seen := make([]float64, keys)
 		for range draws {
 			seen[d.next(random)]++
@@ -68,7 +68,7 @@ func TestDraw(t *testing.T) {
 	if ratio := weights[0] / weights[9]; math.Abs(ratio-math.Pow(10, 0.99)) > 1e-9 {
 		t.Errorf("the first key is wanted %v times as often as the tenth", ratio)
 	}
-	d, random := newDraw(Single, 1000), rand.NewPCG(7, 9)
+	d, random := newKeySampler(Single, 1000), rand.NewPCG(7, 9)
 	for range 100 {
 		if d.next(random) != 0 {
 			t.Fatal("single draws several keys")
@@ -78,7 +78,7 @@ func TestDraw(t *testing.T) {
 
 func TestKeys(t *testing.T) {
 	for _, c := range []struct{ n, size int }{{1, 1}, {64, 1}, {65, 2}, {4096, 2}, {4097, 3}, {100_000, 24}, {1000, 128}, {MaxKeys, 4}} {
-		k := newKeySet(c.n, c.size, rand.New(rand.NewPCG(1, uint64(c.n))))
+		k := newKeyNames(c.n, c.size, rand.New(rand.NewPCG(1, uint64(c.n))))
 		seen := map[string]bool{}
 		for i := 0; i < c.n; i += max(1, c.n/5000) {
 			name := k.appendKey([]byte("x"), uint32(i))[1:]

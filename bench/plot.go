@@ -45,8 +45,8 @@ const (
 	plotTop, plotBottom   = 10.0, 28.0
 )
 
-// place is where a value stands between the ends of an axis, 0 to 1.
-func (a *axis) place(v float64) float64 {
+// fraction is where a value stands between the ends of an axis, 0 to 1.
+func (a *axis) fraction(v float64) float64 {
 	if a.log {
 		return (math.Log(v) - math.Log(a.low)) / (math.Log(a.high) - math.Log(a.low))
 	}
@@ -54,8 +54,8 @@ func (a *axis) place(v float64) float64 {
 }
 
 func (p *plot) at(pt point) (x, y float64) {
-	return plotLeft + p.x.place(pt.x)*(plotWidth-plotLeft-plotRight),
-		plotHeight - plotBottom - p.y.place(pt.y)*(plotHeight-plotTop-plotBottom)
+	return plotLeft + p.x.fraction(pt.x)*(plotWidth-plotLeft-plotRight),
+		plotHeight - plotBottom - p.y.fraction(pt.y)*(plotHeight-plotTop-plotBottom)
 }
 
 // SVG draws the plot.
@@ -128,8 +128,8 @@ func (p *plot) JSON() (string, error) {
 	return string(text), err
 }
 
-// linear makes an axis from 0 to at least high, with ticks at round numbers.
-func linear(high float64, text func(float64) string) axis {
+// linearAxis makes an axis from 0 to at least high, with ticks at round numbers.
+func linearAxis(high float64, text func(float64) string) axis {
 	if high <= 0 {
 		high = 1
 	}
@@ -147,9 +147,9 @@ func linear(high float64, text func(float64) string) axis {
 	return a
 }
 
-// decades makes an axis over powers of ten, with ticks at them and, when there
+// logAxis makes an axis over powers of ten, with ticks at them and, when there
 // are few, between.
-func decades(low, high float64, text func(float64) string) axis {
+func logAxis(low, high float64, text func(float64) string) axis {
 	a := axis{low: low * 0.85, high: high * 1.2, log: true, text: text}
 	between := []float64{1}
 	if high/low < 300 {

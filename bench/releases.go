@@ -14,12 +14,12 @@ func newReleaseTable(slots int) releaseTable {
 	return releaseTable{cells: make([]uint16, size), shift: uint(64 - bits.TrailingZeros(uint(size)))}
 }
 
-// home spreads tokens that follow each other evenly over the table (Fibonacci
+// homeCell spreads tokens that follow each other evenly over the table (Fibonacci
 // hashing): those of one connection often do.
-func (t *releaseTable) home(token uint64) int { return int(token * 0x9e3779b97f4a7c15 >> t.shift) }
+func (t *releaseTable) homeCell(token uint64) int { return int(token * 0x9e3779b97f4a7c15 >> t.shift) }
 
 func (t *releaseTable) add(slots []slot, i uint16) {
-	at := t.home(slots[i].token)
+	at := t.homeCell(slots[i].token)
 	for t.cells[at] != 0 {
 		at = (at + 1) & (len(t.cells) - 1)
 	}
@@ -30,21 +30,21 @@ func (t *releaseTable) add(slots []slot, i uint16) {
 // or -1. Several may have the token when the server granted it repeatedly.
 func (t *releaseTable) take(slots []slot, token uint64, key uint32) int {
 	mask := len(t.cells) - 1
-	for at := t.home(token); t.cells[at] != 0; at = (at + 1) & mask {
+	for at := t.homeCell(token); t.cells[at] != 0; at = (at + 1) & mask {
 		i := t.cells[at] - 1
 		if slots[i].token == token && slots[i].key == key {
-			t.empty(slots, at)
+			t.deleteCell(slots, at)
 			return int(i)
 		}
 	}
 	return -1
 }
 
-// empty removes the cell and moves up what stands behind it out of place.
-func (t *releaseTable) empty(slots []slot, hole int) {
+// deleteCell removes the cell and moves up what stands behind it out of place.
+func (t *releaseTable) deleteCell(slots []slot, hole int) {
 	mask := len(t.cells) - 1
 	for at := (hole + 1) & mask; t.cells[at] != 0; at = (at + 1) & mask {
-		home := t.home(slots[t.cells[at]-1].token)
+		home := t.homeCell(slots[t.cells[at]-1].token)
 		if (at-home)&mask >= (at-hole)&mask {
 			t.cells[hole] = t.cells[at]
 			hole = at

@@ -15,7 +15,7 @@ const (
 	busy
 	released
 	notHeld
-	kinds
+	numKinds
 )
 
 // handle judges a reply and goes on with its slot.
@@ -26,15 +26,15 @@ func (c *conn) handle(r *reply, now int64) {
 	case codec.OpTimeout, codec.OpBusy:
 		c.handleRefused(r, now)
 	case codec.OpReleased, codec.OpNotHeld:
-		c.handleEnded(r, now)
+		c.handleReleaseReply(r, now)
 	case codec.OpMoved:
-		c.end(fmt.Errorf("the server is not the leader (M), which is at %s", quoted(r.Text)))
+		c.abort(fmt.Errorf("the server is not the leader (M), which is at %s", quoted(r.Text)))
 	case codec.OpLeader:
 		c.leader = quoted(r.Text)
 	case codec.OpIndeterminate:
-		c.end(errors.New("the server lost leadership (I)"))
+		c.abort(errors.New("the server lost leadership (I)"))
 	case codec.OpError:
-		c.end(fmt.Errorf("closed by the server: E %s", oneLine(r.Text)))
+		c.abort(fmt.Errorf("closed by the server: E %s", oneLine(r.Text)))
 	}
 }
 
@@ -44,57 +44,57 @@ func oneLine(text []byte) string {
 	return quoted[1 : len(quoted)-1]
 }
 
-// attempt returns the slot whose acquire a reply is about, or nil.
-func (c *conn) attempt(r *reply) (i uint16, s *slot) {
+// acquireSlot returns the slot whose acquire a reply is about, or nil.
+func (c *conn) acquireSlot(r *reply) (i uint16, s *slot) {
 	i = uint16(r.Owner & (1<<slotBits - 1))
 	if int(i) >= len(c.slots) {
 		return 0, nil
 	}
 	s = &c.slots[i]
-	if s.state != acquiring || s.sent == 0 || s.owner != r.Owner || s.key != r.key {
+	if s.state != acquiring || s.sentAt == 0 || s.owner != r.Owner || s.key != r.key {
 		return 0, nil
 	}
 	return i, s
 }
 
 func (c *conn) handleGranted(r *reply, now int64) {
-	i, s := c.attempt(r)
+	i, s := c.acquireSlot(r)
 	if s == nil {
 		c.unmatched(r, now)
 		return
 	}
 	w := c.w
-	w.round = append(w.round, grant{
-		key: s.key, owner: s.owner, token: r.Token, floor: s.floor, sent: s.sent, received: now,
+	w.grants = append(w.grants, grant{
+		key: s.key, owner: s.owner, token: r.Token, floor: s.tokenFloor, sent: s.sentAt, received: now,
 	})
-	g := &w.round[len(w.round)-1]
-	s.token, s.granted = r.Token, now
-	s.begun = w.verify.granted(g)
+	g := &w.grants[len(w.grants)-1]
+	s.token, s.grantedAt = r.Token, now
+	s.leaseStart = w.verify.granted(g)
 	for _, key := range c.otherKeys(i) {
 		part := *g
 		part.key, part.floor = key, 0
-		s.begun = max(s.begun, w.verify.granted(&part))
+		s.leaseStart = max(s.leaseStart, w.verify.granted(&part))
 	}
-	if c.turns != nil {
-		c.judgeTurn(g)
+	if c.lastGrants != nil {
+		c.checkOrder(g)
 	}
-	w.floor = max(w.floor, r.Token)
+	w.tokenFloor = max(w.tokenFloor, r.Token)
 	w.record(granted, s, now)
 	switch {
 	case w.hold == 0 || w.phase == draining:
-		c.release(i, w.dueNow(now), r.Text)
+		c.release(i, w.releaseDueAt(now), r.Text)
 	default:
 		s.state = holding
-		w.holds.Push(held{at: now + w.hold, conn: c, slot: i, token: r.Token})
+		w.holds.Push(heldGrant{releaseAt: now + w.hold, conn: c, slot: i, token: r.Token})
 	}
 }
 
-// judgeTurn reports a grant that overtook one that was queued before it.
-func (c *conn) judgeTurn(g *grant) {
-	t := &c.turns[int(g.key)&(len(c.turns)-1)]
+// checkOrder reports a grant that overtook one that was queued before it.
+func (c *conn) checkOrder(g *grant) {
+	t := &c.lastGrants[int(g.key)&(len(c.lastGrants)-1)]
 	if t.token != 0 && t.key == g.key && t.owner > g.owner {
 		if g.token > t.token && !g.overtaken { // by one between which and this no other connection was granted the key
-			c.w.verify.outOfTurn(g, t.owner, t.token)
+			c.w.verify.reportOutOfOrder(g, t.owner, t.token)
 		}
 		return
 	}
@@ -102,7 +102,7 @@ func (c *conn) judgeTurn(g *grant) {
 }
 
 func (c *conn) handleRefused(r *reply, now int64) {
-	i, s := c.attempt(r)
+	i, s := c.acquireSlot(r)
 	if s == nil {
 		c.unmatched(r, now)
 		return
@@ -110,13 +110,13 @@ func (c *conn) handleRefused(r *reply, now int64) {
 	kind := busy
 	if r.Op == codec.OpTimeout {
 		kind = timeout
-		c.w.verify.timedOut(s.key, c.id, s.owner, s.sent, now)
+		c.w.verify.timedOut(s.key, c.id, s.owner, s.sentAt, now)
 	}
 	c.w.record(kind, s, now)
 	c.finish(i)
 }
 
-func (c *conn) handleEnded(r *reply, now int64) {
+func (c *conn) handleReleaseReply(r *reply, now int64) {
 	w := c.w
 	found := c.releases.take(c.slots, r.Token, r.key)
 	if found < 0 {
@@ -124,9 +124,9 @@ func (c *conn) handleEnded(r *reply, now int64) {
 		return
 	}
 	s := &c.slots[found]
-	e := ended{
+	e := releaseReply{
 		key: s.key, conn: c.id, token: s.token,
-		begun: s.begun, granted: s.granted, sent: s.sent, received: now,
+		leaseStart: s.leaseStart, granted: s.grantedAt, sent: s.sentAt, received: now,
 	}
 	if r.Op == codec.OpReleased {
 		w.verify.released(&e)
@@ -142,12 +142,12 @@ func (c *conn) handleEnded(r *reply, now int64) {
 func (c *conn) finish(i uint16) {
 	w, s := c.w, &c.slots[i]
 	s.state = idle
-	w.open--
+	w.inFlight--
 	if s.measured {
-		w.pending--
+		w.measuredInFlight--
 	}
 	if w.rate > 0 {
-		w.free.Push(free{c, i})
+		w.idleSlots.Push(idleSlot{c, i})
 	} else if w.mayBegin(0) {
 		c.acquire(i, 0)
 	}
@@ -169,11 +169,11 @@ func (c *conn) unmatched(r *reply, now int64) {
 		v.Tokens = []uint64{r.Token}
 		what += fmt.Sprintf(", token %d", r.Token)
 	}
-	v.Text = fmt.Sprintf("connection %d got %s at %s: %s", c.id, what, instant(now), c.nearest(r))
-	c.w.verify.found.add(v)
+	v.Text = fmt.Sprintf("connection %d got %s at %s: %s", c.id, what, instant(now), c.diagnose(r))
+	c.w.verify.violations.add(v)
 }
 
-func (c *conn) nearest(r *reply) string {
+func (c *conn) diagnose(r *reply) string {
 	if r.Op == codec.OpReleased || r.Op == codec.OpNotHeld {
 		for i := range c.slots {
 			if s := &c.slots[i]; s.state == releasing && s.token == r.Token {
@@ -184,14 +184,14 @@ func (c *conn) nearest(r *reply) string {
 	}
 	i := r.Owner & (1<<slotBits - 1)
 	home := connOf(r.Owner)
-	switch number := r.Owner >> slotBits & (1<<turnBits - 1); {
+	switch number := r.Owner >> slotBits & (1<<seqBits - 1); {
 	case home != int(c.id) && home < c.w.cfg.Connections && int(i) < len(c.slots):
 		return fmt.Sprintf("the owner is one of connection %d", home)
-	case home != int(c.id) || int(i) >= len(c.slots) || number >= c.next:
+	case home != int(c.id) || int(i) >= len(c.slots) || number >= c.nextSeq:
 		return "unknown owner"
 	case c.slots[i].owner != r.Owner || c.slots[i].state != acquiring:
 		return "this attempt was answered before"
-	case c.slots[i].sent == 0:
+	case c.slots[i].sentAt == 0:
 		return "this attempt is not sent yet"
 	}
 	return fmt.Sprintf("this owner asks for key %q", c.w.names.name(c.slots[i].key))

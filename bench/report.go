@@ -38,7 +38,7 @@ func (r *Result) WriteReport(to io.Writer) error {
 	if r.Seconds > 0 {
 		rate = float64(r.Counts.Attempts()) / r.Seconds
 	}
-	tiles := []tile{{"attempts per second", grouped(rate)}}
+	tiles := []tile{{"attempts per second", withCommas(rate)}}
 	if l, ok := r.Latency[kindNames[granted]]; ok {
 		tiles = append(tiles, tile{"p50 of grants", latencyText(l.P50)}, tile{"p99", latencyText(l.P99)}, tile{"p99.9", latencyText(l.P999)})
 	}
@@ -74,7 +74,7 @@ func (r *Result) reportRows() (rows []reportRow) {
 			continue
 		}
 		row := reportRow{Name: kindOps[kind] + " " + kindLabel(kind), Class: "k" + kindOps[kind]}
-		row.Cells = append(row.Cells, grouped(float64(count)), grouped(float64(count)/max(r.Seconds, 1e-9)))
+		row.Cells = append(row.Cells, withCommas(float64(count)), withCommas(float64(count)/max(r.Seconds, 1e-9)))
 		for _, ns := range []int64{l.P50, l.P90, l.P99, l.P999, l.Max} {
 			text := ""
 			if l.Count > 0 {
@@ -106,8 +106,8 @@ func roundNanos(v float64) string {
 	return strconv.FormatFloat(v, 'g', 3, 64) + " ns"
 }
 
-// short is for ticks of counts.
-func short(v float64) string {
+// shortCount is for ticks of counts.
+func shortCount(v float64) string {
 	switch {
 	case v >= 1e6:
 		return strconv.FormatFloat(v/1e6, 'g', 4, 64) + " M"
@@ -118,7 +118,7 @@ func short(v float64) string {
 }
 
 // timeAxis is that of what is drawn over the run.
-func (r *Result) timeAxis() axis { return linear(max(r.Seconds, 0.001), secondsText) }
+func (r *Result) timeAxis() axis { return linearAxis(max(r.Seconds, 0.001), secondsText) }
 
 // middle is the instant at which a point of the series is drawn.
 func (p *Point) middle() float64 { return p.From + p.Seconds/2 }
@@ -127,7 +127,7 @@ func (p *Point) middle() float64 { return p.From + p.Seconds/2 }
 // there were none.
 func (r *Result) throughputPlot() *plot {
 	p := &plot{title: "Replies per second", x: r.timeAxis()}
-	for kind := range kinds {
+	for kind := range numKinds {
 		if r.Counts.list()[kind] == 0 {
 			continue
 		}
@@ -142,8 +142,8 @@ func (r *Result) throughputPlot() *plot {
 	if !any {
 		return nil
 	}
-	p.y = linear(high*1.05, short)
-	p.y.text = grouped
+	p.y = linearAxis(high*1.05, shortCount)
+	p.y.text = withCommas
 	return p
 }
 
@@ -168,7 +168,7 @@ func (r *Result) latencyPlot() *plot {
 	if !any {
 		return nil
 	}
-	p.y = decades(low, high, roundNanos)
+	p.y = logAxis(low, high, roundNanos)
 	p.y.text = nanosText
 	return p
 }
@@ -178,7 +178,7 @@ func (r *Result) latencyPlot() *plot {
 func (r *Result) distributionPlot() *plot {
 	p := &plot{title: "Latency distribution"}
 	least := 1e-2 // the smallest share of slower replies that can be told
-	for kind := range kinds {
+	for kind := range numKinds {
 		l, ok := r.Latency[kindNames[kind]]
 		if !ok || l.Count == 0 {
 			continue
@@ -200,23 +200,23 @@ func (r *Result) distributionPlot() *plot {
 	if !any {
 		return nil
 	}
-	p.y = decades(low, high, roundNanos)
+	p.y = logAxis(low, high, roundNanos)
 	p.y.text = nanosText
-	p.x = axis{low: 1, high: 1 / least, log: true, text: func(v float64) string { return percent(1 / v) }}
+	p.x = axis{low: 1, high: 1 / least, log: true, text: func(v float64) string { return percentileText(1 / v) }}
 	p.x.ticks = []tick{{1, "0 %"}, {2, "50 %"}}
 	for slower := 0.1; slower >= least*0.999; slower /= 10 {
-		p.x.ticks = append(p.x.ticks, tick{1 / slower, percent(slower)})
+		p.x.ticks = append(p.x.ticks, tick{1 / slower, percentileText(slower)})
 	}
 	return p
 }
 
-// percent is what is left of 100 % without a share, with as many nines as tell.
-func percent(without float64) string {
+// percentileText is what is left of 100 % without a share, with as many nines as tell.
+func percentileText(tail float64) string {
 	decimals := 1
-	for scale := 0.01; without < scale && decimals < 9; scale /= 10 {
+	for scale := 0.01; tail < scale && decimals < 9; scale /= 10 {
 		decimals++
 	}
-	text := fmt.Sprintf("%.*f", decimals, 100*(1-without))
+	text := fmt.Sprintf("%.*f", decimals, 100*(1-tail))
 	text = strings.TrimRight(strings.TrimRight(text, "0"), ".")
 	if text == "" {
 		text = "0"

@@ -96,18 +96,18 @@ func (c Counts) Attempts() int64 { return c.Granted + c.Timeout + c.Busy }
 // Replies is how many there are of all kinds: each answers one request.
 func (c Counts) Replies() int64 { return c.Attempts() + c.Released + c.NotHeld }
 
-func (c Counts) list() [kinds]int64 {
-	return [kinds]int64{granted: c.Granted, timeout: c.Timeout, busy: c.Busy, released: c.Released, notHeld: c.NotHeld}
+func (c Counts) list() [numKinds]int64 {
+	return [numKinds]int64{granted: c.Granted, timeout: c.Timeout, busy: c.Busy, released: c.Released, notHeld: c.NotHeld}
 }
 
-func countsOf(n [kinds]int64) Counts {
+func countsOf(n [numKinds]int64) Counts {
 	return Counts{Granted: n[granted], Timeout: n[timeout], Busy: n[busy], Released: n[released], NotHeld: n[notHeld]}
 }
 
 // kindNames are the keys of Result.Latency, kindOps the replies on the wire.
 var (
-	kindNames = [kinds]string{granted: "granted", timeout: "timeout", busy: "busy", released: "released", notHeld: "not_held"}
-	kindOps   = [kinds]string{granted: "A", timeout: "T", busy: "B", released: "R", notHeld: "N"}
+	kindNames = [numKinds]string{granted: "granted", timeout: "timeout", busy: "busy", released: "released", notHeld: "not_held"}
+	kindOps   = [numKinds]string{granted: "A", timeout: "T", busy: "B", released: "R", notHeld: "N"}
 )
 
 // CPU is what the measuring took, in seconds of CPU time.
@@ -148,7 +148,7 @@ func (l *Latency) Histogram() (*hdrhistogram.Histogram, error) {
 	return hdrhistogram.Decode([]byte(l.HDR))
 }
 
-func latenciesOf(total [kinds]*hdrhistogram.Histogram) map[string]Latency {
+func latenciesOf(total [numKinds]*hdrhistogram.Histogram) map[string]Latency {
 	all := make(map[string]Latency)
 	for kind, h := range total {
 		if h == nil {

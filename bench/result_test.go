@@ -21,7 +21,7 @@ import (
 // each, give or take a part of them.
 func made(n int, each int64, spread float64, p50 time.Duration) *Result {
 	r := &Result{Version: resultVersion, Started: time.Unix(0, 0).UTC(), Seconds: float64(n) / 10, Setup: Setup{Addr: "a:1", Connections: 3, Keys: 5, Dist: Uniform}}
-	var total [kinds]*hdrhistogram.Histogram
+	var total [numKinds]*hdrhistogram.Histogram
 	total[granted], total[timeout] = newHistogram(), newHistogram()
 	for i := range n {
 		swing := 1 + spread*float64([]int{-1, 1, 0, 1, -1, 0}[i%6])
@@ -173,7 +173,7 @@ func TestTable(t *testing.T) {
 
 func TestNumbers(t *testing.T) {
 	for n, want := range map[float64]string{0: "0", 999: "999", 1000: "1,000", 1234567: "1,234,567", -1234: "-1,234", 99.6: "100"} {
-		if got := grouped(n); got != want {
+		if got := withCommas(n); got != want {
 			t.Errorf("%v: %s, want %s", n, got, want)
 		}
 	}
@@ -183,7 +183,7 @@ func TestNumbers(t *testing.T) {
 		}
 	}
 	for without, want := range map[float64]string{1: "0 %", 0.5: "50 %", 0.1: "90 %", 0.01: "99 %", 0.001: "99.9 %", 0.0001: "99.99 %", 1e-6: "99.9999 %"} {
-		if got := percent(without); got != want {
+		if got := percentileText(without); got != want {
 			t.Errorf("%v: %s, want %s", without, got, want)
 		}
 	}
@@ -259,7 +259,7 @@ func wellFormed(t *testing.T, text string) {
 
 // Curves stay within the plot, and gaps are gaps.
 func TestPlot(t *testing.T) {
-	p := &plot{title: "t", x: linear(10, secondsText), y: decades(100, 5000, roundNanos), curves: []curve{
+	p := &plot{title: "t", x: linearAxis(10, secondsText), y: logAxis(100, 5000, roundNanos), curves: []curve{
 		{"a", "kA", []point{{0, 100}, {1, 0}, {2, 5000}, {3, 200}}},
 	}}
 	text := string(p.SVG())
@@ -275,12 +275,12 @@ func TestPlot(t *testing.T) {
 		}
 	}
 	for _, high := range []float64{0.0003, 1, 7, 99, 101, 12345, 1e7} {
-		if a := linear(high, secondsText); len(a.ticks) < 3 || len(a.ticks) > 12 || a.ticks[len(a.ticks)-1].at > high*1.001 {
+		if a := linearAxis(high, secondsText); len(a.ticks) < 3 || len(a.ticks) > 12 || a.ticks[len(a.ticks)-1].at > high*1.001 {
 			t.Errorf("linear(%v): %d ticks", high, len(a.ticks))
 		}
 	}
 	for _, ends := range [][2]float64{{100, 101}, {64, 900}, {1e3, 1e9}, {50, 5e10}} {
-		if a := decades(ends[0], ends[1], roundNanos); len(a.ticks) < 1 || len(a.ticks) > 12 || a.place(ends[0]) < 0 || a.place(ends[1]) > 1 {
+		if a := logAxis(ends[0], ends[1], roundNanos); len(a.ticks) < 1 || len(a.ticks) > 12 || a.fraction(ends[0]) < 0 || a.fraction(ends[1]) > 1 {
 			t.Errorf("decades(%v): %d ticks", ends, len(a.ticks))
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"ticketing.example/bench/engine"
 )
 
-// repliesTogether is how many replies are looked at together: as many as a server
+// replyBatchSize is how many replies are looked at together: as many as a server
 // writes at a time (protocol §7).
-const repliesTogether = 64
+const replyBatchSize = 64
 
 // run is one call of Run: what its threads share.
 type run struct {
@@ -23,17 +23,17 @@ type run struct {
 	addr     string
 	bridges  sync.WaitGroup
 
-	stopping atomic.Bool
-	floor    atomic.Uint64 // the greatest token that any thread has received
-	tallies  chan *tally
-	spare    chan *tally
+	stopping   atomic.Bool
+	tokenFloor atomic.Uint64 // the greatest token that any thread has received
+	tallies    chan *tally
+	spare      chan *tally
 
-	found violations
+	violations violations
 
-	mu     sync.Mutex
-	broken error // a system call failed that must not
-	ends   Ends
-	early  error // the first connection that ended without ever answering
+	mu           sync.Mutex
+	fatalErr     error // a system call failed that must not
+	ends         Ends
+	noSessionErr error // the first connection that ended without ever answering
 }
 
 // Run loads the server as cfg says and returns what it found. It fails with a
@@ -56,11 +56,11 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		tallies: make(chan *tally, 1024), spare: make(chan *tally, 4*cfg.Threads),
 	}
 	defer r.bridges.Wait()
-	links, err := r.dialAll(ctx)
+	sockets, err := r.dialAll(ctx)
 	if err != nil {
 		return nil, err
 	}
-	workers, err := r.newWorkers(links)
+	workers, err := r.newWorkers(sockets)
 	defer func() {
 		for _, w := range workers {
 			w.engine.Close()
@@ -103,20 +103,20 @@ func (r *run) drive(ctx context.Context, workers []*worker) (*Result, error) {
 	result.Interrupted = ctx.Err() != nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.broken != nil {
-		return result, r.broken
+	if r.fatalErr != nil {
+		return result, r.fatalErr
 	}
-	return result, r.early
+	return result, r.noSessionErr
 }
 
 // clock is ns since the run began, and never 0.
 func (r *run) clock() int64 { return int64(time.Since(r.epoch)) + 1 }
 
-// raiseFloor notes the greatest token that a thread has received.
-func (r *run) raiseFloor(token uint64) {
+// raiseTokenFloor notes the greatest token that a thread has received.
+func (r *run) raiseTokenFloor(token uint64) {
 	for {
-		now := r.floor.Load()
-		if now >= token || r.floor.CompareAndSwap(now, token) {
+		now := r.tokenFloor.Load()
+		if now >= token || r.tokenFloor.CompareAndSwap(now, token) {
 			return
 		}
 	}
@@ -126,32 +126,32 @@ func (r *run) raiseFloor(token uint64) {
 func (r *run) fail(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.broken == nil {
-		r.broken = err
+	if r.fatalErr == nil {
+		r.fatalErr = err
 	}
 	r.stopping.Store(true)
 }
 
-// connEnded notes that a connection ended before the run did. One that never
+// connClosed notes that a connection ended before the run did. One that never
 // answered shows that the server does not want us as we are.
-func (r *run) connEnded(id uint32, answered bool, err error) {
+func (r *run) connClosed(id uint32, answered bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ends.Count++
 	if len(r.ends.Reasons) < keptViolations {
 		r.ends.Reasons = append(r.ends.Reasons, fmt.Sprintf("connection %d: %v", id, err))
 	}
-	if !answered && r.early == nil {
-		r.early = fmt.Errorf("%w: %s: connection %d of %d: %w", ErrNoSession, r.addr, id+1, r.cfg.Connections, err)
+	if !answered && r.noSessionErr == nil {
+		r.noSessionErr = fmt.Errorf("%w: %s: connection %d of %d: %w", ErrNoSession, r.addr, id+1, r.cfg.Connections, err)
 		r.stopping.Store(true)
 	}
 }
 
 // newWorkers deals the connections to threads, in turns. The workers own them, and
 // the caller closes the workers, also after an error.
-func (r *run) newWorkers(links []link) (workers []*worker, err error) {
+func (r *run) newWorkers(sockets []socketFD) (workers []*worker, err error) {
 	defer func() {
-		for _, l := range links { // after an error, those that no worker has
+		for _, l := range sockets { // after an error, those that no worker has
 			l.close()
 		}
 	}()
@@ -160,34 +160,34 @@ func (r *run) newWorkers(links []link) (workers []*worker, err error) {
 	if r.cfg.Dist == Single {
 		keys = 1
 	}
-	names := newKeySet(r.cfg.Keys, r.cfg.KeySize, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
-	verify := newVerifier(names, keys, r.cfg.Wait, r.cfg.Lease, r.cfg.Threads, r.cfg.Connections*r.cfg.Pipeline, &r.found)
+	names := newKeyNames(r.cfg.Keys, r.cfg.KeySize, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
+	verify := newVerifier(names, keys, r.cfg.Wait, r.cfg.Lease, r.cfg.Threads, r.cfg.Connections*r.cfg.Pipeline, &r.violations)
 	if verify.sets = r.cfg.SetSize > 1; r.cfg.V3 {
-		verify.wait -= int64(v3Early)
+		verify.minWait -= int64(v3WaitMargin)
 	}
-	chosen := newDraw(r.cfg.Dist, r.cfg.Keys)
+	chosen := newKeySampler(r.cfg.Dist, r.cfg.Keys)
 	for i := range r.cfg.Threads {
 		w := &worker{
-			run: r, cfg: &r.cfg, verify: verify, names: names, draw: chosen, index: i,
+			run: r, cfg: &r.cfg, verify: verify, names: names, sampler: chosen, index: i,
 			random: *rand.NewPCG(random.Uint64(), random.Uint64()),
 			wait:   uint8(r.cfg.Wait / time.Second), lease: uint8(r.cfg.Lease / time.Second),
 			hold: int64(r.cfg.Hold), rate: r.cfg.Rate,
 			tally:   &tally{},
-			replies: make([]reply, 0, repliesTogether),
+			replies: make([]reply, 0, replyBatchSize),
 		}
 		if w.engine, err = engine.New(); err != nil {
 			return workers, err
 		}
 		workers = append(workers, w)
-		for at := i; at < len(links); at += r.cfg.Threads {
-			c, err := newConn(w, uint32(at), links[at])
-			links[at] = none
+		for at := i; at < len(sockets); at += r.cfg.Threads {
+			c, err := newConn(w, uint32(at), sockets[at])
+			sockets[at] = noSocket
 			if err != nil {
 				return workers, err
 			}
 			w.conns = append(w.conns, c)
 		}
-		w.live = len(w.conns)
+		w.openConns = len(w.conns)
 	}
 	return workers, nil
 }
@@ -204,9 +204,9 @@ func (w *worker) begin(now int64) {
 		w.nextTick += w.run.interval
 	}
 	w.tally.from = now
-	w.quota = cfg.Ops / int64(cfg.Threads)
+	w.opsLeft = cfg.Ops / int64(cfg.Threads)
 	if int64(w.index) < cfg.Ops%int64(cfg.Threads) {
-		w.quota++
+		w.opsLeft++
 	}
 	if cfg.Rate > 0 {
 		w.sched = newSchedule(now, cfg.Rate, w.index, cfg.Threads)

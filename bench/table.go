@@ -19,12 +19,12 @@ func (r *Result) WriteTable(to io.Writer) error {
 		b.WriteString("nothing was measured: the run stopped too early\n")
 	} else {
 		fmt.Fprintf(&b, "attempts/s  %s      requests/s  %s      in %.2f s\n\n",
-			grouped(float64(r.Counts.Attempts())/seconds), grouped(float64(r.Counts.Replies())/seconds), seconds)
+			withCommas(float64(r.Counts.Attempts())/seconds), withCommas(float64(r.Counts.Replies())/seconds), seconds)
 		r.writeLatencies(&b)
 		fmt.Fprintf(&b, "\n%s\n", r.cpuText())
 	}
 	r.writeRemarks(&b)
-	r.writeVerdict(&b)
+	r.writeViolations(&b)
 	_, err := to.Write(b.Bytes())
 	return err
 }
@@ -44,7 +44,7 @@ func (s *Setup) describe() string {
 	}
 	fmt.Fprintf(&b, " of %d bytes, wait %gs, lease %gs, hold %v, ", s.KeySize, s.Wait, s.Lease, inSeconds(s.Hold))
 	if s.Rate > 0 {
-		fmt.Fprintf(&b, "open loop of %s attempts/s", grouped(s.Rate))
+		fmt.Fprintf(&b, "open loop of %s attempts/s", withCommas(s.Rate))
 	} else {
 		b.WriteString("closed loop")
 	}
@@ -67,7 +67,7 @@ func (r *Result) writeLatencies(b *bytes.Buffer) {
 	fmt.Fprintln(t, "reply\tcount\tper second\tp50\tp90\tp99\tp99.9\tmax\t")
 	for kind, count := range r.Counts.list() {
 		l := r.Latency[kindNames[kind]]
-		row := []string{kindOps[kind] + " " + strings.ReplaceAll(kindNames[kind], "_", " "), grouped(float64(count)), grouped(float64(count) / r.Seconds)}
+		row := []string{kindOps[kind] + " " + strings.ReplaceAll(kindNames[kind], "_", " "), withCommas(float64(count)), withCommas(float64(count) / r.Seconds)}
 		for _, ns := range []int64{l.P50, l.P90, l.P99, l.P999, l.Max} {
 			if l.Count == 0 {
 				row = append(row, "")
@@ -96,7 +96,7 @@ func (r *Result) cpuText() string {
 func (r *Result) writeRemarks(b *bytes.Buffer) {
 	remark := func(n int64, format string) {
 		if n > 0 {
-			fmt.Fprintf(b, format+"\n", grouped(float64(n)))
+			fmt.Fprintf(b, format+"\n", withCommas(float64(n)))
 		}
 	}
 	b.WriteString("\n")
@@ -115,23 +115,23 @@ func (r *Result) writeRemarks(b *bytes.Buffer) {
 	}
 }
 
-func (r *Result) writeVerdict(b *bytes.Buffer) {
+func (r *Result) writeViolations(b *bytes.Buffer) {
 	n := r.Violated()
 	if n == 0 {
 		b.WriteString("verified: one holder a key, rising tokens, every reply matched, no reply lost\n")
 		return
 	}
-	fmt.Fprintf(b, "VIOLATIONS: %s\n", grouped(float64(n)))
+	fmt.Fprintf(b, "VIOLATIONS: %s\n", withCommas(float64(n)))
 	for _, v := range r.Violations {
 		fmt.Fprintf(b, "  %s\n", v)
 	}
 	if more := n - int64(len(r.Violations)); more > 0 {
-		fmt.Fprintf(b, "  and %s more\n", grouped(float64(more)))
+		fmt.Fprintf(b, "  and %s more\n", withCommas(float64(more)))
 	}
 }
 
-// grouped writes a number without its fraction, in groups of three digits.
-func grouped(n float64) string {
+// withCommas writes a number without its fraction, in groups of three digits.
+func withCommas(n float64) string {
 	text := fmt.Sprintf("%.0f", n)
 	for at := len(text) - 3; at > 0 && text[at-1] != '-'; at -= 3 {
 		text = text[:at] + "," + text[at:]

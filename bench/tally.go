@@ -24,18 +24,18 @@ type tally struct {
 	from, to int64 // ns since the run began
 	last     bool  // the thread's last interval: the next tally, if any, is late
 	late     bool  // answers that came after the end of measuring, to attempts due before it
-	counts   [kinds]int64
-	latency  [kinds]*hdrhistogram.Histogram // nil: none of the kind yet
-	same     [kinds]sameLatency             // not in latency yet
+	counts   [numKinds]int64
+	latency  [numKinds]*hdrhistogram.Histogram // nil: none of the kind yet
+	runs     [numKinds]latencyRun              // not in latency yet
 }
 
-// sameLatency counts replies of one latency that came one after the other. Most of a
+// latencyRun counts replies of one latency that came one after the other. Most of a
 // batch have the same: they were sent together and are read together.
-type sameLatency struct{ ns, count int64 }
+type latencyRun struct{ ns, count int64 }
 
-// settle brings the replies counted last into the histogram.
-func (t *tally) settle(kind int) {
-	last := &t.same[kind]
+// flushRun brings the replies counted last into the histogram.
+func (t *tally) flushRun(kind int) {
+	last := &t.runs[kind]
 	if last.count == 0 {
 		return
 	}
@@ -47,7 +47,7 @@ func (t *tally) settle(kind int) {
 }
 
 func (t *tally) reset() {
-	t.counts, t.last, t.late = [kinds]int64{}, false, false
+	t.counts, t.last, t.late = [numKinds]int64{}, false, false
 	for _, h := range t.latency {
 		if h != nil {
 			h.Reset()
@@ -66,25 +66,25 @@ func (w *worker) record(kind int, s *slot, now int64) {
 	}
 	t := w.tally
 	t.counts[kind]++
-	latency := min(max(now-s.due, 0), int64(maxLatency))
-	if t.same[kind].ns != latency {
-		t.settle(kind)
-		t.same[kind].ns = latency
+	latency := min(max(now-s.dueAt, 0), int64(maxLatency))
+	if t.runs[kind].ns != latency {
+		t.flushRun(kind)
+		t.runs[kind].ns = latency
 	}
-	t.same[kind].count++
+	t.runs[kind].count++
 }
 
 // tick ends an interval.
 func (w *worker) tick() {
-	w.handOver(w.nextTick)
+	w.submitTally(w.nextTick)
 	w.nextTick += w.run.interval
 }
 
-// handOver gives the tally to the collector and takes another one.
-func (w *worker) handOver(end int64) {
+// submitTally gives the tally to the collector and takes another one.
+func (w *worker) submitTally(end int64) {
 	t := w.tally
-	for kind := range kinds {
-		t.settle(kind)
+	for kind := range numKinds {
+		t.flushRun(kind)
 	}
 	t.to, t.late = end, w.phase == draining
 	t.index = int((w.nextTick-w.start)/w.run.interval) - 1

@@ -14,8 +14,8 @@ import (
 
 // In protocol 3 the id of an acquire is its owner, and that of its release the complement.
 
-// v3Early is how much earlier a wait may time out in protocol 3.
-const v3Early = 50 * time.Millisecond
+// v3WaitMargin is how much earlier a wait may time out in protocol 3.
+const v3WaitMargin = 50 * time.Millisecond
 
 // setOf returns the keys of a slot's attempt in wire order; none unless the run uses sets.
 func (c *conn) setOf(i uint16) []uint32 {
@@ -31,14 +31,14 @@ func (c *conn) otherKeys(i uint16) []uint32 {
 	return set[min(1, len(set)):]
 }
 
-// drawKeys draws the keys of an attempt and returns the first.
-func (c *conn) drawKeys(i uint16) uint32 {
+// sampleKeys draws the keys of an attempt and returns the first.
+func (c *conn) sampleKeys(i uint16) uint32 {
 	w, set := c.w, c.setOf(i)
 	if set == nil {
-		return w.draw.next(&w.random)
+		return w.sampler.next(&w.random)
 	}
 	for n := range set {
-		for set[n] = w.draw.next(&w.random); slices.Contains(set[:n], set[n]); {
+		for set[n] = w.sampler.next(&w.random); slices.Contains(set[:n], set[n]); {
 			set[n] = (set[n] + 1) % w.names.count
 		}
 	}
@@ -94,14 +94,14 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 }
 
 // login does the handshake and, if asked to, makes sure that the node executes requests.
-func (r *run) login(conn net.Conn, leads bool) error {
+func (r *run) login(conn net.Conn, mustBeLeader bool) error {
 	if !r.cfg.V3 {
-		if err := auth.Login(conn, r.cfg.Secret); err != nil || !leads {
+		if err := auth.Login(conn, r.cfg.Secret); err != nil || !mustBeLeader {
 			return err
 		}
 		return probe(conn)
 	}
-	if _, err := auth.LoginV3(conn, r.cfg.Secret, r.cfg.ClusterName); err != nil || !leads {
+	if _, err := auth.LoginV3(conn, r.cfg.Secret, r.cfg.ClusterName); err != nil || !mustBeLeader {
 		return err
 	}
 	if _, err := conn.Write(codec.AppendV3Release(nil, 1, 1<<64-1, []byte("ticketing/bench"))); err != nil {

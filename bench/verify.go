@@ -17,14 +17,14 @@ import (
 //
 // Where a lease may have ended by then, nothing is said.
 type verifier struct {
-	names *keySet
-	lease int64 // ns; less what two clocks may differ by
-	wait  int64 // the same
-	full  int64 // the lease, and what clocks may differ by, and what §3.6 allows
-	keys  []keyState
-	locks *locks // nil: there is one thread
-	found *violations
-	sets  bool // attempts keep their order only on their first key, which judgeTurn checks
+	names      *keyNames
+	minLease   int64 // ns; less what two clocks may differ by
+	minWait    int64 // the same
+	maxLease   int64 // the lease, and what clocks may differ by, and what §3.6 allows
+	keys       []keyState
+	locks      *keyLocks // nil: there is one thread
+	violations *violations
+	sets       bool // attempts keep their order only on their first key, which checkOrder checks
 
 	recent recentTokens
 }
@@ -32,20 +32,20 @@ type verifier struct {
 // clockDrift is how much faster the server's clock may run: 1/clockDrift.
 const clockDrift = 1000
 
-// promptness is how late the end of a lease may show (§3.6).
-const promptness = int64(10 * time.Millisecond)
+// expiryTolerance is how late the end of a lease may show (§3.6).
+const expiryTolerance = int64(10 * time.Millisecond)
 
-func newVerifier(names *keySet, keys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
+func newVerifier(names *keyNames, keys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
 	v := &verifier{
-		names: names,
-		lease: int64(lease - lease/clockDrift),
-		wait:  int64(wait - wait/clockDrift),
-		full:  int64(lease+lease/clockDrift) + promptness,
-		keys:  make([]keyState, keys),
-		found: found,
+		names:      names,
+		minLease:   int64(lease - lease/clockDrift),
+		minWait:    int64(wait - wait/clockDrift),
+		maxLease:   int64(lease+lease/clockDrift) + expiryTolerance,
+		keys:       make([]keyState, keys),
+		violations: found,
 	}
 	if threads > 1 {
-		v.locks = &locks{}
+		v.locks = &keyLocks{}
 	}
 	v.recent.cells = make([]recentToken, powerOfTwo(max(tokensPerAttempt*attempts, 1024)))
 	return v
@@ -57,31 +57,31 @@ type keyState struct {
 	token    uint64 // 0: never granted
 	owner    uint64
 	received int64
-	span     int64 // of the holding: as holdsSince or endedBy has it
+	span     int64 // of the holding: as heldSince or releasedAt has it
 }
 
 // A holding that goes on has the instant at which its lease began at the
 // earliest; one whose release was about to be sent, the instant at which it ended
 // at the earliest, negative.
-func holdsSince(begun int64) int64 { return begun }
-func endedBy(at int64) int64       { return -at }
+func heldSince(leaseStart int64) int64 { return leaseStart }
+func releasedAt(at int64) int64        { return -at }
 
-// locks are for the states of all keys together, as many as are not in each
+// keyLocks are for the states of all keys together, as many as are not in each
 // other's way.
-type locks [256]struct {
+type keyLocks [256]struct {
 	sync.Mutex
 	_ [56]byte
 }
 
-// at returns the state of a key, locked.
-func (v *verifier) at(key uint32) *keyState {
+// lockKey returns the state of a key, locked.
+func (v *verifier) lockKey(key uint32) *keyState {
 	if v.locks != nil {
 		v.locks[key%uint32(len(v.locks))].Lock()
 	}
 	return &v.keys[key]
 }
 
-func (v *verifier) done(key uint32) {
+func (v *verifier) unlockKey(key uint32) {
 	if v.locks != nil {
 		v.locks[key%uint32(len(v.locks))].Unlock()
 	}
@@ -98,78 +98,78 @@ type grant struct {
 }
 
 // granted judges a grant and returns the instant its lease began at the earliest.
-func (v *verifier) granted(g *grant) (begun int64) {
-	k := v.at(g.key)
-	begun = v.judge(g, k)
-	v.done(g.key)
-	return begun
+func (v *verifier) granted(g *grant) (leaseStart int64) {
+	k := v.lockKey(g.key)
+	leaseStart = v.checkGrant(g, k)
+	v.unlockKey(g.key)
+	return leaseStart
 }
 
-func (v *verifier) judge(g *grant, k *keyState) (begun int64) {
-	begun = g.sent
+func (v *verifier) checkGrant(g *grant, k *keyState) (leaseStart int64) {
+	leaseStart = g.sent
 	if k.token == 0 {
 		if g.token <= g.floor {
-			v.notAboveFloor(g)
+			v.reportNotAboveFloor(g)
 		}
-		*k = keyState{g.token, g.owner, g.received, holdsSince(begun)}
-		return begun
+		*k = keyState{g.token, g.owner, g.received, heldSince(leaseStart)}
+		return leaseStart
 	}
 	switch {
-	case g.token < k.token && k.received >= g.sent+v.lease:
+	case g.token < k.token && k.received >= g.sent+v.minLease:
 		// Its lease was over when the one with the greater token was granted;
 		// this reply was only read after that one's.
-		return begun
+		return leaseStart
 	case k.span < 0:
-		begun = max(begun, -k.span)
-	case g.received < k.span+v.lease:
-		v.twoHolders(g, k)
+		leaseStart = max(leaseStart, -k.span)
+	case g.received < k.span+v.minLease:
+		v.reportTwoHolders(g, k)
 	default:
-		begun = max(begun, k.span+v.lease)
+		leaseStart = max(leaseStart, k.span+v.minLease)
 	}
 	switch {
 	case g.token == k.token:
-		v.repeated(g, g.key, connOf(k.owner))
+		v.reportRepeated(g, g.key, connOf(k.owner))
 	case g.token < k.token:
-		v.notAboveKeys(g, k)
-		return begun
+		v.reportNotAboveKey(g, k)
+		return leaseStart
 	case g.token <= g.floor:
-		v.notAboveFloor(g)
+		v.reportNotAboveFloor(g)
 	case connOf(k.owner) == connOf(g.owner) && g.owner < k.owner && !v.sets:
 		g.overtaken = true
-		v.outOfTurn(g, k.owner, k.token)
+		v.reportOutOfOrder(g, k.owner, k.token)
 	}
-	*k = keyState{g.token, g.owner, g.received, holdsSince(begun)}
-	return begun
+	*k = keyState{g.token, g.owner, g.received, heldSince(leaseStart)}
+	return leaseStart
 }
 
 // releasing notes that the release of a grant is about to be sent. The holding
 // ends then, or at the end of its lease.
 func (v *verifier) releasing(key uint32, token uint64, now int64) {
-	k := v.at(key)
+	k := v.lockKey(key)
 	if k.token == token && k.span >= 0 {
-		k.span = endedBy(min(now, k.span+v.lease))
+		k.span = releasedAt(min(now, k.span+v.minLease))
 	}
-	v.done(key)
+	v.unlockKey(key)
 }
 
-// ended is the answer to a release.
-type ended struct {
-	key      uint32
-	conn     uint32
-	token    uint64
-	begun    int64 // of its lease, at the earliest
-	granted  int64 // received
-	sent     int64
-	received int64
+// releaseReply is the answer to a release.
+type releaseReply struct {
+	key        uint32
+	conn       uint32
+	token      uint64
+	leaseStart int64 // of its lease, at the earliest
+	granted    int64 // received
+	sent       int64
+	received   int64
 }
 
 // notHeld judges an N: the lease must have had the time to end.
-func (v *verifier) notHeld(e *ended) {
-	if e.received >= e.begun+v.lease {
+func (v *verifier) notHeld(e *releaseReply) {
+	if e.received >= e.leaseStart+v.minLease {
 		return
 	}
 	name := v.names.name(e.key)
-	v.found.add(Violation{
+	v.violations.add(Violation{
 		Kind: WrongNotHeld, Key: name, Tokens: []uint64{e.token}, Connections: []int{int(e.conn)},
 		Times: []float64{seconds(e.received), seconds(e.granted), seconds(e.sent)},
 		Text: fmt.Sprintf("key %q, token %d: N at %s on connection %d for a release sent at %s; the grant was received at %s and its lease had not expired",
@@ -178,12 +178,12 @@ func (v *verifier) notHeld(e *ended) {
 }
 
 // released judges an R: the lease must not have ended before the release was sent.
-func (v *verifier) released(e *ended) {
-	if e.sent <= e.granted+v.full {
+func (v *verifier) released(e *releaseReply) {
+	if e.sent <= e.granted+v.maxLease {
 		return
 	}
 	name := v.names.name(e.key)
-	v.found.add(Violation{
+	v.violations.add(Violation{
 		Kind: WrongReleased, Key: name, Tokens: []uint64{e.token}, Connections: []int{int(e.conn)},
 		Times: []float64{seconds(e.received), seconds(e.granted), seconds(e.sent)},
 		Text: fmt.Sprintf("key %q, token %d: R at %s on connection %d for a release sent at %s; the grant was received at %s and its lease had expired",
@@ -193,11 +193,11 @@ func (v *verifier) released(e *ended) {
 
 // timedOut judges a T.
 func (v *verifier) timedOut(key, conn uint32, owner uint64, sent, received int64) {
-	if received-sent >= v.wait {
+	if received-sent >= v.minWait {
 		return
 	}
 	name := v.names.name(key)
-	v.found.add(Violation{
+	v.violations.add(Violation{
 		Kind: EarlyTimeout, Key: name, Owners: []string{ownerText(owner)}, Connections: []int{int(conn)},
 		Times: []float64{seconds(received), seconds(sent)},
 		Text: fmt.Sprintf("key %q, owner %#x: T at %s on connection %d, for an attempt sent at %s whose wait had not run out",
@@ -205,9 +205,9 @@ func (v *verifier) timedOut(key, conn uint32, owner uint64, sent, received int64
 	})
 }
 
-func (v *verifier) twoHolders(g *grant, k *keyState) {
+func (v *verifier) reportTwoHolders(g *grant, k *keyState) {
 	name := v.names.name(g.key)
-	v.found.add(Violation{
+	v.violations.add(Violation{
 		Kind: TwoHolders, Key: name, Tokens: []uint64{g.token, k.token},
 		Owners:      []string{ownerText(g.owner), ownerText(k.owner)},
 		Connections: []int{connOf(g.owner), connOf(k.owner)},
@@ -217,17 +217,17 @@ func (v *verifier) twoHolders(g *grant, k *keyState) {
 	})
 }
 
-func (v *verifier) notAboveKeys(g *grant, k *keyState) {
-	v.notRising(g, fmt.Sprintf("the same key was granted at %s with token %d", instant(k.received), k.token), k.token)
+func (v *verifier) reportNotAboveKey(g *grant, k *keyState) {
+	v.reportNotRising(g, fmt.Sprintf("the same key was granted at %s with token %d", instant(k.received), k.token), k.token)
 }
 
-func (v *verifier) notAboveFloor(g *grant) {
-	v.notRising(g, fmt.Sprintf("token %d was received before the attempt was sent at %s", g.floor, instant(g.sent)), g.floor)
+func (v *verifier) reportNotAboveFloor(g *grant) {
+	v.reportNotRising(g, fmt.Sprintf("token %d was received before the attempt was sent at %s", g.floor, instant(g.sent)), g.floor)
 }
 
-func (v *verifier) notRising(g *grant, why string, than uint64) {
+func (v *verifier) reportNotRising(g *grant, why string, than uint64) {
 	name := v.names.name(g.key)
-	v.found.add(Violation{
+	v.violations.add(Violation{
 		Kind: TokenNotRising, Key: name, Tokens: []uint64{g.token, than}, Owners: []string{ownerText(g.owner)},
 		Connections: []int{connOf(g.owner)}, Times: []float64{seconds(g.received), seconds(g.sent)},
 		Text: fmt.Sprintf("key %q: token %d was granted at %s to owner %#x on connection %d, but %s",
@@ -235,9 +235,9 @@ func (v *verifier) notRising(g *grant, why string, than uint64) {
 	})
 }
 
-func (v *verifier) repeated(g *grant, other uint32, conn int) {
+func (v *verifier) reportRepeated(g *grant, other uint32, conn int) {
 	name, otherName := v.names.name(g.key), v.names.name(other)
-	v.found.add(Violation{
+	v.violations.add(Violation{
 		Kind: TokenRepeated, Key: name, Tokens: []uint64{g.token}, Owners: []string{ownerText(g.owner)},
 		Connections: []int{connOf(g.owner), conn}, Times: []float64{seconds(g.received)},
 		Text: fmt.Sprintf("key %q: token %d was granted at %s to owner %#x on connection %d, and before that for key %q on connection %d",
@@ -245,10 +245,10 @@ func (v *verifier) repeated(g *grant, other uint32, conn int) {
 	})
 }
 
-// outOfTurn reports a grant to an attempt that one sent later was granted before.
-func (v *verifier) outOfTurn(g *grant, later, laterToken uint64) {
+// reportOutOfOrder reports a grant to an attempt that one sent later was granted before.
+func (v *verifier) reportOutOfOrder(g *grant, later, laterToken uint64) {
 	name := v.names.name(g.key)
-	v.found.add(Violation{
+	v.violations.add(Violation{
 		Kind: OutOfTurn, Key: name, Tokens: []uint64{g.token, laterToken},
 		Owners: []string{ownerText(g.owner), ownerText(later)}, Connections: []int{connOf(g.owner)},
 		Times: []float64{seconds(g.received), seconds(g.sent)},
@@ -283,7 +283,7 @@ func (v *verifier) checkRepeats(round []grant) {
 		g := &round[i]
 		cell := &r.cells[g.token&uint64(len(r.cells)-1)]
 		if cell.token == g.token && cell.key != g.key { // the same key is judged by granted
-			v.repeated(g, cell.key, int(cell.conn))
+			v.reportRepeated(g, cell.key, int(cell.conn))
 		}
 		*cell = recentToken{g.token, g.key, uint32(connOf(g.owner))}
 	}

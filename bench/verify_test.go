@@ -12,7 +12,7 @@ const ms = int64(time.Millisecond)
 // it what it found last and since then forgot.
 func judged(threads int) (v *verifier, took func() []Kind) {
 	found := &violations{}
-	names := newKeySet(10, 8, rand.New(rand.NewPCG(1, 2)))
+	names := newKeyNames(10, 8, rand.New(rand.NewPCG(1, 2)))
 	v = newVerifier(names, 10, 2*time.Second, time.Second, threads, 10, found)
 	return v, func() (kinds []Kind) {
 		for _, f := range found.kept {
@@ -138,15 +138,15 @@ func TestVerifierRepeats(t *testing.T) {
 func TestVerifierEnds(t *testing.T) {
 	lease, second := int64(time.Second)*999/1000, int64(time.Second)
 	v, took := judged(1)
-	v.notHeld(&ended{begun: 10 * ms, received: 10*ms + lease - 1})
+	v.notHeld(&releaseReply{leaseStart: 10 * ms, received: 10*ms + lease - 1})
 	want(t, "N before the lease can have ended", took(), WrongNotHeld)
-	v.notHeld(&ended{begun: 10 * ms, received: 10*ms + lease})
+	v.notHeld(&releaseReply{leaseStart: 10 * ms, received: 10*ms + lease})
 	want(t, "N when it may have ended", took())
 
 	full := second + second/clockDrift + 10*ms
-	v.released(&ended{granted: 20 * ms, sent: 20*ms + full})
+	v.released(&releaseReply{granted: 20 * ms, sent: 20*ms + full})
 	want(t, "R when the lease may last", took())
-	v.released(&ended{granted: 20 * ms, sent: 20*ms + full + 1})
+	v.released(&releaseReply{granted: 20 * ms, sent: 20*ms + full + 1})
 	want(t, "R when it must have ended", took(), WrongReleased)
 
 	wait := 2 * second * 999 / 1000
@@ -177,7 +177,7 @@ func TestVerifierTurns(t *testing.T) {
 	}{
 		{"in turn", 1 << slotBits, 2 << slotBits, nil},
 		{"out of turn", 2 << slotBits, 1 << slotBits, []Kind{OutOfTurn}},
-		{"of two connections", 2<<slotBits | 1<<(slotBits+turnBits), 1 << slotBits, nil},
+		{"of two connections", 2<<slotBits | 1<<(slotBits+seqBits), 1 << slotBits, nil},
 	} {
 		v, took := judged(1)
 		v.granted(&grant{key: 1, owner: c.first, token: 1, sent: 1, received: 10})

@@ -27,39 +27,39 @@ const (
 
 // worker is one thread of the generator with its share of the connections.
 type worker struct {
-	run    *run
-	cfg    *Config
-	verify *verifier
-	names  *keySet
-	draw   *draw
-	random rand.PCG
-	index  int
-	engine *engine.Engine
-	conns  []*conn
+	run     *run
+	cfg     *Config
+	verify  *verifier
+	names   *keyNames
+	sampler *keySampler
+	random  rand.PCG
+	index   int
+	engine  *engine.Engine
+	conns   []*conn
 
 	wait, lease uint8
 	hold        int64
 	rate        float64
 
-	phase    phase
-	now      int64
-	start    int64 // of measuring
-	stop     int64 // of measuring; 0: not yet known
-	giveUp   int64 // when the drain ends whatever is open
-	nextLook int64 // when the drain asks next whether all that is open is overdue
-	quota    int64 // attempts that may still begin as measured ones; only with Config.Ops
-	open     int   // attempts under way
-	pending  int64 // of these, measured
-	live     int   // connections
-	floor    uint64
-	sched    schedule
-	free     queue.Queue[free] // idle slots of the open loop
-	holds    queue.Queue[held]
+	phase            phase
+	now              int64
+	start            int64 // of measuring
+	stop             int64 // of measuring; 0: not yet known
+	drainDeadline    int64 // when the drain ends whatever is open
+	nextOverdueCheck int64 // when the drain asks next whether all that is open is overdue
+	opsLeft          int64 // attempts that may still begin as measured ones; only with Config.Ops
+	inFlight         int   // attempts under way
+	measuredInFlight int64 // of these, measured
+	openConns        int   // connections
+	tokenFloor       uint64
+	sched            schedule
+	idleSlots        queue.Queue[idleSlot] // idle slots of the open loop
+	holds            queue.Queue[heldGrant]
 
-	round   []grant // of this round
-	keyText []byte
-	replies []reply // of one connection, that are looked at together
-	ahead   int64   // of no meaning: what was read ahead
+	grants       []grant // of this round
+	keyText      []byte
+	replies      []reply // of one connection, that are looked at together
+	prefetchSink int64   // of no meaning: what was read ahead
 
 	tally         *tally
 	nextTick      int64
@@ -72,20 +72,20 @@ type worker struct {
 
 // free is an idle slot, held a grant that is held.
 type (
-	free struct {
+	idleSlot struct {
 		conn *conn
 		slot uint16
 	}
-	held struct {
-		at    int64
-		conn  *conn
-		slot  uint16
-		token uint64
+	heldGrant struct {
+		releaseAt int64
+		conn      *conn
+		slot      uint16
+		token     uint64
 	}
 )
 
-// idlePoll is how long a thread sleeps at most: it looks for the end of the run.
-const idlePoll = 50 * time.Millisecond
+// pollInterval is how long a thread sleeps at most: it looks for the end of the run.
+const pollInterval = 50 * time.Millisecond
 
 func (w *worker) clock() int64 { return w.run.clock() }
 
@@ -95,18 +95,18 @@ func (w *worker) work() {
 	defer runtime.UnlockOSThread()
 	w.now = w.clock()
 	w.advance()
-	w.fill()
+	w.startSlots()
 	for w.advance() {
 		w.beginDue()
 		w.releaseDue()
 		w.flush()
-		if err := w.engine.Wait(w.timeout()); err != nil {
+		if err := w.engine.Wait(w.waitTimeout()); err != nil {
 			w.run.fail(err)
 			return
 		}
 		w.now = w.clock()
-		if global := w.run.floor.Load(); global > w.floor {
-			w.floor = global
+		if global := w.run.tokenFloor.Load(); global > w.tokenFloor {
+			w.tokenFloor = global
 		}
 		w.engine.Read()
 	}
@@ -114,12 +114,12 @@ func (w *worker) work() {
 	w.finish()
 }
 
-// fill starts every slot: at once in the closed loop.
-func (w *worker) fill() {
+// startSlots starts every slot: at once in the closed loop.
+func (w *worker) startSlots() {
 	for i := range w.cfg.Pipeline { // a slot of each connection, then the next of each
 		for _, c := range w.conns {
 			if w.rate > 0 {
-				w.free.Push(free{c, uint16(i)})
+				w.idleSlots.Push(idleSlot{c, uint16(i)})
 			} else if w.mayBegin(0) {
 				c.acquire(uint16(i), 0)
 			}
@@ -130,10 +130,10 @@ func (w *worker) fill() {
 // flush ends a round: what was granted in it is compared with what other threads
 // were granted, and what follows from it is written.
 func (w *worker) flush() {
-	if len(w.round) > 0 {
-		w.verify.checkRepeats(w.round)
-		w.round = w.round[:0]
-		w.run.raiseFloor(w.floor)
+	if len(w.grants) > 0 {
+		w.verify.checkRepeats(w.grants)
+		w.grants = w.grants[:0]
+		w.run.raiseTokenFloor(w.tokenFloor)
 	}
 	w.engine.Flush()
 }
@@ -148,11 +148,11 @@ func (w *worker) advance() bool {
 		w.phase = measuring
 		w.cpuStart, w.processCPU = threadCPU(), -cpuTime(unix.RUSAGE_SELF)
 	}
-	if w.phase != draining && (w.run.stopping.Load() || w.live == 0 ||
+	if w.phase != draining && (w.run.stopping.Load() || w.openConns == 0 ||
 		w.phase == measuring && (w.stop != 0 && w.now >= w.stop || w.opsDone())) {
 		w.beginDrain()
 	}
-	return w.phase != draining || w.open > 0 && w.now < w.giveUp && !w.allOverdue()
+	return w.phase != draining || w.inFlight > 0 && w.now < w.drainDeadline && !w.allOverdue()
 }
 
 // opsDone reports whether all attempts of a run by Ops are answered, or nothing
@@ -161,11 +161,11 @@ func (w *worker) opsDone() bool {
 	switch {
 	case w.cfg.Ops == 0:
 		return false
-	case w.quota == 0 && w.pending == 0:
+	case w.opsLeft == 0 && w.measuredInFlight == 0:
 		return true
 	}
-	mayBegin := w.quota > 0 && w.rate > 0 && w.free.Len() > 0
-	return w.open > 0 && !mayBegin && w.allOverdue()
+	mayBegin := w.opsLeft > 0 && w.rate > 0 && w.idleSlots.Len() > 0
+	return w.inFlight > 0 && !mayBegin && w.allOverdue()
 }
 
 // beginDrain ends the measuring.
@@ -181,14 +181,14 @@ func (w *worker) beginDrain() {
 		w.unsent = w.sched.missed(w.stop)
 	}
 	w.tally.last = true
-	w.handOver(w.stop)
+	w.submitTally(w.stop)
 	w.phase = draining
-	w.giveUp = w.now + int64(w.cfg.Wait+w.cfg.Patience) + int64(idlePoll)
+	w.drainDeadline = w.now + int64(w.cfg.Wait+w.cfg.Patience) + int64(pollInterval)
 	if w.run.stopping.Load() {
-		w.giveUp = min(w.giveUp, w.now+int64(hastyDrain))
+		w.drainDeadline = min(w.drainDeadline, w.now+int64(cancelledDrainTimeout))
 	}
 	for w.holds.Len() > 0 {
-		w.letGo(w.holds.Pop())
+		w.releaseHeld(w.holds.Pop())
 	}
 }
 
@@ -197,27 +197,27 @@ func (w *worker) mayBegin(due int64) bool {
 	if w.phase == draining || w.run.stopping.Load() {
 		return false
 	}
-	if w.cfg.Ops == 0 || !w.measures(due) {
+	if w.cfg.Ops == 0 || !w.isMeasured(due) {
 		return true
 	}
-	if w.quota == 0 {
+	if w.opsLeft == 0 {
 		return false
 	}
-	w.quota--
+	w.opsLeft--
 	return true
 }
 
-// measures reports whether an attempt that begins now is a measured one. due is 0 in the closed loop.
-func (w *worker) measures(due int64) bool {
+// isMeasured reports whether an attempt that begins now is a measured one. due is 0 in the closed loop.
+func (w *worker) isMeasured(due int64) bool {
 	return w.phase == measuring && (due == 0 || due >= w.start)
 }
 
-// counts is measures, and adds a measured attempt to pending.
-func (w *worker) counts(due int64) bool {
-	if !w.measures(due) {
+// countIfMeasured is measures, and adds a measured attempt to pending.
+func (w *worker) countIfMeasured(due int64) bool {
+	if !w.isMeasured(due) {
 		return false
 	}
-	w.pending++
+	w.measuredInFlight++
 	return true
 }
 
@@ -226,16 +226,16 @@ func (w *worker) beginDue() {
 	if w.rate == 0 {
 		return
 	}
-	for w.free.Len() > 0 && w.sched.due() <= w.now {
-		if w.free.At(0).conn.Closed() {
-			w.free.Pop()
+	for w.idleSlots.Len() > 0 && w.sched.due() <= w.now {
+		if w.idleSlots.At(0).conn.Closed() {
+			w.idleSlots.Pop()
 			continue
 		}
 		due := w.sched.due()
 		if w.stop != 0 && due >= w.stop || !w.mayBegin(due) {
 			return
 		}
-		f := w.free.Pop()
+		f := w.idleSlots.Pop()
 		w.sched.n++
 		f.conn.acquire(f.slot, due)
 	}
@@ -243,38 +243,38 @@ func (w *worker) beginDue() {
 
 // releaseDue gives back what was held long enough.
 func (w *worker) releaseDue() {
-	for w.holds.Len() > 0 && w.holds.At(0).at <= w.now {
+	for w.holds.Len() > 0 && w.holds.At(0).releaseAt <= w.now {
 		h := w.holds.Pop()
-		w.letGo(h)
+		w.releaseHeld(h)
 	}
 }
 
-func (w *worker) letGo(h held) {
+func (w *worker) releaseHeld(h heldGrant) {
 	s := &h.conn.slots[h.slot]
 	if h.conn.Closed() || s.state != holding || s.token != h.token {
 		return
 	}
 	w.keyText = w.names.appendKey(w.keyText[:0], s.key)
-	h.conn.release(h.slot, w.dueNow(min(h.at, w.now)), w.keyText)
+	h.conn.release(h.slot, w.releaseDueAt(min(h.releaseAt, w.now)), w.keyText)
 }
 
-// dueNow is what the latency of a release counts from: in the open loop the
+// releaseDueAt is what the latency of a release counts from: in the open loop the
 // instant from which it should have been sent.
-func (w *worker) dueNow(at int64) int64 {
+func (w *worker) releaseDueAt(at int64) int64 {
 	if w.rate > 0 {
 		return at
 	}
 	return 0
 }
 
-// timeout is how long to wait for replies, in ms; what must be more exact than
+// waitTimeout is how long to wait for replies, in ms; what must be more exact than
 // that sets the timer.
-func (w *worker) timeout() int {
+func (w *worker) waitTimeout() int {
 	exact := int64(0)
 	if w.holds.Len() > 0 {
-		exact = w.holds.At(0).at
+		exact = w.holds.At(0).releaseAt
 	}
-	if w.rate > 0 && w.free.Len() > 0 && w.phase != draining {
+	if w.rate > 0 && w.idleSlots.Len() > 0 && w.phase != draining {
 		if due := w.sched.due(); exact == 0 || due < exact {
 			exact = due
 		}
@@ -284,7 +284,7 @@ func (w *worker) timeout() int {
 			w.run.fail(err)
 		}
 	}
-	until := w.now + int64(idlePoll)
+	until := w.now + int64(pollInterval)
 	if w.phase != draining {
 		until = min(until, w.nextTick)
 	}

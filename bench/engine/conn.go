@@ -30,9 +30,9 @@ type Conn struct {
 	engine  *Engine
 	owner   Owner
 	fd      int
-	number  int32 // in engine.conns
+	index   int32 // in engine.conns
 	in      []byte
-	got     int // bytes at the front of in
+	inLen   int // bytes at the front of in
 	written int // bytes of Out
 	queued  bool
 	blocked bool // the socket took less than all of Out: epoll looks for room
@@ -43,9 +43,9 @@ type Conn struct {
 // also after an error. room is the size of the buffer for replies: one batch, and at
 // least one frame.
 func (e *Engine) Add(c *Conn, fd, room int, owner Owner) error {
-	c.engine, c.owner, c.fd, c.number, c.in = e, owner, fd, int32(len(e.conns)), make([]byte, room)
+	c.engine, c.owner, c.fd, c.index, c.in = e, owner, fd, int32(len(e.conns)), make([]byte, room)
 	e.conns = append(e.conns, c)
-	if err := e.control(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN, c.number); err != nil {
+	if err := e.control(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN, c.index); err != nil {
 		return fmt.Errorf("epoll: %w", err)
 	}
 	return nil
@@ -80,7 +80,7 @@ func (c *Conn) fail(err error) {
 
 // receive reads once and hands over what is there.
 func (c *Conn) receive() {
-	n, err := read(c.fd, c.in[c.got:])
+	n, err := read(c.fd, c.in[c.inLen:])
 	switch {
 	case err == unix.EAGAIN || err == unix.EINTR:
 		return
@@ -91,10 +91,10 @@ func (c *Conn) receive() {
 		c.fail(ErrEnded)
 		return
 	}
-	c.got += n
-	used := c.owner.Receive(c.in[:c.got])
-	copy(c.in, c.in[used:c.got])
-	c.got -= used
+	c.inLen += n
+	used := c.owner.Receive(c.in[:c.inLen])
+	copy(c.in, c.in[used:c.inLen])
+	c.inLen -= used
 }
 
 // Flush writes Out at once. What the socket does not take is written when there is
@@ -112,7 +112,7 @@ func (c *Conn) Flush() {
 			c.written += n
 		case unix.EINTR:
 		case unix.EAGAIN:
-			c.block(true)
+			c.setBlocked(true)
 			return
 		default:
 			c.fail(fmt.Errorf("writing: %w", err))
@@ -120,11 +120,11 @@ func (c *Conn) Flush() {
 		}
 	}
 	c.Out, c.written = c.Out[:0], 0
-	c.block(false)
+	c.setBlocked(false)
 }
 
-// block has epoll look for room in the socket as well, or not.
-func (c *Conn) block(on bool) {
+// setBlocked has epoll look for room in the socket as well, or not.
+func (c *Conn) setBlocked(on bool) {
 	if c.blocked == on {
 		return
 	}
@@ -133,7 +133,7 @@ func (c *Conn) block(on bool) {
 	if on {
 		events |= unix.EPOLLOUT
 	}
-	if err := c.engine.control(unix.EPOLL_CTL_MOD, c.fd, events, c.number); err != nil {
+	if err := c.engine.control(unix.EPOLL_CTL_MOD, c.fd, events, c.index); err != nil {
 		c.fail(fmt.Errorf("epoll: %w", err))
 	}
 }

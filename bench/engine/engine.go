@@ -18,13 +18,13 @@ import (
 
 // Engine is one epoll with its connections and a timer.
 type Engine struct {
-	epoll, timer int
-	events       []unix.EpollEvent
-	ready        int     // events that Wait found and Read has not handled
-	conns        []*Conn // by the number that their events have
-	queued       []*Conn // Flush writes them
-	alarm        int64   // what the timer is set to; 0: not set
-	rest         int     // rounds until the next glance
+	epoll, timer  int
+	events        []unix.EpollEvent
+	ready         int     // events that Wait found and Read has not handled
+	conns         []*Conn // by the number that their events have
+	queued        []*Conn // Flush writes them
+	alarm         int64   // what the timer is set to; 0: not set
+	blockingWaits int     // rounds until the next glance
 }
 
 // timerEvent is the number of the timer's events.
@@ -59,20 +59,20 @@ func (e *Engine) Close() {
 	}
 }
 
-// restAfterGlance is the number of rounds without a glance after one that found
+// blockingWaitsAfterMiss is the number of rounds without a glance after one that found
 // nothing.
-const restAfterGlance = 16
+const blockingWaitsAfterMiss = 16
 
 // Wait waits until a connection is ready or the alarm goes off, at most so many
 // ms. A busy engine finds connections at a glance, without blocking.
 func (e *Engine) Wait(milliseconds int) error {
-	if e.rest == 0 {
-		if e.ready = glance(e.epoll, e.events); e.ready > 0 {
+	if e.blockingWaits == 0 {
+		if e.ready = pollNow(e.epoll, e.events); e.ready > 0 {
 			return nil
 		}
-		e.rest = restAfterGlance
+		e.blockingWaits = blockingWaitsAfterMiss
 	}
-	e.rest--
+	e.blockingWaits--
 	n, err := unix.EpollWait(e.epoll, e.events, milliseconds)
 	e.ready = max(n, 0)
 	if err != nil && err != unix.EINTR {

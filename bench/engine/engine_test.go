@@ -59,8 +59,8 @@ func connect(t *testing.T) (*Engine, *Conn, *listener, net.Conn) {
 	return e, c, l, far
 }
 
-// turn lets the engine work until done is true.
-func turn(t *testing.T, e *Engine, done func() bool) {
+// runUntil lets the engine work until done is true.
+func runUntil(t *testing.T, e *Engine, done func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !done(); {
 		if time.Now().After(end) {
@@ -95,7 +95,7 @@ func TestBytesArriveInOrder(t *testing.T) {
 		}
 	}
 	go io.Copy(far, far)
-	turn(t, e, func() bool { return len(l.got) >= len(all) })
+	runUntil(t, e, func() bool { return len(l.got) >= len(all) })
 	if !bytes.Equal(l.got, all) || !c.Written() {
 		t.Errorf("%d bytes came back of %d, or others", len(l.got), len(all))
 	}
@@ -104,7 +104,7 @@ func TestBytesArriveInOrder(t *testing.T) {
 func TestEndOfConnection(t *testing.T) {
 	e, c, l, far := connect(t)
 	far.Close()
-	turn(t, e, func() bool { return l.ended != nil })
+	runUntil(t, e, func() bool { return l.ended != nil })
 	if !errors.Is(l.ended, ErrEnded) || !c.Closed() {
 		t.Errorf("%v, closed: %v", l.ended, c.Closed())
 	}
@@ -125,7 +125,7 @@ func TestAlarm(t *testing.T) {
 		if err := e.Alarm(at, clock); err != nil {
 			t.Fatal(err)
 		}
-		turn(t, e, func() bool { return e.alarm == 0 })
+		runUntil(t, e, func() bool { return e.alarm == 0 })
 		if clock() < at {
 			t.Errorf("the alarm went off %d ns early", at-clock())
 		}

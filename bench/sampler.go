@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 )
 
-// draw chooses the keys of attempts. It is shared by all threads and does not
+// keySampler chooses the keys of attempts. It is shared by all threads and does not
 // change; the randomness is the caller's.
-type draw struct {
+type keySampler struct {
 	keys  uint64
 	alias []aliasCell // nil: uniform
 }
@@ -20,14 +20,14 @@ type aliasCell struct {
 	other uint32 // the key otherwise
 }
 
-func newDraw(dist Dist, keys int) *draw {
+func newKeySampler(dist Dist, keys int) *keySampler {
 	switch dist {
 	case Zipf:
-		return &draw{keys: uint64(keys), alias: aliasTable(zipfWeights(keys))}
+		return &keySampler{keys: uint64(keys), alias: aliasTable(zipfWeights(keys))}
 	case Single:
-		return &draw{keys: 1}
+		return &keySampler{keys: 1}
 	}
-	return &draw{keys: uint64(keys)}
+	return &keySampler{keys: uint64(keys)}
 }
 
 // zipfWeights are the chances of the keys, 1 together.
@@ -76,7 +76,7 @@ func aliasTable(weights []float64) []aliasCell {
 }
 
 // next draws a key.
-func (d *draw) next(r *rand.PCG) uint32 {
+func (d *keySampler) next(r *rand.PCG) uint32 {
 	if d.keys == 1 {
 		return 0
 	}

@@ -13,10 +13,10 @@ import (
 // it would take the processor away from a thread that the kernel keeps a little
 // longer, and give it to another, at each of them.
 
-func read(fd int, b []byte) (int, error)  { return raw(unix.SYS_READ, fd, b) }
-func write(fd int, b []byte) (int, error) { return raw(unix.SYS_WRITE, fd, b) }
+func read(fd int, b []byte) (int, error)  { return rawIO(unix.SYS_READ, fd, b) }
+func write(fd int, b []byte) (int, error) { return rawIO(unix.SYS_WRITE, fd, b) }
 
-func raw(call uintptr, fd int, b []byte) (int, error) {
+func rawIO(call uintptr, fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
 	if errno != 0 {
 		return -1, errno
@@ -24,9 +24,9 @@ func raw(call uintptr, fd int, b []byte) (int, error) {
 	return int(n), nil
 }
 
-// glance returns the number of events that are ready now. The six arguments are
+// pollNow returns the number of events that are ready now. The six arguments are
 // epoll_pwait's.
-func glance(epoll int, events []unix.EpollEvent) int {
+func pollNow(epoll int, events []unix.EpollEvent) int {
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(unsafe.SliceData(events))), uintptr(len(events)), 0, 0, 0)
 	if errno != 0 {
 		return 0
