@@ -13,8 +13,8 @@ import (
 // pairFunc acquires a key, calls granted, and releases the key.
 type pairFunc func(key string, granted func()) error
 
-// together runs callers until each has returned false or an error.
-func together(callers int, call func(caller int) (again bool, err error)) error {
+// runConcurrently runs callers until each has returned false or an error.
+func runConcurrently(callers int, call func(caller int) (again bool, err error)) error {
 	var all sync.WaitGroup
 	errs := make([]error, callers)
 	for i := range callers {
@@ -43,14 +43,14 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 	if server != nil {
 		cpu = server.CPU
 	}
-	return func(settle, d time.Duration) (*turn, error) {
+	return func(warmup, d time.Duration) (*trial, error) {
 		var p progress
 		failed := make(chan error, 1)
-		go func() { failed <- together(count, func(i int) (bool, error) { return false, all[i].run(&p) }) }()
-		time.Sleep(settle)
+		go func() { failed <- runConcurrently(count, func(i int) (bool, error) { return false, all[i].run(&p) }) }()
+		time.Sleep(warmup)
 		p.recording.Store(true)
 		began := time.Now()
-		t := &turn{cpu: -cpu(), pairs: -p.pairs.Load(), latency: newHistogram()}
+		t := &trial{cpu: -cpu(), pairs: -p.pairs.Load(), latency: newHistogram()}
 		time.Sleep(d)
 		servertest.Until(func() bool { return p.pairs.Load()+t.pairs > 0 || p.over.Load() }) // a busy machine needs longer
 		t.wall, t.cpu, t.pairs = time.Since(began), t.cpu+cpu(), t.pairs+p.pairs.Load()
@@ -85,14 +85,14 @@ type caller struct {
 // run also records the acquire that is granted after the turn is over: an unfair lock starves some callers until then.
 func (c *caller) run(p *progress) error {
 	c.latency = newHistogram()
-	var asked int64
+	var sentAt int64
 	granted := func() {
 		if p.recording.Load() {
-			record(c.latency, nanotime()-asked)
+			record(c.latency, nanotime()-sentAt)
 		}
 	}
 	for !p.over.Load() {
-		asked = nanotime()
+		sentAt = nanotime()
 		if err := c.pair(c.key, granted); err != nil {
 			p.over.Store(true)
 			return err

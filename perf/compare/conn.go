@@ -18,7 +18,7 @@ type conn struct {
 	slots []slot
 
 	// For protocols that answer in order: a ring of the slots that were asked for.
-	asked      []uint16
+	awaiting   []uint16
 	head, tail uint32
 }
 
@@ -27,7 +27,7 @@ func newConn(g *generator, id int) *conn {
 	for room < g.depth {
 		room *= 2
 	}
-	c := &conn{g: g, id: id, slots: make([]slot, g.depth), asked: make([]uint16, room)}
+	c := &conn{g: g, id: id, slots: make([]slot, g.depth), awaiting: make([]uint16, room)}
 	for i := range c.slots {
 		c.slots[i].index = uint16(i)
 	}
@@ -36,7 +36,7 @@ func newConn(g *generator, id int) *conn {
 
 // expect notes that the next answer will be for s.
 func (c *conn) expect(s *slot) {
-	c.asked[int(c.tail)&(len(c.asked)-1)] = s.index
+	c.awaiting[int(c.tail)&(len(c.awaiting)-1)] = s.index
 	c.tail++
 }
 
@@ -45,14 +45,14 @@ func (c *conn) first() *slot {
 	if c.head == c.tail {
 		return nil
 	}
-	return &c.slots[c.asked[int(c.head)&(len(c.asked)-1)]]
+	return &c.slots[c.awaiting[int(c.head)&(len(c.awaiting)-1)]]
 }
 
 func (c *conn) acquire(s *slot) {
 	c.next++
-	c.g.asked++
+	c.g.acquires++
 	s.owner = uint64(c.id)<<48 | c.next&(1<<36-1)<<12 | uint64(s.index)
-	s.state, s.sent = grant, c.g.now
+	s.state, s.sent = awaitingGrant, c.g.now
 	c.g.chooseKey(c, s)
 	c.Out = c.g.proto.appendAcquire(c.Out, c, s)
 }
@@ -65,8 +65,8 @@ func (c *conn) granted(s *slot) error {
 	}
 	if g.task != pairing {
 		g.filled++
-		s.state = nothing
-		if g.task == filling && g.asked < g.fill {
+		s.state = slotIdle
+		if g.task == filling && g.acquires < g.fill {
 			c.acquire(s)
 		}
 		return nil
@@ -76,19 +76,19 @@ func (c *conn) granted(s *slot) error {
 			return err
 		}
 	}
-	s.state = release
+	s.state = awaitingRelease
 	c.Out = g.proto.appendRelease(c.Out, c, s)
 	return nil
 }
 
 // handedOver judges a grant of a contended key.
 func (g *generator) handedOver(c *conn, s *slot) error {
-	k, me := g.wanted(c, s), int32(c.id*len(c.slots)+int(s.index))
+	k, me := g.contendedIndex(c, s), int32(c.id*len(c.slots)+int(s.index))
 	if g.holder[k] >= 0 {
 		return fmt.Errorf("key %s is granted to slot %d while slot %d holds it", s.key, me, g.holder[k])
 	}
 	if g.last[k] != me && g.recording {
-		g.passed++
+		g.handOvers++
 	}
 	g.holder[k], g.last[k] = me, me
 	g.grants[c.id]++
@@ -121,8 +121,8 @@ func (c *conn) Sending() {
 		return
 	}
 	for i := range c.slots {
-		if s := &c.slots[i]; s.state == release {
-			if k := c.g.wanted(c, s); c.g.holder[k] == int32(c.id*len(c.slots)+i) {
+		if s := &c.slots[i]; s.state == awaitingRelease {
+			if k := c.g.contendedIndex(c, s); c.g.holder[k] == int32(c.id*len(c.slots)+i) {
 				c.g.holder[k] = -1
 			}
 		}

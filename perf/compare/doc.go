@@ -8,6 +8,6 @@
 // It never measures two servers at once. All are up, and one at a time is under load for a turn,
 // round after round, so that drift of the machine affects all alike.
 //
-// Read main.go (the parts), figure.go (their results) and turns.go first. Loads come from
+// Read main.go (the parts), figure.go (their results) and trials.go first. Loads come from
 // generator.go, which speaks wire protocols on one thread, or from callers.go, which calls libraries.
 package main

@@ -15,8 +15,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// victim is a cluster of three nodes, and a client of the two followers.
-type victim struct {
+// failoverCluster is a cluster of three nodes, and a client of the two followers.
+type failoverCluster struct {
 	leader *process
 	lock   func(ctx context.Context, key string) error
 }
@@ -25,12 +25,12 @@ type victim struct {
 func measureFailover(o *options, out *figures) error {
 	type system struct {
 		title string
-		start func(*rig) (victim, error)
+		start func(*rig) (failoverCluster, error)
 	}
-	systems := []system{{"Ticketing", ticketingVictim}}
-	if o.has("etcd") {
-		systems = append(systems, system{"etcd, default timeouts", etcdVictim()},
-			system{"etcd, our timeouts", etcdVictim("--heartbeat-interval=50", "--election-timeout=500")})
+	systems := []system{{"Ticketing", startTicketingCluster}}
+	if o.isInstalled("etcd") {
+		systems = append(systems, system{"etcd, default timeouts", etcdClusterStarter()},
+			system{"etcd, our timeouts", etcdClusterStarter("--heartbeat-interval=50", "--election-timeout=500")})
 	}
 	millis := make([][]float64, len(systems))
 	for range o.size(15, 1) {
@@ -40,7 +40,7 @@ func measureFailover(o *options, out *figures) error {
 				if err != nil {
 					return err
 				}
-				took, err := v.fail(5 * o.slice)
+				took, err := v.killLeader(5 * o.duration)
 				millis[i] = append(millis[i], 1000*took.Seconds())
 				return err
 			})
@@ -56,20 +56,20 @@ func measureFailover(o *options, out *figures) error {
 	return nil
 }
 
-// fail kills the leader once the cluster has been serving for a while, and returns the time to the next grant.
-func (v victim) fail(serving time.Duration) (time.Duration, error) {
+// killLeader kills the leader once the cluster has been serving for a while, and returns the time to the next grant.
+func (v failoverCluster) killLeader(serving time.Duration) (time.Duration, error) {
 	if _, err := v.firstGrant("before"); err != nil {
 		return 0, err
 	}
 	time.Sleep(serving)
-	struck := time.Now()
+	killedAt := time.Now()
 	v.leader.Kill()
 	granted, err := v.firstGrant("after")
-	return granted.Sub(struck), err
+	return granted.Sub(killedAt), err
 }
 
 // firstGrant asks for another key every 10 ms, so that a request which a dead leader has swallowed costs no timeout.
-func (v victim) firstGrant(prefix string) (time.Time, error) {
+func (v failoverCluster) firstGrant(prefix string) (time.Time, error) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), servertest.Patience)
@@ -93,41 +93,41 @@ func (v victim) firstGrant(prefix string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("no grant within %v %s the kill", servertest.Patience, prefix)
 }
 
-func ticketingVictim(r *rig) (victim, error) {
+func startTicketingCluster(r *rig) (failoverCluster, error) {
 	c, err := r.startCluster(r.binary)
 	if err != nil {
-		return victim{}, err
+		return failoverCluster{}, err
 	}
 	locks, err := r.connect(client.Config{}, slices.DeleteFunc(c.nodes, func(p *process) bool { return p == c.leader })...)
-	return victim{c.leader, func(ctx context.Context, key string) error {
+	return failoverCluster{c.leader, func(ctx context.Context, key string) error {
 		_, err := locks.Acquire(ctx, key, 0, client.Lease(10*time.Second))
 		return err
 	}}, err
 }
 
-func etcdVictim(flags ...string) func(*rig) (victim, error) {
-	return func(r *rig) (victim, error) {
+func etcdClusterStarter(flags ...string) func(*rig) (failoverCluster, error) {
+	return func(r *rig) (failoverCluster, error) {
 		members, c, err := r.startEtcd(flags...)
 		if err != nil {
-			return victim{}, err
+			return failoverCluster{}, err
 		}
 		leader := -1
 		if !servertest.Until(func() bool {
-			leader = slices.IndexFunc(members, func(p *process) bool { return leadsEtcd(c, p) })
+			leader = slices.IndexFunc(members, func(p *process) bool { return isEtcdLeader(c, p) })
 			return leader >= 0
 		}) {
-			return victim{}, errors.New("no member leads")
+			return failoverCluster{}, errors.New("no member leads")
 		}
 		c.SetEndpoints(slices.Delete(c.Endpoints(), leader, leader+1)...)
 		var session *concurrency.Session
 		servertest.Until(func() bool { session, err = concurrency.NewSession(c); return err == nil })
-		return victim{members[leader], func(ctx context.Context, key string) error {
+		return failoverCluster{members[leader], func(ctx context.Context, key string) error {
 			return concurrency.NewMutex(session, key).Lock(ctx)
 		}}, err
 	}
 }
 
-func leadsEtcd(c *clientv3.Client, member *process) bool {
+func isEtcdLeader(c *clientv3.Client, member *process) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	status, err := c.Status(ctx, member.Client)

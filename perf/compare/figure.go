@@ -20,18 +20,18 @@ func (f *figure) atMost(target float64)  { f.sign, f.target = "≤", target }
 func (f *figure) atLeast(target float64) { f.sign, f.target = "≥", target }
 
 func (f *figure) String() string {
-	text := strings.TrimSuffix(f.Row+", "+f.Column, ", ") + ": " + brief(f.Median)
+	text := strings.TrimSuffix(f.Row+", "+f.Column, ", ") + ": " + threeDigits(f.Median)
 	if f.Min != f.Max {
-		text += fmt.Sprintf(" [%s %s]", brief(f.Min), brief(f.Max))
+		text += fmt.Sprintf(" [%s %s]", threeDigits(f.Min), threeDigits(f.Max))
 	}
 	if f.sign == "" {
 		return text
 	}
-	verdict := "MISSED"
+	outcome := "MISSED"
 	if f.sign == "≤" && f.Median <= f.target || f.sign == "≥" && f.Median >= f.target {
-		verdict = "met"
+		outcome = "met"
 	}
-	return fmt.Sprintf("%s; target %s %s: %s", text, f.sign, brief(f.target), verdict)
+	return fmt.Sprintf("%s; target %s %s: %s", text, f.sign, threeDigits(f.target), outcome)
 }
 
 // figures are the results of one part.
@@ -61,7 +61,7 @@ func (all figures) table() string {
 		if !slices.Contains(columns, f.Column) {
 			columns = append(columns, f.Column)
 		}
-		medians[[2]string{f.Row, f.Column}] = brief(f.Median)
+		medians[[2]string{f.Row, f.Column}] = threeDigits(f.Median)
 	}
 	if rows == nil {
 		return ""
@@ -77,8 +77,8 @@ func (all figures) table() string {
 	return text
 }
 
-// brief rounds to about three significant digits.
-func brief(v float64) string {
+// threeDigits rounds to about three significant digits.
+func threeDigits(v float64) string {
 	switch {
 	case v < 10:
 		return fmt.Sprintf("%.2f", v)

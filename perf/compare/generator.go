@@ -31,19 +31,19 @@ type workload struct {
 	halfLoad           bool  // pause so that the server uses half of a core
 }
 
-// setSize is how many keys there are to draw from, at least one for each slot.
-const setSize = 131072
+// keyPoolSize is how many keys there are to draw from, at least one for each slot.
+const keyPoolSize = 131072
 
 // generator is one epoll with all connections to one server.
 type generator struct {
 	workload
-	proto  protocol
-	server *process
-	engine *engine.Engine
-	conns  []*conn
-	random rand.PCG
-	set    []key // of the slots in turns; empty: keys are made anew
-	name   uint64
+	proto   protocol
+	server  *process
+	engine  *engine.Engine
+	conns   []*conn
+	random  rand.PCG
+	keyPool []key // of the slots in turns; empty: keys are made anew
+	keySeed uint64
 
 	now       int64 // ns, read once after each read
 	since     int64 // of this turn: what was sent before waited while the generator did not read
@@ -51,15 +51,15 @@ type generator struct {
 	begun     bool
 	broken    error // a connection ended or got a wrong reply
 	pairs     int64
-	asked     int        // acquires
+	acquires  int        // acquires
 	filled    int        // grants that are kept
 	latency   *histogram // of this turn
 
 	// With contended keys:
-	holder []int32 // slot of all, for each key; -1: none
-	last   []int32 // the one before
-	grants []int64 // by connection
-	passed int64   // grants to another slot than the last holder
+	holder    []int32 // slot of all, for each key; -1: none
+	last      []int32 // the one before
+	grants    []int64 // by connection
+	handOvers int64   // grants to another slot than the last holder
 }
 
 // generate returns a load on a running subject.
@@ -79,12 +79,12 @@ func fill(p *process, s subject, keys int, lease uint8) error {
 		return err
 	}
 	defer g.close()
-	return g.hold()
+	return g.acquireAll()
 }
 
 // newGenerator dials. prepare is done first.
 func newGenerator(p *process, proto protocol, w workload) (*generator, error) {
-	g := &generator{workload: w, proto: proto, server: p, name: rand.Uint64()}
+	g := &generator{workload: w, proto: proto, server: p, keySeed: rand.Uint64()}
 	g.random.Seed(rand.Uint64(), rand.Uint64())
 	var err error
 	if g.engine, err = engine.New(); err != nil {
@@ -100,7 +100,7 @@ func newGenerator(p *process, proto protocol, w workload) (*generator, error) {
 	if p, ok := proto.(greeter); ok {
 		greet = p.greet
 	}
-	each := max(1, setSize/(w.connections*w.depth))
+	each := max(1, keyPoolSize/(w.connections*w.depth))
 	for i := range w.connections {
 		c := newConn(g, i)
 		fd, err := dial(p.Client, greet)
@@ -115,7 +115,7 @@ func newGenerator(p *process, proto protocol, w workload) (*generator, error) {
 		if w.task == pairing && w.contended == 0 {
 			for s := range c.slots {
 				for range each {
-					g.set = append(g.set, makeKey(g.random.Uint64(), g.random.Uint64(), uint16(s)))
+					g.keyPool = append(g.keyPool, makeKey(g.random.Uint64(), g.random.Uint64(), uint16(s)))
 				}
 			}
 		}
@@ -131,43 +131,43 @@ func newGenerator(p *process, proto protocol, w workload) (*generator, error) {
 func (g *generator) chooseKey(c *conn, s *slot) {
 	switch {
 	case g.contended > 0:
-		s.key = g.contendedKey(g.wanted(c, s))
-	case len(g.set) > 0:
-		each := len(g.set) / (len(g.conns) * len(c.slots))
+		s.key = g.contendedKey(g.contendedIndex(c, s))
+	case len(g.keyPool) > 0:
+		each := len(g.keyPool) / (len(g.conns) * len(c.slots))
 		n := c.id*len(c.slots) + int(s.index)
-		s.key = g.set[n*each+int(g.random.Uint64()>>32*uint64(each)>>32)]
+		s.key = g.keyPool[n*each+int(g.random.Uint64()>>32*uint64(each)>>32)]
 	default:
 		s.key = makeKey(g.random.Uint64(), g.random.Uint64(), s.index)
 	}
 }
 
-// wanted is the contended key that a slot wants, always the same.
-func (g *generator) wanted(c *conn, s *slot) int {
+// contendedIndex is the contended key that a slot wants, always the same.
+func (g *generator) contendedIndex(c *conn, s *slot) int {
 	return (c.id*len(c.slots) + int(s.index)) % g.contended
 }
 
-func (g *generator) contendedKey(i int) key { return makeKey(g.name, uint64(i), uint16(i)) }
+func (g *generator) contendedKey(i int) key { return makeKey(g.keySeed, uint64(i), uint16(i)) }
 
 var epoch = time.Now()
 
 func nanotime() int64 { return int64(time.Since(epoch)) }
 
 // run is a load.
-func (g *generator) run(settle, d time.Duration) (*turn, error) {
+func (g *generator) run(warmup, d time.Duration) (*trial, error) {
 	g.now = nanotime()
 	g.since, g.recording, g.latency = g.now, false, newHistogram()
-	start, end := g.now+int64(settle), int64(0)
+	start, end := g.now+int64(warmup), int64(0)
 	cpu := g.server.CPU()
 	g.begin()
-	var t *turn
+	var t *trial
 	for {
 		if !g.recording && g.now >= start {
-			t = &turn{wall: time.Duration(-g.now), cpu: -g.server.CPU(), pairs: -g.done()}
+			t = &trial{wall: time.Duration(-g.now), cpu: -g.server.CPU(), pairs: -g.completed()}
 			g.recording, end = true, g.now+int64(d)
 		}
 		// On a busy machine a turn may be too short for the server to get a processor. One
 		// that answers what was asked before the turn has measured no acquire yet.
-		if g.recording && g.now >= end && g.done()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.TotalCount() > 0 {
+		if g.recording && g.now >= end && g.completed()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.TotalCount() > 0 {
 			break
 		}
 		if g.now > start+int64(d+servertest.Patience) {
@@ -176,22 +176,22 @@ func (g *generator) run(settle, d time.Duration) (*turn, error) {
 		for g.halfLoad && 2*int64(g.server.CPU()-cpu) > nanotime()-g.since { // a sleep would be too coarse
 			runtime.Gosched()
 		}
-		if err := g.round(int(max(start, end)-g.now)/int(time.Millisecond) + 1); err != nil {
+		if err := g.poll(int(max(start, end)-g.now)/int(time.Millisecond) + 1); err != nil {
 			return nil, fmt.Errorf("%s: %w", g.server.name, err)
 		}
 	}
 	t.cpu += g.server.CPU()
-	t.pairs += g.done()
+	t.pairs += g.completed()
 	t.wall += time.Duration(g.now)
 	t.latency, g.recording = g.latency, false
 	t.unfairness = float64(slices.Max(g.grants)) / float64(max(1, slices.Min(g.grants)))
 	return t, nil
 }
 
-// done counts what a turn is measured by.
-func (g *generator) done() int64 {
+// completed counts what a turn is measured by.
+func (g *generator) completed() int64 {
 	if g.contended > 0 {
-		return g.passed
+		return g.handOvers
 	}
 	return g.pairs
 }
@@ -204,7 +204,7 @@ func (g *generator) begin() {
 	g.begun = true
 	for _, c := range g.conns {
 		for i := range c.slots {
-			if g.task == filling && g.asked == g.fill {
+			if g.task == filling && g.acquires == g.fill {
 				break
 			}
 			c.acquire(&c.slots[i])
@@ -213,9 +213,9 @@ func (g *generator) begin() {
 	}
 }
 
-// round waits for replies, at most so many milliseconds, and answers them.
-func (g *generator) round(patience int) error {
-	if err := g.engine.Wait(min(max(patience, 1), 50)); err != nil {
+// poll waits for replies, at most so many milliseconds, and answers them.
+func (g *generator) poll(timeoutMillis int) error {
+	if err := g.engine.Wait(min(max(timeoutMillis, 1), 50)); err != nil {
 		return err
 	}
 	g.now = nanotime()
@@ -224,13 +224,13 @@ func (g *generator) round(patience int) error {
 	return g.broken
 }
 
-// hold takes and keeps the keys of a filling or parking workload: g.fill of them.
-func (g *generator) hold() error {
+// acquireAll takes and keeps the keys of a filling or parking workload: g.fill of them.
+func (g *generator) acquireAll() error {
 	g.now = nanotime()
 	g.begin()
 	for last := g.now; g.filled < g.fill; {
 		before := g.filled
-		if err := g.round(50); err != nil {
+		if err := g.poll(50); err != nil {
 			return fmt.Errorf("%s: %w", g.server.name, err)
 		}
 		if g.filled > before {

@@ -8,14 +8,14 @@ import (
 
 type histogram = hdrhistogram.Histogram
 
-// longest is the longest duration that a histogram tells from others.
-const longest = int64(time.Hour)
+// maxRecorded is the longest duration that a histogram tells from others.
+const maxRecorded = int64(time.Hour)
 
 // newHistogram returns one for durations in ns, which is exact to 1 %.
-func newHistogram() *histogram { return hdrhistogram.New(1, longest, 2) }
+func newHistogram() *histogram { return hdrhistogram.New(1, maxRecorded, 2) }
 
 // record counts a duration. The histogram would drop one outside its range.
-func record(h *histogram, ns int64) { _ = h.RecordValue(min(max(ns, 0), longest)) }
+func record(h *histogram, ns int64) { _ = h.RecordValue(min(max(ns, 0), maxRecorded)) }
 
 // quantile returns the duration that a share of q does not exceed, in µs.
 func quantile(h *histogram, q float64) float64 { return micros(h.ValueAtQuantile(100 * q)) }

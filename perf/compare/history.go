@@ -7,7 +7,7 @@ func measureHistory(o *options, out *figures) error {
 	contended := pipelined.work()
 	contended.wait, contended.contended = 255, 16
 	for i, w := range []workload{pipelined.work(), contended} {
-		all, err := race(o, w, ticketing(1), ticketing(1, "HISTORY=false"))
+		all, err := compareSubjects(o, w, ticketing(1), ticketing(1, "HISTORY=false"))
 		if err != nil {
 			return err
 		}

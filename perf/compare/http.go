@@ -117,7 +117,7 @@ func measureHTTP(o *options, out *figures) error {
 			err = r.queueHTTP(p, addr, waiters)
 		}
 		if err == nil {
-			out.note(fmt.Sprintf("server RSS with %d waiting requests, MB", waiters), spreadOf(float64(p.settled(5*o.slice))/1e6)).atMost(250)
+			out.note(fmt.Sprintf("server RSS with %d waiting requests, MB", waiters), spreadOf(float64(p.stableResident(5*o.duration))/1e6)).atMost(250)
 		}
 		return err
 	})
@@ -157,14 +157,14 @@ func occasionalRequest(besideWaiter bool) contestant {
 		if err == nil {
 			err = pair("first", func() {})
 		}
-		return func(settle, d time.Duration) (*turn, error) {
-			t := turn{latency: newHistogram()}
+		return func(warmup, d time.Duration) (*trial, error) {
+			t := trial{latency: newHistogram()}
 			done := make(chan error, 1)
-			time.AfterFunc(settle+d*3/4, func() {
-				asked := nanotime()
-				done <- pair("occasional", func() { record(t.latency, nanotime()-asked) })
+			time.AfterFunc(warmup+d*3/4, func() {
+				sentAt := nanotime()
+				done <- pair("occasional", func() { record(t.latency, nanotime()-sentAt) })
 			})
-			_, err := binary(settle, d)
+			_, err := binary(warmup, d)
 			return &t, errors.Join(err, <-done)
 		}, err
 	}

@@ -20,7 +20,7 @@ func measureLateness(o *options, out *figures) error {
 		if err != nil {
 			return err
 		}
-		leases, waits, err := lateBy(p, o.size(2000, 300))
+		leases, waits, err := sampleLateness(p, o.size(2000, 300))
 		if err != nil {
 			return err
 		}
@@ -39,16 +39,16 @@ func measureLateness(o *options, out *figures) error {
 // What the owners of the probe say: two low bits for the role of an attempt, the
 // rest for its number.
 const (
-	holds = iota // takes a key for a second
-	next         // waits for the key until that lease ends
-	tries        // waits a second for a key that is held all the while
-	keeps        // holds that one
+	roleHolder    = iota // takes a key for a second
+	roleSuccessor        // waits for the key until that lease ends
+	roleTimeout          // waits a second for a key that is held all the while
+	roleBlocker          // holds that one
 )
 
-// lateBy measures n ends of each kind. Both are counted from before the request
+// sampleLateness measures n ends of each kind. Both are counted from before the request
 // was written, so the true lateness is less: a lease begins when the holder is
 // granted, a wait when its acquire is read.
-func lateBy(p *process, n int) (leases, waits []time.Duration, err error) {
+func sampleLateness(p *process, n int) (leases, waits []time.Duration, err error) {
 	conn, err := net.Dial("tcp", p.Client)
 	if err != nil {
 		return nil, nil, err
@@ -64,14 +64,14 @@ func lateBy(p *process, n int) (leases, waits []time.Duration, err error) {
 	sent := make([]time.Time, n)
 	written := make(chan error, 1)
 	go func() {
-		_, err := conn.Write(codec.AppendAcquire(nil, keeps, 0, 250, "kept"))
+		_, err := conn.Write(codec.AppendAcquire(nil, roleBlocker, 0, 250, "kept"))
 		for i := 0; i < n && err == nil; i++ {
 			owner, key := uint64(i)<<2, fmt.Sprint("lease-", i)
 			sent[i] = time.Now()
 			var b []byte
-			b = codec.AppendAcquire(b, owner+holds, 0, second, key)
-			b = codec.AppendAcquire(b, owner|next, 10, second, key)
-			b = codec.AppendAcquire(b, owner|tries, second, 30, "kept")
+			b = codec.AppendAcquire(b, owner+roleHolder, 0, second, key)
+			b = codec.AppendAcquire(b, owner|roleSuccessor, 10, second, key)
+			b = codec.AppendAcquire(b, owner|roleTimeout, second, 30, "kept")
 			_, err = conn.Write(b)
 			time.Sleep(time.Millisecond)
 		}
@@ -85,11 +85,11 @@ func lateBy(p *process, n int) (leases, waits []time.Duration, err error) {
 		}
 		late := time.Since(sent[min(owner>>2, uint64(n-1))]) - second*time.Second
 		switch role := owner & 3; {
-		case op == codec.OpGranted && role == next:
+		case op == codec.OpGranted && role == roleSuccessor:
 			leases = append(leases, late)
-		case op == codec.OpTimeout && role == tries:
+		case op == codec.OpTimeout && role == roleTimeout:
 			waits = append(waits, late)
-		case op == codec.OpGranted && (role == holds || role == keeps):
+		case op == codec.OpGranted && (role == roleHolder || role == roleBlocker):
 		default:
 			return nil, nil, fmt.Errorf("an unexpected %c of owner %d", op, owner)
 		}

@@ -36,7 +36,7 @@ func (o *options) libraries() (titles []string, libraries []library) {
 		{"Redis, rueidislock", "redis-server", rueidisLock},
 		{"PostgreSQL, advisory locks", postgresProgram("initdb"), advisoryLock},
 	} {
-		if o.has(l.program) {
+		if o.isInstalled(l.program) {
 			titles, libraries = append(titles, l.title), append(libraries, l.library)
 		}
 	}
@@ -52,7 +52,7 @@ func measureLibraries(o *options, out *figures) error {
 		count, keys int
 	}{{"1 caller", 1, 1}, {"64 on 64 keys", 64, 64}, {"64 on one key", 64, 1}} {
 		titles, libraries := o.libraries()
-		if use.count == use.keys && o.has("redis-server") { // it cannot wait
+		if use.count == use.keys && o.isInstalled("redis-server") { // it cannot wait
 			titles, libraries = append(titles, "Redis, `SET NX PX` and `DEL` by rueidis"), append(libraries, rueidisSetNX)
 		}
 		var contestants []contestant
@@ -90,7 +90,7 @@ func measureGoClient(o *options, out *figures) error {
 		{"acquire and release", o.binary, 1, 64, goClient(1, acquire), .85},
 		{"acquire and release", o.binary, 3, 64, goClient(3, acquire), .9},
 	} {
-		if !o.has(peer.program) {
+		if !o.isInstalled(peer.program) {
 			continue
 		}
 		all, err := compete(o, goClient(peer.nodes, hold).calledBy(peer.callers, peer.callers), peer.calledBy(peer.callers, peer.callers))
@@ -156,7 +156,7 @@ func (r *rig) deploy(nodes int) ([]*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := ticketing(usualLoops(), "MAX_HOLD=24h", "STATE_DIR="+dir).start(r)
+	p, err := ticketing(defaultLoops(), "MAX_HOLD=24h", "STATE_DIR="+dir).start(r)
 	return []*process{p}, err
 }
 

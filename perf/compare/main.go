@@ -32,40 +32,40 @@ var parts = []struct {
 	{"memory", measureMemory},
 	{"before", measureAgainstBefore},
 	{"threads", measureThreads},
-	{"crowd", measureCrowd},
+	{"crowd", measureManyConnections},
 	{"history", measureHistory},
 	{"lateness", measureLateness},
 }
 
 // options are the command line and what follows from it.
 type options struct {
-	binary  string
-	before  string // an earlier binary, or empty
-	quick   bool
-	servers []string      // the servers whose pairs are measured; nil: all
-	shape   string        // the only shape; empty: all
-	settle  time.Duration // of a turn, before it is measured
-	slice   time.Duration // of a turn, measured
-	rounds  int           // turns of each server after it was started
-	starts  int           // how often all servers are started
-	say     func(format string, args ...any)
+	binary   string
+	before   string // an earlier binary, or empty
+	quick    bool
+	servers  []string      // the servers whose pairs are measured; nil: all
+	shape    string        // the only shape; empty: all
+	warmup   time.Duration // of a turn, before it is measured
+	duration time.Duration // of a turn, measured
+	rounds   int           // turns of each server after it was started
+	starts   int           // how often all servers are started
+	logf     func(format string, args ...any)
 }
 
 func newOptions(binary string, quick bool) *options {
 	o := &options{
 		binary: binary, quick: quick,
-		settle: 40 * time.Millisecond, slice: 200 * time.Millisecond, rounds: 6, starts: 2,
-		say: func(format string, args ...any) { fmt.Printf(format+"\n", args...) },
+		warmup: 40 * time.Millisecond, duration: 200 * time.Millisecond, rounds: 6, starts: 2,
+		logf: func(format string, args ...any) { fmt.Printf(format+"\n", args...) },
 	}
 	if quick {
-		o.settle, o.slice, o.rounds, o.starts = 15*time.Millisecond, 50*time.Millisecond, 4, 1
+		o.warmup, o.duration, o.rounds, o.starts = 15*time.Millisecond, 50*time.Millisecond, 4, 1
 	}
 	return o
 }
 
 // longer returns options whose turns take so many times as long.
 func (o options) longer(times time.Duration) *options {
-	o.settle, o.slice = times*o.settle, times*o.slice
+	o.warmup, o.duration = times*o.warmup, times*o.duration
 	return &o
 }
 
@@ -109,7 +109,7 @@ func run() error {
 	quick := flag.Bool("quick", false, "short turns; prints only")
 	docs := flag.String("docs", "docs/reference", "the directory of performance.md")
 	profiles := flag.String("profiles", "", "capture profiles of the server into this directory instead")
-	loops := flag.Int("loops", usualLoops(), "LOOPS of the server whose profiles are captured")
+	loops := flag.Int("loops", defaultLoops(), "LOOPS of the server whose profiles are captured")
 	only := flag.String("only", "", "some parts, separated by commas: "+strings.Join(names, ", ")+"; prints only")
 	servers := flag.String("servers", "", "pairs of only these servers, such as ticketing-1,floor,redis-set-del; prints only")
 	before := flag.String("before", "", "an earlier binary to compare with; among the servers, before-1 and before-2")
@@ -151,13 +151,13 @@ func measure(o *options, chosen []string, docs string) error {
 		if !slices.Contains(chosen, part.name) {
 			continue
 		}
-		o.say("\n%s", part.name)
+		o.logf("\n%s", part.name)
 		var all figures
 		if err := part.measure(o, &all); err != nil {
 			return fmt.Errorf("%s: %w", part.name, err)
 		}
 		for _, f := range all {
-			o.say("  %v", f)
+			o.logf("  %v", f)
 		}
 		if table := all.table(); docs != "" && table != "" {
 			err := publish(docs, part.name, table)

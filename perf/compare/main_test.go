@@ -44,8 +44,8 @@ func shortOptions(t *testing.T) *options {
 	runtime.LockOSThread() // the servers end with this thread at the latest
 	t.Cleanup(runtime.UnlockOSThread)
 	o := newOptions(servertest.Program(t), true)
-	o.settle, o.slice, o.rounds = time.Millisecond, 5*time.Millisecond, 2
-	o.say = t.Logf
+	o.warmup, o.duration, o.rounds = time.Millisecond, 5*time.Millisecond, 2
+	o.logf = t.Logf
 	return o
 }
 
@@ -133,7 +133,7 @@ func TestLibrariesExclude(t *testing.T) {
 // A server that is not there is not measured as one that takes no time.
 func TestServerThatEnds(t *testing.T) {
 	o := shortOptions(t)
-	if _, err := race(o, pipelined.work(), ticketing(1, "MAX_KEYS=none")); err == nil || !strings.Contains(err.Error(), "MAX_KEYS") {
+	if _, err := compareSubjects(o, pipelined.work(), ticketing(1, "MAX_KEYS=none")); err == nil || !strings.Contains(err.Error(), "MAX_KEYS") {
 		t.Errorf("starting with a wrong setting: %v", err)
 	}
 	for name, connect := range map[string]func(*rig, *process, string) (load, error){
@@ -216,7 +216,7 @@ func TestParsersObject(t *testing.T) {
 				reply = c.good(s)
 			}
 			_, err := c.proto.parse(conn, []byte(reply))
-			if i == 0 && (err != nil || s.state != release) || i > 0 && err == nil {
+			if i == 0 && (err != nil || s.state != awaitingRelease) || i > 0 && err == nil {
 				t.Errorf("%s: %q: error %v, state %d", name, reply, err, s.state)
 			}
 		}
@@ -239,16 +239,16 @@ func TestTwoHolders(t *testing.T) {
 }
 
 // A turn is begun again if the lead moved, and for no other error.
-func TestLeadLost(t *testing.T) {
+func TestLeadershipLost(t *testing.T) {
 	for reply, want := range map[string]bool{"M127.0.0.1:1\n": true, "L127.0.0.1:1\n": true, "Eno_leader\n": true, "Ebad_key\n": false, "X": false} {
 		g := &generator{workload: workload{connections: 1, depth: 1, lease: 30}, proto: newTicketingProtocol()}
-		if _, err := g.proto.parse(newConn(g, 0), []byte(reply)); err == nil || leadLost(err) != want {
+		if _, err := g.proto.parse(newConn(g, 0), []byte(reply)); err == nil || isLeadershipLost(err) != want {
 			t.Errorf("%q: %v, want a lost lead: %v", reply, err, want)
 		}
 	}
 	g := &generator{}
 	newConn(g, 0).Ended(engine.ErrEnded)
-	if !leadLost(g.broken) {
+	if !isLeadershipLost(g.broken) {
 		t.Errorf("%v is no lost lead", g.broken)
 	}
 }
@@ -265,7 +265,7 @@ func TestQuantiles(t *testing.T) {
 		}
 	}
 	record(h, -1)
-	record(h, 10*longest)
+	record(h, 10*maxRecorded)
 	if h.TotalCount() != 10_002 {
 		t.Errorf("%d durations", h.TotalCount())
 	}
@@ -292,13 +292,13 @@ func TestFigures(t *testing.T) {
 
 // A ratio compares the turns of one round, not the medians.
 func TestRatiosArePaired(t *testing.T) {
-	turns := func(pairs ...int64) (s series) {
+	trials := func(pairs ...int64) (s series) {
 		for _, n := range pairs {
-			s = append(s, &turn{wall: time.Second, pairs: n})
+			s = append(s, &trial{wall: time.Second, pairs: n})
 		}
 		return s
 	}
-	if have := turns(2, 30, 400).relativeTo(turns(1, 100, 10), rate); have != (spread{2, .3, 40}) {
+	if have := trials(2, 30, 400).relativeTo(trials(1, 100, 10), rate); have != (spread{2, .3, 40}) {
 		t.Error(have)
 	}
 }

@@ -12,13 +12,13 @@ import (
 func measureMemory(o *options, out *figures) error {
 	const keys = 16
 	connections, waiters := o.size(8000, 1000), o.size(40_960, 10_240)
-	for _, s := range o.installed(ticketing(1, roomy...), redisSetDel, memcached) {
+	for _, s := range o.installed(ticketing(1, highLimits...), redisSetDel, memcached) {
 		name := map[string]string{"": "Ticketing", redisSetDel.program: "Redis", memcached.program: "memcached"}[s.program]
-		lock, err := weighLocks(o, s)
+		lock, err := bytesPerLock(o, s)
 		if err != nil {
 			return err
 		}
-		connection, err := weigh(o, s, connections, func(r *rig, p *process) error { return r.dialIdle(p, connections) })
+		connection, err := bytesPerItem(o, s, connections, func(r *rig, p *process) error { return r.dialIdle(p, connections) })
 		if err != nil {
 			return err
 		}
@@ -30,13 +30,13 @@ func measureMemory(o *options, out *figures) error {
 		perLock.atMost(140)
 		perConnection.atMost(800)
 		w := workload{connections: 64, depth: waiters / 64, task: parking, wait: 255, lease: 250, contended: keys, fill: keys}
-		waiter, err := weigh(o, s, waiters-keys, func(r *rig, p *process) error {
+		waiter, err := bytesPerItem(o, s, waiters-keys, func(r *rig, p *process) error {
 			g, err := newGenerator(p, s.proto(), w)
 			if err != nil {
 				return err
 			}
 			r.onClose(g.close)
-			if err := g.hold(); err != nil {
+			if err := g.acquireAll(); err != nil {
 				return err
 			}
 			return awaitWaiters(p, waiters-keys)
@@ -51,14 +51,14 @@ func measureMemory(o *options, out *figures) error {
 
 func (o *options) lockCount() int { return o.size(1_000_000, 100_000) }
 
-func weighLocks(o *options, s subject) (float64, error) {
-	return weigh(o, s, o.lockCount(), func(_ *rig, p *process) error { return fill(p, s, o.lockCount(), 250) })
+func bytesPerLock(o *options, s subject) (float64, error) {
+	return bytesPerItem(o, s, o.lockCount(), func(_ *rig, p *process) error { return fill(p, s, o.lockCount(), 250) })
 }
 
-// weigh returns the resident bytes of each of the things that add makes.
-func weigh(o *options, s subject, things int, add func(*rig, *process) error) (each float64, err error) {
+// bytesPerItem returns the resident bytes of each of the things that add makes.
+func bytesPerItem(o *options, s subject, items int, add func(*rig, *process) error) (each float64, err error) {
 	// Ticketing gives back after a second of quiet what a burst has left.
-	still := time.Duration(o.size(1500, 200)) * time.Millisecond
+	stableFor := time.Duration(o.size(1500, 200)) * time.Millisecond
 	err = o.withRig(func(r *rig) error {
 		p, err := s.start(r)
 		if err != nil {
@@ -75,9 +75,9 @@ func weigh(o *options, s subject, things int, add func(*rig, *process) error) (e
 		if err != nil {
 			return err
 		}
-		before := p.settled(still)
+		before := p.stableResident(stableFor)
 		err = add(r, p)
-		each = float64(p.settled(still)-before) / float64(things)
+		each = float64(p.stableResident(stableFor)-before) / float64(items)
 		return err
 	})
 	return each, err

@@ -62,7 +62,7 @@ func threeNodes(binary string, w workload) contestant {
 	return func(r *rig) (load, error) {
 		c, err := r.startCluster(binary)
 		var g *generator
-		return func(settle, d time.Duration) (t *turn, err error) {
+		return func(warmup, d time.Duration) (t *trial, err error) {
 			if g == nil {
 				if err = c.findLeader(); err == nil {
 					g, err = newGenerator(c.leader, newTicketingProtocol(), w)
@@ -73,7 +73,7 @@ func threeNodes(binary string, w workload) contestant {
 				r.onClose(g.close)
 			}
 			pairs, followers := g.pairs, cpuOf(c.nodes)-c.leader.CPU()
-			if t, err = g.run(settle, d); leadLost(err) {
+			if t, err = g.run(warmup, d); isLeadershipLost(err) {
 				g = nil
 				return nil, fmt.Errorf("%w: %w", errDisturbed, err)
 			} else if err != nil {
@@ -86,7 +86,7 @@ func threeNodes(binary string, w workload) contestant {
 	}
 }
 
-// leadLost reports whether a turn failed because the node lost leadership.
-func leadLost(err error) bool {
-	return errors.Is(err, errLeadLost) || errors.Is(err, engine.ErrEnded) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)
+// isLeadershipLost reports whether a turn failed because the node lost leadership.
+func isLeadershipLost(err error) bool {
+	return errors.Is(err, errLeadershipLost) || errors.Is(err, engine.ErrEnded) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)
 }

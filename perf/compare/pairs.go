@@ -24,8 +24,8 @@ func (o *options) shapes() []shape {
 	})
 }
 
-// race measures subjects under one workload.
-func race(o *options, w workload, subjects ...subject) ([]series, error) {
+// compareSubjects measures subjects under one workload.
+func compareSubjects(o *options, w workload, subjects ...subject) ([]series, error) {
 	var all []contestant
 	for _, s := range subjects {
 		all = append(all, s.under(w))
@@ -37,13 +37,13 @@ func race(o *options, w workload, subjects ...subject) ([]series, error) {
 func measurePairs(o *options, out *figures) error {
 	subjects := o.installed(ticketing(1), bareLoop, redisSetDel, redisLua, memcached)
 	if o.servers != nil {
-		subjects = append(subjects, ticketing(2, "LOOP_THREADS=2"), ticketing(8), earlier(o.before, 1), earlier(o.before, 2))
+		subjects = append(subjects, ticketing(2, "LOOP_THREADS=2"), ticketing(8), ticketingBinary(o.before, 1), ticketingBinary(o.before, 2))
 		subjects = slices.DeleteFunc(subjects, func(s subject) bool { return !slices.Contains(o.servers, s.id) })
 	}
 	index := func(id string) int { return slices.IndexFunc(subjects, func(s subject) bool { return s.id == id }) }
 	targets := map[shape]float64{{1, 1}: .88, {64, 1}: .88, {16, 16}: .41, pipelined: .23}
 	for _, sh := range o.shapes() {
-		all, err := race(o, sh.work(), subjects...)
+		all, err := compareSubjects(o, sh.work(), subjects...)
 		if err != nil {
 			return fmt.Errorf("%v: %w", sh, err)
 		}
@@ -69,12 +69,12 @@ func measurePairs(o *options, out *figures) error {
 	return nil
 }
 
-// measureCrowd compares with Redis at the limit of connections, all of them active.
-func measureCrowd(o *options, out *figures) error {
-	ours := ticketing(usualLoops(), roomy...)
+// measureManyConnections compares with Redis at the limit of connections, all of them active.
+func measureManyConnections(o *options, out *figures) error {
+	ours := ticketing(defaultLoops(), highLimits...)
 	ours.title = "Ticketing"
-	subjects := o.installed(ours, redisSetDel)                                     // each needs 8,192 open files here
-	all, err := race(o.longer(5), shape{o.size(8192, 512), 1}.work(), subjects...) // one request on each connection takes some 50 ms
+	subjects := o.installed(ours, redisSetDel)                                                // each needs 8,192 open files here
+	all, err := compareSubjects(o.longer(5), shape{o.size(8192, 512), 1}.work(), subjects...) // one request on each connection takes some 50 ms
 	if err != nil {
 		return err
 	}
@@ -118,9 +118,9 @@ func measureAgainstBefore(o *options, out *figures) error {
 	if o.before == "" {
 		return nil
 	}
-	now, before := ticketing(1), earlier(o.before, 1)
+	now, before := ticketing(1), ticketingBinary(o.before, 1)
 	for _, sh := range o.shapes() {
-		all, err := race(o, sh.work(), now, before)
+		all, err := compareSubjects(o, sh.work(), now, before)
 		if err != nil {
 			return err
 		}
@@ -133,11 +133,11 @@ func measureAgainstBefore(o *options, out *figures) error {
 		}
 		out.note(fmt.Sprint("three nodes, CPU per pair, ", sh), all[0].relativeTo(all[1], totalCPU)).atMost(1.1)
 	}
-	ours, err := weighLocks(o, ticketing(1, roomy...))
+	ours, err := bytesPerLock(o, ticketing(1, highLimits...))
 	if err != nil {
 		return err
 	}
-	theirs, err := weighLocks(o, earlier(o.before, 1, roomy...))
+	theirs, err := bytesPerLock(o, ticketingBinary(o.before, 1, highLimits...))
 	out.note("memory per held lock", spreadOf(ours/theirs)).atMost(1.05)
 	return err
 }

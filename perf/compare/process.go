@@ -18,16 +18,16 @@ type process struct {
 
 // launch starts a server that prints its addresses.
 func (r *rig) launch(name string, cmd *exec.Cmd) (*process, error) {
-	return r.own(name, func() (*servertest.Process, error) { return servertest.Launch(cmd) }, (*servertest.Process).Kill)
+	return r.startProcess(name, func() (*servertest.Process, error) { return servertest.Launch(cmd) }, (*servertest.Process).Kill)
 }
 
 // launchAt starts a server of another project.
 func (r *rig) launchAt(addr string, cmd *exec.Cmd) (*process, error) {
-	return r.own(cmd.Args[0], func() (*servertest.Process, error) { return servertest.LaunchAt(addr, cmd) }, (*servertest.Process).Kill)
+	return r.startProcess(cmd.Args[0], func() (*servertest.Process, error) { return servertest.LaunchAt(addr, cmd) }, (*servertest.Process).Kill)
 }
 
-// own starts a server that is stopped with the rig.
-func (r *rig) own(name string, start func() (*servertest.Process, error), stop func(*servertest.Process)) (*process, error) {
+// startProcess starts a server that is stopped with the rig.
+func (r *rig) startProcess(name string, start func() (*servertest.Process, error), stop func(*servertest.Process)) (*process, error) {
 	p := &process{name: name}
 	if err := r.create(func() (_ func(), err error) {
 		p.Process, err = start()
@@ -56,16 +56,16 @@ func (p *process) resident() int64 {
 	return int64(bytes)
 }
 
-// settled returns the memory once it has stayed within 0.3 % for so long, or what
+// stableResident returns the memory once it has stayed within 0.3 % for so long, or what
 // it is after eight seconds.
-func (p *process) settled(still time.Duration) int64 {
+func (p *process) stableResident(stableFor time.Duration) int64 {
 	const step = 100 * time.Millisecond
 	last, since := p.resident(), time.Duration(0)
 	for range 80 {
 		time.Sleep(step)
 		now := p.resident()
 		if d := max(now-last, last-now); d*333 <= now {
-			if since += step; since >= still {
+			if since += step; since >= stableFor {
 				return now
 			}
 		} else {

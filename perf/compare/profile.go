@@ -38,7 +38,7 @@ func profile(r *rig, loops int, dir string) error {
 	if err != nil {
 		return err
 	}
-	r.say("%s, %v, %s s", s.title, sh, profileSeconds)
+	r.logf("%s, %v, %s s", s.title, sh, profileSeconds)
 	captured := make(chan error, len(profiles))
 	for _, kind := range profiles {
 		go func() { captured <- capture(p, kind.path, filepath.Join(dir, kind.name+".pprof")) }()
@@ -58,14 +58,14 @@ func profile(r *rig, loops int, dir string) error {
 	}
 	for _, kind := range profiles {
 		file := filepath.Join(dir, kind.name+".pprof")
-		r.say("\n== %s: %s", kind.name, file)
+		r.logf("\n== %s: %s", kind.name, file)
 		top, err := exec.Command("go", "tool", "pprof", "-top", "-nodecount=15", r.binary, file).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("go tool pprof: %w\n%s", err, top)
 		}
-		r.say("%s", top)
+		r.logf("%s", top)
 	}
-	r.say("go tool pprof -http=: %s %s", r.binary, filepath.Join(dir, "cpu.pprof"))
+	r.logf("go tool pprof -http=: %s %s", r.binary, filepath.Join(dir, "cpu.pprof"))
 	return nil
 }
 

@@ -31,9 +31,9 @@ type greeter interface {
 type slotState uint8
 
 const (
-	nothing slotState = iota
-	grant
-	release
+	slotIdle slotState = iota
+	awaitingGrant
+	awaitingRelease
 )
 
 // slot makes one attempt after another on its connection.

@@ -77,7 +77,7 @@ func parseInOrder(c *conn, b []byte, granted, released string) (used int, err er
 			return used, unexpected(b[used:], nil)
 		}
 		want := released
-		if s.state == grant {
+		if s.state == awaitingGrant {
 			want = granted
 		}
 		if n := min(len(b)-used, len(want)); string(b[used:used+n]) != want[:n] {
@@ -87,7 +87,7 @@ func parseInOrder(c *conn, b []byte, granted, released string) (used int, err er
 		}
 		c.head++
 		used += len(want)
-		if s.state == grant {
+		if s.state == awaitingGrant {
 			if err := c.granted(s); err != nil {
 				return used, err
 			}
@@ -134,13 +134,13 @@ func (blpopProtocol) parse(c *conn, b []byte) (used int, err error) {
 	const popped = len("*2\r\n$24\r\n") + keySize + len("\r\n$1\r\n1\r\n")
 	s := &c.slots[0]
 	switch {
-	case s.state == release && len(b) >= 4:
+	case s.state == awaitingRelease && len(b) >= 4:
 		if string(b) != ":1\r\n" {
 			return 0, unexpected(b, s)
 		}
 		c.released(s)
 		return 4, nil
-	case s.state == grant && len(b) >= popped:
+	case s.state == awaitingGrant && len(b) >= popped:
 		if len(b) != popped || key(b[9:9+keySize]) != s.key {
 			return 0, unexpected(b, s)
 		}

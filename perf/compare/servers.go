@@ -29,20 +29,20 @@ var (
 	memcached   = subject{"memcached", "memcached, `add` and `delete`", "memcached", startMemcached, newMemcached}
 )
 
-// roomy are settings under which no measurement meets a limit.
-var roomy = []string{"MAX_CONNECTIONS=8192", "MAX_KEYS=4000000", "MAX_WAITERS=16384", "MAX_TOTAL_WAITERS=65536"}
+// highLimits are settings under which no measurement meets a limit.
+var highLimits = []string{"MAX_CONNECTIONS=8192", "MAX_KEYS=4000000", "MAX_WAITERS=16384", "MAX_TOTAL_WAITERS=65536"}
 
-// usualLoops is the LOOPS that a server chooses by itself: half of the CPUs.
-func usualLoops() int { return max(1, runtime.NumCPU()/2) }
+// defaultLoops is the LOOPS that a server chooses by itself: half of the CPUs.
+func defaultLoops() int { return max(1, runtime.NumCPU()/2) }
 
 func ticketing(loops int, settings ...string) subject {
-	s := earlier("", loops, settings...)
+	s := ticketingBinary("", loops, settings...)
 	s.id, s.title = fmt.Sprint("ticketing-", loops), fmt.Sprintf("Ticketing, `LOOPS=%d`", loops)
 	return s
 }
 
-// earlier is Ticketing with another binary.
-func earlier(binary string, loops int, settings ...string) subject {
+// ticketingBinary is Ticketing with another binary.
+func ticketingBinary(binary string, loops int, settings ...string) subject {
 	id := fmt.Sprint("before-", loops)
 	return subject{id, id, "", func(r *rig) (*process, error) {
 		return r.launch("ticketing", servertest.Command(cmp.Or(binary, r.binary), append([]string{fmt.Sprint("LOOPS=", loops)}, settings...)...))
@@ -60,17 +60,17 @@ func (s subject) under(w workload) contestant {
 	}
 }
 
-// has reports whether a program is installed, and says so if not.
-func (o *options) has(program string) bool {
+// isInstalled reports whether a program is installed, and says so if not.
+func (o *options) isInstalled(program string) bool {
 	_, err := exec.LookPath(program)
 	if err != nil {
-		o.say("  left out: %v", err)
+		o.logf("  left out: %v", err)
 	}
 	return err == nil
 }
 
 func (o *options) installed(all ...subject) []subject {
-	return slices.DeleteFunc(all, func(s subject) bool { return s.program != "" && !o.has(s.program) })
+	return slices.DeleteFunc(all, func(s subject) bool { return s.program != "" && !o.isInstalled(s.program) })
 }
 
 // startSelf runs this program as a floor.

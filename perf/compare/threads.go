@@ -18,7 +18,7 @@ import (
 // measureThreads compares the configurations of larger hosts with one loop.
 func measureThreads(o *options, out *figures) error {
 	for i, sh := range []shape{{64, 1}, {16, 16}, pipelined} {
-		all, err := race(o, sh.work(), ticketing(1), ticketing(8), ticketing(2, "LOOP_THREADS=2"))
+		all, err := compareSubjects(o, sh.work(), ticketing(1), ticketing(8), ticketing(2, "LOOP_THREADS=2"))
 		if err != nil {
 			return err
 		}
@@ -29,7 +29,7 @@ func measureThreads(o *options, out *figures) error {
 		defaults := subject{proto: newTicketingProtocol, start: func(r *rig) (*process, error) {
 			return r.launch(cpus, servertest.Command(o.binary, cpus))
 		}}
-		all, err := race(o, workload{connections: 16, depth: 4, lease: 250, halfLoad: true}, ticketing(1), defaults)
+		all, err := compareSubjects(o, workload{connections: 16, depth: 4, lease: 250, halfLoad: true}, ticketing(1), defaults)
 		if err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func exchange(c net.Conn, requests, replies []byte, want codec.Op) error {
 	return err
 }
 
-func (s *saturation) run(_, d time.Duration) (*turn, error) {
+func (s *saturation) run(_, d time.Duration) (*trial, error) {
 	var clients sync.WaitGroup
 	var done atomic.Int64
 	errs, began := make([]error, len(s.conns)), time.Now()
@@ -117,7 +117,7 @@ func (s *saturation) run(_, d time.Duration) (*turn, error) {
 		})
 	}
 	clients.Wait()
-	return &turn{wall: time.Since(began), pairs: done.Load()}, errors.Join(errs...)
+	return &trial{wall: time.Since(began), pairs: done.Load()}, errors.Join(errs...)
 }
 
 func (s *saturation) close() {

@@ -25,8 +25,8 @@ func (ticketingProtocol) appendRelease(dst []byte, c *conn, s *slot) []byte {
 	return codec.AppendRelease(dst, s.token, s.key[:])
 }
 
-// errLeadLost says that the node told a client to go to another one.
-var errLeadLost = errors.New("the node does not lead any more")
+// errLeadershipLost says that the node told a client to go to another one.
+var errLeadershipLost = errors.New("the node does not lead any more")
 
 // The sizes of replies about keys of keySize.
 const (
@@ -47,7 +47,7 @@ func (ticketingProtocol) parse(c *conn, b []byte) (used int, err error) {
 			if i := int(owner & 4095); i < len(c.slots) {
 				s = &c.slots[i]
 			}
-			if s == nil || s.state != grant || s.owner != owner || token == 0 || key(f[17:17+keySize]) != s.key || f[grantedSize-1] != '\n' {
+			if s == nil || s.state != awaitingGrant || s.owner != owner || token == 0 || key(f[17:17+keySize]) != s.key || f[grantedSize-1] != '\n' {
 				return used, unexpected(f, s)
 			}
 			s.token = token
@@ -71,7 +71,7 @@ func (ticketingProtocol) parse(c *conn, b []byte) (used int, err error) {
 			}
 			err := unexpected(f, nil)
 			if codec.Op(f[0]) != codec.OpError || string(f) == "Eno_leader\n" {
-				err = fmt.Errorf("%w: %w", errLeadLost, err)
+				err = fmt.Errorf("%w: %w", errLeadershipLost, err)
 			}
 			return used, err
 		default:
@@ -84,13 +84,13 @@ func (ticketingProtocol) parse(c *conn, b []byte) (used int, err error) {
 // releasing finds the slot that gives the key back under the token.
 func (c *conn) releasing(k []byte, token uint64) *slot {
 	if c.g.contended == 0 {
-		if s := c.slotOf(k); s != nil && s.state == release && s.token == token && key(k) == s.key {
+		if s := c.slotOf(k); s != nil && s.state == awaitingRelease && s.token == token && key(k) == s.key {
 			return s
 		}
 		return nil
 	}
 	for i := range c.slots { // several slots share a key
-		if s := &c.slots[i]; s.state == release && s.token == token && key(k) == s.key {
+		if s := &c.slots[i]; s.state == awaitingRelease && s.token == token && key(k) == s.key {
 			return s
 		}
 	}

@@ -9,10 +9,10 @@ import (
 
 // load drives a server for one turn: it warms up for settle, then measures for d. Between
 // turns it sends nothing.
-type load func(settle, d time.Duration) (*turn, error)
+type load func(warmup, d time.Duration) (*trial, error)
 
-// turn is what one turn has measured.
-type turn struct {
+// trial is what one turn has measured.
+type trial struct {
 	wall      time.Duration
 	cpu       time.Duration // of the server, or of a cluster's leader
 	followers time.Duration // CPU of the other nodes together
@@ -23,15 +23,15 @@ type turn struct {
 }
 
 // A metric is one value of a turn. Times are in µs.
-type metric func(*turn) float64
+type metric func(*trial) float64
 
-func rate(t *turn) float64        { return float64(t.pairs) / t.wall.Seconds() }
-func serverCPU(t *turn) float64   { return t.perPair(t.cpu) }
-func followerCPU(t *turn) float64 { return t.perPair(t.followers / 2) }
-func totalCPU(t *turn) float64    { return t.perPair(t.cpu + t.followers) }
-func p50(t *turn) float64         { return quantile(t.latency, .5) }
+func rate(t *trial) float64        { return float64(t.pairs) / t.wall.Seconds() }
+func serverCPU(t *trial) float64   { return t.perPair(t.cpu) }
+func followerCPU(t *trial) float64 { return t.perPair(t.followers / 2) }
+func totalCPU(t *trial) float64    { return t.perPair(t.cpu + t.followers) }
+func p50(t *trial) float64         { return quantile(t.latency, .5) }
 
-func (t *turn) perPair(d time.Duration) float64 { return micros(int64(d)) / float64(t.pairs) }
+func (t *trial) perPair(d time.Duration) float64 { return micros(int64(d)) / float64(t.pairs) }
 
 // rig owns the servers and connections of one measurement.
 type rig struct {
@@ -56,7 +56,7 @@ func (r *rig) onClose(f func()) { r.closers = append(r.closers, f) }
 type contestant func(*rig) (load, error)
 
 // series is the turns of one contestant, one for each round.
-type series []*turn
+type series []*trial
 
 // errDisturbed marks a turn that is repeated: a busy machine makes any cluster elect a new leader.
 var errDisturbed = errors.New("the turn was disturbed")
@@ -75,10 +75,10 @@ func compete(o *options, all ...contestant) ([]series, error) {
 			}
 			for range o.rounds {
 				for _, i := range order {
-					t, err := loads[i](o.settle, o.slice)
+					t, err := loads[i](o.warmup, o.duration)
 					for again := 5; again > 0 && errors.Is(err, errDisturbed); again-- {
-						o.say("  repeating: %v", err)
-						t, err = loads[i](o.settle, o.slice)
+						o.logf("  repeating: %v", err)
+						t, err = loads[i](o.warmup, o.duration)
 					}
 					if err != nil {
 						return fmt.Errorf("contestant %d of %d: %w", i+1, len(all), err)

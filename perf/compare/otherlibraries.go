@@ -226,7 +226,7 @@ func (r *rig) startPostgres() (addr string, err error) {
 		return cmd
 	}
 	addr = servertest.FreeAddr()
-	_, err = r.own("postgres", func() (*servertest.Process, error) {
+	_, err = r.startProcess("postgres", func() (*servertest.Process, error) {
 		if out, err := command("initdb", "-U", "compare", "-A", "trust", "--no-sync").CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("initdb: %w\n%s", err, out)
 		}
