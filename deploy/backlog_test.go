@@ -40,7 +40,7 @@ func (n *node) backlog(t *testing.T, address string) int {
 		unix.Close(fd)
 		if in4, ok := addr.(*unix.SockaddrInet4); ok && listens == 1 && err == nil {
 			if netip.AddrPortFrom(netip.AddrFrom4(in4.Addr), uint16(in4.Port)).String() == address {
-				return int(info.Sacked) // of a listening socket: the length of its queue
+				return int(info.Sacked) // for a listening socket, Sacked is the length of the backlog
 			}
 		}
 	}

@@ -33,7 +33,7 @@ type cell struct {
 	User    int      // and group
 	Files   int      // limit
 	Calls   []uint32 // system calls that are allowed, by number
-	Domains []uint32 // of sockets that are allowed
+	Domains []uint32 // the socket domains that are allowed
 	Args    []string
 	Env     []string
 }

@@ -194,7 +194,7 @@ func TestUnitSettings(t *testing.T) {
 			t.Errorf("%v: %v: %s", example, err, out)
 		}
 	}
-	const drain = 10 * time.Second // of DRAIN_TIMEOUT, by default
+	const drain = 10 * time.Second // the default of DRAIN_TIMEOUT
 	if stop := time.Duration(u.number(t, "TimeoutStopSec")) * time.Second; stop < 2*drain {
 		t.Errorf("TimeoutStopSec=%v is short for a drain of %v", stop, drain)
 	}

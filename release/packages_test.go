@@ -14,7 +14,7 @@ import (
 // It ends with the test, and nothing of it stays.
 type machine struct {
 	t   *testing.T
-	pid string // of its first process
+	pid string // ID of the container's first process
 }
 
 func boot(t *testing.T) *machine {

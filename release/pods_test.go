@@ -10,7 +10,7 @@ import (
 // of its own, with the settings, the volumes and the user that Kubernetes would give it.
 type pods struct {
 	*machine
-	settings map[string]string // of the ConfigMap; nil without one
+	settings map[string]string // the ConfigMap's data; nil without one
 }
 
 // keepSecrets stands for kubectl in the guide's commands. It keeps each secret as a directory.

@@ -34,7 +34,7 @@ type load struct {
 	workers      []*worker
 	extraWorkers []*worker                           // the probe and the sweepers, which make no random calls
 	cold         atomic.Uint64                       // counter for the names of keys that are used once
-	counts       [history.Extended + 1]atomic.Uint64 // by outcome
+	counts       [history.Extended + 1]atomic.Uint64 // indexed by outcome
 
 	ended sync.WaitGroup
 }

@@ -22,10 +22,10 @@ type watch struct {
 	http  http.Client
 
 	mu         sync.Mutex
-	last       map[string]status // by node
+	last       map[string]status // keyed by node name
 	marks      map[history.Mark]bool
 	leaderName string // the serving leader with the highest term so far
-	term       uint64 // that leader's term
+	term       uint64 // the term of leaderName
 	changes    int    // number of leader changes
 	ended      sync.WaitGroup
 	cancel     context.CancelFunc

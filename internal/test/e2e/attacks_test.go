@@ -13,7 +13,7 @@ import (
 // attack is what a client without the secret can do to a server, over and over.
 type attack struct {
 	name    string
-	env     []string // of the server
+	env     []string // the server's settings
 	listens bool     // waits for the server's first line before it says something
 	says    []byte
 	hangsUp bool // does not wait for the server's close
@@ -68,7 +68,7 @@ func (a *attack) measure(b *testing.B, s *server, many int) {
 	target := &unix.SockaddrInet4{Port: addr.Port, Addr: [4]byte(addr.IP.To4())}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	a.run(b, target, many) // what is done the first time
+	a.run(b, target, many) // warm-up
 	s.awaitIdle(b)
 	server, attacker := s.CPU(), cpuOfThread(b)
 	for done := 0; done < b.N; done += many {

@@ -69,7 +69,7 @@ func TestOutOfFiles(t *testing.T) {
 			}
 			lasts := time.Second
 			if spare == 0 {
-				lasts = 3 * time.Second // long enough for a server to lose its patience
+				lasts = 3 * time.Second // long enough for a server to give up
 			}
 			if used := s.usesCPU(lasts, lasts*6/10); used > lasts*6/10 {
 				t.Errorf("the server used %v of CPU in %v of shortage", used, lasts)

@@ -18,7 +18,7 @@ import (
 var greedy = []struct {
 	name    string
 	clients int
-	after   time.Duration // of flooding
+	after   time.Duration // time spent flooding
 	then    func(p *peer) // while it floods, and when it has
 }{
 	{"reads all, then stays idle", 40, 100 * time.Millisecond, func(p *peer) { go io.Copy(io.Discard, p.conn) }},
@@ -39,7 +39,7 @@ func TestGreedyClients(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			onLoops(t, func(t *testing.T, s *server) {
 				others := s.dials(t, 4)
-				s.latency(t, others, 300*time.Millisecond) // what is allocated once
+				s.latency(t, others, 300*time.Millisecond) // warm-up
 				quiet := s.latency(t, others, 500*time.Millisecond)
 				before, most := s.resident(t), 0
 				stop := make(chan struct{})

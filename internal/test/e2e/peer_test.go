@@ -64,7 +64,7 @@ func (r reply) String() string {
 type peer struct {
 	t    testing.TB
 	conn *net.TCPConn
-	wire net.Conn // what frames are written to: conn, or TLS over it
+	wire net.Conn // frames are written here: conn, or TLS over it
 	in   *bufio.Reader
 
 	greeted bool // the greeting of §8 was read

@@ -9,9 +9,9 @@ import (
 // cell is a key brought into one of the states of §10.
 type cell struct {
 	key    string
-	token  uint64 // what holds the key now, 0 if free
+	token  uint64 // the current holder's token; 0 if the key is free
 	stale  uint64 // a token that held it before, 0 if none did
-	head   *peer  // who stands first in the queue, nil if it is empty
+	head   *peer  // the first waiter; nil if the queue is empty
 	headID uint64 // owner of that attempt
 }
 

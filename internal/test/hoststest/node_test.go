@@ -96,7 +96,7 @@ func (s *site) revokeDuringStart() {
 	}
 }
 
-// A founder is left with the settings of a restart that has failed twice. Then it loses its data, and is to join.
+// An initial member keeps the settings of a restart that has failed twice. Then it loses its data, and must join.
 func (s *site) failWithoutData() {
 	h := s.hosts[1]
 	h.run(`printf '[Service]\nExecStartPre=+test ! -e /run/broken\n' >/etc/systemd/system/ticketing.service.d/hold.conf; systemctl daemon-reload; touch /run/broken`)

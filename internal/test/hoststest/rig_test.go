@@ -18,7 +18,7 @@ import (
 
 const (
 	root     = "../../../"
-	unpacked = "/usr/local/lib/ticketing-test" // by .ci/deps
+	unpacked = "/usr/local/lib/ticketing-test" // .ci/deps unpacks packages here
 	patience = 5 * time.Minute
 	apply    = "ticketing cluster apply --dir=prod"
 	prepare  = "ticketing cluster prepare --dir=prod"
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 type machine struct {
 	t    *testing.T
 	name string
-	pid  string // of systemd
+	pid  string // systemd's process ID
 }
 
 // site is a workstation, with hosts at 10.0.0.N and fd00::N.

@@ -31,8 +31,8 @@ func TestMain(m *testing.M) {
 // recipe is a section of docs/guide/recipes.md with its blocks as they are printed.
 type recipe struct {
 	shell   []string
-	program string // in Go; empty: none
-	bin     string // of the program, once it is built
+	program string // Go source; empty means none
+	bin     string // path of the built program
 }
 
 // work is what the recipes run under a lock: it writes down when it begins and ends.

@@ -15,7 +15,7 @@ import (
 
 // mistake provokes a message. In both fields, $DIR is a directory with the files of mistakeFiles.
 type mistake struct {
-	settings string // of the server that the script uses
+	settings string // settings for the server that the script uses
 	script   string // $SERVER is the server's pid
 }
 

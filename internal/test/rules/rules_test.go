@@ -32,7 +32,7 @@ var module = func() string {
 // A tree is the project's source, or planted source.
 type tree struct {
 	files    *token.FileSet
-	packages map[string]*pkg // by directory, such as internal/slab
+	packages map[string]*pkg // keyed by directory, such as internal/slab
 }
 
 type pkg struct {

@@ -21,7 +21,7 @@ import (
 	"strings"
 	"testing"
 
-	_ "pgregory.net/rapid" // whose flags are set here
+	_ "pgregory.net/rapid" // registers the flag that init sets
 )
 
 const (

@@ -17,7 +17,7 @@ type DNS struct {
 	Queries atomic.Int64
 
 	conn  net.PacketConn
-	hosts sync.Map // by name: []string of IPv4 addresses, or DNSFailure
+	hosts sync.Map // maps a name to a []string of IPv4 addresses, or to a DNSFailure
 	delay atomic.Int64
 }
 

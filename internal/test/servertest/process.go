@@ -43,7 +43,7 @@ type Process struct {
 	Cmd    *exec.Cmd
 	Client string // address for clients, as the server printed it
 	Admin  string // address for HTTP; empty when that is off
-	Log    *Log   // its stderr; empty if the caller has set Cmd.Stderr
+	Log    *Log   // the server's stderr; empty if the caller has set Cmd.Stderr
 
 	ended chan struct{} // closed when the process has exited
 	err   error         // the result of Cmd.Wait; set before ended is closed

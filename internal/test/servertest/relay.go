@@ -9,8 +9,8 @@ import (
 
 // Route is what a relay does with one connection.
 type Route struct {
-	Addr  string        // of the server
-	Delay time.Duration // in each direction
+	Addr  string        // the server's address
+	Delay time.Duration // added in each direction
 	// Drops, if not nil, decides whether to discard the data of each read. It is called with nil
 	// data at the end of the stream, and may discard that too.
 	Drops func(data []byte, toServer bool) bool

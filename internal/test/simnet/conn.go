@@ -25,7 +25,7 @@ type packet struct {
 
 // Conn is one end of a connection.
 type Conn struct {
-	Name string // as in Dial
+	Name string // the name given to Dial, for traces
 
 	net      *Network
 	addr     netip.AddrPort

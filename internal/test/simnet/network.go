@@ -19,7 +19,7 @@ type Network struct {
 	mu        sync.Mutex
 	random    *rand.Rand
 	listeners map[netip.AddrPort]*listener
-	unplugged map[netip.Addr]time.Time // by host: when its outage ends
+	unplugged map[netip.Addr]time.Time // when each host's outage ends
 	conns     []*Conn                  // the clients' ends
 	port      uint16                   // the last client port that was assigned
 }

@@ -19,8 +19,8 @@ type judge struct {
 // held is the last grant of a key.
 type held struct {
 	token  uint64
-	until  time.Time // its lease has not ended before
-	gaveUp bool      // its release is sent
+	until  time.Time // the earliest expiry of the lease
+	gaveUp bool      // the release has been sent
 }
 
 func newJudge() *judge { return &judge{keys: map[string]held{}, counts: map[string]int{}} }

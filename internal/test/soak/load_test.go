@@ -59,7 +59,7 @@ func (s *server) verified(ctx context.Context, j *judge, connections int) {
 // again.
 type guest struct {
 	name  string
-	share int // of them at once, of a hundred
+	share int // percentage of the clients that do this at once
 	visit func(s *server, j *judge, random *rand.Rand) error
 }
 

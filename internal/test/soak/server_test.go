@@ -21,11 +21,11 @@ import (
 // server is the process under load.
 type server struct {
 	*servertest.Server
-	dir        string          // of its files, and of its clients'
+	dir        string          // holds the files of the server and its clients
 	authority  *authority      // nil: no TLS
 	ctx        context.Context // done when the load ends
 	loaded     atomic.Bool     // the verified load has its connections
-	shortages  atomic.Int64    // of descriptors, so far
+	shortages  atomic.Int64    // how often file descriptors have run out
 	shortUntil atomic.Int64    // when there were descriptors again, UnixNano
 }
 

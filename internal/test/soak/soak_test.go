@@ -26,7 +26,7 @@ const (
 // size is how much of a soak it is.
 type size struct {
 	length      time.Duration
-	connections int // of the verified load
+	connections int // size of the verified load
 	guests      int // at once
 	killed      int // processes at once
 	every       int // rotations from one shortage of descriptors to the next

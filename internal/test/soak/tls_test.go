@@ -20,8 +20,8 @@ import (
 // authority vouches for the certificates of one server, which change all the time.
 type authority struct {
 	*certs.Authority
-	client *tls.Config // of those who trust it
-	hello  []byte      // what a client says first
+	client *tls.Config // trusts this certificate
+	hello  []byte      // a ClientHello
 }
 
 func newAuthority() (*authority, error) {

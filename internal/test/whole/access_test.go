@@ -21,7 +21,7 @@ const (
 // accessFile is the state of ACCESS_FILE.
 type accessFile struct {
 	revision  int          // each has other prefixes with quotas, so that shards count again
-	rotations atomic.Int32 // of the secret of otherUser
+	rotations atomic.Int32 // how often the secret of otherUser has changed
 	policy    atomic.Pointer[access.Policy]
 }
 

@@ -22,7 +22,7 @@ const (
 // mix says what a run has: which server, limits, callers and faults.
 type mix struct {
 	nodes    int           // 1, 3 or 5
-	stateDir bool          // of a single node
+	stateDir bool          // a single node has a STATE_DIR
 	sync     time.Duration // the longest that a sound disk takes
 	http     bool
 
@@ -33,7 +33,7 @@ type mix struct {
 	maxWaiters  int
 
 	clients, tightClients int
-	sessions              int           // of each client
+	sessions              int           // connections per client
 	contenders            int           // goroutines per client that want the same few keys
 	orders                int           // goroutines per client that take a new key under shared/ each time
 	idlers                int           // further clients, each of which takes a free key now and then
@@ -42,7 +42,7 @@ type mix struct {
 
 	faults   []string      // nil: all that apply
 	together int           // faults at once, at most
-	longest  time.Duration // of one fault
+	longest  time.Duration // maximum duration of one fault
 	calm     time.Duration // between faults, at least
 }
 

@@ -37,7 +37,7 @@ type process struct {
 	*node
 	srv     *loop.Server
 	gateway *gateway.Gateway // nil: no HTTP
-	member                   // of a cluster
+	member                   // used only in a cluster
 	drain   context.CancelFunc
 	ended   chan struct{}   // closed when the server has stopped and saved
 	alive   context.Context // done when the process has exited

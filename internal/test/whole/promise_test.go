@@ -30,7 +30,7 @@ type claim struct {
 	who     string
 	lease   time.Duration
 	stopped <-chan struct{} // closed when its job has ended; nil: it is not a job
-	freed   bool            // by an operator, which ends all promises
+	freed   bool            // an operator has freed the key, which ends all promises
 }
 
 func (w *world) newClaim(who, key string) *claim {

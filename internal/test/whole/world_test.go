@@ -42,7 +42,7 @@ type world struct {
 	access  accessFile
 	running sync.WaitGroup // all goroutines of nodes
 	asking  atomic.Int64   // callers that may be in a queue
-	names   atomic.Uint64  // of keys that are used once
+	names   atomic.Uint64  // counter for keys that are used once
 	kept    chan struct{}  // takes an item while a fault waits for a confirmed keep
 
 	leastSync atomic.Int64 // time.Duration: added to each sync

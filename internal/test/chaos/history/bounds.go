@@ -15,8 +15,8 @@ import (
 // A lease expires no earlier than its length after the decision. It has no latest expiry:
 // the lease starts when the grant is durable, and may restart under a new leader.
 type Bounds struct {
-	grants   map[uint64]span    // by token
-	extended map[uint64]Instant // by token: the earliest expiry after its extensions
+	grants   map[uint64]span    // keyed by token
+	extended map[uint64]Instant // each token's earliest expiry after its extensions
 }
 
 // A span is the interval in which a grant was decided.

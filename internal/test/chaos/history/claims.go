@@ -10,7 +10,7 @@ import (
 // Claim is a hold as a library or the HTTP API reported it to the caller.
 type Claim struct {
 	Key      string // a set has spaces between its keys
-	Limit    uint16 // as in the protocol
+	Limit    uint16 // the holder limit, as in the protocol
 	Token    uint64
 	From, To Instant  // the interval in which the caller could rely on the lock
 	Denied   bool     // the caller was told "not held" within that interval

@@ -165,7 +165,7 @@ func (p *keyHistory) put(a action, token uint64, call, last Instant) {
 
 func (p *keyHistory) add(ops []*Op) {
 	var grants []*Op
-	loose := map[uint64]Instant{} // by token: from when the hold can end without a client seeing it
+	loose := map[uint64]Instant{} // each token's earliest instant at which the hold can end unseen
 	unknown := Never              // the call time of the first indeterminate acquire
 	for _, o := range ops {
 		switch {

@@ -20,7 +20,7 @@ func lostHolds(ops []*Op, b Bounds) (all []Violation) {
 // Order checks FIFO where the order of arrival is certain: acquires with the same first key,
 // sent in one write, get rising tokens.
 func Order(ops []Op) (all []Violation) {
-	last := map[[2]int64]*Op{} // by worker and call
+	last := map[[2]int64]*Op{} // keyed by worker and call time
 	for _, o := range grantsByToken(ops) {
 		if o.Position == 0 {
 			continue

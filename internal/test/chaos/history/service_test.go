@@ -80,7 +80,7 @@ func (s *service) call(op Op) {
 // serve makes a history of some seconds.
 func serve(seed uint64, defect string) []Op {
 	s := &service{random: rand.New(rand.NewPCG(seed, 0)), defect: defect, keys: map[string]*holding{}, now: Instant(time.Second)}
-	var tokens []Op // that may be released
+	var tokens []Op // grants that may be released
 	for range 2000 {
 		s.now = s.after(s.now, 5*time.Millisecond)
 		key := fmt.Sprint("k", s.random.IntN(8), ".", s.now/Instant(2*time.Second))
