@@ -80,9 +80,9 @@ build: ## build bin/ticketing
 go-client: ## write the Go client into DIR (bin/go-client), as a module that requires nothing
 	@release/go-client.sh "$(DIR)"
 
-# A part is a target that can run beside others, with its log in RESULTS. VERDICT sums up all that are there.
+# A part is a target that can run beside others, with its log in RESULTS. SUMMARY sums up all that are there.
 RESULTS = bin/results
-VERDICT = bin/parts sum $(RESULTS)
+SUMMARY = bin/parts sum $(RESULTS)
 
 part/%:
 	@bin/parts run $(RESULTS) $* $(MAKE) --silent $* TEST_JSON=-json
@@ -98,20 +98,20 @@ part/portable: part/checked
 
 test: no-results ## the quick tests and the simulation; they need only Go
 	@TEST_ALL= $(MAKE) --jobs=2 part/quick part/simulation
-	@$(VERDICT)
+	@$(SUMMARY)
 
 # The parts race and system each test several packages at once, which keeps two processors busy. Beside other parts
 # they would save little time, and their TLS handshakes could take longer than the timeouts allow.
 test-all: ## make test, the slow tests, the race detector, linters and all clients; lists what it lacks a tool for
-	@$(MAKE) test VERDICT=true
+	@$(MAKE) test SUMMARY=true
 	@$(MAKE) --jobs=1 part/race part/system
 	@$(MAKE) --jobs=3 $(addprefix part/,checked $(CLIENTS) all-mixes portable vet cross once)
-	@$(VERDICT)
+	@$(SUMMARY)
 
 dist: no-results ## build what a release publishes into dist, and test it: packages, container image, clients, manifests
 	release/dist.sh
 	@$(MAKE) part/dist-test
-	@$(VERDICT)
+	@$(SUMMARY)
 
 dist-test:
 	cd release && go vet ./... && go test $(TEST_JSON) -count=1 -timeout=45m ./...

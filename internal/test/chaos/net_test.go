@@ -12,7 +12,7 @@ import (
 
 const (
 	one, two, three = "127.0.1.1", "127.0.1.2", "127.0.1.3"
-	patience        = 10 * time.Second
+	readTimeout     = 10 * time.Second
 )
 
 // listen binds a UDP socket to an address.
@@ -38,7 +38,7 @@ func arrived(t *testing.T, from, to *net.UDPConn, count int) (n int) {
 		}
 		to.SetReadDeadline(time.Now().Add(time.Millisecond))
 		if err == nil {
-			to.SetReadDeadline(time.Now().Add(patience))
+			to.SetReadDeadline(time.Now().Add(readTimeout))
 		}
 		if _, _, err := to.ReadFrom(make([]byte, 8)); err == nil {
 			n++
@@ -137,7 +137,7 @@ func TestResets(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []net.Conn{out, in} {
-		c.SetReadDeadline(time.Now().Add(patience))
+		c.SetReadDeadline(time.Now().Add(readTimeout))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF) {
 			t.Errorf("a connection that was reset reads %v", err)
 		}
@@ -145,7 +145,7 @@ func TestResets(t *testing.T) {
 	if _, err := otherIn.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	other.SetReadDeadline(time.Now().Add(patience))
+	other.SetReadDeadline(time.Now().Add(readTimeout))
 	if _, err := other.Read(make([]byte, 1)); err != nil {
 		t.Errorf("the connection of another reads %v", err)
 	}

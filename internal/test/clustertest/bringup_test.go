@@ -97,10 +97,10 @@ func TestTwoClustersDoNotMix(t *testing.T) {
 	t.Parallel()
 	c := started(t, 3)
 	c.Settled()
-	stray := c.Add()
-	stray.Start("CLUSTER_JOIN=true", "CLUSTER_LISTEN="+stray.PeerAddr(), "CLUSTER_NAME=other")
-	stray.Logs(0, `is of cluster \"ticketing\"`)
-	if s := stray.Status(); s.Leader != "" {
+	outsider := c.Add()
+	outsider.Start("CLUSTER_JOIN=true", "CLUSTER_LISTEN="+outsider.PeerAddr(), "CLUSTER_NAME=other")
+	outsider.Logs(0, `is of cluster \"ticketing\"`)
+	if s := outsider.Status(); s.Leader != "" {
 		t.Errorf("a node of another cluster follows %s", s.Leader)
 	}
 }

@@ -26,7 +26,7 @@ func digest(secret, nonce string) string {
 
 // nonce reads the greeting of a server with a secret.
 func (p *peer) nonce() (nonce string, err error) {
-	p.conn.SetReadDeadline(time.Now().Add(patience))
+	p.conn.SetReadDeadline(time.Now().Add(waitTimeout))
 	p.greeted = true
 	line, err := p.in.ReadString('\n')
 	if err != nil {

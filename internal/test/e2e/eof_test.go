@@ -229,14 +229,14 @@ func TestErrorCloses(t *testing.T) {
 		endless.send([]byte("?"))
 		block, sent := make([]byte, 64<<10), 0
 		begin := time.Now()
-		for time.Since(begin) < patience {
-			endless.conn.SetWriteDeadline(time.Now().Add(patience))
+		for time.Since(begin) < waitTimeout {
+			endless.conn.SetWriteDeadline(time.Now().Add(waitTimeout))
 			n, err := endless.conn.Write(block)
 			if sent += n; err != nil {
 				break
 			}
 		}
-		if d := time.Since(begin); d > patience || sent > 16<<20 {
+		if d := time.Since(begin); d > waitTimeout || sent > 16<<20 {
 			t.Errorf("after an error the server took %d bytes for %v", sent, d)
 		}
 		await(t, "its connection is closed", func() bool { return s.Metrics()["ticketing_connections"] == 0 })

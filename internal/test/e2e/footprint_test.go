@@ -23,7 +23,7 @@ func (s *server) footprint(t testing.TB) servertest.Footprint {
 func (s *server) backTo(t testing.TB, before servertest.Footprint) {
 	t.Helper()
 	var now servertest.Footprint
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
 		now = s.footprint(t)
 		if now.Goroutines <= before.Goroutines+8 && now.Files <= before.Files+4 &&
 			now.Heap <= before.Heap+8<<20 && now.Resident <= before.Resident+96<<20 {

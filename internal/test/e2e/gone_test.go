@@ -160,7 +160,7 @@ func TestGoneWaiterMakesRoom(t *testing.T) {
 			"half-close": (*peer).closeWrite,
 			"error":      func(p *peer) { p.send([]byte("?")); p.ends("Ebad_op\n") },
 		} {
-			promptest := patience
+			promptest := waitTimeout
 			for i := range 8 {
 				key := fmt.Sprint("k", i%4)
 				gone := s.dial(t)
@@ -177,7 +177,7 @@ func TestGoneWaiterMakesRoom(t *testing.T) {
 					}
 					if d := r.at.Sub(left); !busy {
 						promptest = min(promptest, d)
-					} else if d > patience {
+					} else if d > waitTimeout {
 						t.Fatalf("%s: the place is not free after %v", how, d)
 					}
 					q.reset()
@@ -221,10 +221,10 @@ func TestLockOutlivesConnection(t *testing.T) {
 	})
 }
 
-// TestNoReplyStrays: file descriptors are reused while hand-overs are on
+// TestNoReplyReachesAnotherConnection: file descriptors are reused while hand-overs are on
 // their way to connections that just ended. No client ever reads a reply to
 // another's attempt.
-func TestNoReplyStrays(t *testing.T) {
+func TestNoReplyReachesAnotherConnection(t *testing.T) {
 	need.Slow(t)
 	const clients, rounds = 12, 120
 	onLoops(t, func(t *testing.T, s *server) {

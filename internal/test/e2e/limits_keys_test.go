@@ -125,7 +125,7 @@ func TestExpiredKeysMakeRoom(t *testing.T) {
 				}
 				break
 			}
-			if time.Since(begin) > patience {
+			if time.Since(begin) > waitTimeout {
 				t.Fatal("no expired key was given back")
 			}
 			time.Sleep(20 * time.Millisecond)

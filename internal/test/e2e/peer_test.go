@@ -18,8 +18,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// patience bounds every wait for something that must happen.
-const patience = servertest.Patience
+// waitTimeout bounds every wait for something that must happen.
+const waitTimeout = servertest.Patience
 
 var lastOwner atomic.Uint64
 
@@ -62,10 +62,10 @@ func (r reply) String() string {
 
 // peer is one client connection.
 type peer struct {
-	t    testing.TB
-	conn *net.TCPConn
-	wire net.Conn // frames are written here: conn, or TLS over it
-	in   *bufio.Reader
+	t      testing.TB
+	conn   *net.TCPConn
+	stream net.Conn // frames are written here: conn, or TLS over it
+	in     *bufio.Reader
 
 	greeted bool // the greeting of §8 was read
 }
@@ -90,7 +90,7 @@ var openLine = regexp.MustCompile(`^none [A-Za-z0-9_-]{8}\n$`)
 
 // tryDial connects; rcvbuf > 0 sets the receive buffer's size before.
 func (s *server) tryDial(t testing.TB, rcvbuf int) (*peer, error) {
-	d := net.Dialer{Timeout: patience, KeepAlive: -1}
+	d := net.Dialer{Timeout: waitTimeout, KeepAlive: -1}
 	if rcvbuf > 0 {
 		d.Control = func(_, _ string, rc syscall.RawConn) (err error) {
 			e := rc.Control(func(fd uintptr) {
@@ -103,7 +103,7 @@ func (s *server) tryDial(t testing.TB, rcvbuf int) (*peer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &peer{t: t, conn: c.(*net.TCPConn), wire: c, in: bufio.NewReaderSize(c, 1<<16)}, nil
+	return &peer{t: t, conn: c.(*net.TCPConn), stream: c, in: bufio.NewReaderSize(c, 1<<16)}, nil
 }
 
 // dial connects, and closes when the test is over.
@@ -156,13 +156,13 @@ func (p *peer) write(frames ...[]byte) error {
 	for _, f := range frames {
 		b = append(b, f...)
 	}
-	p.conn.SetWriteDeadline(time.Now().Add(patience))
-	_, err := p.wire.Write(b)
+	p.conn.SetWriteDeadline(time.Now().Add(waitTimeout))
+	_, err := p.stream.Write(b)
 	return err
 }
 
 // next reads one frame: header by count, then text up to its newline.
-func (p *peer) next() (reply, error) { return p.nextWithin(patience) }
+func (p *peer) next() (reply, error) { return p.nextWithin(waitTimeout) }
 
 func (p *peer) nextWithin(d time.Duration) (r reply, err error) {
 	p.conn.SetReadDeadline(time.Now().Add(d))
@@ -300,7 +300,7 @@ func (p *peer) quiet() {
 
 // rest reads until the server's FIN. An RST is an error.
 func (p *peer) rest() ([]byte, error) {
-	p.conn.SetReadDeadline(time.Now().Add(patience))
+	p.conn.SetReadDeadline(time.Now().Add(waitTimeout))
 	if err := p.greet(); err == io.EOF {
 		return nil, nil
 	} else if err != nil {

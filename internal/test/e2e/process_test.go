@@ -100,7 +100,7 @@ func TestNotify(t *testing.T) {
 	}()
 	hear := func(want string) {
 		t.Helper()
-		timeout := time.After(patience)
+		timeout := time.After(waitTimeout)
 		for {
 			select {
 			case line := <-said:

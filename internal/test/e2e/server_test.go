@@ -151,7 +151,7 @@ func (s *server) usesCPU(sleep, most time.Duration) (used time.Duration) {
 func await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	if !servertest.Until(ok) {
-		t.Fatalf("still not after %v: %s", patience, what)
+		t.Fatalf("still not after %v: %s", waitTimeout, what)
 	}
 }
 

@@ -118,7 +118,7 @@ func TestNeverReads(t *testing.T) {
 				return err
 			}
 			defer p.close()
-			for begin := time.Now(); time.Since(begin) < patience; {
+			for begin := time.Now(); time.Since(begin) < waitTimeout; {
 				if err := p.write(block); err != nil {
 					return nil
 				}

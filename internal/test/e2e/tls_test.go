@@ -139,13 +139,13 @@ func (s *server) dialTLS(t testing.TB, c *certified) *peer {
 	t.Helper()
 	p := s.dial(t)
 	conn := tls.Client(p.conn, &tls.Config{RootCAs: c.by.Pool, ServerName: "127.0.0.1"})
-	p.conn.SetDeadline(time.Now().Add(patience))
+	p.conn.SetDeadline(time.Now().Add(waitTimeout))
 	if err := conn.Handshake(); err != nil {
 		t.Fatalf("handshake: %v", err)
 	}
 	p.conn.SetDeadline(time.Time{})
 	p.in.Reset(conn)
-	p.wire = conn
+	p.stream = conn
 	return p
 }
 
@@ -176,7 +176,7 @@ func TestTLSSilence(t *testing.T) {
 		}
 	}
 	for i, p := range silent {
-		p.conn.SetReadDeadline(began.Add(10*time.Second + patience))
+		p.conn.SetReadDeadline(began.Add(10*time.Second + waitTimeout))
 		if b, err := io.ReadAll(p.in); len(b) > 0 || err != nil && !strings.Contains(err.Error(), "reset") {
 			t.Fatalf("silent client %d: got %q, %v", i, b, err)
 		}
@@ -202,7 +202,7 @@ func TestTLSHalfClose(t *testing.T) {
 			b = append(b, release(1<<40, fmt.Sprint("k", i))...)
 		}
 		p.send(b)
-		if err := p.wire.(*tls.Conn).CloseWrite(); err != nil {
+		if err := p.stream.(*tls.Conn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
 		for _, r := range p.collect(100) {

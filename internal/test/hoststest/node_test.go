@@ -82,7 +82,7 @@ func (s *site) revokeDuringStart() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	for i, request := range []agent.Request{{Lock: &agent.Options{Timeout: patience}}, {Check: bundle}, {Step: &plan.Step{Action: plan.Reload}}} {
+	for i, request := range []agent.Request{{Lock: &agent.Options{Timeout: waitTimeout}}, {Check: bundle}, {Step: &plan.Step{Action: plan.Reload}}} {
 		line, _ := json.Marshal(request)
 		h.write(append(line, '\n'), fmt.Sprint("cat >request", i))
 	}

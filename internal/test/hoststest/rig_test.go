@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	root     = "../../../"
-	unpacked = "/usr/local/lib/ticketing-test" // .ci/deps unpacks packages here
-	patience = 5 * time.Minute
-	apply    = "ticketing cluster apply --dir=prod"
-	prepare  = "ticketing cluster prepare --dir=prod"
-	three    = " n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3"
+	root        = "../../../"
+	unpacked    = "/usr/local/lib/ticketing-test" // .ci/deps unpacks packages here
+	waitTimeout = 5 * time.Minute
+	apply       = "ticketing cluster apply --dir=prod"
+	prepare     = "ticketing cluster prepare --dir=prod"
+	three       = " n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3"
 )
 
 func TestMain(m *testing.M) {
@@ -144,7 +144,7 @@ func (m *machine) command(ctx context.Context, script string) *exec.Cmd {
 }
 
 func (m *machine) try(script string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	out, err := m.command(ctx, script).CombinedOutput()
 	if strings.Contains(script, " --dir=") {
@@ -190,7 +190,7 @@ func (m *machine) match(script, out string, patterns []string) {
 func (m *machine) await(what string, done func() bool) {
 	m.t.Helper()
 	for began := time.Now(); !done(); time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > patience {
+		if time.Since(began) > waitTimeout {
 			m.t.Fatalf("%s: waited in vain for %s", m.name, what)
 		}
 	}

@@ -61,7 +61,7 @@ func TestParts(t *testing.T) {
 	}
 }
 
-func TestNoVerdictWithoutAllResults(t *testing.T) {
+func TestNoSummaryWithoutAllResults(t *testing.T) {
 	dir, out := t.TempDir(), &strings.Builder{}
 	if sum(out, dir) == nil {
 		t.Error("no part has run")

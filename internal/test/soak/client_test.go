@@ -18,8 +18,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// patience is how late an answer may be before it counts as lost.
-const patience = time.Minute
+// waitTimeout is how late an answer may be before it counts as lost.
+const waitTimeout = time.Minute
 
 // client is one connection.
 type client struct {
@@ -35,8 +35,8 @@ var errShort = errors.New("no connection")
 // Slow readers have little room from the start: taken away later, the kernel drops
 // what comes into it, answers and acknowledgements, and waits ever longer.
 var (
-	dialer     = &net.Dialer{Timeout: patience}
-	slowDialer = &net.Dialer{Timeout: patience, Control: func(_, _ string, raw syscall.RawConn) (err error) {
+	dialer     = &net.Dialer{Timeout: waitTimeout}
+	slowDialer = &net.Dialer{Timeout: waitTimeout, Control: func(_, _ string, raw syscall.RawConn) (err error) {
 		ctrlErr := raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 4096) })
 		return errors.Join(err, ctrlErr)
 	}}
@@ -49,7 +49,7 @@ func (s *server) connect(by *net.Dialer) (*client, error) {
 		return nil, errShort
 	}
 	cl := &client{Conn: c, tcp: c.(*net.TCPConn)}
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(waitTimeout))
 	if s.authority != nil {
 		if cl.Conn, err = s.authority.shake(c); err != nil {
 			c.Close()

@@ -24,7 +24,7 @@ func (s *server) verified(ctx context.Context, j *judge, connections int) {
 	for n := 0; ctx.Err() == nil; n++ {
 		cfg := bench.Defaults()
 		cfg.Addrs, cfg.Secret = []string{s.Client}, []byte(secret)
-		cfg.Connections, cfg.Pipeline, cfg.Patience = connections, 2, patience
+		cfg.Connections, cfg.Pipeline, cfg.Patience = connections, 2, waitTimeout
 		cfg.Keys, cfg.Dist = connections, []bench.Dist{bench.Zipf, bench.Uniform, bench.Single}[n%3]
 		cfg.Wait, cfg.Lease, cfg.Hold = 2*time.Second, 5*time.Second, 20*time.Millisecond
 		cfg.Warmup, cfg.Duration, cfg.Rate = 0, 30*time.Second, float64(max(connections/2, 100))
@@ -152,7 +152,7 @@ var errLost = errors.New("no answer")
 // answers reads until all is answered, or to the end of a half-closed connection.
 func (s *server) answers(c *client, j *judge, open map[uint64]attempt, releases map[uint64]time.Time, random *rand.Rand, half bool) error {
 	for half || len(open)+len(releases) > 0 {
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(waitTimeout))
 		r, err := c.next()
 		if half && (err == io.EOF || err == errCut) {
 			for _, a := range open {

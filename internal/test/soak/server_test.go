@@ -88,7 +88,7 @@ func secretOf(n int) string { return fmt.Sprint("turn-", n) }
 
 // rotated waits until what rotate n has written is what clients meet.
 func (s *server) rotated(n int) error {
-	for end := time.Now().Add(patience); ; pause(context.Background(), 10*time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; pause(context.Background(), 10*time.Millisecond) {
 		err := s.meets(n)
 		if err == nil || time.Now().After(end) {
 			return err

@@ -156,7 +156,7 @@ func (j *judge) objections() int {
 func (s *server) judgeEnd(t *testing.T, before servertest.Footprint) {
 	var left string
 	var now servertest.Footprint
-	for end := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(200 * time.Millisecond) {
 		m, err := s.ReadMetrics()
 		if err != nil {
 			t.Fatal(err)

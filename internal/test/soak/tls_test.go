@@ -103,13 +103,13 @@ func (a *authority) shake(c net.Conn) (*tls.Conn, error) {
 // a client says first. Nothing is heard of it but the server's part.
 func (s *server) unshaken(_ *judge, random *rng.Rand) error {
 	begin := time.Now()
-	c, err := net.DialTimeout("tcp", s.Client, patience)
+	c, err := net.DialTimeout("tcp", s.Client, waitTimeout)
 	if err != nil {
 		return errShort
 	}
 	defer c.Close()
 	defer closeWith(s.ctx, c)()
-	_ = c.SetDeadline(begin.Add(patience))
+	_ = c.SetDeadline(begin.Add(waitTimeout))
 	hello := s.authority.hello
 	_, _ = c.Write(hello[:[]int{0, 1, 5, random.IntN(len(hello)), len(hello)}[random.IntN(5)]])
 	if random.IntN(4) == 0 {
@@ -137,12 +137,12 @@ func (s *server) stranger(_ *judge, _ *rng.Rand) error {
 		}
 		return c.ends("auth_failed")
 	}
-	c, err := net.DialTimeout("tcp", s.Client, patience)
+	c, err := net.DialTimeout("tcp", s.Client, waitTimeout)
 	if err != nil {
 		return errShort
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(waitTimeout))
 	if _, err := c.Write(codec.AppendRelease(nil, 1, "not-held")); err != nil {
 		return err
 	}

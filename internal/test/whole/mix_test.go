@@ -57,7 +57,7 @@ func draw(r *rand.Rand) mix {
 		contenders: 1 + r.IntN(3), orders: oneOf(r, 0, 1, 3), idlers: r.IntN(3),
 		pause: oneOf(r, 300*ms, 3*sec, 20*sec), work: oneOf(r, 5*sec, 40*sec, 120*sec),
 		leases:   oneOf(r, []time.Duration{30 * sec}, []time.Duration{7 * sec, 10 * sec}, []time.Duration{sec, 3 * sec, 10 * sec, 30 * sec, 120 * sec}),
-		together: oneOf(r, 1, 1, 3), longest: oneOf(r, 600*ms, 2500*ms, 16*sec, 16*sec, 70*sec), calm: oneOf(r, 0, settleTime, settleTime, 20*sec),
+		together: oneOf(r, 1, 1, 3), longest: oneOf(r, 600*ms, 2500*ms, 16*sec, 16*sec, 70*sec), calm: oneOf(r, 0, outageGap, outageGap, 20*sec),
 	}
 	m.stateDir = m.stateDir && m.nodes == 1
 	if m.users && r.IntN(3) == 0 {
@@ -118,7 +118,7 @@ func TestIdleClients(t *testing.T) {
 
 // beMild leaves long jobs, and short faults of some kinds, one at a time.
 func (m *mix) beMild(kinds ...string) {
-	m.faults, m.together, m.longest, m.calm = kinds, 1, 2500*ms, settleTime
+	m.faults, m.together, m.longest, m.calm = kinds, 1, 2500*ms, outageGap
 	m.leases, m.work, m.pause, m.http, m.maxWaiters = []time.Duration{10 * sec, 30 * sec}, 120*sec, 3*sec, false, 2048
 }
 

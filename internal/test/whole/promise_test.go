@@ -17,7 +17,7 @@ import (
 
 // The numbers of "Mild faults" in docs/guide/guarantees.md.
 const (
-	settleTime  = 5 * sec  // faults that are closer together count as one outage
+	outageGap   = 5 * sec  // faults that are closer together count as one outage
 	returnTime  = 4 * sec  // a lock survives an outage of two thirds of its lease, less this
 	requeueTime = 15 * sec // a free key is granted to a wait that outlasts the outage by this
 )
@@ -108,12 +108,12 @@ func (w *world) disturbed(from, to history.Instant, margin time.Duration) (all [
 
 // longestOutage returns the length of the longest one in a time, as far as it had come by then; -1: there is none.
 func (w *world) longestOutage(from, to history.Instant) time.Duration {
-	longest, begun, ended := time.Duration(-1), history.Instant(0), history.Instant(-settleTime)
+	longest, begun, ended := time.Duration(-1), history.Instant(0), history.Instant(-outageGap)
 	for _, o := range w.outages {
 		if o.from > to {
 			break
 		}
-		if o.from >= ended.Add(settleTime) {
+		if o.from >= ended.Add(outageGap) {
 			begun = o.from
 		}
 		if ended = min(o.to, to); ended >= from {
@@ -124,7 +124,9 @@ func (w *world) longestOutage(from, to history.Instant) time.Duration {
 }
 
 // later has a check run when all outages are known.
-func (w *world) later(check func()) { w.locked(func() { w.verdicts = append(w.verdicts, check) }) }
+func (w *world) later(check func()) {
+	w.locked(func() { w.finalChecks = append(w.finalChecks, check) })
+}
 
 // judgeLoss checks that a job has lost its lock only to a fault that is not mild for its lease.
 func (w *world) judgeLoss(c *claim, why error) {
@@ -132,7 +134,7 @@ func (w *world) judgeLoss(c *claim, why error) {
 	w.locked(func() { dropped = lost < w.dropped })
 	w.trace("%s loses %s: %v", c.who, c.Key, why)
 	w.later(func() {
-		outage := w.longestOutage(lost.Add(-c.lease-settleTime), lost)
+		outage := w.longestOutage(lost.Add(-c.lease-outageGap), lost)
 		if dropped { // an idle connection that was dropped strikes when it is next used
 			outage = max(outage, 0)
 		}
@@ -164,9 +166,9 @@ func (w *world) judgeHTTPWait(j job, asked history.Instant, code string, err err
 func (w *world) judgeWait(j job, asked history.Instant, err error) {
 	failed, deadline := w.now(), asked.Add(j.wait)
 	w.later(func() {
-		outages := w.disturbed(asked, failed, settleTime)
+		outages := w.disturbed(asked, failed, outageGap)
 		limited := w.mayBeBusy(j)
-		byDisk := w.stateDir && slices.ContainsFunc(w.disturbed(failed, failed, settleTime), func(o *outage) bool { return o.ofDisk })
+		byDisk := w.stateDir && slices.ContainsFunc(w.disturbed(failed, failed, outageGap), func(o *outage) bool { return o.ofDisk })
 		switch {
 		case errors.Is(err, client.ErrBusy) && (limited || byDisk):
 		case failed < deadline.Add(-sec):
@@ -192,7 +194,7 @@ func (w *world) judgeCalm(c *claim, since history.Instant, format string, args .
 
 // judge runs when everything has ended.
 func (w *world) judge() {
-	for _, check := range w.verdicts {
+	for _, check := range w.finalChecks {
 		check()
 	}
 	var claims []*history.Claim

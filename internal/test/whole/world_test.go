@@ -47,14 +47,14 @@ type world struct {
 
 	leastSync atomic.Int64 // time.Duration: added to each sync
 
-	mu       sync.Mutex
-	random   *rand.Rand
-	claims   []*claim
-	outages  []*outage
-	verdicts []func() // checks that need to know all outages
-	struck   int
-	crashed  history.Instant // a single node, last
-	dropped  history.Instant // until then, the server may keep a connection that its client has given up
+	mu          sync.Mutex
+	random      *rand.Rand
+	claims      []*claim
+	outages     []*outage
+	finalChecks []func() // checks that need to know all outages
+	struck      int
+	crashed     history.Instant // a single node, last
+	dropped     history.Instant // until then, the server may keep a connection that its client has given up
 }
 
 // events is the trace of a run.

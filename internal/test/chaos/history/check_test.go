@@ -151,7 +151,7 @@ func TestWindowIsNarrow(t *testing.T) {
 	}
 }
 
-func TestPatience(t *testing.T) {
+func TestDurations(t *testing.T) {
 	for _, c := range []struct {
 		op Op
 		ok bool

@@ -23,12 +23,12 @@ import (
 )
 
 var (
-	crowdSize    = flag.Int("clients", 4500, "number of clients in BenchmarkFailoverOfACrowd; each needs up to three file descriptors")
-	crowdProgram = flag.String("library", "", "command that runs those clients with another library, such as python3 clients/compare/reconnect.py")
+	stormSize    = flag.Int("clients", 4500, "number of clients in BenchmarkReconnectStorm; each needs up to three file descriptors")
+	stormProgram = flag.String("library", "", "command that runs those clients with another library, such as python3 clients/compare/reconnect.py")
 )
 
-// crowdFault is a failure of the leader, and the set-up that it meets.
-type crowdFault struct {
+// stormFault is a failure of the leader, and the set-up that it meets.
+type stormFault struct {
 	name      string
 	nodes     int
 	frozen    bool // the leader is stopped, so no connection closes; otherwise it is killed
@@ -36,23 +36,23 @@ type crowdFault struct {
 	plaintext bool
 }
 
-// BenchmarkFailoverOfACrowd fails the leader of thousands of clients that each extend a lease of 30 s. It reports
+// BenchmarkReconnectStorm fails the leader of thousands of clients that each extend a lease of 30 s. It reports
 // when the last was granted a new key, how many connections the other nodes accepted, and how many leases were lost.
 // Of followers with equal logs, the next name wins after a kill. After a freeze, any follower may win.
-func BenchmarkFailoverOfACrowd(b *testing.B) {
-	for _, fault := range []crowdFault{
+func BenchmarkReconnectStorm(b *testing.B) {
+	for _, fault := range []stormFault{
 		{name: "killed", nodes: 3},
 		{name: "reverse order", nodes: 3, reversed: true},
 		{name: "frozen", nodes: 3, frozen: true},
 		{name: "five nodes", nodes: 5, frozen: true},
 		{name: "plaintext", nodes: 3, frozen: true, plaintext: true},
 	} {
-		b.Run(fault.name, func(b *testing.B) { failOverCrowd(b, fault) })
+		b.Run(fault.name, func(b *testing.B) { runReconnectStorm(b, fault) })
 	}
 }
 
-func failOverCrowd(b *testing.B, fault crowdFault) {
-	size, lease := *crowdSize, 30*time.Second
+func runReconnectStorm(b *testing.B, fault stormFault) {
+	size, lease := *stormSize, 30*time.Second
 	if servertest.SmokeRun() {
 		size, lease = 20, 3*time.Second
 	}
@@ -72,9 +72,9 @@ func failOverCrowd(b *testing.B, fault crowdFault) {
 	if fault.reversed {
 		slices.Reverse(addrs)
 	}
-	start := startGoCrowd
-	if *crowdProgram != "" {
-		start = startCrowdProgram
+	start := startGoClients
+	if *stormProgram != "" {
+		start = startClientProgram
 	}
 	clients := start(b, size, lease, ca, addrs)
 	leader := c.Settled()
@@ -102,13 +102,13 @@ func failOverCrowd(b *testing.B, fault crowdFault) {
 	b.ReportMetric(float64(clients.lost()), "leases-lost")
 }
 
-// crowd is a number of clients that each hold a key.
-type crowd struct {
+// clientGroup is a number of clients that each hold a key.
+type clientGroup struct {
 	acquire func()     // returns when each client has been granted one more key
 	lost    func() int // counts the clients that have lost their first key
 }
 
-func startGoCrowd(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) crowd {
+func startGoClients(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) clientGroup {
 	cfg := client.Config{Addrs: addrs}
 	if ca != nil {
 		cfg.TLS = &tls.Config{RootCAs: ca.Pool}
@@ -142,18 +142,18 @@ func startGoCrowd(b *testing.B, size int, lease time.Duration, ca *servertest.Au
 			b.Error("not all clients are served again")
 		}
 	}
-	return crowd{acquire, func() int { return len(slices.DeleteFunc(tickets, (*client.Ticket).Held)) }}
+	return clientGroup{acquire, func() int { return len(slices.DeleteFunc(tickets, (*client.Ticket).Held)) }}
 }
 
-// startCrowdProgram runs clients of another library. The program's arguments are their number, the lease in seconds,
+// startClientProgram runs clients of another library. The program's arguments are their number, the lease in seconds,
 // the CA file, which is empty without TLS, and the addresses. It has three steps, and reads a line between them:
 // each client takes a key; each takes another; it counts the lost leases. After each step it prints a number.
-func startCrowdProgram(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) crowd {
+func startClientProgram(b *testing.B, size int, lease time.Duration, ca *servertest.Authority, addrs []string) clientGroup {
 	caFile := ""
 	if ca != nil {
 		caFile = ca.File
 	}
-	argv := slices.Concat(strings.Fields(*crowdProgram), []string{fmt.Sprint(size), fmt.Sprint(lease.Seconds()), caFile}, addrs)
+	argv := slices.Concat(strings.Fields(*stormProgram), []string{fmt.Sprint(size), fmt.Sprint(lease.Seconds()), caFile}, addrs)
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Stderr = "../../..", os.Stderr
 	in, inErr := cmd.StdinPipe()
@@ -165,7 +165,7 @@ func startCrowdProgram(b *testing.B, size int, lease time.Duration, ca *serverte
 	lines := bufio.NewReader(out)
 	awaitStep := func() (n int) {
 		if _, err := fmt.Fscanln(lines, &n); err != nil {
-			b.Fatalf("%s has failed, or has taken over a minute for a step: %v", *crowdProgram, err)
+			b.Fatalf("%s has failed, or has taken over a minute for a step: %v", *stormProgram, err)
 		}
 		return n
 	}
@@ -175,5 +175,5 @@ func startCrowdProgram(b *testing.B, size int, lease time.Duration, ca *serverte
 		return awaitStep()
 	}
 	awaitStep()
-	return crowd{func() { nextStep() }, nextStep}
+	return clientGroup{func() { nextStep() }, nextStep}
 }
