@@ -14,7 +14,7 @@ import (
 // It ends with the test, and nothing of it stays.
 type machine struct {
 	t   *testing.T
-	pid string // ID of the container's first process
+	pid string // process ID of its systemd
 }
 
 func boot(t *testing.T) *machine {

@@ -59,7 +59,7 @@ func (s *server) verified(ctx context.Context, j *judge, connections int) {
 // again.
 type guest struct {
 	name  string
-	share int // percentage of the clients that do this at once
+	share int // percentage of the guests that are of this kind
 	visit func(s *server, j *judge, random *rand.Rand) error
 }
 
