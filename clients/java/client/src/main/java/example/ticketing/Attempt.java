@@ -3,20 +3,26 @@ package example.ticketing;
 import static example.ticketing.Clock.MILLISECOND;
 import static example.ticketing.Clock.SECOND;
 
-/** One acquire under one owner. It is sent again only if the server says that it was not executed (§2.5). */
+/**
+ * One acquire request of a {@link Wait}, with its own owner ID. Acquires are not idempotent, so an attempt is resent
+ * only if the server says that it was not executed (§2.5).
+ */
 final class Attempt extends Call {
   private static final int FIRST_LEASE_SECONDS = 30;
   private static final long REPLY_GRACE = 250 * MILLISECOND;
-  /** Such a wait has time for another attempt after that of a hung server (§8.4). */
+  /** A wait this long leaves time for another attempt after a hung server has been detected (§8.4). */
   private static final long MIN_WAIT_OUTLASTING_HANG = 15 * SECOND;
 
   final Wait wait;
   int leaseSeconds;
-  /** An instant certainly before the grant. Probes move it forward (§2.11). */
+  /**
+   * The latest instant known to precede the grant. The lease counts from here, so it never outlasts the server's.
+   * Answered probes move it forward (§2.11).
+   */
   long notGrantedAt;
-  /** Set if the attempt was abandoned on a server that can cancel. */
+  /** The cancel request, if the attempt was abandoned on a server that supports one. */
   Call cancel;
-  /** It was given up because its session did not answer a ping. */
+  /** Whether the attempt was given up because a ping on its session went unanswered. */
   boolean unconfirmed;
 
   Attempt(Wait wait, long owner) {
@@ -30,14 +36,14 @@ final class Attempt extends Call {
     int limit = wait.options.limit;
     leaseSeconds = wait.options.leaseSeconds;
     if (wait.isHold && wait.nanos > 0 && server.maxHoldNanos >= (leaseSeconds + FIRST_LEASE_SECONDS) * SECOND) {
-      leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // §8.5
+      leaseSeconds = Math.min(leaseSeconds, FIRST_LEASE_SECONDS); // a dead waiter then blocks the key briefly (§8.5)
     }
     long unit = server.level == 2 ? MILLISECOND : SECOND;
     long left = Clock.roundUp(wait.nanos - Math.max(0, now - wait.waitStart), unit);
     long waited = wait.sendCount++ == 0 ? 0 : Math.min(now - wait.waitStart, wait.nanos);
     notGrantedAt = now;
     replyDeadline = Math.max(deadline, now + left * unit + REPLY_GRACE + (wait.survives ? SECOND : 0));
-    if (wait.survives && server.level == 2) { // it does no worse than a wait of 0 (§8.4)
+    if (wait.survives && server.level == 2) { // allow as long for the reply as a wait of 0 does (§8.4)
       replyDeadline = Math.max(replyDeadline, wait.waitStart + TIMEOUT);
     }
     return switch (server.level) {
@@ -58,12 +64,13 @@ final class Attempt extends Call {
     return wait.survives && wait.nanos == 0;
   }
 
-  /** Whether the session must show that this attempt has reached the server, or be replaced (§8.4). */
+  /** Whether to ping soon after this attempt, in case a NAT has dropped the connection (§8.4). */
   boolean needsLivenessCheck(Connection server, boolean wasIdle) {
     return wait.survives && wait.nanos > 0 && wait.sendCount == 1 && server.level == 2
         && (wait.nanos < MIN_WAIT_OUTLASTING_HANG || wasIdle);
   }
 
+  /** Whether notGrantedAt is old enough to refresh. The interval grows with the number of waiting calls. */
   boolean needsProbe(long now, int waitingCalls) {
     long lease = leaseSeconds * SECOND;
     return wait.nanos > 0 && now - notGrantedAt > Math.min(lease / 3, Math.max(lease / 10, waitingCalls * MILLISECOND));

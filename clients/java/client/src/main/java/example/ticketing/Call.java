@@ -3,20 +3,22 @@ package example.ticketing;
 import static example.ticketing.Clock.SECOND;
 
 /**
- * A request, from its submission to its outcome. This class is one that is safe to repeat: a release, cancel or
- * inspect. Its fields belong to the engine's lock until it is done, and then to the caller.
+ * One request, from submission to outcome. This base class serves the idempotent requests: release, cancel and
+ * inspect. A call may be sent several times; each transmission is a <em>copy</em>.
+ *
+ * <p>The engine's lock guards the fields until the call is done. After that, only the caller uses them.
  */
 class Call {
   static final long TIMEOUT = 5 * SECOND;
 
-  final char kind;
-  final long id;
+  final char kind; // A acquire, R release, K extend, C cancel, I inspect
+  final long id; // the owner, token or inspect ID that the reply echoes
   final String keys;
-  /** It is not sent after this instant. */
+  /** The call is not sent after this instant. */
   final long deadline;
   final Event done = new Event();
 
-  /** Where the latest copy is, or null while the call is queued. */
+  /** The session that carries the latest copy, or null while the call is queued. */
   Session session;
   /** How many copies may have been executed. */
   int copies;
@@ -24,9 +26,9 @@ class Call {
   /** When to stop waiting for the reply to a sent copy. */
   long replyDeadline;
   boolean stallGraceUsed;
-  /** It renews, keeps or releases a ticket whose lease may still run. */
+  /** Whether the call renews, keeps or releases a ticket whose lease may still run. */
   boolean forLiveTicket;
-  /** It is a job's release that is resent. Close does not wait for it. */
+  /** Whether this is a release that is retried after its caller has left. Close does not wait for it. */
   boolean background;
   /** A call that is done has either a reply or a failure. */
   Reply reply;
@@ -58,7 +60,7 @@ class Call {
     return true;
   }
 
-  /** Below level 2: how long a copy may be unanswered before the next is sent (§3.4). */
+  /** How long to wait for a reply before resending. Used only below protocol level 2 (§3.4). */
   long resendTimeout() {
     return SECOND << Math.min(copies - 1, 4);
   }
@@ -75,20 +77,20 @@ class Call {
     }
   }
 
-  /** Finishes a call that is not done. Its caller sleeps on until done.wake. */
+  /** Completes a pending call, but leaves its caller asleep until done.wake. */
   final void completeWithoutWaking(Reply answer) {
     reply = answer;
     done.runListener();
   }
 
-  /** Fails the call with the class that its copies allow. */
+  /** Fails the call as indeterminate if it is a release or may have had an effect, and otherwise as not executed. */
   final void fail(String why) {
     complete(null, kind == 'R' || copies > 0 && kind != 'I'
         ? new IndeterminateException(this + " may have been executed: " + why)
         : new UnavailableException(this + " was not executed: " + why));
   }
 
-  /** Fails the call for a refusal of one copy, which says nothing about these earlier ones. */
+  /** Fails the call because one copy was refused. An earlier copy of a release or extension may still have run. */
   final void refuse(NotExecutedException refusal, int earlierCopies) {
     complete(null, earlierCopies > 0 && (kind == 'R' || kind == 'K') ? asIndeterminate(refusal) : refusal);
   }
@@ -97,11 +99,11 @@ class Call {
     return new IndeterminateException(refusal.getMessage() + "; an earlier copy may have been executed");
   }
 
-  /** Waits for the reply, whatever interrupts arrive. The engine's deadlines bound the wait. */
+  /** Waits uninterruptibly for the reply. The call's deadlines bound the wait. */
   final Reply await() {
     done.awaitUninterruptibly();
     if (failure != null) {
-      failure.fillInStackTrace(); // it was made on one of the client's threads
+      failure.fillInStackTrace(); // the exception was created on another thread
       throw failure;
     }
     return reply;

@@ -5,8 +5,8 @@ import static example.ticketing.Clock.SECOND;
 import java.time.Duration;
 
 /**
- * One election and the term that follows (§6.3). The work has its own thread, so a lost term and the caller's
- * interrupt never mix.
+ * Implements {@link TicketingClient#lead}. An instance is one term: it wins the key, then runs the work (§6.3). The
+ * work has its own thread, so the interrupt for a lost term cannot be confused with an interrupt of the caller.
  */
 final class Candidacy {
   private static final long STOP_MILLIS = 1000;
@@ -17,7 +17,7 @@ final class Candidacy {
   private final Event elected = new Event();
   private final Event termOver = new Event();
   private volatile Ticket ticket;
-  // The worker's, until the term is over.
+  // Written by the worker; read only after termOver is set.
   private Throwable failure;
   private boolean lostEarly;
 
@@ -102,12 +102,12 @@ final class Candidacy {
       ticket.endWork(false);
     } catch (TicketingException e) {
       if (!lost) {
-        Lease.warn(e.getMessage()); // its lease frees the key
+        Lease.warn(e.getMessage()); // the key is freed when the lease expires
       }
     }
   }
 
-  /** An interrupt does not end every wait: not that for a socket's accept, for example. */
+  /** Interrupts the work, and warns if it keeps running: some calls, such as a socket's accept, ignore interrupts. */
   private void handleLoss() {
     elected.awaitUninterruptibly();
     worker.interrupt();

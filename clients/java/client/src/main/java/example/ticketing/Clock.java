@@ -17,7 +17,10 @@ final class Clock {
 
   private Clock() {}
 
-  /** System.nanoTime stops in suspend. Uptime does not, but is slow to read, so only a wall clock jump prompts that. */
+  /**
+   * System.nanoTime stops during suspend. /proc/uptime does not, but is slow to read, so it is consulted only when
+   * the wall clock has jumped relative to nanoTime.
+   */
   static long now() {
     long running = System.nanoTime() - START;
     long offset = System.currentTimeMillis() * MILLISECOND - running;

@@ -20,7 +20,10 @@ import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 
-/** A socket and its handshake. Every method but close blocks, and is called without the engine's lock. */
+/**
+ * A socket to one server. The handshake is open, authenticate and negotiate, in that order; then a {@link Session}
+ * uses the connection. Every I/O method but close may block, and is called without the engine's lock.
+ */
 final class Connection {
   private static final int TLS_ALERT = 0x15;
   private static final int MAX_GREETING_BYTES = 64;
@@ -29,8 +32,8 @@ final class Connection {
 
   final String address;
   final InetSocketAddress remote;
-  int level;
-  long maxHoldNanos;
+  int level; // the level of protocol extensions that the server supports: 0, 1 or 2
+  long maxHoldNanos; // the server's MAX_HOLD; 0 if unset or unknown
   String user = "";
 
   private final Socket socket = new QuietWriteSocket();
@@ -38,10 +41,10 @@ final class Connection {
   private InputStream in;
   private OutputStream out;
 
-  /** The settings of client and server differ. */
+  /** The handshake failed because the secret or TLS settings of client and server differ. */
   static final class Mismatch extends IOException {
     private static final long serialVersionUID = 1;
-    final boolean mayBeRotation;
+    final boolean mayBeRotation; // a secret or certificate may be in rotation, so a retry may succeed
 
     Mismatch(String message, boolean mayBeRotation) {
       super(message);
@@ -50,8 +53,8 @@ final class Connection {
   }
 
   /**
-   * Hides a failed write, even from TLS. The next read fails too, but may first learn why the server has closed: that
-   * nothing was executed (§2.5), or that it refuses the client's certificate.
+   * Swallows write errors, even below TLS. The next read fails too, but may first deliver the server's reason for
+   * closing: that nothing was executed (§2.5), or that the client's certificate is rejected.
    */
   private static final class QuietWriteSocket extends Socket {
     @Override
@@ -62,7 +65,7 @@ final class Connection {
           try {
             out.write(bytes, offset, length);
           } catch (IOException ignored) {
-            // The reader reports it.
+            // The next read reports the failure.
           }
         }
       };
@@ -74,6 +77,7 @@ final class Connection {
     this.remote = remote;
   }
 
+  /** Connects, starts TLS unless tls is null, and reads the server's first line. */
   Wire.Greeting open(SSLContext tls, int timeoutMillis) throws IOException {
     socket.setTcpNoDelay(true);
     socket.setKeepAlive(true);
@@ -100,7 +104,7 @@ final class Connection {
     return Wire.Greeting.parse(line.toString());
   }
 
-  /** Proves the secret, which may be null. */
+  /** Answers the greeting's challenge. The secret is null if the client has none. */
   void authenticate(Wire.Greeting greeting, byte[] secret) throws IOException {
     if (greeting.wantsSecret() != (secret != null)) {
       throw new Mismatch(secret == null ? "the server requires a secret" : "only the client has a secret", false);
@@ -110,7 +114,10 @@ final class Connection {
     }
   }
 
-  /** Returns null once both hellos are answered, or else the M or E that turns the client away. */
+  /**
+   * Sends both hellos. Each H reply raises the level; an older server answers N. Returns null on success, or the
+   * redirect (M) or error (E) that turns the client away.
+   */
   Reply negotiate(byte[] hello, int generation) throws IOException {
     byte[] second = Wire.secondHello(generation);
     write(ByteBuffer.allocate(hello.length + second.length).put(hello).put(second).array());
@@ -125,7 +132,7 @@ final class Connection {
           user = reply.text().startsWith("2=") ? reply.text().substring(2) : "";
         }
         case 'N' -> answers++;
-        case 'L' -> { } // a follower goes on to answer the hello with M
+        case 'L' -> { } // names the leader; a follower's M comes next
         case 'M', 'E' -> {
           return reply;
         }
@@ -135,7 +142,7 @@ final class Connection {
     return null;
   }
 
-  /** Returns the replies that one read completes: none if it times out. A timeout of 0 means no limit. */
+  /** Reads at most once, and returns the complete replies: none after a timeout. A timeout of 0 means no limit. */
   List<Reply> readAll(int timeoutMillis) throws IOException {
     Reply next = Reply.parse(input);
     if (next == null) {
@@ -153,7 +160,7 @@ final class Connection {
         replies.add(next);
       }
     } catch (ProtocolException ignored) {
-      // The next read meets it again, after the replies before it have been handled.
+      // The next call hits the error again, after the valid replies have been handled.
     }
     return replies;
   }
@@ -166,7 +173,7 @@ final class Connection {
     socket.shutdownOutput();
   }
 
-  /** Closes below TLS, whose own close would wait for a blocked writer. */
+  /** Closes the TCP socket directly, because closing the TLS layer would wait for a blocked writer. */
   void close() {
     try {
       socket.close();
@@ -207,7 +214,7 @@ final class Connection {
     return secured;
   }
 
-  /** Adds the likely cause to the failure of a handshake, if the server has closed the connection (§4). */
+  /** If the server closed the connection during the handshake, adds the likely cause: a connection limit (§4). */
   static IOException withLimitHint(IOException e) {
     Throwable cause = e.getCause() == null ? e : e.getCause();
     boolean closed = cause instanceof EOFException || String.valueOf(cause.getMessage()).contains("Connection reset");

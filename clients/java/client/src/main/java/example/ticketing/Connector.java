@@ -8,41 +8,45 @@ import java.net.InetSocketAddress;
 import java.util.Map;
 import java.util.TreeMap;
 
-/** Finds the leader (§4), on a thread that runs while the engine has no session or a silent one. */
+/**
+ * Finds the leader and connects to it (§4). Its thread runs while the engine needs a session and has none, or only a
+ * silent one (see {@link Session}). It follows redirects, and otherwise dials the configured addresses round robin,
+ * with exponential backoff between rounds. A connection that completes the handshake goes to Engine.adopt.
+ */
 final class Connector {
   private static final int TIMEOUT_MILLIS = 3000;
   private static final int SILENT_TIMEOUT_MILLIS = 500;
   private static final int REDIRECTS_WITHOUT_BACKOFF = 3;
   private static final int ELECTION_ROUNDS = 30;
   private static final int MISMATCH_ROUNDS = 6;
-  private static final long BACKOFF_RESET_DELAY = 2000 * MILLISECOND; // without a need to connect
+  private static final long BACKOFF_RESET_DELAY = 2000 * MILLISECOND; // the backoff is reset after this much idle time
 
   private final Engine engine;
   private final Settings settings;
   private final Resolver resolver;
 
-  // Under the engine's lock.
-  private final Map<String, Refusal> refusals = new TreeMap<>(); // by address
+  // Guarded by the engine's lock.
+  private final Map<String, Refusal> refusals = new TreeMap<>(); // keyed by host:port
   private final ReconnectStorm storm = new ReconnectStorm();
   private String problem = "no server has answered yet";
   private Thread thread;
   private Connection opening;
-  private String leaderHint; // to try next, or null
+  private String leaderHint; // the address to dial next, or null
   private int nextAddress;
-  private int dials; // this and the next three count from the last answered request
+  private int dials; // this field and the next three are reset when a request is answered
   private int redirects;
-  private int lastQuickRound; // the last round with the short pauses of an election, or 0
+  private int lastQuickRound; // the backoff stays short through this round, because of an election; or 0
   private boolean sawBalancer; // a server has redirected to its own address
-  private long idleSince; // when the last thread ended
+  private long idleSince; // when the last thread exited
 
-  // The thread's own.
-  private final Map<String, InetAddress> lastFailedIp = new TreeMap<>(); // by address: the last that came to nothing
-  private int generation;
+  // Used only by the connector's thread.
+  private final Map<String, InetAddress> lastFailedIp = new TreeMap<>(); // keyed by host:port
+  private int generation; // numbers the connections, so that the server can close older ones
 
-  /** The next connection. It is named if a redirect leads to it. */
+  /** The next address to dial, after a pause in nanoseconds. */
   private record Dial(String address, boolean redirected, long pause) {}
 
-  /** The latest of an address's consecutive mismatches. */
+  /** An address's latest secret or TLS mismatch, and how many rounds in a row have had one. */
   private record Refusal(String problem, int rounds) {}
 
   Connector(Engine engine, Settings settings) {
@@ -71,7 +75,7 @@ final class Connector {
     }
   }
 
-  /** Why there is no session. A server that is down does not hide one that refuses this client. */
+  /** Explains why there is no session. Includes a mismatch even if another server has failed since. */
   String problem() {
     return refusals.values().stream().map(Refusal::problem).filter(each -> !each.equals(problem)).limit(1)
         .reduce(problem, (last, refusal) -> last + "; before that: " + refusal);
@@ -89,11 +93,11 @@ final class Connector {
     sawBalancer = false;
   }
 
-  /** Takes note of an M, L or E. */
+  /** Handles a redirect (M), a leader hint (L) or an error (E). */
   void handleNotice(String from, Reply notice) {
     leaderHint = notice.op() == 'E' ? null : notice.text();
     boolean electing = leaderHint != null || notice.text().equals("no_leader");
-    boolean isBalancer = notice.op() == 'M' && from.equals(leaderHint); // it is up, and may reach the leader next time
+    boolean isBalancer = notice.op() == 'M' && from.equals(leaderHint); // a load balancer may pick the leader next
     if (isBalancer ? !sawBalancer : electing && lastQuickRound == 0) {
       lastQuickRound = dials / settings.addresses().size() + ELECTION_ROUNDS;
     }
@@ -115,14 +119,17 @@ final class Connector {
     }
   }
 
-  /** A session that is only silent may recover. If it does not, it is closed. */
+  /** Ignores a silent session, which will either recover or be closed. */
   private void maybeNoteOutage() {
     if (engine.session() == null && engine.needsSession()) {
       engine.outage.handleFailure(problem(), Clock.now());
     }
   }
 
-  /** After "no such host", only a holder with TLS, which always verifies the name, uses the previous answer (§4.2). */
+  /**
+   * Resolves and dials one address. After "no such host", the previous IP addresses may be another server's. They are
+   * used only while a lock is held, and only with TLS, which verifies the host name (§4.2).
+   */
   private void dial(Dial target) throws IOException {
     String host = Settings.parseAddress(target.address()).getHostString();
     boolean allowStale = settings.tls() != null && engine.get(engine::mayHoldLock);
@@ -135,7 +142,7 @@ final class Connector {
       }
       try {
         dialEach(target, unknown.previous);
-      } catch (IOException e) { // a refusal may be that of a stranger, and must end no wait
+      } catch (IOException e) { // drop the type Mismatch: an unrelated server must not fail the waiting calls
         throw new IOException(unknown.getMessage() + "; at the previous address: " + e.getMessage(), e);
       }
     }
@@ -228,7 +235,7 @@ final class Connector {
     if (refusal.op() == 'E') {
       lastFailedIp.put(connection.address, connection.remote.getAddress());
     } else if (refusal.text().equals(connection.address)) {
-      lastFailedIp.remove(connection.address); // this balancer may reach only followers
+      lastFailedIp.remove(connection.address); // restore the DNS order: this balancer may reach only followers
     }
     if (refusal.text().equals("auth_failed")) {
       settings.secrets().handleRejected();
@@ -238,6 +245,7 @@ final class Connector {
     return false;
   }
 
+  /** Records a failed dial. Once every address has a persistent mismatch, queued calls fail early. */
   private void handleFailure(String address, Exception failure) {
     problem = address + ": " + failure.getMessage();
     if (!(failure instanceof Connection.Mismatch mismatch)) {

@@ -20,15 +20,18 @@ import java.util.function.Predicate;
 import java.util.function.Supplier;
 
 /**
- * Routes calls to the one current session, and keeps their time. One lock guards the engine with its sessions, calls
- * and leases; nothing blocks or runs users' code under it. Enter through run, get, submit, schedule and close.
+ * The core of a client. It routes calls to the current {@link Session}, queues them while the {@link Connector} looks
+ * for one, and enforces deadlines in a periodic tick.
+ *
+ * <p>One lock guards the engine and its sessions, calls and leases. Nothing blocks or runs user code under it. The
+ * methods run, get, submit, submitAndRead, schedule and close take the lock; most others require it.
  */
 final class Engine {
   static final long TICK = 50 * MILLISECOND;
   static final String CLOSED = "the client is closed";
-  /** So many callers between two calls are worth waiting for, to write their requests together. */
+  /** With this many other callers about to send, a write is delayed to batch their requests. */
   private static final int MIN_CALLERS_TO_BATCH = 4;
-  /** The frames of so many calls fit in any socket buffer, so their write cannot block. */
+  /** The frames of this many calls fit in any socket buffer, so their write cannot block. */
   private static final int MAX_DIRECT_WRITE_CALLS = 4;
   private static final int MAX_BACKGROUND_RELEASES = 1024; // §3.3
 
@@ -38,10 +41,10 @@ final class Engine {
   final Threads threads = new Threads();
   final Outage outage = new Outage(this::warn);
   final Nesting holdNesting = new Nesting();
-  /** The same for acquire. Its tickets often move to another thread, so they only explain a timeout. */
+  /** Like holdNesting, for acquire. Such tickets often move between threads, so this only explains a timeout. */
   final Nesting acquireNesting = new Nesting();
   final Map<FencedLock.Owner, FencedLock.Entry> locks = new ConcurrentHashMap<>();
-  /** Callers that close waits for: they may have to return a grant, or they release or keep a ticket. */
+  /** Counts callers inside an acquire, release or keep. Close waits for them, since they may have to release. */
   final AtomicInteger activeCallers = new AtomicInteger();
 
   private final ReentrantLock lock = new ReentrantLock();
@@ -56,10 +59,9 @@ final class Engine {
   private Session current;
   private State state = State.OPEN;
   private boolean ticking;
-  /** How many background calls are not done. */
   private int backgroundReleases;
 
-  /** A closing client takes no acquires, but still releases. */
+  /** A CLOSING client rejects acquires, but still releases. */
   private enum State { OPEN, CLOSING, CLOSED }
 
   Engine(Settings settings) {
@@ -96,7 +98,7 @@ final class Engine {
     return call;
   }
 
-  /** Submit, for a caller that goes on to wait for the reply. It may block for a few milliseconds to read it. */
+  /** Like submit, for a caller that then awaits the reply. May block a few milliseconds to read it (see Inbox). */
   void submitAndRead(Call call) {
     send(call, true);
   }
@@ -107,7 +109,7 @@ final class Engine {
         : timer.schedule(() -> run(action), at - Clock.now(), TimeUnit.NANOSECONDS));
   }
 
-  /** Sleeps between half of this time and all of it, or until close. Call it without the lock. */
+  /** Sleeps for a random 50 to 100 % of this time, or until close. Call it without the lock. */
   void pause(long nanos) throws InterruptedException {
     closing.await(Threads.jitter(nanos), TimeUnit.NANOSECONDS);
   }
@@ -138,7 +140,7 @@ final class Engine {
     threads.join(Clock.now() + SECOND); // a servlet container reports those that outlive their application
   }
 
-  /** Submit, for code that has the lock. */
+  /** Like submit, for code that holds the lock. */
   void enqueue(Call call) {
     route(call);
     if (call.session != null) {
@@ -147,12 +149,12 @@ final class Engine {
     }
   }
 
-  /** Releases a grant that no caller has. */
+  /** Sends a compensating release, which frees a grant that no caller wants. */
   void compensate(long token, String keys) {
     enqueue(new Call('R', token, keys, Clock.now() + Call.TIMEOUT));
   }
 
-  /** Goes on with a job's unanswered release. After the lease, the token may be another holder's (§9.3). */
+  /** Retries an unanswered release until the lease expires. Later, the token may be another holder's (§9.3). */
   void releaseInBackground(Lease lease) {
     if (state != State.OPEN || backgroundReleases == MAX_BACKGROUND_RELEASES) {
       return;
@@ -165,7 +167,7 @@ final class Engine {
     enqueue(call);
   }
 
-  /** Undoes an attempt whose caller leaves without a ticket. */
+  /** Cancels an attempt whose caller leaves without a ticket, or releases its grant. */
   void abandon(Attempt attempt) {
     giveUp(attempt, "interrupted");
     if (attempt.reply != null && attempt.reply.op() == 'A') {
@@ -189,6 +191,7 @@ final class Engine {
     takeQueued().forEach(call -> refuse(call, why));
   }
 
+  /** Includes the lease in the tick, which renews and expires it. */
   void watch(Lease lease) {
     if (state == State.OPEN) {
       leases.add(lease);
@@ -206,7 +209,7 @@ final class Engine {
     return state == State.CLOSED;
   }
 
-  /** Why a call has no answer yet. */
+  /** Explains why a call has no answer yet. */
   String problem() {
     return current == null ? connector.problem() : "no reply from " + current.connection.address;
   }
@@ -216,17 +219,17 @@ final class Engine {
     return current;
   }
 
-  /** A holder reconnects without a call, so that operators see it as connected (§7.6). */
+  /** Whether the connector should dial. A holder reconnects even without a call, to show as connected (§7.6). */
   boolean needsSession() {
     return state != State.CLOSED && (current == null ? !queued.isEmpty() || !leases.isEmpty() : current.isSuspect());
   }
 
-  /** Whether the lease of a ticket may still run. */
   boolean mayHoldLock() {
     return !leases.isEmpty() || queued.stream().anyMatch(call -> call.forLiveTicket)
         || current != null && current.liveCalls().stream().anyMatch(call -> call.forLiveTicket);
   }
 
+  /** Makes a new connection the current session. Returns false if the client is closed. */
   boolean adopt(Connection connection) {
     if (state == State.CLOSED) {
       return false;
@@ -243,6 +246,7 @@ final class Engine {
     return true;
   }
 
+  /** Stops routing calls to the session. It still reads its outstanding replies. */
   void retire(Session session) {
     if (current == session) {
       current = null;
@@ -258,10 +262,11 @@ final class Engine {
     sessions.remove(session);
   }
 
+  /** Routes the call, then chooses which thread writes it (see Outbox) and reads its reply (see Inbox). */
   private void send(Call call, boolean mayRead) {
     Session session;
     int inFlight;
-    int awake; // other callers, which have their reply and may soon send again
+    int awake; // other callers that have their reply and may soon send again
     boolean reads = false;
     lock.lock();
     try {
@@ -310,8 +315,9 @@ final class Engine {
     maybeTick();
   }
 
+  /** Whether the call must stay queued until an earlier request is answered. */
   private boolean mustWait(Call call) {
-    if (call instanceof Attempt attempt) { // one that does not queue could meet its own lost grant
+    if (call instanceof Attempt attempt) { // a try-lock could find the key held by its own lost grant
       return attempt.wait.isOver()
           && attempt.wait.abandoned.stream().anyMatch(each -> each.cancel != null && !each.cancel.isDone());
     }
@@ -322,7 +328,7 @@ final class Engine {
   private void cancel(Attempt attempt, Session session) {
     if (session.connection.level == 0) {
       if (session.isWritable() && session.liveCalls().isEmpty()) {
-        retire(session); // its half-close removes the waiter
+        retire(session); // level 0 has no cancel, but a half-close removes the waiter
       }
       return;
     }
@@ -332,13 +338,13 @@ final class Engine {
       attempt.cancel = new Call('C', attempt.id, attempt.keys, deadline);
       session.send(attempt.cancel, now);
       session.outbox.flushAsync();
-    } else { // the caller may wait on through a long outage, and needs the confirmation then
+    } else { // the wait may outlast a long outage, and then needs the cancel's confirmation
       attempt.cancel = new Call('C', attempt.id, attempt.keys, Math.max(deadline, attempt.deadline));
       enqueue(attempt.cancel);
     }
   }
 
-  /** Fails a call for a reason that no retry changes. */
+  /** Fails a call for a reason that is not retryable. */
   private void refuse(Call call, String why) {
     if (call.copies == 0) {
       call.complete(null, new NotExecutedException(call + " was not executed: " + why));
@@ -373,7 +379,7 @@ final class Engine {
     }
   }
 
-  /** One scan for all deadlines, so that a short call costs no timer. An idle client does not tick. */
+  /** Checks all deadlines in one scan, so that a call needs no timer of its own. An idle client does not tick. */
   private void tick(long due) {
     try {
       long now = Clock.now();

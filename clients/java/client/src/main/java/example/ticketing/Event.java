@@ -5,14 +5,14 @@ import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.RejectedExecutionException;
 
 /**
- * Something that happens once. A thread that waits for it runs nothing else. In a ForkJoinPool, a wait for a
- * CompletableFuture would run other tasks, and they would reenter the thread's locks.
+ * A one-shot latch with a listener. It replaces CompletableFuture, whose wait may run other ForkJoinPool tasks on the
+ * waiting thread; those tasks could then reenter the thread's locks.
  */
 final class Event implements ForkJoinPool.ManagedBlocker {
   private final CountDownLatch latch = new CountDownLatch(1);
   private Runnable listener = () -> { };
 
-  /** Runs the action on the thread that sets the event, before waiters wake. Both need the engine's lock. */
+  /** Sets the listener, which runs before waiters wake. Setting and running it require the engine's lock. */
   void onSet(Runnable action) {
     listener = action;
   }
@@ -25,7 +25,7 @@ final class Event implements ForkJoinPool.ManagedBlocker {
     }
   }
 
-  /** The first half of set, for a thread that wakes the waiters only when it has left the engine's lock. */
+  /** The first half of set. The caller calls wake after it has released the engine's lock. */
   void runListener() {
     listener.run();
   }
@@ -34,7 +34,7 @@ final class Event implements ForkJoinPool.ManagedBlocker {
     latch.countDown();
   }
 
-  /** Ignores an interrupt if the event is set. A pool gets a spare thread meanwhile, so that the holder can go on. */
+  /** Ignores an interrupt if the event is set. A ForkJoinPool adds a spare thread, so the lock's holder can run. */
   void await() throws InterruptedException {
     try {
       ForkJoinPool.managedBlock(this);

@@ -3,15 +3,18 @@ package example.ticketing;
 import static example.ticketing.Clock.MILLISECOND;
 import static example.ticketing.Clock.SECOND;
 
-/** One change of a lease (§5). Each copy asks for the seconds that are right when it is written. */
+/**
+ * A request to change a lease's expiry: a renewal, a keep or expireAfter (§5). The protocol takes relative seconds,
+ * so each transmitted copy computes them anew, capped by the server's MAX_HOLD.
+ */
 final class Extension extends Call {
   static final long TOTAL_TIMEOUT = 15 * SECOND;
   static final long RETRY_DELAY = 100 * MILLISECOND;
 
   final Wire.Mode mode;
-  /** Of the latest copy. */
+  /** The seconds that the latest copy asked for. */
   long seconds;
-  /** After a K, the lease lasts until this instant, whichever copy was executed last. */
+  /** Once confirmed, the lease lasts at least until this instant, whichever copy was executed last. */
   long promisedUntil = Long.MAX_VALUE;
 
   private final Lease lease;
@@ -59,7 +62,7 @@ final class Extension extends Call {
     return seconds > Wire.MAX_LEASE_SECONDS ? TIMEOUT : SECOND;
   }
 
-  /** Whether fewer seconds may succeed. Below level 2, N does not say why. */
+  /** Whether a retry with fewer seconds may succeed. Below level 2, the reply N (not held) may also mean MAX_HOLD. */
   boolean mayExceedMaxHold() {
     Connection server = session.connection;
     return reply.refuses(Reply.ABOVE_MAX_HOLD) || reply.op() == 'N' && server.level < 2

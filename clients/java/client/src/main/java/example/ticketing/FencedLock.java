@@ -28,11 +28,11 @@ public final class FencedLock implements Lock {
   /** A thread's one ticket for a key. Only that thread uses it. */
   static final class Entry {
     private final Ticket ticket;
-    /** Lock calls that are not undone yet, by the limit of their kind of lock. No count is 0. */
+    /** Reentry counts by kind of lock (Options.limit). No count is 0. */
     private final Map<Integer, Integer> counts = new HashMap<>(2);
-    /** A lock call has thrown for the loss of the ticket, so the next one locks afresh. */
+    /** Whether a lock call has thrown because the ticket was lost. The next call then acquires anew. */
     private boolean lossReported;
-    /** The reported entry that this one has replaced, or null. Its unlock calls may still come. */
+    /** The lost entry that this one replaced, or null. Its unlock calls may still come. */
     private Entry replaced;
 
     private Entry(Ticket ticket) {
@@ -82,8 +82,8 @@ public final class FencedLock implements Lock {
   }
 
   /**
-   * Undoes one lock call of this kind. The last one of all kinds releases the key, and throws NotHeldException if
-   * the lock was lost.
+   * Undoes one lock call of this kind (exclusive, shared or semaphore). The thread's last unlock releases the key,
+   * and throws NotHeldException if the lock was lost.
    *
    * @throws IllegalMonitorStateException if this thread has not locked. That is also logged, because a Future or an
    *     executor would swallow it
@@ -154,7 +154,7 @@ public final class FencedLock implements Lock {
     }
     if (!entry.ticket.isHeld()) {
       entry.lossReported = true;
-      entry.ticket.release(); // throws, and frees what is left of the server's lease for the next call
+      entry.ticket.release(); // throws the loss, and frees the key on the server for the next call
     }
     if (entry.ticket.lease.options.limit != 1 && entry.ticket.lease.options.limit != options.limit) {
       throw new NotExecutedException("this thread shares \"" + key + "\", and cannot change its kind of lock");
@@ -174,7 +174,7 @@ public final class FencedLock implements Lock {
     return entry;
   }
 
-  /** A thread that never unlocks its lost locks must not collect them. */
+  /** Cuts the chain of lost entries, which would otherwise grow in a thread that never unlocks them. */
   private static Entry withoutReplaced(Entry entry) {
     if (entry != null) {
       entry.replaced = null;

@@ -4,8 +4,9 @@ import java.security.SecureRandom;
 import java.util.HexFormat;
 
 /**
- * The id and name in a client's hellos. The id is drawn for the first connection, because copies of a process that
- * were restored from one snapshot would otherwise share it, and cancel each other's attempts (§7.1).
+ * The client ID and holder name that a connection announces in its hello frame. The random ID is generated at the
+ * first connection. Otherwise processes restored from one snapshot would share it, and cancel each other's attempts
+ * (§7.1).
  */
 final class Identity {
   private final String clientName;
@@ -16,7 +17,7 @@ final class Identity {
     this.clientName = clientName;
   }
 
-  /** An empty name means the client's. The first call may block, so it must not have the engine's lock. */
+  /** Encodes a hello; an empty name means the client's. The first call may block: make it without the engine's lock. */
   synchronized byte[] hello(String name) {
     if (id == null) {
       byte[] bytes = new byte[16];

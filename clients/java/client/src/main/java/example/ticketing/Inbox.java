@@ -8,21 +8,28 @@ import java.util.List;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * Reads a session's replies, and wakes their callers. Its own thread does that, but stands by while a lone caller
- * makes calls in quick succession: a caller that reads its own reply saves two thread switches. A caller reads only
- * inside its call, so the connection is never unwatched for longer than STANDBY_INTERVAL.
+ * Reads a session's replies, and wakes their callers. One thread at a time reads the socket: the one in {@code
+ * reader}.
+ *
+ * <p>Normally that is the inbox's own thread. But a single caller that makes calls in quick succession saves two
+ * thread switches by reading its own replies. So when the only call in flight is answered within STANDBY_INTERVAL,
+ * the reader sets {@code reader} to null, and the inbox's thread stands by. The next lone caller claims the socket
+ * and reads once. Unless that read again leaves the session idle in time, it hands the socket back.
+ *
+ * <p>The inbox's thread also takes an unclaimed socket back after STANDBY_INTERVAL, so a closed connection or a
+ * redirect is noticed without a call.
  */
 final class Inbox {
   private static final long STANDBY_INTERVAL = MILLISECOND;
-  /** A read ignores interrupts, so a caller gives it up after this time. Java 17 spins through the last millisecond. */
+  /** Bounds a caller's read, which ignores interrupts. Java 17 spins through the timeout's last millisecond. */
   private static final int CALLER_READ_MILLIS = 10;
 
   private final Engine engine;
   private final Session session;
   private final Thread thread;
-  /** Who may read. Null only while no reply is due. It changes under the engine's lock. */
+  /** Null only while no reply is due. Written under the engine's lock. */
   private volatile Thread reader;
-  /** The latest call, if its caller could have read the reply, or null. Under the engine's lock. */
+  /** The latest call, if its caller was eligible to read the reply, or null. Guarded by the engine's lock. */
   private Call loneCall;
 
   Inbox(Engine engine, Session session) {
@@ -45,9 +52,9 @@ final class Inbox {
   }
 
   /**
-   * Like ensureReader, for the only unanswered call. If this returns true, the caller must readOnCallerThread.
-   * An interrupt of a
-   * virtual thread that reads would close the socket, and a TLS read can write, or call the user's trust manager.
+   * Like ensureReader, for the only call in flight. If this returns true, the caller must call readOnCallerThread. A
+   * virtual thread never reads, because an interrupt would close the socket. Nor does a caller with TLS, where a read
+   * can write, or call the user's trust manager.
    */
   boolean tryClaimRead(Call call) {
     if (engine.settings.tls() != null || Threads.isVirtual()) {
@@ -90,7 +97,7 @@ final class Inbox {
     } while (read(0));
   }
 
-  /** Returns false if the connection has failed. Callers wake when the lock is free, because they need it at once. */
+  /** Returns false if the connection has failed. Callers are woken after unlocking, because they need the lock next. */
   private boolean read(int timeoutMillis) {
     List<Call> answered = new ArrayList<>();
     try {

@@ -6,12 +6,12 @@ import java.util.Arrays;
 import java.util.List;
 
 /**
- * Who holds a key.
+ * The state of a key, as returned by {@link TicketingClient#inspect}.
  *
- * @param names of the 16 oldest holders
+ * @param names the names of the 16 oldest holders
  * @param limit the smallest limit among the holders: 1 if exclusive, 65535 for readers, 0 without a holder
- * @param left until the last of their leases expires
- * @param kept their work is done, and the lease runs out on purpose
+ * @param left the time until the last of those holders' leases expires
+ * @param kept the holders have finished, and left the key locked on purpose ({@link Options#keep})
  * @param reserved the key has no holder, but is reserved by a set that waits for another key
  * @param own this client is among the holders, or has that set
  * @param paused the server is recovering from a crash, so there may be unknown holders

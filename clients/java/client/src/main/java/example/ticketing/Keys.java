@@ -7,7 +7,7 @@ import java.util.Collection;
 import java.util.HexFormat;
 import java.util.Set;
 
-/** A key has 1..128 bytes of UTF-8, and no space or line break. */
+/** Builds and validates lock keys. A key has 1..128 bytes of UTF-8, and no space or line break. */
 public final class Keys {
   private static final int MAX_BYTES = 128;
   private static final int MAX_SET = 16;
@@ -47,7 +47,7 @@ public final class Keys {
     return key;
   }
 
-  /** Returns a set as the protocol spells it. */
+  /** Returns a set in wire format: sorted bytewise, and separated by spaces. */
   static String join(Collection<String> keys) {
     if (keys.isEmpty() || keys.size() > MAX_SET) {
       throw new IllegalArgumentException("a set has " + keys.size() + " keys, must be 1..16");

@@ -2,7 +2,14 @@ package example.ticketing;
 
 import static example.ticketing.Clock.SECOND;
 
-/** What the client knows of one grant, and its renewals (§5, §9). It changes only under the engine's lock. */
+/**
+ * The client's view of one grant: its state, expiry and renewals (§5, §9). Callers see it through a {@link Ticket}.
+ * It changes only under the engine's lock.
+ *
+ * <p>Every expiry counts from an instant before the server executed the request, so the client never believes in a
+ * lease that the server has expired. A <em>keep</em> leaves the key locked after the work is done. A <em>job</em> is
+ * work that the client itself runs under the lock.
+ */
 final class Lease {
   static final String REASON_FREED = "the server says that it is not held; an operator may have freed it";
   static final String REASON_NOT_STORED =
@@ -11,16 +18,16 @@ final class Lease {
   final String keys;
   final long token;
   final Options options;
-  /** The rules of hold apply, not those of acquire. */
+  /** Whether the lock was taken by hold, lead or FencedLock, and not by acquire. */
   final boolean isHold;
-  /** Its caller asked for renewals, and so means to end it, even after expireAfter. Close waits for that (§9.5). */
+  /** Whether the caller asked for renewals, and so is expected to release. Close waits for that (§9.5). */
   final boolean guardsWork;
   /** The grant lies between these two instants. */
   final long notGrantedAt;
   final long arrivedAt = Clock.now();
-  /** Set when the lease has its full length (§8.5), or has ended. */
+  /** Set when the lease has its full length, or tracking has stopped. A hold may first ask for less (§8.5). */
   final Event ready = new Event();
-  /** Only the thread that took the lock can release it, so renewals stop if it dies. */
+  /** Whether only the acquiring thread can release the lock. Renewals then stop if that thread dies. */
   volatile boolean threadBound;
 
   private final Engine engine;
@@ -30,11 +37,11 @@ final class Lease {
   /** Why the lock was lost, or null. */
   private volatile String loss;
   private volatile long expires;
-  /** How early the work is told to stop (§6.3). */
+  /** The ticket expires this much early, so that the work has time to stop (§6.3). */
   private volatile long margin;
-  /** Tells the work of a loss. Null before the work, after it, and if it has not asked. */
+  /** Reports a loss to the work. Null before and after the work, or if nothing is to be reported. */
   private Runnable lossNotifier;
-  /** The thread on which another hold of these keys is nested, or null. */
+  /** The thread under which nesting counts these keys, or null. */
   private Thread nestingThread;
   private boolean renews;
   private long renewAt;
@@ -44,9 +51,9 @@ final class Lease {
   /** Why the last extension failed, or null. */
   private String renewalError;
 
-  /** The states of §9.1. */
+  /** The states of §9.1. A loss is final. */
   enum State {
-    /** Only this state is renewed, and says that it is held. */
+    /** The only state in which the lease is renewed and Ticket.isHeld is true. */
     HELD,
     /** A keep is in flight. If it is refused, the previous state returns. */
     KEEPING,
@@ -65,7 +72,7 @@ final class Lease {
     }
   }
 
-  /** What a refused change of the expiry restores. */
+  /** The values to restore if a keep or expireAfter is refused. */
   record Snapshot(State state, long expires, long margin, boolean renews) {}
 
   Lease(Engine engine, Attempt grant) {
@@ -87,7 +94,7 @@ final class Lease {
     }
   }
 
-  /** How much of its lease a job needs to start. With less, there is no time to extend it (§8.4). */
+  /** The least lease that must be left for a job to start, so that there is time to renew (§8.4). */
   static long jobBudget(long leaseSeconds) {
     return leaseSeconds * SECOND / 4;
   }
@@ -147,7 +154,7 @@ final class Lease {
     }
   }
 
-  /** Returns the state as of now. Every change begins with this, so an expired ticket never becomes valid again. */
+  /** Applies expiry and returns the state. Every change starts here, so an expired ticket never becomes valid again. */
   State refresh() {
     if (state.protectsWork() && Clock.now() >= expires - margin) {
       String why = renewalError == null && renews ? "no renewal was confirmed in time" : renewalError;
@@ -161,7 +168,7 @@ final class Lease {
     return state;
   }
 
-  /** Stops renewals before a keep or expireAfter, which may end the lease at this instant. */
+  /** Stops renewals before a keep or expireAfter, which may shorten the lease to until. */
   Snapshot beginChange(long until, Wire.Mode mode) {
     Snapshot before = new Snapshot(state, expires, margin, renews);
     stopRenewing();
@@ -192,7 +199,7 @@ final class Lease {
     afterFailedChange(why);
   }
 
-  /** The change was refused. Outside a job the lease still runs out, because nobody may ever end it (§9.2). */
+  /** Handles a refused change. Renewals resume only in a job, because otherwise nobody may ever release (§9.2). */
   void undoChange(Snapshot before, boolean inJob, String why) {
     if (state == State.LOST) {
       return;
@@ -211,7 +218,7 @@ final class Lease {
     expires = Math.max(expires, until);
   }
 
-  /** A closed client could not tell the work of an expiry later. */
+  /** Reports the loss now, because a closed client can neither renew nor report the expiry later. */
   void handleClose() {
     if (state.protectsWork() && (renews || guardsWork && lossNotifier != null)) {
       lose(Engine.CLOSED);
@@ -236,7 +243,7 @@ final class Lease {
     }
   }
 
-  /** No work relies on the lock any more, so a later loss is nothing to report. */
+  /** Stops renewals and loss reports, once no work relies on the lock. */
   void stopTracking() {
     lossNotifier = null;
     setNestingThread(null);

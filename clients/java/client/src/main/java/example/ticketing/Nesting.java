@@ -4,7 +4,7 @@ import java.util.Arrays;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** Which thread holds which keys, to refuse a hold that would wait for itself (§8.3). */
+/** Tracks which thread holds which keys, to reject a nested hold that would deadlock on itself (§8.3). */
 final class Nesting {
   private final Map<Claim, Holds> claims = new ConcurrentHashMap<>();
 
@@ -31,7 +31,7 @@ final class Nesting {
     return Arrays.stream(keys.split(" ")).anyMatch(key -> claims.containsKey(new Claim(Thread.currentThread(), key)));
   }
 
-  /** Counts a hold in with 1, and out with -1. */
+  /** Adds a hold (change is 1) or removes one (-1). */
   void add(Thread thread, String keys, int limit, int change) {
     for (String key : keys.split(" ")) {
       claims.merge(new Claim(thread, key), new Holds(change, limit == 1), Holds::plus);

@@ -70,7 +70,10 @@ public final class Options {
     return withLimit(Wire.SHARED);
   }
 
-  /** Leaves the key locked until this long after the grant. The default wait is then at most a third of it. */
+  /**
+   * Leaves the key locked after the work, until this long after the grant, so that another host does not repeat the
+   * job. The default wait is then at most a third of this time.
+   */
   public Options keep(Duration time) {
     return new Options(wait, longWait, leaseSeconds, limit, holdNanos("keep", time), autoExtend, onLost, name);
   }

@@ -7,14 +7,14 @@ import java.util.List;
 import java.util.function.Consumer;
 
 /**
- * Warns when lead reaches no server. It never fails for that, and would look like a standby (§6.3). It runs under the
- * engine's lock.
+ * Logs one warning per outage while {@link TicketingClient#lead} cannot reach any server. Lead retries forever, so it
+ * would otherwise look like a healthy standby (§6.3). Guarded by the engine's lock.
  */
 final class Outage {
-  /** From the first failed connection. A failover is over by then. */
+  /** Longer than a failover takes. */
   private static final long WARN_AFTER = 5 * SECOND;
 
-  /** The keys of the calls of lead that run. */
+  /** The keys of the running lead calls. */
   private final List<String> candidacies = new ArrayList<>();
   private final Consumer<String> log;
   /** When the first connection failed, or null. */
@@ -33,7 +33,7 @@ final class Outage {
     candidacies.remove(key);
   }
 
-  /** A connection has ended before its hello was answered. */
+  /** Records a connection that failed before its handshake was complete. */
   void handleFailure(String reason, long now) {
     if (candidacies.isEmpty()) {
       end();

@@ -5,14 +5,20 @@ import java.io.IOException;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
 
-/** Writes a connection's frames in order and in batches. Only its own thread ever blocks on a full socket. */
+/**
+ * Writes a connection's frames in order and in batches.
+ *
+ * <p>Frames are appended under the engine's lock, and written outside it by the thread that holds writeLock. Normally
+ * that is the outbox's own thread, the only one that may block on a full socket. With few calls in flight, the socket
+ * buffer has room, so a caller writes directly and saves a thread switch. With many active callers, the outbox's
+ * thread yields first, to collect a larger batch. Engine.send chooses among the three.
+ */
 final class Outbox {
   private final Connection connection;
   private final ByteArrayOutputStream frames = new ByteArrayOutputStream();
   private final ReentrantLock writeLock = new ReentrantLock();
   private final Thread thread;
   private volatile boolean closed;
-  /** The thread has been woken, and will yield before it takes the next batch. */
   private volatile boolean yieldRequested;
 
   Outbox(Connection connection, Threads threads) {
@@ -21,7 +27,7 @@ final class Outbox {
     thread.start();
   }
 
-  /** The frame leaves with the next flush. */
+  /** Buffers the frame until the next flush. */
   void add(byte[] frame) {
     frames.writeBytes(frame);
   }
@@ -38,7 +44,7 @@ final class Outbox {
     }
   }
 
-  /** Saves a thread switch. For a caller that knows that the socket buffer has room. */
+  /** The caller must know that the socket buffer has room. A large batch is left to the outbox's thread. */
   void flushOnCallerThread() {
     if (writeLock.tryLock()) {
       try {
@@ -78,7 +84,7 @@ final class Outbox {
     try {
       connection.halfClose();
     } catch (IOException ignored) {
-      // It is closed already.
+      // The socket is already closed.
     }
   }
 

@@ -30,7 +30,10 @@ import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 
-/** Reads certificate and key files, however an editor has saved or joined them. */
+/**
+ * Builds an SSLContext from certificate and key files. Like the {@code ticketing} command, it accepts concatenated
+ * files and skips damaged blocks, so that the same files work for both.
+ */
 final class Pem {
   private static final Map<String, String> SIGNATURES = Map.of("EC", "SHA256withECDSA", "RSA", "SHA256withRSA");
   private static final int DER_SEQUENCE = 0x30;
@@ -81,7 +84,7 @@ final class Pem {
     return trust.getTrustManagers();
   }
 
-  /** A PKCS #12 store would refuse a chain that is out of order, or has a certificate too many. */
+  /** Prefers JKS: a PKCS #12 store would reject a chain that is out of order, or has an extra certificate. */
   private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
     KeyStore store = KeyStore.getInstance(Security.getAlgorithms("KeyStore").contains("JKS") ? "JKS"
         : KeyStore.getDefaultType());
@@ -89,7 +92,7 @@ final class Pem {
     return store;
   }
 
-  /** A file in which the command finds certificates has no others here. Any other file may be DER or PKCS #7. */
+  /** Reads the CERTIFICATE blocks, as the command does. Only if there are none, tries other labels, PKCS #7 and DER. */
   private static List<Certificate> certificates(Path path, boolean isChain)
       throws IOException, GeneralSecurityException {
     byte[] file = Files.readAllBytes(path);
@@ -127,7 +130,7 @@ final class Pem {
     }
   }
 
-  /** Returns null if the file has only other keys. Like the command, it does not trust a label to name the encoding. */
+  /** Returns the private key that matches publicKey, or null. Labels can be wrong, so both encodings are tried. */
   private static PrivateKey readKey(Path path, PublicKey publicKey) throws IOException, GeneralSecurityException {
     List<PemBlock> blocks = PemBlock.parse(Files.readAllBytes(path)).stream()
         .filter(block -> block.label().matches("(?!ENCRYPTED)(.* )?PRIVATE KEY") && !block.isEncrypted()).toList();
@@ -143,14 +146,14 @@ final class Pem {
             return key;
           }
         } catch (InvalidKeySpecException | InvalidKeyException | SignatureException ignored) {
-          // It has the other encoding, or is another kind of key.
+          // Wrong encoding or algorithm: try the next.
         }
       }
     }
     return null;
   }
 
-  /** Java reads only PKCS #8: a version, the algorithm with which the public key begins, and the older encoding. */
+  /** Wraps a PKCS #1 or SEC 1 key in PKCS #8, the only encoding Java reads. The public key supplies the algorithm. */
   private static byte[] toPkcs8(byte[] key, byte[] publicKey) {
     int start = publicKey[1] < 0 ? 2 + (publicKey[1] & 0x7f) : 2;
     byte[] algorithm = Arrays.copyOfRange(publicKey, start, start + 2 + publicKey[start + 1]);

@@ -10,12 +10,12 @@ import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** A block of a PEM file. It counts only where it does for the command, so one that is commented out does not. */
+/** A block of a PEM file. As in the {@code ticketing} command, a block that is commented out or indented is ignored. */
 record PemBlock(String label, String headers, byte[] bytes) {
   private static final Pattern BLOCK = Pattern.compile(
       "^-----BEGIN (.*)-----[ \t]*\r?\n((?:.*:.*\n)*+)([A-Za-z0-9+/= \t\r\n]*)^-----END \\1-----[ \t]*\r?$",
       Pattern.MULTILINE | Pattern.UNIX_LINES);
-  /** Where files were joined: at a byte order mark, or without a newline. */
+  /** Matches the seam between concatenated files: a byte order mark, or a missing newline. */
   private static final Pattern JOINT =
       Pattern.compile("\u00ef\u00bb\u00bf|\u00ff\u00fe|\u00fe\u00ff|(?<=-----)(?=-----BEGIN)");
 
@@ -30,7 +30,7 @@ record PemBlock(String label, String headers, byte[] bytes) {
           blocks.add(new PemBlock(block.group(1), block.group(2), Base64.getDecoder().decode(base64)));
         }
       } catch (IllegalArgumentException ignored) {
-        // Its padding is misplaced.
+        // The base64 padding is misplaced.
       }
     }
     return blocks;

@@ -7,11 +7,12 @@ import java.net.InetSocketAddress;
 import java.net.SocketTimeoutException;
 
 /**
- * Decides when a TLS handshake gets all the time that a server allows (§2.13). It runs under the engine's lock.
+ * Decides when a TLS handshake gets the long timeout (§4.3). Guarded by the engine's lock.
  *
- * <p>All clients of a lost leader reconnect at once, and the other nodes need seconds for their handshakes. A client
- * that hangs up on a busy node adds to the load, but one that waits for a frozen node loses time. So the first slow
- * node gets the usual time, in case it is frozen. If the next one is slow too, or a redirect names it, it is busy.
+ * <p>All clients of a lost leader reconnect at once, and the other nodes need seconds for the handshakes. A client
+ * that gives up on a busy node adds to the load, but one that waits for a frozen node loses time. So for 30 s after a
+ * loss, the first slow node gets the usual timeout, in case it is frozen. Any further node, or one that a redirect
+ * names, is presumed busy and gets HANDSHAKE_MILLIS.
  */
 final class ReconnectStorm {
   static final int HANDSHAKE_MILLIS = 10_000;
@@ -23,7 +24,7 @@ final class ReconnectStorm {
   /** The first other server that has timed out since the last session began, or null. */
   private InetSocketAddress slow;
 
-  /** A server has closed its session, or is silent. One that is busy with the clients of another is not lost. */
+  /** Records a closed or silent session. Silence during a storm is ignored, since that server may just be busy. */
   void handleLoss(InetSocketAddress server, boolean silent) {
     if (!silent || !inStorm()) {
       lost = server;

@@ -1,8 +1,8 @@
 package example.ticketing;
 
 /**
- * The work has run, but closing its ticket failed. The cause is a {@link NotHeldException} if the lock was lost.
- * It is of none of the three error classes, because those tell a caller to try the work again.
+ * The work has run, but closing its ticket failed. The cause is a {@link NotHeldException} if the lock was lost. This
+ * class is separate from not granted, not executed and indeterminate, because callers retry the work on those.
  */
 public final class ReleaseException extends TicketingException {
   private static final long serialVersionUID = 1;

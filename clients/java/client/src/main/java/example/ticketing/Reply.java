@@ -6,7 +6,12 @@ import java.net.ProtocolException;
 import java.nio.ByteBuffer;
 import java.util.Arrays;
 
-/** A frame from the server. */
+/**
+ * A frame from the server: an op byte, a fixed binary header, and text (usually the keys) up to a newline.
+ *
+ * <p>The ops are A granted, T timed out, B busy, U unavailable, V unsupported, R released, K extended, N not held, C
+ * cancelled, I inspected, H hello, F refused with a reason, M redirect, L leader hint and E error.
+ */
 record Reply(char op, ByteBuffer header, String text) {
   static final int UNAVAILABLE = 1;
   static final int ABOVE_MAX_HOLD = 2;
@@ -67,7 +72,7 @@ record Reply(char op, ByteBuffer header, String text) {
     return header.get(9) & 0xff;
   }
 
-  /** Whether this can answer a kind of request: A, R, K, C or I. */
+  /** Whether this reply can answer a request of this {@link Call#kind}. */
   boolean answers(char kind) {
     return switch (op) {
       case 'F' -> kind == header.get(8);

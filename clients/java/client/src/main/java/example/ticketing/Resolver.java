@@ -16,13 +16,16 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.regex.Pattern;
 
-/** Looks up names on threads of its own (§4.2). A slow look-up outlives its connection, and serves a later one. */
+/**
+ * Resolves host names on background threads, and falls back to the previous answer if DNS is slow or fails (§4.2). A
+ * look-up that outlasts its caller's timeout keeps running, and serves a later connection.
+ */
 final class Resolver {
   private static final int STALE_AFTER_MILLIS = 250;
   private static final Pattern LITERAL = Pattern.compile("[0-9.]+|.*:.*");
   /**
-   * The JVM reports every failure as an UnknownHostException. These are the texts of glibc, musl, macOS and Windows for
-   * "no such host". A failure from the JVM's cache has no text, and repeats one that has had its effect.
+   * The JVM reports every failure as an UnknownHostException. These are the texts of glibc, musl, macOS and Windows
+   * for "no such host". A failure from the JVM's cache has no text, but the original one was already recorded.
    */
   private static final Pattern NO_SUCH_HOST =
       Pattern.compile("not known|No address associated|does not resolve|no usable address|No such host|in hosts file");
@@ -31,7 +34,7 @@ final class Resolver {
   private final Lookup lookup;
   private final Map<String, FutureTask<InetAddress[]>> lookups = new ConcurrentHashMap<>();
   private final Map<String, InetAddress[]> previous = new ConcurrentHashMap<>();
-  /** The message, if a look-up has said "no such host" since the previous answer. */
+  /** By host: the error message, if a look-up has said "no such host" since the previous answer. */
   private final Map<String, String> noSuchHost = new ConcurrentHashMap<>();
 
   /** "No such host" for a host that had addresses before. Another server may have them by now. */
@@ -72,7 +75,10 @@ final class Resolver {
     return order;
   }
 
-  /** A caller that uses the previous answer after "no such host" does not wait for a slow look-up then either. */
+  /**
+   * After "no such host", the previous answer comes only in an UnknownHost. With allowStale the caller will use it,
+   * so the wait for a slow look-up stays short.
+   */
   InetAddress[] resolve(String host, int timeoutMillis, boolean allowStale) throws IOException {
     if (!isName(host)) {
       return lookup.find(host);
@@ -95,7 +101,7 @@ final class Resolver {
     } catch (TimeoutException e) {
       failure = new IOException("the DNS look-up has not finished in time");
     }
-    String why = noSuchHost.get(host); // first, or a look-up that succeeds in between would vouch for the old addresses
+    String why = noSuchHost.get(host); // read first, or a concurrent success could make stale addresses look valid
     InetAddress[] found = previous.get(host);
     if (found == null) {
       throw failure;

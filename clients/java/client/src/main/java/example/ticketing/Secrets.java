@@ -24,8 +24,11 @@ import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
- * Chooses the secret of each connection (§4.1). It belongs to the connector's thread. A secret need not be UTF-8, so
- * these strings have one character for each byte.
+ * Chooses the secret for each connection, so that it can be rotated (§4.1). The source is read again before each
+ * dial. After a rejection, the next candidate is tried: the secret, its variant with a byte order mark, then the
+ * secret that was last accepted.
+ *
+ * <p>Only the connector's thread uses this class. A secret need not be UTF-8, so the strings hold one char per byte.
  */
 final class Secrets {
   private static final int MAX_FILE_BYTES = 64 << 10; // the server's limit too
@@ -34,12 +37,12 @@ final class Secrets {
   private static final String BYTE_ORDER_MARK = "\u00ef\u00bb\u00bf";
 
   private final Supplier<List<String>> source; // null if the secret never changes
-  private List<String> variants; // of the last secret; empty if the client has none
-  private String accepted; // by a server, most recently
-  private int firstVariant; // the spelling to begin with
-  private int rejects; // since the secret has changed or was accepted
-  private FutureTask<List<String>> pendingRead; // in flight, or finished after its connection went on
-  private boolean warned; // since the last read that succeeded in time
+  private List<String> variants; // empty if the client has no secret
+  private String accepted; // the last secret that a server accepted, or null
+  private int firstVariant; // index into variants
+  private int rejects; // rejections since the secret changed or was accepted
+  private FutureTask<List<String>> pendingRead; // the read that is in flight, or finished too late for its connection
+  private boolean warned; // reset by a read that succeeds in time
 
   private Secrets(List<String> variants, Supplier<List<String>> source) {
     this.variants = variants;
@@ -66,7 +69,7 @@ final class Secrets {
     });
   }
 
-  /** Asks the source, and waits briefly for it. A slow read serves a later connection. */
+  /** Reads the source again, and waits briefly for the result. A slow read serves a later connection. */
   void refresh(Consumer<String> warn) {
     if (source == null) {
       return;
@@ -77,7 +80,7 @@ final class Secrets {
     boolean fresh = pendingRead == null;
     if (fresh) {
       pendingRead = new FutureTask<>(source::get);
-      Threads.create("secret", pendingRead).start(); // close does not wait for users' code
+      Threads.create("secret", pendingRead).start(); // not an internal thread: close must not wait for user code
     }
     if (await(rejects > 0 ? WAIT_IF_REJECTED : WAIT, warn) && fresh) {
       warned = false;
@@ -157,6 +160,7 @@ final class Secrets {
     return variants(bytesOf(text));
   }
 
+  /** Decodes UTF-16 if the file looks like it, with or without a byte order mark. */
   private static List<String> parse(byte[] file) {
     String raw = new String(file, ISO_8859_1);
     if (file.length < 4 || file.length % 2 != 0 || raw.indexOf(0) < 0) {
@@ -170,12 +174,13 @@ final class Secrets {
     return variants(wide.chars().allMatch(c -> c > 0 && c < 0x100) ? bytesOf(wide) : raw);
   }
 
+  /** The secret is the first line that is not blank or a comment. A file's only line is never a comment. */
   private static List<String> variants(String file) {
     List<String> lines = Arrays.stream(file.replaceFirst("^" + BYTE_ORDER_MARK, "").split("\r*(\n|\\z)"))
         .filter(line -> !line.matches("[ \t\r]*")).toList();
     String secret = lines.stream().filter(line -> lines.size() == 1 || !line.matches("(?s)[ \t]*#.*")).findFirst()
         .orElseThrow(() -> new IllegalArgumentException("secret has only blank lines and comments"));
-    String marked = BYTE_ORDER_MARK + secret; // as older servers read such a file
+    String marked = BYTE_ORDER_MARK + secret; // older servers keep the mark as part of the secret
     return file.startsWith(marked) ? List.of(secret, marked) : List.of(secret);
   }
 

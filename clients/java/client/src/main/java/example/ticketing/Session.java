@@ -10,7 +10,33 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 
-/** A connection past its hellos, with its unanswered calls. It runs under the engine's lock. */
+/**
+ * An established connection and its unanswered calls. Guarded by the engine's lock.
+ *
+ * <p><b>Silence.</b> A frozen server, a partition or a NAT that drops the connection sends no close, and looks like a
+ * server on which an acquire simply waits. So while calls are pending, the session measures the time since the last
+ * reply, and escalates (§2.12, §2.13, §7.8):
+ * <ol>
+ * <li>It sends a ping (a repeated hello): after 0.5 s if a reply is due at once (<em>urgent</em>), else after 1 s in
+ *     a cluster, else after 5 s.
+ * <li>If the ping is unanswered for 0.5 s, the session is <em>silent</em>. With acquires pending it gets 1 s, because
+ *     replacing it fails their attempts.
+ * <li>A silent session that is urgent or in a cluster is <em>suspect</em>. It stays in use while the {@link
+ *     Connector} dials, and is replaced when a new connection completes its handshake. Any reply clears the
+ *     suspicion.
+ * <li>After 10 s without a reply, the session is closed regardless.
+ * </ol>
+ *
+ * <p>When a session closes, idempotent calls are resent. Acquires that may have been executed fail as indeterminate
+ * and are cancelled; {@link Wait} decides whether to try again.
+ *
+ * <p><b>Channels.</b> A request on a replaced connection could still execute after a later request on the new one: an
+ * acquire after its cancel, for example. Protocol level 2 prevents that (E8). Each connection names a channel and an
+ * increasing generation, and the server closes the client's previous connection on that channel before it serves the
+ * new one. So an old request executes first or never. This client uses only channel 0, so a replacement also ends the
+ * old connection's attempts. Below level 2, a replaced session to the same server is retired instead: it takes no new
+ * calls, but reads its late replies.
+ */
 final class Session {
   private static final long HUNG_TIMEOUT = 10 * SECOND;
   private static final long LINGER_TIMEOUT = 30 * SECOND;
@@ -21,27 +47,30 @@ final class Session {
   final Inbox inbox;
 
   private final Engine engine;
-  /** In the order sent. A call that was given up stays, so that its reply is never taken for a later call's. */
+  /** Calls by ID, in the order sent. An abandoned call stays as a tombstone, to match its late reply. */
   private final Map<Long, List<Call>> unanswered = new LinkedHashMap<>();
-  /** By keys: the one probe in flight. */
+  /** The probe in flight for each key or set. */
   private final Map<String, Probe> probes = new HashMap<>();
-  /** How many calls unanswered has. */
+  /** The number of calls in unanswered. */
   private int inFlight;
-  /** Counted in ticks, so that a pause of this process does not count as the server's silence. */
+  /** Time without a reply. It is counted in ticks, so that a stall of this process is not blamed on the server. */
   private long silence;
-  /** The silence at which a ping was sent, or 0. */
+  /** The value of silence when the outstanding ping was sent, or 0. */
   private long silenceAtPing;
-  private long lingered;
-  /** When the last call was sent. */
+  private long lingered; // time since a retired session was half-closed
   private long lastSentAt = Clock.now();
   /** The name of the last hello (§7.11). Empty means the client's. */
   private String name = "";
-  /** The latest attempt that needs a check, until something is received. */
+  /** The latest attempt that needs a liveness check. Any reply clears it. */
   private Attempt uncheckedAttempt;
   private boolean urgent;
   private boolean hasWaiters;
   private boolean closed;
 
+  /**
+   * A release of token 0, which the server always answers with N. If the N arrives before an attempt's grant, the
+   * grant was made after sentAt (§2.11).
+   */
   private record Probe(long sentAt, List<Attempt> attempts) {}
 
   Session(Engine engine, Connection connection) {
@@ -56,7 +85,7 @@ final class Session {
     return unanswered.isEmpty();
   }
 
-  /** Whether a reply is still of use. That to a call which was given up may be a grant to release. */
+  /** Whether close should wait for a reply. The reply to an abandoned call may be a grant to release. */
   boolean needsReply() {
     return unanswered.values().stream().flatMap(List::stream).anyMatch(call -> !call.background || !call.isDone());
   }
@@ -73,7 +102,6 @@ final class Session {
     return urgent;
   }
 
-  /** Whether to look for a replacement (§2.13, §7.8). That would cost the waiters their attempts, so they delay it. */
   boolean isSuspect() {
     return isSilent() && (urgent || inCluster());
   }
@@ -83,7 +111,7 @@ final class Session {
         .filter(call -> !call.isDone() && call.session == this).toList();
   }
 
-  /** Whether an earlier extension could still execute after this one. Level 2 rules that out (§5.5). */
+  /** Whether an earlier extension of the token could still execute after next. Channels rule that out (§5.5). */
   boolean hasEarlierExtension(Extension next) {
     return connection.level < 2
         && unanswered.getOrDefault(next.id, List.of()).stream().anyMatch(call -> call.kind == 'K' && call != next);
@@ -113,6 +141,7 @@ final class Session {
     inFlight++;
   }
 
+  /** If stalled, this tick ran late, so replies may be waiting unread. */
   void tick(long now, boolean stalled) {
     List<Call> live = liveCalls();
     urgent = needsLivenessCheck(live) || live.stream().anyMatch(Call::isUrgent);
@@ -139,7 +168,10 @@ final class Session {
     }
   }
 
-  /** A replacement would fail a plain waiter, whose probes keep a NAT from dropping the connection anyway. */
+  /**
+   * Skips the check while an acquire that cannot be repeated waits: a replacement would fail it, and its probes keep
+   * a NAT's entry alive anyway.
+   */
   private boolean needsLivenessCheck(List<Call> live) {
     return uncheckedAttempt != null && !uncheckedAttempt.isDone()
         && live.stream().noneMatch(call -> call instanceof Attempt attempt && !attempt.wait.survives);
@@ -204,7 +236,7 @@ final class Session {
     return new Probe(now, new ArrayList<>());
   }
 
-  /** A retired session reads on, because late grants must be released (§2.7). */
+  /** Half-closes a retired session, but keeps reading, because late grants must be released (§2.7). */
   private void linger() {
     outbox.close();
     lingered += Engine.TICK;
@@ -213,7 +245,7 @@ final class Session {
     }
   }
 
-  /** Adds the call that the reply has finished, if its caller must still be woken. */
+  /** Handles one reply. If the caller of the completed call must still be woken, adds the call to answered. */
   void handle(Reply reply, List<Call> answered) {
     if (closed) {
       return;
@@ -235,6 +267,10 @@ final class Session {
     }
   }
 
+  /**
+   * Handles a redirect (M), an error (E) or a leader hint (L). After M and three of the errors, no unanswered request
+   * has been executed, so all can be resent.
+   */
   private void handleNotice(Reply notice) {
     if (engine.session() == this) {
       engine.connector.handleNotice(connection.address, notice);

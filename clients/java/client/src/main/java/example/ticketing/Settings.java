@@ -10,10 +10,10 @@ import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 
 /**
- * What a client connects with.
+ * A client's configuration.
  *
  * @param tls null for plaintext
- * @param name null for the default
+ * @param name the holder name, or null for "host program[pid]"
  */
 record Settings(List<String> addresses, Secrets secrets, SSLContext tls, String name) {
   private static final int MAX_NAME_BYTES = 96;

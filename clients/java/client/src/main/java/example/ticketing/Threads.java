@@ -8,7 +8,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
-/** The client's threads are daemons, so they never keep the JVM alive. */
+/** Creates the client's threads, and has helpers for backoff. All threads are daemons, so the JVM can always exit. */
 final class Threads {
   private static final MethodHandle IS_VIRTUAL = findIsVirtual();
 
@@ -22,7 +22,7 @@ final class Threads {
     return thread;
   }
 
-  /** Waits for the client's own threads, whatever interrupts arrive. A DNS look-up can outlast the deadline. */
+  /** Waits uninterruptibly for the internal threads. A DNS look-up can outlast the deadline. */
   void join(long deadline) {
     while (internal.stream().anyMatch(thread -> thread.isAlive() && thread != Thread.currentThread())
         && Clock.now() < deadline) {
@@ -59,7 +59,7 @@ final class Threads {
     return ThreadLocalRandom.current().nextLong(nanos / 2, nanos + 1);
   }
 
-  /** Sleeps between half of this time and all of it, or until an interrupt, which stays set. */
+  /** Sleeps for a random 50 to 100 % of this time. An interrupt cuts the sleep short, and stays set. */
   static void backOff(long nanos) {
     try {
       TimeUnit.NANOSECONDS.sleep(jitter(nanos));

@@ -15,16 +15,16 @@ public final class Ticket implements AutoCloseable {
 
   private final Engine engine;
   private final ReentrantLock changeLock = new ReentrantLock();
-  /** A job's work runs, so the client will end the lease itself. */
+  /** Whether the client is running work under this ticket (a job), and will release or keep the lock afterwards. */
   private volatile boolean inJob;
-  /** A keep may have succeeded, so lead must not repeat the work. */
+  /** Whether a keep may have succeeded, in which case lead must not repeat the work. */
   private volatile boolean mayHaveKept;
-  /** The caller has had the loss as the error of a release or keepFor. */
+  /** Whether release or keepFor has already thrown because the lock was lost. */
   private volatile boolean lossReported;
   private Future<?> timedRelease;
   private long releaseDue = Long.MAX_VALUE;
   private volatile boolean releaseConfirmed;
-  /** The last release is resent in the background if it gets no answer (§9.3). */
+  /** Whether an unanswered final release is retried in the background (§9.3). */
   private boolean resendInBackground;
 
   Ticket(Engine engine, Lease lease) {
@@ -59,8 +59,8 @@ public final class Ticket implements AutoCloseable {
   }
 
   /**
-   * Stops automatic extension, and lets the lock expire this long from now, which may be sooner than before.
-   * A lock that reaches MAX_HOLD can be about a second shorter; {@link #remaining} tells.
+   * Stops automatic extension, and lets the lock expire this long from now, which may be sooner than before. A lock
+   * that reaches MAX_HOLD can be about a second shorter; see {@link #remaining}.
    *
    * @throws NotHeldException if the lock was lost or released
    */
@@ -114,7 +114,7 @@ public final class Ticket implements AutoCloseable {
     }
   }
 
-  /** Runs the work and closes. Failed work is not kept, and its error takes precedence (§9.3). */
+  /** Runs the work, then closes. If the work fails, the keep option is ignored and the work's error wins (§9.3). */
   <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
     inJob = true;
     try {
@@ -130,7 +130,7 @@ public final class Ticket implements AutoCloseable {
     close();
   }
 
-  /** Makes this thread that of a job, unless the lock is lost already. */
+  /** Registers this thread as the one that runs the work. Returns false if the lock is already lost. */
   boolean beginJob() {
     inJob = true;
     return engine.get(() -> {
@@ -146,7 +146,7 @@ public final class Ticket implements AutoCloseable {
     return engine.get(lease::refresh) == State.LOST && !mayHaveKept;
   }
 
-  /** The work is over (§9.3). Whatever the server answers, the lease is neither renewed nor watched afterwards. */
+  /** Keeps or releases the lock after the work (§9.3). Renewals stop whatever the server answers. */
   void endWork(boolean appliesKeep) {
     long until = lease.arrivedAt + lease.options.keepNanos;
     change(state -> {
@@ -212,7 +212,7 @@ public final class Ticket implements AutoCloseable {
     Call call = new Call('R', lease.token, lease.keys, Clock.now() + Call.TIMEOUT);
     if (lost) {
       engine.submit(call);
-      throw notHeld(); // no answer would change that, and a successor may be at work already
+      throw notHeld(); // do not wait for the reply: another holder may already be running
     }
     call.forLiveTicket = true;
     engine.submitAndRead(call);
@@ -238,6 +238,7 @@ public final class Ticket implements AutoCloseable {
     }
   }
 
+  /** Moves the expiry to until, for a keep or expireAfter, and records the outcome in the lease. */
   private void expireAt(long until, Wire.Mode mode) {
     Lease.Snapshot before = engine.get(() -> lease.refresh().protectsWork() ? lease.beginChange(until, mode) : null);
     if (before == null) {
@@ -292,13 +293,13 @@ public final class Ticket implements AutoCloseable {
       }
     } catch (NotExecutedException e) {
       if (e instanceof UnsupportedException && until <= before.expires() + lease.arrivedAt - lease.notGrantedAt) {
-        return lease.expires(); // the lease suffices (§5.4)
+        return lease.expires(); // above MAX_HOLD, but the current lease is long enough (§5.4)
       }
       throw resent ? Call.asIndeterminate(e) : e;
     }
   }
 
-  /** The server counts whole seconds. A short lock is worth a timer for the fraction. */
+  /** Schedules a release at the exact instant if it is near, because the server rounds leases up to whole seconds. */
   private void releaseAt(long until) {
     releaseDue = until;
     if (until - Clock.now() <= Wire.MAX_LEASE_SECONDS * SECOND) {

@@ -69,7 +69,8 @@ public final class TicketingClient implements AutoCloseable {
   }
 
   /**
-   * The lower level, for short work: one attempt and one lease. Needs no MAX_HOLD.
+   * Acquires a key for short work. Unlike hold, it makes one attempt and does not extend the lease by default, so it
+   * needs no MAX_HOLD.
    *
    * @param budget the time that the work needs; the ticket has at least this much lease left
    */
@@ -82,7 +83,7 @@ public final class TicketingClient implements AutoCloseable {
     return await(Wait.toAcquire(engine, Keys.join(keys), options, budget));
   }
 
-  /** Leads with the default options. */
+  /** Runs a leader election with the default options. */
   public <E extends Exception> void lead(String key, Work<E> work) throws E, InterruptedException {
     lead(key, Options.defaults(), work);
   }
@@ -107,12 +108,12 @@ public final class TicketingClient implements AutoCloseable {
     return getLock(key, Options.defaults());
   }
 
-  /** Returns a reentrant lock with these options. Its methods decide the wait. */
+  /** Returns a reentrant lock with these options. The wait option is ignored: each lock method sets its own. */
   public FencedLock getLock(String key, Options options) {
     return new FencedLock(engine, Keys.check(key), Objects.requireNonNull(options));
   }
 
-  /** Tells who holds a key, or who leads. */
+  /** Returns the holders and the number of waiters of a key. */
   public Inspection inspect(String key) {
     return inspect(Keys.check(key), Clock.now() + Call.TIMEOUT);
   }
@@ -128,7 +129,7 @@ public final class TicketingClient implements AutoCloseable {
    */
   public void release(String key, long token) {
     Call call = new Call('R', token, Keys.check(key), Clock.now() + Call.TIMEOUT);
-    if (token <= 0 || engine.submit(call).await().op() != 'R') { // those would be probes or hellos
+    if (token <= 0 || engine.submit(call).await().op() != 'R') { // such tokens mean probes or hellos
       throw Ticket.notHeld(call, call.copies > 1);
     }
   }
@@ -165,7 +166,7 @@ public final class TicketingClient implements AutoCloseable {
         }
       }
     } catch (TicketingException ignored) {
-      // It is a timeout all the same (§8.6).
+      // The caller gets the timeout without the holder's name (§8.6).
     }
     return "";
   }
@@ -184,7 +185,7 @@ public final class TicketingClient implements AutoCloseable {
 
     /** The secret, or the contents of a secret file. Null or empty means none. */
     public Builder secret(String secret) {
-      Secrets.of(secret); // an invalid one fails here
+      Secrets.of(secret); // validates the secret now
       secrets = () -> Secrets.of(secret);
       return this;
     }

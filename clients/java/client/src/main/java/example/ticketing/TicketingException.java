@@ -1,6 +1,9 @@
 package example.ticketing;
 
-/** A failed call: not granted, not executed, indeterminate, or a {@link ReleaseException}. */
+/**
+ * The base class of failed calls: {@link NotGrantedException}, {@link NotExecutedException}, {@link
+ * IndeterminateException} or {@link ReleaseException}.
+ */
 public abstract class TicketingException extends RuntimeException {
   private static final long serialVersionUID = 1;
 

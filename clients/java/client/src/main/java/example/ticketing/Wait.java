@@ -7,23 +7,27 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 
-/** One caller's wait for a lock: a single attempt (§2), or as many as failovers require (§8.4). */
+/**
+ * One caller's wait for a lock, run on the caller's thread. A plain acquire makes a single {@link Attempt} (§2). A
+ * wait that <em>survives</em> (hold, longWait) repeats an indeterminate attempt, such as one lost in a failover,
+ * until its deadline (§8.4).
+ */
 final class Wait {
   final Engine engine;
   final String keys;
   final Options options;
-  /** The rules of hold apply, not those of acquire. */
+  /** Whether this wait is for hold, lead or FencedLock, and not for acquire. */
   final boolean isHold;
   final boolean survives;
   final long nanos;
   final long waitStart = Clock.now();
-  /** Later than the end of a very short wait, which still needs time to connect. */
+  /** No attempt is sent after this instant. A very short wait gets extra time to connect. */
   long sendDeadline;
-  /** Attempts that may have been granted. Under the engine's lock. */
+  /** Attempts that were given up, but may have been granted. Guarded by the engine's lock. */
   final List<Attempt> abandoned = new ArrayList<>();
   int sendCount;
 
-  private final long budget;
+  private final long budget; // the least lease that must be left when acquire returns
 
   private Wait(Engine engine, String keys, Options options, boolean isHold, long budget) {
     this.engine = engine;
@@ -83,9 +87,9 @@ final class Wait {
       try {
         return new Ticket(engine, attempt(attempt, interruptible));
       } catch (TicketingException e) {
-        boolean busy = e instanceof BusyException && sendCount > 1;
+        boolean busy = e instanceof BusyException && sendCount > 1; // all waiters retry at once after a failover
         boolean lost = e instanceof IndeterminateException && (isHold || attempt.reply == null);
-        if (survives && attempt.unconfirmed) { // a wait of 0 would have this time (§8.4)
+        if (survives && attempt.unconfirmed) { // allow as much time as a wait of 0 has (§8.4)
           sendDeadline = Math.max(sendDeadline, waitStart + Call.TIMEOUT);
         }
         if (!survives || !busy && !lost || Clock.now() >= sendDeadline) {
@@ -119,7 +123,7 @@ final class Wait {
       }
       engine.run(lease::start);
       await(lease.ready, interruptible);
-      checkInterrupt(interruptible); // an event that is set ignores it
+      checkInterrupt(interruptible); // await ignores an interrupt if the event is already set
       delivered = engine.get(lease::deliver);
       if (!delivered) {
         throw new IndeterminateException(attempt + " was granted, but lost before the work began");
@@ -145,7 +149,7 @@ final class Wait {
     }
   }
 
-  /** The last attempt's error is the whole truth only if no earlier one can hold the key. */
+  /** Returns the last attempt's error, or an indeterminate one if an earlier attempt's cancel is unconfirmed. */
   private TicketingException outcome(TicketingException last) {
     if (last instanceof IndeterminateException
         || engine.get(() -> abandoned.stream().allMatch(each -> each.cancel != null && each.cancel.reply != null))) {

@@ -9,18 +9,21 @@ import java.security.NoSuchAlgorithmException;
 import java.util.Base64;
 import java.util.HexFormat;
 
-/** Encodes requests, and the handshake. */
+/**
+ * Encodes requests: an op byte, a fixed binary header, and text up to a newline. A hello is a release of a reserved
+ * token, so that an older server answers it harmlessly. See docs/reference/protocol-extensions.md.
+ */
 final class Wire {
   static final long HELLO = 0xff54434b45585431L;
   static final long SECOND_HELLO = 0xff54434b45585432L;
-  static final int SHARED = 65535;
+  static final int SHARED = 65535; // the limit that means a read lock
   static final int MAX_LEASE_SECONDS = 250;
   static final int MAX_PLAIN_WAIT_SECONDS = 255;
   static final int MAX_WAIT_SECONDS = 86_400;
 
   private Wire() {}
 
-  /** The kinds of extension, in the order of their values in the field keep. */
+  /** The kinds of lease extension. The ordinal is sent on the wire. */
   enum Mode { SET, KEEP, RENEW }
 
   record Greeting(boolean wantsSecret, String nonce) {
@@ -42,7 +45,7 @@ final class Wire {
     return request('R', HELLO, clientId + name.replace(' ', '\t'));
   }
 
-  /** The channel, in the upper half, is always 0. */
+  /** Asks for level 2. The text is the channel (always 0) and the generation, 8 hex digits each; see Session. */
   static byte[] secondHello(int generation) {
     return request('R', SECOND_HELLO, HexFormat.of().toHexDigits(Integer.toUnsignedLong(generation)));
   }

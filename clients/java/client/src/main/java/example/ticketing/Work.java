@@ -1,7 +1,7 @@
 package example.ticketing;
 
 /**
- * What runs under a lock. It must be complete when it returns.
+ * Code that runs under a lock. It must not leave anything running when it returns.
  *
  * @param <E> the checked exception that it may throw
  */

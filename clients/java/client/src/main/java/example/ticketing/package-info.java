@@ -1,7 +1,8 @@
 /**
  * The Java client of the Ticketing lock server. Start at {@link example.ticketing.TicketingClient}.
  *
- * <p>Inside, a Wait submits Attempts to the Engine, which sends them over the Session that the Connector has found.
- * A grant becomes a Lease, which the caller sees as a Ticket. The § marks cite docs/reference/client-rules.md.
+ * <p>Inside, a Wait submits Attempts to the Engine, which sends them over the Session that the Connector has found. A
+ * grant becomes a Lease, which the caller sees as a Ticket. The § marks cite docs/reference/client-rules.md, and E8
+ * cites docs/reference/protocol-extensions.md.
  */
 package example.ticketing;

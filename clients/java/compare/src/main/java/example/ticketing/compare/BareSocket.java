@@ -9,8 +9,8 @@ import java.util.Arrays;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * The least that threads can do to lock and unlock over one connection: no deadline, lease or retry. A lone caller
- * reads its own replies. Several callers park once per request, and share a reader thread and their writes.
+ * The benchmark's baseline: a minimal client with one connection and no deadlines, renewals or retries. A lone caller
+ * reads its own replies. Several callers park once per request, share a reader thread, and batch writes.
  */
 final class BareSocket implements AutoCloseable {
   private static final int BUFFER_BYTES = 16_384;

@@ -20,11 +20,11 @@ import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
 /**
- * Pairs per second of hold and close, beside Redisson's locks and a bare socket. The contenders take short turns in
- * rotating order, and each ratio compares turns of one round, so that other load on the machine hits them alike.
+ * Benchmarks lock/unlock pairs per second against Redisson's locks and a bare socket. The contenders run for short
+ * time slices in rotating order. Each ratio compares slices of one round, so other load affects both sides alike.
  */
 public final class Compare {
-  /** The first shape also waits for the JIT compiler. */
+  /** The first configuration also warms up the JIT compiler. */
   private static final int FIRST_WARM_UP_ROUNDS = 25;
   private static final int WARM_UP_ROUNDS = 5;
   private static final int ROUNDS = 15;

@@ -13,7 +13,11 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
 
-/** Runs the Java clients of BenchmarkFailoverOfACrowd. startCrowdProgram in that benchmark describes the steps. */
+/**
+ * The Java clients of the Go benchmark BenchmarkFailoverOfACrowd, which measures a reconnect storm. There are three
+ * steps: each client takes a lock; after the failover each takes another; the lost locks are counted. After each
+ * step, the program prints a number and waits for input.
+ */
 public final class Reconnect {
   private Reconnect() {}
 

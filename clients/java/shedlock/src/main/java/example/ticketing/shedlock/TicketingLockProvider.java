@@ -24,7 +24,7 @@ import net.javacrumbs.shedlock.core.SimpleLock;
  * that the lock is held; every other failure is a {@link TicketingException}.
  */
 public final class TicketingLockProvider implements ExtensibleLockProvider {
-  /** A long wait of zero tries once, but repeats an attempt that a failover cuts off. */
+  /** A longWait of zero is a try-lock that is repeated if a failover interrupts it. */
   private static final Options TRY_ONCE = Options.defaults().longWait(Duration.ZERO).autoExtend();
   private static final Duration RETRY_DELAY = Duration.ofMillis(100);
 
@@ -69,7 +69,7 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
 
   private static final class HeldLock extends AbstractSimpleLock {
     private final Ticket ticket;
-    /** Times count from here, not from the tick: a failover delays every node's attempt, and could use them up. */
+    /** Lock times count from here, not from the scheduled time, because a failover's delay could use them up. */
     private final long lockedAt = System.nanoTime();
 
     HeldLock(LockConfiguration configuration, Ticket ticket) {
