@@ -64,8 +64,8 @@ func TestCAFiles(t *testing.T) {
 		"another label":            other + strings.ReplaceAll(ca, "CERTIFICATE", "RETIRED CERTIFICATE"),
 		"empty":                    "\n",
 	}
-	var l lane
-	defer l.end()
+	var l worker
+	defer l.stopDriver()
 	for want, files := range map[bool]map[string]string{true: trusted, false: refused} {
 		for name, content := range files {
 			path := filepath.Join(t.TempDir(), "ca.pem")
@@ -82,9 +82,9 @@ func TestCAFiles(t *testing.T) {
 			}
 			l.argv = driverArgs(t)
 			o := l.try(Case{Core: true, run: func(r *run) {
-				rep := r.ask(request{Do: "open", Addresses: []string{s.Client}, CA: path}, "open").within(6*patience, done, notExecuted)
+				rep := r.dispatch(request{Do: "open", Addresses: []string{s.Client}, CA: path}, "open").wantWithin(6*defaultTimeout, done, notExecuted)
 				if rep.Result == done {
-					rep = r.acquireWith(request{Shared: true}).within(6*patience, granted, notExecuted)
+					rep = r.acquireWith(request{Shared: true}).wantWithin(6*defaultTimeout, granted, notExecuted)
 				}
 				if (rep.Result == granted) != want {
 					t.Errorf("%s: the client trusts the CA: %v, want %v\n%s", name, !want, want, rep.Message)

@@ -19,7 +19,7 @@ var clusterCases = []Case{
 			follower.Otherwise(scripted.Moved(leader.addr))
 			r.open(follower.addr)
 			r.acquire("k").want(granted)
-			sent, again := r.first(follower, codec.OpAcquire, "k"), r.first(leader, codec.OpAcquire, "k")
+			sent, again := r.awaitFirst(follower, codec.OpAcquire, "k"), r.awaitFirst(leader, codec.OpAcquire, "k")
 			if sent.ID != again.ID || again.Wait > sent.Wait {
 				r.fail("the request had owner %d and wait %d, and at the leader %d and %d", sent.ID, sent.Wait, again.ID, again.Wait)
 			}
@@ -49,7 +49,7 @@ var clusterCases = []Case{
 				s := r.serve()
 				s.Otherwise(once(codec.OpAcquire, scripted.Error(reason)))
 				r.acquire("k").want(indeterminate)
-				r.onceSent("k", s)
+				r.wantSentOnce("k", s)
 			}
 		},
 	},
@@ -63,7 +63,7 @@ var clusterCases = []Case{
 			old.Otherwise(scripted.Then(scripted.Leader(leader.addr), scripted.End()))
 			r.open(old.addr)
 			r.acquire("k").want(indeterminate)
-			r.onceSent("k", old, leader)
+			r.wantSentOnce("k", old, leader)
 		},
 	},
 	{
@@ -80,7 +80,7 @@ var clusterCases = []Case{
 			}))
 			r.open(old.addr)
 			c := r.acquire("old")
-			r.first(old, codec.OpAcquire, "old")
+			r.awaitFirst(old, codec.OpAcquire, "old")
 			for i := 0; len(leader.Frames()) == 0; i++ {
 				if i == 1000 {
 					r.fail("%d calls went to the old leader after its L", i)
@@ -118,7 +118,7 @@ var clusterCases = []Case{
 			old.Otherwise(on(codec.OpRelease, scripted.Then(scripted.Leader(leader.addr), scripted.End())))
 			leader.Otherwise(scripted.Released())
 			r.open(old.addr)
-			c := r.lock("k", usual)
+			c := r.lock("k", defaultParams)
 			r.release(c).want(released)
 		},
 	},
@@ -141,7 +141,7 @@ var clusterCases = []Case{
 			one.Otherwise(scripted.Moved(two.addr))
 			two.Otherwise(scripted.Moved(one.addr))
 			r.open(one.addr, two.addr)
-			r.acquireFor("k", terms{wait: 3, lease: 30}).want(notExecuted)
+			r.acquireFor("k", acquireParams{wait: 3, lease: 30}).want(notExecuted)
 			if n := len(one.Conns()) + len(two.Conns()); n > 100 {
 				r.fail("the client connected %d times in 3 s, want 100 at most", n)
 			}

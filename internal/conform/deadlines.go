@@ -11,19 +11,19 @@ import (
 	"ticketing.example/codec"
 )
 
-// patient wraps connections so that the server does not notice when the client
+// ignoreHalfClose wraps connections so that the server does not notice when the client
 // closes its sending side: as if a grant was decided just before.
-func patient(conn net.Conn) net.Conn {
-	return &patientConn{TCPConn: conn.(*net.TCPConn), closed: make(chan struct{})}
+func ignoreHalfClose(conn net.Conn) net.Conn {
+	return &halfCloseIgnoringConn{TCPConn: conn.(*net.TCPConn), closed: make(chan struct{})}
 }
 
-type patientConn struct {
+type halfCloseIgnoringConn struct {
 	*net.TCPConn
 	once   sync.Once
 	closed chan struct{}
 }
 
-func (p *patientConn) Read(b []byte) (int, error) {
+func (p *halfCloseIgnoringConn) Read(b []byte) (int, error) {
 	n, err := p.TCPConn.Read(b)
 	if err == io.EOF {
 		<-p.closed
@@ -31,20 +31,20 @@ func (p *patientConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (p *patientConn) Close() error {
+func (p *halfCloseIgnoringConn) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	return p.TCPConn.Close()
 }
 
-// grantLate returns a server that grants the first acquire when told to.
-func (r *run) grantLate() (s *server, now func()) {
+// lateGrantServer returns a server that grants the first acquire when told to.
+func (r *run) lateGrantServer() (s *server, now func()) {
 	told := make(chan struct{})
-	s = r.server(patient)
+	s = r.server(ignoreHalfClose)
 	s.Otherwise(once(codec.OpAcquire, scripted.Func(func(c *scripted.Conn, f scripted.Frame) {
 		select {
 		case <-told:
 			c.Send(codec.AppendGranted(nil, 77, f.ID, f.Key))
-		case <-time.After(4 * patience): // the case has failed before
+		case <-time.After(4 * defaultTimeout): // the case has failed before
 		}
 	})))
 	return s, func() { close(told) }
@@ -71,12 +71,12 @@ var deadlineCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Otherwise(scripted.Silent())
-			c := r.acquireFor("k", terms{wait: 1, lease: 250})
+			c := r.acquireFor("k", acquireParams{wait: 1, lease: 250})
 			c.want(indeterminate)
-			if took := time.Since(c.begun); took < time.Second {
+			if took := time.Since(c.startedAt); took < time.Second {
 				r.fail("the call ended after %v, before its wait of 1 s", took)
 			}
-			r.onceSent("k", s)
+			r.wantSentOnce("k", s)
 		},
 	},
 	{
@@ -86,7 +86,7 @@ var deadlineCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Hold("k", time.Minute)
-			r.acquireFor("k", terms{wait: 1, lease: 30}).because("timeout")
+			r.acquireFor("k", acquireParams{wait: 1, lease: 30}).wantNotGranted("timeout")
 		},
 	},
 	{
@@ -95,10 +95,10 @@ var deadlineCases = []Case{
 		Why:  "Otherwise each new connection begins a new wait, and a call of 3 s lasts a minute.",
 		Core: true,
 		run: func(r *run) {
-			s := r.server(late(1200 * time.Millisecond)) // the greeting too
+			s := r.server(delayReplies(1200 * time.Millisecond)) // the greeting too
 			r.open(s.addr)
-			r.acquireFor("k", terms{wait: 9, lease: 30}).want(granted)
-			if f := r.first(s, codec.OpAcquire, "k"); f.Wait < 1 || f.Wait > 8 {
+			r.acquireFor("k", acquireParams{wait: 9, lease: 30}).want(granted)
+			if f := r.awaitFirst(s, codec.OpAcquire, "k"); f.Wait < 1 || f.Wait > 8 {
 				r.fail("1.2 s of a wait of 9 s were over, and the request asked for %d s, want 8", f.Wait)
 			}
 		},
@@ -110,9 +110,9 @@ var deadlineCases = []Case{
 		Core: true,
 		run: func(r *run) {
 			r.open(unreachable)
-			c := r.acquireFor("k", terms{wait: 1, lease: 30})
+			c := r.acquireFor("k", acquireParams{wait: 1, lease: 30})
 			c.want(notExecuted)
-			if took := time.Since(c.begun); took < time.Second {
+			if took := time.Since(c.startedAt); took < time.Second {
 				r.fail("the call ended after %v: a server that starts within its wait of 1 s was not tried", took)
 			}
 		},
@@ -123,9 +123,9 @@ var deadlineCases = []Case{
 		Why:  "It asks the server not to wait. It does not ask for a connection in no time.",
 		Core: true,
 		run: func(r *run) {
-			s := r.serve(late(500 * time.Millisecond))
-			r.acquireFor("k", terms{wait: 0, lease: 30}).want(granted)
-			if f := r.first(s, codec.OpAcquire, "k"); f.Wait != 0 {
+			s := r.serve(delayReplies(500 * time.Millisecond))
+			r.acquireFor("k", acquireParams{wait: 0, lease: 30}).want(granted)
+			if f := r.awaitFirst(s, codec.OpAcquire, "k"); f.Wait != 0 {
 				r.fail("the request asked for a wait of %d s, want 0", f.Wait)
 			}
 		},
@@ -135,9 +135,9 @@ var deadlineCases = []Case{
 		Rule: "client-rules.md §2.7",
 		Why:  "Otherwise the key is locked for a whole lease with no program at work.",
 		run: func(r *run) {
-			s, grant := r.grantLate()
+			s, grant := r.lateGrantServer()
 			r.open(s.addr)
-			r.acquireFor("k", terms{wait: 1, lease: 250}).want(indeterminate)
+			r.acquireFor("k", acquireParams{wait: 1, lease: 250}).want(indeterminate)
 			grant()
 			r.wantRelease(s, 77)
 		},
@@ -147,10 +147,10 @@ var deadlineCases = []Case{
 		Rule: "client-rules.md §2.7",
 		Why:  "Requests of a web server are cancelled all the time. Each would lock its key for a lease.",
 		run: func(r *run) {
-			s, grant := r.grantLate()
+			s, grant := r.lateGrantServer()
 			r.open(s.addr)
-			c := r.acquireFor("k", terms{wait: 200, lease: 250})
-			r.first(s, codec.OpAcquire, "k")
+			c := r.acquireFor("k", acquireParams{wait: 200, lease: 250})
+			r.awaitFirst(s, codec.OpAcquire, "k")
 			r.cancel(c)
 			c.want(indeterminate)
 			grant()
@@ -164,7 +164,7 @@ var deadlineCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Hold("k", time.Minute)
-			c := r.acquireFor("k", terms{wait: 200, lease: 250})
+			c := r.acquireFor("k", acquireParams{wait: 200, lease: 250})
 			r.until("the attempt waits", func() bool { return s.Waiting("k") == 1 })
 			r.cancel(c)
 			c.want(indeterminate)
@@ -176,13 +176,13 @@ var deadlineCases = []Case{
 		Rule: "client-rules.md §2.7",
 		Why:  "The client has closed its sending side of that connection. If it writes there, it may lose the grant.",
 		run: func(r *run) {
-			s, grant := r.grantLate()
+			s, grant := r.lateGrantServer()
 			r.open(s.addr)
-			c := r.acquireFor("k", terms{wait: 200, lease: 250})
-			r.first(s, codec.OpAcquire, "k")
+			c := r.acquireFor("k", acquireParams{wait: 200, lease: 250})
+			r.awaitFirst(s, codec.OpAcquire, "k")
 			r.cancel(c)
 			c.want(indeterminate)
-			r.acquireFor("other", terms{wait: 200, lease: 250}).want(granted)
+			r.acquireFor("other", acquireParams{wait: 200, lease: 250}).want(granted)
 			time.Sleep(time.Second) // for all timers that the client has
 			grant()
 			r.wantRelease(s, 77)
@@ -193,8 +193,8 @@ var deadlineCases = []Case{
 		Rule: "client-rules.md §4",
 		Why:  "Programs exit while they wait. The next one should not wait for an unused lease.",
 		run: func(r *run) {
-			s := r.serve(late(300 * time.Millisecond))
-			c := r.acquireFor("k", terms{wait: 200, lease: 250})
+			s := r.serve(delayReplies(300 * time.Millisecond))
+			c := r.acquireFor("k", acquireParams{wait: 200, lease: 250})
 			r.until("the server grants", func() bool { return s.Held("k") != 0 })
 			r.closeClient()
 			c.want(indeterminate)
@@ -215,7 +215,7 @@ var deadlineCases = []Case{
 				n++
 			})
 			r.open(addr)
-			r.acquireFor("k", terms{wait: 3, lease: 30}).want(notExecuted)
+			r.acquireFor("k", acquireParams{wait: 3, lease: 30}).want(notExecuted)
 			mu.Lock()
 			defer mu.Unlock()
 			if n < 2 || n > 60 {
@@ -225,10 +225,10 @@ var deadlineCases = []Case{
 	},
 }
 
-// heldNoLonger demands that the driver never calls a ticket held when the server
+// wantNotHeldPastExpiry demands that the driver never calls a ticket held when the server
 // has ended the lease.
-func (r *run) heldNoLonger(s *server, key string, ticket *call) {
-	for end := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+func (r *run) wantNotHeldPastExpiry(s *server, key string, ticket *call) {
+	for end := time.Now().Add(defaultTimeout); ; time.Sleep(5 * time.Millisecond) {
 		over := s.Held(key) == 0
 		says := r.held(ticket)
 		switch {
@@ -258,9 +258,9 @@ var leaseCases = []Case{
 		Why:  "A client that counts from the arrival believes in a lock that another program has.",
 		Core: true,
 		run: func(r *run) {
-			s := r.serve(late(time.Second))
-			c := r.lock("k", terms{wait: 0, lease: 3})
-			r.heldNoLonger(s, "k", c)
+			s := r.serve(delayReplies(time.Second))
+			c := r.lock("k", acquireParams{wait: 0, lease: 3})
+			r.wantNotHeldPastExpiry(s, "k", c)
 		},
 	},
 	{
@@ -269,12 +269,12 @@ var leaseCases = []Case{
 		Why:  "When the server granted, only the client's last question before that can tell.",
 		Core: true,
 		run: func(r *run) {
-			s := r.serve(late(700 * time.Millisecond))
+			s := r.serve(delayReplies(700 * time.Millisecond))
 			s.holdFirst("k", 2*time.Second)
-			c := r.acquireFor("k", terms{wait: 30, lease: 4})
+			c := r.acquireFor("k", acquireParams{wait: 30, lease: 4})
 			c.want(granted, indeterminate)
 			if c.rep.Result == granted {
-				r.heldNoLonger(s, "k", c)
+				r.wantNotHeldPastExpiry(s, "k", c)
 			}
 		},
 	},
@@ -286,11 +286,11 @@ var leaseCases = []Case{
 		run: func(r *run) {
 			s := r.server()
 			s.Otherwise(once(codec.OpAcquire, scripted.Choose(func(scripted.Frame) scripted.Order {
-				r.stop()
+				r.suspend()
 				return scripted.Honest()
 			})))
 			r.open(s.addr)
-			c := r.acquireFor("k", terms{wait: 0, lease: 1})
+			c := r.acquireFor("k", acquireParams{wait: 0, lease: 1})
 			r.until("the server grants", func() bool { return s.Granted("k") == 1 })
 			r.until("the lease expires", func() bool { return s.Held("k") == 0 })
 			r.signal(syscall.SIGCONT)
@@ -304,10 +304,10 @@ var leaseCases = []Case{
 		Core: true,
 		run: func(r *run) {
 			s := r.serve()
-			c := r.lock("k", terms{wait: 0, lease: 1})
-			r.stop()
+			c := r.lock("k", acquireParams{wait: 0, lease: 1})
+			r.suspend()
 			r.until("the lease expires", func() bool { return s.Held("k") == 0 })
-			asked := r.ask(request{Do: "held", Ticket: c.id}, "held")
+			asked := r.dispatch(request{Do: "held", Ticket: c.id}, "held")
 			r.signal(syscall.SIGCONT)
 			asked.want(notHeld)
 		},
@@ -318,8 +318,8 @@ var leaseCases = []Case{
 		Why:  "The work would be cut off in the middle.",
 		Core: true,
 		run: func(r *run) {
-			s := r.serve(late(1200 * time.Millisecond))
-			r.acquireFor("k", terms{wait: 30, lease: 100, budget: 99}).want(indeterminate)
+			s := r.serve(delayReplies(1200 * time.Millisecond))
+			r.acquireFor("k", acquireParams{wait: 30, lease: 100, budget: 99}).want(indeterminate)
 			r.until("the key is released", func() bool { return s.Granted("k") == 1 && s.Held("k") == 0 })
 		},
 	},
@@ -330,7 +330,7 @@ var leaseCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.holdFirst("k", 4*time.Second)
-			r.acquireFor("k", terms{wait: 30, lease: 4, budget: 1.5}).want(granted)
+			r.acquireFor("k", acquireParams{wait: 30, lease: 4, budget: 1.5}).want(granted)
 		},
 	},
 	{
@@ -339,10 +339,10 @@ var leaseCases = []Case{
 		Why:  "The client may find both answers at once, after a pause. The lease began before the probe was sent.",
 		Core: true,
 		run: func(r *run) {
-			s := r.serve(holdUp)
-			c := r.acquireFor("k", terms{wait: 3, lease: 4})
+			s := r.serve(delayGrantUntilProbe)
+			c := r.acquireFor("k", acquireParams{wait: 3, lease: 4})
 			if c.want(granted, indeterminate).Result == granted {
-				r.heldNoLonger(s, "k", c)
+				r.wantNotHeldPastExpiry(s, "k", c)
 			}
 		},
 	},

@@ -28,7 +28,7 @@ func TestDNSOutage(t *testing.T) {
 	var cases []Case
 	add := func(host string, f func(*namedServer)) {
 		cases = append(cases, Case{Name: host, run: func(r *run) {
-			r.unlessStalled(func() { f(&namedServer{run: r, dns: dns, host: host}) })
+			r.tolerateStall(func() { f(&namedServer{run: r, dns: dns, host: host}) })
 		}})
 	}
 	add("nxdomain", func(n *namedServer) { n.losesTheLock(servertest.NoSuchHost) })
@@ -83,7 +83,7 @@ func (n *namedServer) certify() string {
 	n.config.Store(&tls.Config{Certificates: []tls.Certificate{certificate}})
 	pem, _, err := certs.EncodePEM(&by.Certificate)
 	n.check(err)
-	return n.file(pem)
+	return n.tempFile(pem)
 }
 
 func (n *namedServer) start(withTLS bool) {
@@ -125,7 +125,7 @@ func (n *namedServer) losesTheLock(how servertest.DNSFailure) {
 	job := n.startHold(request{})
 	conns := len(n.s.Conns())
 	n.outage(how)
-	other := n.acquireFor("other", terms{wait: 2, lease: 30})
+	other := n.acquireFor("other", acquireParams{wait: 2, lease: 30})
 	n.until("the lock is lost", func() bool {
 		if len(n.s.Conns()) > conns {
 			n.fail("the client has connected to the previous address without TLS")
@@ -139,29 +139,29 @@ func (n *namedServer) losesTheLock(how servertest.DNSFailure) {
 		return !says
 	})
 	other.want(notExecuted)
-	other.says("DNS")
+	other.wantMessage("DNS")
 	n.publish()
-	n.lock("other", usual)
+	n.lock("other", defaultParams)
 }
 
 func (n *namedServer) carriesAll(how servertest.DNSFailure, withTLS bool) {
 	n.start(withTLS)
 	held := n.startHold(request{})
 	n.outage(how)
-	n.lock("other", usual)
-	n.heldFor(n.s, "k", held, shortLease.duration()+time.Second)
+	n.lock("other", defaultParams)
+	n.wantHeldFor(n.s, "k", held, shortLease.duration()+time.Second)
 	n.release(held).want(released)
 }
 
 // A foreign certificate at the previous address is no mistake in the client's settings.
 func (n *namedServer) waitsOnBesideAStranger() {
 	n.start(true)
-	n.lock("k", usual)
+	n.lock("k", defaultParams)
 	own := n.config.Load()
 	n.certify()
 	n.outage(servertest.NoSuchHost)
 	conns := len(n.s.Conns())
-	waiter, short := n.hold(request{Keys: []string{"other"}}, 60, 30), n.acquireFor("third", terms{wait: 2, lease: 30})
+	waiter, short := n.hold(request{Keys: []string{"other"}}, 60, 30), n.acquireFor("third", acquireParams{wait: 2, lease: 30})
 	n.until("the client has tried for more than six rounds", func() bool {
 		return len(n.s.Conns()) > conns+7 || len(waiter.ch) > 0
 	})
@@ -169,17 +169,17 @@ func (n *namedServer) waitsOnBesideAStranger() {
 	waiter.want(granted)
 	n.release(waiter).want(released)
 	if short.want(notExecuted, granted).Result == notExecuted {
-		short.says("DNS")
+		short.wantMessage("DNS")
 	}
 }
 
 func (n *namedServer) needsATicket() {
 	n.start(true)
-	ticket := n.lock("k", terms{wait: 30, lease: 2})
+	ticket := n.lock("k", acquireParams{wait: 30, lease: 2})
 	n.until("the lease has expired", func() bool { return n.s.Held("k") == 0 && !n.held(ticket) })
 	conns := len(n.s.Conns())
 	n.outage(servertest.NoSuchHost)
-	n.acquireFor("other", terms{wait: 1, lease: 30}).want(notExecuted)
+	n.acquireFor("other", acquireParams{wait: 1, lease: 30}).want(notExecuted)
 	if len(n.s.Conns()) > conns {
 		n.fail("a client without a ticket has connected to the previous address")
 	}
@@ -201,7 +201,7 @@ func (n *namedServer) passesANodeWithoutLeader() {
 	n.s.Greeting(auth.OpenGreeting + string(codec.AppendError(nil, codec.ReasonNoLeader)))
 	n.s.Otherwise(scripted.Silent())
 	n.serveSecondAddress()
-	n.lock("k", usual)
+	n.lock("k", defaultParams)
 }
 
 // The second address may be unreachable, so a restart of the server at the first must not delay later connections.
@@ -211,9 +211,9 @@ func (n *namedServer) returnsToTheFirstAddress() {
 	stops := scripted.Error("not_active")
 	n.s.Script(stops)
 	n.s.Script(scripted.Honest(), stops)
-	n.lock("k", usual) // the second address refuses connections
+	n.lock("k", defaultParams) // the second address refuses connections
 	second := n.serveSecondAddress()
-	n.lock("other", usual)
+	n.lock("other", defaultParams)
 	if len(second.Conns()) > 0 {
 		n.fail("the client has tried the second address before the first, which has answered the last request")
 	}
@@ -237,7 +237,7 @@ func (n *namedServer) staysWithTheBalancer() {
 	addr := strings.Replace(n.s.addr, "127.0.0.1", n.host, 1)
 	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
 	n.open(addr)
-	first := n.acquireFor("k", usual)
+	first := n.acquireFor("k", defaultParams)
 	answers <- codec.AppendError(nil, codec.ReasonNoLeader)
 	n.until("the client is back from the second address, which refuses connections", func() bool { return arrivals.Load() > 1 })
 	second := n.serveSecondAddress()
@@ -271,5 +271,5 @@ func (n *namedServer) leavesABalancerOfFollowers() {
 	second.Otherwise(scripted.Silent())
 	n.dns.Point(n.host, "127.0.0.1", "127.0.0.2")
 	n.open(addr)
-	n.lock("k", usual)
+	n.lock("k", defaultParams)
 }

@@ -97,19 +97,19 @@ type driver struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	stderr bytes.Buffer
-	over   chan struct{} // closed when the process has ended
+	exited chan struct{} // closed when the process has ended
 
-	mu      sync.Mutex
-	last    int                 // id
-	waiting map[int]chan report // by id
-	talk    []string            // what was said, for a failure
-	bad     error               // a line that is no report
+	mu          sync.Mutex
+	lastID      int                 // id
+	waiting     map[int]chan report // by id
+	exchange    []string            // what was said, for a failure
+	protocolErr error               // a line that is no report
 }
 
 // startDriver runs the program in a process group of its own, so that a signal
 // reaches what it starts too.
 func startDriver(argv []string) (*driver, error) {
-	d := &driver{cmd: exec.Command(argv[0], argv[1:]...), over: make(chan struct{}), waiting: make(map[int]chan report)}
+	d := &driver{cmd: exec.Command(argv[0], argv[1:]...), exited: make(chan struct{}), waiting: make(map[int]chan report)}
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	d.cmd.Stderr = &d.stderr
 	d.cmd.WaitDelay = time.Second
@@ -134,13 +134,13 @@ func (d *driver) read(out io.Reader) {
 		var rep report
 		err := json.Unmarshal(lines.Bytes(), &rep)
 		d.mu.Lock()
-		d.talk = append(d.talk, "driver: "+lines.Text())
+		d.exchange = append(d.exchange, "driver: "+lines.Text())
 		ch := d.waiting[rep.ID]
 		delete(d.waiting, rep.ID)
-		if d.bad == nil && err != nil {
-			d.bad = fmt.Errorf("the driver wrote a line that is no report: %q: %w", lines.Text(), err)
-		} else if d.bad == nil && ch == nil {
-			d.bad = fmt.Errorf("the driver reported id %d, which no request has that is unanswered", rep.ID)
+		if d.protocolErr == nil && err != nil {
+			d.protocolErr = fmt.Errorf("the driver wrote a line that is no report: %q: %w", lines.Text(), err)
+		} else if d.protocolErr == nil && ch == nil {
+			d.protocolErr = fmt.Errorf("the driver reported id %d, which no request has that is unanswered", rep.ID)
 		}
 		d.mu.Unlock()
 		if ch != nil {
@@ -148,14 +148,14 @@ func (d *driver) read(out io.Reader) {
 		}
 	}
 	_ = d.cmd.Wait()
-	close(d.over)
+	close(d.exited)
 }
 
-// begin forgets what was said for another case.
-func (d *driver) begin() {
+// clearTranscript forgets what was said for another case.
+func (d *driver) clearTranscript() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.talk = nil
+	d.exchange = nil
 }
 
 // send writes a request and returns where its report arrives.
@@ -163,14 +163,14 @@ func (d *driver) send(q request) (int, <-chan report) {
 	ch := make(chan report, 1)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.last++
-	q.ID = d.last
+	d.lastID++
+	q.ID = d.lastID
 	d.waiting[q.ID] = ch
 	line, err := json.Marshal(q)
 	if err != nil {
 		panic(err) // a case asks for something that JSON has no number for
 	}
-	d.talk = append(d.talk, "kit:    "+string(line))
+	d.exchange = append(d.exchange, "kit:    "+string(line))
 	_, _ = d.in.Write(append(line, '\n')) // a driver that has ended makes no report, which is found
 	return q.ID, ch
 }
@@ -178,38 +178,38 @@ func (d *driver) send(q request) (int, <-chan report) {
 // signal sends a signal to the driver and all that it has started.
 func (d *driver) signal(s syscall.Signal) { _ = syscall.Kill(-d.cmd.Process.Pid, s) }
 
-// stop suspends the driver. A thread that runs on another processor stops a moment
+// suspend suspends the driver. A thread that runs on another processor stops a moment
 // after the call.
-func (d *driver) stop() {
+func (d *driver) suspend() {
 	d.signal(syscall.SIGSTOP)
 	time.Sleep(50 * time.Millisecond)
 }
 
-// end lets the driver end by itself, and ends it if it does not.
-func (d *driver) end() {
+// shutDown lets the driver end by itself, and ends it if it does not.
+func (d *driver) shutDown() {
 	d.in.Close()
 	select {
-	case <-d.over:
+	case <-d.exited:
 	case <-time.After(2 * time.Second):
 	}
 	d.signal(syscall.SIGKILL)
-	<-d.over
+	<-d.exited
 }
 
 // failed returns what is wrong with the driver itself.
 func (d *driver) failed() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.bad
+	return d.protocolErr
 }
 
 // transcript is everything that was said, and what the driver wrote to stderr.
 func (d *driver) transcript() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	lines := append([]string(nil), d.talk...)
+	lines := append([]string(nil), d.exchange...)
 	select {
-	case <-d.over:
+	case <-d.exited:
 		for line := range bytes.Lines(d.stderr.Bytes()) {
 			lines = append(lines, "stderr: "+string(bytes.TrimRight(line, "\n")))
 		}

@@ -11,24 +11,24 @@ import (
 // acquireExtended acquires a key whose lease the client extends.
 func (r *run) acquireExtended(key string, lease seconds) *call {
 	wait, budget := seconds(5), seconds(0)
-	return r.ask(request{Do: "acquire", Key: &key, Wait: &wait, Lease: &lease, Budget: &budget, Extend: true}, "acquire with extend")
+	return r.dispatch(request{Do: "acquire", Key: &key, Wait: &wait, Lease: &lease, Budget: &budget, Extend: true}, "acquire with extend")
 }
 
-// extending starts an honest server with MAX_HOLD. It answers the first extensions of
+// extendingServer starts an honest server with MAX_HOLD. It answers the first extensions of
 // leases by these orders.
-func (r *run) extending(orders ...scripted.Order) *server {
+func (r *run) extendingServer(orders ...scripted.Order) *server {
 	s := r.serverAt(r.minLevel())
-	s.Otherwise(inTurn(codec.OpExtend, orders...))
+	s.Otherwise(inSequence(codec.OpExtend, orders...))
 	return s
 }
 
-// heldFor demands that driver and server agree for so long that the key is held.
-func (r *run) heldFor(s *server, key string, ticket *call, d time.Duration) {
+// wantHeldFor demands that driver and server agree for so long that the key is held.
+func (r *run) wantHeldFor(s *server, key string, ticket *call, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if expired, says := s.Held(key) == 0, r.held(ticket); expired && says {
 			r.fail("the driver reports the key as held after its lease expired on the server")
 		} else if !says {
-			r.late("the lease has expired, and the client was to extend it")
+			r.failSlow("the lease has expired, and the client was to extend it")
 		}
 	}
 }
@@ -39,11 +39,11 @@ var extensionCases = []Case{
 		Rule: "client-rules.md §5.2",
 		Why:  "Work that takes ten minutes is otherwise alone for the first 250 s only.",
 		run: func(r *run) {
-			s := r.extending(scripted.Silent(), scripted.CutAfter(), scripted.Error("not_active"))
+			s := r.extendingServer(scripted.Silent(), scripted.CutAfter(), scripted.Error("not_active"))
 			r.open(s.addr)
 			c := r.acquireExtended("k", 5)
 			c.want(granted)
-			r.heldFor(s, "k", c, 9*time.Second)
+			r.wantHeldFor(s, "k", c, 9*time.Second)
 			r.release(c).want(released)
 		},
 	},
@@ -52,12 +52,12 @@ var extensionCases = []Case{
 		Rule: "client-rules.md §5.3",
 		Why:  "The server refuses what is beyond MAX_HOLD. A client that takes this for a lost lock stops in the middle of the work.",
 		run: func(r *run) {
-			s := r.extending(scripted.Honest(), scripted.Hold(scripted.Honest()))
+			s := r.extendingServer(scripted.Honest(), scripted.Hold(scripted.Honest()))
 			s.MaxHold(8 * time.Second)
 			r.open(s.addr)
 			c := r.acquireExtended("k", 5)
 			c.want(granted)
-			r.heldFor(s, "k", c, 6*time.Second-time.Since(c.begun))
+			r.wantHeldFor(s, "k", c, 6*time.Second-time.Since(c.startedAt))
 		},
 	},
 	{
@@ -65,14 +65,14 @@ var extensionCases = []Case{
 		Rule: "client-rules.md §5.3",
 		Why:  "Another program may have the key.",
 		run: func(r *run) {
-			s := r.extending(scripted.NotHeld())
+			s := r.extendingServer(scripted.NotHeld())
 			r.open(s.addr)
 			c := r.acquireExtended("k", 3)
 			c.want(granted)
-			r.first(s, codec.OpExtend, "k")
+			r.awaitFirst(s, codec.OpExtend, "k")
 			r.until("the ticket ends", func() bool { return !r.held(c) })
 			if s.Held("k") == 0 {
-				r.late("the ticket ended with its lease, and not with the answer")
+				r.failSlow("the ticket ended with its lease, and not with the answer")
 			}
 		},
 	},
@@ -84,7 +84,7 @@ var extensionCases = []Case{
 			s := r.serve()
 			s.holdFirst("waiting", time.Second)
 			waiting := r.acquire("waiting")
-			r.first(s, codec.OpAcquire, "waiting")
+			r.awaitFirst(s, codec.OpAcquire, "waiting")
 			r.acquireExtended("k", 3).want(notExecuted, indeterminate)
 			waiting.want(granted)
 			r.until("the key is free", func() bool { return s.Held("k") == 0 })
@@ -95,12 +95,12 @@ var extensionCases = []Case{
 		Rule: "client-rules.md §5.3",
 		Why:  "The key is still held. A client that takes this for a lost lock stops in the middle of the work.",
 		run: func(r *run) {
-			s := r.extending(scripted.Honest(), scripted.After(750*time.Millisecond, scripted.Honest()))
+			s := r.extendingServer(scripted.Honest(), scripted.After(750*time.Millisecond, scripted.Honest()))
 			s.MaxHold(8 * time.Second)
 			r.open(s.addr)
 			c := r.acquireExtended("k", 5)
 			c.want(granted)
-			r.heldFor(s, "k", c, 7*time.Second-time.Since(c.begun))
+			r.wantHeldFor(s, "k", c, 7*time.Second-time.Since(c.startedAt))
 		},
 	},
 	{
@@ -125,12 +125,12 @@ var extensionCases = []Case{
 				return scripted.Raw(codec.AppendGranted(codec.AppendReleased(nil, f.ID, f.Key), 8, waiting.Load(), f.Key))
 			}))
 			r.open(s.addr)
-			first := r.lock("k", usual)
+			first := r.lock("k", defaultParams)
 			second := r.acquireExtended("k", 3)
 			r.until("the second acquire waits", func() bool { return waiting.Load() != 0 })
 			r.release(first).want(released)
 			second.want(granted)
-			r.first(s, codec.OpExtend, "k")
+			r.awaitFirst(s, codec.OpExtend, "k")
 		},
 	},
 }

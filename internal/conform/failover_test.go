@@ -69,7 +69,7 @@ func TestLeaderIsKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.end()
+	defer d.shutDown()
 	r := &run{driver: d}
 	r.open(cluster.ClientAddrs()...)
 
@@ -81,16 +81,16 @@ func TestLeaderIsKilled(t *testing.T) {
 	for i := range callers {
 		wg.Go(func() {
 			key := fmt.Sprintf("key-%d", i%keys)
-			err := r.do(func(r *run) {
+			err := r.catch(func(r *run) {
 				for !stop.Load() {
-					c := r.acquireFor(key, terms{wait: 20, lease: seconds(lease.Seconds()), budget: 1})
-					if c.within(40*time.Second, granted, notGranted, notExecuted, indeterminate).Result != granted {
+					c := r.acquireFor(key, acquireParams{wait: 20, lease: seconds(lease.Seconds()), budget: 1})
+					if c.wantWithin(40*time.Second, granted, notGranted, notExecuted, indeterminate).Result != granted {
 						continue
 					}
 					h.enter(r, key, c)
 					time.Sleep(5 * time.Millisecond)
-					end := r.release(c).within(40*time.Second, released, indeterminate, notGranted)
-					if took := time.Since(c.begun); end.Result == notGranted && took < lease {
+					end := r.release(c).wantWithin(40*time.Second, released, indeterminate, notGranted)
+					if took := time.Since(c.startedAt); end.Result == notGranted && took < lease {
 						r.fail("the server refuses the release of %s after %v, within its lease of %v", key, took, lease)
 					}
 					grants[i].Add(1)
@@ -138,14 +138,14 @@ func TestLeaderIsKilledOrFrozenWhileJobsWait(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.end()
-	err = (&run{driver: d}).do(func(r *run) {
+	defer d.shutDown()
+	err = (&run{driver: d}).catch(func(r *run) {
 		r.openLevel2("", cluster.ClientAddrs()...)
 		jobs := []*call{r.hold(request{}, 1200, 120)}
-		jobs[0].within(6*patience, granted)
+		jobs[0].wantWithin(6*defaultTimeout, granted)
 		allWait := func() {
 			cluster.Until("all jobs but one wait", func() bool {
-				return r.ask(request{Do: "inspect", Key: new("k")}, "inspect").report(6*patience).Waiters == len(jobs)-1
+				return r.dispatch(request{Do: "inspect", Key: new("k")}, "inspect").report(6*defaultTimeout).Waiters == len(jobs)-1
 			})
 		}
 		for range 3 {
@@ -162,8 +162,8 @@ func TestLeaderIsKilledOrFrozenWhileJobsWait(t *testing.T) {
 		defer leader.Signal(syscall.SIGCONT)
 		allWait()
 		for _, job := range jobs {
-			job.within(6*patience, granted)
-			r.release(job).within(6*patience, released, indeterminate)
+			job.wantWithin(6*defaultTimeout, granted)
+			r.release(job).wantWithin(6*defaultTimeout, released, indeterminate)
 		}
 	})
 	if err != nil {
@@ -180,15 +180,15 @@ func BenchmarkSilentLeader(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer d.end()
+	defer d.shutDown()
 	awaitWaiter := func(frozen *servertest.Node) {
 		cluster.Until("the job waits", func() bool {
 			return slices.ContainsFunc(cluster.Nodes, func(n *servertest.Node) bool { return n != frozen && n.Metrics()["ticketing_waiters"] == 1 })
 		})
 	}
-	if err := (&run{driver: d}).do(func(r *run) {
+	if err := (&run{driver: d}).catch(func(r *run) {
 		r.openLevel2("", cluster.ClientAddrs()...)
-		r.hold(request{}, 1200, 250).within(6*patience, granted)
+		r.hold(request{}, 1200, 250).wantWithin(6*defaultTimeout, granted)
 		r.hold(request{}, 1200, 250)
 	}); err != nil {
 		b.Fatal(err)

@@ -20,7 +20,7 @@ var faultCases = []Case{
 		Why:  "A waiter keeps it open, so the server refuses another. No renewal could be sent, and the lock would be lost.",
 		run: func(r *run) {
 			s, network := r.serveRelayed()
-			holder, other := r.lock("k", usual), r.lock("other", usual)
+			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
 			waiter := r.hold(request{}, 1200, 30)
 			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
 			network.fill()
@@ -28,7 +28,7 @@ var faultCases = []Case{
 			r.release(other).want(released)
 			r.release(holder).want(released)
 			waiter.want(granted)
-			r.keptPlace(s.all(codec.OpAcquire)[1:])
+			r.wantQueuePositionKept(s.all(codec.OpAcquire)[1:])
 		},
 	},
 	{
@@ -37,7 +37,7 @@ var faultCases = []Case{
 		Why:  "A second one would take the place of another client under max_connections.",
 		run: func(r *run) {
 			s, network := r.serveRelayed()
-			holder, other := r.lock("k", usual), r.lock("other", usual)
+			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
 			waiter := r.hold(request{}, 1200, 30)
 			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
 			network.stall(1500 * time.Millisecond)
@@ -45,7 +45,7 @@ var faultCases = []Case{
 			r.untilOneConnection(network)
 			r.release(holder).want(released)
 			waiter.want(granted)
-			r.keptPlace(s.all(codec.OpAcquire)[1:])
+			r.wantQueuePositionKept(s.all(codec.OpAcquire)[1:])
 		},
 	},
 	{
@@ -55,12 +55,12 @@ var faultCases = []Case{
 		run: func(r *run) {
 			_, network := r.serveRelayed()
 			for _, fault := range []func(){network.drop, network.resetClient} {
-				holder := r.lock("k", usual)
+				holder := r.lock("k", defaultParams)
 				fault()
 				r.release(holder).want(released)
 				r.untilOneConnection(network)
 			}
-			holder, other := r.lock("k", usual), r.lock("other", usual)
+			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
 			network.drop()
 			first := r.release(holder)
 			time.Sleep(700 * time.Millisecond) // the second release is still in flight when the first is resent
@@ -75,10 +75,10 @@ var faultCases = []Case{
 		Why:  "Either would keep another client out under max_connections. Closing the one in use would fail its waiters.",
 		run: func(r *run) {
 			s, network := r.serveRelayed()
-			holder, other := r.lock("k", usual), r.lock("other", usual)
+			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
 			s.Hold("taken", time.Hour)
-			lost := r.acquireFor("taken", terms{wait: 3, lease: 30})
-			r.first(s, codec.OpAcquire, "taken")
+			lost := r.acquireFor("taken", acquireParams{wait: 3, lease: 30})
+			r.awaitFirst(s, codec.OpAcquire, "taken")
 			network.drop()
 			r.release(other).want(released)
 			waiter := r.acquire("k")
@@ -106,7 +106,7 @@ var faultCases = []Case{
 		Why:  "A wait of 0 has 5 s for its reply, and a longer one must not do worse.",
 		run: func(r *run) {
 			for _, delay := range []time.Duration{1500 * time.Millisecond, 3 * time.Second} {
-				r.serveAt(2).Otherwise(inTurn(codec.OpAcquire, scripted.Honest(), scripted.After(delay, scripted.Honest())))
+				r.serveAt(2).Otherwise(inSequence(codec.OpAcquire, scripted.Honest(), scripted.After(delay, scripted.Honest())))
 				r.release(r.holdFreeKey(30)).want(released) // connects
 				r.holdFreeKey(1)
 			}
@@ -118,12 +118,12 @@ var faultCases = []Case{
 		Why:  "Only a silent connection justifies more time than the caller has allowed.",
 		run: func(r *run) {
 			_, network := r.serveRelayed()
-			r.release(r.lock("k", usual)).want(released)
+			r.release(r.lock("k", defaultParams)).want(released)
 			network.shutDown()
 			time.Sleep(200 * time.Millisecond)
-			r.hold(request{}, 1, 30).within(4*time.Second, notExecuted, indeterminate)
+			r.hold(request{}, 1, 30).wantWithin(4*time.Second, notExecuted, indeterminate)
 			r.openLevel2("", unreachable)
-			r.hold(request{}, 1, 30).within(4*time.Second, notExecuted)
+			r.hold(request{}, 1, 30).wantWithin(4*time.Second, notExecuted)
 		},
 	},
 	{
@@ -132,11 +132,11 @@ var faultCases = []Case{
 		Why:  "A connection that takes over the channel ends the attempts on the old one, and a plain wait has only one.",
 		run: func(r *run) {
 			s, network := r.serveRelayed()
-			holder := r.lock("k", usual)
+			holder := r.lock("k", defaultParams)
 			waiter := r.acquire("k")
 			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
 			network.stall(3 * time.Second)
-			r.hold(request{Keys: []string{"other"}}, 12, 30).within(12*time.Second+patience, granted)
+			r.hold(request{Keys: []string{"other"}}, 12, 30).wantWithin(12*time.Second+defaultTimeout, granted)
 			r.release(holder).want(released)
 			waiter.want(granted)
 		},
@@ -171,19 +171,19 @@ var faultCases = []Case{
 		Rule: "client-rules.md §4",
 		Why:  "A full server gives no reason, and \"closed\" alone looks like a fault of the network.",
 		run: func(r *run) {
-			_, ca := r.authority()
+			_, ca := r.newCA()
 			full := r.listen(func(conn net.Conn) { conn.Close() })
 			userLimit, network := r.serveRelayed()
 			network.fill()
 			for _, q := range []request{{Addresses: []string{full}}, {Addresses: []string{full}, CA: ca}, {Addresses: []string{userLimit.addr}}} {
 				r.openWith(q)
-				for _, c := range []*call{r.acquireFor("k", terms{wait: 2, lease: 30}), r.hold(request{}, 2, 30)} {
+				for _, c := range []*call{r.acquireFor("k", acquireParams{wait: 2, lease: 30}), r.hold(request{}, 2, 30)} {
 					message := c.want(notExecuted, indeterminate).Message
 					if message == "" {
 						panic(failure{unsupportedError("message")})
 					}
 					if !strings.Contains(message, "MAX_CONNECTIONS") {
-						r.late("%s: the error does not name MAX_CONNECTIONS: %s", c.what, message) // a stalled client has not got that far
+						r.failSlow("%s: the error does not name MAX_CONNECTIONS: %s", c.what, message) // a stalled client has not got that far
 					}
 				}
 			}
@@ -197,7 +197,7 @@ var faultCases = []Case{
 			s := r.server()
 			s.Otherwise(scripted.Moved(s.addr))
 			r.open(s.addr)
-			r.acquireFor("k", terms{wait: 6, lease: 30}).want(notExecuted)
+			r.acquireFor("k", acquireParams{wait: 6, lease: 30}).want(notExecuted)
 			if n := len(s.Conns()); n > 55 { // 30 quick rounds, then two a second at most
 				r.fail("the client connected %d times in 6 s, want 55 at most", n)
 			}
@@ -209,18 +209,18 @@ var faultCases = []Case{
 		Why:  "The server refuses to hand over its channel. A client that insists stalls its waits, and takes the next free place from another client.",
 		run: func(r *run) {
 			s, network := r.serveRelayed()
-			holder, other := r.lock("k", usual), r.lock("other", usual)
+			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
 			s.Hold("taken", time.Hour)
-			lost := r.acquireFor("taken", terms{wait: 3, lease: 30})
-			r.first(s, codec.OpAcquire, "taken")
-			first := network.counted()[0]
+			lost := r.acquireFor("taken", acquireParams{wait: 3, lease: 30})
+			r.awaitFirst(s, codec.OpAcquire, "taken")
+			first := network.openConns()[0]
 			network.drop()
 			r.release(other).want(released)
 			network.evict(first)
 			network.fill()
 			waiter := r.acquire("k")
 			lost.want(indeterminate)
-			r.first(s, codec.OpCancel, "taken")
+			r.awaitFirst(s, codec.OpCancel, "taken")
 			before := len(s.Conns())
 			time.Sleep(3 * time.Second)
 			if n := len(s.Conns()) - before; n > 1 {
@@ -237,15 +237,15 @@ var faultCases = []Case{
 		run: func(r *run) {
 			const stall = 2500 * time.Millisecond
 			s, network := r.serveRelayed()
-			holder, other := r.lock("k", usual), r.lock("other", usual)
+			holder, other := r.lock("k", defaultParams), r.lock("other", defaultParams)
 			s.Hold("taken", time.Hour)
 			waiter := r.hold(request{}, 1200, 30)
 			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
-			first, lateReply := network.counted()[0], time.After(stall+500*time.Millisecond)
+			first, lateReply := network.openConns()[0], time.After(stall+500*time.Millisecond)
 			network.stall(stall)
 			r.release(other).want(released)
-			r.acquireFor("taken", terms{wait: 60, lease: 30})
-			r.first(s, codec.OpAcquire, "taken")
+			r.acquireFor("taken", acquireParams{wait: 60, lease: 30})
+			r.awaitFirst(s, codec.OpAcquire, "taken")
 			<-lateReply
 			network.fill()
 			network.evict(first)
@@ -264,24 +264,24 @@ var faultCases = []Case{
 			j := &job{call: &call{r: r}, server: s, model: model{form: formHold, state: stateHeld}}
 			j.differences = r.openJobs(request{Addresses: []string{s.addr}})
 			j.begin(request{}, 30)
-			j.look()
-			r.acquireFor("taken", terms{wait: 60, lease: 30}) // so the next connection gets another channel
-			r.first(s, codec.OpAcquire, "taken")
-			first := network.counted()[0]
+			j.checkTicket()
+			r.acquireFor("taken", acquireParams{wait: 60, lease: 30}) // so the next connection gets another channel
+			r.awaitFirst(s, codec.OpAcquire, "taken")
+			first := network.openConns()[0]
 			network.drop()
 			j.wantStep(request{Step: stepKeep, Keep: 60}, done)
-			r.acquireFor("also-taken", terms{wait: 60, lease: 250})
-			r.first(s, codec.OpAcquire, "also-taken")
-			open := network.counted()
+			r.acquireFor("also-taken", acquireParams{wait: 60, lease: 250})
+			r.awaitFirst(s, codec.OpAcquire, "also-taken")
+			open := network.openConns()
 			inUse := open[len(open)-1]
 			network.closeNext(4) // the first takeovers fail
 			first.Conn.Close()   // only the client sees that
 			j.wantStep(request{Step: stepKeep, Keep: keepTime}, done)
-			if slices.Contains(network.counted(), first) {
+			if slices.Contains(network.openConns(), first) {
 				r.fail("the longer keep has succeeded, but the server may still get the shorter one")
 			}
-			if silence := time.Duration(inUse.silence.Load()); silence > 2500*time.Millisecond {
-				r.late("a connection with a waiter was silent for %v, so a full server would evict it for a takeover", silence)
+			if silence := time.Duration(inUse.longestSilence.Load()); silence > 2500*time.Millisecond {
+				r.failSlow("a connection with a waiter was silent for %v, so a full server would evict it for a takeover", silence)
 			}
 		},
 	},
@@ -291,7 +291,7 @@ var faultCases = []Case{
 func (r *run) holdFreeKey(wait seconds) *call {
 	before := r.acquires("k")
 	c := r.hold(request{}, wait, 30)
-	c.key, c.before = new("k"), before
+	c.key, c.acquiresBefore = new("k"), before
 	c.want(granted)
 	return c
 }
@@ -299,16 +299,16 @@ func (r *run) holdFreeKey(wait seconds) *call {
 // untilOneConnection waits until the server counts one connection, which was not dropped.
 func (r *run) untilOneConnection(network *relay) {
 	r.until("the server counts only the connection in use", func() bool {
-		open := network.counted()
+		open := network.openConns()
 		return len(open) == 1 && !open[0].dropped.Load()
 	})
 }
 
-// keptPlace demands that each repeated attempt of one waiter claims the place of the first.
-func (r *run) keptPlace(attempts []scripted.Frame) {
+// wantQueuePositionKept demands that each repeated attempt of one waiter claims the place of the first.
+func (r *run) wantQueuePositionKept(attempts []scripted.Frame) {
 	for _, f := range attempts[1:] {
 		if since := f.At.Sub(attempts[0].At); f.Waited < since-shortestDeadline {
-			r.late("a repeated attempt says that it has waited %v, after %v", f.Waited, since)
+			r.failSlow("a repeated attempt says that it has waited %v, after %v", f.Waited, since)
 		}
 	}
 }

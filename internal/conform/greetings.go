@@ -52,7 +52,7 @@ var greetingCases = []Case{
 		Core: true,
 		run: func(r *run) {
 			for _, greeting := range []string{"none no_nonce\n", "none aZ09-_xy\n"} {
-				s := r.server(inPieces)
+				s := r.server(bytewise)
 				s.Greeting(greeting)
 				r.open(s.addr)
 				r.acquire("k").want(granted)
@@ -66,10 +66,10 @@ var greetingCases = []Case{
 		Core: true,
 		run: func(r *run) {
 			for _, secret := range []string{"correct horse", "ключ", "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef0"} {
-				s := r.server(inPieces)
+				s := r.server(bytewise)
 				r.secret(s, secret)
 				r.openWith(request{Addresses: []string{s.addr}, Secret: secret})
-				c := r.lock("k", usual)
+				c := r.lock("k", defaultParams)
 				r.release(c).want(released)
 			}
 		},
@@ -87,8 +87,8 @@ var greetingCases = []Case{
 				secret string
 			}{{locked, "wrong"}, {locked, ""}, {open, "unneeded"}} {
 				r.openWith(request{Addresses: []string{c.s.addr}, Secret: c.secret})
-				r.acquireFor("k", terms{wait: 2, lease: 30}).want(notExecuted)
-				r.nothingSent(c.s)
+				r.acquireFor("k", acquireParams{wait: 2, lease: 30}).want(notExecuted)
+				r.wantNothingSent(c.s)
 			}
 		},
 	},
@@ -100,7 +100,7 @@ var greetingCases = []Case{
 			s := r.server()
 			r.secret(s, "right")
 			r.openWith(request{Addresses: []string{s.addr}, Secret: "wrong"})
-			r.acquireFor("k", terms{wait: 250, lease: 30}).want(notExecuted)
+			r.acquireFor("k", acquireParams{wait: 250, lease: 30}).want(notExecuted)
 		},
 	},
 	{
@@ -113,8 +113,8 @@ var greetingCases = []Case{
 				s := r.server()
 				s.Greeting(line)
 				r.open(s.addr)
-				r.acquireFor("k", terms{wait: 1, lease: 30}).want(notExecuted)
-				r.nothingSent(s)
+				r.acquireFor("k", acquireParams{wait: 1, lease: 30}).want(notExecuted)
+				r.wantNothingSent(s)
 			}
 		},
 	},

@@ -20,10 +20,10 @@ var hangCases = []Case{
 			hung, leader := r.server(), r.server()
 			hung.Otherwise(once(codec.OpAcquire, scripted.Hang()))
 			r.open(hung.addr, leader.addr)
-			r.acquireFor("sent", terms{wait: 200, lease: 250}).within(2*patience, indeterminate)
+			r.acquireFor("sent", acquireParams{wait: 200, lease: 250}).wantWithin(2*defaultTimeout, indeterminate)
 			r.acquire("next").want(granted)
-			r.first(leader, codec.OpAcquire, "next")
-			r.onceSent("sent", hung, leader)
+			r.awaitFirst(leader, codec.OpAcquire, "next")
+			r.wantSentOnce("sent", hung, leader)
 		},
 	},
 	{
@@ -36,7 +36,7 @@ var hangCases = []Case{
 				time.Sleep(7 * time.Second)
 				return scripted.Honest()
 			})))
-			r.acquireFor("k", terms{wait: 200, lease: 250}).within(2*patience, granted)
+			r.acquireFor("k", acquireParams{wait: 200, lease: 250}).wantWithin(2*defaultTimeout, granted)
 		},
 	},
 	{
@@ -49,7 +49,7 @@ var hangCases = []Case{
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Op == codec.OpRelease && f.ID == 0 { // a probe: its answer lies unread in the socket
 					first.Do(func() {
-						r.stop()
+						r.suspend()
 						time.AfterFunc(11*time.Second, func() { r.signal(syscall.SIGCONT) })
 					})
 				}
@@ -57,8 +57,8 @@ var hangCases = []Case{
 			}))
 			s.Hold("k", 14*time.Second)
 			r.open(s.addr)
-			r.acquireFor("k", terms{wait: 200, lease: 10}).within(3*patience, granted)
-			r.onceSent("k", s)
+			r.acquireFor("k", acquireParams{wait: 200, lease: 10}).wantWithin(3*defaultTimeout, granted)
+			r.wantSentOnce("k", s)
 		},
 	},
 }

@@ -26,7 +26,7 @@ func (r *run) serverAt(level int) *server {
 
 // minLevel returns the lowest level of a server on which the client extends leases. It replaces the client.
 func (r *run) minLevel() int {
-	return min(1, r.ask(request{Do: "open", Addresses: []string{unreachable}}, "open").within(6*patience, done).MinLevel)
+	return min(1, r.dispatch(request{Do: "open", Addresses: []string{unreachable}}, "open").wantWithin(6*defaultTimeout, done).MinLevel)
 }
 
 // openLevel2 opens a client, and skips the case unless it has level 2, hold and inspect.
@@ -36,7 +36,7 @@ func (r *run) openLevel2(name string, addresses ...string) {
 
 func (r *run) openLevel2With(q request) {
 	q.Do = "open"
-	if r.ask(q, "open").within(6*patience, done).Level < 2 {
+	if r.dispatch(q, "open").wantWithin(6*defaultTimeout, done).Level < 2 {
 		panic(failure{unsupportedError("level 2")})
 	}
 }
@@ -53,7 +53,7 @@ func (r *run) hold(q request, wait, lease seconds) *call {
 	if q.Keys == nil {
 		q.Keys = []string{"k"}
 	}
-	return r.ask(q, "hold")
+	return r.dispatch(q, "hold")
 }
 
 // all returns the requests of this kind for the key k.
@@ -61,8 +61,8 @@ func (s *server) all(op codec.Op) []scripted.Frame {
 	return slices.DeleteFunc(s.Frames(), func(f scripted.Frame) bool { return f.Op != op || f.Key != "k" })
 }
 
-// inTurn answers the first requests of a kind by these orders, and all others honestly.
-func inTurn(op codec.Op, orders ...scripted.Order) scripted.Order {
+// inSequence answers the first requests of a kind by these orders, and all others honestly.
+func inSequence(op codec.Op, orders ...scripted.Order) scripted.Order {
 	var asked atomic.Int64
 	return on(op, scripted.Choose(func(scripted.Frame) scripted.Order {
 		if n := int(asked.Add(1)); n <= len(orders) {
@@ -72,8 +72,8 @@ func inTurn(op codec.Op, orders ...scripted.Order) scripted.Order {
 	}))
 }
 
-// says demands a text in the message of a call that has reported.
-func (c *call) says(text string) {
+// wantMessage demands a text in the message of a call that has reported.
+func (c *call) wantMessage(text string) {
 	if !strings.Contains(c.rep.Message, text) {
 		c.r.fail("%s: the message %q does not name %q", c.what, c.rep.Message, text)
 	}
@@ -90,7 +90,7 @@ var holdCases = []Case{
 				s.MaxHold(0)
 				c := r.hold(request{}, 30, 30)
 				c.want(notExecuted)
-				c.says("MAX_HOLD")
+				c.wantMessage("MAX_HOLD")
 			}
 			if r.acquires("k") > 0 {
 				r.fail("an acquire has arrived")
@@ -104,7 +104,7 @@ var holdCases = []Case{
 		run: func(r *run) {
 			for level := r.minLevel(); level <= 2; level++ {
 				s := r.serveAt(level)
-				s.Otherwise(inTurn(codec.OpAcquire, scripted.CutAfter(), scripted.Busy()))
+				s.Otherwise(inSequence(codec.OpAcquire, scripted.CutAfter(), scripted.Busy()))
 				c := r.hold(request{}, 1200, 30)
 				c.want(granted)
 				if sent := s.all(codec.OpAcquire); sent[0].ID == sent[1].ID {
@@ -120,7 +120,7 @@ var holdCases = []Case{
 		Why:  "A full queue or quota must reach the caller. Retries would add to the load.",
 		run: func(r *run) {
 			r.serveAt(2).Otherwise(once(codec.OpAcquire, scripted.Busy()))
-			r.hold(request{}, 30, 30).because("busy")
+			r.hold(request{}, 30, 30).wantNotGranted("busy")
 		},
 	},
 	{
@@ -146,7 +146,7 @@ var holdCases = []Case{
 				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
 				before := r.acquires("k")
 				c := r.hold(request{}, 1, 30)
-				c.key, c.before = new("k"), before // on a busy machine, the wait may be over before its attempt is sent
+				c.key, c.acquiresBefore = new("k"), before // on a busy machine, the wait may be over before its attempt is sent
 				c.want(results[level])
 			}
 		},
@@ -171,11 +171,11 @@ var holdCases = []Case{
 			s := r.serveAt(2)
 			c := r.hold(request{}, 30, 250)
 			c.want(granted)
-			first, next := r.first(s, codec.OpAcquire, "k"), r.first(s, codec.OpExtend, "k")
+			first, next := r.awaitFirst(s, codec.OpAcquire, "k"), r.awaitFirst(s, codec.OpExtend, "k")
 			if first.Lease > 30 || next.Seconds != 250 {
 				r.fail("the leases are %d s and %d s, want at most 30 s and then 250 s", first.Lease, next.Seconds)
 			} else if took := next.At.Sub(first.At); took > 5*time.Second {
-				r.late("the extension came after %v", took)
+				r.failSlow("the extension came after %v", took)
 			}
 			r.release(c).want(released)
 		},
@@ -221,7 +221,7 @@ var holdCases = []Case{
 			old, next := r.serverAt(2), r.serverAt(2)
 			old.Otherwise(on(codec.OpAcquire, scripted.Hang()))
 			r.openLevel2("", old.addr, next.addr)
-			r.hold(request{}, 1200, 30).within(9*time.Second, granted)
+			r.hold(request{}, 1200, 30).wantWithin(9*time.Second, granted)
 		},
 	},
 	{
@@ -230,7 +230,7 @@ var holdCases = []Case{
 		Why:  "A firewall may drop one connection silently, and there is no other server to ask.",
 		run: func(r *run) {
 			r.serveAt(2).Otherwise(once(codec.OpAcquire, scripted.Hang()))
-			r.hold(request{}, 1200, 30).within(2*patience, granted)
+			r.hold(request{}, 1200, 30).wantWithin(2*defaultTimeout, granted)
 		},
 	},
 	{
@@ -276,7 +276,7 @@ var holdCases = []Case{
 				}
 				return scripted.Honest()
 			}))
-			r.hold(request{}, 9, 1).within(2*patience, notGranted)
+			r.hold(request{}, 9, 1).wantWithin(2*defaultTimeout, notGranted)
 		},
 	},
 }

@@ -21,10 +21,10 @@ var holderCases = []Case{
 				j.begin(request{}, 1)
 				j.step(request{Step: stepSleep, Wait: new(seconds(2.5))})
 				if rep := j.step(request{Step: stepLook}); !rep.Held || rep.Run != 1 {
-					r.late("%v has lost a lease of 1 s in work of 2.5 s", f)
+					r.failSlow("%v has lost a lease of 1 s in work of 2.5 s", f)
 				}
 				j.queue(request{Step: stepReturn})
-				j.report(patience)
+				j.report(defaultTimeout)
 			}
 		},
 	},
@@ -33,7 +33,7 @@ var holderCases = []Case{
 		Rule: "client-rules.md §9.4",
 		Why:  "The reader would look for a network fault.",
 		run: withShortLease(func(j *job) {
-			j.r.stop()
+			j.r.suspend()
 			time.Sleep(shortLease.duration())
 			j.r.signal(syscall.SIGCONT)
 			j.awaitLoss("process")
@@ -44,11 +44,11 @@ var holderCases = []Case{
 		Rule: "client-rules.md §7.9",
 		Why:  "A hold that returns after a crash to a full quota is refused for the same reason as one on a full disk.",
 		run: withShortLease(func(j *job) {
-			j.answer(stepKeep, scripted.Refuse(codec.RefusalUnavailable))
+			j.setAnswers(stepKeep, scripted.Refuse(codec.RefusalUnavailable))
 			if rep := j.step(request{Step: stepKeep, Keep: keepTime}); !strings.Contains(rep.Message, "quota") {
 				j.r.fail("the message %q of a refused keep does not name the quota", rep.Message)
 			}
-			j.answer(renewal, scripted.Refuse(codec.RefusalUnavailable))
+			j.setAnswers(renewal, scripted.Refuse(codec.RefusalUnavailable))
 			j.awaitLoss("quota")
 		}, formHold),
 	},
@@ -58,7 +58,7 @@ var holderCases = []Case{
 		Why:  "After a crash, the server learns the holder's name from an extension.",
 		run: func(r *run) {
 			for _, f := range []form{formHoldKeep, formLead} {
-				r.unlessStalled(func() { r.checkNames(f) })
+				r.tolerateStall(func() { r.checkNames(f) })
 			}
 		},
 	},
@@ -82,7 +82,7 @@ var holderCases = []Case{
 // openWithHoldNames opens a client, and skips the case unless its jobs can have names.
 func (r *run) openWithHoldNames(q request) {
 	q.Do = "open"
-	if !r.ask(q, "open").within(6*patience, done).HoldNames {
+	if !r.dispatch(q, "open").wantWithin(6*defaultTimeout, done).HoldNames {
 		panic(failure{unsupportedError("a name per hold")})
 	}
 }
@@ -95,13 +95,13 @@ func (r *run) checkNames(f form) {
 		n += j.server.count(codec.OpExtend, "k")
 		r.until("the lease is renewed", func() bool { return j.server.count(codec.OpExtend, "k") >= n })
 	}
-	j.answer(renewal, scripted.After(700*time.Millisecond, scripted.Honest()), scripted.Honest()) // the client pings
+	j.setAnswers(renewal, scripted.After(700*time.Millisecond, scripted.Honest()), scripted.Honest()) // the client pings
 	j.begin(request{Name: names["k"]}, shortLease)
 	awaitRenewals(2)
 	r.hold(request{Keys: []string{"other"}}, 30, shortLease).want(granted)
 	j.server.cutAll()
 	awaitRenewals(2)
-	j.look()
+	j.checkTicket()
 	j.end(stepReturn, done)
 	for _, sent := range j.server.Frames() {
 		if (sent.Op == codec.OpAcquire || sent.Op == codec.OpExtend) && sent.ID != 0 && sent.Name != names[sent.Key] {

@@ -19,24 +19,24 @@ var inputCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			for i, c := range []struct {
-				terms
+				acquireParams
 				wait, lease uint8
 			}{
-				{terms{wait: 0, lease: 1}, 0, 1},
-				{terms{wait: 0.2, lease: 0.2}, 1, 1},
-				{terms{wait: 2, lease: 249.1}, 2, 250},
-				{terms{wait: 254.5, lease: 250}, 255, 250},
+				{acquireParams{wait: 0, lease: 1}, 0, 1},
+				{acquireParams{wait: 0.2, lease: 0.2}, 1, 1},
+				{acquireParams{wait: 2, lease: 249.1}, 2, 250},
+				{acquireParams{wait: 254.5, lease: 250}, 255, 250},
 			} {
 				key := "rounding-" + strconv.Itoa(i)
-				attempt := r.acquireFor(key, c.terms)
+				attempt := r.acquireFor(key, c.acquireParams)
 				attempt.want(granted)
-				if f := r.first(s, codec.OpAcquire, key); f.Wait != c.wait || f.Lease != c.lease {
+				if f := r.awaitFirst(s, codec.OpAcquire, key); f.Wait != c.wait || f.Lease != c.lease {
 					end := r.fail
-					if f.Lease == c.lease && time.Since(attempt.begun) >= shortestDeadline { // a part of the wait had passed
-						end = r.late
+					if f.Lease == c.lease && time.Since(attempt.startedAt) >= shortestDeadline { // a part of the wait had passed
+						end = r.failSlow
 					}
 					end("a wait of %v s and a lease of %v s were sent as %d and %d, want %d and %d",
-						c.terms.wait, c.terms.lease, f.Wait, f.Lease, c.wait, c.lease)
+						c.acquireParams.wait, c.acquireParams.lease, f.Wait, f.Lease, c.wait, c.lease)
 				}
 			}
 		},
@@ -48,16 +48,16 @@ var inputCases = []Case{
 		Core: true,
 		run: func(r *run) {
 			s := r.serve()
-			for _, t := range []terms{
+			for _, t := range []acquireParams{
 				{wait: -1, lease: 30}, {wait: 255.1, lease: 30}, {wait: 256, lease: 30},
 				{wait: 30, lease: 0}, {wait: 30, lease: -1}, {wait: 30, lease: 250.1}, {wait: 30, lease: 286},
 				{wait: 30, lease: 30, budget: -1}, {wait: 30, lease: 30, budget: 31}, {wait: 30, lease: 250, budget: 251},
 			} {
 				c := r.acquireFor("k", t)
-				c.what += " with " + jsonText(t)
+				c.what += " with " + describeParams(t)
 				c.want(notExecuted)
 			}
-			r.nothingSent(s)
+			r.wantNothingSent(s)
 		},
 	},
 	{
@@ -68,9 +68,9 @@ var inputCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			for _, key := range []string{"x", strings.Repeat("k", 128), strings.Repeat("é", 64), "e\u0301", "Größe", "a\tb\x00c", "𝛑/£"} {
-				c := r.lock(key, usual)
+				c := r.lock(key, defaultParams)
 				r.release(c).want(released)
-				r.first(s, codec.OpAcquire, key)
+				r.awaitFirst(s, codec.OpAcquire, key)
 			}
 		},
 	},
@@ -84,18 +84,18 @@ var inputCases = []Case{
 			for _, key := range []string{"", " ", "a b", "a\nb", "a\r", strings.Repeat("k", 129), strings.Repeat("é", 65)} {
 				r.acquire(key).want(notExecuted)
 			}
-			r.nothingSent(s)
+			r.wantNothingSent(s)
 		},
 	},
 }
 
-func jsonText(t terms) string {
+func describeParams(t acquireParams) string {
 	text := func(s seconds) string { return strconv.FormatFloat(float64(s), 'g', -1, 64) }
 	return "wait " + text(t.wait) + ", lease " + text(t.lease) + ", budget " + text(t.budget)
 }
 
-// nothingSent demands that no request has arrived, also when the client is closed.
-func (r *run) nothingSent(s *server) {
+// wantNothingSent demands that no request has arrived, also when the client is closed.
+func (r *run) wantNothingSent(s *server) {
 	r.closeClient()
 	if frames := s.Frames(); len(frames) != 0 {
 		r.fail("%d requests were sent, want none", len(frames))

@@ -37,7 +37,7 @@ func kindOf(f scripted.Frame) string {
 // openJobs opens a client, and skips the case unless the driver steers jobs.
 func (r *run) openJobs(q request) differences {
 	q.Do = "open"
-	rep := r.ask(q, "open").within(6*patience, done)
+	rep := r.dispatch(q, "open").wantWithin(6*defaultTimeout, done)
 	if !rep.Jobs {
 		panic(failure{unsupportedError("jobs")})
 	}
@@ -74,7 +74,7 @@ func (r *run) newJob(f form) *job {
 func (r *run) startJob(f form, lease seconds) *job {
 	j := r.newJob(f)
 	j.begin(request{}, lease)
-	j.look()
+	j.checkTicket()
 	return j
 }
 
@@ -90,11 +90,11 @@ func (j *job) begin(q request, lease seconds) {
 	if j.keeps {
 		q.Keep = keepTime
 	}
-	j.call = j.r.ask(q, j.form.String())
+	j.call = j.r.dispatch(q, j.form.String())
 }
 
-// answer decides the answers to one kind of request from now on.
-func (j *job) answer(kind string, orders ...scripted.Order) {
+// setAnswers decides the answers to one kind of request from now on.
+func (j *job) setAnswers(kind string, orders ...scripted.Order) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.answers[kind] = orders
@@ -113,8 +113,8 @@ func (j *job) nextAnswer(f scripted.Frame) scripted.Order {
 	return orders[0]
 }
 
-// sent returns the kinds of the requests that have arrived since it was last called.
-func (j *job) sent() (kinds []string) {
+// takeSent returns the kinds of the requests that have arrived since it was last called.
+func (j *job) takeSent() (kinds []string) {
 	frames := j.server.Frames()
 	for _, f := range frames[j.seen:] {
 		kinds = append(kinds, kindOf(f))
@@ -125,13 +125,13 @@ func (j *job) sent() (kinds []string) {
 
 // awaitSent waits for a request of this kind.
 func (j *job) awaitSent(kind string) {
-	j.r.until("a "+kind+" arrives", func() bool { return slices.Contains(j.sent(), kind) })
+	j.r.until("a "+kind+" arrives", func() bool { return slices.Contains(j.takeSent(), kind) })
 }
 
 // queue gives the work a step.
 func (j *job) queue(q request) *call {
 	q.Do, q.Call = "step", j.id
-	return j.r.ask(q, "the work's "+q.Step)
+	return j.r.dispatch(q, "the work's "+q.Step)
 }
 
 // await waits for the report of a step. It returns false if the job has ended instead.
@@ -141,10 +141,10 @@ func (j *job) await(step *call) (report, bool) {
 		return rep, true
 	case j.rep = <-j.ch:
 		j.done = true
-	case <-j.r.over:
+	case <-j.r.exited:
 		j.r.fail("%s: the driver exited without a report", step.what)
-	case <-time.After(2 * patience):
-		j.r.late("%s: no report after %v", step.what, 2*patience)
+	case <-time.After(2 * defaultTimeout):
+		j.r.failSlow("%s: no report after %v", step.what, 2*defaultTimeout)
 	}
 	return report{}, false
 }
@@ -168,15 +168,15 @@ func (j *job) wantStep(q request, result string) {
 	}
 }
 
-// look compares what the work sees with the model. A notice may take a moment.
-func (j *job) look() {
+// checkTicket compares what the work sees with the model. A notice may take a moment.
+func (j *job) checkTicket() {
 	rep := j.step(request{Step: stepLook})
-	if j.notices > 0 && rep.Told == 0 {
+	if j.stopSignals > 0 && rep.Told == 0 {
 		j.r.until("the work is told to stop", func() bool { return j.step(request{Step: stepLook}).Told > 0 })
 		rep = j.step(request{Step: stepLook})
 	}
-	if j.token = rep.Token; rep.Told > j.notices {
-		j.r.fail("the work was told to stop %d times, want %d", rep.Told, j.notices)
+	if j.token = rep.Token; rep.Told > j.stopSignals {
+		j.r.fail("the work was told to stop %d times, want %d", rep.Told, j.stopSignals)
 	}
 	if rep.Held != j.held() {
 		j.r.fail("held is %v in the state %s", rep.Held, j.state)
@@ -204,22 +204,22 @@ func (j *job) end(how, result string) {
 
 // wantRenewals waits for a renewal of a short lease, or for longer than one would take to come.
 func (j *job) wantRenewals(goOn bool) {
-	if j.sent(); goOn {
+	if j.takeSent(); goOn {
 		j.awaitSent(renewal)
 		return
 	}
 	time.Sleep(shortLease.duration() * 4 / 10)
-	if slices.Contains(j.sent(), renewal) {
+	if slices.Contains(j.takeSent(), renewal) {
 		j.r.fail("the lease is still renewed")
 	}
 }
 
-// unlessStalled runs f with a short lease. A stall can let that expire, so a failure after so long is worth a retry.
-func (r *run) unlessStalled(f func()) {
+// tolerateStall runs f with a short lease. A stall can let that expire, so a failure after so long is worth a retry.
+func (r *run) tolerateStall(f func()) {
 	begun := time.Now()
-	err := r.do(func(*run) { f() })
+	err := r.catch(func(*run) { f() })
 	if _, skipped := err.(unsupportedError); err != nil && !skipped && time.Since(begun) > shortLease.duration()/2 {
-		r.late("%v", err)
+		r.failSlow("%v", err)
 	} else if err != nil {
 		panic(failure{err})
 	}

@@ -12,7 +12,7 @@ import (
 func withShortLease(f func(*job), forms ...form) func(*run) {
 	return func(r *run) {
 		for _, one := range forms {
-			r.unlessStalled(func() { f(r.startJob(one, shortLease)) })
+			r.tolerateStall(func() { f(r.startJob(one, shortLease)) })
 		}
 	}
 }
@@ -20,15 +20,15 @@ func withShortLease(f func(*job), forms ...form) func(*run) {
 // awaitLoss waits until the work of a hold is told, and demands a text in the job's error.
 func (j *job) awaitLoss(cause string) {
 	j.model, _ = j.after(expiry)
-	j.look()
+	j.checkTicket()
 	j.end(stepReturn, j.outcome(stepReturn, false))
-	j.says(cause)
+	j.wantMessage(cause)
 }
 
 // outlastLease demands that the work stays protected for longer than its first lease.
 func (j *job) outlastLease() {
-	time.Sleep(time.Until(j.begun.Add(shortLease.duration() + 500*time.Millisecond)))
-	j.look()
+	time.Sleep(time.Until(j.startedAt.Add(shortLease.duration() + 500*time.Millisecond)))
+	j.checkTicket()
 }
 
 // jobCases are the rules of a job that the table has no column for.
@@ -41,7 +41,7 @@ var jobCases = []Case{
 			for _, f := range []form{formHold, formLead} {
 				for delay, want := range map[time.Duration]int{2 * time.Second: 1, 3100 * time.Millisecond: 2} {
 					j := r.newJob(f)
-					j.answer("", scripted.Choose(func(f scripted.Frame) scripted.Order {
+					j.setAnswers("", scripted.Choose(func(f scripted.Frame) scripted.Order {
 						if f.Op == codec.OpAcquire && j.server.Granted("k") == 0 {
 							time.Sleep(delay) // probes wait too
 						}
@@ -52,9 +52,9 @@ var jobCases = []Case{
 					if n := j.server.Granted("k"); n < want {
 						r.fail("%v has begun under a grant that came %v into a lease of 4 s", f, delay)
 					} else if n > want {
-						r.late("%v has given up a grant that came %v into a lease of 4 s", f, delay)
+						r.failSlow("%v has given up a grant that came %v into a lease of 4 s", f, delay)
 					}
-					r.unlessStalled(func() { j.end(stepReturn, done) })
+					r.tolerateStall(func() { j.end(stepReturn, done) })
 				}
 			}
 		},
@@ -68,9 +68,9 @@ var jobCases = []Case{
 			inner := request{Step: stepHold, Keys: []string{"k", "other"}, Wait: new(seconds(1))}
 			j.wantStep(inner, notExecuted)
 			j.wantStep(request{Step: stepHold, Keys: []string{"other"}, Wait: new(seconds(30))}, done)
-			j.happen(keepRefused)
+			j.inject(keepRefused)
 			j.wantStep(inner, notExecuted)
-			j.happen(releaseConfirmed)
+			j.inject(releaseConfirmed)
 			inner.Wait = new(seconds(30))
 			j.wantStep(inner, done)
 			j.end(stepReturn, done)
@@ -84,15 +84,15 @@ var jobCases = []Case{
 			j := r.startJob(formHold, 30)
 			j.end(stepReturn, done)
 			idle := len(j.server.Conns())
-			j.answer("", scripted.Choose(func(f scripted.Frame) scripted.Order {
+			j.setAnswers("", scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Conn <= idle {
 					return scripted.Hang()
 				}
 				return scripted.Honest()
 			}))
-			r.unlessStalled(func() {
+			r.tolerateStall(func() {
 				j.begin(request{Wait: new(seconds)}, 30)
-				j.look()
+				j.checkTicket()
 				j.end(stepReturn, done)
 			})
 		},
@@ -102,10 +102,10 @@ var jobCases = []Case{
 		Rule: "client-rules.md §9.2",
 		Why:  "Renewals pause for a keep. If it were retried for the whole lease, the lock would be lost.",
 		run: withShortLease(func(j *job) {
-			j.answer(stepKeep, scripted.Refuse(codec.RefusalUnavailable))
+			j.setAnswers(stepKeep, scripted.Refuse(codec.RefusalUnavailable))
 			j.wantStep(request{Step: stepKeep, Keep: keepTime}, notExecuted)
 			j.outlastLease()
-			j.happen(keepConfirmed)
+			j.inject(keepConfirmed)
 			j.end(stepReturn, done)
 		}, formHold),
 	},
@@ -114,7 +114,7 @@ var jobCases = []Case{
 		Rule: "client-rules.md §9.2",
 		Why:  "The work would be stopped although nothing has changed.",
 		run: withShortLease(func(j *job) {
-			j.answer(stepKeep, denied)
+			j.setAnswers(stepKeep, denied)
 			j.wantStep(request{Step: stepKeep, Keep: 2}, notExecuted)
 			j.outlastLease()
 			j.end(stepReturn, done)
@@ -127,9 +127,9 @@ var jobCases = []Case{
 		run: func(r *run) {
 			for _, step := range []string{stepKeep, stepRelease} {
 				withShortLease(func(j *job) {
-					j.answer(step, scripted.After(shortLease.duration()/2, scripted.Honest()))
+					j.setAnswers(step, scripted.After(shortLease.duration()/2, scripted.Honest()))
 					j.wantStep(request{Step: step, Keep: keepTime}, done)
-					if sent := j.sent(); slices.Contains(sent[slices.Index(sent, step)+1:], renewal) {
+					if sent := j.takeSent(); slices.Contains(sent[slices.Index(sent, step)+1:], renewal) {
 						r.fail("a renewal has followed the %s", step)
 					}
 					j.end(stepReturn, done)
@@ -162,16 +162,16 @@ var jobCases = []Case{
 			for _, f := range []form{formHold, formLead} {
 				j := r.startJob(f, 30)
 				if !j.has(noCancel) {
-					j.happen(cancellation)
+					j.inject(cancellation)
 				}
 				j.queue(request{Step: stepSleep, Wait: new(seconds(0.3))})
 				j.queue(request{Step: stepReturn})
 				begun := time.Now()
 				r.closeClient()
-				if released := slices.Contains(j.sent(), stepRelease); !released && time.Since(begun) < time.Second {
+				if released := slices.Contains(j.takeSent(), stepRelease); !released && time.Since(begun) < time.Second {
 					r.fail("%v: close has returned after %v, and no release has arrived", f, time.Since(begun))
 				} else if !released {
-					r.late("%v: no release has arrived", f)
+					r.failSlow("%v: no release has arrived", f)
 				}
 			}
 		},
@@ -183,12 +183,12 @@ var jobCases = []Case{
 		run: withShortLease(func(j *job) {
 			j.r.closeClient()
 			j.model, _ = j.after(expiry)
-			j.look()
-			if slices.Contains(j.sent(), stepRelease) {
+			j.checkTicket()
+			if slices.Contains(j.takeSent(), stepRelease) {
 				j.r.fail("the key was released")
 			}
 			j.end(stepReturn, j.outcome(stepReturn, false))
-			j.says("closed")
+			j.wantMessage("closed")
 		}, formHold),
 	},
 	{
@@ -199,9 +199,9 @@ var jobCases = []Case{
 			for _, answer := range []scripted.Order{scripted.Honest(), scripted.Busy()} { // it waits, or it pauses
 				j := r.newJob(formLead)
 				j.server.Hold("k", time.Hour)
-				j.answer("", on(codec.OpAcquire, answer))
+				j.setAnswers("", on(codec.OpAcquire, answer))
 				j.begin(request{}, 30)
-				r.first(j.server, codec.OpAcquire, "k")
+				r.awaitFirst(j.server, codec.OpAcquire, "k")
 				r.closeClient()
 				j.want(notExecuted, indeterminate) // the second, if its attempt was in flight
 			}
@@ -212,7 +212,7 @@ var jobCases = []Case{
 		Rule: "client-rules.md §9.4",
 		Why:  "The reader would look for a network fault.",
 		run: withShortLease(func(j *job) {
-			j.answer(renewal, scripted.Freed())
+			j.setAnswers(renewal, scripted.Freed())
 			j.awaitLoss("freed")
 		}, formHold),
 	},
@@ -223,9 +223,9 @@ var jobCases = []Case{
 		run: func(r *run) {
 			j := r.newJob(formHold)
 			j.server.MaxHold(5 * time.Second)
-			r.unlessStalled(func() {
+			r.tolerateStall(func() {
 				j.begin(request{}, shortLease)
-				j.look()
+				j.checkTicket()
 				j.awaitLoss("MAX_HOLD")
 			})
 		},
@@ -238,9 +238,9 @@ var jobCases = []Case{
 			j := r.newJob(formHold)
 			r.setSecret(j.server, "hush")
 			r.openJobs(request{Addresses: []string{j.server.addr}, Secret: "hush"})
-			r.unlessStalled(func() {
+			r.tolerateStall(func() {
 				j.begin(request{}, shortLease)
-				j.look()
+				j.checkTicket()
 				r.setSecret(j.server, "another")
 				j.server.cutAll()
 				j.awaitLoss("secret")

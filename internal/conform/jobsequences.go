@@ -17,8 +17,8 @@ var (
 	unanswered = []scripted.Order{scripted.CutAfter(), denied}
 )
 
-// calls says how the kit brings about the events that are a call of the work.
-var calls = map[event]struct {
+// workCalls says how the kit brings about the events that are a call of the work.
+var workCalls = map[event]struct {
 	step    string
 	keep    seconds
 	answers []scripted.Order // nil: the answer does not matter
@@ -36,43 +36,43 @@ var calls = map[event]struct {
 	releaseAgain:      {stepRelease, 0, nil},
 }
 
-// happen brings an event about, and checks its row of the table.
-func (j *job) happen(e event) {
+// inject brings an event about, and checks its row of the table.
+func (j *job) inject(e event) {
 	before := j.model
 	next, result := before.after(e)
-	j.sent()
-	switch c := calls[e]; e {
+	j.takeSent()
+	switch c := workCalls[e]; e {
 	case cancellation:
 		j.r.cancel(j.call)
 	case renewalNotHeld:
-		j.free()
+		j.loseAtRenewal()
 	case expiry:
 		j.expire()
 	default:
 		if c.answers != nil {
-			j.answer(c.step, c.answers...)
+			j.setAnswers(c.step, c.answers...)
 		}
 		j.wantStep(request{Step: c.step, Keep: c.keep}, result)
 		if c.answers != nil {
-			j.answer(c.step)
+			j.setAnswers(c.step)
 		}
 		if e != keepTooLong {
-			j.wantSent(before, c.step, c.answers != nil && !before.ignores())
+			j.wantSent(before, c.step, c.answers != nil && !before.ignoresCalls())
 		}
 	}
 	j.model = next
-	j.look()
+	j.checkTicket()
 }
 
-// free answers a renewal with N, a little late, and waits until the client has taken note. Work that was
+// loseAtRenewal answers a renewal with N, a little late, and waits until the client has taken note. Work that was
 // cancelled before may see no change, so a reply behind the N proves that it was read.
-func (j *job) free() {
+func (j *job) loseAtRenewal() {
 	var answered atomic.Bool
 	note := scripted.Func(func(*scripted.Conn, scripted.Frame) { answered.Store(true) })
-	j.answer(renewal, scripted.After(100*time.Millisecond, scripted.Then(scripted.Freed(), note)))
+	j.setAnswers(renewal, scripted.After(100*time.Millisecond, scripted.Then(scripted.Freed(), note)))
 	j.r.until("a renewal is answered", answered.Load)
 	if !j.held() {
-		j.r.ask(request{Do: "inspect", Key: new("k")}, "inspect").want(done)
+		j.r.dispatch(request{Do: "inspect", Key: new("k")}, "inspect").want(done)
 	}
 	j.r.until("the ticket is no longer held", func() bool { return !j.step(request{Step: stepLook}).Held })
 }
@@ -80,8 +80,8 @@ func (j *job) free() {
 // expire refuses renewals until the ticket must have expired. The server's lease lasts a moment longer, so it
 // confirms a release.
 func (j *job) expire() {
-	j.answer(renewal, scripted.Refuse(codec.RefusalUnavailable))
-	j.answer(stepRelease, scripted.Then(scripted.Hold(scripted.Honest()), scripted.Released()))
+	j.setAnswers(renewal, scripted.Refuse(codec.RefusalUnavailable))
+	j.setAnswers(stepRelease, scripted.Then(scripted.Hold(scripted.Honest()), scripted.Released()))
 	frames := j.server.Frames()
 	lease := shortLease.duration()
 	if j.form != formLock {
@@ -95,7 +95,7 @@ func (j *job) expire() {
 
 // wantSent demands a keep or a release, or neither. A lost lock may always be released.
 func (j *job) wantSent(m model, kind string, sends bool) {
-	sent := j.sent()
+	sent := j.takeSent()
 	for _, other := range []string{stepKeep, stepRelease} {
 		got, want := slices.Contains(sent, other), sends && other == kind
 		if got != want && (m.state != stateLost || other != stepRelease) {
@@ -130,26 +130,26 @@ func (s sequence) waits() bool {
 // sequences returns those that begin with this event. With none, the job's final request fails instead.
 func sequences(m model, first event) (all []sequence) {
 	if first == "" {
-		for _, end := range m.ends() {
+		for _, end := range m.possibleEndings() {
 			all = append(all, sequence{end: end})
-			for _, final := range m.events() {
-				if _, result := m.after(final); result != done && calls[final].answers != nil && calls[final].step == m.finalRequest(end) {
+			for _, final := range m.possibleEvents() {
+				if _, result := m.after(final); result != done && workCalls[final].answers != nil && workCalls[final].step == m.finalRequest(end) {
 					all = append(all, sequence{end: end, final: final})
 				}
 			}
 		}
 		return all
 	}
-	if !slices.Contains(m.events(), first) {
+	if !slices.Contains(m.possibleEvents(), first) {
 		return nil
 	}
 	m, _ = m.after(first)
-	for _, end := range m.ends() {
+	for _, end := range m.possibleEndings() {
 		all = append(all, sequence{events: []event{first}, end: end})
 	}
-	for _, second := range m.events() {
+	for _, second := range m.possibleEvents() {
 		next, _ := m.after(second)
-		for _, end := range next.ends() {
+		for _, end := range next.possibleEndings() {
 			// Each wait costs seconds. How the other forms and ends follow it is tested above.
 			if s := (sequence{events: []event{first, second}, end: end}); !s.waits() || end == stepReturn && (m.form == formHold || m.form == formLead) {
 				all = append(all, s)
@@ -162,7 +162,7 @@ func sequences(m model, first event) (all []sequence) {
 // kindsOfHold take turns, so that each meets every row.
 var kindsOfHold = []request{{}, {Limit: new(2)}, {Shared: true}, {Keys: []string{"a", "b"}}}
 
-func (r *run) play(f form, kind request, s sequence) {
+func (r *run) runSequence(f form, kind request, s sequence) {
 	j := r.newJob(f)
 	// Whether renewals go on depends on the events alone. After the job, they stop whatever the server said.
 	during := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waits()
@@ -172,18 +172,18 @@ func (r *run) play(f form, kind request, s sequence) {
 		lease = shortLease
 	}
 	j.begin(kind, lease)
-	j.look()
+	j.checkTicket()
 	for _, e := range s.events {
-		j.happen(e)
+		j.inject(e)
 	}
 	if during {
 		j.wantRenewals(j.state == stateHeld)
 	}
 	final, result := j.finalRequest(s.end), j.outcome(s.end, s.final != "")
 	if s.final != "" {
-		j.answer(final, calls[s.final].answers...)
+		j.setAnswers(final, workCalls[s.final].answers...)
 	}
-	j.sent()
+	j.takeSent()
 	j.end(s.end, result)
 	switch {
 	case result == candidateAgain:
@@ -203,7 +203,7 @@ func (r *run) play(f form, kind request, s sequence) {
 func tableCases() (all []Case) {
 	for _, f := range forms {
 		start := model{form: f, state: stateHeld}
-		for _, first := range append([]event{""}, start.events()...) {
+		for _, first := range append([]event{""}, start.possibleEvents()...) {
 			name := fmt.Sprintf("%v ends by the table after %q", f, first)
 			if first == "" {
 				name = fmt.Sprintf("%v ends by the table, whatever the server answers at its end", f)
@@ -212,14 +212,14 @@ func tableCases() (all []Case) {
 				Name: name,
 				Rule: "client-rules.md §9",
 				Why:  "Work would run unprotected or twice, or its caller would get a result that is not true.",
-				run:  func(r *run) { r.playAll(start, first) },
+				run:  func(r *run) { r.runSequences(start, first) },
 			})
 		}
 	}
 	return all
 }
 
-func (r *run) playAll(m model, first event) {
+func (r *run) runSequences(m model, first event) {
 	m.differences = r.openJobs(request{Addresses: []string{unreachable}})
 	if m.form == formLock && m.has(noLockForm) {
 		return
@@ -231,9 +231,9 @@ func (r *run) playAll(m model, first event) {
 		} else {
 			kind.Keys = []string{m.call} // a driver can tell its warnings from those of earlier cases
 		}
-		r.begin() // a failure shows this sequence alone
+		r.clearTranscript() // a failure shows this sequence alone
 		r.servers = nil
-		if err := r.do(func(*run) { r.unlessStalled(func() { r.play(m.form, kind, s) }) }); err != nil {
+		if err := r.catch(func(*run) { r.tolerateStall(func() { r.runSequence(m.form, kind, s) }) }); err != nil {
 			r.fail("%v: %w", s, err)
 		}
 	}

@@ -39,11 +39,11 @@ const (
 
 // transition is a row of the table.
 type transition struct {
-	from   []state
-	events []event
-	result string // of the work's call; empty: there is none
-	next   state
-	tells  bool
+	from        []state
+	events      []event
+	result      string // of the work's call; empty: there is none
+	next        state
+	signalsStop bool
 }
 
 var (
@@ -146,15 +146,15 @@ type model struct {
 	differences
 	state state
 
-	notices   int  // how often the work may have been told
-	cancelled bool // by its caller
-	workDone  bool // a keep may have succeeded
-	expired   bool // it was lost by the client's clock, and the server would confirm a release
-	reported  bool // the work's own release has reported the loss
+	stopSignals  int  // how often the work may have been told
+	cancelled    bool // by its caller
+	mayHaveKept  bool // a keep may have succeeded
+	expired      bool // it was lost by the client's clock, and the server would confirm a release
+	lossReported bool // the work's own release has reported the loss
 }
 
-// events returns what can happen next.
-func (m model) events() (all []event) {
+// possibleEvents returns what can happen next.
+func (m model) possibleEvents() (all []event) {
 	for _, t := range transitions {
 		if slices.Contains(t.from, m.state) {
 			all = append(all, t.events...)
@@ -163,8 +163,8 @@ func (m model) events() (all []event) {
 	return slices.DeleteFunc(all, func(e event) bool { return e == cancellation && (m.cancelled || m.has(noCancel)) })
 }
 
-// ignores reports whether the work's calls have no effect.
-func (m model) ignores() bool {
+// ignoresCalls reports whether the work's calls have no effect.
+func (m model) ignoresCalls() bool {
 	return m.has(firstEndCounts) && (m.state == stateKept || m.state == stateReleased)
 }
 
@@ -174,20 +174,20 @@ func (m model) after(e event) (model, string) {
 		return slices.Contains(t.from, m.state) && slices.Contains(t.events, e)
 	})]
 	switch {
-	case t.result != "" && m.ignores():
+	case t.result != "" && m.ignoresCalls():
 		return m, done
 	case e == releaseAgain && m.expired && !m.has(releaseReportsLoss):
 		return m, done
-	case t.tells, e == keepNotHeld && m.has(heldAfterKeep):
-		m.notices++
+	case t.signalsStop, e == keepNotHeld && m.has(heldAfterKeep):
+		m.stopSignals++
 	}
 	if t.next != stateSame {
 		m.state = t.next
 	}
 	m.cancelled = m.cancelled || e == cancellation
-	m.workDone = m.workDone || e == keepConfirmed || e == keepUnanswered
+	m.mayHaveKept = m.mayHaveKept || e == keepConfirmed || e == keepUnanswered
 	m.expired = m.expired || e == expiry
-	m.reported = m.reported || t.result == notHeld && (e == releaseNotHeld || e == releaseAgain)
+	m.lossReported = m.lossReported || t.result == notHeld && (e == releaseNotHeld || e == releaseAgain)
 	return m, t.result
 }
 
@@ -199,9 +199,9 @@ func (m model) held() bool {
 	return m.state == stateHeld || m.has(heldAfterKeep) && slices.Contains(unreleased, m.state)
 }
 
-// ends returns how the work can end. It can stop only if it was told to, for one reason.
-func (m model) ends() []string {
-	if m.notices == 1 && m.cancelled != (m.state == stateLost) && (m.cancelled || m.form != formLock && !m.workDone) {
+// possibleEndings returns how the work can end. It can stop only if it was told to, for one reason.
+func (m model) possibleEndings() []string {
+	if m.stopSignals == 1 && m.cancelled != (m.state == stateLost) && (m.cancelled || m.form != formLock && !m.mayHaveKept) {
 		return []string{stepReturn, stepFail, stepStop}
 	}
 	return []string{stepReturn, stepFail}
@@ -232,7 +232,7 @@ func (m model) outcome(end string, failed bool) string {
 		return workFailed
 	case m.form == formLead:
 		return done
-	case lost && m.form == formLock && (m.expired || m.reported && !m.has(lockRepeatsError)):
+	case lost && m.form == formLock && (m.expired || m.lossReported && !m.has(lockRepeatsError)):
 		return done
 	case lost && m.form != formLock && !m.has(releaseReportsLoss):
 		return leaseExpired
@@ -244,7 +244,7 @@ func (m model) outcome(end string, failed bool) string {
 
 func (m model) leadsAgain(end string) bool {
 	switch {
-	case m.cancelled || m.workDone:
+	case m.cancelled || m.mayHaveKept:
 		return false
 	case m.state == stateLost:
 		return end == stepStop || !m.has(stopsByException)

@@ -22,7 +22,7 @@ func TestThePageHasTheTable(t *testing.T) {
 	results := map[string]string{done: "succeeds", notExecuted: "not executed", indeterminate: "indeterminate", notHeld: "not held"}
 	table := "   |---|---|---|---|---|\n"
 	for _, row := range transitions {
-		line := fmt.Sprintf("| %s | %s | %s | %s | %s |", joined(row.from, ", "), joined(row.events, "; "), results[row.result], row.next, map[bool]string{true: "yes"}[row.tells])
+		line := fmt.Sprintf("| %s | %s | %s | %s | %s |", joined(row.from, ", "), joined(row.events, "; "), results[row.result], row.next, map[bool]string{true: "yes"}[row.signalsStop])
 		table += "   " + strings.Join(strings.Fields(line), " ") + "\n"
 	}
 	if !strings.Contains(string(page), table+"\n") {
@@ -43,7 +43,7 @@ func TestEachRowIsPlayed(t *testing.T) {
 	played, count := map[string]bool{}, 0
 	for _, f := range forms {
 		start := model{form: f, state: stateHeld}
-		for _, first := range append(start.events(), "") {
+		for _, first := range append(start.possibleEvents(), "") {
 			for _, s := range sequences(start, first) {
 				m := start
 				for _, e := range s.events {

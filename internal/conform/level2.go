@@ -20,10 +20,10 @@ var level2Cases = []Case{
 			c := r.hold(request{}, 30, 30)
 			c.want(granted)
 			sent := s.all(codec.OpAcquire)
-			if sent[1].Waited < waited-10*time.Millisecond || sent[1].Waited > time.Since(c.begun)+10*time.Millisecond {
-				r.fail("the attempt says that it has waited %v, after %v", sent[1].Waited, time.Since(c.begun))
+			if sent[1].Waited < waited-10*time.Millisecond || sent[1].Waited > time.Since(c.startedAt)+10*time.Millisecond {
+				r.fail("the attempt says that it has waited %v, after %v", sent[1].Waited, time.Since(c.startedAt))
 			}
-			if cancel := r.first(s, codec.OpCancel, "k"); cancel.Channel != sent[0].Channel {
+			if cancel := r.awaitFirst(s, codec.OpCancel, "k"); cancel.Channel != sent[0].Channel {
 				r.fail("the acquire came on channel %d, and its cancel on %d", sent[0].Channel, cancel.Channel)
 			}
 		},
@@ -41,8 +41,8 @@ var level2Cases = []Case{
 			})))
 			r.acquire("k") // keeps the connection open
 			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
-			delayed := r.release(r.lock("other", usual))
-			r.first(s, codec.OpRelease, "other")
+			delayed := r.release(r.lock("other", defaultParams))
+			r.awaitFirst(s, codec.OpRelease, "other")
 			leaves := r.acquire("k")
 			delayed.want(released)
 			r.cancel(leaves)
@@ -71,11 +71,11 @@ var level2Cases = []Case{
 		run: func(r *run) {
 			s := r.serveAt(2)
 			full := scripted.Refuse(codec.RefusalUnavailable)
-			s.Otherwise(inTurn(codec.OpExtend, full, scripted.Honest(), full))
+			s.Otherwise(inSequence(codec.OpExtend, full, scripted.Honest(), full))
 			c := r.hold(request{Keep: 600}, 30, 60)
 			c.want(granted)
 			r.until("the extension is tried again", func() bool { return len(s.all(codec.OpExtend)) > 1 })
-			r.heldFor(s, "k", c, 100*time.Millisecond)
+			r.wantHeldFor(s, "k", c, 100*time.Millisecond)
 			r.release(c).want(released)
 			if sent := s.all(codec.OpExtend); !sent[0].Renew || len(sent) < 4 || !sent[len(sent)-1].Keep {
 				r.fail("want a renewal and a keep, each tried twice")
@@ -96,7 +96,7 @@ var level2Cases = []Case{
 			c.want(granted)
 			r.release(c).want(released)
 			if n := len(s.all(codec.OpExtend)); n > 1 {
-				r.late("the extension was sent %d times", n)
+				r.failSlow("the extension was sent %d times", n)
 			}
 		},
 	},
@@ -126,13 +126,13 @@ var level2Cases = []Case{
 			}))
 			for _, c := range []*call{
 				r.acquire(key), r.hold(request{Keys: []string{key}}, 1200, 30),
-				r.ask(request{Do: "release", Key: &key, Token: "7"}, "release"), r.ask(request{Do: "inspect", Key: &key}, "inspect"),
+				r.dispatch(request{Do: "release", Key: &key, Token: "7"}, "release"), r.dispatch(request{Do: "inspect", Key: &key}, "inspect"),
 			} {
 				c.want(notExecuted)
-				c.says("reports")
-				c.says(key)
+				c.wantMessage("reports")
+				c.wantMessage(key)
 			}
-			r.lock("k", usual)
+			r.lock("k", defaultParams)
 		},
 	},
 	{
@@ -144,19 +144,19 @@ var level2Cases = []Case{
 			inspect := request{Do: "inspect", Key: new("k")}
 			s := r.serverAt(2)
 			r.openLevel2(name, s.addr)
-			r.lock("k", usual)
+			r.lock("k", defaultParams)
 			r.openLevel2("", s.addr)
 			r.acquire("k")
 			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
-			if got := r.ask(inspect, "inspect").want(done); got.Holders != 1 || got.Waiters != 1 || !slices.Equal(got.Names, []string{name}) {
+			if got := r.dispatch(inspect, "inspect").want(done); got.Holders != 1 || got.Waiters != 1 || !slices.Equal(got.Names, []string{name}) {
 				r.fail("%d holders named %q and %d waiters, want one of each and %q", got.Holders, got.Names, got.Waiters, name)
 			}
 			c := r.hold(request{}, 0, 30)
-			if c.because("timeout"); time.Since(c.begun) < shortestDeadline { // a client does not wait long for the name
-				c.says(name)
+			if c.wantNotGranted("timeout"); time.Since(c.startedAt) < shortestDeadline { // a client does not wait long for the name
+				c.wantMessage(name)
 			}
 			r.serveAt(1)
-			r.ask(inspect, "inspect").want(notExecuted)
+			r.dispatch(inspect, "inspect").want(notExecuted)
 		},
 	},
 }

@@ -81,7 +81,7 @@ func startRun(t *testing.T, argv []string) *run {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(d.end)
+	t.Cleanup(d.shutDown)
 	return &run{driver: d}
 }
 
@@ -127,9 +127,9 @@ func newSite(t *testing.T, name string, dns *servertest.DNS, withTLS, balanced b
 // try is false if the lock or the wait was lost in a way that a slow machine can cause.
 func (s *site) try(f mildFault) (conclusive bool) {
 	s.tries++
-	s.holder.begin()
-	s.waiter.begin()
-	err := s.holder.do(func(*run) { s.survive(f, fmt.Sprint("key-", s.tries)) })
+	s.holder.clearTranscript()
+	s.waiter.clearTranscript()
+	err := s.holder.catch(func(*run) { s.survive(f, fmt.Sprint("key-", s.tries)) })
 	s.filter()
 	for _, n := range s.nodes {
 		n.Signal(syscall.SIGCONT)
@@ -151,14 +151,14 @@ func (s *site) survive(f mildFault, key string) {
 	}
 	s.openClients(f)
 	job := s.holder.hold(request{Keys: []string{key}}, 60, lease)
-	job.within(6*patience, granted)
+	job.wantWithin(6*defaultTimeout, granted)
 	grantedAt := time.Now()
 	next := s.waiter.hold(request{Keys: []string{key}}, 1200, lease)
 	s.untilQueued(key)
 	var other, second *call
 	if f.alsoWaits {
 		other = s.waiter.hold(request{Keys: []string{otherKey}}, 60, 30)
-		other.within(6*patience, granted)
+		other.wantWithin(6*defaultTimeout, granted)
 		second = s.holder.hold(request{Keys: []string{otherKey}}, 1200, lease)
 		s.untilQueued(otherKey)
 	}
@@ -173,21 +173,21 @@ func (s *site) survive(f mildFault, key string) {
 
 	overtaken := len(next.ch) > 0
 	if !s.holder.held(job) {
-		s.holder.late("the lock is lost")
+		s.holder.failSlow("the lock is lost")
 	}
 	if overtaken {
-		s.holder.fail("the wait has ended while the key is held: %+v", next.report(patience))
+		s.holder.fail("the wait has ended while the key is held: %+v", next.report(defaultTimeout))
 	}
 	if f.alsoWaits {
 		s.waiter.release(other).want(released)
-		second.within(6*patience, granted)
+		second.wantWithin(6*defaultTimeout, granted)
 		time.Sleep(time.Second) // a connection that only takes over the old channel has closed by then
 		if holder := s.inspect(key).Holder; holder == nil || !holder.Ended.IsZero() {
-			s.holder.late("the holder shows as disconnected: %+v", holder)
+			s.holder.failSlow("the holder shows as disconnected: %+v", holder)
 		}
 	}
 	s.holder.release(job).want(released)
-	next.within(6*patience, granted)
+	next.wantWithin(6*defaultTimeout, granted)
 }
 
 // openClients gives both drivers new clients, whose first address is the leader's.
@@ -214,9 +214,9 @@ func (s *site) openClients(f mildFault) {
 }
 
 func (s *site) untilQueued(key string) {
-	for end := time.Now().Add(6 * patience); s.inspect(key).Waiters != 1; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(6 * defaultTimeout); s.inspect(key).Waiters != 1; time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(end) || !s.nodes[0].Status().Serving {
-			s.holder.late("no caller waits for %s at the leader", key)
+			s.holder.failSlow("no caller waits for %s at the leader", key)
 		}
 	}
 }

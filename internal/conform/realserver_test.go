@@ -12,15 +12,15 @@ import (
 // make upgrade runs it with driver and server of different versions.
 func TestRealServer(t *testing.T) {
 	t.Parallel()
-	l := lane{argv: driverArgs(t)}
-	defer l.end()
+	l := worker{argv: driverArgs(t)}
+	defer l.stopDriver()
 	servertest.Conclusive(t, func() bool {
 		s := servertest.Start(t, "MAX_HOLD=1h", "AUTH_SECRET=s3cret")
 		extended := false
 		o := l.try(Case{Core: true, run: func(r *run) {
 			r.openWith(request{Addresses: []string{s.Client}, Secret: "s3cret"})
-			r.lock("taken", terms{wait: 30, lease: 250})
-			r.acquireFor("taken", terms{lease: 30}).want(notGranted)
+			r.lock("taken", acquireParams{wait: 30, lease: 250})
+			r.acquireFor("taken", acquireParams{lease: 30}).want(notGranted)
 			holder := r.acquireExtended("k", 3)
 			holder.want(granted)
 			waiter := r.acquire("k")

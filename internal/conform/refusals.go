@@ -14,13 +14,13 @@ var refusalCases = []Case{
 		Rule: "client-rules.md §4",
 		Why:  "Only other settings help. In TLS 1.3, the refusal arrives after the client has finished its handshake.",
 		run: func(r *run) {
-			a, ca := r.authority()
+			a, ca := r.newCA()
 			for _, version := range []uint16{tls.VersionTLS13, tls.VersionTLS12} {
 				config := &tls.Config{Certificates: []tls.Certificate{a.server}, ClientAuth: tls.RequireAnyClientCert, MaxVersion: version}
 				s := r.server(func(conn net.Conn) net.Conn { return tls.Server(conn, config) })
 				r.openJobs(request{Addresses: []string{s.addr}, CA: ca})
-				r.acquireFor("k", terms{wait: 250, lease: 30}).want(notExecuted)
-				r.nothingSent(s)
+				r.acquireFor("k", acquireParams{wait: 250, lease: 30}).want(notExecuted)
+				r.wantNothingSent(s)
 			}
 		},
 	},
@@ -33,16 +33,16 @@ var refusalCases = []Case{
 			r.secret(s, "right")
 			for _, addresses := range [][]string{{s.addr, unreachable}, {unreachable, s.addr}} {
 				r.openJobs(request{Addresses: addresses, Secret: "wrong"})
-				c := r.acquireFor("k", terms{wait: 2, lease: 30})
+				c := r.acquireFor("k", acquireParams{wait: 2, lease: 30})
 				message := c.want(notExecuted).Message
 				if message == "" {
 					panic(failure{unsupportedError("message")})
 				}
-				if took := time.Since(c.begun); took < time.Second {
+				if took := time.Since(c.startedAt); took < time.Second {
 					r.fail("the client gave up after %v of a wait of 2 s", took)
 				}
 				if !strings.Contains(message, "secret") {
-					r.late("the error does not name the secret: %s", message) // a stalled client has not got that far
+					r.failSlow("the error does not name the secret: %s", message) // a stalled client has not got that far
 				}
 			}
 		},
@@ -64,9 +64,9 @@ var refusalCases = []Case{
 				}
 			}
 			r.openJobs(request{Addresses: []string{r.listen(accept), r.listen(accept)}})
-			c := r.lock("k", terms{wait: 0, lease: 4}) // until it expires, the client may reconnect as a holder (§7.6)
+			c := r.lock("k", acquireParams{wait: 0, lease: 4}) // until it expires, the client may reconnect as a holder (§7.6)
 			down.Store(true)
-			r.release(c).within(2*patience, indeterminate, notGranted)
+			r.release(c).wantWithin(2*defaultTimeout, indeterminate, notGranted)
 			lastDial.Store(new(time.Now()))
 			r.until("the client has not dialled for 2 s", func() bool { return time.Since(*lastDial.Load()) > 2*time.Second })
 		},

@@ -15,7 +15,7 @@ import (
 // relay is the network in front of a server. It delays or drops connections, and applies max_connections.
 type relay struct {
 	mu      sync.Mutex
-	conns   []*relayed
+	conns   []*relayedConn
 	full    bool // a connection stays only if it takes over the channel of another (E12.4)
 	down    bool
 	frozen  bool // new connections are dropped too
@@ -24,8 +24,8 @@ type relay struct {
 	paused atomic.Bool // replies wait while it is set
 }
 
-// relayed is the server's side of one connection.
-type relayed struct {
+// relayedConn is the server's side of one connection.
+type relayedConn struct {
 	net.Conn
 	relay *relay
 
@@ -33,12 +33,12 @@ type relayed struct {
 	admitted bool   // the reader's
 	channel  string // empty until the connection is admitted, and after its eviction; under relay.mu
 
-	dropped    atomic.Bool  // nothing passes in either direction, not even a close
-	refused    atomic.Bool  // it closes after the answer to its first hello
-	stallUntil atomic.Int64 // replies wait until this Unix time in nanoseconds
-	silence    atomic.Int64 // the longest time.Duration that a Read has waited
-	closed     chan struct{}
-	closeOnce  sync.Once
+	dropped        atomic.Bool  // nothing passes in either direction, not even a close
+	refused        atomic.Bool  // it closes after the answer to its first hello
+	stallUntil     atomic.Int64 // replies wait until this Unix time in nanoseconds
+	longestSilence atomic.Int64 // the longest time.Duration that a Read has waited
+	closed         chan struct{}
+	closeOnce      sync.Once
 }
 
 // serveRelayed is serveAt(2) behind a relay.
@@ -55,7 +55,7 @@ func (r *run) serveRelayed() (*server, *relay) {
 func (n *relay) wrap(conn net.Conn) net.Conn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c := &relayed{Conn: conn, relay: n, closed: make(chan struct{})}
+	c := &relayedConn{Conn: conn, relay: n, closed: make(chan struct{})}
 	n.conns = append(n.conns, c)
 	c.dropped.Store(n.frozen)
 	if n.down || n.toClose > 0 {
@@ -65,11 +65,11 @@ func (n *relay) wrap(conn net.Conn) net.Conn {
 	return c
 }
 
-// counted returns the connections that the server has not closed.
-func (n *relay) counted() []*relayed {
+// openConns returns the connections that the server has not closed.
+func (n *relay) openConns() []*relayedConn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(n.conns), func(c *relayed) bool {
+	return slices.DeleteFunc(slices.Clone(n.conns), func(c *relayedConn) bool {
 		select {
 		case <-c.closed:
 			return true
@@ -81,7 +81,7 @@ func (n *relay) counted() []*relayed {
 
 // drop makes the open connections silent, as a NAT does that has forgotten them.
 func (n *relay) drop() {
-	for _, c := range n.counted() {
+	for _, c := range n.openConns() {
 		c.dropped.Store(true)
 	}
 }
@@ -96,7 +96,7 @@ func (n *relay) freeze() {
 
 // resetClient is drop, but the client sees its connections close.
 func (n *relay) resetClient() {
-	for _, c := range n.counted() {
+	for _, c := range n.openConns() {
 		c.dropped.Store(true)
 		c.Conn.Close()
 	}
@@ -104,7 +104,7 @@ func (n *relay) resetClient() {
 
 // stall delays the replies on the open connections until d has passed.
 func (n *relay) stall(d time.Duration) {
-	for _, c := range n.counted() {
+	for _, c := range n.openConns() {
 		c.stallUntil.Store(time.Now().Add(d).UnixNano())
 	}
 }
@@ -124,7 +124,7 @@ func (n *relay) fill() {
 }
 
 // evict closes c and forgets its channel, as a full server does to admit the successor of a silent connection (E12.4).
-func (n *relay) evict(c *relayed) {
+func (n *relay) evict(c *relayedConn) {
 	n.mu.Lock()
 	c.channel = ""
 	n.mu.Unlock()
@@ -142,20 +142,20 @@ func (n *relay) shutDown() {
 	}
 }
 
-func (n *relay) admit(c *relayed, channel string) bool {
+func (n *relay) admit(c *relayedConn, channel string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.full && !slices.ContainsFunc(n.conns, func(other *relayed) bool { return other.channel == channel }) {
+	if n.full && !slices.ContainsFunc(n.conns, func(other *relayedConn) bool { return other.channel == channel }) {
 		return false
 	}
 	c.channel = channel
 	return true
 }
 
-func (c *relayed) Read(p []byte) (int, error) {
+func (c *relayedConn) Read(p []byte) (int, error) {
 	begun := time.Now()
 	n, err := c.Conn.Read(p)
-	c.silence.Store(max(c.silence.Load(), int64(time.Since(begun))))
+	c.longestSilence.Store(max(c.longestSilence.Load(), int64(time.Since(begun))))
 	if c.dropped.Load() || c.refused.Load() {
 		<-c.closed
 		return 0, net.ErrClosed
@@ -167,7 +167,7 @@ func (c *relayed) Read(p []byte) (int, error) {
 }
 
 // readHellos returns how much of data the server may see. Of a refused connection, that is the first hello.
-func (c *relayed) readHellos(data []byte) int {
+func (c *relayedConn) readHellos(data []byte) int {
 	const digits = 8
 	known := len(c.hellos)
 	c.hellos = append(c.hellos, data...)
@@ -188,7 +188,7 @@ func (c *relayed) readHellos(data []byte) int {
 	return unread
 }
 
-func (c *relayed) Write(p []byte) (int, error) {
+func (c *relayedConn) Write(p []byte) (int, error) {
 	time.Sleep(time.Until(time.Unix(0, c.stallUntil.Load())))
 	for c.relay.paused.Load() {
 		time.Sleep(2 * time.Millisecond)
@@ -202,7 +202,7 @@ func (c *relayed) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-func (c *relayed) Close() error {
+func (c *relayedConn) Close() error {
 	c.closeOnce.Do(func() { close(c.closed) })
 	if c.dropped.Load() {
 		return c.SetReadDeadline(time.Now()) // ends a Read, and the client sees nothing

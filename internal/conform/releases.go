@@ -15,10 +15,10 @@ var releaseCases = []Case{
 		Core: true,
 		run: func(r *run) {
 			s := r.serve()
-			c := r.lock("k", terms{wait: 0, lease: 1})
+			c := r.lock("k", acquireParams{wait: 0, lease: 1})
 			r.until("the lease expires", func() bool { return s.Held("k") == 0 })
-			r.release(c).because("not_held")
-			next := r.lock("k", usual)
+			r.release(c).wantNotGranted("not_held")
+			next := r.lock("k", defaultParams)
 			r.release(next).want(released)
 		},
 	},
@@ -30,9 +30,9 @@ var releaseCases = []Case{
 			r.serve()
 			token := r.acquire("k").want(granted).Token
 			key := "k"
-			r.ask(request{Do: "release", Key: &key, Token: token + "0"}, "release by token").because("not_held")
-			r.ask(request{Do: "release", Key: &key, Token: token}, "release by token").want(released)
-			r.ask(request{Do: "release", Key: &key, Token: "0"}, "release by token").because("not_held")
+			r.dispatch(request{Do: "release", Key: &key, Token: token + "0"}, "release by token").wantNotGranted("not_held")
+			r.dispatch(request{Do: "release", Key: &key, Token: token}, "release by token").want(released)
+			r.dispatch(request{Do: "release", Key: &key, Token: "0"}, "release by token").wantNotGranted("not_held")
 		},
 	},
 	{
@@ -42,7 +42,7 @@ var releaseCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Otherwise(once(codec.OpRelease, scripted.CutAfter()))
-			c := r.lock("k", usual)
+			c := r.lock("k", defaultParams)
 			r.release(c).want(released)
 			if s.Held("k") != 0 {
 				r.fail("the driver reports the key as released, and it is held")
@@ -56,7 +56,7 @@ var releaseCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Otherwise(once(codec.OpRelease, scripted.CutReply(0, scripted.Honest())))
-			c := r.lock("k", usual)
+			c := r.lock("k", defaultParams)
 			r.release(c).want(released)
 		},
 	},
@@ -67,7 +67,7 @@ var releaseCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Otherwise(once(codec.OpRelease, scripted.Silent()))
-			c := r.lock("k", usual)
+			c := r.lock("k", defaultParams)
 			r.release(c).want(released)
 		},
 	},
@@ -78,10 +78,10 @@ var releaseCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Otherwise(on(codec.OpRelease, scripted.Silent()))
-			c := r.lock("k", terms{wait: 0, lease: 250})
+			c := r.lock("k", acquireParams{wait: 0, lease: 250})
 			rel := r.release(c)
-			rel.within(2*patience, indeterminate)
-			if took := time.Since(rel.begun); took < 5*time.Second {
+			rel.wantWithin(2*defaultTimeout, indeterminate)
+			if took := time.Since(rel.startedAt); took < 5*time.Second {
 				r.fail("the release was given up after %v, want 5 s", took)
 			}
 		},
@@ -92,7 +92,7 @@ var releaseCases = []Case{
 		Why:  "Programs release early, and again when they clean up.",
 		run: func(r *run) {
 			s := r.serve()
-			c := r.lock("k", usual)
+			c := r.lock("k", defaultParams)
 			r.release(c).want(released)
 			r.release(c).want(released)
 			if n := s.count(codec.OpRelease, "k"); n != 1 {

@@ -14,7 +14,7 @@ var noLeader = scripted.Error("no_leader")
 
 // endUnanswered lets the work return, and leaves the job's release in doubt. Later releases get this answer.
 func (j *job) endUnanswered(later scripted.Order) {
-	j.answer(stepRelease, append(slices.Clone(unanswered), later)...)
+	j.setAnswers(stepRelease, append(slices.Clone(unanswered), later)...)
 	j.end(stepReturn, j.outcome(stepReturn, j.finalRequest(stepReturn) == stepRelease))
 }
 
@@ -30,10 +30,10 @@ var resendCases = []Case{
 		Why:  "Otherwise every outage lasts one lease longer for those who wait.",
 		run: func(r *run) {
 			j := r.startJob(formHold, 30)
-			j.answer(stepRelease, noLeader)
+			j.setAnswers(stepRelease, noLeader)
 			j.end(stepReturn, releaseFailed)
 			time.Sleep(6 * time.Second) // longer than any other compensating release lasts
-			j.answer(stepRelease)
+			j.setAnswers(stepRelease)
 			j.awaitFree("k")
 		},
 	},
@@ -45,7 +45,7 @@ var resendCases = []Case{
 			for _, kind := range kindsOfHold {
 				j := r.newJob(formHold)
 				j.begin(kind, 30)
-				j.look()
+				j.checkTicket()
 				j.endUnanswered(scripted.Honest())
 				j.awaitFree("k")
 				j.awaitFree("a")
@@ -68,9 +68,9 @@ var resendCases = []Case{
 		run: withShortLease(func(j *job) {
 			j.endUnanswered(noLeader)
 			time.Sleep(shortLease.duration())
-			j.sent()
+			j.takeSent()
 			time.Sleep(resendPause)
-			if slices.Contains(j.sent(), stepRelease) {
+			if slices.Contains(j.takeSent(), stepRelease) {
 				j.r.fail("a release has arrived after the lease of %v", shortLease.duration())
 			}
 		}, formHold),
@@ -85,7 +85,7 @@ var resendCases = []Case{
 				for _, events := range [][]event{{keepConfirmed}, {keepUnanswered}, {keepConfirmed, releaseUnanswered}, {keepUnanswered, releaseUnanswered}} {
 					j := r.startJob(f, 30)
 					for _, e := range events {
-						j.happen(e)
+						j.inject(e)
 					}
 					j.endUnanswered(scripted.Honest())
 					time.Sleep(shortestDeadline) // the next job replaces the client
@@ -105,12 +105,12 @@ var resendCases = []Case{
 			j := r.newJob(formLock)
 			if !j.has(noLockForm) {
 				j.begin(request{}, 30)
-				j.look()
+				j.checkTicket()
 				j.endUnanswered(scripted.Honest())
 			}
-			ticket := r.lock("plain", usual)
+			ticket := r.lock("plain", defaultParams)
 			time.Sleep(resendPause)
-			j.answer(stepRelease, append(slices.Clone(unanswered), scripted.Honest())...)
+			j.setAnswers(stepRelease, append(slices.Clone(unanswered), scripted.Honest())...)
 			r.release(ticket).want(indeterminate)
 			time.Sleep(resendPause)
 			if j.server.Held("plain") == 0 || j.server.Granted("k") > 0 && j.server.Held("k") == 0 {
@@ -127,7 +127,7 @@ var resendCases = []Case{
 			r.setSecret(j.server, "hush")
 			r.openJobs(request{Addresses: []string{j.server.addr}, Secret: "hush"})
 			j.begin(request{}, 30)
-			j.look()
+			j.checkTicket()
 			r.setSecret(j.server, "another")
 			j.server.cutAll()
 			j.end(stepReturn, releaseFailed)
@@ -149,7 +149,7 @@ var resendCases = []Case{
 				begun := time.Now()
 				r.closeClient()
 				if took := time.Since(begun); took > 900*time.Millisecond {
-					r.late("close took %v", took)
+					r.failSlow("close took %v", took)
 				}
 			}
 		},

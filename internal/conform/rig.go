@@ -13,9 +13,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// patience is how long the kit waits for what should come at once. Only a driver
+// defaultTimeout is how long the kit waits for what should come at once. Only a driver
 // that hangs, or a machine that does, needs it all.
-const patience = 10 * time.Second
+const defaultTimeout = 10 * time.Second
 
 // shortestDeadline is less than any time that a case gives a client.
 const shortestDeadline = 500 * time.Millisecond
@@ -100,23 +100,23 @@ func (r *run) traffic() (lines []string) {
 
 // call is a request that the driver is at work on.
 type call struct {
-	r     *run
-	what  string
-	id    int
-	begun time.Time
-	ch    <-chan report
-	rep   report
-	done  bool
+	r         *run
+	what      string
+	id        int
+	startedAt time.Time
+	ch        <-chan report
+	rep       report
+	done      bool
 
-	key    *string // of an acquire
-	before int     // acquires of key that had arrived when the call began
-	unsure bool    // the case expects an indeterminate result, so the request must not be resent
+	key                *string // of an acquire
+	acquiresBefore     int     // acquires of key that had arrived when the call began
+	wantsIndeterminate bool    // the case expects an indeterminate result, so the request must not be resent
 }
 
-func (r *run) ask(q request, what string) *call {
-	c := &call{r: r, what: what, begun: time.Now()}
+func (r *run) dispatch(q request, what string) *call {
+	c := &call{r: r, what: what, startedAt: time.Now()}
 	if q.Do == "acquire" && q.Key != nil {
-		c.key, c.before = q.Key, r.acquires(*q.Key)
+		c.key, c.acquiresBefore = q.Key, r.acquires(*q.Key)
 	}
 	c.id, c.ch = r.send(q)
 	return c
@@ -131,17 +131,17 @@ func (c *call) report(limit time.Duration) report {
 	defer timer.Stop()
 	select {
 	case c.rep = <-c.ch:
-	case <-c.r.over:
+	case <-c.r.exited:
 		select {
 		case c.rep = <-c.ch:
 		default:
 			c.r.fail("%s: the driver exited without a report", c.what)
 		}
 	case <-timer.C:
-		if n := c.arrived(); c.unsure && n > 1 { // the second request waits behind the first
+		if n := c.arrived(); c.wantsIndeterminate && n > 1 { // the second request waits behind the first
 			c.r.fail("%s: the request arrived %d times, want once", c.what, n)
 		}
-		c.r.late("%s: no report after %v", c.what, limit)
+		c.r.failSlow("%s: no report after %v", c.what, limit)
 	}
 	c.done = true
 	if c.rep.Result == unsupported {
@@ -151,16 +151,16 @@ func (c *call) report(limit time.Duration) report {
 }
 
 // want waits for the report and demands one of these results.
-func (c *call) want(results ...string) report { return c.within(patience, results...) }
+func (c *call) want(results ...string) report { return c.wantWithin(defaultTimeout, results...) }
 
-// within is want with another limit.
-func (c *call) within(limit time.Duration, results ...string) report {
-	c.unsure = slices.Contains(results, indeterminate) && !slices.Contains(results, granted)
+// wantWithin is want with another limit.
+func (c *call) wantWithin(limit time.Duration, results ...string) report {
+	c.wantsIndeterminate = slices.Contains(results, indeterminate) && !slices.Contains(results, granted)
 	rep := c.report(limit)
 	if !slices.Contains(results, rep.Result) {
 		end := c.r.fail
 		if c.timedOut(results) {
-			end = c.r.late
+			end = c.r.failSlow
 		}
 		end("%s: the driver reports %q (%s), want %s", c.what, rep.Result, rep.Message, strings.Join(results, " or "))
 	}
@@ -169,7 +169,7 @@ func (c *call) within(limit time.Duration, results ...string) report {
 
 // timedOut reports whether an unwanted result is a truthful one of a client that ran out of time.
 func (c *call) timedOut(wanted []string) bool {
-	if time.Since(c.begun) < shortestDeadline {
+	if time.Since(c.startedAt) < shortestDeadline {
 		return false
 	}
 	switch c.rep.Result {
@@ -188,7 +188,7 @@ func (c *call) arrived() int {
 	if c.key == nil {
 		return 0
 	}
-	return c.r.acquires(*c.key) - c.before
+	return c.r.acquires(*c.key) - c.acquiresBefore
 }
 
 func (r *run) acquires(key string) (n int) {
@@ -198,8 +198,8 @@ func (r *run) acquires(key string) (n int) {
 	return n
 }
 
-// because demands not_granted with this reason.
-func (c *call) because(reason string) {
+// wantNotGranted demands not_granted with this reason.
+func (c *call) wantNotGranted(reason string) {
 	if rep := c.want(notGranted); rep.Reason != reason {
 		c.r.fail("%s: the reason is %q, want %q", c.what, rep.Reason, reason)
 	}
@@ -214,23 +214,23 @@ func (r *run) openWith(q request) {
 	if q.CA != "" {
 		what = "open with TLS"
 	}
-	r.ask(q, what).within(6*patience, done) // the driver may still be starting
+	r.dispatch(q, what).wantWithin(6*defaultTimeout, done) // the driver may still be starting
 }
 
-// terms are the durations of an acquire, in seconds.
-type terms struct{ wait, lease, budget seconds }
+// acquireParams are the durations of an acquire, in seconds.
+type acquireParams struct{ wait, lease, budget seconds }
 
-// usual are long enough that no case ends by them.
-var usual = terms{wait: 30, lease: 30}
+// defaultParams are long enough that no case ends by them.
+var defaultParams = acquireParams{wait: 30, lease: 30}
 
-func (r *run) acquire(key string) *call { return r.acquireFor(key, usual) }
+func (r *run) acquire(key string) *call { return r.acquireFor(key, defaultParams) }
 
-func (r *run) acquireFor(key string, t terms) *call {
-	return r.ask(request{Do: "acquire", Key: &key, Wait: &t.wait, Lease: &t.lease, Budget: &t.budget}, fmt.Sprintf("acquire %.20q", key))
+func (r *run) acquireFor(key string, t acquireParams) *call {
+	return r.dispatch(request{Do: "acquire", Key: &key, Wait: &t.wait, Lease: &t.lease, Budget: &t.budget}, fmt.Sprintf("acquire %.20q", key))
 }
 
 // lock acquires a key, which must be granted.
-func (r *run) lock(key string, t terms) *call {
+func (r *run) lock(key string, t acquireParams) *call {
 	c := r.acquireFor(key, t)
 	c.want(granted)
 	return c
@@ -238,17 +238,17 @@ func (r *run) lock(key string, t terms) *call {
 
 // release releases the ticket of an acquire.
 func (r *run) release(ticket *call) *call {
-	return r.ask(request{Do: "release", Ticket: ticket.id}, "release")
+	return r.dispatch(request{Do: "release", Ticket: ticket.id}, "release")
 }
 
-func (r *run) cancel(c *call) { r.ask(request{Do: "cancel", Call: c.id}, "cancel").want(done) }
+func (r *run) cancel(c *call) { r.dispatch(request{Do: "cancel", Call: c.id}, "cancel").want(done) }
 
 // held asks whether the ticket is certainly valid.
 func (r *run) held(ticket *call) bool {
-	return r.ask(request{Do: "held", Ticket: ticket.id}, "held").within(6*patience, held, notHeld).Result == held
+	return r.dispatch(request{Do: "held", Ticket: ticket.id}, "held").wantWithin(6*defaultTimeout, held, notHeld).Result == held
 }
 
-func (r *run) closeClient() { r.ask(request{Do: "close"}, "close").want(done) }
+func (r *run) closeClient() { r.dispatch(request{Do: "close"}, "close").want(done) }
 
 // count returns how many requests of this kind arrived for key.
 func (s *server) count(op codec.Op, key string) (n int) {
@@ -260,8 +260,8 @@ func (s *server) count(op codec.Op, key string) (n int) {
 	return n
 }
 
-// first waits for the first request of this kind for key.
-func (r *run) first(s *server, op codec.Op, key string) (found scripted.Frame) {
+// awaitFirst waits for the first request of this kind for key.
+func (r *run) awaitFirst(s *server, op codec.Op, key string) (found scripted.Frame) {
 	r.until(fmt.Sprintf("a request %c for %q arrives", rune(op), key), func() bool {
 		frames := s.Frames()
 		i := slices.IndexFunc(frames, func(f scripted.Frame) bool { return f.Op == op && f.Key == key })
@@ -275,20 +275,20 @@ func (r *run) first(s *server, op codec.Op, key string) (found scripted.Frame) {
 
 // until waits for something that must happen.
 func (r *run) until(what string, ok func() bool) {
-	r.untilWithin(patience, what, ok)
+	r.untilWithin(defaultTimeout, what, ok)
 }
 
 func (r *run) untilWithin(limit time.Duration, what string, ok func() bool) {
 	for end := time.Now().Add(limit); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			r.late("not after %v: %s", limit, what)
+			r.failSlow("not after %v: %s", limit, what)
 		}
 	}
 }
 
-// onceSent demands that a request for key arrived once on these servers together,
+// wantSentOnce demands that a request for key arrived once on these servers together,
 // also when the client has been closed.
-func (r *run) onceSent(key string, servers ...*server) {
+func (r *run) wantSentOnce(key string, servers ...*server) {
 	r.closeClient()
 	n := 0
 	for _, s := range servers {
@@ -299,8 +299,8 @@ func (r *run) onceSent(key string, servers ...*server) {
 	}
 }
 
-// file writes a file that is there until the case ends.
-func (r *run) file(content []byte) (path string) {
+// tempFile writes a file that is there until the case ends.
+func (r *run) tempFile(content []byte) (path string) {
 	f, err := os.CreateTemp("", "ticketing-conform-*.pem")
 	if err != nil {
 		r.fail("%w", err)

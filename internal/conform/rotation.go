@@ -21,7 +21,7 @@ var rotationCases = []Case{
 				{"not \xff UTF-8", "not \xff UTF-8"},
 			} {
 				r.releaseAfterReconnect(s, func() {
-					r.check(os.Rename(r.file([]byte(next.file)), path))
+					r.check(os.Rename(r.tempFile([]byte(next.file)), path))
 					r.secret(s, next.secret)
 				})
 			}
@@ -39,7 +39,7 @@ var rotationCases = []Case{
 			r.releaseAfterReconnect(s, func() { r.check(os.Remove(path)) })
 			r.releaseAfterReconnect(s, func() { r.check(syscall.Mkfifo(path, 0o600)) }) // opening it would block
 			r.releaseAfterReconnect(s, func() {
-				r.check(os.Rename(r.file([]byte("newer\n")), path))
+				r.check(os.Rename(r.tempFile([]byte("newer\n")), path))
 				r.secret(s, "newer")
 			})
 		},
@@ -60,7 +60,7 @@ var rotationCases = []Case{
 		Rule: "client-rules.md §4.1",
 		Why:  "A second read of a shell's <(command) finds nothing, or blocks.",
 		run: func(r *run) {
-			s, path := r.server(), r.file(nil)
+			s, path := r.server(), r.tempFile(nil)
 			r.openJobs(request{Addresses: []string{s.addr}}) // a skipped case must leave no writer behind
 			r.secret(s, "piped")
 			r.check(os.Remove(path))
@@ -81,8 +81,8 @@ var rotationCases = []Case{
 		Why:  "A wrong path must not mean that no secret is needed.",
 		run: func(r *run) {
 			s, path := r.serveWithSecretFile("right")
-			for _, bad := range []string{path + ".missing", r.file(nil), r.file([]byte("\n")), os.TempDir(), "/dev/zero"} {
-				r.ask(request{Do: "open", Addresses: []string{s.addr}, SecretFile: bad}, "open with "+bad).want(notExecuted)
+			for _, bad := range []string{path + ".missing", r.tempFile(nil), r.tempFile([]byte("\n")), os.TempDir(), "/dev/zero"} {
+				r.dispatch(request{Do: "open", Addresses: []string{s.addr}, SecretFile: bad}, "open with "+bad).want(notExecuted)
 			}
 			r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
 		},
@@ -91,7 +91,7 @@ var rotationCases = []Case{
 
 // serveWithSecretFile starts a server with this secret, and gives the driver a client that reads it from a file.
 func (r *run) serveWithSecretFile(secret string) (s *server, path string) {
-	s, path = r.server(), r.file([]byte(secret+"\n"))
+	s, path = r.server(), r.tempFile([]byte(secret+"\n"))
 	r.secret(s, secret)
 	r.openJobs(request{Addresses: []string{s.addr}, SecretFile: path})
 	return s, path
@@ -99,7 +99,7 @@ func (r *run) serveWithSecretFile(secret string) (s *server, path string) {
 
 // releaseAfterReconnect takes a lock, makes the change and cuts all connections. The release must succeed.
 func (r *run) releaseAfterReconnect(s *server, change func()) {
-	ticket := r.lock("k", usual)
+	ticket := r.lock("k", defaultParams)
 	change()
 	for _, c := range s.Conns() {
 		c.Cut()

@@ -23,7 +23,7 @@ type Case struct {
 
 // Cases returns all cases, by number.
 func Cases() []Case {
-	all := slices.Concat(sendingCases, replyCases, inputCases, greetingCases, deadlineCases, hangCases, leaseCases, releaseCases, clusterCases, tlsCases, extensionCases, usageCases, optionalCases, holdCases, level2Cases, tableCases(), jobCases, refusalCases, rotationCases, holderCases, faultCases, resendCases, searchCases)
+	all := slices.Concat(sendingCases, replyCases, inputCases, greetingCases, deadlineCases, hangCases, leaseCases, releaseCases, clusterCases, tlsCases, extensionCases, usageCases, level1Cases, holdCases, level2Cases, tableCases(), jobCases, refusalCases, rotationCases, holderCases, faultCases, resendCases, searchCases)
 	for i := range all {
 		all[i].Number = i + 1
 	}
@@ -61,8 +61,8 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 	defer wg.Wait()
 	for range min(o.AtOnce, len(cases)) {
 		wg.Go(func() {
-			l := lane{argv: argv}
-			defer l.end()
+			l := worker{argv: argv}
+			defer l.stopDriver()
 			for ctx.Err() == nil {
 				i := int(next.Add(1)) - 1
 				if i >= len(cases) {
@@ -94,21 +94,21 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 	return nil
 }
 
-// lane runs one case after another with the same driver. After a failure it starts
+// worker runs one case after another with the same driver. After a failure it starts
 // another one.
-type lane struct {
+type worker struct {
 	argv   []string
 	driver *driver // nil: none runs
 }
 
-func (l *lane) end() {
+func (l *worker) stopDriver() {
 	if l.driver != nil {
-		l.driver.end()
+		l.driver.shutDown()
 		l.driver = nil
 	}
 }
 
-func (l *lane) try(c Case) (o Outcome) {
+func (l *worker) try(c Case) (o Outcome) {
 	o.Case = c
 	start := time.Now()
 	defer func() { o.Took = time.Since(start) }()
@@ -121,22 +121,22 @@ func (l *lane) try(c Case) (o Outcome) {
 		l.driver = d
 	}
 	d := l.driver
-	d.begin()
+	d.clearTranscript()
 	r := &run{driver: d}
 	defer r.closeServers()
-	if o.Err = r.do(c.run); o.Err == nil {
-		o.Err = r.do((*run).closeClient)
+	if o.Err = r.catch(c.run); o.Err == nil {
+		o.Err = r.catch((*run).closeClient)
 	}
 	var missing unsupportedError
 	switch {
 	case errors.As(o.Err, &missing) && !c.Core:
 		o.Err, o.Skipped = nil, string(missing)
 	case o.Err != nil:
-		l.end() // what it said to stderr is whole then
+		l.stopDriver() // what it said to stderr is whole then
 	}
 	if err := d.failed(); err != nil {
 		o.Err = err
-		l.end()
+		l.stopDriver()
 	}
 	if o.Err != nil {
 		o.Talk = slices.Concat(d.transcript(), r.traffic())
@@ -152,8 +152,8 @@ type unsupportedError string
 
 func (e unsupportedError) Error() string { return "the driver does not support " + string(e) }
 
-// do runs f and returns why it failed.
-func (r *run) do(f func(*run)) (err error) {
+// catch runs f and returns why it failed.
+func (r *run) catch(f func(*run)) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			failed, ok := p.(failure)
@@ -172,8 +172,8 @@ func (r *run) fail(format string, args ...any) { panic(failure{fmt.Errorf(format
 
 var errDeadline = errors.New("missed deadline")
 
-// late ends the case with a failure that a slow machine can cause and that is no safety violation.
-func (r *run) late(format string, args ...any) {
+// failSlow ends the case with a failure that a slow machine can cause and that is no safety violation.
+func (r *run) failSlow(format string, args ...any) {
 	r.fail("%w: %s", errDeadline, fmt.Sprintf(format, args...))
 }
 

@@ -13,10 +13,10 @@ import (
 // slowHandshake is above every client's usual timeout, and below the server's.
 const slowHandshake = 6 * time.Second
 
-// stepLimit bounds one step of a search. It is below the 8 s from a client's first poll until it counts the silent
+// searchStepTimeout bounds one step of a search. It is below the 8 s from a client's first poll until it counts the silent
 // server as hung (§2.12), and below the 10 s for which a poll may wait. Each step has its own limit, so that the delays
 // of a slow machine do not add up.
-const stepLimit = 7 * time.Second
+const searchStepTimeout = 7 * time.Second
 
 // searchCases are about a cluster whose leader has frozen. In each, a job waits for the key k.
 var searchCases = []Case{
@@ -32,9 +32,9 @@ var searchCases = []Case{
 			for _, idle := range []bool{false, true} {
 				f := r.newFailover()
 				_, job := f.freezeLeader(idle, f.frozen(), f.successor(0).addr)
-				r.untilWithin(stepLimit, "the client asks another address", func() bool { return f.unanswered.Load()+f.connections.Load() > 0 })
-				r.untilWithin(stepLimit, "the client asks the successor", func() bool { return f.connections.Load() > 0 })
-				job.within(stepLimit, granted)
+				r.untilWithin(searchStepTimeout, "the client asks another address", func() bool { return f.frozenConns.Load()+f.connections.Load() > 0 })
+				r.untilWithin(searchStepTimeout, "the client asks the successor", func() bool { return f.connections.Load() > 0 })
+				job.wantWithin(searchStepTimeout, granted)
 			}
 		},
 	},
@@ -47,9 +47,9 @@ var searchCases = []Case{
 				f := &failover{r: r}
 				others := slices.Insert([]string{f.frozen(), f.frozen()}, position, f.successor(0).addr)
 				_, job := f.freezeLeader(false, others...)
-				job.within(3*patience, granted)
-				if n := f.unansweredFirst.Load(); n > 2 {
-					r.late("the client opened %d connections to two frozen addresses before it asked the third", n)
+				job.wantWithin(3*defaultTimeout, granted)
+				if n := f.frozenConnsBeforeSuccessor.Load(); n > 2 {
+					r.failSlow("the client opened %d connections to two frozen addresses before it asked the third", n)
 				}
 			}
 		},
@@ -68,12 +68,12 @@ var searchCases = []Case{
 			f.startWaiter(leader)
 			slow.paused.Store(true)
 			network.paused.Store(true)
-			r.until("the client polls", func() bool { return len(slow.counted()) > 0 })
+			r.until("the client polls", func() bool { return len(slow.openConns()) > 0 })
 			network.paused.Store(false)
-			r.lock("recovered", usual)
+			r.lock("recovered", defaultParams)
 			slow.paused.Store(false)
 			time.Sleep(time.Second) // for the poll to be answered
-			r.lock("next", usual)
+			r.lock("next", defaultParams)
 			if stranger.Granted("next") > 0 || leader.Waiting("k") != 1 {
 				r.fail("the client has left a server that answers")
 			}
@@ -95,11 +95,11 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 				first, second, most = second, first, 2
 			}
 			leader, job := f.freezeLeader(idle, first, second)
-			job.within(3*patience, granted)
+			job.wantWithin(3*defaultTimeout, granted)
 			if n := f.connections.Load(); n > most { // on a busy machine, a handshake can time out
-				r.late("the client opened %d connections to the other nodes, want %d at most", n, most)
+				r.failSlow("the client opened %d connections to the other nodes, want %d at most", n, most)
 			}
-			lost, cancel := r.first(leader, codec.OpAcquire, "free"), r.first(successor, codec.OpCancel, "k")
+			lost, cancel := r.awaitFirst(leader, codec.OpAcquire, "free"), r.awaitFirst(successor, codec.OpCancel, "k")
 			if cancel.Channel != lost.Channel {
 				r.fail("the silent connection had channel %d, and the cancel came on %d", lost.Channel, cancel.Channel)
 			}
@@ -110,17 +110,17 @@ func slowSuccessorCase(name string, followerFirst, idle bool) Case {
 // failover is a cluster of scripted nodes.
 type failover struct {
 	r           *run
-	authority   authority
-	ca          string       // empty: the nodes have no TLS
+	ca          testCA
+	caFile      string       // empty: the nodes have no TLS
 	connections atomic.Int64 // accepted by the successor and the follower
 
-	unanswered      atomic.Int64 // connections accepted by the frozen nodes
-	unansweredFirst atomic.Int64 // unanswered at the successor's first connection
+	frozenConns                atomic.Int64 // connections accepted by the frozen nodes
+	frozenConnsBeforeSuccessor atomic.Int64 // unanswered at the successor's first connection
 }
 
 func (r *run) newFailover() *failover {
 	f := &failover{r: r}
-	f.authority, f.ca = r.authority()
+	f.ca, f.caFile = r.newCA()
 	return f
 }
 
@@ -132,8 +132,8 @@ func (f *failover) relayedNode() (*server, *relay) {
 
 func (f *failover) node(belowTLS func(net.Conn) net.Conn) *server {
 	layers := []func(net.Conn) net.Conn{belowTLS}
-	if f.ca != "" {
-		layers = append(layers, f.authority.wrap)
+	if f.caFile != "" {
+		layers = append(layers, f.ca.wrap)
 	}
 	s := f.r.server(layers...)
 	s.MaxHold(time.Hour)
@@ -146,7 +146,7 @@ func (f *failover) frozen() string {
 	network := &relay{frozen: true}
 	f.r.closers = append(f.r.closers, network.shutDown)
 	return f.r.listen(func(conn net.Conn) {
-		f.unanswered.Add(1)
+		f.frozenConns.Add(1)
 		network.wrap(conn)
 	})
 }
@@ -156,10 +156,10 @@ func (f *failover) successor(delay time.Duration) *server {
 	slow := &relay{}
 	return f.node(func(conn net.Conn) net.Conn {
 		if f.connections.Load() == 0 {
-			f.unansweredFirst.Store(f.unanswered.Load())
+			f.frozenConnsBeforeSuccessor.Store(f.frozenConns.Load())
 		}
 		f.connections.Add(1)
-		delayed := slow.wrap(conn).(*relayed)
+		delayed := slow.wrap(conn).(*relayedConn)
 		delayed.stallUntil.Store(time.Now().Add(delay).UnixNano())
 		return delayed
 	})
@@ -170,9 +170,9 @@ func (f *failover) follower(leader string) string {
 	return f.r.listen(func(conn net.Conn) {
 		f.connections.Add(1)
 		go func() {
-			conn := f.authority.wrap(conn)
+			conn := f.ca.wrap(conn)
 			defer conn.Close()
-			_ = conn.SetDeadline(time.Now().Add(patience))
+			_ = conn.SetDeadline(time.Now().Add(defaultTimeout))
 			_, _ = io.WriteString(conn, "none no_nonce\n")
 			_, _ = conn.Read(make([]byte, 1))
 			_, _ = conn.Write(codec.AppendMoved(nil, leader))
@@ -199,8 +199,8 @@ func (f *failover) freezeLeader(idle bool, others ...string) (leader *server, jo
 // open connects a client to the leader.
 func (f *failover) open(leader *server, others ...string) {
 	r := f.r
-	r.openLevel2With(request{Addresses: append([]string{leader.addr}, others...), CA: f.ca})
-	r.release(r.lock("free", usual)).want(released)
+	r.openLevel2With(request{Addresses: append([]string{leader.addr}, others...), CA: f.caFile})
+	r.release(r.lock("free", defaultParams)).want(released)
 }
 
 // startWaiter starts a job, and returns when it waits in the leader's queue.

@@ -41,7 +41,7 @@ var sendingCases = []Case{
 				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
 				r.acquire("first").want(indeterminate)
 				r.acquire("second").want(granted)
-				r.onceSent("first", s)
+				r.wantSentOnce("first", s)
 			}
 		},
 	},
@@ -109,7 +109,7 @@ var replyCases = []Case{
 			r.open(s.addr)
 			var all []*call
 			for i := range calls {
-				all = append(all, r.acquireFor("same", terms{wait: 30, lease: seconds(100 + i)}))
+				all = append(all, r.acquireFor("same", acquireParams{wait: 30, lease: seconds(100 + i)}))
 			}
 			for i, c := range all {
 				if got, want := c.want(granted).Token, decimal(1100+uint64(i)); got != want {
@@ -124,9 +124,9 @@ var replyCases = []Case{
 		Why:  "TCP has no messages. What works on one machine breaks over a busy network.",
 		Core: true,
 		run: func(r *run) {
-			r.serve(inPieces)
+			r.serve(bytewise)
 			for _, key := range []string{"a", "b", "c"} {
-				c := r.lock(key, usual)
+				c := r.lock(key, defaultParams)
 				r.release(c).want(released)
 			}
 		},
@@ -139,7 +139,7 @@ var replyCases = []Case{
 		run: func(r *run) {
 			s := r.serve()
 			s.Otherwise(on(codec.OpAcquire, scripted.Unasked([]byte("\n\n"), scripted.Then(scripted.Honest(), scripted.Raw([]byte("\n"))))))
-			c := r.lock("k", usual)
+			c := r.lock("k", defaultParams)
 			r.release(c).want(released)
 		},
 	},
@@ -157,8 +157,8 @@ var replyCases = []Case{
 				return scripted.Timeout()
 			}))
 			r.open(s.addr)
-			r.acquire("timeout").because("timeout")
-			r.acquire("busy").because("busy")
+			r.acquire("timeout").wantNotGranted("timeout")
+			r.acquire("busy").wantNotGranted("busy")
 		},
 	},
 	{
@@ -194,7 +194,7 @@ var replyCases = []Case{
 			})))
 			r.open(s.addr)
 			r.acquire("k").want(indeterminate)
-			r.onceSent("k", s)
+			r.wantSentOnce("k", s)
 		},
 	},
 	{
@@ -210,7 +210,7 @@ var replyCases = []Case{
 				s := r.serve()
 				s.Otherwise(once(codec.OpAcquire, scripted.Unasked([]byte(bad), scripted.Grant(7))))
 				r.acquire("k").want(indeterminate)
-				r.onceSent("k", s)
+				r.wantSentOnce("k", s)
 			}
 			s := r.serve()
 			s.Otherwise(on(codec.OpAcquire, scripted.Grant(0)))
@@ -238,7 +238,7 @@ var replyCases = []Case{
 					r.fail("the driver reports token %s, want %d", got, token)
 				}
 				r.release(c).want(released)
-				if f := r.first(s, codec.OpRelease, key); f.ID != token {
+				if f := r.awaitFirst(s, codec.OpRelease, key); f.ID != token {
 					r.fail("the release has token %d, want %d", f.ID, token)
 				}
 			}

@@ -11,13 +11,13 @@ import (
 	"ticketing.example/internal/certs"
 )
 
-// authority vouches for a server at 127.0.0.1, and for one elsewhere.
-type authority struct {
+// testCA vouches for a server at 127.0.0.1, and for one elsewhere.
+type testCA struct {
 	pem               []byte // its certificate
 	server, elsewhere tls.Certificate
 }
 
-func newAuthority() (a authority, err error) {
+func newTestCA() (a testCA, err error) {
 	now := time.Now()
 	by, err := certs.NewAuthority("conform authority", now, 24*time.Hour)
 	if err != nil {
@@ -33,16 +33,16 @@ func newAuthority() (a authority, err error) {
 	return a, err
 }
 
-// authority makes one and returns the path of its certificate.
-func (r *run) authority() (a authority, path string) {
-	a, err := newAuthority()
+// newCA makes one and returns the path of its certificate.
+func (r *run) newCA() (a testCA, path string) {
+	a, err := newTestCA()
 	if err != nil {
 		r.fail("the kit cannot make a certificate: %w", err)
 	}
-	return a, r.file(a.pem)
+	return a, r.tempFile(a.pem)
 }
 
-func (a authority) wrap(conn net.Conn) net.Conn {
+func (a testCA) wrap(conn net.Conn) net.Conn {
 	return tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{a.server}})
 }
 
@@ -51,7 +51,7 @@ func (a authority) wrap(conn net.Conn) net.Conn {
 func refusePlaintext(conn net.Conn) {
 	go func() {
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(patience))
+		_ = conn.SetDeadline(time.Now().Add(defaultTimeout))
 		if _, err := io.ReadFull(conn, make([]byte, 5)); err == nil {
 			_, _ = conn.Write([]byte{0x15, 3, 1, 0, 2, 2, 70}) // fatal, protocol_version
 		}
@@ -64,12 +64,12 @@ var tlsCases = []Case{
 		Rule: "protocol.md §8.7",
 		Why:  "The greeting is the first line inside TLS.",
 		run: func(r *run) {
-			a, ca := r.authority()
+			a, ca := r.newCA()
 			s := r.server(a.wrap)
 			r.secret(s, "correct horse")
 			r.openWith(request{Addresses: []string{s.addr}, CA: ca, Secret: "correct horse"})
 			for _, key := range []string{"a", "b", "c"} {
-				c := r.lock(key, usual)
+				c := r.lock(key, defaultParams)
 				r.release(c).want(released)
 			}
 		},
@@ -79,13 +79,13 @@ var tlsCases = []Case{
 		Rule: "protocol.md §8.7",
 		Why:  "It may be the server of an attacker.",
 		run: func(r *run) {
-			a, ca := r.authority()
-			_, other := r.authority()
+			a, ca := r.newCA()
+			_, other := r.newCA()
 			for trusted, certificate := range map[string]tls.Certificate{other: a.server, ca: a.elsewhere} {
-				s := r.server(authority{server: certificate}.wrap)
+				s := r.server(testCA{server: certificate}.wrap)
 				r.openWith(request{Addresses: []string{s.addr}, CA: trusted})
-				r.acquireFor("k", terms{wait: 200, lease: 30}).want(notExecuted)
-				r.nothingSent(s)
+				r.acquireFor("k", acquireParams{wait: 200, lease: 30}).want(notExecuted)
+				r.wantNothingSent(s)
 			}
 		},
 	},
@@ -94,13 +94,13 @@ var tlsCases = []Case{
 		Rule: "protocol.md §8.11",
 		Why:  "Only other settings help.",
 		run: func(r *run) {
-			_, ca := r.authority()
+			_, ca := r.newCA()
 			r.open(r.listen(refusePlaintext))
-			r.acquireFor("k", terms{wait: 200, lease: 30}).want(notExecuted)
+			r.acquireFor("k", acquireParams{wait: 200, lease: 30}).want(notExecuted)
 			plain := r.server()
 			r.openWith(request{Addresses: []string{plain.addr}, CA: ca})
-			r.acquireFor("k", terms{wait: 200, lease: 30}).want(notExecuted)
-			r.nothingSent(plain)
+			r.acquireFor("k", acquireParams{wait: 200, lease: 30}).want(notExecuted)
+			r.wantNothingSent(plain)
 		},
 	},
 	{
@@ -108,13 +108,13 @@ var tlsCases = []Case{
 		Rule: "client-rules.md §2.5",
 		Why:  "Part of a record may be a whole request.",
 		run: func(r *run) {
-			a, ca := r.authority()
+			a, ca := r.newCA()
 			s := r.server(a.wrap)
 			s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
 			r.openWith(request{Addresses: []string{s.addr}, CA: ca})
 			r.acquire("first").want(indeterminate)
 			r.acquire("second").want(granted)
-			r.onceSent("first", s)
+			r.wantSentOnce("first", s)
 		},
 	},
 	{
@@ -122,10 +122,10 @@ var tlsCases = []Case{
 		Rule: "client-rules.md §2.7",
 		Why:  "TLS libraries drop what arrives after the client has closed its side.",
 		run: func(r *run) {
-			a, ca := r.authority()
-			s := r.server(late(300*time.Millisecond), a.wrap)
+			a, ca := r.newCA()
+			s := r.server(delayReplies(300*time.Millisecond), a.wrap)
 			r.openWith(request{Addresses: []string{s.addr}, CA: ca})
-			c := r.acquireFor("k", terms{wait: 200, lease: 250})
+			c := r.acquireFor("k", acquireParams{wait: 200, lease: 250})
 			r.until("the server grants", func() bool { return s.Held("k") != 0 })
 			r.cancel(c)
 			c.want(indeterminate)

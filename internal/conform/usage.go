@@ -7,10 +7,10 @@ import (
 	"ticketing.example/codec"
 )
 
-// work has the client run an empty function under a lock.
-func (r *run) work(q request, lease seconds) *call {
+// runEmptyWork has the client run an empty function under a lock.
+func (r *run) runEmptyWork(q request, lease seconds) *call {
 	q.Do, q.Lease, q.Budget = "run", &lease, new(seconds)
-	return r.ask(q, "run")
+	return r.dispatch(q, "run")
 }
 
 var usageCases = []Case{
@@ -20,8 +20,8 @@ var usageCases = []Case{
 		Why:  "A caller that outwaits the kept key runs the job again.",
 		run: func(r *run) {
 			s := r.serve()
-			r.work(request{Keys: []string{"k"}, Keep: 10}, 30).want(done)
-			if wait := r.first(s, codec.OpAcquire, "k").Wait; wait > 3 {
+			r.runEmptyWork(request{Keys: []string{"k"}, Keep: 10}, 30).want(done)
+			if wait := r.awaitFirst(s, codec.OpAcquire, "k").Wait; wait > 3 {
 				r.fail("the wait is %d s with a keep of 10 s, want 3 s at most", wait)
 			}
 		},
@@ -31,10 +31,10 @@ var usageCases = []Case{
 		Rule: "client-rules.md §6",
 		Why:  "Otherwise a wait that is longer than the lease always fails.",
 		run: func(r *run) {
-			s := r.extending()
+			s := r.extendingServer()
 			r.open(s.addr)
 			s.Hold("b", 4*time.Second)
-			r.work(request{Keys: []string{"a", "b"}, Extend: true}, 3).want(done)
+			r.runEmptyWork(request{Keys: []string{"a", "b"}, Extend: true}, 3).want(done)
 		},
 	},
 	{
@@ -45,7 +45,7 @@ var usageCases = []Case{
 			s := r.serve()
 			s.Otherwise(once(codec.OpRelease, scripted.CutReply(0, scripted.Honest())))
 			for _, want := range []bool{false, true} {
-				got := r.release(r.lock("k", usual)).want(released).Confirmed
+				got := r.release(r.lock("k", defaultParams)).want(released).Confirmed
 				if got == nil {
 					panic(failure{unsupportedError("confirmed")})
 				}
@@ -61,7 +61,7 @@ var usageCases = []Case{
 		Why:  "A list that was split at its commas would lose failover, and nobody would notice before an outage.",
 		run: func(r *run) {
 			r.open(unreachable, " "+r.server().addr+" ")
-			r.lock("k", usual)
+			r.lock("k", defaultParams)
 		},
 	},
 	{
@@ -78,7 +78,7 @@ var usageCases = []Case{
 					r.fail("%w", err)
 				}
 				r.openWith(request{Addresses: []string{s.addr}, Secret: file})
-				r.lock("k", usual)
+				r.lock("k", defaultParams)
 			}
 		},
 	},

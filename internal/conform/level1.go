@@ -10,19 +10,19 @@ import (
 	"ticketing.example/codec"
 )
 
-// openOptional opens a client, and skips the case unless it has the protocol extensions.
-func (r *run) openOptional(s *server, name string) {
-	if !r.ask(request{Do: "open", Addresses: []string{s.addr}, Name: name}, "open").within(6*patience, done).Extensions {
+// openLevel1 opens a client, and skips the case unless it has the protocol extensions.
+func (r *run) openLevel1(s *server, name string) {
+	if !r.dispatch(request{Do: "open", Addresses: []string{s.addr}, Name: name}, "open").wantWithin(6*defaultTimeout, done).Extensions {
 		panic(failure{unsupportedError("the protocol extensions")})
 	}
 }
 
-// serveOptional is serve with the protocol extensions and a MAX_HOLD.
-func (r *run) serveOptional() *server {
+// serveLevel1 is serve with the protocol extensions and a MAX_HOLD.
+func (r *run) serveLevel1() *server {
 	s := r.server()
 	s.Extensions()
 	s.MaxHold(time.Hour)
-	r.openOptional(s, "")
+	r.openLevel1(s, "")
 	return s
 }
 
@@ -35,7 +35,7 @@ func (r *run) acquireWith(q request) *call {
 	if q.Lease == nil {
 		q.Lease = new(seconds(250))
 	}
-	return r.ask(q, "acquire")
+	return r.dispatch(q, "acquire")
 }
 
 // longKeys returns keys of the greatest length, in descending order.
@@ -46,14 +46,14 @@ func longKeys(n int) (keys []string) {
 	return keys
 }
 
-// optionalCases are the level of the protocol extensions.
-var optionalCases = []Case{
+// level1Cases are the level of the protocol extensions.
+var level1Cases = []Case{
 	{
 		Name: "a semaphore admits its limit, and each further caller is one waiter",
 		Rule: "client-rules.md §7.2",
 		Why:  "Emulation with several keys fills the server's queues.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			two := request{Limit: new(2)}
 			first := r.acquireWith(two)
 			first.want(granted)
@@ -69,11 +69,11 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.4",
 		Why:  "After a crash, K would bring a reader back as the only holder.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			r.acquireWith(request{Shared: true}).want(granted)
 			r.acquireWith(request{Shared: true, Extend: true, Lease: new(seconds(4))}).want(granted)
-			r.acquireFor("k", terms{lease: 30}).because("timeout")
-			if f := r.first(s, codec.OpExtend, "k"); f.Limit != codec.LimitShared {
+			r.acquireFor("k", acquireParams{lease: 30}).wantNotGranted("timeout")
+			if f := r.awaitFirst(s, codec.OpExtend, "k"); f.Limit != codec.LimitShared {
 				r.fail("the extension has the limit %d, want %d", f.Limit, codec.LimitShared)
 			}
 		},
@@ -83,12 +83,12 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.2",
 		Why:  "The server closes a connection that sends them in another order.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			for _, keys := range [][]string{longKeys(codec.MaxSetKeys), {"𝛑", "\uffee"}} {
 				s.Hold(keys[0], time.Second) // long enough for a probe
 				set := r.acquireWith(request{Keys: keys, Lease: new(seconds(5))})
 				set.want(granted)
-				r.first(s, codec.OpAcquire, codec.JoinKeys(keys...))
+				r.awaitFirst(s, codec.OpAcquire, codec.JoinKeys(keys...))
 				r.release(set).want(released)
 			}
 		},
@@ -98,9 +98,9 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.2",
 		Why:  "Each new attempt loses its place in the queue.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			r.acquireWith(request{LongWait: codec.MaxLongWait, Limit: new(codec.MaxLimit)}).want(granted)
-			if f := r.first(s, codec.OpAcquire, "k"); f.LongWait < codec.MaxLongWait-10 || f.Limit != codec.MaxLimit {
+			if f := r.awaitFirst(s, codec.OpAcquire, "k"); f.LongWait < codec.MaxLongWait-10 || f.Limit != codec.MaxLimit {
 				r.fail("wait %d and limit %d were sent", f.LongWait, f.Limit)
 			}
 		},
@@ -110,14 +110,14 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.2",
 		Why:  "A limit of 65535 would be a reader.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			for _, q := range []request{
 				{Limit: new(0)}, {Limit: new(codec.MaxLimit + 1)}, {Limit: new(2), Shared: true}, {LongWait: -1}, {LongWait: codec.MaxLongWait + 0.5},
 				{Keys: longKeys(codec.MaxSetKeys + 1)}, {Keys: []string{"a", "a"}}, {Keys: []string{"a b", "c"}},
 			} {
 				r.acquireWith(q).want(notExecuted)
 			}
-			r.nothingSent(s)
+			r.wantNothingSent(s)
 		},
 	},
 	{
@@ -126,12 +126,12 @@ var optionalCases = []Case{
 		Why:  "The caller would believe in a guarantee that it does not have.",
 		run: func(r *run) {
 			s := r.server()
-			r.openOptional(s, "")
+			r.openLevel1(s, "")
 			for _, q := range []request{{Limit: new(2)}, {Shared: true}, {LongWait: 256}, {Keys: []string{"a", "b"}}} {
 				r.acquireWith(q).want(notExecuted)
 			}
-			r.lock("plain", usual)
-			r.openOptional(s, "named")
+			r.lock("plain", defaultParams)
+			r.openLevel1(s, "named")
 			r.acquire("k").want(notExecuted)
 			if n := len(s.Frames()); n != 1 {
 				r.fail("%d requests arrived, want only the plain one", n)
@@ -143,12 +143,12 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.1",
 		Why:  "Operators free locks whose holder they cannot identify.",
 		run: func(r *run) {
-			s := r.serveOptional()
-			r.lock("default", usual)
+			s := r.serveLevel1()
+			r.lock("default", defaultParams)
 			name := strings.Repeat("é ", codec.MaxName/3)
-			r.openOptional(s, name)
-			r.lock("k", usual)
-			if first, second := r.first(s, codec.OpAcquire, "default").Name, r.first(s, codec.OpAcquire, "k").Name; first == "" || second != name {
+			r.openLevel1(s, name)
+			r.lock("k", defaultParams)
+			if first, second := r.awaitFirst(s, codec.OpAcquire, "default").Name, r.awaitFirst(s, codec.OpAcquire, "k").Name; first == "" || second != name {
 				r.fail("the names are %q and %q, want a default and %q", first, second, name)
 			}
 		},
@@ -158,7 +158,7 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.3",
 		Why:  "It would block its key for the whole lease.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			s.Script(scripted.CutReply(0, scripted.Honest()))
 			s.Script(scripted.CutAfter()) // the first cancellation is lost too
 			r.acquireWith(request{}).want(indeterminate)
@@ -170,8 +170,8 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.3",
 		Why:  "Its waiter would be granted, and delay the queue.",
 		run: func(r *run) {
-			s := r.serveOptional()
-			holder := r.lock("k", usual)
+			s := r.serveLevel1()
+			holder := r.lock("k", defaultParams)
 			leaves := r.acquire("k")
 			r.until("one caller waits", func() bool { return s.Waiting("k") == 1 })
 			stays := []*call{r.acquire("k"), r.acquire("k")}
@@ -187,7 +187,7 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.5",
 		Why:  "A timeout means that another client does the work.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			s.Otherwise(on(codec.OpAcquire, scripted.Choose(func(f scripted.Frame) scripted.Order {
 				if f.Limit > 1 {
 					return scripted.Unsupported()
@@ -203,9 +203,9 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.4",
 		Why:  "The key would be free after one lease, and the job would run again.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			s.Otherwise(on(codec.OpExtend, scripted.After(4*time.Second, scripted.Honest())))
-			r.work(request{Keys: []string{"k"}, Keep: 600}, 30).within(2*patience, done)
+			r.runEmptyWork(request{Keys: []string{"k"}, Keep: 600}, 30).wantWithin(2*defaultTimeout, done)
 			if !slices.ContainsFunc(s.Frames(), func(f scripted.Frame) bool { return f.Keep && f.Seconds > 590 }) {
 				r.fail("no X with keep and some 600 s has arrived")
 			}
@@ -216,7 +216,7 @@ var optionalCases = []Case{
 		Rule: "client-rules.md §7.6",
 		Why:  "A holder that shows as disconnected invites an operator to free its key.",
 		run: func(r *run) {
-			s := r.serveOptional()
+			s := r.serveLevel1()
 			r.acquireWith(request{Extend: true}).want(granted)
 			before := s.Conns()
 			for _, conn := range before {

@@ -35,8 +35,8 @@ func TestExample(t *testing.T) {
 	check(t, core, python(t), example)
 }
 
-// planted are mistakes that clients make. Each is found by the case with this name.
-var planted = []struct{ mistake, file, right, wrong, found string }{
+// injectedBugs are mistakes that clients make. Each is found by the case with this name.
+var injectedBugs = []struct{ mistake, file, right, wrong, found string }{
 	{"an acquire is sent again after a broken connection", example,
 		"if repeatable:", "if True:",
 		"an acquire that may have been sent is never sent again"},
@@ -102,19 +102,19 @@ var planted = []struct{ mistake, file, right, wrong, found string }{
 		"the shortest lease is renewed in time"},
 }
 
-func TestPlantedMistakesAreFound(t *testing.T) {
+func TestInjectedBugsAreFound(t *testing.T) {
 	t.Parallel()
 	program := python(t)
 	cases := conform.Cases()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, p := range planted {
+	for _, p := range injectedBugs {
 		i := slices.IndexFunc(cases, func(c conform.Case) bool { return c.Name == p.found })
 		if i < 0 {
 			t.Errorf("there is no case %q", p.found)
 			continue
 		}
-		argv := plant(t, program, p.file, p.right, p.wrong)
+		argv := injectBug(t, program, p.file, p.right, p.wrong)
 		wg.Go(func() {
 			passes := true
 			for try := 0; passes && try < 5; try++ { // on a busy machine a client may be too slow for its mistake
@@ -141,9 +141,9 @@ func passesWith(t *testing.T, mistake string, argv []string, only []conform.Case
 	return passes
 }
 
-// plant copies a client with a mistake in one of its files, and returns how its
+// injectBug copies a client with a mistake in one of its files, and returns how its
 // driver is started.
-func plant(t *testing.T, program, file, right, wrong string) (argv []string) {
+func injectBug(t *testing.T, program, file, right, wrong string) (argv []string) {
 	dir := t.TempDir()
 	if file == example {
 		argv = []string{program, filepath.Join(dir, filepath.Base(example))}

@@ -9,35 +9,35 @@ import (
 	"ticketing.example/codec"
 )
 
-// later is a connection on which everything that the server sends arrives late,
+// delayedConn is a connection on which everything that the server sends arrives late,
 // in order.
-type later struct {
+type delayedConn struct {
 	*net.TCPConn
 	delay time.Duration
 
 	mu    sync.Mutex
-	queue []sending
+	queue []delayedWrite
 	wake  chan struct{} // capacity 1
 }
 
-// sending is what goes out at its time: bytes, or an end.
-type sending struct {
+// delayedWrite is what goes out at its time: bytes, or an end.
+type delayedWrite struct {
 	at    time.Time
 	bytes []byte
 	end   func() error // nil: bytes
 	last  bool
 }
 
-// late wraps connections so that replies arrive after delay.
-func late(delay time.Duration) func(net.Conn) net.Conn {
+// delayReplies wraps connections so that replies arrive after delay.
+func delayReplies(delay time.Duration) func(net.Conn) net.Conn {
 	return func(conn net.Conn) net.Conn {
-		l := &later{TCPConn: conn.(*net.TCPConn), delay: delay, wake: make(chan struct{}, 1)}
+		l := &delayedConn{TCPConn: conn.(*net.TCPConn), delay: delay, wake: make(chan struct{}, 1)}
 		go l.deliver()
 		return l
 	}
 }
 
-func (l *later) push(s sending) {
+func (l *delayedConn) push(s delayedWrite) {
 	s.at = time.Now().Add(l.delay)
 	l.mu.Lock()
 	l.queue = append(l.queue, s)
@@ -49,7 +49,7 @@ func (l *later) push(s sending) {
 }
 
 // deliver ends with the connection.
-func (l *later) deliver() {
+func (l *delayedConn) deliver() {
 	for {
 		l.mu.Lock()
 		if len(l.queue) == 0 {
@@ -72,31 +72,31 @@ func (l *later) deliver() {
 	}
 }
 
-func (l *later) Write(b []byte) (int, error) {
-	l.push(sending{bytes: slices.Clone(b)})
+func (l *delayedConn) Write(b []byte) (int, error) {
+	l.push(delayedWrite{bytes: slices.Clone(b)})
 	return len(b), nil
 }
 
 // SetWriteDeadline does nothing: TLS sets one that has passed when it is done with
 // writing, and what it has written is still on its way.
-func (l *later) SetWriteDeadline(time.Time) error { return nil }
+func (l *delayedConn) SetWriteDeadline(time.Time) error { return nil }
 
-func (l *later) CloseWrite() error {
-	l.push(sending{end: l.TCPConn.CloseWrite})
+func (l *delayedConn) CloseWrite() error {
+	l.push(delayedWrite{end: l.TCPConn.CloseWrite})
 	return nil
 }
 
-func (l *later) Close() error {
-	l.push(sending{end: l.TCPConn.Close, last: true})
+func (l *delayedConn) Close() error {
+	l.push(delayedWrite{end: l.TCPConn.Close, last: true})
 	return nil
 }
 
-// pieces is a connection on which everything arrives byte by byte.
-type pieces struct{ *net.TCPConn }
+// bytewiseConn is a connection on which everything arrives byte by byte.
+type bytewiseConn struct{ *net.TCPConn }
 
-func inPieces(conn net.Conn) net.Conn { return pieces{conn.(*net.TCPConn)} }
+func bytewise(conn net.Conn) net.Conn { return bytewiseConn{conn.(*net.TCPConn)} }
 
-func (p pieces) Write(b []byte) (int, error) {
+func (p bytewiseConn) Write(b []byte) (int, error) {
 	for i := range b {
 		if _, err := p.TCPConn.Write(b[i : i+1]); err != nil {
 			return i, err
@@ -106,16 +106,18 @@ func (p pieces) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// heldUp is a connection on which a grant arrives together with the next answer to a
+// grantDelayingConn is a connection on which a grant arrives together with the next answer to a
 // probe, or never.
-type heldUp struct {
+type grantDelayingConn struct {
 	*net.TCPConn
 	grant []byte
 }
 
-func holdUp(conn net.Conn) net.Conn { return &heldUp{TCPConn: conn.(*net.TCPConn)} }
+func delayGrantUntilProbe(conn net.Conn) net.Conn {
+	return &grantDelayingConn{TCPConn: conn.(*net.TCPConn)}
+}
 
-func (h *heldUp) Write(b []byte) (int, error) {
+func (h *grantDelayingConn) Write(b []byte) (int, error) {
 	switch codec.Op(b[0]) {
 	case codec.OpGranted:
 		h.grant = slices.Clone(b)
