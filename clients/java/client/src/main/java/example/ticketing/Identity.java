@@ -10,7 +10,6 @@ import java.util.HexFormat;
  */
 final class Identity {
   private final String clientName;
-  /** Null until the first hello. */
   private String id;
 
   Identity(String clientName) {

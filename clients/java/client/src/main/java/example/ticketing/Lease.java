@@ -48,7 +48,6 @@ final class Lease {
   private long renewSeconds;
   private long tickedAt = arrivedAt;
   private Extension renewal;
-  /** Why the last extension failed, or null. */
   private String renewalError;
 
   /** The states of §9.1. A loss is final. */
@@ -191,7 +190,6 @@ final class Lease {
     confirm(until);
   }
 
-  /** The change may have been executed. */
   void markChangeInDoubt(String why) {
     if (state == State.KEEPING) {
       enter(State.DOUBTFUL_KEEP);

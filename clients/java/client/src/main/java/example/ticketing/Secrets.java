@@ -87,7 +87,6 @@ final class Secrets {
     }
   }
 
-  /** Returns the secret for a new connection, or null if the client has none. */
   byte[] pick() {
     return variants.isEmpty() ? null : current().getBytes(ISO_8859_1);
   }
@@ -112,7 +111,6 @@ final class Secrets {
     return all.get((firstVariant + rejects) % all.size());
   }
 
-  /** Returns whether the read has given a secret. */
   private boolean await(long nanos, Consumer<String> warn) {
     String problem;
     try {

@@ -46,7 +46,6 @@ final class Threads {
     }
   }
 
-  /** Returns null on a Java without virtual threads. */
   private static MethodHandle findIsVirtual() {
     try {
       return MethodHandles.publicLookup().findVirtual(Thread.class, "isVirtual", MethodType.methodType(boolean.class));

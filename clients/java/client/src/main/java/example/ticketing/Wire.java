@@ -50,7 +50,6 @@ final class Wire {
     return request('R', SECOND_HELLO, HexFormat.of().toHexDigits(Integer.toUnsignedLong(generation)));
   }
 
-  /** A release, cancel or inspect. */
   static byte[] request(char op, long id, String keys) {
     return frame(op, 8, keys).putLong(id).array();
   }

@@ -43,7 +43,6 @@ final class BareSocket implements AutoCloseable {
     }
   }
 
-  /** Acquires and releases the key of this caller. */
   void pair(int caller) throws IOException {
     request(caller, ByteBuffer.allocate(14).put((byte) 'A').put((byte) 0).put(LEASE_SECONDS).putLong(caller + 1));
     request(caller, ByteBuffer.allocate(12).put((byte) 'R').putLong(callers[caller].token));
