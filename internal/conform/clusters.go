@@ -8,6 +8,8 @@ import (
 	"ticketing.example/codec"
 )
 
+// clusterCases test leader changes. M redirects, and says that no unanswered request was executed. L only names
+// the leader.
 var clusterCases = []Case{
 	{
 		Name: "a request that was not executed goes to the leader that M names",

@@ -9,8 +9,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// delayedConn is a connection on which everything that the server sends arrives late,
-// in order.
+// This file has net.Conn wrappers that distort how a server's replies reach the client.
+
+// delayedConn delivers the server's writes and closes after a fixed delay, in order.
 type delayedConn struct {
 	*net.TCPConn
 	delay time.Duration
@@ -20,15 +21,14 @@ type delayedConn struct {
 	wake  chan struct{} // capacity 1
 }
 
-// delayedWrite is what goes out at its time: bytes, or an end.
+// delayedWrite is a queued write, half-close or close.
 type delayedWrite struct {
 	at    time.Time
 	bytes []byte
-	end   func() error // nil: bytes
+	end   func() error // closes the connection or its write side; nil for a write
 	last  bool
 }
 
-// delayReplies wraps connections so that replies arrive after delay.
 func delayReplies(delay time.Duration) func(net.Conn) net.Conn {
 	return func(conn net.Conn) net.Conn {
 		l := &delayedConn{TCPConn: conn.(*net.TCPConn), delay: delay, wake: make(chan struct{}, 1)}
@@ -48,7 +48,6 @@ func (l *delayedConn) push(s delayedWrite) {
 	}
 }
 
-// deliver ends with the connection.
 func (l *delayedConn) deliver() {
 	for {
 		l.mu.Lock()
@@ -64,7 +63,7 @@ func (l *delayedConn) deliver() {
 		if next.end != nil {
 			_ = next.end()
 		} else {
-			_, _ = l.TCPConn.Write(next.bytes) // a client that has gone gets nothing
+			_, _ = l.TCPConn.Write(next.bytes) // the client may have closed
 		}
 		if next.last {
 			return
@@ -77,8 +76,8 @@ func (l *delayedConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// SetWriteDeadline does nothing: TLS sets one that has passed when it is done with
-// writing, and what it has written is still on its way.
+// SetWriteDeadline does nothing. When TLS closes, it sets a deadline in the past, which would drop the writes
+// that are still queued.
 func (l *delayedConn) SetWriteDeadline(time.Time) error { return nil }
 
 func (l *delayedConn) CloseWrite() error {
@@ -91,7 +90,6 @@ func (l *delayedConn) Close() error {
 	return nil
 }
 
-// bytewiseConn is a connection on which everything arrives byte by byte.
 type bytewiseConn struct{ *net.TCPConn }
 
 func bytewise(conn net.Conn) net.Conn { return bytewiseConn{conn.(*net.TCPConn)} }
@@ -101,13 +99,13 @@ func (p bytewiseConn) Write(b []byte) (int, error) {
 		if _, err := p.TCPConn.Write(b[i : i+1]); err != nil {
 			return i, err
 		}
-		time.Sleep(100 * time.Microsecond) // the client reads in between, mostly
+		time.Sleep(100 * time.Microsecond) // usually lets the client read each byte separately
 	}
 	return len(b), nil
 }
 
-// grantDelayingConn is a connection on which a grant arrives together with the next answer to a
-// probe, or never.
+// grantDelayingConn withholds a grant, and sends it just before the next "not held" reply. That reply answers a
+// probe, the dummy release that a waiting client sends to bound the start of its lease (§2.11).
 type grantDelayingConn struct {
 	*net.TCPConn
 	grant []byte

@@ -11,8 +11,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// ignoreHalfClose wraps connections so that the server does not notice when the client
-// closes its sending side: as if a grant was decided just before.
+// ignoreHalfClose hides the client's half-close from the server, which then still grants, as if the grant had
+// raced with the half-close.
 func ignoreHalfClose(conn net.Conn) net.Conn {
 	return &halfCloseIgnoringConn{TCPConn: conn.(*net.TCPConn), closed: make(chan struct{})}
 }
@@ -36,7 +36,7 @@ func (p *halfCloseIgnoringConn) Close() error {
 	return p.TCPConn.Close()
 }
 
-// lateGrantServer returns a server that grants the first acquire when told to.
+// lateGrantServer returns a server that grants the first acquire, with token 77, when now is called.
 func (r *run) lateGrantServer() (s *server, now func()) {
 	told := make(chan struct{})
 	s = r.server(ignoreHalfClose)
@@ -44,13 +44,12 @@ func (r *run) lateGrantServer() (s *server, now func()) {
 		select {
 		case <-told:
 			c.Send(codec.AppendGranted(nil, 77, f.ID, f.Key))
-		case <-time.After(4 * defaultTimeout): // the case has failed before
+		case <-time.After(4 * defaultTimeout): // the case has already failed
 		}
 	})))
 	return s, func() { close(told) }
 }
 
-// wantRelease waits until token is released on s.
 func (r *run) wantRelease(s *server, token uint64) {
 	r.until("token "+decimal(token)+" is released", func() bool {
 		for _, f := range s.Frames() {
@@ -62,6 +61,7 @@ func (r *run) wantRelease(s *server, token uint64) {
 	})
 }
 
+// deadlineCases test that a call times out or is cancelled cleanly, and that a late grant is released.
 var deadlineCases = []Case{
 	{
 		Name: "an acquire times out even without a reply",
@@ -95,7 +95,7 @@ var deadlineCases = []Case{
 		Why:  "Otherwise each new connection begins a new wait, and a call of 3 s lasts a minute.",
 		Core: true,
 		run: func(r *run) {
-			s := r.server(delayReplies(1200 * time.Millisecond)) // the greeting too
+			s := r.server(delayReplies(1200 * time.Millisecond)) // delays the greeting too
 			r.open(s.addr)
 			r.acquireFor("k", acquireParams{wait: 9, lease: 30}).want(granted)
 			if f := r.awaitFirst(s, codec.OpAcquire, "k"); f.Wait < 1 || f.Wait > 8 {
@@ -183,7 +183,7 @@ var deadlineCases = []Case{
 			r.cancel(c)
 			c.want(indeterminate)
 			r.acquireFor("other", acquireParams{wait: 200, lease: 250}).want(granted)
-			time.Sleep(time.Second) // for all timers that the client has
+			time.Sleep(time.Second) // lets the client's timers fire
 			grant()
 			r.wantRelease(s, 77)
 		},
@@ -225,8 +225,7 @@ var deadlineCases = []Case{
 	},
 }
 
-// wantNotHeldPastExpiry demands that the driver never calls a ticket held when the server
-// has ended the lease.
+// wantNotHeldPastExpiry polls until the server's lease expires. The driver must not report "held" after that.
 func (r *run) wantNotHeldPastExpiry(s *server, key string, ticket *call) {
 	for end := time.Now().Add(defaultTimeout); ; time.Sleep(5 * time.Millisecond) {
 		over := s.Held(key) == 0
@@ -242,8 +241,7 @@ func (r *run) wantNotHeldPastExpiry(s *server, key string, ticket *call) {
 	}
 }
 
-// holdFirst has another client hold the key for that long when the first request for
-// it arrives, which then waits.
+// holdFirst makes the first acquire wait: when it arrives, another client takes the key for d.
 func (s *server) holdFirst(key string, d time.Duration) {
 	s.Otherwise(once(codec.OpAcquire, scripted.Choose(func(scripted.Frame) scripted.Order {
 		s.Hold(key, d)
@@ -251,6 +249,7 @@ func (s *server) holdFirst(key string, d time.Duration) {
 	})))
 }
 
+// leaseCases test that a client's lease never outlasts the server's.
 var leaseCases = []Case{
 	{
 		Name: "a lease counts from before its grant, however late the grant arrives",

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// request is one line to the driver. docs/guide/write-a-client.md lists what it may ask for.
+// request is one JSON line to the driver; see docs/guide/write-a-client.md. Fields are grouped by the value of Do.
 type request struct {
 	ID int    `json:"id"`
 	Do string `json:"do"`
@@ -21,7 +21,7 @@ type request struct {
 	Addresses  []string `json:"addresses,omitempty"`
 	Secret     string   `json:"secret,omitempty"`
 	SecretFile string   `json:"secret_file,omitempty"`
-	CA         string   `json:"ca,omitempty"` // path of a file in PEM
+	CA         string   `json:"ca,omitempty"` // path of a PEM file
 
 	// acquire
 	Key    *string  `json:"key,omitempty"`
@@ -30,18 +30,18 @@ type request struct {
 	Budget *seconds `json:"budget,omitempty"`
 	Extend bool     `json:"extend,omitempty"`
 
-	// With the protocol extensions. An acquire with keys is one of a set.
+	// Protocol extensions. An acquire with Keys asks for a set.
 	Name     string  `json:"name,omitempty"` // open, hold, job
 	Limit    *int    `json:"limit,omitempty"`
 	Shared   bool    `json:"shared,omitempty"`
 	LongWait seconds `json:"long_wait,omitempty"`
 
-	// run, beside those of acquire
+	// run, which also takes the fields of acquire
 	Keys []string `json:"keys,omitempty"`
 	Keep seconds  `json:"keep,omitempty"`
 
-	Form string `json:"form,omitempty"` // job, beside those of hold
-	Step string `json:"step,omitempty"` // step, with the id of the job as Call
+	Form string `json:"form,omitempty"` // job: hold, lock or lead
+	Step string `json:"step,omitempty"` // step; Call is the job's ID
 
 	Ticket int    `json:"ticket,omitempty"` // release, held: the id of the acquire
 	Token  string `json:"token,omitempty"`  // release by key and token
@@ -50,30 +50,30 @@ type request struct {
 
 type seconds float64
 
-// report is one line from the driver.
+// report is the driver's answer to the request with the same ID.
 type report struct {
 	ID      int    `json:"id"`
 	Result  string `json:"result"`
-	Reason  string `json:"reason"`  // of not_granted: timeout, busy or not_held
-	Token   string `json:"token"`   // of granted, in decimal digits
-	Message string `json:"message"` // for people
+	Reason  string `json:"reason"`  // not_granted: timeout, busy or not_held
+	Token   string `json:"token"`   // granted: a decimal number
+	Message string `json:"message"` // the error's text
 
-	Confirmed  *bool `json:"confirmed"`  // of released
-	Extensions bool  `json:"extensions"` // of open: the client has the protocol extensions
-	Level      int   `json:"level"`      // of open: 2 if it also has their level 2, hold and inspect
-	MinLevel   int   `json:"min_level"`  // of open: 1 if it extends leases only on servers with the extensions
+	Confirmed  *bool `json:"confirmed"`  // released: the server confirmed the release
+	Extensions bool  `json:"extensions"` // open: the client supports the protocol extensions
+	Level      int   `json:"level"`      // open: 2 if the client also supports level 2, hold and inspect
+	MinLevel   int   `json:"min_level"`  // open: 1 if the client extends leases only on servers with the extensions
 
-	// of open
+	// open
 	Jobs        bool     `json:"jobs"` // the driver has the requests job and step
 	Differences []string `json:"differences"`
 	HoldNames   bool     `json:"hold_names"` // hold and lead take a name
 
-	// of the step look
-	Run  int  `json:"run"` // of the work, from 1
+	// the step "look"
+	Run  int  `json:"run"` // counts the runs of the work, from 1
 	Held bool `json:"held"`
 	Told int  `json:"told"` // how often this run was told to stop
 
-	// of inspect
+	// inspect
 	Names   []string `json:"names"`
 	Holders int      `json:"holders"`
 	Waiters int      `json:"waiters"`
@@ -92,22 +92,21 @@ const (
 	unsupported   = "unsupported"
 )
 
-// driver is a running driver. Its output is read until it ends.
+// driver is a child process that wraps the client under test. A goroutine matches its reports to requests.
 type driver struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	stderr bytes.Buffer
-	exited chan struct{} // closed when the process has ended
+	exited chan struct{} // closed when the process has exited
 
 	mu          sync.Mutex
-	lastID      int                 // id
-	waiting     map[int]chan report // by id
-	exchange    []string            // what was said, for a failure
-	protocolErr error               // a line that is no report
+	lastID      int
+	waiting     map[int]chan report // keyed by request ID
+	exchange    []string            // requests and reports of the current case
+	protocolErr error               // the first malformed or unexpected report
 }
 
-// startDriver runs the program in a process group of its own, so that a signal
-// reaches what it starts too.
+// startDriver runs the program in its own process group, so that signals reach its children too.
 func startDriver(argv []string) (*driver, error) {
 	d := &driver{cmd: exec.Command(argv[0], argv[1:]...), exited: make(chan struct{}), waiting: make(map[int]chan report)}
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -151,14 +150,13 @@ func (d *driver) read(out io.Reader) {
 	close(d.exited)
 }
 
-// clearTranscript forgets what was said for another case.
 func (d *driver) clearTranscript() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.exchange = nil
 }
 
-// send writes a request and returns where its report arrives.
+// send writes a request, and returns its ID and the channel for its report.
 func (d *driver) send(q request) (int, <-chan report) {
 	ch := make(chan report, 1)
 	d.mu.Lock()
@@ -168,24 +166,22 @@ func (d *driver) send(q request) (int, <-chan report) {
 	d.waiting[q.ID] = ch
 	line, err := json.Marshal(q)
 	if err != nil {
-		panic(err) // a case asks for something that JSON has no number for
+		panic(err) // a case passed NaN or infinity
 	}
 	d.exchange = append(d.exchange, "kit:    "+string(line))
-	_, _ = d.in.Write(append(line, '\n')) // a driver that has ended makes no report, which is found
+	_, _ = d.in.Write(append(line, '\n')) // a driver that has exited shows as a missing report
 	return q.ID, ch
 }
 
-// signal sends a signal to the driver and all that it has started.
 func (d *driver) signal(s syscall.Signal) { _ = syscall.Kill(-d.cmd.Process.Pid, s) }
 
-// suspend suspends the driver. A thread that runs on another processor stops a moment
-// after the call.
+// suspend sends SIGSTOP, and sleeps briefly, because a thread on another CPU stops a little later.
 func (d *driver) suspend() {
 	d.signal(syscall.SIGSTOP)
 	time.Sleep(50 * time.Millisecond)
 }
 
-// shutDown lets the driver end by itself, and ends it if it does not.
+// shutDown closes stdin, waits up to 2 s for the driver to exit, and kills its process group.
 func (d *driver) shutDown() {
 	d.in.Close()
 	select {
@@ -196,14 +192,14 @@ func (d *driver) shutDown() {
 	<-d.exited
 }
 
-// failed returns what is wrong with the driver itself.
+// failed returns the driver's first violation of the kit's protocol, or nil.
 func (d *driver) failed() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.protocolErr
 }
 
-// transcript is everything that was said, and what the driver wrote to stderr.
+// transcript returns the requests and reports, followed by stderr if the driver has exited.
 func (d *driver) transcript() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -213,7 +209,7 @@ func (d *driver) transcript() []string {
 		for line := range bytes.Lines(d.stderr.Bytes()) {
 			lines = append(lines, "stderr: "+string(bytes.TrimRight(line, "\n")))
 		}
-	default: // it is still being written
+	default: // stderr is still being written
 	}
 	return lines
 }

@@ -8,21 +8,19 @@ import (
 	"ticketing.example/codec"
 )
 
-// acquireExtended acquires a key whose lease the client extends.
 func (r *run) acquireExtended(key string, lease seconds) *call {
 	wait, budget := seconds(5), seconds(0)
 	return r.dispatch(request{Do: "acquire", Key: &key, Wait: &wait, Lease: &lease, Budget: &budget, Extend: true}, "acquire with extend")
 }
 
-// extendingServer starts an honest server with MAX_HOLD. It answers the first extensions of
-// leases by these orders.
+// extendingServer starts a server that allows lease extensions, and answers the first ones by these orders.
 func (r *run) extendingServer(orders ...scripted.Order) *server {
 	s := r.serverAt(r.minLevel())
 	s.Otherwise(inSequence(codec.OpExtend, orders...))
 	return s
 }
 
-// wantHeldFor demands that driver and server agree for so long that the key is held.
+// wantHeldFor requires that both driver and server consider the key held throughout d.
 func (r *run) wantHeldFor(s *server, key string, ticket *call, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if expired, says := s.Held(key) == 0, r.held(ticket); expired && says {
@@ -33,6 +31,7 @@ func (r *run) wantHeldFor(s *server, key string, ticket *call, d time.Duration) 
 	}
 }
 
+// extensionCases test automatic lease extension. MAX_HOLD is the server's limit on a lock's total duration.
 var extensionCases = []Case{
 	{
 		Name: "a lease is extended until the release, also when an answer is lost",
@@ -109,10 +108,10 @@ var extensionCases = []Case{
 		Why:  "Threads that share a connection read in turns. If each leaves it to the other, the lease expires during the work.",
 		run: func(r *run) {
 			s := r.serverAt(r.minLevel())
-			var waiting atomic.Uint64 // owner of the second acquire
+			var waiting atomic.Uint64 // the owner ID of the second acquire
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
 				switch {
-				case f.Key != "k" || f.ID == 0: // the question for MAX_HOLD, and probes
+				case f.Key != "k" || f.ID == 0: // the MAX_HOLD query, and probes
 					return scripted.Honest()
 				case f.Op == codec.OpAcquire && f.Lease == 30:
 					return scripted.Grant(7)

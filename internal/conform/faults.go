@@ -12,7 +12,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// faultCases are mild faults of one connection, which must cost no job its lock and no waiter its place.
+// faultCases stall, drop or refuse single connections (see relay). No holder may lose its lock, and no waiter its
+// queue position. A connection "takes over the channel" of an older one when the server closes that one for it (§7.7).
 var faultCases = []Case{
 	{
 		Name: "the only connection that a server allows is used again after a late reply",
@@ -162,7 +163,7 @@ var faultCases = []Case{
 			r.openLevel2("", addresses...)
 			r.hold(request{}, 3, 30).want(notExecuted, indeterminate)
 			time.Sleep(4 * time.Second)
-			toRefuse.Store(8) // some 0.7 s of a new backoff, and 4 s or more of the old one
+			toRefuse.Store(8) // eight refusals take about 0.7 s with a reset backoff, otherwise 4 s or more
 			r.holdFreeKey(3)
 		},
 	},
@@ -183,7 +184,7 @@ var faultCases = []Case{
 						panic(failure{unsupportedError("message")})
 					}
 					if !strings.Contains(message, "MAX_CONNECTIONS") {
-						r.failSlow("%s: the error does not name MAX_CONNECTIONS: %s", c.what, message) // a stalled client has not got that far
+						r.failSlow("%s: the error does not name MAX_CONNECTIONS: %s", c.what, message) // a stalled client may not have dialed yet
 					}
 				}
 			}
@@ -265,7 +266,7 @@ var faultCases = []Case{
 			j.differences = r.openJobs(request{Addresses: []string{s.addr}})
 			j.begin(request{}, 30)
 			j.checkTicket()
-			r.acquireFor("taken", acquireParams{wait: 60, lease: 30}) // so the next connection gets another channel
+			r.acquireFor("taken", acquireParams{wait: 60, lease: 30}) // a waiter makes the next connection use another channel
 			r.awaitFirst(s, codec.OpAcquire, "taken")
 			first := network.openConns()[0]
 			network.drop()
@@ -275,7 +276,7 @@ var faultCases = []Case{
 			open := network.openConns()
 			inUse := open[len(open)-1]
 			network.closeNext(4) // the first takeovers fail
-			first.Conn.Close()   // only the client sees that
+			first.Conn.Close()   // only the client sees the close
 			j.wantStep(request{Step: stepKeep, Keep: keepTime}, done)
 			if slices.Contains(network.openConns(), first) {
 				r.fail("the longer keep has succeeded, but the server may still get the shorter one")
@@ -287,7 +288,7 @@ var faultCases = []Case{
 	},
 }
 
-// holdFreeKey starts a job under k. On a busy machine, a short wait may be over before its attempt is sent.
+// holdFreeKey requires a hold of k to be granted. It sets key, so that timedOut can excuse an unsent attempt.
 func (r *run) holdFreeKey(wait seconds) *call {
 	before := r.acquires("k")
 	c := r.hold(request{}, wait, 30)
@@ -296,7 +297,6 @@ func (r *run) holdFreeKey(wait seconds) *call {
 	return c
 }
 
-// untilOneConnection waits until the server counts one connection, which was not dropped.
 func (r *run) untilOneConnection(network *relay) {
 	r.until("the server counts only the connection in use", func() bool {
 		open := network.openConns()
@@ -304,7 +304,7 @@ func (r *run) untilOneConnection(network *relay) {
 	})
 }
 
-// wantQueuePositionKept demands that each repeated attempt of one waiter claims the place of the first.
+// wantQueuePositionKept requires each repeated attempt to state the time waited since the first.
 func (r *run) wantQueuePositionKept(attempts []scripted.Frame) {
 	for _, f := range attempts[1:] {
 		if since := f.At.Sub(attempts[0].At); f.Waited < since-shortestDeadline {

@@ -9,6 +9,7 @@ import (
 	"ticketing.example/codec"
 )
 
+// greetingCases test the handshake: the server's first line, and authentication by secret.
 var greetingCases = []Case{
 	{
 		Name: "no request is sent before the greeting",
@@ -130,7 +131,7 @@ var greetingCases = []Case{
 					c.Cut()
 					<-c.Done()
 				}
-				time.Sleep(50 * time.Millisecond) // for the end of the stream to arrive
+				time.Sleep(50 * time.Millisecond) // lets the EOF reach the client
 			}
 			if n := s.count(codec.OpAcquire, "b"); n != 1 {
 				r.fail("the acquire of b arrived %d times", n)

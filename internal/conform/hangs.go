@@ -9,8 +9,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// hangCases tell a server that hangs from one that is late, and from a client that was
-// stopped. Each takes about 10 s.
+// hangCases test that a client tells a hung server from a slow one, and from a pause of its own process. Each takes
+// about 10 s.
 var hangCases = []Case{
 	{
 		Name: "a call does not wait for a server that hangs",
@@ -47,7 +47,7 @@ var hangCases = []Case{
 			s := r.server()
 			var first sync.Once
 			s.Otherwise(scripted.Choose(func(f scripted.Frame) scripted.Order {
-				if f.Op == codec.OpRelease && f.ID == 0 { // a probe: its answer lies unread in the socket
+				if f.Op == codec.OpRelease && f.ID == 0 { // a probe, whose reply stays unread during the pause
 					first.Do(func() {
 						r.suspend()
 						time.AfterFunc(11*time.Second, func() { r.signal(syscall.SIGCONT) })

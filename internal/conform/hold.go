@@ -11,7 +11,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// serverAt starts an honest server with a MAX_HOLD and this level of the extensions.
+// serverAt starts a server that allows lease extensions, with this level of the protocol extensions.
 func (r *run) serverAt(level int) *server {
 	s := r.server()
 	s.MaxHold(time.Hour)
@@ -24,7 +24,7 @@ func (r *run) serverAt(level int) *server {
 	return s
 }
 
-// minLevel returns the lowest level of a server on which the client extends leases. It replaces the client.
+// minLevel returns the lowest server level at which the client extends leases. It replaces the driver's client.
 func (r *run) minLevel() int {
 	return min(1, r.dispatch(request{Do: "open", Addresses: []string{unreachable}}, "open").wantWithin(6*defaultTimeout, done).MinLevel)
 }
@@ -47,7 +47,7 @@ func (r *run) serveAt(level int) *server {
 	return s
 }
 
-// hold starts a job under the key k, or under the set that q names. A release of the call ends the job.
+// hold calls the client's hold on k, or on q.Keys. It reports when the work starts; release lets the work return.
 func (r *run) hold(q request, wait, lease seconds) *call {
 	q.Do, q.Wait, q.Lease = "hold", &wait, &lease
 	if q.Keys == nil {
@@ -72,13 +72,13 @@ func inSequence(op codec.Op, orders ...scripted.Order) scripted.Order {
 	}))
 }
 
-// wantMessage demands a text in the message of a call that has reported.
 func (c *call) wantMessage(text string) {
 	if !strings.Contains(c.rep.Message, text) {
 		c.r.fail("%s: the message %q does not name %q", c.what, c.rep.Message, text)
 	}
 }
 
+// holdCases test hold, which waits through failures and then renews the lease while work runs (§8).
 var holdCases = []Case{
 	{
 		Name: "hold fails before it acquires if the server has no MAX_HOLD",
@@ -146,7 +146,7 @@ var holdCases = []Case{
 				s.Otherwise(once(codec.OpAcquire, scripted.CutAfter()))
 				before := r.acquires("k")
 				c := r.hold(request{}, 1, 30)
-				c.key, c.acquiresBefore = new("k"), before // on a busy machine, the wait may be over before its attempt is sent
+				c.key, c.acquiresBefore = new("k"), before // lets timedOut excuse an unsent attempt
 				c.want(results[level])
 			}
 		},
@@ -240,8 +240,8 @@ var holdCases = []Case{
 		run: func(r *run) {
 			for level := r.minLevel(); level < 2; level++ {
 				s := r.serveAt(level)
-				var executed atomic.Bool // the first copy
-				var last atomic.Uint32   // seconds
+				var executed atomic.Bool // the first extension has been executed
+				var last atomic.Uint32   // the seconds of the extension executed last
 				var asked atomic.Int64
 				s.Otherwise(on(codec.OpExtend, scripted.Choose(func(f scripted.Frame) scripted.Order {
 					if asked.Add(1) == 1 {

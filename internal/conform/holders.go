@@ -9,7 +9,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// holderCases are about the time between a job's grant and its end.
+// holderCases test a job (see jobrig.go) while it holds its lock: renewals, loss messages and holder names.
 var holderCases = []Case{
 	{
 		Name: "the shortest lease is renewed in time",
@@ -95,7 +95,7 @@ func (r *run) checkNames(f form) {
 		n += j.server.count(codec.OpExtend, "k")
 		r.until("the lease is renewed", func() bool { return j.server.count(codec.OpExtend, "k") >= n })
 	}
-	j.setAnswers(renewal, scripted.After(700*time.Millisecond, scripted.Honest()), scripted.Honest()) // the client pings
+	j.setAnswers(renewal, scripted.After(700*time.Millisecond, scripted.Honest()), scripted.Honest()) // the delay makes the client ping
 	j.begin(request{Name: names["k"]}, shortLease)
 	awaitRenewals(2)
 	r.hold(request{Keys: []string{"other"}}, 30, shortLease).want(granted)

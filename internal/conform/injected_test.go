@@ -35,7 +35,7 @@ func TestExample(t *testing.T) {
 	check(t, core, python(t), example)
 }
 
-// injectedBugs are mistakes that clients make. Each is found by the case with this name.
+// injectedBugs are typical client bugs. The named case must find each.
 var injectedBugs = []struct{ mistake, file, right, wrong, found string }{
 	{"an acquire is sent again after a broken connection", example,
 		"if repeatable:", "if True:",

@@ -10,6 +10,7 @@ import (
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
+// inputCases test how a client rounds and validates durations and keys.
 var inputCases = []Case{
 	{
 		Name: "durations are rounded up to whole seconds",
@@ -32,7 +33,7 @@ var inputCases = []Case{
 				attempt.want(granted)
 				if f := r.awaitFirst(s, codec.OpAcquire, key); f.Wait != c.wait || f.Lease != c.lease {
 					end := r.fail
-					if f.Lease == c.lease && time.Since(attempt.startedAt) >= shortestDeadline { // a part of the wait had passed
+					if f.Lease == c.lease && time.Since(attempt.startedAt) >= shortestDeadline { // the client may have used up part of the wait
 						end = r.failSlow
 					}
 					end("a wait of %v s and a lease of %v s were sent as %d and %d, want %d and %d",
@@ -94,7 +95,7 @@ func describeParams(t acquireParams) string {
 	return "wait " + text(t.wait) + ", lease " + text(t.lease) + ", budget " + text(t.budget)
 }
 
-// wantNothingSent demands that no request has arrived, also when the client is closed.
+// wantNothingSent closes the client, and requires that s received no request.
 func (r *run) wantNothingSent(s *server) {
 	r.closeClient()
 	if frames := s.Frames(); len(frames) != 0 {

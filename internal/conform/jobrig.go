@@ -16,10 +16,10 @@ const (
 	keepTime   seconds = 600
 )
 
-// renewal is the kind of a request, like stepKeep and stepRelease.
+// renewal is a request kind, like stepKeep and stepRelease.
 const renewal = "renewal"
 
-// kindOf returns stepKeep, stepRelease, renewal, or nothing for any other request.
+// kindOf returns stepKeep, stepRelease, renewal, or "" for any other request.
 func kindOf(f scripted.Frame) string {
 	switch {
 	case f.ID == 0:
@@ -34,7 +34,7 @@ func kindOf(f scripted.Frame) string {
 	return ""
 }
 
-// openJobs opens a client, and skips the case unless the driver steers jobs.
+// openJobs opens a client, and skips the case unless the driver supports jobs.
 func (r *run) openJobs(q request) differences {
 	q.Do = "open"
 	rep := r.dispatch(q, "open").wantWithin(6*defaultTimeout, done)
@@ -49,16 +49,18 @@ func (r *run) openJobs(q request) differences {
 	return rep.Differences
 }
 
-// job is work that a case steers step by step, with a client and a server of its own.
+// job is work that the client runs under a lock. The case sends the work one step at a time (keep, release,
+// return...), scripts the server's answers, and compares what happens with the model in jobtable.go. Each job
+// has its own client and server.
 type job struct {
 	*call
 	model
 	server *server
 	token  string
-	seen   int // requests that sent has returned
+	seen   int // how many frames takeSent has consumed
 
 	mu      sync.Mutex
-	answers map[string][]scripted.Order // by kind of request; the last one repeats
+	answers map[string][]scripted.Order // keyed by request kind; the last order repeats
 }
 
 // newJob opens the client. The job has not begun.
@@ -78,7 +80,7 @@ func (r *run) startJob(f form, lease seconds) *job {
 	return j
 }
 
-// begin makes the call, with the keys and the kind of hold of q.
+// begin starts the job, by default on the key k with a wait of 30 s.
 func (j *job) begin(q request, lease seconds) {
 	q.Do, q.Form, q.Lease = "job", j.form.call, &lease
 	if q.Keys == nil {
@@ -93,7 +95,7 @@ func (j *job) begin(q request, lease seconds) {
 	j.call = j.r.dispatch(q, j.form.String())
 }
 
-// setAnswers decides the answers to one kind of request from now on.
+// setAnswers scripts the answers to one kind of request. Without orders, the server acts normally.
 func (j *job) setAnswers(kind string, orders ...scripted.Order) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -123,12 +125,11 @@ func (j *job) takeSent() (kinds []string) {
 	return kinds
 }
 
-// awaitSent waits for a request of this kind.
 func (j *job) awaitSent(kind string) {
 	j.r.until("a "+kind+" arrives", func() bool { return slices.Contains(j.takeSent(), kind) })
 }
 
-// queue gives the work a step.
+// queue sends the work a step, without waiting for its report.
 func (j *job) queue(q request) *call {
 	q.Do, q.Call = "step", j.id
 	return j.r.dispatch(q, "the work's "+q.Step)
@@ -149,7 +150,7 @@ func (j *job) await(step *call) (report, bool) {
 	return report{}, false
 }
 
-// step has the work take a step, and returns its report.
+// step has the work execute a step, and returns its report.
 func (j *job) step(q request) report {
 	rep, ok := j.await(j.queue(q))
 	if !ok {
@@ -161,14 +162,13 @@ func (j *job) step(q request) report {
 	return rep
 }
 
-// wantStep is step for a call whose result is known.
 func (j *job) wantStep(q request, result string) {
 	if rep := j.step(q); rep.Result != result {
 		j.r.fail("the work's %s reports %q (%s), want %s", q.Step, rep.Result, rep.Message, result)
 	}
 }
 
-// checkTicket compares what the work sees with the model. A notice may take a moment.
+// checkTicket compares the work's view of its ticket with the model. It waits for a stop signal that is due.
 func (j *job) checkTicket() {
 	rep := j.step(request{Step: stepLook})
 	if j.stopSignals > 0 && rep.Told == 0 {
@@ -183,7 +183,7 @@ func (j *job) checkTicket() {
 	}
 }
 
-// end lets the work end, and demands the job's result.
+// end finishes the work with the step how, and requires this result of the job.
 func (j *job) end(how, result string) {
 	j.queue(request{Step: how})
 	rep, again := j.await(j.queue(request{Step: stepLook}))
@@ -202,7 +202,7 @@ func (j *job) end(how, result string) {
 	}
 }
 
-// wantRenewals waits for a renewal of a short lease, or for longer than one would take to come.
+// wantRenewals requires that a short lease is still renewed if goOn is set, and otherwise that it is not.
 func (j *job) wantRenewals(goOn bool) {
 	if j.takeSent(); goOn {
 		j.awaitSent(renewal)
@@ -214,7 +214,7 @@ func (j *job) wantRenewals(goOn bool) {
 	}
 }
 
-// tolerateStall runs f with a short lease. A stall can let that expire, so a failure after so long is worth a retry.
+// tolerateStall runs f, which uses shortLease. A late failure is retryable, since a stall may have expired the lease.
 func (r *run) tolerateStall(f func()) {
 	begun := time.Now()
 	err := r.catch(func(*run) { f() })

@@ -8,7 +8,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// withShortLease runs a case for each of these forms.
+// withShortLease returns a case body that runs f on a started job of each form.
 func withShortLease(f func(*job), forms ...form) func(*run) {
 	return func(r *run) {
 		for _, one := range forms {
@@ -17,7 +17,7 @@ func withShortLease(f func(*job), forms ...form) func(*run) {
 	}
 }
 
-// awaitLoss waits until the work of a hold is told, and demands a text in the job's error.
+// awaitLoss waits until the work is told that its lock is lost, and requires cause in the job's error.
 func (j *job) awaitLoss(cause string) {
 	j.model, _ = j.after(expiry)
 	j.checkTicket()
@@ -25,13 +25,14 @@ func (j *job) awaitLoss(cause string) {
 	j.wantMessage(cause)
 }
 
-// outlastLease demands that the work stays protected for longer than its first lease.
+// outlastLease requires that the lock is still held after its first lease.
 func (j *job) outlastLease() {
 	time.Sleep(time.Until(j.startedAt.Add(shortLease.duration() + 500*time.Millisecond)))
 	j.checkTicket()
 }
 
-// jobCases are the rules of a job that the table has no column for.
+// jobCases test the rules for jobs (see jobrig.go) that the state table in jobtable.go does not cover. A keep
+// leaves the key locked after the work.
 var jobCases = []Case{
 	{
 		Name: "work begins only with a quarter of its lease",
@@ -43,7 +44,7 @@ var jobCases = []Case{
 					j := r.newJob(f)
 					j.setAnswers("", scripted.Choose(func(f scripted.Frame) scripted.Order {
 						if f.Op == codec.OpAcquire && j.server.Granted("k") == 0 {
-							time.Sleep(delay) // probes wait too
+							time.Sleep(delay) // also delays the replies to probes
 						}
 						return scripted.Honest()
 					}))
@@ -142,7 +143,7 @@ var jobCases = []Case{
 		Rule: "client-rules.md §9.1",
 		Why:  "Keep says that the work is done.",
 		run: func(r *run) {
-			for _, keep := range []seconds{1, 0.001} { // the second is over before the call
+			for _, keep := range []seconds{1, 0.001} { // the second keep time has passed before the call
 				j := r.startJob(formLead, 30)
 				j.step(request{Step: stepSleep, Wait: new(seconds(0.05))})
 				j.wantStep(request{Step: stepKeep, Keep: keep}, done)
@@ -196,14 +197,14 @@ var jobCases = []Case{
 		Rule: "client-rules.md §9.5",
 		Why:  "The program could not exit.",
 		run: func(r *run) {
-			for _, answer := range []scripted.Order{scripted.Honest(), scripted.Busy()} { // it waits, or it pauses
+			for _, answer := range []scripted.Order{scripted.Honest(), scripted.Busy()} { // the candidate is queued, or backs off
 				j := r.newJob(formLead)
 				j.server.Hold("k", time.Hour)
 				j.setAnswers("", on(codec.OpAcquire, answer))
 				j.begin(request{}, 30)
 				r.awaitFirst(j.server, codec.OpAcquire, "k")
 				r.closeClient()
-				j.want(notExecuted, indeterminate) // the second, if its attempt was in flight
+				j.want(notExecuted, indeterminate) // indeterminate if an attempt was in flight
 			}
 		},
 	},

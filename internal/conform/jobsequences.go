@@ -11,13 +11,16 @@ import (
 	"ticketing.example/codec"
 )
 
+// This file generates cases from the state table in jobtable.go. Each runs every sequence of up to two events
+// on a real client, lets the work end, and checks each step against the model.
+
 var (
 	denied = scripted.Refuse(codec.RefusalDenied)
-	// A lost copy and a refused one leave the client in doubt, and take no time.
+	// unanswered loses one copy of a request and refuses the next: an indeterminate result without a timeout.
 	unanswered = []scripted.Order{scripted.CutAfter(), denied}
 )
 
-// workCalls says how the kit brings about the events that are a call of the work.
+// workCalls maps each event that is a call by the work to the step and the server's answers that cause it.
 var workCalls = map[event]struct {
 	step    string
 	keep    seconds
@@ -36,7 +39,7 @@ var workCalls = map[event]struct {
 	releaseAgain:      {stepRelease, 0, nil},
 }
 
-// inject brings an event about, and checks its row of the table.
+// inject causes an event, and checks the client against the table's row.
 func (j *job) inject(e event) {
 	before := j.model
 	next, result := before.after(e)
@@ -64,8 +67,8 @@ func (j *job) inject(e event) {
 	j.checkTicket()
 }
 
-// loseAtRenewal answers a renewal with N, a little late, and waits until the client has taken note. Work that was
-// cancelled before may see no change, so a reply behind the N proves that it was read.
+// loseAtRenewal answers a renewal with N (not held), and waits until the client has handled that. If the ticket
+// already reports not held, a later inspect's reply proves that the N was read.
 func (j *job) loseAtRenewal() {
 	var answered atomic.Bool
 	note := scripted.Func(func(*scripted.Conn, scripted.Frame) { answered.Store(true) })
@@ -93,7 +96,7 @@ func (j *job) expire() {
 	}
 }
 
-// wantSent demands a keep or a release, or neither. A lost lock may always be released.
+// wantSent requires a request of this kind if sends is set, and no other keep or release. A lost lock may be released.
 func (j *job) wantSent(m model, kind string, sends bool) {
 	sent := j.takeSent()
 	for _, other := range []string{stepKeep, stepRelease} {
@@ -104,11 +107,11 @@ func (j *job) wantSent(m model, kind string, sends bool) {
 	}
 }
 
-// sequence is up to two events, and the end of the work as the third.
+// sequence is up to two events, followed by the step that ends the work.
 type sequence struct {
 	events []event
 	end    string
-	final  event // the answer to the job's own keep or release, if that fails
+	final  event // how the job's final keep or release fails; empty if it succeeds
 }
 
 func (s sequence) String() string {
@@ -127,7 +130,7 @@ func (s sequence) waits() bool {
 	return slices.Contains(s.events, expiry) || slices.Contains(s.events, renewalNotHeld)
 }
 
-// sequences returns those that begin with this event. With none, the job's final request fails instead.
+// sequences returns all sequences that start with first. If first is empty, it varies the final request's outcome.
 func sequences(m model, first event) (all []sequence) {
 	if first == "" {
 		for _, end := range m.possibleEndings() {
@@ -150,7 +153,7 @@ func sequences(m model, first event) (all []sequence) {
 	for _, second := range m.possibleEvents() {
 		next, _ := m.after(second)
 		for _, end := range next.possibleEndings() {
-			// Each wait costs seconds. How the other forms and ends follow it is tested above.
+			// Waiting for a loss takes seconds. The one-event sequences above cover the other forms and endings.
 			if s := (sequence{events: []event{first, second}, end: end}); !s.waits() || end == stepReturn && (m.form == formHold || m.form == formLead) {
 				all = append(all, s)
 			}
@@ -159,12 +162,12 @@ func sequences(m model, first event) (all []sequence) {
 	return all
 }
 
-// kindsOfHold take turns, so that each meets every row.
+// kindsOfHold are used round robin, so that each kind meets every row of the table.
 var kindsOfHold = []request{{}, {Limit: new(2)}, {Shared: true}, {Keys: []string{"a", "b"}}}
 
 func (r *run) runSequence(f form, kind request, s sequence) {
 	j := r.newJob(f)
-	// Whether renewals go on depends on the events alone. After the job, they stop whatever the server said.
+	// Check renewals during the work, where only the events matter, and after the job, where they must stop.
 	during := f == formHold && s.end == stepReturn && len(s.events) > 0 && !s.waits()
 	after := f.call == formHold.call && s.end == stepReturn && len(s.events) == 0
 	lease := seconds(30)

@@ -2,9 +2,11 @@ package conform
 
 import "slices"
 
-// This file is the table of client-rules.md §9. A test checks that the page agrees with it.
+// This file models a job, which is work that a client runs under a lock, as the state machine of §9. A keep
+// leaves the key locked after the work; "doubtful" means that a request may or may not have been executed; N is
+// the reply "not held". A test checks that the document has the same table.
 
-// state is that of a job's ticket between two calls of its work.
+// state is the state of a job's ticket between two steps of its work.
 type state string
 
 const (
@@ -14,7 +16,7 @@ const (
 	stateReleased        state = "released"
 	stateDoubtfulRelease state = "doubtful release"
 	stateLost            state = "lost"
-	stateSame            state = "" // as the next state
+	stateSame            state = "" // the transition changes nothing
 )
 
 // event is a call of the work together with the server's answer, or something that happens to the work.
@@ -41,7 +43,7 @@ const (
 type transition struct {
 	from        []state
 	events      []event
-	result      string // of the work's call; empty: there is none
+	result      string // the result of the work's call; empty if the event is not a call
 	next        state
 	signalsStop bool
 }
@@ -72,7 +74,7 @@ var transitions = []transition{
 	{allStates, []event{cancellation}, "", stateSame, true},
 }
 
-// What a driver can declare. Each is released behaviour whose result is true, too.
+// Deviations from the table that a driver may declare, because released clients have them (§9.8).
 const (
 	heldAfterKeep       = "held_after_keep"
 	releasesKeptKey     = "releases_kept_key"
@@ -93,15 +95,14 @@ var knownDifferences = []string{
 	stopsByException, noCancel, noLockForm, firstEndCounts, releaseReportsLoss, interruptEndsLead,
 }
 
-// differences are those that a driver has declared.
 type differences []string
 
 func (d differences) has(name string) bool { return slices.Contains(d, name) }
 
-// form is the call that runs the work.
+// form is the client API that runs the work.
 type form struct {
 	call  string
-	keeps bool // it has the keep option
+	keeps bool // the call has the keep option
 }
 
 var (
@@ -131,29 +132,28 @@ const (
 	stepStop    = "stop"
 )
 
-// Results of a job, beside done and the classes of errors.
+// Results of a job, besides done and the error classes.
 const (
 	workFailed     = "failed"
 	leaseExpired   = "expired"
 	releaseFailed  = "release_failed"
 	cancelled      = "cancelled"
-	candidateAgain = "a second run" // no driver reports it
+	candidateAgain = "a second run" // lead ran the work again; no driver reports this result
 )
 
-// model is what the table says of a job.
+// model predicts a job's behavior from the table and the driver's declared differences.
 type model struct {
 	form
 	differences
 	state state
 
-	stopSignals  int  // how often the work may have been told
-	cancelled    bool // by its caller
-	mayHaveKept  bool // a keep may have succeeded
-	expired      bool // it was lost by the client's clock, and the server would confirm a release
+	stopSignals  int  // how often the work may have been told to stop
+	cancelled    bool // the caller has cancelled the job
+	mayHaveKept  bool
+	expired      bool // the lease expired by the client's clock, but the server would confirm a release
 	lossReported bool // the work's own release has reported the loss
 }
 
-// possibleEvents returns what can happen next.
 func (m model) possibleEvents() (all []event) {
 	for _, t := range transitions {
 		if slices.Contains(t.from, m.state) {
@@ -168,7 +168,7 @@ func (m model) ignoresCalls() bool {
 	return m.has(firstEndCounts) && (m.state == stateKept || m.state == stateReleased)
 }
 
-// after returns the job after an event, and the result of the work's call.
+// after returns the model after an event, and the result of the work's call.
 func (m model) after(e event) (model, string) {
 	t := transitions[slices.IndexFunc(transitions, func(t transition) bool {
 		return slices.Contains(t.from, m.state) && slices.Contains(t.events, e)
@@ -191,7 +191,7 @@ func (m model) after(e event) (model, string) {
 	return m, t.result
 }
 
-// held is what the ticket says.
+// held reports whether the ticket should say that it is held.
 func (m model) held() bool {
 	if m.cancelled && m.has(cancelEndsHeld) && m.form != formLock {
 		return false
@@ -199,7 +199,7 @@ func (m model) held() bool {
 	return m.state == stateHeld || m.has(heldAfterKeep) && slices.Contains(unreleased, m.state)
 }
 
-// possibleEndings returns how the work can end. It can stop only if it was told to, for one reason.
+// possibleEndings returns the steps that can end the work. stepStop needs exactly one signal: a cancel or a loss.
 func (m model) possibleEndings() []string {
 	if m.stopSignals == 1 && m.cancelled != (m.state == stateLost) && (m.cancelled || m.form != formLock && !m.mayHaveKept) {
 		return []string{stepReturn, stepFail, stepStop}
@@ -207,7 +207,7 @@ func (m model) possibleEndings() []string {
 	return []string{stepReturn, stepFail}
 }
 
-// finalRequest returns what the client sends when the work has ended: stepKeep, stepRelease or nothing.
+// finalRequest returns what the client sends when the work has ended: stepKeep, stepRelease or "".
 func (m model) finalRequest(end string) string {
 	switch {
 	case m.keeps && end == stepReturn && slices.Contains(protected, m.state):
@@ -220,7 +220,7 @@ func (m model) finalRequest(end string) string {
 	return ""
 }
 
-// outcome returns the result of the job. The final request has succeeded, unless failed says otherwise.
+// outcome returns the job's result. failed says whether its final keep or release failed.
 func (m model) outcome(end string, failed bool) string {
 	lost := m.state == stateLost
 	switch {

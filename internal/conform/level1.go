@@ -17,7 +17,6 @@ func (r *run) openLevel1(s *server, name string) {
 	}
 }
 
-// serveLevel1 is serve with the protocol extensions and a MAX_HOLD.
 func (r *run) serveLevel1() *server {
 	s := r.server()
 	s.Extensions()
@@ -46,7 +45,7 @@ func longKeys(n int) (keys []string) {
 	return keys
 }
 
-// level1Cases are the level of the protocol extensions.
+// level1Cases test the optional protocol extensions: semaphores, read locks, sets, long waits, names and cancels.
 var level1Cases = []Case{
 	{
 		Name: "a semaphore admits its limit, and each further caller is one waiter",

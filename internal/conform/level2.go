@@ -8,6 +8,7 @@ import (
 	"ticketing.example/codec"
 )
 
+// level2Cases test level 2 of the protocol extensions: repeated attempts, ordered cancels, refusals and inspect.
 var level2Cases = []Case{
 	{
 		Name: "a repeated attempt says how long it has waited, and its cancel uses the lost channel",

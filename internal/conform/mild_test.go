@@ -254,7 +254,7 @@ func (s *site) filter(rules ...string) {
 	}
 }
 
-// breakConnections applies a verdict to the clients' connections that are open now, as a NAT does that has forgotten them.
+// breakConnections applies an nftables action to the open client connections, like a NAT that has forgotten them.
 func (s *site) breakConnections(verdict string) {
 	s.filter(
 		"ip daddr "+s.network+".0/24 tcp dport 5225 tcp flags == syn add @fresh { tcp sport }",

@@ -8,6 +8,7 @@ import (
 	"time"
 )
 
+// refusalCases test a client whose connections are refused: it must name the cause, and stop dialing when idle.
 var refusalCases = []Case{
 	{
 		Name: "a missing client certificate is reported before the wait times out",
@@ -42,7 +43,7 @@ var refusalCases = []Case{
 					r.fail("the client gave up after %v of a wait of 2 s", took)
 				}
 				if !strings.Contains(message, "secret") {
-					r.failSlow("the error does not name the secret: %s", message) // a stalled client has not got that far
+					r.failSlow("the error does not name the secret: %s", message) // a stalled client may not have been rejected yet
 				}
 			}
 		},
@@ -64,7 +65,7 @@ var refusalCases = []Case{
 				}
 			}
 			r.openJobs(request{Addresses: []string{r.listen(accept), r.listen(accept)}})
-			c := r.lock("k", acquireParams{wait: 0, lease: 4}) // until it expires, the client may reconnect as a holder (§7.6)
+			c := r.lock("k", acquireParams{wait: 0, lease: 4}) // the client may reconnect until the lease expires (§7.6)
 			down.Store(true)
 			r.release(c).wantWithin(2*defaultTimeout, indeterminate, notGranted)
 			lastDial.Store(new(time.Now()))
@@ -73,7 +74,7 @@ var refusalCases = []Case{
 	},
 }
 
-// muted is a connection on which nothing from the server arrives once silent is set.
+// muted discards the server's writes once silent is set.
 type muted struct {
 	*net.TCPConn
 	silent *atomic.Bool

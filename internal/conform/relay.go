@@ -12,16 +12,18 @@ import (
 	"ticketing.example/codec"
 )
 
-// relay is the network in front of a server. It delays or drops connections, and applies max_connections.
+// relay simulates the network in front of a scripted server: it delays or drops connections. It also imitates a
+// server at its max_connections. Such a server admits a connection only if its second hello names the channel
+// (the client's connection slot) of an earlier one, which it replaces (E12.4).
 type relay struct {
 	mu      sync.Mutex
 	conns   []*relayedConn
-	full    bool // a connection stays only if it takes over the channel of another (E12.4)
+	full    bool // max_connections is reached
 	down    bool
 	frozen  bool // new connections are dropped too
-	toClose int  // so many new connections are closed at once
+	toClose int  // how many new connections to close at once
 
-	paused atomic.Bool // replies wait while it is set
+	paused atomic.Bool // replies wait while set
 }
 
 // relayedConn is the server's side of one connection.
@@ -29,19 +31,19 @@ type relayedConn struct {
 	net.Conn
 	relay *relay
 
-	hellos   []byte // what was read until the second hello; the reader's
-	admitted bool   // the reader's
-	channel  string // empty until the connection is admitted, and after its eviction; under relay.mu
+	hellos   []byte // the input up to the second hello; used only by Read
+	admitted bool   // used only by Read
+	channel  string // empty before admission and after eviction; guarded by relay.mu
 
 	dropped        atomic.Bool  // nothing passes in either direction, not even a close
-	refused        atomic.Bool  // it closes after the answer to its first hello
+	refused        atomic.Bool  // the connection closes after the reply to its first hello
 	stallUntil     atomic.Int64 // replies wait until this Unix time in nanoseconds
 	longestSilence atomic.Int64 // the longest time.Duration that a Read has waited
 	closed         chan struct{}
 	closeOnce      sync.Once
 }
 
-// serveRelayed is serveAt(2) behind a relay.
+// serveRelayed starts a level 2 server behind a relay, and opens a client for it.
 func (r *run) serveRelayed() (*server, *relay) {
 	n := &relay{}
 	r.closers = append(r.closers, n.shutDown)
@@ -79,7 +81,7 @@ func (n *relay) openConns() []*relayedConn {
 	})
 }
 
-// drop makes the open connections silent, as a NAT does that has forgotten them.
+// drop silently discards all traffic on the open connections, like a NAT that has forgotten them.
 func (n *relay) drop() {
 	for _, c := range n.openConns() {
 		c.dropped.Store(true)
@@ -109,7 +111,7 @@ func (n *relay) stall(d time.Duration) {
 	}
 }
 
-// closeNext closes so many new connections before their greeting.
+// closeNext closes the next count connections before their greeting.
 func (n *relay) closeNext(count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -166,7 +168,7 @@ func (c *relayedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// readHellos returns how much of data the server may see. Of a refused connection, that is the first hello.
+// readHellos returns how much of data the server may see. A refused connection shows only its first hello.
 func (c *relayedConn) readHellos(data []byte) int {
 	const digits = 8
 	known := len(c.hellos)
@@ -205,7 +207,7 @@ func (c *relayedConn) Write(p []byte) (int, error) {
 func (c *relayedConn) Close() error {
 	c.closeOnce.Do(func() { close(c.closed) })
 	if c.dropped.Load() {
-		return c.SetReadDeadline(time.Now()) // ends a Read, and the client sees nothing
+		return c.SetReadDeadline(time.Now()) // unblocks Read without telling the client
 	}
 	return c.Conn.Close()
 }

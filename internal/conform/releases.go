@@ -7,6 +7,7 @@ import (
 	"ticketing.example/codec"
 )
 
+// releaseCases test a release's result and its retries.
 var releaseCases = []Case{
 	{
 		Name: "a release says whether the key was held",

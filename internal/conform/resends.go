@@ -7,12 +7,12 @@ import (
 	"ticketing.example/client/scripted"
 )
 
-// resendPause is longer than any client pauses between two connections (§4).
+// resendPause exceeds every client's longest reconnect backoff (§4).
 const resendPause = 1500 * time.Millisecond
 
 var noLeader = scripted.Error("no_leader")
 
-// endUnanswered lets the work return, and leaves the job's release in doubt. Later releases get this answer.
+// endUnanswered lets the work return, and makes the job's release indeterminate. Further releases get later.
 func (j *job) endUnanswered(later scripted.Order) {
 	j.setAnswers(stepRelease, append(slices.Clone(unanswered), later)...)
 	j.end(stepReturn, j.outcome(stepReturn, j.finalRequest(stepReturn) == stepRelease))
@@ -22,7 +22,8 @@ func (j *job) awaitFree(key string) {
 	j.r.until(j.what+": the key is released in the background", func() bool { return j.server.Held(key) == 0 })
 }
 
-// resendCases are about the last release of a job, when it gets no answer.
+// resendCases test the final release of a job (see jobrig.go). If it gets no answer, the client must retry it in
+// the background until the lease expires (§9.3).
 var resendCases = []Case{
 	{
 		Name: "a job that ends during an outage frees its key when the service is back",
@@ -142,7 +143,7 @@ var resendCases = []Case{
 		Rule: "client-rules.md §9.3",
 		Why:  "Its caller has waited for it already.",
 		run: func(r *run) {
-			for _, later := range []scripted.Order{noLeader, scripted.Silent()} { // it is queued, or in flight
+			for _, later := range []scripted.Order{noLeader, scripted.Silent()} { // the release is queued, or in flight
 				j := r.startJob(formHold, 30)
 				j.endUnanswered(later)
 				time.Sleep(100 * time.Millisecond)

@@ -13,22 +13,20 @@ import (
 	"ticketing.example/codec"
 )
 
-// defaultTimeout is how long the kit waits for what should come at once. Only a driver
-// that hangs, or a machine that does, needs it all.
+// defaultTimeout bounds the wait for something that should happen at once.
 const defaultTimeout = 10 * time.Second
 
-// shortestDeadline is less than any time that a case gives a client.
+// shortestDeadline is below every deadline that a case gives a client, so no earlier failure is a timeout.
 const shortestDeadline = 500 * time.Millisecond
 
-// run is one case at work: its driver and its servers. The methods end the case
-// when something is not as the rule says.
+// run is the context of one running case: its driver and its scripted servers. A failed check in any of its
+// methods aborts the case by a panic (see fail).
 type run struct {
 	*driver
 	servers []*server
 	closers []func()
 }
 
-// server is a scripted server that listens on a port of its own.
 type server struct {
 	*scripted.Server
 	addr string
@@ -57,7 +55,7 @@ func (r *run) listen(accept func(net.Conn)) (addr string) {
 	return l.Addr().String()
 }
 
-// server starts an honest server. Connections are wrapped before it gets them.
+// server starts a scripted server that acts like a real one. The wraps apply to each accepted connection.
 func (r *run) server(wraps ...func(net.Conn) net.Conn) *server {
 	s := &server{Server: scripted.New()}
 	s.addr = r.listen(func(conn net.Conn) {
@@ -71,7 +69,7 @@ func (r *run) server(wraps ...func(net.Conn) net.Conn) *server {
 	return s
 }
 
-// serve starts an honest server and gives the driver a client for it.
+// serve starts a server, and has the driver open a client for it.
 func (r *run) serve(wraps ...func(net.Conn) net.Conn) *server {
 	s := r.server(wraps...)
 	r.open(s.addr)
@@ -87,7 +85,6 @@ func (r *run) closeServers() {
 	}
 }
 
-// traffic lists the requests that arrived.
 func (r *run) traffic() (lines []string) {
 	for _, s := range r.servers {
 		for _, f := range s.Frames() {
@@ -98,7 +95,7 @@ func (r *run) traffic() (lines []string) {
 	return lines
 }
 
-// call is a request that the driver is at work on.
+// call is a request to the driver, and its report once done is set.
 type call struct {
 	r         *run
 	what      string
@@ -108,7 +105,7 @@ type call struct {
 	rep       report
 	done      bool
 
-	key                *string // of an acquire
+	key                *string // the key of an acquire; otherwise nil
 	acquiresBefore     int     // acquires of key that had arrived when the call began
 	wantsIndeterminate bool    // the case expects an indeterminate result, so the request must not be resent
 }
@@ -122,7 +119,7 @@ func (r *run) dispatch(q request, what string) *call {
 	return c
 }
 
-// report waits for the driver's report, for so long at most.
+// report waits up to limit for the driver's report.
 func (c *call) report(limit time.Duration) report {
 	if c.done {
 		return c.rep
@@ -150,10 +147,9 @@ func (c *call) report(limit time.Duration) report {
 	return c.rep
 }
 
-// want waits for the report and demands one of these results.
+// want waits for the report, and requires one of these results.
 func (c *call) want(results ...string) report { return c.wantWithin(defaultTimeout, results...) }
 
-// wantWithin is want with another limit.
 func (c *call) wantWithin(limit time.Duration, results ...string) report {
 	c.wantsIndeterminate = slices.Contains(results, indeterminate) && !slices.Contains(results, granted)
 	rep := c.report(limit)
@@ -167,7 +163,7 @@ func (c *call) wantWithin(limit time.Duration, results ...string) report {
 	return rep
 }
 
-// timedOut reports whether an unwanted result is a truthful one of a client that ran out of time.
+// timedOut reports whether an unexpected result could be a correct client's timeout on a slow machine.
 func (c *call) timedOut(wanted []string) bool {
 	if time.Since(c.startedAt) < shortestDeadline {
 		return false
@@ -198,14 +194,12 @@ func (r *run) acquires(key string) (n int) {
 	return n
 }
 
-// wantNotGranted demands not_granted with this reason.
 func (c *call) wantNotGranted(reason string) {
 	if rep := c.want(notGranted); rep.Reason != reason {
 		c.r.fail("%s: the reason is %q, want %q", c.what, rep.Reason, reason)
 	}
 }
 
-// open gives the driver a client for these addresses.
 func (r *run) open(addresses ...string) { r.openWith(request{Addresses: addresses}) }
 
 func (r *run) openWith(q request) {
@@ -217,10 +211,10 @@ func (r *run) openWith(q request) {
 	r.dispatch(q, what).wantWithin(6*defaultTimeout, done) // the driver may still be starting
 }
 
-// acquireParams are the durations of an acquire, in seconds.
+// acquireParams are an acquire's durations. The budget is the least lease that must be left at the grant.
 type acquireParams struct{ wait, lease, budget seconds }
 
-// defaultParams are long enough that no case ends by them.
+// defaultParams are long enough that nothing times out or expires during a case.
 var defaultParams = acquireParams{wait: 30, lease: 30}
 
 func (r *run) acquire(key string) *call { return r.acquireFor(key, defaultParams) }
@@ -229,14 +223,12 @@ func (r *run) acquireFor(key string, t acquireParams) *call {
 	return r.dispatch(request{Do: "acquire", Key: &key, Wait: &t.wait, Lease: &t.lease, Budget: &t.budget}, fmt.Sprintf("acquire %.20q", key))
 }
 
-// lock acquires a key, which must be granted.
 func (r *run) lock(key string, t acquireParams) *call {
 	c := r.acquireFor(key, t)
 	c.want(granted)
 	return c
 }
 
-// release releases the ticket of an acquire.
 func (r *run) release(ticket *call) *call {
 	return r.dispatch(request{Do: "release", Ticket: ticket.id}, "release")
 }
@@ -250,7 +242,6 @@ func (r *run) held(ticket *call) bool {
 
 func (r *run) closeClient() { r.dispatch(request{Do: "close"}, "close").want(done) }
 
-// count returns how many requests of this kind arrived for key.
 func (s *server) count(op codec.Op, key string) (n int) {
 	for _, f := range s.Frames() {
 		if f.Op == op && f.Key == key {
@@ -260,7 +251,6 @@ func (s *server) count(op codec.Op, key string) (n int) {
 	return n
 }
 
-// awaitFirst waits for the first request of this kind for key.
 func (r *run) awaitFirst(s *server, op codec.Op, key string) (found scripted.Frame) {
 	r.until(fmt.Sprintf("a request %c for %q arrives", rune(op), key), func() bool {
 		frames := s.Frames()
@@ -273,7 +263,7 @@ func (r *run) awaitFirst(s *server, op codec.Op, key string) (found scripted.Fra
 	return found
 }
 
-// until waits for something that must happen.
+// until polls ok, and fails the case if ok is still false after defaultTimeout.
 func (r *run) until(what string, ok func() bool) {
 	r.untilWithin(defaultTimeout, what, ok)
 }
@@ -286,8 +276,7 @@ func (r *run) untilWithin(limit time.Duration, what string, ok func() bool) {
 	}
 }
 
-// wantSentOnce demands that a request for key arrived once on these servers together,
-// also when the client has been closed.
+// wantSentOnce closes the client, and requires that these servers received exactly one acquire of key in total.
 func (r *run) wantSentOnce(key string, servers ...*server) {
 	r.closeClient()
 	n := 0
@@ -299,7 +288,7 @@ func (r *run) wantSentOnce(key string, servers ...*server) {
 	}
 }
 
-// tempFile writes a file that is there until the case ends.
+// tempFile writes a file that is removed after the case.
 func (r *run) tempFile(content []byte) (path string) {
 	f, err := os.CreateTemp("", "ticketing-conform-*.pem")
 	if err != nil {

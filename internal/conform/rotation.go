@@ -6,6 +6,7 @@ import (
 	"time"
 )
 
+// rotationCases test a secret file that changes while the client runs.
 var rotationCases = []Case{
 	{
 		Name: "the secret file is read again for each connection",
@@ -16,7 +17,7 @@ var rotationCases = []Case{
 			for _, next := range []struct{ file, secret string }{
 				{"new\nold\n", "new"},
 				{"\ufeff# rotated\r\nключ\r\n", "ключ"},
-				{"\ufeffmarked\n", "\ufeffmarked"}, // as an older server reads that file
+				{"\ufeffmarked\n", "\ufeffmarked"}, // older servers keep the byte order mark
 				{"\xff\xfew\x00i\x00d\x00e\x00\n\x00", "wide"},
 				{"not \xff UTF-8", "not \xff UTF-8"},
 			} {
@@ -89,7 +90,6 @@ var rotationCases = []Case{
 	},
 }
 
-// serveWithSecretFile starts a server with this secret, and gives the driver a client that reads it from a file.
 func (r *run) serveWithSecretFile(secret string) (s *server, path string) {
 	s, path = r.server(), r.tempFile([]byte(secret+"\n"))
 	r.secret(s, secret)
@@ -105,7 +105,7 @@ func (r *run) releaseAfterReconnect(s *server, change func()) {
 		c.Cut()
 		<-c.Done()
 	}
-	time.Sleep(50 * time.Millisecond) // for the end of the stream to arrive
+	time.Sleep(50 * time.Millisecond) // lets the EOF reach the client
 	r.release(ticket).want(released)
 }
 

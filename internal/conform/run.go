@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// Case is one rule that a client must keep.
+// Case tests one rule that a client must follow.
 type Case struct {
 	Number int
-	Name   string // the rule
-	Rule   string // where docs/reference/client-rules.md or docs/reference/protocol.md has it
-	Why    string // what goes wrong otherwise
-	Core   bool   // every client needs it: without it, two programs may hold a key, or an error is not true
+	Name   string // states the rule
+	Rule   string // cites a section in docs/reference
+	Why    string // the consequence of a violation
+	Core   bool   // mandatory: a violation allows two holders of a key, or a false error
 	run    func(*run)
 }
 
@@ -30,21 +30,21 @@ func Cases() []Case {
 	return all
 }
 
-// Outcome is how a case ended.
+// Outcome is the result of one case.
 type Outcome struct {
 	Case
-	Err     error    // nil: passed
-	Skipped string   // what the driver does not support; empty: the case ran
-	Talk    []string // of a failure: what kit and driver said, and which requests arrived
+	Err     error    // nil if the case passed or was skipped
+	Skipped string   // the feature that the driver lacks; empty if the case ran
+	Talk    []string // after a failure: the driver's transcript and the servers' requests
 	Retried []error  // the missed deadlines of earlier tries
 	Took    time.Duration
 }
 
-// Options say how cases are run.
+// Options configures Run.
 type Options struct {
-	AtOnce int // drivers, each for one case at a time
-	// Retry repeats a case that has missed a deadline, as any can on a busy machine: twice at
-	// most, with no other case beside it. Every other failure is final.
+	AtOnce int // the number of drivers that run in parallel
+	// Retry reruns a case that missed a deadline, as any can on a busy machine. The case then runs alone,
+	// at most twice. Every other failure is final.
 	Retry bool
 }
 
@@ -56,7 +56,7 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 		outcomes[i] = make(chan Outcome, 1)
 	}
 	var next atomic.Int64
-	var alone sync.RWMutex // held by a case that is repeated; others share it
+	var alone sync.RWMutex // a retried case holds it exclusively
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for range min(o.AtOnce, len(cases)) {
@@ -94,11 +94,10 @@ func Run(ctx context.Context, argv []string, cases []Case, o Options, each func(
 	return nil
 }
 
-// worker runs one case after another with the same driver. After a failure it starts
-// another one.
+// worker runs cases one after another on one driver process, which it replaces after a failure.
 type worker struct {
 	argv   []string
-	driver *driver // nil: none runs
+	driver *driver // nil if no process is running
 }
 
 func (l *worker) stopDriver() {
@@ -132,7 +131,7 @@ func (l *worker) try(c Case) (o Outcome) {
 	case errors.As(o.Err, &missing) && !c.Core:
 		o.Err, o.Skipped = nil, string(missing)
 	case o.Err != nil:
-		l.stopDriver() // what it said to stderr is whole then
+		l.stopDriver() // stderr is complete only after the exit
 	}
 	if err := d.failed(); err != nil {
 		o.Err = err
@@ -144,15 +143,15 @@ func (l *worker) try(c Case) (o Outcome) {
 	return o
 }
 
-// failure ends a case from within.
+// failure is the panic value that aborts a case.
 type failure struct{ err error }
 
-// unsupportedError is what the driver says that it cannot do.
+// unsupportedError names a feature that the driver lacks. It skips a case that is not Core.
 type unsupportedError string
 
 func (e unsupportedError) Error() string { return "the driver does not support " + string(e) }
 
-// catch runs f and returns why it failed.
+// catch runs f, and turns a failure panic into an error.
 func (r *run) catch(f func(*run)) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -167,17 +166,17 @@ func (r *run) catch(f func(*run)) (err error) {
 	return nil
 }
 
-// fail ends the case.
+// fail aborts the case.
 func (r *run) fail(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
 
 var errDeadline = errors.New("missed deadline")
 
-// failSlow ends the case with a failure that a slow machine can cause and that is no safety violation.
+// failSlow aborts the case with a retryable failure: a slow machine can cause it, and it violates no safety rule.
 func (r *run) failSlow(format string, args ...any) {
 	r.fail("%w: %s", errDeadline, fmt.Sprintf(format, args...))
 }
 
-// ParseNumbers reads the numbers of cases.
+// ParseNumbers selects cases by number. Without numbers, it returns all of among.
 func ParseNumbers(words []string, among []Case) ([]Case, error) {
 	if len(words) == 0 {
 		return among, nil

@@ -13,12 +13,13 @@ import (
 // slowHandshake is above every client's usual timeout, and below the server's.
 const slowHandshake = 6 * time.Second
 
-// searchStepTimeout bounds one step of a search. It is below the 8 s from a client's first poll until it counts the silent
-// server as hung (§2.12), and below the 10 s for which a poll may wait. Each step has its own limit, so that the delays
-// of a slow machine do not add up.
+// searchStepTimeout bounds one step of a leader search. It is below the 8 s from a client's first poll until it
+// declares the silent server hung (§2.12), and below the 10 s for which a poll may wait. Each step has its own
+// timeout, so that the delays of a slow machine do not add up.
 const searchStepTimeout = 7 * time.Second
 
-// searchCases are about a cluster whose leader has frozen. In each, a job waits for the key k.
+// searchCases test the leader search: when the leader freezes, a waiting client polls the other addresses to find
+// its successor (§2.13). In each case, a hold waits for the key k.
 var searchCases = []Case{
 	slowSuccessorCase("a waiter does not repeat its handshake with a slow successor", false, false),
 	slowSuccessorCase("a waiter follows a redirect to a slow successor, and keeps that connection", true, false),
@@ -112,10 +113,10 @@ type failover struct {
 	r           *run
 	ca          testCA
 	caFile      string       // empty: the nodes have no TLS
-	connections atomic.Int64 // accepted by the successor and the follower
+	connections atomic.Int64 // connections accepted by the successor and the follower
 
 	frozenConns                atomic.Int64 // connections accepted by the frozen nodes
-	frozenConnsBeforeSuccessor atomic.Int64 // unanswered at the successor's first connection
+	frozenConnsBeforeSuccessor atomic.Int64 // frozenConns at the successor's first connection
 }
 
 func (r *run) newFailover() *failover {
@@ -151,7 +152,7 @@ func (f *failover) frozen() string {
 	})
 }
 
-// successor starts a node that leads, and delays each handshake.
+// successor starts the new leader, which delays each handshake.
 func (f *failover) successor(delay time.Duration) *server {
 	slow := &relay{}
 	return f.node(func(conn net.Conn) net.Conn {
@@ -196,14 +197,12 @@ func (f *failover) freezeLeader(idle bool, others ...string) (leader *server, jo
 	return leader, f.r.hold(request{}, 1200, 30)
 }
 
-// open connects a client to the leader.
 func (f *failover) open(leader *server, others ...string) {
 	r := f.r
 	r.openLevel2With(request{Addresses: append([]string{leader.addr}, others...), CA: f.caFile})
 	r.release(r.lock("free", defaultParams)).want(released)
 }
 
-// startWaiter starts a job, and returns when it waits in the leader's queue.
 func (f *failover) startWaiter(leader *server) *call {
 	leader.Hold("k", time.Hour)
 	job := f.r.hold(request{}, 1200, 30)

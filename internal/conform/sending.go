@@ -9,17 +9,17 @@ import (
 	"ticketing.example/codec"
 )
 
-// on answers requests of one kind by order and treats all others honestly.
+// on applies order to the requests with this op. The server handles all others normally.
 func on(op codec.Op, order scripted.Order) scripted.Order {
 	return scripted.Choose(func(f scripted.Frame) scripted.Order {
-		if f.Op != op || f.ID == 0 && op != codec.OpAcquire { // a probe, or the question for MAX_HOLD
+		if f.Op != op || f.ID == 0 && op != codec.OpAcquire { // a probe, or the MAX_HOLD query
 			return scripted.Honest()
 		}
 		return order
 	})
 }
 
-// once answers the first request of a kind by order and treats all others honestly.
+// once is like on, for only the first such request.
 func once(op codec.Op, order scripted.Order) scripted.Order {
 	var first sync.Once
 	return on(op, scripted.Choose(func(scripted.Frame) scripted.Order {
@@ -29,6 +29,7 @@ func once(op codec.Op, order scripted.Order) scripted.Order {
 	}))
 }
 
+// sendingCases break the connection during an acquire, which the client must then never resend.
 var sendingCases = []Case{
 	{
 		Name: "an acquire that may have been sent is never sent again",
@@ -84,6 +85,7 @@ var sendingCases = []Case{
 	},
 }
 
+// replyCases test how a client parses replies and matches them to calls.
 var replyCases = []Case{
 	{
 		Name: "replies come in any order, and each reaches its own call",
@@ -98,7 +100,7 @@ var replyCases = []Case{
 			s.Otherwise(scripted.Func(func(c *scripted.Conn, f scripted.Frame) {
 				mu.Lock()
 				defer mu.Unlock()
-				// The lease tells the calls apart: they are for one key.
+				// All calls use one key, so the lease identifies each.
 				kept = append(kept, func() { c.Send(codec.AppendGranted(nil, 1000+uint64(f.Lease), f.ID, f.Key)) })
 				if len(kept) == calls {
 					for _, answer := range slices.Backward(kept) {

@@ -11,9 +11,9 @@ import (
 	"ticketing.example/internal/certs"
 )
 
-// testCA vouches for a server at 127.0.0.1, and for one elsewhere.
+// testCA is a CA with two server certificates: server for 127.0.0.1, and elsewhere for another host.
 type testCA struct {
-	pem               []byte // its certificate
+	pem               []byte // the CA's certificate
 	server, elsewhere tls.Certificate
 }
 
@@ -33,7 +33,7 @@ func newTestCA() (a testCA, err error) {
 	return a, err
 }
 
-// newCA makes one and returns the path of its certificate.
+// newCA creates a CA, and returns the path of its certificate.
 func (r *run) newCA() (a testCA, path string) {
 	a, err := newTestCA()
 	if err != nil {
@@ -46,8 +46,8 @@ func (a testCA) wrap(conn net.Conn) net.Conn {
 	return tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{a.server}})
 }
 
-// refusePlaintext does what a server with TLS does with a client without: it waits
-// for the header of a record, and answers with an alert (protocol.md §8.11).
+// refusePlaintext treats a plaintext client as a TLS server does: it waits for a record header, and answers
+// with an alert (protocol.md §8.11).
 func refusePlaintext(conn net.Conn) {
 	go func() {
 		defer conn.Close()

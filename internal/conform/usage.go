@@ -7,12 +7,12 @@ import (
 	"ticketing.example/codec"
 )
 
-// runEmptyWork has the client run an empty function under a lock.
 func (r *run) runEmptyWork(q request, lease seconds) *call {
 	q.Do, q.Lease, q.Budget = "run", &lease, new(seconds)
 	return r.dispatch(q, "run")
 }
 
+// usageCases test conveniences of a client's API. Keep is the option that leaves a key locked after the work.
 var usageCases = []Case{
 	{
 		Name: "with keep, the default wait is shorter than keep",

@@ -9,11 +9,12 @@ import (
 	"ticketing.example/client"
 )
 
+// differences are the Go client's deviations from the job table (docs/reference/client-rules.md §9.8).
 var differences = []string{"held_after_keep", "releases_kept_key", "releases_after_doubt", "lock_repeats_error"}
 
 var errWork = errors.New("the work has failed")
 
-// job makes the call, with work that takes the kit's steps.
+// job runs work under a lock. The work executes the steps that the kit sends, and reports each, until one ends it.
 func (d *driver) job(ctx context.Context, c *client.Client, q *request) report {
 	d.mu.Lock()
 	steps := d.steps[q.ID]
@@ -50,7 +51,7 @@ func (q *request) take(ctx context.Context, c *client.Client, t *client.Ticket) 
 	case "look":
 		r := report{Result: "ok", Token: strconv.FormatUint(t.Token(), 10), Held: t.Held()}
 		select {
-		case <-ctx.Done(): // as work sees it that does not poll
+		case <-ctx.Done(): // the stop signal for work that does not poll Held
 			r.Told = 1
 		default:
 		}

@@ -1,4 +1,5 @@
-// Command godriver makes the Go client's calls for the conformance kit:
+// Command godriver wraps the Go client for the conformance kit. It reads JSON requests from stdin, makes the
+// calls, and writes one report for each to stdout (docs/guide/write-a-client.md):
 //
 //	ticketing conform -- go run ./internal/conform/godriver
 package main
@@ -64,15 +65,15 @@ type report struct {
 	Told        int      `json:"told,omitempty"`
 }
 
-// driver has one client at a time.
+// driver has one client at a time. Its maps are keyed by request ID.
 type driver struct {
 	client *client.Client
 
 	mu      sync.Mutex // guards the rest, and stdout
 	cancels map[int]context.CancelFunc
 	tickets map[int]*client.Ticket
-	jobs    map[int]func() error  // ends the work of a hold, and returns its outcome
-	steps   map[int]chan *request // of each job
+	jobs    map[int]func() error // each function lets a hold's work return, and returns the outcome
+	steps   map[int]chan *request
 }
 
 func main() {
@@ -85,7 +86,7 @@ func main() {
 			os.Exit(1)
 		}
 		switch q.Do {
-		case "open", "close", "cancel": // in their order
+		case "open", "close", "cancel": // these run in order; calls run concurrently
 			d.report(q.ID, d.control(&q))
 		case "step":
 			d.mu.Lock()
@@ -203,7 +204,7 @@ func (d *driver) call(ctx context.Context, c *client.Client, q *request) report 
 	return report{Result: "unsupported"}
 }
 
-// hold reports when the work has begun.
+// hold reports as soon as the work has started. The work blocks until a release request.
 func (d *driver) hold(ctx context.Context, c *client.Client, q *request) report {
 	begun, stop, outcome := make(chan *client.Ticket), make(chan struct{}), make(chan error)
 	go func() {
