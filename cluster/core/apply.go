@@ -12,13 +12,12 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// ErrDefect is wrapped by the error of a node whose decisions do not fit the
-// state. What its shards believe is not what the cluster agreed on, so the node
-// must stop.
+// ErrDefect is wrapped by the error of a node whose own entry does not fit the replicated state. Its shards
+// have diverged from what the cluster committed, so the node must stop.
 var ErrDefect = errors.New("this node decided what the state of the cluster does not allow, which is a defect of the program")
 
-// apply applies a committed entry. Its errors are final: an entry that this
-// program cannot read, that is not the next, or that shows a defect of this node.
+// apply applies a committed entry. Its errors are fatal: the entry is unreadable, is out of order, or shows a
+// defect of this node.
 func (c *Core) apply(e *raftpb.Entry) error {
 	if e.GetType() != raftpb.EntryNormal {
 		return c.applyConf(e)
@@ -30,13 +29,13 @@ func (c *Core) apply(e *raftpb.Entry) error {
 	}
 	h, headerErr := state.DecodeHeader(data)
 	if headerErr != nil {
-		return nil // empty: a new leader's first entry
+		return nil // a new leader's first entry is empty
 	}
 	if c.role != Leading {
 		c.clock.reading = c.machine.Clock()
 	}
 	if h.Kind == state.KindMember {
-		c.notice(Notice{Kind: NoticeMembers}) // one that came too late did not fit, and changed nothing
+		c.notice(Notice{Kind: NoticeMembers}) // an outdated change did not fit, and changed nothing
 		return nil
 	}
 	own := h.Proposer == c.id && h.Boot == c.boot
@@ -52,22 +51,23 @@ func (c *Core) apply(e *raftpb.Entry) error {
 	return nil
 }
 
-// ownEntryApplied confirms the turns of an own entry.
+// ownEntryApplied completes the turns (turns.go) in an applied entry that this process proposed. If another
+// entry was due first, a proposal was lost, and the server is deposed.
 func (c *Core) ownEntryApplied(seq uint64) {
 	if c.role != Leading {
 		c.turns.appliedSeq = max(c.turns.appliedSeq, seq)
 		return
 	}
 	if b := c.turns.firstEntry(); b != nil && c.verifySeq == 0 && c.clock.now-b.began > leadershipValidFor+state.AgreeWithin {
-		c.verifyLeadership() // a majority may have acknowledged it before another node was elected
+		c.verifyLeadership() // the acknowledgements are so old that another node may have been elected since
 	}
 	if !c.turns.completeEntry(seq) {
 		c.depose()
 	}
 }
 
-// applyConf applies a change of who votes and who learns. Its context is the
-// entry that changes the member itself; if that does not fit, neither is done.
+// applyConf applies a Raft configuration change. Its context holds the matching change of the state machine's
+// members. If that does not fit the state, neither change is made.
 func (c *Core) applyConf(e *raftpb.Entry) error {
 	var v2 raftpb.ConfChangeV2
 	var v1 raftpb.ConfChange
@@ -90,19 +90,19 @@ func (c *Core) applyConf(e *raftpb.Entry) error {
 	}
 	c.conf = c.raft.ApplyConfChange(cc)
 	if c.role == Leading {
-		c.verifyLeadership() // asks again: the answer of a node that was removed does not count
+		c.verifyLeadership() // requests a new read index, because a removed node's answer does not count
 	}
 	c.notice(Notice{Kind: NoticeMembers})
 	return nil
 }
 
-// handleReadState takes note of a read index.
+// handleReadState handles a read index that a quorum has acknowledged. ctx is its sequence number.
 func (c *Core) handleReadState(ctx []byte) {
 	if c.role == Leading && len(ctx) == 8 {
 		seq := binary.BigEndian.Uint64(ctx)
 		switch {
 		case c.verifySeq == 0 || seq < c.verifySeq:
-		case c.clock.now-c.verifyStart > leadershipValidFor: // it stood still again
+		case c.clock.now-c.verifyStart > leadershipValidFor: // the answer is itself too old
 			c.verifyLeadership()
 		default:
 			c.verifySeq = 0
@@ -111,16 +111,16 @@ func (c *Core) handleReadState(ctx []byte) {
 	}
 }
 
-// verifyLeadership withholds confirmations until a majority has said that this node still
-// leads. Another node may have been elected: this one stood still, or an entry took long. A lease that it
-// confirmed now could have ended there.
+// verifyLeadership requests a read index, and withholds confirmations until a quorum acknowledges it. It is
+// used when another node may have been elected, because this process stalled or a commit was slow. A lease
+// that this node confirmed now could already have expired on the new leader.
 func (c *Core) verifyLeadership() {
 	c.turns.readSeq++
 	c.verifySeq, c.verifyStart = c.turns.readSeq, c.clock.now
 	c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, c.verifySeq))
 }
 
-// confirm tells the server what has been confirmed.
+// confirm emits a NoticeConfirm for each loop with newly completed turns, unless leadership is being verified.
 func (c *Core) confirm() {
 	if c.verifySeq != 0 {
 		return

@@ -7,23 +7,22 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// clock is the cluster's clock, which the ends of leases are times of. The
-// leader's runs with time, and each entry carries what it read. On every other
-// node it is that of the last entry applied, and runs from there. An entry is
-// applied after it was proposed; so no new leader's clock is ahead of the one
-// before, and no lease ends early.
+// clock is the replicated cluster clock, in which lease expiries are expressed. The leader's clock advances
+// with real time, and each entry carries its reading. Every other node sets its clock to the reading of the
+// last applied entry, and advances from there. An entry is applied after it was proposed, so a new leader's
+// clock is never ahead of its predecessor's, and no lease expires early.
 type clock struct {
-	reading       time.Duration // of the cluster's clock at now
-	now           time.Duration // of this process's clock, at the last pass
-	pausedUntil   time.Duration // of this process's clock: the reading is paused until then (early.go)
-	lastEntryTick uint64        // the tick at which this node proposed its last entry
+	reading       time.Duration // cluster time at now
+	now           time.Duration // process time of the last Ready
+	pausedUntil   time.Duration // process time until which reading does not advance (early.go)
+	lastEntryTick uint64        // when this node last proposed an entry
 }
 
 // forever is a time that no clock reaches.
 const forever = time.Duration(math.MaxInt64)
 
-// advance lets the clock run until now. It stands still while an entry takes longer
-// than state.AgreeWithin to be agreed on and confirmed.
+// advance moves the clock to the process time now. The clock pauses while an entry takes longer than
+// state.AgreeWithin to be committed and confirmed. A leader that finds that it has stalled verifies its leadership.
 func (c *Core) advance(now time.Duration) {
 	k := &c.clock
 	passed := now - k.now
@@ -38,13 +37,13 @@ func (c *Core) advance(now time.Duration) {
 	k.reading = min(k.reading, c.turns.clockLimit)
 }
 
-// Clock returns what the cluster's clock read at the last pass, less the time for which it is yet to be paused.
+// Clock returns the cluster time at the last Ready, minus the time for which the clock will still be paused.
 func (c *Core) Clock() time.Duration {
 	return c.clock.reading - max(0, c.clock.pausedUntil-c.clock.now)
 }
 
-// clockEntryDue reports whether the others must be told the time: keys are held, and
-// no entry has said it for a while.
+// clockEntryDue reports whether the leader must propose an entry just to replicate the clock: keys are held,
+// and it has proposed nothing for clockEntryTicks.
 func (c *Core) clockEntryDue() bool {
 	return c.mayPropose() && c.machine.Len() > 0 && c.ticks-c.clock.lastEntryTick >= clockEntryTicks
 }

@@ -146,7 +146,7 @@ func TestSlowDiskConfirms(t *testing.T) {
 	}
 }
 
-// A leader that stood still has the acknowledgements of a majority, but another
+// A leader that stalled has the acknowledgements of a majority, but another
 // node may lead by now. It confirms nothing before a majority says that none does.
 func TestStalledLeaderVerifiesLeadership(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
@@ -191,7 +191,7 @@ func TestStalledLeaderVerifiesLeadership(t *testing.T) {
 	}
 }
 
-// Messages that were long under way do not show that no other node was elected meanwhile.
+// Messages that were long in flight do not show that no other node was elected meanwhile.
 func TestLateAcknowledgements(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
@@ -209,7 +209,7 @@ func TestLateAcknowledgements(t *testing.T) {
 		w.pass(1)
 		w.pass(2)
 		w.pass(3)
-		for range 3 { // the leader is slow, and never stands still
+		for range 3 { // the leader is slow, and never stalls
 			w.now += leadershipValidFor
 			w.pass(1)
 		}
@@ -250,7 +250,7 @@ func TestLastNodeIsSure(t *testing.T) {
 	}
 }
 
-// A grant that is agreed on may wait until the leader is sure that it leads. Its lease begins after that.
+// A grant that is committed may wait until the leader is sure that it leads. Its lease begins after that.
 func TestLeaseOfAGrantThatWaitsForTheProof(t *testing.T) {
 	const lease = 10 * time.Second
 	w := newNet(t, 3)
@@ -260,7 +260,7 @@ func TestLeaseOfAGrantThatWaitsForTheProof(t *testing.T) {
 	w.pass(1)
 	w.pass(2)
 	w.pass(3)
-	w.now += leadershipValidFor + 1 // the leader stands still
+	w.now += leadershipValidFor + 1 // the leader stalls
 	w.lost = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgHeartbeatResp }
 	w.tick(7)
 	if n.confirmed[0] != 0 {

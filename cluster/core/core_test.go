@@ -156,7 +156,7 @@ func TestDeposedLeaderSaysWhatMayYetBeApplied(t *testing.T) {
 	}
 }
 
-// An entry that a majority has when the lead is lost is confirmed, so its clients get their answers.
+// An entry that a majority has when leadership is lost is confirmed, so its clients get their answers.
 func TestDeposedLeaderConfirmsWhatIsCommitted(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
@@ -172,7 +172,7 @@ func TestDeposedLeaderConfirmsWhatIsCommitted(t *testing.T) {
 	}
 }
 
-// A leader that is cut off gives the lead up, so that its clients ask another node. When it is back, it
+// A leader that is cut off steps down, so that its clients ask another node. When it is back, it
 // does not disturb the next leader.
 func TestLeaderWithoutMajority(t *testing.T) {
 	w := newNet(t, 3)
@@ -263,14 +263,14 @@ func TestTransferHandsOverWhatIsConfirmedAndNothingElse(t *testing.T) {
 	w.equal()
 }
 
-// A leader that is not sure that it leads has grants to confirm. It does so before it hands the lead over.
+// A leader that is not sure that it leads has grants to confirm. It does so before it transfers leadership.
 func TestTransferWaitsForTheProof(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)
 	n.submit(0, 1, grant("a", 1))
 	w.pass(1)
 	w.pass(2)
-	w.now += leadershipValidFor + 1 // the leader stands still
+	w.now += leadershipValidFor + 1 // the leader stalls
 	w.lost = func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgHeartbeatResp }
 	w.runUntilIdle()
 	if err := n.Transfer(2); err != nil {
@@ -284,7 +284,7 @@ func TestTransferWaitsForTheProof(t *testing.T) {
 	}
 }
 
-// Without a name, the lead goes to the node that lacks nothing.
+// Without a name, leadership goes to the node that lacks nothing.
 func TestTransferToTheNodeThatIsFurthest(t *testing.T) {
 	for behind, furthest := range map[uint64]uint64{2: 3, 3: 2} {
 		w := newNet(t, 3)
@@ -302,7 +302,7 @@ func TestTransferToTheNodeThatIsFurthest(t *testing.T) {
 	}
 }
 
-// A server whose node hands the lead over can send its clients on at once.
+// A server whose node transfers leadership can send its clients on at once.
 func TestTransferNamesTheNextLeader(t *testing.T) {
 	w := newNet(t, 3)
 	n := w.elect(1)

@@ -1,55 +1,51 @@
-// Package core drives the consensus of one node: raft.RawNode, the replicated
-// state that its log leads to, and the queue of what the leader's loops decided
-// and the nodes have not agreed on yet.
+// Package core runs Raft for one node. It combines raft.RawNode, the replicated state, and the queue of the
+// leader's uncommitted turns. A turn (replica.Turn) holds the decisions of one pass of an event loop. To confirm
+// a turn is to tell the server that it may send the turn's replies.
 //
-// It is a pure machine. Messages, ticks and turns go in; Ready says what there
-// is to send, to write and to tell the server. It never reads a clock, starts
-// no goroutine, takes no lock, logs nothing but what raft hands to its Logger,
-// and does no I/O. One goroutine calls it: package cluster's, or a simulation.
+// The package is a pure state machine. Messages, ticks and turns go in, and Ready says what to send, to write and
+// to tell the server. It reads no clock, starts no goroutine, takes no lock and does no I/O; only Raft logs.
+// One goroutine calls it: package cluster's, or a simulation.
 //
 // One pass of the caller:
 //
-//	Tick, Step, Submit ...      what has come in
-//	r, err := Ready(now)        all turns submitted have become one entry
-//	send r.Messages             they need not wait for the disk
-//	tell r.Notices to the server
+//	Tick, Step, Submit ...      feed the input
+//	r, err := Ready(now)        all submitted turns become one entry
+//	send r.Messages             these need not wait for the disk
+//	give r.Notices to the server
 //	write r.Snapshot, r.HardState, r.Entries; one fsync if r.MustSync
-//	send Persisted()            votes and acknowledgements: they vouch for the disk
+//	send Persisted()            votes and acknowledgements, which must follow the write
 //
-// An error of Ready or Step that is not ErrIgnored is final: the node must stop.
+// An error of Ready or Step is fatal unless it wraps ErrIgnored.
 //
-// The roles of a node, and the notices for its server on the way:
+// A node's roles, and the notices that its server gets at each transition:
 //
 //	          ┌──────────────────────── Follower ◀───────────────┐
 //	elected   │                   (notice Follow at each         │
 //	          ▼                    change of the leader)         │
-//	       Elected ──────────────── lost the lead ──────────────▶┤
+//	       Elected ─────────────── lost leadership ─────────────▶┤
 //	 (executes nothing: its                                      │
 //	  state may still lack what                                  │
 //	  earlier leaders confirmed)                                 │
 //	          │ an entry of its own term is applied:             │
 //	          │ notice Lead                                      │
-//	          ▼              lost the lead: notice Depose        │
+//	          ▼             lost leadership: notice Depose       │
 //	       Leading ─────────────────────────────────────────────▶┤
 //	        │   ▲                                                │
 //	        │   │ all it ever proposed is applied: Lead again    │
 //	        ▼   │                                                │
-//	       Deposed ──────────────── lost the lead ──────────────▶┘
+//	       Deposed ─────────────── lost leadership ─────────────▶┘
 //	 (raft dropped a proposal: notice Depose,
 //	  though raft still has it as leader)
 //
-// Turns are confirmed in the order they were submitted, loop by loop. A turn
-// with records is confirmed when the entry that carries them is applied. A turn
-// that only reveals state (replica.Turn.Read) is confirmed when a majority has said,
-// after the turn, that this node still leads: by an entry of the same pass or a
-// later one, or else by a read index of raft. Nothing is ever proposed twice.
+// Each loop's turns are confirmed in the order of submission. A turn with records is confirmed when its entry
+// is applied. A turn that only reveals state (replica.Turn.Read) is confirmed when a quorum has acknowledged
+// this node's leadership after the turn: through an entry of the same or a later pass, or else through a read
+// index. Nothing is ever proposed twice.
 //
-// What bounds the queues: a turn is made of requests in flight, of which the
-// loops admit 4096 acquires and 512 releases (§7), and of expiries, of which
-// there are no more than keys held, 65536. So what is submitted and not
-// confirmed is below 16 MiB of records; see limits.go for what raft is allowed.
+// The queues are bounded. Turns consist of requests in flight, of which the loops admit 4096 acquires and 512
+// releases (docs/reference/protocol.md §7), and of expiries of at most 65536 held keys. So unconfirmed
+// records stay below 16 MiB. limits.go has Raft's limits.
 //
-// Where to read on: turns.go is the queue, pass.go is Ready and Persisted,
-// apply.go is what an entry does, leadership.go is how roles change, clock.go is what
-// leases are measured by, and succession.go and early.go replace a lost leader.
+// Reading order: turns.go (the queue), pass.go (Ready and Persisted), apply.go (committed entries),
+// leadership.go (roles), clock.go (lease time), succession.go and early.go (replacing a lost leader).
 package core

@@ -7,10 +7,12 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Raft hands out no messages between Ready and Persisted. These methods make the ones that say
-// nothing about the disk, so that a slow write does not look like a dead node.
+// Raft produces no messages between Ready and Persisted, that is, during a disk write. The methods here build
+// the messages that promise nothing about the disk, so that a slow write does not look like a dead node.
+// cluster/heartbeater.go calls them, and explains the mechanism.
 
-// voteTicks is for how long a candidate's timeout pauses when a voter says that it is still writing.
+// voteTicks is how long a candidate's election timeout pauses when a voter signals that it is still writing
+// its vote.
 const voteTicks = 3
 
 // AnswerHeartbeat steps a heartbeat of the current leader and returns the response. For any
@@ -19,7 +21,7 @@ func (c *Core) AnswerHeartbeat(m *raftpb.Message) *raftpb.Message {
 	if m.GetType() != raftpb.MsgHeartbeat || m.GetTerm() != c.raft.BasicStatus().GetTerm() || c.isLeader {
 		return nil
 	}
-	if c.Step(m) != nil { // restarts the election timeout, which the response promises
+	if c.Step(m) != nil { // Step restarts the election timeout, as the response implies
 		return nil
 	}
 	answer := c.message(raftpb.MsgHeartbeatResp, m.GetFrom())
@@ -27,8 +29,8 @@ func (c *Core) AnswerHeartbeat(m *raftpb.Message) *raftpb.Message {
 	return answer
 }
 
-// KeepAlive returns what to send at each tick of a slow write: a leader's heartbeats, or a
-// voter's sign to the candidate that its vote is being written.
+// KeepAlive returns the messages to send at each tick of a slow write. A leader sends heartbeats. A voter
+// that is writing its vote sends the candidate a MsgHeartbeatResp, as a signal to keep waiting.
 func (c *Core) KeepAlive() (out []*raftpb.Message) {
 	for p := range c.Others() {
 		out = append(out, c.message(raftpb.MsgHeartbeat, p.ID))
@@ -41,8 +43,8 @@ func (c *Core) KeepAlive() (out []*raftpb.Message) {
 	return out
 }
 
-// Outrun reports whether messages that have not been stepped yet show that a quorum without this
-// leader has written the entries that it is still writing.
+// Outrun reports whether a quorum of followers has already written the entries that this leader is still
+// writing. received holds the messages that have not been stepped yet.
 func (c *Core) Outrun(received []*raftpb.Message) bool {
 	if len(c.rd.Entries) == 0 {
 		return false
@@ -62,7 +64,7 @@ func (c *Core) message(kind raftpb.MessageType, to uint64) *raftpb.Message {
 	return &raftpb.Message{Type: kind.Enum(), From: new(c.id), To: new(to), Term: new(c.term)}
 }
 
-// noteSlowVoter takes the sign that KeepAlive sends to a candidate.
+// noteSlowVoter pauses a candidate's election timeout when it gets KeepAlive's signal.
 func (c *Core) noteSlowVoter(m *raftpb.Message) {
 	if !c.isLeader && m.GetTerm() == c.term && c.raft.BasicStatus().RaftState == raft.StateCandidate {
 		c.awaitVoteUntil = c.ticks + voteTicks

@@ -6,15 +6,15 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// A majority agrees on an entry, and the acknowledgements of the other followers come too late
-// to matter. Their entries may wait for the next ones, so that one message, one fsync and one
-// acknowledgement do for several. Each tick begins with no follower late: the next entry goes to
-// all at once, and shows which are the fastest now.
+// An entry commits as soon as a quorum has it. A follower whose acknowledgement arrives after that is "late".
+// The transport may briefly delay entries for a late follower, so that one message, one fsync and one
+// acknowledgement cover several. Each tick clears the marks: the next entry then goes to all followers at
+// once, and shows which are fastest now.
 
-// IsLate reports whether the last entry that a node acknowledged was agreed on without it.
+// IsLate reports whether the last entry that a node acknowledged was committed without it.
 func (c *Core) IsLate(id uint64) bool { return c.late[id] }
 
-// noteLate looks at an acknowledgement before raft does. One that repeats another shows nothing.
+// noteLate updates a follower's mark from an acknowledgement, before Raft sees it. It ignores duplicates.
 func (c *Core) noteLate(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgAppResp || m.GetReject() {
 		return

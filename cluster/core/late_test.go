@@ -46,7 +46,7 @@ func TestLateFollower(t *testing.T) {
 }
 
 // With five nodes, the first follower that acknowledges an entry is needed. It repeats the
-// acknowledgement when the entry is agreed on, and is not late for that.
+// acknowledgement when the entry is committed, and is not late for that.
 func TestFirstOfFiveIsNotLate(t *testing.T) {
 	w := newNet(t, 5)
 	leader := w.elect(1)

@@ -12,7 +12,8 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// changeRole follows what raft and the log say about the lead.
+// changeRole updates the role from Raft's state and the applied log, and queues the resulting notices for the
+// server. The package comment has the state diagram.
 func (c *Core) changeRole() {
 	if s := c.rd.SoftState; s != nil {
 		c.isLeader, c.lead = s.RaftState == raft.StateLeader, s.Lead
@@ -35,16 +36,16 @@ func (c *Core) changeRole() {
 		c.beginMargin()
 	}
 	switch {
-	case c.isUnfit(c.id):
+	case c.isUnfit(c.id): // a node with unfit settings never serves (unfit.go)
 	case c.role == Elected && c.machine.Term() == c.term:
-		c.serve() // all that any earlier leader confirmed is applied
+		c.serve() // every entry of earlier leaders is applied
 	case c.role == Deposed && c.turns.appliedSeq == c.turns.seq:
 		c.serve()
 	}
 	c.announceLeader()
 }
 
-// serve lets the server execute requests.
+// serve starts a new epoch, a period in which the server executes requests.
 func (c *Core) serve() {
 	if invariants.Debug {
 		invariants.Assert(c.isLeader && c.machine.Term() == c.term, "a leader serves once all earlier entries are applied")
@@ -53,12 +54,12 @@ func (c *Core) serve() {
 	c.role = Leading
 	c.epoch++
 	c.verifySeq = 0
-	c.turns.appliedSeq = c.turns.seq // what is not applied by now never will be
+	c.turns.appliedSeq = c.turns.seq // earlier proposals that are not applied by now never will be
 	c.notice(Notice{Kind: NoticeLead, Epoch: c.epoch})
 }
 
-// depose ends the epoch. While raft still has this node as leader, it waits in
-// role Deposed.
+// depose ends the epoch and drops its unconfirmed turns (turns.go). The role stays Deposed while Raft still has this
+// node as leader.
 func (c *Core) depose() {
 	handed := c.transfer
 	c.role = Deposed
@@ -66,15 +67,15 @@ func (c *Core) depose() {
 	c.counts.Dropped += uint64(c.turns.reset())
 	client := c.otherLeader()
 	if c.lead == 0 && handed.started {
-		// Nearly certain, and known in a moment: a client that asks before that gets
-		// the right address, and not that there is no leader.
+		// The transfer's target will almost certainly lead in a moment. Redirect clients to it now, instead
+		// of telling them that there is no leader.
 		next, _ := c.machine.Member(handed.to)
 		client, c.presumedTicks, c.presumedLeader = next.Client, electionTicks, handed.to
 	}
 	c.notice(Notice{Kind: NoticeDepose, Epoch: c.epoch, Leader: client, Proposed: slices.Clone(c.turns.proposed)})
 }
 
-// announceLeader tells the server who leads, if that has changed.
+// announceLeader tells the server the leader's address, if that has changed.
 func (c *Core) announceLeader() {
 	if client := c.otherLeader(); client != c.announcedLeader {
 		c.announcedLeader = client
@@ -102,8 +103,7 @@ func (c *Core) Redirect() uint64 {
 	return c.lead
 }
 
-// tickPresumed takes back that the node the lead was handed to leads, if no
-// node does after all.
+// tickPresumed retracts the presumed leader if there is still no leader an election timeout after a transfer.
 func (c *Core) tickPresumed() {
 	if c.presumedTicks == 0 {
 		return
@@ -113,19 +113,17 @@ func (c *Core) tickPresumed() {
 	}
 }
 
-// transfer is a lead that is being handed over: nothing is proposed any more,
-// and when all that was proposed is confirmed, the other node is told to stand
-// for election at once.
+// transfer is a leadership transfer in progress. The leader stops proposing, waits until all its proposals
+// are confirmed, and then has Raft tell the target to campaign at once.
 type transfer struct {
-	to      uint64 // 0: none
-	started bool
+	to      uint64 // the target's ID; 0 if there is no transfer
+	started bool   // Raft's TransferLeader has been called
 	ticks   int
 }
 
-// Transfer hands the lead over to another voter, or to the one that has most of
-// the log if to is 0. Turns submitted meanwhile wait; if the transfer succeeds
-// they are never proposed. If it fails, within a second or so, there is a
-// NoticeTransfer and the node goes on. Errors wrap ErrIgnored.
+// Transfer starts a leadership transfer to a voter, or to the one with the longest log if to is 0. Turns
+// submitted meanwhile wait, and are never proposed if the transfer succeeds. If it fails, a NoticeTransfer
+// follows within about a second, and the node keeps leading. Errors wrap ErrIgnored.
 func (c *Core) Transfer(to uint64) error {
 	if c.role != Leading {
 		return fmt.Errorf("this node is not the leader: %w", ErrIgnored)
@@ -138,7 +136,8 @@ func (c *Core) Transfer(to uint64) error {
 	return nil
 }
 
-// successor returns wanted, or the best voter if that is 0, provided that it can lead now; else 0.
+// successor returns wanted if that voter can lead now, or the best such voter if wanted is 0. Otherwise it
+// returns 0.
 func (c *Core) successor(wanted uint64) uint64 {
 	var best Progress
 	for f := range c.Others() {
@@ -152,10 +151,10 @@ func (c *Core) successor(wanted uint64) uint64 {
 	return best.ID
 }
 
-// Transferring reports whether the lead is being handed over.
+// Transferring reports whether a leadership transfer is in progress.
 func (c *Core) Transferring() bool { return c.transfer.to != 0 }
 
-// maybeStartTransfer tells the other node, once nothing is unconfirmed.
+// maybeStartTransfer starts Raft's part of a transfer once nothing is unconfirmed.
 func (c *Core) maybeStartTransfer() {
 	if t := &c.transfer; t.to != 0 && !t.started && c.turns.unconfirmed() == 0 && c.verifySeq == 0 && !c.inMargin() {
 		t.started = true
@@ -163,7 +162,7 @@ func (c *Core) maybeStartTransfer() {
 	}
 }
 
-// tickTransfer gives a transfer up that takes too long.
+// tickTransfer aborts a transfer that takes too long.
 func (c *Core) tickTransfer() {
 	t := &c.transfer
 	if t.to == 0 || c.inMargin() {
@@ -172,7 +171,7 @@ func (c *Core) tickTransfer() {
 	t.ticks++
 	failed := t.ticks > transferTicks
 	if t.started {
-		failed = c.raft.BasicStatus().LeadTransferee == 0 // raft has given up
+		failed = c.raft.BasicStatus().LeadTransferee == 0 // Raft has aborted it
 	}
 	if failed {
 		c.transfer = transfer{}
@@ -180,8 +179,8 @@ func (c *Core) tickTransfer() {
 	}
 }
 
-// AddLearner proposes a node that gets the log and does not vote yet. It
-// becomes a voter by itself when it has caught up.
+// AddLearner proposes to add a learner, which receives the log but does not vote. It is promoted
+// automatically when it has caught up.
 func (c *Core) AddLearner(m state.Member) error {
 	if err := m.Validate(); err != nil {
 		return err
@@ -189,7 +188,7 @@ func (c *Core) AddLearner(m state.Member) error {
 	return c.proposeConf(raftpb.ConfChangeAddLearnerNode, m.ID, state.EncodeMember(nil, c.header(0), m))
 }
 
-// Remove proposes that a node is no member any more.
+// Remove proposes to remove a member.
 func (c *Core) Remove(m state.Member) error {
 	change := state.EncodeRemoval(nil, c.header(0), m)
 	if m.ID != 0 {
@@ -198,11 +197,10 @@ func (c *Core) Remove(m state.Member) error {
 	if !c.isLeader {
 		return replica.ErrNotLeader
 	}
-	return c.raft.Propose(change) // it never had a disk that could vote
+	return c.raft.Propose(change) // the member never joined, so it is not in Raft's configuration
 }
 
-// SetMember proposes what is known of a member: its addresses. A new one is
-// announced: its disk has no ID yet.
+// SetMember proposes a member's new addresses, or adds a member that has not joined yet and so has ID 0.
 func (c *Core) SetMember(m state.Member) error {
 	if !c.isLeader {
 		return replica.ErrNotLeader
@@ -213,8 +211,8 @@ func (c *Core) SetMember(m state.Member) error {
 	return c.raft.Propose(state.EncodeMember(nil, c.header(0), m))
 }
 
-// proposeConf proposes one change. Raft lets only one be under way and makes
-// any other an empty entry, so the caller looks at the outcome and tries again.
+// proposeConf proposes one configuration change. Raft allows only one in flight and turns any other into an
+// empty entry, so the caller must check the outcome and retry.
 func (c *Core) proposeConf(kind raftpb.ConfChangeType, id uint64, context []byte) error {
 	if !c.isLeader {
 		return replica.ErrNotLeader
@@ -225,7 +223,7 @@ func (c *Core) proposeConf(kind raftpb.ConfChangeType, id uint64, context []byte
 	})
 }
 
-// promoteLearners makes a learner that has caught up a voter, one at a time.
+// promoteLearners proposes to promote one learner that has caught up.
 func (c *Core) promoteLearners() {
 	if len(c.conf.GetLearners()) == 0 {
 		return
@@ -233,7 +231,7 @@ func (c *Core) promoteLearners() {
 	commit := c.Commit()
 	for f := range c.Others() {
 		if f.Learner && f.Active && f.Match != 0 && f.Match+promoteLag >= commit {
-			_ = c.proposeConf(raftpb.ConfChangeAddNode, f.ID, nil) // the next look tries again
+			_ = c.proposeConf(raftpb.ConfChangeAddNode, f.ID, nil) // the next call retries
 			return
 		}
 	}

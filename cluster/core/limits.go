@@ -6,43 +6,41 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// The timing, in ticks.
+// Raft's timing. All values but TickMillis are in ticks.
 const (
-	// TickMillis is how long a tick is, in milliseconds.
+	// TickMillis is the interval between calls of Core.Tick, in milliseconds.
 	TickMillis = 50
 
-	electionTicks   = 10 // silence of a leader before its followers elect another; up to twice that, at random
+	electionTicks   = 10 // election timeout; Raft randomizes it up to twice this value
 	heartbeatTicks  = 1
-	transferTicks   = 2 * electionTicks // for what is proposed to commit before the lead is handed over
-	promoteTicks    = 4                 // between two looks at the learners
-	clockEntryTicks = 16                // between two entries while keys are held, so that the clock is known to all
+	transferTicks   = 2 * electionTicks // time for pending proposals to commit before a transfer is aborted
+	promoteTicks    = 4                 // interval between checks for learners to promote
+	clockEntryTicks = 16                // longest interval between entries while keys are held (clock.go)
 )
 
-// leadershipValidFor is how long a leader is sure that it leads after a majority has heard of
-// it: its followers elect no other after so short a silence.
+// leadershipValidFor is how long a leader can rely on its leadership after a quorum has heard from it. It is
+// one tick less than the election timeout.
 const leadershipValidFor = (electionTicks - 1) * TickMillis * time.Millisecond
 
 const (
-	// maxEntry is at how many bytes of records an entry is closed and the next
-	// turn begins another.
+	// maxEntry is the size in bytes at which an entry takes no further turns (batches of records).
 	maxEntry = 1 << 20
 
 	// maxMessage bounds the entries of one message, in bytes; one entry may be
 	// larger.
 	maxMessage = 1 << 20
 
-	// maxInflight bounds the messages sent to a follower and not answered, and maxInflightBytes
-	// their entries: a follower that comes back gets the log piece by piece.
+	// maxInflight bounds the unacknowledged messages to a follower, and maxInflightBytes their entries, so
+	// that a returning follower gets the log in pieces.
 	maxInflight      = 512
 	maxInflightBytes = 4 << 20
 
-	// maxUncommitted bounds the entries that are proposed and not committed, in
-	// bytes; beyond it raft drops proposals and the lead is given up. It is four
-	// times what the loops can have submitted (package comment), so releases and
-	// expiries pass when acquires are shut.
+	// maxUncommitted bounds the bytes of uncommitted entries. Beyond it, Raft drops proposals and the leader
+	// stops serving. It is four times what the loops can submit (see the package comment), so releases and
+	// expiries still fit when no more acquires are admitted.
 	maxUncommitted = 64 << 20
 
-	// promoteLag is how many entries a learner may be behind to become a voter.
+	// promoteLag is how many entries a learner may be behind when it is promoted.
 	promoteLag = 1000
 )
 

@@ -5,7 +5,8 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// Resume proposes to end the pause that follows a recovery.
+// Resume proposes to end the pause. After a disaster recovery, the cluster grants nothing for a while,
+// because clients may still hold locks that it has forgotten (state.PauseKey).
 func (c *Core) Resume() error {
 	if !c.isLeader {
 		return replica.ErrNotLeader
@@ -13,9 +14,9 @@ func (c *Core) Resume() error {
 	return c.raft.Propose(state.EncodeResume(nil, c.clock.reading))
 }
 
-// tickPause removes an expired pause from the state.
+// tickPause has the leader propose the removal of an expired pause.
 func (c *Core) tickPause() {
 	if until, ok := c.machine.Pause(); ok && c.mayPropose() && c.clock.reading >= until {
-		_ = c.Resume() // the next tick tries again
+		_ = c.Resume() // the next tick retries
 	}
 }

@@ -2,23 +2,22 @@ package core
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// Position is how far a node's disk is: the term it has promised to follow, and
-// the last entry of its log.
+// Position is the state of a node's disk: its current term and its last log index. Nodes track each other's
+// positions to detect a node that restarts from an outdated disk (cluster/diskcheck.go).
 type Position struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
-// Position returns how far this node's disk is.
+// Position returns this node's own position.
 func (c *Core) Position() Position {
-	last, _ := c.storage.LastIndex() // returns no error
+	last, _ := c.storage.LastIndex() // cannot fail
 	return Position{c.term, last}
 }
 
-// notePosition records what a message proves about its sender's disk. A node
-// names no term before it is written, acknowledges no entry before that, and as
-// the leader counts no entry as agreed on before it has written it itself. What is
-// agreed on stays in the log.
+// notePosition records what a message proves about its sender's disk. A node sends these messages only after
+// it has written their term. A follower acknowledges only entries that it has written, and a leader commits
+// only entries that it has written itself. Only committed indexes count, because those are never truncated.
 func (c *Core) notePosition(m *raftpb.Message) {
 	p := c.seen[m.GetFrom()]
 	switch m.GetType() {
@@ -36,17 +35,17 @@ func (c *Core) notePosition(m *raftpb.Message) {
 	c.seen[m.GetFrom()] = p
 }
 
-// Seen returns how far the disk of another node is at least, which says that it is
-// in a term. A disk that is behind it is an old copy, or has lost what was written.
+// Seen returns the minimum position of node id. term is the term that the node itself reports. A disk that is
+// behind this position is an old copy, or has lost writes.
 func (c *Core) Seen(id, term uint64) Position {
 	p := c.seen[id]
 	for other := range c.Others() {
-		if other.ID == id && c.term >= term { // else a later leader may have taken entries back
+		if other.ID == id && c.term >= term { // otherwise a later leader may have truncated its log
 			p.Index = max(p.Index, other.Match)
 		}
 	}
 	return p
 }
 
-// TakePart ends the wait of a node that was made with Config.Waits.
+// TakePart lets a node that was created with Config.Waits start voting and acknowledging.
 func (c *Core) TakePart() { c.passive = false }

@@ -6,12 +6,12 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Raft answers each heartbeat response of a follower that is behind with an append, in case the last
-// one was lost. Every read causes a heartbeat, and a slow disk acknowledges late. So a follower
-// would get the same entries thousands of times.
+// This file limits Raft's probing of a lagging follower. Raft answers each of that follower's heartbeat
+// responses with an append, in case the last one was lost. Every read index causes a heartbeat, and a slow
+// disk acknowledges late, so the follower would get the same entries thousands of times.
 
-// admitHeartbeatAck reports whether raft is to see a heartbeat response. Only the first of a tick may cause
-// an append. A read that needs a dropped response is proved by the next tick's heartbeat.
+// admitHeartbeatAck reports whether to pass a heartbeat response to Raft. From a follower in StateProbe, only the
+// first of each tick passes. A read index that needed a dropped response completes with the next tick's heartbeat.
 func (c *Core) admitHeartbeatAck(from uint64) bool {
 	if !c.ackedThisTick[from] {
 		c.ackedThisTick[from] = true
@@ -21,8 +21,8 @@ func (c *Core) admitHeartbeatAck(from uint64) bool {
 	return !c.hasProgressState(from, tracker.StateProbe)
 }
 
-// trimProbe takes the entries out of a probe that repeats the last one. If that one was lost, they
-// follow the response to this one.
+// trimProbe removes the entries from a probe that repeats the previous one. If the previous probe was lost,
+// Raft resends the entries after the response to this one.
 func (c *Core) trimProbe(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) == 0 {
 		return
@@ -34,7 +34,7 @@ func (c *Core) trimProbe(m *raftpb.Message) {
 	c.lastAppend[m.GetTo()] = at
 }
 
-// hasProgressState reports whether this node replicates to a follower in that state.
+// hasProgressState reports whether Raft's replication to a follower is in the state want.
 func (c *Core) hasProgressState(follower uint64, want tracker.StateType) (is bool) {
 	c.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		is = is || id == follower && p.State == want

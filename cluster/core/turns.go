@@ -9,8 +9,8 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// Submit takes a turn. It is confirmed, or a Depose comes first; a turn of an
-// epoch that is over is dropped. Its records are read until the next Ready.
+// Submit queues a turn, the decisions of one pass of an event loop. Either a NoticeConfirm or a NoticeDepose
+// follows. A turn of a past epoch (period of serving) is dropped. Its records are read until the next Ready.
 func (c *Core) Submit(t replica.Turn) {
 	if c.role != Leading || t.Epoch != c.epoch {
 		c.counts.Dropped++
@@ -23,37 +23,37 @@ func (c *Core) Submit(t replica.Turn) {
 	c.turns.queue = append(c.turns.queue, t)
 }
 
-// batch is the turns of one pass, or a part of them, on their way: in the order
-// of the queue, entries and reads alike.
+// batch is a group of consecutive turns in flight, as one log entry or one read index.
 type batch struct {
-	seq  uint64   // of the entry, or of the read index
-	read bool     // it is a read index
-	done bool     // the entry is applied, the read is proved
-	upTo []uint64 // by loop: the last turn in it; 0: none
+	seq  uint64   // sequence number of the entry or the read index
+	read bool     // the batch has no entry
+	done bool     // a read batch needs no further proof of leadership
+	upTo []uint64 // each loop's last turn in the batch; 0 if it has none
 
-	clock time.Duration // of the entry
-	began time.Duration // when the entry was proposed, on this process's clock
+	clock time.Duration // cluster time in the entry
+	began time.Duration // process time at which the entry was proposed
 }
 
-// turns is the queue of one epoch: what was submitted and not proposed, and
-// what was proposed and not confirmed.
+// turns tracks the leader's turns from submission to confirmation. Submitted turns wait in queue. Each Ready
+// groups them into batches, which wait in ring until Raft has committed the entry or acknowledged the read
+// index. Batches are confirmed strictly in order.
 type turns struct {
 	queue []replica.Turn
-	ring  []batch // a ring of batches; its length is a power of two
-	head  int     // count of batches ever taken out
-	tail  int     // count of batches ever put in
+	ring  []batch // the length is a power of two
+	head  int     // number of batches ever removed
+	tail  int     // number of batches ever added
 
-	seq        uint64   // of the last entry proposed, since the start of the process
-	appliedSeq uint64   // of the last of them that was applied
-	readSeq    uint64   // of the last read index asked for
-	proposed   []uint64 // by loop: the last turn that was ever in an entry
-	toConfirm  []uint64 // by loop: the last turn confirmed, of which the server is not told yet; 0: none
+	seq        uint64   // sequence number of the last entry that this process proposed
+	appliedSeq uint64   // sequence number of the last such entry that was applied
+	readSeq    uint64   // sequence number of the last read index requested
+	proposed   []uint64 // each loop's last turn that was ever in an entry
+	toConfirm  []uint64 // each loop's last completed turn that the server has yet to hear of, or 0
 
-	clockLimit time.Duration // the clock stands still here until the core has told the server of the entries in confirm
+	clockLimit time.Duration // the cluster clock stops here until the server is told of the entries in toConfirm
 
-	entry []byte // reused after each proposal: raft copies what it is given (TestRaftCopiesWhatIsProposed)
+	entry []byte // buffer reused for each proposal; Raft copies it (TestRaftCopiesWhatIsProposed)
 
-	submitted, notified []uint64 // only in debug builds; by loop: the last turn submitted, and in a NoticeConfirm
+	submitted, notified []uint64 // debug builds only: each loop's last turn submitted, and last in a NoticeConfirm
 }
 
 func (q *turns) init(loops int) {
@@ -73,7 +73,7 @@ func (q *turns) unconfirmed() int { return q.tail - q.head }
 
 func (q *turns) at(i int) *batch { return &q.ring[i&(len(q.ring)-1)] }
 
-// push makes room for a batch at the end.
+// push appends an empty batch, and grows the ring if necessary.
 func (q *turns) push() *batch {
 	if q.tail-q.head == len(q.ring) {
 		ring := make([]batch, 2*len(q.ring))
@@ -92,8 +92,8 @@ func (q *turns) push() *batch {
 	return b
 }
 
-// propose makes the queue entries and reads: one entry for all turns of the
-// pass, unless it grows beyond maxEntry; one read index if no turn has records.
+// propose turns the queue into batches: one entry for all turns, unless it exceeds maxEntry, or one read
+// index if no turn has records.
 func (c *Core) propose() {
 	q := &c.turns
 	if !c.mayPropose() {
@@ -119,8 +119,8 @@ func (c *Core) propose() {
 	q.queue = q.queue[:0]
 }
 
-// mayPropose reports whether this node proposes now. While it doubts its lead, it does not: each write
-// to a slow disk would be a reason for the next doubt, and nothing would ever be confirmed.
+// mayPropose reports whether this node proposes now. It does not while it verifies its leadership: on a slow
+// disk each write would trigger another verification, and nothing would ever be confirmed.
 func (c *Core) mayPropose() bool {
 	return c.role == Leading && (c.transfer.to == 0 || c.inMargin()) && c.verifySeq == 0
 }
@@ -129,8 +129,7 @@ func (c *Core) header(seq uint64) state.Header {
 	return state.Header{Proposer: c.id, Boot: c.boot, Seq: seq, Clock: c.clock.reading}
 }
 
-// proposeEntry proposes the entry in the buffer, and returns its batch, or nil if
-// raft dropped it.
+// proposeEntry proposes turns.entry and returns its batch, or nil if Raft dropped it.
 func (c *Core) proposeEntry() *batch {
 	q := &c.turns
 	if invariants.Debug {
@@ -147,8 +146,8 @@ func (c *Core) proposeEntry() *batch {
 	return b
 }
 
-// proposeSome makes one batch of the first n turns, n at least 1, or returns 0
-// if raft dropped it.
+// proposeSome makes one batch from the front of queue. It returns the number of turns taken, or 0 if Raft
+// dropped the proposal.
 func (c *Core) proposeSome(queue []replica.Turn) (n int) {
 	q := &c.turns
 	q.entry = state.EncodeBatch(q.entry[:0], c.header(q.seq+1))
@@ -181,13 +180,13 @@ func (c *Core) proposeSome(queue []replica.Turn) (n int) {
 		c.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, q.readSeq))
 		c.counts.Reads++
 	default:
-		b.read, b.done = true, true // it only keeps its place
+		b.read, b.done = true, true // nothing to prove; the batch only preserves the order
 		q.popDone()
 	}
 	return n
 }
 
-// firstEntry returns the first entry that is not confirmed, or nil.
+// firstEntry returns the oldest unconfirmed batch that has an entry, or nil.
 func (q *turns) firstEntry() *batch {
 	for i := q.head; i < q.tail; i++ {
 		if b := q.at(i); !b.read {
@@ -197,9 +196,8 @@ func (q *turns) firstEntry() *batch {
 	return nil
 }
 
-// completeEntry takes note that an own entry has been applied. Everything before it is
-// confirmed with it: a majority accepted it after all that was decided. It
-// reports false if another entry was due.
+// completeEntry completes the batch of an applied entry. It also completes the reads before it, because a quorum
+// accepted the entry after they were submitted. It reports false if seq is not the oldest entry in flight.
 func (q *turns) completeEntry(seq uint64) bool {
 	q.appliedSeq = seq
 	for q.head < q.tail {
@@ -216,7 +214,7 @@ func (q *turns) completeEntry(seq uint64) bool {
 	return false
 }
 
-// completeReads notes that this node still led after this read index was asked for. That proves all earlier ones too.
+// completeReads marks read index seq, and all earlier ones, as acknowledged by a quorum.
 func (q *turns) completeReads(seq uint64) {
 	for i := q.head; i < q.tail; i++ {
 		if b := q.at(i); b.read && b.seq <= seq {
@@ -232,7 +230,7 @@ func (q *turns) popDone() {
 	}
 }
 
-// pop takes the first batch out and confirms it.
+// pop removes the oldest batch, b, and adds its turns to toConfirm.
 func (q *turns) pop(b *batch) {
 	if invariants.Debug {
 		invariants.Assert(b == q.at(q.head), "batches are confirmed in order")
@@ -248,8 +246,7 @@ func (q *turns) pop(b *batch) {
 	q.head++
 }
 
-// reset forgets everything that is not confirmed, and returns how many turns
-// were never proposed.
+// reset drops all unconfirmed turns, and returns how many were never proposed.
 func (q *turns) reset() (dropped int) {
 	dropped = len(q.queue)
 	clear(q.queue)

@@ -2,13 +2,14 @@ package core
 
 import "slices"
 
-// SetUnfit names the nodes that must not serve clients. Such a node still votes and may win an
-// election, because it may have the only complete log; it then transfers leadership.
+// SetUnfit names the nodes that must not serve clients, because their settings are weaker than the
+// majority's. Such a node still votes and may win an election, because it may have the only complete log; it
+// then transfers leadership.
 func (c *Core) SetUnfit(ids []uint64) { c.unfit = ids }
 
 func (c *Core) isUnfit(id uint64) bool { return slices.Contains(c.unfit, id) }
 
-// tickUnfit gets rid of a leadership that this node must not use.
+// tickUnfit makes an unfit leader transfer leadership. If it is serving and has no successor, it stops serving.
 func (c *Core) tickUnfit() {
 	switch {
 	case !c.isLeader || !c.isUnfit(c.id) || c.Transferring() || c.inMargin():

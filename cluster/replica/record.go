@@ -6,7 +6,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// MaxLease is the longest lease of a grant, in seconds (§2). Extensions make it longer.
+// MaxLease is the longest initial lease, in seconds (§2). Lease extensions can exceed it.
 const MaxLease = codec.MaxLease
 
 // The kinds of a Record.
@@ -16,11 +16,11 @@ const (
 	RecordRelease byte = 'r'
 	RecordExpire  byte = 'x'
 
-	// Extended records, which only a cluster whose Gate is open writes.
+	// Extended records are written only if Gate.ExtendedRecords is true.
 	RecordGrantWith byte = 'G'
 	RecordKeep      byte = 'K'
 
-	// RecordGrantMixed is written only by a cluster whose MixingGate is open.
+	// RecordGrantMixed is written only if MixingGate.MixedLimits is true.
 	RecordGrantMixed byte = 'M'
 )
 
@@ -29,38 +29,37 @@ func KnownRecord(kind byte) bool {
 	return kind == RecordGrant || kind == RecordExtend || kind == RecordRelease || kind == RecordExpire || ExtendedRecord(kind)
 }
 
-// ExtendedRecord reports whether a kind is unknown to cluster format 3.
+// ExtendedRecord reports whether a kind was added after cluster format 3, so that older members cannot apply it.
 func ExtendedRecord(kind byte) bool {
 	return kind == RecordGrantWith || kind == RecordKeep || kind == RecordGrantMixed
 }
 
-// A Record is one change of who holds a key, as it is replicated:
+// A Record is one replicated change of a key's holders. Its encoding, with field sizes in bytes:
 //
 //	Grant   = 'g' token(8) lease(1) keyLen(1) key
-//	Extend  = 'k' token(8) lease(4) keyLen(1) key   the lease ends so much later than now
+//	Extend  = 'k' token(8) lease(4) keyLen(1) key   the new lease counts from now
 //	Release = 'r' token(8)          keyLen(1) key
 //	Expire  = 'x' token(8)          keyLen(1) key
 //
 //	GrantWith = 'G' token(8) lease(1) terms keysLen(2) keys
-//	Keep      = 'K' token(8) lease(4) keyLen(1) key  an Extend that marks the hold as kept
+//	Keep      = 'K' token(8) lease(4) keyLen(1) key  an Extend that also sets Terms.Kept
 //	GrantMixed = 'M', as GrantWith: it joins semaphore holders that have another limit
 //
-// Only a grant names all keys of a set; the other records name the first.
-// Numbers are big-endian. Tokens are at least 1, leases at least 1 s and those of grants
-// at most 250 s, keys 1 to 128 bytes.
+// Only a grant names all keys of a set; the other records name the first. Numbers are big-endian. Tokens are at
+// least 1, leases at least 1 s (at most 250 s in a grant), and keys 1 to 128 bytes.
 type Record struct {
 	Kind  byte
 	Token uint64
-	Lease uint32 // seconds; 0 but in a grant and an extension
-	Key   []byte // of a parsed record: aliases what was parsed
-	Terms        // of a RecordGrantWith
+	Lease uint32 // seconds; 0 in a release or an expiry
+	Key   []byte // after parsing, aliases the input
+	Terms        // set only for RecordGrantWith and RecordGrantMixed
 }
 
-// ParseRecord takes the record at the front of b, of n bytes. It is not ok if b
-// does not begin with a whole record whose fields are in range.
+// ParseRecord parses the record at the front of b, and returns its length n. ok is false unless b begins with
+// a complete record whose fields are in range.
 func ParseRecord(b []byte) (r Record, n int, ok bool) { return (*Parser)(nil).Record(b) }
 
-// Record is ParseRecord.
+// Record is like ParseRecord, but reuses the Parser's cached clients.
 func (p *Parser) Record(b []byte) (r Record, n int, ok bool) {
 	if len(b) == 0 {
 		return Record{}, 0, false

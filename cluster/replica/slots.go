@@ -1,7 +1,7 @@
 package replica
 
-// Slots is a Log that knows the places of the members in the address list of a client of
-// protocol 3. 255 stands for none. Any goroutine may call its methods; they take no lock.
+// Slots is implemented by a Log that knows the slot of this node and of the leader. A slot is a member's index in
+// the address list of a protocol 3 client; 255 means none. Any goroutine may call the methods, which take no lock.
 type Slots interface {
 	Slot() uint8
 	LeaderSlot() uint8

@@ -6,57 +6,57 @@ import (
 	"ticketing.example/internal/histogram"
 )
 
-// Status is what a node knows of its cluster, as JSON.
+// Status is a node's view of its cluster, as the admin endpoint reports it.
 type Status struct {
 	Cluster      string `json:"cluster"`
 	Node         string `json:"node"`
 	Role         string `json:"role"`          // leader, follower or learner
-	Serving      bool   `json:"serving"`       // leads and executes requests
-	Term         uint64 `json:"term"`          // number of the present lead
-	Leader       string `json:"leader"`        // name; empty: none is known
-	LeaderClient string `json:"leader_client"` // where its clients connect
+	Serving      bool   `json:"serving"`       // the node leads and executes requests
+	Term         uint64 `json:"term"`          // current Raft term
+	Leader       string `json:"leader"`        // the leader's name; empty if unknown
+	LeaderClient string `json:"leader_client"` // the leader's client address
 
-	Commit        uint64 `json:"commit"`         // index of the last entry known to be agreed on
-	Applied       uint64 `json:"applied"`        // index of the last entry whose effect is in the state
-	SnapshotIndex uint64 `json:"snapshot_index"` // of the last snapshot; the log begins behind it
-	Keys          int    `json:"keys"`           // held, in the replicated state
-	Token         uint64 `json:"token"`          // the last that was granted
+	Commit        uint64 `json:"commit"`         // Raft commit index
+	Applied       uint64 `json:"applied"`        // index of the last applied entry
+	SnapshotIndex uint64 `json:"snapshot_index"` // index of the last snapshot on disk
+	Keys          int    `json:"keys"`           // held keys in the replicated state
+	Token         uint64 `json:"token"`          // the last token granted
 
 	NotReady   string   `json:"not_ready,omitempty"`   // why the node cannot take part in a quorum
 	QuorumLost bool     `json:"quorum_lost,omitempty"` // too few voters answer to elect a leader
 	Mismatches []string `json:"mismatches,omitempty"`  // settings that differ between members, with their values
-	// PauseSeconds is for how long no key is granted, after a recovery.
+	// PauseSeconds is the remaining time after a recovery in which no key is granted.
 	PauseSeconds float64 `json:"pause_seconds,omitempty"`
-	// ExtendedRecords: every member supports key sets, limits and holder names.
+	// ExtendedRecords is true if every member supports key sets, limits and holder names.
 	ExtendedRecords bool `json:"extended_records"`
 	// CertificateExpires is when other nodes stop accepting this one's certificate; zero without TLS.
 	CertificateExpires time.Time `json:"certificate_expires,omitzero"`
 
 	Members []Member `json:"members"`
 	Counts  Counts   `json:"counts"`
-	// Fsync is how long writes to the log took until they were on the disk.
+	// Fsync is the histogram of the log's sync durations.
 	Fsync histogram.Durations `json:"-"`
-	// Hashes are of the state at indexes that nodes have in common: where two
-	// nodes have a hash for one index, it is the same. The first is of Applied.
+	// Hashes are hashes of the replicated state, for comparing nodes: at equal indexes they must be equal.
+	// The first is at Applied, and the others at checkpoints that all nodes share.
 	Hashes []StateHash `json:"hashes,omitempty"`
 }
 
 // Member is one node of the cluster.
 type Member struct {
 	Name   string `json:"name"`
-	ID     string `json:"id"` // of its disk, 16 hex digits; empty: it was added and has not come yet
+	ID     string `json:"id"` // Raft ID as 16 hex digits; empty if the member was added but has not joined
 	Peer   string `json:"peer"`
 	Client string `json:"client"`
-	Voter  bool   `json:"voter"` // false: it still catches up
-	// What the leader knows: whether it heard of the member lately, and how far
-	// the member's log has come. Unknown to others.
+	Voter  bool   `json:"voter"` // false while the member catches up
+	// Active and Match are set only by the leader: whether it heard from the member recently, and the
+	// member's last replicated index.
 	Active *bool   `json:"active,omitempty"`
 	Match  *uint64 `json:"match,omitempty"`
-	// Health is what the member has told the node that is asked. Nil: nothing yet.
+	// Health is the member's last report to this node, or nil before the first.
 	Health *Health `json:"health,omitempty"`
 
-	Slot     *uint8    `json:"slot,omitempty"`     // for protocol 3; nil: none, or not known
-	Settings *Settings `json:"settings,omitempty"` // nil: not known
+	Slot     *uint8    `json:"slot,omitempty"`     // see Slots; nil if none or unknown
+	Settings *Settings `json:"settings,omitempty"` // nil if unknown
 	Unfit    string    `json:"unfit,omitempty"`    // why its settings keep it from serving clients
 
 	ReloadError string `json:"reload_error,omitempty"` // why its last reload of secrets and certificates failed
@@ -68,30 +68,30 @@ type Settings struct {
 	MaxHoldSeconds int64  `json:"max_hold_seconds"`
 	Access         string `json:"access,omitempty"` // a digest of the rules of ACCESS_FILE; empty: none
 
-	// These are empty for releases up to 0.3.0, and are then not compared.
+	// The remaining fields are empty for releases up to 0.3.0, and are then not compared.
 	AdminRequireToken string `json:"admin_require_token,omitempty"` // true or false; also empty without an admin port
 	ClientTLS         string `json:"client_tls,omitempty"`          // off, on or mutual
 }
 
-// Health is how a member does. Nodes ask each other for it all the time.
+// Health is a member's condition, which nodes exchange continually.
 type Health struct {
-	SilentSeconds float64 `json:"silent_seconds"` // since its last answer; 0 for the node that is asked
-	Behind        uint64  `json:"behind"`         // entries of the log that were agreed on and that it had not applied
-	WriteSeconds  float64 `json:"write_seconds"`  // how long its disk takes for a write, as a rule; 0: not known yet
-	DiskFree      uint64  `json:"disk_free"`      // bytes, where its data is
-	DiskSize      uint64  `json:"disk_size"`      // bytes; 0: not known
+	SilentSeconds float64 `json:"silent_seconds"` // time since its last answer; 0 for the reporting node
+	Behind        uint64  `json:"behind"`         // committed entries that it had not applied
+	WriteSeconds  float64 `json:"write_seconds"`  // median duration of a disk write; 0 if not known yet
+	DiskFree      uint64  `json:"disk_free"`      // free bytes on its data directory's file system
+	DiskSize      uint64  `json:"disk_size"`      // bytes; 0 if unknown
 }
 
-// Counts count from the start of the process.
+// Counts are counters since the start of the process.
 type Counts struct {
 	Proposals uint64 `json:"proposals"` // entries this node proposed as leader
-	Turns     uint64 `json:"turns"`     // turns of loops that were in them
-	Reads     uint64 `json:"reads"`     // asked a majority whether it still leads
-	Dropped   uint64 `json:"dropped"`   // turns that were never proposed, for the lead was lost
-	Elections uint64 `json:"elections"` // won by this node
-	Leaders   uint64 `json:"leaders"`   // changes of the leader it has seen
-	Misfits   uint64 `json:"misfits"`   // entries that did not fit the state: defects
-	Snapshots uint64 `json:"snapshots"` // written
+	Turns     uint64 `json:"turns"`     // event loop turns in those entries
+	Reads     uint64 `json:"reads"`     // read index requests
+	Dropped   uint64 `json:"dropped"`   // turns never proposed because leadership was lost
+	Elections uint64 `json:"elections"` // elections won by this node
+	Leaders   uint64 `json:"leaders"`   // leader changes seen
+	Misfits   uint64 `json:"misfits"`   // entries that did not fit the state, which indicates a defect
+	Snapshots uint64 `json:"snapshots"` // snapshots written
 }
 
 // StateHash is the hash of the state after the entry at Index.

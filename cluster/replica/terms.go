@@ -6,14 +6,14 @@ import (
 	"ticketing.example/codec"
 )
 
-// Client identifies a client across its connections: a secret random id, then its name.
-// Empty: the client has not identified itself.
+// Client identifies a client across its connections: a secret random id, followed by its name. It is empty
+// for an anonymous client.
 type Client string
 
 // NewClient joins an id and a name.
 func NewClient(id [codec.ClientIDSize]byte, name string) Client { return Client(string(id[:]) + name) }
 
-// Name returns what operators see of the client.
+// Name returns the public part, which operators see.
 func (c Client) Name() string { return string(c[min(len(c), codec.ClientIDSize):]) }
 
 // ID returns the secret part.
@@ -22,15 +22,15 @@ func (c Client) ID() string { return string(c[:min(len(c), codec.ClientIDSize)])
 // String returns the name, so that formatting never shows the id.
 func (c Client) String() string { return c.Name() }
 
-// Is reports whether both have identified themselves with the same id.
+// Is reports whether both clients have the same id. An anonymous client matches none.
 func (c Client) Is(other Client) bool { return c != "" && c.ID() == other.ID() }
 
-// Terms are what is stored of a hold beside its keys, token and lease. The zero value is an
+// Terms are the attributes of a hold (a granted lock) besides its keys, token and lease. The zero value is an
 // anonymous exclusive lock, the only kind that the earlier formats have.
 type Terms struct {
 	Client Client
-	Owner  uint64 // of the attempt, for a cancellation; 0 without a Client
-	Limit  uint16 // holders that may share the key, at least 2; 0: exclusive
+	Owner  uint64 // ID of the acquire attempt, used to cancel it; 0 without a Client
+	Limit  uint16 // number of holders that may share the key, at least 2; 0 means exclusive
 	Kept   bool   // the work is done, and the key stays locked until the lease expires
 }
 
@@ -50,10 +50,10 @@ func AppendTerms(dst []byte, t *Terms) []byte {
 // A Parser parses terms and records. It remembers recent clients, so that their records
 // allocate nothing. The zero value is ready, and a nil Parser remembers nothing.
 type Parser struct {
-	clients [256]Client // by the first byte of the id
+	clients [256]Client // cache, indexed by the first byte of the id
 }
 
-// Terms takes what AppendTerms wrote from the front of b.
+// Terms parses the encoding of AppendTerms at the front of b.
 func (p *Parser) Terms(b []byte) (t Terms, rest []byte, ok bool) {
 	if len(b) < termsHead || len(b) < termsHead+int(b[termsHead-1]) {
 		return Terms{}, nil, false
@@ -76,7 +76,7 @@ func (p *Parser) Terms(b []byte) (t Terms, rest []byte, ok bool) {
 	return t, b[termsHead+len(client):], t.Limit != 1 && b[10] <= 1
 }
 
-// Allow reports whether a hold with these terms can have these keys: only a single key is shared.
+// Allow reports whether keys is valid for these terms: a single key, or a key set if the hold is exclusive.
 func (t *Terms) Allow(keys []byte) bool {
 	return codec.CheckKey(keys) || t.Limit == 0 && codec.CheckKeySet(keys)
 }

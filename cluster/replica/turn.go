@@ -6,54 +6,48 @@ import (
 	"time"
 )
 
-// ErrNotLeader is wrapped by errors of what only the leader can do.
+// ErrNotLeader is wrapped by the error of an operation that only the leader can perform.
 var ErrNotLeader = errors.New("this node is not the leader")
 
-// Log takes what a server decides. *cluster.Node is one. It answers through the
-// Server.
+// Log replicates a server's decisions, and reports the outcome by calling the Server. *cluster.Node implements it.
 type Log interface {
-	// Submit takes a turn. It is called on the goroutine of a loop and never
-	// blocks. The turns of one loop come in the order of their Seq. A turn of an
-	// epoch that is over is dropped.
+	// Submit queues a turn. It is called on a loop's goroutine and never blocks. Each loop submits its turns
+	// in Seq order. A turn of a past epoch is dropped.
 	Submit(t Turn)
 }
 
-// Gate is a Log that may take extended records. Any other Log gets none.
+// Gate is implemented by a Log that may accept extended records (see ExtendedRecord). Any other Log gets none.
 type Gate interface {
 	// ExtendedRecords reports whether every member can apply them. Loops call it for
 	// each request, so it takes no lock.
 	ExtendedRecords() bool
 }
 
-// MixingGate is a Log that may take a RecordGrantMixed, as Gate says for extended records.
+// MixingGate is like Gate, for RecordGrantMixed.
 type MixingGate interface{ MixedLimits() bool }
 
-// Server serves the clients of a node. *loop.Server is one.
+// Server serves the clients of a node. *loop.Server implements it.
 type Server interface {
-	// Lead makes the server serve with the replicated state. It may take a while.
+	// Lead starts an epoch, a period in which this node serves as leader, from the replicated state. It may block.
 	Lead(epoch uint64, s State) error
-	// Confirm says that the turns of a loop up to seq are committed, and where they
-	// asked for it, that this node led after they were submitted. It never blocks.
+	// Confirm reports that a loop's turns up to seq are committed and, for those with Read set, that this
+	// node still led after they were submitted. It never blocks.
 	Confirm(loop int, seq uint64)
-	// Depose ends the lead of an epoch. It may take a while.
+	// Depose ends an epoch. It may block.
 	Depose(epoch uint64, d Deposed)
-	// Follow names the client address of the leader, when that is another node;
-	// empty when none is known.
+	// Follow gives the leader's client address when another node leads, or "" when no leader is known.
 	Follow(leader string)
 }
 
-// Turn is what one loop's turn decided: the records of its shard, in order. Each
-// is submitted once.
+// Turn holds the decisions of one pass of an event loop: its shard's records, in order. Each turn is submitted once.
 type Turn struct {
 	Loop  int
-	Seq   uint64 // rises by one with each turn submitted by that loop, over the life of the process
-	Epoch uint64 // of the lead it was decided under
-	// Records belong to the log until the turn is confirmed; then the loop uses the
-	// memory again. May be empty.
+	Seq   uint64 // increases by one with each turn that the loop submits, over the life of the process
+	Epoch uint64 // the epoch in which the turn was decided
+	// Records may be empty. The Log owns the slice until the turn is confirmed; then the loop reuses it.
 	Records []byte
-	// Read: an answer of this turn shows state without a record of its own (N, T),
-	// so the turn must not be confirmed before it is proved that, at a moment after
-	// it was submitted, this node still led.
+	// Read is set if a reply of this turn reveals state without a record of its own, as the frames N (not held) and
+	// T (timed out) do. The turn is then confirmed only with proof that this node still led after it was submitted.
 	Read bool
 }
 
@@ -64,20 +58,19 @@ type State struct {
 	Pause   time.Duration  // no key may be granted for this long, after a recovery
 }
 
-// Held is a hold of the replicated state.
+// Held is a granted lock in the replicated state.
 type Held struct {
 	Key     string // a key set has spaces between its keys
 	Token   uint64
-	Lease   time.Duration // in all, from the grant to the end
-	Elapsed time.Duration // of the lease; it may have ended. Negative: it may have yet to begin
+	Lease   time.Duration // total duration from the grant to the expiry
+	Elapsed time.Duration // time since the lease began; it may exceed Lease, or be negative if the lease may not have begun
 	Terms
 }
 
-// Deposed says what is known of the turns of a lead that has ended.
+// Deposed describes the unconfirmed turns of an epoch that has ended.
 type Deposed struct {
-	// Proposed is, by loop, the highest Seq that was ever proposed: whether those
-	// turns will be carried out is not known, unless they were confirmed. Turns
-	// beyond it will certainly not be.
+	// Proposed is each loop's highest Seq that was ever proposed. Unconfirmed turns up to it may or may not
+	// commit. Later turns certainly will not.
 	Proposed []uint64
-	Leader   string // client address of the new leader; empty while it is not known
+	Leader   string // the new leader's client address; empty while unknown
 }

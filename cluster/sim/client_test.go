@@ -14,7 +14,7 @@ type client struct {
 	index int
 	at    uint64 // the node it asks
 	ids   uint64
-	asked *request // under way; nil: none
+	asked *request // in flight; nil: none
 	hold  *belief  // what it holds, or held last
 	last  bool     // it asks nothing any more
 }
@@ -116,7 +116,7 @@ func (c *client) hear(a *answer) {
 	c.w.after(c.w.upTo(think), c.act)
 }
 
-// serving reports whether a node leads and everything is settled there.
+// isIdle reports whether a node is up, is not changing its role, and has no turn in flight.
 func (n *node) isIdle() bool {
 	if !n.up || n.core.Role() == core.Elected || n.core.Role() == core.Deposed {
 		return false

@@ -1,13 +1,8 @@
-// Package sim is a simulation of a cluster, in its tests: the real consensus
-// (cluster/core), the real replicated state and several real shards on each
-// node, and everything around them made of one seed: a network that drops,
-// delays, doubles, reorders and cuts, disks that take their time, crashes that
-// lose what was not yet on the disk, pauses, transfers of the lead, changes of
-// the members, and clients that remember what they were told.
+// Package sim is a deterministic simulation of a cluster, and consists only of tests. Each node runs the real
+// Raft core (cluster/core), replicated state and shards. Everything else is simulated from one seed: a
+// network that drops, delays, duplicates, reorders and partitions; slow disks; crashes that lose unsynced
+// writes; pauses; leadership transfers; membership changes; and clients that remember their replies.
 //
-// It judges what clients may believe: that no other client holds the key during
-// their lease, that tokens rise, that an answer which was definite stays true;
-// and that the nodes have the same state at the same entry, and that nothing
-// submitted is forgotten. A run depends on its seed alone. It owns no code that
-// a server runs, and nothing calls it.
+// It checks that no other client holds a key during a lease, that tokens increase, that a definite reply
+// stays true, that all nodes have the same state at the same index, and that no submitted turn is forgotten.
 package sim

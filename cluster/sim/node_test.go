@@ -343,7 +343,7 @@ func (n *node) changeMembers() {
 		n.w.spare = spare
 	}
 	if m, in := n.core.Machine().Member(spare.id); in {
-		_ = n.core.Remove(m) // raft may have a change under way
+		_ = n.core.Remove(m) // raft may have a change in flight
 		return
 	}
 	_ = n.core.AddLearner(memberOf(spare.id))

@@ -10,9 +10,8 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// ErrMisfit is wrapped by errors about an entry whose content does not fit the
-// state. Nothing of such an entry was applied but its index and term, here and
-// on every other node.
+// ErrMisfit is wrapped by errors about an entry that is malformed or conflicts with the state, such as a
+// grant of a held key. On every node, such an entry advances only the index and the term.
 var ErrMisfit = errors.New("does not fit the state")
 
 // ErrOrder is wrapped by errors about an entry that is not the next one.
@@ -23,15 +22,15 @@ func misfit(format string, args ...any) error {
 	return fmt.Errorf(format+": %w", append(args, ErrMisfit)...)
 }
 
-// undo is a hold that a record added or removed.
+// undo records that a hold (a granted lock) was added or removed, so that a failed batch can be rolled back.
 type undo struct {
 	hold  *hold
 	added bool
 }
 
-// Apply applies the entry at index. Entries without data only move index and
-// term. The errors wrap ErrMisfit (the node goes on, its leader must not),
-// ErrVersion or ErrOrder (the node must stop; nothing has changed).
+// Apply applies the entry at index. An entry without data advances only the index and the term. After
+// ErrMisfit the node continues, unless it proposed the entry. After ErrVersion or ErrOrder nothing has
+// changed, and the node must stop.
 func (m *Machine) Apply(index, term uint64, data []byte) error {
 	if index != m.index+1 || term < m.term {
 		return fmt.Errorf("entry %d of term %d after entry %d of term %d: %w", index, term, m.index, m.term, ErrOrder)
@@ -163,12 +162,12 @@ func (m *Machine) applyGrant(r *replica.Record) error {
 	return nil
 }
 
-// leaseEnd returns when a lease ends that begins with the entry.
+// leaseEnd returns the expiry, in cluster time, of a lease that starts with the current entry.
 func (m *Machine) leaseEnd(lease uint32) time.Duration { return m.clock + AgreeWithin + seconds(lease) }
 
 func seconds(n uint32) time.Duration { return time.Duration(n) * time.Second }
 
-// maxSpareHolds is how many ended holds are kept for use again.
+// maxSpareHolds limits the free list of hold structs.
 const maxSpareHolds = 4096
 
 func (m *Machine) newHold() *hold {
@@ -186,7 +185,7 @@ func (m *Machine) addHold(h *hold) {
 	m.holds.add(h)
 }
 
-// rollBack makes the keys what they were before the entry.
+// rollBack undoes the current entry's changes to the holds.
 func (m *Machine) rollBack() {
 	for i := len(m.undo) - 1; i >= 0; i-- {
 		if u := &m.undo[i]; u.added {

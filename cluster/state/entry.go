@@ -11,12 +11,12 @@ import (
 
 // The kinds of an entry.
 const (
-	KindBatch  byte = 'b' // records of shards
-	KindMember byte = 'm' // one change of a member
+	KindBatch  byte = 'b' // a batch of replica.Records
+	KindMember byte = 'm' // one membership change
 )
 
-// The versions of entries. Only an entry with an extended record has the later one, so that
-// members of format 3 follow as long as they can, and stop when they cannot.
+// The entry versions. Only an entry with an extended record (replica.ExtendedRecord) has the later one, so
+// that members of format 3 keep up as long as they can, and stop when they cannot.
 const (
 	version         = 3
 	extendedVersion = 4
@@ -25,26 +25,25 @@ const (
 // headerSize is the length of a Header in an entry.
 const headerSize = 1 + 1 + 8 + 8 + 8 + 8
 
-// A Header stands at the front of every entry that is not empty:
+// A Header begins every non-empty Raft log entry. Field sizes are in bytes:
 //
 //	version(1) kind(1) proposer(8) boot(8) seq(8) clock(8)
 //
-// It lets a node recognise what it proposed itself, in this run of its process.
+// It lets a node recognize the entries that its current process proposed.
 type Header struct {
-	Version  byte // when decoded; what is encoded has the present one
-	Kind     byte // likewise
+	Version  byte // set by DecodeHeader; ignored by the Encode functions
+	Kind     byte // set by DecodeHeader; ignored by the Encode functions
 	Proposer uint64
-	Boot     uint64        // random; another one each time a node starts
-	Seq      uint64        // of the entry in this run of the proposer
-	Clock    time.Duration // what the cluster's clock read when the entry was proposed
+	Boot     uint64        // random for each start of the proposer's process
+	Seq      uint64        // numbers the entries of that process
+	Clock    time.Duration // cluster time at which the entry was proposed
 }
 
-// ErrVersion is wrapped by errors about an entry or a snapshot that another
-// version of the program made. A node that meets one must stop: it cannot
-// follow the others.
+// ErrVersion is wrapped by errors about an entry or a snapshot in a format that this release does not know.
+// The node must stop, because it cannot follow the others.
 var ErrVersion = errors.New("made by another version")
 
-// EncodeBatch appends an entry with the records of turns, which may be none.
+// EncodeBatch appends a batch entry. Each element of turns holds encoded records, and there may be none.
 func EncodeBatch(dst []byte, h Header, turns ...[]byte) []byte {
 	h.Kind = KindBatch
 	start := len(dst)
@@ -56,7 +55,7 @@ func EncodeBatch(dst []byte, h Header, turns ...[]byte) []byte {
 	return dst
 }
 
-// Seal gives an entry the version that its records need, after more were appended to it.
+// Seal sets a batch entry's version to the one that its records need. Call it after appending records.
 func Seal(entry []byte) {
 	for records := entry[headerSize:]; len(records) > 0; {
 		if replica.ExtendedRecord(records[0]) {
@@ -71,14 +70,13 @@ func Seal(entry []byte) {
 	}
 }
 
-// The changes of a member.
+// The kinds of a membership change. The encoded member follows this byte.
 const (
-	memberSet     = '+' // then the member
-	memberRemoved = '-' // then the member
+	memberSet     = '+'
+	memberRemoved = '-'
 )
 
-// EncodeMember appends an entry that adds a member, or replaces what is known
-// of the one with its ID. The member must be valid.
+// EncodeMember appends an entry that adds or updates a member. The member must be valid.
 func EncodeMember(dst []byte, h Header, m Member) []byte {
 	h.Kind = KindMember
 	return appendMember(append(appendHeader(dst, &h), memberSet), &m)

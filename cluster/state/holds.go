@@ -9,11 +9,12 @@ import (
 	"ticketing.example/codec"
 )
 
-// holds are the locks of a Machine.
+// holds indexes a Machine's granted locks. A hold is exclusive, on one key or on a set of keys, or it is one
+// of the shared holds of a semaphore or read lock.
 type holds struct {
 	keys    map[string]*hold            // exclusive holds, by their first key
-	setKeys map[string]struct{}         // the other keys of sets
-	shared  map[string]map[uint64]*hold // by key and token; no inner map is empty
+	setKeys map[string]struct{}         // the keys of sets other than the first
+	shared  map[string]map[uint64]*hold // shared holds by key and token; no inner map is empty
 	count   int                         // keys of exclusive holds, plus shared holds
 	hash    uint64                      // XOR of the hash of each hold
 }
@@ -26,18 +27,18 @@ func newHolds() holds {
 type Held struct {
 	Key   string // a key set has spaces between its keys
 	Token uint64
-	Lease time.Duration // in all, from the grant to the end
-	Ends  time.Duration // the time of the cluster's clock until which the lease lasts
+	Lease time.Duration // total duration from the grant to the expiry
+	Ends  time.Duration // the expiry, in cluster time
 	replica.Terms
 }
 
-// hold is a Held in a Machine. It does not change while it is among the holds.
+// hold is a Held with its cached hash. It is immutable while it is in holds.
 type hold struct {
 	Held
 	hash uint64
 }
 
-// cutKey is strings.Cut at a space without the search for a substring.
+// cutKey splits off the first key of a set. It is strings.Cut at a space, without the cost of a substring search.
 func cutKey(set string) (key, rest string, more bool) {
 	if i := strings.IndexByte(set, ' '); i >= 0 {
 		return set[:i], set[i+1:], true
@@ -45,7 +46,8 @@ func cutKey(set string) (key, rest string, more bool) {
 	return set, "", false
 }
 
-// find returns the hold of a token by its first key.
+// find looks a hold up by its first key and its token. If another token holds the key exclusively, it returns
+// that hold and false.
 func (s *holds) find(key []byte, token uint64) (*hold, bool) {
 	if h, ok := s.keys[string(key)]; ok {
 		return h, h.Token == token
@@ -54,7 +56,8 @@ func (s *holds) find(key []byte, token uint64) (*hold, bool) {
 	return h, ok
 }
 
-// check returns why h cannot be added. With mix, it may join semaphore holders of any limit.
+// check returns an error if h conflicts with existing holds or exceeds MaxKeys. If mix is set, h may join
+// semaphore holders that have a different limit.
 func (s *holds) check(h *hold, mix bool) error {
 	count := s.count
 	for key, rest, more := "", h.Key, true; more; count++ {
@@ -62,14 +65,14 @@ func (s *holds) check(h *hold, mix bool) error {
 		if _, ok := s.keys[key]; ok {
 			return misfit("grant of key %q to token %d, held by %d", key, h.Token, s.keys[key].Token)
 		}
-		if s.count == len(s.keys) { // there are only plain locks
+		if s.count == len(s.keys) { // there are no sets and no shared holds
 			continue
 		}
 		if _, ok := s.setKeys[key]; ok {
 			return misfit("grant of key %q to token %d, held by a set", key, h.Token)
 		}
 		holders := s.shared[key]
-		for _, other := range holders { // one stands for all, so that the cost is constant
+		for _, other := range holders { // checking any one holder is enough (see mayShare)
 			if _, twice := holders[h.Token]; twice || !mayShare(other.Limit, h.Limit, mix) || len(holders) >= int(h.Limit) {
 				return misfit("grant of key %q to token %d with limit %d, held by %d with limit %d", key, h.Token, h.Limit, len(holders), other.Limit)
 			}
@@ -82,7 +85,8 @@ func (s *holds) check(h *hold, mix bool) error {
 	return nil
 }
 
-// mayShare has the same result for each holder of a key: without mix, all have one limit.
+// mayShare reports whether holds with limits a and b may share a key. Without mix the limits must be equal;
+// with mix, any two semaphore limits are compatible. So the result is the same for every holder of a key.
 func mayShare(a, b uint16, mix bool) bool { return a == b || mix && max(a, b) < codec.LimitShared }
 
 func (s *holds) add(h *hold) {

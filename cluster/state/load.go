@@ -11,16 +11,15 @@ import (
 	"ticketing.example/codec"
 )
 
-// ErrSnapshot is wrapped by errors about bytes that are no snapshot: cut,
-// changed, or breaking what every state keeps.
+// ErrSnapshot is wrapped by errors about a snapshot that is truncated, corrupt, or violates the state's invariants.
 var ErrSnapshot = errors.New("corrupt snapshot")
 
 func corrupt(format string, args ...any) error {
 	return fmt.Errorf(format+": %w", append(args, ErrSnapshot)...)
 }
 
-// Load returns the machine whose Snapshot data is. Its errors wrap ErrSnapshot,
-// or ErrVersion if another version of the program made it.
+// Load decodes and validates a snapshot, whose layout is in snapshot.go. Its errors wrap ErrSnapshot, or
+// ErrVersion for an unknown format.
 func Load(data []byte) (*Machine, error) {
 	const head, tail = len(snapshotMagic) + 4, 4
 	if len(data) < head || string(data[:len(snapshotMagic)]) != snapshotMagic {
@@ -58,7 +57,7 @@ func Load(data []byte) (*Machine, error) {
 }
 
 func (m *Machine) loadMembers(r *reader) error {
-	for range r.count(8 + 3) {
+	for range r.count(8 + 3) { // minimum size of a member: an ID and three lengths
 		member, rest, ok := parseMember(r.data)
 		if !ok {
 			return corrupt("no member")
@@ -75,7 +74,7 @@ func (m *Machine) loadMembers(r *reader) error {
 }
 
 func (m *Machine) loadKeys(r *reader) error {
-	count := r.count(8 + 8 + 8 + 1 + 1)
+	count := r.count(8 + 8 + 8 + 1 + 1) // minimum size of a hold
 	if count > MaxKeys {
 		return corrupt("%d keys, the limit is %d", count, MaxKeys)
 	}
@@ -118,8 +117,7 @@ func (m *Machine) readHold(r *reader) (h Held, ok bool) {
 	return h, 1 <= len(keys) && len(keys) <= codec.MaxKey
 }
 
-// reader takes fields from the front of data. When there are not enough bytes
-// it is cut, and everything it gives from then on is zero.
+// reader consumes fields from the front of data. Once it runs out of bytes, it sets truncated and returns zeros.
 type reader struct {
 	data      []byte
 	truncated bool
@@ -149,8 +147,8 @@ func (r *reader) byte() byte {
 	return 0
 }
 
-// count takes how many items of at least size bytes follow. If they cannot all
-// be there it is none, and cut: a wrong count must not cost memory.
+// count reads the number of items that follow, each of at least size bytes. If they cannot fit, it sets
+// truncated and returns 0, so that a corrupt count causes no large allocation.
 func (r *reader) count(size int) int {
 	b := r.take(4)
 	if b == nil {

@@ -8,25 +8,23 @@ import (
 	"strings"
 )
 
-// MaxMembers is how many members a cluster may have: far more than are of use.
+// MaxMembers limits the size of a cluster. It is far above any useful size.
 const MaxMembers = 16
 
-// A Member is a node of the cluster as all of them know it. Texts are at most
-// 255 bytes.
+// A Member is a node's replicated identity and addresses. Each string has at most 255 bytes.
 type Member struct {
 	Name string // unique
-	// ID is the ID of the node's disk, which is the node's ID in Raft: a node that
-	// lost its disk comes back with another one, and has no vote. 0: the member has
-	// been announced, and its disk is not known yet.
+	// ID is the node's Raft ID, which belongs to its disk: a node that lost its disk returns with another ID,
+	// and has no vote. It is 0 for a member that was added but has not joined yet.
 	ID     uint64
 	Peer   string // host:port for the other nodes
-	Client string // host:port for clients; what M and L say (§9)
+	Client string // host:port that the redirect frames M and L give to clients (§9)
 }
 
 // Members returns the members in the order of their names.
 func (m *Machine) Members() []Member { return slices.Clone(m.members) }
 
-// Member returns the member whose disk has an ID.
+// Member returns the member with a Raft ID.
 func (m *Machine) Member(id uint64) (Member, bool) {
 	i := slices.IndexFunc(m.members, func(m Member) bool { return m.ID == id })
 	if id == 0 || i < 0 {
@@ -48,8 +46,7 @@ func (m *Machine) findMember(name string) (int, bool) {
 	return slices.BinarySearchFunc(m.members, name, func(m Member, name string) int { return cmp.Compare(m.Name, name) })
 }
 
-// setMember adds a member or replaces what is known of it. A member keeps its
-// disk until it is removed.
+// setMember adds or updates a member. A nonzero ID cannot change until the member is removed.
 func (m *Machine) setMember(member Member) error {
 	if other, ok := m.Member(member.ID); ok && other.Name != member.Name {
 		return misfit("member %q has the disk %x of member %q", member.Name, member.ID, other.Name)
@@ -68,7 +65,7 @@ func (m *Machine) setMember(member Member) error {
 	return nil
 }
 
-// dropMember removes a member, if it still has the disk that was meant.
+// dropMember removes the member with this name, provided that its ID matches too.
 func (m *Machine) dropMember(member Member) error {
 	i, known := m.findMember(member.Name)
 	if !known || m.members[i].ID != member.ID {
@@ -89,7 +86,7 @@ func appendMember(dst []byte, m *Member) []byte {
 	return dst
 }
 
-// parseMember takes a member from the front of b and returns the rest.
+// parseMember parses the member at the front of b, and returns the remaining bytes.
 func parseMember(b []byte) (m Member, rest []byte, ok bool) {
 	if len(b) < 8 {
 		return Member{}, nil, false
@@ -104,7 +101,7 @@ func parseMember(b []byte) (m Member, rest []byte, ok bool) {
 	return m, b, m.Validate() == nil
 }
 
-// Validate reports what of a member cannot be replicated.
+// Validate returns an error if the member cannot be replicated.
 func (m *Member) Validate() error {
 	if m.Name == "" {
 		return fmt.Errorf("the member with disk %x has no name", m.ID)

@@ -9,8 +9,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// PauseKey is held while no key may be granted, because clients may hold locks that the state does
-// not know. No client can name it. As a hold, the pause is replicated and timed like any lease.
+// PauseKey is a pseudo-key that is held while no key may be granted. Such a pause follows a disaster
+// recovery, because clients may hold locks that the state lacks. No client can name this key. Storing the
+// pause as a hold replicates and times it like any lease.
 const PauseKey = "\npause"
 
 // MaxPlainLease is the longest lease that needs no extension.
@@ -19,12 +20,12 @@ const MaxPlainLease = codec.MaxLease * time.Second
 // KindResume is the kind of an entry that ends the pause, if there is one.
 const KindResume byte = 'r'
 
-// EncodeResume appends such an entry.
+// EncodeResume appends an entry of KindResume.
 func EncodeResume(dst []byte, clock time.Duration) []byte {
 	return appendHeader(dst, &Header{Kind: KindResume, Clock: clock})
 }
 
-// Pause returns the time of the cluster's clock until which no key may be granted, if there is one.
+// Pause returns the cluster time until which no key may be granted. ok is false if there is no pause.
 func (m *Machine) Pause() (until time.Duration, ok bool) {
 	h, ok := m.holds.keys[PauseKey]
 	if !ok {
@@ -39,11 +40,11 @@ func (m *Machine) resume() {
 	}
 }
 
-// Seed is what a new cluster takes over from an earlier installation.
+// Seed is the state that a new cluster inherits from a single node or from a lost cluster.
 type Seed struct {
-	Counter uint64        // tokens continue above it
+	Counter uint64        // new tokens are greater than this
 	Holds   []Held        // Ends counts from the start of the cluster
-	Pause   time.Duration // likewise
+	Pause   time.Duration // how long the new cluster grants nothing
 }
 
 // Seed returns the machine's counter, holds and pause.
@@ -59,7 +60,7 @@ func (m *Machine) Seed() Seed {
 	return s
 }
 
-// NewFrom returns the state before the first entry of a log that continues a seed.
+// NewFrom returns a new cluster's initial state, built from a seed.
 func NewFrom(s Seed) (*Machine, error) {
 	m := New()
 	m.counter = s.Counter
@@ -77,5 +78,5 @@ func NewFrom(s Seed) (*Machine, error) {
 		m.holds.add(one)
 		m.extended = m.extended || h.Terms != replica.Terms{} || strings.Contains(h.Key, " ")
 	}
-	return Load(m.Snapshot()) // checks the rest
+	return Load(m.Snapshot()) // Load validates the remaining invariants
 }

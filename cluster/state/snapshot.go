@@ -9,26 +9,26 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// A snapshot is, numbers big-endian:
+// snapshotMagic begins a snapshot. The layout follows, with big-endian numbers and sizes in bytes:
 //
 //	"TKSN" version(4) index(8) term(8) counter(8) termCounter(8) clock(8)
-//	members(4) × id(8) 3 × length(1) text                by rising name
-//	keys(4)    × token(8) ends(8) lease(8) length(1) key by rising key
-//	CRC-32C of all before (4)
+//	members(4) × id(8) 3 × length(1) text                sorted by name
+//	keys(4)    × token(8) ends(8) lease(8) length(1) key sorted by key
+//	CRC-32C of all preceding bytes (4)
 //
-// In the extended version a hold is token(8) ends(8) lease(8) terms length(2) keys, by rising keys and token.
+// In the extended version a hold is token(8) ends(8) lease(8) terms length(2) keys, sorted by keys and token.
 const snapshotMagic = "TKSN"
 
 // The versions of snapshots. The extended one is written once Machine.Extended is true.
 const (
 	SnapshotVersion         = 3
 	ExtendedSnapshotVersion = 4
-	MixedSnapshotVersion    = 5 // as 4, but the holders of a semaphore may have different limits
+	MixedSnapshotVersion    = 5 // like version 4, but the holders of a semaphore may have different limits
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Snapshot returns the whole state. Equal states give equal bytes.
+// Snapshot serializes the whole state. Equal states give equal bytes.
 func (m *Machine) Snapshot() []byte {
 	all := slices.AppendSeq(make([]Held, 0, m.Len()), m.holds.all())
 	slices.SortFunc(all, snapshotOrder)
