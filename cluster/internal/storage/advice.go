@@ -13,18 +13,17 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// AdviceDataLost is the way out for a node that has lost what it had promised to
-// remember.
+// AdviceDataLost is the advice for a node that has lost data that it had acknowledged.
 const AdviceDataLost = "check the disk, then " + AdviceReplaceNode
 
-// AdviceReplaceNode says how to replace a member.
+// AdviceReplaceNode tells the operator how to replace a member.
 const AdviceReplaceNode = "while the other nodes run, remove the node with `ticketing cluster remove`, move CLUSTER_DATA_DIR away, " +
 	"add it again with `ticketing cluster add` and start it with CLUSTER_JOIN=true"
 
-// ErrPanic is a defect of the program. It says nothing about the data.
+// ErrPanic marks a recovered panic: a defect of the program, which says nothing about the data.
 var ErrPanic = errors.New("internal error")
 
-// advices say what to do about an error of the disk; the first that fits.
+// advices maps disk errors to advice for the operator. The first match wins.
 var advices = []struct {
 	about  error
 	advice string
@@ -49,7 +48,7 @@ var advices = []struct {
 	{io.ErrUnexpectedEOF, "data on the disk is gone: " + AdviceDataLost},
 }
 
-// Advice says what to do about an error.
+// Advice returns what the operator should do about a disk error.
 func Advice(err error) string {
 	for _, r := range advices {
 		if errors.Is(err, r.about) {

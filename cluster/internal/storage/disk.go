@@ -25,16 +25,16 @@ import (
 )
 
 const (
-	walSegment  = 32 << 20 // bytes a file of the log is preallocated with
-	keptSnaps   = 2        // snapshot files kept: the newest, and the one before
+	walSegment  = 32 << 20 // preallocated bytes per WAL file
+	keptSnaps   = 2        // snapshot files to retain
 	privateDirs = 0o700
 )
 
 func init() { wal.SegmentSizeBytes = walSegment }
 
-// Disk is what a node keeps: a write-ahead log of what raft must not forget, and
-// snapshots of the state. One goroutine uses it; only SaveLocalSnapshot may run beside it. After an error it must not be
-// used again: only a new start can tell what is on the disk.
+// Disk is a node's durable Raft state: etcd's write-ahead log (WAL), and snapshot files. One goroutine uses
+// it; only SaveLocalSnapshot may run concurrently. After an error it must not be used again, because only a
+// restart can tell what is on disk.
 type Disk struct {
 	dir string
 	lg  *zap.Logger
@@ -43,15 +43,15 @@ type Disk struct {
 	wal   *wal.WAL
 	snaps *snap.Snapshotter
 
-	syncing sync.Mutex // keeps SaveLocalSnapshot out of WAL.Sync, the one method that takes no lock
+	syncing sync.Mutex // keeps SaveLocalSnapshot from racing with WAL.Sync, the only WAL method that takes no lock
 }
 
-// Contents is what was found on the disk.
+// Contents is the data read from a data directory.
 type Contents struct {
-	Metadata []byte
+	Metadata []byte           // the Identity, as JSON
 	Snapshot *raftpb.Snapshot // empty if there is none yet
 	Hard     *raftpb.HardState
-	Entries  []*raftpb.Entry // behind the snapshot
+	Entries  []*raftpb.Entry // the entries after the snapshot
 }
 
 // IsBlank reports whether the node has never been part of a cluster. k may be nil.
@@ -59,7 +59,7 @@ func (k *Contents) IsBlank() bool {
 	return k == nil || raft.IsEmptySnap(k.Snapshot) && len(k.Entries) == 0
 }
 
-// Load puts what was kept into memory.
+// Load builds Raft's in-memory storage, and the state machine as of the snapshot.
 func (k *Contents) Load() (*raft.MemoryStorage, *state.Machine, error) {
 	storage, machine := raft.NewMemoryStorage(), state.New()
 	if !raft.IsEmptySnap(k.Snapshot) {
@@ -82,7 +82,7 @@ func (k *Contents) Load() (*raft.MemoryStorage, *state.Machine, error) {
 func (d *Disk) walDir() string  { return filepath.Join(d.dir, "wal") }
 func (d *Disk) snapDir() string { return filepath.Join(d.dir, "snap") }
 
-// Exists reports whether a node has kept anything in dir.
+// Exists reports whether dir has a WAL.
 func Exists(dir string) bool { return wal.Exist((&Disk{dir: dir}).walDir()) }
 
 // HasSnapshots reports whether dir has snapshots, with or without a log.
@@ -91,7 +91,7 @@ func HasSnapshots(dir string) bool {
 	return len(names) != 0
 }
 
-// Create makes an empty log in dir, which holds none.
+// Create creates an empty WAL in dir, which must have none.
 func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
 	d := &Disk{dir: dir, log: log, lg: newZap(log)}
 	d.snaps = snap.New(d.lg, d.snapDir())
@@ -108,8 +108,8 @@ func Create(dir string, metadata []byte, log *slog.Logger) (*Disk, error) {
 	return d, nil
 }
 
-// Open reads what a node has kept in dir. A log whose last record was cut
-// short, as a crash leaves it, is mended; any other damage is an error.
+// Open reads the data in dir, and opens the WAL for appending. It repairs a last write that a crash has torn
+// (tail.go). Any other damage is an error.
 func Open(dir string, log *slog.Logger) (*Disk, *Contents, error) {
 	d := &Disk{dir: dir, log: log, lg: newZap(log)}
 	d.snaps = snap.New(d.lg, d.snapDir())
@@ -176,11 +176,11 @@ func (d *Disk) read() (k *Contents, err error) {
 	return k, nil
 }
 
-// newestSnapshot returns the newest snapshot the log knows of. Files it does not know
-// are of a crash between the two, and are worth nothing.
+// newestSnapshot reads the newest snapshot that the WAL records. A snapshot file that the WAL does not record
+// was left by a crash during SaveSnapshot, and is ignored.
 func (d *Disk) newestSnapshot(known []*walpb.Snapshot) (*raftpb.Snapshot, error) {
 	last := &walpb.Snapshot{}
-	for _, s := range known { // not always in order: SaveLocalSnapshot may run beside SaveSnapshot
+	for _, s := range known { // not always in order: SaveLocalSnapshot may run concurrently with SaveSnapshot
 		if s.GetIndex() > last.GetIndex() {
 			last = s
 		}
@@ -198,8 +198,7 @@ func (d *Disk) newestSnapshot(known []*walpb.Snapshot) (*raftpb.Snapshot, error)
 
 func snapName(term, index uint64) string { return fmt.Sprintf("%016x-%016x.snap", term, index) }
 
-// Save writes to the log, and waits until it is on the disk if raft must be
-// able to rely on it.
+// Save appends to the WAL. It syncs unless only the commit index has changed.
 func (d *Disk) Save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 	if err := d.wal.Save(hard, entries); err != nil {
 		return d.Fault("write the log", err)
@@ -207,7 +206,7 @@ func (d *Disk) Save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 	return nil
 }
 
-// Sync waits until what was saved is on the disk.
+// Sync makes everything saved so far durable.
 func (d *Disk) Sync() error {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
@@ -217,7 +216,7 @@ func (d *Disk) Sync() error {
 	return nil
 }
 
-// SaveSnapshot writes a snapshot, and then to the log that there is one.
+// SaveSnapshot writes a snapshot file, and then records it in the WAL.
 func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
 	err := d.snaps.SaveSnap(s)
 	if err == nil {
@@ -232,8 +231,8 @@ func (d *Disk) SaveSnapshot(s *raftpb.Snapshot) error {
 	return nil
 }
 
-// SaveLocalSnapshot writes a snapshot of this node's own state, and removes what it has made
-// superfluous. It may run beside save, and beside SaveSnapshot of one that came from the leader.
+// SaveLocalSnapshot writes a snapshot of this node's own state, and removes the files that it makes obsolete.
+// It may run concurrently with Save, and with SaveSnapshot of a snapshot from the leader.
 func (d *Disk) SaveLocalSnapshot(s *raftpb.Snapshot) error {
 	if err := d.SaveSnapshot(s); err != nil {
 		return err
@@ -250,8 +249,7 @@ func (d *Disk) noteSnapshot(s *raftpb.Snapshot) error {
 	})
 }
 
-// purge removes what no restart needs: log files that end before index, and old
-// snapshots.
+// purge removes the files that no restart needs: WAL segments that end before index, and old snapshots.
 func (d *Disk) purge(index uint64) error {
 	d.syncing.Lock()
 	err := d.wal.ReleaseLockTo(index)
@@ -279,7 +277,7 @@ func (d *Disk) purge(index uint64) error {
 	return nil
 }
 
-// purgeSegments removes log files in their order up to the first that is in use.
+// purgeSegments removes WAL segments, oldest first, until it reaches one that the WAL still has locked.
 func (d *Disk) purgeSegments(names []string) error {
 	slices.Sort(names)
 	for _, name := range names {
@@ -330,12 +328,11 @@ func syncDir(dir string) error {
 	return f.Sync()
 }
 
-// Fault is an error of a node's disk. The node has stopped, and the others go
-// on without it.
+// Fault is a fatal disk error. The node has stopped, and the other members continue without it.
 type Fault struct {
-	Doing string // what failed
+	Doing string // the operation that failed
 	Dir   string // CLUSTER_DATA_DIR
-	ToDo  string // what to do
+	ToDo  string // advice for the operator
 	Err   error
 }
 
@@ -346,7 +343,7 @@ func (f *Fault) Error() string {
 // Unwrap returns the cause.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// Fault makes an error say what failed, where, and what to do.
+// Fault wraps err in a Fault, unless it already contains one.
 func (d *Disk) Fault(doing string, err error) error {
 	var f *Fault
 	if errors.As(err, &f) {

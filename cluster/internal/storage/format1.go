@@ -47,8 +47,8 @@ func (k *Contents) upgradeFormat1() (err error) {
 	return nil
 }
 
-// format1Names has the names of the members seen so far, by ID. A removal carries only the ID in
-// format 1, and needs the name in format 3.
+// format1Names maps the IDs of the members seen so far to their names. A removal carries only the ID in
+// format 1, but needs the name in format 3.
 type format1Names map[uint64]string
 
 // snapshot translates this layout, numbers big-endian:
@@ -65,9 +65,10 @@ func (names format1Names) snapshot(data []byte) ([]byte, error) {
 	}
 	r := format1Reader{rest: data[8:end]}
 	out := append([]byte("TKSN\x00\x00\x00\x03"), r.take(24)...)
-	// The term's first token is unknown; 0 admits the tokens in the gaps. The clock is 0.
+	// The term's first token is unknown. Using 0 accepts later grants of tokens in format 1's gaps. The clock
+	// is 0 too.
 	out = append(out, make([]byte, 16)...)
-	r.take(16 * r.count())
+	r.take(16 * r.count()) // skip the gaps
 
 	members := make([]state.Member, r.count())
 	for i := range members {
@@ -91,7 +92,7 @@ func (names format1Names) snapshot(data []byte) ([]byte, error) {
 	return be.AppendUint32(out, crc32.Checksum(out, castagnoli)), r.finish()
 }
 
-// raftEntry returns the translated data of e. A configuration change has its entry as context.
+// raftEntry returns the translated data of e. In a configuration change, the Context is what needs translating.
 func (names format1Names) raftEntry(e *raftpb.Entry) (data []byte, err error) {
 	var change proto.Message
 	var context *[]byte

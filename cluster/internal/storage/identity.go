@@ -7,23 +7,23 @@ import (
 	"fmt"
 )
 
-// Identity is who the data in a directory belongs to. It is the metadata of the
-// log, so it is there exactly if the log is.
+// Identity names the cluster and the node that a data directory belongs to. It is stored as the WAL's
+// metadata, so it exists exactly when the WAL does.
 type Identity struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
-	// ID is random, made with the directory, and the ID of the node in Raft. So a
-	// vote belongs to a disk and not to a name: what a node promised before it lost
-	// its disk is never taken for a promise of the node that comes back.
+	// ID is the node's Raft ID, chosen at random when the directory is created. A vote thus belongs to a disk
+	// and not to a name: a node that returns with an empty disk is a new Raft node, and cannot vote twice.
 	ID uint64 `json:"id,string"`
-	// Slot is kept, because CLUSTER_PEERS may change. Nil in data of earlier releases.
+	// Slot is the node's index in a protocol 3 client's address list. It is stored because CLUSTER_PEERS may
+	// change, and is nil in data of earlier releases.
 	Slot *uint8 `json:"slot,omitempty"`
 	// Supersedes has the IDs of all members of the clusters that this data was recovered from.
 	Supersedes []uint64 `json:"supersedes,omitempty"`
 }
 
-// IdentityVersion is the version of an Identity.
+// IdentityVersion is the current value of Identity.Version.
 const IdentityVersion = 2
 
 // NewIdentity returns the identity of a new directory.
@@ -33,7 +33,7 @@ func NewIdentity(cluster, node string, slot *uint8) Identity {
 	return Identity{IdentityVersion, cluster, node, UsableID(binary.BigEndian.Uint64(random[:])), slot, nil}
 }
 
-// UsableID avoids the few IDs that mean something to raft.
+// UsableID maps the few IDs that Raft reserves to a valid one.
 func UsableID(id uint64) uint64 {
 	if id == 0 || id > ^uint64(15) {
 		return 1
@@ -41,7 +41,7 @@ func UsableID(id uint64) uint64 {
 	return id
 }
 
-// ReadIdentity reads the metadata of a log, and holds it against the settings.
+// ReadIdentity parses a WAL's metadata, and checks it against the configured cluster and node names.
 func ReadIdentity(data []byte, dir, cluster, node string) (id Identity, err error) {
 	if err := json.Unmarshal(data, &id); err != nil {
 		return id, fmt.Errorf("the log in %s has no node identity: %w: %s", dir, err, AdviceDataLost)

@@ -9,10 +9,11 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 )
 
-// An empty file in the data directory names each new maximum of MAX_HOLD, so that a recovery knows
-// how long leases may last without the node's settings.
+// maxHoldMarker is the prefix of empty files in the data directory that record each new maximum of MAX_HOLD, the
+// longest time that a lock can be held. A recovery thus knows how long leases may last without the node's settings.
 const maxHoldMarker = "max-hold-"
 
+// RecordMaxHold durably records hold, if it exceeds all recorded values.
 func RecordMaxHold(dir string, hold time.Duration) error {
 	if hold <= RecordedMaxHold(dir) {
 		return nil
@@ -23,8 +24,9 @@ func RecordMaxHold(dir string, hold time.Duration) error {
 	return syncDir(dir)
 }
 
+// RecordedMaxHold returns the highest recorded value, or 0.
 func RecordedMaxHold(dir string) (longest time.Duration) {
-	names, _ := fileutil.ReadDir(dir) // the log in it has just been read
+	names, _ := fileutil.ReadDir(dir) // the caller has just read the WAL in dir
 	for _, name := range names {
 		if text, ok := strings.CutPrefix(name, maxHoldMarker); ok {
 			hold, _ := time.ParseDuration(text)

@@ -14,21 +14,21 @@ const notesFile = "notes.json"
 
 // Notes are what a node has learned from its peers outside the log. Older releases ignore them.
 type Notes struct {
-	ID    uint64            `json:"id,string"`       // of the Identity that they belong to
-	Peers map[uint64]Traits `json:"peers,omitempty"` // by ID
-	Slot  *uint8            `json:"slot,omitempty"`  // that this node took when it joined
+	ID    uint64            `json:"id,string"`       // the Identity.ID that the notes belong to
+	Peers map[uint64]Traits `json:"peers,omitempty"` // keyed by node ID
+	Slot  *uint8            `json:"slot,omitempty"`  // the protocol 3 slot that this node chose when it joined
 
-	Supersedes   []uint64 `json:"supersedes,omitempty"`    // as in the Identity of the member that was recovered
+	Supersedes   []uint64 `json:"supersedes,omitempty"`    // IDs of the nodes that a recovery has replaced; see Identity
 	SupersededBy string   `json:"superseded_by,omitempty"` // a node of the cluster that has replaced this one
 }
 
-// Traits are what must be known of a member while it is down.
+// Traits are the facts about a member that others need even while it is down.
 type Traits struct {
-	Format int    `json:"format"`
-	Slot   *uint8 `json:"slot,omitempty"`
+	Format int    `json:"format"`         // the newest record format that the member can apply
+	Slot   *uint8 `json:"slot,omitempty"` // the member's index in a protocol 3 client's address list
 }
 
-// ReadNotes returns the notes of a disk, which may be empty.
+// ReadNotes returns the notes in dir. They are empty if the file is missing or belongs to another node ID.
 func ReadNotes(dir string, id uint64) (*Notes, error) {
 	var notes Notes
 	data, err := os.ReadFile(filepath.Join(dir, notesFile))

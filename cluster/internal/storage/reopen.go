@@ -11,13 +11,13 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 )
 
-// When etcd opens a log, it truncates the last file to its records and extends it again. A crash
-// between the two leaves a short file, which otherwise means lost records. An empty marker file
-// tells them apart: it exists while the log is being opened, and its name says where the records end.
+// When etcd opens a WAL, it truncates the last segment to its records and then extends it again. A crash between the
+// two steps leaves a short file, which tail.check would take for lost records. An empty marker file distinguishes
+// the cases: it exists while the WAL is being opened, and its name says where the records end.
 
 const reopenMarker = "reopening-"
 
-// beginReopen repairs what an interrupted start left, checks the log and sets the marker.
+// beginReopen restores the segment's size after an interrupted start, checks the segment, and creates the marker.
 func (d *Disk) beginReopen(t *tail) error {
 	marker := filepath.Join(d.dir, fmt.Sprintf("%s%s-%d", reopenMarker, filepath.Base(t.Name()), t.validEnd))
 	if fileutil.Exist(marker) {
@@ -30,7 +30,7 @@ func (d *Disk) beginReopen(t *tail) error {
 	}
 	err := os.WriteFile(marker, nil, fileutil.PrivateFileMode)
 	if errors.Is(err, syscall.ENOSPC) {
-		return nil // the log has its own room, so the node may still run
+		return nil // the WAL is preallocated, so the node can still run on a full disk
 	}
 	if err != nil {
 		return err

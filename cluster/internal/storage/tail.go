@@ -17,24 +17,34 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// errDamaged is a log in which something is missing that was synced. If what
-// changed is the length of a record or a whole sector, etcd's reader takes that
-// for the end of the log, or for a last write that was cut short; to go on there
-// would be to forget all that is behind it.
+// errDamaged means that data is missing from the WAL although it had been synced.
 var errDamaged = errors.New("damaged")
 
-// errMaybeIntact is a short file that ends with a whole record. Records may be lost, or release
-// 0.1.0, which sets no reopenMarker, was killed while it opened the log.
+// errMaybeIntact reports a short segment that ends with a complete record. Either records are lost, or
+// release 0.1.0, which sets no reopenMarker, was killed while it opened the WAL.
 var errMaybeIntact = fmt.Errorf("possibly %w", errDamaged)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// tail is the log's last file, locked.
+// tail is the WAL's last segment file, locked for inspection and repair.
+//
+// A crash can tear the last write. That write was never synced, so it was never acknowledged and is safe to drop.
+// But disk damage can look the same: etcd's reader takes a corrupt record length or a zeroed sector for the end of
+// the log or for a torn write. Dropping everything after it would forget acknowledged entries and votes.
+//
+// So Open examines the segment before etcd's reader does, and refuses it in two cases (check). One is a file
+// shorter than its preallocated size, unless an interrupted start explains that (reopen.go). The other is
+// evidence of a later write after the first broken record (hasLaterWrite), which proves that the broken
+// record had been synced. Otherwise etcd's reader runs. If it reports a torn write, Open zeroes the bytes
+// after the valid prefix and reads again.
+//
+// The repair thus never changes the valid prefix, and never discards data that is provably synced. Damage
+// within the last write may still pass for a torn write.
 type tail struct {
 	*fileutil.LockedFile
 	size     int64
-	validEnd int64  // of the records that can be read one after another
-	rest     []byte // what lies behind them
+	validEnd int64  // length of the valid prefix
+	rest     []byte // the bytes after the valid prefix
 }
 
 func openTail(dir string) (*tail, error) {
@@ -64,7 +74,7 @@ func openTail(dir string) (*tail, error) {
 	return &tail{f, int64(len(data)), int64(end), data[end:]}, nil
 }
 
-// readAll takes no more memory than the file has bytes, which are many.
+// readAll reads a file with a single allocation of its exact size, because segments are large.
 func readAll(f *os.File) ([]byte, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -75,10 +85,10 @@ func readAll(f *os.File) ([]byte, error) {
 	return data, err
 }
 
-// check returns an error if something is missing that was synced. It comes
-// before etcd's reader, which overwrites what is behind the end it has found.
+// check returns an error if synced data is missing. It must run before etcd's reader, which overwrites
+// everything after the end that it finds.
 func (t *tail) check() error {
-	if t.size < wal.SegmentSizeBytes { // room is made before the first write
+	if t.size < wal.SegmentSizeBytes { // a segment is preallocated before its first write
 		cause := errDamaged
 		if t.validEnd > 0 && t.validEnd == t.size {
 			cause = errMaybeIntact
@@ -92,18 +102,18 @@ func (t *tail) check() error {
 	return fmt.Errorf("%w at byte %d of %s, with later writes behind it", errDamaged, t.validEnd, filepath.Base(t.Name()))
 }
 
-// restoreSize gives the file its size back. etcd's reader cuts off the part without records and
-// appends it anew, for which a full disk has no room.
+// restoreSize extends the file to its preallocated size. etcd's reader truncates the unused part and
+// allocates it again, which fails on a full disk.
 func (t *tail) restoreSize() error {
 	t.size = max(t.size, wal.SegmentSizeBytes)
 	return t.Truncate(t.size)
 }
 
-// zeroTornWrite removes what a crash left of the last write.
+// zeroTornWrite overwrites the remains of the last write with zeros.
 func (t *tail) zeroTornWrite() error {
 	used := len(bytes.TrimRight(t.rest, "\x00"))
 	if used == 0 {
-		return io.ErrUnexpectedEOF // it is another file that ends too early
+		return io.ErrUnexpectedEOF // nothing is torn here, so another segment must be truncated
 	}
 	if _, err := t.WriteAt(make([]byte, used), t.validEnd); err != nil {
 		return err
@@ -111,7 +121,7 @@ func (t *tail) zeroTornWrite() error {
 	return fileutil.Fsync(t.File)
 }
 
-// validPrefix returns where the records end that can be read one after another.
+// validPrefix returns the length of the segment's leading intact records, whose checksums form an unbroken chain.
 func validPrefix(data []byte) (end int) {
 	var crc uint32
 	for {
@@ -128,15 +138,13 @@ func validPrefix(data []byte) (end int) {
 	}
 }
 
-// hasLaterWrite reports whether data, at whose beginning a record is missing, holds
-// proof of a write that was synced after that record's. What a crash leaves was
-// written since the last sync, any part of it: hard states that do no more than
-// move the commit index, which are not synced, and behind them the entries and
-// the hard state of one write. Entries, a hard state and again entries are never
-// left by a crash.
+// hasLaterWrite reports whether data, which starts at a broken record, proves that another write followed the
+// sync of that record. A crash can leave any part of what was written since the last sync: hard states that
+// only advance the commit index, which are not synced, followed by the entries and the hard state of one
+// write. So the sequence entry, hard state, entry never results from a crash.
 func hasLaterWrite(data []byte) bool {
 	used := len(bytes.TrimRight(data, "\x00"))
-	for at := 0; at < used; at += 8 { // records are padded to that
+	for at := 0; at < used; at += 8 { // records are aligned to 8 bytes
 		r, size := decodeRecord(data[at:])
 		entries, state := false, false
 		for next := at; r != nil; {
@@ -150,7 +158,7 @@ func hasLaterWrite(data []byte) bool {
 				state = entries
 			}
 			if next > at {
-				at = next // not a record by chance: its sum goes on from the one before
+				at = next // this is a real record, because its checksum continues the previous one
 			}
 			next += size
 			crc := r.GetCrc()
@@ -163,10 +171,9 @@ func hasLaterWrite(data []byte) bool {
 	return false
 }
 
-// decodeRecord returns the record at the beginning of data, and how many bytes it
-// takes; nil if there is none.
+// decodeRecord returns the record at the start of data and its size with padding, or nil if there is none.
 func decodeRecord(data []byte) (*walpb.Record, int) {
-	const frame = 8 // the length, and in the last byte how much is padded
+	const frame = 8 // little-endian length, whose top byte encodes the padding
 	if len(data) < frame {
 		return nil, 0
 	}

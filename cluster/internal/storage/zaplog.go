@@ -8,13 +8,13 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// etcd's packages log through zap. bridge hands what they log to slog.
+// slogCore is a zapcore.Core that forwards to slog, because etcd's packages log through zap.
 type slogCore struct {
 	to *slog.Logger
 }
 
-// newZap returns a zap logger that logs to a slog logger. What zap calls
-// info is of interest to those who look into a fault only, so it becomes debug.
+// newZap returns a zap logger that writes to a slog logger. etcd's info messages matter only for
+// troubleshooting, so they are logged at debug level.
 func newZap(to *slog.Logger) *zap.Logger { return zap.New(&slogCore{to}) }
 
 var levels = map[zapcore.Level]slog.Level{

@@ -10,17 +10,21 @@ import (
 	"ticketing.example/cluster/core"
 )
 
-// events is what a node waits for: other goroutines, the next tick, and the connections to
-// other nodes.
+// events is the Mesh's poller. One epoll instance watches the peer connections, an eventfd for wake-ups from
+// other goroutines, and a timerfd for Raft's ticks.
+//
+// A busy node blocks in epoll_wait, which needs no thread switch. But each return from a blocking system call
+// wakes Go's sysmon thread, which then polls some sixty times before it sleeps again. So an idle node parks
+// in Go's own poller instead, and makes only raw system calls.
 type events struct {
-	epoll, wake, tick int
+	epoll, wake, tick int // file descriptors
 	ready             []unix.EpollEvent
 
-	waits   int      // since the last tick
-	parking *os.File // epoll, registered with Go's poller while the node is idle; else nil
+	waits   int      // calls of wait since the last tick
+	parking *os.File // a duplicate of epoll, registered with Go's poller while the node is idle; otherwise nil
 }
 
-// idleWaits is how often an idle node waits between two ticks at most.
+// idleWaits is the most calls of wait per tick at which a node counts as idle.
 const idleWaits = 12
 
 func newEvents() (*events, error) {
@@ -37,7 +41,7 @@ func newEvents() (*events, error) {
 		err = unix.TimerfdSettime(e.tick, 0, &unix.ItimerSpec{Interval: every, Value: every}, nil)
 	}
 	if err == nil {
-		err = e.watch(e.wake, unix.EPOLLIN|unix.EPOLLET) // each change is reported once, so it is never read
+		err = e.watch(e.wake, unix.EPOLLIN|unix.EPOLLET) // edge-triggered, so the eventfd never needs to be read
 	}
 	if err == nil {
 		err = e.watch(e.tick, unix.EPOLLIN)
@@ -62,8 +66,8 @@ func (e *events) watchOutput(fd int, on bool) error {
 	return unix.EpollCtl(e.epoll, unix.EPOLL_CTL_MOD, fd, &event)
 }
 
-// wait returns the descriptors that are ready. It waits for the first of them for so many
-// milliseconds at most, and without end if they are negative.
+// wait returns the ready descriptors. It blocks for at most millis milliseconds, or indefinitely if millis is
+// negative.
 func (e *events) wait(millis int) ([]unix.EpollEvent, error) {
 	if e.waits++; e.waits > idleWaits {
 		e.leaveIdle()
@@ -78,10 +82,6 @@ func (e *events) wait(millis int) ([]unix.EpollEvent, error) {
 	return e.ready[:max(n, 0)], os.NewSyscallError("epoll_wait", err)
 }
 
-// A busy node waits in epoll_wait, which needs no switch between threads. But each return from a
-// blocking system call wakes Go's sysmon, which then polls some sixty times before it sleeps again.
-// So an idle node parks in Go's poller, and makes only raw system calls.
-
 // takeTick reads the timer, and decides how to wait until the next tick.
 func (e *events) takeTick() {
 	var times [8]byte
@@ -92,19 +92,19 @@ func (e *events) takeTick() {
 	e.waits = 0
 }
 
-// enterIdle may fail, which only costs CPU.
+// enterIdle registers epoll with Go's poller. A failure only costs CPU time.
 func (e *events) enterIdle() {
 	fd, err := unix.FcntlInt(uintptr(e.epoll), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return
 	}
-	_ = unix.SetNonblock(fd, true)                                                               // makes NewFile register it
-	if e.parking = os.NewFile(uintptr(fd), "epoll"); e.parking.SetDeadline(time.Time{}) != nil { // not registered
+	_ = unix.SetNonblock(fd, true)                                                               // makes NewFile register the descriptor
+	if e.parking = os.NewFile(uintptr(fd), "epoll"); e.parking.SetDeadline(time.Time{}) != nil { // registration failed
 		e.leaveIdle()
 	}
 }
 
-// leaveIdle keeps further events from waking the thread of Go's poller too.
+// leaveIdle unregisters epoll, so that events no longer also wake the thread of Go's poller.
 func (e *events) leaveIdle() {
 	if e.parking != nil {
 		e.parking.Close()
@@ -112,6 +112,7 @@ func (e *events) leaveIdle() {
 	}
 }
 
+// park collects the ready events. If wait is set, it waits for them in Go's poller.
 func (e *events) park(wait bool) (ready []unix.EpollEvent, err error) {
 	raw, err := e.parking.SyscallConn()
 	if err != nil {
@@ -136,8 +137,8 @@ func (e *events) close() {
 	}
 }
 
-// The system calls of connections do not block. So they are raw: Go's scheduler would use
-// the microseconds that they take to give the processor away.
+// Socket reads and writes never block, so they use raw system calls. Otherwise Go's scheduler could hand the
+// CPU to another thread during the microseconds that they take.
 
 func readRaw(fd int, b []byte) (int, unix.Errno) {
 	n, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
@@ -161,6 +162,7 @@ func duplicate(fd uintptr) (int, error) { return unix.FcntlInt(fd, unix.F_DUPFD_
 
 func closeRaw(fd int) { _ = unix.Close(fd) }
 
+// retransmits reports whether TCP is retransmitting on the socket, or its state cannot be read.
 func retransmits(fd int) bool {
 	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 	return err != nil || info.Retransmits > 0

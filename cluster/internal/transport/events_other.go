@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// A cluster runs only on Linux. Elsewhere this package only has to compile: newEvents fails.
+// events is a stub of the poller in events_linux.go. A cluster runs only on Linux, so elsewhere this package
+// only has to compile, and newEvents fails.
 type events struct {
 	wake, tick int
 	parking    *os.File

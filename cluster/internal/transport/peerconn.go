@@ -14,41 +14,43 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A Wire is a connection to another node that carries raft's messages both ways, each behind
-// its length. The goroutine that drives the node reads it and writes to it, so that no other
-// goroutine has to run for a message.
+// A PeerConn is a non-blocking TCP connection that carries length-prefixed Raft messages in both directions. The
+// Raft goroutine reads and writes the socket itself, through a Mesh, so a message needs no goroutine switch.
+//
+// Outgoing messages are encoded into frames. flush moves them to out, through TLS if it is used, and writes
+// as much of out as the socket accepts.
 type PeerConn struct {
 	To  uint64    // ID of the other node
-	fd  int       // -1 when it is closed
-	tls *tls.Conn // nil: not encrypted
+	fd  int       // -1 after Close
+	tls *tls.Conn // nil without TLS
 
-	frames         []byte // messages to be sent
-	urgent         bool   // one of frames must not wait, or out is not empty
+	frames         []byte // encoded messages that have not been flushed
+	urgent         bool   // a message in frames must not be delayed, or out is not empty
 	out            []byte // bytes for the socket
-	backlog        bool   // the socket did not take all of out
-	watchingOutput bool   // epoll reports when the socket takes more
-	in             []byte // received, and not parsed yet
-	readBudget     int    // bytes that receive may still read
+	backlog        bool   // the last write left bytes in out
+	watchingOutput bool   // epoll is watching for writability
+	in             []byte // received bytes that are not parsed yet
+	readBudget     int    // bytes that the current call of receive may still read
 
 	closed atomic.Bool // any goroutine may read it
 }
 
 const (
-	frameHead     = 4        // bytes: the length of the message
-	maxFrame      = 64 << 20 // bytes of a message: room for the largest snapshot
-	readAhead     = 16 << 10
-	maxIdleBuffer = 64 << 10 // bytes of a buffer that are kept while there is nothing in it
+	frameHead     = 4        // bytes of the length prefix
+	maxFrame      = 64 << 20 // bytes of a message; enough for the largest snapshot
+	readAhead     = 16 << 10 // minimum free buffer space for a read
+	maxIdleBuffer = 64 << 10 // an empty buffer with more capacity is released
 
-	// MaxQueued is at how many unsent bytes a wire drops further messages, which raft repeats. It is
-	// twice what raft keeps in flight to a follower.
+	// MaxQueued is the number of unsent bytes at which a connection drops further messages, which Raft
+	// retransmits. It is twice what Raft keeps in flight to a follower.
 	MaxQueued = 8 << 20
 
-	// maxReceive is how many bytes of a wire are read in one turn, so that a node that sends
-	// without a pause does not keep this one from its ticks and from the others.
+	// maxReceive limits the bytes that one call of receive reads, so that a peer that sends continuously
+	// cannot starve the ticks and the other peers.
 	maxReceive = 256 << 10
 )
 
-// add takes a message to be sent, and reports whether it did.
+// add queues a message, and reports false if it was dropped.
 func (w *PeerConn) add(m *raftpb.Message) bool {
 	if len(w.frames)+len(w.out) >= MaxQueued {
 		return false
@@ -64,11 +66,11 @@ func (w *PeerConn) add(m *raftpb.Message) bool {
 	return true
 }
 
-// flush writes what the socket takes. The rest waits for the next flush.
+// flush writes as much as the socket accepts. The rest waits for the next flush.
 func (w *PeerConn) flush() error {
 	if len(w.frames) > 0 {
 		if w.tls != nil {
-			if _, err := w.tls.Write(w.frames); err != nil { // into out
+			if _, err := w.tls.Write(w.frames); err != nil { // socket.Write appends the ciphertext to out
 				return err
 			}
 		} else {
@@ -86,7 +88,7 @@ func (w *PeerConn) flush() error {
 	switch {
 	case n < len(w.out):
 		w.out = w.out[n:]
-	case w.backlog: // out is the end of a larger buffer
+	case w.backlog: // out is the tail of a larger buffer, so release it
 		w.out = nil
 	default:
 		w.out = resetBuffer(w.out)
@@ -96,10 +98,10 @@ func (w *PeerConn) flush() error {
 	return nil
 }
 
-// stalled reports whether TCP is retransmitting, after pauses that double each time.
+// stalled reports whether TCP is retransmitting, which it does with exponential backoff.
 func (w *PeerConn) stalled() bool { return retransmits(w.fd) }
 
-// resetBuffer returns an empty buffer; the memory of a burst is not kept.
+// resetBuffer empties b, and releases its memory if a burst has made it large.
 func resetBuffer(b []byte) []byte {
 	if cap(b) > maxIdleBuffer {
 		return nil
@@ -107,8 +109,8 @@ func resetBuffer(b []byte) []byte {
 	return b[:0]
 }
 
-// receive reads what has come, up to maxReceive bytes, and hands over the messages in it. What
-// is left in the socket is reported again by the next wait for events.
+// receive reads up to maxReceive bytes, and passes each complete message to take. epoll reports any remaining
+// bytes again.
 func (w *PeerConn) receive(take func(*raftpb.Message)) error {
 	w.readBudget = maxReceive
 	for {
@@ -134,7 +136,7 @@ func (w *PeerConn) receive(take func(*raftpb.Message)) error {
 
 func (w *PeerConn) read(b []byte) (int, error) {
 	if w.tls != nil {
-		return w.tls.Read(b) // from the socket below
+		return w.tls.Read(b) // calls readSocket through socket.Read
 	}
 	return w.readSocket(b)
 }
@@ -156,7 +158,7 @@ func (w *PeerConn) readSocket(b []byte) (int, error) {
 	return n, nil
 }
 
-// parse hands over the messages that are whole.
+// parse passes the complete messages in w.in to take, and keeps the remainder.
 func (w *PeerConn) parse(take func(*raftpb.Message)) error {
 	at := 0
 	for len(w.in)-at >= frameHead {
@@ -176,7 +178,7 @@ func (w *PeerConn) parse(take func(*raftpb.Message)) error {
 		at = end
 	}
 	switch at {
-	case 0: // a long message comes in many pieces
+	case 0: // no message is complete yet, so nothing needs to move
 	case len(w.in):
 		w.in = resetBuffer(w.in)
 	default:
@@ -185,10 +187,10 @@ func (w *PeerConn) parse(take func(*raftpb.Message)) error {
 	return nil
 }
 
-// Closed reports whether the wire has ended. Any goroutine may ask.
+// Closed reports whether the connection is closed. Any goroutine may call it.
 func (w *PeerConn) Closed() bool { return w.closed.Load() }
 
-// Close ends a wire that no Mesh has.
+// Close closes the connection. For one that is in a Mesh, use Mesh.Disconnect.
 func (w *PeerConn) Close() {
 	if w.fd >= 0 {
 		closeRaw(w.fd)
@@ -197,8 +199,8 @@ func (w *PeerConn) Close() {
 	}
 }
 
-// errWouldBlock is the error of a read when nothing has come. After a handshake crypto/tls keeps
-// any error but a temporary one, and then the connection would be over.
+// errWouldBlock is returned by a read when no data is available. It must be a temporary net.Error, because
+// crypto/tls treats any other read error as permanent.
 var errWouldBlock error = wouldBlockError{}
 
 type wouldBlockError struct{}
@@ -207,8 +209,8 @@ func (wouldBlockError) Error() string   { return "read timed out" }
 func (wouldBlockError) Timeout() bool   { return true }
 func (wouldBlockError) Temporary() bool { return true }
 
-// socket is the connection below TLS. During the handshake it is Conn. Then it is the
-// descriptor of the wire: reads do not block, and writes go to the wire's output.
+// socket is the net.Conn underneath TLS. During the handshake it uses the embedded Conn. Once it belongs to a
+// PeerConn, it reads that descriptor without blocking, and appends writes to PeerConn.out.
 type socket struct {
 	net.Conn
 	peerConn *PeerConn // nil during the handshake
@@ -231,10 +233,10 @@ func (s *socket) Write(b []byte) (int, error) {
 	return s.Conn.Write(b)
 }
 
-// TLSClient is tls.Client for a connection that can become a wire.
+// TLSClient is tls.Client for a connection that can become a PeerConn.
 func TLSClient(conn net.Conn, cfg *tls.Config) *tls.Conn { return tls.Client(&socket{Conn: conn}, cfg) }
 
-// TLSListener is tls.NewListener for connections that can become wires.
+// TLSListener is tls.NewListener for connections that can become PeerConns.
 func TLSListener(ln net.Listener, cfg *tls.Config) net.Listener {
 	return tls.NewListener(socketListener{ln}, cfg)
 }
@@ -250,8 +252,8 @@ func (l socketListener) Accept() (net.Conn, error) {
 	return &socket{Conn: c}, nil
 }
 
-// NewPeerConn makes a wire of a connection. The wire has a descriptor of its own, which Go's
-// poller does not know. conn is closed in any case.
+// NewPeerConn converts conn into a PeerConn with a duplicate descriptor, which Go's poller does not watch. It
+// always closes conn.
 func NewPeerConn(to uint64, conn net.Conn) (*PeerConn, error) {
 	w := &PeerConn{To: to, fd: -1}
 	below := conn

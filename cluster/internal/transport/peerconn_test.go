@@ -16,7 +16,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// connPair returns both ends of a wire.
+// connPair returns both ends of a connection.
 func connPair(t *testing.T, encrypted bool) (a, b *PeerConn) {
 	t.Helper()
 	var server, client *tls.Config
@@ -79,7 +79,7 @@ func appendOf(index uint64, size int) *raftpb.Message {
 		Entries: []*raftpb.Entry{{Data: data, Index: new(index + 1)}}}
 }
 
-// What a wire takes arrives whole and in order, also what the socket does not take at once.
+// What a connection takes arrives whole and in order, also what the socket does not take at once.
 func TestPeerConnCarriesMessages(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
@@ -132,7 +132,7 @@ func TestPeerConnCarriesMessages(t *testing.T) {
 	}
 }
 
-// A frame that is too long, and one that is no message, end the wire.
+// A frame that is too long, and one that is no message, close the connection.
 func TestPeerConnRefusesOtherBytes(t *testing.T) {
 	for _, bad := range []string{"\xff\xff\xff\xff", "\x00\x00\x00\x02\xff\xff"} {
 		a, b := connPair(t, false)

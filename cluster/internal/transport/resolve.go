@@ -12,38 +12,39 @@ import (
 )
 
 const (
-	lookupTimeout  = 30 * time.Second       // outlasts silent name servers, at 5 s each
+	lookupTimeout  = 30 * time.Second       // long enough for several unresponsive name servers, at 5 s each
 	lookupInterval = time.Second            // minimum time between two lookups of a name
 	dialStagger    = 100 * time.Millisecond // head start of an address over the next one
 )
 
-// AddressBook connects to peers by name without depending on DNS. It keeps using the address that
-// worked last, and looks a name up, in the background, only when that address fails.
+// AddressBook dials peers by name, and keeps working while DNS is down or stale. It reuses the last IP
+// address that worked, and resolves a name again, in the background, only when that address fails or did not
+// come from DNS. It also tries the address that the peer connected from, and one that another member reports.
 type AddressBook struct {
-	ctx    context.Context // ends lookups
+	ctx    context.Context // cancels lookups
 	dialer *net.Dialer
 	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 	mu    sync.Mutex
-	names map[string]*addresses // by host:port
+	names map[string]*addresses // keyed by host:port
 }
 
-// NewAddressBook returns an empty book, whose lookups end with ctx.
+// NewAddressBook returns an empty book. Canceling ctx cancels its lookups.
 func NewAddressBook(ctx context.Context, dialer *net.Dialer) *AddressBook {
 	return &AddressBook{ctx: ctx, dialer: dialer, lookup: net.DefaultResolver.LookupNetIP, names: map[string]*addresses{}}
 }
 
-// addresses is what is known of one name. A zero address is none.
+// addresses holds the known IP addresses of one name. A zero Addr means none.
 type addresses struct {
-	good     netip.Addr   // accepted the last connection
-	failed   netip.Addr   // accepted one, but the peer did not answer there
+	good     netip.Addr   // the address of the last successful dial
+	failed   netip.Addr   // a former good address, at which the peer did not answer
 	source   netip.Addr   // the peer last connected from here
 	reported netip.Addr   // another member reaches the peer here
-	resolved []netip.Addr // by the last successful lookup
+	resolved []netip.Addr // the result of the last successful lookup
 
-	err      error         // of the last lookup
-	lookedUp time.Time     // when that returned
-	pending  chan struct{} // closed when the running lookup returns; nil: none runs
+	err      error         // the error of the last lookup
+	lookedUp time.Time     // when the last lookup returned
+	pending  chan struct{} // closed when the lookup in flight returns; nil if there is none
 }
 
 // candidates returns the addresses to try, the most promising first.
@@ -54,7 +55,7 @@ func (a *addresses) candidates() (all []netip.Addr) {
 		}
 	}
 	if i := slices.Index(all, a.failed); i >= 0 && a.failed != a.good {
-		all = slices.Concat(all[i+1:], all[:i+1]) // each gets its turn at the front
+		all = slices.Concat(all[i+1:], all[:i+1]) // rotate, so that each address eventually comes first
 	}
 	// A peer whose name has only IPv4 addresses may connect from IPv6, or the reverse. That is no
 	// sign that it has moved, so such an address comes last even if it has worked.
@@ -69,7 +70,7 @@ func (a *addresses) candidates() (all []netip.Addr) {
 	return append(named, others...)
 }
 
-// Dial is a DialContext.
+// Dial connects to host:port. It has the signature of net.Dialer.DialContext.
 func (b *AddressBook) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if IsLiteral(addr) {
 		return b.dialer.DialContext(ctx, network, addr)
@@ -139,7 +140,7 @@ func (b *AddressBook) maybeLookUp(addr string, a *addresses) {
 	}()
 }
 
-// race returns the first connection that one of ips accepts.
+// race dials ips with staggered starts, and returns the first connection that succeeds.
 func (b *AddressBook) race(ctx context.Context, ips []netip.Addr, port string) (conn net.Conn, ip netip.Addr, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -172,7 +173,7 @@ func (b *AddressBook) race(ctx context.Context, ips []netip.Addr, port string) (
 	return conn, ip, nil
 }
 
-// with calls f on a name that has been dialed before.
+// with calls f on the entry for addr under the lock. It does nothing if addr was never dialed.
 func (b *AddressBook) with(addr string, f func(*addresses)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -181,17 +182,17 @@ func (b *AddressBook) with(addr string, f func(*addresses)) {
 	}
 }
 
-// ConnectedFrom says where the peer has connected from.
+// ConnectedFrom records the IP address that the peer at addr has connected from.
 func (b *AddressBook) ConnectedFrom(addr string, ip netip.Addr) {
 	b.with(addr, func(a *addresses) { a.source = ip })
 }
 
-// Reported says where another member reaches the peer.
+// Reported records the IP address at which another member reaches the peer.
 func (b *AddressBook) Reported(addr string, ip netip.Addr) {
 	b.with(addr, func(a *addresses) { a.reported = ip })
 }
 
-// Failed says that the peer did not answer. Its address may belong to another host by now.
+// Failed records that the peer did not answer. Its IP address may belong to another host by now.
 func (b *AddressBook) Failed(addr string) {
 	b.with(addr, func(a *addresses) {
 		if a.good.IsValid() {
