@@ -7,9 +7,9 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// admit has the leader look at a node that says hello. It takes the disk of a
-// member that was announced in, replicates addresses that have changed, and
-// returns why it refuses any other node, and whether that is final.
+// admit runs on the leader for each hello (hello.go), and decides whether its sender may be in the cluster. A member
+// that was added but has not joined yet becomes a learner, and a member's changed addresses are replicated. For any
+// other node, admit returns the reason for the refusal; final tells a node without data to stop.
 func (n *Node) admit(v *view, h *hello) (refused string, final bool) {
 	now := state.Member{Name: h.Node, ID: h.ID, Peer: h.Peer, Client: h.Client}
 	m, listed := v.named(h.Node)
@@ -31,26 +31,26 @@ func (n *Node) admit(v *view, h *hello) (refused string, final bool) {
 	case m.ID == 0:
 		n.inbox.call(func(c *core.Core) {
 			if is, ok := c.Machine().Named(now.Name); ok && is.ID == 0 {
-				_ = c.AddLearner(now) // asked again at the next hello
+				_ = c.AddLearner(now) // the next hello retries
 			}
 		})
 	}
 	return "", false
 }
 
-// maybeUpdate replicates what has changed of a member. The leader calls it.
+// maybeUpdate proposes a member's new addresses, if they have changed and are valid. Only the leader calls it.
 func (n *Node) maybeUpdate(was, now state.Member) {
 	if now == was || now.Validate() != nil || checkAddr("peer", now.Peer) != nil || checkClientAddr("client", now.Client) != nil {
 		return
 	}
 	n.inbox.call(func(c *core.Core) {
 		if is, ok := c.Machine().Member(now.ID); ok && is == was {
-			_ = c.SetMember(now) // asked again at the next hello
+			_ = c.SetMember(now) // the next hello retries
 		}
 	})
 }
 
-// updateOwnMember replicates what has changed of this node itself, if it leads.
+// updateOwnMember replicates the leader's own changed addresses, because the leader sends no hello to itself.
 func (n *Node) updateOwnMember() {
 	if v := n.view.Load(); v.Role != core.Follower {
 		if m, ok := v.member(n.id); ok {

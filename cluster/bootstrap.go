@@ -16,18 +16,17 @@ import (
 	"ticketing.example/internal/statedir"
 )
 
-// missingAfter is how long a node must have been out of reach until
-// CLUSTER_FOUND=true founds a cluster without it.
+// missingAfter is how long a node must be unreachable before a forced bootstrap (Config.Found) proceeds without it.
 const missingAfter = 3 * time.Second
 
-// checkBootstrap guards a node that has no cluster yet against forgetting earlier locks and tokens. It
-// returns an error if the node must not start, and a reason if it may only join an existing cluster.
+// checkBootstrap keeps a node without cluster data from bootstrapping a cluster that would forget earlier locks and
+// tokens. It returns an error if the node must not start, and a reason if it may only join an existing cluster.
 func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err error) {
 	if err := storage.CheckFinished(c.Dir, k); err != nil || !k.IsBlank() {
 		return "", err
 	}
 	dirs := []string{c.Dir}
-	if c.StateDir != "" { // the image sets /data, and single.yaml /data/state
+	if c.StateDir != "" { // the container image sets /data, and single.yaml sets /data/state
 		dirs = append(dirs, c.StateDir, filepath.Join(c.StateDir, "state"))
 	}
 	for _, dir := range dirs {
@@ -49,16 +48,17 @@ func (c *Config) checkBootstrap(k *storage.Contents) (noBootstrap string, err er
 	return noBootstrap, nil
 }
 
-// maybeBootstrap founds a new cluster if none of CLUSTER_PEERS has data. All of them
-// must say so: one that does not answer may have the data of the cluster, and
-// hold locks. The node whose name comes first does it for all.
+// maybeBootstrap bootstraps a new cluster once every node of CLUSTER_PEERS has answered a hello and reported
+// that it has no data. All must answer, because an unreachable node may have the data of an existing cluster,
+// with held locks. A forced bootstrap needs only a quorum. Just one node acts: the first by name, or the
+// first of those that force the bootstrap. The others then get its snapshot through Raft.
 func (l *links) maybeBootstrap() {
 	n := l.node
 	if len(n.view.Load().Members) != 0 {
 		return
 	}
 	if n.cfg.Join {
-		if time.Since(n.started) >= missingAfter { // most have joined by then
+		if time.Since(n.started) >= missingAfter { // a successful join usually takes less time
 			l.logWaitReason("this node has no data, and CLUSTER_JOIN=true: it needs another node of CLUSTER_PEERS that is a running member; " +
 				"if it has lost its data, stop it and see docs/operating/recover.md")
 		}
@@ -70,8 +70,8 @@ func (l *links) maybeBootstrap() {
 	}
 	first := max(n.cfg.FirstToken, 1)
 	var members []state.Member
-	var missing, bootstrappers []string // names
-	otherForces := false                // CLUSTER_FOUND is set there
+	var missing, bootstrappers []string // node names
+	otherForces := false                // another node forces the bootstrap
 	for _, p := range sortedByName(n.cfg.Peers) {
 		if p.Name == n.cfg.Node {
 			members = append(members, state.Member{Name: p.Name, ID: n.id, Peer: p.Addr, Client: n.cfg.Client})
@@ -90,7 +90,7 @@ func (l *links) maybeBootstrap() {
 			l.logWaitReason("CLUSTER_NAME=%q, but node %s is of cluster %q", n.cfg.Cluster, p.Name, info.Cluster)
 			return
 		case info.hasMember(n.id):
-			return // it is being founded, with this node
+			return // another node has already bootstrapped a cluster that includes this one
 		case !info.Empty:
 			l.logWaitReason("node %s has the data of a cluster; this node waits for its leader: start the nodes that have data", p.Name)
 			return
@@ -114,7 +114,7 @@ func (l *links) maybeBootstrap() {
 	}
 	switch {
 	case !n.cfg.Found && otherForces:
-		return // another node was told to found it
+		return // the node that forces the bootstrap performs it
 	case len(missing) > 0 && !n.cfg.Found:
 		l.logWaitReason("a new cluster needs all nodes of CLUSTER_PEERS, and %s cannot be reached: start what is missing;"+
 			" if its data is lost for good, set CLUSTER_FORCE_BOOTSTRAP=true on the other nodes", strings.Join(missing, ", "))
@@ -134,8 +134,8 @@ func (l *links) maybeBootstrap() {
 	n.inbox.call(func(c *core.Core) { c.Found(start) })
 }
 
-// genesis is the snapshot that a cluster begins with. Members whose disk is not
-// known have no vote until they come.
+// genesis returns a cluster's first snapshot. A member whose node ID is still unknown (0) gets no vote until
+// it joins.
 func genesis(seed state.Seed, members []state.Member) (*raftpb.Snapshot, error) {
 	m, err := state.NewFrom(seed)
 	if err != nil {

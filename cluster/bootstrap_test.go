@@ -13,7 +13,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// A new cluster is founded by one node, when no other node can have the data of a cluster.
+// A new cluster is bootstrapped by one node, when no other node can have the data of a cluster.
 func TestBootstrap(t *testing.T) {
 	n := byHand(t)
 	l, settings := n.links, n.cfg

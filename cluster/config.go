@@ -11,37 +11,37 @@ import (
 	"time"
 )
 
-// Config is what a node is made with. The comments name the settings.
+// Config configures a node. The field comments name the corresponding server settings.
 type Config struct {
-	Node    string // CLUSTER_NODE_ID: the node's name, never another node's
-	Cluster string // CLUSTER_NAME: what nodes of different clusters are told apart by
-	Peers   []Peer // CLUSTER_PEERS: the first members; for a node that joins, some members
-	Listen  string // CLUSTER_LISTEN: host:port for the other nodes; empty: as in Peers
-	Client  string // CLUSTER_ADVERTISE_CLIENT: host:port that clients are sent to
-	Dir     string // CLUSTER_DATA_DIR: made if it is not there
+	Node    string // CLUSTER_NODE_ID: the node's unique name
+	Cluster string // CLUSTER_NAME: nodes with different cluster names reject each other
+	Peers   []Peer // CLUSTER_PEERS: the initial members, or some members if Join is set
+	Listen  string // CLUSTER_LISTEN: host:port for the other nodes; empty means the address in Peers
+	Client  string // CLUSTER_ADVERTISE_CLIENT: host:port that clients are redirected to
+	Dir     string // CLUSTER_DATA_DIR: created if missing
 	Join    bool   // CLUSTER_JOIN: a node without data waits to be added to a running cluster
-	Found   bool   // CLUSTER_FOUND: nodes without data found a cluster though some of Peers are missing
+	Found   bool   // CLUSTER_FORCE_BOOTSTRAP: bootstrap even if a minority of Peers is unreachable
 
-	StateDir string // STATE_DIR: no cluster is bootstrapped while a single node has state there, or in Dir
+	StateDir string // STATE_DIR: a single node's state there, or in Dir, prevents a bootstrap
 
 	CertFile, KeyFile, CAFile string // CLUSTER_TLS_*: all or none
-	AllowInsecure             bool   // ALLOW_INSECURE: no TLS between nodes on other than loopback addresses
+	AllowInsecure             bool   // ALLOW_INSECURE: permits peer traffic without TLS on non-loopback addresses
 
-	FirstToken uint64        // FIRST_TOKEN: of a new cluster, which takes the highest of its nodes; 0: 1
-	Slot       *uint8        // V3_SLOT; nil: a founder's position in Peers, else a vacant slot
+	FirstToken uint64        // FIRST_TOKEN: a new cluster starts at the highest value among its nodes; 0 means 1
+	Slot       *uint8        // V3_SLOT (slots.go); nil means an initial member's index in Peers, or else a vacant slot
 	Auth       bool          // clients need a secret; members compare this and MaxHold
 	MaxHold    time.Duration // MAX_HOLD
 
 	AdminRequireToken, ClientTLS string // only compared between members, as in replica.Settings
 
-	Loops         int          // loops that submit turns
-	SnapshotEvery uint64       // entries between two snapshots; 0: 20,000
-	Logger        *slog.Logger // nil: nothing is logged
+	Loops         int          // number of event loops that call Submit
+	SnapshotEvery uint64       // entries between two snapshots; 0 means 20,000
+	Logger        *slog.Logger // nil disables logging
 
-	requestTimeout, diskCheckTimeout time.Duration // tests set them; 0: the constants of these names
+	requestTimeout, diskCheckTimeout time.Duration // test overrides; 0 means the constant of the same name
 }
 
-// Peer is a node and where the others reach it.
+// Peer is a node's name and the address at which the other nodes reach it.
 type Peer struct {
 	Name string
 	Addr string // host:port
@@ -51,10 +51,10 @@ const (
 	maxName = 64  // bytes of a node's or a cluster's name
 	maxAddr = 255 // bytes of an address
 
-	maxClientAddr = 191 // bytes of the address that M and L name (protocol.md §1.2)
+	maxClientAddr = 191 // bytes of the address in the redirect frames M and L (§1.2)
 )
 
-// ParsePeers reads CLUSTER_PEERS: name=host:port, several with commas.
+// ParsePeers parses CLUSTER_PEERS, a comma-separated list of name=host:port.
 func ParsePeers(text string) ([]Peer, error) {
 	var peers []Peer
 	for _, item := range strings.Split(text, ",") {
@@ -67,8 +67,7 @@ func ParsePeers(text string) ([]Peer, error) {
 	return peers, nil
 }
 
-// Validate reports the first setting that cannot be, with its value and what is
-// allowed.
+// Validate reports the first invalid setting, with its value and the allowed values.
 func (c *Config) Validate() error {
 	if err := checkName("CLUSTER_NODE_ID", c.Node); err != nil {
 		return err
@@ -134,12 +133,11 @@ func (c *Config) checkPeers() error {
 	return nil
 }
 
-// sortedByName returns the peers in the order of their names.
 func sortedByName(peers []Peer) []Peer {
 	return slices.SortedFunc(slices.Values(peers), func(a, b Peer) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// peersText is CLUSTER_PEERS, alike on all nodes that have the same.
+// peersText returns CLUSTER_PEERS in a canonical order, so that nodes can compare it.
 func (c *Config) peersText() string {
 	var text []string
 	for _, p := range sortedByName(c.Peers) {
@@ -148,7 +146,7 @@ func (c *Config) peersText() string {
 	return strings.Join(text, ",")
 }
 
-// peerAddr is where the others reach this node.
+// peerAddr returns the address at which the other nodes reach this one.
 func (c *Config) peerAddr() string {
 	for _, p := range c.Peers {
 		if p.Name == c.Node {
@@ -197,6 +195,6 @@ func isLoopback(addr string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// Processors is how many processors (GOMAXPROCS) a node needs beside those of its event loops:
-// one for the goroutine that drives it.
+// Processors is how many CPUs (GOMAXPROCS) a node needs in addition to those of its event loops: one for the
+// Raft goroutine.
 const Processors = 1

@@ -13,7 +13,7 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// Fault is an error of a node's disk. The node has stopped, and the others go on without it.
+// Fault is a fatal disk error. The node has stopped, and the other members continue without it.
 type Fault storage.Fault
 
 func (f *Fault) Error() string { return (*storage.Fault)(f).Error() }
@@ -21,7 +21,7 @@ func (f *Fault) Error() string { return (*storage.Fault)(f).Error() }
 // Unwrap returns the cause.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// exportFault gives an error of the disk the type that other modules can name.
+// exportFault converts the internal storage.Fault into a Fault, which other modules can name.
 func exportFault(err error) error {
 	if f, ok := errors.AsType[*storage.Fault](err); ok {
 		return (*Fault)(f)
@@ -50,7 +50,7 @@ func newIdentity(cfg *Config) storage.Identity {
 	return storage.NewIdentity(cfg.Cluster, cfg.Node, new(cfg.initialSlot()))
 }
 
-// openData reads what was kept, or makes a disk without data.
+// openData opens the data directory, or initializes an empty one with a new node ID, and creates the core.
 func (n *Node) openData() error {
 	var k *storage.Contents
 	lock, err := storage.Lock(n.cfg.Dir)
@@ -65,7 +65,7 @@ func (n *Node) openData() error {
 		if n.identity, err = storage.ReadIdentity(k.Metadata, n.cfg.Dir, n.cfg.Cluster, n.cfg.Node); err == nil {
 			n.noBootstrap, err = n.cfg.checkBootstrap(k)
 		}
-		n.checkingDisk.Store(true)
+		n.checkingDisk.Store(true) // existing data may be an old copy (diskcheck.go)
 		if n.cfg.Found && !k.IsBlank() {
 			n.log.Warn("remove CLUSTER_FORCE_BOOTSTRAP: the cluster exists, and nodes that lose their data would bootstrap a second one")
 		}
@@ -74,7 +74,7 @@ func (n *Node) openData() error {
 			return err
 		}
 		n.identity = newIdentity(&n.cfg)
-		metadata, _ := json.Marshal(n.identity) // numbers and texts
+		metadata, _ := json.Marshal(n.identity) // cannot fail for numbers and strings
 		if n.disk, err = storage.Create(n.cfg.Dir, metadata, n.log); err != nil {
 			return err
 		}
@@ -95,7 +95,7 @@ func (n *Node) openData() error {
 	return err
 }
 
-// newCore makes the core of what was kept.
+// newCore creates the Raft core and the peer table from the stored data.
 func (n *Node) newCore(k *storage.Contents) error {
 	log, machine, err := k.Load()
 	if err != nil {
@@ -120,9 +120,9 @@ func (n *Node) newCore(k *storage.Contents) error {
 	return err
 }
 
-// save writes what the core needs on the disk. A hard state that only moves the commit index
-// waits for the next write, unless it says which members there are: after a restart a node knows
-// them as of the index on its disk.
+// save writes the entries and the hard state of r to the WAL. A hard state that only advances the commit
+// index is deferred to the next write, unless members reports a membership change: a restarted node knows the
+// members only as of the commit index on its disk.
 func (n *Node) save(r *core.Ready, members bool) error {
 	n.sinceSnapshot.add(r.Entries)
 	if !raft.IsEmptyHardState(r.HardState) {
@@ -143,8 +143,8 @@ func (n *Node) save(r *core.Ready, members bool) error {
 	return err
 }
 
-// maybeSnapshot begins to write a snapshot when the log has grown enough. The
-// state is put into bytes at once and written beside the passes.
+// maybeSnapshot starts a snapshot when the log has grown enough. The state is serialized at once, and written
+// to disk in the background.
 func (n *Node) maybeSnapshot() error {
 	if n.snapshotting || n.core.Machine().Index() < n.snapshotIndex+n.cfg.SnapshotEvery && n.sinceSnapshot.bytes < snapshotBytes {
 		return nil
@@ -155,7 +155,7 @@ func (n *Node) maybeSnapshot() error {
 	if err != nil || s == nil {
 		return err
 	}
-	if n.unsavedHardState != nil { // a log must not know a snapshot of an entry that it does not know to be agreed on
+	if n.unsavedHardState != nil { // the WAL must not record a snapshot beyond its own commit index
 		if err := n.write(func() error { return n.disk.Save(n.unsavedHardState, nil) }); err != nil {
 			return err
 		}
@@ -169,7 +169,8 @@ func (n *Node) maybeSnapshot() error {
 	return nil
 }
 
-// snapshotSaved lets go of what a snapshot on the disk has made superfluous.
+// snapshotSaved compacts the in-memory log once the snapshot at index is on disk. It retains the last keep
+// entries before index for lagging followers.
 func (n *Node) snapshotSaved(index, keep uint64, err error) {
 	n.snapshotting = false
 	if err != nil {

@@ -112,7 +112,7 @@ func TestEntriesMembersAndVotesAreSynced(t *testing.T) {
 	}
 	n.passes(t)
 	if err := n.core.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: &n.id, Term: new(n.core.Term() + 1),
-		Index: new(n.core.Commit()), LogTerm: new(n.core.Term()), Context: []byte("CampaignTransfer")}); err != nil { // the lead is handed over
+		Index: new(n.core.Commit()), LogTerm: new(n.core.Term()), Context: []byte("CampaignTransfer")}); err != nil { // leadership is transferred
 		t.Fatal(err)
 	}
 	synced("the vote")

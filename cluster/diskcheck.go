@@ -9,20 +9,20 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// diskCheckTimeout is how long a node that starts waits for members that do not
-// answer.
+// diskCheckTimeout is how long a starting node waits for members that do not answer.
 const diskCheckTimeout = 2 * time.Second
 
-// maybeFinishDiskCheck lets a node with data vote when the other members have confirmed
-// that they have seen no later state of its disk. A disk that is an old copy, or
-// that lost its last writes, has forgotten what the node promised; its vote could
-// undo what was agreed on.
+// maybeFinishDiskCheck lets a restarted node take part in Raft once no peer has seen a later state of its
+// disk. Peers report what they have seen in their hello answers. A disk that is an old copy, or that lost its
+// last writes, has forgotten votes and acknowledgements, so its vote could undo committed entries. Such a
+// node stops, as does one that finds a rival cluster (successor.go).
 func (l *links) maybeFinishDiskCheck() {
 	n := l.node
 	if !n.checkingDisk.Load() {
 		return
 	}
-	// A member that has not joined knows nothing of this disk. One question shows whether it runs a rival cluster.
+	// A member that was added but has not joined knows nothing about this disk, so one failed hello ends the
+	// wait for it. That hello only checks whether it runs a rival cluster.
 	announced := func(p *peer) bool { return p.member.ID == 0 && p.failures > 0 && len(n.view.Load().Members) != 0 }
 	for _, p := range l.known {
 		switch seen := l.infoOf(p).Seen; {

@@ -1,16 +1,15 @@
-// Package cluster keeps several nodes of the server in agreement. It drives the consensus
-// (cluster/core) over a disk (cluster/internal/storage) and connections (cluster/internal/transport),
-// and decides who is a member.
+// Package cluster replicates the server's locks with Raft. It connects the Raft core (cluster/core) to the
+// disk (cluster/internal/storage) and the network (cluster/internal/transport), and manages membership.
 //
-// It decides nothing about locks: the leader's shards do, in package loop, and
-// the engine replicates what they decided and says when it has. Package
-// internal/node joins the two; cluster/replica is their contract.
+// It makes no decisions about locks. The leader's shards do, in package loop; this package replicates their
+// decisions and reports when they are committed. Package internal/node joins the two, and cluster/replica is
+// their contract. A citation such as §1.2 refers to docs/reference/protocol.md.
 //
 // Reading order:
 //
-//  1. config.go, node.go, data.go, inbox.go, view.go: the goroutine that drives a node, and how others reach it.
-//  2. notifier.go, growth.go: how the server learns that it leads, and when a snapshot is due.
-//  3. listen.go, silentconns.go, hello.go, peers.go, links.go, peerconn.go, legacy.go: how nodes find each other and connect.
+//  1. config.go, node.go, data.go, inbox.go, view.go: the Raft goroutine, and how other goroutines reach it.
+//  2. notifier.go, growth.go: how the server learns of leadership, and when a snapshot is due.
+//  3. listen.go, silentconns.go, hello.go, peers.go, links.go, peerconn.go, legacy.go: discovery and connections.
 //  4. bootstrap.go, admit.go, members.go, diskcheck.go: bootstrap and membership.
 //  5. settings.go, gate.go, slots.go, notes.go: what members must agree on.
 //  6. refusal.go: how a follower notices that the leader's process has died.

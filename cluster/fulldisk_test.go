@@ -84,7 +84,7 @@ func TestFullDiskStopsOneNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.start(name)
-			if s := r.same(); s.Keys < 2 || s.Term == term && s.Keys != n+2 { // a leader that loses the lead may lose grants
+			if s := r.same(); s.Keys < 2 || s.Term == term && s.Keys != n+2 { // a leader that loses leadership may lose grants
 				t.Errorf("%d keys after %d grants", s.Keys, n+2)
 			}
 		})

@@ -3,20 +3,19 @@ package cluster
 import "go.etcd.io/raft/v3/raftpb"
 
 const (
-	// A snapshot is made when the log has grown by so many entries, or by so many
-	// bytes: all of it is in memory until then.
+	// A snapshot is due when the log has grown by this many entries or bytes. Until then, the log stays in memory.
 	defaultSnapshotEvery = 20_000
 	snapshotBytes        = 64 << 20
 
-	// What stays in memory behind a snapshot, so that a node that was away for a
-	// moment needs none: so many entries, and about so many bytes.
+	// Up to this many entries, and about this many bytes, stay in memory after a snapshot, so that a follower
+	// that was briefly down can catch up without a snapshot.
 	keptEntries = 5_000
 	keptBytes   = 32 << 20
 
-	entryOverhead = 64 // of an entry besides its data, about
+	entryOverhead = 64 // approximate bytes per entry, excluding its data
 )
 
-// logGrowth is by how much the log has grown.
+// logGrowth measures the entries appended since the last snapshot.
 type logGrowth struct{ entries, bytes uint64 }
 
 func (g *logGrowth) add(entries []*raftpb.Entry) {
@@ -26,7 +25,7 @@ func (g *logGrowth) add(entries []*raftpb.Entry) {
 	}
 }
 
-// entriesToKeep returns how many of the entries are worth keeping.
+// entriesToKeep returns how many entries to retain after a snapshot. every is Config.SnapshotEvery.
 func (g *logGrowth) entriesToKeep(every uint64) uint64 {
 	kept := min(keptEntries, every)
 	if g.bytes > keptBytes {

@@ -12,45 +12,59 @@ import (
 	"ticketing.example/cluster/core"
 )
 
-// The driving goroutine writes to the disk itself, which saves two goroutine switches per grant.
-// When a write is slow, a stand-in goroutine takes over the wires and keeps heartbeats going.
+// Heartbeats during a slow write.
+//
+// The Raft goroutine writes to the disk itself, which saves two goroutine switches per grant. While it is
+// blocked in a write, it neither sends nor answers heartbeats. A slow fsync would therefore look like a dead
+// node, and cause elections that do not help if all disks are slow.
+//
+// So a second goroutine, the heartbeater, takes over the peer connections once per tick during a slow write.
+// On a leader it sends heartbeats. On a follower it answers them, and tells a candidate that its vote is
+// still being written. It sends only messages that promise nothing about the disk (core/keepalive.go). All
+// other received messages stay queued for the Raft goroutine.
+//
+// The heartbeater must not hide a bad disk, so it goes silent after hungWriteTimeout. On a leader it goes
+// silent sooner, after leaderWriteTimeout, and the followers then elect another leader.
+//
+// The two goroutines never use the core or the connections at the same time. The heartbeater touches them
+// only while it holds writeMonitor.mu and a write is in flight, and Node.write needs that mutex to return.
 
 const (
 	heartbeatInterval = core.TickMillis * time.Millisecond
 
-	// hungWriteTimeout is after how long a write counts as hung, and the node falls silent.
+	// hungWriteTimeout is how long a write may take before any node goes silent.
 	hungWriteTimeout = 10 * time.Second
 
-	// slowWriteFactor is how many times longer a leader's write may take than its recent writes, and than
-	// the same write on a quorum of followers. So a leader is replaced if its disk stalls or is the only
+	// slowWriteFactor is how many times longer a leader's write may take than its slowest recent write, and
+	// than the same write on a quorum of followers. So a leader is replaced if its disk stalls or is the only
 	// slow one, and stays if no other leader would be faster.
 	slowWriteFactor = 3
 
-	// A write that takes minStall is a stall: it could cause an election. If another voter has had one
-	// within stallWindow, an election may find no better leader. Then this one sends heartbeats until it
+	// A write that takes minStall is a stall: it is long enough to cause an election. If another voter has stalled
+	// within stallWindow, an election may find no better leader. The leader then keeps sending heartbeats until it
 	// has lagged behind its followers for maxDiskLag, and chooses its successor itself (slowdisk.go).
 	minStall    = 400 * time.Millisecond
 	stallWindow = time.Minute
 	maxDiskLag  = 3 * time.Second
 
-	// maxLagGap is the longest time between two slow writes that counts as lag. So under light load, too,
-	// a slow disk is replaced in time.
+	// maxLagGap is the longest idle time between two slow writes that still counts as lag, so that a slow
+	// disk is also replaced promptly under light load.
 	maxLagGap = 2 * time.Second
 )
 
-// writeMonitor lends the driving goroutine's fields to the stand-in: it may use them while it holds
-// mu and began is set.
+// writeMonitor tracks the disk write in flight, and the disk's recent stalls and lag. The heartbeater may use
+// the Raft goroutine's fields of Node while it holds mu and began is set.
 type writeMonitor struct {
 	mu         sync.Mutex
-	began      time.Time
-	ended      time.Time     // the write before
-	quorumTook time.Duration // that a quorum of followers took for this write; 0: they are not done
-	begun      chan struct{} // holds one: a write has begun since the stand-in last looked
+	began      time.Time     // start of the write in flight; zero if there is none
+	ended      time.Time     // end of the previous write
+	quorumTook time.Duration // time that a quorum of followers needed for this write; 0 until they finish
+	begun      chan struct{} // wakes the heartbeater when a write begins
 
-	// Any goroutine.
-	lastStall atomic.Pointer[time.Time]    // when a stall was last seen; nil: never
-	stalls    atomic.Pointer[stallHistory] // nil: none yet
-	lag       atomic.Int64                 // ns in the latest writes in a row that a quorum of followers did much faster
+	// Any goroutine may read these fields.
+	lastStall atomic.Pointer[time.Time]    // nil before the first stall
+	stalls    atomic.Pointer[stallHistory] // nil before the first stall
+	lag       atomic.Int64                 // ns spanned by the latest consecutive writes that a quorum of followers did much faster
 }
 
 func (w *writeMonitor) begin(now time.Time) {
@@ -74,7 +88,7 @@ func (w *writeMonitor) end(now time.Time) {
 	w.began, w.ended = time.Time{}, now
 }
 
-// maybeNoteStall records the present write if it is a stall by now. The caller holds mu.
+// maybeNoteStall records the write in flight as a stall once it has taken minStall. The caller holds mu.
 func (w *writeMonitor) maybeNoteStall(now time.Time) {
 	if now.Sub(w.began) >= minStall {
 		w.stalls.Store(new(w.history().with(stall{w.began, now})))
@@ -95,7 +109,7 @@ func (w *writeMonitor) stalledRecently() bool {
 	return at != nil && time.Since(*at) < stallWindow
 }
 
-// write calls f, which uses the disk and neither the core nor the wires.
+// write runs the disk operation f under the heartbeater's watch. f must not use the core or the peer connections.
 func (n *Node) write(f func() error) error {
 	n.writing.begin(time.Now())
 	select {
@@ -106,7 +120,7 @@ func (n *Node) write(f func() error) error {
 	return f()
 }
 
-// runHeartbeater runs until the node stops. It sleeps while nothing is written.
+// runHeartbeater runs until the node stops. It sleeps while no write is in flight.
 func (n *Node) runHeartbeater() {
 	defer n.stopOnPanic()
 	for {
@@ -132,7 +146,7 @@ func (w *writeMonitor) active() bool {
 	return !w.began.IsZero()
 }
 
-// leaderWriteTimeout returns for how long a leader sends heartbeats during the present write.
+// leaderWriteTimeout returns how long a leader keeps sending heartbeats during the write in flight.
 func (n *Node) leaderWriteTimeout() time.Duration {
 	timeout := slowWriteFactor * min(slices.Max(n.meter.recentSyncs[:]), cmp.Or(n.writing.quorumTook, hungWriteTimeout))
 	peers := n.peers.Load()
@@ -144,6 +158,7 @@ func (n *Node) leaderWriteTimeout() time.Duration {
 	return timeout
 }
 
+// maybeKeepAlive sends and answers one round of heartbeats, if the write in flight is slow but has not timed out.
 func (n *Node) maybeKeepAlive() {
 	n.writing.mu.Lock()
 	defer n.writing.mu.Unlock()

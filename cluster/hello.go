@@ -21,16 +21,17 @@ import (
 	"ticketing.example/internal/sys"
 )
 
-// Nodes ask each other who they are: often, so that an answer also shows that the other can be reached.
+// Each node regularly posts a hello to every peer, over HTTP and outside Raft. The request and the answer describe
+// their senders: identity, settings, progress and disk health. An answer also shows that the peer is reachable.
 
 const (
 	helloPath = "/ticketing/hello"
 	maxHello  = 64 << 10
 
-	redialInterval = 30 * time.Second // so that a bad certificate shows before a wire needs it
+	redialInterval = 30 * time.Second // redialing reveals a bad certificate before Raft needs a new connection
 )
 
-// hello is what a node says of itself.
+// hello is a node's description of itself.
 type hello struct {
 	Cluster          string `json:"cluster"`
 	Node             string `json:"node"`
@@ -38,55 +39,56 @@ type hello struct {
 	Peer             string `json:"peer"`
 	Client           string `json:"client"`
 	Peers            string `json:"peers"` // CLUSTER_PEERS
-	Empty            bool   `json:"empty"` // it has no data of any cluster
-	ForceBootstrap   bool   `json:"found"` // CLUSTER_FOUND
-	CheckingDisk     bool   `json:"waits"` // it asks how far its own disk must be
-	Term             uint64 `json:"term"`  // that its disk was in when it started
-	SupportsPeerConn bool   `json:"wire"`  // it understands wires
+	Empty            bool   `json:"empty"` // the node has no cluster data
+	ForceBootstrap   bool   `json:"found"` // CLUSTER_FORCE_BOOTSTRAP
+	CheckingDisk     bool   `json:"waits"` // the node requests helloAnswer.Seen (diskcheck.go)
+	Term             uint64 `json:"term"`  // the term on the node's disk at startup
+	SupportsPeerConn bool   `json:"wire"`
 
-	Format     int               `json:"format,omitempty"` // the highest record format that it can apply
+	Format     int               `json:"format,omitempty"` // the newest record format that the node can apply
 	Settings   *replica.Settings `json:"settings,omitempty"`
 	Slot       *uint8            `json:"slot,omitempty"`
-	SlotChosen bool              `json:"slot_chosen,omitempty"` // by maybeChooseSlot
+	SlotChosen bool              `json:"slot_chosen,omitempty"` // maybeChooseSlot picks the slot, not the settings
 	FirstToken uint64            `json:"first_token,string"`
-	Started    int64             `json:"started,string"` // tells its processes apart
+	Started    int64             `json:"started,string"` // start time, which distinguishes the node's processes
 
-	Supersedes  []uint64 `json:"supersedes,omitempty"`   // as in storage.Notes
-	NoBootstrap string   `json:"no_bootstrap,omitempty"` // as in Node
+	Supersedes  []uint64 `json:"supersedes,omitempty"`   // see storage.Notes
+	NoBootstrap string   `json:"no_bootstrap,omitempty"` // see Node.noBootstrap
 	ReloadError string   `json:"reload_error,omitempty"` // see ReportReload
 
-	SecretShare []byte                `json:"secret_share,omitempty"` // of secrets
+	SecretShare []byte                `json:"secret_share,omitempty"` // lets members compare client secrets without revealing them
 	secrets     *credentials.Comparer // not sent
 
-	Sync    time.Duration  `json:"sync"`              // how long its disk takes for a write, as a rule
-	Stalls  bool           `json:"stalls,omitempty"`  // its disk has stalled lately
-	Stalled *time.Duration `json:"stalled,omitempty"` // for how long within stallWindow; nil up to release 0.4.0
+	Sync    time.Duration  `json:"sync"`              // median duration of a disk write
+	Stalls  bool           `json:"stalls,omitempty"`  // the disk has stalled within stallWindow
+	Stalled *time.Duration `json:"stalled,omitempty"` // stalled time within stallWindow; nil up to release 0.4.0
 	Disk    diskSpace      `json:"disk"`
 }
 
 func (h *hello) isLegacy() bool { return h.Format == 0 }
 
-// helloAnswer is what the other says to that.
+// helloAnswer is the reply to a hello: the answering node's own hello, and its view of the cluster and of the
+// requester.
 type helloAnswer struct {
 	hello
-	Refused   string         `json:"refused,omitempty"` // why, and what to do
-	Final     bool           `json:"final,omitempty"`   // a node without data must stop
+	Refused   string         `json:"refused,omitempty"` // why the requester is rejected, and what to do
+	Final     bool           `json:"final,omitempty"`   // the refusal stops a requester that has no data
 	Applied   uint64         `json:"applied"`
 	Members   []state.Member `json:"members"`
-	MembersAt uint64         `json:"members_at"` // the entry that they are of: Applied may be later
-	Seen      core.Position  `json:"seen"`       // how far the disk of the node that asks is at least
+	MembersAt uint64         `json:"members_at"` // the log index that Members reflects; Applied may be later
+	Seen      core.Position  `json:"seen"`       // the position that the requester's disk must have reached
 
-	Traits map[uint64]storage.Traits `json:"traits,omitempty"` // of the members
+	Traits map[uint64]storage.Traits `json:"traits,omitempty"` // each member's format and slot, by ID
 
-	SecretProof   []byte `json:"secret_proof,omitempty"` // for the SecretShare of the member that asks
-	secretsDiffer bool   // not sent: ask has found that the proof differs from its own
+	SecretProof   []byte `json:"secret_proof,omitempty"` // answers the requester's SecretShare
+	secretsDiffer bool   // not sent; sendHello sets it if SecretProof does not match
 
-	Connected  []uint64              `json:"wired,omitempty"`      // members that it has a wire to
-	Reaches    map[string]netip.Addr `json:"reaches,omitempty"`    // where it reaches peers that have a DNS name
-	Unresolved bool                  `json:"unresolved,omitempty"` // its DNS does not lead to the node that asks
+	Connected  []uint64              `json:"wired,omitempty"`      // voters that the node has a peer connection to
+	Reaches    map[string]netip.Addr `json:"reaches,omitempty"`    // working IP addresses of peers that have a DNS name
+	Unresolved bool                  `json:"unresolved,omitempty"` // the node's DNS does not resolve to the requester
 }
 
-// hasMember reports whether a disk is a member, as far as the answering node knows.
+// hasMember reports whether the answering node knows id as a member.
 func (a *helloAnswer) hasMember(id uint64) bool { return (&view{Members: a.Members}).isMember(id) }
 
 func (n *Node) hello() hello {
@@ -102,7 +104,6 @@ func (n *Node) hello() hello {
 	}
 }
 
-// handleHello answers another node.
 func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 	var h hello
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxHello)).Decode(&h); err != nil {
@@ -124,7 +125,7 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 		a.Refused = fmt.Sprintf("CLUSTER_NAME=%q, but node %s is of cluster %q", h.Cluster, n.cfg.Node, n.cfg.Cluster)
 	case slices.Contains(a.Supersedes, h.ID):
 		a.Refused, a.Final = errSuperseded("CLUSTER_DATA_DIR", n.cfg.Node).Error(), true
-	case v.Role == core.Leading: // it has applied all that was agreed on before
+	case v.Role == core.Leading: // only a serving leader is sure to know all committed members
 		a.Refused, a.Final = n.admit(v, &h)
 	}
 	if h.CheckingDisk {
@@ -134,11 +135,11 @@ func (n *Node) handleHello(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(a) // the other asks again
+	_ = json.NewEncoder(w).Encode(a) // the requester retries
 }
 
-// exchangeAddresses notes where a member asks from, and tells it where the others are. So nodes
-// with new addresses find each other while DNS still has the old ones.
+// exchangeAddresses records the IP address that a member's hello came from, and tells the member where the
+// others are. This lets nodes with new addresses find each other while DNS still has the old ones.
 func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string, a *helloAnswer) {
 	book := n.links.book
 	if source, err := netip.ParseAddrPort(from); err == nil {
@@ -153,14 +154,14 @@ func (n *Node) exchangeAddresses(v *view, m state.Member, h *hello, from string,
 	}
 }
 
-// helloClient returns a client for one peer that keeps its connection. A host that has vanished is
-// noticed as soon as by a new connection.
+// helloClient returns an HTTP client that keeps its connection to one peer. Its TCP user timeout equals the
+// dial timeout, so it detects a vanished host as quickly as a new connection would.
 func (l *links) helloClient() *http.Client {
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := l.book.Dial(ctx, network, addr)
 		if tcp, ok := conn.(*net.TCPConn); ok {
 			if raw, err := tcp.SyscallConn(); err == nil {
-				_ = sys.SetUserTimeout(raw, dialTimeout) // else tcpUserTimeout stays
+				_ = sys.SetUserTimeout(raw, dialTimeout) // on failure, tcpUserTimeout still applies
 			}
 		}
 		return conn, err
@@ -170,8 +171,8 @@ func (l *links) helloClient() *http.Client {
 	}}
 }
 
-// maybeRedial has the next hello use a new connection, unless all is well with the peer. Only dialing
-// tries other addresses, asks DNS and checks certificates.
+// maybeRedial makes the next hello use a new connection if the peer is not healthy, or after redialInterval.
+// Only dialing tries other addresses, queries DNS and checks certificates.
 func (l *links) maybeRedial(p *peer) {
 	id, addr := p.member.ID, p.member.Peer
 	steady := l.infoOf(p).ID == id && l.node.isConnected(id) && (transport.IsLiteral(addr) || l.book.InDNS(addr))
@@ -181,7 +182,7 @@ func (l *links) maybeRedial(p *peer) {
 	}
 }
 
-// sendHello asks one node.
+// sendHello posts h to the node at the URL base, and returns its answer.
 func sendHello(ctx context.Context, client *http.Client, base string, h hello) (a helloAnswer, err error) {
 	body, err := json.Marshal(h)
 	if err != nil {
@@ -199,7 +200,7 @@ func sendHello(ctx context.Context, client *http.Client, base string, h hello) (
 	if resp.StatusCode != http.StatusOK {
 		return a, fmt.Errorf("answered %s", resp.Status)
 	}
-	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxHello)); err == nil { // to its end, to keep the connection
+	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxHello)); err == nil { // reading to EOF keeps the connection reusable
 		err = json.Unmarshal(body, &a)
 	}
 	a.secretsDiffer = a.SecretProof != nil && !bytes.Equal(a.SecretProof, h.secrets.Proof(a.SecretShare))

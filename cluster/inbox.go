@@ -10,21 +10,21 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// maxMessages bounds the messages that wait for a pass. More are dropped: raft
-// sends again what matters.
+// maxMessages bounds the Raft messages that wait to be processed. Further ones are dropped, and Raft retransmits.
 const maxMessages = 8192
 
-// inbox is what came in since the last pass, from any goroutine.
+// inbox passes work from any goroutine to the Raft goroutine (Node.drive), which takes all of it at once.
 type inbox struct {
 	mu       sync.Mutex
 	pending  arrivals
-	limit    int    // messages
-	wake     func() // signaled when something is put in; nil: the node has ended
-	signaled bool   // wake was called since the last take: one signal is enough
+	limit    int    // maximum number of pending messages
+	wake     func() // wakes the Raft goroutine; nil after close
+	signaled bool   // wake was called since the last take
 }
 
+// arrivals is the content of an inbox.
 type arrivals struct {
-	turns    []replica.Turn
+	turns    []replica.Turn // decisions of the event loops, to be proposed
 	messages []*raftpb.Message
 	calls    []func(*core.Core)
 	conns    []*transport.PeerConn
@@ -32,7 +32,7 @@ type arrivals struct {
 
 func newInbox(wake func()) *inbox { return &inbox{wake: wake, limit: maxMessages} }
 
-// signal wakes the node. The caller holds mu, so that the descriptor is not closed.
+// signal wakes the Raft goroutine. The caller holds mu, so that wake's descriptor cannot be closed meanwhile.
 func (b *inbox) signal() {
 	if !b.signaled && b.wake != nil {
 		b.signaled = true
@@ -47,7 +47,7 @@ func (b *inbox) addTurn(t replica.Turn) {
 	b.signal()
 }
 
-// addMessage reports whether there was room.
+// addMessage queues a message, and reports false if the inbox is full.
 func (b *inbox) addMessage(m *raftpb.Message) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -59,7 +59,7 @@ func (b *inbox) addMessage(m *raftpb.Message) bool {
 	return true
 }
 
-// call has f run on the core's goroutine.
+// call queues f to run on the Raft goroutine.
 func (b *inbox) call(f func(*core.Core)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -67,7 +67,7 @@ func (b *inbox) call(f func(*core.Core)) {
 	b.signal()
 }
 
-// addConn gives the node a connection.
+// addConn hands over a new peer connection, or closes it if the inbox is closed.
 func (b *inbox) addConn(w *transport.PeerConn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -79,7 +79,7 @@ func (b *inbox) addConn(w *transport.PeerConn) {
 	b.signal()
 }
 
-// takeConns returns the new connections alone.
+// takeConns removes and returns only the new connections.
 func (b *inbox) takeConns() (conns []*transport.PeerConn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -87,7 +87,7 @@ func (b *inbox) takeConns() (conns []*transport.PeerConn) {
 	return conns
 }
 
-// take returns what came in and leaves the memory of old for what comes.
+// take removes and returns everything pending. It reuses the slices of old, the previous result.
 func (b *inbox) take(old arrivals) arrivals {
 	clear(old.turns)
 	clear(old.messages)
@@ -100,7 +100,7 @@ func (b *inbox) take(old arrivals) arrivals {
 	return in
 }
 
-// close ends the signals, before the descriptor is closed.
+// close stops the wake-ups and closes pending connections. Call it before closing wake's descriptor.
 func (b *inbox) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

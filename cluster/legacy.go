@@ -15,13 +15,13 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// A legacy peer runs a release whose wires carry no snapshots, and exist only between nodes that
-// have data. For the rest it uses etcd's rafthttp, which falls back to one POST per message. This
-// file is that fallback, for rolling upgrades.
+// A legacy peer runs release 0.1.0, whose peer connections carry no snapshots and exist only between nodes
+// that have data. For the remaining messages it uses etcd's rafthttp, which falls back to one POST per
+// message. This file implements that fallback, for rolling upgrades.
 
 const (
 	legacyPath  = "/raft"
-	legacyQueue = 64 // messages that wait for one peer
+	legacyQueue = 64 // maximum queued messages per peer
 )
 
 // legacyPeer posts messages to one peer, in order.
@@ -36,7 +36,7 @@ func (l *links) setLegacy(id uint64, addr string, legacy bool) {
 	case p != nil && !legacy:
 		l.legacy.Delete(id)
 		p.stop()
-		l.node.reportLost(id, true) // what was still queued
+		l.node.reportLost(id, true) // queued messages are dropped, possibly including a snapshot
 	case p == nil && legacy:
 		ctx, stop := context.WithCancel(l.ctx)
 		p = &legacyPeer{make(chan *raftpb.Message, legacyQueue), stop}
@@ -51,7 +51,7 @@ func (l *links) legacyPeer(id uint64) *legacyPeer {
 	return p
 }
 
-// add reports whether there was room for a message.
+// add queues a message, and reports false if the queue is full.
 func (p *legacyPeer) add(m *raftpb.Message) bool {
 	select {
 	case p.queue <- m:
@@ -76,7 +76,7 @@ func (l *links) postAll(ctx context.Context, addr string, queue <-chan *raftpb.M
 	}
 }
 
-// post reports whether the peer took the message.
+// post sends one message, and reports whether the peer accepted it.
 func (l *links) post(ctx context.Context, addr string, m *raftpb.Message) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -117,7 +117,7 @@ func (n *Node) handleLegacyMessage(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// refuseLegacyStream answers late, because rafthttp asks again at once, on a new connection.
+// refuseLegacyStream rejects a rafthttp stream after a delay, because rafthttp retries at once on a new connection.
 func refuseLegacyStream(w http.ResponseWriter, r *http.Request) {
 	select {
 	case <-time.After(time.Second):
@@ -126,5 +126,5 @@ func refuseLegacyStream(w http.ResponseWriter, r *http.Request) {
 	http.NotFound(w, r)
 }
 
-// clusterID is what the connections between nodes are checked by at first.
+// clusterID derives rafthttp's cluster ID from the cluster's name.
 func clusterID(name string) uint64 { return storage.UsableID(xxhash.Sum64String("cluster " + name)) }

@@ -28,7 +28,7 @@ func TestEverySnapshotIsReported(t *testing.T) {
 	}
 }
 
-// A question that failed, for instance in DNS, says nothing about the wire.
+// A hello that failed, for instance in DNS, says nothing about the connection.
 func TestHealthyPeerConnStays(t *testing.T) {
 	n := byHand(t)
 	w := connTo(t, 2)

@@ -263,7 +263,7 @@ func TestOldCopyTakesNoPart(t *testing.T) {
 	}
 }
 
-// With quick disks, the lead does not move for a fraction of a millisecond.
+// With quick disks, leadership does not move for a fraction of a millisecond.
 func TestClearlyFasterDisks(t *testing.T) {
 	n := byHand(t)
 	n.view.Store(&view{Role: core.Leading, Voters: []uint64{2}})
@@ -304,7 +304,7 @@ func TestLaggingLeaderHandsOver(t *testing.T) {
 	}
 }
 
-// A leader whose disk is slow hands the lead over, if another's is faster.
+// A leader whose disk is slow transfers leadership, if another's is faster.
 func TestSlowDiskDoesNotLead(t *testing.T) {
 	t.Parallel()
 	log := &servertest.Log{}
@@ -324,7 +324,7 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 	for end := time.Now().Add(time.Duration(minSlowChecks+2) * helloInterval); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		measure()
 	}
-	if strings.Contains(log.String(), "transferring leadership") { // it may have lost the lead because the machine is slow
+	if strings.Contains(log.String(), "transferring leadership") { // it may have lost leadership because the machine is slow
 		t.Error("it handed the lead over to a disk that is not clearly faster")
 	}
 	fast := r.other(r.leader())

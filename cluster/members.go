@@ -15,16 +15,13 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// ErrRefused is wrapped by errors of changes that would do harm. Nothing has
-// been done.
+// ErrRefused is wrapped by the error of an invalid or harmful change. Nothing has been changed.
 var ErrRefused = errors.New("refused")
 
-// retryInterval is how often a change of the members is tried again: raft takes
-// one at a time and drops the others.
+// retryInterval is how often a membership change is proposed again. Raft accepts one at a time and drops the others.
 const retryInterval = 100 * time.Millisecond
 
-// do runs f on the core's goroutine and returns what it returns. If the error is a context's, f may have run,
-// or may still run.
+// do runs f on the Raft goroutine and returns its error. After a context error, f may have run or may still run.
 func (n *Node) do(ctx context.Context, f func(*core.Core) error) error {
 	done := make(chan error, 1)
 	n.inbox.call(func(c *core.Core) { done <- f(c) })
@@ -38,20 +35,20 @@ func (n *Node) do(ctx context.Context, f func(*core.Core) error) error {
 	}
 }
 
-// proposeUntil proposes a change again and again until done says that it is applied. If this node loses the lead
-// meanwhile, the next leader may still make the change. The first entry of a later term shows whether it did:
-// no entry of an earlier term comes after it.
+// proposeUntil repeats a proposal until done reports that it is applied. If this node loses leadership
+// meanwhile, the next leader may still commit the change. So proposeUntil returns ErrNotLeader only once an
+// entry of a later term is applied, because no entry of an earlier term can follow that.
 func (n *Node) proposeUntil(ctx context.Context, done func(*view) bool, propose func(*core.Core) error) error {
 	ticker := time.NewTicker(retryInterval)
 	defer ticker.Stop()
-	proposed := uint64(0) // the term of the last proposal; 0: there was none
+	proposed := uint64(0) // the term of the last proposal; 0 if none
 	for !done(n.view.Load()) {
 		err := n.do(ctx, func(c *core.Core) error {
 			switch {
 			case done(n.view.Load()):
 			case c.Role() != core.Follower:
 				proposed = c.Term()
-				if err := propose(c); !errors.Is(err, raft.ErrProposalDropped) { // while the lead is handed over: it is tried again
+				if err := propose(c); !errors.Is(err, raft.ErrProposalDropped) { // proposals are dropped during a transfer, and retried
 					return err
 				}
 			case c.Machine().Term() > proposed:
@@ -71,9 +68,9 @@ func (n *Node) proposeUntil(ctx context.Context, done func(*view) bool, propose 
 	return nil
 }
 
-// AddMember announces a node. When it comes it gets the log, and it votes when it
-// has caught up, which the leader sees to. The error wraps ErrNotLeader or ErrRefused, or
-// a context's: then the change may still be made.
+// AddMember adds a member by name and addresses. Once that node starts, it receives the log as a learner, and
+// the leader promotes it when it has caught up. The error wraps ErrNotLeader, ErrRefused or a context error;
+// after a context error the change may still be made.
 func (n *Node) AddMember(ctx context.Context, name, peer, client string) error {
 	for _, err := range []error{checkName("name", name), checkAddr("peer", peer), checkClientAddr("client", client)} {
 		if err != nil {
@@ -94,10 +91,8 @@ func (n *Node) AddMember(ctx context.Context, name, peer, client string) error {
 		func(c *core.Core) error { return c.SetMember(m) })
 }
 
-// RemoveMember takes a node out for good. It is refused if the nodes that would
-// be left could not agree on anything now. The leader hands the lead over first
-// if it is the one to go, and then returns ErrNotLeader: the next leader can do
-// it.
+// RemoveMember removes a member permanently. It refuses if the remaining voters have no reachable quorum. To remove
+// itself, the leader transfers leadership and returns ErrNotLeader, so that the caller retries on the next leader.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	v := n.view.Load()
 	m, ok := v.named(name)
@@ -125,12 +120,12 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 		})
 }
 
-// checkQuorumWithout asks the voters that a removal would leave whether they are there.
-// The leader's own knowledge is up to a second old.
+// checkQuorumWithout checks that a quorum of the remaining voters answers a hello now. The leader's own
+// information can be up to a second old.
 func (n *Node) checkQuorumWithout(ctx context.Context, v *view, removed uint64) error {
 	left := slices.DeleteFunc(slices.Clone(v.Voters), func(id uint64) bool { return id == removed })
 	if len(left) == len(v.Voters) {
-		return nil // it has no vote
+		return nil // the removed member is not a voter
 	}
 	answers := make(chan bool, len(left))
 	for _, id := range left {
@@ -152,9 +147,9 @@ func (n *Node) checkQuorumWithout(ctx context.Context, v *view, removed uint64) 
 	return nil
 }
 
-// Transfer hands the lead to a node, or to the best one if name is
-// empty, and returns when it leads. Turns that were not proposed by then are
-// not executed. If it is refused this node goes on leading.
+// Transfer transfers leadership to the named node, or to the best one if name is empty, and returns when that
+// node leads. Turns (replica.Turn) that were not proposed by then are not executed. If the transfer is
+// refused, this node remains the leader.
 func (n *Node) Transfer(ctx context.Context, name string) error {
 	v := n.view.Load()
 	to := uint64(0)
@@ -163,7 +158,7 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 		switch {
 		case !ok:
 			return fmt.Errorf("node %s is not a member: %w", name, ErrRefused)
-		case !slices.Contains(v.Voters, m.ID): // its ID is 0 until it comes
+		case !slices.Contains(v.Voters, m.ID): // a member's ID is 0 until it joins
 			return fmt.Errorf("node %s has no vote yet: start it, and wait until the status shows it as follower: %w", name, ErrRefused)
 		case n.whyUnfit(m.ID) != "":
 			return fmt.Errorf("node %s cannot lead: %s: %w", name, n.whyUnfit(m.ID), ErrRefused)
@@ -187,8 +182,8 @@ func (n *Node) Transfer(ctx context.Context, name string) error {
 	return n.awaitLeader(ctx, to)
 }
 
-// transferToBest prefers a member whose peer port answers. One behind its own firewall can lead,
-// because it has dialed the others, but clients may not reach it.
+// transferToBest prefers a member whose peer port answers. A member behind a firewall can lead, because it
+// has dialed the others, but clients may not reach it.
 func (n *Node) transferToBest(c *core.Core) error {
 	for _, id := range preferredSuccessors(slices.Collect(c.Others()), n.peers.Load(), time.Now()) {
 		err := c.Transfer(id) // refuses a member that cannot lead
@@ -214,7 +209,7 @@ func preferredSuccessors(others []core.Progress, peers *peerTable, now time.Time
 	return ids
 }
 
-// awaitLeader waits until the lead is handed over. It fails if another node than the wanted one leads then; 0: any may.
+// awaitLeader waits for a transfer to finish. It fails if a node other than wanted becomes leader; 0 accepts any.
 func (n *Node) awaitLeader(ctx context.Context, wanted uint64) error {
 	ticker := time.NewTicker(2 * time.Millisecond)
 	defer ticker.Stop()

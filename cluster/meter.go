@@ -8,23 +8,22 @@ import (
 	"ticketing.example/internal/histogram"
 )
 
-// meter is what is counted and measured outside the core. It may be read by any
-// goroutine.
+// meter holds the node's metrics that the Raft core does not count. Any goroutine may read its atomic fields.
 type meter struct {
-	commit, applied   atomic.Uint64 // indexes
-	leaders           atomic.Uint64 // changes of the leader seen
-	snapshots         atomic.Uint64 // of this node's own state, written
-	snapshotsReceived atomic.Uint64 // snapshots that came from a leader
+	commit, applied   atomic.Uint64 // log indexes
+	leaders           atomic.Uint64 // leader changes seen
+	snapshots         atomic.Uint64 // local snapshots written
+	snapshotsReceived atomic.Uint64 // snapshots installed from a leader
 
-	recentSyncs [15]time.Duration // writes that were waited for; only the node's goroutine uses it
+	recentSyncs [15]time.Duration // ring of the latest sync durations; owned by the Raft goroutine
 	syncCount   int
-	medianSync  atomic.Int64 // of them, in ns
+	medianSync  atomic.Int64 // median of recentSyncs in ns; 0 until the ring is full
 
-	fsync [histogram.Buckets]atomic.Uint64
-	nanos atomic.Uint64
+	fsync [histogram.Buckets]atomic.Uint64 // histogram of sync durations
+	nanos atomic.Uint64                    // sum of all sync durations
 }
 
-// recordSync counts how long it took until a write was on the disk.
+// recordSync records the duration of one synced WAL write.
 func (m *meter) recordSync(took time.Duration) {
 	m.fsync[histogram.Bucket(int64(took))].Add(1)
 	m.nanos.Add(uint64(took))

@@ -23,62 +23,63 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// Node is one node of a cluster.
+// Node is one member of a Raft cluster. One goroutine, the Raft goroutine (drive), owns the Raft core and
+// does its network and disk I/O. Other goroutines send it work through inbox, and read its state from view.
 type Node struct {
 	cfg     Config
-	id      uint64 // of the disk
+	id      uint64 // Raft ID; it belongs to the data directory, not to the node's name
 	started time.Time
 
-	noBootstrap string // why no cluster may be bootstrapped with this node; empty: one may
+	noBootstrap string // why no cluster may be bootstrapped with this node; empty allows it
 
-	startPosition core.Position // how far the disk was at the start
+	startPosition core.Position // term and last index on disk at startup
 	log           *slog.Logger
 	inbox         *inbox
 	ln            net.Listener
 	view          atomic.Pointer[view]
-	checkingDisk  atomic.Bool   // for the other nodes to confirm that its disk is not an old copy
-	redirect      atomic.Uint64 // core.Redirect, as of the last pass
+	checkingDisk  atomic.Bool   // peers have yet to confirm that the disk is not an old copy (diskcheck.go)
+	redirect      atomic.Uint64 // the ID of the node that clients are redirected to, or 0
 	wasReady      atomic.Bool
 	meter         meter
 	traits        traits
-	secrets       atomic.Pointer[credentials.Comparer] // nil: clients need none
+	secrets       atomic.Pointer[credentials.Comparer] // nil if clients need no secret
 	writing       writeMonitor
-	latestConns   sync.Map // by peer ID: the *transport.Wire that was made last
+	latestConns   sync.Map // peer ID -> its newest *transport.PeerConn
 
-	lastCounts   atomic.Pointer[replica.Counts] // of the last Status that the core answered; nil: none
+	lastCounts   atomic.Pointer[replica.Counts] // counters of the last Status that the core answered, or nil
 	space        atomic.Pointer[diskSpace]
 	peers        atomic.Pointer[peerTable]
-	notesChanged chan struct{} // holds one
+	notesChanged chan struct{} // wakes persistNotes
 
 	tunnels       tunnels
-	adminHandler  atomic.Pointer[http.Handler] // nil: there is no admin endpoint
-	adminRequests atomic.Int32                 // to it, that are being answered
+	adminHandler  atomic.Pointer[http.Handler] // nil without an admin endpoint
+	adminRequests atomic.Int32                 // forwarded admin requests in flight
 
 	stopOnce sync.Once
-	stopped  chan struct{} // closed when the node is to stop
-	err      error         // why, before stopped is closed
+	stopped  chan struct{} // closed when the node must stop
+	err      error         // the cause; set before stopped is closed
 
 	disk     *storage.Disk
 	identity storage.Identity
 	server   replica.Server
 	notifier *leadershipNotifier
 	links    *links
-	saving   sync.WaitGroup
+	saving   sync.WaitGroup // background snapshot writes
 
-	// Of the goroutine that drives the node.
+	// The Raft goroutine owns these fields. The heartbeater borrows them during a slow write.
 	core             *core.Core
 	mesh             *transport.Mesh
-	received         []*raftpb.Message
-	receivedBytes    int // of the entries in received
+	received         []*raftpb.Message // messages from peer connections that the core has not seen yet
+	receivedBytes    int               // size of the entries in received
 	arrivals         arrivals
-	unsavedHardState *raftpb.HardState // not on the disk yet, because it only moves the commit index; nil: none
-	snapshotIndex    uint64            // index of the last one on the disk
+	unsavedHardState *raftpb.HardState // a deferred update of the commit index (see save), or nil
+	snapshotIndex    uint64            // index of the last snapshot on disk
 	snapshotting     bool              // a snapshot is being written
-	sinceSnapshot    logGrowth         // the last snapshot was begun
+	sinceSnapshot    logGrowth
 }
 
-// Open checks the settings, takes the node's address and reads its disk. The
-// error says what is wrong and what to do.
+// Open validates the settings, reads the data directory and opens the peer port. Its error says what is wrong
+// and what to do.
 func Open(cfg Config) (*Node, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -112,11 +113,11 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Submit takes a turn of the server. It never blocks.
+// Submit queues the decisions of one event loop turn for replication. It never blocks.
 func (n *Node) Submit(t replica.Turn) { n.inbox.addTurn(t) }
 
-// Run takes part in the cluster and leads the server, until ctx is done or the
-// node cannot go on; the error says why, and what to do.
+// Run takes part in the cluster, and tells server when to serve, until ctx is done or the node fails. The
+// error says why it failed, and what to do.
 func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	n.server = server
 	n.notifier = newLeadershipNotifier(server, func(err error) { n.stop(fmt.Errorf("the server cannot assume leadership: %w", err)) })
@@ -147,28 +148,28 @@ func (n *Node) Run(ctx context.Context, server replica.Server) error {
 	return exportFault(n.err)
 }
 
-// close ends what Open has begun.
+// close releases what Open acquired.
 func (n *Node) close() {
 	n.inbox.close()
 	n.mesh.Close()
 	if n.unsavedHardState != nil && n.err == nil {
-		_ = n.disk.Save(n.unsavedHardState, nil) // close syncs; without it the leader says it again
+		_ = n.disk.Save(n.unsavedHardState, nil) // best effort: Close syncs it, and the leader would resend the commit index
 	}
 	n.disk.Close()
 	n.ln.Close()
 }
 
-// stop makes the node stop, because of err if it is not nil.
+// stop makes the node stop. A nil err means a normal shutdown.
 func (n *Node) stop(err error) {
 	n.stopOnce.Do(func() {
 		n.err = err
 		close(n.stopped)
-		n.inbox.call(func(*core.Core) {}) // it may wait
+		n.inbox.call(func(*core.Core) {}) // wakes the Raft goroutine
 	})
 }
 
-// drive is the loop that everything happens in: what came in since the last
-// pass is taken in at once, so that one entry and one fsync carry it.
+// drive is the Raft goroutine's loop. Each iteration takes all input that has arrived, so that one entry and
+// one fsync cover it (group commit).
 func (n *Node) drive() {
 	defer n.stopOnPanic()
 	for {
@@ -209,7 +210,7 @@ func (n *Node) stopOnPanic() {
 	}
 }
 
-// feedCore gives the core what has come in.
+// feedCore adds new connections to the mesh, and hands the pending messages, calls and turns to the core.
 func (n *Node) feedCore() error {
 	n.arrivals = n.inbox.take(n.arrivals)
 	for _, w := range n.arrivals.conns {
@@ -233,7 +234,8 @@ func (n *Node) feedCore() error {
 	return nil
 }
 
-// pass is one pass of the core.
+// pass handles one core.Ready. It sends messages and notifies the server, writes to disk, and then sends the
+// messages that had to wait for the write.
 func (n *Node) pass() error {
 	r, err := n.core.Ready(time.Since(n.started))
 	if errors.Is(err, core.ErrDefect) {

@@ -148,7 +148,7 @@ func TestMembersThatAreNotAdded(t *testing.T) {
 	add("n3", "host3:1")
 }
 
-// Only a node that votes can take the lead. The lead stays where it is if another one is named.
+// Only a node that votes can become leader. Leadership stays where it is if another one is named.
 func TestNodesThatCannotLead(t *testing.T) {
 	n := byHand(t)
 	n.leadsAlone(t)
@@ -175,7 +175,7 @@ func TestNodesThatCannotLead(t *testing.T) {
 	}
 }
 
-// The named node may fail while it takes the lead, and a third one be elected.
+// The named node may fail while it becomes leader, and a third one be elected.
 func TestAnotherNodeWinsDuringATransfer(t *testing.T) {
 	n := byHand(t)
 	n.view.Store(&view{Lead: 3, Members: []state.Member{{Name: "n2", ID: 2}, {Name: "n3", ID: 3}}})
@@ -186,7 +186,7 @@ func TestAnotherNodeWinsDuringATransfer(t *testing.T) {
 	}
 }
 
-// A leader that loses the lead while it adds a node says only what is certain: that the node was added, or that it never
+// A leader that loses leadership while it adds a node says only what is certain: that the node was added, or that it never
 // will be.
 func TestLeadershipIsLostDuringAChange(t *testing.T) {
 	for want, kept := range map[error]uint64{nil: 1, replica.ErrNotLeader: 0} { // entries of this leader that the next one has
@@ -230,7 +230,7 @@ func TestAwaitedNodeJoinsWhileItIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.passes(t)
-	if err := n.core.AddLearner(state.Member{Name: "n4", ID: 4}); err != nil { // agreed on after the removal is asked for
+	if err := n.core.AddLearner(state.Member{Name: "n4", ID: 4}); err != nil { // committed after the removal is asked for
 		t.Fatal(err)
 	}
 	removed := make(chan error, 1)
@@ -298,7 +298,7 @@ func TestTransferIsQuickAndLosesNothing(t *testing.T) {
 	start := time.Now()
 	var n *running
 	var err error
-	if !servertest.Until(func() bool { // on a busy machine the lead may move by itself, or the next leader may be late
+	if !servertest.Until(func() bool { // on a busy machine leadership may move by itself, or the next leader may be late
 		n = r.leader()
 		err = n.Transfer(t.Context(), "")
 		return err == nil
@@ -386,7 +386,7 @@ func TestTurnsWithoutEndAreConfirmed(t *testing.T) {
 		n.inbox.call(next)
 	}
 	n.inbox.call(next)
-	if turns := <-submitted; turns == most && r.leader() == n { // if it has lost the lead, none can be
+	if turns := <-submitted; turns == most && r.leader() == n { // if it has lost leadership, none can be
 		t.Errorf("none of %d turns was confirmed as long as more came", turns)
 	}
 }

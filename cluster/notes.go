@@ -7,10 +7,11 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// The part of the peerTable that must outlast a restart is stored as storage.Notes. Members also pass
-// it on, to nodes that join while another one is down.
+// Notes are the part of the peerTable that must survive a restart, such as each member's traits (record
+// format and slot). They are stored as storage.Notes. Members also pass traits on in hello answers, so that a
+// node that joins learns about a member that is down.
 
-// notesRetryDelay is the pause after a failed write.
+// notesRetryDelay is the wait after a failed write of the notes.
 const notesRetryDelay = 5 * time.Second
 
 func newPeerTable(notes *storage.Notes) *peerTable {
@@ -19,8 +20,8 @@ func newPeerTable(notes *storage.Notes) *peerTable {
 	return t
 }
 
-// mergeTraits takes second-hand traits of nodes that this process has not heard from. Of two formats the
-// lower one counts, since the node may have been downgraded.
+// mergeTraits adopts stored or second-hand traits for nodes that this process has not heard from directly. Of
+// two formats the lower one wins, since the node may have been downgraded.
 func (t *peerTable) mergeTraits(all map[uint64]storage.Traits) {
 	for id, traits := range all {
 		if known := t.byID[id]; known == nil || known.traitsAt.IsZero() && traits.Format <= known.Format {
@@ -32,7 +33,7 @@ func (t *peerTable) mergeTraits(all map[uint64]storage.Traits) {
 	}
 }
 
-// traits returns what is known of the disks that wanted accepts.
+// traits returns the known traits of the nodes that wanted accepts.
 func (t *peerTable) traits(wanted func(id uint64) bool) map[uint64]storage.Traits {
 	all := map[uint64]storage.Traits{}
 	for id, h := range t.byID {
@@ -48,7 +49,7 @@ func (n *Node) notesOf(t *peerTable) *storage.Notes {
 		Slot: t.slot, Supersedes: t.supersedes, SupersededBy: t.supersededBy}
 }
 
-// maybeSaveNotes has persistNotes write the published table if its notes differ from those of old.
+// maybeSaveNotes wakes persistNotes if the notes of the published table differ from those of old.
 func (n *Node) maybeSaveNotes(old *peerTable) {
 	if !reflect.DeepEqual(n.notesOf(old), n.notesOf(n.peers.Load())) {
 		select {
@@ -58,7 +59,7 @@ func (n *Node) maybeSaveNotes(old *peerTable) {
 	}
 }
 
-// persistNotes writes the notes until the node stops, so that no hello waits for the disk.
+// persistNotes writes changed notes in the background until the node stops, so that no hello waits for the disk.
 func (n *Node) persistNotes() {
 	var retry <-chan time.Time
 	for stopped := false; !stopped; {

@@ -12,18 +12,19 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// leadershipNotifier are the calls that tell the server about the lead, in order and on a
-// goroutine of their own: the server takes a while to load its keys, and the
-// consensus must not miss a heartbeat meanwhile. Confirmations do not pass here.
-// They cannot overtake: what they confirm was submitted after a Lead, and no turn
-// of an epoch is confirmed after its Depose is queued.
+// leadershipNotifier tells the server about leadership changes (Lead, Depose and Follow), in order and on its
+// own goroutine: the server takes a while to load its keys, and Raft must not miss a heartbeat meanwhile. An
+// epoch numbers one period in which this node serves as leader.
+//
+// Confirmations of committed turns (replica.Turn) bypass this queue, but cannot overtake it: a turn is
+// submitted only after its epoch's Lead, and is never confirmed after that epoch's Depose is queued.
 type leadershipNotifier struct {
 	server  replica.Server
 	onError func(error)
-	epoch   uint64 // of the lead that the server was given last; 0: it was deposed. For the goroutine of run
+	epoch   uint64 // epoch of the last Lead call; 0 after Depose. Owned by run
 
-	queuedEpoch uint64        // epoch of the latest Lead that was added; 0: it was deposed. For the goroutine of add
-	servedEpoch atomic.Uint64 // epoch in which the server took over the keys last; 0: it never did
+	queuedEpoch uint64        // epoch of the last queued Lead; 0 after a queued Depose. Owned by the Raft goroutine
+	servedEpoch atomic.Uint64 // epoch of the last successful Lead call; 0 before the first
 
 	mu    sync.Mutex
 	queue []func() error
@@ -34,7 +35,7 @@ func newLeadershipNotifier(server replica.Server, failed func(error)) *leadershi
 	return &leadershipNotifier{server: server, onError: failed, wake: make(chan struct{}, 1)}
 }
 
-// add queues the call for a notice about the lead.
+// add queues the server call for a leadership notice, and ignores other notices.
 func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 	var f func() error
 	switch n.Kind {
@@ -42,7 +43,7 @@ func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 		keys := make([]replica.Held, 0, c.Machine().Len())
 		var pause time.Duration
 		for held := range c.Machine().Held {
-			left := max(0, held.Ends-c.Clock()) // more than the lease, if the last leader may yet confirm the grant
+			left := max(0, held.Ends-c.Clock()) // exceeds the lease if the previous leader may still confirm the grant
 			if held.Key == state.PauseKey {
 				pause = left
 				continue
@@ -80,21 +81,20 @@ func (l *leadershipNotifier) add(n core.Notice, c *core.Core) {
 	}
 }
 
-// isServing reports whether the server has taken over the keys of the current lead. It is
-// called on the goroutine of add.
+// isServing reports whether the server has loaded the keys of the current epoch. It runs on the Raft goroutine.
 func (l *leadershipNotifier) isServing() bool {
 	return l.queuedEpoch != 0 && l.servedEpoch.Load() == l.queuedEpoch
 }
 
-// deposeAfterFailure ends the lead of a node that fails, after run has returned. The other nodes may still agree on
-// any turn that was submitted.
+// deposeAfterFailure deposes the server of a failed node, after run has returned. It reports every turn as
+// proposed, because the other nodes may still commit any of them.
 func (l *leadershipNotifier) deposeAfterFailure(loops int) {
 	if l.epoch != 0 {
 		l.server.Depose(l.epoch, replica.Deposed{Proposed: slices.Repeat([]uint64{math.MaxUint64}, loops)})
 	}
 }
 
-// run makes the calls until stop is closed.
+// run makes the queued calls until stop is closed or a call fails.
 func (l *leadershipNotifier) run(stop <-chan struct{}) {
 	for {
 		select {

@@ -15,20 +15,20 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// An operator may ask any node, and the leader knows the locks. So nodes pass questions on
-// to the leader, over the port for other nodes: its certificates say who may ask there.
+// An operator may send an admin request to any node, but only the leader knows the locks. So nodes forward
+// such requests over the peer port, whose certificates authenticate the sender.
 
 const (
 	operatorsPath    = "/ticketing/operators"
-	maxAdminResponse = 16 << 20 // bytes of an answer
-	maxAdminRequests = 32       // that are answered at once: each has a descriptor, and its answer in memory
+	maxAdminResponse = 16 << 20 // bytes
+	maxAdminRequests = 32       // limit on requests in flight; each holds a descriptor, and its response in memory
 )
 
-// AnswerOperators sets what answers the questions that other nodes pass on.
+// AnswerOperators sets the handler for admin requests that other nodes forward.
 func (n *Node) AnswerOperators(h http.Handler) { n.adminHandler.Store(&h) }
 
-// rejectBrowsers refuses what web pages send. Without TLS, a page that an operator has open could
-// ask here: browsers say where such a POST comes from.
+// rejectBrowsers rejects requests from web pages, recognized by the headers that browsers add. Without TLS,
+// any page that an operator has open could otherwise post to the peer port.
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
@@ -39,8 +39,8 @@ func rejectBrowsers(next http.Handler) http.Handler {
 	})
 }
 
-// isPeerHost reports whether a Host header is an address by which nodes know each other. A page
-// whose own name leads here (DNS rebinding) has another one.
+// isPeerHost reports whether a Host header is an IP address with a port, or a member's peer address. This
+// defeats DNS rebinding, in which a web page sends its own host name.
 func (n *Node) isPeerHost(host string) bool {
 	if _, err := netip.ParseAddrPort(host); err == nil {
 		return true
@@ -70,8 +70,8 @@ func (n *Node) handleOperators(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"error": "%s %s"}`+"\n", n.cfg.Node, refused)
 }
 
-// AskLeader passes a question on to the leader. The error wraps ErrNotLeader when this node
-// leads itself, or knows no leader.
+// AskLeader forwards an admin request to the leader. The error wraps ErrNotLeader if this node is the leader
+// or knows none.
 func (n *Node) AskLeader(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error) {
 	v := n.view.Load()
 	leader, known := v.member(v.Lead)

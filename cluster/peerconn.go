@@ -17,18 +17,18 @@ import (
 	"ticketing.example/cluster/internal/transport"
 )
 
-// A wire begins as an HTTP request to the port for other nodes, which becomes a connection
-// of another protocol. Of two nodes the one with the lower ID asks. If that does not happen soon,
-// the other one asks: it may have a new address.
+// Each pair of nodes shares one peer connection (transport.PeerConn), which carries all their Raft messages.
+// It starts as an HTTP Upgrade request to the peer port. The node with the lower ID dials. If no connection
+// appears soon, the other node dials too, since its own address may have changed.
 
 const (
 	peerConnPath       = "/ticketing/wire"
 	upgradeProtocol    = "ticketing-wire"
-	upgradeTimeout     = 10 * time.Second // for TLS and the answer: a node that is very busy takes seconds
-	maxUpgradeResponse = 1 << 10          // bytes of the answer
+	upgradeTimeout     = 10 * time.Second // covers TLS and the response; a very busy node takes seconds
+	maxUpgradeResponse = 1 << 10          // bytes
 )
 
-// handlePeerConn makes the connection of a request a wire.
+// handlePeerConn turns an incoming upgrade request into a peer connection.
 func (n *Node) handlePeerConn(w http.ResponseWriter, r *http.Request) {
 	from, conn := n.acceptUpgrade(w, r)
 	if conn == nil {
@@ -39,7 +39,8 @@ func (n *Node) handlePeerConn(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// acceptUpgrade takes over the connection of another member's request. It is nil after a refusal.
+// acceptUpgrade checks another member's upgrade request, and returns its node ID and the hijacked connection.
+// The connection is nil if the request was rejected.
 func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, net.Conn) {
 	from, err := strconv.ParseUint(r.Header.Get("Ticketing-From"), 16, 64)
 	to := fmt.Sprintf("%x", n.id)
@@ -64,7 +65,7 @@ func (n *Node) acceptUpgrade(w http.ResponseWriter, r *http.Request) (uint64, ne
 	return from, conn
 }
 
-// adoptNetConn makes conn a wire and gives it to the node.
+// adoptNetConn wraps conn as a peer connection and hands it to the Raft goroutine.
 func (n *Node) adoptNetConn(to uint64, conn net.Conn) error {
 	w, err := transport.NewPeerConn(to, conn)
 	if err != nil {
@@ -79,14 +80,14 @@ func (n *Node) adopt(w *transport.PeerConn) {
 	n.inbox.addConn(w)
 }
 
-// isConnected reports whether there is a wire to a node. Any goroutine may ask.
+// isConnected reports whether a peer connection to a node is open. Any goroutine may call it.
 func (n *Node) isConnected(id uint64) bool {
 	w, ok := n.latestConns.Load(id)
 	return ok && !w.(*transport.PeerConn).Closed()
 }
 
-// mayConnect reports whether id is another member, by this node's log or by the newer one of a
-// peer: a node that is behind may not know its leader yet.
+// mayConnect reports whether id is another member, according to this node's log or to a peer's newer member
+// list. A node that is behind may not know its leader yet.
 func (n *Node) mayConnect(id uint64) bool {
 	v := n.view.Load()
 	_, member := v.member(id)
@@ -100,8 +101,8 @@ func (n *Node) mayConnect(id uint64) bool {
 	return member && id != n.id
 }
 
-// reportLost tells raft that messages to a node were dropped. Raft sends a node nothing while it
-// believes a snapshot to be in flight.
+// reportLost tells Raft that messages to a node were dropped. A lost snapshot must be reported, because Raft
+// sends a node no entries while it believes a snapshot to be in flight.
 func (n *Node) reportLost(id uint64, snapshot bool) {
 	n.inbox.call(func(c *core.Core) {
 		c.Unreachable(id)
@@ -115,7 +116,6 @@ func (n *Node) reportSnapshotSent(id uint64) {
 	n.inbox.call(func(c *core.Core) { c.SnapshotSent(id, true) })
 }
 
-// dialPeer asks another node for a wire.
 func (l *links) dialPeer(ctx context.Context, to uint64, addr string) (*transport.PeerConn, error) {
 	conn, err := l.upgrade(ctx, peerConnPath, to, addr)
 	if err != nil {
@@ -124,7 +124,7 @@ func (l *links) dialPeer(ctx context.Context, to uint64, addr string) (*transpor
 	return transport.NewPeerConn(to, conn)
 }
 
-// upgrade opens a connection that another member takes with acceptUpgrade.
+// upgrade dials a member and performs the client side of acceptUpgrade.
 func (l *links) upgrade(ctx context.Context, path string, to uint64, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, upgradeTimeout)
 	defer cancel()
@@ -153,7 +153,7 @@ func (l *links) upgrade(ctx context.Context, path string, to uint64, addr string
 	return conn, nil
 }
 
-// readUpgradeResponse reads the answer to the request, and nothing behind it.
+// readUpgradeResponse expects status 101. It reads byte by byte, so that it consumes nothing after the header.
 func readUpgradeResponse(conn io.Reader) error {
 	var answer []byte
 	for b := make([]byte, 1); !strings.HasSuffix(string(answer), "\r\n\r\n"); {
@@ -171,13 +171,14 @@ func readUpgradeResponse(conn io.Reader) error {
 	return nil
 }
 
-// What follows runs on the goroutine that drives the node.
+// The hooks below run on the Raft goroutine, or on the heartbeater during a slow write.
 
-// receive takes a message of a wire in, if it is for the disk that this node has.
+// receive queues a message from a peer connection. It drops messages for another node ID, and those that
+// exceed the queue's limits.
 func (n *Node) receive(m *raftpb.Message) {
 	switch {
 	case m.GetTo() != n.id:
-	case len(n.received) >= maxMessages: // raft sends again what matters
+	case len(n.received) >= maxMessages: // Raft retransmits
 	case n.receivedBytes >= transport.MaxQueued && len(m.GetEntries()) > 0:
 	default:
 		n.received = append(n.received, m)
@@ -198,11 +199,12 @@ func (n *Node) hooks() transport.Hooks {
 func (n *Node) peerConnClosed(to uint64) {
 	n.core.Disconnected(to)
 	n.maybeCheckLeader(to)
-	n.reportLost(to, false)  // what was on its way may be lost
-	n.links.membersChanged() // a new one is made at once
+	n.reportLost(to, false)  // messages in flight may be lost
+	n.links.membersChanged() // triggers a redial at once
 }
 
-// mayDelay reports whether a follower is late, and this node's own disk would not prolong its wait.
+// mayDelay reports whether entries for a follower may be batched: commits do not wait for that follower
+// (core/late.go), and this node's disk is fast enough not to prolong the delay.
 func (n *Node) mayDelay(to uint64) bool {
 	return n.core.IsLate(to) && n.meter.medianSync.Load() <= int64(transport.DelayMillis*time.Millisecond)
 }

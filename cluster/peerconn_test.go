@@ -16,7 +16,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// connTo returns a wire to a node that reads nothing.
+// connTo returns a connection to a node that reads nothing.
 func connTo(t *testing.T, id uint64) *transport.PeerConn {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -61,7 +61,7 @@ func TestWhatMayWait(t *testing.T) {
 	}
 }
 
-// A new wire takes the place of the one before, which may hang. When the wire to the leader has ended, the
+// A new connection replaces the one before, which may hang. When the connection to the leader has closed, the
 // node stands for election as soon as the leader was silent for long enough.
 func TestPeerConnsThatClose(t *testing.T) {
 	n := byHand(t)
@@ -92,7 +92,7 @@ func TestPeerConnsThatClose(t *testing.T) {
 	n.core.Persisted()
 }
 
-// awaitConnected waits until a node has wires to all others.
+// awaitConnected waits until a node has connections to all others.
 func (r *rig) awaitConnected(t *testing.T, n *running, others int) {
 	t.Helper()
 	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
@@ -109,7 +109,7 @@ func (r *rig) awaitConnected(t *testing.T, n *running, others int) {
 	t.Fatalf("%s has not %d wires", n.cfg.Node, others)
 }
 
-// Nodes have wires to each other, with TLS too. One that breaks is replaced, and nothing that
+// Nodes have connections to each other, with TLS too. One that breaks is replaced, and nothing that
 // is decided meanwhile is lost.
 func TestNodesHavePeerConns(t *testing.T) {
 	t.Parallel()
@@ -139,8 +139,8 @@ func TestNodesHavePeerConns(t *testing.T) {
 	}
 }
 
-// Only a member gets a wire: another host can neither take the places of
-// members, nor end the wires that this node has made.
+// Only a member gets a connection: another host can neither take the places of
+// members, nor close the connections that this node has made.
 func TestPeerConnsAreForMembers(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 3)

@@ -9,52 +9,54 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// maxPeerInfos is how many disks a peerTable holds before it drops those that are of no use.
+// maxPeerInfos is the size at which a peerTable drops the nodes that neither are members nor answer at a
+// member's address.
 const maxPeerInfos = 4 * state.MaxMembers
 
-// peerTable is what each node, this one included, last said of itself. A published table and its
-// entries never change, so readers take no lock.
+// peerTable holds what each node, including this one, last reported about itself in a hello (hello.go). The
+// table is copy-on-write: a published table and its entries never change, so readers take no lock.
 type peerTable struct {
 	byID     map[uint64]*peerInfo
-	idByName map[string]uint64 // by member name: the disk that last answered at its address, which may be another than the member's
+	idByName map[string]uint64 // the ID that last answered at a member's address; it may differ from the member's ID
 
-	slot         *uint8   // that this node has chosen; nil: none
-	supersedes   []uint64 // as in storage.Notes
-	supersededBy string   // likewise
+	slot         *uint8   // the slot that this node has chosen (slots.go), or nil
+	supersedes   []uint64 // see storage.Notes
+	supersededBy string   // see storage.Notes
 }
 
-// peerInfo is the last answer of one disk. It outlasts the node's outage. Its traits (format, slot and
-// settings) also follow the node's own questions.
+// peerInfo is a node's last hello answer, which is kept while the node is down. The node's own hello requests
+// also update its traits: record format, slot and settings.
 type peerInfo struct {
 	helloAnswer
-	answeredAt time.Time // of the answer; zero: there was none
-	traitsAt   time.Time // when the node last told its traits
-	behind     uint64    // entries that it lacked when it answered
+	answeredAt time.Time // zero if the node has never answered
+	traitsAt   time.Time // when the node last reported its traits
+	behind     uint64    // committed entries that the node had not applied when it answered
 
-	// catchUpIndex is an index that it had applied at catchUpSetAt. The next one is set when this node has reached it.
+	// catchUpIndex is an index that the peer had applied at catchUpSetAt. It advances only after this node
+	// has reached it, so its age shows how far this node lags (ready.go).
 	catchUpIndex uint64
 	catchUpSetAt time.Time
-	caughtUpOnce bool // an earlier goal
+	caughtUpOnce bool // this node has reached an earlier catchUpIndex
 }
 
 var noPeerInfo peerInfo
 
-// of returns what a disk has said; never nil.
+// of returns the entry for a node ID. It is never nil.
 func (t *peerTable) of(id uint64) *peerInfo { return cmp.Or(t.byID[id], &noPeerInfo) }
 
-// named returns what was answered at a member's address; never nil.
+// named returns the last answer from a member's address. It is never nil.
 func (t *peerTable) named(name string) *peerInfo { return t.of(t.idByName[name]) }
 
-// edit returns an entry of an unpublished table that may be changed.
+// edit replaces an entry of an unpublished table with a copy, which the caller may modify.
 func (t *peerTable) edit(id uint64) *peerInfo {
 	h := *t.of(id)
-	if id != 0 { // which stands for all members that have not joined
+	if id != 0 { // all members that have not joined have ID 0
 		t.byID[id] = &h
 	}
 	return &h
 }
 
-// updatePeers publishes a changed table, and draws the consequences.
+// updatePeers applies change to a copy of the table, publishes the copy, and updates the state derived from it.
 func (n *Node) updatePeers(change func(*peerTable)) {
 	n.traits.mu.Lock()
 	defer n.traits.mu.Unlock()
@@ -73,19 +75,19 @@ func (n *Node) updatePeers(change func(*peerTable)) {
 	n.applyTraits(t, v)
 }
 
-// refreshTraits runs whenever the members may have changed, and as time passes.
+// refreshTraits recomputes the derived state. It runs periodically, and whenever the members may have changed.
 func (n *Node) refreshTraits() { n.updatePeers(func(*peerTable) {}) }
 
 func (h *peerInfo) setTraits(from *hello) {
 	h.traitsAt, h.Format, h.Slot, h.Settings = time.Now(), from.Format, from.Slot, from.Settings
 }
 
-// noteTraits records a member's question.
+// noteTraits records the traits in a member's hello request.
 func (n *Node) noteTraits(from *hello) {
 	n.updatePeers(func(t *peerTable) { t.edit(from.ID).setTraits(from) })
 }
 
-// noteAnswer records the answer that came from a member's address.
+// noteAnswer records the hello answer that came from a member's address.
 func (n *Node) noteAnswer(name string, a *helloAnswer) {
 	n.updatePeers(func(t *peerTable) {
 		h, now := t.edit(a.ID), time.Now()

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// raftLog hands what package raft logs to slog.
+// raftLog adapts slog to raft.Logger. It lowers Raft's info and warning messages by one level.
 type raftLog struct {
 	to *slog.Logger
 }
@@ -38,11 +38,10 @@ func (l raftLog) Warningf(format string, v ...any) { l.printf(slog.LevelInfo, fo
 func (l raftLog) Error(v ...any)                   { l.print(slog.LevelError, v) }
 func (l raftLog) Errorf(format string, v ...any)   { l.printf(slog.LevelError, format, v) }
 
-// raftPanic tells raft's findings about the log from other panics.
+// raftPanic distinguishes Raft's own consistency panics from other panics.
 type raftPanic string
 
-// Fatal and Panic are about a log that contradicts itself. The node's goroutine
-// recovers the panic and stops the node.
+// Fatal and Panic report an inconsistent log. Node.stopOnPanic recovers the panic and stops the node.
 func (l raftLog) Fatal(v ...any)                 { l.Panic(v...) }
 func (l raftLog) Fatalf(format string, v ...any) { l.Panicf(format, v...) }
 func (l raftLog) Panic(v ...any)                 { panic(raftPanic(fmt.Sprint(v...))) }

@@ -10,14 +10,15 @@ const (
 	// maxLag is how long a ready node may lack an entry that another member has applied.
 	maxLag = 5 * time.Second
 
-	// dnsTimeout is how long a starting node stays unready for DNS caches that have its old address.
+	// dnsTimeout is how long a starting node may stay unready because DNS caches still have its old address.
 	dnsTimeout = time.Minute
 
 	// quorumLostAfter is how long voters must be silent until the status reports a lost quorum.
 	quorumLostAfter = 5 * time.Second
 )
 
-// whyNotReady says why this node cannot take part in a quorum; empty: it can.
+// whyNotReady implements the readiness check. It returns why this node cannot take part in a quorum, or "" if
+// it can. The check is stricter until it first succeeds, because a rolling update then stops the next node.
 func (n *Node) whyNotReady() string {
 	v := n.view.Load()
 	switch {
@@ -51,8 +52,8 @@ func (n *Node) whyNotReady() string {
 	return ""
 }
 
-// whyNotJoined holds a rolling update back until the next node can stop without an outage: this
-// one is connected to every running voter, and can be found by its name.
+// whyNotJoined delays readiness until another node can stop without an outage: this node must be connected to
+// every voter that the named peer is connected to, and the peer must find it in DNS.
 func (n *Node) whyNotJoined(v *view, name string, h *peerInfo) string {
 	for _, id := range h.Connected {
 		if other, _ := v.member(id); id != n.id && slices.Contains(v.Voters, id) && !n.isConnected(id) {
@@ -65,8 +66,8 @@ func (n *Node) whyNotJoined(v *view, name string, h *peerInfo) string {
 	return ""
 }
 
-// quorumLost reports whether too few voters have answered lately to elect a leader. A node that
-// came back with an empty disk is no voter.
+// quorumLost reports whether too few voters have answered recently to elect a leader. A node that came back
+// with an empty disk has a new ID, and does not count.
 func (n *Node) quorumLost() bool {
 	v := n.view.Load()
 	if v.Lead != 0 || len(v.Voters) == 0 || time.Since(n.started) < quorumLostAfter {

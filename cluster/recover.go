@@ -17,9 +17,9 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// The age of a surviving disk is unknown. So a recovery skips all tokens that could have been issued
-// since before the first release, at several times the fastest rate. The gap grows with time, so that
-// a second recovery from the same copy also passes the tokens of the first.
+// tokenEpoch precedes the first release. The age of a surviving disk is unknown, so a recovery skips all
+// fencing tokens that could have been issued since tokenEpoch, at several times the fastest rate. The gap
+// grows with time, so a second recovery from the same copy also skips the tokens of the first.
 var tokenEpoch = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
 const maxTokensPerMicrosecond = 4
@@ -29,20 +29,21 @@ type Recovery struct {
 	Node    string
 	Others  []string // members that have to join again
 	Holds   int
-	Counter uint64 // tokens continue above it
+	Counter uint64 // new tokens are greater than this
 	Pause   time.Duration
 	Backup  string // directory with the old data
 }
 
 // Recover turns the data of a stopped member into the start of a new cluster, after the old one has
-// lost its quorum for good. Of cfg it uses Dir, MaxHold and FirstToken. Grants pause for as long as
-// a lease that this data does not know may last, or for pause if that is not nil.
-// It refuses data whose cluster an earlier recovery has replaced.
+// permanently lost its quorum. It uses only Dir, MaxHold and FirstToken of cfg. The new cluster grants
+// nothing until any lease that this data lacks must have expired, or for pause if that is not nil. Recover
+// refuses data of a cluster that an earlier recovery has replaced.
 func Recover(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
 	return recoverData(ctx, cfg, pause, false)
 }
 
-// RecoverReplaced is Recover that also takes data of a replaced cluster. The successor must be lost for good.
+// RecoverReplaced is like Recover, but also accepts data of a replaced cluster. The cluster that replaced it
+// must be permanently lost.
 func RecoverReplaced(ctx context.Context, cfg Config, pause *time.Duration) (*Recovery, error) {
 	return recoverData(ctx, cfg, pause, true)
 }
@@ -119,7 +120,7 @@ func skipTokens(counter uint64, now time.Time) (uint64, error) {
 	return next, nil
 }
 
-// replay applies the whole log: entries that this node did not know to be committed may have been.
+// replay applies the whole log, including entries beyond this node's commit index, which may have been committed.
 func replay(k *storage.Contents) (id storage.Identity, _ *state.Machine, _ error) {
 	if err := json.Unmarshal(k.Metadata, &id); err != nil {
 		return id, nil, err
@@ -143,7 +144,8 @@ func replay(k *storage.Contents) (id storage.Identity, _ *state.Machine, _ error
 	return id, machine, err
 }
 
-// refuseRunning guards against two clusters that grant the same keys, as far as this host can see.
+// refuseRunning fails if an old member accepts connections from this host, since two clusters would grant the
+// same keys.
 func refuseRunning(ctx context.Context, members []state.Member) error {
 	for _, m := range members {
 		if conn, err := (&net.Dialer{Timeout: 2 * dialTimeout}).DialContext(ctx, "tcp", m.Peer); err == nil {
@@ -154,7 +156,7 @@ func refuseRunning(ctx context.Context, members []state.Member) error {
 	return ctx.Err()
 }
 
-// Resume ends the pause after a recovery for all later leaders. Only the leader can do so.
+// Resume ends the pause in granting that follows a recovery, also for later leaders. Only the leader can do so.
 func (n *Node) Resume(ctx context.Context) error {
 	return n.proposeUntil(ctx, func(v *view) bool { return !v.Paused }, (*core.Core).Resume)
 }

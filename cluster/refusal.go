@@ -14,15 +14,17 @@ import (
 )
 
 const (
-	// leaderCheckInterval is the time before each dial. A leader that lives has usually made a new wire by then.
+	// leaderCheckInterval is the wait before each dial. A live leader has usually reconnected by then.
 	leaderCheckInterval = 5 * time.Millisecond
 
-	// maxLeaderChecks is how often a lost leader is dialled. The listeners of a dying process may be the last to close.
+	// maxLeaderChecks is how often a lost leader is dialed. A dying process may close its listeners last.
 	maxLeaderChecks = 40
 )
 
-// checkLeader tells the core for as long as the leader, whose wire has ended, refuses both nodes and clients. Then
-// its process has ended, or at least it serves nobody. The peer address alone also refuses while a proxy restarts.
+// checkLeader dials a leader whose peer connection has closed, to find out whether its process has died. Each
+// time both its peer address and its client address refuse the connection, checkLeader tells the core, which
+// then starts an early election (core/early.go). The peer address alone is not enough, because a proxy in
+// front of it also refuses while it restarts.
 func (l *links) checkLeader(leader uint64) {
 	n := l.node
 	ctx, cancel := context.WithTimeout(l.ctx, dialTimeout)
@@ -44,6 +46,7 @@ func (l *links) checkLeader(leader uint64) {
 	}
 }
 
+// isConnRefused takes the results of a dial, and closes the connection if there is one.
 func isConnRefused(conn net.Conn, err error) bool {
 	if err == nil {
 		conn.Close()
@@ -51,7 +54,8 @@ func isConnRefused(conn net.Conn, err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// maybeCheckLeader follows the end of a wire. It runs on the goroutine that drives the node.
+// maybeCheckLeader starts checkLeader if the connection that closed was to the leader. It runs on the Raft
+// goroutine.
 func (n *Node) maybeCheckLeader(to uint64) {
 	if to != n.core.Leader() {
 		return

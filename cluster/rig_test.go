@@ -262,7 +262,7 @@ func (r *rig) other(n *running) *running {
 	return nil
 }
 
-// grant has the leader grant keys, waits until they are confirmed, and returns the leader. If it loses the lead
+// grant has the leader grant keys, waits until they are confirmed, and returns the leader. If it loses leadership
 // before, the next one is asked.
 func (r *rig) grant(keys ...string) (leader *running) {
 	r.t.Helper()

@@ -12,11 +12,12 @@ import (
 	"ticketing.example/internal/statedir"
 )
 
-// Import and Recover write the data directory of a new cluster's first node. It is the only voter,
-// with a new ID, so no node of an earlier cluster talks to it. The other members are announced, and
+// Import and Recover write the data directory of a new cluster's first node. That node is the only voter and
+// has a new ID, so no node of an earlier cluster talks to it. The other members are listed without an ID, and
 // join when they start with an empty directory.
 
-// Import makes cfg.Dir the start of a cluster of cfg.Peers that continues a seed.
+// Import initializes cfg.Dir as the first node of a cluster of cfg.Peers, with the locks and the token
+// counter of seed.
 func Import(cfg Config, seed state.Seed) error {
 	if err := errors.Join(checkName("CLUSTER_NAME", cfg.Cluster), cfg.checkPeers()); err != nil {
 		return err
@@ -38,8 +39,8 @@ func Import(cfg Config, seed state.Seed) error {
 	return err
 }
 
-// lockAndRead locks the directory of a stopped node, undoes an interrupted command, and returns the
-// data; nil if there is none.
+// lockAndRead locks a stopped node's directory, rolls back an interrupted import or recovery, and returns the
+// data, or nil if there is none.
 func lockAndRead(dir, purpose string) (k *storage.Contents, lock io.Closer, err error) {
 	if lock, err = storage.Lock(dir); err == nil {
 		if err = storage.Rollback(dir); err == nil && storage.Exists(dir) {
@@ -52,13 +53,14 @@ func lockAndRead(dir, purpose string) (k *storage.Contents, lock io.Closer, err 
 			lock.Close()
 		}
 	}
-	if f, ok := errors.AsType[*storage.Fault](err); ok { // its advice is for a cluster that still runs
+	if f, ok := errors.AsType[*storage.Fault](err); ok { // a Fault's advice assumes that the cluster still runs
 		err = fmt.Errorf("could not %s in %s: %w: %s needs the intact data of a stopped node", f.Doing, dir, f.Err, purpose)
 	}
 	return k, lock, err
 }
 
-// writeInitialState writes the new data beside the old, and then swaps them. After a recovery it returns where the old data is.
+// writeInitialState replaces the data in dir with a new cluster's first snapshot. For a recovery it keeps the
+// old data, and returns its directory.
 func writeInitialState(dir string, id storage.Identity, members []state.Member, seed state.Seed) (backup string, err error) {
 	members = slices.Clone(members)
 	for i := range members {

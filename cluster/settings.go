@@ -14,17 +14,19 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// traits is what follows from the formats, slots and settings in the peerTable.
+// traits is the state derived from the record formats, slots and settings that members report in their hellos
+// (peerTable). Differences between members are logged and shown in the status. A voter whose settings are
+// weaker than the majority's is "unfit": it votes, but must not serve clients.
 type traits struct {
-	mu         sync.Mutex // also held to replace the table
-	unfit      []uint64   // as the core was told
-	logged     []string   // mismatches
-	duplicates []string   // slots, as logged
+	mu         sync.Mutex // also serializes updates of the peerTable
+	unfit      []uint64   // the unfit voters, as last given to the core
+	logged     []string   // the setting mismatches last logged
+	duplicates []string   // the duplicate slots last logged
 
 	access   atomic.Value // string: see CompareAccess
 	reload   atomic.Value // string: see ReportReload
 	extended atomic.Bool  // extended records may be written
-	mixed    atomic.Bool  // and grants beside another limit
+	mixed    atomic.Bool  // grants with mixed semaphore limits may be written
 }
 
 func (n *Node) settings() *replica.Settings {
@@ -35,11 +37,11 @@ func (n *Node) settings() *replica.Settings {
 	}
 }
 
-// maxReloadError keeps a hello far below maxHello, whatever a file's mistake quotes.
+// maxReloadError keeps a hello far below maxHello, even if the error quotes much of a file.
 const maxReloadError = 1000
 
-// ReportReload tells all members why this node's last reload failed; empty: it succeeded. Comparing
-// secrets is not enough: they stay equal if the reload fails everywhere.
+// ReportReload tells all members why this node's last reload failed; an empty string means success. Comparing
+// secrets is not enough, because they stay equal if the reload fails everywhere.
 func (n *Node) ReportReload(why string) {
 	n.traits.reload.Store(strings.ToValidUTF8(why[:min(len(why), maxReloadError)], ""))
 }
@@ -49,19 +51,19 @@ func (n *Node) reloadError() string {
 	return why
 }
 
-// CompareAccess sets the digest of the rules of ACCESS_FILE, so that members with others are reported.
+// CompareAccess sets the digest of the ACCESS_FILE rules, so that members with different rules are reported.
 func (n *Node) CompareAccess(digest string) {
 	n.traits.access.Store(digest)
 	n.refreshTraits()
 }
 
-// CompareSecrets sets the fingerprint of the accepted client secrets, so that members with others are
-// reported. It does not leave the process.
+// CompareSecrets sets the fingerprint of the accepted client secrets, so that members with different secrets
+// are reported. The fingerprint never leaves the process.
 func (n *Node) CompareSecrets(fingerprint []byte) {
 	n.secrets.Store(credentials.NewComparer(fingerprint))
 }
 
-// applyTraits is called with mu held.
+// applyTraits recomputes n.traits from peers, and logs what has changed. The caller holds n.traits.mu.
 func (n *Node) applyTraits(peers *peerTable, v *view) {
 	t := &n.traits
 	t.extended.Store(peers.allowsFormat(v, extendedFormat))
@@ -90,8 +92,9 @@ func (n *Node) applyTraits(peers *peerTable, v *view) {
 
 const shortMaxHold = "its MAX_HOLD is below that of the majority"
 
-// whyUnfit says why a voter must not serve clients; empty: it may. Voters with unknown settings
-// count as strict, once one is known to be.
+// whyUnfit returns why a voter must not serve clients, or "" if it may. Voters with unknown settings count as
+// stricter, provided that at least one voter is known to be stricter. A short MAX_HOLD makes a voter unfit
+// only while a reachable voter with a longer one could replace it.
 func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	own := t.of(id).Settings
 	if own == nil {
@@ -128,7 +131,7 @@ func (t *peerTable) whyUnfit(v *view, id uint64) string {
 	return ""
 }
 
-// mismatches describes all that members disagree on.
+// mismatches describes every disagreement between members.
 func (n *Node) mismatches(t *peerTable, v *view) []string {
 	return append(n.otherClusters(t, v), t.settingMismatches(v, n.cfg.Node)...)
 }
@@ -180,7 +183,7 @@ func (n *Node) whyUnfit(id uint64) string {
 	return n.peers.Load().whyUnfit(n.view.Load(), id)
 }
 
-// WhyUnfitForCallers says why this node must get no HTTP requests: it would refuse callers that the
+// WhyUnfitForCallers returns why this node must get no HTTP requests, or "": it would refuse callers that the
 // majority accepts, or the reverse. Its MAX_HOLD does not matter, because the leader's applies.
 func (n *Node) WhyUnfitForCallers() string {
 	if why := n.whyUnfit(n.id); why != shortMaxHold {
@@ -189,7 +192,7 @@ func (n *Node) WhyUnfitForCallers() string {
 	return ""
 }
 
-// describeTraits adds versions and settings to a status.
+// describeTraits adds the members' settings, slots and mismatches to a status.
 func (n *Node) describeTraits(s *replica.Status) {
 	peers, v := n.peers.Load(), n.view.Load()
 	s.Mismatches, s.ExtendedRecords = n.mismatches(peers, v), n.ExtendedRecords()

@@ -8,21 +8,20 @@ import (
 	"ticketing.example/internal/connlimit"
 )
 
-// MaxSilentConns is how many connections to the port for other nodes may be open
-// without a whole request, those in their TLS handshake included. It is more
-// than the members open at once, and limits the descriptors that such connections
-// can take from clients and from the log.
+// MaxSilentConns limits the connections to the peer port that have not delivered a complete request yet,
+// including those in their TLS handshake. It exceeds what the members open at once, and bounds the file
+// descriptors that such connections can take from clients and from the WAL.
 const MaxSilentConns = 64
 
-// limitRequests counts a connection as silent until its whole request has arrived. It limits the
-// request to timeout and maxBody.
+// limitRequests counts a connection as silent until its whole request has arrived. It limits the body to
+// timeout and maxBody.
 func limitRequests(conns *connlimit.Limiter, timeout time.Duration, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body == http.NoBody {
 			conns.Serving(r)
 		} else {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout))
-			with := *r // the server looks at the body of r when it answers
+			with := *r // a copy, because net/http inspects the original body when it responds
 			with.Body = &notifyingBody{http.MaxBytesReader(w, r.Body, maxBody), func() { conns.Serving(r) }}
 			r = &with
 		}
@@ -30,7 +29,7 @@ func limitRequests(conns *connlimit.Limiter, timeout time.Duration, next http.Ha
 	})
 }
 
-// notifyingBody calls whole when it has been read to its end.
+// notifyingBody is a request body that calls onEOF when it has been read completely.
 type notifyingBody struct {
 	io.ReadCloser
 	onEOF func()

@@ -19,7 +19,7 @@ import (
 
 // Connections to the port for other nodes that send nothing, or nothing more, take at
 // most MaxSilentConns descriptors, and a connection that sends something is served beside them. The test
-// needs one node only, so no other node can take the lead.
+// needs one node only, so no other node can become leader.
 func TestSilentPeersAreFew(t *testing.T) {
 	t.Parallel()
 	for _, with := range []string{"plaintext", "TLS", "an answered request", "half a request"} {

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// A slot is a node's position in the address list of a protocol 3 client.
+// A slot is a node's index in the address list of a protocol 3 client. That older protocol redirects clients
+// to the leader by slot, so each member needs its own.
 const (
 	MaxSlot = 4
 	NoSlot  = 255
@@ -16,7 +17,7 @@ func (c *Config) peerIndex() int {
 	return slices.IndexFunc(c.Peers, func(p Peer) bool { return p.Name == c.Node })
 }
 
-// initialSlot is the node's position in CLUSTER_PEERS. A node that joins chooses a slot later.
+// initialSlot returns an initial member's index in CLUSTER_PEERS, or NoSlot. A node that joins chooses a slot later.
 func (c *Config) initialSlot() uint8 {
 	i := c.peerIndex()
 	if c.Join || i < 0 || i > MaxSlot {
@@ -35,7 +36,7 @@ func (n *Node) slotIn(t *peerTable) uint8 {
 	return *t.slot
 }
 
-// configuredSlot is the slot that follows from the settings, or NoSlot.
+// configuredSlot returns the slot that the settings or the stored identity determine, or NoSlot.
 func (n *Node) configuredSlot() uint8 {
 	switch {
 	case n.cfg.Slot != nil:
@@ -46,8 +47,8 @@ func (n *Node) configuredSlot() uint8 {
 	return n.cfg.initialSlot()
 }
 
-// maybeChooseSlot gives a member without a slot a vacant one, once it knows those of all others.
-// If two choose the same, the one whose name sorts last chooses again.
+// maybeChooseSlot gives this node a vacant slot if it has no configured one, once it knows the slots of all
+// other members. If two nodes choose the same slot, the one whose name sorts last chooses again.
 func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 	if n.configuredSlot() != NoSlot || !v.isMember(n.id) {
 		return
@@ -67,7 +68,8 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 		needed = needed || h.slot() == own && !h.answeredAt.IsZero() && (!h.SlotChosen || m.Name < n.cfg.Node)
 		sameInitialPeers = sameInitialPeers || !h.SlotChosen && h.Peers == n.cfg.peersText()
 	}
-	// Several slots may be vacant. A replacement usually has the CLUSTER_PEERS of the node that it replaces.
+	// Several slots may be vacant. Prefer this node's index in CLUSTER_PEERS, because a replacement usually
+	// has the same list as the node that it replaces.
 	slot := n.cfg.peerIndex()
 	if slot < 0 || slot > MaxSlot || taken[slot] || slot >= len(v.Members) && !sameInitialPeers {
 		slot = slices.Index(taken[:MaxSlot+1], false)
@@ -78,8 +80,8 @@ func (n *Node) maybeChooseSlot(t *peerTable, v *view) {
 	}
 }
 
-// LeaderSlot returns the slot of the other node that leads, or NoSlot. It takes no lock, and is
-// current when the server's Follow or Depose is called.
+// LeaderSlot returns the leader's slot, or NoSlot if no other node leads. It takes no lock, and is up to date
+// when the server's Follow or Depose is called.
 func (n *Node) LeaderSlot() uint8 {
 	return n.peers.Load().of(n.redirect.Load()).slot()
 }

@@ -7,35 +7,37 @@ import (
 	"ticketing.example/cluster/core"
 )
 
-// Every grant waits for the leader's disk, so a leader leaves a slow one. Four triggers decide that, in this order:
+// Every grant waits for the leader's disk, so a leader with a slow disk gives up leadership. There are four
+// triggers, in this order:
 //
-//  1. One write outlasts leaderWriteTimeout: the stand-in sends no more heartbeats, and the followers elect another
-//     leader (heartbeater.go). Only this works while a write hangs, because a transfer needs the leader's disk.
-//  2. The disk stalls now, and another has stalled clearly less of late: a transfer to that one (steadierDisk, stalls.go).
-//  3. The disk has lagged behind a quorum of followers for maxDiskLag: a transfer to the longest log. The median of
-//     the next trigger follows too slowly if each write takes long.
-//  4. Another disk's median sync has been clearly faster for minSlowChecks: a transfer to that one (fasterDisk).
+//  1. One write exceeds leaderWriteTimeout. Heartbeats stop, and the followers elect another leader
+//     (heartbeater.go). Only this works while a write hangs, because a transfer needs the leader's disk.
+//  2. The disk is stalling, and another voter's has recently stalled much less. Leadership is transferred to
+//     that voter (steadierDisk in stalls.go).
+//  3. The disk has lagged behind a quorum of followers for maxDiskLag. Leadership is transferred to the voter
+//     with the longest log. The median of trigger 4 reacts too slowly if every write takes long.
+//  4. Another voter's median sync time has been clearly lower for minSlowChecks. Leadership is transferred to
+//     that voter (fasterDisk).
 
 const (
-	// A disk is clearly faster if a write takes a third of the time, and this much
-	// less.
+	// A disk is clearly faster if its writes take less than a third of the time, and at least fasterBy less.
 	fasterBy = 2 * time.Millisecond
 
-	// minSlowChecks is at how many looks in a row that must be so.
+	// minSlowChecks is how many consecutive checks must find a clearly faster disk.
 	minSlowChecks = int(3 * time.Second / helloInterval)
 
-	// transferBackoff is how long a node is no candidate after a transfer to it has failed. It may be far
-	// behind or lack a wire, and each attempt holds up grants.
+	// transferBackoff is how long a node is skipped after a failed transfer to it. It may be far behind or
+	// disconnected, and each attempt delays grants.
 	transferBackoff = 10 * time.Second
 )
 
-// isFaster reports whether one median sync time is clearly below another; 0 is an unknown one.
+// isFaster reports whether one median sync time is clearly below another. 0 means unknown.
 func isFaster(sync, than time.Duration) bool {
 	return sync > 0 && sync*3 < than && sync+fasterBy < than
 }
 
-// fasterDisk returns the fastest candidate that is clearly faster than the leader, or nil. It passes
-// over one that stalls much more, which would soon hand leadership back.
+// fasterDisk returns the fastest candidate that is clearly faster than the leader, or nil. It skips a
+// candidate that stalls much more, which would soon transfer leadership back.
 func fasterDisk(ownSync, ownStalled time.Duration, candidates []*hello) (best *hello) {
 	for _, c := range candidates {
 		if isFaster(c.Sync, ownSync) && (c.Stalled == nil || *c.Stalled < ownStalled+maxDiskLag/2) && (best == nil || c.Sync < best.Sync) {
@@ -45,7 +47,7 @@ func fasterDisk(ownSync, ownStalled time.Duration, candidates []*hello) (best *h
 	return best
 }
 
-// candidates returns what the other voters have said that answer and are fit to lead.
+// candidates returns the latest hellos of the other voters that are reachable and fit to lead.
 func (l *links) candidates(v *view) (all []*hello) {
 	for name, p := range l.known {
 		if at, failed := l.failedTransfers.Load(name); failed && time.Since(at.(time.Time)) < transferBackoff {
@@ -58,7 +60,7 @@ func (l *links) candidates(v *view) (all []*hello) {
 	return all
 }
 
-// maybeTransferForSlowDisk checks the last three triggers.
+// maybeTransferForSlowDisk checks triggers 2 to 4.
 func (l *links) maybeTransferForSlowDisk() {
 	n, v := l.node, l.node.view.Load()
 	if v.Role != core.Leading || l.transferring.Load() {
@@ -90,8 +92,8 @@ func (l *links) maybeTransferForSlowDisk() {
 	l.startTransfer(best.Node)
 }
 
-// startTransfer transfers leadership in the background; without a name, to the voter with the longest log.
-// It has no timeout, which the leader's own stall would use up: the core gives up a transfer by itself.
+// startTransfer transfers leadership in the background. An empty name lets Transfer choose. It sets no
+// timeout, because the leader's own stall would use it up; the core aborts a slow transfer by itself.
 func (l *links) startTransfer(name string) {
 	n := l.node
 	l.transferring.Store(true)

@@ -11,16 +11,15 @@ import (
 )
 
 const (
-	// statusTimeout is how long Status waits for the goroutine of the core, which is
-	// busy for as long as a write to its disk takes.
+	// statusTimeout is how long Status waits for the Raft goroutine, which blocks during disk writes.
 	statusTimeout = time.Second
 
-	// hashesShown is how many hashes of the past a status has.
+	// hashesShown is how many earlier state hashes a status includes.
 	hashesShown = 8
 )
 
-// Status asks the node. Before it has found its cluster, or when its disk hangs,
-// it has hardly more than the members and what was counted before.
+// Status returns this node's view of the cluster. Before the node has joined, or while its disk hangs, the
+// result has little more than the members and the last known counters.
 func (n *Node) Status() replica.Status {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
@@ -32,7 +31,7 @@ func (n *Node) Status() replica.Status {
 		n.lastCounts.Store(&counts)
 	} else {
 		if last := n.lastCounts.Load(); last != nil {
-			s.Counts = *last // a counter that falls would look like a restart
+			s.Counts = *last // a counter that decreases would look like a restart
 		}
 		for _, m := range n.view.Load().Members {
 			s.Members = append(s.Members, replica.Member{Name: m.Name, Peer: m.Peer, Client: m.Client})
@@ -48,14 +47,14 @@ func (n *Node) Status() replica.Status {
 	return s
 }
 
-// status is ask, but a leader serves only when its server has loaded the locks.
+// status is coreStatus, except that a leader counts as serving only once its server has loaded the locks.
 func (n *Node) status(c *core.Core) replica.Status {
 	s := n.coreStatus(c)
 	s.Serving = s.Serving && n.notifier.isServing()
 	return s
 }
 
-// coreStatus reads the core, on its goroutine.
+// coreStatus builds a status from the core. It runs on the Raft goroutine.
 func (n *Node) coreStatus(c *core.Core) replica.Status {
 	m := c.Machine()
 	lead := c.Leader()
@@ -65,7 +64,7 @@ func (n *Node) coreStatus(c *core.Core) replica.Status {
 		Commit: c.Commit(), Applied: m.Index(), SnapshotIndex: n.snapshotIndex, Keys: m.Len(), Token: m.Counter(), Counts: *c.Counts(),
 	}
 	if until, ok := m.Pause(); ok {
-		s.Keys, s.PauseSeconds = s.Keys-1, max(0, until-c.Clock()).Seconds()
+		s.Keys, s.PauseSeconds = s.Keys-1, max(0, until-c.Clock()).Seconds() // the pause is stored as a held key
 	}
 	at := map[uint64]*replica.Member{}
 	members := m.Members()

@@ -8,16 +8,18 @@ import (
 	"ticketing.example/cluster/internal/storage"
 )
 
-// Two clusters of one name would grant the same keys. A recovered cluster names the disks of its
-// predecessor in every hello, and they stop for good. Of any other two, neither is known to be
-// the right one, so a node refuses to start beside the other cluster, and reports one that appears later.
+// This file guards against two clusters of the same name, which would grant the same keys.
+//
+// A cluster created by Recover supersedes the old one: it lists the old node IDs in every hello, and an old
+// node that sees the list stops permanently. Any other two clusters are rivals, and neither is known to be
+// the right one. A node refuses to start if it finds a rival, and only reports a rival that appears later.
 
 func errSuperseded(dir, by string) error {
 	return fmt.Errorf("the cluster of the data in %s was replaced by `ticketing cluster recover`, as node %s has reported, "+
 		"and would grant the same keys as the new one: move CLUSTER_DATA_DIR away and start this node again; it then joins the new cluster", dir, by)
 }
 
-// readNotes returns the notes of a node that may run.
+// readNotes reads a node's stored notes (notes.go), and fails if its cluster has been superseded.
 func readNotes(dir string, id storage.Identity) (*storage.Notes, error) {
 	notes, err := storage.ReadNotes(dir, id.ID)
 	if err != nil {
@@ -34,8 +36,8 @@ func union(lists ...[]uint64) []uint64 {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
-// stopIfSuperseded stops the node for good if h is from a successor of its cluster. Any member's ID shows
-// that: this node may have joined after the recovered data was written.
+// stopIfSuperseded stops the node permanently if h comes from a cluster that supersedes its own. Any member's
+// ID in h.Supersedes proves that, since this node may have joined after the recovered data was written.
 func (n *Node) stopIfSuperseded(h *hello) {
 	v, own := n.view.Load(), n.peers.Load().supersedes
 	ours := func(id uint64) bool { return (id == n.id || v.isMember(id)) && !slices.Contains(own, id) }
@@ -45,8 +47,8 @@ func (n *Node) stopIfSuperseded(h *hello) {
 	}
 }
 
-// rival returns the answer that keeps this node from starting, or nil. If its own cluster is running
-// already, staying away would only endanger the quorum.
+// rival returns the hello answer of a rival cluster that keeps this node from starting, or nil. If the node's
+// own cluster is already running, it returns nil, because stopping would only endanger the quorum.
 func (l *links) rival() (found *helloAnswer) {
 	for _, p := range l.known {
 		switch answer := &l.infoOf(p).helloAnswer; {
@@ -71,7 +73,7 @@ func (n *Node) isRival(a *helloAnswer) bool {
 			joined++
 		}
 	}
-	leads := a.Refused != "" // in a cluster of the same name, only the leader refuses
+	leads := a.Refused != "" // only a leader refuses a node with the same cluster name
 	return a.Cluster == n.cfg.Cluster && len(v.Members) > 0 && !a.hasMember(n.id) && (leads || joined == 1)
 }
 
@@ -81,7 +83,7 @@ func (n *Node) errRival(a *helloAnswer) error {
 		"move the CLUSTER_DATA_DIR of the other one's nodes away, and start them again", n.cfg.Dir, a.Node, a.Peer)
 }
 
-// otherClusters describes the nodes of other clusters of this name that answer at members' addresses.
+// otherClusters describes the superseded or rival nodes that answer at members' addresses.
 func (n *Node) otherClusters(t *peerTable, v *view) (all []string) {
 	for _, m := range v.Members {
 		switch h := t.named(m.Name); {

@@ -13,18 +13,19 @@ import (
 )
 
 // A tunnel carries the client protocol from a member's HTTP gateway to the leader, over the
-// peer port. So the gateway needs no secret, client certificate or advertised address.
+// peer port. The gateway thus needs no secret, client certificate or advertised address.
 
 const (
 	tunnelPath = "/ticketing/tunnel"
-	maxTunnels = 32 // served at once; a gateway has one
+	maxTunnels = 32 // limit on tunnels served at once; each gateway uses one
 
-	// tunnelGrace is how long a tunnel outlives its leader's term at least, for the last replies.
+	// tunnelGrace is the minimum time that a tunnel stays open after a leader change, for the last replies.
 	tunnelGrace = 500 * time.Millisecond
 )
 
+// tunnels is the state of the accepting side.
 type tunnels struct {
-	dial func() (net.Conn, error) // of the local server; nil: tunnels are refused
+	dial func() (net.Conn, error) // connects to the local server; nil refuses tunnels
 	open atomic.Int32
 }
 
@@ -44,7 +45,7 @@ func (n *Node) DialLeader(ctx context.Context) (net.Conn, error) {
 	case leader.ID == n.id:
 		return n.tunnels.dial()
 	}
-	// A leader that hangs closes nothing, and would be waited for.
+	// A hung leader never closes the connection, so watchLeader closes it once there is a new leader.
 	tunnelCtx, cancel := context.WithCancel(context.Background())
 	go n.watchLeader(tunnelCtx, leader.ID, cancel)
 	defer context.AfterFunc(ctx, cancel)()
@@ -72,12 +73,13 @@ func (n *Node) watchLeader(ctx context.Context, id uint64, replaced func()) {
 	}
 }
 
+// tunnel is the dialing side of a tunnel. Calling cancel closes Conn.
 type tunnel struct {
 	net.Conn
 	cancel func()
 }
 
-// Close implements net.Conn. It does not wait, as closing TLS may.
+// Close implements net.Conn. It closes in the background, because closing a TLS connection may block.
 func (t *tunnel) Close() error {
 	t.cancel()
 	return nil
@@ -93,13 +95,14 @@ func closeWrite(c net.Conn) error {
 	return c.Close()
 }
 
-// admitsAnyone reports whether a member's gateway would let callers bypass our users, as a release
-// that ignores ACCESS_FILE does.
+// admitsAnyone reports whether a member's gateway would let callers bypass this node's ACCESS_FILE, as a
+// release that ignores that file does.
 func (n *Node) admitsAnyone(member uint64) bool {
 	theirs := n.peers.Load().of(member).Settings
 	return n.cfg.Auth && n.settings().Access != "" && (theirs == nil || !theirs.Auth)
 }
 
+// handleTunnel accepts a tunnel, and copies bytes both ways between it and the local server.
 func (n *Node) handleTunnel(w http.ResponseWriter, r *http.Request) {
 	defer n.tunnels.open.Add(-1)
 	if n.tunnels.open.Add(1) > maxTunnels || n.tunnels.dial == nil {
@@ -125,7 +128,7 @@ func (n *Node) handleTunnel(w http.ResponseWriter, r *http.Request) {
 		defer close(sent)
 		io.Copy(server, member)
 		closeWrite(server)
-		io.Copy(io.Discard, member) // closing with unread input would reset the last replies
+		io.Copy(io.Discard, member) // closing with unread input would reset the connection and lose the last replies
 	}()
 	io.Copy(member, server)
 	closeWrite(member)

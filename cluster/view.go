@@ -7,18 +7,18 @@ import (
 	"ticketing.example/cluster/state"
 )
 
-// view is what other goroutines may know of the core. It is replaced when any
-// of it changes.
+// view is an immutable copy of the Raft core's state, for other goroutines. The Raft goroutine publishes a
+// new one when leadership, membership, the format or the pause changes.
 type view struct {
 	Role     core.Role
 	Term     uint64
-	Lead     uint64
-	Index    uint64 // index that the members are of
+	Lead     uint64 // the leader's ID; 0 if unknown
+	Index    uint64 // the applied index at which the view was taken
 	Members  []state.Member
 	Voters   []uint64
 	Learners []uint64
-	Format   int  // the oldest that can follow the log
-	Paused   bool // the state has a pause
+	Format   int  // the oldest record format that can read the log
+	Paused   bool // grants are paused after a recovery
 }
 
 func (v *view) member(id uint64) (state.Member, bool) {
@@ -42,7 +42,7 @@ func (v *view) named(name string) (state.Member, bool) {
 	return v.Members[i], true
 }
 
-// publishIf publishes if there is news, or if the leader has changed.
+// publishIf updates the index metrics, and publishes a new view if news is set or the current view is out of date.
 func (n *Node) publishIf(news bool) {
 	n.meter.commit.Store(n.core.Commit())
 	n.meter.applied.Store(n.core.Machine().Index())
@@ -57,7 +57,6 @@ func (n *Node) paused() bool {
 	return ok
 }
 
-// currentView returns the view of the core as it is.
 func (n *Node) currentView() *view {
 	return &view{
 		Role: n.core.Role(), Term: n.core.Term(), Lead: n.core.Leader(), Index: n.core.Machine().Index(),
@@ -68,6 +67,7 @@ func (n *Node) currentView() *view {
 	}
 }
 
+// publish stores a new view and reacts to it. It stops the node if that is no longer a member.
 func (n *Node) publish() {
 	old, v := n.view.Load(), n.currentView()
 	n.view.Store(v)
