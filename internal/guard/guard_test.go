@@ -272,7 +272,7 @@ func TestLockInAUnitPassesSignalsOnOnce(t *testing.T) {
 func TestSignalsHeldByTheGuard(t *testing.T) {
 	const s, other = syscall.SIGTERM, syscall.SIGHUP
 	now := time.Now()
-	ticks := func(p *filter, n int) (passed []syscall.Signal) {
+	ticks := func(p *signalFilter, n int) (passed []syscall.Signal) {
 		for range n {
 			passed = append(passed, p.tick()...)
 		}
@@ -280,34 +280,34 @@ func TestSignalsHeldByTheGuard(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		run  func(p *filter) []syscall.Signal
+		run  func(p *signalFilter) []syscall.Signal
 		want []syscall.Signal
 	}{
-		{"the guard gets it last", func(p *filter) []syscall.Signal {
+		{"the guard gets it last", func(p *signalFilter) []syscall.Signal {
 			p.addRelayed(other, now)
 			p.addRelayed(s, now)
 			early := ticks(p, holdTicks-1)
 			p.addDirect(s, now)
 			return append(early, ticks(p, 1)...)
 		}, []syscall.Signal{other}},
-		{"the guard gets it first", func(p *filter) []syscall.Signal {
+		{"the guard gets it first", func(p *signalFilter) []syscall.Signal {
 			p.addDirect(s, now)
 			p.addRelayed(s, now.Add(duplicateWindow))
 			p.addRelayed(other, now)
 			return ticks(p, holdTicks)
 		}, []syscall.Signal{other}},
-		{"the guard got it from another sender", func(p *filter) []syscall.Signal {
+		{"the guard got it from another sender", func(p *signalFilter) []syscall.Signal {
 			p.addDirect(s, now)
 			p.addRelayed(s, now.Add(duplicateWindow+1))
 			return ticks(p, holdTicks)
 		}, []syscall.Signal{s}},
-		{"the guard does not get it", func(p *filter) []syscall.Signal {
+		{"the guard does not get it", func(p *signalFilter) []syscall.Signal {
 			p.addRelayed(s, now)
 			p.addRelayed(s, now)
 			return ticks(p, holdTicks)
 		}, []syscall.Signal{s, s}},
 	} {
-		p := new(filter)
+		p := new(signalFilter)
 		if got := c.run(p); !slices.Equal(got, c.want) {
 			t.Errorf("%s: the command gets %v, want %v", c.name, got, c.want)
 		}

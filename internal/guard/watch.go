@@ -36,7 +36,7 @@ type watcher struct {
 	state          watchState
 	nextStepAt     time.Duration // when the state is left or repeated, by bootTime
 	killInterval   time.Duration // killing: until the next SIGKILL
-	filter         filter
+	filter         signalFilter
 	exited         bool          // the command has ended; others that it started may live
 	lingerDeadline time.Duration // once gone: when those are terminated, by bootTime
 	lingerSkipped  bool          // once gone: they get no time, because a signal killed the command
@@ -297,10 +297,10 @@ func (w *watcher) stopLockGroup() {
 	syscall.Kill(-w.tty.lockGroup, syscall.SIGSTOP)
 }
 
-// filter holds each signal that ticketing lock got back for a moment. If the
+// signalFilter holds each signal that ticketing lock got back for a moment. If the
 // guard gets the same one, the sender signals every process there is, as systemd
 // does with a unit: then the command has got it already, and gets it once.
-type filter struct {
+type signalFilter struct {
 	held   []heldSignal                 // in the order in which they came
 	direct map[syscall.Signal]time.Time // what the guard got first, and when
 	ticker *time.Ticker                 // nil: nothing is held
@@ -319,7 +319,7 @@ const (
 	duplicateWindow = 10 * time.Second // signals that the guard got longer ago have another sender
 )
 
-func (p *filter) addRelayed(s syscall.Signal, now time.Time) {
+func (p *signalFilter) addRelayed(s syscall.Signal, now time.Time) {
 	at, ok := p.direct[s]
 	delete(p.direct, s)
 	if ok && now.Sub(at) <= duplicateWindow {
@@ -331,14 +331,14 @@ func (p *filter) addRelayed(s syscall.Signal, now time.Time) {
 // noSignal is held only to learn when a hold is over.
 const noSignal = syscall.Signal(0)
 
-func (p *filter) hold(s syscall.Signal) {
+func (p *signalFilter) hold(s syscall.Signal) {
 	p.held = append(p.held, heldSignal{s, holdTicks})
 	if p.ticker == nil {
 		p.ticker = time.NewTicker(holdTick)
 	}
 }
 
-func (p *filter) addDirect(s syscall.Signal, now time.Time) {
+func (p *signalFilter) addDirect(s syscall.Signal, now time.Time) {
 	if i := slices.IndexFunc(p.held, func(h heldSignal) bool { return h.signal == s }); i >= 0 {
 		p.held = slices.Delete(p.held, i, i+1)
 		return
@@ -350,7 +350,7 @@ func (p *filter) addDirect(s syscall.Signal, now time.Time) {
 }
 
 // ticks returns the channel of the ticker.
-func (p *filter) ticks() <-chan time.Time {
+func (p *signalFilter) ticks() <-chan time.Time {
 	if p.ticker == nil {
 		return nil
 	}
@@ -358,7 +358,7 @@ func (p *filter) ticks() <-chan time.Time {
 }
 
 // tick returns the signals that are passed on now.
-func (p *filter) tick() (due []syscall.Signal) {
+func (p *signalFilter) tick() (due []syscall.Signal) {
 	for i := range p.held {
 		p.held[i].ticks--
 	}
