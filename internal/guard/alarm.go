@@ -9,16 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bootTime reads the clock that goes on while the machine is suspended. All
-// processes read the same.
+// bootTime reads CLOCK_BOOTTIME, which keeps running while the machine is suspended and is the same for all
+// processes.
 func bootTime() time.Duration {
 	var now unix.Timespec
 	unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // fails only on kernels before 2.6.39
 	return time.Duration(now.Nano())
 }
 
-// alarm rings at an instant of bootTime. A time.Timer would be late by the time
-// for which the machine was suspended.
+// alarm is a timer that fires at an absolute bootTime. A time.Timer would be late by the time for which the
+// machine was suspended.
 type alarm struct {
 	file  *os.File
 	fired chan struct{}
@@ -45,9 +45,9 @@ func newAlarm() (*alarm, error) {
 	return a, nil
 }
 
-// set replaces the instant. One that is over rings at once.
+// set reschedules the alarm. A time in the past fires at once.
 func (a *alarm) set(at time.Duration) error {
-	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(max(at, 1)))} // 0 would be never
+	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(max(at, 1)))} // 0 would disarm the timer
 	raw, err := a.file.SyscallConn()
 	if err != nil {
 		return err

@@ -12,33 +12,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// child is the command under a lock and the process group it leads. It is
-// started by the guard, to which the kernel gives every process below it that
-// loses its parent (PR_SET_CHILD_SUBREAPER).
+// child is CMD, the command that runs under the lock, and the process group that CMD leads. The guard process
+// (doc.go) starts it. The guard is a subreaper, so it also adopts every orphaned descendant of CMD.
 type child struct {
-	pid    int             // of the process, and of the group
-	events chan childEvent // closed when no process is left below the guard
+	pid    int             // also the process group ID
+	events chan childEvent // closed when the guard has no descendants left
 
 	mu     sync.Mutex
-	reaped bool // the process is reaped: its number may be another's
+	reaped bool // CMD was reaped, so its pid may be reused; guarded by mu
 }
 
-// childEvent is a change of the command. Its end comes once.
+// childEvent reports that CMD was stopped or has exited. The exit is reported once.
 type childEvent struct {
-	stopSignal syscall.Signal // by which signal it was stopped; 0: it has ended
+	stopSignal syscall.Signal // 0 means that CMD has exited
 	status     syscall.WaitStatus
 }
 
-// startChild runs the program. Its standard files are those of this process,
-// and so are all others that this process was given.
+// startChild starts CMD in a new process group. CMD inherits all files that this process has inherited.
 func startChild(path string, argv, environ []string, tty *terminal) (*child, error) {
 	attr := &syscall.ProcAttr{
 		Env:   environ,
 		Files: []uintptr{0, 1, 2},
 		Sys: &syscall.SysProcAttr{
 			Setpgid: true,
-			// Should guard and ticketing lock be killed at once, this is what
-			// is left. SIGKILL, since what may be caught may be ignored.
+			// This is the last resort if the guard and ticketing lock are both killed. Unlike other signals,
+			// SIGKILL cannot be ignored.
 			Pdeathsig: syscall.SIGKILL,
 		},
 	}
@@ -51,7 +49,7 @@ func startChild(path string, argv, environ []string, tty *terminal) (*child, err
 	}
 	if err != nil {
 		if attr.Sys.Foreground {
-			tty.setForeground(tty.lockGroup) // the group that has it is gone
+			tty.setForeground(tty.lockGroup) // the failed child may have taken the foreground
 		}
 		return nil, err
 	}
@@ -63,8 +61,8 @@ func startChild(path string, argv, environ []string, tty *terminal) (*child, err
 	return c, nil
 }
 
-// signal sends s to every process of the command's group. It fails only when
-// none of them may be signalled, as when they run for another user.
+// signal sends s to CMD's process group. It fails only if no process of the group may be signalled, as when
+// they belong to another user.
 func (c *child) signal(s syscall.Signal) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,8 +72,7 @@ func (c *child) signal(s syscall.Signal) error {
 	return syscall.Kill(-c.pid, s)
 }
 
-// reap reports stops and the end of the command, and takes what else has ended
-// off the kernel's list.
+// reap sends CMD's stops and its exit to events, and reaps adopted orphans, until no child is left.
 func (c *child) reap() {
 	defer close(c.events)
 	for {
@@ -100,7 +97,7 @@ func (c *child) reap() {
 	}
 }
 
-// adoptOrphans has the kernel give this process every descendant that loses its parent.
+// adoptOrphans makes this process a subreaper: orphaned descendants become its children.
 func adoptOrphans() error {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("prctl: %w; lock needs PR_SET_CHILD_SUBREAPER to watch CMD's descendants. "+
@@ -109,7 +106,7 @@ func adoptOrphans() error {
 	return nil
 }
 
-// hasChildren reports whether this process has any, ended or not.
+// hasChildren reports whether this process has children, including zombies.
 func hasChildren() bool {
 	_, err := waitid(unix.P_ALL, 0, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT)
 	return err == nil
@@ -118,12 +115,12 @@ func hasChildren() bool {
 // cldStopped is CLD_STOPPED of waitid(2).
 const cldStopped = 5
 
-// childInfo is what waitid(2) fills in of a siginfo_t.
+// childInfo mirrors the fields of siginfo_t that waitid(2) fills in.
 type childInfo struct {
 	signo, errno, code int32
-	_                  [0]uintptr // what follows is aligned as a pointer is
+	_                  [0]uintptr // aligns the following union like a pointer
 	pid, uid, status   int32
-	_                  [128]byte // more than the rest
+	_                  [128]byte // covers the rest of siginfo_t
 }
 
 func waitid(kind, id, options int) (*childInfo, error) {

@@ -1,24 +1,30 @@
-// Package guard runs the command of ticketing lock, so that no process of the command lives
-// when another client gets the key.
+// Package guard supervises CMD, the command of "ticketing lock KEY -- CMD". Its invariant is that
+// neither CMD nor any descendant of CMD is alive when another client is granted the key.
 //
-// A command has two watchers, because each of them may be stopped or killed:
+// One supervisor is not enough, because it may itself be stopped or killed while the lease runs out.
+// So there are two processes, and each covers for the other:
 //
-//	ticketing lock     asks for the key, passes signals on, releases the key (guard.go)
-//	└─ lock-guard      starts the command and ends it in time (main.go, watch.go)
+//	ticketing lock     acquires, extends and releases the key; relays signals (guard.go)
+//	└─ lock-guard      "the guard": starts CMD, and kills it before the lease expires (main.go, watch.go)
 //	   └─ CMD
 //
-// A pair of sockets joins the two. When the guard reads its end, ticketing lock
-// was killed: the guard kills the command with everything below it, and releases
-// the key. So the guard stays until ticketing lock has released the key. When the
-// guard is killed, or does not end the command in time, ticketing lock does.
+// Over a socket pair, ticketing lock sends the job, each new lease expiry and each signal that it
+// receives. The guard sends one Report when no descendant is left. Failures are handled as follows:
 //
-// On a terminal, each of the two also has a lock-witness, which watches for Ctrl-C (keyboard.go, witness.go).
+//   - The lease is not extended, or ticketing lock is stopped: the guard sends SIGTERM to all
+//     descendants Job.Grace before the last expiry that it knows, and SIGKILL Job.Lead before it.
+//   - ticketing lock is killed: the guard reads EOF, kills all descendants and releases the key. For
+//     this reason the guard stays alive until ticketing lock has released the key.
+//   - The guard is killed, or has not reported shortly before the expiry: ticketing lock kills the
+//     guard and all descendants.
 //
-// There are no control groups. The guard is given every process that loses its parent, and
-// kills until none is left. A program that forks and exits in a loop, in a session of its own,
-// did not escape this. A control group would not find more, may be made by few users, and takes
-// the command out of the unit's own group under systemd.
+// Both processes are subreapers (PR_SET_CHILD_SUBREAPER), so orphans remain their descendants, and both
+// repeat SIGKILL until no descendant is left. Even a program that forks and exits in a loop, in its own
+// session, did not escape this. A cgroup would find no more processes, few users may create one, and it
+// would take CMD out of its systemd unit's cgroup.
 //
-// The package knows no server: it gets the command lines that release the keys. On macOS
-// and Windows there is no guard (plain.go).
+// On a terminal, each of the two also forks a lock-witness, which detects Ctrl-C (keyboard.go, witness.go).
+//
+// The package never talks to a server: it is given the command lines that release the keys. On macOS
+// and Windows there is no guard process (plain.go).
 package guard

@@ -16,30 +16,31 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// Guard is the process lock-guard as ticketing lock sees it.
+// Guard is ticketing lock's handle on the lock-guard process, which runs the command CMD and kills it before
+// the lease expires. The package comment explains how the two processes cover for each other.
 type Guard struct {
 	warn      func(error)
 	keyboard  *Keyboard
 	pid       int
-	conn      net.Conn
+	conn      net.Conn // socket to the guard
 	out       *gob.Encoder
-	inherited []int // below this process, and not started by it: a shell may have become it by exec
+	inherited []int // descendants from before Start, as left by a shell that exec'ed this program; never killed
 }
 
-// expiryPollInterval is how often ticketing lock looks whether the lease ends at another time,
-// unless a tenth of the lease is less.
+// expiryPollInterval is how often ticketing lock checks whether the lease expiry has changed. Job.Lead is
+// used instead if it is shorter.
 const expiryPollInterval = time.Second
 
-// updateMessage is what ticketing lock tells its guard while the command runs: a signal that it
-// got, or when the lease ends now.
+// updateMessage is sent by ticketing lock to the guard while CMD runs. It carries either a signal that
+// ticketing lock has received, or a new lease expiry.
 type updateMessage struct {
 	Signal  syscall.Signal
-	IsCtrlC bool // the signal is Ctrl-C
-	Expiry  time.Duration
+	IsCtrlC bool          // Signal is a SIGINT from the terminal
+	Expiry  time.Duration // a bootTime, or 0 if the message carries a signal
 }
 
-// Start starts a guard before the key is granted: it is ready when the key is. What a
-// person should know goes to warn.
+// Start starts the guard process. Call it before the key is acquired, so that the guard is ready at the
+// grant. warn receives messages for the user.
 func Start(environ []string, keyboard *Keyboard, warn func(error)) (*Guard, error) {
 	g := &Guard{warn: warn, keyboard: keyboard}
 	if hasChildren() {
@@ -64,7 +65,7 @@ func Start(environ []string, keyboard *Keyboard, warn func(error)) (*Guard, erro
 	if g.conn, err = net.FileConn(own); err != nil {
 		return nil, err
 	}
-	if _, err := unix.FcntlInt(uintptr(pair[1]), unix.F_SETFD, 0); err != nil { // the guard keeps it
+	if _, err := unix.FcntlInt(uintptr(pair[1]), unix.F_SETFD, 0); err != nil { // clear close-on-exec, so the guard inherits it
 		g.conn.Close()
 		return nil, os.NewSyscallError("fcntl", err)
 	}
@@ -79,8 +80,8 @@ func Start(environ []string, keyboard *Keyboard, warn func(error)) (*Guard, erro
 	return g, nil
 }
 
-// Close ends the guard. Call it after the keys are released: until then the guard releases them
-// if this process is killed.
+// Close kills the guard. Call it after the keys are released: until then the guard releases them if this
+// process is killed.
 func (g *Guard) Close() {
 	if ended, _ := syscall.Wait4(g.pid, nil, syscall.WNOHANG, nil); ended == 0 {
 		syscall.Kill(g.pid, syscall.SIGKILL)
@@ -89,9 +90,9 @@ func (g *Guard) Close() {
 	g.conn.Close()
 }
 
-// Run has the guard run the command, and returns when no process of it is left. ends says
-// when the lease ends now. The command gets what comes from caught, and more signals that this
-// process gets from now on.
+// Run has the guard run CMD, and returns when CMD and all its descendants have exited. leaseExpiry returns
+// the current expiry, and is polled. Run relays the signals from caught to CMD, and subscribes caught to the
+// non-terminating signals too.
 func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal) (Report, error) {
 	signals.Add(caught, nonTerminating)
 	expiry := bootTimeOf(leaseExpiry())
@@ -100,12 +101,12 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		return Report{}, err
 	}
 	defer alarm.close()
-	// A guard that is stopped reads nothing. Only this goroutine waits for it then.
+	// A stopped guard does not read. Writing on another goroutine keeps the loop below from blocking.
 	messages := make(chan any)
 	defer close(messages)
 	go func() {
 		for m := range messages {
-			g.out.Encode(m) // it fails when the guard has ended, which reports says
+			g.out.Encode(m) // fails if the guard has exited, which closes reports
 		}
 	}()
 	pending := []any{startMessage{job, expiry}}
@@ -132,7 +133,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 		case <-poll.C:
 			if next := bootTimeOf(leaseExpiry()); !sameTime(next, expiry) {
 				expiry = next
-				alarm.set(max(expiry, bootTime()+job.Lead) - job.Lead/4) // if the key is lost, end is now: the guard still needs time to end the command
+				alarm.set(max(expiry, bootTime()+job.Lead) - job.Lead/4) // if the key is lost, expiry is now: the guard still needs time to kill CMD
 				pending = append(pending, updateMessage{Expiry: expiry})
 			}
 		case s := <-caught:
@@ -151,19 +152,18 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 	}
 }
 
-// sameTime compares two readings of when a lease ends: they differ by how long it took
-// to read two clocks.
+// sameTime reports whether two results of bootTimeOf mean the same instant. They can differ by the time that
+// it takes to read two clocks.
 func sameTime(a, b time.Duration) bool { return max(a-b, b-a) < 10*time.Millisecond }
 
-// handleGuardKilled is the end of a command whose guard was killed.
+// handleGuardKilled cleans up after a guard that exited without a Report, and reports CMD as killed.
 func (g *Guard) handleGuardKilled() (Report, error) {
 	g.killAll()
 	g.warn(fmt.Errorf("%s was killed, and CMD with it", guardName))
 	return Report{Status: syscall.WaitStatus(syscall.SIGKILL)}, nil
 }
 
-// killAll kills the guard and everything below it. When the guard has ended,
-// the kernel gives what was below it to this process.
+// killAll kills the guard and all its descendants, which this process adopts once the guard has exited.
 func (g *Guard) killAll() {
 	for pause := minKillInterval; ; pause = min(2*pause, maxKillInterval) {
 		signalDescendants(syscall.SIGKILL, g.inherited, func(processState) bool { return true })

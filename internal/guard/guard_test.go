@@ -89,7 +89,7 @@ func TestNothingOutlivesTheLock(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			for try := 1; ; try++ { // the machine may stand still when a short lease ends
+			for try := 1; ; try++ { // the machine may stall when a short lease expires
 				left := outlives(t, s, fmt.Sprintf("%s-%d", strings.ReplaceAll(c.name, " ", "-"), try), c.lease, c.code, c.happens)
 				if len(left) == 0 {
 					return
@@ -324,7 +324,7 @@ func TestExitCodeAtTheEndOfTheLease(t *testing.T) {
 	s := servertest.Start(t)
 	var wrong []string
 	begun := time.Now()
-	for try := 0; time.Since(begun) < waitTimeout; try++ { // the machine may stand still when a command or its lease ends
+	for try := 0; time.Since(begun) < waitTimeout; try++ { // the machine may stall when a command exits or its lease expires
 		wrong = nil
 		var all []*servertest.Job
 		for i := range 20 {

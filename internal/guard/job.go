@@ -5,35 +5,35 @@ import (
 	"time"
 )
 
-// Job is a command to run under a lock.
+// Job describes CMD, the command to run under a lock.
 type Job struct {
-	Key     string // for messages
-	Path    string // of the program
+	Key     string // the locked keys, for messages
+	Path    string // CMD's executable
 	Argv    []string
 	Environ []string
-	Lead    time.Duration // how long before the end of the lease SIGKILL is sent
-	Grace   time.Duration // how long before that end SIGTERM is sent
-	Linger  time.Duration // how long descendants may run on after the command has exited
-	Release [][]string    // the command lines of this program that release the keys
-	Keep    bool          // a command that succeeds leaves the keys locked
+	Lead    time.Duration // SIGKILL is sent this long before the lease expires
+	Grace   time.Duration // SIGTERM is sent this long before the lease expires
+	Linger  time.Duration // how long descendants may keep running after CMD has exited
+	Release [][]string    // arguments of the "ticketing release" commands that release the keys
+	Keep    bool          // leave the keys locked if CMD succeeds
 }
 
-// Report says how the command has ended.
+// Report is the outcome of a Job.
 type Report struct {
-	Failure     syscall.Errno // it could not be started
+	Failure     syscall.Errno // why CMD could not be started; 0 if it was
 	Status      syscall.WaitStatus
-	LeaseEnded  bool // before the command did
-	Interrupted bool // Ctrl-C was typed while the command had the foreground
+	LeaseEnded  bool // the lease expired, or was about to, while CMD still ran
+	Interrupted bool // Ctrl-C was typed while CMD had the foreground
 }
 
-// startMessage is a job with the end of its lease, by bootTime; extensions move it.
+// startMessage is the first message from ticketing lock to the guard process.
 type startMessage struct {
 	Job
-	Expiry time.Duration
+	Expiry time.Duration // the lease's expiry in bootTime; extensions move it
 }
 
-// bootTimeOf is when t comes on the clock of bootTime. If this process is
-// stopped in between, the result is earlier, never later.
+// bootTimeOf converts t to the clock of bootTime. If this process is stopped between the two clock readings,
+// the result is too early, never too late.
 func bootTimeOf(t time.Time) time.Duration {
 	now := bootTime()
 	return now + time.Until(t)

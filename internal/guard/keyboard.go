@@ -11,11 +11,14 @@ import (
 	"time"
 )
 
-// Keyboard makes Ctrl-C stop the script around a command that catches SIGINT. A shell stops only if
-// it gets SIGINT itself, and bash only if the command then dies of it. The zero value does nothing.
+// Keyboard makes Ctrl-C abort the shell script that called ticketing lock, even if the command under the lock
+// (CMD) catches SIGINT. A shell aborts a script only if it receives SIGINT itself, and bash only if its child
+// then dies of SIGINT. But CMD runs in its own process group, which may be the only one that the terminal
+// signals. So Keyboard records whether Ctrl-C was typed, and StopScript raises SIGINT again at exit. The zero
+// value does nothing.
 type Keyboard struct {
-	witness          witness // in the group of this process
-	groupMissedCtrlC bool    // Ctrl-C was typed while CMD had the foreground, so this group did not get it
+	witness          witness // detects Ctrl-C in this process's group
+	groupMissedCtrlC bool    // Ctrl-C was typed while CMD's group had the foreground
 }
 
 // Watch starts to watch for Ctrl-C, if there is a terminal. Call it before SIGINT is caught.
@@ -26,7 +29,8 @@ func (k *Keyboard) Watch() {
 	}
 }
 
-// sawCtrlC reports whether this group has got Ctrl-C so far.
+// sawCtrlC reports whether this process group has received Ctrl-C so far. A witness answers by exiting, so it
+// is restarted if it has seen nothing.
 func (k *Keyboard) sawCtrlC() bool {
 	if k.witness.pid != 0 && !k.witness.finish() {
 		k.witness.start()
@@ -34,9 +38,10 @@ func (k *Keyboard) sawCtrlC() bool {
 	return k.witness.sawCtrlC
 }
 
-// StopScript is the last call of the process. After Ctrl-C, it signals the group if the terminal
-// has not, and dies of SIGINT. A process that leads its group is in no script: it returns instead if
-// SIGINT was handled, and so keeps CMD's exit code.
+// StopScript must be called just before the process exits, and does nothing unless Ctrl-C was typed. It sends
+// SIGINT to the process group if the terminal has not, and makes this process die of SIGINT. handled says
+// that CMD did not exit because of SIGINT. A group leader is not part of a script, so with handled it returns
+// instead, and keeps CMD's exit code.
 func (k *Keyboard) StopScript(handled bool) {
 	if !k.witness.finish() && !k.groupMissedCtrlC {
 		return
@@ -54,12 +59,13 @@ func (k *Keyboard) StopScript(handled bool) {
 		target = 0
 	}
 	if syscall.Kill(target, syscall.SIGINT) == nil && !survives {
-		time.Sleep(time.Second) // another thread may get it
+		time.Sleep(time.Second) // the signal may be delivered to another thread
 	}
 }
 
-// isInteractiveShell reports whether a process ignores SIGTSTP and SIGTTOU, as an interactive shell does. Without
-// ticketing lock it would have left the script's group, so Ctrl-C at its prompt is not for the script.
+// isInteractiveShell reports whether a process ignores SIGTSTP and SIGTTOU, as a shell with job control does.
+// Without ticketing lock, such a shell would have left the script's process group, so Ctrl-C at its prompt is
+// not meant for the script.
 func isInteractiveShell(pid int) bool {
 	const stops = 1<<(syscall.SIGTSTP-1) | 1<<(syscall.SIGTTOU-1)
 	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")

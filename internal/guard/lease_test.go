@@ -38,7 +38,7 @@ func TestLeaseEndsTheCommand(t *testing.T) {
 		{"its child ignores SIGTERM", short, []string{"probe", "forks", "stubborn"}, ""},
 	}
 	var wrong []string
-	for begun := time.Now(); time.Since(begun) < waitTimeout; { // a machine that stands still gives no time between SIGTERM and SIGKILL
+	for begun := time.Now(); time.Since(begun) < waitTimeout; { // a stalled machine leaves no time between SIGTERM and SIGKILL
 		wrong = nil
 		var all []*servertest.Job
 		for _, c := range cases {

@@ -260,7 +260,7 @@ func TestLockNamesLeftoversThatGetASignal(t *testing.T) {
 	}
 }
 
-// strace stands in for QEMU's user emulation, which refuses the call in the same way.
+// strace imitates QEMU's user emulation, which refuses the call in the same way.
 func TestLockNamesWhatTheKernelLacks(t *testing.T) {
 	t.Parallel()
 	need.Tool(t, "strace")

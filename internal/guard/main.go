@@ -23,22 +23,23 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// guardName is the name of the guard's process.
-//
-// The guard has a process group and a name of its own, so that a signal for the
-// group of ticketing lock, or for all processes of that name, spares the guard.
+// guardName is the process name of the guard, which runs the command CMD for ticketing lock (doc.go). The
+// guard has its own name and process group, so that a signal to ticketing lock's group, or to all processes
+// called ticketing, spares it.
 const guardName = "lock-guard"
 
-// nonTerminating are signals that do not ask a process to end. ticketing lock only
-// passes them on to its command.
+// nonTerminating lists the signals that ticketing lock only forwards to CMD.
 var nonTerminating = []syscall.Signal{syscall.SIGCONT, syscall.SIGTSTP, syscall.SIGWINCH}
 
-// IsMain reports whether this process was started as a guard: then it calls Main.
+// IsMain reports whether this process was started as a guard, and so must call Main.
 func IsMain() bool { return filepath.Base(os.Args[0]) == guardName }
 
-// Main is what a guard does instead of a command line. Its argument is the number of its
-// socket, and not the key: "pkill -f KEY" must not take it for ticketing lock. It uses run to release the keys when
-// ticketing lock was killed. Else ticketing lock does that, and then ends this process.
+// Main is the entry point of the guard process. It receives a job from ticketing lock, supervises it, and
+// sends back a Report. Normally ticketing lock then releases the keys and kills the guard. If ticketing lock
+// is killed instead, Main releases the keys by passing each of Job.Release to run.
+//
+// The only argument is the socket's file descriptor. The key is left out so that "pkill -f KEY" does not
+// match the guard.
 func Main(ctx context.Context, args []string, warn func(error), run func(context.Context, []string) error) error {
 	if len(args) != 1 {
 		return errors.New(guardName + " is started by ticketing lock alone")
@@ -48,7 +49,7 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 		return err
 	}
 	unix.CloseOnExec(fd)
-	os.WriteFile("/proc/self/comm", []byte(guardName), 0) // the name that killall looks for
+	os.WriteFile("/proc/self/comm", []byte(guardName), 0) // killall matches this name
 	direct, _ := signals.Catch(slices.Concat(signals.Ending, nonTerminating))
 	signals.Catch([]syscall.Signal{syscall.SIGPIPE}) // see lockCmd.Run in cmd/ticketing
 	conn, err := net.FileConn(os.NewFile(uintptr(fd), "ticketing lock"))
@@ -75,7 +76,7 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	if err != nil {
 		return err
 	}
-	out.Encode(report) // it fails if ticketing lock was killed, which news says
+	out.Encode(report) // fails if ticketing lock was killed, which closes updates
 	succeeded := report == Report{Interrupted: report.Interrupted}
 	if !awaitLockKilled(updates, job.Expiry) || succeeded && job.Keep {
 		return nil
@@ -86,8 +87,8 @@ func Main(ctx context.Context, args []string, warn func(error), run func(context
 	return err
 }
 
-// awaitLockKilled waits until ticketing lock is killed, or has released the keys and ends this
-// process. It reports false if the lease ends first, as when ticketing lock is stopped.
+// awaitLockKilled returns true when ticketing lock has died, or false when the lease expires first, as when
+// ticketing lock is stopped. Normally it never returns, because ticketing lock kills this process.
 func awaitLockKilled(updates <-chan updateMessage, expiry time.Duration) bool {
 	expired := time.After(expiry - bootTime())
 	for {
@@ -102,7 +103,7 @@ func awaitLockKilled(updates <-chan updateMessage, expiry time.Duration) bool {
 	}
 }
 
-// watchCommand runs the command and returns when nothing of it is left.
+// watchCommand runs CMD, and returns when CMD and all its descendants have exited.
 func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, updates <-chan updateMessage) (Report, error) {
 	if err := adoptOrphans(); err != nil {
 		return Report{}, err
@@ -111,8 +112,7 @@ func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, 
 	if err != nil {
 		return Report{}, err
 	}
-	// The kernel kills the command when the thread that started it ends: this
-	// goroutine keeps its thread until the process ends.
+	// Pdeathsig kills CMD when the thread that started it exits, so this goroutine keeps its thread for good.
 	runtime.LockOSThread()
 	w := &watcher{warn: warn, job: job, alarm: alarm, updates: updates, direct: direct, tty: openTerminal(os.Getppid())}
 	if bootTime() >= job.Expiry-job.Lead {
@@ -130,6 +130,6 @@ func watchCommand(job *startMessage, warn func(error), direct <-chan os.Signal, 
 		return Report{Failure: errno}, nil
 	}
 	w.witness.join(w.child.pid)
-	signal.Ignore(syscall.SIGTTOU) // "stty tostop" does not stop a guard that writes to stderr
+	signal.Ignore(syscall.SIGTTOU) // otherwise "stty tostop" would stop the guard when it writes to stderr
 	return w.run(), nil
 }

@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// Guard is not a process on macOS and Windows: ticketing lock itself ends the command
-// in time. It cannot end what the command has started, and if ticketing lock is killed,
-// the command goes on. The tag plainlock builds this for Linux, for tests.
+// Guard is the fallback for macOS and Windows, which have no guard process (doc.go): ticketing lock itself
+// kills the command before the lease expires. It cannot kill the command's descendants, and the command keeps
+// running if ticketing lock is killed. The build tag plainlock selects this file on Linux, for tests.
 type Guard struct{ warn func(error) }
 
-// Keyboard does nothing: the command is in the group of ticketing lock, which Ctrl-C reaches.
+// Keyboard does nothing here: the command shares ticketing lock's process group, so Ctrl-C reaches both.
 type Keyboard struct{}
 
 // Watch does nothing.
@@ -40,15 +40,15 @@ func Start(_ []string, _ *Keyboard, warn func(error)) (*Guard, error) { return &
 // Close does nothing.
 func (g *Guard) Close() {}
 
-// bootTime is the time of day, which goes on while the machine is suspended.
+// bootTime returns the wall clock, which keeps running while the machine is suspended.
 func bootTime() time.Duration { return time.Duration(time.Now().UnixNano()) }
 
 // clockPoll is how often the clock is read: a timer would be late by the time for
 // which the machine was suspended.
 const clockPoll = 50 * time.Millisecond
 
-// Run runs the command until it has ended. ends says when the lease ends now. The terminal
-// signals the command, which is in the same process group.
+// Run runs the command until it exits, and forwards the signals from caught. leaseExpiry returns the lease's
+// current expiry, and is polled.
 func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal) (report Report, err error) {
 	cmd := &exec.Cmd{
 		Path: job.Path, Args: job.Argv, Env: job.Environ,
@@ -65,7 +65,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 	}
 	exited := make(chan struct{})
 	go func() {
-		cmd.Wait() // ProcessState says how it ended
+		cmd.Wait() // the outcome is in cmd.ProcessState
 		close(exited)
 	}()
 	clock := time.NewTicker(clockPoll)
@@ -76,7 +76,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 			report.Status = cmd.ProcessState.Sys().(syscall.WaitStatus)
 			return report, nil
 		case s := <-caught:
-			if s != syscall.SIGINT && s != syscall.SIGQUIT { // these come from the terminal, to the command too
+			if s != syscall.SIGINT && s != syscall.SIGQUIT { // the terminal sends these to the command too
 				cmd.Process.Signal(s)
 			}
 		case <-clock.C:
@@ -90,7 +90,7 @@ func (g *Guard) Run(job Job, leaseExpiry func() time.Time, caught chan os.Signal
 				}
 			case now >= expiry-job.Grace && !report.LeaseEnded:
 				report.LeaseEnded = true
-				cmd.Process.Signal(syscall.SIGTERM) // Windows has none
+				cmd.Process.Signal(syscall.SIGTERM) // fails on Windows, which has no SIGTERM
 				g.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: it is killed at expiry", job.Key))
 			}
 		}

@@ -15,11 +15,11 @@ import (
 	"syscall"
 )
 
-// processState is what proc_pid_stat(5) says of a process.
+// processState holds fields of /proc/PID/stat; see proc_pid_stat(5).
 type processState struct {
-	state                  byte // 'Z' and 'X': it has ended
+	state                  byte // 'Z' or 'X' means that the process has exited
 	parent, group, session int
-	startTime              uint64 // with the number it names one process for ever
+	startTime              uint64 // together with the pid, identifies a process despite pid reuse
 }
 
 func (s processState) isZombie() bool { return s.state == 'Z' || s.state == 'X' }
@@ -30,7 +30,7 @@ func readProcess(pid int) (processState, error) {
 	if err != nil {
 		return s, err
 	}
-	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // the name before it may hold anything
+	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // the fields follow the name, which may contain any byte
 	if len(fields) < 20 {
 		return s, errors.New("stat: too few fields")
 	}
@@ -41,8 +41,7 @@ func readProcess(pid int) (processState, error) {
 	return s, err
 }
 
-// descendants returns the living processes that this one has started, and those
-// that they have started. What is below one of others is left out.
+// descendants returns the living descendants of this process by pid, without the subtrees of excluded.
 func descendants(excluded []int) (map[int]processState, error) {
 	all, err := descendantsWithZombies(excluded)
 	maps.DeleteFunc(all, func(_ int, s processState) bool { return s.isZombie() })
@@ -72,7 +71,7 @@ func descendantsWithZombies(excluded []int) (map[int]processState, error) {
 	all := make(map[int]processState)
 	for parents := []int{os.Getpid()}; len(parents) > 0; parents = parents[1:] {
 		for _, pid := range children(parents[0]) {
-			_, seen := all[pid] // its parent has ended meanwhile
+			_, seen := all[pid] // a process can appear twice if it is reparented during the walk
 			s, err := readProcess(pid)
 			if seen || err != nil || slices.Contains(excluded, pid) {
 				continue
@@ -84,11 +83,11 @@ func descendantsWithZombies(excluded []int) (map[int]processState, error) {
 	return all, nil
 }
 
-// readChildren returns the children of a process: each of its threads has a list.
+// readChildren returns the children of a process. The kernel lists them per thread.
 func readChildren(pid int) (all []int) {
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, list := range lists {
-		text, _ := os.ReadFile(list) // the thread may have ended
+		text, _ := os.ReadFile(list) // the thread may have exited
 		for _, word := range strings.Fields(string(text)) {
 			if child, err := strconv.Atoi(word); err == nil {
 				all = append(all, child)
@@ -98,7 +97,7 @@ func readChildren(pid int) (all []int) {
 	return all
 }
 
-// scanChildren finds the children of every process by looking at all there are.
+// scanChildren reads all of /proc, and returns the children of every process by parent pid.
 func scanChildren() (map[int][]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -117,11 +116,11 @@ func scanChildren() (map[int][]int, error) {
 	return byParent, nil
 }
 
-// signalDescendants sends s to each of them for which choose is true. It returns
-// the error of one that cannot be signalled.
+// signalDescendants sends s to each descendant for which choose returns true. If some cannot be signalled, it
+// returns one of the errors.
 //
-// SIGKILL goes to the whole group of each, also of one that has ended: a program that forks and
-// exits all the time has another process when a signal comes, but keeps its group.
+// SIGKILL also goes to the process group of each descendant, even of a zombie: a program that forks and exits
+// in a loop has a new pid by the time a signal arrives, but keeps its group.
 func signalDescendants(s syscall.Signal, excluded []int, choose func(processState) bool) (err error) {
 	all, err := descendantsWithZombies(excluded)
 	parentGroup, _ := syscall.Getpgid(os.Getppid())
@@ -130,13 +129,13 @@ func signalDescendants(s syscall.Signal, excluded []int, choose func(processStat
 		if !choose(state) {
 			continue
 		}
-		if s == syscall.SIGKILL && state.group > 1 && !slices.Contains(spared, state.group) { // 0: led from another namespace
-			syscall.Kill(-state.group, s) // the process itself follows, with its error
+		if s == syscall.SIGKILL && state.group > 1 && !slices.Contains(spared, state.group) { // group 0 is led from another PID namespace
+			syscall.Kill(-state.group, s) // errors are reported by the signal to the process, below
 		}
 		if state.isZombie() {
 			continue
 		}
-		p, _ := os.FindProcess(pid) // from here on it names one process, which is then compared with the one seen
+		p, _ := os.FindProcess(pid) // pins the process with a pidfd; the start time then rules out pid reuse
 		if again, gone := readProcess(pid); gone == nil && again.startTime == state.startTime {
 			if failed := p.Signal(s); failed != nil && !errors.Is(failed, os.ErrProcessDone) {
 				err = failed

@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// shellCommand returns the command line that runs a script without "#!", as execvp(3) does. It is
-// nil if the start has not failed for that reason. A binary for another machine is no script.
+// shellCommand returns the command line that runs a script without "#!" through /bin/sh, as execvp(3) does.
+// failure is the error of executing path directly. The result is nil if that error has another cause, or if
+// the file is a binary, such as one for another architecture.
 func shellCommand(path string, argv []string, failure error) []string {
 	if !errors.Is(failure, syscall.ENOEXEC) {
 		return nil

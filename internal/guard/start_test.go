@@ -10,8 +10,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// waitTimeout bounds every wait for something that is to happen; no test depends
-// on how long anything takes.
+// waitTimeout bounds every wait for an expected event. No test depends on how long anything takes.
 const waitTimeout = servertest.Patience
 
 // Exit codes of ticketing lock; docs/reference/cli.md lists them.

@@ -9,20 +9,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// terminal is the one that controls this process, if any. The command under a
-// lock is in a process group of its own, and only one group may read from the
-// terminal and gets its signals: the one in the foreground.
+// terminal is the controlling terminal, if there is one. Only its foreground process group may read from it
+// and receives its signals. The command under the lock (CMD) has its own group, so it has to borrow the
+// foreground from ticketing lock's group.
 //
-// With all three standard files on a terminal the command is lent the
-// foreground as it starts. Otherwise others may stand beside ticketing lock, as
-// in "ticketing lock k -- make | less", which need it themselves: the command
-// starts in the background, ticketing lock passes the terminal's signals on, and
-// the command is lent the foreground when it is stopped for want of it.
+// If stdin, stdout and stderr are all terminals, CMD starts in the foreground. Otherwise ticketing lock may
+// be part of a pipeline that needs the terminal, as in "ticketing lock k -- make | less". CMD then starts in
+// the background, ticketing lock forwards the terminal's signals, and CMD is lent the foreground only when it
+// is stopped by SIGTTIN or SIGTTOU.
 type terminal struct {
-	fd        int // -1: there is none
-	lockPID   int // the process of ticketing lock
-	lockGroup int // its group, which is the job that a shell sees
-	borrower  int // the group that was lent the foreground; 0: none
+	fd        int // -1 means no terminal
+	lockPID   int // pid of ticketing lock
+	lockGroup int // process group of ticketing lock, which is the job that a shell sees
+	borrower  int // the group that was lent the foreground; 0 means none
 }
 
 func openTerminal(lockPID int) *terminal {
@@ -34,7 +33,7 @@ func openTerminal(lockPID int) *terminal {
 	return &terminal{fd: fd, lockPID: lockPID, lockGroup: lockGroup}
 }
 
-// foreground returns the group that has the foreground; 0 without a terminal.
+// foreground returns the foreground process group, or 0 without a terminal.
 func (t *terminal) foreground() int {
 	if t.fd < 0 {
 		return 0
@@ -46,7 +45,7 @@ func (t *terminal) foreground() int {
 	return int(group)
 }
 
-// startsInForeground reports whether the command is to start in the foreground.
+// startsInForeground reports whether CMD should start in the foreground.
 func (t *terminal) startsInForeground() bool {
 	for _, file := range []int{0, 1, 2} {
 		if _, err := unix.IoctlGetTermios(file, unix.TCGETS); err != nil {
@@ -56,7 +55,7 @@ func (t *terminal) startsInForeground() bool {
 	return t.foreground() == t.lockGroup
 }
 
-// lend moves the foreground from the job's group to another.
+// lend makes group the borrower, and gives it the foreground if lockGroup has it.
 func (t *terminal) lend(group int) {
 	t.borrower = group
 	if t.foreground() == t.lockGroup {
@@ -64,7 +63,7 @@ func (t *terminal) lend(group int) {
 	}
 }
 
-// lendAgain does so after a shell has brought the job back.
+// lendAgain repeats the last lend, for when a shell has continued the job with fg.
 func (t *terminal) lendAgain() {
 	if t.borrower != 0 {
 		t.lend(t.borrower)
@@ -78,15 +77,15 @@ func (t *terminal) takeBack() {
 	}
 }
 
-// setForeground needs SIGTTOU to be ignored, since this process is in the background
-// itself. The command is started by then and does not inherit that.
+// setForeground ignores SIGTTOU, which the ioctl would raise because this process is in the background. CMD
+// was forked earlier, so it does not inherit that.
 func (t *terminal) setForeground(group int) {
 	signal.Ignore(syscall.SIGTTOU)
-	_ = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group) // it fails when the terminal is gone
+	_ = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group) // fails if the terminal is gone
 }
 
-// isOrphaned reports whether no shell is there that could continue the job once it
-// is stopped (POSIX: an orphaned process group).
+// isOrphaned reports whether lockGroup is an orphaned process group (POSIX): no shell could continue it once
+// it is stopped.
 func (t *terminal) isOrphaned() bool {
 	self, err := readProcess(t.lockPID)
 	for err == nil {

@@ -13,37 +13,38 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// watcher stands over a command while it runs under a lock. The guard runs it.
+// watcher is the event loop of the guard process (doc.go). It forwards signals to CMD, the command under
+// the lock, does job control for it, and kills CMD and its descendants before the lease expires.
 //
-//	            the grace time begins:         the lease is about to end:
-//	running ──── SIGTERM ────────▶ ending ──── SIGKILL ─────────▶ killing
-//	   │                              ▲                              ▲
-//	   │ descendants outlive the      │                              │
-//	   ├── command by Job.Linger ─────┘    ticketing lock was killed │
-//	   └─────────────────────────────────────────────────────────────┘
+//	            Job.Grace before expiry:           Job.Lead before expiry:
+//	running ──── SIGTERM ────────▶ terminating ──── SIGKILL ────────▶ killing
+//	   │                              ▲                                  ▲
+//	   │ descendants outlive          │                                  │
+//	   ├── CMD by Job.Linger ─────────┘        ticketing lock was killed │
+//	   └─────────────────────────────────────────────────────────────────┘
 //
-// In each of them it is over when no process is left below the guard.
+// In any state, the watcher returns as soon as the guard has no descendants left.
 type watcher struct {
 	warn    func(error)
 	job     *startMessage
 	child   *child
 	tty     *terminal
-	witness witness // in the command's group, while the command lives
+	witness witness // detects Ctrl-C in CMD's process group while CMD runs
 	alarm   *alarm
-	updates <-chan updateMessage // what ticketing lock gets; closed when it has ended
-	direct  <-chan os.Signal     // what the guard itself gets
+	updates <-chan updateMessage // closed when ticketing lock dies
+	direct  <-chan os.Signal     // signals sent to the guard itself
 
 	state          watchState
-	nextStepAt     time.Duration // when the state is left or repeated, by bootTime
-	killInterval   time.Duration // killing: until the next SIGKILL
+	nextStepAt     time.Duration // when step is due, in bootTime
+	killInterval   time.Duration // delay before the next SIGKILL in watchKilling
 	filter         signalFilter
-	exited         bool          // the command has ended; others that it started may live
-	lingerDeadline time.Duration // once gone: when those are terminated, by bootTime
-	lingerSkipped  bool          // once gone: they get no time, because a signal killed the command
+	exited         bool          // CMD has exited; its descendants may still run
+	lingerDeadline time.Duration // when those descendants are terminated, in bootTime
+	lingerSkipped  bool          // the descendants get no time to linger, because a signal killed CMD
 	sigterm        sigtermProgress
 	status         syscall.WaitStatus
-	leaseExpired   bool // before the command did
-	wasShell       bool // at Ctrl-C, the command was a shell with job control
+	leaseExpired   bool // the lease expired, or was about to, while CMD still ran
+	wasShell       bool // CMD was an interactive shell when Ctrl-C was typed
 }
 
 type watchState uint8
@@ -54,19 +55,19 @@ const (
 	watchKilling
 )
 
-// sigtermProgress is how far the latest SIGTERM for ticketing lock has come.
+// sigtermProgress says which processes have received the latest SIGTERM that was sent to ticketing lock.
 type sigtermProgress uint8
 
 const (
 	sigtermNone  sigtermProgress = iota
-	sigtermHeld                  // it is not passed on yet
-	sigtermGroup                 // the command's group has it
-	sigtermAll                   // the guard got it too, so its sender signals every process
+	sigtermHeld                  // the filter has not forwarded it yet
+	sigtermGroup                 // forwarded to CMD's process group
+	sigtermAll                   // the guard received it too, so the sender signals every process
 )
 
 const (
-	// minKillInterval is when SIGKILL is sent again, to what was started meanwhile; it
-	// doubles up to maxKillInterval for what cannot be killed.
+	// SIGKILL is repeated to catch processes that were forked meanwhile. The interval doubles, because some
+	// processes cannot be killed.
 	minKillInterval = 5 * time.Millisecond
 	maxKillInterval = time.Second
 )
@@ -126,8 +127,8 @@ func (w *watcher) run() Report {
 	}
 }
 
-// setExpiry records that the lease now ends at another time. It is too late for a command
-// that is being ended.
+// setExpiry records the lease's expiry and reschedules the next step. An extension does not save a command
+// that is already being terminated.
 func (w *watcher) setExpiry(expiry time.Duration) {
 	w.job.Expiry = expiry
 	if w.state != watchRunning {
@@ -145,7 +146,7 @@ func (w *watcher) wakeAt(at time.Duration) {
 	w.alarm.set(at)
 }
 
-// step is what time does to the state.
+// step advances the state when nextStepAt is reached.
 func (w *watcher) step() {
 	if w.state != watchRunning {
 		w.kill()
@@ -169,8 +170,8 @@ func (w *watcher) step() {
 	w.warn(fmt.Errorf("the lease of %q is expiring and CMD still runs: %s", w.job.Key, what))
 }
 
-// handleExit takes note that the command has ended. What it has started may finish under the lock,
-// as the xz of "tee >(xz)" must, unless a signal has cut the job short.
+// handleExit records CMD's exit. Its descendants may linger under the lock, as the xz in "tee >(xz)" must,
+// unless a signal killed CMD. A SIGTERM for the whole job is the exception to that.
 func (w *watcher) handleExit(status syscall.WaitStatus) {
 	now := bootTime()
 	w.exited, w.status, w.lingerDeadline = true, status, now+w.job.Linger
@@ -184,7 +185,7 @@ func (w *watcher) handleExit(status syscall.WaitStatus) {
 	case !status.Signaled():
 	case status.Signal() != syscall.SIGTERM || w.job.Linger == 0:
 		w.lingerDeadline, w.lingerSkipped = now, true
-	case w.sigterm == sigtermNone: // when a unit is stopped, the command can die before its watchers get the signal
+	case w.sigterm == sigtermNone: // when a systemd unit is stopped, CMD can die before its supervisors get the signal
 		w.filter.hold(noSignal)
 	default:
 		w.handleDeathBySIGTERM()
@@ -192,8 +193,8 @@ func (w *watcher) handleExit(status syscall.WaitStatus) {
 	w.setExpiry(w.job.Expiry)
 }
 
-// handleDeathBySIGTERM lets the descendants stop gracefully if the signal was meant for the whole job. Each
-// gets it once, because many programs take a second one as an order to exit at once.
+// handleDeathBySIGTERM lets the descendants stop gracefully if the SIGTERM that killed CMD was meant for the
+// whole job. Each gets the signal only once, because many programs exit immediately on a second one.
 func (w *watcher) handleDeathBySIGTERM() {
 	switch {
 	case w.state != watchRunning: // all are being terminated
@@ -208,7 +209,7 @@ func (w *watcher) handleDeathBySIGTERM() {
 	}
 }
 
-// terminateLeftovers terminates the descendants of a command that has exited, and names them.
+// terminateLeftovers terminates the descendants that have outlived CMD, and lists them in a warning.
 func (w *watcher) terminateLeftovers() {
 	now, names, why := bootTime(), descendantNames(), "--linger gives them more time"
 	if w.lingerSkipped {
@@ -222,8 +223,7 @@ func (w *watcher) terminateLeftovers() {
 	}
 }
 
-// terminate asks all processes to end, wakes those that are stopped, and kills
-// them at the given time.
+// terminate sends SIGTERM to all descendants, continues those that are stopped, and schedules SIGKILL.
 func (w *watcher) terminate(killAt time.Duration) error {
 	w.state = watchTerminating
 	err := w.signalAll(syscall.SIGTERM)
@@ -242,8 +242,7 @@ func (w *watcher) kill() error {
 	return err
 }
 
-// signalAll sends s to the command's group at once, and to others below the
-// guard one by one.
+// signalAll sends s to CMD's process group, and individually to all other descendants.
 func (w *watcher) signalAll(s syscall.Signal) error {
 	err := w.child.signal(s)
 	failed := signalDescendants(s, nil, func(p processState) bool { return w.exited || p.group != w.child.pid })
@@ -253,7 +252,7 @@ func (w *watcher) signalAll(s syscall.Signal) error {
 	return err
 }
 
-// forward hands a signal on to the command's group.
+// forward sends s to CMD's process group or, once CMD has exited, to all remaining descendants.
 func (w *watcher) forward(s syscall.Signal) {
 	if s == syscall.SIGCONT {
 		w.tty.lendAgain()
@@ -272,12 +271,13 @@ func (w *watcher) forward(s syscall.Signal) {
 	}
 }
 
-// handleStop does what job control wants done when the command was stopped.
+// handleStop does job control for a CMD that was stopped by a signal. It lends CMD the terminal if CMD needs
+// that and the job has it. Otherwise it stops the whole job, as Ctrl-Z should.
 func (w *watcher) handleStop(by syscall.Signal) {
 	foreground := w.tty.foreground()
 	switch needsTerminal := by == syscall.SIGTTIN || by == syscall.SIGTTOU; {
 	case foreground == 0:
-		// No terminal, no shell: the sender of the signal will continue the command.
+		// Without a terminal there is no job control: the signal's sender will continue CMD.
 	case needsTerminal && (foreground == w.tty.lockGroup || foreground == w.child.pid):
 		w.tty.lend(w.child.pid)
 		w.child.signal(syscall.SIGCONT)
@@ -285,40 +285,41 @@ func (w *watcher) handleStop(by syscall.Signal) {
 	case !w.tty.isOrphaned():
 		w.stopLockGroup()
 	case !needsTerminal:
-		w.child.signal(syscall.SIGCONT) // as the kernel spares an orphaned group
+		w.child.signal(syscall.SIGCONT) // the kernel, too, ignores SIGTSTP in an orphaned group
 	}
 }
 
-// stopLockGroup stops the group of ticketing lock, so that the shell sees a job that
-// has stopped. SIGCONT is how the shell continues it. It is not SIGTSTP, which
-// ticketing lock catches.
+// stopLockGroup stops ticketing lock's process group, so that the shell sees a stopped job and can continue
+// it. It uses SIGSTOP, because ticketing lock catches SIGTSTP.
 func (w *watcher) stopLockGroup() {
 	w.tty.takeBack()
 	syscall.Kill(-w.tty.lockGroup, syscall.SIGSTOP)
 }
 
-// signalFilter holds each signal that ticketing lock got back for a moment. If the
-// guard gets the same one, the sender signals every process there is, as systemd
-// does with a unit: then the command has got it already, and gets it once.
+// signalFilter keeps CMD from receiving a signal twice. A sender such as systemd signals every process of a
+// unit, so CMD would get the signal both directly and through ticketing lock. The filter therefore holds each
+// relayed signal for holdTicks. If the guard itself receives the same signal, earlier or during the hold, CMD
+// must have received it too, and the relayed copy is dropped.
 type signalFilter struct {
-	held   []heldSignal                 // in the order in which they came
-	direct map[syscall.Signal]time.Time // what the guard got first, and when
-	ticker *time.Ticker                 // nil: nothing is held
+	held   []heldSignal                 // oldest first
+	direct map[syscall.Signal]time.Time // when the guard received signals that are not relayed yet
+	ticker *time.Ticker                 // nil while nothing is held
 }
 
 type heldSignal struct {
 	signal syscall.Signal
-	ticks  int // until it is passed on
+	ticks  int // remaining until the signal is forwarded
 }
 
-// A hold is counted in ticks, because a ticker drops those that a process without
-// CPU time misses: such a guard has not got its own signal yet either.
+// The delay is counted in ticks rather than in time. A ticker drops the ticks that a starved process misses,
+// and a starved guard has not handled its own copy of the signal yet either.
 const (
 	holdTick        = 10 * time.Millisecond
 	holdTicks       = 10
-	duplicateWindow = 10 * time.Second // signals that the guard got longer ago have another sender
+	duplicateWindow = 10 * time.Second // an older direct signal is taken to have another sender
 )
 
+// addRelayed holds a signal from ticketing lock, unless the guard has recently received it directly.
 func (p *signalFilter) addRelayed(s syscall.Signal, now time.Time) {
 	at, ok := p.direct[s]
 	delete(p.direct, s)
@@ -328,7 +329,7 @@ func (p *signalFilter) addRelayed(s syscall.Signal, now time.Time) {
 	p.hold(s)
 }
 
-// noSignal is held only to learn when a hold is over.
+// noSignal is held only as a timer: when it is due, the watcher calls handleDeathBySIGTERM.
 const noSignal = syscall.Signal(0)
 
 func (p *signalFilter) hold(s syscall.Signal) {
@@ -338,6 +339,7 @@ func (p *signalFilter) hold(s syscall.Signal) {
 	}
 }
 
+// addDirect cancels the held copy of a signal that the guard has received, or remembers the signal.
 func (p *signalFilter) addDirect(s syscall.Signal, now time.Time) {
 	if i := slices.IndexFunc(p.held, func(h heldSignal) bool { return h.signal == s }); i >= 0 {
 		p.held = slices.Delete(p.held, i, i+1)
@@ -349,7 +351,7 @@ func (p *signalFilter) addDirect(s syscall.Signal, now time.Time) {
 	p.direct[s] = now
 }
 
-// ticks returns the channel of the ticker.
+// ticks returns the ticker's channel, or nil while nothing is held.
 func (p *signalFilter) ticks() <-chan time.Time {
 	if p.ticker == nil {
 		return nil
@@ -357,7 +359,7 @@ func (p *signalFilter) ticks() <-chan time.Time {
 	return p.ticker.C
 }
 
-// tick returns the signals that are passed on now.
+// tick counts one tick, and returns the signals that are due to be forwarded.
 func (p *signalFilter) tick() (due []syscall.Signal) {
 	for i := range p.held {
 		p.held[i].ticks--

@@ -12,19 +12,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// witness is a process that finds out whether Ctrl-C reached its process group. Only the sender
-// tells Ctrl-C from another SIGINT, and Go does not reveal the sender of a signal. So a witness is a
-// fork without a runtime, which blocks all signals and takes them with sigtimedwait(2).
+// witness is a helper process that detects whether Ctrl-C reached its process group. Only the sender
+// distinguishes Ctrl-C from another SIGINT, and os/signal does not reveal the sender. So the witness is a
+// bare fork without the Go runtime, which blocks all signals and receives them with sigtimedwait(2). It
+// reports through its exit code.
 //
-// It has no exit signal, so a wait for any child overlooks it. It dies with its parent.
+// The witness has no exit signal, so a wait for any child ignores it. It dies with its parent.
 type witness struct {
-	pid      int // 0: it has exited, or could not be started
+	pid      int // 0 if it has exited, or could not be started
 	sawCtrlC bool
 }
 
 const witnessName = "lock-witness\x00"
 
-// A process takes its pending signals in the order of their numbers, so witnessExit comes last.
+// Pending signals are delivered in numerical order, so a witness handles witnessExit last.
 const (
 	witnessCtrlC = syscall.Signal(63) // counts as Ctrl-C: see notifyWitnesses
 	witnessExit  = syscall.Signal(64)
@@ -36,7 +37,7 @@ const (
 	sigsetSize   = 8
 )
 
-// start starts the witness in the group of this process. If that fails, it sees nothing.
+// start forks the witness in this process's group. If that fails, Ctrl-C goes undetected.
 func (w *witness) start() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -56,7 +57,7 @@ func (w *witness) start() {
 //go:nosplit
 //go:norace
 func forkWitness(parent uintptr) int {
-	// With a table of files of its own, the child would keep open what the parent closes.
+	// CLONE_FILES shares the descriptor table. With a copy, the child would keep open what the parent closes.
 	pid, _, errno := syscall.RawSyscall6(unix.SYS_CLONE, unix.CLONE_FILES, 0, 0, 0, 0, 0)
 	if errno != 0 {
 		return 0
@@ -74,7 +75,7 @@ func forkWitness(parent uintptr) int {
 	for {
 		got, _, errno := syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&awaited)), uintptr(unsafe.Pointer(&info)), 0, sigsetSize, 0, 0)
 		switch s := syscall.Signal(got); {
-		case errno == syscall.EINTR: // it was stopped and continued
+		case errno == syscall.EINTR: // the witness was stopped and continued
 		case errno != 0, s == witnessExit:
 			syscall.RawSyscall6(unix.SYS_EXIT, 0, 0, 0, 0, 0, 0)
 		case s == witnessCtrlC, info.Code == fromKernel:
@@ -83,10 +84,10 @@ func forkWitness(parent uintptr) int {
 	}
 }
 
-// join moves the witness to another group.
+// join moves the witness to another process group.
 func (w *witness) join(group int) {
 	if w.pid != 0 {
-		syscall.Setpgid(w.pid, group) // it fails if that group is gone
+		syscall.Setpgid(w.pid, group) // fails if that group is gone
 	}
 }
 
@@ -95,14 +96,14 @@ func (w *witness) exited() <-chan struct{} {
 	done := make(chan struct{}, 1)
 	if pid := w.pid; pid != 0 {
 		go func() {
-			waitid(unix.P_PID, pid, unix.WEXITED|unix.WNOWAIT|unix.WALL) // it fails if finish was first
+			waitid(unix.P_PID, pid, unix.WEXITED|unix.WNOWAIT|unix.WALL) // fails if finish has already reaped it
 			done <- struct{}{}
 		}()
 	}
 	return done
 }
 
-// finish has the witness exit, and reports whether it has ever seen Ctrl-C.
+// finish makes the witness exit, reaps it, and reports whether it has seen Ctrl-C.
 func (w *witness) finish() bool {
 	if w.pid == 0 {
 		return w.sawCtrlC
@@ -119,8 +120,8 @@ func (w *witness) finish() bool {
 	}
 }
 
-// notifyWitnesses tells the witnesses of other locks in a group that the next SIGINT stands for
-// Ctrl-C. That carries it through nested locks.
+// notifyWitnesses tells the witnesses of other ticketing lock processes in a group that the next SIGINT
+// stands for Ctrl-C. This carries Ctrl-C through nested locks.
 func notifyWitnesses(group int) {
 	byParent, _ := scanChildren()
 	delete(byParent, os.Getpid())

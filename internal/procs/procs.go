@@ -1,20 +1,19 @@
-// Package procs sizes GOMAXPROCS for a process whose work is done by event loops:
-// few processors while only loops work, and more while something else does.
+// Package procs adjusts GOMAXPROCS for a process whose work is done by event loops: low while only the loops
+// work, and higher while other goroutines do. A "processor" is a P of the Go scheduler.
 //
-// Each thread of the loops has one processor. A thread that finds nothing ready yields before
-// it sleeps, and the Go scheduler takes every yield for a reason to wake a further thread
-// if there is a processor without one. That thread, which finds nothing to do, is a tenth
-// to a third of the whole server's CPU.
+// Normally there is exactly one processor per event loop thread. An idle loop yields before it sleeps, and on
+// every yield the scheduler wakes another thread if a processor is idle. That thread finds no work, but costs
+// a tenth to a third of the server's CPU time.
 //
-// A node of a cluster has one for the goroutine that drives it, and a spare one. Without an
-// idle processor, the monitor of the scheduler takes the processor of each thread that sleeps for
-// 20 µs in a system call. That costs each fdatasync several switches between threads.
+// A cluster member has one more processor for the goroutine that drives it and waits for the disk, and a
+// spare one. Without an idle processor, the runtime's sysmon takes the processor from any thread that blocks
+// in a system call for 20 µs, which costs each fdatasync several thread switches.
 //
-// Everything that is not a loop (accepting, HTTP, handshakes) would wait for a loop to
-// sleep, so it announces itself and gets processors of its own for as long as it works. Until it
-// has, Go notices input for it only every 10 ms. So the HTTP API leaves a spare processor behind.
+// Other work (accepting, HTTP, handshakes) would have to wait until a loop sleeps. So it calls Enter, which
+// raises GOMAXPROCS until the work is done. Before Enter, Go polls the network for such work only every 10
+// ms, so the HTTP API keeps a spare processor between requests (LeaveSpare).
 //
-// The package never looks at what the process does; loop and admin tell it.
+// The package measures nothing: its callers say when they work.
 package procs
 
 import (
@@ -24,28 +23,27 @@ import (
 	"time"
 )
 
-// lowerDelay is how long after the last work the spare processors are kept: each
-// change stops the world for some tens of microseconds.
+// lowerDelay is how long GOMAXPROCS stays raised after the last Leave. Each change stops the world for some
+// tens of microseconds.
 const lowerDelay = 200 * time.Millisecond
 
-// Governor decides how many processors there are. A nil Governor leaves the
-// number alone. Its methods may be called from any goroutine but an event loop's.
+// Governor sets GOMAXPROCS. A nil Governor does nothing. Its methods may be called from any goroutine except
+// an event loop's.
 type Governor struct {
-	capped bool // many is the operator's
-	spare  int
+	capped bool // the operator has set GOMAXPROCS, so maxProcs must not grow
+	spare  int  // idle processors that are always kept: 1 if there are disk writers
 
 	mu         sync.Mutex
-	threads    int // of loops and writers
-	maxProcs   int // GOMAXPROCS while more than the loops are at work
+	threads    int // event loop threads plus disk writers
+	maxProcs   int // GOMAXPROCS while raised
 	active     int // callers between Enter and Leave
 	raised     bool
 	lowerTimer *time.Timer
-	spareUntil time.Time // until then there is a spare processor in any case
+	spareUntil time.Time // at least one spare processor is kept until then
 }
 
-// New returns a Governor for a process with that many threads of event loops, and of goroutines
-// that wait for a disk. An operator's GOMAXPROCS is the most it uses. It starts with
-// the spare processors there: the process that starts up is at work.
+// New returns a Governor for the given numbers of event loop threads and of goroutines that write to disk. It
+// never exceeds a GOMAXPROCS that the operator has set. GOMAXPROCS starts raised, for the startup work.
 func New(loops, writers int) *Governor {
 	g := &Governor{maxProcs: runtime.GOMAXPROCS(0), raised: true, spare: min(writers, 1), capped: os.Getenv("GOMAXPROCS") != ""}
 	g.AddThreads(loops + writers)
@@ -53,7 +51,7 @@ func New(loops, writers int) *Governor {
 	return g
 }
 
-// AddThreads says that event loops run on so many more threads from now on, or fewer.
+// AddThreads changes the number of event loop threads by n, which may be negative.
 func (g *Governor) AddThreads(n int) {
 	if g == nil {
 		return
@@ -67,7 +65,7 @@ func (g *Governor) AddThreads(n int) {
 	g.apply()
 }
 
-// apply sets the number. The caller holds mu.
+// apply sets GOMAXPROCS for the current state. The caller holds mu.
 func (g *Governor) apply() {
 	switch {
 	case g.raised:
@@ -80,7 +78,7 @@ func (g *Governor) apply() {
 	}
 }
 
-// Enter announces work that is not a loop's. Leave must follow.
+// Enter raises GOMAXPROCS for work outside the event loops. Leave must follow.
 func (g *Governor) Enter() {
 	if g == nil {
 		return
@@ -94,10 +92,10 @@ func (g *Governor) Enter() {
 	}
 }
 
-// Leave ends what Enter began.
+// Leave marks the work of one Enter as done.
 func (g *Governor) Leave() { g.LeaveSpare(0) }
 
-// LeaveSpare is Leave for work that may come again: one spare processor stays for so long.
+// LeaveSpare is Leave for work that may recur: it keeps one spare processor for d.
 func (g *Governor) LeaveSpare(d time.Duration) {
 	if g == nil {
 		return
@@ -113,9 +111,9 @@ func (g *Governor) LeaveSpare(d time.Duration) {
 	}
 }
 
-// Close leaves the process with the processors it would have without a Governor.
+// Close raises GOMAXPROCS permanently.
 func (g *Governor) Close() {
-	g.Enter() // for good
+	g.Enter() // without a Leave
 }
 
 func (g *Governor) lowerIfIdle() {

@@ -1,5 +1,5 @@
-// Package signals catches signals for the client commands: those that end the wait for a
-// key, and those that ticketing lock passes on to its command.
+// Package signals catches signals for the client commands: those that interrupt the wait for a key, and those
+// that ticketing lock forwards to its command.
 //
 // A signal that was ignored at the start, as after nohup, stays ignored.
 package signals
@@ -13,14 +13,14 @@ import (
 	"syscall"
 )
 
-// Catch has signals sent to a channel until stop.
+// Catch delivers the given signals to a new channel until stop is called.
 func Catch(all []syscall.Signal) (signals chan os.Signal, stop func()) {
 	signals = make(chan os.Signal, 64)
 	Add(signals, all)
 	return signals, func() { signal.Stop(signals) }
 }
 
-// Add has more signals sent to the channel.
+// Add subscribes the channel to more signals, except those that are ignored.
 func Add(signals chan<- os.Signal, all []syscall.Signal) {
 	for _, s := range all {
 		if !signal.Ignored(s) {
@@ -29,13 +29,13 @@ func Add(signals chan<- os.Signal, all []syscall.Signal) {
 	}
 }
 
-// interruption is the cause of a context that a signal ended.
+// interruption is the cause of a context that a signal has canceled.
 type interruption struct{ signal syscall.Signal }
 
 func (i *interruption) Error() string { return Name(i.signal) }
 
-// Until returns a context that ends with the first signal that is meant to end a process.
-// Other signals that come before it are dropped. After stop, signals stay in the channel.
+// Until returns a context that is canceled by the first terminating signal (see Ending) from the channel.
+// Other signals before that are dropped. After stop, signals stay in the channel.
 func Until(ctx context.Context, signals <-chan os.Signal) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	quit, done := make(chan struct{}), make(chan struct{})
@@ -56,7 +56,7 @@ func Until(ctx context.Context, signals <-chan os.Signal) (_ context.Context, st
 	return ctx, func() { close(quit); <-done; cancel(nil) }
 }
 
-// Cause returns the signal that ended a context of Until; 0 if none did.
+// Cause returns the signal that canceled a context from Until, or 0 if none did.
 func Cause(ctx context.Context) syscall.Signal {
 	var i *interruption
 	if !errors.As(context.Cause(ctx), &i) {

@@ -11,23 +11,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Ending are the signals that are meant to end a process, in its own time.
+// Ending lists the catchable signals that ask a process to terminate.
 var Ending = []syscall.Signal{
 	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
 	syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM,
 }
 
-// Name returns the name of a signal, as SIGTERM.
+// Name returns the name of a signal, such as SIGTERM.
 func Name(s syscall.Signal) string { return unix.SignalName(s) }
 
-// InterruptShell ends this process by SIGINT if its input is a terminal. A shell ends its loop only if
-// SIGINT has ended the program in it; an exit code of 130 is not enough. Process 1 is not ended by signals.
+// InterruptShell makes this process die of SIGINT if stdin is a terminal. A shell aborts a loop or script
+// only if its child died of SIGINT; exit code 130 is not enough. Process 1 cannot be killed that way.
 func InterruptShell() {
 	if _, err := unix.IoctlGetWinsize(0, unix.TIOCGWINSZ); err != nil || os.Getpid() == 1 {
 		return
 	}
 	signal.Reset(syscall.SIGINT)
 	if syscall.Kill(os.Getpid(), syscall.SIGINT) == nil {
-		time.Sleep(time.Second) // another thread may get it
+		time.Sleep(time.Second) // the signal may be delivered to another thread
 	}
 }
