@@ -12,20 +12,20 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// resolveTimeout bounds the look-up of a host name at the start.
+// resolveTimeout bounds the DNS lookup of a host name at startup.
 const resolveTimeout = 5 * time.Second
 
-// Address is a host:port setting. Its name is looked up once, so that the address that was
+// Address is a resolved host:port setting. Its host is looked up only once, so that the address that was
 // checked is the address that is bound.
 type Address struct {
-	Bind        string // the host is an IP address or empty
+	Bind        string // host:port to bind; the host is an IP address or empty
 	Loopback    bool   // only this machine can reach it
-	settingName string // how errors call the setting
+	settingName string // for error messages
 	given       string
 }
 
-// Resolve turns the host of a setting into an address. A name counts as
-// loopback when all its addresses are; an empty host means all interfaces.
+// Resolve resolves the value given for the setting called name. A host name counts as loopback if all its
+// addresses are. An empty host means all interfaces.
 func Resolve(ctx context.Context, name, given string) (*Address, error) {
 	a := &Address{Bind: given, settingName: name, given: given}
 	host, port, err := net.SplitHostPort(given)
@@ -36,7 +36,7 @@ func Resolve(ctx context.Context, name, given string) (*Address, error) {
 	case host == "":
 	case err == nil:
 		a.Loopback = ip.Unmap().IsLoopback()
-	case host == "localhost": // whatever the machine's hosts file says
+	case host == "localhost": // regardless of the hosts file
 		a.Bind, a.Loopback = net.JoinHostPort("127.0.0.1", port), true
 	default:
 		chosen, loopback, err := lookUp(ctx, host)
@@ -53,14 +53,14 @@ func (a *Address) Refuse(problem string) *setting.Error {
 	return setting.Refuse(a.settingName, a.given, problem)
 }
 
-// refuseOnMachine returns the error for an address that this machine cannot use.
+// refuseOnMachine returns the error for a well-formed address that this machine cannot use.
 func (a *Address) refuseOnMachine(problem string) *setting.Error {
 	err := a.Refuse(problem)
 	err.Machine = true
 	return err
 }
 
-// bindError names the setting when err says that the address could not be bound.
+// bindError turns a failure to bind into an error that names the setting. Other errors pass unchanged.
 func (a *Address) bindError(err error) error {
 	var bind *net.OpError
 	if !errors.As(err, &bind) {
@@ -74,8 +74,7 @@ func (a *Address) bindError(err error) error {
 	return a.refuseOnMachine(err.Error() + "; must be an address of this machine with a free port")
 }
 
-// lookUp returns the address of a host name that is bound, the first of
-// version 4 if there is one, and whether all its addresses are loopback.
+// lookUp returns the address to bind for a host name, preferring IPv4, and whether all its addresses are loopback.
 func lookUp(ctx context.Context, host string) (chosen netip.Addr, loopback bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

@@ -1,7 +1,6 @@
-// Package node runs a server as a process of its machine: with its admin endpoint, its
-// part in a cluster, signals, systemd, and the limit of open files.
+// Package node runs a server process, from validated settings to the end of the drain (the graceful
+// shutdown). It handles signals, reloads, systemd notifications and the open file limit.
 //
-// It joins package loop, which serves clients, with internal/admin, cluster and
-// internal/statedir, which do not know each other. It begins when the settings are
-// checked and ends with the drain. The serve command calls it.
+// It connects package loop, which serves clients, with internal/admin, internal/gateway, cluster and
+// internal/statedir. The serve command calls it.
 package node

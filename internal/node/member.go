@@ -9,11 +9,12 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// leadershipTransferTimeout is how long a node that ends waits for another to take the lead. After
-// that it ends anyway, and the others elect a leader.
+// leadershipTransferTimeout is how long a leader waits for another member to take over. A draining node then
+// exits anyway, and the others elect a leader.
 const leadershipTransferTimeout = 3 * time.Second
 
-// memberConfig adds the settings that are not the cluster's own, and that members compare.
+// memberConfig returns the cluster configuration, plus the admin and TLS settings that members compare with
+// each other.
 func (c *Config) memberConfig() cluster.Config {
 	member := *c.Cluster
 	switch {
@@ -34,14 +35,14 @@ func (c *Config) memberConfig() cluster.Config {
 	return member
 }
 
-// startMember runs the node's part in the cluster until leave is called, which
-// returns when it has ended. An error that ends it before is sent to failed.
+// startMember runs the cluster member, if there is one, until stop is called. stop waits for it to return. An
+// earlier error is sent to failed.
 func (n *node) startMember(ctx context.Context) (failed <-chan error, stop func()) {
 	errs := make(chan error, 1)
 	if n.member == nil {
 		return errs, func() {}
 	}
-	// It does not end with ctx, because the log has to confirm the decisions of the drain.
+	// The member outlives ctx, because the Raft log must still commit what the server decides during the drain.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan struct{})
 	go func() {
@@ -53,8 +54,8 @@ func (n *node) startMember(ctx context.Context) (failed <-chan error, stop func(
 	return errs, func() { cancel(); <-ended }
 }
 
-// transferLeadership gives the lead away before a node that leads ends, so that clients
-// find another leader at once and not after an election.
+// transferLeadership hands leadership to another member if this node is the leader, so that clients find a
+// new leader without waiting for an election timeout.
 func (n *node) transferLeadership() {
 	if n.member == nil {
 		return

@@ -26,36 +26,36 @@ import (
 	"ticketing.example/loop"
 )
 
-// Config configures a node. Its settings have been checked.
+// Config configures a node. The caller has validated it.
 type Config struct {
-	Server  loop.Config // its Replica and State are made here
+	Server  loop.Config // Run sets its Replica and State
 	Client  *Address    // where clients connect
-	V3      *Address    // of protocol 3; nil: off
-	Admin   *Address    // of the admin endpoint; nil: off
-	HTTP    *Address    // of the HTTP API; nil: off
+	V3      *Address    // listener for protocol 3; nil: off
+	Admin   *Address    // admin endpoint; nil: off
+	HTTP    *Address    // HTTP API; nil: off
 	Cluster *cluster.Config
-	State   string // STATE_DIR of a single node; empty: nothing is kept
+	State   string // STATE_DIR of a single node; empty: nothing is persisted
 
 	History    bool
 	HistoryLog string // a file, or - for Stdout; empty: none
 
-	AdminToken   auth.Secret // nil: there is none
-	ReadToken    auth.Secret // of the admin endpoint; allows no change
+	AdminToken   auth.Secret // nil: none
+	ReadToken    auth.Secret // read-only token for the admin endpoint
 	AdminPrivate bool        // reads need the token too
-	AdminHosts   []string    // names that the admin endpoint answers to
+	AdminHosts   []string    // Host names that the admin endpoint accepts
 
-	Secrets *credentials.Secrets   // read again on SIGHUP
-	Access  *access.File           // likewise; nil: none
-	TLS     *credentials.ServerTLS // likewise
+	Secrets *credentials.Secrets   // reloaded on SIGHUP
+	Access  *access.File           // reloaded on SIGHUP; nil: none
+	TLS     *credentials.ServerTLS // reloaded on SIGHUP
 	Build   api.Build
-	Stdout  io.Writer // is told the addresses
+	Stdout  io.Writer // receives the bound addresses
 	Logger  *slog.Logger
 
 	DroppedLogLines func() uint64   // nil: none are dropped
 	Serving         func(Addresses) // called once, when all ports serve; may be nil
 }
 
-// Addresses are the bound ports of a node; empty: off.
+// Addresses are the bound addresses of a node. A listener that is off has an empty one.
 type Addresses struct {
 	Client string `json:"addr"`
 	HTTP   string `json:"http_addr"`
@@ -63,8 +63,7 @@ type Addresses struct {
 	V3     string `json:"v3_addr"`
 }
 
-// node is a running server with its admin endpoint, from binding the ports to
-// the end of the drain.
+// node is a running server process, from binding the ports to the end of the drain (the graceful shutdown).
 type node struct {
 	Config
 	log     *slog.Logger
@@ -73,30 +72,29 @@ type node struct {
 	member  *cluster.Node // nil: a single node
 	hung    atomic.Bool   // an event loop does not respond
 
-	reloads     chan chan<- error // requests of the admin endpoint
+	reloads     chan chan<- error // reload requests from the admin endpoint
 	reloadError atomic.Value      // string: see lastReloadError
 
 	history      *history.Recorder // nil: off
 	gateway      *gateway.Gateway  // nil: off
-	httpListener net.Listener      // of the gateway
-	oldSecrets   oldSecretCallers  // likewise
+	httpListener net.Listener      // the gateway's listener
+	oldSecrets   oldSecretCallers  // the gateway's callers with an old secret
 }
 
-// readyPollInterval is how often a server that starts is asked whether it serves.
+// readyPollInterval is how often a starting server is checked for readiness.
 const readyPollInterval = time.Millisecond
 
-// repeatedSignalWindow is how long after the first signal another one does not end the drain: GNU
-// timeout sends two.
+// repeatedSignalWindow is how long after the first signal a second one is ignored instead of aborting the
+// drain. GNU timeout sends two.
 const repeatedSignalWindow = time.Second
 
 var errSecondSignal = errors.New("second signal: exiting before the drain completed")
 
-// Run serves until a signal or ctx ends it. A nil error is a drain that was
-// done.
+// Run serves until SIGTERM or SIGINT arrives or ctx is done, and then drains. It returns nil after a
+// completed drain.
 func Run(ctx context.Context, cfg Config) error {
 	n := &node{Config: cfg, log: cfg.Logger, systemd: notifier{cfg.Logger}, reloads: make(chan chan<- error)}
-	// From here on a broken pipe is an error of a write, not the end of the
-	// process: the reader of the log may go away.
+	// The reader of the log may go away. That must fail the write rather than kill the process.
 	signal.Ignore(syscall.SIGPIPE)
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
@@ -170,7 +168,7 @@ func (c *Config) WarnIfAdminIsOpen() {
 	}
 }
 
-// startAdmin serves the admin endpoint until the returned func is called.
+// startAdmin serves the admin endpoint until stop is called.
 func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.Dir) (stop func(), err error) {
 	if ln == nil {
 		return func() {}, nil
@@ -193,7 +191,7 @@ func (n *node) startAdmin(ctx context.Context, ln net.Listener, state *statedir.
 	if n.member != nil {
 		n.member.AnswerOperators(endpoint.ForNodes())
 	}
-	// Not ended with ctx: it is there during the drain.
+	// The endpoint outlives ctx, so that it answers during the drain.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan struct{})
 	go func() {
@@ -226,11 +224,11 @@ func (n *node) serve(ctx context.Context, signals <-chan os.Signal, adminListene
 	return n.handleSignals(ctx, drain, signals, ended, failed)
 }
 
-// handleSignals handles signals until the server has ended or the node's part in the cluster has
-// failed. The first signal that ends a process begins the drain.
+// handleSignals handles signals and reload requests until the server returns (ended) or the cluster member
+// fails (failed). The first SIGTERM or SIGINT starts the drain.
 func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan os.Signal, ended, failed <-chan error) error {
-	var drainStart time.Time // since when; zero: not yet
-	var memberErr error      // of the part in the cluster, because the server stopped first
+	var drainStart time.Time // zero before the drain
+	var memberErr error      // the member failed only because the server had stopped
 	for {
 		select {
 		case err := <-ended:
@@ -242,9 +240,9 @@ func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan o
 			}
 			n.log.Info("ended")
 			return nil
-		case err := <-failed: // requests that are not answered by now never will be
+		case err := <-failed: // unanswered requests can no longer complete, so there is no drain
 			if errors.Is(err, loop.ErrStopped) {
-				memberErr = err // a lead that came during the last moment of a drain, or the server says why in a moment
+				memberErr = err // either leadership arrived at the very end of a drain, or ended is about to deliver the cause
 				continue
 			}
 			return err
@@ -253,7 +251,7 @@ func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan o
 		case s := <-signals:
 			switch {
 			case s == syscall.SIGHUP:
-				_ = n.reload() // which has logged it
+				_ = n.reload() // reload logs its errors
 			case !drainStart.IsZero() && time.Since(drainStart) < repeatedSignalWindow:
 			case !drainStart.IsZero():
 				return errSecondSignal
@@ -270,7 +268,7 @@ func (n *node) handleSignals(ctx context.Context, drain func(), signals <-chan o
 	}
 }
 
-// awaitReady returns when the server serves, or its error when it ended before.
+// awaitReady waits until the server is ready, or returns an error if it stops first.
 func (n *node) awaitReady(ended <-chan error) error {
 	poll := time.NewTicker(readyPollInterval)
 	defer poll.Stop()
@@ -284,8 +282,8 @@ func (n *node) awaitReady(ended <-chan error) error {
 	return nil
 }
 
-// announce writes the addresses of the node: to the log for people, and to stdout for
-// programs, one line for each listener. The line of the client port is the last.
+// announce writes the node's addresses to the log, and for programs to stdout, one line per listener. The
+// client port's line comes last.
 func (n *node) announce(adminListener net.Listener) {
 	n.log.Info("serving", "version", n.Build.Version, "commit", n.Build.Commit, "pid", os.Getpid())
 	var addrs Addresses
@@ -320,7 +318,7 @@ func (n *node) listening(what string, addr net.Addr) string {
 	return addr.String()
 }
 
-// dashboardURL is a link that works on this machine.
+// dashboardURL returns a dashboard link that works on this machine.
 func dashboardURL(addr net.Addr) string {
 	host, port, _ := net.SplitHostPort(addr.String())
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
@@ -329,8 +327,7 @@ func dashboardURL(addr net.Addr) string {
 	return "http://" + net.JoinHostPort(host, port) + "/"
 }
 
-// logCertificate says which certificate is served, and warns of one that no
-// client accepts today.
+// logCertificate logs the served certificate, and warns if it has expired or is not valid yet.
 func (n *node) logCertificate(what string, cfg *tls.Config) {
 	leaf := cfg.Certificates[0].Leaf
 	now := time.Now()

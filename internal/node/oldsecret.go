@@ -9,20 +9,20 @@ import (
 )
 
 const (
-	// oldSecretLogInterval is the time between two log lines about one caller.
+	// oldSecretLogInterval is how often the log may mention the same caller again.
 	oldSecretLogInterval = time.Minute
-	// maxOldCallers bounds the callers that are logged in that time.
+	// maxOldCallers bounds the callers that are logged per interval.
 	maxOldCallers = 100
 )
 
-// oldSecretCallers reports HTTP requests with a secret that is being rotated out. They have no
-// connection that an operator could list.
+// oldSecretCallers counts and logs HTTP requests whose secret is being rotated out. Unlike other clients,
+// HTTP callers have no connection that an operator could list.
 type oldSecretCallers struct {
 	requests atomic.Uint64
 
 	mu     sync.Mutex
-	logged map[[2]string]bool // user and host
-	since  time.Time          // when logged was empty
+	logged map[[2]string]bool // user and host of the callers logged in this interval
+	since  time.Time          // start of this interval
 }
 
 func (o *oldSecretCallers) note(log *slog.Logger, user, client string) {

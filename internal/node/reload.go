@@ -9,9 +9,8 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// reload reads secrets and certificates again. If either cannot be loaded, the server
-// keeps the former ones, and still replaces the other. The failure is reported until
-// a reload succeeds.
+// reload reloads secrets and certificates. If either fails to load, the server keeps its previous value, and
+// still replaces the other. The failure stays visible in lastReloadError until a reload succeeds.
 func (n *node) reload() error {
 	n.systemd.reloading()
 	defer n.systemd.ready()
@@ -43,7 +42,7 @@ func (n *node) reload() error {
 	return nil
 }
 
-// lastReloadError returns why the last reload failed; empty if it did not.
+// lastReloadError returns why the last reload failed, or "" if it succeeded.
 func (n *node) lastReloadError() string {
 	why, _ := n.reloadError.Load().(string)
 	return why
@@ -80,8 +79,8 @@ func (n *node) reloadTLS() error {
 	return nil
 }
 
-// checkPeerCertificate loads nothing, since each handshake reads the files. But a bad renewal
-// would show only at the next one.
+// checkPeerCertificate validates the cluster's TLS files. They need no reload, since each handshake reads
+// them, but a bad renewal would otherwise go unnoticed until the next handshake.
 func (n *node) checkPeerCertificate() error {
 	if n.Cluster == nil {
 		return nil

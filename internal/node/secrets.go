@@ -31,7 +31,7 @@ func (c *Config) LoadSecrets() (*auth.Secrets, *access.Policy, error) {
 	return policy.Secrets, policy, nil
 }
 
-// WarnOfComments reports each file whose secret looks like a comment. An empty path is no file.
+// WarnOfComments logs a warning for each file whose secret looks like a comment. Empty paths are skipped.
 func (c *Config) WarnOfComments(paths ...string) {
 	for _, path := range paths {
 		if credentials.IsLikelyComment(path) {
@@ -40,7 +40,7 @@ func (c *Config) WarnOfComments(paths ...string) {
 	}
 }
 
-// WarnIfUserIsAdmin reports a user of the policy, which may be nil, whose secret is a token of the admin endpoint.
+// WarnIfUserIsAdmin logs a warning if a user's secret is also a token of the admin endpoint. policy may be nil.
 func (c *Config) WarnIfUserIsAdmin(policy *access.Policy) {
 	if policy == nil {
 		return
@@ -79,6 +79,7 @@ func (n *node) reloadSecrets() error {
 	return nil
 }
 
+// compareWithMembers gives the cluster digests of this node's secrets and rules, to detect members that differ.
 func (n *node) compareWithMembers(secrets *auth.Secrets, policy *access.Policy) {
 	switch {
 	case n.member == nil:

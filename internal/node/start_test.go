@@ -15,8 +15,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// waitTimeout bounds every wait for something that is to happen; no test depends
-// on how long anything takes.
+// waitTimeout bounds every wait for an expected event. No test depends on how long anything takes.
 const waitTimeout = servertest.Patience
 
 // server is a ticketing serve process of a test.

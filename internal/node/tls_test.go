@@ -67,7 +67,7 @@ func TestReloadTLS(t *testing.T) {
 		}
 		writeFile(t, to, string(data))
 	}
-	// The authority of clients is read from the path the server was given.
+	// The client CA is read from the path the server was given.
 	if err := os.Rename(other, a.File); err != nil {
 		t.Fatal(err)
 	}

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// A loop is hung when it has missed hungAfterProbes probes in a row. Probes are counted instead of
-// time, so that a pause of the whole process is not taken for a hung loop.
+// A probe asks each event loop to publish its statistics. A loop is hung when it has missed hungAfterProbes
+// probes in a row. Probes are counted instead of time, so that a stall of the whole process is not taken for
+// a hung loop.
 const (
 	probeInterval   = time.Second
 	hungAfterProbes = 5
 )
 
-// watchLoops maintains n.hung until ctx is done. While a loop is hung, the node transfers
-// leadership each time it has it: Raft's heartbeats do not depend on the loops.
+// watchLoops maintains n.hung until ctx is done. While a loop is hung, the node transfers leadership whenever
+// it has it: Raft's heartbeats do not depend on the loops, so the other members would not notice.
 func (n *node) watchLoops(ctx context.Context) {
-	published, missed := map[int]time.Time{}, map[int]int{} // by loop
+	published, missed := map[int]time.Time{}, map[int]int{} // keyed by loop index
 	for {
 		select {
 		case <-ctx.Done():

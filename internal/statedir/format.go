@@ -18,30 +18,34 @@ import (
 	"ticketing.example/codec"
 )
 
+// This file encodes and decodes the text file "state". The package comment shows its format.
+
 const (
 	headerPrefix = "ticketing state "
-	// The versions. The second is written only for a key set or a hold with terms, so that
-	// the release before can take over whenever it could understand the locks.
+
+	// The versions of the format. extendedVersion is written only if a lock is a key set or has replica.Terms,
+	// so that older releases can read the state whenever they could understand its locks.
 	version         = "1"
 	extendedVersion = "2"
-	databaseVersion = "3" // only while a server runs, and after its crash
+	databaseVersion = "3" // the locks are in the database; used while a server runs, and after a crash
 
 	databaseHeader = headerPrefix + databaseVersion + "\n"
 
-	// maxStateOverhead is the most that a state has beside its locks.
+	// maxStateOverhead is the maximum size of an unpadded state without its lock lines.
 	maxStateOverhead = int64(len(databaseHeader + "tokens 9223372036854775807\npause 4294967295\nend 01234567\n"))
 
-	// bufferSize is also the longest line that every release reads.
+	// bufferSize is also the maximum line length that all releases can read.
 	bufferSize = 64 << 10
 
-	// linePadding is the most padding in a line. The rest is room for the largest key set and its terms.
+	// linePadding is the maximum number of leading zeros in a line. The rest of bufferSize is room for the
+	// largest key set and its terms.
 	linePadding = bufferSize - 4<<10
 )
 
 func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
-// encode writes a state, with as much of the padding as its lines can carry. A key has neither a
-// space nor a newline in it, so a line needs no quotes.
+// encode writes a state. It adds up to padding bytes as leading zeros, so that the state can fill a reserve
+// (reserve.go). Keys contain neither spaces nor newlines, so they need no quoting.
 func encode(out io.Writer, version string, p Plan, locks iter.Seq[Lock], padding int64) error {
 	sum := newChecksum()
 	size := bufferSize
@@ -108,6 +112,7 @@ func versionFor(locks iter.Seq[Lock]) string {
 	return version
 }
 
+// isExtended reports whether the lock needs extendedVersion. A space in Key marks a key set.
 func (l *Lock) isExtended() bool {
 	return l.Terms != replica.Terms{} || bytes.IndexByte(l.Key, ' ') >= 0
 }
@@ -130,11 +135,11 @@ func checksumLine(sum hash.Hash32) string {
 // reader reads the lines of a state.
 type reader struct {
 	in  *bufio.Reader
-	sum hash.Hash32 // of the lines that next returned
+	sum hash.Hash32 // covers the lines that next has returned
 }
 
-// next returns the next line without its newline, valid until the next call. The
-// line of the checksum is checked, and is the end: io.EOF.
+// next returns the next line without its newline, valid until the next call. At the checksum line, it
+// verifies the checksum and returns io.EOF.
 func (r *reader) next() ([]byte, error) {
 	line, err := r.in.ReadSlice('\n')
 	if err == io.EOF || errors.Is(err, bufio.ErrBufferFull) {
@@ -153,7 +158,7 @@ func (r *reader) next() ([]byte, error) {
 	return line[:len(line)-1], nil
 }
 
-// number reads the next line as a name and a number of at most limit.
+// number parses the next line as "name N", where N must be at most limit.
 func (r *reader) number(name string, limit uint64) (uint64, error) {
 	line, err := r.next()
 	if err != nil && err != io.EOF {
@@ -167,7 +172,7 @@ func (r *reader) number(name string, limit uint64) (uint64, error) {
 	return n, nil
 }
 
-// decode reads what encode wrote, and nothing else.
+// decode parses a state and calls restore for each lock. The checksum is verified only at the end.
 func decode(in io.Reader, restore func(Lock)) (p Plan, err error) {
 	r := reader{bufio.NewReaderSize(in, bufferSize), newChecksum()}
 	first, err := r.next()

@@ -7,8 +7,9 @@ import (
 	"path/filepath"
 )
 
-// Empty files mark a state that a cluster continues. A server or a second cluster that started
-// from it would grant the same keys and tokens.
+// "ticketing cluster import" copies a single node's state to a new cluster. These empty marker files then
+// keep the state from being used again: a server or a second cluster that started from it would grant the
+// same keys and tokens.
 const (
 	importingFile = "importing" // the import may not be complete
 	importedFile  = "imported"
@@ -22,7 +23,7 @@ func hasFile(path, name string) bool {
 	return err == nil
 }
 
-// Used reports whether a single node has left state in a directory that clients or a cluster may rely on.
+// Used reports whether the directory has state of a single node that clients or a cluster may rely on.
 func Used(path string) bool {
 	info, err := os.Stat(filepath.Join(path, stateFile))
 	return err == nil && !info.IsDir() && (!isUnused(path) || hasFile(path, importingFile) || Imported(path))
@@ -31,7 +32,8 @@ func Used(path string) bool {
 // Imported reports whether a cluster has taken over the state in a directory.
 func Imported(path string) bool { return hasFile(path, importedFile) }
 
-// refuseCluster returns why a single node must not use a directory.
+// refuseCluster returns an error if the directory has a cluster member's data or was imported into a cluster,
+// so that a single node must not use it.
 func refuseCluster(path string) error {
 	if hasFile(path, "wal") || hasFile(path, "staged.tmp") {
 		return explain(path, errCluster)
@@ -49,7 +51,8 @@ func errImported(path, mark string) error {
 		"only if it has never served a client, discard its data and remove %s", path, filepath.Join(path, mark))
 }
 
-// Import marks the directory while write copies its state to a cluster. After a crash it can be repeated.
+// Import calls write, which copies the state to a cluster, and marks the directory as imported. It can be
+// repeated after a crash.
 func (d *Dir) Import(write func() error) error {
 	if Imported(d.path) {
 		return errImported(d.path, importedFile)
@@ -60,7 +63,7 @@ func (d *Dir) Import(write func() error) error {
 	}
 	err := write()
 	if written := err == nil || repeated && errors.Is(err, ErrTargetUsed); !written {
-		if !repeated { // else the earlier attempt may have been complete
+		if !repeated { // an earlier, interrupted attempt may have completed, so its marker stays
 			_ = os.Remove(d.file(importingFile))
 		}
 		return err

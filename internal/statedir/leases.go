@@ -18,13 +18,14 @@ import (
 // The file "leases" is a bbolt database with the bucket "leases". Numbers are big-endian:
 //
 //	token(8) keys → expires(8) terms   a stored lease
-//	0x00          → now(8)             the server's clock at the last write; both in nanoseconds
+//	0x00          → now(8)             the server's clock at the last write; both times in nanoseconds
 //
 // bbolt has no checksum of its data, so the bucket's sequence is the sum of the hashes of all pairs.
 //
-// bbolt's two meta pages name its last two commits, and nothing tells a damaged page from a torn one.
-// So an empty commit follows each real one before that is confirmed. Then either page has all that
-// was confirmed. The sequence of markBucket says so: it is the number of the last real commit.
+// bbolt's two meta pages point to its last two commits, and a damaged meta page cannot be told from a torn
+// write. Falling back to the older page could then lose a confirmed commit. So each real commit is followed
+// by an empty one before it is confirmed, and either page has all confirmed data. The sequence of markBucket
+// is the transaction ID of the last real commit; it shows readers that this rule was followed.
 const (
 	leasesBucket = "leases"
 	markBucket   = "staging" // release 0.3.0 makes no empty commits, and drops this bucket when it starts
@@ -32,27 +33,29 @@ const (
 )
 
 const (
-	// fillBatchSize is how many leases a transaction adds to a new database. It keeps several copies of them in memory.
+	// fillBatchSize is how many leases one transaction adds to a new database. bbolt keeps several copies of
+	// them in memory.
 	fillBatchSize = 16384
 
-	// fileLockTimeout is how long a server waits for a Check that reads the database.
+	// fileLockTimeout is how long a server waits for bbolt's file lock, which a concurrent Check may hold.
 	fileLockTimeout = 30 * time.Second
 )
 
-// secondMetaSyncTimeout is how long a commit waits for the sync of its second meta page. On a slower
-// disk, a third sync in a row would make requests time out, so it ends in the background. Tests raise it.
+// secondMetaSyncTimeout is how long a commit waits for the sync of its second meta page. On a slower disk, a
+// third sync in a row would make requests time out, so it finishes in the background. Tests raise it.
 var secondMetaSyncTimeout = 100 * time.Millisecond
 
 var errModifiedExternally = errors.New("its file \"leases\" was removed or changed by another program")
 
-// database is the file "leases" of a running server. bbolt trusts its pages, and a bad one can
-// end the process. So it only gets a file that it has just created, and loses it at the first doubt.
+// database is the file "leases" of a running server, which makes a change of one stored lease cheap. bbolt
+// trusts its pages, and a corrupt one can crash the process. So bbolt only opens a file that this server has
+// just created, and the database is abandoned at the first error or outside change.
 type database struct {
 	path     string
 	db       *bolt.DB
-	file     *os.File    // not bbolt's, whose syncs must see every write error
-	lastStat fs.FileInfo // the file as the last commit has left it
-	empty    bool        // it has no leases
+	file     *os.File    // a second descriptor, so that its syncs do not consume write errors meant for bbolt's
+	lastStat fs.FileInfo // the file after the last commit, to detect outside changes
+	empty    bool        // the database has no leases
 	panicked bool        // bbolt may still hold its mutexes
 }
 
@@ -71,8 +74,8 @@ func createDatabase(path string, s *leaseTable, now time.Duration) (_ *database,
 }
 
 func (b *database) fill(s *leaseTable, now time.Duration) (err error) {
-	// Without a stored list of free pages, a commit does not grow with their number. On Linux,
-	// the commit's own sync covers a new file size.
+	// Without a stored freelist, a commit does not grow with the number of free pages. On Linux, the commit's
+	// own sync covers a new file size.
 	options := bolt.Options{Timeout: fileLockTimeout, NoFreelistSync: true, FreelistType: bolt.FreelistMapType, NoGrowSync: true, NoSync: true}
 	if b.db, err = bolt.Open(b.path, 0o600, &options); err != nil {
 		return fmt.Errorf("opening and memory-mapping %s: %w", b.path, err)
@@ -81,7 +84,7 @@ func (b *database) fill(s *leaseTable, now time.Duration) (err error) {
 	slices.SortFunc(ids, leaseID.compare)
 	for first := true; first || len(ids) > 0; first = false {
 		n := min(fillBatchSize, len(ids))
-		if err := b.put(s, ids[:n], now, 1); err != nil { // new leases have higher tokens, so few go between these
+		if err := b.put(s, ids[:n], now, 1); err != nil { // full pages: new leases have higher tokens, so few are inserted between these
 			return err
 		}
 		ids = ids[n:]
@@ -96,7 +99,7 @@ func (b *database) fill(s *leaseTable, now time.Duration) (err error) {
 	return err
 }
 
-// commit writes the changes of some leases. After an error, the database must be closed.
+// commit durably writes the changed leases. After an error, the database must be closed.
 func (b *database) commit(s *leaseTable, changed []leaseID, now time.Duration) error {
 	if !isUnchanged(b.path, b.lastStat) {
 		return errModifiedExternally
@@ -126,7 +129,7 @@ func (b *database) commit(s *leaseTable, changed []leaseID, now time.Duration) e
 	return err
 }
 
-// put commits the present state of some leases.
+// put writes the current state of the given leases in one transaction, and deletes those that s lacks.
 func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fill float64) error {
 	tx, err := b.db.Begin(true) // after a panic, DB.Update would walk all pages on a goroutine of its own
 	if err != nil {
@@ -161,7 +164,7 @@ func (b *database) put(s *leaseTable, ids []leaseID, now time.Duration, fill flo
 	return tx.Commit()
 }
 
-// commitEmpty makes the empty commit, and does not sync it. The next real commit is synced.
+// commitEmpty makes the empty commit that updates the second meta page. The caller syncs it.
 func (b *database) commitEmpty() error {
 	tx, err := b.db.Begin(true)
 	if err != nil {
@@ -173,7 +176,7 @@ func (b *database) commitEmpty() error {
 	return tx.Commit()
 }
 
-// catchPanic turns a panic of bbolt, or a fault in its memory map, into an error.
+// catchPanic calls f, and turns a panic in bbolt, or a fault in its memory map, into an error.
 func (b *database) catchPanic(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -188,7 +191,7 @@ func (b *database) close() {
 	switch {
 	case b.db == nil:
 	case b.panicked:
-		go b.db.Close() // it may never return
+		go b.db.Close() // Close may never return
 	default:
 		_ = b.db.Close() // every commit was synced
 	}

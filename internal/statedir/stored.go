@@ -11,21 +11,22 @@ import (
 	"ticketing.example/cluster/replica"
 )
 
-// Lease is the new state of a hold that is stored with its key.
+// Lease is a change of one stored lease, which is a lease that is written to disk individually so that it
+// survives a crash.
 type Lease struct {
-	Key     []byte // or a key set
+	Key     []byte // one key, or a space-separated set
 	Token   uint64
-	Expires time.Duration // on the clock that Update is given; 0: it is no longer stored
+	Expires time.Duration // on the clock of Update's now; 0 removes the lease
 	replica.Terms
 }
 
-// leaseID names a stored lease. The token is not enough: after a crash a client can claim any key with it.
+// leaseID identifies a stored lease. The token is not enough: after a crash a client can claim any key with it.
 type leaseID struct {
 	token uint64
 	keys  string
 }
 
-// compare gives the order of the database. Inserting in any other takes quadratic time.
+// compare orders IDs like their database keys. Inserting in any other order takes quadratic time.
 func (a leaseID) compare(b leaseID) int {
 	return cmp.Or(cmp.Compare(a.token, b.token), strings.Compare(a.keys, b.keys))
 }
@@ -43,17 +44,17 @@ func (l leaseState) appendValue(b []byte) []byte {
 	return replica.AppendTerms(binary.BigEndian.AppendUint64(b, uint64(l.expires)), &l.terms)
 }
 
-// leaseTable is what the directory should hold. The files are copies of it, and a running server never
-// reads them back, so whatever happens to them cannot spread.
+// leaseTable is the authoritative in-memory copy of the stored leases. A running server writes the files from
+// it and never reads them back, so damage to a file cannot spread.
 type leaseTable struct {
 	all         map[leaseID]leaseState
 	unconfirmed map[leaseID]bool // added since the last successful Update; nil before the first
-	sum         uint64           // of the hashes of their pairs in the database
-	size        int64            // of their lines in the state, at most
-	peak        int              // of len(all), because a map never shrinks
+	sum         uint64           // sum of the hashes of all leases' database pairs
+	size        int64            // upper bound on the bytes of all leases' lines in the state
+	peak        int              // maximum len(all) since the map was last copied; Go maps never shrink
 }
 
-// apply makes the changes, and returns which leases they are about.
+// apply applies the changes to the table, and returns the IDs of the changed leases.
 func (s *leaseTable) apply(changes []Lease) []leaseID {
 	if s.all == nil {
 		s.all = make(map[leaseID]leaseState, len(changes))
@@ -85,7 +86,7 @@ func (s *leaseTable) apply(changes []Lease) []leaseID {
 	return ids
 }
 
-// hashAndSize returns what a lease adds to sum and size.
+// hashAndSize returns what a lease contributes to leaseTable.sum and leaseTable.size.
 func hashAndSize(id leaseID, l leaseState) (hash uint64, size int64) {
 	const overhead = len("hold  9223372036854775807 4294967295 \n")
 	var keyRoom, valueRoom [256]byte
@@ -93,7 +94,7 @@ func hashAndSize(id leaseID, l leaseState) (hash uint64, size int64) {
 	return hashPair(key, value), int64(overhead + 2*(len(value)-8) + len(id.keys))
 }
 
-// locks yields the leases that have not expired, except for some.
+// locks yields the unexpired leases that are not in except.
 func (s *leaseTable) locks(now time.Duration, except map[leaseID]bool) iter.Seq[Lock] {
 	return func(yield func(Lock) bool) {
 		var key []byte

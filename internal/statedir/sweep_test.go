@@ -316,7 +316,7 @@ func TestDatabaseComesBack(t *testing.T) {
 	}
 }
 
-// The keeper logs a Fallback. Without one, nobody would learn of a disk that damages files.
+// The persister logs a Fallback. Without one, nobody would learn of a disk that damages files.
 func TestLossOfAnOldDatabaseIsReported(t *testing.T) {
 	d, _ := busy(t, filepath.Join(servertest.StateDir(t), "dir"))
 	defer d.Close()

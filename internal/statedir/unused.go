@@ -6,8 +6,9 @@ import (
 	"path/filepath"
 )
 
-// The file "unused" is a copy of a state whose servers have never granted a key. It is a file of its
-// own so that older releases can read the state. If one of them runs, the copy no longer matches.
+// A cluster may bootstrap in a single node's directory only if that node has never granted a key. The file
+// "unused" records this, as an exact copy of the state. It is a separate file so that older releases can
+// still read the state. If one of them runs, it rewrites the state, and the copy no longer matches.
 
 func (d *Dir) markUnused(p Plan) error {
 	if err := overwrite(d.file(unusedFile), version, p, nil, 0); err != nil {
