@@ -12,19 +12,24 @@ import (
 	"ticketing.example/internal/access"
 )
 
-// A holder's name may fill a hello, and its caller chooses it. So the user travels in a hello of its
-// own, ahead of that one (E12.6). The client knows only names. It gets a handle as the name, and the
-// connection replaces the hello that has the handle by those two.
+// All HTTP requests share one connection to the leader, yet operators should see which user and which holder
+// name each lock belongs to. A hello frame names the holder for the requests that follow it. The HTTP caller
+// chooses that name, and it may fill the frame, so the user travels in a separate hello just before it
+// (E12.6).
+//
+// The Go client knows only holder names. So the gateway gives it a numeric handle as the name, and
+// attributingConn replaces each hello that carries a handle with the two real hellos.
 
-// holderTable are those of the requests in progress.
+// holderTable maps the handles of the requests in progress to their holders.
 type holderTable struct {
-	last     atomic.Uint64 // no handle is used twice: the client sends a hello only when the name changes
-	byHandle sync.Map      // of holder
+	last     atomic.Uint64 // handles are never reused, because the client sends a hello only when the name changes
+	byHandle sync.Map      // string -> holder
 }
 
 type holder struct{ user, name string }
 
-// clientNameFor returns the name to give the client for a request. It is valid until done is called.
+// clientNameFor returns the holder name to give the Go client: a handle with ACCESS_FILE, otherwise the real
+// name. It is valid until done is called.
 func (g *Gateway) clientNameFor(r *http.Request, req *request) (name string, done func()) {
 	if g.cfg.Access == nil {
 		return req.holder(r), func() {}
@@ -34,14 +39,15 @@ func (g *Gateway) clientNameFor(r *http.Request, req *request) (name string, don
 	return handle, func() { g.holders.byHandle.Delete(handle) }
 }
 
-// attributingConn is the connection to the leader on a server with ACCESS_FILE.
+// attributingConn wraps the connection to the leader on a server with ACCESS_FILE. It rewrites outgoing
+// hellos, and delays probes (probes.go).
 type attributingConn struct {
 	net.Conn
 	g      *Gateway
-	ctx    context.Context // done after Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 
-	writing chan struct{} // has an item during a write, which may block; it guards the fields below
+	writing chan struct{} // a mutex for the fields below, held during a write, which may block
 	parser  codec.Wire
 	out     []byte
 }
@@ -85,13 +91,14 @@ func (c *attributingConn) Write(frames []byte) (int, error) {
 		return len(frames), nil
 	}
 	n, err := c.Conn.Write(c.out)
-	if n > 0 { // the client takes what is not counted as certainly not executed
+	if n > 0 { // the client would treat unwritten frames as certainly not executed
 		n = len(frames)
 	}
 	return n, err
 }
 
-// appendHellos translates a hello. One without a handle in use is the first, or a ping.
+// appendHellos appends the user's hello and the holder's hello for one hello of the client. A hello without a
+// known handle opens the connection or is a ping, and gets the gateway's own name.
 func (c *attributingConn) appendHellos(text []byte) {
 	id, handle, _ := codec.ParseHello(text)
 	h := holder{name: c.g.cfg.Name}

@@ -1,9 +1,12 @@
 // Package gateway serves locks as a JSON API over HTTP.
 //
-// It translates requests into calls of the Go client and keeps no lock state, so any node can
-// answer any request. All calls share one connection to the leader, which keeps them in order.
-// With ACCESS_FILE, each user has a queue in front of it (queue.go) and a part of each limit (pools.go).
-// It never runs on an event loop. Package node starts it.
+// It translates requests into calls of the Go client and keeps no lock state, so any node can answer any
+// request. All calls share one connection to the leader, which keeps them in order. With ACCESS_FILE, each
+// user has a queue in front of that connection (queue.go) and a budget within each limit (pools.go). The
+// gateway never runs on an event loop. Package node starts it.
+//
+// Citations refer to docs/reference: "protocol §" to protocol.md, "client rules §" to client-rules.md, and
+// "E" to protocol-extensions.md.
 package gateway
 
 import (
@@ -34,9 +37,9 @@ const (
 const (
 	maxHeaderBytes = 8 << 10
 	maxBodyBytes   = 64 << 10
-	usualBodyBytes = 512     // allocated before the body has arrived
+	usualBodyBytes = 512     // bodies up to this size get their buffer before they arrive
 	smallBodyBytes = 4 << 10 // enough for the largest key set
-	maxLargeBodies = 64      // read at once, which bounds the memory of slow senders
+	maxLargeBodies = 64      // larger bodies that may be read at once; bounds the memory of slow senders
 
 	headerTimeout      = 5 * time.Second  // also for the TLS handshake
 	readTimeout        = 10 * time.Second // for the whole request
@@ -45,7 +48,7 @@ const (
 	shutdownGrace      = 500 * time.Millisecond
 	readyTimeout       = 500 * time.Millisecond
 	redialDelay        = 25 * time.Millisecond
-	spareProcessorTime = 15 * time.Minute // after a request, for which the next one finds a processor
+	spareProcessorTime = 15 * time.Minute // how long a request keeps a spare Go processor for the next one (package procs)
 )
 
 //go:embed openapi.json
@@ -53,17 +56,17 @@ var openAPI []byte
 
 // Config configures a Gateway.
 type Config struct {
-	Dial        func(context.Context) (net.Conn, error) // to the server that grants locks, without TLS or secret; it closes when another one does
+	Dial        func(context.Context) (net.Conn, error) // dials the leader, without TLS or secret; the connection closes on failover
 	Ready       func() bool
-	Unfit       func() string                  // why this node's settings keep it from serving callers, or empty; may be nil
-	Name        string                         // of its connections, for operators
+	Unfit       func() string                  // returns why this node's settings keep it from serving, or ""; may be nil
+	Name        string                         // identifies the gateway's connection to operators
 	Secrets     *auth.Secrets                  // nil: no authentication
-	Access      *access.Policy                 // nil: no users. Its secrets replace Secrets
-	Denied      func(user, key, client string) // counts and logs; needed with Access
-	OldSecret   func(user, client string)      // told of each request whose secret is not the first of its file; may be nil
+	Access      *access.Policy                 // nil: no users; otherwise its secrets replace Secrets
+	Denied      func(user, key, client string) // counts and logs a denied request; required with Access
+	OldSecret   func(user, client string)      // called for each request with a secret that is being rotated out; may be nil
 	TLS         *tls.Config                    // nil: plain HTTP
 	Connections int
-	Waiters     int // acquires that may wait at once; lowered to leave an eighth of the connections to other requests
+	Waiters     int // maximum waiting acquires; lowered to leave an eighth of the connections to other requests
 	Processors  *procs.Governor
 	Logger      *slog.Logger
 }
@@ -83,7 +86,7 @@ type Gateway struct {
 	waitingUsers     waitingUsers
 	waiters          atomic.Int64
 	largeBodies      atomic.Int64
-	dialFailed       atomic.Bool // the last time
+	dialFailed       atomic.Bool // the most recent dial failed
 }
 
 // New returns a Gateway; Serve starts it.
@@ -108,7 +111,7 @@ func New(cfg Config) *Gateway {
 // SetSecrets replaces the secrets from the next request on.
 func (g *Gateway) SetSecrets(secrets *auth.Secrets) { g.secrets.Store(secrets) }
 
-// SetTLS replaces the certificates from the next connection on.
+// SetTLS replaces the certificates for new connections.
 func (g *Gateway) SetTLS(cfg *tls.Config) {
 	cfg = cfg.Clone()
 	cfg.NextProtos = []string{"http/1.1"} // one request per connection, so one limit bounds both
@@ -116,8 +119,9 @@ func (g *Gateway) SetTLS(cfg *tls.Config) {
 	g.tls.Store(cfg)
 }
 
-// ballastBytes are allocated and never touched, so they are not resident. Without them, the heap of a server
-// with few locks is so small that it is collected every few hundred requests. They do count towards GOMEMLIMIT.
+// ballastBytes returns the size of a GC ballast. Without one, the heap of a server with few locks is so small
+// that it is collected every few hundred requests. The ballast is never touched, so it is not resident, but
+// it counts towards GOMEMLIMIT.
 func ballastBytes() int64 { return min(16<<20, debug.SetMemoryLimit(-1)/64) }
 
 // Serve answers requests until ctx is done, then cancels those that still wait. It closes ln.
@@ -155,7 +159,7 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	return nil
 }
 
-// connect makes the client. Raft says when the leader changes, so it needs no retry timer.
+// connect creates the Go client. It is Supervised, because its connection closes when the leader changes.
 func (g *Gateway) connect() (err error) {
 	g.locks, err = client.New(client.Config{Addrs: []string{"leader:1"}, DialContext: g.dial, Name: g.cfg.Name, Sessions: 1, Supervised: true})
 	return err
@@ -180,7 +184,8 @@ func (g *Gateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 }
 
-// reachesLeader dials if the last dial has failed: a load balancer may send nothing else.
+// reachesLeader reports whether the leader is reachable, for /readyz. After a failed dial it dials again,
+// because a load balancer may send no other request that would.
 func (g *Gateway) reachesLeader(ctx context.Context) bool {
 	if !g.dialFailed.Load() {
 		return true
@@ -260,6 +265,6 @@ func (g *Gateway) execute(w http.ResponseWriter, r *http.Request, op operation) 
 		defer done()
 	}
 	g.connections.Serving(r)
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // send sets it after the wait
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // send sets the deadline after the wait
 	return op.run(g, w, r, &req)
 }

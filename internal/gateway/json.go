@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// objectMembers yields the names and raw values of a valid JSON object, duplicates included. A
-// json.Decoder would do the same for a tenth of the whole request's CPU time.
+// objectMembers yields the names and raw values of a valid JSON object, duplicates included. Doing this with
+// a json.Decoder would take a tenth of the whole request's CPU time.
 func objectMembers(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		from, colon, depth, quoted := 1, 0, 0, false
@@ -41,7 +41,7 @@ func objectMembers(object []byte) iter.Seq2[string, []byte] {
 
 func hasEscapes(value []byte) bool { return bytes.IndexByte(value, '\\') >= 0 }
 
-// setString decodes a valid JSON value, if it is a string.
+// setString decodes a valid JSON value into a string, and reports whether it could.
 func setString(into *string, value []byte) bool {
 	if value[0] != '"' || hasEscapes(value) {
 		return json.Unmarshal(value, into) == nil
@@ -50,6 +50,7 @@ func setString(into *string, value []byte) bool {
 	return true
 }
 
+// escapes matches each JSON escape, taking a surrogate pair as one. Group 1 matches an unpaired surrogate.
 var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
 
 // isUnicode reports whether a JSON value is UTF-8 and has no unpaired surrogate.

@@ -19,7 +19,8 @@ const (
 	maxExtendSeconds    = 10 * 365 * 24 * 3600 // the largest MAX_HOLD
 )
 
-// operation is a route that takes a JSON body. If run returns an error, it has written nothing.
+// operation describes a POST route: the JSON fields that it accepts, and its handler. If run returns an
+// error, it has written no response.
 type operation struct {
 	fields, required []string
 	maxLeaseSeconds  int
@@ -41,6 +42,7 @@ var operations = map[string]operation{
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
+// acquire waits for the keys and replies with the token. It releases a grant that it cannot deliver.
 func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) error {
 	ctx, done, err := g.users.admit(r.Context(), req)
 	if err != nil {
@@ -63,7 +65,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	}
 	defer leave()
 	if req.waitSeconds > 0 {
-		req.waitSeconds = max(1, req.waitSeconds-int(time.Since(begun)/time.Second))
+		req.waitSeconds = max(1, req.waitSeconds-int(time.Since(begun)/time.Second)) // subtract the time spent in the user's queue
 		if req.perUserLimits {
 			defer g.waitingUsers.add(req)()
 		}
@@ -75,7 +77,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 	if req.mixLimits {
 		options = append(options, client.MixLimits())
 	} else if req.limit > 1 {
-		options = append(options, client.NameHolder()) // another limit may be the reason for a timeout
+		options = append(options, client.NameHolder()) // a timeout should name the holder, whose different limit may be the cause
 	}
 	attempt, stopAttempt := g.withQueuedCancel(ctx, req)
 	var ticket *client.Ticket
@@ -85,7 +87,7 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 		ticket, err = g.locks.AcquireSet(attempt, req.keys, 0, options...)
 	}
 	stopAttempt()
-	if err == nil && context.Cause(ctx) == errRevoked { // granted while its cancel was queued
+	if err == nil && context.Cause(ctx) == errRevoked { // access was revoked, and the grant overtook the queued cancel
 		_ = ticket.Release(context.Background())
 		err = errRevoked
 	}
@@ -100,12 +102,12 @@ func (g *Gateway) acquire(w http.ResponseWriter, r *http.Request, req *request) 
 		return indeterminate.because("the connection was closed before the reply")
 	}
 	if reply(w, result{Token: ticket.Token(), ValidMillis: ticket.Deadline().Sub(req.arrived).Milliseconds()}) != nil {
-		_ = ticket.Release(context.Background()) // failing that, the lease expires
+		_ = ticket.Release(context.Background()) // if this fails too, the lease expires
 	}
 	return nil
 }
 
-// kind is the option for the kind of hold, if the request states one.
+// kind returns the client option for a read lock or a semaphore, or a no-op option.
 func (req *request) kind() client.Option {
 	if req.shared {
 		return client.Shared()
@@ -115,7 +117,7 @@ func (req *request) kind() client.Option {
 	return client.Option{}
 }
 
-// holder is the name that operators see.
+// holder returns the holder name that operators see. The default is the caller's identity and IP address.
 func (req *request) holder(r *http.Request) string {
 	if req.name != "" {
 		return req.name
@@ -132,8 +134,8 @@ func (req *request) holder(r *http.Request) string {
 	return "client " + host
 }
 
-// extend ignores the request's context, as release and inspect do. That context also ends for a
-// caller that has only half-closed its connection, and still reads.
+// extend ignores the request's context, as release and inspect do. That context is also canceled when a
+// caller has only half-closed its connection and still waits for the response.
 func (g *Gateway) extend(w http.ResponseWriter, r *http.Request, req *request) error {
 	if req.perUserLimits {
 		leave, err := g.extensionLocks.enter(extensionID{req.user(), req.token})

@@ -7,19 +7,20 @@ import (
 	"ticketing.example/internal/access"
 )
 
-// pools divide the gateway's limits among users. A user takes a place while it has fewer than
-// three times as many as are free, so one user gets three quarters. Its first is never refused.
+// pools divide the gateway's limits among the users of ACCESS_FILE, so that no user can starve the others. A
+// request takes one permit from each pool that applies. A user gets a permit while it holds fewer than three
+// times as many as are free, so a lone user can take three quarters. A user's first permit is never refused.
 type pools struct {
 	mu          sync.Mutex
 	waits       pool // connections of acquires that may wait
 	others      pool // connections of all other requests
-	unbounded   pool // waits that no quota counts: they must leave waiters for the binary ports
+	unbounded   pool // waiting acquires that no quota limits; they must leave waiters for the binary ports
 	largeBodies pool
 }
 
 type pool struct {
 	capacity int
-	sibling  *pool // its places are not free either; may be nil
+	sibling  *pool // shares this pool's resource, so its permits are not free either; may be nil
 	used     int
 	byUser   map[string]int
 }
@@ -39,7 +40,7 @@ func (p *pool) hasRoom(user string) bool {
 	return p.byUser[user] == 0 || p.byUser[user] < 3*free
 }
 
-// take takes a place in each of some pools, or in none.
+// take takes one permit from each of the given pools, or none if any of them has no room.
 func (p *pools) take(user string, from ...*pool) (release func(), ok bool) {
 	add := func(n int) {
 		for _, one := range from {
@@ -60,13 +61,14 @@ func (p *pools) take(user string, from ...*pool) (release func(), ok bool) {
 	}, true
 }
 
-// hasUsers reports whether the pools apply. Otherwise each limit is for all callers together.
+// hasUsers reports whether ACCESS_FILE defines users, so that the pools apply. Otherwise each limit is for
+// all callers together.
 func (g *Gateway) hasUsers() bool {
 	p := g.users.policy.Load()
 	return p != nil && len(p.Users) > 0
 }
 
-// admitConnection counts a request against its user's part of the connections.
+// admitConnection counts a request against its user's connection budget until done is called.
 func (g *Gateway) admitConnection(req *request, policy *access.Policy) (done func(), err error) {
 	from := []*pool{&g.pools.others}
 	if req.waitSeconds > 0 {

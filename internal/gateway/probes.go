@@ -8,11 +8,15 @@ import (
 	"ticketing.example/codec"
 )
 
-// The client probes each key that requests wait for, three times per lease (client rules §2.11). To the
-// leader a probe is a request like any other, so it queues as its user's acquires do. A late probe is
-// safe: a grant then counts from an earlier instant.
+// While an acquire waits, the Go client periodically sends a probe: a release of token 0 for the same key.
+// Its reply shows that the grant had not happened yet, so the lease can be counted from when the probe was
+// sent (client rules §2.11). That is at least three probes per key and lease.
+//
+// A probe costs the leader as much as any request, so it goes through its user's queue of acquires
+// (queue.go). Delaying it is safe: the lease is then counted from an earlier instant.
 
-// waitingUsers has the user that last began to wait for each key or set.
+// waitingUsers maps each key or key set to the user that most recently began to wait for it. Probes for those
+// keys are charged to that user.
 type waitingUsers struct {
 	mu     sync.Mutex
 	byKeys map[string]waitingUser
@@ -20,10 +24,10 @@ type waitingUsers struct {
 
 type waitingUser struct {
 	user     string
-	requests int
+	requests int // waiting requests of all users
 }
 
-// add notes a waiting request until done is called.
+// add registers a waiting request until done is called.
 func (a *waitingUsers) add(req *request) (done func()) {
 	keys := strings.Join(req.keys, " ")
 	a.mu.Lock()
@@ -47,7 +51,8 @@ func (a *waitingUsers) userOf(keys []byte) (user string, ok bool) {
 	return w.user, ok
 }
 
-// queueProbe sends a probe when it is its user's turn. It reports false if the frame is to be sent now.
+// queueProbe takes over a probe frame, and sends it once its user's queue admits it. It returns false for a
+// frame that the caller must send itself.
 func (c *attributingConn) queueProbe(command *codec.Command, frame []byte) bool {
 	if command.Verb != codec.VerbRelease || command.Token != 0 {
 		return false
@@ -59,11 +64,11 @@ func (c *attributingConn) queueProbe(command *codec.Command, frame []byte) bool 
 	first, _, _ := strings.Cut(string(command.Keys), " ")
 	frame = bytes.Clone(frame)
 	go func() {
-		// The queue does not see the reply, so watch takes the place back.
+		// The reply is not seen here, so queue.reclaim releases the permit.
 		if _, err := c.g.acquires.enter(c.ctx, user, first, seconds(codec.MaxLongWait)); err == nil {
 			c.lock()
 			defer c.unlock()
-			_, _ = c.Conn.Write(frame) // the client's reader finds out about a broken connection
+			_, _ = c.Conn.Write(frame) // the client's reader detects a broken connection
 		}
 	}()
 	return true

@@ -9,51 +9,57 @@ import (
 	"ticketing.example/codec"
 )
 
-// The leader reads the shared connection in order, and only 256 requests ahead of its replies. So
-// each user's requests queue here, and few are in front of another user's. A request has a place
-// until the leader has decided it. No reply says that of one that waits for its key or for the disk,
-// but the reply to a later request does.
+// All users share one connection to the leader, which reads it in order and at most 256 requests ahead of its
+// replies. A burst from one user would delay all others. So a request needs a permit before it is sent, and
+// waits for it in its user's FIFO queue.
+//
+// A request keeps its permit until the leader has processed it. Usually its reply shows that. But an acquire
+// that waits for its key or for the disk gets no early reply, and must not keep its permit meanwhile. So
+// reclaim periodically sends a barrier, an inspect request, whose reply shows that the leader has processed
+// everything sent before it. All permits issued before the barrier are then released.
 
 const (
-	// queueCapacity is divided like the leader's budgets: a user takes a place while it has fewer than are
-	// left, or fewer than minUserPermits. One user gets half, which stays below 256 with both queues.
+	// A user gets a permit while it holds fewer than are free, or fewer than minUserPermits. So a lone user
+	// gets half of queueCapacity, which stays below 256 for both queues together.
 	queueCapacity, minUserPermits = 224, 4
 
-	queueTimeout = 5 * time.Second // unless the request may wait longer anyway
+	queueTimeout = 5 * time.Second // or the request's own wait, if that is longer
 
-	// How long replies are waited for before the leader is asked: while requests queue, and otherwise.
+	// reclaim waits this long for replies before it sends a barrier: while requests are queued, and otherwise.
 	congestedBarrierDelay, idleBarrierDelay = 5 * time.Millisecond, 250 * time.Millisecond
 )
 
 var errQueueTimeout = unavailable.because("the request was not executed: it was queued behind too many others of the same user")
 
-// queue is for acquires, or for all other requests, so that acquires never block releases.
+// queue issues permits. Acquires have one queue and all other requests another, so that acquires never block
+// releases.
 type queue struct {
-	barrier func(key string) // returns when the leader has decided the requests that were sent before
+	barrier func(key string) // returns when the leader has processed the requests that were sent before
 
 	mu     sync.Mutex
-	byUser map[string]*userQueue // by user
-	used   int
+	byUser map[string]*userQueue
+	used   int // permits held by all users
 }
 
+// userQueue is one user's part of a queue. It is guarded by queue.mu.
 type userQueue struct {
-	newer, older *permitBatch // older: ask is in flight for it
-	waiting      list.List    // of *place
-	key          string       // of the newest place
-	reclaiming   bool
-	congested    chan struct{} // has an item when a request has queued
+	newer, older *permitBatch  // permits issued after and before the latest barrier
+	waiting      list.List     // *permit, not yet issued
+	key          string        // key of the newest permit, which the barrier inspects
+	reclaiming   bool          // a reclaim goroutine is running
+	congested    chan struct{} // signals reclaim that a request is waiting
 }
 
-// permitBatch counts places that are given back together.
+// permitBatch counts the permits that one barrier releases together.
 type permitBatch struct{ permits int }
 
 type permit struct {
 	key      string
-	batch    *permitBatch // nil while it queues
+	batch    *permitBatch // nil until the permit is issued
 	admitted chan struct{}
 }
 
-// enter waits for a place, which leave gives back.
+// enter waits for a permit. leave releases it, unless reclaim already has.
 func (q *queue) enter(ctx context.Context, user, key string, timeout time.Duration) (leave func(), err error) {
 	q.mu.Lock()
 	l := q.byUser[user]
@@ -92,7 +98,7 @@ func (q *queue) enter(ctx context.Context, user, key string, timeout time.Durati
 	return nil, err
 }
 
-// admit gives places to the first of a line.
+// admit issues permits to a user's waiting requests, in order, as far as the user's budget allows.
 func (q *queue) admit(l *userQueue) {
 	for l.waiting.Len() > 0 && l.newer.permits+l.older.permits < max(minUserPermits, queueCapacity-q.used) {
 		p := l.waiting.Remove(l.waiting.Front()).(*permit)
@@ -109,7 +115,7 @@ func (q *queue) admit(l *userQueue) {
 	}
 }
 
-// reclaim takes back the places of decided requests, for as long as the line has any.
+// reclaim sends barriers and releases the permits that they cover, until the user holds none.
 func (q *queue) reclaim(l *userQueue) {
 	for {
 		select {
@@ -136,7 +142,7 @@ func (q *queue) reclaim(l *userQueue) {
 	}
 }
 
-// enqueue lets a request pass when it is its turn. Without ACCESS_FILE there is no queue.
+// enqueue waits until the request may be sent. Without ACCESS_FILE there is no queue.
 func (g *Gateway) enqueue(ctx context.Context, q *queue, req *request) (leave func(), err error) {
 	if g.cfg.Access == nil {
 		return func() {}, nil
@@ -144,8 +150,9 @@ func (g *Gateway) enqueue(ctx context.Context, q *queue, req *request) (leave fu
 	return q.enter(ctx, req.user(), req.keys[0], max(queueTimeout, seconds(req.waitSeconds)))
 }
 
-// withQueuedCancel returns the context for an acquire. When ctx is done the client sends a cancel, which
-// needs a place as any request does. Nothing awaits its reply, so watch takes that place back.
+// withQueuedCancel returns the context to pass to the client's acquire. Canceling that context makes the
+// client send a cancel request, which needs a permit too. So it is canceled only after ctx is done and that
+// permit is issued. Nothing awaits the cancel's reply, so reclaim releases the permit.
 func (g *Gateway) withQueuedCancel(ctx context.Context, req *request) (_ context.Context, stop func()) {
 	if !req.perUserLimits {
 		return ctx, func() {}
@@ -160,8 +167,9 @@ func (g *Gateway) withQueuedCancel(ctx context.Context, req *request) (_ context
 	return queued, func() { stopWaiting(); cancel(nil) }
 }
 
-// extensionLocks lets each user have one extension of a token in flight. The client sends those of a
-// hold one by one. If they waited there, watch would take back their places before they are sent.
+// extensionLocks lets each user have one lease extension per token in flight. The client sends the extensions
+// of one hold sequentially. If they waited inside the client, reclaim would release their permits before they
+// are sent.
 type extensionLocks struct {
 	mu   sync.Mutex
 	byID map[extensionID]*extensionLock
@@ -173,8 +181,8 @@ type extensionID struct {
 }
 
 type extensionLock struct {
-	taken    chan struct{} // has an item while one is in flight
-	requests int
+	taken    chan struct{} // a mutex, held while an extension is in flight
+	requests int           // reference count: extensions in flight or waiting
 }
 
 func (x *extensionLocks) enter(id extensionID) (leave func(), err error) {

@@ -17,10 +17,10 @@ import (
 	"ticketing.example/internal/access"
 )
 
-// request is the body of any operation. A field that is absent or null is zero.
+// request is the parsed JSON body of any operation, and its caller. A field that is absent or null is zero.
 type request struct {
-	login                            *access.Login // of a user; nil: it may use all keys
-	perUserLimits                    bool          // it counts in the pools
+	login                            *access.Login // the user's login; nil if the caller may use all keys
+	perUserLimits                    bool          // the request counts against its user's budgets (pools.go)
 	arrived                          time.Time
 	keys                             []string
 	token                            uint64
@@ -31,7 +31,7 @@ type request struct {
 
 var errShortBody = badRequest.because("the body is incomplete, or took more than %v", readTimeout)
 
-// readBody reads to the end, from where on net/http notices a caller that disconnects.
+// readBody reads the whole body. Only after that does net/http notice a caller that disconnects.
 func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request, req *request) ([]byte, error) {
 	if r.ContentLength >= 0 && r.ContentLength <= usualBodyBytes {
 		body := make([]byte, r.ContentLength)
@@ -58,8 +58,8 @@ func (g *Gateway) readBody(w http.ResponseWriter, r *http.Request, req *request)
 	return body, nil
 }
 
-// parse is stricter than json.Unmarshal, which ignores case, lets the last duplicate win and
-// replaces bad Unicode: each could lock another key than the caller meant.
+// parse is stricter than json.Unmarshal, which ignores case, lets the last duplicate win and replaces bad
+// Unicode: each of these could lock a different key than the caller meant.
 func (req *request) parse(body []byte, op operation) error {
 	body = bytes.TrimPrefix(body, []byte("\ufeff"))
 	if !json.Valid(body) {
@@ -102,7 +102,7 @@ func (req *request) setOrRefuse(field string, value []byte, op operation) error 
 
 func badKey(key string) bool { return !codec.CheckKey(key) || strings.Contains(key, "\r") }
 
-// set stores a field, or returns the rule that its value breaks.
+// set stores a field. If the value is invalid, it returns false and the rule to quote in the error.
 func (req *request) set(field string, value []byte, op operation) (ok bool, rule string) {
 	const keyRule = "1..128 bytes without spaces or line breaks"
 	decode := func(into any) bool { return json.Unmarshal(value, into) == nil }

@@ -12,13 +12,13 @@ import (
 	"ticketing.example/internal/printable"
 )
 
-// result is the body of a 200.
+// result is the body of a successful response.
 type result struct {
 	Token       uint64 `json:"token,string,omitempty"`
 	ValidMillis int64  `json:"valid_ms,omitempty"`
 }
 
-// problem is an error as in RFC 9457.
+// problem is an error response in the format of RFC 9457 (problem details).
 type problem struct {
 	Type   string `json:"type"`
 	Title  string `json:"title"`
@@ -47,6 +47,7 @@ var (
 
 func (p *problem) Error() string { return p.Detail }
 
+// because returns a copy of the problem with a formatted detail.
 func (p problem) because(format string, args ...any) *problem {
 	p.Type, p.Title, p.Detail = "about:blank", http.StatusText(p.Status), fmt.Sprintf(format, args...)
 	return &p
@@ -59,7 +60,8 @@ func badField(field, fault string) *problem {
 	return p
 }
 
-// problemOf translates the errors of the client. What is not certain is indeterminate.
+// problemOf maps an error of the Go client to a response. Unless the error shows for certain what happened to
+// the request, the response is indeterminate.
 func problemOf(err error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
@@ -88,13 +90,13 @@ func problemOf(err error) *problem {
 	return notExecuted(err)
 }
 
-// holderOf returns what a timeout says about the holder, if anything.
+// holderOf returns a suffix that describes the key's holder, if the timeout error names one.
 func holderOf(err error) string {
 	holder, ok := errors.AsType[*client.HolderError](err)
 	if !ok {
 		return ""
 	}
-	holder.Info.Own = false // all callers are one client
+	holder.Info.Own = false // all HTTP callers share one client, so Own means nothing
 	if holder.OtherLimit > 0 {
 		return ": " + holder.Error() + " (mix_limits)"
 	}
@@ -105,7 +107,8 @@ func notExecuted(err error) *problem {
 	return unavailable.because("the request was not executed: %s", reasonOf(err, "no leader is reachable, or it is too old for the HTTP API"))
 }
 
-// reasonOf leaves out the client's own words, which are about connections that the caller does not know.
+// reasonOf returns usual, unless the node is shutting down. The client's own error text is left out, because
+// it describes connections that the HTTP caller knows nothing about.
 func reasonOf(err error, usual string) string {
 	if errors.Is(err, errStopping) || errors.Is(err, client.ErrClosed) {
 		return errStopping.Error()
@@ -126,7 +129,7 @@ func reply(w http.ResponseWriter, r result) error {
 	return send(w, http.StatusOK, "application/json", append(body, '\n'))
 }
 
-// send returns an error unless the kernel has taken the whole response.
+// send writes and flushes a response. It returns an error unless the kernel has accepted all of it.
 func send(w http.ResponseWriter, status int, contentType string, body []byte) error {
 	conn := http.NewResponseController(w)
 	_ = conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // if this fails, so does the write

@@ -11,12 +11,13 @@ import (
 	"ticketing.example/internal/access"
 )
 
-// users applies ACCESS_FILE. The leader trusts the gateway's connection, so prefixes are checked here.
+// users enforces ACCESS_FILE, which gives each user its secrets and the key prefixes that it may use. The
+// leader trusts the gateway's connection, so the prefixes must be checked here.
 type users struct {
 	policy atomic.Pointer[access.Policy] // nil without the file; replaced under mu
 
 	mu       sync.Mutex
-	acquires map[string]map[*request]context.CancelCauseFunc // in progress, by user
+	acquires map[string]map[*request]context.CancelCauseFunc // acquires in progress, by user name
 }
 
 var errRevoked = forbidden.because("a reload has revoked the secret, or its access to these keys")
@@ -35,7 +36,7 @@ func (g *Gateway) SetAccess(p *access.Policy) {
 	}
 }
 
-// user is empty for a caller that may use all keys.
+// user returns the name of the caller's user, or "" for a caller that may use all keys.
 func (req *request) user() string {
 	if req.login == nil {
 		return ""
@@ -57,7 +58,7 @@ func (req *request) deniedKey(u *access.User) string {
 	return ""
 }
 
-// authenticate checks the bearer token, and notes its user if it has one.
+// authenticate checks the bearer token, and sets req.login if the token belongs to a user.
 func (g *Gateway) authenticate(r *http.Request, req *request) bool {
 	secrets, policy := g.secrets.Load(), g.users.policy.Load()
 	if policy != nil {
@@ -103,8 +104,9 @@ func (g *Gateway) authorize(r *http.Request, req *request) error {
 	return nil
 }
 
-// admit counts an acquire against max_connections of its user until done is called. Other
-// requests are short, and a holder must always be able to extend and release.
+// admit counts an acquire against its user's max_connections until done is called. The returned context is
+// canceled if a reload revokes the user's access. Other requests are not counted: they are short, and a
+// holder must always be able to extend and release.
 func (u *users) admit(ctx context.Context, req *request) (_ context.Context, done func(), err error) {
 	if req.login == nil {
 		return ctx, func() {}, nil
