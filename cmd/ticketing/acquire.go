@@ -16,13 +16,13 @@ type acquireCmd struct {
 	attemptFlags
 }
 
-// Run makes one attempt and prints the token of its grant.
+// Run acquires the key and prints its fencing token. The key stays locked after the process exits.
 func (c *acquireCmd) Run(ctx context.Context, p *process) error {
 	if err := c.checkKind(false); err != nil {
 		return settingFailed(err)
 	}
 	c.setDefaults(defaultWait, 30*time.Second)
-	signal.Ignore(syscall.SIGPIPE) // a broken pipe is the error of a write: the key must not be left behind
+	signal.Ignore(syscall.SIGPIPE) // a broken pipe must only fail the write, so that the key is still released
 	cl, err := c.connect(p.environ)
 	if err != nil {
 		return err

@@ -13,13 +13,14 @@ import (
 	"ticketing.example/internal/admin/api"
 )
 
-// Admin commands do not use TICKETING_ADDR. On a client's host they therefore find no server, or a
-// development server that is not the one that the operator means.
+// Admin commands use ADMIN_ADDR, not TICKETING_ADDR. On a client's host, the default therefore reaches no
+// server, or a local development server that the operator does not mean. This file prints hints for both
+// cases.
 
-// adminCommand is a command that asks an admin endpoint.
+// adminCommand matches the commands that call an admin endpoint: all of them embed tokenFlag.
 type adminCommand interface{ readToken() []byte }
 
-// withAdminAddrHint names the flag if no connection could be made.
+// withAdminAddrHint adds a hint about --admin-addr to a connection error.
 func withAdminAddrHint(err error) error {
 	if _, failed := errors.AsType[*api.ConnectError](err); !failed {
 		return err
@@ -27,7 +28,8 @@ func withAdminAddrHint(err error) error {
 	return fmt.Errorf("%w; --admin-addr (ADMIN_ADDR) must name a node's admin endpoint", err)
 }
 
-// noteDefaultAdminAddr says which server an admin command asks, if that is the default and clients use another host.
+// noteDefaultAdminAddr warns if an admin command uses the default address while TICKETING_ADDR names only
+// other hosts.
 func (p *process) noteDefaultAdminAddr(chosen *kong.Context) {
 	if _, isAdminCommand := chosen.Selected().Target.Addr().Interface().(adminCommand); !isAdminCommand {
 		return
@@ -43,7 +45,8 @@ func (p *process) noteDefaultAdminAddr(chosen *kong.Context) {
 	p.printError(fmt.Errorf("asking the server at %s, not TICKETING_ADDR=%s; --admin-addr (ADMIN_ADDR) names another admin endpoint", defaultAddr, servers))
 }
 
-// mayBeThisHost is false for the address of another host. It asks no DNS server, which could delay the command.
+// mayBeThisHost reports whether addr has a name or IP address of this host, or no host. It avoids DNS, which
+// could delay the command.
 func mayBeThisHost(addr string) bool {
 	host, _, _ := net.SplitHostPort(strings.TrimSpace(addr))
 	name, _ := os.Hostname()

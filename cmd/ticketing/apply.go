@@ -36,7 +36,9 @@ type clusterApplyCmd struct {
 // reissuedCertLifetime is the lifetime of a certificate that apply has to issue, as for a new advertised name.
 const reissuedCertLifetime = 365 * 24 * time.Hour
 
-// Run updates the folders, and then the nodes.
+// Run updates each node's folder in the directory that cluster prepare wrote, and then makes the nodes match
+// their folders over ssh. If an initial member was removed before the cluster first started, it runs again
+// with the present nodes as initial members.
 func (c *clusterApplyCmd) Run(p *process) error {
 	if user := c.SSHUser.Value; user == "" || strings.HasPrefix(user, "-") {
 		return setting.Refuse("--ssh-user", user, "must be a user name")

@@ -29,8 +29,8 @@ type benchCmd struct {
 	Compare benchCompareCmd `cmd:"" help:"Compare two results that --json wrote."`
 }
 
-// benchRunCmd are the settings of a load test. What has a variable is a setting
-// of other client commands too.
+// benchRunCmd holds the settings of a load test. Only the flags that it shares with other client commands
+// have environment variables.
 type benchRunCmd struct {
 	Addr setting.Servers `env:"TICKETING_ADDR" range:"host:port, or a comma-separated list without duplicates" shown:"a server in this process" placeholder:"HOST:PORT,..." help:"Server addresses; the leader is used."`
 	credentialFlags
@@ -65,8 +65,7 @@ const (
 	defaultBenchDuration = 10 * time.Second
 )
 
-// Run loads a server and prints what it found. A first signal ends the run and
-// not the report.
+// Run benchmarks a server and prints the result. The first signal stops the run, but the result is still printed.
 func (c *benchRunCmd) Run(ctx context.Context, p *process) error {
 	signal.Ignore(syscall.SIGPIPE)
 	cfg, err := c.config(p.environ)
@@ -107,7 +106,8 @@ func (c *benchRunCmd) Run(ctx context.Context, p *process) error {
 	return c.printResult(p, result, outputs, err)
 }
 
-// printResult prints and writes the result; failed is what ended the run early.
+// printResult prints the result, writes the output files, and chooses the exit code. failed is the error that
+// stopped the run early, if any.
 func (c *benchRunCmd) printResult(p *process, result *bench.Result, outputs *benchOutputs, failed error) error {
 	if err := result.WriteTable(p.stdout); err != nil {
 		return err
@@ -128,7 +128,7 @@ func (c *benchRunCmd) printResult(p *process, result *bench.Result, outputs *ben
 	return nil
 }
 
-// benchFailed is the error of a run that did not get going, or lost its server.
+// benchFailed chooses the exit code for a run that could not start, or lost its server.
 func benchFailed(err error) error {
 	var bad *bench.ConfigError
 	switch {
@@ -140,8 +140,7 @@ func benchFailed(err error) error {
 	return err
 }
 
-// config makes the configuration of the run, but for the address of a server in
-// this process.
+// config builds and validates the run's configuration. For an in-process server, Addrs is a placeholder.
 func (c *benchRunCmd) config(environ []string) (*bench.Config, error) {
 	secret, encryption, err := c.read(environ)
 	if err != nil {
@@ -180,16 +179,16 @@ func (c *benchRunCmd) config(environ []string) (*bench.Config, error) {
 	return &cfg, nil
 }
 
-// untilFirstSignal returns a context that the first SIGINT or SIGTERM ends. A
-// second one then ends the process, as it always does.
+// untilFirstSignal returns a context that the first SIGINT or SIGTERM cancels. A second signal kills the
+// process as usual.
 func untilFirstSignal(ctx context.Context) (context.Context, func()) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	return ctx, stop
 }
 
-// benchOutputs are the files a result goes to, opened before the run: that one
-// cannot be written is not to be found out after an hour.
+// benchOutputs are the files of --json and --report. They are opened before the run, so that an unwritable
+// path fails at once and not after an hour.
 type benchOutputs struct{ json, report *os.File }
 
 func (c *benchRunCmd) outputs() (o *benchOutputs, err error) {
@@ -222,7 +221,7 @@ func (o *benchOutputs) write(result *bench.Result) error {
 		if f.file == nil {
 			continue
 		}
-		_ = f.file.Truncate(0) // what is no regular file has no length
+		_ = f.file.Truncate(0) // fails harmlessly on a pipe or device
 		if err := f.write(f.file); err != nil {
 			return fmt.Errorf("writing %q: %w", f.file.Name(), err)
 		}
@@ -241,7 +240,7 @@ func (o *benchOutputs) close() {
 	}
 }
 
-// perSecond is a rate.
+// perSecond is a flag value for a rate, which may be fractional.
 type perSecond float64
 
 // Decode implements kong.MapperValue.
@@ -284,8 +283,7 @@ func (c *benchCompareCmd) Run(_ context.Context, p *process) error {
 	return nil
 }
 
-// Descriptors of a load test beside its connections: of the generator's threads,
-// and those that are open for a moment or for the process itself.
+// File descriptors that a load test needs besides its connections.
 const (
 	benchFilesPerThread = 2
 	benchFilesForItself = 64
@@ -315,7 +313,7 @@ func startBenchServer(ctx context.Context, cfg *bench.Config) (*benchServer, err
 	if err != nil {
 		return nil, fmt.Errorf("starting a server in this process: %w", err)
 	}
-	// Not ended with ctx: it is there until the load has ended.
+	// The server outlives ctx, so that it serves until the load generator has stopped.
 	serving, drain := context.WithCancel(context.WithoutCancel(ctx))
 	s := &benchServer{addr: server.Addr().String(), drain: drain, ended: make(chan error, 1)}
 	if cfg.V3 {
@@ -330,8 +328,8 @@ func (s *benchServer) stop() {
 	<-s.ended
 }
 
-// checkBenchFileLimit refuses a run that does not fit under the limit of open files,
-// which Go has raised as far as it goes.
+// checkBenchFileLimit returns an error if the run needs more descriptors than RLIMIT_NOFILE allows. The Go
+// runtime has already raised that limit to its maximum.
 func checkBenchFileLimit(cfg *bench.Config, inProcess bool) error {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
@@ -339,7 +337,7 @@ func checkBenchFileLimit(cfg *bench.Config, inProcess bool) error {
 	}
 	need := uint64(cfg.Connections) + uint64(cfg.Threads)*benchFilesPerThread + benchFilesForItself
 	if cfg.TLS != nil {
-		need += 2 * uint64(cfg.Connections) // the two ends of a pair of sockets stand between
+		need += 2 * uint64(cfg.Connections) // each TLS connection is bridged through a socket pair
 	}
 	if inProcess {
 		need += node.FilesNeeded(cfg.Connections, defaultLoops(), 0)

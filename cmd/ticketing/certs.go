@@ -23,7 +23,7 @@ type certsCmd struct {
 	Nodes  []namedHosts       `arg:"" optional:"" name:"node" range:"NAME=HOST,HOST..., hosts without a port" help:"A node's CLUSTER_NODE_ID, and the hosts that CLUSTER_PEERS has for it: NAME=HOST,HOST..."`
 }
 
-// Run creates the authority and the certificates that the flags name.
+// Run creates the requested certificates, and their CA if the directory has none.
 func (c *certsCmd) Run(_ context.Context, p *process) error {
 	var all []certs.Certificate
 	for _, n := range c.Nodes {
@@ -46,7 +46,7 @@ func (c *certsCmd) Run(_ context.Context, p *process) error {
 	return err
 }
 
-// namedHosts is a name with the hosts that it is reached at.
+// namedHosts is a flag value of the form NAME=HOST,HOST...
 type namedHosts struct {
 	name  string
 	hosts []string
@@ -66,8 +66,7 @@ func (n *namedHosts) Decode(ctx *kong.DecodeContext) error {
 	})
 }
 
-// validHost reports whether a certificate can be for host: an IP address or a
-// name as of DNS.
+// validHost reports whether host is an IP address or a valid DNS name.
 func validHost(host string) bool {
 	if net.ParseIP(host) != nil {
 		return true

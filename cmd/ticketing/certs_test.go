@@ -186,7 +186,7 @@ func TestCertificatesReplaceNothing(t *testing.T) {
 	}
 }
 
-// A certificate may end with its authority, and not after it.
+// A certificate may expire with its CA, but not after it.
 func TestCertificatesAndTheExpiryOfTheirCA(t *testing.T) {
 	dir := t.TempDir()
 	if _, stderr, code := runCerts(t, dir, "--valid=87600h", "--client=c"); code != 0 {

@@ -20,16 +20,16 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// connectFlags say which server a client command talks to, and how.
+// connectFlags say how the client commands (lock, acquire, release, inspect) connect to a server.
 type connectFlags struct {
 	Addr setting.Servers `env:"TICKETING_ADDR" default:"127.0.0.1:5225" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"The server, or the nodes of a cluster."`
 	credentialFlags
 
-	holderProgram string        // the program in the default holder name; empty: this one
-	config        client.Config // of the client, with the secret as it was first read; connect sets it
+	holderProgram string        // program in the default holder name; empty means ticketing
+	config        client.Config // set by connect, with the secret as it was first read
 }
 
-// credentialFlags prove the identity of the client, and say which servers it trusts.
+// credentialFlags authenticate the client, and say which servers it trusts.
 type credentialFlags struct {
 	SecretFile setting.Text `env:"AUTH_SECRET_FILE" range:"a file of secrets, one per line" placeholder:"FILE" help:"Secret file; its first secret is used. Alternative: the variable AUTH_SECRET, which the flag overrides."`
 	TLSCA      setting.Text `name:"tls-ca" env:"TICKETING_TLS_CA" range:"a PEM certificate file" placeholder:"FILE" help:"CA certificates that verify the server. Enables TLS."`
@@ -37,10 +37,10 @@ type credentialFlags struct {
 	TLSKey     setting.Text `name:"tls-key" env:"TICKETING_TLS_KEY" range:"a PEM private key file" placeholder:"FILE" help:"Client private key."`
 
 	fileByFlag         bool // SecretFile is from the command line, and overrides AUTH_SECRET
-	ownsSecretVariable bool // AUTH_SECRET holds a secret for Ticketing, and not one of the application; load sets it
+	ownsSecretVariable bool // AUTH_SECRET is meant for Ticketing, not for the user's application; set by load
 }
 
-// attemptFlags are the inputs of one acquire (§1 of the client's rules).
+// attemptFlags are the acquire options that lock and acquire share (client rules §1).
 type attemptFlags struct {
 	Wait          setting.OptionalSeconds `env:"TICKETING_WAIT" shown:"30s; with --keep, a third of it at most" range:"0s..24h" placeholder:"DURATION" help:"Wait timeout, including connecting, rounded up to seconds; 0s tries once."`
 	Lease         setting.OptionalSeconds `env:"TICKETING_LEASE" shown:"250s with lock, 30s with acquire" range:"1s..250s" advice:"for longer work use ticketing lock, which extends the lease until its command exits" placeholder:"DURATION" help:"Lease (TTL), rounded up to seconds; lock extends it if the server allows."`
@@ -50,15 +50,16 @@ type attemptFlags struct {
 	Shared        setting.Toggle          `range:"true/false" help:"Lock as a reader; a plain lock is the writer."`
 	Name          string                  `env:"TICKETING_NAME" shown:"host, program (CMD with lock) and pid" range:"0..96 bytes without control characters" placeholder:"NAME" help:"Holder name that operators see."`
 
-	atomic         bool          // the keys are one set
+	atomic         bool          // the keys are granted as one set, with one token
 	slots          bool          // the key stands for KEY/1..KEY/N
-	observerConfig client.Config // for a second client, which asks who holds the key
+	observerConfig client.Config // for a second client, which finds out who holds the key
 }
 
-// renewInterval bounds how long a command runs on after an operator has freed its key.
+// renewInterval bounds how long a command keeps running after an operator has freed its key: only a renewal
+// reveals that.
 const renewInterval = 10 * time.Second
 
-// connect makes the client. It connects when it is used.
+// connect creates the client, which dials on first use.
 func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 	secrets, encryption, err := f.load(environ)
 	if err != nil {
@@ -77,10 +78,10 @@ func (f *connectFlags) connect(environ []string) (*client.Client, error) {
 	return c, nil
 }
 
-// secretVariable has no flag: other users of the machine could see it.
+// secretVariable has no flag, because other users of the machine could read a command line.
 const secretVariable = "AUTH_SECRET"
 
-// read loads the secret and the certificates; nil for those that are not given.
+// read is like load, but returns only the first secret. Each result is nil if it is not configured.
 func (f *credentialFlags) read(environ []string) (secret []byte, encryption *tls.Config, err error) {
 	secrets, encryption, err := f.load(environ)
 	secret, _ = secrets.First()
@@ -96,8 +97,8 @@ func (f *credentialFlags) load(environ []string) (all *auth.Secrets, encryption 
 	return all, encryption, err
 }
 
-// commandLine returns the flags as a command line has them. With the same environment
-// they connect another process to the same server.
+// commandLine returns the flags as arguments. With the same environment, they connect another process to the
+// same server.
 func (f *connectFlags) commandLine() []string {
 	all := []string{"--addr=" + string(f.Addr)}
 	for name, value := range map[string]setting.Text{
@@ -127,7 +128,7 @@ func (f *attemptFlags) checkKind(slots bool) error {
 	return nil
 }
 
-// setDefaults fills in the defaults.
+// setDefaults sets --wait and --lease unless they were given.
 func (f *attemptFlags) setDefaults(wait, lease time.Duration) {
 	if !f.Wait.Given {
 		f.Wait.Value = setting.Seconds(wait)
@@ -140,24 +141,22 @@ func (f *attemptFlags) setDefaults(wait, lease time.Duration) {
 const (
 	defaultWait = 30 * time.Second
 
-	// minRetryDelay and maxRetryDelay bound the pause before the server is asked again; it
-	// doubles in between, and the upper half is random.
+	// The delay between retries doubles from minRetryDelay to maxRetryDelay. Its upper half is random.
 	minRetryDelay = 50 * time.Millisecond
 	maxRetryDelay = time.Second
-	// tryLockConnectTimeout is what an attempt with wait 0 has to reach the server
-	// (client-rules.md §2.4).
+	// tryLockConnectTimeout is how long an acquire with wait 0 may take to reach the server (client rules §2.4).
 	tryLockConnectTimeout = 5 * time.Second
 )
 
-// waitForKeys waits for the keys. A signal ends the waiting; a grant that comes
-// together with it is released.
+// waitForKeys acquires the keys, and turns a failure into an error with advice and an exit code. A
+// terminating signal interrupts the wait; a grant that races with the signal is released.
 func (f *attemptFlags) waitForKeys(ctx context.Context, p *process, cl *client.Client, keys []string, caught <-chan os.Signal, opts ...client.Option) (client.Tickets, error) {
 	waiting, stop := signals.Until(ctx, caught)
 	t, err := f.acquireWithRetries(waiting, p, cl, keys, opts)
 	stop()
 	if signalErr := interrupted(waiting, "waiting for "+strconv.Quote(strings.Join(keys, " "))); signalErr != nil {
 		if t != nil {
-			t.Release(waiting) // sent; Close waits for its answer
+			t.Release(waiting) // sent despite the canceled context; Close waits for the reply
 		}
 		return nil, signalErr
 	}
@@ -189,8 +188,8 @@ func (f *attemptFlags) waitForKeys(ctx context.Context, p *process, cl *client.C
 	return t, nil
 }
 
-// acquireWithRetries waits for the keys. The client's long wait survives outages; a command also tries again
-// if the server is full, or a grant came too late for the work budget.
+// acquireWithRetries acquires the keys within --wait. The client's LongWait already survives outages. This
+// loop also retries if the server is busy, or a grant arrived with less lease left than the work budget.
 func (f *attemptFlags) acquireWithRetries(ctx context.Context, p *process, cl *client.Client, keys []string, opts []client.Option) (client.Tickets, error) {
 	opts = append(opts, client.Lease(time.Duration(f.Lease.Value)), client.Name(f.Name))
 	if f.Limit > 0 {
@@ -206,7 +205,7 @@ func (f *attemptFlags) acquireWithRetries(ctx context.Context, p *process, cl *c
 		opts = append(opts, client.Shared())
 	}
 	deadline := time.Now().Add(time.Duration(f.Wait.Value))
-	connectDeadline := deadline // by then
+	connectDeadline := deadline
 	if f.Wait.Value == 0 {
 		connectDeadline = deadline.Add(tryLockConnectTimeout)
 	}
@@ -240,7 +239,7 @@ func (f *attemptFlags) acquire(ctx context.Context, cl *client.Client, keys []st
 	return client.Tickets{set}, nil
 }
 
-// serverExtends asks for so long whether the server extends leases.
+// serverExtends reports whether the server extends leases. It returns false if there is no reply in time.
 func serverExtends(ctx context.Context, cl *client.Client, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -248,13 +247,13 @@ func serverExtends(ctx context.Context, cl *client.Client, timeout time.Duration
 	return err == nil && maxHold > 0
 }
 
-// isRetryable reports whether another attempt may end otherwise.
+// isRetryable reports whether another attempt may succeed.
 func isRetryable(err error) bool {
 	short, late := errors.AsType[*client.InsufficientLeaseError](err)
 	return late && short.Budget < short.Lease || errors.Is(err, client.ErrBusy)
 }
 
-// callFailed turns the error of a call on c into the command's own.
+// callFailed adds advice and an exit code to the error of a call on c.
 func callFailed(c *client.Client, err error) error {
 	if bad, ok := errors.AsType[*client.InvalidKeyError](err); ok && bad.Reason != "is given twice" {
 		err = fmt.Errorf("%w; a key must be 1..128 bytes of UTF-8 without spaces or line breaks", err)
@@ -265,20 +264,19 @@ func callFailed(c *client.Client, err error) error {
 	return &exitError{callExitCode(err, c.Stats().Connects > 0), trimErrorPrefix(err)}
 }
 
-// trimErrorPrefix drops the prefix that a message on stderr gets anyway.
+// trimErrorPrefix drops the client's "ticketing: " prefix, which printError adds again.
 func trimErrorPrefix(err error) error {
 	return errors.New(strings.TrimPrefix(err.Error(), "ticketing: "))
 }
 
-// callExitCode is the exit code for the error of a call. A release that is not
-// answered for want of a session may still have been sent over an earlier one;
-// connected says that there was one.
+// callExitCode returns the exit code for the error of a call. connected says that the client has had a
+// connection, over which a release that now finds no server may already have been sent.
 func callExitCode(err error, connected bool) int {
 	class := client.ClassOf(err)
 	var short *client.InsufficientLeaseError
 	switch {
 	case errors.As(err, &short) && class == client.ClassIndeterminate:
-		return exitTimeout // the grant was of no use, and is being released
+		return exitTimeout // the grant came too late, and is being released
 	case errors.Is(err, client.ErrUnavailable) && (class == client.ClassNotExecuted || !connected):
 		return exitNoSession
 	case class == client.ClassIndeterminate:
@@ -292,13 +290,13 @@ func callExitCode(err error, connected bool) int {
 	case errors.Is(err, client.ErrTimeout) && class == client.ClassNotGranted:
 		return exitTimeout
 	case errors.Is(err, client.ErrTimeout):
-		return exitNoSession // it was never sent
+		return exitNoSession // the request was never sent
 	}
-	return exitSetting // an input that the client does not send
+	return exitSetting // the client refused an invalid input
 }
 
-// interrupted returns the error of a command that a signal ended while it did
-// what is named, or nil when none did.
+// interrupted returns an error if a signal has canceled ctx, and otherwise nil. doing describes the
+// interrupted activity for the message.
 func interrupted(ctx context.Context, doing string) error {
 	if s := signals.Cause(ctx); s != 0 {
 		return signalError(s, doing)

@@ -13,7 +13,7 @@ import (
 	"ticketing.example/internal/credentials"
 )
 
-// AfterApply is a hook of kong. It tells --secret-file from its variable.
+// AfterApply is a kong hook. It records whether SecretFile came from the flag or from its variable.
 func (f *credentialFlags) AfterApply(ctx *kong.Context) error {
 	f.fileByFlag = slices.ContainsFunc(ctx.Path, func(step *kong.Path) bool {
 		return step.Flag != nil && step.Flag.Name == "secret-file" && !step.Resolved
@@ -29,8 +29,8 @@ func (f *credentialFlags) secrets(environ []string) *credentials.Secrets {
 	return secrets
 }
 
-// loadSecrets refuses both variables together: an inherited AUTH_SECRET_FILE may open far more keys
-// than the AUTH_SECRET that was meant.
+// loadSecrets loads the secrets from AUTH_SECRET or the secret file. It refuses both variables together: an
+// inherited AUTH_SECRET_FILE may give access to far more keys than the AUTH_SECRET that was meant.
 func (f *credentialFlags) loadSecrets(environ []string) (*auth.Secrets, error) {
 	source := f.secrets(environ)
 	all, err := source.Load()
@@ -49,7 +49,8 @@ func containsSecret(text string, secrets *auth.Secrets) bool {
 	})
 }
 
-// firstSecret returns the first secret as the client takes it. With a byte order mark, the client tries both spellings.
+// firstSecret returns the secret for client.Config. It keeps a leading byte order mark, so that the client
+// tries both variants: older servers take the mark for a part of the secret.
 func firstSecret(secrets *auth.Secrets) []byte {
 	secret, marked := secrets.First()
 	if marked != nil {
@@ -58,8 +59,8 @@ func firstSecret(secrets *auth.Secrets) []byte {
 	return secret
 }
 
-// rereadSecret returns a client.Config.SecretFunc that gives the loaded secret first, and then reads
-// --secret-file at each call. It warns once each time that the file becomes unusable.
+// rereadSecret returns a client.Config.SecretFunc that picks up a rotated secret. Its first call returns the
+// loaded secret, and later calls read --secret-file again. It warns once whenever the file becomes unusable.
 func (f *credentialFlags) rereadSecret(environ []string, loaded *auth.Secrets) func(context.Context) ([]byte, error) {
 	source, warned := f.secrets(environ), false
 	return func(context.Context) ([]byte, error) {

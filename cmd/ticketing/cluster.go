@@ -19,7 +19,7 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// clusterCmd shows and changes a cluster over the admin endpoints of its nodes.
+// clusterCmd groups the commands that show and change a cluster, mostly through its nodes' admin endpoints.
 type clusterCmd struct {
 	Status   clusterStatusCmd   `cmd:"" help:"Show cluster status."`
 	Add      clusterAddCmd      `cmd:"" help:"Add a member; then start it with CLUSTER_JOIN=true."`
@@ -30,19 +30,19 @@ type clusterCmd struct {
 	clusterDataCommands
 }
 
-// nodesFlags say which nodes are asked. Each node passes a request on to the leader if only
-// the leader can answer it.
+// nodesFlags list the admin endpoints to query. A node forwards a request that only the leader can answer.
 type nodesFlags struct {
 	AdminAddr setting.Servers `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port, or a comma-separated list without duplicates" placeholder:"HOST:PORT,..." help:"Admin endpoints, tried in order."`
 	tokenFlag
 }
 
-// tokenFlag is for every command that asks an admin endpoint.
+// tokenFlag is embedded in every command that calls an admin endpoint.
 type tokenFlag struct {
 	AdminTokenFile setting.Text `env:"ADMIN_TOKEN_FILE" range:"a file with the token" placeholder:"FILE" help:"Admin token file. Needed for changes from other hosts, and always with ADMIN_REQUIRE_TOKEN."`
 }
 
-// readToken returns the token for a read, which usually needs none: so a file that only the server can read is no error.
+// readToken returns the admin token for a read-only request. It ignores errors: reads usually need no token,
+// and the file may be readable only by the server.
 func (f *tokenFlag) readToken() []byte {
 	token, _ := credentials.AdminToken(f.AdminTokenFile)
 	return token
@@ -70,7 +70,7 @@ type clusterTransferCmd struct {
 	Name *setting.NodeName `arg:"" optional:"" range:"1 to 64 letters, digits and . _ -" help:"CLUSTER_NODE_ID of the new leader. Default: the best candidate."`
 }
 
-// statusTimeout is how long a node has for its status. It needs 1 s if its disk hangs.
+// statusTimeout bounds a status request. A node whose disk hangs takes 1 s to answer.
 const statusTimeout = 3 * time.Second
 
 // Run shows the cluster as each node sees it, in the order in which the nodes are named. If a
@@ -103,14 +103,14 @@ func (c *clusterStatusCmd) Run(ctx context.Context, p *process) error {
 	return failed
 }
 
-// statusResponse is the answer to the question for a node's status.
+// statusResponse is one node's response to GET /cluster.
 type statusResponse struct {
 	body   []byte
 	status replica.Status
 	err    error
 }
 
-// queryNodes asks all nodes at once.
+// queryNodes requests the status of all nodes concurrently. The results are in the order of addrs.
 func queryNodes(ctx context.Context, addrs []string, token []byte, timeout time.Duration) []statusResponse {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer within %v", timeout))
 	defer cancel()
@@ -129,7 +129,7 @@ func queryNodes(ctx context.Context, addrs []string, token []byte, timeout time.
 	return all
 }
 
-// Run takes a node in.
+// Run adds a member.
 func (c *clusterAddCmd) Run(ctx context.Context, p *process) error {
 	for _, f := range []struct {
 		name string
@@ -151,7 +151,8 @@ func (c *clusterAddCmd) Run(ctx context.Context, p *process) error {
 	return err
 }
 
-// onlyOtherMember returns the name of the member if the cluster had only one; empty: it had more, or no node tells.
+// onlyOtherMember returns the name of the only member besides the new one. It returns "" if there are more,
+// or no node answers.
 func (c *clusterAddCmd) onlyOtherMember(ctx context.Context) string {
 	for _, answer := range queryNodes(ctx, c.AdminAddr.List(), c.readToken(), statusTimeout) {
 		others := slices.DeleteFunc(answer.status.Members, func(m replica.Member) bool { return m.Name == string(c.Name) })
@@ -162,7 +163,7 @@ func (c *clusterAddCmd) onlyOtherMember(ctx context.Context) string {
 	return ""
 }
 
-// Run takes a node out.
+// Run removes a member.
 func (c *clusterRemoveCmd) Run(ctx context.Context, p *process) error {
 	err := c.change(ctx, "remove", &api.ClusterChange{Name: string(c.Name)})
 	if err == nil {
@@ -171,7 +172,7 @@ func (c *clusterRemoveCmd) Run(ctx context.Context, p *process) error {
 	return err
 }
 
-// Run hands the lead over.
+// Run transfers leadership.
 func (c *clusterTransferCmd) Run(ctx context.Context, p *process) error {
 	var to api.ClusterChange
 	if c.Name != nil {
@@ -180,7 +181,7 @@ func (c *clusterTransferCmd) Run(ctx context.Context, p *process) error {
 	err := c.change(ctx, "transfer", &to)
 	switch {
 	case err != nil:
-	case to.Name != "": // it may have led before
+	case to.Name != "": // the named node may already have been the leader
 		_, err = fmt.Fprintf(p.stdout, "%s leads.\n", to.Name)
 	default:
 		_, err = fmt.Fprintln(p.stdout, "leadership transferred.")
@@ -189,14 +190,13 @@ func (c *clusterTransferCmd) Run(ctx context.Context, p *process) error {
 }
 
 const (
-	// maxLeaderAttempts is how often the nodes are asked while none knows a leader, and
-	// leaderRetryDelay the pause in between: the lead may move meanwhile, and does when the
-	// leader itself is to be removed.
+	// A change is retried while no node knows a leader. Leadership may move at any time, and always does when
+	// the leader itself is being removed.
 	maxLeaderAttempts = 5
 	leaderRetryDelay  = 300 * time.Millisecond
 )
 
-// change has the leader make a change.
+// change sends the request /cluster/<what> to the leader.
 func (f *nodesFlags) change(ctx context.Context, what string, body *api.ClusterChange) error {
 	data, err := json.Marshal(body)
 	if err != nil {
@@ -216,7 +216,7 @@ func (f *nodesFlags) change(ctx context.Context, what string, body *api.ClusterC
 	}
 }
 
-// errNotTicketingNode is for an answer that no node gives.
+// errNotTicketingNode means that some other program answered at the admin address.
 var errNotTicketingNode = errors.New("the answer is not that of a ticketing node")
 
 // adminFailed adds the failed request to the error of an admin endpoint, and chooses the exit code.
@@ -271,7 +271,7 @@ func writeCluster(out io.Writer, s *replica.Status) error {
 				continue
 			}
 			answer, write, free := "now", "-", "-"
-			if h.SilentSeconds >= 2 { // they are asked twice a second
+			if h.SilentSeconds >= 2 { // members are polled twice a second
 				answer = seconds(h.SilentSeconds) + " ago"
 			}
 			if h.WriteSeconds > 0 {

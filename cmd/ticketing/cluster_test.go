@@ -24,9 +24,9 @@ import (
 
 // member is a node of a cluster as far as its admin endpoint goes.
 type member struct {
-	admin.Source // what no test here asks for
+	admin.Source // supplies the methods that no test here calls
 	status       replica.Status
-	err          error // of every change
+	err          error // returned by every change
 	changes      []string
 }
 
@@ -229,7 +229,7 @@ func TestClusterChanges(t *testing.T) {
 	for _, c := range []struct {
 		addrs  string
 		args   []string
-		err    error // of the leader
+		err    error // the leader's error
 		change string
 		code   int
 		says   string

@@ -32,7 +32,8 @@ type clusterImportCmd struct {
 	ClusterName   setting.NodeName `env:"CLUSTER_NAME" default:"ticketing" range:"1 to 64 letters, digits and . _ -" placeholder:"NAME" help:"Name of the new cluster."`
 }
 
-// Run writes the first node's data. The single node's state stays, marked as imported.
+// Run seeds the data directory of a new cluster's first node with a single node's tokens and locks. The
+// single node's state stays, marked as imported.
 func (c *clusterImportCmd) Run(p *process) error {
 	peers, err := cluster.ParsePeers(c.ClusterPeers.Value)
 	if err != nil {
@@ -76,7 +77,7 @@ type clusterRecoverCmd struct {
 	SuccessorLost bool `help:"Accept data of a cluster that an earlier recovery has replaced. Only if all data of the newer cluster is lost."`
 }
 
-// Run rewrites the data directory, and says how to go on.
+// Run rewrites the data directory, and prints the next steps.
 func (c *clusterRecoverCmd) Run(ctx context.Context, p *process) error {
 	cfg := cluster.Config{Dir: c.ClusterDataDir.Value, MaxHold: time.Duration(c.MaxHold), FirstToken: uint64(c.FirstToken)}
 	recoverData := cluster.Recover

@@ -8,12 +8,12 @@ import (
 	"ticketing.example/bench"
 )
 
-// linuxCommands need what only Linux has, epoll above all.
+// linuxCommands are the commands that depend on Linux, above all on epoll. See commands_other.go for other systems.
 type linuxCommands struct {
 	Serve   serveCmd   `cmd:"" help:"Run a server. Default: single node, in memory, on loopback."`
 	Bench   benchCmd   `cmd:"" help:"Benchmark a server and verify its replies."`
 	Conform conformCmd `cmd:"" help:"Test a client in any language."`
 }
 
-// machineDefaults are defaults that depend on the machine.
+// machineDefaults are the values of ${loops} and ${benchthreads} in the flags' default tags.
 var machineDefaults = kong.Vars{"loops": strconv.Itoa(defaultLoops()), "benchthreads": strconv.Itoa(bench.Defaults().Threads)}

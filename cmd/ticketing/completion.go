@@ -37,12 +37,12 @@ func (c *completionCmd) Run(p *process) error {
 	return err
 }
 
-// completeCmd is the command that these scripts call.
+// completeCmd is the hidden command that the completion scripts call.
 type completeCmd struct {
 	Words []string `arg:"" optional:"" passthrough:"" help:"The arguments so far; the last one is being typed."`
 }
 
-// Run prints what may be typed, one a line; the meaning follows a tab.
+// Run prints one suggestion per line, followed by a tab and its description.
 func (c *completeCmd) Run(p *process, ctx *kong.Context) error {
 	words := c.Words
 	if len(words) > 0 && words[0] == "--" {
@@ -59,14 +59,14 @@ func (c *completeCmd) Run(p *process, ctx *kong.Context) error {
 
 type suggestion struct{ word, meaning string }
 
-// suggest returns what the last word may become: a command, a flag, or a value
-// that a setting allows. Nothing means a file name, or any text.
+// suggest returns the completions of the last word: commands, flags, or the allowed values of a setting. An
+// empty result lets the shell complete file names.
 func suggest(node *kong.Node, words []string) (all []suggestion) {
 	if len(words) == 0 {
 		words = []string{""}
 	}
 	last := words[len(words)-1]
-	var valueOf *kong.Value // of the flag before the last word
+	var valueOf *kong.Value // the flag whose value comes next, if any
 	for _, word := range words[:len(words)-1] {
 		flag, child := flagOf(node, word), childOf(node, word)
 		switch {
@@ -129,8 +129,7 @@ func flagOf(node *kong.Node, word string) *kong.Flag {
 	return nil
 }
 
-// offeredFlags returns the flags that may follow a command: its own, those of the
-// subcommand that may be left out, and --help.
+// offeredFlags returns the flags that may follow a command: its own, those of its default subcommand, and --help.
 func offeredFlags(node *kong.Node) []*kong.Flag {
 	if node.DefaultCmd != nil {
 		node = node.DefaultCmd

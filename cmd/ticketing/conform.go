@@ -12,6 +12,8 @@ import (
 	"ticketing.example/internal/conform"
 )
 
+// conformCmd runs the conformance suite (internal/conform) against a client library. The library's author
+// supplies a driver, a program that makes the client's calls.
 type conformCmd struct {
 	Command []string `arg:"" optional:"" passthrough:"partial" help:"Client driver and its arguments: -- DRIVER ARG..."`
 	Core    bool     `help:"Only the cases that every client must pass."`
@@ -26,7 +28,7 @@ func (*conformCmd) Help() string {
 		"Tests a client in any language against the rules of docs/reference/client-rules.md. DRIVER is a program that makes the client's calls; docs/guide/write-a-client.md describes it."
 }
 
-// Run runs the cases and prints a line for each, and more for one that fails.
+// Run runs the cases. It prints a line for each, and details for each failure.
 func (c *conformCmd) Run(ctx context.Context, p *process) error {
 	if c.AtOnce < 1 {
 		return settingFailed(fmt.Errorf("--at-once is %d, must be at least 1", c.AtOnce))

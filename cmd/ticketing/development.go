@@ -9,7 +9,8 @@ import (
 	"ticketing.example/internal/socket"
 )
 
-// refuseProduction refuses the settings of a server that others rely on, unless this build has Linux's socket layer.
+// refuseProduction limits a server to development use if it was built with the portable socket layer, as on
+// macOS and Windows.
 func (c *serveCmd) refuseProduction(ctx context.Context) error {
 	if !socket.Portable {
 		return nil
@@ -17,7 +18,8 @@ func (c *serveCmd) refuseProduction(ctx context.Context) error {
 	return c.limitToDevelopment(ctx)
 }
 
-// limitToDevelopment also replaces each host name by the address that it has checked.
+// limitToDevelopment allows only a single in-memory node on loopback. It replaces each host name with the
+// address that it has checked, so that a second lookup cannot yield another.
 func (c *serveCmd) limitToDevelopment(ctx context.Context) error {
 	where := map[string]string{"darwin": "on macOS", "windows": "on Windows", "linux": "with the build tag portable"}[runtime.GOOS]
 	if where == "" {

@@ -1,11 +1,10 @@
 // Command ticketing is the lock server and its command line in one binary.
 //
-// This package owns the commands with their flags and environment variables, checked before
-// anything is started, their output, and the exit codes. Package node
-// runs the server, package client asks for the client commands.
-// docs/reference/cli.md is its guide.
+// This package owns the commands, their flags and environment variables, their output and the exit codes.
+// Settings are validated before anything starts. Package node runs the server, and package client implements
+// the client commands. docs/reference/cli.md is the user's reference, and "client rules §" cites
+// docs/reference/client-rules.md.
 //
-// Each command is a struct in a file of its own, listed in cli.go, with a
-// method Run(context.Context, *process) error. An error decides the exit code
-// by its type (exit.go).
+// Each command is a struct that cli.go lists. The kong parser fills it in and calls its Run method. The type
+// of the returned error decides the exit code (exit.go).
 package main

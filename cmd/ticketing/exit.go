@@ -12,21 +12,21 @@ import (
 // Exit codes; docs/reference/cli.md lists them for users.
 const (
 	exitOK          = 0
-	exitEnvironment = 1 // the settings are right and the machine says no
+	exitEnvironment = 1 // the settings are valid, but the operation failed, as on a port in use
 	exitSetting     = 2 // a bad setting, flag or command: nothing was started
 
-	// Of the client commands.
+	// Exit codes of the client commands.
 	exitTimeout       = 10 // not granted in time
-	exitBusy          = 11
+	exitBusy          = 11 // the server is at one of its limits
 	exitNotHeld       = 12
-	exitIndeterminate = 13
-	exitNoSession     = 14  // nothing was asked of a server
-	exitLeaseExpired  = 15  // lock: the lease ended while its command still ran
+	exitIndeterminate = 13  // the request may or may not have been executed
+	exitNoSession     = 14  // no request reached a server
+	exitLeaseExpired  = 15  // lock: the lease expired while CMD still ran
 	exitDenied        = 16  // the user may not use the key
-	exitSignal        = 128 // added to the number of the signal that ended it
+	exitSignal        = 128 // plus the number of the terminating signal
 )
 
-// exitError is an error that decides the exit code.
+// exitError attaches an exit code to an error.
 type exitError struct {
 	code int
 	err  error
@@ -35,15 +35,14 @@ type exitError struct {
 func (e *exitError) Error() string { return e.err.Error() }
 func (e *exitError) Unwrap() error { return e.err }
 
-// silentExit is an exit code that says all there is to say: no message comes
-// with it.
+// silentExit is an error that only sets the exit code. No message is printed.
 type silentExit int
 
 func (e silentExit) Error() string { return "exit status " + strconv.Itoa(int(e)) }
 
 func settingFailed(err error) error { return &exitError{exitSetting, err} }
 
-// exitCode returns what the process ends with after err.
+// exitCode returns the process's exit code for a command's error.
 func exitCode(err error) int {
 	var chosen *exitError
 	var refused *setting.Error

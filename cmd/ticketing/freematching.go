@@ -17,7 +17,8 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// selection returns the holds that the flags ask for, or nil for a single one.
+// selection returns the filter for a "keys free" of many holds (--prefix, --holder or --all), or nil if the
+// command names a single hold.
 func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
 	switch many := c.Prefix.Given || c.Holder.Given || c.All; {
 	case c.Prefix.Given && c.Prefix.Value == "", c.Holder.Given && c.Holder.Value == "":
@@ -32,7 +33,8 @@ func (c *freeKeyCmd) selection() (*api.FreeMatching, error) {
 	return &api.FreeMatching{Key: c.Key, Prefix: c.Prefix.Value, Holder: c.Holder.Value}, nil
 }
 
-// freeMatching shows the holds that match, and frees them once the operator agrees. Later grants stay.
+// freeMatching lists the holds that match, and frees them once the operator confirms. The first request only
+// lists. Later ones set UpToToken, which frees in batches and spares holds granted since the listing.
 func (c *freeKeyCmd) freeMatching(ctx context.Context, p *process, token []byte, want *api.FreeMatching) error {
 	send := func() (answer api.Matching, err error) {
 		body, _ := json.Marshal(want)

@@ -17,13 +17,13 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// filterFlags narrow keys, history and top.
+// filterFlags are the filters that the commands keys, history and top share.
 type filterFlags struct {
 	Prefix string `placeholder:"TEXT" help:"Only keys with this prefix."`
 	Holder string `placeholder:"TEXT" help:"Only clients whose name contains this."`
 }
 
-// addTo leaves out filters that are not given, which older servers would refuse.
+// addTo adds the filters to query. It omits empty ones, which older servers would refuse.
 func (f *filterFlags) addTo(query url.Values) url.Values {
 	for name, text := range map[string]string{"prefix": f.Prefix, "holder": f.Holder} {
 		if text != "" {
@@ -83,7 +83,8 @@ func (c *historyCmd) query(now time.Time) (url.Values, error) {
 	return query, nil
 }
 
-// parsePastTime reads a time in the zone of now. A time of day is its latest occurrence.
+// parsePastTime parses an age, a date and time, or a time of day, in the time zone of now. A time of day
+// means its latest occurrence.
 func parsePastTime(text string, now time.Time) (time.Time, bool) {
 	if ago, err := time.ParseDuration(text); err == nil {
 		return now.Add(-ago), ago >= 0
@@ -122,6 +123,7 @@ func (c *topCmd) Run(ctx context.Context, p *process) error {
 	return queryAndPrint(ctx, p, &c.nodesFlags, "top", "/history/top?"+c.addTo(url.Values{"limit": {strconv.Itoa(int(c.Limit))}}).Encode(), c.JSON, writeTop)
 }
 
+// queryAndPrint gets path from the leader's admin endpoint, and prints the response as JSON or with write.
 func queryAndPrint[T any](ctx context.Context, p *process, nodes *nodesFlags, command, path string, asJSON bool, write func(io.Writer, *T)) error {
 	var answer T
 	body, err := api.AskLeader(ctx, nodes.AdminAddr.List(), nodes.readToken(), http.MethodGet, path, nil)
@@ -189,6 +191,7 @@ func writeTop(out io.Writer, top *api.Top) {
 	})
 }
 
+// writeCoverage prints how far back each node's history goes. A node records only its own time as leader.
 func writeCoverage(out io.Writer, nodes []api.Coverage) {
 	for _, c := range nodes {
 		line := "covered since " + c.Since.Local().Format(time.DateTime+" MST")

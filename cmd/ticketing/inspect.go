@@ -13,7 +13,7 @@ type inspectCmd struct {
 	JSON bool `name:"json" help:"Print JSON."`
 }
 
-// Run prints the state of a key. Unlike keys, it uses the client port.
+// Run prints the state of a key. Unlike the keys command, it uses the client port and not the admin endpoint.
 func (c *inspectCmd) Run(ctx context.Context, p *process) error {
 	cl, err := c.connect(p.environ)
 	if err != nil {

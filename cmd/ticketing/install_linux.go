@@ -22,12 +22,13 @@ type clusterInstallCmd struct {
 	applyFlags
 }
 
-// Run makes this host match its folder.
+// Run makes this host match the node's folder that cluster prepare wrote: it installs the files, and starts,
+// reloads or restarts the service. With --stdio it is instead the remote end of cluster apply.
 func (c *clusterInstallCmd) Run(p *process, command *kong.Context) error {
 	commands := command.Model.Children
 	agent := host.New(variablesOf(commands[slices.IndexFunc(commands, func(n *kong.Node) bool { return n.Name == "serve" })]))
 	defer agent.Close()
-	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost connection must not end a restart half way
+	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost ssh connection must not abort a restart halfway
 	if c.Stdio {
 		return apply.Serve(agent, p.stdin, p.stdout, agent.ShowAlive)
 	}

@@ -18,7 +18,7 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// keysCmd shows held keys, and frees one.
+// keysCmd lists held keys and frees them by force, through the admin endpoint.
 type keysCmd struct {
 	List listKeysCmd `cmd:"" default:"withargs" help:"Show the held keys, or one with its holder and its queue."`
 	Free freeKeyCmd  `cmd:"" help:"Free a key, its whole set, one share of it, or all matching holds: the next waiter gets it."`
@@ -44,7 +44,7 @@ type freeKeyCmd struct {
 	Yes    bool         `help:"Do not ask for a confirmation."`
 }
 
-// Run shows the keys.
+// Run shows the held key that is exactly Text in detail, or else lists the matching keys.
 func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 	query := c.addTo(url.Values{"sort": {string(c.Sort)}, "limit": {strconv.Itoa(int(c.Limit))}})
 	var body []byte
@@ -74,7 +74,7 @@ func (c *listKeysCmd) Run(ctx context.Context, p *process) error {
 	return err
 }
 
-// readKeys asks the leader among the nodes.
+// readKeys gets /keys from the leader.
 func (f *nodesFlags) readKeys(ctx context.Context, query url.Values, into *api.Keys) (body []byte, err error) {
 	body, err = api.AskLeader(ctx, f.AdminAddr.List(), f.readToken(), http.MethodGet, "/keys?"+query.Encode(), nil)
 	if err == nil {
@@ -83,7 +83,7 @@ func (f *nodesFlags) readKeys(ctx context.Context, query url.Values, into *api.K
 	return body, adminFailed("keys", err)
 }
 
-// Run frees the key.
+// Run frees one hold, or all that match the filters (freematching.go).
 func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	token, err := credentials.AdminToken(c.AdminTokenFile)
 	if err != nil {
@@ -134,7 +134,8 @@ func (c *freeKeyCmd) Run(ctx context.Context, p *process) error {
 	return err
 }
 
-// holdToFree returns the hold of a token, or with token 0 the only hold.
+// holdToFree returns the hold of k that has the token, or for token 0 its only hold. sharedHolds lists the
+// holders of a semaphore or read lock.
 func holdToFree(k *api.Key, sharedHolds []api.Key, token uint64) (*api.Key, error) {
 	index := slices.IndexFunc(sharedHolds, func(s api.Key) bool { return s.Token == token })
 	switch {
@@ -147,7 +148,7 @@ func holdToFree(k *api.Key, sharedHolds []api.Key, token uint64) (*api.Key, erro
 		return k, nil
 	case index >= 0:
 		return &sharedHolds[index], nil
-	case k.Holders > 1: // not all may be listed: the server decides
+	case k.Holders > 1: // the list may be incomplete, so the server decides
 		return &api.Key{Label: k.Label, Token: token, Holders: k.Holders}, nil
 	}
 	return nil, fmt.Errorf("the token %d holds %s, not %d", k.Token, label(k), token)
@@ -178,7 +179,8 @@ func writeKeys(out io.Writer, keys *api.Keys) error {
 	return err
 }
 
-// writeKey writes a key with its holder and its queue. Other keys contain its name.
+// writeKey writes one key with its holders and its queue. others is the number of other held keys that
+// contain its name.
 func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "%s is held by %s", label(k), formatHolders(k))
@@ -234,7 +236,7 @@ func writeKey(out io.Writer, k *api.Key, sharedHolds []api.Key, others int) erro
 	return err
 }
 
-// label is a key as it is printed.
+// label returns a key's name for printing.
 func label(k *api.Key) string { return unquoteBackslashes(k.Label) }
 
 // userOf falls back on the user of the connection, which is all that release 0.3.0 reports.
@@ -245,7 +247,7 @@ func userOf(user string, c *api.Client) string {
 	return user
 }
 
-// formatWaiters is how many clients wait for a key. If none does, it says when one last gave up.
+// formatWaiters returns the number of waiters or, if there are none, when one last gave up.
 func formatWaiters(k *api.Key) string {
 	if ago, asked := k.GaveUpAgo(); asked {
 		return fmt.Sprintf("0 (wanted %s ago)", ago.Round(time.Second))
@@ -253,7 +255,7 @@ func formatWaiters(k *api.Key) string {
 	return fmt.Sprint(k.Waiters)
 }
 
-// formatOwner is the number that the holder chose for its attempt.
+// formatOwner returns the owner ID, which the holder chose to identify its acquire request.
 func formatOwner(k *api.Key) string {
 	if k.Owner == nil {
 		return "unknown"
@@ -270,7 +272,7 @@ func formatHolders(k *api.Key) string {
 	return text + formatTags(k)
 }
 
-// formatTags is empty for a plain lock.
+// formatTags returns annotations such as " [shared]", or "" for a plain lock.
 func formatTags(k *api.Key) (text string) {
 	if k.Mode != (api.Mode{}) || k.Set != nil {
 		text = " [" + modeName(k.Mode, len(k.Set)) + "]"
@@ -296,8 +298,8 @@ func modeName(m api.Mode, setSize int) string {
 	return "exclusive"
 }
 
-// holderName names a client by the name that it gave, and its connection. A named client is never
-// called disconnected: it may hold its lock over another connection.
+// holderName describes a client by its holder name and its connection c, which may be nil. A named client is
+// never called disconnected: it may hold its lock over another connection.
 func holderName(name string, c *api.Client) string {
 	switch {
 	case c == nil:
@@ -318,7 +320,7 @@ func holderName(name string, c *api.Client) string {
 	return oneLine(name + " at " + c.Address)
 }
 
-// seconds shows a duration as people read it.
+// seconds formats a number of seconds as a rounded duration.
 func seconds(s float64) string {
 	d := time.Duration(s * float64(time.Second))
 	if d < time.Minute {

@@ -20,19 +20,21 @@ import (
 	"ticketing.example/internal/signals"
 )
 
-// Variables of the command under a lock.
+// Environment variables that lock sets for CMD.
 const (
 	keyVariable   = "TICKETING_KEY"
 	tokenVariable = "TICKETING_TOKEN"
-	// outerVariable has the keys of the locks around this one. Earlier releases would refuse it
-	// with the usual prefix.
+	// outerVariable lists the keys of enclosing lock commands. It starts with an underscore because earlier
+	// releases refuse unknown TICKETING_ variables.
 	outerVariable = "_TICKETING_OUTER_KEYS"
 )
 
-// maxKillMargin bounds how long before the end of the lease SIGKILL is sent, so that
-// nothing is left when the next client gets the key: a tenth of the lease.
+// maxKillMargin caps how long before the lease's expiry SIGKILL is sent, which is otherwise a tenth of the
+// lease. The margin ensures that no process is left when the next client gets the key.
 const maxKillMargin = 500 * time.Millisecond
 
+// lockCmd implements "ticketing lock KEY -- CMD". This file acquires, extends and releases the keys. Package
+// guard runs CMD, and makes sure that it has exited before the lease expires.
 type lockCmd struct {
 	Key     string   `arg:"" help:"Key to lock: 1..128 bytes, no spaces."`
 	Command []string `arg:"" passthrough:"partial" help:"Command and its arguments: -- CMD ARG..."`
@@ -71,7 +73,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return settingFailed(err)
 	}
-	c.MinWorkBudget = max(c.MinWorkBudget, setting.Seconds(c.Lease.Value.Whole()/4)) // client rules §8.4
+	c.MinWorkBudget = max(c.MinWorkBudget, setting.Seconds(c.Lease.Value.Whole()/4)) // leave time to renew (client rules §8.4)
 	for _, key := range c.Also {
 		if strings.Contains(key, ",") {
 			p.printError(fmt.Errorf("warning: --also=%q is one key with a comma in it; repeat --also for several keys", key))
@@ -82,8 +84,8 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 			c.Limit, c.Also[0], c.Key))
 	}
 	c.holderProgram = filepath.Base(argv[0])
-	// With SIGPIPE caught, a message to a closed stderr is the error of a write and
-	// does not end this process. If it were ignored, the command would inherit that.
+	// Catch SIGPIPE, so that a write to a closed stderr does not kill this process. Ignoring it would not do:
+	// CMD would inherit that.
 	_, stopPipe := signals.Catch([]syscall.Signal{syscall.SIGPIPE})
 	defer stopPipe()
 	cl, err := c.connect(p.environ)
@@ -99,13 +101,13 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	defer func() { cl.Close(); g.Close() }() // the guard last: until then it releases the keys if this process is killed
+	defer func() { cl.Close(); g.Close() }() // close the guard last: it releases the keys if this process is killed
 	t, err := c.waitForKeys(ctx, p, cl, append(c.Also, c.Key), caught, c.options()...)
 	if err != nil {
 		return c.skipQuietly(err)
 	}
 	select {
-	case s := <-caught: // just before there was a command to pass it on to
+	case s := <-caught: // a signal arrived after the grant, before CMD could receive it
 		releaseKey(ctx, p, t)
 		return signalError(s.(syscall.Signal), "starting "+strconv.Quote(argv[0]))
 	default:
@@ -125,7 +127,7 @@ func (c *lockCmd) Run(ctx context.Context, p *process) error {
 		return startFailure(argv[0], report.Failure)
 	case report.LeaseEnded:
 		explainLoss(p, t)
-		t.Release(releasing) // the next client need not wait for what is left of the lease
+		t.Release(releasing) // the next client need not wait for the rest of the lease
 		return silentExit(exitLeaseExpired)
 	}
 	status := commandStatus(report.Status)
@@ -149,7 +151,7 @@ func explainLoss(p *process, all client.Tickets) {
 	}
 }
 
-// keep leaves the keys locked. If that fails, another host may run the command again.
+// keep leaves the keys locked until --keep after their grant. If that fails, another host may run CMD again.
 func (c *lockCmd) keep(ctx context.Context, p *process, all client.Tickets) (status error) {
 	for _, t := range all {
 		err := t.Keep(ctx, time.Duration(c.Keep))
@@ -163,8 +165,8 @@ func (c *lockCmd) keep(ctx context.Context, p *process, all client.Tickets) (sta
 	return status
 }
 
-// resolveKeep fills in the defaults. A client that waits until the end of --keep would
-// run its command as well.
+// resolveKeep sets the defaults of --wait and --lease, which depend on --keep. It refuses a wait as long as
+// --keep: such a client would outwait another host's kept lock, and run CMD a second time.
 func (c *lockCmd) resolveKeep() error {
 	keep := time.Duration(c.Keep)
 	if keep == 0 {
@@ -176,19 +178,19 @@ func (c *lockCmd) resolveKeep() error {
 		most := setting.Seconds(keep).Whole() - time.Second
 		return setting.Refuse("TICKETING_WAIT (--wait)", time.Duration(wait).String(), fmt.Sprintf("must be at most %v, less than --keep", most))
 	}
-	c.Lease.Value = max(c.Lease.Value, setting.Seconds(min(keep, longestLease))) // without MAX_HOLD, the lease keeps the key
+	c.Lease.Value = max(c.Lease.Value, setting.Seconds(min(keep, longestLease))) // without MAX_HOLD, only the lease can keep the key locked
 	return nil
 }
 
-// longestLease is the default, because lock releases the key as soon as its command ends.
+// longestLease is the default lease, because lock releases the key as soon as CMD exits.
 const longestLease = codec.MaxLease * time.Second
 
-// extendDelay is how long a command runs before the server is asked to extend the lease: most
-// are over by then. A tenth of the lease, if that is less.
+// extendDelay is how long CMD runs before lock starts to extend the lease; most commands have exited by then.
+// A tenth of the lease is used if that is shorter.
 const extendDelay = 5 * time.Second
 
-// startExtending has the leases extended for as long as the command runs, until stop. If the server does
-// not do that, stderr says how long the command can run, unless --lease did.
+// startExtending turns on automatic lease extension in the background, and retries until that succeeds or
+// stop is called. If the server extends no leases, it warns how long CMD can run, unless --lease was given.
 func (c *lockCmd) startExtending(ctx context.Context, p *process, t client.Tickets) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
@@ -197,7 +199,7 @@ func (c *lockCmd) startExtending(ctx context.Context, p *process, t client.Ticke
 		defer close(ended)
 		warned, delay := false, min(extendDelay, lease/10)
 		if len(t) > 1 {
-			delay = 0 // the first lease has run since before the last grant
+			delay = 0 // the first key's lease was already running while the others were awaited
 		}
 		for ; ; delay = maxRetryDelay {
 			select {
@@ -255,12 +257,11 @@ func (c *lockCmd) job(all client.Tickets, path string, argv, environ []string) g
 		}
 		job.Release = append(job.Release, append(release, "--", t.Keys()[0], token))
 	}
-	job.Key = strings.Join(keys, " ") // no key has a space in it
+	job.Key = strings.Join(keys, " ") // keys contain no spaces
 	job.Environ = c.commandEnviron(environ, job.Key, strings.Join(tokens, " "))
 	return job
 }
 
-// earliestExpiry is when the first of the leases ends.
 func earliestExpiry(all client.Tickets) time.Time {
 	first := all[0].Deadline()
 	for _, t := range all[1:] {
@@ -271,21 +272,20 @@ func earliestExpiry(all client.Tickets) time.Time {
 	return first
 }
 
-// program returns the file to run and the arguments it gets. It is looked up
-// before the key is asked for.
+// program resolves CMD to an executable and its arguments. This happens before the key is acquired.
 func (c *lockCmd) program() (path string, argv []string, err error) {
 	if c.Command[0] != "--" || len(c.Command) == 1 {
 		return "", nil, errors.New("want lock KEY [flags] -- CMD ARG...: the two dashes or CMD are missing")
 	}
 	argv = c.Command[1:]
 	path, err = exec.LookPath(argv[0])
-	if err != nil && !errors.Is(err, exec.ErrDot) { // the PATH may well name the working directory
+	if err != nil && !errors.Is(err, exec.ErrDot) { // PATH may deliberately include the working directory
 		return "", nil, commandError(argv[0], err)
 	}
 	return path, argv, nil
 }
 
-// commandError names the command once, whatever the error wraps.
+// commandError says that CMD cannot be run. It strips wrappers that would repeat the name.
 func commandError(name string, err error) error {
 	var search *exec.Error
 	if errors.As(err, &search) {
@@ -298,8 +298,8 @@ func commandError(name string, err error) error {
 	return fmt.Errorf("CMD %q cannot be run: %w", name, err)
 }
 
-// startFailure distinguishes a command that cannot be run from a machine that
-// cannot run one more.
+// startFailure chooses the exit code for a CMD that failed to start: exitEnvironment if the machine is out of
+// resources, otherwise exitSetting.
 func startFailure(name string, err error) error {
 	for _, scarce := range []error{syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE} {
 		if errors.Is(err, scarce) {
@@ -309,8 +309,8 @@ func startFailure(name string, err error) error {
 	return settingFailed(commandError(name, err))
 }
 
-// commandEnviron is the environment as it is, without the secret and the options of this lock, and with the
-// key and token in place of those of a lock around this one.
+// commandEnviron returns CMD's environment: environ without the secret and this lock's options, and with this
+// lock's key and token in place of an enclosing lock's.
 func (c *lockCmd) commandEnviron(environ []string, key, token string) []string {
 	var all []string
 	for _, entry := range environ {
@@ -338,8 +338,7 @@ func enclosingKeys(environ []string) []string {
 	return strings.FieldsFunc(outer+" "+inner, func(r rune) bool { return r == ' ' })
 }
 
-// releaseKey releases the key. A failure is reported and does not change the exit
-// code: the command has run.
+// releaseKey releases the keys. A failure is only reported: the exit code stays CMD's.
 func releaseKey(ctx context.Context, p *process, t client.Tickets) {
 	if err := t.Release(ctx); err != nil {
 		p.printError(trimErrorPrefix(err))
@@ -352,7 +351,7 @@ func releaseKey(ctx context.Context, p *process, t client.Tickets) {
 	}
 }
 
-// commandStatus is the command's exit as this process's own, as shells do it.
+// commandStatus converts CMD's wait status to this process's exit code, as shells do.
 func commandStatus(status syscall.WaitStatus) error {
 	switch {
 	case status.Signaled():

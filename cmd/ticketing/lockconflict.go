@@ -8,12 +8,12 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// heldError is the error of a wait for which the server answered that another client held the key.
+// heldError marks an acquire that failed because another client held the key.
 type heldError struct{ error }
 
 func (e heldError) Unwrap() error { return e.error }
 
-// optionalCode is an exit code that may be left out.
+// optionalCode is a flag value for an exit code, which distinguishes 0 from not given.
 type optionalCode struct {
 	given bool
 	value setting.Count
@@ -25,7 +25,7 @@ func (c *optionalCode) Decode(ctx *kong.DecodeContext) error {
 	return c.value.Decode(ctx)
 }
 
-// skipQuietly applies --conflict-exit-code to the error of the wait.
+// skipQuietly turns a heldError into a silent exit with --conflict-exit-code, if that flag is given.
 func (c *lockCmd) skipQuietly(err error) error {
 	if _, held := errors.AsType[heldError](err); !held || !c.Conflict.given {
 		return err

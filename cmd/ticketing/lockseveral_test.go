@@ -86,7 +86,7 @@ func TestLockSeveralKeys(t *testing.T) {
 	}
 }
 
-// At most N commands run at a time. The place of one that was killed is free at once.
+// At most N commands run at a time. The slot of a killed command is free at once.
 func TestLockSlots(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)

@@ -17,6 +17,7 @@ import (
 func main() {
 	p := &process{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ()}
 	code := p.main(context.Background(), os.Args[1:])
+	// After Ctrl-C, the process must die of SIGINT, or a calling shell script would continue.
 	interrupted := code == exitSignal+int(syscall.SIGINT)
 	p.keyboard.StopScript(!interrupted)
 	if interrupted {
@@ -25,13 +26,13 @@ func main() {
 	os.Exit(code)
 }
 
-// process has the input, the output and the environment of a command.
+// process holds the standard streams and the environment of a command.
 type process struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	environ        []string            // "NAME=value"
 	buffers        []*logbuffer.Writer // flushed before the process exits
-	keyboard       guard.Keyboard      // watched by the commands that wait for a key
+	keyboard       guard.Keyboard      // detects Ctrl-C for the commands that wait for a key
 }
 
 const (
@@ -47,8 +48,8 @@ func (p *process) unblockOutput() (dropped func() uint64) {
 	return stderr.Dropped
 }
 
-// main runs the command that args name, reports its error as one line on
-// stderr, and returns the exit code.
+// main runs the command that args name, or the guard process of ticketing lock. It prints any error, and
+// returns the exit code.
 func (p *process) main(ctx context.Context, args []string) int {
 	var err error
 	if guard.IsMain() {
@@ -67,7 +68,7 @@ func (p *process) main(ctx context.Context, args []string) int {
 	return exitCode(err)
 }
 
-// printError tells of an error, as one line on stderr.
+// printError prints an error or a warning as one line on stderr.
 func (p *process) printError(err error) {
 	fmt.Fprintf(p.stderr, "ticketing: %s\n", oneLine(err.Error()))
 }

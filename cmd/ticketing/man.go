@@ -16,7 +16,7 @@ func (manCmd) Run(p *process, ctx *kong.Context) error {
 	page := &manualPage{}
 	app := ctx.Model
 	page.line(".TH", "TICKETING", "1", "", "ticketing "+currentBuild().Version)
-	page.WriteString(".nh\n.ad l\n") // a flag's name is not split between two lines
+	page.WriteString(".nh\n.ad l\n") // no hyphenation, so a flag's name stays on one line
 	page.line(".SH", "NAME")
 	page.text(app.Name + " - " + strings.TrimSuffix(lowerFirst(app.Help), "."))
 	page.line(".SH", "SYNOPSIS")
@@ -51,13 +51,13 @@ func (m *manualPage) text(text string) {
 			m.line(".br")
 		}
 		if strings.HasPrefix(paragraph, ".") || strings.HasPrefix(paragraph, "'") {
-			m.WriteString(`\&`) // no macro
+			m.WriteString(`\&`) // keeps roff from reading the line as a macro
 		}
 		m.WriteString(roff(paragraph) + "\n")
 	}
 }
 
-// command writes what --help says of a command and of those below it.
+// command writes the help of a command and of its subcommands.
 func (m *manualPage) command(node *kong.Node) {
 	m.line(".SS", "ticketing "+node.Summary())
 	m.text(node.Help)
@@ -85,8 +85,8 @@ func (m *manualPage) item(term, meaning string) {
 	m.text(meaning)
 }
 
-// roff escapes what is no plain text to roff: a minus sign is one only when
-// escaped, and a user must be able to copy it.
+// roff escapes backslashes and hyphens. Only an escaped hyphen is rendered as the ASCII minus, which users
+// must be able to copy.
 func roff(text string) string {
 	return strings.NewReplacer(`\`, `\e`, `-`, `\-`).Replace(text)
 }

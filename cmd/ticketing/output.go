@@ -14,8 +14,8 @@ import (
 	"ticketing.example/internal/printable"
 )
 
-// oneLine escapes what would break a message's line or the terminal it goes to:
-// the text may hold a value that another user chose.
+// oneLine escapes newlines and other unprintable characters. The text may contain a value that another user
+// chose, which must not forge a line or control the terminal.
 func oneLine(text string) string {
 	var b strings.Builder
 	for _, r := range text {
@@ -29,7 +29,8 @@ func oneLine(text string) string {
 	return b.String()
 }
 
-// unquoteBackslashes turns a label of the admin API into what oneLine prints, so that a copied key is the key.
+// unquoteBackslashes undoes the doubling of backslashes in a key label from the admin API, so that a key can
+// be copied from the output.
 func unquoteBackslashes(label string) string { return strings.ReplaceAll(label, `\\`, `\`) }
 
 // writeJSON writes a JSON document, and escapes the characters in it that a terminal could act on.
@@ -38,8 +39,8 @@ func writeJSON(out io.Writer, document []byte) error {
 	return err
 }
 
-// table writes a blank line and rows in columns. Cells are shown on one line,
-// because other users may have chosen their text.
+// table writes a blank line, and then the rows that fill adds, in aligned columns. Cells are escaped with
+// oneLine, because other users may have chosen their text.
 func table(out io.Writer, fill func(row func(cells ...any))) {
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -55,11 +56,11 @@ func table(out io.Writer, fill func(row func(cells ...any))) {
 	w.Flush()
 }
 
-// userCell is the cell of a tableWithUsers that names a user of ACCESS_FILE, or the head of its column.
+// userCell marks the user column of a tableWithUsers. It holds a user of ACCESS_FILE, or the heading "USER".
 type userCell string
 
-// tableWithUsers is table, but leaves out the column of users if no row has one. That column goes
-// before any client's name, which could imitate further columns.
+// tableWithUsers is like table, but omits the user column if it is empty in all rows. Put that column before
+// any client's name, which could imitate further columns.
 func tableWithUsers(out io.Writer, fill func(row func(cells ...any))) {
 	var rows [][]any
 	fill(func(cells ...any) { rows = append(rows, cells) })
@@ -75,7 +76,7 @@ func tableWithUsers(out io.Writer, fill func(row func(cells ...any))) {
 	})
 }
 
-// isTerminal reports whether out is a character device: a terminal, or one that nobody reads.
+// isTerminal reports whether out is a character device, such as a terminal or /dev/null.
 func isTerminal(out io.Writer) bool {
 	file, ok := out.(*os.File)
 	if !ok {

@@ -23,7 +23,7 @@ type clusterPrepareCmd struct {
 	Nodes  []namedHosts       `arg:"" optional:"" name:"node" range:"NAME=HOST,HOST..., hosts without a port" help:"A node's name and address, and further hosts for its certificates: NAME=HOST,HOST... Nodes of earlier runs stay."`
 }
 
-// Run writes the folders, and prints what to do with them.
+// Run writes one folder per node, with its settings, certificates and secrets, and prints the next steps.
 func (c *clusterPrepareCmd) Run(p *process) error {
 	request := prepare.Request{Dir: c.Dir.Value, Renew: c.Renew, Valid: time.Duration(c.Valid)}
 	for _, n := range c.Nodes {
@@ -43,8 +43,8 @@ func (c *clusterPrepareCmd) Run(p *process) error {
 	})
 }
 
-// withPrepared works out a directory's folders, and keeps other runs out of it until use returns. The
-// directory stays as it is unless use saves the result.
+// withPrepared computes the folders of a cluster's directory, and passes them to use while it holds the
+// directory's lock. Nothing changes on disk unless use saves the result.
 func withPrepared(p *process, request prepare.Request, use func(*prepare.Result) error) error {
 	if request.Dir == "" {
 		return setting.Refuse("--dir", "", "must be a directory")
@@ -97,7 +97,8 @@ func (c *clusterPrepareCmd) describe(out io.Writer, r *prepare.Result) {
 		"To make the nodes match the directory, over ssh:\n  ticketing cluster apply --dir=%s\n", c.path())
 }
 
-// adviseOnRemoval ends the sentence about a removal. It never advises emptying a host that is to be a node.
+// adviseOnRemoval returns the rest of the sentence that announces a member's removal. It never advises to
+// erase the configuration of a host that will still be a node.
 func adviseOnRemoval(r *prepare.Result, removal plan.Removal) string {
 	host, _, _ := net.SplitHostPort(removal.Peer)
 	switch {

@@ -15,7 +15,9 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// checkPrepared is serve --check for another host: it leaves out that host's names, limits and directories.
+// checkPrepared validates the settings that cluster prepare has generated for a node, like serve --check. It
+// runs on another host, so it skips the node's host names, limits and directories. complete is false if some
+// of the named files exist only on the node; the settings are then only parsed.
 func checkPrepared(settings prepare.Settings, complete bool) error {
 	var environ []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
@@ -32,7 +34,7 @@ func checkPrepared(settings prepare.Settings, complete bool) error {
 	}
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
-		if slices.Contains(variablesOf(command.Selected()), name) || strings.HasPrefix(name, "GO") { // of the Go runtime
+		if slices.Contains(variablesOf(command.Selected()), name) || strings.HasPrefix(name, "GO") { // GOGC and the like belong to the Go runtime
 			continue
 		}
 		if similar := misspelt(command.Selected(), []string{entry}); similar != nil {
@@ -49,7 +51,7 @@ func checkPrepared(settings prepare.Settings, complete bool) error {
 	}
 	for _, addr := range []*setting.HostPort{&c.ListenAddr, &c.AdminAddr, &c.HTTPAddr, &c.V3Addr} {
 		if host, port, err := net.SplitHostPort(string(*addr)); err == nil && net.ParseIP(host) == nil {
-			*addr = setting.HostPort(":" + port) // so that DNS is not asked
+			*addr = setting.HostPort(":" + port) // avoids a DNS lookup
 		}
 	}
 	_, err = c.config(context.Background(), slog.New(slog.DiscardHandler))

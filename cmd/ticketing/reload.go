@@ -15,14 +15,15 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// reloadCmd has a node read its files again. Unlike SIGHUP, it fails if the node does.
+// reloadCmd makes a node reload its secrets and certificates. Unlike SIGHUP, it reports a failed reload.
 type reloadCmd struct {
 	AdminAddr setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port" empty:"off" placeholder:"HOST:PORT" help:"The admin endpoint of the node."`
 	tokenFlag
 	PID setting.Count `name:"pid" range:"1..4194304" placeholder:"N" help:"For service managers: if the admin endpoint cannot be used, send SIGHUP to this process and run serve --check."`
 }
 
-// Run waits for the result of the reload.
+// Run requests the reload and waits for its result. With --pid, it falls back to SIGHUP if the admin endpoint
+// cannot be used.
 func (c *reloadCmd) Run(ctx context.Context, p *process) error {
 	err := c.requestReload(ctx)
 	if err == nil {

@@ -11,13 +11,14 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// resumeCmd ends the pause of a single node after a crash.
+// resumeCmd cancels the pause after a crash or a cluster recovery. During that pause no key is granted,
+// because holders that the server has forgotten may still be working.
 type resumeCmd struct {
 	AdminAddr setting.HostPort `env:"ADMIN_ADDR" default:"127.0.0.1:5280" range:"host:port" placeholder:"HOST:PORT" help:"The admin endpoint of the node."`
 	tokenFlag
 }
 
-// Run ends the pause.
+// Run cancels the pause.
 func (c *resumeCmd) Run(ctx context.Context, p *process) error {
 	token, err := credentials.AdminToken(c.AdminTokenFile)
 	if err != nil {

@@ -7,8 +7,7 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// waitTimeout bounds every wait for something that is to happen; no test depends
-// on how long anything takes.
+// waitTimeout bounds every wait for an expected event. No test depends on how long anything takes.
 const waitTimeout = servertest.Patience
 
 // start runs ticketing serve on free ports of loopback until the test is over: this test

@@ -20,7 +20,7 @@ type statusCmd struct {
 	tokenFlag
 }
 
-// Run prints what the node says of itself.
+// Run prints the status that the node's admin endpoint reports.
 func (c *statusCmd) Run(ctx context.Context, p *process) error {
 	body, err := api.Ask(ctx, string(c.AdminAddr), c.readToken(), http.MethodGet, "/status", nil)
 	var status api.Status
@@ -43,7 +43,7 @@ func writeStatus(out io.Writer, s *api.Status) error {
 	uptime := time.Duration(s.UptimeSeconds * float64(time.Second)).Round(time.Second)
 	headline := fmt.Sprintf("ticketing %s (commit %s, %s), %s, up %v", s.Version, s.Commit, s.GoVersion, statusWord(s), uptime)
 	fmt.Fprintln(&text, oneLine(headline))
-	now := s.Started.Add(time.Duration(s.UptimeSeconds * float64(time.Second))) // by the server's clock
+	now := s.Started.Add(time.Duration(s.UptimeSeconds * float64(time.Second))) // the server's clock
 	if pause := api.DescribePause(s.PausedUntil, now); pause != "" && s.Cluster == nil {
 		fmt.Fprintln(&text, pause)
 	}

@@ -15,11 +15,12 @@ import (
 	"ticketing.example/internal/setting"
 )
 
-// throwawayConflicts are the flags, beside those of a cluster, that would make a throwaway server
-// reachable from other hosts, store something, or print something else.
+// throwawayConflicts lists the flags that serve --throwaway, a disposable server for test suites, refuses
+// besides the cluster's. They would make it reachable from other hosts, store data, or change its output.
 var throwawayConflicts = []string{"listen-addr", "admin-addr", "http-addr", "v3-addr", "allow-insecure", "state-dir", "history-log", "check"}
 
-// makeThrowaway sets the defaults of --throwaway, and refuses the flags that contradict it.
+// makeThrowaway sets the defaults of --throwaway, and refuses the flags that contradict it. It halves the
+// default connection limit until that fits RLIMIT_NOFILE.
 func (c *serveCmd) makeThrowaway(command *kong.Context) error {
 	given := map[string]bool{}
 	for _, step := range command.Path {
@@ -49,7 +50,7 @@ func (c *serveCmd) makeThrowaway(command *kong.Context) error {
 
 // runThrowaway prints the addresses as JSON, and serves until stdin closes.
 func runThrowaway(ctx context.Context, p *process, cfg *node.Config) error {
-	// These belong to the service that runs the tests, if there is one.
+	// These systemd variables belong to the service that runs the tests, if there is one.
 	for _, name := range []string{"NOTIFY_SOCKET", "WATCHDOG_USEC"} {
 		os.Unsetenv(name)
 	}

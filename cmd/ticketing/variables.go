@@ -9,11 +9,11 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// kubernetesVariable matches the variables that Kubernetes sets in every container beside a
-// Service whose name begins with "ticketing". They are not settings.
+// kubernetesVariable matches the variables that Kubernetes injects into containers for a Service whose name
+// begins with "ticketing". They are not settings.
 var kubernetesVariable = regexp.MustCompile(`^TICKETING(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
-// variablesOf returns the variables that a command or one below it takes.
+// variablesOf returns the environment variables of a command and its subcommands.
 func variablesOf(node *kong.Node) (all []string) {
 	for _, flag := range node.Flags {
 		all = append(all, flag.Envs...)
@@ -24,8 +24,8 @@ func variablesOf(node *kong.Node) (all []string) {
 	return all
 }
 
-// checkVariables refuses a variable that looks like a setting and is none: the
-// settings of a node have no prefix, and few others do.
+// checkVariables refuses an unknown variable with the prefix TICKETING_. Only some client settings have that
+// prefix, so such a variable is probably a server setting that would be silently ignored.
 func checkVariables(app *kong.Node, environ []string) error {
 	known := append(variablesOf(app), keyVariable, tokenVariable)
 	known = slices.DeleteFunc(known, func(name string) bool { return !strings.HasPrefix(name, "TICKETING_") })
@@ -40,7 +40,7 @@ func checkVariables(app *kong.Node, environ []string) error {
 	return nil
 }
 
-// misspeltVariable is one that is set, means nothing, and looks like a setting.
+// misspeltVariable pairs an unknown variable with the setting that it resembles.
 type misspeltVariable struct{ given, meant string }
 
 // misspelt returns the variables that differ from a setting of a command in a letter or
@@ -62,7 +62,7 @@ func misspelt(command *kong.Node, environ []string) (all []misspeltVariable) {
 	return all
 }
 
-// editDistance is how many letters must be added, removed or replaced to make b of a.
+// editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -21,7 +21,7 @@ func (versionCmd) Run(p *process) error {
 	return err
 }
 
-// currentBuild returns what the Go tool has noted in the binary.
+// currentBuild returns the version information that the Go toolchain has embedded in this binary.
 func currentBuild() api.Build {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -30,8 +30,8 @@ func currentBuild() api.Build {
 	return buildOf(info)
 }
 
-// buildOf takes the version from the tag of the commit, as v1.2.3. Without a tag
-// the Go tool makes one of the last tag, the time and the commit.
+// buildOf prefers releaseVersion to the module version, which is the commit's tag, such as v1.2.3, or else a
+// Go pseudo-version.
 func buildOf(info *debug.BuildInfo) api.Build {
 	b := api.Build{Version: cmp.Or(releaseVersion, info.Main.Version), Commit: "unknown", GoVersion: runtime.Version()}
 	if b.Version == "" || b.Version == "(devel)" {

@@ -12,17 +12,15 @@ import (
 )
 
 const (
-	// waitReportDelay is how long there is no connection before stderr says so.
-	waitReportDelay = time.Second
-	// connectionPollInterval is how often the connection is looked at.
+	// waitReportDelay is how long a wait or an outage lasts before it is reported.
+	waitReportDelay        = time.Second
 	connectionPollInterval = 100 * time.Millisecond
-	// holderLookupTimeout is how long the line that announces a wait is held back for the holder's name.
+	// holderLookupTimeout is how long the report of a wait is delayed to find the holder's name.
 	holderLookupTimeout = 2 * time.Second
 )
 
-// reportWait says on stderr, once for each time without a connection, what is in the way and until
-// when it is tried, until stop is called. On a terminal it also says once that the keys are waited
-// for, and who holds them.
+// reportWait reports a wait's progress on stderr until stop is called. It prints one line per outage, with
+// its cause and the deadline. On a terminal it also says once that it is waiting, and who holds the keys.
 func (f *attemptFlags) reportWait(p *process, cl *client.Client, keys []string, deadline time.Time) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -31,7 +29,7 @@ func (f *attemptFlags) reportWait(p *process, cl *client.Client, keys []string, 
 		poll := time.NewTicker(connectionPollInterval)
 		defer poll.Stop()
 		key, until := strings.Join(keys, " "), deadline.Format(time.TimeOnly)
-		var since time.Time // when there was no connection first; zero: there is one
+		var since time.Time // start of the current outage; zero while connected
 		reported := false
 		begun, announce := time.Now(), isTerminal(p.stderr) && !isNull(p.stderr.(*os.File))
 		holder := make(chan string, 1)
@@ -67,8 +65,8 @@ func isNull(file *os.File) bool {
 	return os.SameFile(info, null)
 }
 
-// findHolder sends the end of the line that announces a wait; it is empty if the holder is unknown.
-// It has a client of its own, which nobody waits for: closing a client waits for its unanswered requests.
+// findHolder sends a message suffix that describes the holder to found, or "" if the holder is unknown. It
+// uses a separate client, because closing the main client would wait for an unanswered inspect request.
 func (f *attemptFlags) findHolder(ctx context.Context, keys []string, found chan<- string) {
 	cl, err := client.New(f.observerConfig)
 	if err != nil {
@@ -78,7 +76,7 @@ func (f *attemptFlags) findHolder(ctx context.Context, keys []string, found chan
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(ctx, holderLookupTimeout)
 	defer cancel()
-	// Keys are taken in sorted order, so this process may itself hold those before the one that it waits for.
+	// Keys are acquired in sorted order, so this process may itself hold those before the one that it waits for.
 	for _, key := range slices.Backward(slices.Sorted(slices.Values(keys))) {
 		if f.slots {
 			key += "/1"
