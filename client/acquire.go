@@ -20,7 +20,7 @@ import (
 // when it ends is waited for up to 1.25 s longer (§2.7). The end of ctx ends
 // the call at once.
 func (c *Client) Acquire(ctx context.Context, key string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
-	t, err := settleTerms(key, minWorkBudget, opts, manner{})
+	t, err := validateParams(key, minWorkBudget, opts, acquireFlags{})
 	if err != nil {
 		return nil, acquireError(key, ClassNotExecuted, err, nil)
 	}
@@ -28,15 +28,15 @@ func (c *Client) Acquire(ctx context.Context, key string, minWorkBudget time.Dur
 }
 
 // deadline is the one deadline of a call that begins now (§2.1).
-func (c *Client) deadline(t terms) instant {
+func (c *Client) deadline(t acquireParams) instant {
 	if t.wait == 0 {
-		return c.now().add(immediateLimit)
+		return c.now().add(immediateTimeout)
 	}
 	return c.now().add(t.wait)
 }
 
 // acquire waits for the key, and has what its options ask for.
-func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
+func (c *Client) acquire(ctx context.Context, key string, t acquireParams, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
 	c.pending.Add(1) // Close waits: a grant that is not handed out has to be released
 	defer c.endPending()
 	if t.keep > 0 && t.wait >= t.keep {
@@ -45,30 +45,30 @@ func (c *Client) acquire(ctx context.Context, key string, t terms, minWorkBudget
 	if t.slots > 0 {
 		return c.acquireSlot(ctx, key, t, minWorkBudget, deadline)
 	}
-	w := waiter{c: c, key: key, terms: t, budget: minWorkBudget, deadline: deadline, begun: c.now()}
-	w.manner.shortLease = t.manner.shortLease && t.wait > 0 && t.lease > shortLease
+	w := waiter{c: c, key: key, acquireParams: t, budget: minWorkBudget, deadline: deadline, start: c.now()}
+	w.flags.shortLease = t.flags.shortLease && t.wait > 0 && t.lease > shortLease
 	return w.run(ctx)
 }
 
 // attempt sends one acquire, with an owner of its own.
 func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
-	c, key, t := w.c, w.key, &w.terms
+	c, key, t := w.c, w.key, &w.acquireParams
 	if ctx.Err() != nil {
-		return nil, contextEnded(ctx, key)
+		return nil, unsentContextError(ctx, key)
 	}
 	owner, ok := c.nextOwner()
 	if !ok {
 		return nil, acquireError(key, ClassNotExecuted, ErrOwnersExhausted, nil)
 	}
 	k := c.newCall(kindAcquire, owner, key, w.deadline)
-	k.lease, k.immediate, k.until = uint8(t.lease/time.Second), t.wait == 0, never
-	k.limit, k.name, k.manner = t.limit, t.name, t.manner
-	k.begun, k.returned, k.needsHold, k.askedHold = w.begun, w.returned, t.neededHold(), w.askedHold
-	if t.limit > 1 || t.wait > maxWait && !t.manner.hold || t.name != "" || c.cfg.Name != "" {
-		k.needsLevel = levelExtended
+	k.leaseSeconds, k.immediate, k.ctxDeadline = uint8(t.lease/time.Second), t.wait == 0, never
+	k.limit, k.holderName, k.flags = t.limit, t.holderName, t.flags
+	k.waitStart, k.isRetry, k.minMaxHold, k.queriedMaxHold = w.start, w.isRetry, t.requiredMaxHold(), w.queriedMaxHold
+	if t.limit > 1 || t.wait > maxWait && !t.flags.isHold || t.holderName != "" || c.cfg.Name != "" {
+		k.minLevel = levelExtended
 	}
 	if end, ok := ctx.Deadline(); ok {
-		k.until = c.now().add(min(time.Until(end), maxLongWait))
+		k.ctxDeadline = c.now().add(min(time.Until(end), maxLongWait))
 	}
 	if !c.submit(k) {
 		c.free(k)
@@ -77,22 +77,22 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 	if !c.await(ctx, k) {
 		switch c.leave(k) {
 		case leftUnsent:
-			return nil, contextEnded(ctx, key)
+			return nil, unsentContextError(ctx, key)
 		case leftSent:
 			return nil, acquireError(key, ClassIndeterminate, ErrIndeterminate, causeOf(ctx))
 		}
-		c.collect(k) // a verdict was quicker
+		c.awaitOutcome(k) // a verdict was quicker
 	}
-	w.returned = k.returned
-	if k.verdict == verdictIndeterminate && t.manner.survives {
-		w.receipts = append(w.receipts, k.receipt)
+	w.isRetry = k.isRetry
+	if k.outcome == outcomeIndeterminate && t.flags.survives {
+		w.cancelAcks = append(w.cancelAcks, k.cancelAck)
 	}
 	first, budget := time.Duration(k.firstLease)*time.Second, w.budget
 	if first < t.lease {
 		budget = 0 // prepare checks it
 	}
-	ticket, err := c.gate(ctx, k, first, budget)
-	if err != nil || first == t.lease && !t.extend {
+	ticket, err := c.issueTicket(ctx, k, first, budget)
+	if err != nil || first == t.lease && !t.autoExtend {
 		return ticket, err
 	}
 	if err := w.prepare(ctx, ticket); err != nil {
@@ -106,18 +106,18 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
 	if t.lease < w.lease {
 		var since instant
-		err := t.whileUnstored(ctx, 0, func() (err error) {
-			since, err = t.extend(ctx, t.newRenewal(w.lease, t.end()), never)
+		err := t.retryWhileNotStored(ctx, 0, func() (err error) {
+			since, err = t.extend(ctx, t.newRenewal(w.lease, t.expiry()), never)
 			return err
 		})
 		if err != nil {
 			return fmt.Errorf("the first lease was not extended: %w", err)
 		}
 		t.lease = w.lease
-		t.ends.Store(int64(since.add(t.lease)))
-		t.c.noteLease(t.end())
+		t.expiresAt.Store(int64(since.add(t.lease)))
+		t.c.noteLease(t.expiry())
 	}
-	if err := t.checkBudget(w.budget); err != nil || !w.extend {
+	if err := t.checkBudget(w.budget); err != nil || !w.autoExtend {
 		return err
 	}
 	return t.beginRenewals()
@@ -125,7 +125,7 @@ func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
 
 // checkBudget looks whether the rest of the lease covers the min work budget (§2.10).
 func (t *Ticket) checkBudget(budget time.Duration) error {
-	if left := t.end().sub(t.c.exactNow()); left < budget || left <= 0 {
+	if left := t.expiry().sub(t.c.exactNow()); left < budget || left <= 0 {
 		return &InsufficientLeaseError{Lease: t.lease, Budget: budget, Left: max(0, left)}
 	}
 	return nil
@@ -135,40 +135,40 @@ func (t *Ticket) checkBudget(budget time.Duration) error {
 // and for ever, when the next would be 0.
 func (c *Client) nextOwner() (uint64, bool) {
 	for {
-		last := c.owner.Load()
+		last := c.lastOwner.Load()
 		if last == math.MaxUint64 {
 			return 0, false
 		}
-		if c.owner.CompareAndSwap(last, last+1) {
+		if c.lastOwner.CompareAndSwap(last, last+1) {
 			return last + 1, true
 		}
 	}
 }
 
-// gate is where a Ticket is handed out, or not (§2.8, §2.10). It frees k.
-func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
-	verdict, cause, key, token, deadline := k.verdict, k.cause, k.key, k.token, k.deadline
-	ends, limit, name := k.since.add(lease), k.limit, k.name
-	if k.manner.survives { // a wait of 0 would still take the grant (§8.4)
-		deadline = max(deadline, k.begun.add(immediateLimit))
+// issueTicket is where a Ticket is handed out, or not (§2.8, §2.10). It frees k.
+func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
+	result, cause, key, token, deadline := k.outcome, k.cause, k.key, k.token, k.deadline
+	ends, limit, name := k.since.add(lease), k.limit, k.holderName
+	if k.flags.survives { // a wait of 0 would still take the grant (§8.4)
+		deadline = max(deadline, k.waitStart.add(immediateTimeout))
 	}
 	c.free(k)
-	switch verdict {
-	case verdictGranted:
-	case verdictTimeout:
+	switch result {
+	case outcomeGranted:
+	case outcomeTimeout:
 		return nil, acquireError(key, ClassNotGranted, ErrTimeout, nil)
-	case verdictBusy:
+	case outcomeBusy:
 		return nil, acquireError(key, ClassNotGranted, ErrBusy, nil)
-	case verdictUnsent:
+	case outcomeUnsent:
 		if cause != nil {
 			return nil, acquireError(key, ClassNotExecuted, ErrUnavailable, cause)
 		}
 		return nil, acquireError(key, ClassNotExecuted, ErrTimeout, errNeverSent)
-	case verdictUnavailable:
+	case outcomeUnavailable:
 		return nil, acquireError(key, ClassNotExecuted, ErrUnavailable, cause)
-	case verdictRefused:
+	case outcomeRefused:
 		return nil, acquireError(key, ClassNotExecuted, cause, nil)
-	case verdictClosed:
+	case outcomeClosed:
 		return nil, acquireError(key, ClassNotExecuted, ErrClosed, nil)
 	default:
 		return nil, acquireError(key, ClassIndeterminate, ErrIndeterminate, cause)
@@ -187,36 +187,36 @@ func (c *Client) gate(ctx context.Context, k *call, lease, budget time.Duration)
 		return nil, acquireError(key, ClassIndeterminate,
 			&InsufficientLeaseError{Lease: lease, Budget: budget, Left: max(0, left)}, nil)
 	}
-	t := &Ticket{c: c, key: key, token: token, limit: limit, name: name, lease: lease, granted: ends.add(-lease), received: now}
-	t.ends.Store(int64(ends))
+	t := &Ticket{c: c, key: key, token: token, limit: limit, holderName: name, lease: lease, grantedAfter: ends.add(-lease), receivedAt: now}
+	t.expiresAt.Store(int64(ends))
 	c.noteLease(ends)
 	return t, nil
 }
 
-// departure is what becomes of an acquire whose caller leaves.
-type departure uint8
+// leaveResult is what becomes of an acquire whose caller leaves.
+type leaveResult uint8
 
 const (
-	leftNot    departure = iota // a verdict is there, or about to be: receive from done
-	leftUnsent                  // it is certainly unsent and will not be sent
-	leftSent                    // it may have been sent: abandoned
+	leftCompleted leaveResult = iota // a verdict is there, or about to be: receive from done
+	leftUnsent                       // it is certainly unsent and will not be sent
+	leftSent                         // it may have been sent: abandoned
 )
 
 // leave ends the caller's interest in an acquire (§2.7). Unless it returns
-// leftNot, k is not the caller's any more.
-func (c *Client) leave(k *call) departure {
+// leftCompleted, k is not the caller's any more.
+func (c *Client) leave(k *call) leaveResult {
 	for {
 		switch k.state.Load() {
 		case callQueued:
 			if c.drop(k) {
 				return leftUnsent
 			}
-		case callFlying:
+		case callInFlight:
 			if s := k.session.Load(); s != nil && s.abandon(k) {
 				return leftSent
 			}
 		default:
-			return leftNot
+			return leftCompleted
 		}
 	}
 }
@@ -249,22 +249,22 @@ func (c *Client) drop(k *call) bool {
 // hands any more.
 func (s *session) abandon(k *call) bool {
 	s.mu.Lock()
-	if k.session.Load() != s || !k.state.CompareAndSwap(callFlying, callAbandoned) {
+	if k.session.Load() != s || !k.state.CompareAndSwap(callInFlight, callAbandoned) {
 		s.mu.Unlock()
 		return false
 	}
-	s.live--
+	s.active--
 	s.abandoned++
-	s.load.Store(int32(s.live))
+	s.load.Store(int32(s.active))
 	s.cancelLocked(k)
-	left := s.live == 0 && s.endLocked(ending{kind: endNotNeeded, err: errAbandoned})
-	crowded := s.abandoned == maxAbandoned && !s.pings()
+	left := s.active == 0 && s.endLocked(closeReason{kind: endNotNeeded, err: errAbandoned})
+	tooMany := s.abandoned == maxAbandoned && !s.usesPings()
 	s.mu.Unlock()
 	switch {
 	case left:
-		s.leave()
-	case crowded:
-		s.c.withdraw(s, nil)
+		s.closeOrLinger()
+	case tooMany:
+		s.c.deactivate(s, nil)
 	}
 	s.submitCancels()
 	return true
@@ -274,9 +274,9 @@ func acquireError(key string, class Class, err, cause error) error {
 	return &CallError{Op: "acquire", Key: key, Class: class, Err: err, Cause: cause}
 }
 
-// contextEnded is the error of an acquire that was certainly unsent when ctx
+// unsentContextError is the error of an acquire that was certainly unsent when ctx
 // ended: its deadline is a deadline of the call too (§2.1, §2.6).
-func contextEnded(ctx context.Context, key string) error {
+func unsentContextError(ctx context.Context, key string) error {
 	if ctx.Err() == context.DeadlineExceeded {
 		return acquireError(key, ClassNotExecuted, ErrTimeout, causeOf(ctx))
 	}

@@ -67,7 +67,7 @@ func TestClient_2_2_ANewOwnerForEachCallKeptOverRetries(t *testing.T) {
 		}
 		r.at(6 * sec)
 		for _, ch := range calls {
-			settled(t, ch)
+			resultNow(t, ch)
 		}
 		for _, f := range r.frames(codec.OpAcquire) {
 			if f.ID == 0 {
@@ -263,7 +263,7 @@ func TestClient_2_6_DeadlineInTheLocalQueueIsATimeoutAndNothingIsSent(t *testing
 			left, stays := r.call(ctx, "left"), r.call(r.ctx, "stays")
 			r.at(sec)
 			cancel()
-			wantError(t, settled(t, left).err, context.Canceled, client.ClassNotExecuted)
+			wantError(t, resultNow(t, left).err, context.Canceled, client.ClassNotExecuted)
 			if res := <-stays; res.err != nil {
 				t.Fatal(res.err)
 			}
@@ -287,7 +287,7 @@ func TestClient_2_6_DeadlineInTheLocalQueueIsATimeoutAndNothingIsSent(t *testing
 			ch := r.call(cancelled, "k")
 			r.at(2 * sec)
 			stop(reason)
-			res = settled(t, ch)
+			res = resultNow(t, ch)
 			wantError(t, res.err, context.Canceled, client.ClassNotExecuted)
 			wantError(t, res.err, reason, client.ClassNotExecuted)
 

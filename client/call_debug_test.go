@@ -11,9 +11,9 @@ import (
 func TestDebugBites(t *testing.T) {
 	for name, mistake := range map[string]func(*Client, *call){
 		"freed twice":         func(c *Client, k *call) { c.free(k); c.free(k) },
-		"freed while flying":  func(c *Client, k *call) { k.state.Store(callFlying); c.free(k) },
-		"sent after settling": func(_ *Client, k *call) { k.settle(verdictBusy, nil); k.state.Store(callFlying) },
-		"two verdicts":        func(_ *Client, k *call) { k.settle(verdictBusy, nil); k.settle(verdictGranted, nil) },
+		"freed while flying":  func(c *Client, k *call) { k.state.Store(callInFlight); c.free(k) },
+		"sent after settling": func(_ *Client, k *call) { k.complete(outcomeBusy, nil); k.state.Store(callInFlight) },
+		"two verdicts":        func(_ *Client, k *call) { k.complete(outcomeBusy, nil); k.complete(outcomeGranted, nil) },
 		"delivered unsettled": func(c *Client, k *call) { c.deliver(k) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -9,11 +9,11 @@ func (s *session) cancelLocked(k *call) {
 		return
 	}
 	// It is of use for as long as an unseen grant would block the key.
-	limit := max(releaseLimit, time.Duration(k.lease)*time.Second)
+	limit := max(releaseTimeout, time.Duration(k.leaseSeconds)*time.Second)
 	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(limit))
-	if k.manner.survives {
-		k.receipt = make(chan struct{})
-		cancel.receipt, cancel.deadline = k.receipt, max(cancel.deadline, k.deadline)
+	if k.flags.survives {
+		k.cancelAck = make(chan struct{})
+		cancel.cancelAck, cancel.deadline = k.cancelAck, max(cancel.deadline, k.deadline)
 	}
 	k.cancelled = true
 	s.cancels = append(s.cancels, cancel)
@@ -28,11 +28,11 @@ func (s *session) encodeCancels() {
 	for _, k := range s.cancels {
 		s.c.cancels.Add(1)
 		s.c.pending.Add(1)
-		k.state.Store(callFlying)
-		k.batch, k.start = s.batch+1, len(s.ownFrames)
-		s.ownFrames = s.encodeRelease(k, s.c.now(), s.ownFrames)
-		s.next = min(s.next, k.overdue)
-		s.live++
+		k.state.Store(callInFlight)
+		k.batch, k.frameOffset = s.batch+1, len(s.controlFrames)
+		s.controlFrames = s.encodeRelease(k, s.c.now(), s.controlFrames)
+		s.nextDue = min(s.nextDue, k.overdueAt)
+		s.active++
 	}
 	s.cancels = nil
 }
@@ -44,12 +44,12 @@ func (s *session) submitCancels() {
 	if s.end.kind != endNone {
 		cancels, s.cancels = s.cancels, nil
 	}
-	encoded, next := len(s.ownFrames) > 0, s.next
+	encoded, next := len(s.controlFrames) > 0, s.nextDue
 	s.mu.Unlock()
 	if encoded {
 		s.wakeWriter()
 	}
-	s.c.watch(next)
+	s.c.scheduleSweep(next)
 	for _, k := range cancels {
 		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // the lease frees the key
 			s.c.cancels.Add(-1)
@@ -65,12 +65,12 @@ func (c *Client) noteLease(end instant) {
 	}
 }
 
-// maybeReturnLocked has the client reconnect although no caller needs it, so that operators see
+// maybeReconnectLocked has the client reconnect although no caller needs it, so that operators see
 // a live holder as connected (§7.6). It cancels owner 0, which no attempt has, on a key that
 // no caller can have: after a crash, a server of 0.2.0 takes a hold for one of owner 0.
-func (s *session) maybeReturnLocked() {
+func (s *session) maybeReconnectLocked() {
 	until := instant(s.c.heldUntil.Load())
-	if s.proven && !s.closing && s.level.Load() >= levelExtended && s.c.now() < until {
+	if s.responsive && !s.closing && s.level.Load() >= levelExtended && s.c.now() < until {
 		s.cancels = append(s.cancels, s.c.newCall(kindCancel, 0, "hello\r", until))
 	}
 }

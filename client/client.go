@@ -15,9 +15,9 @@ import (
 // any number of goroutines. Make one with New; it connects when it is first
 // used.
 type Client struct {
-	cfg   Config
-	log   *slog.Logger
-	epoch time.Time // instant 0
+	cfg       Config
+	log       *slog.Logger
+	startTime time.Time // instant 0
 
 	sessionCalls int // unanswered calls per session beyond which another is opened
 
@@ -34,48 +34,48 @@ type Client struct {
 
 	secrets secrets
 
-	resuming atomic.Int64 // callers that were woken and have not run yet
+	wokenCallers atomic.Int64 // callers that were woken and have not run yet
 
-	owner atomic.Uint64 // the last owner given out (§2.2)
-	calls sync.Pool     // of *call; per client, so that a synctest bubble keeps its own
+	lastOwner atomic.Uint64 // the last owner given out (§2.2)
+	calls     sync.Pool     // of *call; per client, so that a synctest bubble keeps its own
 
-	maxHold      atomic.Int64          // the server's MAX_HOLD, or noMaxHold; 0: not known
-	crowd        atomic.Pointer[crowd] // nil: no server was lost yet
-	level        atomic.Int32          // of the last session whose hellos were answered
-	maxHoldStale atomic.Bool           // a session has begun or ended since the last answer: MAX_HOLD may have changed
-	asking       chan struct{}         // capacity 1: a caller asks for MAX_HOLD
+	maxHold      atomic.Int64                   // the server's MAX_HOLD, or noMaxHold; 0: not known
+	storm        atomic.Pointer[reconnectStorm] // nil: no server was lost yet
+	level        atomic.Int32                   // of the last session whose hellos were answered
+	maxHoldStale atomic.Bool                    // a session has begun or ended since the last answer: MAX_HOLD may have changed
+	maxHoldQuery chan struct{}                  // capacity 1: a caller asks for MAX_HOLD
 
-	next atomic.Int64  // instant at which the keeper looks next
-	kick chan struct{} // capacity 1: next was lowered
+	nextSweep atomic.Int64  // instant at which the keeper looks next
+	timerWake chan struct{} // capacity 1: next was lowered
 
 	pending atomic.Int64  // what Close waits for: acquires that have not returned, releases, and sessions that linger
 	drained chan struct{} // capacity 1: pending reached 0 while closing
 	comp    compensations
 	counts  counters
-	turns   turns
+	seqs    extensionSeqs
 	jobs    jobs
 
-	mu          sync.Mutex
-	phase       phase
-	queue       queue
-	live        []*session            // open, on the target, taking calls
-	all         map[*session]struct{} // live, retired and ending
-	waking      int                   // writers that were woken and have not taken calls yet
-	dialing     bool                  // the connector is at work
-	route       route
-	search      search
-	dialer      *dialer // unused with Config.DialContext
-	generation  uint32  // of the last session
-	unfenced    []*unfenced
-	turnWaiters int                // calls that wait in awaitTurn
-	stop        context.CancelFunc // ends the connector and the keeper
-	ctx         context.Context    // done once Close has let the releases go
-	untilClose  context.Context    // done when Close is called
-	closeBegan  context.CancelFunc // ends untilClose
-	dial        chan struct{}      // capacity 1: the connector is wanted
-	wg          sync.WaitGroup     // every goroutine of the client
-	closing     atomic.Bool
-	isClosed    chan struct{}
+	mu           sync.Mutex
+	phase        phase
+	queue        queue
+	live         []*session            // open, on the target, taking calls
+	all          map[*session]struct{} // live, retired and ending
+	wokenWriters int                   // writers that were woken and have not taken calls yet
+	dialing      bool                  // the connector is at work
+	route        route
+	search       leaderSearch
+	dialer       *dialer // unused with Config.DialContext
+	generation   uint32  // of the last session
+	staleConns   []*staleConn
+	seqWaiters   int                // calls that wait in awaitSeq
+	stop         context.CancelFunc // ends the connector and the keeper
+	ctx          context.Context    // done once Close has let the releases go
+	untilClose   context.Context    // done when Close is called
+	closeBegan   context.CancelFunc // ends untilClose
+	dial         chan struct{}      // capacity 1: the connector is wanted
+	wg           sync.WaitGroup     // every goroutine of the client
+	closing      atomic.Bool
+	closeDone    chan struct{}
 }
 
 // phase only moves forward.
@@ -99,18 +99,18 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{
-		cfg:   cfg,
-		log:   cfg.Logger,
-		epoch: time.Now(),
+		cfg:       cfg,
+		log:       cfg.Logger,
+		startTime: time.Now(),
 
 		sessionCalls: sessionCalls,
 
-		asking:   make(chan struct{}, 1),
-		kick:     make(chan struct{}, 1),
-		drained:  make(chan struct{}, 1),
-		all:      make(map[*session]struct{}),
-		dial:     make(chan struct{}, 1),
-		isClosed: make(chan struct{}),
+		maxHoldQuery: make(chan struct{}, 1),
+		timerWake:    make(chan struct{}, 1),
+		drained:      make(chan struct{}, 1),
+		all:          make(map[*session]struct{}),
+		dial:         make(chan struct{}, 1),
+		closeDone:    make(chan struct{}),
 	}
 	if err := c.secrets.init(cfg); err != nil {
 		return nil, err
@@ -126,14 +126,14 @@ func New(cfg Config) (*Client, error) {
 	c.suspensionSeen.Store(int64(suspendedTime()))
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.untilClose, c.closeBegan = context.WithCancel(c.ctx)
-	c.queue.next = never
+	c.queue.nextDeadline = never
 	c.jobs.next = never
-	c.turns.last = make(map[holdID]*turn)
-	c.next.Store(int64(never))
+	c.seqs.last = make(map[holdID]*extensionSeq)
+	c.nextSweep.Store(int64(never))
 	c.route.init(cfg.Addrs)
-	c.route.onMiss = c.dialer.handleMissLocked
-	c.wg.Go(c.keep)
-	c.wg.Go(c.connect)
+	c.route.onFailure = c.dialer.handleFailureLocked
+	c.wg.Go(c.runTimerLoop)
+	c.wg.Go(c.runConnector)
 	return c, nil
 }
 
@@ -151,16 +151,16 @@ func (c *Client) submit(k *call) bool {
 	}
 	if s := c.claimDirectLocked(k); s != nil {
 		c.mu.Unlock()
-		k.sentOn = s
+		k.directSession = s
 		s.sendDirect(k)
 		return true
 	}
 	c.queue.push(k)
-	s := c.pickLocked()
+	s := c.pickWriterLocked()
 	dial := c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(s, dial)
-	c.watch(deadline)
+	c.scheduleSweep(deadline)
 	return true
 }
 
@@ -171,10 +171,10 @@ func (c *Client) requeue(calls []*call) {
 	}
 	c.mu.Lock()
 	ended := c.requeueLocked(calls)
-	s, dial, next := c.pickLocked(), c.claimDialLocked(), c.queue.next
+	s, dial, next := c.pickWriterLocked(), c.claimDialLocked(), c.queue.nextDeadline
 	c.mu.Unlock()
 	c.wake(s, dial)
-	c.watch(next)
+	c.scheduleSweep(next)
 	c.deliverAll(ended)
 }
 
@@ -190,7 +190,7 @@ func (c *Client) requeueLocked(calls []*call) (ended []*call) {
 		switch {
 		case k.kind != kindAcquire && c.phase == phaseDraining:
 			kept = append(kept, k)
-		case c.endClosed(k):
+		case c.completeClosed(k):
 			ended = append(ended, k)
 		}
 	}
@@ -198,33 +198,33 @@ func (c *Client) requeueLocked(calls []*call) (ended []*call) {
 	return ended
 }
 
-// endClosed ends a queued call because the client is closed; see endQueued.
-func (c *Client) endClosed(k *call) bool {
+// completeClosed ends a queued call because the client is closed; see completeQueued.
+func (c *Client) completeClosed(k *call) bool {
 	if k.kind == kindAcquire {
-		return c.endQueued(k, verdictClosed, nil)
+		return c.completeQueued(k, outcomeClosed, nil)
 	}
-	return c.endQueued(k, verdictIndeterminate, ErrClosed)
+	return c.completeQueued(k, outcomeIndeterminate, ErrClosed)
 }
 
-// endQueued ends a call that is certainly unsent and off the queue. It frees
+// completeQueued ends a call that is certainly unsent and off the queue. It frees
 // one whose caller has left and reports false for it; otherwise the caller
 // delivers k.
-func (c *Client) endQueued(k *call, v verdict, cause error) bool {
-	if !k.state.CompareAndSwap(callQueued, callSettled) {
+func (c *Client) completeQueued(k *call, v outcome, cause error) bool {
+	if !k.state.CompareAndSwap(callQueued, callCompleted) {
 		c.free(k)
 		return false
 	}
-	if v == verdictIndeterminate && !k.resent {
+	if v == outcomeIndeterminate && !k.resent {
 		cause = notSent{cause}
 	}
-	k.settle(v, cause)
+	k.complete(v, cause)
 	return true
 }
 
-// pickLocked chooses a writer to wake for what is queued, the one with the
+// pickWriterLocked chooses a writer to wake for what is queued, the one with the
 // fewest unanswered calls; nil when those that are awake will do, or resumed will wake one.
-func (c *Client) pickLocked() *session {
-	if n := c.queue.len(); n <= c.waking*wakeFrames || n < batchFrames && !c.queue.urgent && c.resuming.Load() > 0 {
+func (c *Client) pickWriterLocked() *session {
+	if n := c.queue.len(); n <= c.wokenWriters*wakeFrames || n < batchFrames && !c.queue.urgent && c.wokenCallers.Load() > 0 {
 		return nil
 	}
 	var best *session
@@ -235,7 +235,7 @@ func (c *Client) pickLocked() *session {
 	}
 	if best != nil {
 		best.idle, best.woken = false, true
-		c.waking++
+		c.wokenWriters++
 	}
 	return best
 }
@@ -253,13 +253,13 @@ func (c *Client) claimDialLocked() bool {
 // mayDialLocked reports whether another session is allowed. A client that is
 // closing may need one for its releases.
 func (c *Client) mayDialLocked() bool {
-	return (len(c.live) < c.cfg.Sessions || c.toFenceLocked() != nil) &&
+	return (len(c.live) < c.cfg.Sessions || c.nextTakeoverLocked() != nil) &&
 		(c.phase == phaseOpen || c.phase == phaseDraining && c.queue.len() > c.queue.acquires.len())
 }
 
 // wantDialLocked reports whether another session would help: for the calls, or to fence a channel.
 func (c *Client) wantDialLocked() bool {
-	return c.mayDialLocked() && (c.toFenceLocked() != nil || c.isOverloadedLocked())
+	return c.mayDialLocked() && (c.nextTakeoverLocked() != nil || c.isOverloadedLocked())
 }
 
 // isOverloadedLocked reports whether the sessions have more unanswered calls than they should.
@@ -268,7 +268,7 @@ func (c *Client) isOverloadedLocked() bool {
 	for _, s := range c.live {
 		calls += int(s.load.Load())
 	}
-	return calls > c.sessionCalls*len(c.live) && (calls > crowdCalls*len(c.live) || !c.inCrowd())
+	return calls > c.sessionCalls*len(c.live) && (calls > stormSessionCalls*len(c.live) || !c.inStorm())
 }
 
 // wake tells the session's writer and the connector, if any, that they are
@@ -290,19 +290,19 @@ func (c *Client) wake(s *session, dial bool) {
 func (c *Client) take(s *session, batch []*call) []*call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.awakeLocked(s)
-	if !s.retired.Load() && !c.awaitsHelloLocked(s) && !s.onlyFences {
+	c.clearWokenLocked(s)
+	if !s.retired.Load() && !c.awaitsHelloLocked(s) && !s.takeoverOnly {
 		batch = c.queue.take(batch, batchFrames)
 		s.load.Add(int32(len(batch))) // until encode counts them: in between they are unanswered, too
 	}
-	s.idle = len(batch) == 0 && !s.onlyFences
+	s.idle = len(batch) == 0 && !s.takeoverOnly
 	return batch
 }
 
-// awakeLocked notes that a woken writer has come, or never will.
-func (c *Client) awakeLocked(s *session) {
+// clearWokenLocked notes that a woken writer has come, or never will.
+func (c *Client) clearWokenLocked(s *session) {
 	if s.woken {
 		s.woken = false
-		c.waking--
+		c.wokenWriters--
 	}
 }

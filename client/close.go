@@ -14,27 +14,27 @@ import "time"
 func (c *Client) Close() error {
 	if !c.closing.Swap(true) { // in a synctest bubble, time would stand while a second call waits for a sync.Once
 		c.awaitCancelledJobs()
-		c.endAcquires()
+		c.failAcquires()
 		c.awaitReleases()
-		c.endAll()
+		c.shutDown()
 		c.wg.Wait()
-		close(c.isClosed)
+		close(c.closeDone)
 	}
-	<-c.isClosed
+	<-c.closeDone
 	return nil
 }
 
-// endAcquires lets no more calls in and ends every acquire.
-func (c *Client) endAcquires() {
-	var settled []*call
+// failAcquires lets no more calls in and ends every acquire.
+func (c *Client) failAcquires() {
+	var completed []*call
 	c.mu.Lock()
 	c.phase = phaseDraining
 	c.queue.filter(func(k *call) bool {
-		if k.kind != kindAcquire && k.id != 0 { // 0: see maybeReturnLocked
+		if k.kind != kindAcquire && k.id != 0 { // 0: see maybeReconnectLocked
 			return true
 		}
-		if c.endClosed(k) {
-			settled = append(settled, k)
+		if c.completeClosed(k) {
+			completed = append(completed, k)
 		}
 		return false
 	})
@@ -42,36 +42,36 @@ func (c *Client) endAcquires() {
 	c.mu.Unlock()
 	c.closeBegan()
 	for _, s := range sessions {
-		ended, abandoned := s.endAcquires()
-		settled = append(settled, ended...)
+		ended, abandoned := s.failAcquires()
+		completed = append(completed, ended...)
 		if abandoned {
-			c.withdraw(s, nil)
+			c.deactivate(s, nil)
 			s.killIfIdle(ErrClosed) // or when its releases are answered
 		}
 		s.submitCancels()
 	}
-	c.deliverAll(settled)
+	c.deliverAll(completed)
 }
 
-// endAcquires ends the session's acquires for their callers and keeps them as
+// failAcquires ends the session's acquires for their callers and keeps them as
 // abandoned, so that what is still granted is released.
-func (s *session) endAcquires() (settled []*call, abandoned bool) {
+func (s *session) failAcquires() (completed []*call, abandoned bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
 	for _, k := range s.acquires {
-		if k.state.Load() != callFlying {
+		if k.state.Load() != callInFlight {
 			continue
 		}
 		s.giveUp(k, ErrClosed)
-		s.live--
-		settled = append(settled, k)
+		s.active--
+		completed = append(completed, k)
 	}
-	s.load.Store(int32(s.live))
+	s.load.Store(int32(s.active))
 	if s.abandoned > 0 && s.end.kind == endNone {
-		s.awaitLocked()
+		s.delayCloseLocked()
 	}
-	return settled, s.abandoned > 0
+	return completed, s.abandoned > 0
 }
 
 // awaitReleases waits until no release is unanswered and no grant can come any
@@ -98,14 +98,14 @@ func (c *Client) endPending() {
 	}
 }
 
-// endAll ends what is left, sessions and goroutines.
-func (c *Client) endAll() {
-	var settled []*call
+// shutDown ends what is left, sessions and goroutines.
+func (c *Client) shutDown() {
+	var completed []*call
 	c.mu.Lock()
 	c.phase = phaseClosed
 	c.queue.filter(func(k *call) bool {
-		if c.endClosed(k) {
-			settled = append(settled, k)
+		if c.completeClosed(k) {
+			completed = append(completed, k)
 		}
 		return false
 	})
@@ -113,9 +113,9 @@ func (c *Client) endAll() {
 	c.mu.Unlock()
 	c.stop()
 	for _, s := range sessions {
-		s.kill(ending{kind: endClosed, err: ErrClosed})
+		s.kill(closeReason{kind: endClosed, err: ErrClosed})
 	}
-	c.deliverAll(settled)
+	c.deliverAll(completed)
 }
 
 func (c *Client) sessionsLocked() []*session {

@@ -32,7 +32,7 @@ func TestClient_4_CloseEndsWhatTheWriterHasTaken(t *testing.T) {
 		c.all[s] = struct{}{}
 		c.mu.Unlock()
 		batch := c.take(s, nil)
-		c.endAcquires()
+		c.failAcquires()
 		s.encode(nil, nil) // the hello
 		frames, _ := s.encode(batch, nil)
 		if len(batch) != 1 || len(frames) > 0 {

@@ -40,7 +40,7 @@ func TestClient_4_CloseWithEverythingInFlight(t *testing.T) {
 		}
 		classes := map[client.Class]int{}
 		for _, ch := range acquires {
-			res := settled(t, ch)
+			res := resultNow(t, ch)
 			wantError(t, res.err, client.ErrClosed, client.ClassOf(res.err))
 			wantAt(t, res.at, sec) // not when the releases are done
 			classes[client.ClassOf(res.err)]++
@@ -48,7 +48,7 @@ func TestClient_4_CloseWithEverythingInFlight(t *testing.T) {
 		if classes[client.ClassNotExecuted] == 0 || classes[client.ClassIndeterminate] == 0 || len(classes) != 2 {
 			t.Fatalf("classes %v, want both those that were sent and those that were not", classes)
 		}
-		wantError(t, settled(t, release).err, client.ErrIndeterminate, client.ClassIndeterminate)
+		wantError(t, resultNow(t, release).err, client.ErrIndeterminate, client.ClassIndeterminate)
 
 		_, err := r.c.Acquire(r.ctx, "k", 0)
 		wantError(t, err, client.ErrClosed, client.ClassNotExecuted)
@@ -88,7 +88,7 @@ func TestClient_4_CloseLetsReleasesOfDoneContextsGo(t *testing.T) {
 		r.at(0)
 		_ = r.c.Close()
 		wantAt(t, r.since(), 0)
-		wantError(t, settled(t, waits).err, client.ErrClosed, client.ClassIndeterminate)
+		wantError(t, resultNow(t, waits).err, client.ErrClosed, client.ClassIndeterminate)
 	})
 	// Neither does a key that stays locked after the work, or a lease that is extended.
 	bubble(t, nil, func(r *rig) {
@@ -114,8 +114,8 @@ func TestClient_4_CloseLetsReleasesOfDoneContextsGo(t *testing.T) {
 		r.at(0)
 		_ = r.c.Close()
 		wantAt(t, r.since(), 200*ms)
-		wantError(t, settled(t, late).err, client.ErrIndeterminate, client.ClassIndeterminate)
-		if err := settled(t, release).err; err != nil {
+		wantError(t, resultNow(t, late).err, client.ErrIndeterminate, client.ClassIndeterminate)
+		if err := resultNow(t, release).err; err != nil {
 			t.Fatal(err)
 		}
 		if got := r.released(); len(got) != 2 || got[1] != "late=8" {
@@ -134,7 +134,7 @@ func TestClient_4_CloseDuringTheQuestionForMaxHold(t *testing.T) {
 		r.at(sec)
 		_ = r.c.Close()
 		wantAt(t, r.since(), sec)
-		wantError(t, settled(t, asks).err, client.ErrClosed, client.ClassNotExecuted)
+		wantError(t, resultNow(t, asks).err, client.ErrClosed, client.ClassNotExecuted)
 		if r.srv.Held("k") != 0 {
 			t.Error("the key is locked, and has no holder")
 		}
@@ -182,7 +182,7 @@ func TestClient_4_CloseWhileConnecting(t *testing.T) {
 				_ = r.c.Close()
 				wantAt(t, r.since(), before)
 				if ch != nil {
-					wantError(t, settled(t, ch).err, client.ErrClosed, client.ClassNotExecuted)
+					wantError(t, resultNow(t, ch).err, client.ErrClosed, client.ClassNotExecuted)
 				}
 			})
 		})

@@ -13,7 +13,7 @@ import (
 	"ticketing.example/codec"
 )
 
-func TestClient_4_MovedSteersToTheLeader(t *testing.T) {
+func TestClient_4_MovedRedirectsToTheLeader(t *testing.T) {
 	t.Run("an address that is not configured", func(t *testing.T) {
 		bubble(t, nil, func(r *rig) {
 			r.srv.Otherwise(scripted.Moved("b:1"))
@@ -42,7 +42,7 @@ func TestClient_4_MovedSteersToTheLeader(t *testing.T) {
 			// The session that was told moved; the others still owe answers here
 			// and take no new calls.
 			fresh := r.call(r.ctx, "fresh")
-			if res := settled(t, fresh); res.err != nil {
+			if res := resultNow(t, fresh); res.err != nil {
 				t.Fatal(res.err)
 			}
 			if n := len(r.others()); n < 2 {
@@ -96,7 +96,7 @@ func TestClient_4_MovedSteersToTheLeader(t *testing.T) {
 				defer func() { <-third }()
 			}
 			r.at(2 * sec)
-			if res := settled(t, moved); res.err != nil {
+			if res := resultNow(t, moved); res.err != nil {
 				t.Fatal(res.err)
 			}
 			r.wantOpen(1)
@@ -125,7 +125,7 @@ func TestClient_4_MovedSteersToTheLeader(t *testing.T) {
 			r.at(3 * sec)
 			r.wantConns(2)
 			for _, ch := range []<-chan result{one, two} {
-				if res := settled(t, ch); res.err != nil {
+				if res := resultNow(t, ch); res.err != nil {
 					t.Fatal(res.err)
 				}
 			}
@@ -222,11 +222,11 @@ func TestClient_4_LeadershipLost(t *testing.T) {
 		r.at(0)
 		last := r.call(r.ctx, "last")
 		for _, ch := range []<-chan result{acquire, last} {
-			res := settled(t, ch)
+			res := resultNow(t, ch)
 			wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 			wantAt(t, res.at, 0)
 		}
-		if res := settled(t, release); res.err != nil { // at the new leader
+		if res := resultNow(t, release); res.err != nil { // at the new leader
 			t.Fatal(res.err)
 		}
 		if n := len(r.others()); n != 0 {

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// connect is the connector's goroutine: it opens sessions one at a time, when
+// runConnector is the connector's goroutine: it opens sessions one at a time, when
 // calls want them.
-func (c *Client) connect() {
+func (c *Client) runConnector() {
 	for {
 		idle := c.now()
 		select {
@@ -33,7 +33,7 @@ func (c *Client) connectOnce(kicked bool) bool {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	c.mu.Lock()
-	c.dialing, c.route.abandon = kicked && c.mayDialLocked() || c.wantDialLocked(), cancel
+	c.dialing, c.route.cancelDial = kicked && c.mayDialLocked() || c.wantDialLocked(), cancel
 	delay, wanted := c.route.delay(), c.dialing
 	if c.search.polls[c.route.target] != nil { // the connection is open already
 		delay = 0
@@ -48,15 +48,15 @@ func (c *Client) connectOnce(kicked bool) bool {
 func (c *Client) connectToTarget(ctx context.Context) {
 	c.mu.Lock()
 	p := c.pollForTargetLocked()
-	addr, turn, vouched := c.route.target, c.route.turn, c.route.vouched
+	addr, epoch, confirmed := c.route.target, c.route.epoch, c.route.confirmed
 	c.mu.Unlock()
 	if p != nil {
-		c.awaitPoll(ctx, p, turn)
-	} else if s, err := c.open(ctx, addr, c.timeoutsFor(addr, vouched)); err == nil {
-		s.turn = turn
+		c.awaitPoll(ctx, p, epoch)
+	} else if s, err := c.open(ctx, addr, c.timeoutsFor(addr, confirmed)); err == nil {
+		s.epoch = epoch
 		c.adopt(s)
 	} else if ctx.Err() == nil {
-		c.missed(addr, turn, err)
+		c.dialFailed(addr, epoch, err)
 	}
 }
 
@@ -75,8 +75,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// progress keeps what is under way, for calls that end before it does.
-func (c *Client) progress(what error) {
+// noteProgress keeps what is under way, for calls that end before it does.
+func (c *Client) noteProgress(what error) {
 	c.mu.Lock()
 	if !c.route.failed {
 		c.route.reason = what
@@ -95,56 +95,56 @@ func (c *Client) unavailableLocked() error {
 	return c.route.reason
 }
 
-// missed notes that a connection could not be opened.
-func (c *Client) missed(addr string, turn int, err error) {
+// dialFailed notes that a connection could not be opened.
+func (c *Client) dialFailed(addr string, epoch int, err error) {
 	if c.ctx.Err() != nil {
 		return
 	}
 	c.log.Warn("ticketing: no session", "addr", addr, "reason", err)
 	c.mu.Lock()
-	c.missLocked(addr, turn, err)
-	settled := c.refuseLocked()
+	c.dialFailedLocked(addr, epoch, err)
+	completed := c.failIfMismatchedLocked()
 	c.mu.Unlock()
-	c.deliverAll(settled)
+	c.deliverAll(completed)
 }
 
-// missLocked notes that a connection to addr came to nothing. A server that closes it while
+// dialFailedLocked notes that a connection to addr came to nothing. A server that closes it while
 // another one to it is open is full: the client stays, and tries again later. One that cannot be
 // reached, or is silent, may be gone: the next address is tried.
-func (c *Client) missLocked(addr string, turn int, err error) {
+func (c *Client) dialFailedLocked(addr string, epoch int, err error) {
 	gone := errors.As(err, new(dialError)) || errors.Is(err, errConnecting) || errors.Is(err, errNoGreeting)
 	open := slices.ContainsFunc(c.live, func(s *session) bool { return s.addr == addr })
 	if open && !gone && addr == c.route.target {
 		c.route.full++
 		return
 	}
-	c.route.miss(turn, err)
+	c.route.dialFailed(epoch, err)
 }
 
-// refuseLocked ends what is queued when every server refuses this client for
+// failIfMismatchedLocked ends what is queued when every server refuses this client for
 // good: waiting would change nothing (§4). It returns the calls to deliver.
-func (c *Client) refuseLocked() (settled []*call) {
-	if len(c.live) > 0 || !c.route.refused() {
+func (c *Client) failIfMismatchedLocked() (completed []*call) {
+	if len(c.live) > 0 || !c.route.isMismatched() {
 		return nil
 	}
 	reason := c.route.reason
 	c.queue.filter(func(k *call) bool {
-		v, cause := verdictUnavailable, reason
+		v, cause := outcomeUnavailable, reason
 		if k.kind != kindAcquire {
-			v, cause = verdictIndeterminate, unavailableError{reason}
+			v, cause = outcomeIndeterminate, unavailableError{reason}
 		}
-		if c.endQueued(k, v, cause) {
-			settled = append(settled, k)
+		if c.completeQueued(k, v, cause) {
+			completed = append(completed, k)
 		}
 		return false
 	})
-	return settled
+	return completed
 }
 
 // adopt puts a session to work, unless the target has changed meanwhile.
 func (c *Client) adopt(s *session) {
 	c.mu.Lock()
-	if c.phase == phaseClosed || s.addr != c.route.target || s.turn < c.route.returned {
+	if c.phase == phaseClosed || s.addr != c.route.target || s.epoch < c.route.reinstatedEpoch {
 		c.mu.Unlock()
 		s.raw.Close()
 		return
@@ -161,12 +161,12 @@ func (c *Client) adopt(s *session) {
 	c.log.Info("ticketing: session opened", "addr", s.addr)
 }
 
-// proved notes that a session has answered a request.
-func (c *Client) proved(s *session) {
+// markResponsive notes that a session has answered a request.
+func (c *Client) markResponsive(s *session) {
 	c.secrets.handleAccepted(s.secret)
 	c.mu.Lock()
 	if s.addr == c.route.target {
-		c.route.proved()
+		c.route.markResponsive()
 		c.dialer.restoreOrderLocked(s.addr)
 	}
 	c.mu.Unlock()
@@ -176,29 +176,29 @@ func (c *Client) proved(s *session) {
 // to go next, and puts back the calls it did not execute.
 func (c *Client) sessionEnded(s *session, requeue []*call) {
 	s.mu.Lock()
-	end, proven := s.end, s.proven
+	end, responsive := s.end, s.responsive
 	s.mu.Unlock()
 	c.logClosed(s.addr, end)
 
 	c.mu.Lock()
 	c.removeLocked(s)
-	c.learnLocked(s.addr, s.turn, end, proven)
-	retired := c.retireLocked()
-	settled := c.requeueLocked(requeue)
-	settled = append(settled, c.refuseLocked()...)
-	picked, dial, next := c.pickLocked(), c.claimDialLocked(), c.queue.next
+	c.updateRouteLocked(s.addr, s.epoch, end, responsive)
+	retired := c.retireOffTargetLocked()
+	completed := c.requeueLocked(requeue)
+	completed = append(completed, c.failIfMismatchedLocked()...)
+	picked, dial, next := c.pickWriterLocked(), c.claimDialLocked(), c.queue.nextDeadline
 	c.mu.Unlock()
 
 	c.wake(picked, dial)
-	c.watch(next)
-	c.deliverAll(settled)
+	c.scheduleSweep(next)
+	c.deliverAll(completed)
 	for _, old := range retired {
 		old.killIfIdle(errRetired)
 	}
 }
 
-func (c *Client) logClosed(addr string, end ending) {
-	if end.kind == endRefused {
+func (c *Client) logClosed(addr string, end closeReason) {
+	if end.kind == endAuthFailed {
 		c.log.Warn("ticketing: session closed", "addr", addr, "reason", end.err)
 	} else {
 		c.log.Info("ticketing: session closed", "addr", addr, "reason", end.err)
@@ -207,29 +207,29 @@ func (c *Client) logClosed(addr string, end ending) {
 
 func (c *Client) removeLocked(s *session) {
 	delete(c.all, s)
-	c.withdrawLocked(s)
+	c.deactivateLocked(s)
 }
 
-// withdraw gives s no more calls, and its place to another session. With a reason
+// deactivate gives s no more calls, and its place to another session. With a reason
 // the server has failed, and another address is tried next. If the server hangs, its
 // other sessions get no more calls either; a late release is repeated over them.
-func (c *Client) withdraw(s *session, reason error) {
+func (c *Client) deactivate(s *session, reason error) {
 	var retired []*session
 	c.mu.Lock()
 	if reason != nil && !s.retired.Load() {
-		c.route.miss(s.turn, reason)
+		c.route.dialFailed(s.epoch, reason)
 		if s.level.Load() != levelUnknown {
 			c.beginSearchLocked(s.addr)
 			if reason == errSilent {
-				s.silentAt = c.generation
+				s.silentGeneration = c.generation
 			}
 		}
 	}
-	c.withdrawLocked(s)
-	if reason == errHangs {
-		retired = c.retireLocked()
+	c.deactivateLocked(s)
+	if reason == errHung {
+		retired = c.retireOffTargetLocked()
 	}
-	picked, dial := c.pickLocked(), c.claimDialLocked()
+	picked, dial := c.pickWriterLocked(), c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(picked, dial)
 	for _, old := range retired {
@@ -237,9 +237,9 @@ func (c *Client) withdraw(s *session, reason error) {
 	}
 }
 
-func (c *Client) withdrawLocked(s *session) {
+func (c *Client) deactivateLocked(s *session) {
 	s.retired.Store(true)
-	c.awakeLocked(s)
+	c.clearWokenLocked(s)
 	s.idle = false
 	c.dropLiveLocked(s)
 }
@@ -254,20 +254,20 @@ func (c *Client) dropLiveLocked(s *session) {
 			c.live = c.live[:last]
 			if last == 0 && c.route.full > 0 { // the server has room now
 				c.route.full = 0
-				c.route.abandon()
+				c.route.cancelDial()
 			}
 			return
 		}
 	}
 }
 
-// follow sends further calls to the leader that an L named. What is unanswered on
+// handleLeaderHint sends further calls to the leader that an L named. What is unanswered on
 // s is still answered there.
-func (c *Client) follow(s *session, leader string) {
+func (c *Client) handleLeaderHint(s *session, leader string) {
 	c.mu.Lock()
-	s.silentAt = 0
-	c.route.steer(s.addr, leader)
-	retired := c.retireLocked()
+	s.silentGeneration = 0
+	c.route.redirect(s.addr, leader)
+	retired := c.retireOffTargetLocked()
 	dial := c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(nil, dial)
@@ -276,11 +276,11 @@ func (c *Client) follow(s *session, leader string) {
 	}
 }
 
-// learnLocked draws the conclusions of a connection's end for the route.
-func (c *Client) learnLocked(addr string, turn int, end ending, proven bool) {
+// updateRouteLocked draws the conclusions of a connection's end for the route.
+func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, responsive bool) {
 	r := &c.route
-	if proven && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {
-		c.crowd.Store(&crowd{lost: addr, until: c.now().add(crowdTime)})
+	if responsive && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {
+		c.storm.Store(&reconnectStorm{lostAddr: addr, until: c.now().add(stormDuration)})
 	}
 	switch end.kind {
 	case endMoved:
@@ -288,27 +288,27 @@ func (c *Client) learnLocked(addr string, turn int, end ending, proven bool) {
 			r.handleBalancer()
 			c.dialer.restoreOrderLocked(addr)
 		}
-		if !r.steer(addr, end.addr) {
-			r.miss(turn, end.err)
+		if !r.redirect(addr, end.addr) {
+			r.dialFailed(epoch, end.err)
 		} else if !r.failed {
-			r.fail(end.err)
+			r.setFailure(end.err)
 		}
-	case endUnexecuted, endRefused: // of a cluster, another one may lead by now
-		r.miss(turn, end.err)
+	case endUnexecuted, endAuthFailed: // of a cluster, another one may lead by now
+		r.dialFailed(epoch, end.err)
 	case endBroken, endProtocol:
-		if proven {
-			r.fail(end.err) // the same server deserves another connection at once
+		if responsive {
+			r.setFailure(end.err) // the same server deserves another connection at once
 		} else {
-			c.missLocked(addr, turn, end.err)
+			c.dialFailedLocked(addr, epoch, end.err)
 		}
 	}
 }
 
-// retireLocked takes the sessions out of service that are not on the target.
-func (c *Client) retireLocked() (retired []*session) {
+// retireOffTargetLocked takes the sessions out of service that are not on the target.
+func (c *Client) retireOffTargetLocked() (retired []*session) {
 	for s := range c.all {
 		if s.addr != c.route.target && !s.retired.Load() {
-			c.withdrawLocked(s)
+			c.deactivateLocked(s)
 			retired = append(retired, s)
 		}
 	}
@@ -318,9 +318,9 @@ func (c *Client) retireLocked() (retired []*session) {
 // killIfIdle ends a session on which no caller waits.
 func (s *session) killIfIdle(reason error) {
 	s.mu.Lock()
-	left := s.live == 0 && s.endLocked(ending{kind: endNotNeeded, err: reason})
+	left := s.active == 0 && s.endLocked(closeReason{kind: endNotNeeded, err: reason})
 	s.mu.Unlock()
 	if left {
-		s.leave()
+		s.closeOrLinger()
 	}
 }

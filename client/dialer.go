@@ -36,15 +36,15 @@ type dialer struct {
 }
 
 type lookup struct {
-	previous answer        // what was known before this look-up
+	previous dnsAnswer     // what was known before this look-up
 	done     chan struct{} // closed when found and err are set
 	found    []string
 	err      error
 }
 
-type answer struct {
-	ips     []string // of the last look-up that has found any
-	unknown error    // "no such host", if a look-up has said so since: another host may have these addresses
+type dnsAnswer struct {
+	ips      []string // of the last look-up that has found any
+	notFound error    // "no such host", if a look-up has said so since: another host may have these addresses
 }
 
 func (l *lookup) finished() bool {
@@ -57,18 +57,18 @@ func (l *lookup) finished() bool {
 }
 
 // answer returns what is known by now. l is nil before the first look-up.
-func (l *lookup) answer() answer {
+func (l *lookup) answer() dnsAnswer {
 	if l == nil {
-		return answer{}
+		return dnsAnswer{}
 	}
 	if !l.finished() {
 		return l.previous
 	}
 	if l.err == nil {
-		return answer{ips: l.found}
+		return dnsAnswer{ips: l.found}
 	}
 	if dns, ok := errors.AsType[*net.DNSError](l.err); ok && dns.IsNotFound {
-		return answer{l.previous.ips, l.err}
+		return dnsAnswer{l.previous.ips, l.err}
 	}
 	return l.previous
 }
@@ -98,12 +98,12 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if _, err := netip.ParseAddr(host); err == nil {
 		return d.tcp.DialContext(ctx, network, addr)
 	}
-	d.c.progress(fmt.Errorf("%s: %w", addr, errResolving))
+	d.c.noteProgress(fmt.Errorf("%s: %w", addr, errResolving))
 	ips, err := d.resolve(ctx, host)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", addr, err)
 	}
-	d.c.progress(fmt.Errorf("%s: %w", addr, errConnecting))
+	d.c.noteProgress(fmt.Errorf("%s: %w", addr, errConnecting))
 	d.c.mu.Lock()
 	ips = startAfter(ips, d.failed[addr])
 	d.c.mu.Unlock()
@@ -135,7 +135,7 @@ func startAfter(ips []string, failed string) []string {
 }
 
 func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
-	l := d.begin(host)
+	l := d.startLookup(host)
 	var stale <-chan time.Time
 	if l.previous.ips != nil && d.mayUse(l.previous) {
 		stale = time.After(staleAfter)
@@ -150,16 +150,16 @@ func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	if a.ips != nil && d.mayUse(a) {
 		return a.ips, nil
 	}
-	if a.unknown != nil {
-		return nil, fmt.Errorf("the DNS look-up failed: %w", a.unknown)
+	if a.notFound != nil {
+		return nil, fmt.Errorf("the DNS look-up failed: %w", a.notFound)
 	}
 	return nil, fmt.Errorf("the DNS look-up failed: %w", l.err)
 }
 
 // mayUse is false after "no such host", unless TLS verifies the server and a lease may still run (§4.2).
-func (d *dialer) mayUse(a answer) bool {
+func (d *dialer) mayUse(a dnsAnswer) bool {
 	verified := d.c.cfg.TLS != nil && !d.c.cfg.TLS.InsecureSkipVerify
-	return a.unknown == nil || verified && d.c.now() < instant(d.c.heldUntil.Load())
+	return a.notFound == nil || verified && d.c.now() < instant(d.c.heldUntil.Load())
 }
 
 // restoreOrderLocked returns to the resolver's order once addr has answered a request or redirected to itself,
@@ -169,20 +169,20 @@ func (d *dialer) restoreOrderLocked(addr string) {
 	delete(d.failed, addr)
 }
 
-// handleMissLocked follows a connection to addr that came to nothing, and returns the failure that counts.
+// handleFailureLocked follows a connection to addr that came to nothing, and returns the failure that counts.
 // A refusal at the previous address of an unknown host may be that of a stranger, and must end no wait.
-func (d *dialer) handleMissLocked(addr string, err error) error {
+func (d *dialer) handleFailureLocked(addr string, err error) error {
 	d.failed[addr] = d.reached[addr]
 	host, _, _ := net.SplitHostPort(addr)
-	unknown := d.lookups[host].answer().unknown
-	if unknown == nil || errors.Is(err, unknown) || errors.Is(err, errResolving) {
+	notFound := d.lookups[host].answer().notFound
+	if notFound == nil || errors.Is(err, notFound) || errors.Is(err, errResolving) {
 		return err
 	}
-	return fmt.Errorf("%s: the DNS look-up failed: %w; at the previous address: %v", addr, unknown, err)
+	return fmt.Errorf("%s: the DNS look-up failed: %w; at the previous address: %v", addr, notFound, err)
 }
 
-// begin returns the look-up in flight, or starts one.
-func (d *dialer) begin(host string) *lookup {
+// startLookup returns the look-up in flight, or starts one.
+func (d *dialer) startLookup(host string) *lookup {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
 	last := d.lookups[host]

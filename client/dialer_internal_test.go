@@ -30,7 +30,7 @@ func TestALookUpMayTakeLongerThanAConnection(t *testing.T) {
 	c.cfg.DialContext = d.dial
 	d.lookupHost = func(ctx context.Context, host string) ([]string, error) {
 		select {
-		case <-time.After(map[string]time.Duration{"slow.test": connectLimitMany + time.Second, "silent.test": time.Hour}[host]):
+		case <-time.After(map[string]time.Duration{"slow.test": clusterConnectTimeout + time.Second, "silent.test": time.Hour}[host]):
 			return []string{"127.0.0.2", "127.0.0.1"}, nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -62,7 +62,7 @@ func TestOnlyNoSuchHostDiscardsThePreviousAnswer(t *testing.T) {
 			}
 			return []string{"127.0.0.1"}, nil
 		}
-		<-d.begin("lock.test").done
+		<-d.startLookup("lock.test").done
 		if ips, err := d.resolve(t.Context(), "lock.test"); (len(ips) == 1) != step.found || (err == nil) != step.found {
 			t.Errorf("step %d: got %v, %v", i, ips, err)
 		}
@@ -77,7 +77,7 @@ func TestOnlyVerifiedTLSVouchesForAnUnknownHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		d, unknown := newDialer(c), answer{[]string{"127.0.0.1"}, &net.DNSError{IsNotFound: true}}
+		d, unknown := newDialer(c), dnsAnswer{[]string{"127.0.0.1"}, &net.DNSError{IsNotFound: true}}
 		if d.mayUse(unknown) {
 			t.Errorf("InsecureSkipVerify %v: the address is used without a ticket", skips)
 		}

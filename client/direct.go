@@ -23,14 +23,14 @@ const (
 	readerRecalled // a caller, whose Read is being interrupted
 )
 
-// direct is the part of a session that lets callers use its connection.
-type direct struct {
+// directIO is the part of a session that lets callers use its connection.
+type directIO struct {
 	possible bool       // the transport is TCP
 	writing  sync.Mutex // held from taking calls until their Write has returned
 	batch    []*call    // under writing, as is out
 	out      []byte
-	// unanswered counts the bytes written since the server last had nothing to answer. They may still be in the socket.
-	unanswered atomic.Int64
+	// unansweredBytes counts the bytes written since the server last had nothing to answer. They may still be in the socket.
+	unansweredBytes atomic.Int64
 
 	wanted   atomic.Bool // a caller has written itself, and would have read too
 	reader   atomic.Int32
@@ -41,7 +41,7 @@ type direct struct {
 
 // claimDirectLocked returns a session on which the caller must call sendDirect, or nil.
 func (c *Client) claimDirectLocked(k *call) *session {
-	if k.kind.unattended() || len(c.live) == 0 || c.queue.len() > 0 || c.resuming.Load() > 0 {
+	if k.kind.hasNoCaller() || len(c.live) == 0 || c.queue.len() > 0 || c.wokenCallers.Load() > 0 {
 		return nil
 	}
 	for _, s := range c.live {
@@ -50,7 +50,7 @@ func (c *Client) claimDirectLocked(k *call) *session {
 		}
 	}
 	s := c.live[0]
-	if !s.direct.possible || s.direct.unanswered.Load() > directBytes || s.level.Load() == levelUnknown || !s.direct.writing.TryLock() {
+	if !s.direct.possible || s.direct.unansweredBytes.Load() > directBytes || s.level.Load() == levelUnknown || !s.direct.writing.TryLock() {
 		return nil
 	}
 	s.load.Add(1)

@@ -50,10 +50,10 @@
 //
 //  1. A call: acquire.go (an attempt from end to end), options.go, wait.go (repeating it), call.go,
 //     client.go and queue.go (queueing and waking), writer.go, reader.go, direct.go, probe.go.
-//  2. No answer: session.go (what becomes of the unanswered), keeper.go, overdue.go, silence.go,
+//  2. No answer: session.go (what becomes of the unanswered), timerloop.go, overdue.go, silence.go,
 //     cancel.go, order.go and channels.go (late copies), errors.go and notsent.go.
 //  3. Connecting: connector.go and route.go (where and when), dialer.go (DNS), handshake.go, secret.go,
-//     hello.go, refusal.go (a full server), search.go (the successor of a silent leader), crowd.go
+//     hello.go, refusal.go (a full server), search.go (the successor of a silent leader), storm.go
 //     (patience after a failover).
 //  4. A grant: ticket.go, release.go, extend.go, maxhold.go, keep.go, token.go.
 //  5. Jobs: job.go, leasecontext.go, loss.go, hold.go, do.go, lead.go, close.go.

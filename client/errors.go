@@ -120,15 +120,15 @@ func (paused) Error() string { return "the server is unavailable: paused after a
 
 func (paused) Unwrap() error { return ErrUnavailable }
 
-// unstored is the ErrUnavailable of an extension that the server has refused.
-type unstored struct{}
+// notStored is the ErrUnavailable of an extension that the server has refused.
+type notStored struct{}
 
-func (unstored) Error() string {
+func (notStored) Error() string {
 	return "the server is unavailable: it cannot store the extension, because its disk is full, failing or too slow; " +
 		"or, after a crash, the hold has no place in its quota"
 }
 
-func (unstored) Unwrap() error { return ErrUnavailable }
+func (notStored) Unwrap() error { return ErrUnavailable }
 
 // CallError is the error of every call that did not do what it was asked.
 // errors.Is sees its class, its Err and its Cause; errors.As finds the types
@@ -221,7 +221,7 @@ func (e UnsupportedDurationError) Error() string {
 }
 
 // As fills in a target of the value type.
-func (e *UnsupportedDurationError) As(target any) bool { return fill(*e, target) }
+func (e *UnsupportedDurationError) As(target any) bool { return asValue(*e, target) }
 
 // InsufficientLeaseError: the lease does not cover the min work budget. With
 // Left equal to Lease the inputs contradict each other and nothing was sent
@@ -236,7 +236,7 @@ func (e InsufficientLeaseError) Error() string {
 }
 
 // As fills in a target of the value type.
-func (e *InsufficientLeaseError) As(target any) bool { return fill(*e, target) }
+func (e *InsufficientLeaseError) As(target any) bool { return asValue(*e, target) }
 
 // InvalidKeyError: the key is not one the protocol carries (§1).
 type InvalidKeyError struct{ Key, Reason string }
@@ -246,7 +246,7 @@ func (e InvalidKeyError) Error() string {
 }
 
 // As fills in a target of the value type.
-func (e *InvalidKeyError) As(target any) bool { return fill(*e, target) }
+func (e *InvalidKeyError) As(target any) bool { return asValue(*e, target) }
 
 // ServerError: the server ended the session with E and this reason (protocol §6).
 type ServerError struct{ Reason string }
@@ -260,7 +260,7 @@ func (e ServerError) Error() string {
 }
 
 // As fills in a target of the value type.
-func (e *ServerError) As(target any) bool { return fill(*e, target) }
+func (e *ServerError) As(target any) bool { return asValue(*e, target) }
 
 // HandshakeError: a server was reached, but client and server do not agree on
 // secret or TLS. Only a change of settings helps.
@@ -283,8 +283,8 @@ func (e *HandshakeError) Error() string {
 // Unwrap returns Err.
 func (e *HandshakeError) Unwrap() error { return e.Err }
 
-// fill is errors.As for a target that wants the value, not the pointer.
-func fill[T any](value T, target any) bool {
+// asValue is errors.As for a target that wants the value, not the pointer.
+func asValue[T any](value T, target any) bool {
 	p, ok := target.(*T)
 	if ok {
 		*p = value
@@ -295,21 +295,21 @@ func fill[T any](value T, target any) bool {
 // Why a call is indeterminate or a session ended, when no error of another
 // package says it. They carry no class: a CallError does.
 var (
-	errLateGrant     = errors.New("the grant came after the deadline and is being released")
-	errNoVerdict     = errors.New("timed out waiting for the server's reply")
-	errHangs         = errors.New("the server hangs: it has sent nothing for 10 s, or another one leads by now")
-	errNoAnswer      = errors.New("no answer in time")
-	errBeyondMaxHold = errors.New("the server refuses the extension: it may exceed MAX_HOLD")
-	errLateCopy      = errors.New("an unanswered extension may still reach the server, and shorten the lease")
-	errOldMember     = fmt.Errorf("%w until every member of the cluster is upgraded", ErrUnsupported)
-	errNeverSent     = errors.New("it was never sent")
-	errAbandoned     = errors.New("the session was closed with the last attempt on it abandoned")
-	errSilent        = errors.New("the session was closed because the server did not answer in time")
-	errRetired       = errors.New("the session was closed after the leader moved")
-	errConnecting    = errors.New("the connection was not established in time")
-	errNoGreeting    = errors.New("the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server")
-	errWrongKey      = errors.New("the server answered an attempt with another key")
-	errLastReply     = errors.New("the server closed the session inside a reply")
+	errLateGrant      = errors.New("the grant came after the deadline and is being released")
+	errReplyTimeout   = errors.New("timed out waiting for the server's reply")
+	errHung           = errors.New("the server hangs: it has sent nothing for 10 s, or another one leads by now")
+	errNoAnswer       = errors.New("no answer in time")
+	errBeyondMaxHold  = errors.New("the server refuses the extension: it may exceed MAX_HOLD")
+	errLateCopy       = errors.New("an unanswered extension may still reach the server, and shorten the lease")
+	errOldMember      = fmt.Errorf("%w until every member of the cluster is upgraded", ErrUnsupported)
+	errNeverSent      = errors.New("it was never sent")
+	errAbandoned      = errors.New("the session was closed with the last attempt on it abandoned")
+	errSilent         = errors.New("the session was closed because the server did not answer in time")
+	errRetired        = errors.New("the session was closed after the leader moved")
+	errConnecting     = errors.New("the connection was not established in time")
+	errNoGreeting     = errors.New("the server sends no greeting: it is stuck, requires TLS, or is not a Ticketing server")
+	errWrongKey       = errors.New("the server answered an attempt with another key")
+	errTruncatedReply = errors.New("the server closed the session inside a reply")
 )
 
 // contextError is a context's error together with its cause when they differ.

@@ -18,22 +18,22 @@ func Dial(ctx context.Context, addr string) (net.Conn, error) {
 func (c *Client) ID() [16]byte { return c.id }
 
 // SetLastOwner makes last the last owner given out.
-func (c *Client) SetLastOwner(last uint64) { c.owner.Store(last) }
+func (c *Client) SetLastOwner(last uint64) { c.lastOwner.Store(last) }
 
 // SlowCaller acts as a caller that has its verdict and does not run until run is called.
 func (c *Client) SlowCaller() (run func()) {
 	k := c.newCall(kindAcquire, 1, "slow", never)
-	c.resume(k)
-	return func() { c.collect(k) }
+	c.wakeCaller(k)
+	return func() { c.awaitOutcome(k) }
 }
 
-// Gate puts a call with a matched grant before the gate that hands out
+// IssueTicket puts a call with a matched grant before the gate that hands out
 // tickets: sent `age` ago, with `left` until its deadline.
-func (c *Client) Gate(key string, token uint64, age, left, lease, budget time.Duration) (*Ticket, error) {
+func (c *Client) IssueTicket(key string, token uint64, age, left, lease, budget time.Duration) (*Ticket, error) {
 	k := c.newCall(kindAcquire, 1, key, c.now().add(left))
-	k.settle(verdictGranted, nil)
+	k.complete(outcomeGranted, nil)
 	k.token, k.since = token, c.now().add(-age)
-	return c.gate(contextBackground, k, lease, budget)
+	return c.issueTicket(contextBackground, k, lease, budget)
 }
 
 const (

@@ -9,8 +9,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// extension is the work of extending one ticket's lease again and again.
-type extension struct {
+// renewer is the work of extending one ticket's lease again and again.
+type renewer struct {
 	ctx  context.Context // ends when no more extensions are to be sent
 	stop context.CancelFunc
 	done chan struct{} // closed when the last one is answered, or given up
@@ -29,8 +29,8 @@ func (t *Ticket) AutoExtend(ctx context.Context) error {
 }
 
 func (t *Ticket) startExtending(ctx context.Context) error {
-	most, err := t.c.lastMaxHold(ctx)
-	if err == nil && most == 0 {
+	maxHold, err := t.c.lastMaxHold(ctx)
+	if err == nil && maxHold == 0 {
 		err = ErrNoExtensions
 	}
 	if err != nil {
@@ -64,44 +64,44 @@ func (t *Ticket) endRenewals() {
 
 // pauseRenewalsLocked is for a ticket that leaves the state ticketHeld, or is lost.
 func (t *Ticket) pauseRenewalsLocked() {
-	if t.extension != nil {
-		t.extension.stop()
+	if t.renewer != nil {
+		t.renewer.stop()
 	}
 }
 
 func (t *Ticket) maybeRenewLocked() error {
-	if !t.renews || t.state != ticketHeld || t.loss != nil || t.extension != nil && t.extension.ctx.Err() == nil {
+	if !t.renews || t.state != ticketHeld || t.loss != nil || t.renewer != nil && t.renewer.ctx.Err() == nil {
 		return nil
 	}
-	most, _ := t.c.knownMaxHold()
-	e := &extension{done: make(chan struct{})}
+	maxHold, _ := t.c.knownMaxHold()
+	e := &renewer{done: make(chan struct{})}
 	e.ctx, e.stop = context.WithCancel(t.c.ctx)
-	if !t.c.spawn(func() { t.extendUntil(e, t.granted.add(most)) }) {
+	if !t.c.spawn(func() { t.extendUntil(e, t.grantedAfter.add(maxHold)) }) {
 		e.stop()
 		return ErrClosed
 	}
-	t.extension = e
+	t.renewer = e
 	return nil
 }
 
 // maxHoldEnd returns when the client may hold the key no longer. Usually MAX_HOLD is known. After
 // a restart of the server, the question may take half of what is left of the lease.
 func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
-	ctx, cancel := context.WithTimeout(ctx, t.end().sub(t.c.now())/2)
+	ctx, cancel := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2)
 	defer cancel()
-	most, err := t.c.lastMaxHold(ctx)
+	maxHold, err := t.c.lastMaxHold(ctx)
 	if err != nil {
 		return never
 	}
-	return t.granted.add(most)
+	return t.grantedAfter.add(maxHold)
 }
 
 // extendUntil extends the lease whenever a third of it has passed, until e is stopped or
 // the key would be held beyond the limit.
-func (t *Ticket) extendUntil(e *extension, limit instant) {
+func (t *Ticket) extendUntil(e *renewer, limit instant) {
 	defer close(e.done)
 	c := t.c
-	for next := t.end().add(t.renewalInterval() - t.lease); ; {
+	for next := t.expiry().add(t.renewalInterval() - t.lease); ; {
 		select {
 		case <-time.After(next.sub(c.now())):
 		case <-e.ctx.Done():
@@ -110,7 +110,7 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 		if e.ctx.Err() != nil { // also when the timer was as quick
 			return
 		}
-		now, end := c.exactNow(), t.end()
+		now, end := c.exactNow(), t.expiry()
 		lease := min(t.lease, limit.sub(now)).Truncate(time.Second)
 		if now >= end || now.add(lease) <= end {
 			if t.AtMaxHold() {
@@ -143,8 +143,8 @@ func (t *Ticket) extendUntil(e *extension, limit instant) {
 }
 
 func (t *Ticket) renewalInterval() time.Duration {
-	if most := t.c.cfg.RenewInterval; most > 0 {
-		return min(most, t.lease/3)
+	if interval := t.c.cfg.RenewInterval; interval > 0 {
+		return min(interval, t.lease/3)
 	}
 	return t.lease / 3
 }
@@ -152,47 +152,47 @@ func (t *Ticket) renewalInterval() time.Duration {
 // noteRenewal takes the outcome of a renewal that was sent while the ticket had this end.
 func (t *Ticket) noteRenewal(end, until instant, err error) {
 	t.mu.Lock()
-	if !errors.Is(err, errNoAnswer) || t.trouble == nil { // a refusal says more
-		t.trouble = err
+	if !errors.Is(err, errNoAnswer) || t.renewalErr == nil { // a refusal says more
+		t.renewalErr = err
 	}
 	if err == nil && t.inLease() { // also for a keep that waits for this answer, unless it has set another end
-		t.ends.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
+		t.expiresAt.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
 	}
 	t.mu.Unlock()
 	if err == nil {
-		t.renewed(until) // if a late answer has changed the end
+		t.raiseExpiry(until) // if a late answer has changed the end
 	}
 }
 
-// renewed notes that a lease lasts at least that long. The answer to a renewal that was given up
+// raiseExpiry notes that a lease lasts at least that long. The answer to a renewal that was given up
 // counts too: an older server with a slow disk answers none in time.
-func (t *Ticket) renewed(until instant) {
+func (t *Ticket) raiseExpiry(until instant) {
 	t.c.noteLease(until)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.state == ticketHeld && t.renews && t.inLease() {
-		t.ends.Store(int64(max(t.end(), until.add(-t.margin))))
+		t.expiresAt.Store(int64(max(t.expiry(), until.add(-t.margin))))
 	}
 }
 
 // newExtension returns a call that has the server begin a new lease, of whole seconds.
 func (c *Client) newExtension(key string, token uint64, lease time.Duration, limit uint16, name string) *call {
-	patience := releaseLimit
+	timeout := releaseTimeout
 	if lease > maxLease || c.level.Load() == levelOrdered { // it may wait for the disk
-		patience = 3 * storeLimit
+		timeout = 3 * storeTimeout
 	}
-	k := c.newCall(kindExtend, token, key, c.now().add(patience))
-	k.seconds, k.limit, k.name, k.needsHold = uint32(ceilSeconds(lease)), limit, name, anyHold
+	k := c.newCall(kindExtend, token, key, c.now().add(timeout))
+	k.seconds, k.limit, k.holderName, k.minMaxHold = uint32(ceilSeconds(lease)), limit, name, anyMaxHold
 	if limit > 1 {
-		k.needsLevel = levelExtended
+		k.minLevel = levelExtended
 	}
 	return k
 }
 
 // newRenewal returns an extension of the ticket that is not sent after end.
 func (t *Ticket) newRenewal(lease time.Duration, end instant) *call {
-	k := t.c.newExtension(t.key, t.token, lease, t.limit, t.name)
-	k.extends, k.renewal, k.askedHold, k.deadline = t, true, true, min(k.deadline, end)
+	k := t.c.newExtension(t.key, t.token, lease, t.limit, t.holderName)
+	k.extends, k.renewal, k.queriedMaxHold, k.deadline = t, true, true, min(k.deadline, end)
 	return k
 }
 
@@ -204,15 +204,15 @@ func (t *Ticket) newRenewal(lease time.Duration, end instant) *call {
 func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, error) {
 	c := t.c
 	r := c.roundTrip(ctx, k)
-	if most, known := c.knownMaxHold(); known {
-		limit = min(limit, t.granted.add(most))
+	if maxHold, known := c.knownMaxHold(); known {
+		limit = min(limit, t.grantedAfter.add(maxHold))
 	}
-	switch r.verdict {
-	case verdictClosed, verdictRefused:
+	switch r.outcome {
+	case outcomeClosed, outcomeRefused:
 		return 0, r.cause
-	case verdictExtended:
+	case outcomeExtended:
 		return r.since, nil
-	case verdictNotHeld:
+	case outcomeNotHeld:
 		if c.level.Load() == levelOrdered || c.now().add(time.Duration(r.seconds)*time.Second) <= limit {
 			return 0, ErrNotHeld
 		}
@@ -221,13 +221,13 @@ func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, e
 	return 0, fmt.Errorf("%w: %w", ErrIndeterminate, r.cause)
 }
 
-// whileUnstored repeats an extension that the server's disk cannot store, for as long as one that
+// retryWhileNotStored repeats an extension that the server's disk cannot store, for as long as one that
 // waits for the disk has, and while more than reserve is left of the lease (§7.9).
-func (t *Ticket) whileUnstored(ctx context.Context, reserve time.Duration, extend func() error) error {
-	for limit := t.c.now().add(3 * storeLimit); ; {
+func (t *Ticket) retryWhileNotStored(ctx context.Context, reserve time.Duration, extend func() error) error {
+	for limit := t.c.now().add(3 * storeTimeout); ; {
 		err := extend()
-		next := t.c.now().add(repeatAfter)
-		if !errors.Is(err, unstored{}) || next >= min(limit, t.end().add(-reserve)) {
+		next := t.c.now().add(resendAfter)
+		if !errors.Is(err, notStored{}) || next >= min(limit, t.expiry().add(-reserve)) {
 			return err
 		}
 		if t.c.awaitClosed(ctx, nil, next); ctx.Err() != nil || t.c.untilClose.Err() != nil {

@@ -731,7 +731,7 @@ func TestClient_5_3_NoExtensionAfterTheRelease(t *testing.T) {
 				r.srv.Conns()[0].Cut() // with both unanswered
 			}
 			r.at(20 * sec)
-			if res := settled(t, released); res.err != nil {
+			if res := resultNow(t, released); res.err != nil {
 				t.Error(res.err)
 			}
 			if at, _ := r.extensions(); len(at) != 1 {

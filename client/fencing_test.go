@@ -30,7 +30,7 @@ func readFencingSQL(t *testing.T) fencingSQL {
 	return fencingSQL{once: string(blocks[0][1]), check: string(blocks[1][1]), update: string(blocks[2][1]), read: string(blocks[3][1])}
 }
 
-func fill(statement, token string) string {
+func asValue(statement, token string) string {
 	return strings.NewReplacer(":key", "'account-1'", ":token", token, ":amount", "10", ":id", "1").Replace(statement)
 }
 
@@ -78,7 +78,7 @@ func testFencing(t *testing.T, docs fencingSQL, changes string, run func(sql str
 	run(docs.once + accountTable)
 	balance := 100
 	for _, tc := range fencingCases {
-		got := strings.Fields(run("BEGIN;" + fill(docs.check, tc.token) + "COMMIT;"))
+		got := strings.Fields(run("BEGIN;" + asValue(docs.check, tc.token) + "COMMIT;"))
 		row := len(got) > 0 && got[0] == tc.token || len(got) > 1 && got[1] == tc.token
 		if row != tc.ok {
 			t.Errorf("check of token %s: %q, want a row: %v", tc.token, got, tc.ok)
@@ -86,7 +86,7 @@ func testFencing(t *testing.T, docs fencingSQL, changes string, run func(sql str
 		if tc.ok {
 			balance -= 10
 		}
-		out := run(fill(docs.update, tc.token) + changes)
+		out := run(asValue(docs.update, tc.token) + changes)
 		if updated := strings.Contains(out, "1"); updated != tc.ok {
 			t.Errorf("update under token %s: %q, want a row: %v", tc.token, out, tc.ok)
 		}

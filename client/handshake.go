@@ -24,9 +24,9 @@ type timeouts struct {
 }
 
 func (c *Client) usualTimeouts() timeouts {
-	usual := timeouts{connect: connectLimit, greeting: greetingLimit, hello: helloLimit}
+	usual := timeouts{connect: connectTimeout, greeting: greetingTimeout, hello: helloTimeout}
 	if len(c.cfg.Addrs) > 1 {
-		usual.connect = connectLimitMany
+		usual.connect = clusterConnectTimeout
 	}
 	return usual
 }
@@ -37,7 +37,7 @@ func (c *Client) open(ctx context.Context, addr string, limits timeouts) (*sessi
 	c.secrets.refresh(ctx, c.ctx, c.log)
 	dialing, cancel := context.WithTimeout(ctx, limits.connect)
 	defer cancel()
-	c.progress(fmt.Errorf("%s: %w", addr, errConnecting))
+	c.noteProgress(fmt.Errorf("%s: %w", addr, errConnecting))
 	transport, err := c.cfg.DialContext(dialing, "tcp", addr)
 	if err != nil {
 		if dialing.Err() != nil && !errors.Is(err, errResolving) {
@@ -92,11 +92,11 @@ func (s *session) login(ctx context.Context, timeout time.Duration) error {
 	if s.conn == s.raw && s.secret == nil {
 		// A server that speaks TLS waits for the client to begin. Empty frames, as
 		// long as the header of a TLS record, make it refuse the client instead.
-		nudge := time.AfterFunc(greetingPause, func() { _, _ = s.raw.Conn.Write([]byte("\n\n\n\n\n")) })
+		nudge := time.AfterFunc(tlsNudgeDelay, func() { _, _ = s.raw.Conn.Write([]byte("\n\n\n\n\n")) })
 		defer nudge.Stop()
 	}
 	silent := fmt.Errorf("%s: %w", s.addr, errNoGreeting)
-	s.c.progress(silent)
+	s.c.noteProgress(silent)
 	err := auth.Login(s.conn, s.secret)
 	switch mismatch, ok := errors.AsType[auth.MismatchError](err); {
 	case err == nil:
@@ -162,11 +162,11 @@ func isCertificateAlert(err error) bool {
 	return false
 }
 
-// refusalsOf returns for how many refusals err counts: 0 for what may pass, 1 for
+// mismatchWeight returns for how many refusals err counts: 0 for what may pass, 1 for
 // what only other settings cure, and all that it takes when the greeting says so.
-func refusalsOf(err error) int {
+func mismatchWeight(err error) int {
 	if handshake, ok := errors.AsType[*HandshakeError](err); ok && handshake.final {
-		return refusalRounds
+		return mismatchRounds
 	} else if ok {
 		return 1
 	}

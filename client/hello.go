@@ -63,8 +63,8 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	level, welcome := s.level.Load(), reply.Op == codec.OpWelcome
 	switch {
 	case level != levelUnknown:
-		s.silence.reached = s.silence.asked
-		in.alive = level == levelOrdered && at.sub(s.greeted) >= pingAfter
+		s.silence.confirmedBatch = s.silence.pingBatch
+		in.pingAnswered = level == levelOrdered && at.sub(s.negotiatedAt) >= pingAfter
 		return
 	case welcome && !strings.HasPrefix(string(reply.Text), codec.Level2):
 		s.noteWelcome(reply)
@@ -72,23 +72,23 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	case welcome:
 		level = levelOrdered
 		_, s.user, _ = strings.Cut(string(reply.Text), "=")
-	case s.welcomed: // a server without extensions may answer the second hello first
+	case s.helloAnswered: // a server without extensions may answer the second hello first
 		level = levelExtended
 	default:
 		level, s.cancels = levelBasic, nil
 	}
-	if s.welcomed {
-		s.c.learned(s.maxHold)
+	if s.helloAnswered {
+		s.c.setMaxHold(s.maxHold)
 	}
 	s.c.level.Store(level)
 	s.level.Store(level)
-	s.greeted, in.greeted = at, true
+	s.negotiatedAt, in.negotiated = at, true
 	s.encodeCancels()
 }
 
 // noteWelcome keeps the H that answers the first hello.
 func (s *session) noteWelcome(reply *codec.Reply) {
-	s.welcomed, s.maxHold = true, time.Duration(reply.Token)*time.Second
+	s.helloAnswered, s.maxHold = true, time.Duration(reply.Token)*time.Second
 }
 
 // awaitsHelloLocked reports whether the queue must wait for the answer to the hello of s. If
@@ -99,11 +99,11 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 	}
 	ordered := c.level.Load() == levelOrdered
 	depends := func(k *call) bool {
-		return k != nil && (k.needsLevel > levelBasic || k.needsHold > 0 || k.manner.mixLimits || k.manner.shortLease ||
-			ordered && (k.returned || k.manner.survives))
+		return k != nil && (k.minLevel > levelBasic || k.minMaxHold > 0 || k.flags.mixLimits || k.flags.shortLease ||
+			ordered && (k.isRetry || k.flags.survives))
 	}
-	lines := c.queue.lines()
-	if len(c.unfenced) == 0 && !slices.ContainsFunc(lines[:], func(f *fifo) bool { return slices.ContainsFunc(f.items, depends) }) {
+	lines := c.queue.fifos()
+	if len(c.staleConns) == 0 && !slices.ContainsFunc(lines[:], func(f *fifo) bool { return slices.ContainsFunc(f.items, depends) }) {
 		return false
 	}
 	if !s.helloWatched {
@@ -113,7 +113,7 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 			case <-s.stop:
 			case <-time.After(c.timeoutsFor(s.addr, true).hello):
 				if s.level.Load() == levelUnknown {
-					c.withdraw(s, errSilent)
+					c.deactivate(s, errSilent)
 					s.killIfIdle(errSilent)
 				}
 			}
@@ -124,7 +124,7 @@ func (c *Client) awaitsHelloLocked(s *session) bool {
 
 // unsupported returns why the session's server cannot execute k, or nil.
 func (s *session) unsupported(k *call) error {
-	if k.needsLevel > s.level.Load() {
+	if k.minLevel > s.level.Load() {
 		return ErrUnsupported
 	}
 	return s.checkMaxHold(k)

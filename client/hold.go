@@ -21,21 +21,21 @@ func (c *Client) Hold(ctx context.Context, key string, fn func(context.Context, 
 
 // HoldSet is Hold for an atomic set of 1 to 16 keys.
 func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Context, *Ticket) error, opts ...Option) error {
-	key, terms, err := settleKeys(keys, 0, opts, manner{hold: true, mixLimits: true, nameHolder: true, shortLease: true})
-	if err == nil && c.heldAround(ctx, key, terms.limit) {
+	key, params, err := validateKeys(keys, 0, opts, acquireFlags{isHold: true, mixLimits: true, nameHolder: true, shortLease: true})
+	if err == nil && c.heldByCaller(ctx, key, params.limit) {
 		err = ErrNested
 	}
 	if err != nil {
 		return withAdvice(acquireError(key, ClassNotExecuted, err, nil))
 	}
-	terms.extend = false // it starts below
-	t, err := c.acquire(ctx, key, terms, jobBudget(terms.lease), c.deadline(terms))
+	params.autoExtend = false // it starts below
+	t, err := c.acquire(ctx, key, params, jobBudget(params.lease), c.deadline(params))
 	if err != nil {
 		return withAdvice(err)
 	}
-	t.endEarly()
+	t.applyExpiryMargin()
 	t.renews = true // once the work has lasted for a while
-	return c.beginJob(ctx, formHold, t).run(terms.keep, func(ctx context.Context) error { return fn(ctx, t) })
+	return c.beginJob(ctx, formHold, t).run(params.keep, func(ctx context.Context) error { return fn(ctx, t) })
 }
 
 // jobBudget is how much of its lease a job needs to begin. With less, there is no time to extend it (§8.4).
@@ -55,8 +55,8 @@ func withAdvice(err error) error {
 	return call
 }
 
-// endEarly gives the work time to stop before another client can get the key.
-func (t *Ticket) endEarly() {
-	t.margin = min(t.lease/10, leadMargin)
-	t.ends.Add(-int64(t.margin))
+// applyExpiryMargin gives the work time to stop before another client can get the key.
+func (t *Ticket) applyExpiryMargin() {
+	t.margin = min(t.lease/10, maxExpiryMargin)
+	t.expiresAt.Add(-int64(t.margin))
 }

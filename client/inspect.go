@@ -41,12 +41,12 @@ func (c *Client) Inspect(ctx context.Context, key string) (KeyInfo, error) {
 	if !ok {
 		return failed(ErrOwnersExhausted, nil)
 	}
-	k := c.newCall(kindInspect, id, key, c.now().add(releaseLimit))
-	k.needsLevel = levelOrdered
+	k := c.newCall(kindInspect, id, key, c.now().add(releaseTimeout))
+	k.minLevel = levelOrdered
 	switch r := c.roundTrip(ctx, k); {
 	case r.info != nil:
 		return *r.info, nil
-	case r.verdict != verdictIndeterminate, ctx.Err() != nil, errors.Is(r.cause, ErrUnavailable):
+	case r.outcome != outcomeIndeterminate, ctx.Err() != nil, errors.Is(r.cause, ErrUnavailable):
 		return failed(r.cause, nil)
 	default:
 		return failed(ErrUnavailable, r.cause)
@@ -129,15 +129,15 @@ func (e *HolderError) Error() string {
 	return text
 }
 
-// holder returns who is in the way of a wait that has timed out, or nil if that is not known.
-func (w *waiter) holder(ctx context.Context) error {
-	if w.c.heldAround(ctx, w.key, w.limit) {
+// describeHolder returns who is in the way of a wait that has timed out, or nil if that is not known.
+func (w *waiter) describeHolder(ctx context.Context) error {
+	if w.c.heldByCaller(ctx, w.key, w.limit) {
 		return ErrNested
 	}
-	if !w.manner.nameHolder || w.c.level.Load() != levelOrdered {
+	if !w.flags.nameHolder || w.c.level.Load() != levelOrdered {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, explainLimit)
+	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()
 	for key := range strings.SplitSeq(w.key, " ") {
 		info, err := w.c.Inspect(ctx, key)
@@ -149,7 +149,7 @@ func (w *waiter) holder(ctx context.Context) error {
 		}
 		found, limit := &HolderError{Key: key, Info: info}, int(w.limit)
 		semaphores := info.Limit > 1 && limit > 1 && w.limit != codec.LimitShared
-		if semaphores && !w.manner.mixLimits && (info.Limit != limit || info.LargestLimit != limit) {
+		if semaphores && !w.flags.mixLimits && (info.Limit != limit || info.LargestLimit != limit) {
 			found.OtherLimit = limit
 		}
 		return found

@@ -20,19 +20,19 @@ func (t instant) sub(u instant) time.Duration { return time.Duration(t - u) }
 // now reads the clock. A suspension counts from the next notice of it; until then
 // the clock is slow, so that a lease which begins now seems to end early.
 func (c *Client) now() instant {
-	return instant(time.Since(c.epoch)).add(time.Duration(c.suspended.Load()))
+	return instant(time.Since(c.startTime)).add(time.Duration(c.suspended.Load()))
 }
 
 // readNow is now for the reader, once for all that a Read brought. It costs little
 // more than now, and notices a suspension: the wall clock has jumped then.
 func (c *Client) readNow() instant {
 	now := time.Now()
-	ahead := now.Round(0).Sub(c.epoch.Round(0)) - now.Sub(c.epoch) // the wall clock, of the monotonic one
+	ahead := now.Round(0).Sub(c.startTime.Round(0)) - now.Sub(c.startTime) // the wall clock, of the monotonic one
 	if d := ahead - time.Duration(c.wallAhead.Load()); d >= suspensionMin || d <= -suspensionMin {
 		c.wallAhead.Store(int64(ahead))
 		c.noticeSuspension()
 	}
-	return instant(now.Sub(c.epoch)).add(time.Duration(c.suspended.Load()))
+	return instant(now.Sub(c.startTime)).add(time.Duration(c.suspended.Load()))
 }
 
 // exactNow is now with every suspension noticed.
@@ -61,7 +61,7 @@ func (c *Client) newSuspension() time.Duration {
 
 // time returns t as a time.Time that carries the monotonic reading.
 func (c *Client) time(t instant) time.Time {
-	return c.epoch.Add(time.Duration(t) - time.Duration(c.suspended.Load()))
+	return c.startTime.Add(time.Duration(t) - time.Duration(c.suspended.Load()))
 }
 
 // ceilSeconds rounds d, which is not negative, up to whole seconds.

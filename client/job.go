@@ -19,16 +19,16 @@ const (
 
 // job is one run of work under its tickets (§9).
 type job struct {
-	ctx  context.Context // the caller's
-	form jobForm
-	all  Tickets
+	ctx     context.Context // the caller's
+	form    jobForm
+	tickets Tickets
 
-	awaited atomic.Bool // Close waits for it
-	done    atomic.Bool // a keep of the work may have succeeded
-	loss    error       // why the first ticket was lost before the work had ended, or nil
+	awaited     atomic.Bool // Close waits for it
+	mayHaveKept atomic.Bool // a keep of the work may have succeeded
+	loss        error       // why the first ticket was lost before the work had ended, or nil
 
-	one  [1]*Ticket   // all, unless there are more
-	held leaseContext // of Hold
+	single  [1]*Ticket   // all, unless there are more
+	holdCtx leaseContext // of Hold
 
 	older, newer *job // under jobs.mu, as is young
 	young        bool // the keeper has not seen it yet
@@ -47,15 +47,15 @@ type jobs struct {
 // beginJob must be followed by job.run.
 func (c *Client) beginJob(ctx context.Context, form jobForm, all ...*Ticket) *job {
 	j := &job{ctx: ctx, form: form, young: true}
-	j.all = append(j.one[:0], all...)
+	j.tickets = append(j.single[:0], all...)
 	for _, t := range all {
 		t.job.Store(j)
 	}
 	due := never
 	if t := all[0]; form == formHold {
-		j.held.parent, j.held.ticket, j.held.moves, j.held.explains = ctx, t, true, true
-		j.held.enlist()
-		due = min(t.received.add(contextPoll), t.end().add(t.renewalInterval()-t.lease))
+		j.holdCtx.parent, j.holdCtx.ticket, j.holdCtx.renews, j.holdCtx.detailedCause = ctx, t, true, true
+		j.holdCtx.register()
+		due = min(t.receivedAt.add(contextPollInterval), t.expiry().add(t.renewalInterval()-t.lease))
 	}
 	c.jobs.mu.Lock()
 	if j.older = c.jobs.newest; j.older != nil {
@@ -63,8 +63,8 @@ func (c *Client) beginJob(ctx context.Context, form jobForm, all ...*Ticket) *jo
 	}
 	c.jobs.newest, c.jobs.next = j, min(c.jobs.next, due)
 	c.jobs.mu.Unlock()
-	if c.watch(due); c.ctx.Err() != nil { // the keeper has gone
-		c.watchYoungJobs(never)
+	if c.scheduleSweep(due); c.ctx.Err() != nil { // the keeper has gone
+		c.startYoungJobs(never)
 	}
 	return j
 }
@@ -86,8 +86,8 @@ func (c *Client) endJob(j *job) {
 	}
 }
 
-// watchYoungJobs starts their renewals and timers if that is due. It returns when it is due next.
-func (c *Client) watchYoungJobs(now instant) instant {
+// startYoungJobs starts their renewals and timers if that is due. It returns when it is due next.
+func (c *Client) startYoungJobs(now instant) instant {
 	var holds []*job
 	c.jobs.mu.Lock()
 	if next := c.jobs.next; next > now {
@@ -102,8 +102,8 @@ func (c *Client) watchYoungJobs(now instant) instant {
 	}
 	c.jobs.mu.Unlock()
 	for _, j := range holds {
-		j.held.ticket.maybeRenew()
-		time.AfterFunc(0, j.held.poll) // the parent context is the user's code
+		j.holdCtx.ticket.maybeRenew()
+		time.AfterFunc(0, j.holdCtx.poll) // the parent context is the user's code
 	}
 	return never
 }
@@ -122,7 +122,7 @@ func (c *Client) awaitCancelledJobs() {
 
 // run runs work, and then releases the keys, or keeps them for so long after a success.
 func (j *job) run(keep time.Duration, work func(context.Context) error) (err error) {
-	first := j.all[0]
+	first := j.tickets[0]
 	defer first.c.endJob(j)
 	succeeded := false // not after a panic
 	defer func() {
@@ -145,10 +145,10 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 		}
 	}()
 	if j.form == formHold {
-		defer j.held.cancel()
-		err = work(&j.held)
+		defer j.holdCtx.cancel()
+		err = work(&j.holdCtx)
 	} else {
-		held, cancel := j.all.Context(j.ctx)
+		held, cancel := j.tickets.Context(j.ctx)
 		defer cancel()
 		err = work(held)
 	}
@@ -162,13 +162,13 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 // finish sends the job's last requests. Renewals stop, whatever the answer.
 func (j *job) finish(keep time.Duration) (failed error) {
 	ctx := context.Background() // they have their own time, also when the caller's context is done
-	switch first := j.all[0]; {
+	switch first := j.tickets[0]; {
 	case j.form == formHold && first.is(ticketKept):
 		return nil
 	case keep == 0:
-		return j.all.Release(ctx)
+		return j.tickets.Release(ctx)
 	}
-	for _, t := range j.all {
+	for _, t := range j.tickets {
 		t.endRenewals()
 		if !t.unreleased() { // by the work
 			failed = errors.Join(failed, t.Release(ctx))

@@ -45,21 +45,21 @@ func (t *Ticket) keep(ctx context.Context, d time.Duration) (left time.Duration,
 	if d > maxKeep {
 		return 0, t.keepError(ClassNotExecuted, &UnsupportedDurationError{Field: "keep", Value: d, Min: 0, Max: maxKeep})
 	}
-	if t.received.add(d) <= t.c.exactNow() {
+	if t.receivedAt.add(d) <= t.c.exactNow() {
 		held := t.Held()
 		if err = t.Release(ctx); j != nil && held && !errors.Is(err, ErrNotHeld) {
-			j.done.Store(true)
+			j.mayHaveKept.Store(true)
 		}
 		return 0, err
 	}
-	most, unknown := t.c.lastMaxHold(ctx)
-	t.keeps.Lock()
-	defer t.keeps.Unlock()
+	maxHold, unknown := t.c.lastMaxHold(ctx)
+	t.keepMu.Lock()
+	defer t.keepMu.Unlock()
 	before, ok := t.beginKeep()
 	if !ok {
 		return 0, &CallError{Op: "keep", Key: t.key, Class: ClassNotExecuted, Err: ErrNotHeld, Cause: t.lossText()}
 	}
-	left, err = t.sendKeep(ctx, d, most, unknown)
+	left, err = t.sendKeep(ctx, d, maxHold, unknown)
 	t.endKeep(before, err)
 	return left, err
 }
@@ -84,7 +84,7 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 		_ = t.lose(errFreed)
 	}
 	if j != nil && (err == nil || class == ClassIndeterminate) {
-		j.done.Store(true)
+		j.mayHaveKept.Store(true)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -102,10 +102,10 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 }
 
 // sendKeep does what MAX_HOLD allows. unknown says why that is not known.
-func (t *Ticket) sendKeep(ctx context.Context, d, most time.Duration, unknown error) (time.Duration, error) {
-	c, until, extends := t.c, t.received.add(d), unknown == nil && d <= most
+func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, unknown error) (time.Duration, error) {
+	c, until, extends := t.c, t.receivedAt.add(d), unknown == nil && d <= maxHold
 	t.mu.Lock()
-	e, reserve := t.extension, time.Duration(0)
+	e, reserve := t.renewer, time.Duration(0)
 	if t.renews && t.job.Load() != nil {
 		reserve = t.lease / 3 // for the renewal that follows a refusal
 	}
@@ -116,28 +116,28 @@ func (t *Ticket) sendKeep(ctx context.Context, d, most time.Duration, unknown er
 		case <-ctx.Done():
 		}
 	}
-	end := t.end()
+	end := t.expiry()
 	switch {
 	case extends && c.exactNow() < end:
 		var doubtful bool
-		err := t.whileUnstored(ctx, reserve, func() error { return t.extendTo(ctx, until, most, &doubtful) })
+		err := t.retryWhileNotStored(ctx, reserve, func() error { return t.extendTo(ctx, until, maxHold, &doubtful) })
 		switch {
 		case err == nil:
 			return 0, nil
 		case errors.Is(err, ErrNotHeld):
 			return 0, t.keepError(ClassNotGranted, err)
-		case errors.Is(err, errBeyondMaxHold) && t.granted.add(d) <= end.add(t.margin+2*time.Second):
+		case errors.Is(err, errBeyondMaxHold) && t.grantedAfter.add(d) <= end.add(t.margin+2*time.Second):
 			// MAX_HOLD leaves no whole second, and the lease lasts about as long.
 		case doubtful:
 			return 0, t.keepError(ClassIndeterminate, err)
 		default:
 			return 0, t.keepError(ClassNotExecuted, err)
 		}
-	case t.granted.add(d) > end.add(t.margin):
+	case t.grantedAfter.add(d) > end.add(t.margin):
 		if extends {
 			unknown = ErrNotHeld // it must not be extended any more (protocol.md §3.11)
 		}
-		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](unknown, &MaxHoldError{d, max(t.lease, most)}))
+		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](unknown, &MaxHoldError{d, max(t.lease, maxHold)}))
 	}
 	if until >= end.add(t.margin) { // the lease lasts for d after the grant, and ends before a release would arrive
 		return 0, nil
@@ -147,38 +147,38 @@ func (t *Ticket) sendKeep(ctx context.Context, d, most time.Duration, unknown er
 
 // extendTo has the server end the lease at until, or up to a second earlier if MAX_HOLD ends then.
 // It sets doubtful if a request that failed may have been executed.
-func (t *Ticket) extendTo(ctx context.Context, until instant, most time.Duration, doubtful *bool) error {
-	end := t.end()
-	own, before := t.c.turns.begin(holdID{t.token, t.key})
-	defer t.c.turns.unref(own)
+func (t *Ticket) extendTo(ctx context.Context, until instant, maxHold time.Duration, doubtful *bool) error {
+	end := t.expiry()
+	seq, before := t.c.seqs.begin(holdID{t.token, t.key})
+	defer t.c.seqs.unref(seq)
 	// If an earlier extension stays unanswered, this one is still worth sending, but proves nothing.
-	inOrder := t.c.awaitTurn(ctx, before, end.add(-end.sub(t.c.now())/2))
+	inOrder := t.c.awaitSeq(ctx, before, end.add(-end.sub(t.c.now())/2))
 	now := t.c.now()
 	lease := time.Duration(ceilSeconds(max(0, until.sub(now)))) * time.Second
-	lease = min(lease, t.received.add(most).sub(now).Truncate(time.Second))
+	lease = min(lease, t.receivedAt.add(maxHold).sub(now).Truncate(time.Second))
 	err := errBeyondMaxHold
 	for ; lease > 0 && errors.Is(err, errBeyondMaxHold); lease -= time.Second {
-		t.moveEnd(min(end, t.c.now().add(lease))) // the ticket ends no later than the key is free
+		t.setExpiry(min(end, t.c.now().add(lease))) // the ticket ends no later than the key is free
 		k := t.newRenewal(lease, end)
-		k.renewal, k.keep, k.turn = false, true, t.c.turns.ref(own)
-		if _, err = t.extend(ctx, k, t.granted.add(most)); err == nil && !inOrder {
+		k.renewal, k.keep, k.seq = false, true, t.c.seqs.ref(seq)
+		if _, err = t.extend(ctx, k, t.grantedAfter.add(maxHold)); err == nil && !inOrder {
 			*doubtful = true
 			return errLateCopy
 		}
 		*doubtful = *doubtful || errors.Is(err, ErrIndeterminate)
 	}
 	if err != nil && !*doubtful {
-		t.moveEnd(end)
+		t.setExpiry(end)
 	}
 	return err
 }
 
-// moveEnd sets the end of a lease that has not ended.
-func (t *Ticket) moveEnd(to instant) {
+// setExpiry sets the end of a lease that has not ended.
+func (t *Ticket) setExpiry(to instant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.inLease() {
-		t.ends.Store(int64(to))
+		t.expiresAt.Store(int64(to))
 	}
 }
 

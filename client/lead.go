@@ -31,7 +31,7 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 			if again, err := t.lead(ctx, fn); !again {
 				return err
 			}
-		case !passes(err):
+		case !isRetryable(err):
 			return err
 		default:
 			c.log.Warn("ticketing: still a candidate", "key", key, "reason", err)
@@ -43,8 +43,8 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 // lead runs fn for as long as the lead lasts. again is true if it was lost.
 func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) error) (again bool, err error) {
 	j := t.c.beginJob(ctx, formLead, t)
-	t.endEarly()
-	asking, stop := context.WithTimeout(ctx, t.end().sub(t.c.now())/2) // the rest is for fn
+	t.applyExpiryMargin()
+	asking, stop := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2) // the rest is for fn
 	if err := t.startExtending(asking); err != nil && !errors.Is(err, ErrNoExtensions) {
 		t.c.log.Warn("ticketing: leadership lasts for one lease", "key", t.key, "reason", err)
 	}
@@ -55,16 +55,16 @@ func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) err
 		}
 		return fn(held, t)
 	})
-	if j.loss == nil || j.done.Load() || ctx.Err() != nil {
+	if j.loss == nil || j.mayHaveKept.Load() || ctx.Err() != nil {
 		return false, err
 	}
 	t.c.log.Warn("ticketing: no longer the leader", "key", t.key, "reason", j.loss)
 	return true, nil
 }
 
-// passes reports whether an acquire may end otherwise later.
-func passes(err error) bool {
-	if refusalsOf(err) > 0 || errors.Is(err, ErrNoExtensions) {
+// isRetryable reports whether an acquire may end otherwise later.
+func isRetryable(err error) bool {
+	if mismatchWeight(err) > 0 || errors.Is(err, ErrNoExtensions) {
 		return false
 	}
 	return ClassOf(err) != ClassNotExecuted || errors.Is(err, ErrTimeout)

@@ -15,10 +15,10 @@ type leaseContext struct {
 	parent context.Context
 	ticket *Ticket
 	next   *leaseContext // in the ticket's list, under its lock
-	made   atomic.Pointer[cancelable]
+	lazy   atomic.Pointer[cancelable]
 
-	moves    bool // the lease is extended: the context has no deadline, and polls at the end that the lease has by then
-	explains bool // the cause wraps ErrLeaseExpired, and says why
+	renews        bool // the lease is extended: the context has no deadline, and polls at the end that the lease has by then
+	detailedCause bool // the cause wraps ErrLeaseExpired, and says why
 }
 
 // cancelable is what a leaseContext is made of, when it is first used. Short work may never do that.
@@ -27,20 +27,20 @@ type cancelable struct {
 	cancel context.CancelCauseFunc
 }
 
-// unused stands for the cancelable of a context that was cancelled before its first use.
-var unused = &cancelable{}
+// cancelledBeforeUse stands for the cancelable of a context that was cancelled before its first use.
+var cancelledBeforeUse = &cancelable{}
 
 func (l *leaseContext) inner() *cancelable {
 	for {
-		old := l.made.Load()
-		if old != nil && old != unused {
+		old := l.lazy.Load()
+		if old != nil && old != cancelledBeforeUse {
 			return old
 		}
 		var c cancelable
-		if c.Context, c.cancel = context.WithCancelCause(l.parent); old == unused {
+		if c.Context, c.cancel = context.WithCancelCause(l.parent); old == cancelledBeforeUse {
 			c.cancel(nil)
 		}
-		if l.made.CompareAndSwap(old, &c) {
+		if l.lazy.CompareAndSwap(old, &c) {
 			return &c
 		}
 		c.cancel(nil)
@@ -50,8 +50,8 @@ func (l *leaseContext) inner() *cancelable {
 func (l *leaseContext) Done() <-chan struct{}       { return l.inner().Done() }
 func (l *leaseContext) Deadline() (time.Time, bool) { return l.inner().Deadline() }
 
-// enlist has the ticket end the context if it is lost.
-func (l *leaseContext) enlist() {
+// register has the ticket end the context if it is lost.
+func (l *leaseContext) register() {
 	t := l.ticket
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -59,7 +59,7 @@ func (l *leaseContext) enlist() {
 }
 
 func (l *leaseContext) cancel() {
-	if !l.made.CompareAndSwap(nil, unused) {
+	if !l.lazy.CompareAndSwap(nil, cancelledBeforeUse) {
 		l.inner().cancel(nil)
 	}
 	t := l.ticket
@@ -74,14 +74,14 @@ func (l *leaseContext) cancel() {
 }
 
 func newLeaseContext(parent context.Context, t *Ticket) (context.Context, context.CancelFunc) {
-	l := &leaseContext{parent: parent, ticket: t, moves: t.maybeRenew()}
+	l := &leaseContext{parent: parent, ticket: t, renews: t.maybeRenew()}
 	stop := func() {}
-	if c := l.inner(); !l.moves {
+	if c := l.inner(); !l.renews {
 		c.Context, stop = context.WithDeadlineCause(c.Context, t.Deadline(), ErrLeaseExpired)
 	}
-	l.enlist()
-	timer := time.AfterFunc(l.pause(), l.poll)
-	if l.moves {
+	l.register()
+	timer := time.AfterFunc(l.pollDelay(), l.poll)
+	if l.renews {
 		_ = l.Err() // the lease may have ended
 	}
 	return l, func() {
@@ -93,7 +93,7 @@ func newLeaseContext(parent context.Context, t *Ticket) (context.Context, contex
 
 // end ends the context because of the lease. loss is nil if the ticket was released before.
 func (l *leaseContext) end(loss error) {
-	if l.explains && loss != nil {
+	if l.detailedCause && loss != nil {
 		l.inner().cancel(l.ticket.lossError(loss))
 	} else {
 		l.inner().cancel(ErrLeaseExpired)
@@ -102,7 +102,7 @@ func (l *leaseContext) end(loss error) {
 
 type leaseContextKey struct{}
 
-// Value finds the innermost leaseContext for heldAround.
+// Value finds the innermost leaseContext for heldByCaller.
 func (l *leaseContext) Value(key any) any {
 	if key == (leaseContextKey{}) {
 		return l
@@ -110,8 +110,8 @@ func (l *leaseContext) Value(key any) any {
 	return l.inner().Value(key)
 }
 
-// heldAround reports whether ctx derives from a ticket that an acquire would have to wait for (§8.3).
-func (c *Client) heldAround(ctx context.Context, keys string, limit uint16) bool {
+// heldByCaller reports whether ctx derives from a ticket that an acquire would have to wait for (§8.3).
+func (c *Client) heldByCaller(ctx context.Context, keys string, limit uint16) bool {
 	for {
 		l, ok := ctx.Value(leaseContextKey{}).(*leaseContext)
 		if !ok {
@@ -134,7 +134,7 @@ func (l *leaseContext) Err() error {
 		<-l.Done() // it is about to end, too
 	}
 	if l.inner().Err() == nil && !l.ticket.inLease() {
-		if deadline, _ := l.Deadline(); l.moves || time.Now().Before(deadline) {
+		if deadline, _ := l.Deadline(); l.renews || time.Now().Before(deadline) {
 			l.end(l.ticket.lost()) // there is no timer, or the machine was suspended
 		} else {
 			<-l.Done() // the timer is about to fire
@@ -148,12 +148,12 @@ func (l *leaseContext) poll() {
 	if l.Err() != nil {
 		return
 	}
-	time.AfterFunc(l.pause(), l.poll)
+	time.AfterFunc(l.pollDelay(), l.poll)
 }
 
-func (l *leaseContext) pause() time.Duration {
-	if l.moves {
-		return min(contextPoll, l.ticket.end().sub(l.ticket.c.now()))
+func (l *leaseContext) pollDelay() time.Duration {
+	if l.renews {
+		return min(contextPollInterval, l.ticket.expiry().sub(l.ticket.c.now()))
 	}
-	return contextPoll
+	return contextPollInterval
 }

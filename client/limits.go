@@ -26,55 +26,55 @@ const (
 
 // Instants that client-rules.md fixes.
 const (
-	// immediateLimit is the transport deadline of an attempt with wait 0 (§2.4).
-	immediateLimit = 5 * time.Second
-	// settleGrace is how long after a healthy server's verdict is due an
+	// immediateTimeout is the transport deadline of an attempt with wait 0 (§2.4).
+	immediateTimeout = 5 * time.Second
+	// replyGrace is how long after a healthy server's verdict is due an
 	// acquire still waits for it (§2.7).
-	settleGrace = 250 * time.Millisecond
-	// stallLimit is how late the keeper must be to conclude that the whole
+	replyGrace = 250 * time.Millisecond
+	// stallThreshold is how late the keeper must be to conclude that the whole
 	// process stood still: a suspended machine, no processor to be had. Verdicts
 	// that came in time may lie unread in the socket then, and the reader gets
-	// settleGrace once more to find them.
-	stallLimit = 50 * time.Millisecond
-	// releaseLimit is what a release has, reconnects and retries included (§3.1).
-	releaseLimit = 5 * time.Second
-	// drainLimit is how long a session whose Write failed is still read: what
+	// replyGrace once more to find them.
+	stallThreshold = 50 * time.Millisecond
+	// releaseTimeout is what a release has, reconnects and retries included (§3.1).
+	releaseTimeout = 5 * time.Second
+	// drainTimeout is how long a session whose Write failed is still read: what
 	// the server said before may be in the socket, and may say that nothing was
 	// executed. A connection that is really broken ends at once.
-	drainLimit = 20 * time.Millisecond
-	// lingerLimit is how long a session that was left is still read at least (§2.7). A server
+	drainTimeout = 20 * time.Millisecond
+	// minLinger is how long a session that was left is still read at least (§2.7). A server
 	// closes it within a round trip. After a loss of packets, TCP may need as long
 	// again as the loss has lasted.
-	lingerLimit = 30 * time.Second
-	// repeatAfter is how long a release waits for its answer before it is sent
+	minLinger = 30 * time.Second
+	// resendAfter is how long a release waits for its answer before it is sent
 	// again over another connection (§3.4); then twice that.
-	repeatAfter = time.Second
+	resendAfter = time.Second
 	// pingAfter is how long a request waits before the server is asked for a sign of life. While it
 	// gives one, the request is slow and not lost, and is not sent again.
-	pingAfter = repeatAfter / 2
-	// explainLimit is how long a wait that has failed goes on, to learn whether its cancels were
+	pingAfter = resendAfter / 2
+	// diagnosisTimeout is how long a wait that has failed goes on, to learn whether its cancels were
 	// executed or who holds the key.
-	explainLimit = time.Second
-	// storeLimit replaces repeatAfter for a lease above maxLease, which the server writes to disk first.
-	storeLimit = 5 * time.Second
+	diagnosisTimeout = time.Second
+	// storeTimeout replaces resendAfter for a lease above maxLease, which the server writes to disk first.
+	storeTimeout = 5 * time.Second
 	// closeGrace is how long Close waits for grants that are on their way and for
 	// the answers to releases: some round trips, also over a slow line.
 	closeGrace = time.Second
-	// leadMargin is the most by which a lead ends before another one can begin.
-	leadMargin = 500 * time.Millisecond
-	// contextPoll is how often the context of a ticket is compared with the clock
+	// maxExpiryMargin is the most by which a lead ends before another one can begin.
+	maxExpiryMargin = 500 * time.Millisecond
+	// contextPollInterval is how often the context of a ticket is compared with the clock
 	// that goes on while the machine is suspended.
-	contextPoll = time.Second
+	contextPollInterval = time.Second
 	// suspensionMin is the shortest suspension that counts. Machines take longer
 	// to suspend and resume.
 	suspensionMin = 10 * time.Millisecond
-	// lookInterval is how often a session on which calls wait is looked at, and
-	// silentLooks after how many looks without a byte a probe is sent, and after how
+	// silenceCheckInterval is how often a session on which calls wait is looked at, and
+	// maxSilentChecks after how many looks without a byte a probe is sent, and after how
 	// many more the server hangs (§2.12).
-	lookInterval = time.Second
-	silentLooks  = 5
+	silenceCheckInterval = time.Second
+	maxSilentChecks      = 5
 	// outlastsHang is the shortest wait that has time for another attempt after that.
-	outlastsHang = 2*silentLooks*lookInterval + immediateLimit
+	outlastsHang = 2*maxSilentChecks*silenceCheckInterval + immediateTimeout
 	// probeSpacing is the time between two probes of one connection when many calls
 	// wait, so far as their leases allow it (§2.11).
 	probeSpacing = time.Millisecond
@@ -122,19 +122,19 @@ const (
 
 // Connecting.
 const (
-	// connectLimit bounds the dial and the TLS handshake. With several
+	// connectTimeout bounds the dial and the TLS handshake. With several
 	// addresses it is shorter, so that a host that is gone does not use up the
 	// 5 s of an immediate attempt.
-	connectLimit     = 5 * time.Second
-	connectLimitMany = 2 * time.Second
-	// greetingLimit bounds the wait for the server's greeting. A server sends it
+	connectTimeout        = 5 * time.Second
+	clusterConnectTimeout = 2 * time.Second
+	// greetingTimeout bounds the wait for the server's greeting. A server sends it
 	// as soon as it has accepted.
-	greetingLimit = 3 * time.Second
-	// helloLimit bounds the wait for the answer to a hello, if a call depends on it.
-	helloLimit = 3 * time.Second
-	// greetingPause is how long a client without TLS waits for the greeting before
+	greetingTimeout = 3 * time.Second
+	// helloTimeout bounds the wait for the answer to a hello, if a call depends on it.
+	helloTimeout = 3 * time.Second
+	// tlsNudgeDelay is how long a client without TLS waits for the greeting before
 	// it finds out whether the server speaks TLS.
-	greetingPause = 250 * time.Millisecond
+	tlsNudgeDelay = 250 * time.Millisecond
 
 	// pollInterval is the pause between two rounds of polls, and how long one is awaited before the next
 	// address is asked (§2.13).
@@ -153,11 +153,11 @@ const (
 	// is being elected, and a long pause would be time lost.
 	backoffElection = 100 * time.Millisecond
 	electionRounds  = 30
-	// freeSteers is how many M or L in a row are followed at once: a cluster
+	// freeRedirects is how many M or L in a row are followed at once: a cluster
 	// that has just elected may need two. More are a ping-pong and back off.
-	freeSteers = 3
-	// refusalRounds is how often in a row every address must refuse what no
+	freeRedirects = 3
+	// mismatchRounds is how often in a row every address must refuse what no
 	// waiting changes (secret, certificate, plaintext against TLS) before the
 	// waiting calls fail. A secret being rotated passes within it.
-	refusalRounds = 6
+	mismatchRounds = 6
 )

@@ -16,7 +16,7 @@ func (t *Ticket) lost() error {
 	t.mu.Lock()
 	loss, unreleased := t.loss, t.state < ticketReleasing
 	t.mu.Unlock()
-	if loss == nil && unreleased && t.c.readNow() >= t.end() {
+	if loss == nil && unreleased && t.c.readNow() >= t.expiry() {
 		return t.lose(t.expiryCause())
 	}
 	return loss
@@ -30,7 +30,7 @@ func (t *Ticket) lose(cause error) error {
 		return t.loss
 	}
 	t.loss = cause
-	t.ends.Store(int64(min(t.end(), t.c.now())))
+	t.expiresAt.Store(int64(min(t.expiry(), t.c.now())))
 	t.pauseRenewalsLocked()
 	var contexts []*leaseContext
 	for l := t.contexts; l != nil; l = l.next {
@@ -86,22 +86,22 @@ func (t *Ticket) expiryCause() error {
 // nothing is known to be wrong. The error is for messages: match ErrLeaseExpired and the errors of calls instead.
 func (t *Ticket) RenewalErr() error {
 	t.mu.Lock()
-	loss, trouble, renewing := t.loss, t.trouble, t.renews && t.state == ticketHeld
+	loss, renewalErr, renewing := t.loss, t.renewalErr, t.renews && t.state == ticketHeld
 	t.mu.Unlock()
 	switch {
 	case loss != nil || !renewing:
 		return loss
 	case t.AtMaxHold():
-		most, _ := t.c.knownMaxHold()
-		return maxHoldReached(most)
+		maxHold, _ := t.c.knownMaxHold()
+		return maxHoldReached(maxHold)
 	case t.c.untilClose.Err() != nil:
 		return ErrClosed
 	}
 	if outage := t.c.Unavailable(); outage != nil {
 		return outage
 	}
-	if trouble == nil && t.end().sub(t.c.now()) < t.lease/3 { // a renewal is long overdue
+	if renewalErr == nil && t.expiry().sub(t.c.now()) < t.lease/3 { // a renewal is long overdue
 		return errNoRenewal
 	}
-	return trouble
+	return renewalErr
 }

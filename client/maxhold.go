@@ -24,65 +24,65 @@ func (e *MaxHoldError) Error() string {
 // Is matches ErrNoExtensions.
 func (e *MaxHoldError) Is(target error) bool { return target == ErrNoExtensions }
 
-// anyHold is the need of a call that any MAX_HOLD but 0 satisfies.
-const anyHold time.Duration = 1
+// anyMaxHold is the need of a call that any MAX_HOLD but 0 satisfies.
+const anyMaxHold time.Duration = 1
 
-// errAskMaxHold returns a call to its caller, who calls MaxHold and submits it again.
-var errAskMaxHold = errors.New("the server's MAX_HOLD is not known")
+// errMaxHoldUnknown returns a call to its caller, who calls MaxHold and submits it again.
+var errMaxHoldUnknown = errors.New("the server's MAX_HOLD is not known")
 
 // noMaxHoldAnswer is the ErrUnavailable of a call that MaxHold has failed for.
 type noMaxHoldAnswer struct{ error }
 
 func (e noMaxHoldAnswer) Unwrap() []error { return []error{e.error, ErrUnavailable} }
 
-// neededHold returns the least MAX_HOLD that allows what the options ask for.
-func (t *terms) neededHold() time.Duration {
+// requiredMaxHold returns the least MAX_HOLD that allows what the options ask for.
+func (t *acquireParams) requiredMaxHold() time.Duration {
 	switch {
 	case t.keep > t.lease:
 		return t.keep
-	case t.extend || t.manner.hold:
-		return anyHold
+	case t.autoExtend || t.flags.isHold:
+		return anyMaxHold
 	}
 	return 0
 }
 
 // checkMaxHold refuses a call that the server's MAX_HOLD does not allow, before it is sent.
 func (s *session) checkMaxHold(k *call) error {
-	if k.needsHold == 0 {
+	if k.minMaxHold == 0 {
 		return nil
 	}
-	most := s.maxHold
+	maxHold := s.maxHold
 	if s.level.Load() == levelBasic {
 		var known bool
-		if most, known = s.c.knownMaxHold(); !k.askedHold && (!known || s.c.maxHoldStale.Load()) {
-			return errAskMaxHold
+		if maxHold, known = s.c.knownMaxHold(); !k.queriedMaxHold && (!known || s.c.maxHoldStale.Load()) {
+			return errMaxHoldUnknown
 		}
 	}
 	switch {
-	case most >= k.needsHold:
+	case maxHold >= k.minMaxHold:
 		return nil
-	case k.needsHold == anyHold, most == 0 && k.manner.hold:
+	case k.minMaxHold == anyMaxHold, maxHold == 0 && k.flags.isHold:
 		return ErrNoExtensions
 	}
-	return &MaxHoldError{k.needsHold, max(most, time.Duration(k.lease)*time.Second)}
+	return &MaxHoldError{k.minMaxHold, max(maxHold, time.Duration(k.leaseSeconds)*time.Second)}
 }
 
 // firstLease returns the seconds that an acquire asks for (§8.5). MAX_HOLD must have room for the
 // extension that follows a short lease.
 func (s *session) firstLease(k *call) uint8 {
-	if k.manner.shortLease && s.maxHold >= time.Duration(k.lease)*time.Second+shortLease {
+	if k.flags.shortLease && s.maxHold >= time.Duration(k.leaseSeconds)*time.Second+shortLease {
 		return uint8(shortLease / time.Second)
 	}
-	return k.lease
+	return k.leaseSeconds
 }
 
 // AtMaxHold reports whether an extended lease has reached the server's MAX_HOLD, which ends it.
 func (t *Ticket) AtMaxHold() bool {
 	t.mu.Lock()
-	extended := t.extension != nil
+	extended := t.renewer != nil
 	t.mu.Unlock()
-	most, _ := t.c.knownMaxHold()
-	return extended && t.end().add(t.margin+time.Second) >= t.granted.add(most)
+	maxHold, _ := t.c.knownMaxHold()
+	return extended && t.expiry().add(t.margin+time.Second) >= t.grantedAfter.add(maxHold)
 }
 
 // maxHoldReason returns an error that names MAX_HOLD if that has ended the lease, and else nil.
@@ -90,8 +90,8 @@ func (t *Ticket) maxHoldReason() error {
 	if t.inLease() || !t.AtMaxHold() {
 		return nil
 	}
-	most, _ := t.c.knownMaxHold()
-	return maxHoldReached(most)
+	maxHold, _ := t.c.knownMaxHold()
+	return maxHoldReached(maxHold)
 }
 
 type maxHoldReached time.Duration
@@ -102,14 +102,14 @@ func (e maxHoldReached) Error() string {
 
 // lastMaxHold is MaxHold without a question if a hello has told it. The next hello corrects it.
 func (c *Client) lastMaxHold(ctx context.Context) (time.Duration, error) {
-	if most, _ := c.knownMaxHold(); c.level.Load() >= levelExtended {
-		return most, nil
+	if maxHold, _ := c.knownMaxHold(); c.level.Load() >= levelExtended {
+		return maxHold, nil
 	}
 	return c.MaxHold(ctx)
 }
 
-func (c *Client) learned(most time.Duration) {
-	c.maxHold.Store(int64(cmp.Or(most, noMaxHold)))
+func (c *Client) setMaxHold(maxHold time.Duration) {
+	c.maxHold.Store(int64(cmp.Or(maxHold, noMaxHold)))
 	c.maxHoldStale.Store(false)
 }
 
@@ -119,27 +119,27 @@ func (c *Client) learned(most time.Duration) {
 // (§5.1), for 5 s at most, and
 // again after the server may have been restarted.
 func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
-	if most, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
-		return most, nil
+	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
+		return maxHold, nil
 	}
 	if c.untilClose.Err() != nil {
 		return 0, ErrClosed
 	}
-	asking, cancel := context.WithTimeout(ctx, releaseLimit)
+	asking, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.untilClose, cancel)()
 	err := errNoAnswer
 	select {
-	case c.asking <- struct{}{}:
-		var most time.Duration
-		most, err = c.learnMaxHold(asking)
-		<-c.asking
+	case c.maxHoldQuery <- struct{}{}:
+		var maxHold time.Duration
+		maxHold, err = c.learnMaxHold(asking)
+		<-c.maxHoldQuery
 		if err == nil {
-			return most, nil
+			return maxHold, nil
 		}
 	case <-asking.Done():
 	}
-	most, known := c.knownMaxHold()
+	maxHold, known := c.knownMaxHold()
 	switch {
 	case c.untilClose.Err() != nil:
 		return 0, ErrClosed
@@ -147,44 +147,44 @@ func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 		if ctx.Err() == nil {
 			c.maxHoldStale.Store(false) // the next connection is a reason to ask again
 		}
-		return most, nil
+		return maxHold, nil
 	case ctx.Err() != nil:
 		return 0, causeOf(ctx)
 	}
 	return 0, fmt.Errorf("the server did not report its MAX_HOLD: %w", err)
 }
 
-func (c *Client) knownMaxHold() (most time.Duration, known bool) {
-	most = time.Duration(c.maxHold.Load())
-	return max(0, most), most != 0
+func (c *Client) knownMaxHold() (maxHold time.Duration, known bool) {
+	maxHold = time.Duration(c.maxHold.Load())
+	return max(0, maxHold), maxHold != 0
 }
 
 // learnMaxHold asks one server after the other until ctx ends, unless another caller has
 // the answer by now.
 func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
-	if most, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
-		return most, nil
+	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
+		return maxHold, nil
 	}
 	c.mu.Lock()
 	addr := c.route.target
 	c.mu.Unlock()
-	for place := slices.Index(c.cfg.Addrs, addr); ; {
-		most, next, err := c.askMaxHold(ctx, addr)
+	for index := slices.Index(c.cfg.Addrs, addr); ; {
+		maxHold, next, err := c.queryMaxHold(ctx, addr)
 		if err == nil {
-			c.learned(most)
-			return most, nil
+			c.setMaxHold(maxHold)
+			return maxHold, nil
 		}
 		c.mu.Lock()
 		switch next {
 		case "":
-			err = c.dialer.handleMissLocked(addr, err)
+			err = c.dialer.handleFailureLocked(addr, err)
 		case addr:
 			c.dialer.restoreOrderLocked(addr)
 		}
 		c.mu.Unlock()
 		if addr = next; next == "" {
-			place = (place + 1) % len(c.cfg.Addrs)
-			addr = c.cfg.Addrs[place]
+			index = (index + 1) % len(c.cfg.Addrs)
+			addr = c.cfg.Addrs[index]
 		}
 		select {
 		case <-time.After(backoffElection):
@@ -194,15 +194,15 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 	}
 }
 
-// askMaxHold asks one server. next is where the leader is, if that server says so.
-func (c *Client) askMaxHold(ctx context.Context, addr string) (most time.Duration, next string, err error) {
+// queryMaxHold asks one server. next is where the leader is, if that server says so.
+func (c *Client) queryMaxHold(ctx context.Context, addr string) (maxHold time.Duration, next string, err error) {
 	s, err := c.open(ctx, addr, c.timeoutsFor(addr, false))
 	if err != nil {
 		return 0, "", err
 	}
 	defer s.raw.Close()
 	defer context.AfterFunc(ctx, func() { s.raw.Close() })()
-	_ = s.conn.SetDeadline(time.Now().Add(greetingLimit)) // a connection without deadlines is broken, and its Read ends too
+	_ = s.conn.SetDeadline(time.Now().Add(greetingTimeout)) // a connection without deadlines is broken, and its Read ends too
 	if _, err := s.conn.Write(codec.AppendExtend(nil, 0, 0, "max-hold")); err != nil {
 		return 0, "", brokenError(addr, err)
 	}

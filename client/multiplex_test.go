@@ -175,12 +175,12 @@ func TestClient_4_RepliesInAnyOrder(t *testing.T) {
 		if err := r.c.Release(r.ctx, "e", 5); err != nil {
 			t.Fatal(err)
 		}
-		if res := settled(t, calls[0]); res.err != nil || res.ticket.Token() != 3 || res.ticket.Key() != "a" {
+		if res := resultNow(t, calls[0]); res.err != nil || res.ticket.Token() != 3 || res.ticket.Key() != "a" {
 			t.Fatal(res)
 		}
-		wantError(t, settled(t, calls[1]).err, client.ErrTimeout, client.ClassNotGranted)
-		wantError(t, settled(t, calls[2]).err, client.ErrBusy, client.ClassNotGranted)
-		if res := settled(t, calls[3]); res.err != nil || res.ticket.Token() != 9 {
+		wantError(t, resultNow(t, calls[1]).err, client.ErrTimeout, client.ClassNotGranted)
+		wantError(t, resultNow(t, calls[2]).err, client.ErrBusy, client.ClassNotGranted)
+		if res := resultNow(t, calls[3]); res.err != nil || res.ticket.Token() != 9 {
 			t.Fatal(res)
 		}
 	})

@@ -93,32 +93,32 @@ func NameHolder() Option { return Option{field: optionNameHolder} }
 // only that long. Hold and Lead always do it.
 func ShortFirstLease() Option { return Option{field: optionShortLease} }
 
-// manner is how a caller waits.
-type manner struct {
-	hold       bool // the call is Hold
+// acquireFlags is how a caller waits.
+type acquireFlags struct {
+	isHold     bool // the call is Hold
 	survives   bool // an indeterminate attempt is followed by another
 	mixLimits  bool
 	nameHolder bool
 	shortLease bool
 }
 
-// terms are the inputs of one acquire after §1.
-type terms struct {
-	wait   time.Duration // whole seconds
-	lease  time.Duration // whole seconds, 1..250
-	keep   time.Duration // 0: the key is released after the work
-	extend bool
-	slots  int    // 0: the key itself
-	limit  uint16 // holders at a time
-	name   string
-	manner manner
+// acquireParams are the inputs of one acquire after §1.
+type acquireParams struct {
+	wait       time.Duration // whole seconds
+	lease      time.Duration // whole seconds, 1..250
+	keep       time.Duration // 0: the key is released after the work
+	autoExtend bool
+	slots      int    // 0: the key itself
+	limit      uint16 // holders at a time
+	holderName string
+	flags      acquireFlags
 
 	limitGiven bool
 }
 
-// settleTerms carries out §1.
-func settleTerms(key string, budget time.Duration, opts []Option, m manner) (terms, error) {
-	t := terms{wait: defaultWait, lease: defaultLease, limit: 1, manner: m}
+// validateParams carries out §1.
+func validateParams(key string, budget time.Duration, opts []Option, m acquireFlags) (acquireParams, error) {
+	t := acquireParams{wait: defaultWait, lease: defaultLease, limit: 1, flags: m}
 	waitGiven, longest, limited, shared := false, maxWait, false, false
 	for _, o := range opts {
 		switch o.field {
@@ -134,22 +134,22 @@ func settleTerms(key string, budget time.Duration, opts []Option, m manner) (ter
 		case optionShared:
 			t.limit, shared = codec.LimitShared, true
 		case optionName:
-			t.name = o.text
-			if err := checkName(t.name); err != nil {
+			t.holderName = o.text
+			if err := checkName(t.holderName); err != nil {
 				return t, err
 			}
 		case optionMixLimits:
-			t.manner.mixLimits = true
+			t.flags.mixLimits = true
 		case optionNameHolder:
-			t.manner.nameHolder = true
+			t.flags.nameHolder = true
 		case optionShortLease:
-			t.manner.shortLease = true
+			t.flags.shortLease = true
 		case optionSurvive:
-			t.manner.survives = true
+			t.flags.survives = true
 		case optionLease:
 			t.lease = o.value
 		case optionExtend:
-			t.extend = true
+			t.autoExtend = true
 		case optionKeep:
 			t.keep = o.value
 		case optionSlots:
@@ -165,19 +165,19 @@ func settleTerms(key string, budget time.Duration, opts []Option, m manner) (ter
 	if !waitGiven && t.keep > 0 {
 		t.wait = min(t.wait, (t.keep / 3).Truncate(time.Second))
 	}
-	if m.hold {
+	if m.isHold {
 		longest = maxLongWait
 	}
 	semaphore := limited && t.limit > 1
 	t.limitGiven = limited || shared
-	t.manner.survives = t.manner.survives || longest == maxLongWait
-	t.manner.mixLimits = t.manner.mixLimits && semaphore
-	t.manner.nameHolder = t.manner.nameHolder || semaphore && t.wait > 0
-	return t.checked(key, budget, longest)
+	t.flags.survives = t.flags.survives || longest == maxLongWait
+	t.flags.mixLimits = t.flags.mixLimits && semaphore
+	t.flags.nameHolder = t.flags.nameHolder || semaphore && t.wait > 0
+	return t.withRoundedDurations(key, budget, longest)
 }
 
-// checked returns the terms with their durations in range and rounded.
-func (t terms) checked(key string, budget, longestWait time.Duration) (terms, error) {
+// withRoundedDurations returns the terms with their durations in range and rounded.
+func (t acquireParams) withRoundedDurations(key string, budget, longestWait time.Duration) (acquireParams, error) {
 	if t.wait < 0 || t.wait > longestWait {
 		return t, &UnsupportedDurationError{Field: "wait", Value: t.wait, Min: 0, Max: longestWait}
 	}
@@ -187,7 +187,7 @@ func (t terms) checked(key string, budget, longestWait time.Duration) (terms, er
 	if t.keep < 0 || t.keep > maxKeep {
 		return t, &UnsupportedDurationError{Field: "keep", Value: t.keep, Min: 0, Max: maxKeep}
 	}
-	if !t.manner.hold {
+	if !t.flags.isHold {
 		t.lease = max(t.lease, min(t.keep, maxLease))
 	}
 	if budget < 0 || budget > maxLease {

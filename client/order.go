@@ -16,42 +16,42 @@ type holdID struct {
 	keys  string
 }
 
-// turn is the place of an extension among those of its hold. It is over when no copy of that
+// extensionSeq is the place of an extension among those of its hold. It is over when no copy of that
 // extension, or of an earlier one, can execute any more.
-type turn struct {
+type extensionSeq struct {
 	hold holdID
-	refs int   // its call, its unanswered copies, and the turn before it
-	next *turn // nil: it is the last
-	over chan struct{}
+	refs int           // its call, its unanswered copies, and the turn before it
+	next *extensionSeq // nil: it is the last
+	done chan struct{}
 }
 
-// turns has the last turn of each hold. Its lock may be taken under any other.
-type turns struct {
+// extensionSeqs has the last turn of each hold. Its lock may be taken under any other.
+type extensionSeqs struct {
 	mu   sync.Mutex
-	last map[holdID]*turn
+	last map[holdID]*extensionSeq
 }
 
 // begin returns a new turn with one reference, and the turn before it or nil.
-func (all *turns) begin(hold holdID) (own, before *turn) {
+func (all *extensionSeqs) begin(hold holdID) (seq, before *extensionSeq) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	own = &turn{hold: hold, refs: 1, over: make(chan struct{})}
+	seq = &extensionSeq{hold: hold, refs: 1, done: make(chan struct{})}
 	if before = all.last[hold]; before != nil {
-		before.next = own
-		own.refs++
+		before.next = seq
+		seq.refs++
 	}
-	all.last[hold] = own
-	return own, before
+	all.last[hold] = seq
+	return seq, before
 }
 
-func (all *turns) ref(t *turn) *turn {
+func (all *extensionSeqs) ref(t *extensionSeq) *extensionSeq {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	t.refs++
 	return t
 }
 
-func (all *turns) unref(t *turn) {
+func (all *extensionSeqs) unref(t *extensionSeq) {
 	if t == nil {
 		return
 	}
@@ -61,28 +61,28 @@ func (all *turns) unref(t *turn) {
 		if t.refs--; t.refs > 0 {
 			return
 		}
-		close(t.over)
+		close(t.done)
 		if t.next == nil {
 			delete(all.last, t.hold)
 		}
 	}
 }
 
-// awaitTurn reports whether t, which may be nil, is over by the deadline. While it waits, the
+// awaitSeq reports whether t, which may be nil, is over by the deadline. While it waits, the
 // client tries again to fence the connections whose takeover was refused.
-func (c *Client) awaitTurn(ctx context.Context, t *turn, deadline instant) bool {
-	if t == nil || isClosed(t.over) {
+func (c *Client) awaitSeq(ctx context.Context, t *extensionSeq, deadline instant) bool {
+	if t == nil || isClosed(t.done) {
 		return true
 	}
-	c.addTurnWaiters(1)
-	defer c.addTurnWaiters(-1)
-	return c.awaitClosed(ctx, t.over, deadline)
+	c.addSeqWaiters(1)
+	defer c.addSeqWaiters(-1)
+	return c.awaitClosed(ctx, t.done, deadline)
 }
 
-func (c *Client) addTurnWaiters(n int) {
+func (c *Client) addSeqWaiters(n int) {
 	c.mu.Lock()
-	c.turnWaiters += n
-	dial := n > 0 && c.toFenceLocked() != nil && c.claimDialLocked()
+	c.seqWaiters += n
+	dial := n > 0 && c.nextTakeoverLocked() != nil && c.claimDialLocked()
 	c.mu.Unlock()
 	c.wake(nil, dial)
 }

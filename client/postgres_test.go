@@ -62,7 +62,7 @@ func TestClient_4_FencingOrdersTransactions(t *testing.T) {
 	docs := readFencingSQL(t)
 	pg := servertest.StartPostgres(t)
 	runSQL(t, pg.Psql(), docs.once)
-	check := func(token string) string { return fill(docs.check, token) }
+	check := func(token string) string { return asValue(docs.check, token) }
 	blocked := func() {
 		t.Helper()
 		for range 1000 {
@@ -109,9 +109,9 @@ func TestClient_4_FencingLosesNoUpdate(t *testing.T) {
 		t.Fatalf("the page does not put the fence first:\n%s", docs.check)
 	}
 	older, newer := begin(t, pg), begin(t, pg)
-	older.ask(fill(docs.check, "1"))
+	older.ask(asValue(docs.check, "1"))
 	older.ask(sell(older.ask(read)))
-	newer.tell(fill(docs.check, "2")) // waits for the older one's commit
+	newer.tell(asValue(docs.check, "2")) // waits for the older one's commit
 	seen := make(chan string)
 	go func() { seen <- newer.ask("\\echo read\n" + read) }()
 	older.ask("COMMIT;")
@@ -123,10 +123,10 @@ func TestClient_4_FencingLosesNoUpdate(t *testing.T) {
 
 	// A single row. Each statement is a transaction of its own.
 	write := func(token, seen string) bool {
-		update := strings.Replace(fill(docs.update, token), "balance - 10", strings.Fields(seen)[0]+" - 1", 1)
+		update := strings.Replace(asValue(docs.update, token), "balance - 10", strings.Fields(seen)[0]+" - 1", 1)
 		return strings.Contains(runSQL(t, pg.Psql(), update), "UPDATE 1")
 	}
-	first, second := runSQL(t, pg.Psql(), fill(docs.read, "3")), runSQL(t, pg.Psql(), fill(docs.read, "4"))
+	first, second := runSQL(t, pg.Psql(), asValue(docs.read, "3")), runSQL(t, pg.Psql(), asValue(docs.read, "4"))
 	if stale, fresh := write("3", first), write("4", second); stale || !fresh || balance() != "97" {
 		t.Errorf("accepted: the older sale %v, the newer one %v; %s of 98 are left", stale, fresh, balance())
 	}

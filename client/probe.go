@@ -10,7 +10,7 @@ import (
 // always N, proves that none of them had been granted when the probe was sent:
 // the answers for one key keep their order on a connection (§2.11).
 type probe struct {
-	sent   instant  // 0: not yet
+	sentAt instant  // 0: not yet
 	owners []uint64 // of the attempts that it is for
 }
 
@@ -18,7 +18,7 @@ type probe struct {
 // counts from the last one that was answered, so it costs the caller as much.
 func (s *session) probeInterval(leaseSeconds uint8) time.Duration {
 	lease := time.Duration(leaseSeconds) * time.Second
-	return min(max(lease/10, time.Duration(s.live)*probeSpacing), lease/3)
+	return min(max(lease/10, time.Duration(s.active)*probeSpacing), lease/3)
 }
 
 // maybeProbe has a probe sent for a flying acquire when it is time, or nearly so:
@@ -35,7 +35,7 @@ func (s *session) maybeProbe(k *call, now instant) instant {
 		s.probes[k.key] = p
 		s.toProbe = append(s.toProbe, k.key)
 	}
-	if p.sent != 0 { // under way for others
+	if p.sentAt != 0 { // under way for others
 		k.probeAt = now.add(interval)
 		return k.probeAt
 	}
@@ -51,7 +51,7 @@ func (s *session) encodeProbes(now instant, out []byte) []byte {
 	}
 	n := min(len(s.toProbe), batchFrames)
 	for _, key := range s.toProbe[:n] {
-		s.probes[key].sent = now
+		s.probes[key].sentAt = now
 		out = codec.AppendRelease(out, 0, key)
 	}
 	s.toProbe = append(s.toProbe[:0], s.toProbe[n:]...)
@@ -65,15 +65,15 @@ func (s *session) encodeProbes(now instant, out []byte) []byte {
 // and reports false when there was none.
 func (s *session) matchProbe(key []byte) (next instant, ok bool) {
 	p := s.probes[string(key)]
-	if p == nil || p.sent == 0 {
+	if p == nil || p.sentAt == 0 {
 		return never, false
 	}
 	delete(s.probes, string(key))
 	next = never
 	for _, owner := range p.owners {
 		if k := s.acquires[owner]; k != nil {
-			k.since = max(k.since, p.sent)
-			k.probeAt = p.sent.add(s.probeInterval(k.firstLease))
+			k.since = max(k.since, p.sentAt)
+			k.probeAt = p.sentAt.add(s.probeInterval(k.firstLease))
 			next = min(next, k.probeAt)
 		}
 	}

@@ -4,11 +4,11 @@ package client
 // Releases go first: they free keys. Calls whose caller has left stay until
 // they are taken or make up half of the queue.
 type queue struct {
-	releases fifo // compensations too
-	cancels  fifo
-	acquires fifo
-	dropped  int     // at most this many entries are callDropped
-	next     instant // no entry's deadline is earlier; never when empty
+	releases     fifo // compensations too
+	cancels      fifo
+	acquires     fifo
+	dropped      int     // at most this many entries are callDropped
+	nextDeadline instant // no entry's deadline is earlier; never when empty
 
 	holdCancels bool // they could overtake their acquires (channels.go)
 	urgent      bool // releases may hold an extension, which must not wait to share a Write
@@ -16,9 +16,9 @@ type queue struct {
 
 func (q *queue) len() int { return q.releases.len() + q.cancels.len() + q.acquires.len() }
 
-func (q *queue) lines() [3]*fifo { return [...]*fifo{&q.releases, &q.cancels, &q.acquires} }
+func (q *queue) fifos() [3]*fifo { return [...]*fifo{&q.releases, &q.cancels, &q.acquires} }
 
-func (q *queue) lineOf(k *call) *fifo {
+func (q *queue) fifoOf(k *call) *fifo {
 	switch k.kind {
 	case kindAcquire:
 		return &q.acquires
@@ -29,22 +29,22 @@ func (q *queue) lineOf(k *call) *fifo {
 }
 
 func (q *queue) push(k *call) {
-	q.lineOf(k).push(k)
-	q.next = min(q.next, k.deadline)
+	q.fifoOf(k).push(k)
+	q.nextDeadline = min(q.nextDeadline, k.deadline)
 	q.urgent = q.urgent || k.kind == kindExtend
 }
 
 // pushFront puts calls that were taken before back, in their order.
 func (q *queue) pushFront(calls []*call) {
-	for _, line := range q.lines() {
+	for _, list := range q.fifos() {
 		var own []*call
 		for _, k := range calls {
-			if q.lineOf(k) == line {
-				own, q.next = append(own, k), min(q.next, k.deadline)
+			if q.fifoOf(k) == list {
+				own, q.nextDeadline = append(own, k), min(q.nextDeadline, k.deadline)
 				q.urgent = q.urgent || k.kind == kindExtend
 			}
 		}
-		line.pushFront(own)
+		list.pushFront(own)
 	}
 }
 
@@ -57,19 +57,19 @@ func (q *queue) take(batch []*call, n int) []*call {
 	}
 	batch = q.acquires.take(batch, n-len(batch))
 	if q.len() == 0 {
-		q.dropped, q.next = 0, never
+		q.dropped, q.nextDeadline = 0, never
 	}
 	return batch
 }
 
 // filter keeps the calls for which keep returns true, in order.
 func (q *queue) filter(keep func(*call) bool) {
-	q.next, q.dropped = never, 0
+	q.nextDeadline, q.dropped = never, 0
 	each := func(k *call) bool {
 		if !keep(k) {
 			return false
 		}
-		q.next = min(q.next, k.deadline)
+		q.nextDeadline = min(q.nextDeadline, k.deadline)
 		return true
 	}
 	q.releases.filter(each)

@@ -12,12 +12,12 @@ import (
 // inbox collects what one Read brought, so that no goroutine is woken under the
 // session's lock. Its slices are reused.
 type inbox struct {
-	settled []*call
-	unused  []grant // grants of abandoned owners, to be released
-	next    instant // when the keeper is to look at the session because of a probe
-	leader  string  // the last address that an L named; empty: none
-	greeted bool    // the level has become known
-	alive   bool    // a ping was answered
+	completed    []*call
+	unwanted     []grant // grants of abandoned owners, to be released
+	nextProbe    instant // when the keeper is to look at the session because of a probe
+	leader       string  // the last address that an L named; empty: none
+	negotiated   bool    // the level has become known
+	pingAnswered bool    // a ping was answered
 }
 
 type grant struct {
@@ -30,11 +30,11 @@ type input struct {
 	buf  []byte
 	r, w int // buf[r:w] is the beginning of a reply
 	box  inbox
-	end  ending // what reading has found
+	end  closeReason // what reading has found
 }
 
 // read is the reader's loop. It returns why the session ends.
-func (s *session) read() ending {
+func (s *session) read() closeReason {
 	s.input.buf = make([]byte, readBuffer)
 	for s.input.end.kind == endNone {
 		if err := s.readOnce(); err != nil {
@@ -72,18 +72,18 @@ func (s *session) readFailed(err error) {
 
 // handle takes the whole replies at the front of data. It returns how many
 // bytes they are, and why the session ends if it does.
-func (s *session) handle(data []byte, at instant, in *inbox) (used int, end ending) {
-	*in = inbox{settled: in.settled[:0], unused: in.unused[:0], next: never}
+func (s *session) handle(data []byte, at instant, in *inbox) (used int, end closeReason) {
+	*in = inbox{completed: in.completed[:0], unwanted: in.unwanted[:0], nextProbe: never}
 	var reply codec.Reply2
 	s.mu.Lock()
-	s.silence.looks, s.silence.heard = 0, at
+	s.silence.silentChecks, s.silence.lastReadAt = 0, at
 	for end.kind == endNone {
 		n, err := codec.ParseReply(data[used:], &reply.Reply)
 		if err != nil && s.level.Load() != levelBasic {
 			n, err = codec.ParseReply2(data[used:], &reply)
 		}
 		if err != nil {
-			end = ending{kind: endProtocol, err: fmt.Errorf("%s: %w", s.addr, err)}
+			end = closeReason{kind: endProtocol, err: fmt.Errorf("%s: %w", s.addr, err)}
 			break
 		}
 		if n == 0 {
@@ -92,34 +92,34 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 		used += n
 		end = s.match(&reply, at, in)
 	}
-	s.load.Store(int32(s.live))
-	if s.live+s.abandoned+s.strays == 0 {
-		s.direct.unanswered.Store(0)
+	s.load.Store(int32(s.active))
+	if s.active+s.abandoned+s.tombstones == 0 {
+		s.direct.unansweredBytes.Store(0)
 	}
-	proven := !s.proven && (len(in.settled)+len(in.unused) > 0 || in.alive)
-	s.proven = s.proven || proven
-	s.next = min(s.next, in.next)
+	responsive := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
+	s.responsive = s.responsive || responsive
+	s.nextDue = min(s.nextDue, in.nextProbe)
 	abandoned := s.abandoned > 0 && s.level.Load() < levelExtended // else they are cancelled
 	s.mu.Unlock()
-	if in.next != never {
-		s.c.watch(in.next)
+	if in.nextProbe != never {
+		s.c.scheduleSweep(in.nextProbe)
 	}
 
-	if in.greeted {
-		s.c.fenced(s)
+	if in.negotiated {
+		s.c.takeoverDone(s)
 		s.submitCancels()
 	}
-	if proven {
-		s.c.proved(s)
+	if responsive {
+		s.c.markResponsive(s)
 	}
-	for _, g := range in.unused {
+	for _, g := range in.unwanted {
 		s.c.compensate(g.key, g.token)
 	}
-	s.c.deliverAll(in.settled)
+	s.c.deliverAll(in.completed)
 	if in.leader != "" {
-		s.c.follow(s, in.leader)
+		s.c.handleLeaderHint(s, in.leader)
 	}
-	if s.retired.Load() && (end.kind != endNone || !s.c.readmit(s)) {
+	if s.retired.Load() && (end.kind != endNone || !s.c.maybeReinstate(s)) {
 		s.killIfIdle(errRetired)
 	} else if abandoned {
 		s.killIfIdle(errAbandoned)
@@ -130,7 +130,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end endi
 // match settles the call that a reply answers. What matches nothing is counted
 // and otherwise ignored: a grant that this client did not ask for may be another
 // client's, and must not be released.
-func (s *session) match(reply *codec.Reply2, at instant, in *inbox) ending {
+func (s *session) match(reply *codec.Reply2, at instant, in *inbox) closeReason {
 	switch reply.Op {
 	case codec.OpGranted, codec.OpTimeout, codec.OpBusy, codec.OpUnavailable, codec.OpUnsupported:
 		return s.matchAcquire(reply, at, in)
@@ -153,7 +153,7 @@ func (s *session) match(reply *codec.Reply2, at instant, in *inbox) ending {
 			if !ok {
 				s.unmatched(reply)
 			}
-			in.next = min(in.next, next)
+			in.nextProbe = min(in.nextProbe, next)
 			break
 		}
 		s.matchRelease(reply, at, in)
@@ -164,45 +164,45 @@ func (s *session) match(reply *codec.Reply2, at instant, in *inbox) ending {
 	case codec.OpError:
 		return s.errorReply(string(reply.Text))
 	}
-	return ending{}
+	return closeReason{}
 }
 
-func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) ending {
+func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) closeReason {
 	k := s.acquires[reply.Owner]
 	if k == nil {
 		s.unmatched(reply)
-		return ending{}
+		return closeReason{}
 	}
 	if k.key != string(reply.Text) {
-		return ending{kind: endProtocol, err: errWrongKey}
+		return closeReason{kind: endProtocol, err: errWrongKey}
 	}
 	delete(s.acquires, reply.Owner)
 	if k.state.Load() == callAbandoned {
 		s.abandoned--
 		if reply.Op == codec.OpGranted {
-			in.unused = append(in.unused, grant{k.key, reply.Token})
+			in.unwanted = append(in.unwanted, grant{k.key, reply.Token})
 		}
 		s.c.free(k)
-		return ending{}
+		return closeReason{}
 	}
-	s.live--
+	s.active--
 	switch reply.Op {
 	case codec.OpGranted:
 		k.token = reply.Token
-		k.settle(verdictGranted, nil)
+		k.complete(outcomeGranted, nil)
 	case codec.OpTimeout:
-		k.settle(verdictTimeout, nil)
+		k.complete(outcomeTimeout, nil)
 	case codec.OpBusy:
-		k.settle(verdictBusy, nil)
+		k.complete(outcomeBusy, nil)
 	case codec.OpUnavailable:
-		k.settle(verdictRefused, paused{})
+		k.complete(outcomeRefused, paused{})
 	case codec.OpUnsupported:
-		k.settle(verdictRefused, errOldMember)
+		k.complete(outcomeRefused, errOldMember)
 	case codec.OpRefused:
-		k.settle(verdictRefused, s.refusalError(reply.Refusal))
+		k.complete(outcomeRefused, s.refusalError(reply.Refusal))
 	}
-	in.settled = append(in.settled, k)
-	return ending{}
+	in.completed = append(in.completed, k)
+	return closeReason{}
 }
 
 // matchRelease settles a release. N in answer to one that was sent before says
@@ -216,35 +216,35 @@ func (s *session) matchRelease(reply *codec.Reply2, at instant, in *inbox) {
 	}
 	if k.state.Load() == callAbandoned {
 		if k.extends != nil && reply.Op == codec.OpExtended {
-			k.extends.renewed(k.since.add(time.Duration(k.seconds) * time.Second))
+			k.extends.raiseExpiry(k.since.add(time.Duration(k.seconds) * time.Second))
 		}
-		s.forgetStray(k)
+		s.freeTombstone(k)
 		return
 	}
-	s.live--
-	v, cause := verdictReleased, error(nil)
+	s.active--
+	v, cause := outcomeReleased, error(nil)
 	switch {
 	case reply.Op == codec.OpRefused && k.resent: // an earlier copy may have been executed
-		v, cause = verdictIndeterminate, s.refusalError(reply.Refusal)
+		v, cause = outcomeIndeterminate, s.refusalError(reply.Refusal)
 	case reply.Op == codec.OpRefused:
-		v, cause = verdictRefused, s.refusalError(reply.Refusal)
+		v, cause = outcomeRefused, s.refusalError(reply.Refusal)
 	case reply.Op == codec.OpInspected:
 		k.info = newKeyInfo(reply.Inspection)
 	case reply.Op == codec.OpExtended:
-		v = verdictExtended
-	case reply.Op == codec.OpNotHeld && !(k.resent && k.ticket != nil && at < k.ticket.end()):
-		v = verdictNotHeld
+		v = outcomeExtended
+	case reply.Op == codec.OpNotHeld && !(k.resent && k.ticket != nil && at < k.ticket.expiry()):
+		v = outcomeNotHeld
 	case reply.Op == codec.OpNotHeld:
-		v = verdictUnconfirmed
+		v = outcomeUnconfirmed
 	}
-	k.settle(v, cause)
-	in.settled = append(in.settled, k)
+	k.complete(v, cause)
+	in.completed = append(in.completed, k)
 }
 
 func (s *session) refusalError(why codec.Refusal) error {
 	switch why {
 	case codec.RefusalUnavailable:
-		return unstored{}
+		return notStored{}
 	case codec.RefusalMaxHold:
 		return errBeyondMaxHold
 	case codec.RefusalDenied:
@@ -259,16 +259,16 @@ func (s *session) unmatched(reply *codec.Reply2) {
 		"owner", reply.Owner, "key", string(reply.Text))
 }
 
-func (s *session) moved(leader string) ending {
-	return ending{kind: endMoved, addr: leader, err: fmt.Errorf("%s: the leader is at %q", s.addr, leader)}
+func (s *session) moved(leader string) closeReason {
+	return closeReason{kind: endMoved, addr: leader, err: fmt.Errorf("%s: the leader is at %q", s.addr, leader)}
 }
 
 // errorReply is E: what becomes of the unanswered depends on the reason (§2.5).
-func (s *session) errorReply(reason string) ending {
-	end := ending{kind: endProtocol, err: &ServerError{Reason: reason}}
+func (s *session) errorReply(reason string) closeReason {
+	end := closeReason{kind: endProtocol, err: &ServerError{Reason: reason}}
 	switch word, _ := codec.ParseReason(reason); word {
 	case codec.ReasonAuthFailed:
-		end.kind = endRefused
+		end.kind = endAuthFailed
 		s.c.secrets.handleRejected(s.secret)
 	case codec.ReasonNoLeader, codec.ReasonNotActive:
 		end.kind = endUnexecuted
@@ -277,7 +277,7 @@ func (s *session) errorReply(reason string) ending {
 }
 
 // broken is a Read that failed; inside says that a reply had begun.
-func (s *session) broken(err error, inside bool) ending {
+func (s *session) broken(err error, inside bool) closeReason {
 	s.mu.Lock()
 	writeErr := s.writeErr
 	s.mu.Unlock()
@@ -285,14 +285,14 @@ func (s *session) broken(err error, inside bool) ending {
 	case writeErr != nil:
 		err = writeErr
 	case inside && errors.Is(err, io.EOF):
-		return ending{kind: endBroken, err: fmt.Errorf("%s: %w", s.addr, errLastReply)}
+		return closeReason{kind: endBroken, err: fmt.Errorf("%s: %w", s.addr, errTruncatedReply)}
 	default:
 		err = brokenError(s.addr, err)
 	}
 	if s.level.Load() == levelUnknown {
 		err = withLimitHint(err)
 	}
-	return ending{kind: endBroken, err: err}
+	return closeReason{kind: endBroken, err: err}
 }
 
 // withLimitHint adds the likely cause of a connection that ends before its hellos are answered (§4).

@@ -12,34 +12,34 @@ import "slices"
 func (s *session) wasRefused() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.end.kind == endBroken && s.welcomed && !s.isGreeted()
+	return s.end.kind == endBroken && s.helloAnswered && !s.isNegotiated()
 }
 
-// isGreeted reports whether the hellos of s are answered.
-func (s *session) isGreeted() bool { return s.level.Load() != levelUnknown }
+// isNegotiated reports whether the hellos of s are answered.
+func (s *session) isNegotiated() bool { return s.level.Load() != levelUnknown }
 
 // handleRefusal follows the end of a refused session, before sessionEnded.
 func (c *Client) handleRefusal(refused *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hasSession := slices.ContainsFunc(c.live, (*session).isGreeted)
+	hasSession := slices.ContainsFunc(c.live, (*session).isNegotiated)
 	if !hasSession {
-		hasSession = c.resumeLocked(refused.addr)
+		hasSession = c.reuseSessionLocked(refused.addr)
 	}
 	if hasSession {
 		c.giveUpTakeoverLocked(refused)
 	}
 }
 
-// resumeLocked gives calls again to a withdrawn session with addr that is not silent, and reports whether there is one (§3.4).
-func (c *Client) resumeLocked(addr string) bool {
+// reuseSessionLocked gives calls again to a withdrawn session with addr that is not silent, and reports whether there is one (§3.4).
+func (c *Client) reuseSessionLocked(addr string) bool {
 	for s := range c.all {
-		isUsable := s.addr == addr && s.isGreeted() && s.silentAt == 0
-		if isUsable && c.mayReturnLocked(s) {
+		isUsable := s.addr == addr && s.isNegotiated() && s.silentGeneration == 0
+		if isUsable && c.mayReinstateLocked(s) {
 			for other := range c.all {
-				other.silentAt = 0 // it would come back beside s, and both would stay
+				other.silentGeneration = 0 // it would come back beside s, and both would stay
 			}
-			c.returnToLocked(s)
+			c.reinstateLocked(s)
 			s.wakeWriter()
 			return true
 		}
@@ -53,15 +53,15 @@ func (c *Client) resumeLocked(addr string) bool {
 // A connection that breaks between the hellos looks like a refusal. A cancel that then overtakes its acquire
 // blocks a key for one lease. A late extension could give a key two holders, so turns go on waiting.
 func (c *Client) giveUpTakeoverLocked(refused *session) {
-	var others, withTurns []*unfenced
-	for _, u := range c.unfenced {
-		if !u.precedes(refused) {
+	var others, withSeqs []*staleConn
+	for _, u := range c.staleConns {
+		if !u.isTakenOverBy(refused) {
 			others = append(others, u)
-		} else if len(u.turns) > 0 {
+		} else if len(u.seqs) > 0 {
 			u.refused = true
-			withTurns = append(withTurns, u)
+			withSeqs = append(withSeqs, u)
 		}
 	}
-	c.unfenced = append(others, withTurns...) // the next takeover tries another channel
-	c.queue.holdCancels = slices.ContainsFunc(c.unfenced, (*unfenced).holdsCancels)
+	c.staleConns = append(others, withSeqs...) // the next takeover tries another channel
+	c.queue.holdCancels = slices.ContainsFunc(c.staleConns, (*staleConn).holdsCancels)
 }

@@ -215,7 +215,7 @@ func TestClient_3_2_RepliesAreMatchedByTokenAndKey(t *testing.T) {
 			r.at(0)
 		}
 		for i, ch := range calls {
-			err := settled(t, ch)
+			err := resultNow(t, ch)
 			if got := errors.Is(err, client.ErrNotHeld); got != (i%2 == 1) || (err != nil) != got {
 				t.Fatalf("release %d: %v", i, err)
 			}
@@ -248,7 +248,7 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 		r.wantOpen(0)
 		r.srv.HangDials(math.MaxInt8)
 		for i := range client.MaxCompensations + 10 {
-			_, err := r.c.Gate(fmt.Sprint("k", i), 7, 0, 0, sec, 0) // late: to be given back
+			_, err := r.c.IssueTicket(fmt.Sprint("k", i), 7, 0, 0, sec, 0) // late: to be given back
 			wantError(t, err, client.ErrIndeterminate, client.ClassIndeterminate)
 		}
 		st := r.c.Stats()
@@ -268,7 +268,7 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 	bubble(t, nil, func(r *rig) { // one that is unanswered still counts
 		r.srv.Otherwise(scripted.Silent())
 		for i := range 2 * client.MaxCompensations {
-			_, _ = r.c.Gate(fmt.Sprint("k", i), 7, 0, 0, sec, 0)
+			_, _ = r.c.IssueTicket(fmt.Sprint("k", i), 7, 0, 0, sec, 0)
 		}
 		r.at(sec)
 		st := r.c.Stats()
@@ -279,7 +279,7 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 			t.Fatalf("%d releases arrived", n)
 		}
 		r.at(6 * sec) // given up: there is room again
-		_, _ = r.c.Gate("k", 8, 0, 0, sec, 0)
+		_, _ = r.c.IssueTicket("k", 8, 0, 0, sec, 0)
 		r.at(7 * sec)
 		if st := r.c.Stats(); st.CompensationsSent != client.MaxCompensations+1 {
 			t.Fatalf("%+v", st)
@@ -287,7 +287,7 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 	})
 	bubble(t, nil, func(r *rig) { // retried like any release, counted once
 		r.srv.Script(scripted.CutAfter())
-		_, _ = r.c.Gate("k", 7, 0, 0, sec, 0)
+		_, _ = r.c.IssueTicket("k", 7, 0, 0, sec, 0)
 		r.at(sec)
 		if got := r.released(); len(got) != 2 || got[0] != "k=7" || got[1] != "k=7" {
 			t.Fatalf("released %v", got)

@@ -80,8 +80,8 @@ func (r *rig) must(key string, opts ...client.Option) *client.Ticket {
 	return res.ticket
 }
 
-// settled fails when a channel that should have a result has none.
-func settled[T any](t testing.TB, ch <-chan T) T {
+// resultNow fails when a channel that should have a result has none.
+func resultNow[T any](t testing.TB, ch <-chan T) T {
 	t.Helper()
 	synctest.Wait()
 	select {

@@ -13,25 +13,25 @@ import (
 // route decides which server is connected to next, and when. It is under the
 // client's lock.
 type route struct {
-	addrs    []string // as configured
-	target   string   // where sessions are opened; not of addrs when an M or L named it
-	place    int      // of addrs: the last one tried
-	turn     int      // counts misses and changes of target: what began in an earlier turn teaches nothing new
-	returned int      // the turn in which a silent session was last used again: older connections are not needed
-	misses   int      // connections in a row that came to nothing
-	full     int      // connections that the target has refused while it served another
-	refusals int      // of those, the last ones in a row that only other settings cure
-	steers   int      // M and L in a row
-	election int      // the round, from 1, in which it showed that the leader is missing; 0: it has not, since there was service
-	balanced bool     // a server has redirected to its own address, since there was service
-	vouched  bool     // a redirect has named the target, or it has answered, since the last miss
-	reason   error    // why the last connection came to nothing; what is under way when none has yet
-	failed   bool     // reason is a failure
-	refusal  error    // the last one since there was service; a server that is down must not hide it
+	addrs           []string // as configured
+	target          string   // where sessions are opened; not of addrs when an M or L named it
+	index           int      // of addrs: the last one tried
+	epoch           int      // counts misses and changes of target: what began in an earlier turn teaches nothing new
+	reinstatedEpoch int      // the turn in which a silent session was last used again: older connections are not needed
+	failures        int      // connections in a row that came to nothing
+	full            int      // connections that the target has refused while it served another
+	mismatches      int      // of those, the last ones in a row that only other settings cure
+	redirects       int      // M and L in a row
+	electionRound   int      // the round, from 1, in which it showed that the leader is missing; 0: it has not, since there was service
+	sawBalancer     bool     // a server has redirected to its own address, since there was service
+	confirmed       bool     // a redirect has named the target, or it has answered, since the last miss
+	reason          error    // why the last connection came to nothing; what is under way when none has yet
+	failed          bool     // reason is a failure
+	lastMismatch    error    // the last one since there was service; a server that is down must not hide it
 
-	abandon func() // ends the connector's pause or dial; nil before the first
+	cancelDial func() // ends the connector's pause or dial; nil before the first
 
-	onMiss func(addr string, err error) error // may be nil; it returns the failure that counts
+	onFailure func(addr string, err error) error // may be nil; it returns the failure that counts
 }
 
 func (r *route) init(addrs []string) { r.addrs, r.target = addrs, addrs[0] }
@@ -44,7 +44,7 @@ func (r *route) delay() time.Duration {
 		return 0
 	}
 	d := backoffMax
-	if r.election != 0 && round < r.election+electionRounds {
+	if r.electionRound != 0 && round < r.electionRound+electionRounds {
 		d = backoffElection
 	}
 	if round <= 6 {
@@ -54,66 +54,68 @@ func (r *route) delay() time.Duration {
 }
 
 // round counts the rounds without service.
-func (r *route) round() int { return (r.misses+r.full)/len(r.addrs) + max(0, r.steers-freeSteers) }
-
-// miss notes that a connection begun in that turn came to nothing and moves on
-// to the next address, unless another one of the same turn did so already.
-func (r *route) miss(turn int, err error) {
-	if turn != r.turn {
-		return
-	}
-	r.turn++
-	r.misses, r.full, r.vouched = r.misses+1, 0, false
-	if r.election == 0 && (r.steers > 0 || isNoLeader(err)) {
-		r.election = 1 + r.round()
-	}
-	if r.onMiss != nil {
-		err = r.onMiss(r.target, err)
-	}
-	if n := refusalsOf(err); n > 0 {
-		r.refusals += n
-		r.refusal = err
-	} else {
-		r.refusals = 0
-		if r.refusal != nil {
-			err = fmt.Errorf("%w; before that: %v", err, r.refusal)
-		}
-	}
-	r.fail(err)
-	r.place = (r.place + 1) % len(r.addrs)
-	r.point(r.addrs[r.place])
+func (r *route) round() int {
+	return (r.failures+r.full)/len(r.addrs) + max(0, r.redirects-freeRedirects)
 }
 
-// steer follows an M or L and reports whether that leads anywhere.
-func (r *route) steer(from, to string) bool {
+// dialFailed notes that a connection begun in that turn came to nothing and moves on
+// to the next address, unless another one of the same turn did so already.
+func (r *route) dialFailed(epoch int, err error) {
+	if epoch != r.epoch {
+		return
+	}
+	r.epoch++
+	r.failures, r.full, r.confirmed = r.failures+1, 0, false
+	if r.electionRound == 0 && (r.redirects > 0 || isNoLeader(err)) {
+		r.electionRound = 1 + r.round()
+	}
+	if r.onFailure != nil {
+		err = r.onFailure(r.target, err)
+	}
+	if n := mismatchWeight(err); n > 0 {
+		r.mismatches += n
+		r.lastMismatch = err
+	} else {
+		r.mismatches = 0
+		if r.lastMismatch != nil {
+			err = fmt.Errorf("%w; before that: %v", err, r.lastMismatch)
+		}
+	}
+	r.setFailure(err)
+	r.index = (r.index + 1) % len(r.addrs)
+	r.setTarget(r.addrs[r.index])
+}
+
+// redirect follows an M or L and reports whether that leads anywhere.
+func (r *route) redirect(from, to string) bool {
 	if from != r.target {
 		return true // another session's word came first
 	}
 	if to == from || checkAddr(to) != nil {
 		return false
 	}
-	r.steers, r.vouched = r.steers+1, true
+	r.redirects, r.confirmed = r.redirects+1, true
 	if i := slices.Index(r.addrs, to); i >= 0 {
-		r.place = i
+		r.index = i
 	}
-	r.point(to)
+	r.setTarget(to)
 	return true
 }
 
 // handleBalancer follows a redirect to the same address. A load balancer is up, and the next connections
 // may reach the leader, so the first such redirect starts the quick rounds of an election anew.
 func (r *route) handleBalancer() {
-	if !r.balanced {
-		r.balanced, r.election = true, 1+r.round()
+	if !r.sawBalancer {
+		r.sawBalancer, r.electionRound = true, 1+r.round()
 	}
 }
 
-func (r *route) point(addr string) {
+func (r *route) setTarget(addr string) {
 	if addr != r.target {
 		r.target, r.full = addr, 0
-		r.turn++
-		if r.abandon != nil {
-			r.abandon()
+		r.epoch++
+		if r.cancelDial != nil {
+			r.cancelDial()
 		}
 	}
 }
@@ -121,25 +123,25 @@ func (r *route) point(addr string) {
 // returnTo notes that a server answers again.
 func (r *route) returnTo(addr string) {
 	if i := slices.Index(r.addrs, addr); i >= 0 {
-		r.place = i
+		r.index = i
 	}
-	r.point(addr)
-	r.turn++
-	r.returned = r.turn
-	r.proved()
+	r.setTarget(addr)
+	r.epoch++
+	r.reinstatedEpoch = r.epoch
+	r.markResponsive()
 }
 
-func (r *route) fail(err error) { r.reason, r.failed = err, true }
+func (r *route) setFailure(err error) { r.reason, r.failed = err, true }
 
-// proved notes that the target answers requests.
-func (r *route) proved() {
+// markResponsive notes that the target answers requests.
+func (r *route) markResponsive() {
 	r.resetBackoff()
-	r.refusals, r.reason, r.failed, r.refusal = 0, nil, false, nil
-	r.vouched = true
+	r.mismatches, r.reason, r.failed, r.lastMismatch = 0, nil, false, nil
+	r.confirmed = true
 }
 
 func (r *route) resetBackoff() {
-	r.misses, r.full, r.steers, r.election, r.balanced = 0, 0, 0, 0, false
+	r.failures, r.full, r.redirects, r.electionRound, r.sawBalancer = 0, 0, 0, 0, false
 }
 
 // isNoLeader reports whether a server said that no leader is known.
@@ -148,5 +150,5 @@ func isNoLeader(err error) bool {
 	return ok && server.Reason == codec.ReasonNoLeader.String()
 }
 
-// refused reports whether every server has refused this client for good.
-func (r *route) refused() bool { return r.refusals >= refusalRounds*len(r.addrs) }
+// isMismatched reports whether every server has refused this client for good.
+func (r *route) isMismatched() bool { return r.mismatches >= mismatchRounds*len(r.addrs) }

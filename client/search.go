@@ -11,7 +11,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// search looks for the successor of a silent server (§2.13). It is under the client's lock.
+// leaderSearch looks for the successor of a silent server (§2.13). It is under the client's lock.
 //
 // A leader whose host is lost closes no connection, so all its clients search at once, and each
 // question costs a node a TLS handshake. A client cannot tell a node that is busy with those handshakes
@@ -22,9 +22,9 @@ import (
 // wait (pollOthers), and the connector (awaitPoll). An address has one poll at a time, and the poll that
 // finds the leader becomes the next session. A poll sends only the first hello, which takes over no
 // channel, so it harms no session if it arrives late, or at the silent server under another name.
-type search struct {
-	silent string           // address of the silent server; empty: there is no search
-	polls  map[string]*poll // in flight, by address
+type leaderSearch struct {
+	silentAddr string           // address of the silent server; empty: there is no search
+	polls      map[string]*poll // in flight, by address
 }
 
 // poll is a connection that asks a server whether it leads. Only a leader answers a hello.
@@ -35,11 +35,11 @@ type poll struct {
 
 	found chan *session // unbuffered; offers the connection to the connector, if the server leads
 	done  chan struct{} // closed when the poll is over, and end is set
-	end   ending        // zero if the server leads or the search has ended; only err is set if open has failed
+	end   closeReason   // zero if the server leads or the search has ended; only err is set if open has failed
 }
 
-// awaited returns the poll to wait for instead of starting another, or nil if there is room.
-func (q *search) awaited() (awaited *poll) {
+// blockingPoll returns the poll to wait for instead of starting another, or nil if there is room.
+func (q *leaderSearch) blockingPoll() (awaited *poll) {
 	for _, p := range q.polls {
 		if p.leads {
 			return p
@@ -52,8 +52,8 @@ func (q *search) awaited() (awaited *poll) {
 }
 
 func (c *Client) beginSearchLocked(silent string) {
-	if c.search.silent != silent {
-		c.search.silent = silent
+	if c.search.silentAddr != silent {
+		c.search.silentAddr = silent
 		c.noteSilence(silent)
 	}
 }
@@ -63,7 +63,7 @@ func (c *Client) endSearchLocked() {
 	for _, p := range c.search.polls {
 		p.cancel()
 	}
-	c.search = search{}
+	c.search = leaderSearch{}
 }
 
 // pollLocked returns the poll of addr, which it starts unless it is in flight.
@@ -92,9 +92,9 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 		limits = timeouts{connect: auth.Timeout, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}
 	}
 	s, err := c.open(ctx, p.addr, limits)
-	end := ending{err: err}
+	end := closeReason{err: err}
 	if err == nil {
-		end = s.askWhetherLeader(ctx, limits.hello)
+		end = s.queryLeadership(ctx, limits.hello)
 		if end.kind != endNone || !c.offerLeader(ctx, p, s) {
 			s.raw.Close()
 		}
@@ -104,7 +104,7 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 	defer c.mu.Unlock()
 	if c.search.polls[p.addr] == p {
 		delete(c.search.polls, p.addr)
-		isElsewhere := end.addr != p.addr && end.addr != c.search.silent && checkAddr(end.addr) == nil
+		isElsewhere := end.addr != p.addr && end.addr != c.search.silentAddr && checkAddr(end.addr) == nil
 		if end.kind == endMoved && !p.leads && isElsewhere && ctx.Err() == nil {
 			c.pollLocked(end.addr, true)
 		}
@@ -115,8 +115,8 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 	close(p.done)
 }
 
-// askWhetherLeader sends the first hello. It returns why the connection ends, with kind endNone if the server leads.
-func (s *session) askWhetherLeader(ctx context.Context, timeout time.Duration) ending {
+// queryLeadership sends the first hello. It returns why the connection ends, with kind endNone if the server leads.
+func (s *session) queryLeadership(ctx context.Context, timeout time.Duration) closeReason {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { s.raw.Close() })
@@ -130,7 +130,7 @@ func (s *session) askWhetherLeader(ctx context.Context, timeout time.Duration) e
 	}
 	switch {
 	case !stop():
-		return ending{kind: endBroken, err: errSilent}
+		return closeReason{kind: endBroken, err: errSilent}
 	case err != nil:
 		return s.broken(err, false)
 	case reply.Op == codec.OpMoved:
@@ -140,7 +140,7 @@ func (s *session) askWhetherLeader(ctx context.Context, timeout time.Duration) e
 	case reply.Op == codec.OpWelcome:
 		s.noteWelcome(&reply.Reply)
 	}
-	return ending{}
+	return closeReason{}
 }
 
 // readReply reads one byte at a time, so that the session's reader can go on behind the reply.
@@ -173,13 +173,13 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 		}
 	}
 	c.mu.Unlock()
-	replaced := slices.DeleteFunc(sessions, func(s *session) bool { return !s.isReplaceable() || !found.succeeds(s) })
+	replaced := slices.DeleteFunc(sessions, func(s *session) bool { return !s.isReplaceable() || !found.isOtherServerThan(s) })
 
 	var retired []*session
 	c.mu.Lock()
 	if ctx.Err() == nil && (len(replaced) > 0 || len(c.live) == 0) {
-		c.route.steer(c.route.target, found.addr)
-		retired = c.retireLocked()
+		c.route.redirect(c.route.target, found.addr)
+		retired = c.retireOffTargetLocked()
 	}
 	c.mu.Unlock()
 	for _, old := range retired {
@@ -212,9 +212,9 @@ func (c *Client) isDialing(addr string) bool {
 	return c.dialing && c.route.target == addr
 }
 
-// succeeds reports whether s, whose server has answered a hello, is connected to another server than old is.
+// isOtherServerThan reports whether s, whose server has answered a hello, is connected to another server than old is.
 // Each configured address counts as a server of its own. A redirect may name old's server by another name.
-func (s *session) succeeds(old *session) bool {
+func (s *session) isOtherServerThan(old *session) bool {
 	isListed := slices.Contains(s.c.cfg.Addrs, s.addr)
 	return s.addr != old.addr && (isListed || fmt.Sprint(s.raw.RemoteAddr()) != fmt.Sprint(old.raw.RemoteAddr()))
 }
@@ -223,54 +223,54 @@ func (s *session) succeeds(old *session) bool {
 // It changes the target if there is no room for another poll.
 func (c *Client) pollForTargetLocked() *poll {
 	q, r := &c.search, &c.route
-	onlyName := len(r.addrs) == 1 && !r.vouched // each new connection to it may reach another node
-	if q.silent == "" || q.silent == r.target || onlyName {
+	onlyName := len(r.addrs) == 1 && !r.confirmed // each new connection to it may reach another node
+	if q.silentAddr == "" || q.silentAddr == r.target || onlyName {
 		return nil
 	}
-	if p := q.awaited(); p != nil && q.polls[r.target] == nil && !r.vouched {
-		r.point(p.addr)
+	if p := q.blockingPoll(); p != nil && q.polls[r.target] == nil && !r.confirmed {
+		r.setTarget(p.addr)
 	}
-	return c.pollLocked(r.target, r.vouched)
+	return c.pollLocked(r.target, r.confirmed)
 }
 
 // awaitPoll is the connector's attempt during a search. If it gives up on the address, the poll goes on.
-func (c *Client) awaitPoll(ctx context.Context, p *poll, turn int) {
+func (c *Client) awaitPoll(ctx context.Context, p *poll, epoch int) {
 	for {
 		select {
 		case s := <-p.found:
-			s.turn = turn
+			s.epoch = epoch
 			c.adopt(s)
 			return
 		case <-p.done:
-			c.pollEnded(p, turn)
+			c.pollEnded(p, epoch)
 			return
 		case <-ctx.Done():
 			return
-		case <-time.After(connectLimitMany):
+		case <-time.After(clusterConnectTimeout):
 		}
 		c.mu.Lock()
-		hasRoom := c.search.awaited() == nil
+		hasRoom := c.search.blockingPoll() == nil
 		c.mu.Unlock()
 		if hasRoom && c.cfg.TLS != nil { // without TLS, the poll has the usual timeouts
-			c.missed(p.addr, turn, fmt.Errorf("%s: %w", p.addr, errConnecting))
+			c.dialFailed(p.addr, epoch, fmt.Errorf("%s: %w", p.addr, errConnecting))
 			return
 		}
 	}
 }
 
 // pollEnded draws the same conclusions for the route as the end of a new session does.
-func (c *Client) pollEnded(p *poll, turn int) {
+func (c *Client) pollEnded(p *poll, epoch int) {
 	switch {
 	case p.end.err == nil:
 	case p.end.kind == endNone:
-		c.missed(p.addr, turn, p.end.err)
+		c.dialFailed(p.addr, epoch, p.end.err)
 	default:
 		c.logClosed(p.addr, p.end)
 		c.mu.Lock()
-		c.learnLocked(p.addr, turn, p.end, false)
-		settled := c.refuseLocked()
+		c.updateRouteLocked(p.addr, epoch, p.end, false)
+		completed := c.failIfMismatchedLocked()
 		c.mu.Unlock()
-		c.deliverAll(settled)
+		c.deliverAll(completed)
 	}
 }
 
@@ -278,7 +278,7 @@ func (c *Client) pollEnded(p *poll, turn int) {
 // callers wait. A leader whose host has vanished is then left as soon as it has a successor.
 func (s *session) maybePollOthers() {
 	s.mu.Lock()
-	begin := len(s.c.cfg.Addrs) > 1 && !s.silence.polling && s.suspectLocked()
+	begin := len(s.c.cfg.Addrs) > 1 && !s.silence.polling && s.isSuspectLocked()
 	s.silence.polling = s.silence.polling || begin
 	s.mu.Unlock()
 	if begin {
@@ -306,7 +306,7 @@ func (s *session) pollOthers() {
 		}
 	}
 	c.mu.Lock()
-	if !s.retired.Load() && c.search.silent == s.addr { // it has answered, or its callers have left
+	if !s.retired.Load() && c.search.silentAddr == s.addr { // it has answered, or its callers have left
 		c.endSearchLocked()
 	}
 	c.mu.Unlock()
@@ -322,7 +322,7 @@ func (s *session) pollAndWait(addr string) bool {
 	c.mu.Lock()
 	c.beginSearchLocked(s.addr)
 	skip := addr == s.addr || c.search.polls[addr] != nil
-	if skip || c.search.awaited() != nil {
+	if skip || c.search.blockingPoll() != nil {
 		c.mu.Unlock()
 		return skip
 	}
@@ -337,7 +337,7 @@ func (s *session) successor() *session {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	for _, other := range s.c.live {
-		if other.generation > s.generation && other.succeeds(s) {
+		if other.generation > s.generation && other.isOtherServerThan(s) {
 			return other
 		}
 	}

@@ -30,13 +30,13 @@ type secrets struct {
 	source func(context.Context) ([]byte, error) // nil: the secret never changes
 	name   string                                // of the source, for messages
 
-	mu        sync.Mutex
-	spellings []auth.Secret // of the last secret; empty: the client has none
-	accepted  auth.Secret   // by a server, most recently
-	rejects   int           // since the secret has changed or was accepted
-	first     int           // the spelling to begin with
-	reading   chan struct{} // closed when the source has returned; nil: no read is in flight
-	warned    bool          // since the last read that succeeded in time
+	mu       sync.Mutex
+	variants []auth.Secret // of the last secret; empty: the client has none
+	accepted auth.Secret   // by a server, most recently
+	rejects  int           // since the secret has changed or was accepted
+	first    int           // the spelling to begin with
+	reading  chan struct{} // closed when the source has returned; nil: no read is in flight
+	warned   bool          // since the last read that succeeded in time
 }
 
 // init reads the first secret.
@@ -49,10 +49,10 @@ func (s *secrets) init(cfg Config) (err error) {
 		err = s.initFile(cfg.SecretFile)
 	case cfg.SecretFunc != nil:
 		s.name, s.source = "Config.SecretFunc", cfg.SecretFunc
-		s.spellings, err = parseSecret(s.source(context.Background()))
+		s.variants, err = parseSecret(s.source(context.Background()))
 	case len(cfg.Secret) > 0:
 		s.name = "Config.Secret"
-		s.spellings, err = parseSecret(cfg.Secret, nil)
+		s.variants, err = parseSecret(cfg.Secret, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("ticketing: %s: %w", s.name, err)
@@ -73,7 +73,7 @@ func (s *secrets) initFile(path string) error {
 			return readSecretFile(path)
 		}
 	}
-	s.spellings, err = parseSecret(readSecretFile(path))
+	s.variants, err = parseSecret(readSecretFile(path))
 	return err
 }
 
@@ -144,7 +144,7 @@ func (s *secrets) refresh(ctx, life context.Context, log *slog.Logger) {
 // read calls the source. Close does not wait for it, because the source may block or call Close.
 func (s *secrets) read(ctx context.Context, log *slog.Logger, done chan struct{}) {
 	begun := time.Now()
-	var spellings []auth.Secret
+	var variants []auth.Secret
 	err := errors.New("it has not returned")
 	defer func() {
 		defer close(done)
@@ -161,12 +161,12 @@ func (s *secrets) read(ctx context.Context, log *slog.Logger, done chan struct{}
 			return
 		}
 		s.warned = s.warned && time.Since(begun) >= secretWait
-		if !bytes.Equal(spellings[0], s.spellings[0]) {
+		if !bytes.Equal(variants[0], s.variants[0]) {
 			s.first, s.rejects = 0, 0
 		}
-		s.spellings = spellings
+		s.variants = variants
 	}()
-	spellings, err = parseSecret(s.source(ctx))
+	variants, err = parseSecret(s.source(ctx))
 }
 
 func (s *secrets) maybeWarn(log *slog.Logger, err error) {
@@ -187,7 +187,7 @@ func (s *secrets) pick() auth.Secret {
 }
 
 func (s *secrets) pickLocked() auth.Secret {
-	all := s.spellings
+	all := s.variants
 	if len(all) == 0 {
 		return nil
 	}
@@ -198,7 +198,7 @@ func (s *secrets) pickLocked() auth.Secret {
 }
 
 func (s *secrets) indexLocked(secret auth.Secret) int {
-	return slices.IndexFunc(s.spellings, func(one auth.Secret) bool { return bytes.Equal(one, secret) })
+	return slices.IndexFunc(s.variants, func(one auth.Secret) bool { return bytes.Equal(one, secret) })
 }
 
 func (s *secrets) handleAccepted(secret auth.Secret) {

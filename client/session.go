@@ -20,14 +20,14 @@ type session struct {
 	conn   net.Conn     // what frames are written to: raw, or TLS over it
 	raw    *countedConn // the transport
 	addr   string
-	turn   int         // of the route, when it was opened
+	epoch  int         // of the route, when it was opened
 	secret auth.Secret // that it has proved; nil: none
 
 	channel, generation uint32 // E8
 
-	onlyFences bool // under Client.mu: it was opened to take over a channel, and takes no call
+	takeoverOnly bool // under Client.mu: it was opened to take over a channel, and takes no call
 
-	silentAt uint32 // under Client.mu: the last generation when it was withdrawn for silence; 0: it cannot come back
+	silentGeneration uint32 // under Client.mu: the last generation when it was withdrawn for silence; 0: it cannot come back
 
 	wake chan struct{} // capacity 1: there are calls to take
 	stop chan struct{} // closed when the session ends
@@ -39,38 +39,38 @@ type session struct {
 	load    atomic.Int32 // about live, for those without the lock
 
 	input  input
-	direct direct
+	direct directIO
 
 	level        atomic.Int32 // set under mu
-	helloWatched bool         // under Client.mu: helloLimit runs
+	helloWatched bool         // under Client.mu: helloTimeout runs
 
-	mu        sync.Mutex
-	acquires  map[uint64]*call  // unanswered, by owner
-	releases  map[uint64]*call  // unanswered, by token; several of one token are chained; extensions too, and cancellations by owner
-	probes    map[string]*probe // by key; to be sent, or unanswered
-	toProbe   []string          // keys whose probe is to be sent
-	live      int               // unanswered calls whose caller waits, and releases
-	abandoned int               // entries of acquires that are callAbandoned
-	next      instant           // no live call is overdue before it
-	silence   silence
-	proven    bool   // it has answered a request
-	batch     uint64 // number of the last Write
-	failed    uint64 // the Write that failed; 0: none
-	sentTo    int    // of that Write, frames that begin here or later are certainly unsent
-	writeErr  error  // of that Write
-	end       ending // why it ends; kind endNone while it lives
-	lingers   bool   // it was left, and is read until the server closes
-	awaited   bool   // Close waits for its end: a grant may come that is to be released
-	closing   bool   // Close was called: no more acquires are sent
+	mu          sync.Mutex
+	acquires    map[uint64]*call  // unanswered, by owner
+	releases    map[uint64]*call  // unanswered, by token; several of one token are chained; extensions too, and cancellations by owner
+	probes      map[string]*probe // by key; to be sent, or unanswered
+	toProbe     []string          // keys whose probe is to be sent
+	active      int               // unanswered calls whose caller waits, and releases
+	abandoned   int               // entries of acquires that are callAbandoned
+	nextDue     instant           // no live call is overdue before it
+	silence     silenceDetector
+	responsive  bool        // it has answered a request
+	batch       uint64      // number of the last Write
+	failedBatch uint64      // the Write that failed; 0: none
+	unsentFrom  int         // of that Write, frames that begin here or later are certainly unsent
+	writeErr    error       // of that Write
+	end         closeReason // why it ends; kind endNone while it lives
+	lingers     bool        // it was left, and is read until the server closes
+	awaited     bool        // Close waits for its end: a grant may come that is to be released
+	closing     bool        // Close was called: no more acquires are sent
 
-	name      string        // of the last hello; empty: none was sent
-	maxHold   time.Duration // as H says
-	welcomed  bool          // the first hello was answered with H
-	user      string        // as the second H says
-	greeted   instant       // when the level became known
-	cancels   []*call       // they wait for the level, or for the end of the session
-	ownFrames []byte        // cancels and pings, for the front of the next Write
-	strays    int           // entries of releases that are callAbandoned
+	name          string        // of the last hello; empty: none was sent
+	maxHold       time.Duration // as H says
+	helloAnswered bool          // the first hello was answered with H
+	user          string        // as the second H says
+	negotiatedAt  instant       // when the level became known
+	cancels       []*call       // they wait for the level, or for the end of the session
+	controlFrames []byte        // cancels and pings, for the front of the next Write
+	tombstones    int           // entries of releases that are callAbandoned
 }
 
 // endKind decides what becomes of a session's unanswered calls.
@@ -82,12 +82,12 @@ const (
 	endProtocol           // the server's bytes make no sense, or E about our frames: indeterminate
 	endMoved              // M: certainly not executed, the leader is at addr
 	endUnexecuted         // E no_leader or not_active: certainly not executed
-	endRefused            // secret or TLS do not match: certainly not executed
+	endAuthFailed         // secret or TLS do not match: certainly not executed
 	endNotNeeded          // no caller waits: abandoned or retired
 	endClosed             // Client.Close
 )
 
-type ending struct {
+type closeReason struct {
 	kind endKind
 	err  error
 	addr string // of endMoved
@@ -102,8 +102,8 @@ func newSession(c *Client, addr string, raw *countedConn, conn net.Conn) *sessio
 		acquires: make(map[uint64]*call),
 		releases: make(map[uint64]*call),
 		probes:   make(map[string]*probe),
-		next:     never,
-		silence:  silence{lookAt: never},
+		nextDue:  never,
+		silence:  silenceDetector{checkAt: never},
 	}
 	s.direct.returned = make(chan struct{}, 1)
 	return s
@@ -121,13 +121,13 @@ func (s *session) run() {
 	s.kill(s.read())
 	s.c.maxHoldStale.Store(true)
 	writer.Wait() // how far its last Write came decides what was sent
-	requeue, settled, unfenced := s.finish()
-	s.c.noteUnfenced(unfenced)
+	requeue, completed, stale := s.finish()
+	s.c.addStaleConn(stale)
 	if s.wasRefused() {
 		s.c.handleRefusal(s)
 	}
 	s.submitCancels() // in front of the attempts that the callers make next
-	s.c.deliverAll(settled)
+	s.c.deliverAll(completed)
 	s.c.sessionEnded(s, requeue)
 	close(s.gone)
 	if s.awaited {
@@ -140,7 +140,7 @@ func (s *session) run() {
 //
 // It closes the transport, not the TLS connection: that one's Close may wait for
 // a blocked Write. The server sees the end of the stream.
-func (s *session) kill(end ending) {
+func (s *session) kill(end closeReason) {
 	s.mu.Lock()
 	s.endLocked(end)
 	s.mu.Unlock()
@@ -151,7 +151,7 @@ func (s *session) kill(end ending) {
 // is the first. From here on no frame is encoded, so that a decision to end a
 // session on which no caller waits holds. leave or kill follows without the
 // lock.
-func (s *session) endLocked(end ending) bool {
+func (s *session) endLocked(end closeReason) bool {
 	if s.end.kind != endNone {
 		return false
 	}
@@ -160,42 +160,42 @@ func (s *session) endLocked(end ending) bool {
 		// At level 2, the next connection settles what is unanswered here (channels.go).
 		s.lingers = s.level.Load() != levelOrdered && (s.abandoned > 0 || s.mayShorten())
 		if s.abandoned > 0 {
-			s.awaitLocked()
+			s.delayCloseLocked()
 		}
 	}
 	close(s.stop)
 	return true
 }
 
-func (s *session) awaitLocked() {
+func (s *session) delayCloseLocked() {
 	if !s.awaited {
 		s.awaited = true
 		s.c.pending.Add(1)
 	}
 }
 
-// leave ends a session on which no caller waits, after endLocked. If
+// closeOrLinger ends a session on which no caller waits, after endLocked. If
 // attempts were abandoned on it, a grant may be on its way: then the writer
 // closes its side only, by which the server drops what is still queued, and the
 // reader goes on until the server closes.
-func (s *session) leave() {
+func (s *session) closeOrLinger() {
 	if !s.lingers {
 		s.raw.Close()
 		return
 	}
 	s.readUntil(time.Now().Add(s.lingerTime()))
-	s.c.withdraw(s, nil)
+	s.c.deactivate(s, nil)
 	s.submitCancels()
 }
 
 // lingerTime is how long a session that was left is still read: until the last wait
-// of its abandoned attempts is over at the server, and lingerLimit at least.
+// of its abandoned attempts is over at the server, and minLinger at least.
 func (s *session) lingerTime() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, most := s.c.now(), lingerLimit
+	now, most := s.c.now(), minLinger
 	for _, k := range s.acquires {
-		most = max(most, k.overdue.sub(now))
+		most = max(most, k.overdueAt.sub(now))
 	}
 	return most
 }
@@ -229,12 +229,12 @@ func (s *session) wakeWriter() {
 // finish empties the session's tables. It returns the calls that may be sent
 // again, in the order they were made, those that are settled, and the connection itself if
 // it has to be fenced.
-func (s *session) finish() (requeue, settled []*call, u *unfenced) {
+func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	unexecuted := s.end.kind == endMoved || s.end.kind == endUnexecuted || s.end.kind == endRefused
+	unexecuted := s.end.kind == endMoved || s.end.kind == endUnexecuted || s.end.kind == endAuthFailed
 	level, doubts := s.level.Load(), false
-	var turns []*turn
+	var seqs []*extensionSeq
 	for _, k := range s.acquires {
 		switch {
 		case k.state.Load() == callAbandoned:
@@ -244,60 +244,60 @@ func (s *session) finish() (requeue, settled []*call, u *unfenced) {
 			doubts = true
 			s.c.free(k)
 		case unexecuted || s.unsent(k):
-			k.returned = k.returned || level != levelUnknown
-			s.unfly(k)
+			k.isRetry = k.isRetry || level != levelUnknown
+			s.markQueued(k)
 			requeue = append(requeue, k)
 		default:
 			doubts = true
 			s.cancelLocked(k)
-			k.settle(verdictIndeterminate, s.end.err)
-			settled = append(settled, k)
+			k.complete(outcomeIndeterminate, s.end.err)
+			completed = append(completed, k)
 		}
 	}
 	for _, first := range s.releases {
 		for k := first; k != nil; {
 			next := k.next
 			k.next = nil
-			if k.turn != nil {
-				turns = append(turns, s.c.turns.ref(k.turn))
+			if k.seq != nil {
+				seqs = append(seqs, s.c.seqs.ref(k.seq))
 			}
 			if k.state.Load() == callAbandoned {
-				s.forgetStray(k)
+				s.freeTombstone(k)
 			} else if s.end.kind == endClosed || s.end.kind == endProtocol && k.kind == kindExtend { // the server may have no K any more
-				k.settle(verdictIndeterminate, s.end.err)
-				settled = append(settled, k)
+				k.complete(outcomeIndeterminate, s.end.err)
+				completed = append(completed, k)
 			} else {
 				k.resent = k.resent || !unexecuted && !s.unsent(k)
-				s.unfly(k)
+				s.markQueued(k)
 				requeue = append(requeue, k)
 			}
 			k = next
 		}
 	}
-	s.maybeReturnLocked()
+	s.maybeReconnectLocked()
 	clear(s.acquires)
 	clear(s.releases)
 	clear(s.probes)
-	s.live, s.abandoned, s.next = 0, 0, never
+	s.active, s.abandoned, s.nextDue = 0, 0, never
 	s.load.Store(0)
 	slices.SortStableFunc(requeue, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
-	if (doubts || len(turns) > 0) && !unexecuted && (level == levelOrdered || level == levelUnknown && !s.lingers) {
-		return requeue, settled, &unfenced{channel: s.channel, generation: s.generation, turns: turns}
+	if (doubts || len(seqs) > 0) && !unexecuted && (level == levelOrdered || level == levelUnknown && !s.lingers) {
+		return requeue, completed, &staleConn{channel: s.channel, generation: s.generation, seqs: seqs}
 	}
-	for _, t := range turns {
-		s.c.turns.unref(t)
+	for _, t := range seqs {
+		s.c.seqs.unref(t)
 	}
-	return requeue, settled, nil
+	return requeue, completed, nil
 }
 
 // unsent reports whether not one byte of a flying call's frame can have left:
 // the Write that carried it failed in front of it.
 func (s *session) unsent(k *call) bool {
-	return k.batch == s.failed && k.start >= s.sentTo
+	return k.batch == s.failedBatch && k.frameOffset >= s.unsentFrom
 }
 
-// unfly makes a flying call a queued one again.
-func (s *session) unfly(k *call) {
+// markQueued makes a flying call a queued one again.
+func (s *session) markQueued(k *call) {
 	k.session.Store(nil)
 	k.state.Store(callQueued)
 }

@@ -15,7 +15,7 @@ import (
 // all are granted. It cannot be combined with Limit, Shared or Slots. A server without protocol
 // extensions gives ErrUnsupported.
 func (c *Client) AcquireSet(ctx context.Context, keys []string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
-	set, t, err := settleKeys(keys, minWorkBudget, opts, manner{})
+	set, t, err := validateKeys(keys, minWorkBudget, opts, acquireFlags{})
 	if err == nil {
 		err = t.checkExclusive()
 	}
@@ -25,10 +25,10 @@ func (c *Client) AcquireSet(ctx context.Context, keys []string, minWorkBudget ti
 	return c.acquire(ctx, set, t, minWorkBudget, c.deadline(t))
 }
 
-// settleKeys is settleTerms for one key or an atomic set.
-func settleKeys(keys []string, budget time.Duration, opts []Option, m manner) (set string, t terms, err error) {
+// validateKeys is validateParams for one key or an atomic set.
+func validateKeys(keys []string, budget time.Duration, opts []Option, m acquireFlags) (set string, t acquireParams, err error) {
 	if set, err = joinSet(keys); err == nil {
-		t, err = settleTerms(keys[0], budget, opts, m)
+		t, err = validateParams(keys[0], budget, opts, m)
 	}
 	if err == nil && len(keys) > 1 {
 		err = t.checkExclusive()
@@ -36,7 +36,7 @@ func settleKeys(keys []string, budget time.Duration, opts []Option, m manner) (s
 	return set, t, err
 }
 
-func (t *terms) checkExclusive() error {
+func (t *acquireParams) checkExclusive() error {
 	if t.limit > 1 || t.slots > 0 {
 		return errors.New("a key set is exclusive: it cannot have Limit, Shared or Slots")
 	}

@@ -41,7 +41,7 @@ func TestClient_2_7_SettlementTakesTimeoutAndBusyAfterTheDeadline(t *testing.T) 
 	}
 }
 
-func TestClient_2_7_SettlementGivesALateGrantBack(t *testing.T) {
+func TestClient_2_7_SettlementReleasesALateGrant(t *testing.T) {
 	for _, sent := range []int{600, 601, 1000, 1249} { // 600 ms: exactly the deadline
 		lateBubble(t, func(r *rig) {
 			r.srv.Script(scripted.After(time.Duration(sent)*ms, scripted.Grant(7)))
@@ -62,7 +62,7 @@ func TestClient_2_7_SettlementGivesALateGrantBack(t *testing.T) {
 	})
 }
 
-func TestClient_2_7_WithoutAVerdictExactlyThatSessionIsClosed(t *testing.T) {
+func TestClient_2_7_WithoutAReplyExactlyThatSessionIsClosed(t *testing.T) {
 	for name, order := range map[string]scripted.Order{
 		"silent":       scripted.Silent(),
 		"far too late": scripted.After(1251*ms, scripted.Timeout()),
@@ -108,7 +108,7 @@ func TestClient_2_7_WithoutAVerdictExactlyThatSessionIsClosed(t *testing.T) {
 			if err := holder.Release(r.ctx); err != nil {
 				t.Fatal(err)
 			}
-			if res := settled(t, waits); res.err != nil {
+			if res := resultNow(t, waits); res.err != nil {
 				t.Fatal(res.err)
 			}
 		})
@@ -121,7 +121,7 @@ func TestClient_2_7_ABrokenConnectionIsIndeterminateAtOnce(t *testing.T) {
 		ch := r.call(r.ctx, "k", client.Wait(60*sec))
 		r.at(3 * sec)
 		r.srv.Conns()[0].Cut()
-		res := settled(t, ch)
+		res := resultNow(t, ch)
 		wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 		wantAt(t, res.at, 3*sec)
 	})
@@ -138,7 +138,7 @@ func TestClient_2_7_CancellationAloneClosesTheSession(t *testing.T) {
 			t.Fatalf("%d waiters", n)
 		}
 		cancel(reason)
-		res := settled(t, ch)
+		res := resultNow(t, ch)
 		wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 		wantError(t, res.err, context.Canceled, client.ClassIndeterminate)
 		wantError(t, res.err, reason, client.ClassIndeterminate)
@@ -155,8 +155,8 @@ func TestClient_2_7_CancellationAloneClosesTheSession(t *testing.T) {
 			one, two := r.call(ctx, "k", client.Wait(60*sec)), r.call(ctx, "k", client.Wait(60*sec))
 			r.wantOpen(1)
 			cancel()
-			settled(t, one)
-			settled(t, two)
+			resultNow(t, one)
+			resultNow(t, two)
 			r.wantOpen(0)
 		})
 	})
@@ -180,7 +180,7 @@ func TestClient_2_7_CancellationAmongOthersKeepsTheSession(t *testing.T) {
 		r.at(sec)
 		cancel()
 		for _, ch := range left {
-			res := settled(t, ch)
+			res := resultNow(t, ch)
 			wantError(t, res.err, client.ErrIndeterminate, client.ClassIndeterminate)
 			wantAt(t, res.at, sec)
 		}
@@ -220,7 +220,7 @@ func TestClient_2_7_TheLastAnswerAfterACancellation(t *testing.T) {
 		other := r.call(r.ctx, "b", client.Wait(200*sec))
 		r.at(sec)
 		cancel()
-		settled(t, left)
+		resultNow(t, left)
 		r.wantOpen(1)
 		if res := <-other; res.err != nil {
 			t.Fatal(res.err)
@@ -234,7 +234,7 @@ func TestClient_2_7_TheLastAnswerAfterACancellation(t *testing.T) {
 
 // A session with MaxAbandoned abandoned attempts gets no more calls. When it ends, the server
 // drops them, and they delay no other client.
-func TestClient_2_7_ACrowdedSessionIsLeft(t *testing.T) {
+func TestClient_2_7_ASessionWithTooManyAbandonedAttemptsIsLeft(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		r.srv.Hold("k", 100*sec)
 		patient := r.call(r.ctx, "k", client.Wait(200*sec))
@@ -250,7 +250,7 @@ func TestClient_2_7_ACrowdedSessionIsLeft(t *testing.T) {
 		last := r.call(ctx, "k", client.Wait(200*sec))
 		r.at(2 * sec)
 		cancel()
-		settled(t, last)
+		resultNow(t, last)
 		r.must("b")
 		r.wantConns(2)
 		if res := <-patient; res.err != nil {
@@ -259,14 +259,14 @@ func TestClient_2_7_ACrowdedSessionIsLeft(t *testing.T) {
 	})
 }
 
-func TestClient_2_8_AGrantFoundLateAtTheGateIsGivenBack(t *testing.T) {
+func TestClient_2_8_AGrantHandledTooLateIsReleased(t *testing.T) {
 	for _, tc := range []struct {
 		left time.Duration
 		ok   bool
 	}{{1, true}, {0, false}, {-1, false}} {
 		bubble(t, nil, func(r *rig) {
 			r.must("other") // there is a session
-			ticket, err := r.c.Gate("k", 7, sec, tc.left, 30*sec, 0)
+			ticket, err := r.c.IssueTicket("k", 7, sec, tc.left, 30*sec, 0)
 			if tc.ok {
 				if err != nil || ticket.Token() != 7 {
 					t.Fatal(err)
@@ -307,7 +307,7 @@ func TestClient_2_10_TheMinWorkBudgetAgainstWhatIsCertainlyLeft(t *testing.T) {
 	} {
 		bubble(t, nil, func(r *rig) {
 			r.must("other")
-			ticket, err := r.c.Gate("k", 7, tc.age, 60*sec, 10*sec, tc.budget)
+			ticket, err := r.c.IssueTicket("k", 7, tc.age, 60*sec, 10*sec, tc.budget)
 			if tc.ok {
 				if err != nil {
 					t.Fatal(err)

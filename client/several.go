@@ -36,10 +36,10 @@ func (c *Client) AcquireAll(ctx context.Context, keys []string, minWorkBudget ti
 	if len(sorted) == 0 {
 		return nil, acquireError("", ClassNotExecuted, errors.New("no key is given"), nil)
 	}
-	var t terms
+	var t acquireParams
 	for i, key := range sorted {
 		var err error
-		if t, err = settleTerms(key, minWorkBudget, opts, manner{}); err == nil && i > 0 && key == sorted[i-1] {
+		if t, err = validateParams(key, minWorkBudget, opts, acquireFlags{}); err == nil && i > 0 && key == sorted[i-1] {
 			err = &InvalidKeyError{Key: key, Reason: "is given twice"}
 		}
 		if err != nil {
@@ -89,7 +89,7 @@ func (all Tickets) Release(ctx context.Context) error {
 	}
 	var failed error
 	for _, t := range slices.Backward(all) {
-		failed = errors.Join(failed, t.released(ctx))
+		failed = errors.Join(failed, t.awaitRelease(ctx))
 	}
 	return failed
 }
@@ -131,10 +131,10 @@ func (t *Ticket) releaseInBackground() {
 // acquireSlot acquires one of the keys key/1, key/2 ... key/n (§6). First it looks for one
 // that is free. Then it waits for all of them at once, takes the first, and gives back
 // what else is granted.
-func (c *Client) acquireSlot(ctx context.Context, key string, t terms, budget time.Duration, deadline instant) (*Ticket, error) {
+func (c *Client) acquireSlot(ctx context.Context, key string, t acquireParams, budget time.Duration, deadline instant) (*Ticket, error) {
 	n, wait := t.slots, t.wait
 	slot := func(i int) string { return key + "/" + strconv.Itoa(i+1) }
-	t.slots, t.wait, t.manner.nameHolder = 0, 0, false
+	t.slots, t.wait, t.flags.nameHolder = 0, 0, false
 	var err, refused error // refused is that of a slot which may be free
 	for i, first := 0, rand.N(n); i < n; i++ {
 		var ticket *Ticket

@@ -19,7 +19,7 @@ func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 	for _, tc := range []struct {
 		late time.Duration // of the keeper
 		kept bool
-	}{{0, false}, {stallLimit - 1, false}, {stallLimit, true}, {time.Hour, true}} {
+	}{{0, false}, {stallThreshold - 1, false}, {stallThreshold, true}, {time.Hour, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			here, there := net.Pipe()
 			defer there.Close()
@@ -47,7 +47,7 @@ func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 			c.mu.Lock()
 			s := c.live[0]
 			c.mu.Unlock()
-			overdue := instant(0).add(time.Second + settleGrace)
+			overdue := instant(0).add(time.Second + replyGrace)
 			next := s.sweep(overdue.add(tc.late))
 			synctest.Wait()
 			select {
@@ -58,7 +58,7 @@ func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 				return
 			default:
 			}
-			if again := overdue.add(tc.late + settleGrace); !tc.kept || next != again {
+			if again := overdue.add(tc.late + replyGrace); !tc.kept || next != again {
 				t.Fatalf("%v late: looked at again at %v, want %v", tc.late, next, again)
 			}
 			s.sweep(next.add(time.Hour)) // not a second time
@@ -75,19 +75,19 @@ func TestClient_2_12_APauseOfTheClientDoesNotCount(t *testing.T) {
 	for _, tc := range []struct {
 		late time.Duration // of each look
 		kept bool
-	}{{0, false}, {stallLimit - 1, false}, {stallLimit, true}, {time.Hour, true}} {
+	}{{0, false}, {stallThreshold - 1, false}, {stallThreshold, true}, {time.Hour, true}} {
 		s := newSession(&Client{}, "a:1", nil, nil)
-		k := &call{request: request{kind: kindAcquire, key: "k", lease: 250}}
-		k.state.Store(callFlying)
-		s.acquires[1], s.live = k, 1
-		s.silence.watch(0)
+		k := &call{request: request{kind: kindAcquire, key: "k", leaseSeconds: 250}}
+		k.state.Store(callInFlight)
+		s.acquires[1], s.active = k, 1
+		s.silence.start(0)
 		hangs := false
-		for range 2 * silentLooks {
-			now := s.silence.lookAt.add(tc.late)
+		for range 2 * maxSilentChecks {
+			now := s.silence.checkAt.add(tc.late)
 			if hangs {
 				t.Fatalf("%v late: it hangs too early", tc.late)
 			}
-			hangs = s.hangs(now)
+			hangs = s.checkHung(now)
 			s.maybeProbe(k, now)
 		}
 		if hangs == tc.kept {

@@ -40,7 +40,7 @@ func (c *Client) Stats() Stats {
 		Writes:               c.counts.writes.Load(),
 		Frames:               c.counts.frames.Load(),
 		Unmatched:            c.counts.unmatched.Load(),
-		CompensationsQueued:  int(c.comp.waiting.Load()),
+		CompensationsQueued:  int(c.comp.unsent.Load()),
 		CompensationsSent:    c.comp.sent.Load(),
 		CompensationsDropped: c.comp.dropped.Load(),
 	}
@@ -51,7 +51,7 @@ func (c *Client) Stats() Stats {
 	c.mu.Unlock()
 	for _, s := range sessions {
 		s.mu.Lock()
-		st.InFlight += s.live
+		st.InFlight += s.active
 		st.Abandoned += s.abandoned
 		s.mu.Unlock()
 	}

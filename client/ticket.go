@@ -10,31 +10,31 @@ import (
 // Ticket is a grant: its owner may be in the critical section until its Deadline,
 // or until it is released. It is safe for concurrent use.
 type Ticket struct {
-	c        *Client
-	key      string
-	token    uint64
-	limit    uint16 // of the acquire
-	name     string // of the acquire; empty: the client's
-	lease    time.Duration
-	margin   time.Duration       // the ticket ends so much earlier than the lease (Hold, Lead)
-	granted  instant             // not later than the grant
-	received instant             // not earlier than the grant
-	ends     atomic.Int64        // an instant; extensions change it
-	job      atomic.Pointer[job] // nil: its caller ends it
+	c            *Client
+	key          string
+	token        uint64
+	limit        uint16 // of the acquire
+	holderName   string // of the acquire; empty: the client's
+	lease        time.Duration
+	margin       time.Duration       // the ticket ends so much earlier than the lease (Hold, Lead)
+	grantedAfter instant             // not later than the grant
+	receivedAt   instant             // not earlier than the grant
+	expiresAt    atomic.Int64        // an instant; extensions change it
+	job          atomic.Pointer[job] // nil: its caller ends it
 
-	keeps sync.Mutex // one keep at a time
+	keepMu sync.Mutex // one keep at a time
 
-	mu       sync.Mutex
-	state    ticketState
-	loss     error         // why the lock was lost, or nil. A lost ticket can still be released
-	contexts *leaseContext // a list of those that are not cancelled
-	joined   chan struct{} // made by a Release that finds another in flight; closed when that ends
-	err      error         // of the last release that ended
-	wasKept  bool          // a keep may have been executed before the first release
+	mu          sync.Mutex
+	state       ticketState
+	loss        error         // why the lock was lost, or nil. A lost ticket can still be released
+	contexts    *leaseContext // a list of those that are not cancelled
+	releaseDone chan struct{} // made by a Release that finds another in flight; closed when that ends
+	releaseErr  error         // of the last release that ended
+	wasKept     bool          // a keep may have been executed before the first release
 
-	renews    bool       // the lease is renewed whenever the state is ticketHeld
-	extension *extension // the last one; nil if none has begun
-	trouble   error      // why the last renewal failed, or nil
+	renews     bool     // the lease is renewed whenever the state is ticketHeld
+	renewer    *renewer // the last one; nil if none has begun
+	renewalErr error    // why the last renewal failed, or nil
 }
 
 // ticketState is a state of §9. Release leaves each one before ticketReleasing, for good.
@@ -81,16 +81,16 @@ func (t *Ticket) unreleased() bool {
 	return t.state < ticketReleasing
 }
 
-func (t *Ticket) inLease() bool { return t.c.exactNow() < t.end() }
+func (t *Ticket) inLease() bool { return t.c.exactNow() < t.expiry() }
 
-func (t *Ticket) end() instant { return instant(t.ends.Load()) }
+func (t *Ticket) expiry() instant { return instant(t.expiresAt.Load()) }
 
 // Deadline returns when the lease ends at the earliest: it counts from a moment
 // that was before the grant (§2.11). It carries a monotonic reading: the wall
 // clock may change.
 func (t *Ticket) Deadline() time.Time {
 	t.c.noticeSuspension()
-	return t.c.time(t.end())
+	return t.c.time(t.expiry())
 }
 
 // Context returns a context that ends with parent, or at the lease's deadline
@@ -113,7 +113,7 @@ func (t *Ticket) Release(ctx context.Context) error {
 	resent := t.state == ticketReleaseDoubtful
 	if t.state >= ticketReleasing && !resent {
 		t.mu.Unlock()
-		return t.released(ctx)
+		return t.awaitRelease(ctx)
 	}
 	t.wasKept = t.wasKept || t.state != ticketHeld && !resent
 	t.state = ticketReleasing
@@ -129,61 +129,61 @@ func (t *Ticket) ReleaseConfirmed() bool {
 	return t.is(ticketReleased)
 }
 
-// released returns the result of the last release, and waits for it if that is under way.
-func (t *Ticket) released(ctx context.Context) error {
+// awaitRelease returns the result of the last release, and waits for it if that is under way.
+func (t *Ticket) awaitRelease(ctx context.Context) error {
 	t.mu.Lock()
 	if t.state != ticketReleasing {
 		defer t.mu.Unlock()
-		return t.err
+		return t.releaseErr
 	}
-	if t.joined == nil {
-		t.joined = make(chan struct{})
+	if t.releaseDone == nil {
+		t.releaseDone = make(chan struct{})
 	}
-	joined := t.joined
+	joined := t.releaseDone
 	t.mu.Unlock()
 	select {
 	case <-joined:
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		return t.err
+		return t.releaseErr
 	case <-ctx.Done():
 		return releaseError(t.key, ClassIndeterminate, ErrIndeterminate, causeOf(ctx))
 	}
 }
 
-// settle takes over the outcome of a release, whether its caller is still
+// completeRelease takes over the outcome of a release, whether its caller is still
 // there or not.
-func (t *Ticket) settle(k *call) {
+func (t *Ticket) completeRelease(k *call) {
 	err := k.releaseResult()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.err = err
-	switch k.verdict {
-	case verdictReleased:
+	t.releaseErr = err
+	switch k.outcome {
+	case outcomeReleased:
 		t.state = ticketReleased
-	case verdictUnconfirmed:
+	case outcomeUnconfirmed:
 		t.state = ticketNotHeld
-	case verdictNotHeld: // the error of the release tells the work
+	case outcomeNotHeld: // the error of the release tells the work
 		if t.state = ticketNotHeld; t.loss == nil {
 			t.loss = ErrNotHeld
 		}
 	default:
 		t.state = ticketReleaseDoubtful
 	}
-	t.wakeJoined()
+	t.signalReleaseDone()
 }
 
-// reopen notes that a release was not even queued.
-func (t *Ticket) reopen(err error) {
+// failRelease notes that a release was not even queued.
+func (t *Ticket) failRelease(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.err, t.state = err, ticketReleaseDoubtful
-	t.wakeJoined()
+	t.releaseErr, t.state = err, ticketReleaseDoubtful
+	t.signalReleaseDone()
 }
 
-func (t *Ticket) wakeJoined() {
-	if t.joined != nil {
-		close(t.joined)
-		t.joined = nil
+func (t *Ticket) signalReleaseDone() {
+	if t.releaseDone != nil {
+		close(t.releaseDone)
+		t.releaseDone = nil
 	}
 }

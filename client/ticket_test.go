@@ -242,12 +242,12 @@ func TestClient_5_Stats(t *testing.T) {
 			t.Fatalf("%+v", st)
 		}
 		cancel()
-		settled(t, left)
+		resultNow(t, left)
 		if st := r.c.Stats(); st != (client.Stats{InFlight: 1, Abandoned: 1, Sessions: 1, Connects: 1, Writes: 1, Frames: 2}) {
 			t.Fatalf("%+v", st)
 		}
 		r.srv.Conns()[0].Cut()
-		settled(t, stays)
+		resultNow(t, stays)
 		if st := r.c.Stats(); st != (client.Stats{Connects: 1, Writes: 1, Frames: 2}) {
 			t.Fatalf("%+v", st)
 		}

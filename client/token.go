@@ -31,7 +31,7 @@ func (c *Client) ExtendSet(ctx context.Context, keys []string, token uint64, lea
 // ExtendWith is ExtendSet with the options Limit, Shared and Name of the acquire. A single node
 // that has crashed needs them to take the holder back as it was; Limit(1) states an exclusive lock.
 func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, lease time.Duration, opts ...Option) error {
-	set, t, err := settleKeys(keys, 0, opts, manner{})
+	set, t, err := validateKeys(keys, 0, opts, acquireFlags{})
 	if !t.limitGiven && len(keys) == 1 {
 		t.limit = 0
 	}
@@ -47,13 +47,13 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 		return failed(ClassNotGranted, ErrNotHeld, nil)
 	}
 	switch r := c.setLease(ctx, set, token, lease, &t); {
-	case r.verdict == verdictExtended:
+	case r.outcome == outcomeExtended:
 		return nil
-	case r.verdict == verdictNotHeld, r.verdict == verdictRefused && r.cause == errBeyondMaxHold:
+	case r.outcome == outcomeNotHeld, r.outcome == outcomeRefused && r.cause == errBeyondMaxHold:
 		return failed(ClassNotGranted, ErrNotHeld, r.cause)
-	case r.verdict == verdictClosed, r.verdict == verdictRefused:
+	case r.outcome == outcomeClosed, r.outcome == outcomeRefused:
 		return failed(ClassNotExecuted, r.cause, nil)
-	case r.verdict == verdictUnavailable, c.maxHold.Load() == 0 && errors.Is(r.cause, ErrNotSent):
+	case r.outcome == outcomeUnavailable, c.maxHold.Load() == 0 && errors.Is(r.cause, ErrNotSent):
 		return failed(ClassNotExecuted, ErrUnavailable, r.cause)
 	default:
 		return failed(ClassIndeterminate, ErrIndeterminate, r.cause)
@@ -62,26 +62,26 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 
 // setLease sends an extension in its turn. It succeeds only when no copy of it can execute any
 // more, because the holder's next extension may go through another client.
-func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, t *terms) (r request) {
-	own, before := c.turns.begin(holdID{token, key})
-	if !c.awaitTurn(ctx, before, c.now().add(2*storeLimit)) {
-		c.turns.unref(own)
-		return request{verdict: verdictIndeterminate, cause: notSent{errLateCopy}}
+func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, t *acquireParams) (r request) {
+	seq, before := c.seqs.begin(holdID{token, key})
+	if !c.awaitSeq(ctx, before, c.now().add(2*storeTimeout)) {
+		c.seqs.unref(seq)
+		return request{outcome: outcomeIndeterminate, cause: notSent{errLateCopy}}
 	}
 	for asked, resent := false, false; ; asked, resent = true, r.resent {
-		k := c.newExtension(key, token, lease, t.limit, t.name)
-		k.turn, k.askedHold, k.resent = c.turns.ref(own), asked, resent
-		if r = c.roundTrip(ctx, k); r.cause != errAskMaxHold {
+		k := c.newExtension(key, token, lease, t.limit, t.holderName)
+		k.seq, k.queriedMaxHold, k.resent = c.seqs.ref(seq), asked, resent
+		if r = c.roundTrip(ctx, k); r.cause != errMaxHoldUnknown {
 			break
 		}
 		if _, r.cause = c.MaxHold(ctx); r.cause != nil { // only before the first answer, so nothing was sent
-			r.verdict = verdictUnavailable
+			r.outcome = outcomeUnavailable
 			break
 		}
 	}
-	c.turns.unref(own)
-	if r.verdict == verdictExtended && !c.awaitTurn(ctx, own, r.deadline) {
-		r.verdict, r.cause = verdictIndeterminate, errLateCopy
+	c.seqs.unref(seq)
+	if r.outcome == outcomeExtended && !c.awaitSeq(ctx, seq, r.deadline) {
+		r.outcome, r.cause = outcomeIndeterminate, errLateCopy
 	}
 	return r
 }

@@ -135,7 +135,7 @@ func TestClient_2_5_InABatchEachFrameIsJudgedByItsFirstByte(t *testing.T) {
 			}
 			r.at(3 * sec)
 			for i, ch := range calls {
-				res := settled(t, ch)
+				res := resultNow(t, ch)
 				// Frame i begins at byte i*size: with pass > i*size a byte of it
 				// may have left.
 				if begun := pass > i*size; begun {

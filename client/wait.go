@@ -12,33 +12,33 @@ import (
 // waiter is one caller's wait for a key or a set. A plain wait is one attempt. A surviving wait,
 // that of Hold, Lead and LongWait, makes as many as its deadline allows (§8.4).
 type waiter struct {
-	terms
+	acquireParams
 	c               *Client
 	key             string
 	budget          time.Duration
-	begun, deadline instant
+	start, deadline instant
 
-	askedHold bool
-	returned  bool            // an attempt was repeated
-	receipts  []chan struct{} // one for each indeterminate attempt; nil if it cannot be cancelled
-	unknown   error           // of the last such attempt
+	queriedMaxHold   bool
+	isRetry          bool            // an attempt was repeated
+	cancelAcks       []chan struct{} // one for each indeterminate attempt; nil if it cannot be cancelled
+	indeterminateErr error           // of the last such attempt
 }
 
 func (w *waiter) run(ctx context.Context) (*Ticket, error) {
-	for pause, tried := time.Duration(0), w.begun; ; tried = w.c.now() {
-		lost := len(w.receipts)
+	for pause, tried := time.Duration(0), w.start; ; tried = w.c.now() {
+		lost := len(w.cancelAcks)
 		ticket, err := w.attempt(ctx)
 		switch {
 		case err == nil:
 			return ticket, nil
-		case errors.Is(err, errAskMaxHold):
+		case errors.Is(err, errMaxHoldUnknown):
 			if _, err := w.c.MaxHold(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, ErrClosed) {
-				return nil, w.failed(ctx, acquireError(w.key, ClassNotExecuted, noMaxHoldAnswer{err}, nil))
+				return nil, w.finalError(ctx, acquireError(w.key, ClassNotExecuted, noMaxHoldAnswer{err}, nil))
 			}
-			w.askedHold = true
+			w.queriedMaxHold = true
 			continue
-		case len(w.receipts) > lost:
-			w.unknown = err
+		case len(w.cancelAcks) > lost:
+			w.indeterminateErr = err
 		}
 		now := w.c.now()
 		if now.sub(tried) > backoffMax {
@@ -47,21 +47,21 @@ func (w *waiter) run(ctx context.Context) (*Ticket, error) {
 		if over := now.add(pause) >= w.deadline; over && w.beginLastTry(ctx, err) {
 			pause = 0
 		} else if over || !w.mayRepeat(ctx, err) {
-			return nil, w.failed(ctx, err)
+			return nil, w.finalError(ctx, err)
 		}
 		if pause > 0 {
 			w.c.awaitClosed(ctx, nil, now.add(pause/2+rand.N(pause/2)))
 		}
-		pause, w.returned = min(max(2*pause, backoffMin), backoffMax), true
+		pause, w.isRetry = min(max(2*pause, backoffMin), backoffMax), true
 	}
 }
 
 // beginLastTry makes a short wait one of 0, if a lost attempt has used up its time. A wait of 0 has more
 // time to replace a connection, and a longer wait must not do worse (§8.4).
 func (w *waiter) beginLastTry(ctx context.Context, err error) bool {
-	limit := w.begun.add(immediateLimit)
+	limit := w.start.add(immediateTimeout)
 	unanswered := errors.Is(err, ErrIndeterminate) || errors.Is(err, errNeverSent) || errors.Is(err, ErrUnavailable) && !errors.Is(err, paused{})
-	if w.wait == 0 || len(w.receipts) == 0 || !unanswered || w.c.cfg.Supervised || !w.cancelled(ctx, limit) || w.c.now() >= limit {
+	if w.wait == 0 || len(w.cancelAcks) == 0 || !unanswered || w.c.cfg.Supervised || !w.awaitCancels(ctx, limit) || w.c.now() >= limit {
 		return false
 	}
 	w.wait, w.deadline = 0, limit
@@ -73,44 +73,44 @@ func (w *waiter) mayRepeat(ctx context.Context, err error) bool {
 	_, refused := errors.AsType[*ServerError](err) // it does not take our frames
 	short, late := errors.AsType[*InsufficientLeaseError](err)
 	switch {
-	case !w.manner.survives, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
+	case !w.flags.survives, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
 		return false
 	case late:
-		return w.wait > 0 && (w.manner.hold || short.Left == 0)
+		return w.wait > 0 && (w.flags.isHold || short.Left == 0)
 	case errors.Is(err, ErrBusy): // all waiters return at once
-		return w.returned && w.wait > 0
+		return w.isRetry && w.wait > 0
 	case errors.Is(err, ErrHeld):
 		return w.wait > maxWait && w.c.level.Load() == levelBasic
 	case ClassOf(err) != ClassIndeterminate:
 		return false
 	}
-	return w.wait > 0 || w.cancelled(ctx, w.deadline) // an attempt that does not queue would meet its own lost grant
+	return w.wait > 0 || w.awaitCancels(ctx, w.deadline) // an attempt that does not queue would meet its own lost grant
 }
 
-// cancelled reports whether the server confirms in time that no lost attempt holds the key.
-func (w *waiter) cancelled(ctx context.Context, deadline instant) bool {
-	for _, receipt := range w.receipts {
-		if receipt == nil || w.c.level.Load() == levelBasic || !w.c.awaitClosed(ctx, receipt, deadline) {
+// awaitCancels reports whether the server confirms in time that no lost attempt holds the key.
+func (w *waiter) awaitCancels(ctx context.Context, deadline instant) bool {
+	for _, ack := range w.cancelAcks {
+		if ack == nil || w.c.level.Load() == levelBasic || !w.c.awaitClosed(ctx, ack, deadline) {
 			return false
 		}
 	}
 	return true
 }
 
-// failed returns the error of the whole wait, given that of its last attempt.
-func (w *waiter) failed(ctx context.Context, err error) error {
+// finalError returns the error of the whole wait, given that of its last attempt.
+func (w *waiter) finalError(ctx context.Context, err error) error {
 	switch {
 	case ClassOf(err) == ClassIndeterminate:
-	case !w.cancelled(ctx, w.c.now().add(explainLimit)):
+	case !w.awaitCancels(ctx, w.c.now().add(diagnosisTimeout)):
 		next := errors.New(strings.TrimPrefix(err.Error(), "ticketing: ")) // without its class
 		if ctx.Err() != nil {
 			next = causeOf(ctx)
 		} else if errors.Is(err, ErrClosed) {
 			next = ErrClosed
 		}
-		return fmt.Errorf("%w; that attempt may hold the key, and the next one failed: %w", w.unknown, next)
+		return fmt.Errorf("%w; that attempt may hold the key, and the next one failed: %w", w.indeterminateErr, next)
 	case errors.Is(err, ErrHeld):
-		return acquireError(w.key, ClassNotGranted, ErrTimeout, w.holder(ctx))
+		return acquireError(w.key, ClassNotGranted, ErrTimeout, w.describeHolder(ctx))
 	}
 	return err
 }

@@ -60,7 +60,7 @@ func (s *session) sendBatch() (ok bool) {
 func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	var ended []*call
 	s.mu.Lock()
-	if s.end.kind != endNone || s.failed != 0 {
+	if s.end.kind != endNone || s.failedBatch != 0 {
 		s.mu.Unlock()
 		return out, false
 	}
@@ -68,11 +68,11 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	if s.batch == 1 { // a poll has sent the first hello, and a full server would refuse a repeated one (E12.4)
 		out = codec.AppendHello2(s.appendHello(out, ""), s.channel, s.generation)
 	}
-	out, s.ownFrames = append(out, s.ownFrames...), nil
+	out, s.controlFrames = append(out, s.controlFrames...), nil
 	now, earliest, sent := s.c.now(), never, uint64(0)
 	for _, k := range batch {
 		if s.closing && k.kind == kindAcquire {
-			if s.c.endClosed(k) {
+			if s.c.completeClosed(k) {
 				ended = append(ended, k)
 			}
 			continue
@@ -82,47 +82,47 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 			left = k.deadline.sub(s.c.exactNow())
 		}
 		if left <= 0 || k.extends != nil && !k.extends.unreleased() { // an extension after the release could lock the key again
-			if s.c.endUnsent(k, nil) {
+			if s.c.completeUnsent(k, nil) {
 				ended = append(ended, k)
 			}
 			continue
 		}
 		if err := s.unsupported(k); err != nil {
-			v := verdictRefused
+			v := outcomeRefused
 			if k.resent {
-				v = verdictIndeterminate
+				v = outcomeIndeterminate
 			}
-			if s.c.endQueued(k, v, err) {
+			if s.c.completeQueued(k, v, err) {
 				ended = append(ended, k)
 			}
 			continue
 		}
-		k.session.Store(s) // before the state: a caller that sees callFlying locks this session
-		if !k.state.CompareAndSwap(callQueued, callFlying) {
+		k.session.Store(s) // before the state: a caller that sees callInFlight locks this session
+		if !k.state.CompareAndSwap(callQueued, callInFlight) {
 			s.c.free(k) // its caller has left
 			continue
 		}
-		k.batch, k.start = s.batch, len(out)
+		k.batch, k.frameOffset = s.batch, len(out)
 		if k.kind == kindAcquire {
 			out = s.encodeAcquire(k, now, left, out)
 			earliest = min(earliest, k.probeAt)
 		} else {
 			out = s.encodeRelease(k, now, out)
 		}
-		s.live++
+		s.active++
 		sent++
-		earliest = min(earliest, k.overdue)
+		earliest = min(earliest, k.overdueAt)
 	}
 	out = s.encodeProbes(now, out)
-	s.next = min(s.next, earliest)
-	if sent > 0 && s.pings() {
-		s.silence.watch(now)
+	s.nextDue = min(s.nextDue, earliest)
+	if sent > 0 && s.usesPings() {
+		s.silence.start(now)
 	}
-	earliest = min(earliest, s.silence.lookAt)
-	s.load.Store(int32(s.live))
+	earliest = min(earliest, s.silence.checkAt)
+	s.load.Store(int32(s.active))
 	s.mu.Unlock()
 	s.c.deliverAll(ended)
-	s.c.watch(earliest)
+	s.c.scheduleSweep(earliest)
 	s.c.counts.frames.Add(sent)
 	return out, true
 }
@@ -132,14 +132,14 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 // The verdict is overdue a grace after a healthy server's is due (§2.7).
 func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []byte) []byte {
 	level := s.level.Load()
-	delayed := k.returned || k.begun < s.greeted // it belongs ahead of those that began to wait later
-	exact := level == levelOrdered && (delayed || k.manner.survives || k.manner.mixLimits)
+	delayed := k.isRetry || k.waitStart < s.negotiatedAt // it belongs ahead of those that began to wait later
+	exact := level == levelOrdered && (delayed || k.flags.survives || k.flags.mixLimits)
 	wait, unit := time.Duration(0), time.Second
 	if exact {
 		unit = time.Millisecond
 	}
 	if !k.immediate {
-		wait = (max(0, min(left, k.until.sub(now))) + unit - 1).Truncate(unit)
+		wait = (max(0, min(left, k.ctxDeadline.sub(now))) + unit - 1).Truncate(unit)
 	}
 	if level < levelExtended {
 		wait = min(wait, maxWait) // Hold makes further attempts
@@ -147,29 +147,29 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	k.since, k.probeAt, k.firstLease = now, never, s.firstLease(k)
 	if wait > 0 {
 		k.probeAt = now.add(s.probeInterval(k.firstLease))
-		s.silence.watch(now)
+		s.silence.start(now)
 	}
-	due := now.add(wait + settleGrace)
+	due := now.add(wait + replyGrace)
 	if exact && !k.immediate {
 		due = due.add(time.Second) // the most that rounding to seconds would add
 	}
-	k.overdue = max(k.deadline, due)
+	k.overdueAt = max(k.deadline, due)
 	if k.immediate { // with Slots, the deadline is that of the whole wait
-		k.overdue = min(k.overdue, now.add(immediateLimit))
+		k.overdueAt = min(k.overdueAt, now.add(immediateTimeout))
 	}
 	if s.checksByPing(k) {
-		k.overdue = s.firstOverdue(k, now)
+		k.overdueAt = s.firstOverdue(k, now)
 	}
 	s.acquires[k.id] = k
-	out = s.appendHello(out, k.name)
+	out = s.appendHello(out, k.holderName)
 	switch {
 	case exact:
-		a := codec.Attempt{Owner: k.id, WaitMillis: uint32(wait / unit), Limit: k.limit, LeaseSeconds: k.firstLease, MixLimits: k.manner.mixLimits}
+		a := codec.Attempt{Owner: k.id, WaitMillis: uint32(wait / unit), Limit: k.limit, LeaseSeconds: k.firstLease, MixLimits: k.flags.mixLimits}
 		if delayed {
-			a.WaitedMillis, a.ClockMillis = uint32(min(now.sub(k.begun), maxLongWait)/unit), uint32(now.sub(0)/unit)
+			a.WaitedMillis, a.ClockMillis = uint32(min(now.sub(k.waitStart), maxLongWait)/unit), uint32(now.sub(0)/unit)
 		}
 		return codec.AppendAttempt(out, &a, k.key)
-	case k.needsLevel >= levelExtended || wait > maxWait:
+	case k.minLevel >= levelExtended || wait > maxWait:
 		return codec.AppendAcquireWith(out, k.id, uint32(wait/unit), k.firstLease, k.limit, k.key)
 	}
 	return codec.AppendAcquire(out, k.id, uint8(wait/unit), k.firstLease, k.key)
@@ -178,10 +178,10 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 // encodeRelease encodes a call that may be repeated: any but an acquire.
 func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	level := s.level.Load()
-	k.since, k.pinged, k.overdue = now, 0, s.firstOverdue(k, now)
+	k.since, k.pingedAt, k.overdueAt = now, 0, s.firstOverdue(k, now)
 	s.addRelease(k)
-	if k.renewal && level < levelOrdered && k.turn == nil { // this server lets it shorten the lease
-		k.turn, _ = s.c.turns.begin(holdID{k.id, k.key})
+	if k.renewal && level < levelOrdered && k.seq == nil { // this server lets it shorten the lease
+		k.seq, _ = s.c.seqs.begin(holdID{k.id, k.key})
 	}
 	switch {
 	case k.kind == kindCancel:
@@ -189,7 +189,7 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	case k.kind == kindInspect:
 		return codec.AppendInspect(out, k.id, k.key)
 	case k.kind == kindExtend && level >= levelExtended:
-		out = s.appendHello(out, k.name) // a server that has crashed learns the holder from it
+		out = s.appendHello(out, k.holderName) // a server that has crashed learns the holder from it
 		if k.renewal && level == levelOrdered {
 			return codec.AppendRenew(out, k.id, k.seconds, k.limit, k.key)
 		}
@@ -197,7 +197,7 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	case k.kind == kindExtend:
 		return codec.AppendExtend(out, k.id, k.seconds, k.key)
 	case k.kind == kindCompensation:
-		s.c.comp.sending(k)
+		s.c.comp.noteSent(k)
 	}
 	return codec.AppendRelease(out, k.id, k.key)
 }
@@ -207,7 +207,7 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 // the server said before.
 func (s *session) send(out []byte) bool {
 	before := s.raw.written.Load()
-	s.direct.unanswered.Add(int64(len(out)))
+	s.direct.unansweredBytes.Add(int64(len(out)))
 	s.c.counts.writes.Add(1) // before a reply can come
 	n, err := s.conn.Write(out)
 	if err == nil && n == len(out) {
@@ -223,8 +223,8 @@ func (s *session) send(out []byte) bool {
 		sentTo = 0
 	}
 	s.mu.Lock()
-	s.failed, s.sentTo, s.writeErr = s.batch, sentTo, brokenError(s.addr, err)
+	s.failedBatch, s.unsentFrom, s.writeErr = s.batch, sentTo, brokenError(s.addr, err)
 	s.mu.Unlock()
-	time.AfterFunc(drainLimit, func() { s.raw.Close() })
+	time.AfterFunc(drainTimeout, func() { s.raw.Close() })
 	return false
 }

@@ -24,9 +24,9 @@ type Conn struct {
 	greeting  []byte
 	exact     bool // an order reads part of a frame: never read ahead
 
-	in   []byte     // read and not consumed; the reader's
-	wire codec.Wire // the reader's
-	name string     // of the last hello; the reader's
+	in     []byte     // read and not consumed; the reader's
+	parser codec.Wire // the reader's
+	name   string     // of the last hello; the reader's
 
 	extended bool
 	client   [codec.ClientIDSize]byte // of the hello; under the table's lock
@@ -183,9 +183,9 @@ func (c *Conn) read() {
 		return
 	}
 	greeted := c.secrets == nil // and nothing has come yet
-	c.wire.Dialect = codec.Undecided
+	c.parser.Dialect = codec.Undecided
 	if greeted {
-		c.wire.Dialect = codec.Standard
+		c.parser.Dialect = codec.Standard
 	}
 	for {
 		if c.hasEnded() { // after its last reply a server ignores what comes (protocol §6)
@@ -204,8 +204,8 @@ func (c *Conn) read() {
 			return
 		}
 		var r codec.Command
-		c.wire.Extends = c.srv.table.maxHoldSeconds() > 0
-		n, reason := c.wire.Parse(c.in, &r, nil)
+		c.parser.Extends = c.srv.table.maxHoldSeconds() > 0
+		n, reason := c.parser.Parse(c.in, &r, nil)
 		switch {
 		case reason != codec.ReasonNone:
 			c.Send(codec.AppendError(nil, reason))
@@ -226,7 +226,7 @@ func (c *Conn) read() {
 			c.in = c.in[n:]
 			continue
 		case greeted && auth.HasOpenResponse(c.in):
-			c.wire.Dialect = codec.Undecided
+			c.parser.Dialect = codec.Undecided
 			fallthrough
 		case r.Verb == codec.VerbNone:
 			c.in, greeted = c.in[n:], false
@@ -273,7 +273,7 @@ func (c *Conn) atHello() bool {
 
 func (c *Conn) hello(text []byte) {
 	if !c.extended {
-		c.wire.Protocol = codec.Protocol1
+		c.parser.Protocol = codec.Protocol1
 		c.Send(codec.AppendNotHeld(nil, codec.HelloToken, text))
 		return
 	}
@@ -315,8 +315,8 @@ func (c *Conn) shakeHands() bool {
 		return true
 	}
 	for {
-		n, verdict := h.Step(c.in, c.secrets)
-		switch verdict {
+		n, result := h.Step(c.in, c.secrets)
+		switch result {
 		case auth.Accepted:
 			c.in = c.in[n:]
 			return true
@@ -326,7 +326,7 @@ func (c *Conn) shakeHands() bool {
 			}
 		default:
 			reason := codec.ReasonAuthFailed
-			if verdict == auth.TooLong {
+			if result == auth.TooLong {
 				reason = codec.ReasonLineTooLong
 			}
 			c.Send(codec.AppendError(nil, reason))

@@ -31,7 +31,7 @@ type channel struct{ number, generation uint32 }
 // hello2 is E7 and E8 of the protocol extensions.
 func (c *Conn) hello2(text []byte) {
 	number, generation, _ := codec.ParseHello2(text)
-	if c.wire.Level2 = c.wire.Level2 && c.level2; !c.wire.Level2 {
+	if c.parser.Level2 = c.parser.Level2 && c.level2; !c.parser.Level2 {
 		c.Send(codec.AppendNotHeld(nil, codec.Hello2Token, text))
 		return
 	}

@@ -78,8 +78,8 @@ func Unsupported() Order {
 }
 
 func answer(status codec.Status, f Frame) []byte {
-	wire := codec.Wire{Protocol: codec.Protocol1Extended}
-	return wire.AppendResult(nil, &codec.Result{Status: status, ID: f.ID, Keys: []byte(f.Key)})
+	encoder := codec.Wire{Protocol: codec.Protocol1Extended}
+	return encoder.AppendResult(nil, &codec.Result{Status: status, ID: f.ID, Keys: []byte(f.Key)})
 }
 
 // Released answers R.

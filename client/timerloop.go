@@ -7,36 +7,36 @@ import "time"
 // come before they are overdue: the keeper wakes for the earliest instant it
 // knows, finds that call long gone, and looks for the next.
 
-// watch makes the keeper look at t or earlier. The call must be in the queue
+// scheduleSweep makes the keeper look at t or earlier. The call must be in the queue
 // or in a session's table already.
-func (c *Client) watch(t instant) {
-	if c.lowerNext(t) {
+func (c *Client) scheduleSweep(t instant) {
+	if c.lowerNextSweep(t) {
 		select {
-		case c.kick <- struct{}{}:
+		case c.timerWake <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// lowerNext reports whether t is earlier than what the keeper had planned.
-func (c *Client) lowerNext(t instant) bool {
+// lowerNextSweep reports whether t is earlier than what the keeper had planned.
+func (c *Client) lowerNextSweep(t instant) bool {
 	for {
-		next := c.next.Load()
+		next := c.nextSweep.Load()
 		if int64(t) >= next {
 			return false
 		}
-		if c.next.CompareAndSwap(next, int64(t)) {
+		if c.nextSweep.CompareAndSwap(next, int64(t)) {
 			return true
 		}
 	}
 }
 
-// keep is the keeper's goroutine.
-func (c *Client) keep() {
+// runTimerLoop is the keeper's goroutine.
+func (c *Client) runTimerLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		next := instant(c.next.Load())
+		next := instant(c.nextSweep.Load())
 		now := c.now()
 		if next <= now {
 			c.sweep(now)
@@ -49,9 +49,9 @@ func (c *Client) keep() {
 		}
 		select {
 		case <-timer.C:
-		case <-c.kick:
+		case <-c.timerWake:
 		case <-c.ctx.Done():
-			c.watchYoungJobs(never) // their work is still told when the lease expires
+			c.startYoungJobs(never) // their work is still told when the lease expires
 			return
 		}
 	}
@@ -59,20 +59,20 @@ func (c *Client) keep() {
 
 // sweep ends every call that is overdue and plans the next look.
 func (c *Client) sweep(now instant) {
-	c.next.Store(int64(never)) // before looking: what is watched from here on lowers it again
+	c.nextSweep.Store(int64(never)) // before looking: what is watched from here on lowers it again
 	var expired []*call
 	c.mu.Lock()
-	if c.queue.next <= now {
+	if c.queue.nextDeadline <= now {
 		expired = c.expireLocked(now)
 	}
-	next := c.queue.next
+	next := c.queue.nextDeadline
 	sessions := c.sessionsLocked()
 	c.mu.Unlock()
 	c.deliverAll(expired)
 	for _, s := range sessions {
 		next = min(next, s.sweep(now))
 	}
-	c.lowerNext(min(next, c.watchYoungJobs(now)))
+	c.lowerNextSweep(min(next, c.startYoungJobs(now)))
 }
 
 // expireLocked takes the calls off the queue whose deadline has passed: they
@@ -88,7 +88,7 @@ func (c *Client) expireLocked(now instant) []*call {
 		if k.deadline > now {
 			return true
 		}
-		if c.endUnsent(k, reason) {
+		if c.completeUnsent(k, reason) {
 			expired = append(expired, k)
 		}
 		return false
@@ -96,11 +96,11 @@ func (c *Client) expireLocked(now instant) []*call {
 	return expired
 }
 
-// endUnsent ends a queued call at its deadline. The reason is why there
+// completeUnsent ends a queued call at its deadline. The reason is why there
 // was no session; nil when there was one.
-func (c *Client) endUnsent(k *call, reason error) bool {
+func (c *Client) completeUnsent(k *call, reason error) bool {
 	if k.kind == kindAcquire {
-		return c.endQueued(k, verdictUnsent, reason)
+		return c.completeQueued(k, outcomeUnsent, reason)
 	}
 	// A release without an answer is never certain (§3.2): an earlier session
 	// may have sent it.
@@ -111,5 +111,5 @@ func (c *Client) endUnsent(k *call, reason error) bool {
 	case !k.resent:
 		cause = errNeverSent
 	}
-	return c.endQueued(k, verdictIndeterminate, cause)
+	return c.completeQueued(k, outcomeIndeterminate, cause)
 }
