@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// AcceptsBearer reports whether an HTTP bearer token is one of the secrets, without the blanks
-// around it that a header cannot carry. Its time does not depend on how much of a secret matches.
+// AcceptsBearer reports whether an HTTP bearer token equals one of the secrets. Secrets are compared without
+// leading and trailing blanks, which a header cannot carry. The comparison takes constant time.
 func (s *Secrets) AcceptsBearer(token string) bool {
 	if s == nil || token == "" {
 		return false

@@ -1,16 +1,14 @@
-// Package auth owns the handshake: the server's greeting, the digest that
-// answers it, and the secrets that make one right. It carries out §8.1 to §8.4
-// of the protocol.
+// Package auth implements the handshake of a client connection. The server sends a greeting with a nonce, and
+// the client proves that it knows a shared secret by answering with a digest of secret and nonce. Citations
+// such as §8.1 refer to docs/reference/protocol.md.
 //
 //	server                                   client
 //	NewNonce, AppendGreeting ──────────────▶ Login: ParseGreeting
 //	Handshake.Step           ◀──────────────        AppendResponse
 //
-// It never opens a connection or a file and never reads a clock: the caller
-// brings what has arrived, the contents of the secret file, and a source of
-// randomness, and keeps the 10 s of [Timeout] itself. It never prints a secret,
-// in an error or otherwise.
+// The package never opens a connection or a file and never reads a clock: the caller supplies the received
+// bytes, the contents of the secret file and a source of randomness, and enforces [Timeout]. It never prints a
+// secret, not even in an error.
 //
-// The server's loop and its configuration call it on one side, the client and
-// the load generator on the other.
+// The server's event loop and configuration call one side, the client and the load generator the other.
 package auth

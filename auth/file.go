@@ -10,8 +10,9 @@ import (
 
 const byteOrderMark = "\ufeff"
 
-// DecodeText returns the contents of a credential file as UTF-8 without a byte order
-// mark. It converts UTF-16, and leaves all other bytes as they are.
+// DecodeText returns the contents of a credential file as UTF-8 without a byte order mark. It converts UTF-16,
+// which it recognizes by a byte order mark or by code units that are all Latin-1. Other bytes are left
+// unchanged.
 func DecodeText(file []byte) []byte {
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
 		if len(file) < 4 || len(file)%2 != 0 || !slices.Contains(file, 0) {
@@ -56,8 +57,9 @@ func ParseSecrets(file []byte) (*Secrets, error) {
 	return s, nil
 }
 
-// First returns the secret that a client uses. If it follows a byte order mark, marked is
-// the two together, which older releases take for the secret; otherwise nil.
+// First returns the first secret, which is the one that a client uses. If the file began with a byte order
+// mark directly before that secret, withBOM is the mark and the secret together, which older releases treat as
+// the secret. Otherwise withBOM is nil.
 func (s *Secrets) First() (secret, withBOM Secret) {
 	if s.Len() == 0 {
 		return nil, nil

@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// Fingerprint is equal for two Secrets that have the same secrets, in any order; nil without secrets.
-// It allows offline guessing, so it must stay as private as they are.
+// Fingerprint returns a hash of the set of secrets, regardless of order and duplicates, or nil if s is nil.
+// Cluster members use it to compare their secrets. It allows offline guessing, so it must stay as private as
+// the secrets.
 func (s *Secrets) Fingerprint() Secret {
 	if s == nil {
 		return nil

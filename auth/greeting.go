@@ -7,23 +7,24 @@ import (
 	"io"
 )
 
-// What stands in front of the nonce in the greeting (§8.1).
+// The greeting is the server's first line: one of these prefixes, a nonce and '\n' (§8.1).
 const (
-	secretPrefix = "SHA-256 " // of a server with a secret
-	openPrefix   = "none "    // of a server without one
+	secretPrefix = "SHA-256 " // the server has a secret
+	openPrefix   = "none "    // the server has no secret
 )
 
-// A server without a secret has one greeting for all connections: its nonce
-// protects nothing. The nonce is chosen so that its digest looks like a request,
-// an acquire of a key that no client asks for. The digest therefore needs no
-// state: in pieces it is a frame that is not whole yet.
+// OpenGreeting is the greeting of every connection to a server without a secret, where a nonce protects
+// nothing. A client may still answer it with OpenResponse, the digest of the empty secret.
+//
+// The nonce is chosen so that this digest looks like an acquire (it starts with 'A') of a key that no client
+// uses. So the server needs no handshake state: a partly received digest is just an incomplete frame.
 const (
 	OpenGreeting = openPrefix + "no_nonce\n"
 	OpenResponse = "AwDTxkb9Nyb_cbFrNv5DYUTXcPpV1q1cnonyWs-iGrI\n"
 )
 
-// HasOpenResponse reports whether data, the first bytes of a client, begins with
-// the digest that a server without a secret skips (§8.6).
+// HasOpenResponse reports whether data, a client's first bytes, begins with OpenResponse. A server without a
+// secret skips those bytes (§8.6).
 func HasOpenResponse(data []byte) bool {
 	return len(data) >= len(OpenResponse) && string(data[:len(OpenResponse)]) == OpenResponse
 }

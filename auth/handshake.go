@@ -7,19 +7,17 @@ import (
 	"time"
 )
 
-// Verdict is what Handshake.Step makes of the bytes so far.
+// Verdict is the outcome of Handshake.Step. Every value except NeedMore is final.
 type Verdict uint8
 
 const (
-	// NeedMore: the client's line is not whole yet. Left by further bytes, or
-	// by the caller when Timeout is over.
+	// NeedMore means that the client's line is incomplete. The caller waits for more bytes, until Timeout.
 	NeedMore Verdict = iota
-	// Accepted: the line is right and the connection is open. Final.
+	// Accepted means that the digest is correct, and requests may follow.
 	Accepted
-	// Denied: the line is wrong: E auth_failed, then close. Final.
+	// Denied means that the digest is wrong. The server sends the error auth_failed and closes.
 	Denied
-	// TooLong: the line is longer than MaxLine: E line_too_long, then close.
-	// Final.
+	// TooLong means that the line exceeds MaxLine. The server sends the error line_too_long and closes.
 	TooLong
 )
 
@@ -38,22 +36,19 @@ func (v Verdict) String() string {
 	return "unknown"
 }
 
-// Handshake is the server's side of one connection that has been sent the
-// greeting with this nonce.
+// Handshake is the server's side of the handshake on one connection. The server has sent a greeting with
+// Nonce, and expects one line from the client: the digest of a secret and that nonce.
 type Handshake struct {
-	Nonce [NonceSize]byte // as in the greeting; never used for another connection
+	Nonce [NonceSize]byte // the greeting's nonce; never reused for another connection
 }
 
-// Step judges the client's line (§8.3, §8.4). data is everything that has
-// arrived and was not consumed, from the line's first byte; after NeedMore the
-// caller comes back with the same bytes and more behind them, cut anywhere.
+// Step checks the client's line (§8.3, §8.4). data is all input so far. After NeedMore, call Step again with
+// the same bytes plus those that have arrived since.
 //
-// When Accepted, n is the length of the line with its '\n': what follows are
-// requests, which Step has not looked at. Otherwise n is 0, and after Denied or
-// TooLong no byte behind may be taken for a request.
+// After Accepted, n is the length of the line with its '\n', and the rest of data is requests. Otherwise n is
+// 0. After Denied or TooLong, no later byte may be treated as a request.
 //
-// Right is exactly the 43 characters of the digest and '\n': no padding, no
-// '\r', no other spelling of the same bytes.
+// Only the exact 43 characters of the digest and '\n' are accepted: no padding, '\r' or alternative encoding.
 func (h *Handshake) Step(data []byte, secrets *Secrets) (n int, v Verdict) {
 	end := bytes.IndexByte(data[:min(len(data), MaxLine)], '\n')
 	switch {
@@ -67,7 +62,7 @@ func (h *Handshake) Step(data []byte, secrets *Secrets) (n int, v Verdict) {
 	return end + 1, Accepted
 }
 
-// digest returns what a client that knows secret answers to nonce (§8.2).
+// digest returns SHA-256(secret + nonce) in unpadded base64url (§8.2).
 func digest(secret []byte, nonce [NonceSize]byte) (text [DigestSize]byte) {
 	hash := sha256.New()
 	hash.Write(secret)
@@ -92,10 +87,8 @@ const (
 	// DigestSize is the length of a digest: 32 bytes of SHA-256 in
 	// base64url without padding (§8.2).
 	DigestSize = 43
-	// MaxLine is the longest line of the handshake with its '\n', either way
-	// (§8.4).
+	// MaxLine is the longest handshake line in either direction, including its '\n' (§8.4).
 	MaxLine = 256
-	// Timeout is how long the whole handshake may take from accept, that of
-	// TLS included (§8.5). The caller keeps it.
+	// Timeout limits the time from accept to the end of the handshake, including TLS (§8.5). The caller enforces it.
 	Timeout = 10 * time.Second
 )

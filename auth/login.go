@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// MismatchError says that client and server do not agree on secret or TLS. Only
-// other settings help.
+// MismatchError says that client and server disagree about the secret, TLS or the protocol. A retry cannot
+// succeed until a setting changes.
 type MismatchError string
 
 // Error says which side lacks the setting.
 func (e MismatchError) Error() string { return string(e) }
 
-// What Login finds besides a first line that is no greeting.
+// Mismatches that Login detects.
 const (
 	ErrNoSecret       MismatchError = "a secret is configured and the server has none"
 	ErrSecretRequired MismatchError = "the server requires a secret and none is configured"
@@ -23,9 +23,8 @@ const (
 // tlsAlert is the first byte of a TLS alert.
 const tlsAlert = 0x15
 
-// Login is the client's side of the handshake: it reads the greeting from conn
-// and answers it. secret is empty for a server without one. It reads single bytes,
-// so that it takes nothing of what follows the greeting.
+// Login is the client's side of the handshake: it reads the greeting from conn and answers it. secret must be
+// empty for a server without one. Login reads byte by byte, so that it consumes nothing after the greeting.
 func Login(conn io.ReadWriter, secret []byte) error {
 	var buf [MaxLine]byte
 	n := 0
@@ -56,6 +55,7 @@ func Login(conn io.ReadWriter, secret []byte) error {
 	return err
 }
 
+// notGreeting returns the error for a first line that is not a greeting.
 func notGreeting(line []byte) error {
 	if strings.HasPrefix(string(line), "HTTP/") {
 		return MismatchError("the server speaks HTTP, as the admin endpoint does: clients connect to LISTEN_ADDR, by default port 5225")

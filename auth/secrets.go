@@ -7,16 +7,16 @@ import (
 	"fmt"
 )
 
-// Secrets are the secrets a server accepts, any of them, so that one can be
-// replaced by another while clients still use the first. They never change
-// once made and may be shared freely. A nil *Secrets accepts no digest.
+// Secrets is the set of secrets that a server accepts. Several can be valid at once, so that a secret can be
+// rotated while clients still use the old one. A Secrets is immutable and safe for concurrent use. A nil
+// *Secrets accepts no digest.
 type Secrets struct {
 	all     []Secret // at least one; none is empty
-	withBOM Secret   // accepted too, see First
+	withBOM Secret   // all[0] with the file's byte order mark, or nil; also accepted (see First)
 }
 
-// NewSecrets makes Secrets of copies of the given ones, byte for byte. None at
-// all, or an empty one among them, is an error.
+// NewSecrets returns a Secrets with verbatim copies of the arguments. It fails if there are none, or if one is
+// empty.
 func NewSecrets(secrets ...[]byte) (*Secrets, error) {
 	if len(secrets) == 0 {
 		return nil, errors.New("auth: no secret")
@@ -39,7 +39,7 @@ func (s *Secrets) Len() int {
 	return len(s.all)
 }
 
-// Split returns each secret alone.
+// Split returns a separate Secrets for each secret.
 func (s *Secrets) Split() (each []*Secrets) {
 	for i := range s.Len() {
 		each = append(each, &Secrets{all: s.all[i : i+1]})
@@ -56,9 +56,8 @@ func (s Secrets) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "auth.Secrets(%d)", len(s.all))
 }
 
-// accept reports whether text answers nonce under one of the secrets. Its time
-// depends on how many secrets there are and how long they are, and on nothing
-// that text says: every digest is computed and compared, whichever is right.
+// accept reports whether text is the digest of nonce and one of the secrets. It always computes and compares
+// every digest, so its timing does not reveal which secret or how many bytes matched.
 func (s *Secrets) accept(text []byte, nonce [NonceSize]byte) bool {
 	if s == nil {
 		return false

@@ -8,6 +8,10 @@ import (
 	"io"
 )
 
+// This file has the handshake of protocol 3, which the Rust client speaks (docs/reference/protocol-3.md). The
+// server sends a hello with a nonce, the client answers with a proof (an HMAC keyed by the secret), and the
+// server accepts or refuses it with one byte.
+
 // Sizes in the handshake of protocol 3, in bytes.
 const (
 	V3NonceSize = 16
@@ -15,7 +19,7 @@ const (
 	V3ProofSize = sha256.Size
 )
 
-// The server's verdict on a proof.
+// The server's one-byte answer to a proof.
 const (
 	V3Refused  byte = 0
 	V3Accepted byte = 1
@@ -30,8 +34,8 @@ const (
 // V3Node is what a client of protocol 3 must know of a node before it connects.
 type V3Node struct {
 	Cluster     bool
-	Slot        uint8    // the node's place in the client's list of addresses; 255 on a single node
-	Fingerprint [32]byte // names the range in which tokens can be compared; never sent
+	Slot        uint8    // the node's index in the client's address list; 255 on a single node
+	Fingerprint [32]byte // identifies the scope in which tokens are comparable; never sent
 }
 
 // V3Single describes a single node.
@@ -39,7 +43,7 @@ func V3Single() V3Node {
 	return V3Node{Slot: 255, Fingerprint: sha256.Sum256([]byte("ticketing/single/v3"))}
 }
 
-// V3Member describes a member of the cluster with a name.
+// V3Member describes the member in the given slot of the named cluster.
 func V3Member(cluster string, slot uint8) V3Node {
 	return V3Node{Cluster: true, Slot: slot, Fingerprint: sha256.Sum256([]byte("ticketing/cluster/v3/" + cluster))}
 }
@@ -56,7 +60,7 @@ func (n *V3Node) AppendHello(dst []byte, nonce [V3NonceSize]byte) []byte {
 	return append(append(append(dst, v3Magic+v3Version...), n.mode(), n.Slot), nonce[:]...)
 }
 
-// Proof returns what a client that knows the secret answers to a hello.
+// Proof returns the client's answer to a hello with the given nonce.
 func (n *V3Node) Proof(secret []byte, nonce [V3NonceSize]byte) []byte {
 	text := append(append([]byte(v3Context+v3Version), n.mode()), n.Fingerprint[:]...)
 	mac := hmac.New(sha256.New, secret)
@@ -64,7 +68,7 @@ func (n *V3Node) Proof(secret []byte, nonce [V3NonceSize]byte) []byte {
 	return mac.Sum(nil)
 }
 
-// Step is Handshake.Step for protocol 3. Without secrets, the proof is that of the empty one.
+// Step is Handshake.Step for protocol 3. If secrets is nil, it expects the proof of the empty secret.
 func (n *V3Node) Step(data []byte, nonce [V3NonceSize]byte, secrets *Secrets) (used int, v Verdict) {
 	if len(data) < V3ProofSize {
 		return 0, NeedMore
@@ -89,8 +93,8 @@ var (
 	ErrV3Refused = errors.New("auth: the server refused the secret or the cluster name")
 )
 
-// LoginV3 is the client's side of the handshake. The cluster name is used only if the
-// server is a member of a cluster. It reads no byte beyond the verdict.
+// LoginV3 is the client's side of the handshake. The cluster name is used only if the server is a member of a
+// cluster. LoginV3 consumes nothing after the server's one-byte answer.
 func LoginV3(conn io.ReadWriter, secret []byte, cluster string) (V3Node, error) {
 	const fixed = len(v3Magic + v3Version)
 	var hello [V3HelloSize]byte

@@ -84,7 +84,7 @@ func BenchmarkParseReply(b *testing.B) {
 	}
 }
 
-// BenchmarkAppend fills a buffer of 64 frames and begins again, as a turn does.
+// BenchmarkAppend fills a buffer with 64 frames and resets it, as one turn of the event loop does.
 func BenchmarkAppend(b *testing.B) {
 	key := []byte(benchKeys[1].key)
 	for _, bench := range []struct {

@@ -2,6 +2,9 @@ package codec
 
 import "encoding/binary"
 
+// The server speaks three wire protocols: protocol 1, protocol 1 with extensions, and protocol 3. Wire hides
+// the differences: it parses each request into a Command, and encodes each Result as a reply.
+
 // Verb says what a Command asks for.
 type Verb uint8
 
@@ -11,31 +14,31 @@ const (
 	VerbAcquire
 	VerbRelease
 	VerbExtend
-	VerbCancel  // withdraw the attempt ID of this client
+	VerbCancel  // cancel this client's acquire whose owner is ID
 	VerbHello   // the client identifies itself: Keys has the text for ParseHello
-	VerbMaxHold // ask for MAX_HOLD
+	VerbMaxHold // query the server's MAX_HOLD setting
 	VerbInvalid // a well-framed request that is answered with Fault and not executed
-	VerbHello2  // ask for level 2: Keys has the text for ParseHello2
+	VerbHello2  // request level 2 of the extensions: Keys has the text for ParseHello2
 	VerbInspect
 )
 
-// Command is a request in terms that do not depend on the protocol.
+// Command is a protocol-independent request. A field whose comment names verbs is set only for those.
 type Command struct {
 	Keys          []byte // one key, or a key set (see JoinKeys); valid as long as the input
-	ID            uint64 // comes back in the Result
+	ID            uint64 // owner, token or request ID; echoed in the Result
 	Token         uint64 // release, extend
 	WaitMillis    uint32 // acquire: 0 never queues
 	Seconds       uint32 // acquire, extend: the lease
-	Limit         uint16 // acquire, extend: holders of the key at a time; 0: not stated (extend only)
-	FirstKey      uint8  // length of the first of Keys
+	Limit         uint16 // acquire, extend: maximum number of holders; 0 means not stated (extend only)
+	FirstKey      uint8  // length of the first key in Keys
 	Verb          Verb
-	Tag           uint8  // the codec's own; comes back in the Result
+	Tag           uint8  // protocol 3: the request's op; otherwise 0. Echoed in the Result
 	Keep          bool   // extend: the work is done, and the key stays locked
-	TellOtherKeys bool   // release: the protocol tells StatusOtherKeys from StatusNotHeld; neither reply has keys
-	Fault         Status // VerbInvalid
+	TellOtherKeys bool   // release: the protocol distinguishes StatusOtherKeys from StatusNotHeld
+	Fault         Status // VerbInvalid: the status to answer with
 
-	WaitedMillis, ClockMillis uint32 // acquire: as in Attempt
-	MixLimits                 bool   // acquire
+	WaitedMillis, ClockMillis uint32 // acquire: see Attempt
+	MixLimits                 bool   // acquire: see Attempt
 	Renew                     bool   // extend: never shorten the lease
 	Level2                    bool   // extend: the connection has level 2
 }
@@ -43,7 +46,7 @@ type Command struct {
 // Status is the outcome of a Command.
 type Status uint8
 
-// Outcomes that every protocol can express, if need be by the nearest reply it has.
+// Statuses that every protocol can express, if necessary by its closest reply.
 const (
 	StatusBusy Status = iota
 	StatusGranted
@@ -51,13 +54,13 @@ const (
 	StatusReleased
 	StatusExtended
 	StatusNotHeld
-	StatusOtherKeys   // the token holds a named key, but was granted for other keys
-	StatusUnavailable // timed out in the pause after a crash
+	StatusOtherKeys   // the token holds a key of the request, but was granted for a different key set
+	StatusUnavailable // timed out while granting is paused after a crash
 	StatusUnsupported // not every member of the cluster can store this kind of lock
 	StatusCancelled
 	StatusWelcome // answers a hello; ID is MAX_HOLD in seconds
 
-	// Outcomes that only a protocol with errors per request has (Wire.FailsPerRequest).
+	// Statuses that exist only in a protocol with per-request errors (Wire.FailsPerRequest).
 	StatusMoved
 	StatusNoLeader
 	StatusNotActive
@@ -67,22 +70,22 @@ const (
 	StatusBadKeySet
 	StatusBadToken
 
-	// Outcomes of level 2. Below it, the refusals of an extension are StatusNotHeld.
+	// Statuses of level 2. Below level 2, a refused lease extension is answered like StatusNotHeld.
 	StatusWelcome2 // Keys is the name of the user, if there is one
 	StatusAboveMaxHold
 	StatusNotStored
 	StatusInspected // Keys is what AppendInspection wrote
-	StatusDenied    // Tag is the Verb
+	StatusDenied    // the user may not use a key; Tag is the request's Verb
 )
 
-// Result is a reply in terms that do not depend on the protocol.
+// Result is a protocol-independent reply.
 type Result struct {
 	Keys   []byte
 	ID     uint64
 	Token  uint64 // StatusGranted
 	Status Status
 	Tag    uint8
-	Slot   uint8 // StatusMoved: the leader's
+	Slot   uint8 // StatusMoved: the leader's index in the client's address list (protocol 3)
 }
 
 // Protocol names what a connection speaks.
@@ -98,13 +101,13 @@ const (
 // Wire is the server's codec for one connection.
 type Wire struct {
 	Protocol Protocol
-	Dialect  Dialect // of protocol 1
-	Extends  bool    // MAX_HOLD is set, so K is an op (§4.6)
-	Level2   bool    // of Protocol1Extended: the second hello has come
+	Dialect  Dialect // the acquire format in protocol 1
+	Extends  bool    // MAX_HOLD is set, so OpExtend is accepted (§4.6)
+	Level2   bool    // Protocol1Extended: the second hello has arrived
 }
 
-// FailsPerRequest reports whether each request that fails gets a reply of its own. Otherwise
-// one last frame stands for all unanswered requests, and the connection closes.
+// FailsPerRequest reports whether each failed request gets its own error reply. Otherwise one final frame
+// answers all outstanding requests, and the connection closes.
 func (w *Wire) FailsPerRequest() bool { return w.Protocol == Protocol3 }
 
 // TagFailsPerRequest is Wire.FailsPerRequest for the connection that a Command with this Tag came from.
@@ -113,13 +116,13 @@ func TagFailsPerRequest(tag uint8) bool { return tag != 0 }
 // Parse reads the frame at the front of b, with the three outcomes of [ParseRequest].
 // c.Keys aliases b, or bytes that Parse has appended to *scratch.
 //
-// A hello and the first acquire change w. A caller that may parse a frame again, or that answers
-// earlier frames later, parses with a copy and keeps the copy once the frame is served.
+// A hello and the first acquire modify w. A caller that may parse a frame again, or that answers earlier
+// frames later, must parse with a copy of w and adopt the copy once the frame is served.
 func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	if w.Protocol == Protocol3 && len(b) > 0 {
 		return parseV3(b, c, scratch)
 	}
-	// Nearly every frame is a legal acquire or release of an ASCII key: one pass, and no copy.
+	// Fast path: nearly every frame is a valid acquire or release of an ASCII key.
 	if w.Dialect != Standard || len(b) <= acquireHead {
 		return w.parseAny(b, c)
 	}
@@ -142,7 +145,7 @@ func (w *Wire) Parse(b []byte, c *Command, scratch *[]byte) (n int, reason Reaso
 	return len(b) - len(text) + length + 1, ReasonNone
 }
 
-// parseAny parses every frame of protocol 1 and its extensions.
+// parseAny is the slow path of Parse. It handles every frame of protocol 1 and its extensions.
 func (w *Wire) parseAny(b []byte, c *Command) (n int, reason Reason) {
 	if len(b) > 0 && Op(b[0]) == OpExtend && !w.Extends {
 		return 0, ReasonBadOp

@@ -1,22 +1,22 @@
 package codec
 
-// Dialect is how a client writes acquires. Clients that were published before this
-// server, up to version 0.3, give wait and lease two bytes each (§1.11). They always
-// answer the greeting with a digest.
+// Dialect is the format of a connection's acquire frames. Third-party clients up to version 0.3 encode wait
+// and lease in two bytes each instead of one (§1.11). Such clients always answer the greeting with a digest,
+// so after a digest the server detects the format from the first acquire, and keeps it for the connection.
 type Dialect uint8
 
 const (
-	// Standard: wait and lease have one byte each.
+	// Standard has one byte each for wait and lease.
 	Standard Dialect = iota
-	// Undecided: the client has sent a digest. Its first acquire decides.
+	// Undecided waits for the first acquire, and tries Wide first if the frame looks like it.
 	Undecided
-	// Wide: wait and lease have two bytes each.
+	// Wide has two bytes each for wait and lease.
 	Wide
-	// PreferStandard is Undecided, but a first acquire that is legal in both dialects is Standard.
+	// PreferStandard is like Undecided, but chooses Standard if the first acquire is valid in both formats.
 	PreferStandard
 )
 
-// ParseRequest is [ParseRequest] for the requests of one connection.
+// ParseRequest is [ParseRequest] in the dialect d. The first acquire sets d to Standard or Wide.
 func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 	if *d == Standard || *d == Wide {
 		return parseRequest(b, r, *d == Wide)
@@ -29,7 +29,7 @@ func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 		case n > 0 || reason == ReasonBadLease:
 			*d = Wide
 			return n, reason
-		case reason == ReasonNone: // it is not whole
+		case reason == ReasonNone: // the frame is incomplete
 			return 0, reason
 		}
 	}
@@ -40,16 +40,14 @@ func (d *Dialect) ParseRequest(b []byte, r *Request) (n int, reason Reason) {
 	return n, reason
 }
 
-// looksWide reports whether b begins like an acquire with two bytes each for a wait
-// and a lease below 256. With one byte each that is a wait of 0 and an owner from
-// 2^48 to 2^56.
+// looksWide reports whether b begins like a Wide acquire whose wait and lease are below 256. Read as Standard,
+// the same bytes are a wait of 0 and an owner in 2^48..2^56.
 func looksWide(b []byte) bool {
 	return len(b) > 4 && Op(b[0]) == OpAcquire && b[1] == 0 && b[3] == 0 && b[4] != 0
 }
 
-// wideTimes returns the wait and the lease of an acquire that has two bytes for
-// each. A wait of 0 means for ever there: it becomes the longest one that there is.
-// A lease that is too long becomes 0, which is as illegal.
+// wideTimes returns the wait and the lease of a Wide acquire. A wait above 255 becomes MaxWait, and so does 0,
+// which means forever in that format. A lease above 255 becomes 0, so that it is rejected.
 func wideTimes(b []byte) (wait, lease uint8) {
 	wait, lease = b[2], b[4]
 	if b[1] != 0 || wait == 0 {

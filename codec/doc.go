@@ -1,18 +1,16 @@
-// Package codec owns the frames of the wire: it parses them in place and
-// appends them to a caller's buffer. It carries out §1, §2 and §6 of the
-// protocol.
+// Package codec implements the wire format: it parses frames in place and appends them to a caller's buffer. A
+// frame of protocol 1 is a one-byte op (op.go), a fixed-size binary header, a text (usually the key) and '\n'.
+// Citations such as §1.6 refer to docs/reference/protocol.md, and such as E7 to
+// docs/reference/protocol-extensions.md.
 //
-// Both parsers look at the bytes that have arrived so far and have three
-// outcomes: one whole frame, "need more", or malformed. They keep no state and
-// never keep the input, so a stream may be cut anywhere: the caller puts what
-// was left over in front of what arrives next and asks again. Keys and texts
-// alias the input; they are valid only as long as the caller's buffer is.
+// Every parser examines the bytes received so far and has three outcomes: one complete frame, "need more", or
+// malformed. Parsers never retain the input, so a stream may be split anywhere: the caller prepends the
+// unconsumed bytes to the next read and calls again. Keys and texts alias the input, and are valid only as
+// long as the caller's buffer is.
 //
-// Codec never allocates, save when a caller's buffer has to grow; it never
-// does I/O and never measures time: that a stream ends inside a frame, or that
-// a frame takes longer than 5 s (§1.6), is for the caller to see.
+// Acquires, releases and their replies allocate only when a caller's buffer has to grow. The package does no
+// I/O and reads no clock: the caller must detect EOF inside a frame, and the 5 s frame timeout (§1.6).
 //
-// The server's loop calls [Wire], which turns the frames of each protocol into a
-// [Command] and a [Result] into a frame (extensions.go, v3.go); the client
-// and the load generator call the request appenders and [ParseReply].
+// The server's event loop uses [Wire]. The client and the load generator call the request appenders and
+// [ParseReply].
 package codec

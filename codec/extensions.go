@@ -9,10 +9,15 @@ import (
 	"unicode/utf8"
 )
 
+// The protocol extensions add semaphores, read-write locks, key sets, long waits, holder names and
+// cancellation to protocol 1. A client opts in with a hello: a release with the reserved HelloToken, which an
+// older server simply answers with "not held". This file has level 1 of the extensions, and level2.go has
+// level 2.
+
 // Ops of a connection that has sent a hello (docs/reference/protocol-extensions.md).
 const (
 	OpAcquireWith Op = 'Q' // an acquire with a long wait, a limit or a key set
-	OpExtendWith  Op = 'X' // an extension that describes its hold
+	OpExtendWith  Op = 'X' // a lease extension that also states the limit and the keep flag
 	OpCancel      Op = 'C'
 
 	OpWelcome     Op = 'H' // answers a hello; Reply.Token is MAX_HOLD in seconds
@@ -23,15 +28,15 @@ const (
 
 // Constants of the extensions.
 const (
-	// HelloToken makes a release a hello. No server issues it: tokens are below 2^63.
+	// HelloToken marks a release frame as a hello. No server issues it: tokens are below 2^63.
 	HelloToken     uint64 = 0xff54434b45585431 // "\xffTCKEXT1"
 	ExtensionLevel        = "1"                // the text of OpWelcome
 
 	ClientIDSize = 16
-	MaxName      = MaxKey - 2*ClientIDSize // bytes: id and name fit where a release has its key
+	MaxName      = MaxKey - 2*ClientIDSize // bytes: the hex client ID and the name must fit the key field
 	MaxLongWait  = 24 * 60 * 60            // seconds
-	MaxLimit     = 65534                   // of a semaphore
-	LimitShared  = 65535                   // the limit of a reader
+	MaxLimit     = 65534                   // most holders of a semaphore
+	LimitShared  = 65535                   // the limit that requests a read lock
 
 	// MaxExtendedFrame is the longest frame in either direction, with its '\n'.
 	MaxExtendedFrame = grantedHead + MaxKeySet + 1
@@ -45,7 +50,7 @@ func CheckName(name string) bool {
 	return len(name) <= MaxName && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
-// AppendHello appends the request for the extensions. The name must pass [CheckName].
+// AppendHello appends a hello. The name must pass [CheckName]. Its spaces are sent as tabs.
 func AppendHello(dst []byte, id [ClientIDSize]byte, name string) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, byte(OpRelease)), HelloToken)
 	dst = hex.AppendEncode(dst, id[:])
@@ -75,7 +80,8 @@ func AppendAcquireWith[K ~string | ~[]byte](dst []byte, owner uint64, waitSecond
 	return append(append(dst, keys...), '\n')
 }
 
-// AppendExtendWith appends an extension. The limit is that of the acquire, or 0 if it is not known.
+// AppendExtendWith appends a lease extension. The limit is that of the acquire, or 0 if unknown. keep says
+// that the work is done and the key stays locked on purpose.
 func AppendExtendWith[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, limit uint16, keep bool, keys K) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, byte(OpExtendWith)), token)
 	dst = binary.BigEndian.AppendUint32(dst, seconds)
@@ -91,7 +97,8 @@ func AppendCancel[K ~string | ~[]byte](dst []byte, owner uint64, keys K) []byte 
 	return appendIDFrame(dst, OpCancel, owner, keys)
 }
 
-// parseExtension parses a frame that protocol 1 has refused for a reason.
+// parseExtension parses a frame that the parser of protocol 1 has rejected. If the op is not one of the
+// extensions either, it returns refused, that parser's reason.
 func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reason Reason) {
 	var head int
 	switch op := Op(b[0]); {
@@ -153,7 +160,8 @@ func (w *Wire) parseExtension(b []byte, c *Command, refused Reason) (n int, reas
 	return n, ReasonNone
 }
 
-// scanExtendedText returns the text behind a header, and the length of the frame: 0 while it is not whole.
+// scanExtendedText returns the text after a header of head bytes, and the frame's length n, which is 0 while
+// the frame is incomplete.
 func scanExtendedText(b []byte, head int) (text []byte, n int, tooLong bool) {
 	if len(b) <= head {
 		return nil, 0, false

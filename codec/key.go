@@ -17,9 +17,8 @@ func CheckKey[K ~string | ~[]byte](key K) bool {
 	return isValidKeyText(text[plainPrefix(text):])
 }
 
-// scanRest finds the '\n' that ends the text at the front of b, of which the
-// first plain bytes have been judged. It returns the text's length, or -1 when
-// b holds no '\n', and whether that text is free of spaces and valid UTF-8 (§2).
+// scanRest finds the '\n' that terminates the text at the front of b, where plain is plainPrefix(b). It
+// returns the text's length, or -1 if b has no '\n', and whether the text passes isValidKeyText.
 func scanRest(b []byte, plain int) (length int, clean bool) {
 	rest := b[plain:]
 	n := bytes.IndexByte(rest, '\n')
@@ -29,9 +28,8 @@ func scanRest(b []byte, plain int) (length int, clean bool) {
 	return plain + n, isValidKeyText(rest[:n])
 }
 
-// isValidKeyText reports whether text, which may lack plain bytes from its front,
-// is valid UTF-8 without space or '\n'. It only reads text, in a way that the
-// compiler can see: CheckKey's strings are not copied.
+// isValidKeyText reports whether text is valid UTF-8 without a space or '\n'. The compiler can prove that it
+// only reads text, so CheckKey's conversion from a string does not copy.
 func isValidKeyText(text []byte) bool {
 	for _, c := range text {
 		if c == ' ' || c == '\n' {
@@ -41,16 +39,13 @@ func isValidKeyText(text []byte) bool {
 	return utf8.Valid(text)
 }
 
-// plainPrefix returns how many bytes at the front of b are plain: printable
-// ASCII other than the space, or DEL. The byte behind them, if there is one,
-// is '\n', a space, another control character or part of a longer UTF-8
-// sequence. So one pass finds the end of nearly every text and judges it;
-// searching for the '\n' first and judging then takes a third longer at 24
-// bytes.
+// plainPrefix returns the number of leading bytes of b that are plain, that is, in 0x21..0x7F. Nearly every
+// key is plain and followed by '\n', so one pass both validates it and finds its end. Searching for the '\n'
+// first and then validating takes a third longer for 24 bytes.
 //
-// Eight bytes are judged at once: subtracting 0x21 from each sets the top bit
-// of those below 0x21, and those above 0x7F have it already. A borrow can only
-// spoil the bytes above one that is marked itself, so the lowest mark is exact.
+// It tests eight bytes at once: subtracting 0x21 from each sets the top bit of those below 0x21, and those
+// above 0x7F have it set already. A borrow can only corrupt bytes above a marked byte, so the lowest mark is
+// exact.
 func plainPrefix(b []byte) int {
 	const (
 		each   = 0x0101010101010101

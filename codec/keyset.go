@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// A key set is written as its keys in ascending byte order with a space between them. No
-// key contains a space, so a set of one key is that key.
+// A key set is a group of keys that are locked together. It is encoded as its keys in ascending byte order,
+// separated by spaces. No key contains a space, so a set of one key is just that key.
 const (
 	MaxSetKeys = 16
 	MaxKeySet  = MaxSetKeys*(MaxKey+1) - 1 // bytes
@@ -18,7 +18,7 @@ func JoinKeys(keys ...string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(keys))), " ")
 }
 
-// CutKey splits the first key off a key set. rest is empty behind the last key.
+// CutKey splits the first key off a key set. rest is empty after the last key.
 func CutKey(set []byte) (key, rest []byte) {
 	if i := bytes.IndexByte(set, ' '); i >= 0 {
 		return set[:i], set[i+1:]

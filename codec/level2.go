@@ -6,9 +6,12 @@ import (
 	"strings"
 )
 
+// Level 2 of the protocol extensions makes it safe to repeat requests, keeps a waiter's queue position across
+// a failover, and adds inspection of keys. A client requests it with a second hello.
+
 // Ops of level 2 of the extensions (docs/reference/protocol-extensions.md, E7).
 const (
-	OpAttempt Op = 'W' // an acquire that can take its former place in the queue, and mix limits
+	OpAttempt Op = 'W' // an acquire with the header Attempt
 	OpInspect Op = 'I'
 
 	OpInspected Op = 'I'
@@ -18,10 +21,10 @@ const (
 // Constants of level 2.
 const (
 	Hello2Token uint64 = HelloToken + 1 // "\xffTCKEXT2"
-	Level2             = "2"            // begins the text of the OpWelcome that answers it
-	UserPrefix         = Level2 + "="   // begins it instead if the name of a user follows
+	Level2             = "2"            // the text of the OpWelcome that answers the second hello
+	UserPrefix         = Level2 + "="   // replaces Level2 if the user's name follows
 
-	MaxInspected = 16 // holders that an Inspection describes
+	MaxInspected = 16 // most holders that an Inspection describes
 
 	// MaxLevel2Frame is the longest frame in either direction, with its '\n'.
 	MaxLevel2Frame = attemptHead + MaxKeySet + 1
@@ -30,7 +33,7 @@ const (
 	refusedHead    = 1 + 8 + 1 + 1                 // op id request refusal
 	inspectionHead = 2 + 2 + 2 + 2 + 8 + 1         // holders waiters limit largest left flags
 
-	modeKeep, modeRenew = 1, 2 // of OpExtendWith
+	modeKeep, modeRenew = 1, 2 // values of the keep byte of OpExtendWith
 )
 
 // Refusal is why a request was answered with OpRefused.
@@ -43,8 +46,9 @@ const (
 	RefusalDenied      Refusal = 3 // the connection's user may not use one of the keys
 )
 
-// AppendHello2 appends the request for level 2, which follows [AppendHello]. The server closes
-// the client's connection with the same channel and a smaller generation.
+// AppendHello2 appends the request for level 2, which follows [AppendHello]. A channel is a numbered series of
+// one client's connections, each with a greater generation than the last. The server closes the channel's
+// previous connection, so that requests on it cannot execute after those on the new one (E8).
 func AppendHello2(dst []byte, channel, generation uint32) []byte {
 	var both [8]byte
 	binary.BigEndian.PutUint64(both[:], uint64(channel)<<32|uint64(generation))
@@ -64,13 +68,13 @@ func ParseHello2(text []byte) (channel, generation uint32, ok bool) {
 
 // Attempt is the header of an OpAttempt.
 type Attempt struct {
-	Owner        uint64
+	Owner        uint64 // unique ID of this attempt
 	WaitMillis   uint32
-	WaitedMillis uint32 // since the caller's first attempt; 0 in that one
+	WaitedMillis uint32 // time since the caller's first attempt; restores the queue position (E10)
 	ClockMillis  uint32 // the client's monotonic clock when it measured WaitedMillis; 0: not stated
-	Limit        uint16
+	Limit        uint16 // maximum number of holders
 	LeaseSeconds uint8
-	MixLimits    bool
+	MixLimits    bool // may join semaphore holders that stated a different limit
 }
 
 // AppendAttempt appends an acquire of level 2.
@@ -94,12 +98,12 @@ func AppendRenew[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, 
 	return dst
 }
 
-// AppendInspect appends the question who holds a key.
+// AppendInspect appends a query for the state of a key.
 func AppendInspect[K ~string | ~[]byte](dst []byte, id uint64, key K) []byte {
 	return appendIDFrame(dst, OpInspect, id, key)
 }
 
-// AppendRefused appends the refusal of a request with that op, and that token, owner or id.
+// AppendRefused appends an OpRefused. request is the refused request's op, and id is its token, owner or query ID.
 func AppendRefused[K ~string | ~[]byte](dst []byte, id uint64, request Op, why Refusal, keys K) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, byte(OpRefused)), id)
 	return append(append(append(dst, byte(request), byte(why)), keys...), '\n')
@@ -107,21 +111,21 @@ func AppendRefused[K ~string | ~[]byte](dst []byte, id uint64, request Op, why R
 
 // Inspection is the state of a key (E11).
 type Inspection struct {
-	Names        []string // of the oldest holders, up to MaxInspected; those without a name are left out
-	LeftMillis   uint64   // until the last lease of those holders expires
+	Names        []string // names of the oldest MaxInspected holders; unnamed holders are omitted
+	LeftMillis   uint64   // time until the last lease of those holders expires
 	Holders      uint16
 	Waiters      uint16
-	Limit        uint16 // the smallest among the holders: 1 if exclusive, 0 without a holder
+	Limit        uint16 // smallest limit among the holders: 1 if exclusive, 0 without a holder
 	LargestLimit uint16
-	Kept         bool // the work of the described holders is done
-	Reserved     bool // by a set that waits for another key; it is named, and no holder
-	Own          bool // a described holder, or the set, has the asking client's id
-	Paused       bool // there may be holders from before a crash that the server does not know
+	Kept         bool // those holders are done, and keep the key locked on purpose
+	Reserved     bool // the key has no holder, but is reserved by a waiting key set, whose client is in Names
+	Own          bool // one of those holders, or that set, belongs to the asking client
+	Paused       bool // the server has crashed, and there may be holders that it does not know
 }
 
 func (i *Inspection) flags() [4]*bool { return [4]*bool{&i.Kept, &i.Reserved, &i.Own, &i.Paused} }
 
-// AppendInspection appends what stands between the id and the '\n' of an OpInspected.
+// AppendInspection appends the body of an OpInspected: the bytes between the id and the '\n'.
 func AppendInspection(dst []byte, i *Inspection) []byte {
 	for _, n := range [...]uint16{i.Holders, i.Waiters, i.Limit, i.LargestLimit} {
 		dst = binary.BigEndian.AppendUint16(dst, n)

@@ -8,19 +8,19 @@ type Op byte
 const (
 	OpAcquire   Op = 'A'
 	OpRelease   Op = 'R'
-	OpExtend    Op = 'K'  // only of servers with MAX_HOLD (§4.6)
-	OpKeepAlive Op = '\n' // the frame that is only '\n', of either side: ignored, never answered
+	OpExtend    Op = 'K'  // extend a lease; only on servers with MAX_HOLD (§4.6)
+	OpKeepAlive Op = '\n' // a lone '\n' from either side: ignored, never answered
 )
 
 // Ops of replies, server to client (§1).
 const (
 	OpGranted  Op = 'A'
-	OpTimeout  Op = 'T' // the wait ran out
-	OpBusy     Op = 'B' // a queue or a capacity of the server is full
+	OpTimeout  Op = 'T' // the wait timed out
+	OpBusy     Op = 'B' // the server has reached one of its limits
 	OpReleased Op = 'R'
 	OpExtended Op = 'K'
-	OpNotHeld  Op = 'N' // that token does not hold that key (now); or its lease is not extended
-	OpMoved    Op = 'M' // cluster only (§9): the server closes the connection
-	OpLeader   Op = 'L' // cluster only (§9): where the leader accepts clients; answers nothing
+	OpNotHeld  Op = 'N' // the token does not hold the key, or its lease was not extended
+	OpMoved    Op = 'M' // cluster only (§9): redirect to the leader; the server closes the connection
+	OpLeader   Op = 'L' // cluster only (§9): unsolicited notice of the leader's client address
 	OpError    Op = 'E' // the server closes the connection (§6)
 )

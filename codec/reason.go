@@ -1,7 +1,7 @@
 package codec
 
-// Reason is why a server ends a connection: the text of an E frame (§6).
-// The zero value, ReasonNone, means that nothing is wrong.
+// Reason is why a server closes a connection. It is sent as the text of an OpError frame (§6). The zero value,
+// ReasonNone, means that nothing is wrong.
 type Reason uint8
 
 // The eight reasons of §6.

@@ -13,8 +13,7 @@ type Reply struct {
 	Text  []byte // the key; the address of OpMoved and OpLeader; the reason of OpError. Aliases the input.
 }
 
-// What ParseReply finds wrong. None can be recovered from: what follows in the
-// stream cannot be trusted.
+// Errors of ParseReply. All are fatal for the connection, because the rest of the stream cannot be trusted.
 var (
 	ErrReplyOp      = errors.New("codec: reply with an unknown op")
 	ErrReplyTooLong = errors.New("codec: reply longer than 192 bytes")
@@ -22,12 +21,10 @@ var (
 	ErrReplyToken   = errors.New("codec: grant with token 0")
 )
 
-// ParseReply reads the frame at the front of b, the bytes from a server that
-// have arrived and are not yet consumed. It has the three outcomes of
-// [ParseRequest]: a frame of n bytes, '\n' included, in r; n == 0 and no error,
-// the frame is not whole yet; or one of the errors above. Texts of M, L and E
-// are handed on as they are, even empty or unknown ([ParseReason] tells). r is
-// only valid when n > 0.
+// ParseReply parses the frame at the front of b, the unconsumed input from a server. Like [ParseRequest] it
+// has three outcomes: n > 0 and r holds a frame of n bytes, including its '\n'; n == 0 and no error, if the
+// frame is incomplete; or one of the errors above. r is valid only when n > 0. The texts of OpMoved, OpLeader
+// and OpError are not validated; see [ParseReason].
 func ParseReply(b []byte, r *Reply) (n int, err error) {
 	if len(b) == 0 {
 		return 0, nil
@@ -82,8 +79,7 @@ func ParseReply(b []byte, r *Reply) (n int, err error) {
 	return end + 1, nil
 }
 
-// AppendGranted appends the grant of key under token (at least 1) to the
-// attempt owner (§3).
+// AppendGranted appends the reply that grants key with token (at least 1). owner identifies the acquire (§3).
 func AppendGranted[K ~string | ~[]byte](dst []byte, token, owner uint64, key K) []byte {
 	dst = append(dst, byte(OpGranted))
 	dst = binary.BigEndian.AppendUint64(dst, token)
@@ -92,46 +88,45 @@ func AppendGranted[K ~string | ~[]byte](dst []byte, token, owner uint64, key K) 
 	return append(dst, '\n')
 }
 
-// AppendTimeout says that the wait of the attempt owner ran out (§3).
+// AppendTimeout appends the reply that the acquire identified by owner timed out (§3).
 func AppendTimeout[K ~string | ~[]byte](dst []byte, owner uint64, key K) []byte {
 	return appendIDFrame(dst, OpTimeout, owner, key)
 }
 
-// AppendBusy says that a limit of §7 refuses the attempt owner.
+// AppendBusy appends the reply that a server limit (§7) refused the acquire identified by owner.
 func AppendBusy[K ~string | ~[]byte](dst []byte, owner uint64, key K) []byte {
 	return appendIDFrame(dst, OpBusy, owner, key)
 }
 
-// AppendReleased says that token held key and no longer does (§4).
+// AppendReleased appends the reply to a successful release (§4).
 func AppendReleased[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
 	return appendIDFrame(dst, OpReleased, token, key)
 }
 
-// AppendExtended says that the lease of token ends when the client has asked for, or,
-// to a client that asked for MAX_HOLD, how many seconds that is (§4.6).
+// AppendExtended appends the reply to a successful lease extension. In the reply to a MAX_HOLD query, token
+// carries MAX_HOLD in seconds (§4.6).
 func AppendExtended[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
 	return appendIDFrame(dst, OpExtended, token, key)
 }
 
-// AppendNotHeld says that token does not hold key, or that its lease was not extended (§4).
+// AppendNotHeld appends the reply that token does not hold key, or that its lease was not extended (§4).
 func AppendNotHeld[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
 	return appendIDFrame(dst, OpNotHeld, token, key)
 }
 
-// AppendMoved names the leader's client address, host:port, to a client whose
+// AppendMoved appends a redirect to the leader's client address, host:port. It tells the client that its
 // unanswered requests were not executed (§9).
 func AppendMoved(dst []byte, addr string) []byte {
 	return appendNotice(dst, OpMoved, addr)
 }
 
-// AppendLeader names the leader's client address, host:port (§9). It says
-// nothing about requests.
+// AppendLeader appends a notice of the leader's client address, host:port (§9). It answers no request.
 func AppendLeader(dst []byte, addr string) []byte {
 	return appendNotice(dst, OpLeader, addr)
 }
 
-// AppendError appends the frame that ends a connection (§6). It panics when
-// reason is not one of the eight.
+// AppendError appends the error frame that precedes closing a connection (§6). It panics if reason is
+// ReasonNone or undefined.
 func AppendError(dst []byte, reason Reason) []byte {
 	if reason == ReasonNone {
 		panic("codec: AppendError with no reason")
@@ -139,7 +134,7 @@ func AppendError(dst []byte, reason Reason) []byte {
 	return appendNotice(dst, OpError, reasonWords[reason])
 }
 
-// appendIDFrame appends a frame of an op, one number and a key.
+// appendIDFrame appends a frame that consists of an op, an 8-byte token or owner, and a key.
 func appendIDFrame[K ~string | ~[]byte](dst []byte, op Op, id uint64, key K) []byte {
 	dst = append(dst, byte(op))
 	dst = binary.BigEndian.AppendUint64(dst, id)
@@ -147,7 +142,7 @@ func appendIDFrame[K ~string | ~[]byte](dst []byte, op Op, id uint64, key K) []b
 	return append(dst, '\n')
 }
 
-// appendNotice appends a frame of an op and a text right behind it.
+// appendNotice appends a frame that consists of an op and a text.
 func appendNotice(dst []byte, op Op, text string) []byte {
 	dst = append(dst, byte(op))
 	dst = append(dst, text...)

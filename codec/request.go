@@ -4,29 +4,24 @@ import (
 	"encoding/binary"
 )
 
-// Request is one frame from a client (§1).
+// Request is one frame from a client (§1). Fields that its op does not use are 0.
 type Request struct {
 	Op      Op
-	Wait    uint8  // acquire: seconds, 0 never queues; otherwise 0
-	Lease   uint8  // acquire: seconds, MinLease..MaxLease; otherwise 0
-	Seconds uint32 // extend: the lease ends so much later than now; 0 only with token 0; otherwise 0
-	ID      uint64 // acquire: the owner; release, extend: the token; otherwise 0
+	Wait    uint8  // acquire: seconds; 0 never queues
+	Lease   uint8  // acquire: seconds, MinLease..MaxLease
+	Seconds uint32 // extend: the new lease, counted from now; 0 only with token 0
+	ID      uint64 // acquire: the owner, a client-chosen ID; release, extend: the token
 	Key     []byte // aliases the input that was parsed; nil for a keep-alive
 }
 
-// ParseRequest reads the frame at the front of b, the bytes of a connection
-// that have arrived and are not yet consumed. It has three outcomes:
+// ParseRequest parses the frame at the front of b, a connection's unconsumed input. It has three outcomes:
 //
-//   - n > 0: a whole, legal frame of n bytes, '\n' included, stands in r. A
-//     keep-alive has n = 1, Op OpKeepAlive and nothing else.
-//   - n == 0 and ReasonNone: the frame is not whole yet. Call again with the
-//     same bytes and more behind them. If no more will come, or not in time, a
-//     frame that was begun (b is not empty) is bad_request (§1.6).
-//   - any other reason: the stream is malformed at this frame, and the server
-//     says so and closes (§6).
+//   - n > 0: r holds a valid frame of n bytes, including its '\n'. A keep-alive has n = 1 and only its Op set.
+//   - n == 0 and ReasonNone: the frame is incomplete. Call again when more bytes have arrived. After EOF or a
+//     timeout inside a frame, the caller reports bad_request (§1.6).
+//   - any other reason: the frame is malformed. The server sends the reason and closes the connection (§6).
 //
-// The checks run in the order of §1.4, each as soon as §1 lets it. r is only
-// valid when n > 0.
+// The checks run in the order of §1.4, each as early as the protocol allows. r is valid only when n > 0.
 func ParseRequest(b []byte, r *Request) (n int, reason Reason) { return parseRequest(b, r, false) }
 
 // parseRequest parses a frame; wide says that an acquire has two bytes for its wait
@@ -96,8 +91,8 @@ func parseRequest(b []byte, r *Request, wide bool) (n int, reason Reason) {
 	return end + 1, ReasonNone
 }
 
-// AppendAcquire appends an acquire (§1) to dst. The wait and the lease are in
-// seconds. The caller answers for a legal lease and key ([CheckKey]).
+// AppendAcquire appends an acquire (§1) to dst. The wait and the lease are in seconds. The caller must
+// validate the lease and the key ([CheckKey]).
 func AppendAcquire[K ~string | ~[]byte](dst []byte, owner uint64, wait, lease uint8, key K) []byte {
 	dst = append(dst, byte(OpAcquire), wait, lease)
 	dst = binary.BigEndian.AppendUint64(dst, owner)
@@ -105,9 +100,9 @@ func AppendAcquire[K ~string | ~[]byte](dst []byte, owner uint64, wait, lease ui
 	return append(dst, '\n')
 }
 
-// AppendExtend appends an extension (§4.6) to dst: the lease of the token ends so many
-// seconds after the server has read it. Token 0 with 0 seconds asks for MAX_HOLD. The
-// caller answers for a legal key ([CheckKey]).
+// AppendExtend appends a lease extension (§4.6) to dst: the lease will expire the given seconds after the
+// server reads the frame. Token 0 with 0 seconds queries MAX_HOLD. The caller must validate the key
+// ([CheckKey]).
 func AppendExtend[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32, key K) []byte {
 	dst = append(dst, byte(OpExtend))
 	dst = binary.BigEndian.AppendUint64(dst, token)
@@ -116,8 +111,7 @@ func AppendExtend[K ~string | ~[]byte](dst []byte, token uint64, seconds uint32,
 	return append(dst, '\n')
 }
 
-// AppendRelease appends a release (§1) to dst. The caller answers for a legal
-// key ([CheckKey]).
+// AppendRelease appends a release (§1) to dst. The caller must validate the key ([CheckKey]).
 func AppendRelease[K ~string | ~[]byte](dst []byte, token uint64, key K) []byte {
 	return appendIDFrame(dst, OpRelease, token, key)
 }

@@ -5,6 +5,10 @@ import (
 	"encoding/binary"
 )
 
+// This file has the server's side of protocol 3, which the Rust client speaks. A frame is an op, a two-byte
+// body length, and a body that starts with an 8-byte request ID. A slot is a node's index in the client's
+// address list.
+
 // Ops that only protocol 3 has (docs/reference/protocol-3.md).
 const (
 	OpAcquireSet    Op = 'S'
@@ -21,20 +25,20 @@ const (
 	v3Head    = 1 + 2 // op length
 	v3MaxBody = 8 + 8 + 1 + MaxSetKeys*(1+MaxKey)
 
-	// v3WaitMarginMillis is how much earlier than asked a wait times out. The published client
-	// drops the whole connection if it has no reply when the wait is over.
+	// v3WaitMarginMillis is how much earlier than requested a wait times out. The Rust client drops the whole
+	// connection unless the reply has arrived by the end of the wait.
 	v3WaitMarginMillis = 50
 )
 
-// v3Errors are the outcomes that an E carries, by their code.
+// v3Errors maps the code of an OpError reply to its status.
 var v3Errors = [...]Status{
 	1: StatusBadKey, 2: StatusBadLease, 3: StatusNotActive, 4: StatusNoLeader, 5: StatusBadKeySet, 6: StatusOtherKeys, 7: StatusBadToken,
 }
 
-// parseV3 parses a request. Its Tag is the op, which a successful reply repeats.
+// parseV3 is Wire.Parse for protocol 3. It stores the op in c.Tag, because a successful reply repeats it.
 func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 	op := Op(b[0])
-	var fixed int // bytes of the body in front of the key, or of the first length in the list
+	var fixed int // bytes of the body before the key or the key list
 	switch op {
 	case OpAcquire:
 		fixed = 10
@@ -90,8 +94,8 @@ func parseV3(b []byte, c *Command, scratch *[]byte) (n int, reason Reason) {
 
 func (c *Command) invalidate(fault Status) { c.Verb, c.Fault = VerbInvalid, fault }
 
-// parseKeyList writes a list of keys to scratch as a key set. A wrong shape is reported
-// before a bad key, and that before a wrong order.
+// parseKeyList converts a list of length-prefixed keys to a key set in scratch, and sets c.Keys. Errors take
+// precedence in this order: malformed list, invalid key, keys not ascending.
 func (c *Command) parseKeyList(count int, list []byte, scratch *[]byte) {
 	start, found, legal, ascending := len(*scratch), 0, true, true
 	var last []byte
@@ -148,7 +152,7 @@ func appendV3Result(dst []byte, r *Result) []byte {
 	return append(appendV3Head(dst, OpError, 1, r.ID), uint8(code))
 }
 
-// appendV3Head begins a frame that has so many more bytes behind its id.
+// appendV3Head appends the op, length and id of a frame whose body has more bytes after the id.
 func appendV3Head(dst []byte, op Op, more int, id uint64) []byte {
 	length := 8 + more
 	return binary.BigEndian.AppendUint64(append(dst, byte(op), byte(length>>8), byte(length)), id)

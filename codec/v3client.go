@@ -6,6 +6,8 @@ import (
 	"errors"
 )
 
+// This file has the client's side of protocol 3 (docs/reference/protocol-3.md), for the load generator and tests.
+
 // AppendV3Acquire appends an acquire of protocol 3, for a key or a key set.
 func AppendV3Acquire(dst []byte, id uint64, wait, lease uint8, keys []byte) []byte {
 	return appendV3Request(dst, OpAcquire, OpAcquireSet, id, []byte{wait, lease}, keys)
@@ -18,6 +20,8 @@ func AppendV3Release(dst []byte, id, token uint64, keys []byte) []byte {
 	return appendV3Request(dst, OpRelease, OpReleaseSet, id, fields[:], keys)
 }
 
+// appendV3Request appends a frame with keyOp for a single key, or with setOp, a count and length-prefixed keys
+// for a set.
 func appendV3Request(dst []byte, keyOp, setOp Op, id uint64, fields, keys []byte) []byte {
 	count := 1 + bytes.Count(keys, []byte{' '})
 	if count == 1 {
@@ -34,10 +38,10 @@ func appendV3Request(dst []byte, keyOp, setOp Op, id uint64, fields, keys []byte
 // V3Reply is a frame from a server of protocol 3.
 type V3Reply struct {
 	Op    Op
-	ID    uint64 // 0 in an L
-	Token uint64 // of a grant
-	Slot  uint8  // of M and L
-	Code  uint8  // of E
+	ID    uint64 // the request's ID; 0 for OpLeader
+	Token uint64 // set in a grant
+	Slot  uint8  // OpMoved, OpLeader: the leader's index in the client's address list
+	Code  uint8  // OpError: an index into v3Errors
 }
 
 // ErrReplyLength says that a reply of protocol 3 does not have the length of its op.

@@ -69,7 +69,7 @@ func BenchmarkNext(b *testing.B) {
 	}
 }
 
-// BenchmarkLeap is an hour without a look at a wheel of one timer.
+// BenchmarkLeap advances a wheel with one timer by an hour.
 func BenchmarkLeap(b *testing.B) {
 	w, now := NewWheel(1), Instant(1)
 	for b.Loop() {

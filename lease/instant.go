@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// An Instant is a point on the monotonic clock of this process, in nanoseconds.
-// It has nothing to do with the time of day, and one process's instants mean
-// nothing to another. 0 is not a time in use: a field may say "none" with it.
+// An Instant is a point on the monotonic clock of this process, in nanoseconds. It is unrelated to wall-clock
+// time, and meaningless in another process. 0 is never a real instant, so a field may use it for "none".
 type Instant int64
 
 // Never comes after every instant.
@@ -19,5 +18,5 @@ func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 // Sub returns how much later t is than u.
 func (t Instant) Sub(u Instant) time.Duration { return time.Duration(t - u) }
 
-// Seconds is a wait or a lease as a frame carries it (§1, §2): whole seconds.
+// Seconds converts a wait or a lease from the whole seconds of the wire format (§2).
 func Seconds[N uint8 | uint32](n N) time.Duration { return time.Duration(n) * time.Second }

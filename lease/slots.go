@@ -9,7 +9,7 @@ import (
 const (
 	tickShift = 18
 
-	// Tick is the grain of a wheel: how late a timer can be.
+	// Tick is the resolution of a wheel, and so the bound on how late a timer fires.
 	Tick time.Duration = 1 << tickShift
 
 	nearBits = 10 // levels 0 and 1 have 2^10 slots each
@@ -17,20 +17,20 @@ const (
 	nearSize = 1 << nearBits
 	farSize  = 1 << farBits
 
-	// The slots of level 0 begin at 0, then come those of the levels above.
+	// The slots of all levels share one array. Level 0 starts at index 0.
 	level1      = nearSize
 	level2      = 2 * nearSize
-	overdueSlot = level2 + farSize // for timers that are added too late
-	noSlot      = overdueSlot + 1  // no slot
+	overdueSlot = level2 + farSize // holds timers whose deadline had passed when they were added
+	noSlot      = overdueSlot + 1
 )
 
-// slots are the lists of a wheel, with a bit for each that is not empty.
+// slots holds the timer lists of a Wheel, and a two-level bitmap of the non-empty ones. The package comment
+// describes the wheel's three levels.
 //
-// What a slot stands for follows from done, the last tick that is dealt with: a
-// level holds the ticks (or groups of ticks) right behind that of done, as many
-// as it has slots, each in the slot of its number modulo their number.
+// Each level is a ring. It covers the ticks (or ranges of ticks) that follow done, the wheel's last processed
+// tick. Tick or range number n is in slot n modulo the level's size.
 type slots struct {
-	first     [noSlot]Timer         // 0 if the slot is empty
+	first     [noSlot]Timer         // head of each slot's list; 0 if the slot is empty
 	used      [noSlot>>6 + 1]uint64 // bit s is set if slot s is not empty
 	usedWords uint64                // bit i is set if used[i] is not 0
 }
@@ -51,15 +51,16 @@ func (s *slots) clear(slot uint16) {
 	}
 }
 
-// tickOf returns the first tick at whose start the instant at has passed.
+// tickOf returns the first tick that starts at or after at.
 func tickOf(at Instant) int64 { return int64((at-1)>>tickShift) + 1 }
 
+// slot0, slot1 and slot2 return the slot of a tick on level 0, 1 and 2.
 func slot0(tick int64) uint16 { return uint16(tick & (nearSize - 1)) }
 func slot1(tick int64) uint16 { return level1 + slot0(tick>>nearBits) }
 func slot2(tick int64) uint16 { return level2 + uint16(tick>>(2*nearBits)&(farSize-1)) }
 
-// slotOf returns the slot for a timer of a tick after done, and the tick at
-// which the wheel must look at that slot.
+// slotOf returns the slot for a timer that fires at tick, which is after done, and the tick at which the wheel
+// must process that slot.
 func slotOf(tick, done int64) (slot uint16, start int64) {
 	if tick-done <= nearSize {
 		return slot0(tick), tick
@@ -73,8 +74,7 @@ func slotOf(tick, done int64) (slot uint16, start int64) {
 	return slot2(start), start
 }
 
-// startTick returns the tick at which the wheel must look at a slot that holds a
-// timer.
+// startTick returns the tick at which the wheel must process a non-empty slot.
 func (s *slots) startTick(slot uint16, done int64) int64 {
 	switch {
 	case slot < level1:
@@ -88,11 +88,10 @@ func (s *slots) startTick(slot uint16, done int64) int64 {
 	}
 }
 
-// nextCongruent returns the first number after n that is slot modulo size.
+// nextCongruent returns the smallest number above n that equals slot modulo size, a power of two.
 func nextCongruent(n, slot, size int64) int64 { return n + 1 + (slot-n-1)&(size-1) }
 
-// earliest returns the least start of the slots that hold a timer, leaving out
-// due; false if there is none.
+// earliest returns the smallest startTick of the non-empty slots other than overdueSlot, or false if there is none.
 func (s *slots) earliest(done int64) (tick int64, ok bool) {
 	tick = math.MaxInt64
 	if slot := s.nextUsed(slot0(done), nearSize/64); slot != noSlot {
@@ -107,8 +106,8 @@ func (s *slots) earliest(done int64) (tick int64, ok bool) {
 	return tick, tick != math.MaxInt64
 }
 
-// nextUsed returns the first slot with a timer behind the given one, going round
-// within its level, which has so many words of used; or none.
+// nextUsed returns the first non-empty slot after the given one, wrapping around within its level, or noSlot.
+// words is the number of elements of s.used that the level occupies.
 func (s *slots) nextUsed(slot uint16, words uint16) uint16 {
 	base := slot >> 6 &^ (words - 1)
 	level := s.usedWords >> base & (1<<words - 1)

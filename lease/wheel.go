@@ -7,44 +7,42 @@ import (
 	"ticketing.example/internal/slab"
 )
 
-// A Timer names a pending timer of a wheel. 0 is none. The name is free for
-// another timer from the moment it is cancelled or handed out by Expire.
+// A Timer identifies a pending timer of a wheel; 0 means none. The ID can be reused as soon as the timer is
+// cancelled or returned by Expire.
 type Timer uint32
 
-// A Wheel holds timers and hands out those whose deadlines have passed. It
-// allocates nothing while the number of timers stays within what it has been,
-// and gives the memory of a burst back.
+// A Wheel is a hierarchical timing wheel (see the package comment). The caller adds timers, sleeps until Next,
+// and collects the expired ones with Expire. A wheel allocates nothing in steady state, and releases the
+// memory of a burst.
 //
-// Deadlines count in ticks of 2^18 ns: a timer is never early, and never late
-// by a tick or more if Expire is called at Next.
+// Deadlines are rounded up to ticks of 2^18 ns. A timer never fires early, and is less than one tick late if
+// Expire is called at Next.
 type Wheel struct {
-	next     Instant // the earliest start of a slot with a timer; Never if there is none
-	lastNow  Instant // the latest now of Expire
-	doneTick int64   // no timer of this tick or an earlier one is left, but in the slot due
+	next     Instant // earliest start of a non-empty slot; Never if there is none
+	lastNow  Instant // latest time passed to Expire
+	doneTick int64   // no timer of this or an earlier tick remains, except in overdueSlot
 	nodes    slab.Slab[node]
 	slots    slots
 }
 
-// A node is a pending timer. The nodes of a slot are a list, the newest first.
+// A node is a pending timer. The nodes of a slot form a doubly linked list, newest first.
 type node struct {
-	tick  int64 // the tick in which the deadline has passed
+	tick  int64 // the deadline, rounded up to a tick
 	value uint32
-	next  Timer  // in the slot; 0 at the end
-	prev  Timer  // in the slot; 0 at the front
-	slot  uint16 // none if the timer is not pending
+	next  Timer  // 0 at the tail
+	prev  Timer  // 0 at the head
+	slot  uint16 // noSlot if the timer is not pending
 }
 
-// NewWheel returns an empty wheel. The instants of all calls are on the clock of
-// now.
+// NewWheel returns an empty wheel. All later calls must use the same clock as now.
 func NewWheel(now Instant) *Wheel {
 	w := &Wheel{next: Never, lastNow: now, doneTick: int64(now >> tickShift)}
-	w.nodes.Free(w.nodes.Alloc()) // an emptied wheel shall be no larger than a new one
+	w.nodes.Free(w.nodes.Alloc()) // allocate the first chunk, so an emptied wheel is no larger than a new one
 	return w
 }
 
-// Add sets a timer that Expire hands out as value once at has passed. If it has
-// passed already (it is not after the latest now that Expire was given), the
-// next Expire does.
+// Add starts a timer with the deadline at, for which Expire will return value. If at is not after the latest
+// time passed to Expire, the timer is due at the next call.
 func (w *Wheel) Add(at Instant, value uint32) Timer {
 	t := Timer(w.nodes.Alloc())
 	n := w.node(t)
@@ -52,7 +50,7 @@ func (w *Wheel) Add(at Instant, value uint32) Timer {
 	n.tick = tickOf(at)
 	if at <= w.lastNow {
 		w.link(t, n, overdueSlot)
-		w.next = w.doneInstant() // a slot's start may be later
+		w.next = w.doneInstant() // Next must now be in the past
 	} else {
 		w.schedule(t, n)
 	}
@@ -62,8 +60,8 @@ func (w *Wheel) Add(at Instant, value uint32) Timer {
 	return t
 }
 
-// Cancel removes a pending timer. Cancelling 0 does nothing. Cancelling a timer
-// that is not pending panics, unless another one has its name by now.
+// Cancel removes a pending timer. Cancelling 0 does nothing. Cancelling a timer that is not pending panics,
+// unless its ID has been reused.
 func (w *Wheel) Cancel(t Timer) {
 	if t == 0 {
 		return
@@ -78,25 +76,20 @@ func (w *Wheel) Cancel(t Timer) {
 	}
 }
 
-// Next returns the earliest instant at which Expire has work: to hand out a
-// timer, or to move timers that come near, which is seldom (see the package
-// comment). It is never after the instant at which Expire would hand out a
-// timer, lies in the past if there is one to hand out, and is Never if the wheel
-// is empty. It costs a load: a caller may ask before each thing it does.
+// Next returns the earliest instant at which Expire has work: returning a timer or, rarely, cascading timers
+// to a lower level. The result is in the past if a timer is due, and Never if the wheel is empty. Next only
+// reads a field, so a caller may check it before every operation.
 func (w *Wheel) Next() Instant { return w.next }
 
 // Len returns the number of pending timers.
 func (w *Wheel) Len() int { return w.nodes.Len() }
 
-// Cap returns the number of timers there is memory for. For an empty wheel it is
-// always the same.
+// Cap returns the number of timers that fit in the allocated memory. It is the same for every empty wheel.
 func (w *Wheel) Cap() int { return w.nodes.Cap() }
 
-// Expire takes one timer whose deadline's tick is not after now out of the wheel
-// and returns its value, or false if there is none: then Next is after now. It
-// hands out what was added too late first, then tick by tick; the order within a
-// tick is arbitrary. The caller may Add and Cancel between two calls. It gives
-// now as the monotonic clock does, never less than before.
+// Expire removes one timer that is due at now and returns its value. If none is due, it returns false, and
+// Next is after now. Timers that were overdue when added come first, then the others by tick; the order within
+// a tick is arbitrary. The caller may Add and Cancel between calls. now must never decrease.
 func (w *Wheel) Expire(now Instant) (value uint32, ok bool) {
 	w.lastNow = max(w.lastNow, now)
 	for now >= w.next {
@@ -119,12 +112,12 @@ func (w *Wheel) Expire(now Instant) (value uint32, ok bool) {
 		}
 		return value, true
 	}
-	w.doneTick = max(w.doneTick, int64(now>>tickShift)) // the nearer, the fewer moves
+	w.doneTick = max(w.doneTick, int64(now>>tickShift)) // new timers then land on lower levels
 	return 0, false
 }
 
-// cascade moves the timers of the groups that begin with tick to the levels
-// below. The caller has advanced done to the tick before.
+// cascade moves the timers of the slots whose range begins at tick to lower levels. The caller has set
+// doneTick to tick-1.
 func (w *Wheel) cascade(tick int64) {
 	w.reschedule(slot1(tick))
 	if tick&(1<<(2*nearBits)-1) == 0 {
@@ -133,7 +126,7 @@ func (w *Wheel) cascade(tick int64) {
 	w.recomputeNext()
 }
 
-// reschedule places the timers of a slot anew.
+// reschedule empties a slot and schedules each of its timers again.
 func (w *Wheel) reschedule(slot uint16) {
 	t := w.slots.first[slot]
 	if t == 0 {
@@ -148,14 +141,14 @@ func (w *Wheel) reschedule(slot uint16) {
 	}
 }
 
-// schedule puts a timer whose tick is not yet done into the slot it belongs in.
+// schedule links a timer whose tick is after doneTick into the right slot.
 func (w *Wheel) schedule(t Timer, n *node) {
 	slot, start := slotOf(n.tick, w.doneTick)
 	w.link(t, n, slot)
 	w.next = min(w.next, Instant(start)<<tickShift)
 }
 
-// link makes a timer the first of a slot.
+// link inserts a timer at the head of a slot's list.
 func (w *Wheel) link(t Timer, n *node, slot uint16) {
 	first := w.slots.first[slot]
 	n.slot, n.prev, n.next = slot, 0, first
@@ -165,7 +158,7 @@ func (w *Wheel) link(t Timer, n *node, slot uint16) {
 	w.slots.set(slot, t)
 }
 
-// remove removes a timer and its node, and lets next follow if it stood for it.
+// remove unlinks and frees a timer, and updates next if that empties the earliest slot.
 func (w *Wheel) remove(t Timer, n *node) {
 	if n.next != 0 {
 		w.node(n.next).prev = n.prev
@@ -185,7 +178,6 @@ func (w *Wheel) remove(t Timer, n *node) {
 	w.nodes.Free(uint32(t))
 }
 
-// recomputeNext finds next again.
 func (w *Wheel) recomputeNext() {
 	if w.slots.has(overdueSlot) {
 		w.next = w.doneInstant()
@@ -196,13 +188,13 @@ func (w *Wheel) recomputeNext() {
 	}
 }
 
-// doneInstant returns an instant that has passed, for what is due.
+// doneInstant returns the start of doneTick. It is in the past, and serves as next while a timer is overdue.
 func (w *Wheel) doneInstant() Instant { return Instant(w.doneTick) << tickShift }
 
 func (w *Wheel) node(t Timer) *node { return w.nodes.At(uint32(t)) }
 
-// check panics if next is not what the slots say: a later one makes a lease
-// outlive its deadline, an earlier one wakes the loop for nothing.
+// check panics if next disagrees with the slots. A later value would miss a deadline, and an earlier one would
+// wake the loop for nothing.
 func (w *Wheel) check() {
 	have := w.next
 	if w.recomputeNext(); w.next != have {
