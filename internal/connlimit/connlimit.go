@@ -1,9 +1,10 @@
 // Package connlimit bounds the open connections of an HTTP server. The admin endpoint, the HTTP API
 // and the peer port use it.
 //
-// A connection is idle until a handler has accepted a request on it, and again after the response.
-// At the limit, a new connection evicts the oldest idle one of the host that has the most. So kept
-// connections and half requests keep nobody out, and a host that opens many closes its own.
+// A connection counts as idle until a handler calls Serving, and again after the response. At the limit, a new
+// connection evicts the oldest idle connection of the remote host with the most idle connections. So
+// keep-alive connections and unfinished requests cannot lock other clients out, and a host that opens many
+// connections evicts its own.
 package connlimit
 
 import (
@@ -22,7 +23,7 @@ type Policy uint8
 const (
 	KeepServing   Policy = iota // if none is idle, the new connection is closed
 	EvictServing                // if none is idle, the oldest connection is closed
-	IgnoreServing               // they do not count: their handlers have limits of their own
+	IgnoreServing               // serving connections do not count: their handlers have their own limits
 )
 
 // Limiter tracks the connections of one server.
@@ -32,16 +33,16 @@ type Limiter struct {
 
 	mu         sync.Mutex
 	open       map[net.Conn]*entry
-	idleByHost map[string]*list.List // of idle *entry, oldest first; no list is empty
-	numIdle    int                   // entries in hosts
-	seq        uint64                // orders the entries
+	idleByHost map[string]*list.List // lists of *entry, oldest first; no list is empty
+	numIdle    int                   // total entries in idleByHost
+	seq        uint64                // source of entry.idleSeq
 }
 
 type entry struct {
 	conn    net.Conn
 	host    string
-	idleSeq uint64        // when it last became idle
-	idle    *list.Element // nil: serving
+	idleSeq uint64        // Limiter.seq when the connection last became idle
+	idle    *list.Element // element in idleByHost; nil while serving
 }
 
 // New returns a Limiter. The server must use its ConnState, and this package's ConnContext.
@@ -51,7 +52,7 @@ func New(limit int, policy Policy) *Limiter {
 
 type connKey struct{}
 
-// ConnContext is an http.Server's ConnContext.
+// ConnContext is the hook for http.Server.ConnContext. It stores the connection for Conn.
 func ConnContext(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, beneathTLS(conn))
 }
@@ -62,7 +63,7 @@ func Conn(r *http.Request) net.Conn {
 	return conn
 }
 
-// beneathTLS returns a connection that closes at once. Closing TLS sends an alert, which can block.
+// beneathTLS unwraps a TLS connection, whose Close sends an alert and so can block.
 func beneathTLS(conn net.Conn) net.Conn {
 	if encrypted, ok := conn.(*tls.Conn); ok {
 		return encrypted.NetConn()
@@ -70,9 +71,9 @@ func beneathTLS(conn net.Conn) net.Conn {
 	return conn
 }
 
-// ConnState is an http.Server's ConnState.
+// ConnState is the hook for http.Server.ConnState. It enforces the limit.
 func (l *Limiter) ConnState(conn net.Conn, state http.ConnState) {
-	if state == http.StateActive { // the rest of the request may never come
+	if state == http.StateActive { // still counts as idle: the rest of the request may never arrive
 		return
 	}
 	if evicted := l.update(beneathTLS(conn), state); evicted != nil {
@@ -96,6 +97,8 @@ func (l *Limiter) Idle() int {
 	return l.numIdle
 }
 
+// update records a state change, and returns the connection that the caller must close, if any. That is conn
+// itself if the limit is reached and nothing can be evicted.
 func (l *Limiter) update(conn net.Conn, state http.ConnState) (evicted net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

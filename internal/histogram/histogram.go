@@ -1,6 +1,5 @@
-// Package histogram counts durations by powers of two: one shift and one increment
-// for each. Shards count waits and holds with it, a node of a cluster its writes to
-// the disk. Package internal/admin shows them as metrics.
+// Package histogram counts durations in power-of-two buckets, which makes recording cheap. Shards record wait
+// and hold times with it, and cluster nodes their disk writes. Package internal/admin exports them as metrics.
 package histogram
 
 import "math/bits"
@@ -34,7 +33,7 @@ func (d *Durations) Observe(nanos int64) {
 	d.SumNanos += uint64(nanos)
 }
 
-// Add adds what other has counted.
+// Add merges other into d.
 func (d *Durations) Add(other *Durations) {
 	for i, n := range other.Buckets {
 		d.Buckets[i] += n

@@ -1,6 +1,6 @@
 package invariants
 
-// Violation is the value of the panic of a failed Assert. Code that recovers from panics lets it through.
+// Violation is the panic value of a failed Assert. Code that recovers from panics must re-panic with it.
 type Violation string
 
 func (v Violation) Error() string { return "invariant violated: " + string(v) }

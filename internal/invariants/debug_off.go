@@ -2,5 +2,5 @@
 
 package invariants
 
-// Debug is the tag "debug".
+// Debug reports whether the program was built with the tag "debug", which enables internal consistency checks.
 const Debug = false

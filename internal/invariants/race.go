@@ -2,5 +2,5 @@
 
 package invariants
 
-// Race is the race detector.
+// Race reports whether the program was built with the race detector.
 const Race = true

@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// atomicWriteSize is PIPE_BUF: other writers of a pipe cannot split a write up to this size.
+// atomicWriteSize is PIPE_BUF: a write up to this size is not interleaved with other writers of a pipe.
 const atomicWriteSize = 4096
 
-// reserveFactor is the room for WriteReserved, in multiples of the limit. It is allocated only in use.
+// reserveFactor is the capacity for WriteReserved, as a multiple of the limit. It is allocated on demand.
 const reserveFactor = 64
 
 // Writer forwards lines in order from a goroutine of its own. It is safe for concurrent use.
@@ -26,11 +26,11 @@ type Writer struct {
 
 	mu      sync.Mutex // never held during I/O
 	changed sync.Cond
-	pending []byte
+	pending []byte // lines that wait for the next batch
 	closed  bool
 
 	reserved        int    // bytes of pending that do not count against limit
-	queued, written uint64 // bytes so far; written includes what the destination refused
+	queued, written uint64 // running byte totals; written includes failed writes
 }
 
 // New returns a Writer that queues up to limit bytes, beside the batch that is being written.
@@ -53,7 +53,7 @@ func (w *Writer) Write(lines []byte) (int, error) {
 	return len(lines), nil
 }
 
-// WriteReserved is Write for rare bursts of lines that matter more. They have room of their own.
+// WriteReserved is Write for rare bursts of important lines. They count against a separate, larger limit.
 func (w *Writer) WriteReserved(lines []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,6 +103,7 @@ func (w *Writer) Close(timeout time.Duration) {
 
 func (w *Writer) drop(lines []byte) { w.dropped.Add(uint64(bytes.Count(lines, []byte{'\n'}))) }
 
+// forward writes batches to dst until Close, in chunks that end at a line boundary where possible.
 func (w *Writer) forward(dst io.Writer) {
 	defer close(w.done)
 	for batch := w.swap(nil); len(batch) > 0; batch = w.swap(batch) {
@@ -119,13 +120,14 @@ func (w *Writer) forward(dst io.Writer) {
 	}
 }
 
-// swap waits for lines and takes them in exchange for a spent buffer. It returns none after Close.
+// swap waits for pending lines and returns them. spent, the batch just written, becomes the new pending
+// buffer. The result is empty once the Writer is closed and drained.
 func (w *Writer) swap(spent []byte) (batch []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.written += uint64(len(spent))
 	w.changed.Broadcast()
-	if cap(spent) > 2*w.limit { // it has grown into the reserve
+	if cap(spent) > 2*w.limit { // do not retain a buffer that a burst has enlarged
 		spent = nil
 	}
 	for len(w.pending) == 0 && !w.closed {

@@ -1,5 +1,5 @@
-// Package printable escapes text that clients chose, such as keys and names, so that it cannot
-// act on a terminal or reorder a line. It never drops a character.
+// Package printable escapes client-chosen text, such as keys and names, so that it cannot inject terminal
+// control sequences or bidirectional overrides. It never drops a character.
 package printable
 
 import (

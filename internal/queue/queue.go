@@ -1,21 +1,20 @@
-// Package queue has a queue in memory that is used again: in steady state nothing is
-// allocated. It has no lock.
+// Package queue provides a FIFO queue that allocates nothing in steady state. It is not safe for concurrent use.
 package queue
 
-// maxIdleCapacity is how many items an empty queue may keep memory for.
+// maxIdleCapacity is the largest buffer, in items, that an empty queue retains.
 const maxIdleCapacity = 1 << 16
 
-// Queue is a ring that grows as needed. Its zero value is empty and ready.
+// Queue is a ring buffer that grows as needed. Its zero value is an empty queue.
 type Queue[T any] struct {
-	items []T // a power of two of them
-	head  int // of the first
+	items []T // the length is 0 or a power of two
+	head  int // index of the oldest item
 	count int
 }
 
-// Len returns how many items there are.
+// Len returns the number of items.
 func (q *Queue[T]) Len() int { return q.count }
 
-// At returns an item; 0 is the first. It is valid until the next Push or Pop.
+// At returns a pointer to item i, where 0 is the oldest. It is valid until the next Push or Pop.
 func (q *Queue[T]) At(i int) *T { return &q.items[(q.head+i)&(len(q.items)-1)] }
 
 // Push appends an item.
@@ -30,7 +29,7 @@ func (q *Queue[T]) Push(item T) {
 	q.count++
 }
 
-// Pop removes the first item of a queue that is not empty.
+// Pop removes and returns the oldest item. The queue must not be empty.
 func (q *Queue[T]) Pop() (item T) {
 	var none T
 	item, q.items[q.head] = q.items[q.head], none

@@ -6,6 +6,8 @@ import (
 	"unsafe"
 )
 
+// This file has the checks that run only in builds with the tag "debug".
+
 // mustBeLive panics if an index is not handed out.
 func (s *Slab[T]) mustBeLive(i uint32) {
 	c := int(i >> chunkShift)
@@ -14,8 +16,7 @@ func (s *Slab[T]) mustBeLive(i uint32) {
 	}
 }
 
-// scribble fills an item with bytes that no code means, so that code that still
-// reads it after its life has ended sees nonsense at once.
+// scribble overwrites a freed item with a poison pattern, so that a use after free fails visibly.
 func scribble[T any](item *T) {
 	b := unsafe.Slice((*byte)(unsafe.Pointer(item)), unsafe.Sizeof(*item))
 	for i := range b {

@@ -1,15 +1,11 @@
-// Package slab keeps items of one kind by index instead of by pointer, so
-// that a million of them cost the garbage collector nothing to look at.
+// Package slab is an allocator for items of one type that are addressed by index instead of by pointer, so
+// that the garbage collector has nothing to scan even with millions of them.
 //
-// It owns the memory of the items: chunks of [ChunkItems], made when needed and
-// given back when their last item is freed. It knows nothing of what the items
-// mean, it starts no goroutine and takes no lock: a slab belongs to one
-// goroutine.
+// Memory comes in chunks of [ChunkItems], which are allocated on demand and released when they become empty.
+// The package starts no goroutine and takes no lock: a slab belongs to one goroutine.
 //
-// The timer wheel (package lease) keeps its timers in one, a shard (package
-// shard) its entries, waiters and long keys.
+// The timing wheel (package lease) keeps its timers in a slab, and package shard its entries, waiters and long keys.
 //
-// Built with the tag "debug", the items of a freed index are scribbled over,
-// [Slab.At] of a free index panics, and so does a slab whose items hold
-// pointers.
+// With the build tag "debug", freed items are poisoned, [Slab.At] panics on a free index, and so does a slab
+// whose item type holds pointers.
 package slab

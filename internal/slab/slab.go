@@ -11,44 +11,42 @@ const (
 	chunkShift = 9
 	chunkMask  = ChunkItems - 1
 
-	// ChunkItems is how many items are made and given back at once: large
-	// enough that a chunk of 64-byte items is 32 KiB, an exact size class of
-	// the allocator, and small enough that one lone item left over from a
-	// burst pins little.
+	// ChunkItems is the number of items that are allocated and released together. A chunk of 64-byte items is
+	// 32 KiB: an exact size class of Go's allocator, and small enough that one item left over from a burst
+	// pins little memory.
 	ChunkItems = 1 << chunkShift
 )
 
-// A Slab keeps items of type T, which must hold no pointers: the memory of a
-// freed item is not cleared until the index is handed out again.
+// A Slab allocates items of type T and identifies them by index. T must hold no pointers, because a freed item
+// is not cleared until its index is allocated again. Index 0 is never allocated, so callers can use it for
+// "none".
 //
-// The zero value is ready and has no memory. A slab in use keeps at most one
-// chunk in which nothing is live, the lowest, so that coming and going at a
-// chunk's edge allocates nothing. An emptied slab is therefore always back at
-// the memory it had after its very first Alloc: one chunk.
+// The zero value is ready to use. A slab keeps at most one empty chunk, the lowest, as a spare, so that
+// alternating Alloc and Free at a chunk boundary does not allocate. An emptied slab therefore has exactly one
+// chunk.
 //
 // A slab must not be copied after its first use.
 type Slab[T any] struct {
-	chunks     []*[ChunkItems]T // nil where a chunk was given back; the last is never nil
-	headers    []chunkHeader    // one for each of chunks
-	nonFull    []uint64         // bit c is set if chunk c is there and has a free item
-	searchFrom int              // no word of open below this one has a bit set
-	numChunks  int              // chunks that are not nil
-	live       int              // items handed out
-	spare      int              // 1 + the one chunk in which nothing is live; 0 if none
+	chunks     []*[ChunkItems]T // nil where a chunk was released; the last is never nil
+	headers    []chunkHeader    // parallel to chunks
+	nonFull    []uint64         // bit c is set if chunk c exists and has a free item
+	searchFrom int              // all words of nonFull below this index are 0
+	numChunks  int              // number of non-nil chunks
+	live       int              // number of allocated items
+	spare      int              // 1 + the index of the empty chunk; 0 if there is none
 }
 
-// A head says which items of a chunk are handed out. Heads stand beside the
-// chunks and not in them so that a chunk is exactly as large as its items.
+// A chunkHeader records which items of a chunk are allocated. It is stored outside the chunk, so that a chunk
+// is exactly as large as its items.
 type chunkHeader struct {
-	used         [ChunkItems / 64]uint64 // a bit an item; of chunk 0 the bit of index 0 is always set
-	live         uint16                  // items handed out; index 0 does not count
+	used         [ChunkItems / 64]uint64 // one bit per item; the bit of index 0 is always set
+	live         uint16                  // number of allocated items, excluding index 0
 	nonFullWords uint8                   // bit w is set if used[w] has a clear bit
 }
 
-// Alloc hands out an index that is not in use, never 0, and zeroes its item.
-// It takes the lowest free index of the lowest chunk with room, so that what is
-// live gathers at the bottom and chunks at the top empty out. It allocates
-// memory only when every chunk is full.
+// Alloc returns the index of a new zeroed item, never 0. It takes the lowest free index in the existing
+// chunks, so that live items cluster in the low chunks and the high chunks empty out. It allocates memory only
+// when every chunk is full.
 func (s *Slab[T]) Alloc() uint32 {
 	for s.searchFrom < len(s.nonFull) && s.nonFull[s.searchFrom] == 0 { // one word is 32,768 items
 		s.searchFrom++
@@ -68,7 +66,7 @@ func (s *Slab[T]) Alloc() uint32 {
 		}
 	}
 	if h.live == 0 {
-		s.spare = 0 // this was it: there is never another
+		s.spare = 0 // the only empty chunk is the spare
 	}
 	h.live++
 	s.live++
@@ -78,8 +76,7 @@ func (s *Slab[T]) Alloc() uint32 {
 	return uint32(c<<chunkShift | j)
 }
 
-// At returns the item of an index that is handed out. The pointer is good until
-// the index is freed.
+// At returns the item at an allocated index. The pointer is valid until the index is freed.
 func (s *Slab[T]) At(i uint32) *T {
 	if invariants.Debug {
 		s.mustBeLive(i)
@@ -87,8 +84,8 @@ func (s *Slab[T]) At(i uint32) *T {
 	return &s.chunks[i>>chunkShift][i&chunkMask]
 }
 
-// Free takes an index back. Freeing an index that is not handed out panics:
-// a second Free would give one item to two owners.
+// Free releases an index. It panics if the index is not allocated, because a double free would give one item
+// to two owners.
 func (s *Slab[T]) Free(i uint32) {
 	c, w, bit := int(i>>chunkShift), i&chunkMask>>6, uint64(1)<<(i&63)
 	if c >= len(s.headers) || i == 0 || s.headers[c].used[w]&bit == 0 {
@@ -109,28 +106,26 @@ func (s *Slab[T]) Free(i uint32) {
 	}
 }
 
-// Has reports whether an index is handed out.
+// Has reports whether an index is allocated.
 func (s *Slab[T]) Has(i uint32) bool {
 	c := int(i >> chunkShift)
 	return i != 0 && c < len(s.headers) && s.headers[c].used[i&chunkMask>>6]&(1<<(i&63)) != 0
 }
 
-// Len returns the number of items handed out.
+// Len returns the number of allocated items.
 func (s *Slab[T]) Len() int { return s.live }
 
-// Cap returns the number of items there is memory for. It is 0 before the first
-// Alloc and never less than one chunk's after it.
+// Cap returns the number of items that fit in the existing chunks.
 func (s *Slab[T]) Cap() int { return max(0, s.numChunks*ChunkItems-1) } // index 0 is no item
 
-// Live calls f for the live items in order of their index, starting at from (0
-// begins), and returns where to go on: the index to pass as from in the next
-// call, or 0 when the end is reached. It stops after budget steps; an item is a step, and so is
-// a chunk without one. f may free the item it is called for, and any other.
-// Items handed out meanwhile may or may not be seen.
+// Live iterates incrementally over the allocated items in index order, starting at from (initially 0). It
+// stops after budget steps, where an item and the end of a chunk each count as one. It returns the from for
+// the next call, or 0 at the end. f may free any item. Items allocated during the iteration may or may not be
+// visited.
 func (s *Slab[T]) Live(from uint32, budget int, f func(i uint32)) (next uint32) {
 	from = max(from, 1) // index 0 is marked used and is no item
 	c, j := int(from>>chunkShift), from&chunkMask
-	for ; c < len(s.headers); budget-- { // f may free, and so shorten heads
+	for ; c < len(s.headers); budget-- { // f may free items, which can shorten headers
 		if budget <= 0 {
 			return uint32(c<<chunkShift) | j
 		}
@@ -146,7 +141,7 @@ func (s *Slab[T]) Live(from uint32, budget int, f func(i uint32)) (next uint32) 
 	return 0
 }
 
-// nextLive returns the first live item of the chunk at or behind j.
+// nextLive returns the chunk's first allocated item at or after offset j.
 func (h *chunkHeader) nextLive(j uint32) (uint32, bool) {
 	if h.live == 0 {
 		return 0, false
@@ -162,8 +157,7 @@ func (h *chunkHeader) nextLive(j uint32) (uint32, bool) {
 	}
 }
 
-// grow makes a chunk, in the lowest place without one, and points low at it. It
-// is called when every chunk is full.
+// grow allocates a chunk at the lowest vacant position. It is called when every chunk is full.
 func (s *Slab[T]) grow() {
 	if invariants.Debug && s.numChunks == 0 {
 		mustHoldNoPointers[T]()
@@ -188,8 +182,8 @@ func (s *Slab[T]) grow() {
 	s.numChunks++
 }
 
-// handleEmptyChunk decides what becomes of chunk c, whose last item was freed. Of two
-// chunks without an item the upper goes, so chunk 0 always stays.
+// handleEmptyChunk makes chunk c, whose last item was freed, the spare. If there already is a spare, it
+// releases the higher of the two, so chunk 0 always stays.
 func (s *Slab[T]) handleEmptyChunk(c int) {
 	if s.spare == 0 {
 		s.spare = c + 1
@@ -206,8 +200,7 @@ func (s *Slab[T]) handleEmptyChunk(c int) {
 	}
 }
 
-// trim drops the places of given-back chunks at the end, and the memory of the
-// places themselves once three of four are unused.
+// trim drops trailing nil chunks, and reallocates the slices once they are less than a quarter full.
 func (s *Slab[T]) trim() {
 	n := len(s.chunks)
 	for s.chunks[n-1] == nil {
@@ -223,14 +216,13 @@ func (s *Slab[T]) trim() {
 	}
 }
 
-// Beside keeps a second item for the indexes of a Slab. What is seldom read stands there,
-// so that the items of the Slab stay small. It must hold no pointers either. The zero
-// value is ready.
+// Beside is a side table with a second item for each index of a Slab. It holds rarely read fields, so that the
+// Slab's items stay small. T must hold no pointers. The zero value is ready to use.
 type Beside[T any] struct {
 	chunks []*[ChunkItems]T
 }
 
-// At returns the second item of an index. It is what was last written there, or zero.
+// At returns the item for an index. It has the value last written there, or zero; Slab.Alloc does not clear it.
 func (b *Beside[T]) At(i uint32) *T {
 	c := int(i >> chunkShift)
 	if c >= len(b.chunks) || b.chunks[c] == nil {
@@ -246,7 +238,7 @@ func (b *Beside[T]) grow(c int) {
 	b.chunks[c] = new([ChunkItems]T)
 }
 
-// Fit gives the memory back that b has beside indexes for which s has none.
+// Fit releases the chunks of b for which s has no chunk.
 func Fit[T, U any](b *Beside[U], s *Slab[T]) {
 	for c := range b.chunks {
 		if c >= len(s.chunks) || s.chunks[c] == nil {

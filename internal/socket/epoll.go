@@ -13,11 +13,12 @@ import (
 	"ticketing.example/internal/sys"
 )
 
-// Portable says which layer this build has.
+// Portable reports whether this build uses the portable implementation instead of epoll.
 const Portable = false
 
-// Sockets do not block, so reads and writes are raw: Go's scheduler would use the microseconds that they
-// take to give the processor away. recvfrom and sendto skip the file layer that read and write go through.
+// Sockets are non-blocking, so reads and writes are raw system calls. Otherwise Go's scheduler could hand the
+// goroutine's P to another thread during the call. recvfrom and sendto bypass the kernel's file layer, which
+// read and write go through.
 
 // Read reads into b. It returns 0 bytes and no error when the client has sent its last byte.
 func Read(fd int, b []byte) (int, syscall.Errno) { return transfer(unix.SYS_RECVFROM, fd, b) }
@@ -36,10 +37,10 @@ func transfer(call uintptr, fd int, b []byte) (int, syscall.Errno) {
 	return 0, errno
 }
 
-// ShutdownWrite sends a FIN behind what was written.
+// ShutdownWrite half-closes the socket: it sends a FIN after the data already written.
 func ShutdownWrite(fd int) { _ = unix.Shutdown(fd, unix.SHUT_WR) }
 
-// Close closes a descriptor of any kind, which also takes it from its Poller.
+// Close closes a descriptor of any kind, which also removes it from its Poller.
 func Close(fd int) { _ = unix.Close(fd) }
 
 // IsBroken reports whether the connection was reset or has timed out.
@@ -48,7 +49,7 @@ func IsBroken(fd int) bool {
 	return err != nil || code != 0
 }
 
-// Unacknowledged is how many bytes the kernel has to send, or has sent without an acknowledgement.
+// Unacknowledged returns the number of written bytes that the peer has not acknowledged, whether sent or not.
 func Unacknowledged(fd int) int {
 	n, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ)
 	if err != nil {
@@ -57,7 +58,7 @@ func Unacknowledged(fd int) int {
 	return n
 }
 
-// Pair connects a socket to a client in this process.
+// Pair returns a connected pair for a client in this process: the server's descriptor and the client's net.Conn.
 func Pair() (int, net.Conn, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -73,22 +74,23 @@ func Pair() (int, net.Conn, error) {
 	return fds[0], conn, nil
 }
 
-// Blocking is a socket that a goroutine reads and writes with deadlines, before a Poller has it.
+// Blocking gives a socket blocking I/O with deadlines. A goroutine uses it for the TLS handshake, before the
+// socket is added to a Poller.
 type Blocking struct {
 	*os.File
 	fd int
 }
 
-// Block takes a socket over. The result must be closed.
+// Block takes ownership of a socket. The result must be closed.
 func Block(fd int) Blocking { return Blocking{os.NewFile(uintptr(fd), "client"), fd} }
 
-// Unblock returns a descriptor for a Poller, which outlives Close. It is a duplicate, because Go
-// polls a file until that is closed.
+// Unblock returns a descriptor for a Poller, which stays valid after b.Close. It is a duplicate, because Go's
+// runtime polls the original until it is closed.
 func (b Blocking) Unblock() (int, error) {
 	return unix.FcntlInt(uintptr(b.fd), unix.F_DUPFD_CLOEXEC, 0)
 }
 
-// ShutdownWrite sends a FIN behind what was written.
+// ShutdownWrite half-closes the socket.
 func (b Blocking) ShutdownWrite() { ShutdownWrite(b.fd) }
 
 // HungUp reports whether the client is known to have closed, even if input is unread.

@@ -16,26 +16,27 @@ import (
 )
 
 const (
-	// listenBacklog is more than Linux grants, which is net.core.somaxconn.
+	// listenBacklog is deliberately too large: Linux caps it at net.core.somaxconn.
 	listenBacklog = 1<<16 - 1
 
-	// keepAlive is the idle time and the interval of TCP keep-alive, userTimeout
-	// how long probes and other bytes may stay unacknowledged: how dead peers are found (§1.9).
+	// keepAlive and userTimeout detect dead peers (§1.9). keepAlive is the idle time and the probe interval of
+	// TCP keep-alive, and userTimeout is how long probes or data may stay unacknowledged.
 	keepAlive   = 15 * time.Second
 	userTimeout = 60 * time.Second
 )
 
-// Listener is a TCP port. It is a file, because Accept wants the descriptors of the connections for itself.
+// Listener is a listening TCP socket. It wraps a file instead of a net.Listener, so that Accept can return raw
+// descriptors that Go's runtime does not poll.
 type Listener struct {
 	*os.File
 	raw  syscall.RawConn
 	addr net.Addr
 }
 
-// Listen binds addr. Options that every client's socket needs are set on the
-// listening one: Linux hands them down, so they cost no call for each connection.
-// There is no SO_REUSEPORT, so a second server on the address fails to start.
-// SO_REUSEADDR, which Go sets, lets a server start right after another was killed.
+// Listen binds addr. The options of client sockets are set on the listening socket: Linux lets accepted
+// sockets inherit them, which saves system calls per connection. SO_REUSEPORT is not set, so a second server
+// on the address fails to start. SO_REUSEADDR, which Go sets, lets a server start right after another was
+// killed.
 func Listen(addr string) (*Listener, error) {
 	lc := net.ListenConfig{
 		KeepAlive: -1, // set below
@@ -55,8 +56,8 @@ func Listen(addr string) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The queue of connections that are not yet accepted shall be as long as the
-	// kernel allows. Go makes it 128 where a sandbox hides the file that says so.
+	// Call listen again to get the longest backlog that the kernel allows. Go falls back to 128 if a sandbox
+	// hides the somaxconn file.
 	raw, err := file.SyscallConn()
 	if err == nil {
 		ctrlErr := raw.Control(func(fd uintptr) { err = os.NewSyscallError("listen", unix.Listen(int(fd), listenBacklog)) })
@@ -105,7 +106,7 @@ func (ln *Listener) Accept() (fd int, addr netip.AddrPort, err error) {
 		return err != unix.EAGAIN && err != unix.EINTR && err != unix.ECONNABORTED
 	})
 	if waitErr != nil {
-		return -1, addr, os.ErrClosed // there is no other reason
+		return -1, addr, os.ErrClosed // Read fails only after Close
 	}
 	return fd, addr, os.NewSyscallError("accept4", err)
 }

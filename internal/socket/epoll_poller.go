@@ -13,25 +13,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrStop ends Poller.Run if a handler or a task returns it.
+// ErrStop stops Poller.Run if a handler or a task returns it.
 var ErrStop = errorx.ErrEngineShutdown
 
-// Events are what a descriptor is ready for. Flags have no meaning.
+// Events is the readiness of a descriptor. Flags is unused, but part of gnet's handler signature.
 type (
 	Events = netpoll.IOEvent
 	Flags  = netpoll.IOFlags
 )
 
-// IsReadable reports whether a Read would return input, its end, or an error.
+// IsReadable reports whether a Read would return data, EOF or an error.
 func IsReadable(e Events) bool { return netpoll.IsReadEvent(e) }
 
 // IsWritable reports whether there is room for output.
 func IsWritable(e Events) bool { return netpoll.IsWriteEvent(e) }
 
-// MayBeBroken reports whether IsBroken is worth asking.
+// MayBeBroken reports whether the events include an error or hang-up, so that the caller should check IsBroken.
 func MayBeBroken(e Events) bool { return netpoll.IsErrorEvent(e, 0) }
 
-// Poller is an epoll. Any goroutine may call its methods.
+// Poller wraps an epoll instance. Any goroutine may call its methods.
 type Poller struct{ epoll *netpoll.Poller }
 
 // OpenPoller returns a Poller without descriptors.
@@ -43,18 +43,18 @@ func OpenPoller() (*Poller, error) {
 	return &Poller{epoll}, nil
 }
 
-// Run calls handle for each event, in passes over those that are ready, until ErrStop.
+// Run polls in a loop and calls handle for each ready descriptor, until a handler or task returns ErrStop.
 func (p *Poller) Run(handle func(fd int, events Events, _ Flags) error) error {
 	return p.epoll.Polling(handle)
 }
 
-// Trigger has Run call task between two passes. It allocates, so it is only for what is rare, and does
-// nothing once Run has returned.
+// Trigger makes Run call task between two polls. It allocates, so use it only for rare events. It does nothing
+// once Run has returned.
 func (p *Poller) Trigger(task func() error) {
 	_ = p.epoll.Trigger(queue.HighPriority, func(any) error { return task() }, nil)
 }
 
-// Add begins to report the events of a socket or an Alarm.
+// Add registers a socket or an Alarm.
 func (p *Poller) Add(fd int, i Interest) error {
 	if i == ForInput {
 		return p.epoll.AddRead(&netpoll.PollAttachment{FD: fd}, false)
@@ -73,10 +73,10 @@ func (p *Poller) Change(fd int, i Interest) error {
 // Delete undoes Add.
 func (p *Poller) Delete(fd int) { _ = p.epoll.Delete(fd) }
 
-// Close must follow the end of Run.
+// Close releases the Poller. Call it only after Run has returned.
 func (p *Poller) Close() { _ = p.epoll.Close() }
 
-// Signal is a descriptor that wakes a Poller: an eventfd. Each change of it is reported once, so it is never read.
+// Signal is an eventfd that wakes a Poller. It is edge-triggered, so it never needs to be read.
 type Signal int
 
 // NewSignal returns a Signal that p reports.
@@ -94,10 +94,10 @@ func (p *Poller) NewSignal() (Signal, error) {
 
 var eventfdIncrement = [8]byte{1}
 
-// Send wakes the Poller. It must not follow Close.
+// Send wakes the Poller. It must not be called after Close.
 func (s Signal) Send() { transfer(unix.SYS_WRITE, int(s), eventfdIncrement[:]) }
 
-// Epoch is a reading of the monotonic clock, from which alarms count. Here it is in nanoseconds.
+// Epoch is a reading of the monotonic clock in nanoseconds. Alarms are set relative to one.
 type Epoch int64
 
 // Now reads the clock.
@@ -121,7 +121,7 @@ func NewAlarm() (Alarm, error) {
 	return Alarm{FD: fd}, os.NewSyscallError("timerfd_create", err)
 }
 
-// Set replaces the time of the alarm. One in the past fires at once.
+// Set schedules the alarm for from+after, replacing any earlier setting. A time in the past fires at once.
 func (a *Alarm) Set(from Epoch, after time.Duration) error {
 	a.spec.Value = unix.NsecToTimespec(max(1, int64(from)+int64(after))) // 0 would switch the timer off
 	return os.NewSyscallError("timerfd_settime", unix.TimerfdSettime(a.FD, unix.TFD_TIMER_ABSTIME, &a.spec, nil))

@@ -11,17 +11,19 @@ import (
 	"time"
 )
 
-// This layer does the kernel's work with two goroutines per connection, under one mutex. It takes all time
-// from package time, and waits only on sync.Cond and its connections, so it can run in a synctest bubble.
+// The portable implementation emulates non-blocking descriptors on top of net.Conn. Each connection has an
+// input and an output buffer, which play the role of the kernel's, and two goroutines that fill and drain
+// them. One global mutex guards all state. The code takes all time from package time, and blocks only on
+// sync.Cond and its connections, so it can run in a synctest bubble.
 
-// Portable says which layer this build has.
+// Portable reports whether this build uses the portable implementation instead of epoll.
 const Portable = true
 
 const (
 	// receiveBuffer is how much input waits for Read before the connection is no longer read.
 	receiveBuffer = 64 << 10
 
-	// closeTimeout is how long output may take after Close.
+	// closeTimeout limits how long buffered output may take to drain after Close.
 	closeTimeout = 10 * time.Second
 )
 
@@ -31,29 +33,30 @@ type stream interface {
 	CloseWrite() error
 }
 
+// table is the emulated descriptor table.
 var table struct {
 	sync.Mutex
-	files []*file // by descriptor; nil: free
+	files []*file // indexed by descriptor; nil if free
 }
 
-// file is what a descriptor means: a socket, a Signal or an Alarm. The table's mutex guards it.
+// file is the state behind a descriptor: a socket, a Signal or an Alarm. It is guarded by table's mutex.
 type file struct {
 	fd      int
 	conn    stream      // nil: not a socket
-	timer   *time.Timer // of an Alarm that was set
+	timer   *time.Timer // non-nil for an Alarm that has been set
 	changed sync.Cond   // wakes receive and send
 	in, out []byte
 	sending int // bytes that send has taken from out, and not yet written
 
 	started    bool // receive and send were started
-	eof        bool // nothing follows in
+	eof        bool // no input follows the bytes in the in buffer
 	broken     bool
-	finPending bool // a FIN is due behind out
+	finPending bool // send must half-close after it has written out
 	closed     bool
 
-	poller   *Poller // nil: none reports it
+	poller   *Poller // nil if not registered
 	interest Interest
-	queued   bool // it is in poller.ready
+	queued   bool // the file is in poller.ready
 }
 
 // open returns the lowest free descriptor, as a kernel does.
@@ -68,7 +71,7 @@ func open(conn stream) int {
 	return fd
 }
 
-// lockFile takes the table's mutex, and returns the file of an open descriptor.
+// lockFile locks table, and returns the file of an open descriptor. The caller must unlock table.
 func lockFile(fd int) *file {
 	table.Lock()
 	return table.files[fd]
@@ -76,7 +79,7 @@ func lockFile(fd int) *file {
 
 func (f *file) unacknowledged() int { return len(f.out) + f.sending }
 
-// receive reads the connection until that ends or f is closed.
+// receive copies from the connection to f.in until a read fails or f is closed.
 func (f *file) receive() {
 	buf := make([]byte, 4096)
 	for more := true; more; {
@@ -94,7 +97,7 @@ func (f *file) receive() {
 	}
 }
 
-// send writes until f is closed, and then closes the connection.
+// send copies from f.out to the connection until f is closed, and then closes the connection.
 func (f *file) send() {
 	defer f.conn.Close()
 	for last := false; !last; {
@@ -154,7 +157,7 @@ func Write(fd int, b []byte) (int, syscall.Errno) {
 	return n, 0
 }
 
-// ShutdownWrite sends a FIN behind what was written.
+// ShutdownWrite half-closes the socket: it sends a FIN after the data already written.
 func ShutdownWrite(fd int) {
 	f := lockFile(fd)
 	defer table.Unlock()
@@ -162,7 +165,7 @@ func ShutdownWrite(fd int) {
 	f.changed.Broadcast()
 }
 
-// Close closes a descriptor of any kind, which also takes it from its Poller.
+// Close closes a descriptor of any kind, which also removes it from its Poller.
 func Close(fd int) {
 	if fd < 0 {
 		return
@@ -187,25 +190,26 @@ func IsBroken(fd int) bool {
 	return lockFile(fd).broken
 }
 
-// Unacknowledged is how many bytes the connection has yet to take.
+// Unacknowledged returns the number of bytes not yet written to the underlying connection.
 func Unacknowledged(fd int) int {
 	defer table.Unlock()
 	return lockFile(fd).unacknowledged()
 }
 
-// Blocking is a socket that a goroutine reads and writes with deadlines, before a Poller has it.
+// Blocking gives a socket blocking I/O with deadlines. A goroutine uses it for the TLS handshake, before the
+// socket is added to a Poller.
 type Blocking struct {
 	stream
 	fd int
 }
 
-// Block takes a socket over. The result must be closed.
+// Block takes ownership of a socket. The result must be closed.
 func Block(fd int) Blocking {
 	defer table.Unlock()
 	return Blocking{lockFile(fd).conn, fd}
 }
 
-// Unblock returns a descriptor for a Poller, which outlives Close.
+// Unblock moves the connection to a new descriptor for a Poller, which stays valid after b.Close.
 func (b Blocking) Unblock() (int, error) {
 	lockFile(b.fd).conn = nil
 	table.Unlock()
@@ -218,8 +222,8 @@ func (b Blocking) Close() error {
 	return nil
 }
 
-// ShutdownWrite sends a FIN behind what was written.
+// ShutdownWrite half-closes the socket.
 func (b Blocking) ShutdownWrite() { _ = b.CloseWrite() }
 
-// HungUp reports whether the client is known to have closed. Package net tells that only to a reader.
+// HungUp always returns false here, because package net reveals a close only to a reader.
 func (b Blocking) HungUp() bool { return false }

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// ListenTCP opens the ports of Listen. A simulation puts its own network here, whose connections must have
-// CloseWrite, and a *net.TCPAddr as their remote address.
+// ListenTCP opens the listener for Listen. A simulation replaces it with its own network, whose connections
+// must have CloseWrite, and a *net.TCPAddr as their remote address.
 var ListenTCP = func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 
-// Listener is a TCP port.
+// Listener is a listening TCP socket. Its Accept returns emulated descriptors (see portable.go).
 type Listener struct{ port net.Listener }
 
 // Listen binds addr.
@@ -29,7 +29,7 @@ func Listen(addr string) (*Listener, error) {
 // Addr is the address that was bound.
 func (ln *Listener) Addr() net.Addr { return ln.port.Addr() }
 
-// Close ends Accept.
+// Close closes the listener, which unblocks Accept.
 func (ln *Listener) Close() error { return ln.port.Close() }
 
 // Accept waits for a connection. After Close, the error is os.ErrClosed.
@@ -42,13 +42,14 @@ func (ln *Listener) Accept() (int, netip.AddrPort, error) {
 		return -1, netip.AddrPort{}, err
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetWriteBuffer(sendBuffer / 2) // it comes on top of file.out
+		_ = tcp.SetWriteBuffer(sendBuffer / 2) // the kernel's buffer adds to file.out
 	}
 	addr := conn.RemoteAddr().(*net.TCPAddr).AddrPort()
 	return open(conn.(stream)), netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()), nil
 }
 
-// Pair connects a socket to a client in this process. It uses no port, which another process could reach.
+// Pair returns a connected pair for a client in this process: the server's descriptor and the client's
+// net.Conn. It uses pipes, because another process could connect to a port.
 func Pair() (int, net.Conn, error) {
 	ourInput, theirOutput := net.Pipe()
 	theirInput, ourOutput := net.Pipe()

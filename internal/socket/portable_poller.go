@@ -9,25 +9,26 @@ import (
 	"time"
 )
 
-// ErrStop ends Poller.Run if a handler or a task returns it.
+// ErrStop stops Poller.Run if a handler or a task returns it.
 var ErrStop = errors.New("the poller was stopped")
 
-// Events are what a descriptor is ready for. Flags have no meaning.
+// Events is the readiness of a descriptor. Flags is unused, and only mirrors the epoll implementation.
 type (
 	Events struct{ readable, writable, broken bool }
 	Flags  struct{}
 )
 
-// IsReadable reports whether a Read would return input, its end, or an error.
+// IsReadable reports whether a Read would return data, EOF or an error.
 func IsReadable(e Events) bool { return e.readable }
 
 // IsWritable reports whether there is room for output.
 func IsWritable(e Events) bool { return e.writable }
 
-// MayBeBroken reports whether IsBroken is worth asking.
+// MayBeBroken reports whether the caller should check IsBroken.
 func MayBeBroken(e Events) bool { return e.broken }
 
-// Poller stands in for an epoll. Any goroutine may call its methods.
+// Poller emulates epoll for the descriptors of portable.go, and is guarded by the same global mutex. Any
+// goroutine may call its methods.
 type Poller struct {
 	work  sync.Cond // wakes Run
 	ready []*file
@@ -37,7 +38,7 @@ type Poller struct {
 // OpenPoller returns a Poller without descriptors.
 func OpenPoller() (*Poller, error) { return &Poller{work: sync.Cond{L: &table}}, nil }
 
-// markReady has the poller of f look at it in its next pass.
+// markReady queues f for its poller's next pass. The caller holds table's mutex.
 func (f *file) markReady() {
 	if p := f.poller; p != nil && !f.queued {
 		f.queued, p.ready = true, append(p.ready, f)
@@ -53,7 +54,7 @@ func (f *file) events() Events {
 	}
 }
 
-// Run calls handle for each event, in passes over those that are ready, until ErrStop.
+// Run calls handle for each ready descriptor, in a loop, until a handler or task returns ErrStop.
 func (p *Poller) Run(handle func(fd int, events Events, _ Flags) error) error {
 	for {
 		table.Lock()
@@ -76,7 +77,8 @@ func (p *Poller) Run(handle func(fd int, events Events, _ Flags) error) error {
 	}
 }
 
-// deliver handles the events of f. If some remain, f is reported again, unless only its changes are of interest.
+// deliver passes the events of f to handle. If f is still ready afterwards, it is queued again, unless it is
+// edge-triggered (ForChange).
 func (p *Poller) deliver(f *file, handle func(int, Events, Flags) error) error {
 	table.Lock()
 	if f.poller != p {
@@ -103,7 +105,7 @@ func (p *Poller) Trigger(task func() error) {
 	p.work.Signal()
 }
 
-// Add begins to report the events of a socket or an Alarm.
+// Add registers a socket or an Alarm. The first call for a socket starts its goroutines.
 func (p *Poller) Add(fd int, i Interest) error {
 	if fd < 0 {
 		return syscall.EBADF
@@ -113,7 +115,7 @@ func (p *Poller) Add(fd int, i Interest) error {
 	f.poller, f.interest = p, i
 	if f.conn != nil && !f.started {
 		f.started = true
-		_ = f.conn.SetDeadline(time.Time{}) // that of a Blocking
+		_ = f.conn.SetDeadline(time.Time{}) // clear any deadline set through Blocking
 		go f.receive()
 		go f.send()
 	}
@@ -131,7 +133,7 @@ func (p *Poller) Delete(fd int) {
 	f.poller, f.queued = nil, false
 }
 
-// Close must follow the end of Run.
+// Close releases the Poller. Call it only after Run has returned.
 func (p *Poller) Close() {}
 
 // Signal is a descriptor that wakes a Poller.
@@ -143,13 +145,13 @@ func (p *Poller) NewSignal() (Signal, error) {
 	return Signal(fd), p.Add(fd, ForChange)
 }
 
-// Send wakes the Poller. It must not follow Close.
+// Send wakes the Poller. It must not be called after Close.
 func (s Signal) Send() {
 	defer table.Unlock()
 	lockFile(int(s)).markReady()
 }
 
-// Epoch is a reading of the monotonic clock, from which alarms count.
+// Epoch is a reading of the monotonic clock. Alarms are set relative to one.
 type Epoch time.Time
 
 // Now reads the clock.
@@ -161,7 +163,7 @@ type Alarm struct{ FD int }
 // NewAlarm returns an Alarm that is not set.
 func NewAlarm() (Alarm, error) { return Alarm{open(nil)}, nil }
 
-// Set replaces the time of the alarm. One in the past fires at once.
+// Set schedules the alarm for from+after, replacing any earlier setting. A time in the past fires at once.
 func (a *Alarm) Set(from Epoch, after time.Duration) error {
 	f := lockFile(a.FD)
 	defer table.Unlock()

@@ -1,7 +1,8 @@
-// Package socket is all that the event loops need from an operating system: listeners, sockets that never
-// block, a poller, and the signals and alarms that wake it. It knows no protocol. Package loop calls it.
+// Package socket is the event loops' interface to the operating system: listeners, non-blocking sockets, a
+// poller, and the signals and alarms that wake it. It knows no protocol. Package loop calls it. Citations such
+// as §1.9 refer to docs/reference/protocol.md.
 //
-// A build has one of two layers, with the same names, so no call goes through an interface:
+// Build tags select one of two implementations with the same API, so no call goes through an interface:
 //
 //   - epoll*.go, on Linux: gnet's poller and raw system calls. It allocates nothing per request.
 //   - portable*.go, elsewhere or with the build tag portable: the same behaviour on package net. It is for
@@ -14,14 +15,13 @@ import "syscall"
 type Interest uint8
 
 const (
-	ForInput  Interest = iota // input, for as long as there is some
-	ForBoth                   // input and room for output, likewise
-	ForChange                 // each change once, and the end of the connection
+	ForInput  Interest = iota // readable; level-triggered
+	ForBoth                   // readable or writable; level-triggered
+	ForChange                 // readable, writable or closed; edge-triggered
 )
 
 // WouldBlock is the error of a Read without input, and of a Write without room.
 const WouldBlock = syscall.EAGAIN
 
-// sendBuffer is SO_SNDBUF of client connections: small, so that a client
-// that does not read shows early.
+// sendBuffer is SO_SNDBUF of client connections. It is small, so that a client that stops reading is detected early.
 const sendBuffer = 64 << 10

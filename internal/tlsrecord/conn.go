@@ -14,18 +14,18 @@ const (
 	Header    = 5        // bytes: type, version, length
 	Handshake = 22       // the type of the first record of every TLS connection
 	MaxData   = 16 << 10 // bytes of data in a record at most
-	MaxSealed = 18 << 10 // bytes behind the header at most, in the version that allows most
+	MaxSealed = 18 << 10 // largest encrypted payload in any TLS version
 )
 
-// maxEmptyBytes is how many bytes of records without data a client may send in a row: dozens of new
-// keys, and not a message that never ends and that crypto/tls would keep up to 64 KiB of.
+// maxEmptyBytes limits the bytes of consecutive records without application data. It allows dozens of key
+// updates, but not an endless handshake message, of which crypto/tls would buffer up to 64 KiB.
 const maxEmptyBytes = 4096
 
 var errEmptyRecords = errors.New("too many records without data")
 
-// Size returns the length of the record that b begins with, or 0 while its
-// header is not whole. Of a record that is too long, or of no version of TLS, the
-// header is enough: crypto/tls refuses it for that.
+// Size returns the length of the record at the front of b, or 0 while its header is incomplete. For a record
+// that is too long or has an invalid version it returns Header, because crypto/tls rejects it from the header
+// alone.
 func Size(b []byte) int {
 	if len(b) < Header {
 		return 0
@@ -37,20 +37,24 @@ func Size(b []byte) int {
 	return Header + n
 }
 
-// Conn is the server's side of a connection. It has no lock.
+// Conn is the server's side of a TLS connection. It is not safe for concurrent use.
+//
+// To read, the caller frames records with Size and passes each to Open. To write, it calls Seal, writes Unsent
+// to the socket, and reports the progress to Sent. At most one data record is buffered at a time, so Sent can
+// tell exactly which plaintext has left.
 type Conn struct {
 	conn *tls.Conn
 	pipe pipe
 
-	emptyBytes  int  // bytes of records since the last one with data
-	sealedData  int  // bytes of data that are in a record of pipe.out
-	sealedEnd   int  // where that record ends
+	emptyBytes  int  // bytes of records received since the last one with data
+	sealedData  int  // plaintext bytes in the data record in pipe.out
+	sealedEnd   int  // offset in pipe.out at which that record ends
 	sent        int  // bytes of pipe.out that were sent
-	writeClosed bool // close_notify or an alert is the last record that may be sent
+	writeClosed bool // close_notify or an alert was produced; no record may follow
 }
 
-// Accept makes the handshake on a socket, which must return no byte behind a record. cfg must have
-// DynamicRecordSizingDisabled, so that Seal writes one record.
+// Accept performs the blocking handshake. A read of socket must never return bytes past the end of a record.
+// cfg must have DynamicRecordSizingDisabled, so that Seal writes one record.
 func (c *Conn) Accept(socket io.ReadWriter, cfg *tls.Config) error {
 	c.pipe.socket, c.conn = socket, tls.Server(&c.pipe, cfg)
 	err := c.conn.Handshake()
@@ -61,11 +65,12 @@ func (c *Conn) Accept(socket io.ReadWriter, cfg *tls.Config) error {
 // State is the result of the handshake.
 func (c *Conn) State() tls.ConnectionState { return c.conn.ConnectionState() }
 
-// UseBuffers says where the memory for output comes from. It must be called before Open or Seal.
+// UseBuffers sets the pool of output buffers. It must be called before Open or Seal.
 func (c *Conn) UseBuffers(b Buffers) { c.pipe.buffers = b }
 
-// Open decrypts one record into data, which has room for MaxData. It returns 0 for a record without data,
-// and io.EOF for close_notify. New keys and errors can leave output to be sent. After any other error, Seal does nothing.
+// Open decrypts one record into data, which must have room for MaxData. It returns 0 for a record without
+// data, and io.EOF for close_notify. A key update or an error can leave output in Unsent. After an error other
+// than io.EOF, Seal does nothing.
 func (c *Conn) Open(data, record []byte) (int, error) {
 	c.pipe.in = record
 	n, err := c.conn.Read(data)
@@ -84,7 +89,7 @@ func (c *Conn) Open(data, record []byte) (int, error) {
 	return 0, err
 }
 
-// Seal encrypts as much of data as one record holds, unless earlier records are still to be sent.
+// Seal encrypts up to MaxData bytes of data into one record. It does nothing while earlier output is unsent.
 func (c *Conn) Seal(data []byte) error {
 	if c.pipe.out != nil || c.writeClosed {
 		return nil
@@ -111,8 +116,8 @@ func (c *Conn) Unsent() []byte {
 	return c.pipe.out.B[c.sent:]
 }
 
-// Sent takes note that n bytes of Unsent were written, and returns how many bytes of Seal's data that completes.
-// The client can read nothing of a record before it has all of it.
+// Sent records that n bytes of Unsent were written. It returns the plaintext length of Seal's record once the
+// whole record is written, and otherwise 0, because the client cannot decrypt a partial record.
 func (c *Conn) Sent(n int) (data int) {
 	if c.sent += n; c.sent >= c.sealedEnd {
 		data, c.sealedData = c.sealedData, 0
@@ -134,7 +139,7 @@ func (c *Conn) Buffered() int {
 // Ended reports whether the last record was sent.
 func (c *Conn) Ended() bool { return c.writeClosed && c.pipe.out == nil }
 
-// Free drops the output, and returns its memory.
+// Free discards the buffered output, and returns its buffer to the pool.
 func (c *Conn) Free() {
 	if c.pipe.out != nil {
 		c.pipe.buffers.Put(c.pipe.out)

@@ -14,7 +14,8 @@ type Buffers interface {
 	Put(*bytebufferpool.ByteBuffer)
 }
 
-// pipe is the connection below the tls.Conn: the socket during the handshake, memory after it.
+// pipe is the net.Conn beneath the tls.Conn. During the handshake it forwards to the socket. Afterwards it
+// reads from and writes to memory, so that crypto/tls never blocks the event loop.
 type pipe struct {
 	socket  io.ReadWriter // nil after the handshake
 	in      []byte        // one record to decrypt
@@ -22,8 +23,8 @@ type pipe struct {
 	buffers Buffers
 }
 
-// errNoRecord is the error of a read behind the record. crypto/tls keeps any error but a
-// temporary one, and then the connection would be over.
+// errNoRecord is returned by a read past the current record. It is a temporary net.Error, because crypto/tls
+// treats any other error as permanent and fails the connection.
 var errNoRecord error = noRecord{}
 
 type noRecord struct{}

@@ -1,6 +1,6 @@
-// Package turnstile bounds the TLS handshakes that compute, and admits the newest waiter first. When
-// thousands reconnect at once, a fair queue would reach each client after it has given up, and
-// a handshake that is nearly done would queue behind all that have not begun.
+// Package turnstile bounds the TLS handshakes that use the CPU at once, and admits the newest waiter first.
+// When thousands of clients reconnect together, a FIFO queue would reach each client after it has given up,
+// and a handshake that is nearly done would queue behind all that have not begun.
 package turnstile
 
 import (
@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// Turnstile has a number of slots. Any goroutine may call its methods.
+// Turnstile is a counting semaphore with a LIFO queue. It is safe for concurrent use.
 type Turnstile struct {
 	mu      sync.Mutex
 	free    int
-	waiting list.List // of chan struct{}, closed to admit
+	waiting list.List // one chan struct{} per waiter, closed to admit it
 }
 
-// New returns a turnstile with that many free slots.
+// New returns a turnstile with the given number of permits.
 func New(permits int) *Turnstile { return &Turnstile{free: permits} }
 
-// abandonCheckInterval is how often a waiter checks its client. One that has left counts against
-// MAX_CONNECTIONS until then.
+// abandonCheckInterval is how often a waiter checks whether its client has disconnected. Until it notices, the
+// connection counts against MAX_CONNECTIONS.
 const abandonCheckInterval = 500 * time.Millisecond
 
-// Enter waits for a slot until a deadline, or until abandoned returns an error.
+// Enter acquires a permit. It gives up at the deadline until, or when abandoned returns an error.
 func (t *Turnstile) Enter(until time.Time, abandoned func() error) (err error) {
 	t.mu.Lock()
 	if t.free > 0 {
@@ -51,14 +51,14 @@ func (t *Turnstile) Enter(until time.Time, abandoned func() error) (err error) {
 	t.waiting.Remove(element)
 	t.mu.Unlock()
 	select {
-	case <-admitted:
+	case <-admitted: // a permit arrived while giving up, so pass it on
 		t.Leave()
 	default:
 	}
 	return err
 }
 
-// Leave returns a slot.
+// Leave releases a permit, to the newest waiter if there is one.
 func (t *Turnstile) Leave() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

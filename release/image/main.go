@@ -29,8 +29,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// user is who the server runs as. Kubernetes tells root from others by number
-// only.
+// user is the server's UID and GID. It is numeric, because Kubernetes can verify a non-root user only by number.
 const user = 65532
 
 // config is how the image runs.
@@ -38,10 +37,9 @@ var config = v1.Config{
 	Entrypoint: []string{"/ticketing"},
 	Cmd:        []string{"serve"},
 	User:       fmt.Sprintf("%d:%d", user, user),
-	// Every address of the container, which needs a secret or ALLOW_INSECURE=true.
-	// The admin endpoint stays on the container's loopback, where the health check
-	// asks; give it another address only where the monitoring alone reaches it.
-	// Held locks outlive the container if a volume is mounted at /data.
+	// The server listens on all of the container's addresses, which needs a secret or ALLOW_INSECURE=true. The
+	// admin endpoint stays on loopback, where the health check reaches it; expose it only to monitoring. Held
+	// locks outlive the container if a volume is mounted at /data.
 	Env:          []string{"LISTEN_ADDR=0.0.0.0:5225", "ADMIN_ADDR=127.0.0.1:5280", "LOG_FORMAT=json", "STATE_DIR=/data", "MAX_HOLD=24h"},
 	ExposedPorts: map[string]struct{}{"5225/tcp": {}, "5290/tcp": {}},
 	Healthcheck: &v1.HealthConfig{
@@ -92,7 +90,7 @@ func run(out, version, licences string, binaries []string) error {
 	return writeDockerManifest(out, first, "ticketing:"+tag, "ticketing:latest")
 }
 
-// newImage makes the image of one platform, which the binary names.
+// newImage builds the image for the platform of the given binary.
 func newImage(binary, version, licences string, created time.Time) (v1.Image, *v1.Platform, error) {
 	platform, err := platformOf(binary)
 	if err != nil {
@@ -175,7 +173,7 @@ func archive(binary, licences string, modified time.Time) ([]byte, error) {
 			return nil, err
 		}
 	}
-	// A new volume that is mounted here belongs to the user.
+	// A new volume that is mounted at /data inherits this owner.
 	if err := add(tar.Header{Name: "data/", Typeflag: tar.TypeDir, Mode: 0o700, Uid: user, Gid: user}, nil); err != nil {
 		return nil, err
 	}
@@ -183,8 +181,7 @@ func archive(binary, licences string, modified time.Time) ([]byte, error) {
 	return archive.Bytes(), err
 }
 
-// writeDockerManifest makes the layout one that "docker load" takes, too, with
-// the image of the first platform.
+// writeDockerManifest adds the manifest.json that "docker load" needs to the layout. It lists only the given image.
 func writeDockerManifest(out string, image v1.Image, tags ...string) error {
 	blob := func(h v1.Hash) string { return "blobs/" + h.Algorithm + "/" + h.Hex }
 	name, err := image.ConfigName()
