@@ -8,42 +8,43 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Progress is how far a run is.
+// Progress is a snapshot of a running benchmark, reported once per interval.
 type Progress struct {
 	Warming    bool
 	Elapsed    time.Duration // since the phase began
-	Of         time.Duration // how long the phase takes; 0: until Ops are done
-	Done, Ops  int64         // attempts answered, and how many there are to be; Ops is 0 in a run by time
-	Rate       float64       // attempts answered a second, in the last interval
-	P50, P99   time.Duration // of grants, in the last interval; 0: there were none
+	Of         time.Duration // total length of the phase; 0 if the run is limited by Ops
+	Done, Ops  int64         // attempts answered, and the target; Ops is 0 in a timed run
+	Rate       float64       // attempts answered per second in the last interval
+	P50, P99   time.Duration // grant latency in the last interval; 0 if there were no grants
 	Violations int64
-	Ended      int // connections that the server ended
+	Ended      int // connections that closed early
 }
 
-// collector adds up what threads hand over, interval by interval.
+// collector merges the workers' measurements into the Result. A run is divided into intervals, and each worker
+// thread submits one tally per interval. Once all have done so, the interval becomes a Point of Result.Series.
 type collector struct {
 	run           *run
 	result        *Result
-	partials      map[int]*partialInterval // the intervals that are not complete
-	lastIntervals []int                    // the last interval of each thread that has ended
+	partials      map[int]*partialInterval // the keys are interval indexes
+	lastIntervals []int                    // the last interval index of each worker that has stopped measuring
 	total         [numKinds]*hdrhistogram.Histogram
 	done          int64
-	spare         []*hdrhistogram.Histogram // empty ones, for parts
+	spare         []*hdrhistogram.Histogram // empty histograms for reuse
 }
 
-// partialInterval is an interval of which some threads have handed over theirs.
+// partialInterval is the sum of the tallies received so far for one interval.
 type partialInterval struct {
-	threads  int
+	threads  int // number of tallies
 	from, to int64
 	counts   [numKinds]int64
-	grants   *hdrhistogram.Histogram // latencies; nil: none
+	grants   *hdrhistogram.Histogram // grant latencies; nil if there were none
 }
 
 func newCollector(r *run, result *Result) *collector {
 	return &collector{run: r, result: result, partials: map[int]*partialInterval{}}
 }
 
-// add takes one tally, and keeps nothing of it.
+// add merges one tally. It retains no reference to t.
 func (c *collector) add(t *tally) {
 	if t.late {
 		for kind, h := range t.latency {
@@ -53,7 +54,7 @@ func (c *collector) add(t *tally) {
 		return
 	}
 	index := t.index
-	if t.to <= t.from { // the thread ended as the interval began
+	if t.to <= t.from { // the worker stopped just as the interval began
 		index--
 	}
 	if t.last {
@@ -84,8 +85,7 @@ func (c *collector) add(t *tally) {
 	}
 }
 
-// isComplete reports whether each thread has handed over that interval, or has ended
-// before it.
+// isComplete reports whether every worker has submitted the interval or stopped before it.
 func (c *collector) isComplete(index int) bool {
 	threads := c.partials[index].threads
 	for _, last := range c.lastIntervals {
@@ -96,7 +96,7 @@ func (c *collector) isComplete(index int) bool {
 	return threads == c.run.cfg.Threads
 }
 
-// merge adds one histogram to another, which is made when it is needed.
+// merge adds h to *into, which it allocates if nil.
 func (c *collector) merge(into **hdrhistogram.Histogram, h *hdrhistogram.Histogram) {
 	if h == nil || h.TotalCount() == 0 {
 		return
@@ -111,7 +111,8 @@ func (c *collector) merge(into **hdrhistogram.Histogram, h *hdrhistogram.Histogr
 	(*into).Merge(h)
 }
 
-// complete makes a point of the series of an interval, and tells of it.
+// complete turns an interval into a Point and reports progress. Warm-up intervals have negative indexes, and
+// stay out of the result.
 func (c *collector) complete(index int) {
 	p := c.partials[index]
 	delete(c.partials, index)

@@ -11,7 +11,7 @@ import (
 
 // Comparison is two results side by side.
 type Comparison struct {
-	A, B     string // what the results are called
+	A, B     string // labels of the two results
 	Rows     []Row
 	Warnings []string // why the two may not be comparable
 }
@@ -21,8 +21,8 @@ type Row struct {
 	Name string
 	A, B float64
 	Unit string // "/s" or "ns"
-	// Noise is how far B/A may be from 1 by chance, judged by how much the
-	// intervals of each run differ among themselves; NaN: not known.
+	// Noise is how far B/A may deviate from 1 by chance, estimated from the variation between the intervals of
+	// each run. It is NaN if unknown.
 	Noise   float64
 	Verdict Verdict
 }
@@ -30,7 +30,7 @@ type Row struct {
 // Ratio is B/A.
 func (r *Row) Ratio() float64 { return r.B / r.A }
 
-// Verdict is what B is, compared with A.
+// Verdict says how B compares with A.
 type Verdict string
 
 const (
@@ -40,15 +40,15 @@ const (
 	Unknown Verdict = "too few intervals to judge"
 )
 
-// minIntervals is how many intervals each run must have to be judged, and
-// minNoise the smallest difference that is taken for one: below it stands what
-// no statistics of a single run show, such as the place of code in memory.
+// minIntervals is the number of intervals that each run needs for a noise estimate. minNoise is the smallest
+// difference that counts as real: smaller ones can come from effects that a single run cannot reveal, such as
+// code layout.
 const (
 	minIntervals = 8
 	minNoise     = 0.01
 )
 
-// sigmas is how many standard errors a difference must have.
+// sigmas is the number of standard errors that make a difference significant.
 const sigmas = 3
 
 // Compare puts two results side by side.
@@ -78,7 +78,8 @@ func Compare(a, b *Result) *Comparison {
 	return c
 }
 
-// add makes a row; it leaves out what a run does not have. A rate of 0 is a number too, a latency of 0 is none.
+// add appends the row of one metric. A latency of 0 means no data, so the row is omitted. A rate of 0 is a
+// valid value, unless both runs have it.
 func (c *Comparison) add(name, unit string, a, b *Result, higherIsBetter bool, total func(*Result) float64, point func(*Point) float64) {
 	row := Row{Name: name, Unit: unit, A: total(a), B: total(b)}
 	if !(row.A > 0 && row.B > 0 || higherIsBetter && row.A+row.B > 0) {
@@ -106,7 +107,7 @@ func (c *Comparison) add(name, unit string, a, b *Result, higherIsBetter bool, t
 	c.Rows = append(c.Rows, row)
 }
 
-// series is one number of every whole interval that has it.
+// series returns a metric's positive values over the intervals of a run, skipping intervals that were cut short.
 func series(r *Result, point func(*Point) float64) (values []float64) {
 	longest := 0.0
 	for i := range r.Series {
@@ -128,8 +129,7 @@ func noise(a, b []float64) float64 {
 	return max(sigmas*math.Hypot(relativeError(a), relativeError(b)), minNoise)
 }
 
-// relativeError is the standard error of a mean, in parts of it. Neighbours that
-// resemble each other count for less than as many independent values.
+// relativeError returns the standard error of the mean divided by the mean, corrected for lag-1 autocorrelation.
 func relativeError(values []float64) float64 {
 	n, mean := float64(len(values)), 0.0
 	for _, v := range values {
@@ -149,7 +149,7 @@ func relativeError(values []float64) float64 {
 	return math.Sqrt(variance/(n-1)/n*(1+autocorrelation)/(1-autocorrelation)) / mean
 }
 
-// warn tells what differs between the two beside the server.
+// warn adds a warning for each difference in setup, and for each problem during a run.
 func (c *Comparison) warn(a, b *Result) {
 	s, t := a.Setup, b.Setup
 	for _, f := range []struct {
@@ -183,7 +183,7 @@ func (c *Comparison) warn(a, b *Result) {
 	}
 }
 
-// WriteTable writes the comparison for people.
+// WriteTable writes the comparison as a text table.
 func (c *Comparison) WriteTable(to io.Writer) error {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "A: %s\nB: %s\n\n", c.A, c.B)

@@ -10,7 +10,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// Limits of a Config. What has one is refused outside it, never clamped.
+// Limits of a Config. Validate rejects values outside them; it never clamps.
 const (
 	MaxConnections = 8192 // protocol §7
 	MaxPipeline    = 4096
@@ -20,12 +20,11 @@ const (
 	MaxDuration    = 24 * time.Hour
 	MaxOps         = 1e12
 
-	// zipfExponent is how steep Zipf is: the most wanted key is asked for
-	// 2^0.99 times as often as the second.
+	// zipfExponent is the skew of Zipf: the hottest key is requested 2^0.99 times as often as the second.
 	zipfExponent = 0.99
 )
 
-// Dist is how the keys of attempts are drawn.
+// Dist is the probability distribution of the keys.
 type Dist string
 
 const (
@@ -34,44 +33,44 @@ const (
 	Single  Dist = "single"  // always the same one
 )
 
-// Config says what to do to which server. [Defaults] has a value for each field
-// but Addrs, Duration and Ops.
+// Config describes a benchmark run. An attempt is one acquire, followed by a release if it is granted.
+// [Defaults] sets every required field except Addrs, and Duration or Ops.
 type Config struct {
-	Addrs  []string    // host:port; of several the first that executes requests, or where it points to
-	Secret []byte      // nil: the server asks for none (protocol §8)
-	TLS    *tls.Config // nil: none. It costs the generator two goroutines a connection
+	Addrs  []string    // host:port; with several, the run finds and uses the leader
+	Secret []byte      // nil if the server requires none (§8)
+	TLS    *tls.Config // nil disables TLS, which costs two goroutines per connection
 
 	Connections int // 1..MaxConnections
-	Pipeline    int // attempts under way on each connection at most, 1..MaxPipeline
-	Threads     int // of the generator, 1..MaxThreads
+	Pipeline    int // attempts in flight per connection, 1..MaxPipeline
+	Threads     int // worker threads, 1..MaxThreads
 
-	Keys    int // how many there are, 1..MaxKeys
-	KeySize int // bytes, 1..128 and enough to tell Keys apart
+	Keys    int // number of distinct keys, 1..MaxKeys
+	KeySize int // bytes, 1..128; must be long enough for Keys distinct names
 	Dist    Dist
 
 	Wait  time.Duration // whole seconds, 0..255 s
 	Lease time.Duration // whole seconds, 1..250 s
-	Hold  time.Duration // from grant to release
+	Hold  time.Duration // time from grant to release
 
-	// Rate is how many attempts begin a second over all connections: the open
-	// loop. 0 is the closed loop.
+	// Rate is the attempts started per second over all connections (open loop). With 0, each attempt starts as
+	// soon as an earlier one completes (closed loop).
 	Rate float64
 
 	// The run is measured for Duration, or until Ops attempts are answered: one
 	// of them is set.
 	Duration time.Duration
 	Ops      int64
-	Warmup   time.Duration // before it, not measured
+	Warmup   time.Duration // precedes the measurement
 
-	// Patience is how long after its time an answer may come before it counts as
-	// lost. The time is the end of the wait for an acquire, at once for a release.
+	// Patience is the reply timeout: a reply that is this much overdue counts as lost. The reply to an acquire
+	// is due at the end of its wait, and the reply to a release at once.
 	Patience time.Duration
 
-	Seed     uint64         // of keys; 0 takes a random one
-	Progress func(Progress) // told about every interval, by one goroutine; may be nil
+	Seed     uint64         // seeds the choice of keys; 0 picks a random seed
+	Progress func(Progress) // called after every interval, from one goroutine; may be nil
 
 	V3          bool   // speak protocol 3
-	ClusterName string // for its handshake with a member of a cluster
+	ClusterName string // needed for the protocol 3 handshake with a cluster
 	SetSize     int    // keys of each attempt, up to 16; 0 means 1. More than 1 needs V3
 }
 
@@ -85,11 +84,11 @@ func Defaults() Config {
 	}
 }
 
-// ConfigError is a field that is not allowed.
+// ConfigError describes an invalid field of a Config.
 type ConfigError struct {
 	Field   string // "KeySize"
 	Value   string
-	Problem string // what is allowed
+	Problem string // describes the allowed values
 }
 
 func (e *ConfigError) Error() string {
@@ -153,8 +152,8 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// interval is how long one point of the result's series is: a hundred in a run
-// of 10 s to 100 s, six hundred in the longest.
+// interval returns the length of one point of Result.Series. A run of 10 s to 100 s has 100 points, and no
+// timed run has more than 600.
 func (c *Config) interval() time.Duration {
 	if c.Ops > 0 {
 		return 250 * time.Millisecond

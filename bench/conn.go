@@ -8,8 +8,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// slotState is what a slot does. An idle one begins an attempt; a grant is held
-// for Config.Hold, or released at once; any other answer ends the attempt.
+// slotState is the stage of a slot's attempt. A grant is held for Config.Hold and then released. The letters
+// are the protocol's ops: A acquire or granted, R release or released, T timed out, B busy, N not held.
 //
 //	idle ──A sent──▶ acquiring ──A──▶ holding ──R sent──▶ releasing ──R, N──▶ idle
 //	  ▲                  │ T, B
@@ -23,38 +23,39 @@ const (
 	releasing
 )
 
-// slot is one attempt at a time.
+// slot is one position in a connection's pipeline. It runs one attempt at a time. Times are ns on run.clock.
 type slot struct {
 	owner      uint64
 	token      uint64
 	tokenFloor uint64 // greatest token received before the acquire was sent
-	sentAt     int64  // the request under way, at the earliest; 0: not written yet
-	dueAt      int64  // what its latency counts from; 0: from sent
-	grantedAt  int64  // received
-	leaseStart int64  // of the lease, at the earliest
+	sentAt     int64  // taken just before the current request was written; 0 until then
+	dueAt      int64  // start of the latency measurement; 0 means use sentAt
+	grantedAt  int64  // when the grant was received
+	leaseStart int64  // lower bound on when the lease began
 	key        uint32
 	state      slotState
-	measured   bool // the attempt belongs to the measured ones
+	measured   bool // the attempt counts toward the result
 }
 
-// An owner is the connection, a number that rises on it, and the slot.
+// An owner is the ID of one acquire. From high to low bits it packs ownerMark, the connection's ID, a sequence
+// number per connection, and the slot index.
 const (
 	slotBits = 12 // MaxPipeline
 	seqBits  = 38
 
-	ownerMark = 1 << 63 // keeps owners out of the range of protocol §1.11
+	ownerMark = 1 << 63 // keeps the server from mistaking an acquire for the legacy format (§1.11)
 )
 
-// connOf is the connection that an owner was made for.
+// connOf extracts the connection's ID from an owner.
 func connOf(owner uint64) int { return int(owner &^ ownerMark >> (slotBits + seqBits)) }
 
-// lastGrant is the last grant of a key on a connection.
+// lastGrant is a connection's most recent grant of a key, kept for the FIFO check in checkOrder.
 type lastGrant struct {
 	owner, token uint64
 	key          uint32
 }
 
-// conn is one connection of a thread.
+// conn is one pipelined connection of a worker. It implements engine.Owner.
 type conn struct {
 	engine.Conn
 	w  *worker
@@ -62,13 +63,13 @@ type conn struct {
 
 	slots      []slot
 	sets       []uint32 // SetSize keys for each slot; nil: single keys
-	nextSeq    uint64   // number of the next attempt
+	nextSeq    uint64   // sequence number of the next attempt
 	releases   releaseTable
-	lastGrants []lastGrant // by the key's low bits; nil where two attempts for a key hardly meet
+	lastGrants []lastGrant // indexed by the key's low bits; nil if attempts rarely compete for a key
 
-	queued   []uint16 // slots whose request is in Out and not stamped yet
-	answered bool     // something was received that is a reply
-	leader   string   // quoted, when an L has named another node
+	queued   []uint16 // slots whose request is in Out and has no sentAt yet
+	answered bool     // at least one reply has arrived
+	leader   string   // the leader's quoted address, from an OpLeader notice
 }
 
 // newConn adds a connection to the worker's engine, which owns it even after an
@@ -116,7 +117,7 @@ func (c *conn) acquire(i uint16, due int64) {
 	w.inFlight++
 }
 
-// release gives the grant of a slot back.
+// release queues the release of a slot's grant.
 func (c *conn) release(i uint16, due int64, key []byte) {
 	s := &c.slots[i]
 	s.dueAt, s.sentAt, s.state = due, 0, releasing
@@ -133,7 +134,7 @@ func (c *conn) queue(i uint16) {
 	c.Queue()
 }
 
-// Receive handles all replies that are whole.
+// Receive handles all complete replies in b.
 func (c *conn) Receive(b []byte) (used int) {
 	c.w.now = c.w.clock()
 	for more := true; more && !c.Closed(); {
@@ -144,9 +145,9 @@ func (c *conn) Receive(b []byte) (used int) {
 	return used
 }
 
-// prefetchKeyStates asks for the states of the keys that are granted, which are far away
-// in memory. Asked for in one go, all of them come in the time of a few. It
-// returns nothing of meaning.
+// prefetchKeyStates loads the verifier's state of each granted key, so that the cache misses overlap instead
+// of occurring one by one. The result only keeps the loads from being optimized away. With several workers it
+// does nothing, because the states need locks.
 func (c *conn) prefetchKeyStates(replies []reply) (sum int64) {
 	if c.w.verify.locks != nil {
 		return 0
@@ -160,8 +161,8 @@ func (c *conn) prefetchKeyStates(replies []reply) (sum int64) {
 	return sum
 }
 
-// handleBatch handles whole replies at the front of b, as many as are looked at
-// together, and returns the bytes they had and whether there may be more.
+// handleBatch handles up to replyBatchSize complete replies at the front of b. It returns the bytes consumed,
+// and whether more replies may follow.
 func (c *conn) handleBatch(b []byte) (used int, more bool) {
 	w := c.w
 	replies, broken := w.replies[:0], error(nil)
@@ -188,7 +189,7 @@ func (c *conn) handleBatch(b []byte) (used int, more bool) {
 	return used, len(replies) == cap(replies)
 }
 
-// Sending notes the instant at which queued requests go out.
+// Sending timestamps the queued requests just before they are written, and tells the verifier about releases.
 func (c *conn) Sending() {
 	if len(c.queued) == 0 {
 		return
@@ -211,7 +212,7 @@ func (c *conn) Sending() {
 	c.queued = c.queued[:0]
 }
 
-// malformed ends a connection whose bytes are no replies.
+// malformed records a violation for input that cannot be parsed, and closes the connection.
 func (c *conn) malformed(err error, rest []byte) {
 	shown := rest[:min(len(rest), 60)]
 	c.w.verify.violations.add(Violation{
@@ -221,7 +222,7 @@ func (c *conn) malformed(err error, rest []byte) {
 	c.abort(fmt.Errorf("malformed reply: %w", err))
 }
 
-// abort gives the connection up.
+// abort closes the connection because of err.
 func (c *conn) abort(err error) {
 	if !c.Closed() {
 		c.Close()
@@ -229,7 +230,7 @@ func (c *conn) abort(err error) {
 	}
 }
 
-// Ended notes that the connection is closed. What is unanswered on it stays so.
+// Ended accounts for a closed connection. Its unanswered requests count as indeterminate.
 func (c *conn) Ended(err error) {
 	if errors.Is(err, engine.ErrEnded) && c.leader != "" {
 		err = fmt.Errorf("the server is no longer the leader (L), which is at %s", c.leader)

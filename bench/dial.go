@@ -17,18 +17,15 @@ import (
 	"ticketing.example/bench/engine"
 )
 
-// ErrNoSession is in the chain of every error that says: a session with the
-// server could not be had, or was not kept.
+// ErrNoSession is wrapped by every error that means that a connection could not be established, or closed
+// before its first reply.
 var ErrNoSession = errors.New("no session")
 
-// maxConcurrentDials is how many connections are made at once.
 const maxConcurrentDials = 32
 
-// socketFD is a connection that is ready for requests: a descriptor that does not
-// block.
+// socketFD is the non-blocking descriptor of a connection that has completed its handshake.
 type socketFD int
 
-// noSocket is no link.
 const noSocket socketFD = -1
 
 func (l socketFD) close() {
@@ -37,7 +34,7 @@ func (l socketFD) close() {
 	}
 }
 
-// dialAll makes the connections of a run, all to the same address.
+// dialAll opens all connections of a run, to the address that dialFirst selects.
 func (r *run) dialAll(ctx context.Context) (sockets []socketFD, err error) {
 	sockets = slices.Repeat([]socketFD{noSocket}, r.cfg.Connections)
 	defer func() {
@@ -74,8 +71,7 @@ func (r *run) dialAll(ctx context.Context) (sockets []socketFD, err error) {
 	return sockets, nil
 }
 
-// dial connects and shakes hands (§8), and if asked to, makes sure that the node
-// executes requests.
+// dial connects and performs the handshake (§8). With mustBeLeader, it also checks that the node executes requests.
 func (r *run) dial(ctx context.Context, addr string, mustBeLeader bool) (l socketFD, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, auth.Timeout, fmt.Errorf("no session within %v; a server that requires TLS waits for a client with TLS", auth.Timeout))
 	defer cancel()
@@ -121,7 +117,7 @@ func withLimitHint(err error) error {
 	return err
 }
 
-// unwrapNetError drops what callers name themselves.
+// unwrapNetError strips the operation and address from a network error, because callers add their own.
 func unwrapNetError(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) {
@@ -144,8 +140,8 @@ func handshakeTLS(ctx context.Context, raw net.Conn, cfg *tls.Config, addr strin
 	return conn, conn.HandshakeContext(ctx)
 }
 
-// bridge gives a TLS connection a descriptor: one end of a pair of sockets, the
-// other end of which is copied from and to it.
+// bridge returns a plaintext descriptor for a TLS connection, since the engine handles only raw descriptors.
+// The descriptor is one end of a socket pair, and two goroutines copy between the other end and conn.
 func (r *run) bridge(conn net.Conn) (socketFD, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -161,7 +157,7 @@ func (r *run) bridge(conn net.Conn) (socketFD, error) {
 		near.close()
 		return noSocket, err
 	}
-	// The end of either side is the end of both.
+	// When either side closes, close both.
 	carry := func(dst, src net.Conn) {
 		_, _ = io.Copy(dst, src)
 		_ = dst.Close()

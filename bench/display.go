@@ -10,17 +10,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Display tells how far a run is: as a bar that is drawn over itself on a
-// terminal, and elsewhere as a line a second.
+// Display shows the progress of a run: as a progress bar on a terminal, and otherwise as one line per second.
 type Display struct {
 	out         io.Writer
-	columns     int // of the terminal; 0: out is none
-	lastPrinted time.Duration
+	columns     int           // terminal width; 0 if out is not a terminal
+	lastPrinted time.Duration // Progress.Elapsed of the last printed line
 	warming     bool
 	drawn       bool
 }
 
-// NewDisplay returns one that writes to out, a terminal or not.
+// NewDisplay returns a Display that writes to out.
 func NewDisplay(out io.Writer) *Display {
 	d := &Display{out: out, lastPrinted: -time.Second}
 	if file, ok := out.(*os.File); ok {
@@ -31,7 +30,7 @@ func NewDisplay(out io.Writer) *Display {
 	return d
 }
 
-// Tell is called for each interval.
+// Tell shows the progress after an interval. It fits Config.Progress.
 func (d *Display) Tell(p Progress) {
 	if p.Warming != d.warming {
 		d.warming, d.lastPrinted = p.Warming, -time.Second
@@ -50,14 +49,14 @@ func (d *Display) Tell(p Progress) {
 	}
 }
 
-// End leaves the line of the bar.
+// End erases the progress bar.
 func (d *Display) End() {
 	if d.drawn {
 		fmt.Fprint(d.out, "\r\x1b[K")
 	}
 }
 
-// fractionDone is how much of the phase is done, 0 to 1.
+// fractionDone returns how much of the phase is done, from 0 to 1.
 func fractionDone(p Progress) float64 {
 	switch {
 	case p.Of > 0:
@@ -77,7 +76,6 @@ func progressBar(fraction float64, width int) string {
 	return strings.Repeat("█", full) + strings.Repeat("░", width-full) + " "
 }
 
-// progressLine is a phase in words.
 func progressLine(p Progress) string {
 	var text strings.Builder
 	if p.Warming {
@@ -104,7 +102,7 @@ func progressLine(p Progress) string {
 	return text.String()
 }
 
-// threeDigits rounds a duration to what is worth reading.
+// threeDigits rounds a duration to three significant digits.
 func threeDigits(d time.Duration) time.Duration {
 	unit := time.Duration(1)
 	for d/unit >= 1000 {

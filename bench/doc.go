@@ -1,23 +1,18 @@
-// Package bench loads a server and judges its answers. It owns the load
-// generator, the verifier, the result with its table, its JSON file and its
-// report, and the comparison of two results.
+// Package bench is a load generator that also verifies the server's replies. It formats a result as a table,
+// as JSON or as an HTML report, and compares two results. Citations such as §3.6 refer to
+// docs/reference/protocol.md.
 //
-// [Run] drives a server over raw, pipelined connections: a few threads, each
-// with an engine of its own (package engine), verify batches of replies and append
-// requests. A connection has a number of slots; each slot makes one attempt
-// after the other: acquire, hold, release. In the closed loop a slot that is
-// free begins at once. In the open loop attempts begin by a schedule, whatever
-// the server does, and latency counts from the instant an attempt was due.
+// [Run] drives a server over raw, pipelined connections from a few worker threads, each with its own epoll
+// engine (package engine). A connection has a number of slots, and each slot runs one attempt after another:
+// acquire, hold, release. In closed-loop mode, a free slot starts its next attempt at once. In open-loop mode,
+// attempts start on a fixed schedule, and latency counts from the scheduled time.
 //
-// Every reply is judged (verify.go), by this process's clock alone. What is
-// reported as a [Violation] no server that keeps the protocol can cause, however
-// slow it, the network or this process is: the load never makes a server guilty.
+// Every reply is verified (verify.go), using only this process's clock. There are no false positives: a
+// correct server cannot cause a [Violation], however slow it, the network or this process is.
 //
-// A round of a thread is: wait for replies, read all that are there, judge them
-// and note what follows, then stamp and write it. So a release counts as sent
-// when it is about to be written, and a second grant that was there before it is
-// seen.
+// In each round, a worker waits for replies, reads and verifies all of them, and only then timestamps and
+// writes the resulting requests. So a release counts as sent just before it is written, and a conflicting
+// grant that was read before then is detected.
 //
-// The package starts no server and has no globals. Only a [Display] and the tables write
-// text, to the writer that they are given. cmd/ticketing and perf call it.
+// The package starts no server and has no global state. cmd/ticketing and perf call it.
 package bench

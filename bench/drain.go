@@ -5,11 +5,14 @@ import (
 	"time"
 )
 
+// The drain is a worker's last phase: it starts no new attempts, and waits for the replies still in flight. A
+// reply that is overdue at the end of the drain is reported as lost.
+
 // cancelledDrainTimeout bounds the drain of a run that was told to stop.
 const cancelledDrainTimeout = 2 * time.Second
 
-// isOverdue reports whether the answer to the request of a slot should have come.
-// What is still unwritten, because the server does not read, is not.
+// isOverdue reports whether the reply to a slot's request should have arrived. No request is overdue while the
+// connection has unwritten output because the server is not reading.
 func (w *worker) isOverdue(c *conn, s *slot) bool {
 	replyTimeout := w.cfg.Patience
 	if s.state == acquiring {
@@ -18,7 +21,7 @@ func (w *worker) isOverdue(c *conn, s *slot) bool {
 	return s.sentAt != 0 && c.Written() && w.now-s.sentAt > int64(replyTimeout)
 }
 
-// forEachInFlight calls f for every request without an answer.
+// forEachInFlight calls f for every unanswered request on an open connection.
 func (w *worker) forEachInFlight(f func(*conn, *slot)) {
 	for _, c := range w.conns {
 		if c.Closed() {
@@ -32,8 +35,8 @@ func (w *worker) forEachInFlight(f func(*conn, *slot)) {
 	}
 }
 
-// allOverdue reports whether there is nothing left to wait for. It looks at
-// every slot, and so only now and then.
+// allOverdue reports whether nothing is left to wait for. It scans every slot, so it checks only once per
+// pollInterval, and returns false in between.
 func (w *worker) allOverdue() bool {
 	if w.now < w.nextOverdueCheck {
 		return false
@@ -44,8 +47,7 @@ func (w *worker) allOverdue() bool {
 	return all
 }
 
-// finish judges what is still under way, closes the connections and hands over
-// what was found out last.
+// finish counts the requests in flight as lost or unanswered, closes the connections, and submits the last tally.
 func (w *worker) finish() {
 	w.forEachInFlight(func(c *conn, s *slot) {
 		if !w.isOverdue(c, s) {

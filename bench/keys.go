@@ -11,7 +11,7 @@ import (
 
 const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
-// digitsFor is how many characters of the alphabet tell n keys apart.
+// digitsFor returns the number of base-64 digits needed to number n keys.
 func digitsFor(n int) int {
 	digits := 1
 	for room := len(alphabet); room < n; room *= len(alphabet) {
@@ -20,8 +20,8 @@ func digitsFor(n int) int {
 	return digits
 }
 
-// keyNames has the names of the keys: what is the same for all keys of a run and
-// differs between runs, then the key's number in digits of the alphabet.
+// keyNames converts between key numbers and key names. A name is a prefix that is random per run, followed by
+// the key's number in base 64.
 type keyNames struct {
 	prefix []byte
 	digits int
@@ -31,7 +31,7 @@ type keyNames struct {
 func newKeyNames(n, size int, random *rand.Rand) *keyNames {
 	k := &keyNames{digits: digitsFor(n), count: uint32(n)}
 	var prefix strings.Builder
-	if size-k.digits >= 14 { // room for a name that says where the key comes from
+	if size-k.digits >= 14 { // there is room for a recognizable label
 		prefix.WriteString("bench:")
 	}
 	for prefix.Len() < size-k.digits {
@@ -50,10 +50,10 @@ func (k *keyNames) appendKey(dst []byte, i uint32) []byte {
 	return dst
 }
 
-// unknownKey is the number of every text that is no key of the run.
+// unknownKey is the number of any name that is not a key of this run.
 const unknownKey = math.MaxUint32
 
-// number returns the key that text is the name of.
+// number returns the number of the key named text, or unknownKey.
 func (k *keyNames) number(text []byte) uint32 {
 	prefix := len(k.prefix)
 	if len(text) != prefix+k.digits || string(text[:prefix]) != string(k.prefix) {
@@ -91,14 +91,14 @@ type reply struct {
 	key uint32
 }
 
-// The bytes in front of the key: the op, a token and an owner, or one of them.
+// Header sizes of replies. A grant has op, token and owner; the others have the op and one of the two.
 const (
 	grantedHead = codec.MaxGranted - codec.MaxKey - 1
 	answerHead  = grantedHead - 8
 )
 
-// parse is codec.ParseReply. Nearly all replies are about keys of the run, so
-// their length is known and their key needs no other check.
+// parse is codec.ParseReply with a fast path. Nearly all replies are grants or releases of this run's keys, so
+// their length is known and the key needs no other validation.
 func (k *keyNames) parse(b []byte, r *reply) (n int, err error) {
 	end := answerHead + len(k.prefix) + k.digits
 	if len(b) > end+8 {

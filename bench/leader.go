@@ -10,13 +10,13 @@ import (
 	"ticketing.example/codec"
 )
 
-// movedError is the answer of a node that knows who leads (§9).
+// movedError is a follower's redirect to the leader at addr (§9).
 type movedError struct{ addr string }
 
 func (m *movedError) Error() string { return "it does not lead, " + m.addr + " does" }
 
-// dialFirst finds the address that is used: of several the first whose node
-// executes requests, also where a node points to.
+// dialFirst opens the first connection and sets r.addr. With several addresses, it tries them in order and
+// follows redirects until it finds the leader.
 func (r *run) dialFirst(ctx context.Context) (socketFD, error) {
 	several := len(r.cfg.Addrs) > 1
 	var failed []error
@@ -38,8 +38,8 @@ func (r *run) dialFirst(ctx context.Context) (socketFD, error) {
 	return noSocket, fmt.Errorf("%w: %w", ErrNoSession, errors.Join(failed...))
 }
 
-// probe asks for what changes nothing and only a node that executes requests
-// answers: the release of token 0, which holds no key (§5).
+// probe checks that the node is the leader or a single node. It releases token 0, which holds no key (§5) and
+// so changes nothing. A node that executes requests answers "not held", and a follower redirects.
 func probe(conn net.Conn) error {
 	const key = "ticketing/bench"
 	if _, err := conn.Write(codec.AppendRelease(nil, 0, key)); err != nil {
@@ -63,7 +63,7 @@ func probe(conn net.Conn) error {
 			continue
 		}
 		switch reply.Op {
-		case codec.OpKeepAlive, codec.OpLeader: // an M follows
+		case codec.OpKeepAlive, codec.OpLeader: // not the answer: keep reading
 			continue
 		case codec.OpNotHeld:
 			return nil

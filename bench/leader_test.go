@@ -33,8 +33,7 @@ func answering(t *testing.T, answer string) string {
 	return ln.Addr().String()
 }
 
-// Of several nodes the one that leads is loaded, if need be one that only
-// another node knows.
+// Given several nodes, the run loads the leader, even one that only a redirect names.
 func TestTheLeaderIsFound(t *testing.T) {
 	leader := serve(t, nil)
 	follower := answering(t, "L"+leader+"\n\nM"+leader+"\n")

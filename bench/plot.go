@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// plot is one diagram of the report, drawn as SVG. Colours are classes of the
-// page's style, so that they follow its light or dark theme.
+// plot is one chart of the HTML report, drawn as SVG. Colours come from CSS classes, so that they follow the
+// page's light or dark theme.
 type plot struct {
 	title  string
 	x, y   axis
@@ -30,7 +30,7 @@ type axis struct {
 	low, high float64
 	log       bool // powers of ten are evenly spaced; low is above 0
 	ticks     []tick
-	text      func(float64) string // a value in words, for the pointer
+	text      func(float64) string // formats a value for the tooltip
 }
 
 type tick struct {
@@ -38,14 +38,14 @@ type tick struct {
 	text string
 }
 
-// The plot's sizes, in units of its own.
+// The plot's size and margins, in SVG user units.
 const (
 	plotWidth, plotHeight = 720.0, 250.0
 	plotLeft, plotRight   = 64.0, 14.0
 	plotTop, plotBottom   = 10.0, 28.0
 )
 
-// fraction is where a value stands between the ends of an axis, 0 to 1.
+// fraction returns the position of v along the axis, from 0 to 1.
 func (a *axis) fraction(v float64) float64 {
 	if a.log {
 		return (math.Log(v) - math.Log(a.low)) / (math.Log(a.high) - math.Log(a.low))
@@ -53,6 +53,7 @@ func (a *axis) fraction(v float64) float64 {
 	return (v - a.low) / (a.high - a.low)
 }
 
+// at converts a data point to SVG coordinates.
 func (p *plot) at(pt point) (x, y float64) {
 	return plotLeft + p.x.fraction(pt.x)*(plotWidth-plotLeft-plotRight),
 		plotHeight - plotBottom - p.y.fraction(pt.y)*(plotHeight-plotTop-plotBottom)
@@ -100,8 +101,7 @@ func (p *plot) draw(b *strings.Builder, c *curve) {
 	b.WriteString(`"/>`)
 }
 
-// JSON is what the page's pointer shows: for each curve its points, in places of
-// the plot and in words.
+// JSON returns the data for the page's tooltip: each curve's points, as SVG coordinates and as text.
 func (p *plot) JSON() (string, error) {
 	type dot struct {
 		X, Y  float64
@@ -128,7 +128,7 @@ func (p *plot) JSON() (string, error) {
 	return string(text), err
 }
 
-// linearAxis makes an axis from 0 to at least high, with ticks at round numbers.
+// linearAxis returns an axis from 0 to high, with ticks at round numbers.
 func linearAxis(high float64, text func(float64) string) axis {
 	if high <= 0 {
 		high = 1
@@ -147,8 +147,8 @@ func linearAxis(high float64, text func(float64) string) axis {
 	return a
 }
 
-// logAxis makes an axis over powers of ten, with ticks at them and, when there
-// are few, between.
+// logAxis returns a logarithmic axis with ticks at powers of ten. A narrow range also gets ticks at 2 and 5
+// times those.
 func logAxis(low, high float64, text func(float64) string) axis {
 	a := axis{low: low * 0.85, high: high * 1.2, log: true, text: text}
 	between := []float64{1}

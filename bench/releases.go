@@ -2,8 +2,8 @@ package bench
 
 import "math/bits"
 
-// releaseTable finds the slot whose release a reply is about: open addressing
-// by the token, with room for twice the slots there are.
+// releaseTable maps the token in a release's reply to the connection's pipeline slot that sent the release. It
+// is a hash table with linear probing, and is at most half full.
 type releaseTable struct {
 	cells []uint16 // slot+1; 0: empty
 	shift uint
@@ -14,8 +14,7 @@ func newReleaseTable(slots int) releaseTable {
 	return releaseTable{cells: make([]uint16, size), shift: uint(64 - bits.TrailingZeros(uint(size)))}
 }
 
-// homeCell spreads tokens that follow each other evenly over the table (Fibonacci
-// hashing): those of one connection often do.
+// homeCell returns the first cell to probe for a token. Fibonacci hashing spreads consecutive tokens evenly.
 func (t *releaseTable) homeCell(token uint64) int { return int(token * 0x9e3779b97f4a7c15 >> t.shift) }
 
 func (t *releaseTable) add(slots []slot, i uint16) {
@@ -26,8 +25,8 @@ func (t *releaseTable) add(slots []slot, i uint16) {
 	t.cells[at] = i + 1
 }
 
-// take removes and returns a slot that releases token for that key,
-// or -1. Several may have the token when the server granted it repeatedly.
+// take removes and returns the slot that is releasing token for key, or -1. Several slots can have the same
+// token if a faulty server granted it twice.
 func (t *releaseTable) take(slots []slot, token uint64, key uint32) int {
 	mask := len(t.cells) - 1
 	for at := t.homeCell(token); t.cells[at] != 0; at = (at + 1) & mask {
@@ -40,7 +39,7 @@ func (t *releaseTable) take(slots []slot, token uint64, key uint32) int {
 	return -1
 }
 
-// deleteCell removes the cell and moves up what stands behind it out of place.
+// deleteCell clears a cell by backward-shift deletion: later entries move up so that probing still finds them.
 func (t *releaseTable) deleteCell(slots []slot, hole int) {
 	mask := len(t.cells) - 1
 	for at := (hole + 1) & mask; t.cells[at] != 0; at = (at + 1) & mask {

@@ -8,7 +8,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// Reply kinds, as tallies and results have them.
+// Kinds of replies. They index the arrays of counts and latencies.
 const (
 	granted = iota
 	timeout
@@ -18,7 +18,7 @@ const (
 	numKinds
 )
 
-// handle judges a reply and goes on with its slot.
+// handle verifies a reply, and advances the attempt of the pipeline slot that it answers (see slotState).
 func (c *conn) handle(r *reply, now int64) {
 	switch r.Op {
 	case codec.OpGranted:
@@ -38,13 +38,13 @@ func (c *conn) handle(r *reply, now int64) {
 	}
 }
 
-// oneLine keeps what a server sent from breaking a message's line.
+// oneLine escapes text from the server, so that it cannot break a message across lines.
 func oneLine(text []byte) string {
 	quoted := strconv.QuoteToGraphic(string(text))
 	return quoted[1 : len(quoted)-1]
 }
 
-// acquireSlot returns the slot whose acquire a reply is about, or nil.
+// acquireSlot returns the slot whose acquire r answers, or nil.
 func (c *conn) acquireSlot(r *reply) (i uint16, s *slot) {
 	i = uint16(r.Owner & (1<<slotBits - 1))
 	if int(i) >= len(c.slots) {
@@ -89,11 +89,12 @@ func (c *conn) handleGranted(r *reply, now int64) {
 	}
 }
 
-// checkOrder reports a grant that overtook one that was queued before it.
+// checkOrder checks FIFO order: one connection's attempts on a key must be granted in the order in which they
+// were sent, which is the order of their owners.
 func (c *conn) checkOrder(g *grant) {
 	t := &c.lastGrants[int(g.key)&(len(c.lastGrants)-1)]
 	if t.token != 0 && t.key == g.key && t.owner > g.owner {
-		if g.token > t.token && !g.overtaken { // by one between which and this no other connection was granted the key
+		if g.token > t.token && !g.overtaken { // overtaken: the verifier has reported it already
 			c.w.verify.reportOutOfOrder(g, t.owner, t.token)
 		}
 		return
@@ -101,6 +102,7 @@ func (c *conn) checkOrder(g *grant) {
 	t.key, t.owner, t.token = g.key, g.owner, g.token
 }
 
+// handleRefused handles the timeout or busy reply to an acquire.
 func (c *conn) handleRefused(r *reply, now int64) {
 	i, s := c.acquireSlot(r)
 	if s == nil {
@@ -138,7 +140,7 @@ func (c *conn) handleReleaseReply(r *reply, now int64) {
 	c.finish(uint16(found))
 }
 
-// finish ends an attempt; in the closed loop the slot begins the next one.
+// finish completes a slot's attempt. In closed-loop mode the slot starts its next attempt at once.
 func (c *conn) finish(i uint16) {
 	w, s := c.w, &c.slots[i]
 	s.state = idle
@@ -153,8 +155,7 @@ func (c *conn) finish(i uint16) {
 	}
 }
 
-// unmatched reports a reply to nothing that is asked, and says what it comes
-// nearest to.
+// unmatched records a violation for a reply that matches no request in flight.
 func (c *conn) unmatched(r *reply, now int64) {
 	v := Violation{Kind: Unmatched, Key: string(r.Text), Connections: []int{int(c.id)}, Times: []float64{seconds(now)}}
 	what := fmt.Sprintf("%c for key %s", r.Op, quoted(r.Text))
@@ -173,6 +174,7 @@ func (c *conn) unmatched(r *reply, now int64) {
 	c.w.verify.violations.add(v)
 }
 
+// diagnose explains why an unmatched reply does not fit the closest request.
 func (c *conn) diagnose(r *reply) string {
 	if r.Op == codec.OpReleased || r.Op == codec.OpNotHeld {
 		for i := range c.slots {

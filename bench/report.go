@@ -19,7 +19,7 @@ type reportRow struct {
 	Cells       []string
 }
 
-// WriteReport writes the result as one page of HTML that loads nothing.
+// WriteReport writes the result as a self-contained HTML page.
 func (r *Result) WriteReport(to io.Writer) error {
 	page, err := template.New("report").Parse(reportPage)
 	if err != nil {
@@ -56,7 +56,7 @@ func (r *Result) WriteReport(to io.Writer) error {
 	return err
 }
 
-// Title is what stands above a plot.
+// Title returns the plot's heading, for the template.
 func (p *plot) Title() string { return p.title }
 
 // Legend lists the curves of a plot.
@@ -93,7 +93,7 @@ func secondsText(v float64) string { return strconv.FormatFloat(v, 'g', 4, 64) +
 
 func nanosText(v float64) string { return latencyText(int64(v)) }
 
-// roundNanos is for ticks, which stand at round values.
+// roundNanos formats a latency as an axis label, without trailing zeros.
 func roundNanos(v float64) string {
 	for _, unit := range []struct {
 		size float64
@@ -106,7 +106,7 @@ func roundNanos(v float64) string {
 	return strconv.FormatFloat(v, 'g', 3, 64) + " ns"
 }
 
-// shortCount is for ticks of counts.
+// shortCount formats a count as an axis label, such as "1.5 M".
 func shortCount(v float64) string {
 	switch {
 	case v >= 1e6:
@@ -117,14 +117,12 @@ func shortCount(v float64) string {
 	return strconv.FormatFloat(v, 'g', 4, 64)
 }
 
-// timeAxis is that of what is drawn over the run.
 func (r *Result) timeAxis() axis { return linearAxis(max(r.Seconds, 0.001), secondsText) }
 
-// middle is the instant at which a point of the series is drawn.
+// middle returns the midpoint of the interval, in seconds.
 func (p *Point) middle() float64 { return p.From + p.Seconds/2 }
 
-// throughputPlot draws replies a second over time, of each kind that came. Nil:
-// there were none.
+// throughputPlot plots replies per second over time, one curve per kind. It returns nil if there were no replies.
 func (r *Result) throughputPlot() *plot {
 	p := &plot{title: "Replies per second", x: r.timeAxis()}
 	for kind := range numKinds {
@@ -173,11 +171,11 @@ func (r *Result) latencyPlot() *plot {
 	return p
 }
 
-// distributionPlot draws latency against the share of replies that were faster:
-// every nine more has the same room.
+// distributionPlot plots latency by percentile. The x value is 1/(1-quantile) on a logarithmic axis, so 90 %,
+// 99 % and 99.9 % are evenly spaced.
 func (r *Result) distributionPlot() *plot {
 	p := &plot{title: "Latency distribution"}
-	least := 1e-2 // the smallest share of slower replies that can be told
+	least := 1e-2 // the smallest tail fraction on the axis
 	for kind := range numKinds {
 		l, ok := r.Latency[kindNames[kind]]
 		if !ok || l.Count == 0 {
@@ -210,7 +208,7 @@ func (r *Result) distributionPlot() *plot {
 	return p
 }
 
-// percentileText is what is left of 100 % without a share, with as many nines as tell.
+// percentileText formats the percentile 1-tail, with enough decimals to tell it from 100 %.
 func percentileText(tail float64) string {
 	decimals := 1
 	for scale := 0.01; tail < scale && decimals < 9; scale /= 10 {

@@ -16,38 +16,37 @@ import (
 // resultVersion changes when files of an older version can no longer be read.
 const resultVersion = 1
 
-// Result is what a run found, and the JSON file of it. Times are seconds,
-// latencies ns.
+// Result holds the measurements of a run, and defines its JSON file. Times are in seconds, latencies in ns.
 type Result struct {
 	Version int       `json:"version"`
-	Program string    `json:"program,omitempty"` // what made it, for the caller to set
+	Program string    `json:"program,omitempty"` // the producing program; set by the caller
 	Started time.Time `json:"started"`
 	Host    Host      `json:"host"`
 	Setup   Setup     `json:"setup"`
 
-	Seconds     float64 `json:"seconds"` // that were measured
+	Seconds     float64 `json:"seconds"` // length of the measurement
 	Interrupted bool    `json:"interrupted,omitempty"`
 	Counts      Counts  `json:"counts"` // answered within Seconds
 	CPU         CPU     `json:"cpu"`
 
-	// Of the open loop: attempts that were due within Seconds and answered later,
-	// which are in Latency; and those that did not even begin in that time.
+	// In open-loop mode, Late counts attempts that were scheduled within Seconds but answered later; they are
+	// included in Latency. Unsent counts scheduled attempts that never started.
 	Late   int64 `json:"late,omitempty"`
 	Unsent int64 `json:"unsent,omitempty"`
 
-	// Requests without an answer that are no violation: their connection ended,
-	// or the run was told to stop before the answer was due.
+	// Indeterminate and Unanswered count missing replies that are not violations: the connection closed, or
+	// the run stopped before the reply was due, respectively.
 	Indeterminate int64 `json:"indeterminate,omitempty"`
 	Unanswered    int64 `json:"unanswered,omitempty"`
 	Ends          Ends  `json:"ends,omitzero"`
 
-	Latency map[string]Latency `json:"latency_ns"` // by the names of Counts
+	Latency map[string]Latency `json:"latency_ns"` // keyed by the JSON names of Counts
 	Series  []Point            `json:"series"`
 
 	ViolationCounts map[Kind]int64 `json:"violation_counts,omitempty"`
-	Violations      []Violation    `json:"violations,omitempty"` // the first of each kind
+	Violations      []Violation    `json:"violations,omitempty"` // the first keptViolations of each kind
 
-	start int64 // of measuring, ns since the run began
+	start int64 // when measuring began, in ns since the run began
 }
 
 // Host is where the generator ran.
@@ -61,7 +60,7 @@ type Host struct {
 // Setup is the configuration of a run, without secrets.
 type Setup struct {
 	Addr        string  `json:"addr"`
-	InProcess   bool    `json:"in_process,omitempty"` // the server shares the process; for the caller to set
+	InProcess   bool    `json:"in_process,omitempty"` // the server ran in this process; set by the caller
 	TLS         bool    `json:"tls,omitempty"`
 	Connections int     `json:"connections"`
 	Pipeline    int     `json:"pipeline"`
@@ -81,7 +80,7 @@ type Setup struct {
 	SetSize     int     `json:"set_size,omitempty"`
 }
 
-// Counts are replies by kind: A, T, B, R and N.
+// Counts is the number of replies of each kind.
 type Counts struct {
 	Granted  int64 `json:"granted"`
 	Timeout  int64 `json:"timeout"`
@@ -93,7 +92,7 @@ type Counts struct {
 // Attempts is how many acquires were answered.
 func (c Counts) Attempts() int64 { return c.Granted + c.Timeout + c.Busy }
 
-// Replies is how many there are of all kinds: each answers one request.
+// Replies is the total number of replies. Each answers one request.
 func (c Counts) Replies() int64 { return c.Attempts() + c.Released + c.NotHeld }
 
 func (c Counts) list() [numKinds]int64 {
@@ -104,22 +103,22 @@ func countsOf(n [numKinds]int64) Counts {
 	return Counts{Granted: n[granted], Timeout: n[timeout], Busy: n[busy], Released: n[released], NotHeld: n[notHeld]}
 }
 
-// kindNames are the keys of Result.Latency, kindOps the replies on the wire.
+// kindNames are the keys of Result.Latency, and kindOps are the replies' op letters in the protocol.
 var (
 	kindNames = [numKinds]string{granted: "granted", timeout: "timeout", busy: "busy", released: "released", notHeld: "not_held"}
 	kindOps   = [numKinds]string{granted: "A", timeout: "T", busy: "B", released: "R", notHeld: "N"}
 )
 
-// CPU is what the measuring took, in seconds of CPU time.
+// CPU is the CPU time used during the measurement, in seconds.
 type CPU struct {
 	Generator float64 `json:"generator"` // the threads that send and receive
-	Process   float64 `json:"process"`   // all of this process: with a server in it, that one too
+	Process   float64 `json:"process"`   // the whole process, including an in-process server
 }
 
-// Ends are connections that ended before the run did.
+// Ends describes the connections that closed before the end of the run.
 type Ends struct {
 	Count   int      `json:"count"`
-	Reasons []string `json:"reasons,omitempty"` // the first ones
+	Reasons []string `json:"reasons,omitempty"` // only the first few
 }
 
 // Point is one interval of the run.
@@ -127,7 +126,7 @@ type Point struct {
 	From    float64 `json:"from"` // since measuring began
 	Seconds float64 `json:"seconds"`
 	Counts  Counts  `json:"counts"`
-	P50     int64   `json:"p50,omitempty"` // latency of grants; 0: there were none
+	P50     int64   `json:"p50,omitempty"` // grant latency; 0 if there were no grants
 	P99     int64   `json:"p99,omitempty"`
 	Max     int64   `json:"max,omitempty"`
 }
@@ -140,7 +139,7 @@ type Latency struct {
 	P99   int64  `json:"p99"`
 	P999  int64  `json:"p99_9"`
 	Max   int64  `json:"max"`
-	HDR   string `json:"hdr"` // the whole of it: HdrHistogram's compressed V2 format in base64
+	HDR   string `json:"hdr"` // the full histogram, in HdrHistogram's compressed V2 format and base64
 }
 
 // Histogram decodes the distribution.
@@ -182,7 +181,7 @@ func (r *run) newResult() *Result {
 	}
 }
 
-// Violated returns how often the server did what it must not do.
+// Violated returns the total number of protocol violations.
 func (r *Result) Violated() (n int64) {
 	for _, count := range r.ViolationCounts {
 		n += count

@@ -11,38 +11,36 @@ import (
 	"ticketing.example/bench/engine"
 )
 
-// replyBatchSize is how many replies are looked at together: as many as a server
-// writes at a time (protocol §7).
+// replyBatchSize is the number of replies that are parsed and then handled together. It matches the number
+// that a server writes at a time (§7).
 const replyBatchSize = 64
 
-// run is one call of Run: what its threads share.
+// run is the state that the workers of one call of Run share.
 type run struct {
 	cfg      Config
 	epoch    time.Time
-	interval int64 // ns
+	interval int64 // length of one Point, in ns
 	addr     string
-	bridges  sync.WaitGroup
+	bridges  sync.WaitGroup // the goroutines that copy TLS connections (see bridge)
 
 	stopping   atomic.Bool
 	tokenFloor atomic.Uint64 // the greatest token that any thread has received
-	tallies    chan *tally
-	spare      chan *tally
+	tallies    chan *tally   // carries tallies from the workers to the collector
+	spare      chan *tally   // emptied tallies, for reuse
 
 	violations violations
 
 	mu           sync.Mutex
-	fatalErr     error // a system call failed that must not
+	fatalErr     error // first failure of the generator itself
 	ends         Ends
-	noSessionErr error // the first connection that ended without ever answering
+	noSessionErr error // error of the first connection that closed before any reply
 }
 
-// Run loads the server as cfg says and returns what it found. It fails with a
-// *ConfigError, or an error that wraps ErrNoSession when no session was had: a
-// connection could not be made, or ended before it had answered anything. The
-// result is nil only if nothing was sent.
+// Run benchmarks a server as cfg describes. It fails with a *ConfigError, or with an error that wraps
+// ErrNoSession if a connection could not be established or closed before its first reply. The result is nil
+// only if nothing was sent.
 //
-// When ctx ends, so does the run; what was measured until then is the result and
-// there is no error.
+// Cancelling ctx stops the run. Run then returns what was measured so far, and no error.
 func Run(ctx context.Context, cfg Config) (*Result, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -72,7 +70,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	return r.drive(ctx, workers)
 }
 
-// drive has the workers work, and gathers what they find.
+// drive runs the workers and collects their tallies.
 func (r *run) drive(ctx context.Context, workers []*worker) (*Result, error) {
 	result := r.newResult()
 	begun := r.clock()
@@ -109,10 +107,10 @@ func (r *run) drive(ctx context.Context, workers []*worker) (*Result, error) {
 	return result, r.noSessionErr
 }
 
-// clock is ns since the run began, and never 0.
+// clock returns the ns since the run began. It is never 0, which means "unset" in timestamps.
 func (r *run) clock() int64 { return int64(time.Since(r.epoch)) + 1 }
 
-// raiseTokenFloor notes the greatest token that a thread has received.
+// raiseTokenFloor publishes the greatest token that a worker has received.
 func (r *run) raiseTokenFloor(token uint64) {
 	for {
 		now := r.tokenFloor.Load()
@@ -122,7 +120,7 @@ func (r *run) raiseTokenFloor(token uint64) {
 	}
 }
 
-// fail ends the run for a defect of this machine or this program.
+// fail stops the run because of a local error, such as a failed system call.
 func (r *run) fail(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,8 +130,8 @@ func (r *run) fail(err error) {
 	r.stopping.Store(true)
 }
 
-// connClosed notes that a connection ended before the run did. One that never
-// answered shows that the server does not want us as we are.
+// connClosed records a connection that closed during the run. If it never got a reply, the server is rejecting
+// this client, and the run stops.
 func (r *run) connClosed(id uint32, answered bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -147,11 +145,11 @@ func (r *run) connClosed(id uint32, answered bool, err error) {
 	}
 }
 
-// newWorkers deals the connections to threads, in turns. The workers own them, and
-// the caller closes the workers, also after an error.
+// newWorkers creates the workers and assigns the connections to them round robin. The caller must close the
+// workers' engines, even after an error.
 func (r *run) newWorkers(sockets []socketFD) (workers []*worker, err error) {
 	defer func() {
-		for _, l := range sockets { // after an error, those that no worker has
+		for _, l := range sockets { // after an error, close the sockets that no worker owns
 			l.close()
 		}
 	}()
@@ -192,7 +190,7 @@ func (r *run) newWorkers(sockets []socketFD) (workers []*worker, err error) {
 	return workers, nil
 }
 
-// begin sets the times of a run that begins now.
+// begin sets the worker's measurement window, intervals and share of the load, for a run that starts at now.
 func (w *worker) begin(now int64) {
 	cfg := w.cfg
 	w.start = now + int64(cfg.Warmup)

@@ -228,7 +228,7 @@ func TestOverload(t *testing.T) {
 	}
 }
 
-// The end of the context is the end of the run; what is held is given back.
+// Cancelling the context stops the run, and releases the held keys.
 func TestInterrupted(t *testing.T) {
 	t.Parallel()
 	cfg := small(serve(t, nil))
@@ -314,7 +314,7 @@ func TestTLS(t *testing.T) {
 	if err != nil || result.Violated() > 0 || result.Counts.Released != cfg.Ops || !result.Setup.TLS {
 		t.Fatalf("%v, %+v", err, result)
 	}
-	cfg.TLS = &tls.Config{} // which trusts no authority here
+	cfg.TLS = &tls.Config{} // this trusts no CA here
 	if _, err := Run(t.Context(), cfg); !errors.Is(err, ErrNoSession) || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("%v", err)
 	}

@@ -6,17 +6,16 @@ import (
 	"math/rand/v2"
 )
 
-// keySampler chooses the keys of attempts. It is shared by all threads and does not
-// change; the randomness is the caller's.
+// keySampler picks the key of each attempt. It is immutable and shared by all workers, which supply the randomness.
 type keySampler struct {
 	keys  uint64
 	alias []aliasCell // nil: uniform
 }
 
-// aliasCell is one column of the alias method (Walker, Vose): any distribution
-// over n keys in two memory accesses at most.
+// aliasCell is one column of the alias method (Walker, Vose), which samples any discrete distribution in
+// constant time: pick a column uniformly, then choose between its two keys.
 type aliasCell struct {
-	keep  uint32 // the chance of this column's own key, in 2^-32; the most counts as certain
+	keep  uint32 // probability of the column's own key, in units of 2^-32; MaxUint32 means always
 	other uint32 // the key otherwise
 }
 
@@ -30,7 +29,7 @@ func newKeySampler(dist Dist, keys int) *keySampler {
 	return &keySampler{keys: uint64(keys)}
 }
 
-// zipfWeights are the chances of the keys, 1 together.
+// zipfWeights returns the probabilities of n keys, which sum to 1.
 func zipfWeights(n int) []float64 {
 	weights, sum := make([]float64, n), 0.0
 	for i := range weights {
@@ -67,7 +66,7 @@ func aliasTable(weights []float64) []aliasCell {
 			small = append(small, l)
 		}
 	}
-	for _, rest := range [][]uint32{small, large} { // 1 but for rounding
+	for _, rest := range [][]uint32{small, large} { // the remaining weights are 1, except for rounding
 		for _, i := range rest {
 			cells[i] = aliasCell{keep: math.MaxUint32, other: i}
 		}
@@ -75,7 +74,7 @@ func aliasTable(weights []float64) []aliasCell {
 	return cells
 }
 
-// next draws a key.
+// next returns the index of a random key.
 func (d *keySampler) next(r *rand.PCG) uint32 {
 	if d.keys == 1 {
 		return 0

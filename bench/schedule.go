@@ -1,15 +1,15 @@
 package bench
 
-// schedule says when attempts of the open loop are due: attempt n of a thread at
-// first + n*gap, however late the ones before it were.
+// schedule gives the start times of one worker's attempts in open-loop mode. Attempt n is due at first +
+// n*gap, however late the earlier attempts were.
 type schedule struct {
 	first float64 // ns
 	gap   float64 // ns between two attempts of this thread
 	n     int64   // attempts that were begun
 }
 
-// newSchedule is the part of thread i of all when together they begin rate
-// attempts a second from start on: in turns, so that all of them are evenly spread.
+// newSchedule returns the schedule of worker i, when all workers together start rate attempts per second. The
+// workers' schedules are staggered, so that the combined attempts are evenly spaced.
 func newSchedule(start int64, rate float64, i, all int) schedule {
 	each := 1e9 / rate
 	return schedule{first: float64(start) + each*float64(i), gap: each * float64(all)}
@@ -18,7 +18,7 @@ func newSchedule(start int64, rate float64, i, all int) schedule {
 // due is the instant of the next attempt.
 func (s *schedule) due() int64 { return int64(s.first + s.gap*float64(s.n)) }
 
-// missed returns how many attempts are due before the instant and not begun.
+// missed returns the number of attempts that were due before the given time and have not started.
 func (s *schedule) missed(before int64) (n int64) {
 	late := float64(before) - (s.first + s.gap*float64(s.n))
 	if late <= 0 {

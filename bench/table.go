@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// WriteTable writes the result for people.
+// WriteTable writes the result as a text table.
 func (r *Result) WriteTable(to io.Writer) error {
 	var b bytes.Buffer
 	s := &r.Setup
@@ -29,7 +29,7 @@ func (r *Result) WriteTable(to io.Writer) error {
 	return err
 }
 
-// describe is the set-up in one line.
+// describe returns a one-line summary of the setup.
 func (s *Setup) describe() string {
 	var b strings.Builder
 	server := s.Addr
@@ -80,7 +80,7 @@ func (r *Result) writeLatencies(b *bytes.Buffer) {
 	t.Flush()
 }
 
-// cpuText is what a request costs; empty when there were none.
+// cpuText describes the CPU time per request. It is empty if there were no requests.
 func (r *Result) cpuText() string {
 	requests := float64(r.Counts.Replies())
 	if requests == 0 {
@@ -130,7 +130,7 @@ func (r *Result) writeViolations(b *bytes.Buffer) {
 	}
 }
 
-// withCommas writes a number without its fraction, in groups of three digits.
+// withCommas formats n as an integer with thousands separators.
 func withCommas(n float64) string {
 	text := fmt.Sprintf("%.0f", n)
 	for at := len(text) - 3; at > 0 && text[at-1] != '-'; at -= 3 {

@@ -6,8 +6,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Latencies are kept in ns: to 64 ns below 131 µs, to 0.1 % above, up to
-// maxLatency.
+// Latencies are recorded in ns, up to maxLatency. The resolution is 64 ns below 131 µs, and 0.1 % above.
 const (
 	minLatency = 100 * time.Nanosecond
 	maxLatency = MaxDuration + time.Hour
@@ -18,22 +17,23 @@ func newHistogram() *hdrhistogram.Histogram {
 	return hdrhistogram.New(int64(minLatency), int64(maxLatency), digits)
 }
 
-// tally is what one thread counted in one interval.
+// tally holds one worker's reply counts and latencies for one interval of the run. The worker fills it without
+// locks, and then submits it to the collector (collect.go).
 type tally struct {
-	index    int   // of the interval; below 0 before measuring
+	index    int   // the interval's index; negative during warm-up
 	from, to int64 // ns since the run began
-	last     bool  // the thread's last interval: the next tally, if any, is late
-	late     bool  // answers that came after the end of measuring, to attempts due before it
+	last     bool  // the worker's last measured interval
+	late     bool  // the tally holds replies that arrived after measuring stopped
 	counts   [numKinds]int64
-	latency  [numKinds]*hdrhistogram.Histogram // nil: none of the kind yet
-	runs     [numKinds]latencyRun              // not in latency yet
+	latency  [numKinds]*hdrhistogram.Histogram // nil until needed
+	runs     [numKinds]latencyRun              // not yet recorded in latency
 }
 
-// latencyRun counts replies of one latency that came one after the other. Most of a
-// batch have the same: they were sent together and are read together.
+// latencyRun counts consecutive replies with the same latency, to save histogram updates. Most replies of a
+// batch have the same, because their requests were sent together and they are read together.
 type latencyRun struct{ ns, count int64 }
 
-// flushRun brings the replies counted last into the histogram.
+// flushRun records the current latencyRun of a kind in its histogram.
 func (t *tally) flushRun(kind int) {
 	last := &t.runs[kind]
 	if last.count == 0 {
@@ -42,7 +42,7 @@ func (t *tally) flushRun(kind int) {
 	if t.latency[kind] == nil {
 		t.latency[kind] = newHistogram()
 	}
-	_ = t.latency[kind].RecordValues(last.ns, last.count) // fails for nothing up to maxLatency
+	_ = t.latency[kind].RecordValues(last.ns, last.count) // cannot fail for values up to maxLatency
 	last.count = 0
 }
 
@@ -55,7 +55,8 @@ func (t *tally) reset() {
 	}
 }
 
-// record counts a reply to the request of a slot.
+// record counts a reply to a slot's request. During the drain it counts only replies to the measured acquires
+// of an open loop.
 func (w *worker) record(kind int, s *slot, now int64) {
 	if w.phase == draining {
 		if w.rate == 0 || !s.measured || kind >= released {
@@ -80,7 +81,7 @@ func (w *worker) tick() {
 	w.nextTick += w.run.interval
 }
 
-// submitTally gives the tally to the collector and takes another one.
+// submitTally sends the current tally to the collector and starts a new one.
 func (w *worker) submitTally(end int64) {
 	t := w.tally
 	for kind := range numKinds {

@@ -12,12 +12,14 @@ import (
 	"ticketing.example/codec"
 )
 
-// In protocol 3 the id of an acquire is its owner, and that of its release the complement.
+// This file adapts the benchmark to protocol 3 (docs/reference/protocol-3.md) and its key sets. Replies in
+// that protocol carry a request ID instead of a key. An acquire uses its owner as the ID, and its release uses
+// the owner's bitwise complement.
 
-// v3WaitMargin is how much earlier a wait may time out in protocol 3.
+// v3WaitMargin is how much earlier than requested a wait may time out in protocol 3.
 const v3WaitMargin = 50 * time.Millisecond
 
-// setOf returns the keys of a slot's attempt in wire order; none unless the run uses sets.
+// setOf returns the key numbers of slot i's attempt in wire order, or nil unless the run uses key sets.
 func (c *conn) setOf(i uint16) []uint32 {
 	if c.sets == nil {
 		return nil
@@ -25,13 +27,13 @@ func (c *conn) setOf(i uint16) []uint32 {
 	return c.sets[int(i)*c.w.cfg.SetSize:][:c.w.cfg.SetSize]
 }
 
-// otherKeys is setOf without slot.key.
+// otherKeys is setOf without the first key, which is slot.key.
 func (c *conn) otherKeys(i uint16) []uint32 {
 	set := c.setOf(i)
 	return set[min(1, len(set)):]
 }
 
-// sampleKeys draws the keys of an attempt and returns the first.
+// sampleKeys picks distinct keys for slot i's attempt, sorts them by name, and returns the first.
 func (c *conn) sampleKeys(i uint16) uint32 {
 	w, set := c.w, c.setOf(i)
 	if set == nil {
@@ -43,7 +45,7 @@ func (c *conn) sampleKeys(i uint16) uint32 {
 		}
 	}
 	slices.SortFunc(set, func(a, b uint32) int {
-		for a>>6 != b>>6 { // to the first digit that differs
+		for a>>6 != b>>6 { // find the first base-64 digit that differs
 			a, b = a>>6, b>>6
 		}
 		return cmp.Compare(alphabet[a&63], alphabet[b&63])
@@ -61,7 +63,8 @@ func (c *conn) keyText(i uint16) []byte {
 	return w.keyText
 }
 
-// parse takes a reply of either protocol from the front of b, in the terms of protocol 1.
+// parse parses the reply at the front of b. It translates a reply of protocol 3 to protocol 1, and fills in
+// key and token from the slot that the request ID names.
 func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 	if !c.w.cfg.V3 {
 		return c.w.names.parse(b, r)
@@ -93,7 +96,8 @@ func (c *conn) parse(b []byte, r *reply) (n int, err error) {
 	return n, nil
 }
 
-// login does the handshake and, if asked to, makes sure that the node executes requests.
+// login performs the handshake. With mustBeLeader, it also checks that the node executes requests, by
+// releasing a token that holds nothing.
 func (r *run) login(conn net.Conn, mustBeLeader bool) error {
 	if !r.cfg.V3 {
 		if err := auth.Login(conn, r.cfg.Secret); err != nil || !mustBeLeader {
@@ -107,7 +111,7 @@ func (r *run) login(conn net.Conn, mustBeLeader bool) error {
 	if _, err := conn.Write(codec.AppendV3Release(nil, 1, 1<<64-1, []byte("ticketing/bench"))); err != nil {
 		return err
 	}
-	var notHeld [1 + 2 + 8]byte // a follower sends more
+	var notHeld [1 + 2 + 8]byte // op, length, ID; a follower's reply is longer
 	_, err := io.ReadFull(conn, notHeld[:])
 	if err == nil && codec.Op(notHeld[0]) != codec.OpNotHeld {
 		err = fmt.Errorf("it is not the leader (%q)", notHeld[0])

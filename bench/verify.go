@@ -6,33 +6,34 @@ import (
 	"time"
 )
 
-// verifier judges grants and releases. All instants are this process's, ns since
-// the run began, taken so that no server can be wronged: a request counts as
-// sent before it is written, a reply as received after it was read. Hence
+// verifier checks the server's replies for mutual exclusion, increasing tokens, FIFO order and timing. It is
+// shared by all workers.
 //
-//   - whatever was sent after a reply was received, the server did after it sent
-//     that reply;
-//   - a lease began after its acquire was sent, and after the holding before it
-//     on the same key ended.
+// It must never blame a correct server, and it has only this process's clock (ns since the run began). So it
+// timestamps a request before writing it, and a reply after reading it. Hence:
 //
-// Where a lease may have ended by then, nothing is said.
+//   - if a request was sent after a reply was received, the server executed it after sending that reply;
+//   - a lease began after its acquire was sent, and after the previous hold of the key was released or
+//     expired.
+//
+// If a lease may have expired by the time in question, the verifier reports nothing.
 type verifier struct {
 	names      *keyNames
-	minLease   int64 // ns; less what two clocks may differ by
-	minWait    int64 // the same
-	maxLease   int64 // the lease, and what clocks may differ by, and what §3.6 allows
+	minLease   int64 // the lease in ns, minus the allowed clock drift
+	minWait    int64 // the wait in ns, minus the allowed clock drift
+	maxLease   int64 // the lease in ns, plus clock drift and expiryTolerance
 	keys       []keyState
-	locks      *keyLocks // nil: there is one thread
+	locks      *keyLocks // nil if there is only one worker
 	violations *violations
-	sets       bool // attempts keep their order only on their first key, which checkOrder checks
+	sets       bool // the run uses key sets, which are FIFO only on their first key; checkOrder covers that
 
 	recent recentTokens
 }
 
-// clockDrift is how much faster the server's clock may run: 1/clockDrift.
+// clockDrift bounds the difference between the server's clock rate and ours to one part in clockDrift.
 const clockDrift = 1000
 
-// expiryTolerance is how late the end of a lease may show (§3.6).
+// expiryTolerance is how late the server may expire a lease (§3.6).
 const expiryTolerance = int64(10 * time.Millisecond)
 
 func newVerifier(names *keyNames, keys int, wait, lease time.Duration, threads, attempts int, found *violations) *verifier {
@@ -51,29 +52,26 @@ func newVerifier(names *keyNames, keys int, wait, lease time.Duration, threads, 
 	return v
 }
 
-// keyState is the last grant of a key: the one with the greatest token. There are
-// two to a cache line.
+// keyState describes the grant of a key with the greatest token so far. Two fit in a cache line.
 type keyState struct {
 	token    uint64 // 0: never granted
 	owner    uint64
 	received int64
-	span     int64 // of the holding: as heldSince or releasedAt has it
+	span     int64 // the state of the hold, encoded by heldSince or releasedAt
 }
 
-// A holding that goes on has the instant at which its lease began at the
-// earliest; one whose release was about to be sent, the instant at which it ended
-// at the earliest, negative.
+// heldSince and releasedAt encode keyState.span. While the key is held, span is a lower bound on the start of
+// the lease. Once the release is being sent, span is negative: minus a lower bound on the end of the hold.
 func heldSince(leaseStart int64) int64 { return leaseStart }
 func releasedAt(at int64) int64        { return -at }
 
-// keyLocks are for the states of all keys together, as many as are not in each
-// other's way.
+// keyLocks are striped locks for the key states, padded to one cache line each.
 type keyLocks [256]struct {
 	sync.Mutex
 	_ [56]byte
 }
 
-// lockKey returns the state of a key, locked.
+// lockKey locks and returns the state of a key.
 func (v *verifier) lockKey(key uint32) *keyState {
 	if v.locks != nil {
 		v.locks[key%uint32(len(v.locks))].Lock()
@@ -87,17 +85,17 @@ func (v *verifier) unlockKey(key uint32) {
 	}
 }
 
-// grant is one A as it was received.
+// grant is a received grant of one key.
 type grant struct {
 	key          uint32
 	owner, token uint64
 	floor        uint64 // the greatest token that was received before the acquire was sent
 	sent         int64
 	received     int64
-	overtaken    bool // judge has reported that it is out of turn
+	overtaken    bool // checkGrant has reported it as out of FIFO order
 }
 
-// granted judges a grant and returns the instant its lease began at the earliest.
+// granted verifies a grant, and returns a lower bound on the start of its lease.
 func (v *verifier) granted(g *grant) (leaseStart int64) {
 	k := v.lockKey(g.key)
 	leaseStart = v.checkGrant(g, k)
@@ -105,6 +103,7 @@ func (v *verifier) granted(g *grant) (leaseStart int64) {
 	return leaseStart
 }
 
+// checkGrant compares g with k, the key's previous grant, and updates k. The caller has locked k.
 func (v *verifier) checkGrant(g *grant, k *keyState) (leaseStart int64) {
 	leaseStart = g.sent
 	if k.token == 0 {
@@ -116,12 +115,11 @@ func (v *verifier) checkGrant(g *grant, k *keyState) (leaseStart int64) {
 	}
 	switch {
 	case g.token < k.token && k.received >= g.sent+v.minLease:
-		// Its lease was over when the one with the greater token was granted;
-		// this reply was only read after that one's.
+		// g's lease may have expired before k was granted, and the replies were merely read out of order.
 		return leaseStart
-	case k.span < 0:
+	case k.span < 0: // the previous hold was released
 		leaseStart = max(leaseStart, -k.span)
-	case g.received < k.span+v.minLease:
+	case g.received < k.span+v.minLease: // the previous lease cannot have expired yet
 		v.reportTwoHolders(g, k)
 	default:
 		leaseStart = max(leaseStart, k.span+v.minLease)
@@ -142,8 +140,8 @@ func (v *verifier) checkGrant(g *grant, k *keyState) (leaseStart int64) {
 	return leaseStart
 }
 
-// releasing notes that the release of a grant is about to be sent. The holding
-// ends then, or at the end of its lease.
+// releasing records that the release of a grant is about to be sent. The hold lasts at least until now or
+// until its lease expires, whichever comes first.
 func (v *verifier) releasing(key uint32, token uint64, now int64) {
 	k := v.lockKey(key)
 	if k.token == token && k.span >= 0 {
@@ -152,18 +150,18 @@ func (v *verifier) releasing(key uint32, token uint64, now int64) {
 	v.unlockKey(key)
 }
 
-// releaseReply is the answer to a release.
+// releaseReply describes an answered release.
 type releaseReply struct {
 	key        uint32
 	conn       uint32
 	token      uint64
-	leaseStart int64 // of its lease, at the earliest
-	granted    int64 // received
+	leaseStart int64 // lower bound on the start of the lease
+	granted    int64 // when the grant was received
 	sent       int64
 	received   int64
 }
 
-// notHeld judges an N: the lease must have had the time to end.
+// notHeld verifies a "not held" reply, which is correct only if the lease may have expired.
 func (v *verifier) notHeld(e *releaseReply) {
 	if e.received >= e.leaseStart+v.minLease {
 		return
@@ -177,7 +175,7 @@ func (v *verifier) notHeld(e *releaseReply) {
 	})
 }
 
-// released judges an R: the lease must not have ended before the release was sent.
+// released verifies a "released" reply, which is wrong if the lease must have expired before the release was sent.
 func (v *verifier) released(e *releaseReply) {
 	if e.sent <= e.granted+v.maxLease {
 		return
@@ -191,7 +189,7 @@ func (v *verifier) released(e *releaseReply) {
 	})
 }
 
-// timedOut judges a T.
+// timedOut verifies that a timeout did not arrive early.
 func (v *verifier) timedOut(key, conn uint32, owner uint64, sent, received int64) {
 	if received-sent >= v.minWait {
 		return
@@ -245,7 +243,7 @@ func (v *verifier) reportRepeated(g *grant, other uint32, conn int) {
 	})
 }
 
-// reportOutOfOrder reports a grant to an attempt that one sent later was granted before.
+// reportOutOfOrder reports that g was granted after an attempt that its connection sent later.
 func (v *verifier) reportOutOfOrder(g *grant, later, laterToken uint64) {
 	name := v.names.name(g.key)
 	v.violations.add(Violation{
@@ -257,16 +255,14 @@ func (v *verifier) reportOutOfOrder(g *grant, later, laterToken uint64) {
 	})
 }
 
-// tokensPerAttempt is how many of the last tokens are remembered for each attempt
-// that may be under way: the older ones are below what was received before any
-// of these was sent.
+// tokensPerAttempt is the number of recent tokens remembered per attempt in flight. A repeat of an older token
+// is caught by the comparison with grant.floor.
 const tokensPerAttempt = 4
 
-// recentTokens remembers which of the last tokens were granted, of all threads:
-// two grants under way at once may have the same token on different keys.
+// recentTokens remembers the latest tokens of all workers, to detect one token granted for two different keys.
 type recentTokens struct {
 	mu    sync.Mutex
-	cells []recentToken // a power of two of them, by the token's low bits
+	cells []recentToken // indexed by the token's low bits; the length is a power of two
 }
 
 type recentToken struct {
@@ -274,7 +270,7 @@ type recentToken struct {
 	key, conn uint32
 }
 
-// checkRepeats judges the grants of one round.
+// checkRepeats checks the grants of one worker's round against the recent tokens.
 func (v *verifier) checkRepeats(round []grant) {
 	r := &v.recent
 	r.mu.Lock()
@@ -282,7 +278,7 @@ func (v *verifier) checkRepeats(round []grant) {
 	for i := range round {
 		g := &round[i]
 		cell := &r.cells[g.token&uint64(len(r.cells)-1)]
-		if cell.token == g.token && cell.key != g.key { // the same key is judged by granted
+		if cell.token == g.token && cell.key != g.key { // checkGrant detects a repeat on the same key
 			v.reportRepeated(g, cell.key, int(cell.conn))
 		}
 		*cell = recentToken{g.token, g.key, uint32(connOf(g.owner))}

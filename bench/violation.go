@@ -6,57 +6,55 @@ import (
 	"sync"
 )
 
-// Kind is what a server did that it must not do.
+// Kind classifies a protocol violation by the server.
 type Kind string
 
 const (
-	// TwoHolders: a key was granted while a grant that was neither given back nor
-	// could have expired was out (§3).
+	// TwoHolders: a key was granted while an earlier grant was not released and could not have expired (§3).
 	TwoHolders Kind = "two holders"
 	// TokenRepeated: two grants have the same token (§5).
 	TokenRepeated Kind = "token repeated"
 	// TokenNotRising: a grant's token is smaller than one issued before (§5).
 	TokenNotRising Kind = "token not rising"
-	// OutOfTurn: of two attempts that one connection queued for a key the later
-	// one was granted first (§3.3, §4.4).
+	// OutOfTurn: two attempts of one connection on one key were granted out of FIFO order (§3.3, §4.4).
 	OutOfTurn Kind = "out of turn"
-	// Unmatched: a reply to nothing that is asked (§1.3).
+	// Unmatched: a reply matches no request in flight (§1.3).
 	Unmatched Kind = "unmatched reply"
-	// Malformed: bytes that are no reply (§1).
+	// Malformed: the input cannot be parsed as a reply (§1).
 	Malformed Kind = "malformed reply"
-	// Lost: no reply, long after it was due, on a connection that is open.
+	// Lost: a reply is long overdue on an open connection.
 	Lost Kind = "lost reply"
-	// EarlyTimeout: T before the wait ran out (§3.6).
+	// EarlyTimeout: an acquire timed out before its wait had elapsed (§3.6).
 	EarlyTimeout Kind = "early timeout"
-	// WrongNotHeld: N for a token whose lease had not ended (§4.1, §3.6).
+	// WrongNotHeld: a release was answered "not held" although the lease had not expired (§4.1, §3.6).
 	WrongNotHeld Kind = "wrong not-held"
-	// WrongReleased: R for a token whose lease had long ended (§4.2).
+	// WrongReleased: a release succeeded although the lease must have expired (§4.2).
 	WrongReleased Kind = "wrong released"
 )
 
-// Kinds returns all there are.
+// Kinds returns every Kind.
 func Kinds() []Kind {
 	return []Kind{TwoHolders, TokenRepeated, TokenNotRising, OutOfTurn, Unmatched, Malformed, Lost, EarlyTimeout, WrongNotHeld, WrongReleased}
 }
 
-// Violation is one thing that a server did and must not do. The parts that Text
-// is made of stand beside it, as far as there are any.
+// Violation is one protocol violation by the server. Text describes it, and the other fields repeat the values
+// in Text in machine-readable form.
 type Violation struct {
 	Kind        Kind      `json:"kind"`
 	Text        string    `json:"text"`
 	Key         string    `json:"key,omitempty"`
-	Tokens      []uint64  `json:"tokens,omitempty"`      // the one in question first
-	Owners      []string  `json:"owners,omitempty"`      // in hexadecimal, as in Text
-	Connections []int     `json:"connections,omitempty"` // from 0
+	Tokens      []uint64  `json:"tokens,omitempty"`      // the offending token comes first
+	Owners      []string  `json:"owners,omitempty"`      // hexadecimal, as in Text
+	Connections []int     `json:"connections,omitempty"` // connection IDs, counted from 0
 	Times       []float64 `json:"times,omitempty"`       // seconds since the run began
 }
 
 func (v Violation) String() string { return string(v.Kind) + ": " + v.Text }
 
-// Of each kind the first keptViolations are kept; all are counted.
+// keptViolations is the number of violations of each kind that are stored. All are counted.
 const keptViolations = 20
 
-// violations gathers what all threads find.
+// violations collects the violations that the workers detect. It is safe for concurrent use.
 type violations struct {
 	mu    sync.Mutex
 	kept  []Violation
@@ -84,7 +82,7 @@ func (v *violations) total() (n int64) {
 	return n
 }
 
-// How texts name instants (ns since the run began), attempts and lengths of time.
+// seconds converts a timestamp in ns since the run began.
 func seconds(at int64) float64 { return float64(at) / 1e9 }
 
 func instant(at int64) string { return fmt.Sprintf("%.6f s", seconds(at)) }

@@ -11,12 +11,12 @@ import (
 	"ticketing.example/internal/queue"
 )
 
-// phase is where the run of a thread is.
+// phase is the stage of a worker's run.
 //
-//	warming ──the warm-up is over──▶ measuring ──Duration, Ops, or told to stop──▶ draining ──▶ done
+//	warming ──warm-up over──▶ measuring ──Duration, Ops, or cancelled──▶ draining ──▶ done
 //
-// In the drain no attempt begins and held grants are released. It ends when
-// nothing is under way, or when what still is has been patiently waited for.
+// While draining, no attempt starts and held grants are released. The drain is over when no request is in
+// flight, or when all that remain are overdue.
 type phase uint8
 
 const (
@@ -25,7 +25,9 @@ const (
 	draining
 )
 
-// worker is one thread of the generator with its share of the connections.
+// worker is one thread of the load generator, with its own connections. Each connection has Config.Pipeline
+// slots, and each slot runs one attempt (acquire, hold, release) at a time. In closed-loop mode (rate 0) a
+// slot starts its next attempt at once; in open-loop mode attempts follow sched. Times are ns on run.clock.
 type worker struct {
 	run     *run
 	cfg     *Config
@@ -43,34 +45,34 @@ type worker struct {
 
 	phase            phase
 	now              int64
-	start            int64 // of measuring
-	stop             int64 // of measuring; 0: not yet known
-	drainDeadline    int64 // when the drain ends whatever is open
-	nextOverdueCheck int64 // when the drain asks next whether all that is open is overdue
-	opsLeft          int64 // attempts that may still begin as measured ones; only with Config.Ops
-	inFlight         int   // attempts under way
-	measuredInFlight int64 // of these, measured
-	openConns        int   // connections
-	tokenFloor       uint64
+	start            int64 // when measuring starts
+	stop             int64 // when measuring stops; 0 if not yet known
+	drainDeadline    int64
+	nextOverdueCheck int64 // earliest time for the next scan in allOverdue
+	opsLeft          int64 // measured attempts that may still start; only with Config.Ops
+	inFlight         int   // attempts in flight
+	measuredInFlight int64
+	openConns        int
+	tokenFloor       uint64 // greatest token that this worker knows to have been received
 	sched            schedule
-	idleSlots        queue.Queue[idleSlot] // idle slots of the open loop
-	holds            queue.Queue[heldGrant]
+	idleSlots        queue.Queue[idleSlot]  // open-loop mode only
+	holds            queue.Queue[heldGrant] // grants that wait for their release, earliest first
 
-	grants       []grant // of this round
+	grants       []grant // grants received in this round
 	keyText      []byte
-	replies      []reply // of one connection, that are looked at together
-	prefetchSink int64   // of no meaning: what was read ahead
+	replies      []reply // buffer for one batch of replies
+	prefetchSink int64   // result of prefetchKeyStates; never read
 
 	tally         *tally
-	nextTick      int64
-	indeterminate int64         // requests whose connection ended before their answer
-	unanswered    int64         // requests that the run's end left without an answer, and that are not lost
-	unsent        int64         // attempts of the open loop that were due and did not begin
-	cpuStart, cpu time.Duration // of this thread, while measuring
-	processCPU    time.Duration // of the whole process, in that time
+	nextTick      int64         // when the current interval ends
+	indeterminate int64         // requests whose connection closed before their reply
+	unanswered    int64         // requests in flight at the end of the run that were not overdue
+	unsent        int64         // scheduled attempts that never started
+	cpuStart, cpu time.Duration // CPU time of this thread while measuring
+	processCPU    time.Duration // CPU time of the whole process while measuring
 }
 
-// free is an idle slot, held a grant that is held.
+// An idleSlot waits for its next scheduled attempt, and a heldGrant for its release.
 type (
 	idleSlot struct {
 		conn *conn
@@ -84,14 +86,14 @@ type (
 	}
 )
 
-// pollInterval is how long a thread sleeps at most: it looks for the end of the run.
+// pollInterval is the longest that a worker sleeps before it checks whether the run is over.
 const pollInterval = 50 * time.Millisecond
 
 func (w *worker) clock() int64 { return w.run.clock() }
 
 // work drives the connections until the run is over.
 func (w *worker) work() {
-	runtime.LockOSThread() // so that its CPU time can be told
+	runtime.LockOSThread() // so that the thread's CPU time is this worker's
 	defer runtime.UnlockOSThread()
 	w.now = w.clock()
 	w.advance()
@@ -114,9 +116,9 @@ func (w *worker) work() {
 	w.finish()
 }
 
-// startSlots starts every slot: at once in the closed loop.
+// startSlots starts an attempt in every slot, or in open-loop mode marks every slot as idle.
 func (w *worker) startSlots() {
-	for i := range w.cfg.Pipeline { // a slot of each connection, then the next of each
+	for i := range w.cfg.Pipeline { // interleave the connections
 		for _, c := range w.conns {
 			if w.rate > 0 {
 				w.idleSlots.Push(idleSlot{c, uint16(i)})
@@ -127,8 +129,7 @@ func (w *worker) startSlots() {
 	}
 }
 
-// flush ends a round: what was granted in it is compared with what other threads
-// were granted, and what follows from it is written.
+// flush completes a round: it checks the round's tokens for repeats, and writes the queued requests.
 func (w *worker) flush() {
 	if len(w.grants) > 0 {
 		w.verify.checkRepeats(w.grants)
@@ -155,8 +156,8 @@ func (w *worker) advance() bool {
 	return w.phase != draining || w.inFlight > 0 && w.now < w.drainDeadline && !w.allOverdue()
 }
 
-// opsDone reports whether all attempts of a run by Ops are answered, or nothing
-// is left that could be.
+// opsDone reports whether a run limited by Config.Ops is over: all its attempts are answered, or the remaining
+// ones are overdue and no other can start.
 func (w *worker) opsDone() bool {
 	switch {
 	case w.cfg.Ops == 0:
@@ -168,7 +169,7 @@ func (w *worker) opsDone() bool {
 	return w.inFlight > 0 && !mayBegin && w.allOverdue()
 }
 
-// beginDrain ends the measuring.
+// beginDrain stops measuring and releases the held grants.
 func (w *worker) beginDrain() {
 	if w.phase == measuring {
 		w.cpu = threadCPU() - w.cpuStart
@@ -192,7 +193,7 @@ func (w *worker) beginDrain() {
 	}
 }
 
-// mayBegin reports whether an attempt may begin now, and takes a measured one off the quota.
+// mayBegin reports whether an attempt may start now. If so, it deducts a measured attempt from opsLeft.
 func (w *worker) mayBegin(due int64) bool {
 	if w.phase == draining || w.run.stopping.Load() {
 		return false
@@ -207,12 +208,12 @@ func (w *worker) mayBegin(due int64) bool {
 	return true
 }
 
-// isMeasured reports whether an attempt that begins now is a measured one. due is 0 in the closed loop.
+// isMeasured reports whether an attempt that starts now counts toward the result. due is 0 in closed-loop mode.
 func (w *worker) isMeasured(due int64) bool {
 	return w.phase == measuring && (due == 0 || due >= w.start)
 }
 
-// countIfMeasured is measures, and adds a measured attempt to pending.
+// countIfMeasured is isMeasured, and also adds a measured attempt to measuredInFlight.
 func (w *worker) countIfMeasured(due int64) bool {
 	if !w.isMeasured(due) {
 		return false
@@ -221,7 +222,7 @@ func (w *worker) countIfMeasured(due int64) bool {
 	return true
 }
 
-// beginDue begins what is due in the open loop, as long as there are idle slots.
+// beginDue starts the scheduled attempts that are due, as long as there are idle slots.
 func (w *worker) beginDue() {
 	if w.rate == 0 {
 		return
@@ -241,7 +242,7 @@ func (w *worker) beginDue() {
 	}
 }
 
-// releaseDue gives back what was held long enough.
+// releaseDue releases the grants whose hold time is over.
 func (w *worker) releaseDue() {
 	for w.holds.Len() > 0 && w.holds.At(0).releaseAt <= w.now {
 		h := w.holds.Pop()
@@ -258,8 +259,8 @@ func (w *worker) releaseHeld(h heldGrant) {
 	h.conn.release(h.slot, w.releaseDueAt(min(h.releaseAt, w.now)), w.keyText)
 }
 
-// releaseDueAt is what the latency of a release counts from: in the open loop the
-// instant from which it should have been sent.
+// releaseDueAt returns the start of a release's latency: in open-loop mode at, when it should have been sent,
+// and otherwise 0, which means when it is sent.
 func (w *worker) releaseDueAt(at int64) int64 {
 	if w.rate > 0 {
 		return at
@@ -267,8 +268,8 @@ func (w *worker) releaseDueAt(at int64) int64 {
 	return 0
 }
 
-// waitTimeout is how long to wait for replies, in ms; what must be more exact than
-// that sets the timer.
+// waitTimeout returns how long to wait for replies, in ms. It also sets the engine's alarm for the next
+// release or scheduled attempt, which need finer resolution.
 func (w *worker) waitTimeout() int {
 	exact := int64(0)
 	if w.holds.Len() > 0 {

@@ -7,11 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Owner is what a connection is for.
+// Owner is the protocol handler of a connection.
 type Owner interface {
-	// Receive handles the whole frames at the front of b and returns their length.
-	// It is called again with the rest and what arrives behind it. b is only valid
-	// during the call.
+	// Receive handles the complete frames at the front of b and returns the bytes consumed. The next call gets
+	// the rest, followed by new input. b is valid only during the call.
 	Receive(b []byte) (used int)
 	// Sending is called before Out is written.
 	Sending()
@@ -30,18 +29,17 @@ type Conn struct {
 	engine  *Engine
 	owner   Owner
 	fd      int
-	index   int32 // in engine.conns
+	index   int32 // position in engine.conns
 	in      []byte
-	inLen   int // bytes at the front of in
-	written int // bytes of Out
+	inLen   int // bytes of in that hold unconsumed input
+	written int // bytes of Out that were written
 	queued  bool
-	blocked bool // the socket took less than all of Out: epoll looks for room
+	blocked bool // the socket's send buffer is full, so epoll also waits for EPOLLOUT
 	closed  bool
 }
 
-// Add makes c a connection of the engine, which owns the descriptor from then on,
-// also after an error. room is the size of the buffer for replies: one batch, and at
-// least one frame.
+// Add makes c a connection of the engine, which owns fd from then on, even after an error. room is the size of
+// the read buffer. It bounds a batch of replies, and must hold at least one frame.
 func (e *Engine) Add(c *Conn, fd, room int, owner Owner) error {
 	c.engine, c.owner, c.fd, c.index, c.in = e, owner, fd, int32(len(e.conns)), make([]byte, room)
 	e.conns = append(e.conns, c)
@@ -51,7 +49,7 @@ func (e *Engine) Add(c *Conn, fd, room int, owner Owner) error {
 	return nil
 }
 
-// Queue has the next Flush write Out.
+// Queue schedules Out to be written by the next Engine.Flush.
 func (c *Conn) Queue() {
 	if !c.queued && !c.closed {
 		c.queued = true
@@ -62,14 +60,14 @@ func (c *Conn) Queue() {
 // Written reports whether the socket took all of Out.
 func (c *Conn) Written() bool { return c.written == len(c.Out) }
 
-// Closed reports whether the connection has ended.
+// Closed reports whether the connection is closed.
 func (c *Conn) Closed() bool { return c.closed }
 
 // Close closes the connection. Its owner is not called any more.
 func (c *Conn) Close() {
 	if !c.closed {
 		c.closed = true
-		unix.Close(c.fd) // which takes it out of the epoll
+		unix.Close(c.fd) // this also removes it from the epoll set
 	}
 }
 
@@ -78,7 +76,7 @@ func (c *Conn) fail(err error) {
 	c.owner.Ended(err)
 }
 
-// receive reads once and hands over what is there.
+// receive reads once and passes the buffered input to the owner.
 func (c *Conn) receive() {
 	n, err := read(c.fd, c.in[c.inLen:])
 	switch {
@@ -123,7 +121,7 @@ func (c *Conn) Flush() {
 	c.setBlocked(false)
 }
 
-// setBlocked has epoll look for room in the socket as well, or not.
+// setBlocked turns polling for EPOLLOUT on or off.
 func (c *Conn) setBlocked(on bool) {
 	if c.blocked == on {
 		return

@@ -1,10 +1,9 @@
-// Package engine moves the bytes of a load generator: one thread with one epoll
-// drives many pipelined connections. It reads what has arrived, hands it to the
-// owner of the connection as one batch, and writes what the owner appended.
+// Package engine is the I/O loop of a load generator: one thread drives many pipelined connections with one
+// epoll instance. It passes each connection's input to its Owner as one batch, and writes what the Owner
+// appended.
 //
-// It knows no protocol, chooses no keys and judges no reply: its callers do.
-// These are package bench, which verifies every reply, and perf/compare, which
-// speaks several protocols.
+// The engine knows no protocol. Its callers are package bench, which verifies every reply, and perf/compare,
+// which speaks several protocols.
 //
 // An Engine and its connections belong to one goroutine.
 package engine
@@ -16,18 +15,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Engine is one epoll with its connections and a timer.
+// Engine is an epoll instance with its connections and a timer. The caller repeats Wait, Read and Flush.
 type Engine struct {
 	epoll, timer  int
 	events        []unix.EpollEvent
 	ready         int     // events that Wait found and Read has not handled
-	conns         []*Conn // by the number that their events have
-	queued        []*Conn // Flush writes them
-	alarm         int64   // what the timer is set to; 0: not set
-	blockingWaits int     // rounds until the next glance
+	conns         []*Conn // an epoll event carries an index into conns in its Fd field
+	queued        []*Conn // connections that the next Flush writes
+	alarm         int64   // the timer's deadline; 0 if not set
+	blockingWaits int     // calls of Wait until it tries pollNow again
 }
 
-// timerEvent is the number of the timer's events.
+// timerEvent takes the place of a connection's index in the timer's events.
 const timerEvent = -1
 
 // New makes an engine without connections.
@@ -59,12 +58,11 @@ func (e *Engine) Close() {
 	}
 }
 
-// blockingWaitsAfterMiss is the number of rounds without a glance after one that found
-// nothing.
+// blockingWaitsAfterMiss is the number of blocking waits that follow a pollNow that found nothing.
 const blockingWaitsAfterMiss = 16
 
-// Wait waits until a connection is ready or the alarm goes off, at most so many
-// ms. A busy engine finds connections at a glance, without blocking.
+// Wait waits until a connection is ready, the alarm fires, or the given milliseconds have passed. It first
+// tries a non-blocking poll, which bypasses Go's scheduler and usually succeeds under load.
 func (e *Engine) Wait(milliseconds int) error {
 	if e.blockingWaits == 0 {
 		if e.ready = pollNow(e.epoll, e.events); e.ready > 0 {
@@ -110,8 +108,8 @@ func (e *Engine) Flush() {
 	e.queued = e.queued[:0]
 }
 
-// Alarm ends a Wait at the instant at, which is after from now. Both are ns of
-// the caller's clock. There is one alarm; a new one replaces it.
+// Alarm makes Wait return at the time at. Both at and now are in ns of the caller's clock. A new alarm
+// replaces the previous one.
 func (e *Engine) Alarm(at int64, now func() int64) error {
 	if at == e.alarm {
 		return nil

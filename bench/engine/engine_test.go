@@ -59,7 +59,7 @@ func connect(t *testing.T) (*Engine, *Conn, *listener, net.Conn) {
 	return e, c, l, far
 }
 
-// runUntil lets the engine work until done is true.
+// runUntil runs the engine until done returns true.
 func runUntil(t *testing.T, e *Engine, done func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !done(); {

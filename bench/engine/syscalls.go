@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reads and writes here never block, so they are not announced to Go's scheduler:
-// it would take the processor away from a thread that the kernel keeps a little
-// longer, and give it to another, at each of them.
+// Reads and writes here never block, so they are raw system calls. Otherwise Go's scheduler would hand the
+// goroutine's P to another thread whenever a call takes slightly longer.
 
 func read(fd int, b []byte) (int, error)  { return rawIO(unix.SYS_READ, fd, b) }
 func write(fd int, b []byte) (int, error) { return rawIO(unix.SYS_WRITE, fd, b) }
@@ -24,8 +23,7 @@ func rawIO(call uintptr, fd int, b []byte) (int, error) {
 	return int(n), nil
 }
 
-// pollNow returns the number of events that are ready now. The six arguments are
-// epoll_pwait's.
+// pollNow calls epoll_pwait with a timeout of 0, and returns the number of ready events.
 func pollNow(epoll int, events []unix.EpollEvent) int {
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(epoll), uintptr(unsafe.Pointer(unsafe.SliceData(events))), uintptr(len(events)), 0, 0, 0)
 	if errno != 0 {
@@ -34,9 +32,8 @@ func pollNow(epoll int, events []unix.EpollEvent) int {
 	return int(n)
 }
 
-// Detach takes the connection away from Go's runtime, which would poll it as well
-// and wake a thread of its own for every answer. It closes conn and returns a
-// descriptor of the same connection that does not block.
+// Detach closes conn and returns a non-blocking duplicate of its descriptor. Otherwise Go's runtime would poll
+// the socket too, and wake one of its threads for every reply.
 func Detach(conn *net.TCPConn) (fd int, err error) {
 	defer conn.Close()
 	control, err := conn.SyscallConn()

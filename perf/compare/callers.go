@@ -10,10 +10,13 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
+// This file generates load through client libraries. A pair is one acquire and its release, and a load runs
+// one trial, a short measurement (see trials.go).
+
 // pairFunc acquires a key, calls granted, and releases the key.
 type pairFunc func(key string, granted func()) error
 
-// runConcurrently runs callers until each has returned false or an error.
+// runConcurrently starts one goroutine per caller, which repeats call until it returns false or an error.
 func runConcurrently(callers int, call func(caller int) (again bool, err error)) error {
 	var all sync.WaitGroup
 	errs := make([]error, callers)
@@ -28,8 +31,8 @@ func runConcurrently(callers int, call func(caller int) (again bool, err error))
 	return cmp.Or(errs...)
 }
 
-// callers returns a load of goroutines that share some keys. Each repeats the pair that newPair
-// has given it. The turn has the CPU of server, unless that is nil.
+// callers returns a load of count goroutines on the given number of keys. Each goroutine gets its own pairFunc
+// from newPair, and calls it in a loop. Trials include the CPU time of server, unless it is nil.
 func callers(server *process, count, keys int, newPair func() (pairFunc, error)) (load, error) {
 	all := make([]caller, count)
 	for i := range all {
@@ -70,7 +73,7 @@ func callers(server *process, count, keys int, newPair func() (pairFunc, error))
 	}, nil
 }
 
-// progress is what the callers of a turn share.
+// progress is the state that the callers of one trial share.
 type progress struct {
 	recording, over atomic.Bool
 	pairs           atomic.Int64
@@ -82,7 +85,8 @@ type caller struct {
 	latency *histogram
 }
 
-// run also records the acquire that is granted after the turn is over: an unfair lock starves some callers until then.
+// run repeats the pair until the trial is over. It also records an acquire that is granted only afterwards,
+// because an unfair lock starves some callers until then.
 func (c *caller) run(p *progress) error {
 	c.latency = newHistogram()
 	var sentAt int64

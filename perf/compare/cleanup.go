@@ -8,14 +8,15 @@ import (
 	"syscall"
 )
 
-// created is what a signal must not leave behind: servers and directories. Connections are not
-// among them, because a measurement still uses them then.
+// created lists the servers and directories to remove on a signal. Connections are not listed, because a
+// measurement is still using them at that point.
 var created struct {
-	sync.Mutex // held while one is created, and from a signal until the exit
+	sync.Mutex // held during each creation, and from a signal until the exit
 	removers   []func()
 }
 
-// create calls f, and has its result called once: when the rig closes, or after a signal.
+// create calls f, which creates a resource. The remove function that f returns is called once: when the rig
+// (the owner of one measurement's resources) closes, or after a signal.
 func (r *rig) create(f func() (remove func(), err error)) error {
 	created.Lock()
 	defer created.Unlock()
@@ -28,8 +29,8 @@ func (r *rig) create(f func() (remove func(), err error)) error {
 	return err
 }
 
-// cleanUpOnSignal has SIGINT and SIGTERM remove what was created, and exit. The result must
-// be called before any other exit. After a signal it blocks: the measurement has only lost its servers.
+// cleanUpOnSignal makes SIGINT and SIGTERM remove the created resources and exit. Call beforeExit before any
+// other exit. After a signal it blocks forever, so that the errors caused by the removal are not reported.
 func cleanUpOnSignal() (beforeExit func()) {
 	caught := make(chan os.Signal, 1)
 	signal.Notify(caught, syscall.SIGINT, syscall.SIGTERM)

@@ -2,7 +2,8 @@ package main
 
 import "fmt"
 
-// measureCluster loads three nodes that share the disk and the CPUs of this machine.
+// measureCluster measures a three-node cluster that shares this machine's disk and CPUs, with and without
+// pipelining. A pair is one acquire and its release, and a shape is connections × requests in flight on each.
 func measureCluster(o *options, out *figures) error {
 	for _, sh := range []shape{{64, 1}, pipelined} {
 		all, err := compete(o.longer(2), threeNodes(o.binary, sh.work()))

@@ -9,15 +9,16 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// conn is one connection of a generator.
+// conn is one pipelined connection of a generator (generator.go). Each of its slots runs one acquire and
+// release at a time. It implements engine.Owner.
 type conn struct {
 	engine.Conn
 	g     *generator
 	id    int
-	next  uint64 // number of the next attempt
+	next  uint64 // sequence number of the latest attempt
 	slots []slot
 
-	// For protocols that answer in order: a ring of the slots that were asked for.
+	// awaiting is a ring of the slots with a request in flight, for protocols that answer in request order.
 	awaiting   []uint16
 	head, tail uint32
 }
@@ -34,13 +35,13 @@ func newConn(g *generator, id int) *conn {
 	return c
 }
 
-// expect notes that the next answer will be for s.
+// expect records that s has sent the newest request.
 func (c *conn) expect(s *slot) {
 	c.awaiting[int(c.tail)&(len(c.awaiting)-1)] = s.index
 	c.tail++
 }
 
-// first is the slot that the next answer is for.
+// first returns the slot that the next reply is for, or nil.
 func (c *conn) first() *slot {
 	if c.head == c.tail {
 		return nil
@@ -48,6 +49,7 @@ func (c *conn) first() *slot {
 	return &c.slots[c.awaiting[int(c.head)&(len(c.awaiting)-1)]]
 }
 
+// acquire starts a new attempt in s. Its owner ID packs the connection ID, a sequence number and the slot index.
 func (c *conn) acquire(s *slot) {
 	c.next++
 	c.g.acquires++
@@ -57,7 +59,7 @@ func (c *conn) acquire(s *slot) {
 	c.Out = c.g.proto.appendAcquire(c.Out, c, s)
 }
 
-// granted is called by protocols: s holds its key.
+// granted is called by a protocol when s has acquired its key.
 func (c *conn) granted(s *slot) error {
 	g := c.g
 	if g.recording && s.sent >= g.since {
@@ -81,7 +83,7 @@ func (c *conn) granted(s *slot) error {
 	return nil
 }
 
-// handedOver judges a grant of a contended key.
+// handedOver checks mutual exclusion for the grant of a contended key, and counts the hand-over.
 func (g *generator) handedOver(c *conn, s *slot) error {
 	k, me := g.contendedIndex(c, s), int32(c.id*len(c.slots)+int(s.index))
 	if g.holder[k] >= 0 {
@@ -95,13 +97,13 @@ func (g *generator) handedOver(c *conn, s *slot) error {
 	return nil
 }
 
-// released is called by protocols: s gave its key back.
+// released is called by a protocol when s has released its key.
 func (c *conn) released(s *slot) {
 	c.g.pairs++
 	c.acquire(s)
 }
 
-// Receive handles the replies that are whole and writes what follows from them.
+// Receive handles the complete replies in b, and writes the requests that follow from them.
 func (c *conn) Receive(b []byte) int {
 	c.g.now = nanotime()
 	used, err := c.g.proto.parse(c, b)
@@ -114,8 +116,8 @@ func (c *conn) Receive(b []byte) int {
 	return used
 }
 
-// Sending notes that the releases in Out are about to be written: from then on
-// another slot may hold their keys.
+// Sending marks contended keys as free when their releases are about to be written: from then on another slot
+// may be granted them.
 func (c *conn) Sending() {
 	if c.g.contended == 0 || len(c.Out) == 0 {
 		return
@@ -129,15 +131,14 @@ func (c *conn) Sending() {
 	}
 }
 
-// Ended ends the measurement.
+// Ended fails the measurement.
 func (c *conn) Ended(err error) {
 	if c.g.broken == nil {
 		c.g.broken = fmt.Errorf("connection %d: %w", c.id, err)
 	}
 }
 
-// dial returns a connected socket that does not block. greet, if it is not nil,
-// speaks first.
+// dial returns a connected non-blocking socket. greet, unless nil, performs the handshake.
 func dial(addr string, greet func(net.Conn) error) (int, error) {
 	dialer := net.Dialer{Timeout: servertest.Patience, KeepAlive: -1}
 	raw, err := dialer.Dial("tcp4", addr)
@@ -157,7 +158,7 @@ func dial(addr string, greet func(net.Conn) error) (int, error) {
 	return engine.Detach(raw.(*net.TCPConn))
 }
 
-// prepare lets a protocol say what it has to say over a connection of its own.
+// prepare runs a protocol's one-time setup on a separate connection.
 func prepare(p preparer, g *generator) error {
 	conn, err := net.Dial("tcp", g.server.Client)
 	if err != nil {

@@ -15,13 +15,14 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// failoverCluster is a cluster of three nodes, and a client of the two followers.
+// failoverCluster is a three-node cluster under test. lock acquires a key through a client that is given only
+// the two followers' addresses.
 type failoverCluster struct {
 	leader *process
 	lock   func(ctx context.Context, key string) error
 }
 
-// measureFailover kills the leader of a new cluster in each turn, and waits for the next grant.
+// measureFailover repeatedly starts a cluster, kills its leader, and measures the time to the next grant.
 func measureFailover(o *options, out *figures) error {
 	type system struct {
 		title string
@@ -56,7 +57,8 @@ func measureFailover(o *options, out *figures) error {
 	return nil
 }
 
-// killLeader kills the leader once the cluster has been serving for a while, and returns the time to the next grant.
+// killLeader kills the leader after the cluster has served for the given time, and returns the time to the
+// next grant.
 func (v failoverCluster) killLeader(serving time.Duration) (time.Duration, error) {
 	if _, err := v.firstGrant("before"); err != nil {
 		return 0, err
@@ -68,7 +70,8 @@ func (v failoverCluster) killLeader(serving time.Duration) (time.Duration, error
 	return granted.Sub(killedAt), err
 }
 
-// firstGrant asks for another key every 10 ms, so that a request which a dead leader has swallowed costs no timeout.
+// firstGrant returns the time of the first grant. It requests a new key every 10 ms, so that a request lost
+// with the dead leader does not add its timeout to the result.
 func (v failoverCluster) firstGrant(prefix string) (time.Time, error) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()

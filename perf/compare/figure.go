@@ -6,10 +6,11 @@ import (
 	"strings"
 )
 
-// figure is one result. With a column it is a cell of its part's table; without, only the tool prints it.
+// figure is one measured result, optionally with a target. A figure with a Column is a cell in a table of
+// performance.md. One without is only printed.
 type figure struct {
 	Row    string
-	Column string // names the unit
+	Column string // includes the unit
 	spread
 
 	target float64
@@ -34,7 +35,7 @@ func (f *figure) String() string {
 	return fmt.Sprintf("%s; target %s %s: %s", text, f.sign, threeDigits(f.target), outcome)
 }
 
-// figures are the results of one part.
+// figures are the results of one part of the benchmark (see parts).
 type figures []*figure
 
 // cell adds a figure to the table.
@@ -44,10 +45,10 @@ func (all *figures) cell(row, column string, value spread) *figure {
 	return f
 }
 
-// note adds a figure for developers, which the page leaves out.
+// note adds a figure that is printed for developers, but not published.
 func (all *figures) note(what string, value spread) *figure { return all.cell(what, "", value) }
 
-// table has the medians of the cells in Markdown, with rows and columns in order of appearance.
+// table returns a Markdown table of the cells' medians, with rows and columns in order of appearance.
 func (all figures) table() string {
 	var rows, columns []string
 	medians := map[[2]string]string{}
@@ -77,7 +78,7 @@ func (all figures) table() string {
 	return text
 }
 
-// threeDigits rounds to about three significant digits.
+// threeDigits formats v with about three significant digits.
 func threeDigits(v float64) string {
 	switch {
 	case v < 10:

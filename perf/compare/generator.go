@@ -12,29 +12,30 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// task is what slots do.
+// task is what each slot of a generator does.
 type task uint8
 
 const (
-	pairing task = iota // acquire, release, again
-	filling             // acquire a new key each time and keep it, until enough are held
-	parking             // acquire once and keep: all but the holders wait
+	pairing task = iota // acquire and release, repeatedly
+	filling             // acquire new keys without releasing, until enough are held
+	parking             // acquire once and never release, so all slots but the holders wait
 )
 
-// workload is what a generator is told.
+// workload configures a generator.
 type workload struct {
-	connections, depth int
+	connections, depth int // depth is the number of slots (requests in flight) per connection
 	task               task
 	wait, lease        uint8 // seconds
-	contended          int   // all slots want so many keys; 0: no two want the same
-	fill               int   // filling: how many keys
-	halfLoad           bool  // pause so that the server uses half of a core
+	contended          int   // number of keys that all slots compete for; 0 means no contention
+	fill               int   // filling, parking: number of keys to hold
+	halfLoad           bool  // throttle so that the server uses half a CPU
 }
 
-// keyPoolSize is how many keys there are to draw from, at least one for each slot.
+// keyPoolSize is the number of pregenerated keys. It is exceeded if necessary to give each slot one.
 const keyPoolSize = 131072
 
-// generator is one epoll with all connections to one server.
+// generator is a single-threaded load generator that speaks one server's wire protocol. It drives pipelined
+// connections with epoll, and each slot of a connection runs one attempt after another.
 type generator struct {
 	workload
 	proto   protocol
@@ -42,27 +43,27 @@ type generator struct {
 	engine  *engine.Engine
 	conns   []*conn
 	random  rand.PCG
-	keyPool []key // of the slots in turns; empty: keys are made anew
-	keySeed uint64
+	keyPool []key  // split evenly among the slots; if empty, each attempt makes a new key
+	keySeed uint64 // random seed of the contended keys
 
 	now       int64 // ns, read once after each read
-	since     int64 // of this turn: what was sent before waited while the generator did not read
+	since     int64 // start of this trial; requests sent earlier have no meaningful latency
 	recording bool
 	begun     bool
-	broken    error // a connection ended or got a wrong reply
-	pairs     int64
-	acquires  int        // acquires
-	filled    int        // grants that are kept
-	latency   *histogram // of this turn
+	broken    error      // a connection closed or got a wrong reply
+	pairs     int64      // completed acquire-release pairs
+	acquires  int        // acquires sent
+	filled    int        // grants that are never released
+	latency   *histogram // acquire latency in this trial
 
 	// With contended keys:
-	holder    []int32 // slot of all, for each key; -1: none
-	last      []int32 // the one before
-	grants    []int64 // by connection
-	handOvers int64   // grants to another slot than the last holder
+	holder    []int32 // the slot that holds each key, numbered across connections; -1 if none
+	last      []int32 // the most recent holder of each key
+	grants    []int64 // number of grants per connection
+	handOvers int64   // grants to a slot other than the previous holder
 }
 
-// generate returns a load on a running subject.
+// generate returns a load that runs w against p, a running server of the subject s.
 func (r *rig) generate(p *process, s subject, w workload) (load, error) {
 	g, err := newGenerator(p, s.proto(), w)
 	if err != nil {
@@ -72,7 +73,7 @@ func (r *rig) generate(p *process, s subject, w workload) (load, error) {
 	return g.run, nil
 }
 
-// fill acquires so many keys. They stay held after the connections have closed.
+// fill acquires the given number of keys. They stay held after the connections have closed.
 func fill(p *process, s subject, keys int, lease uint8) error {
 	g, err := newGenerator(p, s.proto(), workload{connections: 16, depth: 64, task: filling, lease: lease, fill: keys})
 	if err != nil {
@@ -82,7 +83,7 @@ func fill(p *process, s subject, keys int, lease uint8) error {
 	return g.acquireAll()
 }
 
-// newGenerator dials. prepare is done first.
+// newGenerator runs the protocol's setup, if any, and opens the connections.
 func newGenerator(p *process, proto protocol, w workload) (*generator, error) {
 	g := &generator{workload: w, proto: proto, server: p, keySeed: rand.Uint64()}
 	g.random.Seed(rand.Uint64(), rand.Uint64())
@@ -141,7 +142,7 @@ func (g *generator) chooseKey(c *conn, s *slot) {
 	}
 }
 
-// contendedIndex is the contended key that a slot wants, always the same.
+// contendedIndex returns which contended key a slot requests. It never changes.
 func (g *generator) contendedIndex(c *conn, s *slot) int {
 	return (c.id*len(c.slots) + int(s.index)) % g.contended
 }
@@ -152,7 +153,8 @@ var epoch = time.Now()
 
 func nanotime() int64 { return int64(time.Since(epoch)) }
 
-// run is a load.
+// run performs one trial, and so implements load. Totals are measured by negating their start value and later
+// adding their end value.
 func (g *generator) run(warmup, d time.Duration) (*trial, error) {
 	g.now = nanotime()
 	g.since, g.recording, g.latency = g.now, false, newHistogram()
@@ -165,8 +167,8 @@ func (g *generator) run(warmup, d time.Duration) (*trial, error) {
 			t = &trial{wall: time.Duration(-g.now), cpu: -g.server.CPU(), pairs: -g.completed()}
 			g.recording, end = true, g.now+int64(d)
 		}
-		// On a busy machine a turn may be too short for the server to get a processor. One
-		// that answers what was asked before the turn has measured no acquire yet.
+		// On a busy machine the server may get no CPU during a trial, or only answer earlier requests.
+		// Continue until the trial has progress, CPU time and a latency sample.
 		if g.recording && g.now >= end && g.completed()+t.pairs > 0 && t.cpu+g.server.CPU() > 0 && g.latency.TotalCount() > 0 {
 			break
 		}
@@ -188,7 +190,7 @@ func (g *generator) run(warmup, d time.Duration) (*trial, error) {
 	return t, nil
 }
 
-// completed counts what a turn is measured by.
+// completed returns the work done so far: hand-overs if keys are contended, otherwise pairs.
 func (g *generator) completed() int64 {
 	if g.contended > 0 {
 		return g.handOvers
@@ -213,7 +215,7 @@ func (g *generator) begin() {
 	}
 }
 
-// poll waits for replies, at most so many milliseconds, and answers them.
+// poll waits up to timeoutMillis for replies, handles them, and sends the next requests.
 func (g *generator) poll(timeoutMillis int) error {
 	if err := g.engine.Wait(min(max(timeoutMillis, 1), 50)); err != nil {
 		return err
@@ -224,7 +226,7 @@ func (g *generator) poll(timeoutMillis int) error {
 	return g.broken
 }
 
-// acquireAll takes and keeps the keys of a filling or parking workload: g.fill of them.
+// acquireAll runs a filling or parking workload until g.fill keys are held.
 func (g *generator) acquireAll() error {
 	g.now = nanotime()
 	g.begin()

@@ -2,7 +2,8 @@ package main
 
 import "ticketing.example/internal/test/servertest"
 
-// measureHistory compares a server that records history with one that does not.
+// measureHistory measures the CPU and heap overhead of the server's lock history, relative to HISTORY=false.
+// It measures CPU per pair (an uncontended acquire and release) and per hand-over of a contended key.
 func measureHistory(o *options, out *figures) error {
 	contended := pipelined.work()
 	contended.wait, contended.contended = 255, 16
@@ -27,7 +28,8 @@ func measureHistory(o *options, out *figures) error {
 	})
 }
 
-// heapAfterExpiries fills the history three times with the longest keys and names, all different.
+// heapAfterExpiries returns the server's heap size after enough leases have expired to fill the history three
+// times. Keys and holder names are all distinct and of maximum length.
 func heapAfterExpiries(r *rig, setting string) (int, error) {
 	p, addr, err := r.startGateway(setting)
 	if err != nil {

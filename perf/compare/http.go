@@ -13,13 +13,16 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// httpConn is one keep-alive connection. It takes less CPU from the server than an http.Client.
+// This file benchmarks the server's HTTP API. A pair is one acquire and its release; trials.go defines rig,
+// load and contestant.
+
+// httpConn is one keep-alive connection. It is cheaper than an http.Client, which leaves more CPU to the server.
 type httpConn struct {
 	net.Conn
 	in *bufio.Reader
 }
 
-// httpReply has what a release needs.
+// httpReply is the part of an acquire's response that the release needs.
 type httpReply struct{ Token string }
 
 func (r *rig) dialHTTP(addr string) (*httpConn, error) {
@@ -50,18 +53,20 @@ func (c *httpConn) post(path, format string, args ...any) (reply httpReply, err 
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return reply, errors.Join(fmt.Errorf("%s: %s %s", path, resp.Status, body), err)
 	}
-	if len(body) > 0 { // the floor sends none
+	if len(body) > 0 { // the baseline server sends no body
 		err = json.Unmarshal(body, &reply)
 	}
 	return reply, err
 }
 
+// startGateway starts a server with the gateway, its HTTP API, listening on addr.
 func (r *rig) startGateway(settings ...string) (p *process, addr string, err error) {
 	addr = servertest.FreeAddr()
 	p, err = ticketing(1, append(settings, "HTTP_ADDR="+addr)...).start(r)
 	return p, addr, err
 }
 
+// gatewayPair returns a function that acquires and releases a key over a new HTTP connection.
 func (r *rig) gatewayPair(addr string) (pairFunc, error) {
 	c, err := r.dialHTTP(addr)
 	return func(key string, granted func()) error {
@@ -89,7 +94,8 @@ func emptyHandlerCallers(r *rig) (load, error) {
 	return callers(p, 64, 64, func() (pairFunc, error) { return r.gatewayPair(p.Client) })
 }
 
-// measureHTTP has 64 keep-alive connections on uncontended keys.
+// measureHTTP measures the HTTP API: throughput of 64 keep-alive connections on uncontended keys, latency of
+// an occasional request under binary-protocol load, and memory of waiting requests.
 func measureHTTP(o *options, out *figures) error {
 	const row = "HTTP API"
 	all, err := compete(o, gatewayCallers, emptyHandlerCallers)
@@ -123,7 +129,7 @@ func measureHTTP(o *options, out *figures) error {
 	})
 }
 
-// queueHTTP leaves so many requests waiting.
+// queueHTTP leaves the given number of HTTP acquires waiting in the server.
 func (r *rig) queueHTTP(p *process, addr string, waiters int) error {
 	keys := min(waiters, 10) // the first request for each is granted
 	for i := range keys + waiters {
@@ -138,8 +144,8 @@ func (r *rig) queueHTTP(p *process, addr string, waiters int) error {
 	return awaitWaiters(p, waiters)
 }
 
-// occasionalRequest times one HTTP acquire near the end of each turn of binary load. A request that
-// waits all the while is the control: it keeps processors available to the gateway.
+// occasionalRequest times one HTTP acquire near the end of each trial of binary-protocol load. The variant
+// with besideWaiter is the control: a request that waits throughout keeps CPUs available to the gateway.
 func occasionalRequest(besideWaiter bool) contestant {
 	return func(r *rig) (load, error) {
 		p, addr, err := r.startGateway()

@@ -13,7 +13,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// measureLateness has leases expire and waits time out after one second, two every millisecond.
+// measureLateness measures how late the server's timers fire. Every millisecond it starts one lease and one
+// wait, which should expire and time out one second later.
 func measureLateness(o *options, out *figures) error {
 	return o.withRig(func(r *rig) error {
 		p, err := ticketing(1).start(r)
@@ -36,18 +37,16 @@ func measureLateness(o *options, out *figures) error {
 	})
 }
 
-// What the owners of the probe say: two low bits for the role of an attempt, the
-// rest for its number.
+// The owner ID of each acquire has one of these roles in its two low bits, and the sample's number in the rest.
 const (
-	roleHolder    = iota // takes a key for a second
-	roleSuccessor        // waits for the key until that lease ends
-	roleTimeout          // waits a second for a key that is held all the while
-	roleBlocker          // holds that one
+	roleHolder    = iota // holds a key with a lease of one second
+	roleSuccessor        // waits for that key until the lease expires
+	roleTimeout          // waits one second for the blocker's key, and times out
+	roleBlocker          // holds one key throughout
 )
 
-// sampleLateness measures n ends of each kind. Both are counted from before the request
-// was written, so the true lateness is less: a lease begins when the holder is
-// granted, a wait when its acquire is read.
+// sampleLateness returns the lateness of n lease expiries and n wait timeouts. The values are upper bounds,
+// because they count from before the request was written.
 func sampleLateness(p *process, n int) (leases, waits []time.Duration, err error) {
 	conn, err := net.Dial("tcp", p.Client)
 	if err != nil {
@@ -97,7 +96,7 @@ func sampleLateness(p *process, n int) (leases, waits []time.Duration, err error
 	return leases, waits, <-written
 }
 
-// readOutcome reads an A or a T.
+// readOutcome reads the reply to an acquire: a grant or a timeout.
 func readOutcome(in *bufio.Reader) (op codec.Op, owner uint64, err error) {
 	var head [17]byte
 	if _, err := io.ReadFull(in, head[:9]); err != nil {

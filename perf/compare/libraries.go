@@ -10,9 +10,14 @@ import (
 	"ticketing.example/codec"
 )
 
-// library starts its servers, and returns what gives each caller its pair.
+// This file benchmarks lock servers through their Go client libraries. A pair is one acquire and its release;
+// trials.go defines rig, load and contestant.
+
+// library starts the servers for one client library. Its result, newPair, gives each calling goroutine a
+// function that acquires and releases a key through that library.
 type library func(*rig) (newPair func() (pairFunc, error), err error)
 
+// calledBy returns a contestant in which count goroutines call the library on the given number of keys.
 func (l library) calledBy(count, keys int) contestant {
 	return func(r *rig) (load, error) {
 		newPair, err := l(r)
@@ -23,7 +28,7 @@ func (l library) calledBy(count, keys int) contestant {
 	}
 }
 
-// libraries are what an application would choose between, as far as their servers are installed.
+// libraries returns the lock libraries to compare, omitting those whose server is not installed.
 func (o *options) libraries() (titles []string, libraries []library) {
 	for _, l := range []struct {
 		title, program string
@@ -52,7 +57,7 @@ func measureLibraries(o *options, out *figures) error {
 		count, keys int
 	}{{"1 caller", 1, 1}, {"64 on 64 keys", 64, 64}, {"64 on one key", 64, 1}} {
 		titles, libraries := o.libraries()
-		if use.count == use.keys && o.isInstalled("redis-server") { // it cannot wait
+		if use.count == use.keys && o.isInstalled("redis-server") { // SET NX cannot wait, so it runs only without contention
 			titles, libraries = append(titles, "Redis, `SET NX PX` and `DEL` by rueidis"), append(libraries, rueidisSetNX)
 		}
 		var contestants []contestant
@@ -74,7 +79,8 @@ func measureLibraries(o *options, out *figures) error {
 	return nil
 }
 
-// measureGoClient compares Hold with the calls below it, with a socket that has no library, and with the fastest peers.
+// measureGoClient compares the Go client's Hold with its lower-level Acquire and Release, with a bare socket,
+// and with the fastest libraries of other servers.
 func measureGoClient(o *options, out *figures) error {
 	for _, peer := range []struct {
 		title, program string
@@ -143,7 +149,7 @@ func bareSocket(r *rig) (func() (pairFunc, error), error) {
 	}, err
 }
 
-// deploy starts one node with STATE_DIR, or a cluster, with the MAX_HOLD of the packages.
+// deploy starts one node with STATE_DIR, or a cluster. MAX_HOLD is set as in the release packages.
 func (r *rig) deploy(nodes int) ([]*process, error) {
 	if nodes > 1 {
 		c, err := r.startCluster(r.binary, "MAX_HOLD=24h")

@@ -17,7 +17,7 @@ import (
 	"ticketing.example/perf/compare/floor"
 )
 
-// parts are what there is to measure. The table of a part has its name.
+// parts are the sections of the benchmark. A part's name also marks its table in performance.md.
 var parts = []struct {
 	name    string
 	measure func(*options, *figures) error
@@ -37,16 +37,17 @@ var parts = []struct {
 	{"lateness", measureLateness},
 }
 
-// options are the command line and what follows from it.
+// options holds the command line and the settings derived from it. A trial (a "turn" in the flags) is one
+// short measurement of one server.
 type options struct {
 	binary   string
 	before   string // an earlier binary, or empty
 	quick    bool
 	servers  []string      // the servers whose pairs are measured; nil: all
-	shape    string        // the only shape; empty: all
-	warmup   time.Duration // of a turn, before it is measured
-	duration time.Duration // of a turn, measured
-	rounds   int           // turns of each server after it was started
+	shape    string        // the only connections×depth to measure; empty: all
+	warmup   time.Duration // unmeasured start of each trial
+	duration time.Duration // measured part of each trial
+	rounds   int           // trials of each server per start
 	starts   int           // how often all servers are started
 	logf     func(format string, args ...any)
 }
@@ -63,7 +64,7 @@ func newOptions(binary string, quick bool) *options {
 	return o
 }
 
-// longer returns options whose turns take so many times as long.
+// longer returns a copy of o whose trials are longer by the given factor.
 func (o options) longer(times time.Duration) *options {
 	o.warmup, o.duration = times*o.warmup, times*o.duration
 	return &o
@@ -87,10 +88,11 @@ func main() {
 	}
 }
 
-// floorVariable makes this process a floor: "poller" or "http".
+// floorVariable is the environment variable that runs this process as a baseline server of package floor:
+// "poller" or "http".
 const floorVariable = "COMPARE_FLOOR"
 
-// serveAsFloor exits the process instead of returning, if the environment makes it a floor.
+// serveAsFloor runs the baseline server if floorVariable selects one, and then never returns.
 func serveAsFloor() {
 	serve := map[string]func() error{"poller": floor.Serve, "http": floor.ServeHTTP}[os.Getenv(floorVariable)]
 	if serve != nil {
@@ -140,7 +142,7 @@ func run() error {
 	return measure(o, chosen, *docs)
 }
 
-// measure runs some parts. Unless docs is empty, it writes their tables there.
+// measure runs the chosen parts. Unless docs is empty, it writes their tables to performance.md in that directory.
 func measure(o *options, chosen []string, docs string) error {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err == nil {

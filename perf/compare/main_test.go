@@ -49,7 +49,7 @@ func shortOptions(t *testing.T) *options {
 	return o
 }
 
-// Every part gets answers from every server, and the page has a place for each table.
+// Every part gets answers from every server, and the page has markers for each table.
 func TestCompare(t *testing.T) {
 	t.Run("competitors", func(t *testing.T) {
 		for _, program := range []string{"redis-server", "memcached", "etcd", postgresProgram("initdb")} {
@@ -238,7 +238,7 @@ func TestTwoHolders(t *testing.T) {
 	}
 }
 
-// A turn is begun again if the lead moved, and for no other error.
+// A trial is repeated if leadership moved, and for no other error.
 func TestLeadershipLost(t *testing.T) {
 	for reply, want := range map[string]bool{"M127.0.0.1:1\n": true, "L127.0.0.1:1\n": true, "Eno_leader\n": true, "Ebad_key\n": false, "X": false} {
 		g := &generator{workload: workload{connections: 1, depth: 1, lease: 30}, proto: newTicketingProtocol()}
@@ -271,7 +271,7 @@ func TestQuantiles(t *testing.T) {
 	}
 }
 
-// The tool prints every figure with its verdict. The table has only medians of cells.
+// The tool prints every figure with its outcome. The table has only medians of cells.
 func TestFigures(t *testing.T) {
 	var all figures
 	all.cell("a", "pairs/s", spreadOf(1234, 123456, 99999)).atLeast(99999)
@@ -290,7 +290,7 @@ func TestFigures(t *testing.T) {
 	}
 }
 
-// A ratio compares the turns of one round, not the medians.
+// A ratio compares the trials of one round, not the medians.
 func TestRatiosArePaired(t *testing.T) {
 	trials := func(pairs ...int64) (s series) {
 		for _, n := range pairs {

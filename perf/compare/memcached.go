@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// memcachedProtocol takes a lock by add, which fails where something is, and
-// gives it back by delete, which does not ask whose it is.
+// memcachedProtocol implements protocol (protocol.go) for memcached. It locks with add, which fails if the key
+// exists, and unlocks with delete, which does not check the owner.
 type memcachedProtocol struct{}
 
 func newMemcached() protocol { return memcachedProtocol{} }

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// measureMemory weighs connections, locks and waiters, each kind in a process of
-// its own: memory that one has freed would hide what the next takes.
+// measureMemory measures resident bytes per held lock, idle connection and waiter. Each gets a fresh server
+// process, because memory freed by one measurement would hide the allocations of the next.
 func measureMemory(o *options, out *figures) error {
 	const keys = 16
 	connections, waiters := o.size(8000, 1000), o.size(40_960, 10_240)
@@ -55,16 +55,17 @@ func bytesPerLock(o *options, s subject) (float64, error) {
 	return bytesPerItem(o, s, o.lockCount(), func(_ *rig, p *process) error { return fill(p, s, o.lockCount(), 250) })
 }
 
-// bytesPerItem returns the resident bytes of each of the things that add makes.
+// bytesPerItem starts a server, calls add to create the given number of items, and returns the growth in RSS
+// per item.
 func bytesPerItem(o *options, s subject, items int, add func(*rig, *process) error) (each float64, err error) {
-	// Ticketing gives back after a second of quiet what a burst has left.
+	// Ticketing releases the memory of a burst after one idle second.
 	stableFor := time.Duration(o.size(1500, 200)) * time.Millisecond
 	err = o.withRig(func(r *rig) error {
 		p, err := s.start(r)
 		if err != nil {
 			return err
 		}
-		// The first requests bring pages of the binary into memory, which belong to nothing that is weighed.
+		// Warm up first: the first requests page in parts of the binary, which must not count.
 		err = o.withRig(func(r *rig) error {
 			warmUp, err := r.generate(p, s, shape{16, 1}.work())
 			if err == nil {

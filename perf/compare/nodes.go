@@ -11,6 +11,8 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
+// This file starts a Ticketing cluster and generates load on its leader. trials.go defines rig, load and contestant.
+
 // cluster is three nodes, each with a loopback address of its own and a log on the disk.
 type cluster struct {
 	nodes  []*process
@@ -57,7 +59,8 @@ func cpuOf(nodes []*process) (sum time.Duration) {
 	return sum
 }
 
-// threeNodes is a cluster with a generator on its leader.
+// threeNodes returns a contestant that runs w against the leader of a three-node cluster. After a change of
+// leader, the trial fails with errDisturbed, and the next one reconnects.
 func threeNodes(binary string, w workload) contestant {
 	return func(r *rig) (load, error) {
 		c, err := r.startCluster(binary)
@@ -79,14 +82,14 @@ func threeNodes(binary string, w workload) contestant {
 			} else if err != nil {
 				return nil, err
 			}
-			followers = cpuOf(c.nodes) - c.leader.CPU() - followers // with the warm-up
+			followers = cpuOf(c.nodes) - c.leader.CPU() - followers // includes the warm-up, so scale it to the measured pairs
 			t.followers = followers * time.Duration(t.pairs) / time.Duration(max(1, g.pairs-pairs))
 			return t, nil
 		}, err
 	}
 }
 
-// isLeadershipLost reports whether a turn failed because the node lost leadership.
+// isLeadershipLost reports whether a trial failed because the node lost leadership.
 func isLeadershipLost(err error) bool {
 	return errors.Is(err, errLeadershipLost) || errors.Is(err, engine.ErrEnded) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)
 }

@@ -27,7 +27,11 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// pairOf joins a lock and its unlock. They get no deadline, as ours get none: watching it costs a library up to a tenth of its rate.
+// This file drives etcd, Redis and PostgreSQL through their Go client libraries. A function such as etcdMutex
+// is a library (libraries.go): it starts the servers, and returns a constructor of one pairFunc per caller.
+
+// pairOf combines lock and unlock into a pairFunc. Like Ticketing's calls, they get no deadline, because
+// watching one costs a library up to a tenth of its throughput.
 func pairOf(lock, unlock func(ctx context.Context, key string) error) pairFunc {
 	return func(key string, granted func()) error {
 		ctx := context.Background()
@@ -70,7 +74,7 @@ func (r *rig) startEtcd(flags ...string) ([]*process, *clientv3.Client, error) {
 	return started, c, err
 }
 
-// etcdMutex gives each caller a session: mutexes of one do not exclude each other.
+// etcdMutex gives each caller its own session, because mutexes of the same session do not exclude each other.
 func etcdMutex(r *rig) (func() (pairFunc, error), error) {
 	_, c, err := r.startEtcd()
 	if err != nil {
@@ -80,7 +84,7 @@ func etcdMutex(r *rig) (func() (pairFunc, error), error) {
 		var session *concurrency.Session
 		var m *concurrency.Mutex
 		servertest.Until(func() bool { session, err = concurrency.NewSession(c); return err == nil }) // until a leader is elected
-		// An election can leave the key behind, and its session keeps it alive.
+		// A call that fails during an election can leave the key behind, and the session would keep it alive.
 		abandonOn := func(failed error) error {
 			if failed != nil {
 				servertest.Until(func() bool { _, err := c.Delete(c.Ctx(), m.Key()); return err == nil || c.Ctx().Err() != nil })
@@ -106,7 +110,7 @@ func (r *rig) connectRedis() (*redis.Client, error) {
 	return c, nil
 }
 
-// redsyncMutex has the library's defaults, but does not give up after 32 tries.
+// redsyncMutex uses the library's defaults, except that it retries forever instead of 32 times.
 func redsyncMutex(r *rig) (func() (pairFunc, error), error) {
 	c, err := r.connectRedis()
 	return func() (pairFunc, error) {
@@ -121,7 +125,7 @@ func redsyncMutex(r *rig) (func() (pairFunc, error), error) {
 	}, err
 }
 
-// rueidisOption has one connection, which pipelines concurrent calls as ours does.
+// rueidisOption starts Redis, and configures one connection that pipelines concurrent calls, as our client does.
 func (r *rig) rueidisOption() (rueidis.ClientOption, error) {
 	p, err := startRedis(r)
 	if err != nil {
@@ -130,7 +134,7 @@ func (r *rig) rueidisOption() (rueidis.ClientOption, error) {
 	return rueidis.ClientOption{InitAddress: []string{p.Client}, PipelineMultiplex: -1}, nil
 }
 
-// rueidisLock has one Redis key for a lock, instead of the default of three. Its unlock does not tell the outcome.
+// rueidisLock uses one Redis key per lock instead of the default three. Its unlock returns no error.
 func rueidisLock(r *rig) (func() (pairFunc, error), error) {
 	option, err := r.rueidisOption()
 	if err != nil {
@@ -157,7 +161,7 @@ func rueidisLock(r *rig) (func() (pairFunc, error), error) {
 	return func() (pairFunc, error) { return pair, nil }, nil
 }
 
-// rueidisSetNX is the least that a lock costs with Redis. It neither waits nor checks the owner.
+// rueidisSetNX is the cheapest possible Redis lock. It neither waits nor checks the owner.
 func rueidisSetNX(r *rig) (func() (pairFunc, error), error) {
 	option, err := r.rueidisOption()
 	if err != nil {
@@ -176,7 +180,7 @@ func rueidisSetNX(r *rig) (func() (pairFunc, error), error) {
 	return func() (pairFunc, error) { return pair, nil }, nil
 }
 
-// postgresProgram also looks where Debian installs PostgreSQL.
+// postgresProgram returns the path of a PostgreSQL program in Debian's directory if it is there, and otherwise name.
 func postgresProgram(name string) string {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name)
 	return append(found, name)[0]
@@ -208,7 +212,7 @@ func (r *rig) startPostgres() (addr string, err error) {
 		return "", err
 	}
 	var as *syscall.Credential
-	if os.Getuid() == 0 { // it refuses to run as root
+	if os.Getuid() == 0 { // PostgreSQL refuses to run as root
 		owner, err := user.Lookup("nobody")
 		if err != nil {
 			return "", err
@@ -237,7 +241,7 @@ func (r *rig) startPostgres() (addr string, err error) {
 
 // stopPostgres uses SIGINT: a kill would leave shared memory behind, and SIGTERM waits for the clients.
 func stopPostgres(p *servertest.Process) {
-	_ = p.Signal(syscall.SIGINT) // it may have exited
+	_ = p.Signal(syscall.SIGINT) // the process may have exited
 	_ = p.Wait(servertest.Patience)
 	p.Kill()
 }

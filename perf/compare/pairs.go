@@ -5,26 +5,29 @@ import (
 	"slices"
 )
 
+// This file has the benchmarks that drive servers through their wire protocols. Each measure function runs its
+// servers in alternating trials (compete, in trials.go), and adds figures and their targets to out.
+
 // shape is connections × requests in flight on each.
 type shape struct{ connections, depth int }
 
 func (s shape) String() string { return fmt.Sprintf("%d×%d", s.connections, s.depth) }
 
-// work is acquire and release of keys that no other client wants.
+// work returns a workload of uncontended pairs. A pair is one acquire and its release.
 func (s shape) work() workload {
 	return workload{connections: s.connections, depth: s.depth, lease: 250}
 }
 
 var pipelined = shape{16, 64}
 
-// shapes are the usual ones, or the one that the command line names.
+// shapes returns the default shapes, filtered by the -shape flag.
 func (o *options) shapes() []shape {
 	return slices.DeleteFunc([]shape{{1, 1}, {64, 1}, {16, 16}, pipelined}, func(s shape) bool {
 		return o.shape != "" && o.shape != fmt.Sprintf("%dx%d", s.connections, s.depth)
 	})
 }
 
-// compareSubjects measures subjects under one workload.
+// compareSubjects measures several servers under the same workload.
 func compareSubjects(o *options, w workload, subjects ...subject) ([]series, error) {
 	var all []contestant
 	for _, s := range subjects {
@@ -69,7 +72,7 @@ func measurePairs(o *options, out *figures) error {
 	return nil
 }
 
-// measureManyConnections compares with Redis at the limit of connections, all of them active.
+// measureManyConnections compares Ticketing with Redis at the connection limit, with all connections active.
 func measureManyConnections(o *options, out *figures) error {
 	ours := ticketing(defaultLoops(), highLimits...)
 	ours.title = "Ticketing"
@@ -86,7 +89,8 @@ func measureManyConnections(o *options, out *figures) error {
 	return nil
 }
 
-// measureHandOvers has many clients wait for few keys. A waiter of BLPOP needs a connection of its own.
+// measureHandOvers measures how fast contended keys pass from holder to waiter. With Redis's BLPOP, each
+// waiter needs its own connection.
 func measureHandOvers(o *options, out *figures) error {
 	if len(o.installed(redisBlpop)) == 0 {
 		return nil
@@ -113,7 +117,7 @@ func measureHandOvers(o *options, out *figures) error {
 	return nil
 }
 
-// measureAgainstBefore looks for what has become more expensive since an earlier binary.
+// measureAgainstBefore checks for CPU and memory regressions relative to the binary given with -before.
 func measureAgainstBefore(o *options, out *figures) error {
 	if o.before == "" {
 		return nil

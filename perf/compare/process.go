@@ -13,7 +13,7 @@ import (
 // process is a running server.
 type process struct {
 	*servertest.Process
-	name string // in errors
+	name string // names the server in errors
 }
 
 // launch starts a server that prints its addresses.
@@ -26,7 +26,7 @@ func (r *rig) launchAt(addr string, cmd *exec.Cmd) (*process, error) {
 	return r.startProcess(cmd.Args[0], func() (*servertest.Process, error) { return servertest.LaunchAt(addr, cmd) }, (*servertest.Process).Kill)
 }
 
-// startProcess starts a server that is stopped with the rig.
+// startProcess starts a server, and registers stop to run when the rig (one measurement's resources) closes.
 func (r *rig) startProcess(name string, start func() (*servertest.Process, error), stop func(*servertest.Process)) (*process, error) {
 	p := &process{name: name}
 	if err := r.create(func() (_ func(), err error) {
@@ -38,7 +38,7 @@ func (r *rig) startProcess(name string, start func() (*servertest.Process, error
 	return p, nil
 }
 
-// dataDir makes a directory beside this program. That is on a disk, which /tmp may not be.
+// dataDir creates a temporary directory next to this program, because /tmp may not be on a real disk.
 func (r *rig) dataDir() (string, error) { return r.tempDir(filepath.Dir(os.Args[0]), "compare-data-") }
 
 // tempDir makes a directory that is removed with the rig.
@@ -50,14 +50,14 @@ func (r *rig) tempDir(parent, prefix string) (dir string, err error) {
 	return dir, err
 }
 
-// resident is the memory of the process in bytes, 0 if it has ended.
+// resident returns the process's RSS in bytes, or 0 if it has exited.
 func (p *process) resident() int64 {
 	bytes, _ := p.Resident()
 	return int64(bytes)
 }
 
-// stableResident returns the memory once it has stayed within 0.3 % for so long, or what
-// it is after eight seconds.
+// stableResident returns the RSS once it has changed by at most 0.3 % per sample for the duration stableFor,
+// or after eight seconds.
 func (p *process) stableResident(stableFor time.Duration) int64 {
 	const step = 100 * time.Millisecond
 	last, since := p.resident(), time.Duration(0)
@@ -76,7 +76,7 @@ func (p *process) stableResident(stableFor time.Duration) int64 {
 	return last
 }
 
-// gauge adds up a metric of a Ticketing server; 0 if it does not answer.
+// gauge returns the sum of a Ticketing metric over its labels, or 0 if the server does not answer.
 func (p *process) gauge(name string) int {
 	m, _ := p.ReadMetrics()
 	return int(m.Sum("ticketing_" + name))

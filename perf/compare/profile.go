@@ -10,12 +10,10 @@ import (
 	"time"
 )
 
-// profileSeconds is how long those profiles look that look for a while; all at
-// once.
+// profileSeconds is the duration of the timed profiles, which are captured concurrently.
 const profileSeconds = "5"
 
-// profiles are what is captured, by the name of the file, with the path on the
-// admin endpoint.
+// profiles lists each profile's file name and its path under /debug/pprof/ on the admin endpoint.
 var profiles = []struct{ name, path string }{
 	{"cpu", "profile?seconds=" + profileSeconds},
 	{"block", "block?seconds=" + profileSeconds},

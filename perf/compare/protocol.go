@@ -6,18 +6,17 @@ import (
 	"net"
 )
 
-// protocol is how a text protocol says acquire and release. It keeps nothing of
-// one connection: that is in conn.
+// protocol encodes acquires and releases in one server's wire protocol, for the generator. All per-connection
+// state is in conn.
 type protocol interface {
 	// appendAcquire and appendRelease append the request of a slot.
 	appendAcquire(dst []byte, c *conn, s *slot) []byte
 	appendRelease(dst []byte, c *conn, s *slot) []byte
-	// parse handles all whole replies in b by c.granted and c.released, and
-	// returns the bytes they had.
+	// parse calls c.granted or c.released for each complete reply in b, and returns the bytes consumed.
 	parse(c *conn, b []byte) (int, error)
 }
 
-// preparer is a protocol that has something to say to the server beforehand.
+// preparer is a protocol that needs a one-time setup on the server.
 type preparer interface {
 	prepare(conn net.Conn, g *generator) error
 }
@@ -36,7 +35,7 @@ const (
 	awaitingRelease
 )
 
-// slot makes one attempt after another on its connection.
+// slot is one position in a connection's pipeline. It runs one acquire and release at a time.
 type slot struct {
 	key   key
 	owner uint64
@@ -46,8 +45,8 @@ type slot struct {
 	state slotState
 }
 
-// keySize is that of all keys here. The last two bytes say which slot of its
-// connection a key is for, so that a reply with nothing but the key finds it.
+// keySize is the length of every generated key. The last two bytes encode the slot's index, so that a reply
+// can be matched to its slot by the key alone.
 const keySize = 24
 
 type key [keySize]byte
@@ -55,8 +54,8 @@ type key [keySize]byte
 const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
 var (
-	twoLetters [4096]uint16 // the letters of 12 bits
-	sixBits    [256]uint16  // and back
+	twoLetters [4096]uint16 // encodes 12 bits as two letters
+	sixBits    [256]uint16  // decodes one letter
 )
 
 func init() {
@@ -68,7 +67,7 @@ func init() {
 	}
 }
 
-// makeKey makes a key of a slot out of two random numbers: 22 letters of them.
+// makeKey returns a key of 22 letters derived from a and b, followed by two that encode slot.
 func makeKey(a, b uint64, slot uint16) (k key) {
 	put := binary.LittleEndian.PutUint16
 	for i := 0; i < 10; i += 2 {
@@ -90,7 +89,7 @@ func (c *conn) slotOf(k []byte) *slot {
 	return &c.slots[i]
 }
 
-// unexpected is the error of a reply that does not follow from what was asked.
+// unexpected returns the error for a reply that does not match the request of s, which may be nil.
 func unexpected(b []byte, s *slot) error {
 	if s == nil {
 		return fmt.Errorf("a reply to nothing: %q", b[:min(len(b), 60)])

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// publish puts a text between the markers of its name in performance.md.
+// publish replaces the generated section with the given name in performance.md.
 func publish(docs, name, text string) error {
 	return publishIn(filepath.Join(docs, "performance.md"), name, text)
 }
@@ -31,6 +31,7 @@ func headlines(libraries figures) string {
 	return rates.table()
 }
 
+// publishIn replaces the text between the begin and end markers of name in a Markdown file.
 func publishIn(path, name, text string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -45,7 +46,7 @@ func publishIn(path, name, text string) error {
 	return os.WriteFile(path, []byte(before+begin+text+end+after), 0o644)
 }
 
-// machine says when and where this run is, and against which versions.
+// machine returns a sentence with the date, the hardware and the software versions of this run.
 func machine() string {
 	info, _ := os.ReadFile("/proc/cpuinfo")
 	cpu := "unknown CPU"

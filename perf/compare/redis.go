@@ -9,9 +9,8 @@ import (
 	"strings"
 )
 
-// setDelProtocol is the usual lock in Redis: SET with NX and PX takes it. Given
-// back it is by DEL, which is cheapest and deletes whatever is there, or by a
-// script that deletes only its owner's value.
+// setDelProtocol is the usual Redis lock, acquired by SET with NX and PX. It is released by DEL, which is
+// cheapest but does not check the owner, or by a Lua script that does.
 type setDelProtocol struct{ script string } // SHA-1 of the script; empty: DEL
 
 // compareAndDelete is the release that Redis' documentation recommends.
@@ -44,7 +43,7 @@ func (p *setDelProtocol) appendAcquire(dst []byte, c *conn, s *slot) []byte {
 	dst = append(dst, "\r\n$8\r\n"...)
 	dst = binary.BigEndian.AppendUint64(dst, s.owner)
 	dst = append(dst, "\r\n$2\r\nNX\r\n$2\r\nPX\r\n$6\r\n"...)
-	dst = strconv.AppendInt(dst, 1000*int64(max(c.g.lease, 100)), 10) // six digits: see the length before
+	dst = strconv.AppendInt(dst, 1000*int64(max(c.g.lease, 100)), 10) // must have six digits to match the $6 above
 	return append(dst, "\r\n"...)
 }
 
@@ -68,8 +67,8 @@ func (p *setDelProtocol) parse(c *conn, b []byte) (int, error) {
 	return parseInOrder(c, b, "+OK\r\n", ":1\r\n")
 }
 
-// parseInOrder is for protocols that answer in the order of the requests, with
-// one text for each kind.
+// parseInOrder parses the replies of a protocol that answers in request order, with one fixed text for a grant
+// and one for a release.
 func parseInOrder(c *conn, b []byte, granted, released string) (used int, err error) {
 	for used < len(b) {
 		s := c.first()
@@ -98,9 +97,8 @@ func parseInOrder(c *conn, b []byte, granted, released string) (used int, err er
 	return used, nil
 }
 
-// blpopProtocol makes a lock with a queue out of a list that holds one element:
-// who pops it holds the lock, who pushes it back hands it over. A connection that
-// waits can do nothing else, so a slot needs a connection of its own.
+// blpopProtocol builds a queueing lock from a Redis list with one element: BLPOP acquires it, and RPUSH hands
+// it over. BLPOP blocks its connection, so each slot needs its own.
 type blpopProtocol struct{}
 
 func newBlpop() protocol { return blpopProtocol{} }

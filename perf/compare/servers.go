@@ -12,11 +12,13 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// subject is a server with its settings, and the wire protocol that takes its locks.
+// This file starts the servers that the generator measures. trials.go defines rig, load and contestant.
+
+// subject is a server under test: how to start it, and the wire protocol that takes its locks.
 type subject struct {
 	id      string // for -servers
 	title   string
-	program string // must be installed; empty: it is ours
+	program string // must be installed; empty for our own servers
 	start   func(*rig) (*process, error)
 	proto   func() protocol
 }
@@ -29,10 +31,10 @@ var (
 	memcached   = subject{"memcached", "memcached, `add` and `delete`", "memcached", startMemcached, newMemcached}
 )
 
-// highLimits are settings under which no measurement meets a limit.
+// highLimits are server settings that no measurement can exceed.
 var highLimits = []string{"MAX_CONNECTIONS=8192", "MAX_KEYS=4000000", "MAX_WAITERS=16384", "MAX_TOTAL_WAITERS=65536"}
 
-// defaultLoops is the LOOPS that a server chooses by itself: half of the CPUs.
+// defaultLoops returns the server's default number of event loops: half of the CPUs.
 func defaultLoops() int { return max(1, runtime.NumCPU()/2) }
 
 func ticketing(loops int, settings ...string) subject {
@@ -41,7 +43,8 @@ func ticketing(loops int, settings ...string) subject {
 	return s
 }
 
-// ticketingBinary is Ticketing with another binary.
+// ticketingBinary returns a subject that runs the given Ticketing binary, such as an earlier release. An empty
+// binary means the one under test.
 func ticketingBinary(binary string, loops int, settings ...string) subject {
 	id := fmt.Sprint("before-", loops)
 	return subject{id, id, "", func(r *rig) (*process, error) {
@@ -49,7 +52,7 @@ func ticketingBinary(binary string, loops int, settings ...string) subject {
 	}, newTicketingProtocol}
 }
 
-// under returns the subject under a generator.
+// under returns a contestant that starts s and loads it with w.
 func (s subject) under(w workload) contestant {
 	return func(r *rig) (load, error) {
 		p, err := s.start(r)
@@ -60,7 +63,7 @@ func (s subject) under(w workload) contestant {
 	}
 }
 
-// isInstalled reports whether a program is installed, and says so if not.
+// isInstalled reports whether a program is installed, and prints a note if not.
 func (o *options) isInstalled(program string) bool {
 	_, err := exec.LookPath(program)
 	if err != nil {
@@ -73,7 +76,7 @@ func (o *options) installed(all ...subject) []subject {
 	return slices.DeleteFunc(all, func(s subject) bool { return s.program != "" && !o.isInstalled(s.program) })
 }
 
-// startSelf runs this program as a floor.
+// startSelf runs this program as a baseline server (package floor).
 func (r *rig) startSelf(variables ...string) (*process, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -84,7 +87,7 @@ func (r *rig) startSelf(variables ...string) (*process, error) {
 	return r.launch("floor", cmd)
 }
 
-// startBareLoop gives the floor one processor, as a Ticketing with one loop has.
+// startBareLoop limits the baseline server to one CPU, like a Ticketing server with one event loop.
 func startBareLoop(r *rig) (*process, error) {
 	return r.startSelf(floorVariable+"=poller", "GOMAXPROCS=1")
 }
@@ -96,8 +99,8 @@ func startRedis(r *rig) (*process, error) {
 		"--save", "", "--appendonly", "no", "--loglevel", "warning", "--maxclients", "10000"))
 }
 
-// startMemcached runs memcached with one thread, memory for a million items, and
-// as many requests of a connection in one go as a pipeline has here.
+// startMemcached runs memcached with one thread and memory for a million items. -R 64 lets it serve a
+// connection's whole pipeline in one pass.
 func startMemcached(r *rig) (*process, error) {
 	addr := servertest.FreeAddr()
 	args := []string{"-l", servertest.Host, "-p", portOf(addr), "-U", "0", "-t", "1", "-m", "1024", "-c", "9000", "-R", "64"}

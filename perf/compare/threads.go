@@ -15,7 +15,10 @@ import (
 	"ticketing.example/internal/test/servertest"
 )
 
-// measureThreads compares the configurations of larger hosts with one loop.
+// This file measures how the server scales with CPUs. A pair is one acquire and its release, and a shape is
+// connections × requests in flight on each; trials.go defines rig, load and contestant.
+
+// measureThreads compares the settings of larger hosts (more event loops, threads or CPUs) with a single event loop.
 func measureThreads(o *options, out *figures) error {
 	for i, sh := range []shape{{64, 1}, {16, 16}, pipelined} {
 		all, err := compareSubjects(o, sh.work(), ticketing(1), ticketing(8), ticketing(2, "LOOP_THREADS=2"))
@@ -42,8 +45,9 @@ func measureThreads(o *options, out *figures) error {
 	return err
 }
 
-// saturation is a load that costs its generator far less than the server: the same acquires of held
-// keys again and again, whose replies are only counted. Its pairs are single requests.
+// saturation is a load that costs the client far less than the server, so that the server is the bottleneck.
+// It replays prebuilt batches of try-locks on held keys, which all time out. A trial's pairs field counts
+// single requests here.
 type saturation struct {
 	server   *process
 	conns    []net.Conn
@@ -64,6 +68,7 @@ func saturated(threads int) contestant {
 	}
 }
 
+// prepare opens the connections, builds the batches, and sends each once, so that its keys are held.
 func (s *saturation) prepare(batches int) error {
 	for range 12 {
 		c, err := net.Dial("tcp", s.server.Client)
@@ -89,6 +94,7 @@ func (s *saturation) prepare(batches int) error {
 	return nil
 }
 
+// exchange sends one batch, and checks that every reply has the op want.
 func exchange(c net.Conn, requests, replies []byte, want codec.Op) error {
 	_ = c.SetDeadline(time.Now().Add(servertest.Patience))
 	_, err := c.Write(requests)

@@ -10,7 +10,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// ticketingProtocol is docs/reference/protocol.md.
+// ticketingProtocol implements protocol for Ticketing's wire format (docs/reference/protocol.md). All keys
+// have the same length, so it parses replies at fixed offsets.
 type ticketingProtocol struct{}
 
 func newTicketingProtocol() protocol { return ticketingProtocol{} }
@@ -25,7 +26,7 @@ func (ticketingProtocol) appendRelease(dst []byte, c *conn, s *slot) []byte {
 	return codec.AppendRelease(dst, s.token, s.key[:])
 }
 
-// errLeadershipLost says that the node told a client to go to another one.
+// errLeadershipLost means that the node redirected the client, or has no leader.
 var errLeadershipLost = errors.New("the node does not lead any more")
 
 // The sizes of replies about keys of keySize.
@@ -81,7 +82,7 @@ func (ticketingProtocol) parse(c *conn, b []byte) (used int, err error) {
 	return used, nil
 }
 
-// releasing finds the slot that gives the key back under the token.
+// releasing returns the slot that is releasing key k with token, or nil.
 func (c *conn) releasing(k []byte, token uint64) *slot {
 	if c.g.contended == 0 {
 		if s := c.slotOf(k); s != nil && s.state == awaitingRelease && s.token == token && key(k) == s.key {

@@ -7,22 +7,21 @@ import (
 	"time"
 )
 
-// load drives a server for one turn: it warms up for settle, then measures for d. Between
-// turns it sends nothing.
+// load runs one trial against a server: it warms up, then measures for d. It sends nothing between trials.
 type load func(warmup, d time.Duration) (*trial, error)
 
-// trial is what one turn has measured.
+// trial is the result of one short measurement of one server. Flags and messages call it a "turn".
 type trial struct {
 	wall      time.Duration
-	cpu       time.Duration // of the server, or of a cluster's leader
+	cpu       time.Duration // CPU time of the server, or of a cluster's leader
 	followers time.Duration // CPU of the other nodes together
-	pairs     int64         // acquires with their releases; hand-overs where the generator contends for keys
-	latency   *histogram    // of acquires
+	pairs     int64         // acquire-release pairs; hand-overs if the generator contends for keys
+	latency   *histogram    // acquire latency
 
-	unfairness float64 // with contended keys: grants of the connection with most, divided by the fewest
+	unfairness float64 // most grants of any connection divided by the fewest; only with contended keys
 }
 
-// A metric is one value of a turn. Times are in µs.
+// A metric extracts one value from a trial. Times are in µs.
 type metric func(*trial) float64
 
 func rate(t *trial) float64        { return float64(t.pairs) / t.wall.Seconds() }
@@ -52,16 +51,17 @@ func (o *options) withRig(f func(*rig) error) error {
 
 func (r *rig) onClose(f func()) { r.closers = append(r.closers, f) }
 
-// contestant starts its servers, and returns the load on them.
+// contestant is one side of a comparison. It starts its servers, and returns the load that measures them.
 type contestant func(*rig) (load, error)
 
-// series is the turns of one contestant, one for each round.
+// series is the trials of one contestant, one per round.
 type series []*trial
 
-// errDisturbed marks a turn that is repeated: a busy machine makes any cluster elect a new leader.
+// errDisturbed marks a trial that must be repeated, because a busy machine can make any cluster elect a new leader.
 var errDisturbed = errors.New("the turn was disturbed")
 
-// compete starts all contestants and gives them turns, in an order that is reversed each round.
+// compete starts all contestants and runs one trial of each per round. The order is reversed every round, so
+// that drift in the machine's speed affects all alike.
 func compete(o *options, all ...contestant) ([]series, error) {
 	results := make([]series, len(all))
 	for range o.starts {
@@ -104,7 +104,7 @@ func (s series) of(m metric) spread {
 	return spreadOf(values...)
 }
 
-// relativeTo divides each turn by that of base in the same round.
+// relativeTo returns the ratios of each trial's metric to that of base in the same round.
 func (s series) relativeTo(base series, m metric) spread {
 	var ratios []float64
 	for i, t := range s {
@@ -113,7 +113,7 @@ func (s series) relativeTo(base series, m metric) spread {
 	return spreadOf(ratios...)
 }
 
-// latencyMillis is a quantile of the acquires of all turns.
+// latencyMillis returns a quantile of the acquire latency over all trials.
 func (s series) latencyMillis(q float64) spread {
 	all := newHistogram()
 	for _, t := range s {

@@ -1,8 +1,7 @@
-// Package floor is a server that does only what every lock server must do: it
-// polls sockets with gnet's netpoll, parses the frames of the protocol, answers
-// them, and writes once for each read. It has no table, no timer and no queue,
-// and grants every request. Its cost is that of the kernel and the poller.
-// Command compare runs it as a process of its own.
+// Package floor is a baseline server that gives a lower bound on the cost of any lock server. It polls sockets
+// with gnet's netpoll, parses frames, grants every request, and writes once per read. It has no lock table,
+// timer or queue, so its cost is that of the kernel and the poller. Command compare runs it as a separate
+// process.
 package floor
 
 import (
@@ -19,10 +18,10 @@ import (
 	"ticketing.example/codec"
 )
 
-// readBuffer is the server's own (protocol §7).
+// readBuffer equals the real server's read buffer (docs/reference/protocol.md §7).
 const readBuffer = 4096
 
-// Serve prints the line "client HOST:PORT" and serves until the process ends.
+// Serve prints the line "client HOST:PORT" and serves until the process exits.
 func Serve() error {
 	poller, err := netpoll.OpenPoller()
 	if err != nil {
@@ -72,7 +71,7 @@ func accept(ln *net.TCPListener, poller *netpoll.Poller) error {
 type server struct {
 	in    [2 * readBuffer]byte
 	out   []byte
-	rest  map[int][]byte // by descriptor: the frame that was cut
+	rest  map[int][]byte // incomplete frame from the last read, by descriptor
 	token uint64
 }
 
@@ -116,8 +115,7 @@ func (s *server) handle(fd int, _ netpoll.IOEvent, _ netpoll.IOFlags) error {
 	return nil
 }
 
-// call reads or writes a socket that does not block. Go's scheduler does not have
-// to know of such a call.
+// call reads or writes a non-blocking socket with a raw system call, which bypasses Go's scheduler.
 func call(number uintptr, fd int, b []byte) int {
 	n, _, errno := unix.RawSyscall(number, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
 	if errno != 0 {

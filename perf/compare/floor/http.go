@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// ServeHTTP is the floor of the HTTP API: net/http with an empty handler. It prints its address as Serve does.
+// ServeHTTP is the baseline for the HTTP API: net/http with an empty handler. It prints its address as Serve does.
 func ServeHTTP() error {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
