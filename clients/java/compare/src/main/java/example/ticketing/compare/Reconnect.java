@@ -14,7 +14,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
 
 /**
- * The Java clients of the Go benchmark BenchmarkFailoverOfACrowd, which measures a reconnect storm. There are three
+ * The Java clients of the Go benchmark BenchmarkReconnectStorm. There are three
  * steps: each client takes a lock; after the failover each takes another; the lost locks are counted. After each
  * step, the program prints a number and waits for input.
  */
