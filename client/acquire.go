@@ -7,18 +7,14 @@ import (
 	"time"
 )
 
-// Acquire asks for key and waits for its turn. The min work budget is what the
-// caller's critical work needs of the lease: the work itself, expected pauses,
-// and finishing a commit or rollback (§1); 0 to 250 s.
+// Acquire waits until the server grants key. minWorkBudget (0 to 250 s) is how much of the lease must be left
+// at that moment: enough for the work itself, expected pauses, and a commit or rollback (§1).
 //
-// With a Ticket the critical section may be entered. With an error it must
-// not; ClassOf says whether the server said no, nothing was done, or it is not
-// known. Release the ticket when the work is done.
+// The caller may enter the critical section only with a Ticket, which it releases when the work is done. After
+// an error, ClassOf says whether the server said no, nothing was executed, or the outcome is unknown.
 //
-// The wait (option Wait, 30 s) covers everything: queueing here, connecting,
-// sending and the server's queue. A healthy server's verdict that is on its way
-// when it ends is waited for up to 1.25 s longer (§2.7). The end of ctx ends
-// the call at once.
+// The wait (option Wait, 30 s) covers local queueing, connecting, sending and the server's queue. A reply that
+// is in flight at the deadline is awaited up to 1.25 s longer (§2.7). If ctx is done, Acquire returns at once.
 func (c *Client) Acquire(ctx context.Context, key string, minWorkBudget time.Duration, opts ...Option) (*Ticket, error) {
 	t, err := validateParams(key, minWorkBudget, opts, acquireFlags{})
 	if err != nil {
@@ -27,7 +23,7 @@ func (c *Client) Acquire(ctx context.Context, key string, minWorkBudget time.Dur
 	return c.acquire(ctx, key, t, minWorkBudget, c.deadline(t))
 }
 
-// deadline is the one deadline of a call that begins now (§2.1).
+// deadline returns the deadline of an acquire that begins now, including all its retries (§2.1).
 func (c *Client) deadline(t acquireParams) instant {
 	if t.wait == 0 {
 		return c.now().add(immediateTimeout)
@@ -35,9 +31,9 @@ func (c *Client) deadline(t acquireParams) instant {
 	return c.now().add(t.wait)
 }
 
-// acquire waits for the key, and has what its options ask for.
+// acquire is Acquire for validated parameters.
 func (c *Client) acquire(ctx context.Context, key string, t acquireParams, minWorkBudget time.Duration, deadline instant) (*Ticket, error) {
-	c.pending.Add(1) // Close waits: a grant that is not handed out has to be released
+	c.pending.Add(1) // Close waits, because a grant that no caller gets has to be released
 	defer c.endPending()
 	if t.keep > 0 && t.wait >= t.keep {
 		c.log.Warn("ticketing: Wait is not less than Keep: a waiting caller will do the work again", "key", key)
@@ -50,7 +46,7 @@ func (c *Client) acquire(ctx context.Context, key string, t acquireParams, minWo
 	return w.run(ctx)
 }
 
-// attempt sends one acquire, with an owner of its own.
+// attempt sends one acquire request with a new owner ID, and waits for its outcome.
 func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 	c, key, t := w.c, w.key, &w.acquireParams
 	if ctx.Err() != nil {
@@ -81,7 +77,7 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 		case leftSent:
 			return nil, acquireError(key, ClassIndeterminate, ErrIndeterminate, causeOf(ctx))
 		}
-		c.awaitOutcome(k) // a verdict was quicker
+		c.awaitOutcome(k) // the call completed first
 	}
 	w.isRetry = k.isRetry
 	if k.outcome == outcomeIndeterminate && t.flags.survives {
@@ -102,7 +98,7 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 	return ticket, nil
 }
 
-// prepare gives a ticket with a short first lease the whole one, and carries out AutoExtend.
+// prepare extends a short first lease to the full one (ShortFirstLease), and starts renewals for AutoExtend.
 func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
 	if t.lease < w.lease {
 		var since instant
@@ -123,7 +119,7 @@ func (w *waiter) prepare(ctx context.Context, t *Ticket) error {
 	return t.beginRenewals()
 }
 
-// checkBudget looks whether the rest of the lease covers the min work budget (§2.10).
+// checkBudget fails if the rest of the lease does not cover the min work budget (§2.10).
 func (t *Ticket) checkBudget(budget time.Duration) error {
 	if left := t.expiry().sub(t.c.exactNow()); left < budget || left <= 0 {
 		return &InsufficientLeaseError{Lease: t.lease, Budget: budget, Left: max(0, left)}
@@ -131,8 +127,7 @@ func (t *Ticket) checkBudget(budget time.Duration) error {
 	return nil
 }
 
-// nextOwner gives out the number of an attempt (§2.2). It reports false, now
-// and for ever, when the next would be 0.
+// nextOwner returns a new owner ID, which identifies one attempt (§2.2). It fails instead of wrapping around.
 func (c *Client) nextOwner() (uint64, bool) {
 	for {
 		last := c.lastOwner.Load()
@@ -145,11 +140,13 @@ func (c *Client) nextOwner() (uint64, bool) {
 	}
 }
 
-// issueTicket is where a Ticket is handed out, or not (§2.8, §2.10). It frees k.
+// issueTicket turns a completed acquire into a Ticket or an error, and frees k. A grant that is too late, or
+// has too little lease left, is given a compensating release: the client releases it in the background (§2.8,
+// §2.10).
 func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Duration) (*Ticket, error) {
 	result, cause, key, token, deadline := k.outcome, k.cause, k.key, k.token, k.deadline
 	ends, limit, name := k.since.add(lease), k.limit, k.holderName
-	if k.flags.survives { // a wait of 0 would still take the grant (§8.4)
+	if k.flags.survives { // a short wait must not do worse than a wait of 0 (§8.4)
 		deadline = max(deadline, k.waitStart.add(immediateTimeout))
 	}
 	c.free(k)
@@ -193,17 +190,17 @@ func (c *Client) issueTicket(ctx context.Context, k *call, lease, budget time.Du
 	return t, nil
 }
 
-// leaveResult is what becomes of an acquire whose caller leaves.
+// leaveResult says what state an acquire was in when its caller stopped waiting.
 type leaveResult uint8
 
 const (
-	leftCompleted leaveResult = iota // a verdict is there, or about to be: receive from done
-	leftUnsent                       // it is certainly unsent and will not be sent
-	leftSent                         // it may have been sent: abandoned
+	leftCompleted leaveResult = iota // the outcome is set, or about to be: receive from done
+	leftUnsent                       // the request was not sent, and never will be
+	leftSent                         // the request may have been sent, and is now abandoned
 )
 
-// leave ends the caller's interest in an acquire (§2.7). Unless it returns
-// leftCompleted, k is not the caller's any more.
+// leave detaches the caller from an acquire (§2.7). Unless the result is leftCompleted, the caller no longer
+// owns k.
 func (c *Client) leave(k *call) leaveResult {
 	for {
 		switch k.state.Load() {
@@ -221,8 +218,8 @@ func (c *Client) leave(k *call) leaveResult {
 	}
 }
 
-// drop takes a queued call out of the race for a writer. It stays in the queue
-// until it is met there or every other entry is like it.
+// drop marks a queued call so that no writer sends it, and reports false if k is no longer queued. Dropped
+// calls are removed lazily, or all at once when they fill half of the queue.
 func (c *Client) drop(k *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -243,10 +240,9 @@ func (c *Client) drop(k *call) bool {
 	return true
 }
 
-// abandon leaves a flying acquire to the session, which releases what may still
-// be granted. If it cannot be cancelled and no other caller waits, the session is left: that
-// removes the waiter at the server. It reports false when k is not in this session's
-// hands any more.
+// abandon hands an in-flight acquire over to the session, which cancels it and releases a late grant. If the
+// server has no cancels and no other caller waits, the session closes, which removes the waiter at the server.
+// abandon reports false if k is no longer in flight on s.
 func (s *session) abandon(k *call) bool {
 	s.mu.Lock()
 	if k.session.Load() != s || !k.state.CompareAndSwap(callInFlight, callAbandoned) {
@@ -274,8 +270,8 @@ func acquireError(key string, class Class, err, cause error) error {
 	return &CallError{Op: "acquire", Key: key, Class: class, Err: err, Cause: cause}
 }
 
-// unsentContextError is the error of an acquire that was certainly unsent when ctx
-// ended: its deadline is a deadline of the call too (§2.1, §2.6).
+// unsentContextError returns the error of an acquire that was still unsent when ctx was done. An expired
+// context counts as a timeout of the call (§2.1, §2.6).
 func unsentContextError(ctx context.Context, key string) error {
 	if ctx.Err() == context.DeadlineExceeded {
 		return acquireError(key, ClassNotExecuted, ErrTimeout, causeOf(ctx))

@@ -11,24 +11,22 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
-// callKind is what a call sends.
+// callKind is the type of request that a call sends. Every kind but an acquire may be resent.
 type callKind uint8
 
 const (
 	kindAcquire callKind = iota
 	kindRelease
-	// kindCompensation releases a grant that is not handed out (§2.7, §2.8,
-	// §2.10). No caller waits for it.
+	// kindCompensation is a compensating release: the client releases a grant that no caller will get.
 	kindCompensation
-	kindExtend  // answered, repeated and counted like a release
-	kindCancel  // withdraws an acquire (§7.3); repeated like a release
-	kindInspect // repeated like a release
+	kindExtend
+	kindCancel // cancels an abandoned acquire (§7.3)
+	kindInspect
 )
 
-// hasNoCaller reports whether no caller waits for such a call.
 func (kind callKind) hasNoCaller() bool { return kind == kindCompensation || kind == kindCancel }
 
-// answeredBy is for every kind but an acquire.
+// answeredBy reports whether op is a reply to this kind, which must not be kindAcquire.
 func (kind callKind) answeredBy(op codec.Op) bool {
 	switch kind {
 	case kindCancel:
@@ -41,7 +39,7 @@ func (kind callKind) answeredBy(op codec.Op) bool {
 	return op == codec.OpReleased || op == codec.OpNotHeld
 }
 
-// outlastsClose reports whether k is still accepted while Close waits.
+// outlastsClose reports whether k may still be submitted while Close drains the client.
 func (k *call) outlastsClose() bool {
 	if t := cmp.Or(k.ticket, k.extends); t != nil {
 		j := t.job.Load()
@@ -50,38 +48,34 @@ func (k *call) outlastsClose() bool {
 	return k.kind.hasNoCaller()
 }
 
-// callState says who owns a call and what may happen to it. The package
-// comment draws the diagram.
+// callState says which party owns a call. The package comment has the state diagram.
 type callState = uint32
 
 const (
-	// callQueued: in the local queue, or in the hands of a writer that has not
-	// encoded it: certainly unsent. Left to callInFlight by the writer, under
-	// the session's lock; to callDropped by the caller; to callCompleted by
-	// the function that ends it unsent.
+	// callQueued: the call is in the client's queue, or a writer has taken but not yet encoded it. It is
+	// certainly unsent.
 	callQueued callState = iota
-	// callInFlight: in a session's table; a byte of it may have left. Left only
-	// under the session's lock: to callCompleted by a verdict, to callAbandoned
-	// by the caller, to callQueued when it is certain that it was not executed.
+	// callInFlight: the call is in a session's table, and may have been sent. It leaves this state only under
+	// that session's lock, and returns to callQueued if it was not executed or may be resent.
 	callInFlight
-	// callCompleted: the verdict stands in the call. The caller owns it once it
-	// has received from done. A release without a caller belongs to the settler.
+	// callCompleted: the outcome is set. The caller owns the call once it has received from done. If no caller
+	// waits, deliver frees the call.
 	callCompleted
-	// callAbandoned: an acquire whose caller left while it was flying, or the place of another
-	// request that was given up. The session owns it until an answer comes or the session ends.
+	// callAbandoned: an in-flight acquire whose caller has left, or a tombstone, which stands for a request
+	// that was given up. The session owns the call until the reply arrives or the session closes.
 	callAbandoned
-	// callDropped: its caller left while it was queued. The queue owns it.
+	// callDropped: the caller left while the call was queued. The queue owns the call.
 	callDropped
-	// callFreed: in the pool. Only debug builds use it.
+	// callFreed: the call is in the pool. Only debug builds use this state.
 	callFreed
 )
 
 // nextStates has a bit for each state that may follow a state.
 var nextStates = [...]uint8{
-	// A call that takes the place of another is abandoned at once. One that was never submitted is freed.
+	// A tombstone goes straight to callAbandoned, and a call that was never submitted to callFreed.
 	callQueued:    1<<callInFlight | 1<<callCompleted | 1<<callDropped | 1<<callAbandoned | 1<<callFreed,
 	callInFlight:  1<<callQueued | 1<<callCompleted | 1<<callAbandoned,
-	callCompleted: 1<<callCompleted | 1<<callFreed, // completeQueued claims a call before it writes the verdict
+	callCompleted: 1<<callCompleted | 1<<callFreed, // completeQueued claims a call before it sets the outcome
 	callAbandoned: 1 << callFreed,
 	callDropped:   1 << callFreed,
 	callFreed:     1 << callQueued,
@@ -111,93 +105,93 @@ func checkTransition(from, to callState) {
 	}
 }
 
-// outcome is how a call ended.
+// outcome is the result of a call.
 type outcome uint8
 
 const (
 	outcomeNone          outcome = iota
-	outcomeGranted               // A: token is set
-	outcomeTimeout               // T
-	outcomeBusy                  // B
-	outcomeReleased              // R, C or I
-	outcomeNotHeld               // N
-	outcomeUnconfirmed           // N to a repeated release, within the lease
-	outcomeExtended              // K
-	outcomeUnsent                // the deadline came first: certainly unsent; cause when there was no session
-	outcomeUnavailable           // every server refuses this client: certainly not executed; cause is set
-	outcomeRefused               // the server cannot do it: certainly not executed; cause is the error
-	outcomeClosed                // Client.Close: certainly unsent
-	outcomeIndeterminate         // cause says why
+	outcomeGranted               // the server granted the key; token is set
+	outcomeTimeout               // the wait timed out at the server
+	outcomeBusy                  // the server has reached a limit
+	outcomeReleased              // a release, cancel or inspect succeeded
+	outcomeNotHeld               // the token does not hold the key
+	outcomeUnconfirmed           // "not held" for a resent release within the lease: the first copy probably succeeded
+	outcomeExtended              // the lease was extended
+	outcomeUnsent                // still queued at the deadline; cause is set if there was no session
+	outcomeUnavailable           // not executed, because no server is usable; cause is set
+	outcomeRefused               // not executed, because the server cannot or will not; cause is the error
+	outcomeClosed                // unsent, because the client was closed
+	outcomeIndeterminate         // the request may have been executed; cause is set
 )
 
-// call is one acquire or release on its way. Calls are pooled; state says who
-// owns one.
+// call is one request to the server, from its submission until its caller has the outcome. Calls are pooled,
+// and pass between the caller, the queue and a session; state says which of them owns the call.
 type call struct {
 	request
 
 	state   atomicState
-	session atomic.Pointer[session] // set while flying; changes only under that session's lock
+	session atomic.Pointer[session] // set while in flight; changes only under that session's lock
 
-	// present: a caller waits for a release. The one that swaps it to false, the
-	// caller that leaves or the settler, leaves it to the other to free the call.
+	// callerWaits decides who frees a call other than an acquire. A caller that leaves and deliver both try to
+	// clear it, and the one that comes second frees the call.
 	callerWaits   atomic.Bool
 	done          chan struct{} // capacity 1, one signal per use
-	directSession *session      // by its caller, who alone uses this field, and may read the reply there
+	directSession *session      // set if the caller wrote the request itself (direct.go); used by the caller only
 }
 
-// request is what a call asks for and what became of it. It is empty in the pool.
+// request holds a call's arguments, progress and result. It is zeroed when the call is freed.
 type request struct {
 	kind          callKind
-	leaseSeconds  uint8  // seconds; acquires only
-	seconds       uint32 // of an extension
+	leaseSeconds  uint8  // acquires only
+	seconds       uint32 // the new lease of an extension
 	immediate     bool   // an acquire with wait 0
-	resent        bool   // a release or an extension of which a byte may have left before
-	resends       uint8  // how often a release was taken back from a session that did not answer
-	countedAsSent bool   // a compensation that is in Stats.CompensationsSent
-	postponed     bool   // overdue was put off once, after a stall
-	id            uint64 // owner of an acquire, token of a release
+	resent        bool   // an earlier copy of this request may have been executed
+	resends       uint8  // how often the request was resent after a timeout
+	countedAsSent bool   // a compensating release is included in Stats.CompensationsSent
+	postponed     bool   // see postponeAfterStall
+	id            uint64 // owner ID of an acquire, cancel or inspect; otherwise the token
 	key           string
-	deadline      instant // §2.1, §3.1
-	ctxDeadline   instant // an acquire: the caller's context ends; the server is not asked to wait longer
-	since         instant // a flying acquire: if it is granted from now on, the lease began later than this (§2.11); an extension: when it was sent
-	probeAt       instant // a flying acquire: when since is renewed; never while that is under way, or with wait 0
-	overdueAt     instant // flying: when it ends without a verdict (§2.7), or when a release is sent again (§3.4)
-	ticket        *Ticket // a release of this ticket; nil otherwise
-	extends       *Ticket // an extension of this ticket's lease; nil otherwise
-	batch         uint64  // which Write of the session carries it
-	frameOffset   int     // where in that Write its frame begins
-	next          *call   // in the session's table: another release of the same token
+	deadline      instant // the call's own timeout (§2.1, §3.1)
+	ctxDeadline   instant // the server is not asked to queue an acquire beyond this
+	since         instant // send time; probes advance it, because a grant's lease counts from it (probe.go)
+	probeAt       instant // when an acquire's next probe is due; never if one is pending, or with wait 0
+	overdueAt     instant // when an unanswered request is given up, resent or checked with a ping (overdue.go)
+	ticket        *Ticket // the ticket that this call releases, or nil
+	extends       *Ticket // the ticket that this call extends, or nil
+	batch         uint64  // number of the session's Write that carries the frame
+	frameOffset   int     // position of the frame in that Write
+	next          *call   // next call with the same id in session.releases
 
-	background bool // a job's release that is resent; Close does not wait for it
+	background bool // Close does not wait for this release (maybeResendRelease)
 
-	minLevel       int32         // of a server that can execute it
-	minMaxHold     time.Duration // the least MAX_HOLD of such a server
-	queriedMaxHold bool          // the caller has just asked a server without extensions for its MAX_HOLD
-	limit          uint16        // holders at a time; 0: not known
-	holderName     string        // of the holder; empty: the client's
-	pingedAt       instant       // flying: when the server was last asked for a sign of life; 0: not yet
+	minLevel       int32         // the protocol level that the server must have (hello.go)
+	minMaxHold     time.Duration // the MAX_HOLD that the server must have
+	queriedMaxHold bool          // the caller has just queried MAX_HOLD, so the known value is current
+	limit          uint16        // maximum number of holders; 0 if unknown
+	holderName     string        // empty means the client's name
+	pingedAt       instant       // when the server was last pinged for this call; 0 if never
 
-	// Of an acquire.
-	waitStart  instant // when its caller began to wait
+	// Acquires only.
+	waitStart  instant // when the caller's first attempt began
 	flags      acquireFlags
-	firstLease uint8         // the seconds that were sent: lease or fewer
-	isRetry    bool          // its caller has been in a queue before
-	cancelled  bool          // abandoned, and a cancel is behind it on its session
-	cancelAck  chan struct{} // of a surviving wait, and of its cancel: closed when that is answered
+	firstLease uint8         // the lease that was sent, in seconds: leaseSeconds or less
+	isRetry    bool          // this is a repeated attempt, so the caller may have lost a place in the server's queue
+	cancelled  bool          // the acquire is abandoned, and its cancel follows it on the same session
+	cancelAck  chan struct{} // closed when the server confirms the cancel; only for waits with flags.survives
 
-	// Of an extension.
-	keep    bool          // by Keep
-	renewal bool          // it need not shorten the lease
-	seq     *extensionSeq // a reference; nil if a late copy is harmless
+	// Extensions only.
+	keep    bool          // sent by Keep
+	renewal bool          // automatic, and not meant to shorten the lease
+	seq     *extensionSeq // counted reference (order.go); nil if a late copy is harmless
 
-	// Written by the settler before done.
+	// The result, set before done is signalled.
 	outcome outcome
 	token   uint64
 	cause   error
 	info    *KeyInfo
 }
 
-// newCall returns a call that is queued for its caller.
+// newCall returns a call from the pool, in state callQueued.
 func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant) *call {
 	k, ok := c.calls.Get().(*call)
 	if !ok {
@@ -215,7 +209,7 @@ func (c *Client) newCall(kind callKind, id uint64, key string, deadline instant)
 	return k
 }
 
-// free puts a call back into the pool. No other goroutine may have it.
+// free returns a call to the pool. No other goroutine may refer to it.
 func (c *Client) free(k *call) {
 	if invariants.Debug {
 		k.state.Store(callFreed)
@@ -226,14 +220,14 @@ func (c *Client) free(k *call) {
 	c.calls.Put(k)
 }
 
-// await waits for the verdict, or for the end of ctx, which it reports by false.
+// await waits for the outcome of k. It returns false if ctx is done first.
 func (c *Client) await(ctx context.Context, k *call) bool {
 	ended := ctx.Done()
 	if s := k.directSession; s != nil {
 		k.directSession = nil
 		s.readDirect(ended, k)
 	}
-	if ended == nil || len(k.done) > 0 { // a select costs as much again as the rest of the wait
+	if ended == nil || len(k.done) > 0 { // a select would double the cost of the wait
 		c.awaitOutcome(k)
 		return true
 	}
@@ -246,20 +240,18 @@ func (c *Client) await(ctx context.Context, k *call) bool {
 	}
 }
 
-// awaitOutcome waits for the verdict.
 func (c *Client) awaitOutcome(k *call) {
 	<-k.done
 	c.callerResumed()
 }
 
-// wakeCaller wakes the caller of k.
 func (c *Client) wakeCaller(k *call) {
 	c.wokenCallers.Add(1)
 	k.done <- struct{}{}
 }
 
-// callerResumed wakes a writer when the last caller that had a verdict runs. Callers that were answered
-// together often call again at once. In one Write, their calls share a cluster's commit.
+// callerResumed wakes a writer once all woken callers are running again. Callers that were answered together
+// often call again at once, and if one Write carries their requests, they share a commit in the cluster.
 func (c *Client) callerResumed() {
 	if c.wokenCallers.Add(-1) > 0 {
 		return
@@ -270,7 +262,7 @@ func (c *Client) callerResumed() {
 	c.wake(s, false)
 }
 
-// roundTrip submits an extension or an inspect, waits for its verdict and frees it.
+// roundTrip submits an extension or an inspect, waits for the outcome, and frees k.
 func (c *Client) roundTrip(ctx context.Context, k *call) request {
 	if !c.submit(k) {
 		c.seqs.unref(k.seq)
@@ -281,14 +273,13 @@ func (c *Client) roundTrip(ctx context.Context, k *call) request {
 		if k.callerWaits.CompareAndSwap(true, false) {
 			return request{outcome: outcomeIndeterminate, cause: causeOf(ctx)}
 		}
-		c.awaitOutcome(k) // the answer was quicker
+		c.awaitOutcome(k) // the call completed first
 	}
 	defer c.free(k)
 	return k.request
 }
 
-// complete writes a verdict that is not a grant. The caller has moved k to
-// callCompleted, or is about to, and calls deliver once it holds no lock.
+// complete sets the outcome of k. deliver must follow, once no lock is held.
 func (k *call) complete(v outcome, cause error) {
 	if invariants.Debug {
 		invariants.Assert(k.outcome == outcomeNone && v != outcomeNone, "a call gets one verdict")
@@ -297,7 +288,7 @@ func (k *call) complete(v outcome, cause error) {
 	k.state.Store(callCompleted)
 }
 
-// deliver hands a settled call to its caller, if that still waits. No lock is held.
+// deliver hands a completed call to its caller, or frees it if no caller waits. No lock may be held.
 func (c *Client) deliver(k *call) {
 	if invariants.Debug {
 		invariants.Assert(k.state.Load() == callCompleted && k.outcome != outcomeNone, "only a settled call is delivered")
@@ -317,7 +308,7 @@ func (c *Client) deliver(k *call) {
 		k.ticket.completeRelease(k)
 	}
 	c.seqs.unref(k.seq)
-	pending := !k.background // k is gone below
+	pending := !k.background // read before k is freed
 	waits := k.callerWaits.CompareAndSwap(true, false)
 	if waits {
 		c.wakeCaller(k)

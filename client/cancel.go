@@ -2,13 +2,14 @@ package client
 
 import "time"
 
-// cancelLocked notes that the outcome of a sent acquire will reach no caller (§7.3).
-// submitCancels follows without the session's lock.
+// cancelLocked creates a cancel for an acquire that may have been sent, but whose reply will reach no caller.
+// The cancel makes the server remove the waiter, or release its grant (§7.3). Servers without protocol
+// extensions have no cancels. Call submitCancels after unlocking s.mu.
 func (s *session) cancelLocked(k *call) {
 	if s.level.Load() == levelBasic {
 		return
 	}
-	// It is of use for as long as an unseen grant would block the key.
+	// The cancel is useful for as long as an unseen grant would block the key.
 	limit := max(releaseTimeout, time.Duration(k.leaseSeconds)*time.Second)
 	cancel := s.c.newCall(kindCancel, k.id, k.key, s.c.now().add(limit))
 	if k.flags.survives {
@@ -20,7 +21,8 @@ func (s *session) cancelLocked(k *call) {
 	s.encodeCancels()
 }
 
-// encodeCancels puts the cancels behind their acquires, if the session can still send them.
+// encodeCancels adds the pending cancels to the session's next Write, so that they follow their acquires on the
+// same connection. It does nothing if the protocol level is still unknown or the session is closing.
 func (s *session) encodeCancels() {
 	if s.level.Load() < levelExtended || s.end.kind != endNone {
 		return
@@ -37,7 +39,8 @@ func (s *session) encodeCancels() {
 	s.cancels = nil
 }
 
-// submitCancels has the cancels sent: by this session, or by another if this one has ended.
+// submitCancels wakes the writer for encoded cancels and pings. If the session has closed, it moves the pending
+// cancels to the client's queue, for another session.
 func (s *session) submitCancels() {
 	var cancels []*call
 	s.mu.Lock()
@@ -51,7 +54,7 @@ func (s *session) submitCancels() {
 	}
 	s.c.scheduleSweep(next)
 	for _, k := range cancels {
-		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // the lease frees the key
+		if s.c.cancels.Add(1) > maxCancels || !s.c.submit(k) { // an unseen grant then expires with its lease
 			s.c.cancels.Add(-1)
 			s.c.free(k)
 		}
@@ -65,9 +68,9 @@ func (c *Client) noteLease(end instant) {
 	}
 }
 
-// maybeReconnectLocked has the client reconnect although no caller needs it, so that operators see
-// a live holder as connected (§7.6). It cancels owner 0, which no attempt has, on a key that
-// no caller can have: after a crash, a server of 0.2.0 takes a hold for one of owner 0.
+// maybeReconnectLocked makes the client reconnect if a lease may still run, so that operators see the holder as
+// connected (§7.6). The client connects only for a request, so this queues a cancel that matches nothing: owner
+// 0, on an illegal key. The key matters, because after a crash a 0.2.0 server gives restored holds owner 0.
 func (s *session) maybeReconnectLocked() {
 	until := instant(s.c.heldUntil.Load())
 	if s.responsive && !s.closing && s.level.Load() >= levelExtended && s.c.now() < until {

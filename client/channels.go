@@ -2,12 +2,27 @@ package client
 
 import "slices"
 
-// staleConn is a closed connection whose requests may still reach the server. The next session
-// takes over its channel, which makes the server close it too (E8). Cancels wait for that.
+// Channels order requests across connections. They need level 2 of the protocol extensions (E8).
+//
+// When the client gives up a connection, requests that it has written there may still be in transit, and
+// execute after later requests on a new connection. An acquire that executes after its own cancel locks the key
+// for a whole lease. A late lease extension can shorten a lease that its holder relies on.
+//
+// So each session states a channel number and a generation in its second hello. Sessions that are open side by
+// side have different channels, and each new session has a higher generation. Before the server answers that
+// hello, it closes the client's older connection in the same channel. This is a takeover: once the hello is
+// answered, every request of the older connection has either executed or never will.
+//
+// A session that closes with such requests unanswered leaves a staleConn behind. Until its channel is taken
+// over, the client sends no queued cancel, and Keep and Extend treat its extensions as still able to execute
+// (order.go). The next session gets that channel. If no new session is needed for calls, the connector opens
+// one only for the takeover. refusal.go handles a server that is too full to accept it.
+
+// staleConn is a connection that the client has closed, but that may still be open at the server.
 type staleConn struct {
 	channel, generation uint32
-	seqs                []*extensionSeq // a reference for each unanswered extension
-	refused             bool            // a full server has refused the takeover, and only turns still wait for one
+	seqs                []*extensionSeq // one reference for each unanswered extension
+	refused             bool            // a full server has refused the takeover; cancels no longer wait for it
 }
 
 func (c *Client) addStaleConn(u *staleConn) {
@@ -18,8 +33,7 @@ func (c *Client) addStaleConn(u *staleConn) {
 	}
 }
 
-// nextTakeoverLocked returns an unfenced connection that something waits for and that no session has
-// taken over, or nil.
+// nextTakeoverLocked returns a stale connection whose takeover is awaited and has not begun, or nil.
 func (c *Client) nextTakeoverLocked() *staleConn {
 	for _, u := range c.staleConns {
 		if c.isAwaitedLocked(u) && !slices.ContainsFunc(c.live, u.isTakenOverBy) {
@@ -29,6 +43,7 @@ func (c *Client) nextTakeoverLocked() *staleConn {
 	return nil
 }
 
+// isAwaitedLocked reports whether an extension or a cancel depends on the takeover of u.
 func (c *Client) isAwaitedLocked(u *staleConn) bool {
 	if u.refused {
 		return c.seqWaiters > 0
@@ -42,9 +57,9 @@ func (u *staleConn) isTakenOverBy(s *session) bool {
 	return u.channel == s.channel && u.generation < s.generation
 }
 
-// assignChannelLocked never gives s the channel of a session that is merely slow: the server
-// would drop the callers that wait on that one. It prefers the channel of one that has ended, which
-// the server may still count against max_connections.
+// assignChannelLocked gives a new session its channel and generation. It never reuses the channel of a session
+// that is merely slow, because the takeover would drop the callers waiting there. It prefers the channel of a
+// stale connection, which the server may still count against max_connections.
 func (c *Client) assignChannelLocked(s *session) {
 	c.generation++
 	s.generation = c.generation
@@ -55,7 +70,7 @@ func (c *Client) assignChannelLocked(s *session) {
 	u := c.nextTakeoverLocked()
 	free := slices.IndexFunc(c.staleConns, func(u *staleConn) bool { return !taken[u.channel] })
 	if u == nil && free >= 0 {
-		// The call that wanted a takeover may have left during the dial. Then s must still close after its hellos.
+		// The call that wanted a takeover may have left during the dial. s must then still be takeoverOnly.
 		u = c.staleConns[free]
 	}
 	if u != nil {
@@ -66,8 +81,8 @@ func (c *Client) assignChannelLocked(s *session) {
 	}
 }
 
-// takeoverDone follows the answer to the hellos of s. An older server has closed nothing, but has no
-// better proof to offer.
+// takeoverDone runs when the hellos of s are answered. It forgets the stale connections of that channel, and
+// deactivates s if it is surplus. A server below level 2 has closed nothing, but offers no better guarantee.
 func (c *Client) takeoverDone(s *session) {
 	c.mu.Lock()
 	c.staleConns = slices.DeleteFunc(c.staleConns, func(u *staleConn) bool {

@@ -11,9 +11,12 @@ import (
 	"ticketing.example/codec"
 )
 
-// Client is a connection to one Ticketing server or cluster, to be shared by
-// any number of goroutines. Make one with New; it connects when it is first
-// used.
+// Client is a client of one Ticketing server or cluster, safe for concurrent use. Create it with New; it
+// connects on first use.
+//
+// Calls wait in one queue, and are sent over a few pipelined connections, called sessions. Each session has a
+// writer and a reader goroutine. The client has two more: the connector, which opens sessions, and the timer
+// loop.
 type Client struct {
 	cfg       Config
 	log       *slog.Logger
@@ -21,35 +24,35 @@ type Client struct {
 
 	sessionCalls int // unanswered calls per session beyond which another is opened
 
-	id        [codec.ClientIDSize]byte // lets this client, and no other, cancel its attempts
+	id        [codec.ClientIDSize]byte // the server accepts a cancel only with the id of its acquire
 	idOnce    sync.Once                // see drawID
 	name      string                   // never empty
-	heldUntil atomic.Int64             // an instant: no ticket outlasts it
-	cancels   atomic.Int64             // queued or unanswered
+	heldUntil atomic.Int64             // an instant by which all tickets have expired
+	cancels   atomic.Int64             // number of cancels queued or in flight
 
-	suspended      atomic.Int64 // how long the machine was suspended since epoch, as far as noticed; only grows
-	suspensionSeen atomic.Int64 // suspendedTime when that was noticed
-	suspensionMu   sync.Mutex   // held to change the two
-	wallAhead      atomic.Int64 // by how much the wall clock was ahead of the monotonic one when that was looked at
+	suspended      atomic.Int64 // total time that the machine was suspended since startTime (instant.go)
+	suspensionSeen atomic.Int64 // value of suspendedTime when suspended was last updated
+	suspensionMu   sync.Mutex   // serializes updates of the two fields above
+	wallAhead      atomic.Int64 // last observed lead of the wall clock over the monotonic clock
 
 	secrets secrets
 
-	wokenCallers atomic.Int64 // callers that were woken and have not run yet
+	wokenCallers atomic.Int64 // callers that have an outcome and have not run yet
 
-	lastOwner atomic.Uint64 // the last owner given out (§2.2)
-	calls     sync.Pool     // of *call; per client, so that a synctest bubble keeps its own
+	lastOwner atomic.Uint64 // the last owner ID used (§2.2)
+	calls     sync.Pool     // holds *call; per client, so that a synctest bubble keeps its own
 
-	maxHold      atomic.Int64                   // the server's MAX_HOLD, or noMaxHold; 0: not known
-	storm        atomic.Pointer[reconnectStorm] // nil: no server was lost yet
-	level        atomic.Int32                   // of the last session whose hellos were answered
-	maxHoldStale atomic.Bool                    // a session has begun or ended since the last answer: MAX_HOLD may have changed
-	maxHoldQuery chan struct{}                  // capacity 1: a caller asks for MAX_HOLD
+	maxHold      atomic.Int64                   // the server's MAX_HOLD, or noMaxHold; 0 if unknown
+	storm        atomic.Pointer[reconnectStorm] // nil until a server is lost
+	level        atomic.Int32                   // protocol level of the last session whose hellos were answered
+	maxHoldStale atomic.Bool                    // a session has opened or closed since maxHold was set
+	maxHoldQuery chan struct{}                  // capacity 1; held by the caller that queries MAX_HOLD
 
-	nextSweep atomic.Int64  // instant at which the keeper looks next
-	timerWake chan struct{} // capacity 1: next was lowered
+	nextSweep atomic.Int64  // instant at which the timer loop runs next
+	timerWake chan struct{} // capacity 1; signals that nextSweep was lowered
 
-	pending atomic.Int64  // what Close waits for: acquires that have not returned, releases, and sessions that linger
-	drained chan struct{} // capacity 1: pending reached 0 while closing
+	pending atomic.Int64  // number of acquires, other requests, jobs and sessions that Close waits for
+	drained chan struct{} // capacity 1; signals that pending has reached 0
 	comp    compensations
 	counts  counters
 	seqs    extensionSeqs
@@ -58,33 +61,33 @@ type Client struct {
 	mu           sync.Mutex
 	phase        phase
 	queue        queue
-	live         []*session            // open, on the target, taking calls
-	all          map[*session]struct{} // live, retired and ending
+	live         []*session            // sessions that take new calls
+	all          map[*session]struct{} // live sessions, and those that are retired or closing
 	wokenWriters int                   // writers that were woken and have not taken calls yet
-	dialing      bool                  // the connector is at work
+	dialing      bool                  // the connector is busy
 	route        route
 	search       leaderSearch
 	dialer       *dialer // unused with Config.DialContext
-	generation   uint32  // of the last session
+	generation   uint32  // generation of the newest session (channels.go)
 	staleConns   []*staleConn
-	seqWaiters   int                // calls that wait in awaitSeq
-	stop         context.CancelFunc // ends the connector and the keeper
-	ctx          context.Context    // done once Close has let the releases go
+	seqWaiters   int                // number of calls blocked in awaitSeq
+	stop         context.CancelFunc // cancels ctx, which stops the connector and the timer loop
+	ctx          context.Context    // done when Close has finished draining
 	untilClose   context.Context    // done when Close is called
-	closeBegan   context.CancelFunc // ends untilClose
-	dial         chan struct{}      // capacity 1: the connector is wanted
+	closeBegan   context.CancelFunc // cancels untilClose
+	dial         chan struct{}      // capacity 1; wakes the connector
 	wg           sync.WaitGroup     // every goroutine of the client
 	closing      atomic.Bool
 	closeDone    chan struct{}
 }
 
-// phase only moves forward.
+// phase is the client's stage of shutdown. It only moves forward.
 type phase uint8
 
 const (
 	phaseOpen     phase = iota
-	phaseDraining       // Close was called: no new calls, compensations still go
-	phaseClosed         // nothing is queued any more
+	phaseDraining       // Close was called; only calls with outlastsClose are accepted
+	phaseClosed         // no call is accepted
 )
 
 // New checks cfg and returns a client that connects when it is first used.
@@ -137,10 +140,10 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// submit queues a call and wakes a writer or the connector for it, or sends it at once. It reports false when
-// the client is closed; the call is the caller's own again then.
+// submit queues a call and wakes a writer or the connector, or writes the request directly (direct.go). If the
+// client is closed, it returns false and the caller still owns k.
 func (c *Client) submit(k *call) bool {
-	deadline := k.deadline // k is gone once it is queued
+	deadline := k.deadline // k may be freed as soon as it is queued
 	c.mu.Lock()
 	if c.phase != phaseOpen && (!k.outlastsClose() || c.phase == phaseClosed) {
 		c.mu.Unlock()
@@ -164,7 +167,7 @@ func (c *Client) submit(k *call) bool {
 	return true
 }
 
-// requeue puts back calls that are certainly not executed, in their order.
+// requeue returns calls that may be sent again to the front of the queue, in their order.
 func (c *Client) requeue(calls []*call) {
 	if len(calls) == 0 {
 		return
@@ -178,8 +181,8 @@ func (c *Client) requeue(calls []*call) {
 	c.deliverAll(ended)
 }
 
-// requeueLocked is requeue for a caller that wakes and watches. It returns
-// calls to deliver: those that a closing client does not send any more.
+// requeueLocked is requeue without the wake-ups. It completes the calls that a closing client no longer sends,
+// and returns them for delivery.
 func (c *Client) requeueLocked(calls []*call) (ended []*call) {
 	if c.phase == phaseOpen {
 		c.queue.pushFront(calls)
@@ -198,7 +201,7 @@ func (c *Client) requeueLocked(calls []*call) (ended []*call) {
 	return ended
 }
 
-// completeClosed ends a queued call because the client is closed; see completeQueued.
+// completeClosed is completeQueued for a call that fails because the client is closed.
 func (c *Client) completeClosed(k *call) bool {
 	if k.kind == kindAcquire {
 		return c.completeQueued(k, outcomeClosed, nil)
@@ -206,9 +209,8 @@ func (c *Client) completeClosed(k *call) bool {
 	return c.completeQueued(k, outcomeIndeterminate, ErrClosed)
 }
 
-// completeQueued ends a call that is certainly unsent and off the queue. It frees
-// one whose caller has left and reports false for it; otherwise the caller
-// delivers k.
+// completeQueued sets the outcome of a call that was taken off the queue, and reports whether k is to be
+// delivered. If the call was dropped by its caller, completeQueued frees it instead.
 func (c *Client) completeQueued(k *call, v outcome, cause error) bool {
 	if !k.state.CompareAndSwap(callQueued, callCompleted) {
 		c.free(k)
@@ -221,8 +223,8 @@ func (c *Client) completeQueued(k *call, v outcome, cause error) bool {
 	return true
 }
 
-// pickWriterLocked chooses a writer to wake for what is queued, the one with the
-// fewest unanswered calls; nil when those that are awake will do, or resumed will wake one.
+// pickWriterLocked returns the idle session with the fewest calls in flight, whose writer must then be woken.
+// It returns nil if none is idle, enough writers are awake, or callerResumed is about to wake one.
 func (c *Client) pickWriterLocked() *session {
 	if n := c.queue.len(); n <= c.wokenWriters*wakeFrames || n < batchFrames && !c.queue.urgent && c.wokenCallers.Load() > 0 {
 		return nil
@@ -240,8 +242,7 @@ func (c *Client) pickWriterLocked() *session {
 	return best
 }
 
-// claimDialLocked reports whether the connector is to be kicked. It is at work
-// from then on.
+// claimDialLocked reports whether the connector must be woken, and if so marks it as busy.
 func (c *Client) claimDialLocked() bool {
 	if c.dialing || !c.wantDialLocked() {
 		return false
@@ -257,12 +258,12 @@ func (c *Client) mayDialLocked() bool {
 		(c.phase == phaseOpen || c.phase == phaseDraining && c.queue.len() > c.queue.acquires.len())
 }
 
-// wantDialLocked reports whether another session would help: for the calls, or to fence a channel.
+// wantDialLocked reports whether another session is needed, for the load or for a channel takeover.
 func (c *Client) wantDialLocked() bool {
 	return c.mayDialLocked() && (c.nextTakeoverLocked() != nil || c.isOverloadedLocked())
 }
 
-// isOverloadedLocked reports whether the sessions have more unanswered calls than they should.
+// isOverloadedLocked reports whether there are too many unanswered calls for the live sessions.
 func (c *Client) isOverloadedLocked() bool {
 	calls := c.queue.len()
 	for _, s := range c.live {
@@ -271,8 +272,7 @@ func (c *Client) isOverloadedLocked() bool {
 	return calls > c.sessionCalls*len(c.live) && (calls > stormSessionCalls*len(c.live) || !c.inStorm())
 }
 
-// wake tells the session's writer and the connector, if any, that they are
-// wanted. No lock is held.
+// wake signals the writer of s, unless s is nil, and the connector, if dial is set. No lock may be held.
 func (c *Client) wake(s *session, dial bool) {
 	if s != nil {
 		s.wakeWriter()
@@ -285,21 +285,20 @@ func (c *Client) wake(s *session, dial bool) {
 	}
 }
 
-// take moves calls from the queue to the writer of s. None means: wait to be
-// woken.
+// take moves queued calls into batch for the writer of s. If it returns none, the writer sleeps until woken.
 func (c *Client) take(s *session, batch []*call) []*call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.clearWokenLocked(s)
 	if !s.retired.Load() && !c.awaitsHelloLocked(s) && !s.takeoverOnly {
 		batch = c.queue.take(batch, batchFrames)
-		s.load.Add(int32(len(batch))) // until encode counts them: in between they are unanswered, too
+		s.load.Add(int32(len(batch))) // the calls count as load even before encode registers them
 	}
 	s.idle = len(batch) == 0 && !s.takeoverOnly
 	return batch
 }
 
-// clearWokenLocked notes that a woken writer has come, or never will.
+// clearWokenLocked notes that the woken writer of s has run, or never will.
 func (c *Client) clearWokenLocked(s *session) {
 	if s.woken {
 		s.woken = false

@@ -12,8 +12,8 @@ const (
 	clockBootTime  = 7
 )
 
-// suspendedTime is how long this machine has been suspended since it started.
-// Tests put another function in its place.
+// suspendedTime returns how long this machine has been suspended since boot: CLOCK_BOOTTIME includes that time,
+// and CLOCK_MONOTONIC does not. It is a variable so that tests can replace it.
 var suspendedTime = func() time.Duration {
 	for {
 		before := readClock(clockMonotonic)
@@ -21,7 +21,7 @@ var suspendedTime = func() time.Duration {
 		if after := readClock(clockMonotonic); after-before < time.Millisecond {
 			return withSuspension - after
 		}
-		// This thread did not run in between: the difference would be too great.
+		// The thread was descheduled between the readings, which makes their difference inaccurate.
 	}
 }
 

@@ -2,17 +2,15 @@ package client
 
 import "time"
 
-// Close ends the client. Acquires end at once: with ErrClosed when they are
-// certainly unsent, with ErrIndeterminate (and ErrClosed as its cause) when
-// they may have been sent. Then Close waits for grants that are on their way, to
-// release them, for cancelled work of Hold, Lead and Do to return, and for the
-// answers to releases: a second at most. When
-// Close returns no goroutine of the client is left. Tickets stay valid until
-// their leases end, but can only be released through another client.
+// Close shuts the client down. Acquires fail at once: with ErrClosed if they are certainly unsent, otherwise
+// with ErrIndeterminate and ErrClosed as its cause. Close then waits up to one second for grants in flight,
+// which it releases, for cancelled work of Hold, Lead and Do to return, and for the replies to releases. When
+// Close returns, no goroutine of the client is left. Tickets stay valid until their leases expire, but can only
+// be released through another client.
 //
 // Close always returns nil; calling it again waits for the first call.
 func (c *Client) Close() error {
-	if !c.closing.Swap(true) { // in a synctest bubble, time would stand while a second call waits for a sync.Once
+	if !c.closing.Swap(true) { // not sync.Once: waiting for it would stop time in a synctest bubble
 		c.awaitCancelledJobs()
 		c.failAcquires()
 		c.awaitReleases()
@@ -24,12 +22,12 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// failAcquires lets no more calls in and ends every acquire.
+// failAcquires rejects new calls from now on, and fails every queued or in-flight acquire.
 func (c *Client) failAcquires() {
 	var completed []*call
 	c.mu.Lock()
 	c.phase = phaseDraining
-	c.queue.filter(func(k *call) bool {
+	c.queue.filter(func(k *call) bool { // id 0 is the dummy cancel of maybeReconnectLocked
 		if k.kind != kindAcquire && k.id != 0 { // 0: see maybeReconnectLocked
 			return true
 		}
@@ -46,15 +44,15 @@ func (c *Client) failAcquires() {
 		completed = append(completed, ended...)
 		if abandoned {
 			c.deactivate(s, nil)
-			s.killIfIdle(ErrClosed) // or when its releases are answered
+			s.killIfIdle(ErrClosed) // otherwise s closes when its releases are answered
 		}
 		s.submitCancels()
 	}
 	c.deliverAll(completed)
 }
 
-// failAcquires ends the session's acquires for their callers and keeps them as
-// abandoned, so that what is still granted is released.
+// failAcquires completes the session's in-flight acquires with ErrClosed. Their owner IDs stay in the table as
+// abandoned, so that late grants are released.
 func (s *session) failAcquires() (completed []*call, abandoned bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,8 +72,7 @@ func (s *session) failAcquires() (completed []*call, abandoned bool) {
 	return completed, s.abandoned > 0
 }
 
-// awaitReleases waits until no release is unanswered and no grant can come any
-// more that is to be released, for closeGrace at most.
+// awaitReleases waits up to closeGrace until all releases are answered and no late grant can arrive.
 func (c *Client) awaitReleases() {
 	timer := time.NewTimer(closeGrace)
 	defer timer.Stop()
@@ -88,7 +85,7 @@ func (c *Client) awaitReleases() {
 	}
 }
 
-// endPending notes that something Close waits for has ended.
+// endPending notes that one of the operations that Close waits for has finished.
 func (c *Client) endPending() {
 	if c.pending.Add(-1) == 0 {
 		select {
@@ -98,7 +95,7 @@ func (c *Client) endPending() {
 	}
 }
 
-// shutDown ends what is left, sessions and goroutines.
+// shutDown fails the remaining calls, closes all sessions, and tells the goroutines to exit.
 func (c *Client) shutDown() {
 	var completed []*call
 	c.mu.Lock()

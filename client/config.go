@@ -16,11 +16,10 @@ import (
 
 // Config says how to reach a server. Only Addrs is required. New copies it.
 type Config struct {
-	// Addrs are the servers, each host:port; at least one. Of several (a
-	// cluster) the client uses the one that leads.
+	// Addrs are the servers, each as host:port; at least one. In a cluster, the client finds the leader.
 	Addrs []string
-	// Secret is the server's secret (protocol §8), or the contents of its secret file.
-	// Empty: the server has none.
+	// Secret is the server's secret (protocol §8), or the contents of its secret file. Leave it empty if the
+	// server has none.
 	Secret []byte
 	// SecretFile is the path of a secret file, instead of Secret. New reads it, and each connection
 	// reads it again, so the secret can be rotated while locks are held. If a later read fails or finds
@@ -33,29 +32,26 @@ type Config struct {
 	// TLS wraps the connections. Nil: plaintext. An empty ServerName is filled
 	// in from the address.
 	TLS *tls.Config
-	// Sessions is the most pipelined connections to an address; the second and further
-	// ones are opened when calls overlap. 0 means 2, the second only beyond 256 calls at once.
+	// Sessions is the maximum number of pipelined connections to a server; further ones are opened when calls
+	// overlap. 0 means 2, with the second opened only beyond 256 concurrent calls.
 	Sessions int
-	// DialContext opens a connection. Nil: a net.Dialer that finds a dead peer
-	// within half a minute. It must return when its context is done. The
-	// connection's Close must end a blocked Read and Write, and its Write must
-	// report how many bytes it has passed on, as package io demands: whether an
-	// attempt was sent is decided by that number.
+	// DialContext opens a connection. Nil means a net.Dialer that detects a dead peer within 30 s. The function
+	// must return when its context is done. The connection's Close must unblock Read and Write. Its Write must
+	// report an exact byte count, because that count decides whether a request was sent.
 	DialContext func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Logger gets a line for sessions that open and end, for steering, and for what a
-	// server does wrong. Nil: silent.
+	// Logger receives opened and closed connections, redirects, and server faults. Nil logs nothing.
 	Logger *slog.Logger
 	// Name shows operators who holds a lock: up to 96 bytes without control characters.
 	// Empty: host, program and pid. With a name, acquires need protocol extensions.
 	Name string
 	// Program replaces the name of this program in the default of Name.
 	Program string
-	// Supervised says that a connection from DialContext closes by itself when its server is
-	// replaced, as behind a proxy that follows the leader. Then a slow answer is waited for: only a
-	// connection that is silent for 10 s is given up.
+	// Supervised says that a connection from DialContext closes by itself when its server is replaced, as
+	// behind a proxy that follows the leader. The client then waits for slow replies, and gives up a connection
+	// only after 10 s of silence.
 	Supervised bool
-	// RenewInterval is the most time between two automatic extensions, and so how late a holder learns
-	// that an operator has freed its key. 0 means a third of the lease, which is also the upper limit.
+	// RenewInterval is the longest time between two automatic lease extensions, and so bounds how late a holder
+	// learns that an operator has freed its key. 0 means a third of the lease, which is also the upper limit.
 	RenewInterval time.Duration
 }
 

@@ -7,8 +7,11 @@ import (
 	"time"
 )
 
-// runConnector is the connector's goroutine: it opens sessions one at a time, when
-// calls want them.
+// runConnector is the connector: the goroutine that opens sessions (connections), one at a time, when calls
+// need them. Client.route tells it which address to dial and how long to back off.
+//
+// A session is live while it takes new calls. A deactivated session is retired: it takes no new calls, and
+// closes once its calls in flight are answered.
 func (c *Client) runConnector() {
 	for {
 		idle := c.now()
@@ -27,15 +30,16 @@ func (c *Client) runConnector() {
 	}
 }
 
-// connectOnce pauses and opens a session, unless the target changes meanwhile. It is false if none is wanted.
-// When the connector was kicked, one is; after that the connector judges by itself.
+// connectOnce waits for the backoff and then opens a session; a change of target interrupts it. It returns
+// false if no session is needed. kicked means that the connector was just woken, so the need is not checked
+// again.
 func (c *Client) connectOnce(kicked bool) bool {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	c.mu.Lock()
 	c.dialing, c.route.cancelDial = kicked && c.mayDialLocked() || c.wantDialLocked(), cancel
 	delay, wanted := c.route.delay(), c.dialing
-	if c.search.polls[c.route.target] != nil { // the connection is open already
+	if c.search.polls[c.route.target] != nil { // a leader poll is already connecting there
 		delay = 0
 	}
 	c.mu.Unlock()
@@ -60,7 +64,7 @@ func (c *Client) connectToTarget(ctx context.Context) {
 	}
 }
 
-// pause waits; it reports false when ctx has ended.
+// pause sleeps for d. It returns false if ctx is done first.
 func pause(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
@@ -75,7 +79,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// noteProgress keeps what is under way, for calls that end before it does.
+// noteProgress records the current step of connecting, as the error for calls that time out during it.
 func (c *Client) noteProgress(what error) {
 	c.mu.Lock()
 	if !c.route.failed {
@@ -84,7 +88,7 @@ func (c *Client) noteProgress(what error) {
 	c.mu.Unlock()
 }
 
-// unavailableLocked returns why there is no session; nil when there is one.
+// unavailableLocked returns why there is no live session, or nil if there is one.
 func (c *Client) unavailableLocked() error {
 	if len(c.live) > 0 {
 		return nil
@@ -95,7 +99,7 @@ func (c *Client) unavailableLocked() error {
 	return c.route.reason
 }
 
-// dialFailed notes that a connection could not be opened.
+// dialFailed handles a connection that could not be opened.
 func (c *Client) dialFailed(addr string, epoch int, err error) {
 	if c.ctx.Err() != nil {
 		return
@@ -108,9 +112,9 @@ func (c *Client) dialFailed(addr string, epoch int, err error) {
 	c.deliverAll(completed)
 }
 
-// dialFailedLocked notes that a connection to addr came to nothing. A server that closes it while
-// another one to it is open is full: the client stays, and tries again later. One that cannot be
-// reached, or is silent, may be gone: the next address is tried.
+// dialFailedLocked updates the route after a failed connection to addr. A server that closes a new connection
+// while it serves another is full, so the client retries it later. An unreachable or silent server may be gone,
+// so the client moves to the next address.
 func (c *Client) dialFailedLocked(addr string, epoch int, err error) {
 	gone := errors.As(err, new(dialError)) || errors.Is(err, errConnecting) || errors.Is(err, errNoGreeting)
 	open := slices.ContainsFunc(c.live, func(s *session) bool { return s.addr == addr })
@@ -121,8 +125,8 @@ func (c *Client) dialFailedLocked(addr string, epoch int, err error) {
 	c.route.dialFailed(epoch, err)
 }
 
-// failIfMismatchedLocked ends what is queued when every server refuses this client for
-// good: waiting would change nothing (§4). It returns the calls to deliver.
+// failIfMismatchedLocked fails all queued calls if every server keeps rejecting the client's secret or TLS
+// settings, because waiting would not help (§4). It returns the calls to deliver.
 func (c *Client) failIfMismatchedLocked() (completed []*call) {
 	if len(c.live) > 0 || !c.route.isMismatched() {
 		return nil
@@ -141,7 +145,7 @@ func (c *Client) failIfMismatchedLocked() (completed []*call) {
 	return completed
 }
 
-// adopt puts a session to work, unless the target has changed meanwhile.
+// adopt makes a new session live and starts it, unless the target has changed during the dial.
 func (c *Client) adopt(s *session) {
 	c.mu.Lock()
 	if c.phase == phaseClosed || s.addr != c.route.target || s.epoch < c.route.reinstatedEpoch {
@@ -161,7 +165,7 @@ func (c *Client) adopt(s *session) {
 	c.log.Info("ticketing: session opened", "addr", s.addr)
 }
 
-// markResponsive notes that a session has answered a request.
+// markResponsive runs when a session has answered its first request.
 func (c *Client) markResponsive(s *session) {
 	c.secrets.handleAccepted(s.secret)
 	c.mu.Lock()
@@ -172,8 +176,7 @@ func (c *Client) markResponsive(s *session) {
 	c.mu.Unlock()
 }
 
-// sessionEnded takes a session out of service, learns from how it ended where
-// to go next, and puts back the calls it did not execute.
+// sessionEnded removes a closed session, updates the route from its close reason, and requeues its calls.
 func (c *Client) sessionEnded(s *session, requeue []*call) {
 	s.mu.Lock()
 	end, responsive := s.end, s.responsive
@@ -210,9 +213,9 @@ func (c *Client) removeLocked(s *session) {
 	c.deactivateLocked(s)
 }
 
-// deactivate gives s no more calls, and its place to another session. With a reason
-// the server has failed, and another address is tried next. If the server hangs, its
-// other sessions get no more calls either; a late release is repeated over them.
+// deactivate stops giving calls to s, which makes room for another session. A non-nil reason means that the
+// server has failed, so the next address is tried. If the server is hung, its other sessions are retired too;
+// after a mere timeout they stay live, and carry the resent requests.
 func (c *Client) deactivate(s *session, reason error) {
 	var retired []*session
 	c.mu.Lock()
@@ -244,7 +247,6 @@ func (c *Client) deactivateLocked(s *session) {
 	c.dropLiveLocked(s)
 }
 
-// dropLiveLocked takes s out of the sessions that get calls.
 func (c *Client) dropLiveLocked(s *session) {
 	for i, other := range c.live {
 		if other == s {
@@ -261,8 +263,8 @@ func (c *Client) dropLiveLocked(s *session) {
 	}
 }
 
-// handleLeaderHint sends further calls to the leader that an L named. What is unanswered on
-// s is still answered there.
+// handleLeaderHint sends further calls to the leader that the server of s has announced (reply L). Calls in
+// flight on s are still answered there.
 func (c *Client) handleLeaderHint(s *session, leader string) {
 	c.mu.Lock()
 	s.silentGeneration = 0
@@ -276,7 +278,7 @@ func (c *Client) handleLeaderHint(s *session, leader string) {
 	}
 }
 
-// updateRouteLocked draws the conclusions of a connection's end for the route.
+// updateRouteLocked chooses the next target from the reason why a connection to addr has closed.
 func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, responsive bool) {
 	r := &c.route
 	if responsive && (end.kind == endBroken || end.kind == endMoved || end.kind == endUnexecuted) {
@@ -293,18 +295,18 @@ func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, resp
 		} else if !r.failed {
 			r.setFailure(end.err)
 		}
-	case endUnexecuted, endAuthFailed: // of a cluster, another one may lead by now
+	case endUnexecuted, endAuthFailed: // in a cluster, another node may be the leader by now
 		r.dialFailed(epoch, end.err)
 	case endBroken, endProtocol:
 		if responsive {
-			r.setFailure(end.err) // the same server deserves another connection at once
+			r.setFailure(end.err) // the server has worked, so redial it at once
 		} else {
 			c.dialFailedLocked(addr, epoch, end.err)
 		}
 	}
 }
 
-// retireOffTargetLocked takes the sessions out of service that are not on the target.
+// retireOffTargetLocked deactivates and returns the sessions with other servers than the route's target.
 func (c *Client) retireOffTargetLocked() (retired []*session) {
 	for s := range c.all {
 		if s.addr != c.route.target && !s.retired.Load() {
@@ -315,7 +317,7 @@ func (c *Client) retireOffTargetLocked() (retired []*session) {
 	return retired
 }
 
-// killIfIdle ends a session on which no caller waits.
+// killIfIdle closes s unless calls are active on it.
 func (s *session) killIfIdle(reason error) {
 	s.mu.Lock()
 	left := s.active == 0 && s.endLocked(closeReason{kind: endNotNeeded, err: reason})

@@ -22,17 +22,18 @@ const (
 
 var errResolving = errors.New("the DNS look-up has not finished in time")
 
-// dialer is the default of Config.DialContext. A slow look-up outlives the dial that
-// began it and serves a later one, so the connect timeout does not limit it.
+// dialer is the default Config.DialContext. It keeps the client connected through DNS trouble (§4.2): a slow
+// look-up outlives the dial that began it and serves a later one, and the previous answer is used meanwhile. If
+// a name has several IP addresses, the dialer starts after the one that failed last.
 type dialer struct {
 	c          *Client
 	lookupHost func(ctx context.Context, host string) ([]string, error)
 	tcp        net.Dialer
 
-	// Under Client.mu.
-	lookups map[string]*lookup // the latest, by host
-	reached map[string]string  // by host and port: the IP address of the latest connection, until a request is answered
-	failed  map[string]string  // likewise, of the latest one that came to nothing
+	// Guarded by Client.mu.
+	lookups map[string]*lookup // latest look-up, by host
+	reached map[string]string  // by host:port, the IP address of the latest connection, until it answers a request
+	failed  map[string]string  // by host:port, the IP address of the latest connection that failed
 }
 
 type lookup struct {
@@ -43,8 +44,8 @@ type lookup struct {
 }
 
 type dnsAnswer struct {
-	ips      []string // of the last look-up that has found any
-	notFound error    // "no such host", if a look-up has said so since: another host may have these addresses
+	ips      []string // result of the last successful look-up
+	notFound error    // set if a later look-up said "no such host", so ips may now belong to another host
 }
 
 func (l *lookup) finished() bool {
@@ -56,7 +57,7 @@ func (l *lookup) finished() bool {
 	}
 }
 
-// answer returns what is known by now. l is nil before the first look-up.
+// answer returns the best answer so far. l is nil before the first look-up.
 func (l *lookup) answer() dnsAnswer {
 	if l == nil {
 		return dnsAnswer{}
@@ -77,7 +78,7 @@ func newDialer(c *Client) *dialer {
 	return &dialer{
 		c: c, lookupHost: lookupWith(net.DefaultResolver), lookups: make(map[string]*lookup),
 		reached: make(map[string]string), failed: make(map[string]string),
-		// Under 30 s for a peer that is gone without a word.
+		// The keep-alives detect a dead peer within 30 s.
 		tcp: net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}},
 	}
 }
@@ -163,14 +164,16 @@ func (d *dialer) mayUse(a dnsAnswer) bool {
 }
 
 // restoreOrderLocked returns to the resolver's order once addr has answered a request or redirected to itself,
-// because its other IP addresses may be unreachable. The end of that connection is no failure either.
+// because its other IP addresses may be unreachable. When that connection closes, its IP address is not marked
+// as failed.
 func (d *dialer) restoreOrderLocked(addr string) {
 	delete(d.reached, addr)
 	delete(d.failed, addr)
 }
 
-// handleFailureLocked follows a connection to addr that came to nothing, and returns the failure that counts.
-// A refusal at the previous address of an unknown host may be that of a stranger, and must end no wait.
+// handleFailureLocked records a failed connection to addr, and returns the error to report. After "no such
+// host", the old IP address may belong to an unrelated server. Its rejection is therefore reported as a DNS
+// failure, which does not fail waiting calls early.
 func (d *dialer) handleFailureLocked(addr string, err error) error {
 	d.failed[addr] = d.reached[addr]
 	host, _, _ := net.SplitHostPort(addr)
@@ -181,7 +184,7 @@ func (d *dialer) handleFailureLocked(addr string, err error) error {
 	return fmt.Errorf("%s: the DNS look-up failed: %w; at the previous address: %v", addr, notFound, err)
 }
 
-// startLookup returns the look-up in flight, or starts one.
+// startLookup returns the look-up in flight for host, or starts one.
 func (d *dialer) startLookup(host string) *lookup {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()

@@ -8,38 +8,41 @@ import (
 	"time"
 )
 
-// A caller that is alone writes its request and reads the reply itself. Going through the writer's and
-// the reader's goroutine costs almost as much as the round trip.
+// Direct I/O lets a lone caller write its request and read the reply on its own goroutine. Passing through the
+// session's writer and reader goroutines would cost almost as much as the round trip.
 //
-// Its Write cannot block, because its TCP socket is nearly empty. Its Read can. So the
-// reader's goroutine only lends the connection: it takes it back as soon as one Read or one pause between
-// calls has lasted for a whole lendInterval. From then on, the call waits like any other.
+// Writing is safe, because it is done only while the TCP socket is nearly empty, so Write cannot block. Read
+// can block, and would not notice a cancelled context. So the reader goroutine only lends the connection to
+// callers, and takes it back as soon as one caller's Read, or one gap between calls, lasts a whole
+// lendInterval. The call then waits for its outcome like any other. At most one goroutine reads at a time.
 
-// Who reads a session.
+// Values of directIO.reader.
 const (
 	readerGoroutine int32 = iota
-	readerNobody          // the connection is on offer
+	readerNobody          // the reader goroutine is parked, and a caller may read
 	readerCaller
-	readerRecalled // a caller, whose Read is being interrupted
+	readerRecalled // a caller reads, and is being interrupted
 )
 
-// directIO is the part of a session that lets callers use its connection.
+// directIO is the session state that callers share with the writer and reader goroutines.
 type directIO struct {
 	possible bool       // the transport is TCP
 	writing  sync.Mutex // held from taking calls until their Write has returned
-	batch    []*call    // under writing, as is out
+	batch    []*call    // guarded by writing, as is out
 	out      []byte
-	// unansweredBytes counts the bytes written since the server last had nothing to answer. They may still be in the socket.
+	// unansweredBytes counts the bytes written since nothing was in flight. They may still be in the send
+	// buffer.
 	unansweredBytes atomic.Int64
 
-	wanted   atomic.Bool // a caller has written itself, and would have read too
+	wanted   atomic.Bool // a caller has written directly, but could not read
 	reader   atomic.Int32
-	loans    atomic.Uint32 // so far
-	returned chan struct{} // capacity 1: the reader's goroutine is to go on
-	deadline time.Time     // for reading, unless a caller is being interrupted; under session.mu
+	loans    atomic.Uint32 // counts the callers that have read
+	returned chan struct{} // capacity 1; resumes the reader goroutine
+	deadline time.Time     // the read deadline to restore after recall; guarded by session.mu
 }
 
-// claimDirectLocked returns a session on which the caller must call sendDirect, or nil.
+// claimDirectLocked returns a session for direct I/O if the client is otherwise idle, or nil. The caller must
+// then call sendDirect.
 func (c *Client) claimDirectLocked(k *call) *session {
 	if k.kind.hasNoCaller() || len(c.live) == 0 || c.queue.len() > 0 || c.wokenCallers.Load() > 0 {
 		return nil
@@ -57,7 +60,7 @@ func (c *Client) claimDirectLocked(k *call) *session {
 	return s
 }
 
-// sendDirect is the writer's work for one call.
+// sendDirect writes k on the caller's goroutine, and releases the lock that claimDirectLocked took.
 func (s *session) sendDirect(k *call) {
 	d := &s.direct
 	defer d.writing.Unlock()
@@ -65,7 +68,8 @@ func (s *session) sendDirect(k *call) {
 	s.sendBatch()
 }
 
-// readDirect reads until k has its verdict, if the connection is on offer and for as long as it is lent.
+// readDirect reads replies on the caller's goroutine until k completes, ended is closed, or the reader
+// goroutine takes the connection back. It returns at once if the connection is not on offer.
 func (s *session) readDirect(ended <-chan struct{}, k *call) {
 	d := &s.direct
 	if !d.reader.CompareAndSwap(readerNobody, readerCaller) {
@@ -95,14 +99,14 @@ func (s *session) readDirect(ended <-chan struct{}, k *call) {
 	}
 }
 
-// wakeReader ends the offer of the connection, because replies are due that no caller reads.
+// wakeReader resumes a parked reader goroutine, because replies are due that no caller will read.
 func (s *session) wakeReader() {
 	if d := &s.direct; d.reader.Load() == readerNobody && d.reader.CompareAndSwap(readerNobody, readerGoroutine) {
 		d.returned <- struct{}{}
 	}
 }
 
-// maybeLend lets callers read, for as long as one call follows the other quickly.
+// maybeLend parks the reader goroutine and lets callers read, for as long as calls follow each other quickly.
 func (s *session) maybeLend() {
 	d := &s.direct
 	if !d.wanted.Load() || !d.wanted.Swap(false) || s.load.Load() > 1 {
@@ -111,7 +115,7 @@ func (s *session) maybeLend() {
 	loans := d.loans.Load()
 	d.reader.Store(readerNobody)
 	if s.load.Load() > 0 && d.reader.CompareAndSwap(readerNobody, readerGoroutine) {
-		return // its sender may have found nothing on offer
+		return // a call is in flight whose caller may have missed the offer
 	}
 	tick := time.NewTicker(lendInterval)
 	defer tick.Stop()
@@ -132,11 +136,11 @@ func (s *session) maybeLend() {
 	}
 }
 
-// recall interrupts the Read of a caller, and waits until that has left.
+// recall interrupts a caller's Read, and waits until the caller has stopped reading.
 func (s *session) recall() {
 	d := &s.direct
 	s.mu.Lock()                                // or readUntil could overwrite this deadline
-	_ = s.raw.SetReadDeadline(time.Unix(1, 0)) // it fails only on a closed connection, whose Read ends too
+	_ = s.raw.SetReadDeadline(time.Unix(1, 0)) // fails only on a closed connection, whose Read returns anyway
 	s.mu.Unlock()
 	<-d.returned
 	d.reader.Store(readerGoroutine)
@@ -145,7 +149,7 @@ func (s *session) recall() {
 	_ = s.raw.SetReadDeadline(d.deadline)
 }
 
-// readUntil ends the reading at that time. A connection without deadlines is broken, and its Read ends too.
+// readUntil sets the read deadline. An error means that the connection is broken, so Read returns anyway.
 func (s *session) readUntil(deadline time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,16 +5,14 @@ import (
 	"time"
 )
 
-// Do acquires key, runs fn, and releases the key after fn has returned or
-// panicked. fn's context ends with ctx, or at the lease's deadline with the
-// cause ErrLeaseExpired.
+// Do acquires key, runs fn, and releases the key after fn has returned or panicked. fn's context is cancelled
+// with ctx, or with the cause ErrLeaseExpired when the lease expires.
 //
-// When the key is not granted, Do returns Acquire's error and fn has not run.
-// Otherwise it returns fn's error. When fn ran and the release failed, the
-// result is, or is joined with, a *ReleaseError. fn's own error can have a class
-// too, as after a timeout on a second key, so only fn can tell that it has run.
+// If the key is not granted, Do returns Acquire's error and fn has not run. Otherwise it returns fn's error. If
+// the release fails, the result is, or is joined with, a *ReleaseError. fn's own error can have a Class too, as
+// after a timeout on a second key, so the class does not tell whether fn has run.
 //
-// The release waits for its answer for its own 5 s, also when ctx is done.
+// The release has its own timeout of 5 s, even if ctx is done.
 func (c *Client) Do(ctx context.Context, key string, minWorkBudget time.Duration,
 	fn func(context.Context, *Ticket) error, opts ...Option) error {
 	t, err := c.Acquire(ctx, key, minWorkBudget, opts...)

@@ -17,14 +17,13 @@ type Class uint8
 const (
 	// ClassNone: not the error of a call.
 	ClassNone Class = iota
-	// ClassNotGranted: the server decided, and the answer is no: nothing is
-	// held by this call. Final.
+	// ClassNotGranted: the server has answered no, and this call holds nothing.
 	ClassNotGranted
-	// ClassNotExecuted: certainly nothing was done: not one byte of the
-	// request can have left, or the server said so. It may be tried again.
+	// ClassNotExecuted: the request was never sent, or the server said that it did not execute it. It is safe
+	// to retry.
 	ClassNotExecuted
-	// ClassIndeterminate: it may have happened and it may not. The critical
-	// section must not be entered; an unseen grant returns with its lease.
+	// ClassIndeterminate: the request may or may not have been executed. The critical section must not be
+	// entered; a grant that the client never saw expires with its lease.
 	ClassIndeterminate
 )
 
@@ -51,17 +50,15 @@ func ClassOf(err error) Class {
 	return ClassNone
 }
 
-// What a call can end with, for errors.Is.
+// Errors of calls, for errors.Is.
 var (
-	// ErrTimeout: the wait ended without a grant. Class: not granted when the
-	// server said so (T); certainly not executed when the attempt was never
-	// sent.
+	// ErrTimeout: the wait timed out. Class: not granted if the server said so; certainly not executed if the
+	// request was never sent.
 	ErrTimeout = errors.New("timed out waiting for the lock")
-	// ErrHeld: the server says that another client held the key for the whole wait (T).
-	// It is an ErrTimeout too, but unlike that never matches an outage. Class: not granted.
+	// ErrHeld: the server says that another client held the key for the whole wait. Such an error matches
+	// ErrTimeout too, but ErrHeld never matches an outage. Class: not granted.
 	ErrHeld = errors.New("another client holds the key")
-	// ErrBusy: a queue or a capacity of the server is full (B). Class: not
-	// granted.
+	// ErrBusy: a queue or another limit of the server is full. Class: not granted.
 	ErrBusy = errors.New("a limit of the server is reached")
 	// ErrUnavailable: the client could not connect to any server in time, or the
 	// server grants nothing yet after a crash or recovery. It
@@ -71,25 +68,25 @@ var (
 	// ErrIndeterminate: it is not known whether it happened. The critical
 	// section must not be entered. It stands for ClassIndeterminate.
 	ErrIndeterminate = errors.New("indeterminate")
-	// ErrNotHeld: the token no longer held the key when it was released (N):
-	// the lease had ended, or it was released before. Class: not granted.
+	// ErrNotHeld: the token no longer holds the key, because the lease has expired or was released before.
+	// Class: not granted.
 	ErrNotHeld = errors.New("the token did not hold the key")
 	// ErrClosed: the client was closed. Class: certainly not executed, or
 	// indeterminate when the request may have been sent.
 	ErrClosed = errors.New("the client is closed")
-	// ErrOwnersExhausted: all 2^64-1 attempt numbers of this client are used.
-	// Class: certainly not executed. A new client starts over.
+	// ErrOwnersExhausted: the client has used all 2^64-1 owner IDs, one for each attempt. Class: certainly not
+	// executed. A new client starts over.
 	ErrOwnersExhausted = errors.New("the client has run out of owner IDs")
 
 	// ErrUnsupported: the server, or a member of its cluster, is too old for Limit, Shared,
 	// LongWait, a name, a key set or Inspect. Class: certainly not executed.
 	ErrUnsupported = errors.New("the server does not support this")
 
-	// ErrNoExtensions: the server extends no lease: its MAX_HOLD is 0.
+	// ErrNoExtensions: the server does not extend leases, because its MAX_HOLD is 0.
 	ErrNoExtensions = errors.New("the server's MAX_HOLD is 0: it extends no lease")
 
-	// ErrDenied: the server's access rules do not allow this client's user the key. Trying again
-	// does not help. Class: certainly not executed.
+	// ErrDenied: the server's access rules do not allow this client's user to use the key. Retrying does not
+	// help. Class: certainly not executed.
 	ErrDenied = errors.New("access denied")
 
 	// ErrNested: Hold was called under a lock of the same key, and would wait for itself. Class:
@@ -106,21 +103,21 @@ var (
 	ErrNotExecuted = errors.New("certainly not executed")
 )
 
-// unavailable is a special ErrTimeout.
+// unavailable is the type of ErrUnavailable, which also matches ErrTimeout.
 type unavailable struct{}
 
 func (unavailable) Error() string { return "could not connect to any server" }
 
 func (unavailable) Is(target error) bool { return target == ErrTimeout }
 
-// paused is the ErrUnavailable of the reply U.
+// paused is the ErrUnavailable of a server that grants nothing yet after a crash or recovery.
 type paused struct{}
 
 func (paused) Error() string { return "the server is unavailable: paused after a crash or recovery" }
 
 func (paused) Unwrap() error { return ErrUnavailable }
 
-// notStored is the ErrUnavailable of an extension that the server has refused.
+// notStored is the ErrUnavailable of a lease extension that the server could not persist.
 type notStored struct{}
 
 func (notStored) Error() string {
@@ -130,17 +127,16 @@ func (notStored) Error() string {
 
 func (notStored) Unwrap() error { return ErrUnavailable }
 
-// CallError is the error of every call that did not do what it was asked.
-// errors.Is sees its class, its Err and its Cause; errors.As finds the types
-// below in it.
+// CallError is the error of every failed call. errors.Is matches its class, Err and Cause; errors.As finds the
+// error types below in it.
 type CallError struct {
-	Op    string // "acquire" or "release"
+	Op    string // "acquire", "release", "extend", "keep" or "inspect"
 	Key   string
 	Class Class
-	Err   error // what it ended with: one of the variables above, one of the types below, or context.Canceled
-	Cause error // why, when there is more to say: a context's error, a broken connection, a *ServerError
-	// Retried: a release was sent more than once because an earlier answer did
-	// not come. ErrNotHeld may then be the answer to its own success.
+	Err   error // one of the variables above, one of the types below, or context.Canceled
+	Cause error // optional detail: a context's error, a broken connection, a *ServerError
+	// Retried means that a release was resent for lack of a reply. ErrNotHeld may then mean that the first copy
+	// succeeded.
 	Retried bool
 }
 
@@ -186,10 +182,9 @@ func (e *CallError) Is(target error) bool {
 	return false
 }
 
-// ReleaseError is what Do returns when fn ran and the release behind it
-// failed: the work was done (fn's own error, if any, is joined to this one),
-// but the key may be held until its lease ends, or, with ErrNotHeld, the lease
-// ended before the work did. It matches the class of Err, so test for it before you retry by class.
+// ReleaseError is what Do returns if fn ran and the release failed. fn's own error, if any, is joined to it.
+// The key may stay held until its lease expires; or, with ErrNotHeld, the lease expired before the work
+// finished. A ReleaseError matches the class of Err, so test for it before you retry by class.
 type ReleaseError struct{ Err error }
 
 func (e *ReleaseError) Error() string {
@@ -223,10 +218,9 @@ func (e UnsupportedDurationError) Error() string {
 // As fills in a target of the value type.
 func (e *UnsupportedDurationError) As(target any) bool { return asValue(*e, target) }
 
-// InsufficientLeaseError: the lease does not cover the min work budget. With
-// Left equal to Lease the inputs contradict each other and nothing was sent
-// (class: certainly not executed). Otherwise the grant came with too little of
-// it left and is being released (class: indeterminate).
+// InsufficientLeaseError: the lease does not cover the min work budget. If Left equals Lease, the inputs
+// contradict each other and nothing was sent (class: certainly not executed). Otherwise the grant arrived with
+// too little lease left, and is being released (class: indeterminate).
 type InsufficientLeaseError struct {
 	Lease, Budget, Left time.Duration
 }
@@ -238,7 +232,7 @@ func (e InsufficientLeaseError) Error() string {
 // As fills in a target of the value type.
 func (e *InsufficientLeaseError) As(target any) bool { return asValue(*e, target) }
 
-// InvalidKeyError: the key is not one the protocol carries (§1).
+// InvalidKeyError: the protocol does not allow the key (§1).
 type InvalidKeyError struct{ Key, Reason string }
 
 func (e InvalidKeyError) Error() string {
@@ -248,7 +242,7 @@ func (e InvalidKeyError) Error() string {
 // As fills in a target of the value type.
 func (e *InvalidKeyError) As(target any) bool { return asValue(*e, target) }
 
-// ServerError: the server ended the session with E and this reason (protocol §6).
+// ServerError: the server closed the connection with an error frame that gives this reason (protocol §6).
 type ServerError struct{ Reason string }
 
 func (e ServerError) Error() string {
@@ -267,9 +261,9 @@ func (e *ServerError) As(target any) bool { return asValue(*e, target) }
 type HandshakeError struct {
 	Addr   string
 	Reason string
-	Err    error // of TLS; nil otherwise
+	Err    error // the TLS error, if any
 
-	final bool // the greeting says so: no rotation of secrets or certificates is the cause
+	final bool // the server's greeting shows the mismatch, so a credential rotation cannot explain it
 }
 
 func (e *HandshakeError) Error() string {
@@ -283,7 +277,7 @@ func (e *HandshakeError) Error() string {
 // Unwrap returns Err.
 func (e *HandshakeError) Unwrap() error { return e.Err }
 
-// asValue is errors.As for a target that wants the value, not the pointer.
+// asValue implements errors.As for a target of the value type instead of the pointer type.
 func asValue[T any](value T, target any) bool {
 	p, ok := target.(*T)
 	if ok {
@@ -292,8 +286,7 @@ func asValue[T any](value T, target any) bool {
 	return ok
 }
 
-// Why a call is indeterminate or a session ended, when no error of another
-// package says it. They carry no class: a CallError does.
+// Causes of failed calls and closed sessions. They have no class; the CallError that wraps them does.
 var (
 	errLateGrant      = errors.New("the grant came after the deadline and is being released")
 	errReplyTimeout   = errors.New("timed out waiting for the server's reply")
@@ -318,7 +311,7 @@ type contextError struct{ err, cause error }
 func (e contextError) Error() string   { return e.err.Error() + ": " + e.cause.Error() }
 func (e contextError) Unwrap() []error { return []error{e.err, e.cause} }
 
-// causeOf returns why ctx, which is done, ended.
+// causeOf returns the error of a done context, with its cause.
 func causeOf(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if cause == nil || errors.Is(err, cause) {

@@ -9,18 +9,19 @@ import (
 	"ticketing.example/codec"
 )
 
-// renewer is the work of extending one ticket's lease again and again.
+// renewer is a handle on the goroutine that renews one ticket's lease. A renewal is an automatic lease
+// extension.
 type renewer struct {
-	ctx  context.Context // ends when no more extensions are to be sent
+	ctx  context.Context // done when no more renewals are to be sent
 	stop context.CancelFunc
-	done chan struct{} // closed when the last one is answered, or given up
+	done chan struct{} // closed when the last renewal is answered or given up
 }
 
-// AutoExtend has the client extend the lease until the ticket is released, for as long
-// as the server's MAX_HOLD allows (§5). If that fails, the contexts of the ticket end
-// with its lease. Only contexts that are made afterwards know of extensions.
+// AutoExtend has the client renew the lease until the ticket is released, for as long as the server's MAX_HOLD
+// (its limit on the total time of a hold) allows (§5). If renewals fail, the ticket's contexts are cancelled
+// when the lease expires. Only contexts created after this call follow the renewals.
 //
-// The error is ErrNoExtensions if MAX_HOLD is 0. Then the lease is as it was.
+// If MAX_HOLD is 0, the error is ErrNoExtensions and the lease is unchanged.
 func (t *Ticket) AutoExtend(ctx context.Context) error {
 	if err := t.startExtending(ctx); err != nil {
 		return &CallError{Op: "extend", Key: t.key, Class: ClassNotExecuted, Err: err}
@@ -46,7 +47,7 @@ func (t *Ticket) beginRenewals() error {
 	return t.maybeRenewLocked()
 }
 
-// maybeRenew starts renewals that Hold has put off. It reports whether the lease is one that is renewed.
+// maybeRenew starts the renewer if Hold has deferred that (see jobs). It reports whether renewals are enabled.
 func (t *Ticket) maybeRenew() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -54,7 +55,7 @@ func (t *Ticket) maybeRenew() bool {
 	return t.renews
 }
 
-// endRenewals lets the lease end as it stands.
+// endRenewals disables renewals for good.
 func (t *Ticket) endRenewals() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -62,7 +63,8 @@ func (t *Ticket) endRenewals() {
 	t.pauseRenewalsLocked()
 }
 
-// pauseRenewalsLocked is for a ticket that leaves the state ticketHeld, or is lost.
+// pauseRenewalsLocked stops the renewer when the ticket leaves ticketHeld or is lost. maybeRenewLocked can
+// start another.
 func (t *Ticket) pauseRenewalsLocked() {
 	if t.renewer != nil {
 		t.renewer.stop()
@@ -84,8 +86,8 @@ func (t *Ticket) maybeRenewLocked() error {
 	return nil
 }
 
-// maxHoldEnd returns when the client may hold the key no longer. Usually MAX_HOLD is known. After
-// a restart of the server, the question may take half of what is left of the lease.
+// maxHoldEnd returns when the hold reaches MAX_HOLD, or never if that is unknown. Usually the value is cached.
+// After a server restart, querying it may take up to half of the remaining lease.
 func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
 	ctx, cancel := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2)
 	defer cancel()
@@ -96,8 +98,8 @@ func (t *Ticket) maxHoldEnd(ctx context.Context) instant {
 	return t.grantedAfter.add(maxHold)
 }
 
-// extendUntil extends the lease whenever a third of it has passed, until e is stopped or
-// the key would be held beyond the limit.
+// extendUntil is the renewer's loop. It extends the lease every renewalInterval, until e is stopped, the lock
+// is lost, or the hold reaches limit.
 func (t *Ticket) extendUntil(e *renewer, limit instant) {
 	defer close(e.done)
 	c := t.c
@@ -107,7 +109,7 @@ func (t *Ticket) extendUntil(e *renewer, limit instant) {
 		case <-e.ctx.Done():
 		}
 		limit = min(limit, t.maxHoldEnd(e.ctx))
-		if e.ctx.Err() != nil { // also when the timer was as quick
+		if e.ctx.Err() != nil { // checked here because select may have chosen the timer
 			return
 		}
 		now, end := c.exactNow(), t.expiry()
@@ -116,7 +118,7 @@ func (t *Ticket) extendUntil(e *renewer, limit instant) {
 			if t.AtMaxHold() {
 				c.log.Warn("ticketing: the server's MAX_HOLD ends the lock", "key", t.key, "in", end.sub(now))
 			}
-			return // too late; or nothing is left of MAX_HOLD
+			return // the lease has expired, or MAX_HOLD allows no later expiry
 		}
 		since, err := t.extend(c.ctx, t.newRenewal(lease, end), limit)
 		next = since.add(t.renewalInterval())
@@ -133,7 +135,7 @@ func (t *Ticket) extendUntil(e *renewer, limit instant) {
 		case errors.Is(err, ErrDenied):
 			c.log.Warn("ticketing: the lease is no longer extended", "key", t.key, "reason", err)
 			return
-		case errors.Is(err, ErrNoExtensions), server != nil && server.Reason == codec.ReasonBadOp.String(): // it was restarted without MAX_HOLD
+		case errors.Is(err, ErrNoExtensions), server != nil && server.Reason == codec.ReasonBadOp.String(): // the server was restarted without MAX_HOLD
 			return
 		default:
 			c.log.Warn("ticketing: the lease is not extended yet", "key", t.key, "reason", err)
@@ -149,23 +151,24 @@ func (t *Ticket) renewalInterval() time.Duration {
 	return t.lease / 3
 }
 
-// noteRenewal takes the outcome of a renewal that was sent while the ticket had this end.
+// noteRenewal records the result of a renewal. end is the expiry before it, and until the expiry that it asked
+// for.
 func (t *Ticket) noteRenewal(end, until instant, err error) {
 	t.mu.Lock()
-	if !errors.Is(err, errNoAnswer) || t.renewalErr == nil { // a refusal says more
+	if !errors.Is(err, errNoAnswer) || t.renewalErr == nil { // a timeout does not replace a more telling error
 		t.renewalErr = err
 	}
-	if err == nil && t.inLease() { // also for a keep that waits for this answer, unless it has set another end
+	if err == nil && t.inLease() { // in any state: a Keep may be waiting for this reply, unless it has changed the expiry
 		t.expiresAt.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
 	}
 	t.mu.Unlock()
 	if err == nil {
-		t.raiseExpiry(until) // if a late answer has changed the end
+		t.raiseExpiry(until) // in case a late reply has changed the expiry meanwhile
 	}
 }
 
-// raiseExpiry notes that a lease lasts at least that long. The answer to a renewal that was given up
-// counts too: an older server with a slow disk answers none in time.
+// raiseExpiry records that the lease lasts at least until the given instant. A late reply to a renewal that was
+// given up counts too, because an older server with a slow disk answers none in time.
 func (t *Ticket) raiseExpiry(until instant) {
 	t.c.noteLease(until)
 	t.mu.Lock()
@@ -175,10 +178,10 @@ func (t *Ticket) raiseExpiry(until instant) {
 	}
 }
 
-// newExtension returns a call that has the server begin a new lease, of whole seconds.
+// newExtension returns a call that sets the remaining lease, rounded up to whole seconds.
 func (c *Client) newExtension(key string, token uint64, lease time.Duration, limit uint16, name string) *call {
 	timeout := releaseTimeout
-	if lease > maxLease || c.level.Load() == levelOrdered { // it may wait for the disk
+	if lease > maxLease || c.level.Load() == levelOrdered { // the server may write it to disk first
 		timeout = 3 * storeTimeout
 	}
 	k := c.newCall(kindExtend, token, key, c.now().add(timeout))
@@ -196,11 +199,10 @@ func (t *Ticket) newRenewal(lease time.Duration, end instant) *call {
 	return k
 }
 
-// extend sends an extension of the ticket and waits for the answer. The lease lasts at least as long
-// as k says, counted from the instant in the result.
+// extend sends the extension k and waits for the reply. The new lease counts from the returned instant.
 //
-// ErrNotHeld means that the key is lost. An older server also says N to a lease that would end after
-// the limit of MAX_HOLD: if that is possible, the error is errBeyondMaxHold.
+// ErrNotHeld means that the key is lost. A server below protocol level 2 also answers "not held" if the lease
+// would exceed MAX_HOLD, which ends at limit. If that may be the reason, the error is errBeyondMaxHold.
 func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, error) {
 	c := t.c
 	r := c.roundTrip(ctx, k)
@@ -221,8 +223,8 @@ func (t *Ticket) extend(ctx context.Context, k *call, limit instant) (instant, e
 	return 0, fmt.Errorf("%w: %w", ErrIndeterminate, r.cause)
 }
 
-// retryWhileNotStored repeats an extension that the server's disk cannot store, for as long as one that
-// waits for the disk has, and while more than reserve is left of the lease (§7.9).
+// retryWhileNotStored retries extend while the server cannot persist the extension (§7.9). It gives up after
+// three times storeTimeout, or when only reserve is left of the lease.
 func (t *Ticket) retryWhileNotStored(ctx context.Context, reserve time.Duration, extend func() error) error {
 	for limit := t.c.now().add(3 * storeTimeout); ; {
 		err := extend()
@@ -236,8 +238,8 @@ func (t *Ticket) retryWhileNotStored(ctx context.Context, reserve time.Duration,
 	}
 }
 
-// spawn runs f on a goroutine that Close waits for. f ends when the client's context
-// does. It reports false if the client is closing.
+// spawn runs f on a goroutine that Close waits for, so f must return when c.ctx is done. It reports false if
+// the client is closing.
 func (c *Client) spawn(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

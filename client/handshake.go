@@ -18,7 +18,7 @@ import (
 // timeouts bound the steps of a new connection.
 type timeouts struct {
 	connect  time.Duration
-	tls      time.Duration // 0: the TLS handshake has what is left of connect
+	tls      time.Duration // 0 means that the TLS handshake shares the connect timeout
 	greeting time.Duration
 	hello    time.Duration
 }
@@ -31,8 +31,8 @@ func (c *Client) usualTimeouts() timeouts {
 	return usual
 }
 
-// open connects to addr and carries out the client's side of protocol §8. It fails
-// if ctx ends first. The session it returns is ready for requests; run has not been called.
+// open connects to addr, and performs the TLS handshake and the login (protocol §8). It fails if ctx is done
+// first. The returned session is ready for requests, but not yet running.
 func (c *Client) open(ctx context.Context, addr string, limits timeouts) (*session, error) {
 	c.secrets.refresh(ctx, c.ctx, c.log)
 	dialing, cancel := context.WithTimeout(ctx, limits.connect)
@@ -41,7 +41,7 @@ func (c *Client) open(ctx context.Context, addr string, limits timeouts) (*sessi
 	transport, err := c.cfg.DialContext(dialing, "tcp", addr)
 	if err != nil {
 		if dialing.Err() != nil && !errors.Is(err, errResolving) {
-			err = fmt.Errorf("%s: %w", addr, errConnecting) // not the context's error: the caller's has not ended
+			err = fmt.Errorf("%s: %w", addr, errConnecting) // not a context error, because the caller's context is not done
 		}
 		return nil, dialError{err}
 	}
@@ -61,7 +61,7 @@ func (c *Client) open(ctx context.Context, addr string, limits timeouts) (*sessi
 	return s, nil
 }
 
-// handshake makes a session of a connection, with TLS if the settings say so.
+// handshake wraps a connection in a session, with TLS if configured.
 func (c *Client) handshake(ctx context.Context, addr string, raw *countedConn) (*session, error) {
 	c.drawID()
 	s := newSession(c, addr, raw, raw)
@@ -90,8 +90,8 @@ func (s *session) login(ctx context.Context, timeout time.Duration) error {
 	defer stop()
 	s.secret = s.c.secrets.pick()
 	if s.conn == s.raw && s.secret == nil {
-		// A server that speaks TLS waits for the client to begin. Empty frames, as
-		// long as the header of a TLS record, make it refuse the client instead.
+		// A TLS server waits for the client to speak first. Five empty frames, the size of a TLS record header,
+		// make it reject this plaintext client instead of staying silent.
 		nudge := time.AfterFunc(tlsNudgeDelay, func() { _, _ = s.raw.Conn.Write([]byte("\n\n\n\n\n")) })
 		defer nudge.Stop()
 	}
@@ -111,7 +111,7 @@ func (s *session) login(ctx context.Context, timeout time.Duration) error {
 	return withLimitHint(brokenError(s.addr, err))
 }
 
-// tlsError distinguishes what settings cause from what a network does.
+// tlsError returns a HandshakeError if settings caused err, and a plain error if the network may have.
 func tlsError(ctx context.Context, addr string, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: TLS: %w", addr, errConnecting)
@@ -162,8 +162,8 @@ func isCertificateAlert(err error) bool {
 	return false
 }
 
-// mismatchWeight returns for how many refusals err counts: 0 for what may pass, 1 for
-// what only other settings cure, and all that it takes when the greeting says so.
+// mismatchWeight says how strongly err shows that the secret or TLS settings are wrong: 0 for other errors, 1
+// if a credential rotation could explain it, and mismatchRounds if the mismatch is certain.
 func mismatchWeight(err error) int {
 	if handshake, ok := errors.AsType[*HandshakeError](err); ok && handshake.final {
 		return mismatchRounds
@@ -176,17 +176,15 @@ func mismatchWeight(err error) int {
 	return 0
 }
 
-// countedConn counts the bytes that the transport has taken. Under TLS it
-// stands below the encryption: what the TLS connection reports as unwritten
-// may have left all the same, what this one has not counted has not.
+// countedConn counts the bytes that the transport has accepted, below any TLS layer. Bytes that TLS reports as
+// unwritten may have been sent anyway; bytes that countedConn has not counted were not.
 type countedConn struct {
 	net.Conn
 	written atomic.Int64
 	calls   atomic.Int64
 }
 
-// Write passes p on. A transport that reports a nonsensical count is taken to
-// have written everything: that never makes a sent byte an unsent one.
+// Write treats an impossible byte count as a complete write, so that a sent byte never counts as unsent.
 func (c *countedConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	if n < 0 || n > len(p) {

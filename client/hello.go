@@ -14,12 +14,14 @@ import (
 	"ticketing.example/codec"
 )
 
-// What the answer to a session's hello says of its server (§7).
+// Protocol levels. Each session begins with two hello frames, and the server's replies show which protocol
+// extensions it supports (§7.1). The first hello carries the client id and holder name, and asks for level 1.
+// The second carries the session's channel (channels.go), and asks for level 2.
 const (
-	levelUnknown int32 = iota
-	levelBasic
-	levelExtended // level 1 of the extensions
-	levelOrdered  // level 2
+	levelUnknown  int32 = iota // the hellos are not answered yet
+	levelBasic                 // no protocol extensions
+	levelExtended              // level 1: cancels, semaphores, key sets, names
+	levelOrdered               // level 2: also channels, renewals, inspect
 )
 
 // defaultName is "host program[pid]", cut to fit.
@@ -35,8 +37,8 @@ func defaultName(program string) string {
 	return strings.Join(strings.FieldsFunc(name, unicode.IsControl), "")
 }
 
-// drawID gives the client its id at its first connection, not in New. Copies of a process that were
-// restored from one snapshot would otherwise share it, and cancel each other's attempts (§7.1).
+// drawID generates the client id at the first connection, not in New. Copies of a process that were restored
+// from one snapshot would otherwise share it, and cancel each other's attempts (§7.1).
 func (c *Client) drawID() {
 	c.idOnce.Do(func() { rand.Read(c.id[:]) })
 }
@@ -48,7 +50,7 @@ func checkName(name string) error {
 	return nil
 }
 
-// appendHello makes name that of the acquires behind it, unless it is already.
+// appendHello appends a hello that sets the holder name for later requests, unless the session has that name.
 func (s *session) appendHello(out []byte, name string) []byte {
 	if name = cmp.Or(name, s.c.name); name == s.name {
 		return out
@@ -57,8 +59,9 @@ func (s *session) appendHello(out []byte, name string) []byte {
 	return codec.AppendHello(out, s.c.id, name)
 }
 
-// matchHello takes the H or N that answers a hello. The level is known once both of the
-// session's first hellos are answered, or the first with N. Later ones change a name or are pings.
+// matchHello handles the reply to a hello: a welcome (H), or "not held" (N) from a server that does not know
+// that hello. The level is known once both initial hellos are answered, or the first with N. Later hellos only
+// change the name, or are pings.
 func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	level, welcome := s.level.Load(), reply.Op == codec.OpWelcome
 	switch {
@@ -72,7 +75,7 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	case welcome:
 		level = levelOrdered
 		_, s.user, _ = strings.Cut(string(reply.Text), "=")
-	case s.helloAnswered: // a server without extensions may answer the second hello first
+	case s.helloAnswered: // tested, because a server without extensions may answer the second hello first
 		level = levelExtended
 	default:
 		level, s.cancels = levelBasic, nil
@@ -86,13 +89,13 @@ func (s *session) matchHello(reply *codec.Reply, at instant, in *inbox) {
 	s.encodeCancels()
 }
 
-// noteWelcome keeps the H that answers the first hello.
+// noteWelcome records the reply to the first hello, which carries the server's MAX_HOLD.
 func (s *session) noteWelcome(reply *codec.Reply) {
 	s.helloAnswered, s.maxHold = true, time.Duration(reply.Token)*time.Second
 }
 
-// awaitsHelloLocked reports whether the queue must wait for the answer to the hello of s. If
-// that does not come in time, the session is replaced.
+// awaitsHelloLocked reports whether s must take no calls yet, because a queued call or a channel takeover
+// depends on the replies to its hellos. If those time out, the session is replaced.
 func (c *Client) awaitsHelloLocked(s *session) bool {
 	if s.level.Load() != levelUnknown {
 		return false

@@ -10,11 +10,11 @@ import (
 // restarts, extends the lease until fn has returned or panicked, and then releases the key. The
 // options are Wait (up to 24 h), Lease, Limit, Shared, Keep and Name. fn may also call Ticket.Keep.
 //
-// fn's context ends with ctx, which does not unlock. It also ends if the lock is lost, shortly
-// before another client can get the key. Then the error matches ErrLeaseExpired, whatever fn returns.
+// fn's context is cancelled with ctx, which does not unlock. It is also cancelled if the lock is lost, shortly
+// before another client can get the key. The error then matches ErrLeaseExpired, whatever fn returns.
 //
-// Hold needs the server's MAX_HOLD, and else fails with ErrNoExtensions before it acquires. Under a
-// context that holds the key already, it fails with ErrNested. Other errors are those of Do.
+// Hold fails with ErrNoExtensions before it acquires if the server does not extend leases (its MAX_HOLD is 0).
+// If ctx derives from a hold of the same key, it fails with ErrNested. Other errors are those of Do.
 func (c *Client) Hold(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
 	return c.HoldSet(ctx, []string{key}, fn, opts...)
 }
@@ -28,20 +28,20 @@ func (c *Client) HoldSet(ctx context.Context, keys []string, fn func(context.Con
 	if err != nil {
 		return withAdvice(acquireError(key, ClassNotExecuted, err, nil))
 	}
-	params.autoExtend = false // it starts below
+	params.autoExtend = false // renewals are enabled below
 	t, err := c.acquire(ctx, key, params, jobBudget(params.lease), c.deadline(params))
 	if err != nil {
 		return withAdvice(err)
 	}
 	t.applyExpiryMargin()
-	t.renews = true // once the work has lasted for a while
+	t.renews = true // the timer loop starts them if the work lasts long enough (see jobs)
 	return c.beginJob(ctx, formHold, t).run(params.keep, func(ctx context.Context) error { return fn(ctx, t) })
 }
 
-// jobBudget is how much of its lease a job needs to begin. With less, there is no time to extend it (§8.4).
+// jobBudget returns how much lease must be left for the work to start. Less leaves no time to renew (§8.4).
 func jobBudget(lease time.Duration) time.Duration { return lease / 4 }
 
-// withAdvice says what to do about the two refusals that a first Hold commonly meets.
+// withAdvice adds a hint to the two errors that new users of Hold commonly meet.
 func withAdvice(err error) error {
 	call, ok := err.(*CallError)
 	if !ok || call.Cause != nil {
@@ -55,7 +55,8 @@ func withAdvice(err error) error {
 	return call
 }
 
-// applyExpiryMargin gives the work time to stop before another client can get the key.
+// applyExpiryMargin makes the ticket expire before its lease, so that the work has time to stop before another
+// client can get the key.
 func (t *Ticket) applyExpiryMargin() {
 	t.margin = min(t.lease/10, maxExpiryMargin)
 	t.expiresAt.Add(-int64(t.margin))

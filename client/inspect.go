@@ -12,24 +12,23 @@ import (
 	"ticketing.example/codec"
 )
 
-// KeyInfo is the state of a key at one moment. It is for people and dashboards: only a Ticket
-// allows work.
+// KeyInfo is a snapshot of a key's state, for people and dashboards. Only a Ticket permits work.
 type KeyInfo struct {
 	Holders      int
 	Waiters      int
-	Names        []string      // of the 16 oldest holders, without those that have no name
-	Left         time.Duration // until the last lease of those 16 expires, unless it is extended
-	Limit        int           // the smallest among the holders: 1 if exclusive; 0 for readers, and without a holder
+	Names        []string      // names of the 16 oldest holders; unnamed ones are left out
+	Left         time.Duration // time until the last lease of those 16 expires, unless it is extended
+	Limit        int           // smallest limit among the holders: 1 if exclusive; 0 for readers or a free key
 	LargestLimit int           // differs from Limit while limits are mixed
 	Shared       bool          // the holders are readers
-	Kept         bool          // their work is done, see Keep
-	Reserved     bool          // by a set that waits for another key; Names and Left are those of that wait
-	Own          bool          // this client is one of those holders, or has that set
-	Paused       bool          // after a crash: there may be holders that the server does not know
+	Kept         bool          // the holders' work is done; see Keep
+	Reserved     bool          // a key set that waits for another key has reserved this one; Names and Left describe that wait
+	Own          bool          // this client is one of those holders, or waits for that set
+	Paused       bool          // the server has crashed, and there may be holders that it does not know
 }
 
-// Inspect returns who holds a key, or who leads. It changes nothing, reveals no token, and has 5 s.
-// A server of 0.2.0 or older gives ErrUnsupported.
+// Inspect returns who holds a key. It changes nothing, reveals no token, and times out after 5 s. A server of
+// 0.2.0 or older gives ErrUnsupported.
 func (c *Client) Inspect(ctx context.Context, key string) (KeyInfo, error) {
 	failed := func(err, cause error) (KeyInfo, error) {
 		return KeyInfo{}, &CallError{Op: "inspect", Key: key, Class: ClassNotExecuted, Err: err, Cause: cause}
@@ -113,7 +112,8 @@ func (i KeyInfo) String() string {
 	return "held by " + who
 }
 
-// HolderError is the cause of a timeout, with the option NameHolder: who had the key right after it.
+// HolderError says who held the key right after a timeout. It is the timeout's cause with the option
+// NameHolder.
 type HolderError struct {
 	Key  string
 	Info KeyInfo
@@ -129,7 +129,7 @@ func (e *HolderError) Error() string {
 	return text
 }
 
-// describeHolder returns who is in the way of a wait that has timed out, or nil if that is not known.
+// describeHolder returns an error that says who blocked a wait that has timed out, or nil if that is unknown.
 func (w *waiter) describeHolder(ctx context.Context) error {
 	if w.c.heldByCaller(ctx, w.key, w.limit) {
 		return ErrNested

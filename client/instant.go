@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// instant is a time on the client's own clock: nanoseconds since the client was
-// made. It is never negative, the wall clock does not move it, and it goes on
-// while the machine is suspended, which the monotonic clock of Go need not.
+// instant is a time on the client's clock, in nanoseconds since the client was created. It is never negative,
+// and changes of the wall clock do not move it. Unlike Go's monotonic clock, it includes the time that the
+// machine was suspended, because leases keep running at the server meanwhile.
 type instant int64
 
 // never is later than every instant in use.
@@ -17,17 +17,16 @@ func (t instant) add(d time.Duration) instant { return t + instant(d) }
 
 func (t instant) sub(u instant) time.Duration { return time.Duration(t - u) }
 
-// now reads the clock. A suspension counts from the next notice of it; until then
-// the clock is slow, so that a lease which begins now seems to end early.
+// now reads the clock cheaply. It includes a suspend only after noticeSuspension has run. Until then the clock
+// is behind, which is safe for the start of a lease: the ticket expires early.
 func (c *Client) now() instant {
 	return instant(time.Since(c.startTime)).add(time.Duration(c.suspended.Load()))
 }
 
-// readNow is now for the reader, once for all that a Read brought. It costs little
-// more than now, and notices a suspension: the wall clock has jumped then.
+// readNow is now, but checks for a suspend if the wall clock has jumped. It costs little more than now.
 func (c *Client) readNow() instant {
 	now := time.Now()
-	ahead := now.Round(0).Sub(c.startTime.Round(0)) - now.Sub(c.startTime) // the wall clock, of the monotonic one
+	ahead := now.Round(0).Sub(c.startTime.Round(0)) - now.Sub(c.startTime) // lead of the wall clock over the monotonic clock
 	if d := ahead - time.Duration(c.wallAhead.Load()); d >= suspensionMin || d <= -suspensionMin {
 		c.wallAhead.Store(int64(ahead))
 		c.noticeSuspension()
@@ -35,15 +34,15 @@ func (c *Client) readNow() instant {
 	return instant(now.Sub(c.startTime)).add(time.Duration(c.suspended.Load()))
 }
 
-// exactNow is now with every suspension noticed.
+// exactNow is now, but always checks for a suspend, which may cost system calls.
 func (c *Client) exactNow() instant {
 	c.noticeSuspension()
 	return c.now()
 }
 
-// noticeSuspension finds out for how long the machine has been suspended since it was
-// last looked at. Less than suspensionMin is the clocks' own inaccuracy. Some systems only have
-// the wall clock for this. If it is set back, the client's clock stays as it is.
+// noticeSuspension advances the clock by the time that the machine was suspended since the last check. Less
+// than suspensionMin is measurement noise. Some systems measure with the wall clock; if that is set back, the
+// client's clock does not move.
 func (c *Client) noticeSuspension() {
 	if c.newSuspension().Abs() < suspensionMin {
 		return

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// jobForm is the call that runs a job.
+// jobForm says which API call runs a job.
 type jobForm uint8
 
 const (
@@ -17,31 +17,32 @@ const (
 	formLead
 )
 
-// job is one run of work under its tickets (§9).
+// job is one run of the caller's function under its locks, by Do, Hold or Lead. The client itself releases or
+// keeps the locks when the function returns (§9).
 type job struct {
-	ctx     context.Context // the caller's
+	ctx     context.Context // the caller's context
 	form    jobForm
 	tickets Tickets
 
-	awaited     atomic.Bool // Close waits for it
-	mayHaveKept atomic.Bool // a keep of the work may have succeeded
-	loss        error       // why the first ticket was lost before the work had ended, or nil
+	awaited     atomic.Bool // Close waits for this job
+	mayHaveKept atomic.Bool // the work has called Keep, which may have succeeded
+	loss        error       // why the first ticket was lost during the work, or nil
 
-	single  [1]*Ticket   // all, unless there are more
-	holdCtx leaseContext // of Hold
+	single  [1]*Ticket   // backing array of tickets, to save an allocation
+	holdCtx leaseContext // the work's context; Hold only
 
-	older, newer *job // under jobs.mu, as is young
-	young        bool // the keeper has not seen it yet
+	older, newer *job // list links; guarded by jobs.mu, as is young
+	young        bool // startYoungJobs has not seen this job yet
 }
 
-// jobs are those that run, so that Close can wait for cancelled work to return and release its keys (§9.5).
+// jobs lists the running jobs, so that Close can wait for cancelled work to return and release its keys (§9.5).
 //
-// Most jobs of Hold are short, and need neither a goroutine nor a timer. So the keeper starts their
-// renewals, for all young jobs at once, when the first of them needs it.
+// Most Hold jobs are short, and need neither a renewal goroutine nor a timer. So a job begins without them, as
+// a young job. When the first young job needs them, the timer loop starts them for all young jobs at once.
 type jobs struct {
 	mu     sync.Mutex
 	newest *job
-	next   instant // when the keeper has to see the young ones
+	next   instant // when startYoungJobs is due
 }
 
 // beginJob must be followed by job.run.
@@ -63,7 +64,7 @@ func (c *Client) beginJob(ctx context.Context, form jobForm, all ...*Ticket) *jo
 	}
 	c.jobs.newest, c.jobs.next = j, min(c.jobs.next, due)
 	c.jobs.mu.Unlock()
-	if c.scheduleSweep(due); c.ctx.Err() != nil { // the keeper has gone
+	if c.scheduleSweep(due); c.ctx.Err() != nil { // the timer loop has exited
 		c.startYoungJobs(never)
 	}
 	return j
@@ -80,13 +81,14 @@ func (c *Client) endJob(j *job) {
 	} else {
 		c.jobs.newest = j.older
 	}
-	j.older, j.newer = nil, nil // its ticket may live on
+	j.older, j.newer = nil, nil // the ticket may outlive the job, and must not keep other jobs reachable
 	if j.awaited.Load() {
 		c.endPending()
 	}
 }
 
-// startYoungJobs starts their renewals and timers if that is due. It returns when it is due next.
+// startYoungJobs starts the renewals and expiry timers of young Hold jobs, if due. It returns when it is due
+// next.
 func (c *Client) startYoungJobs(now instant) instant {
 	var holds []*job
 	c.jobs.mu.Lock()
@@ -103,12 +105,12 @@ func (c *Client) startYoungJobs(now instant) instant {
 	c.jobs.mu.Unlock()
 	for _, j := range holds {
 		j.holdCtx.ticket.maybeRenew()
-		time.AfterFunc(0, j.holdCtx.poll) // the parent context is the user's code
+		time.AfterFunc(0, j.holdCtx.poll) // on another goroutine, because the parent context is the user's code
 	}
 	return never
 }
 
-// awaitCancelledJobs makes them part of what Close waits for.
+// awaitCancelledJobs makes Close wait for the jobs whose context is done.
 func (c *Client) awaitCancelledJobs() {
 	c.jobs.mu.Lock()
 	defer c.jobs.mu.Unlock()
@@ -120,11 +122,12 @@ func (c *Client) awaitCancelledJobs() {
 	}
 }
 
-// run runs work, and then releases the keys, or keeps them for so long after a success.
+// run runs work and then releases the keys. If work succeeds and keep is set, the keys instead stay locked
+// until keep after their grant.
 func (j *job) run(keep time.Duration, work func(context.Context) error) (err error) {
 	first := j.tickets[0]
 	defer first.c.endJob(j)
-	succeeded := false // not after a panic
+	succeeded := false // stays false if work panics
 	defer func() {
 		if !succeeded {
 			keep = 0
@@ -133,7 +136,7 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 		if failed != nil && j.form != formDo {
 			first.maybeResendRelease()
 		}
-		if failed == nil || j.form == formLead { // the lease ends a lead
+		if failed == nil || j.form == formLead { // Lead ignores a failed release: the lease expires
 			return
 		}
 		failed = &ReleaseError{Err: failed}
@@ -159,9 +162,9 @@ func (j *job) run(keep time.Duration, work func(context.Context) error) (err err
 	return err
 }
 
-// finish sends the job's last requests. Renewals stop, whatever the answer.
+// finish releases or keeps the job's keys. Renewals stop, whatever the reply.
 func (j *job) finish(keep time.Duration) (failed error) {
-	ctx := context.Background() // they have their own time, also when the caller's context is done
+	ctx := context.Background() // these requests have their own timeouts, even if the caller's context is done
 	switch first := j.tickets[0]; {
 	case j.form == formHold && first.is(ticketKept):
 		return nil
@@ -170,20 +173,20 @@ func (j *job) finish(keep time.Duration) (failed error) {
 	}
 	for _, t := range j.tickets {
 		t.endRenewals()
-		if !t.unreleased() { // by the work
+		if !t.unreleased() { // the work has called Release
 			failed = errors.Join(failed, t.Release(ctx))
 			continue
 		}
 		left, err := t.keep(ctx, keep)
 		if left > 0 {
-			t.c.spawn(func() { _ = t.releaseAfter(ctx, left) }) // if the client is closed: the lease ends it
+			t.c.spawn(func() { _ = t.releaseAfter(ctx, left) }) // if the client is closed, the lease expires instead
 		}
 		failed = errors.Join(failed, err)
 	}
 	return failed
 }
 
-// keepOf returns the time of the option Keep.
+// keepOf returns the duration of the option Keep, or 0.
 func keepOf(opts []Option) (keep time.Duration) {
 	for _, o := range opts {
 		if o.field == optionKeep {

@@ -7,22 +7,20 @@ import (
 	"time"
 )
 
-// Keep leaves the key locked until d after its grant, and then free. If the work has
-// taken longer, it releases the key. So work is done once in total although clocks
-// differ: a client that comes a little later finds the key locked.
+// Keep leaves the key locked until d after its grant, and then frees it. If d has passed already, it releases
+// the key. So a scheduled job runs only once although clocks differ: a host that starts a little later finds
+// the key locked. d is 10 years at most.
 //
-// With the server's MAX_HOLD, Keep returns at once. Without, it waits until d is over and
-// releases the key, unless the lease ends then; if ctx ends before, the key is free at the
-// end of its lease. After an error, the key may be free before d is over.
+// If the server extends leases (MAX_HOLD is set), Keep sets the expiry and returns at once. Otherwise it blocks
+// until d is over and releases the key, unless the lease expires then anyway; if ctx is done first, the key is
+// free when its lease expires. After an error, the key may be free before d is over.
 //
-// Call it last. The ticket is no longer renewed, and ends with its current lease even if the key
-// stays locked for longer. Work that still runs then is cancelled.
+// Call Keep last. The ticket is no longer renewed, and expires with its current lease even if the key stays
+// locked for longer. Work that still runs then is cancelled.
 //
-// While the work of Hold, Lead or Do runs, an error of the class "certainly not executed" changes
-// nothing: the lease is still renewed, and Keep may be called again. ErrNotHeld means that the
-// lock is lost, or was released.
-//
-// d is 10 years at most.
+// While the work of Hold, Lead or Do runs, an error of the class "certainly not executed" changes nothing: the
+// lease is still renewed, and Keep may be called again. ErrNotHeld means that the lock is lost, or was
+// released.
 func (t *Ticket) Keep(ctx context.Context, d time.Duration) error {
 	left, err := t.keep(ctx, d)
 	if left > 0 {
@@ -35,12 +33,12 @@ func (t *Ticket) keepError(class Class, err error) error {
 	return &CallError{Op: "keep", Key: t.key, Class: class, Err: err}
 }
 
-// keep has the server keep the key locked until d after its grant. If the caller
-// has to do it, it returns for how long.
+// keep is Keep without the blocking. If left > 0, the server cannot free the key at the right time, and the
+// caller must release it after left.
 func (t *Ticket) keep(ctx context.Context, d time.Duration) (left time.Duration, err error) {
 	j := t.job.Load()
 	if j == nil {
-		defer t.endRenewals() // its caller may never release it, and the key would stay locked up to MAX_HOLD
+		defer t.endRenewals() // outside a job, the ticket may never be released, and renewals would go on up to MAX_HOLD
 	}
 	if d > maxKeep {
 		return 0, t.keepError(ClassNotExecuted, &UnsupportedDurationError{Field: "keep", Value: d, Min: 0, Max: maxKeep})
@@ -64,8 +62,9 @@ func (t *Ticket) keep(ctx context.Context, d time.Duration) (left time.Duration,
 	return left, err
 }
 
-// beginKeep returns the state before. It fails if the ticket is lost or released: after a crash,
-// the server could accept the extension (protocol.md §3.11).
+// beginKeep moves the ticket to ticketKeeping, and returns its previous state. It fails if the ticket is lost
+// or released, because a server that has crashed could accept the extension and lock the key again (protocol
+// §3.11).
 func (t *Ticket) beginKeep() (before ticketState, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +76,7 @@ func (t *Ticket) beginKeep() (before ticketState, ok bool) {
 	return before, true
 }
 
-// endKeep is the rows of §9.1 for a keep.
+// endKeep moves the ticket to the state that the keep's result implies (§9.1).
 func (t *Ticket) endKeep(before ticketState, err error) {
 	j, class := t.job.Load(), ClassOf(err)
 	if class == ClassNotGranted {
@@ -101,18 +100,19 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 	}
 }
 
-// sendKeep does what MAX_HOLD allows. unknown says why that is not known.
+// sendKeep sets the expiry by a lease extension if maxHold allows. Otherwise it relies on the current lease,
+// and returns the delay until a release is due, if one is. unknown is the error of the MAX_HOLD query.
 func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, unknown error) (time.Duration, error) {
 	c, until, extends := t.c, t.receivedAt.add(d), unknown == nil && d <= maxHold
 	t.mu.Lock()
 	e, reserve := t.renewer, time.Duration(0)
 	if t.renews && t.job.Load() != nil {
-		reserve = t.lease / 3 // for the renewal that follows a refusal
+		reserve = t.lease / 3 // leaves time to renew after a refusal
 	}
 	t.mu.Unlock()
 	if extends && e != nil {
 		select {
-		case <-e.done: // if the server got that extension after ours, it would shorten the lease
+		case <-e.done: // a renewal that arrived after the keep would shorten the lease
 		case <-ctx.Done():
 		}
 	}
@@ -127,7 +127,7 @@ func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, unknown
 		case errors.Is(err, ErrNotHeld):
 			return 0, t.keepError(ClassNotGranted, err)
 		case errors.Is(err, errBeyondMaxHold) && t.grantedAfter.add(d) <= end.add(t.margin+2*time.Second):
-			// MAX_HOLD leaves no whole second, and the lease lasts about as long.
+			// MAX_HOLD leaves no whole second to ask for, and the current lease lasts about long enough.
 		case doubtful:
 			return 0, t.keepError(ClassIndeterminate, err)
 		default:
@@ -135,30 +135,31 @@ func (t *Ticket) sendKeep(ctx context.Context, d, maxHold time.Duration, unknown
 		}
 	case t.grantedAfter.add(d) > end.add(t.margin):
 		if extends {
-			unknown = ErrNotHeld // it must not be extended any more (protocol.md §3.11)
+			unknown = ErrNotHeld // the ticket has expired, and must not be extended (protocol §3.11)
 		}
 		return 0, t.keepError(ClassNotExecuted, cmp.Or[error](unknown, &MaxHoldError{d, max(t.lease, maxHold)}))
 	}
-	if until >= end.add(t.margin) { // the lease lasts for d after the grant, and ends before a release would arrive
+	if until >= end.add(t.margin) { // the lease covers d, and expires before a release would arrive
 		return 0, nil
 	}
 	return max(1, until.sub(c.now())), nil // d may be over by now
 }
 
-// extendTo has the server end the lease at until, or up to a second earlier if MAX_HOLD ends then.
-// It sets doubtful if a request that failed may have been executed.
+// extendTo sets the lease to expire at until, or up to a second earlier if MAX_HOLD requires that. It sets
+// *doubtful if it fails although a request may have been executed.
 func (t *Ticket) extendTo(ctx context.Context, until instant, maxHold time.Duration, doubtful *bool) error {
 	end := t.expiry()
 	seq, before := t.c.seqs.begin(holdID{t.token, t.key})
 	defer t.c.seqs.unref(seq)
-	// If an earlier extension stays unanswered, this one is still worth sending, but proves nothing.
+	// An earlier extension that is still unanswered could undo this one (order.go). Send it anyway, but report
+	// no success.
 	inOrder := t.c.awaitSeq(ctx, before, end.add(-end.sub(t.c.now())/2))
 	now := t.c.now()
 	lease := time.Duration(ceilSeconds(max(0, until.sub(now)))) * time.Second
 	lease = min(lease, t.receivedAt.add(maxHold).sub(now).Truncate(time.Second))
 	err := errBeyondMaxHold
 	for ; lease > 0 && errors.Is(err, errBeyondMaxHold); lease -= time.Second {
-		t.setExpiry(min(end, t.c.now().add(lease))) // the ticket ends no later than the key is free
+		t.setExpiry(min(end, t.c.now().add(lease))) // the ticket must not outlast the lock
 		k := t.newRenewal(lease, end)
 		k.renewal, k.keep, k.seq = false, true, t.c.seqs.ref(seq)
 		if _, err = t.extend(ctx, k, t.grantedAfter.add(maxHold)); err == nil && !inOrder {
@@ -173,7 +174,7 @@ func (t *Ticket) extendTo(ctx context.Context, until instant, maxHold time.Durat
 	return err
 }
 
-// setExpiry sets the end of a lease that has not ended.
+// setExpiry changes the ticket's expiry, unless it has expired already.
 func (t *Ticket) setExpiry(to instant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,15 +6,14 @@ import (
 	"math/rand/v2"
 )
 
-// Lead runs fn while this process leads: of all that call Lead with the same key, one
-// does. When fn's context ends, the lead is lost, and fn must return; then this process
-// is a candidate again. The context ends a tenth of the lease before another process can
-// lead, half a second at most. Lead returns what fn returns while it leads, the end of
-// ctx, or an error that no waiting cures. It never repeats work that has called Ticket.Keep with success.
+// Lead is leader election: of all processes that call Lead with the same key, one at a time runs fn. If
+// leadership is lost, fn's context is cancelled and fn must return; the process is then a candidate again. The
+// context is cancelled a tenth of the lease, at most 0.5 s, before another process can become leader. Lead
+// returns when fn returns while still the leader, when ctx is done, or on a permanent error. It never repeats
+// work that has called Ticket.Keep successfully.
 //
-// The lease, 30 s unless given, is how long there may be no leader after one has died.
-// Without the server's MAX_HOLD, it is also how long each lead lasts. Wait and Keep mean
-// nothing here.
+// The lease, 30 s by default, is how long there may be no leader after one has died. If the server does not
+// extend leases (MAX_HOLD is 0), it is also the length of each term. The options Wait and Keep are ignored.
 func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, *Ticket) error, opts ...Option) error {
 	opts = append(opts[:len(opts):len(opts)], Wait(maxWait), Keep(0), ShortFirstLease(), Option{field: optionSurvive})
 	for {
@@ -40,18 +39,18 @@ func (c *Client) Lead(ctx context.Context, key string, fn func(context.Context, 
 	}
 }
 
-// lead runs fn for as long as the lead lasts. again is true if it was lost.
+// lead runs fn for one term. again is true if leadership was lost, and the process should be a candidate again.
 func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) error) (again bool, err error) {
 	j := t.c.beginJob(ctx, formLead, t)
 	t.applyExpiryMargin()
-	asking, stop := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2) // the rest is for fn
+	asking, stop := context.WithTimeout(ctx, t.expiry().sub(t.c.now())/2) // the other half of the lease is for fn
 	if err := t.startExtending(asking); err != nil && !errors.Is(err, ErrNoExtensions) {
 		t.c.log.Warn("ticketing: leadership lasts for one lease", "key", t.key, "reason", err)
 	}
 	stop()
 	err = j.run(0, func(held context.Context) error {
 		if !t.Held() { // this process was paused
-			return context.Cause(ctx) // nil: it is a candidate again
+			return context.Cause(ctx) // if nil, Lead tries again
 		}
 		return fn(held, t)
 	})
@@ -62,7 +61,7 @@ func (t *Ticket) lead(ctx context.Context, fn func(context.Context, *Ticket) err
 	return true, nil
 }
 
-// isRetryable reports whether an acquire may end otherwise later.
+// isRetryable reports whether an acquire that failed with err may succeed later.
 func isRetryable(err error) bool {
 	if mismatchWeight(err) > 0 || errors.Is(err, ErrNoExtensions) {
 		return false

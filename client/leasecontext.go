@@ -8,26 +8,27 @@ import (
 	"time"
 )
 
-// leaseContext is the context of a ticket. Its timer does as long as the process
-// runs. After a pause the timer is late: by an instant when the process was
-// stopped, and for good when the machine was suspended.
+// leaseContext is a context that is cancelled when its ticket expires or is lost. A timer alone would be late:
+// briefly after the process was stopped, and by the whole duration after the machine was suspended. So Err
+// compares the expiry with the client's clock, and a periodic poll does so for callers that only watch Done.
 type leaseContext struct {
 	parent context.Context
 	ticket *Ticket
-	next   *leaseContext // in the ticket's list, under its lock
+	next   *leaseContext // link in Ticket.contexts; guarded by Ticket.mu
 	lazy   atomic.Pointer[cancelable]
 
-	renews        bool // the lease is extended: the context has no deadline, and polls at the end that the lease has by then
-	detailedCause bool // the cause wraps ErrLeaseExpired, and says why
+	renews        bool // the expiry moves, so the context has no deadline, and poll also runs at the current expiry
+	detailedCause bool // the cause wraps ErrLeaseExpired with the reason for the loss
 }
 
-// cancelable is what a leaseContext is made of, when it is first used. Short work may never do that.
+// cancelable is the standard context inside a leaseContext. It is created on first use, which short work may
+// never make.
 type cancelable struct {
 	context.Context
 	cancel context.CancelCauseFunc
 }
 
-// cancelledBeforeUse stands for the cancelable of a context that was cancelled before its first use.
+// cancelledBeforeUse marks a leaseContext that was cancelled before its cancelable was created.
 var cancelledBeforeUse = &cancelable{}
 
 func (l *leaseContext) inner() *cancelable {
@@ -50,7 +51,7 @@ func (l *leaseContext) inner() *cancelable {
 func (l *leaseContext) Done() <-chan struct{}       { return l.inner().Done() }
 func (l *leaseContext) Deadline() (time.Time, bool) { return l.inner().Deadline() }
 
-// register has the ticket end the context if it is lost.
+// register adds l to its ticket's contexts, which are cancelled if the lock is lost.
 func (l *leaseContext) register() {
 	t := l.ticket
 	t.mu.Lock()
@@ -82,7 +83,7 @@ func newLeaseContext(parent context.Context, t *Ticket) (context.Context, contex
 	l.register()
 	timer := time.AfterFunc(l.pollDelay(), l.poll)
 	if l.renews {
-		_ = l.Err() // the lease may have ended
+		_ = l.Err() // cancels l if the lease has expired already
 	}
 	return l, func() {
 		timer.Stop()
@@ -91,7 +92,8 @@ func newLeaseContext(parent context.Context, t *Ticket) (context.Context, contex
 	}
 }
 
-// end ends the context because of the lease. loss is nil if the ticket was released before.
+// end cancels the context because the lease has expired or is lost. loss is nil if the ticket was released
+// before.
 func (l *leaseContext) end(loss error) {
 	if l.detailedCause && loss != nil {
 		l.inner().cancel(l.ticket.lossError(loss))
@@ -102,7 +104,7 @@ func (l *leaseContext) end(loss error) {
 
 type leaseContextKey struct{}
 
-// Value finds the innermost leaseContext for heldByCaller.
+// Value also lets heldByCaller find the innermost leaseContext.
 func (l *leaseContext) Value(key any) any {
 	if key == (leaseContextKey{}) {
 		return l
@@ -110,7 +112,8 @@ func (l *leaseContext) Value(key any) any {
 	return l.inner().Value(key)
 }
 
-// heldByCaller reports whether ctx derives from a ticket that an acquire would have to wait for (§8.3).
+// heldByCaller reports whether ctx derives from a ticket that conflicts with acquiring keys, so that the caller
+// would wait for itself (§8.3).
 func (c *Client) heldByCaller(ctx context.Context, keys string, limit uint16) bool {
 	for {
 		l, ok := ctx.Value(leaseContextKey{}).(*leaseContext)
@@ -128,10 +131,10 @@ func (c *Client) heldByCaller(ctx context.Context, keys string, limit uint16) bo
 	}
 }
 
-// Err is as exact as Ticket.Held.
+// Err checks the clock, so it is as exact as Ticket.Held.
 func (l *leaseContext) Err() error {
 	if outer, ok := l.parent.(*leaseContext); ok && outer.Err() != nil {
-		<-l.Done() // it is about to end, too
+		<-l.Done() // the parent's cancellation is about to reach l
 	}
 	if l.inner().Err() == nil && !l.ticket.inLease() {
 		if deadline, _ := l.Deadline(); l.renews || time.Now().Before(deadline) {
@@ -143,7 +146,7 @@ func (l *leaseContext) Err() error {
 	return l.inner().Err()
 }
 
-// poll ends the context after a suspension if Err is not called.
+// poll cancels the context after its expiry even if the work never calls Err. It reschedules itself.
 func (l *leaseContext) poll() {
 	if l.Err() != nil {
 		return

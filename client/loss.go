@@ -10,8 +10,8 @@ var (
 	errNoRenewal = errors.New("no renewal was confirmed: the server was silent, or this process was paused")
 )
 
-// lost returns why the lock was lost, or nil: its lease has expired before a release, or the server
-// has said that it is not held. A loss is final.
+// lost returns why the lock was lost, or nil. A lock is lost if its lease expires before a release, or the
+// server says that it is not held. A loss is final.
 func (t *Ticket) lost() error {
 	t.mu.Lock()
 	loss, unreleased := t.loss, t.state < ticketReleasing
@@ -22,7 +22,8 @@ func (t *Ticket) lost() error {
 	return loss
 }
 
-// lose ends the ticket and its contexts, unless it is released or lost already. It returns the loss.
+// lose marks the ticket as lost and cancels its contexts, unless it is released or lost already. It returns the
+// recorded loss.
 func (t *Ticket) lose(cause error) error {
 	t.mu.Lock()
 	if t.loss != nil || t.state >= ticketReleasing {
@@ -51,7 +52,7 @@ func (t *Ticket) lossError(cause error) error {
 	return fmt.Errorf("%w: %q was freed, or could not be extended in time: %v", ErrLeaseExpired, t.key, cause)
 }
 
-// lossText is the cause for the error of a call on a lost ticket, or nil. It has nothing for errors.Is.
+// lossText returns why the ticket was lost as a text-only error, which errors.Is cannot match, or nil.
 func (t *Ticket) lossText() error {
 	if t == nil {
 		return nil

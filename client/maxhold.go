@@ -11,7 +11,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// MaxHoldError says that the server's MAX_HOLD is too short for Keep. It matches ErrNoExtensions.
+// MaxHoldError says that the server's MAX_HOLD, its limit on the total time of a hold, is too short for Keep.
+// It matches ErrNoExtensions.
 type MaxHoldError struct {
 	Keep  time.Duration
 	Limit time.Duration // the longest Keep that this call can have
@@ -24,18 +25,18 @@ func (e *MaxHoldError) Error() string {
 // Is matches ErrNoExtensions.
 func (e *MaxHoldError) Is(target error) bool { return target == ErrNoExtensions }
 
-// anyMaxHold is the need of a call that any MAX_HOLD but 0 satisfies.
+// anyMaxHold is the requirement that every MAX_HOLD above 0 satisfies.
 const anyMaxHold time.Duration = 1
 
-// errMaxHoldUnknown returns a call to its caller, who calls MaxHold and submits it again.
+// errMaxHoldUnknown fails a call unsent. Its caller then queries MaxHold, and submits the call again.
 var errMaxHoldUnknown = errors.New("the server's MAX_HOLD is not known")
 
-// noMaxHoldAnswer is the ErrUnavailable of a call that MaxHold has failed for.
+// noMaxHoldAnswer is the ErrUnavailable of a call whose MAX_HOLD query has failed.
 type noMaxHoldAnswer struct{ error }
 
 func (e noMaxHoldAnswer) Unwrap() []error { return []error{e.error, ErrUnavailable} }
 
-// requiredMaxHold returns the least MAX_HOLD that allows what the options ask for.
+// requiredMaxHold returns the least MAX_HOLD that the options need.
 func (t *acquireParams) requiredMaxHold() time.Duration {
 	switch {
 	case t.keep > t.lease:
@@ -67,8 +68,8 @@ func (s *session) checkMaxHold(k *call) error {
 	return &MaxHoldError{k.minMaxHold, max(maxHold, time.Duration(k.leaseSeconds)*time.Second)}
 }
 
-// firstLease returns the seconds that an acquire asks for (§8.5). MAX_HOLD must have room for the
-// extension that follows a short lease.
+// firstLease returns the lease that an acquire asks for, in seconds. With ShortFirstLease that is shortLease,
+// provided that MAX_HOLD has room for the full lease after it (§8.5).
 func (s *session) firstLease(k *call) uint8 {
 	if k.flags.shortLease && s.maxHold >= time.Duration(k.leaseSeconds)*time.Second+shortLease {
 		return uint8(shortLease / time.Second)
@@ -76,7 +77,8 @@ func (s *session) firstLease(k *call) uint8 {
 	return k.leaseSeconds
 }
 
-// AtMaxHold reports whether an extended lease has reached the server's MAX_HOLD, which ends it.
+// AtMaxHold reports whether renewals have reached the server's MAX_HOLD, so that the lease cannot be extended
+// further.
 func (t *Ticket) AtMaxHold() bool {
 	t.mu.Lock()
 	extended := t.renewer != nil
@@ -85,7 +87,7 @@ func (t *Ticket) AtMaxHold() bool {
 	return extended && t.expiry().add(t.margin+time.Second) >= t.grantedAfter.add(maxHold)
 }
 
-// maxHoldReason returns an error that names MAX_HOLD if that has ended the lease, and else nil.
+// maxHoldReason returns an error that names MAX_HOLD if the lease has expired because of it, or nil.
 func (t *Ticket) maxHoldReason() error {
 	if t.inLease() || !t.AtMaxHold() {
 		return nil
@@ -100,7 +102,8 @@ func (e maxHoldReached) Error() string {
 	return fmt.Sprintf("the server's MAX_HOLD of %v has ended the lock", time.Duration(e))
 }
 
-// lastMaxHold is MaxHold without a question if a hello has told it. The next hello corrects it.
+// lastMaxHold is MaxHold, but never queries a server with protocol extensions: each of its hello replies
+// updates the value.
 func (c *Client) lastMaxHold(ctx context.Context) (time.Duration, error) {
 	if maxHold, _ := c.knownMaxHold(); c.level.Load() >= levelExtended {
 		return maxHold, nil
@@ -113,11 +116,10 @@ func (c *Client) setMaxHold(maxHold time.Duration) {
 	c.maxHoldStale.Store(false)
 }
 
-// MaxHold returns how long the server lets a client hold a key in all by extending
-// its lease: its setting MAX_HOLD. 0: it extends no lease, and none is longer than
-// 250 s. Unless a hello has told it, the client asks over a connection of its own
-// (§5.1), for 5 s at most, and
-// again after the server may have been restarted.
+// MaxHold returns the server's setting MAX_HOLD: how long a client may hold a key in total by extending its
+// lease. 0 means that leases cannot be extended. A server with protocol extensions reports it on every
+// connection. Otherwise the client queries it on a separate connection, for up to 5 s, and again after the
+// server may have restarted (§5.1).
 func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
 		return maxHold, nil
@@ -145,7 +147,7 @@ func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 		return 0, ErrClosed
 	case known:
 		if ctx.Err() == nil {
-			c.maxHoldStale.Store(false) // the next connection is a reason to ask again
+			c.maxHoldStale.Store(false) // use the old value until the next connection
 		}
 		return maxHold, nil
 	case ctx.Err() != nil:
@@ -159,8 +161,8 @@ func (c *Client) knownMaxHold() (maxHold time.Duration, known bool) {
 	return max(0, maxHold), maxHold != 0
 }
 
-// learnMaxHold asks one server after the other until ctx ends, unless another caller has
-// the answer by now.
+// learnMaxHold queries one server after another until ctx is done, unless another caller has just got the
+// answer.
 func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 	if maxHold, known := c.knownMaxHold(); known && !c.maxHoldStale.Load() {
 		return maxHold, nil
@@ -194,7 +196,8 @@ func (c *Client) learnMaxHold(ctx context.Context) (time.Duration, error) {
 	}
 }
 
-// queryMaxHold asks one server. next is where the leader is, if that server says so.
+// queryMaxHold queries one server, by an extension of token 0. That needs its own connection, because a server
+// without MAX_HOLD answers "bad op" and closes. next is the leader's address, if the server redirects.
 func (c *Client) queryMaxHold(ctx context.Context, addr string) (maxHold time.Duration, next string, err error) {
 	s, err := c.open(ctx, addr, c.timeoutsFor(addr, false))
 	if err != nil {
@@ -202,7 +205,7 @@ func (c *Client) queryMaxHold(ctx context.Context, addr string) (maxHold time.Du
 	}
 	defer s.raw.Close()
 	defer context.AfterFunc(ctx, func() { s.raw.Close() })()
-	_ = s.conn.SetDeadline(time.Now().Add(greetingTimeout)) // a connection without deadlines is broken, and its Read ends too
+	_ = s.conn.SetDeadline(time.Now().Add(greetingTimeout)) // fails only on a broken connection, whose Read returns anyway
 	if _, err := s.conn.Write(codec.AppendExtend(nil, 0, 0, "max-hold")); err != nil {
 		return 0, "", brokenError(addr, err)
 	}
@@ -217,7 +220,7 @@ func (c *Client) queryMaxHold(ctx context.Context, addr string) (maxHold time.Du
 		case n == 0:
 			more, err := s.conn.Read(buf[have:])
 			if have += more; more == 0 {
-				if ctx.Err() != nil { // which has closed the connection
+				if ctx.Err() != nil { // the AfterFunc above has closed the connection
 					return 0, next, fmt.Errorf("%s: %w", addr, errNoAnswer)
 				}
 				return 0, next, withLimitHint(brokenError(addr, err))

@@ -35,18 +35,17 @@ const (
 	optionSurvive
 )
 
-// Wait is how long the attempt may wait for its turn: 0 to 255 s, rounded up
-// to whole seconds; 30 s unless given. 0 is one immediate attempt that never
-// queues at the server; reaching the server has 5 s then (§2.4). Hold takes up to 24 h.
+// Wait is how long the acquire may wait for the key: 0 to 255 s, rounded up to whole seconds; 30 s by default.
+// 0 is a try-lock, which has 5 s to reach the server (§2.4). Hold accepts up to 24 h.
 func Wait(d time.Duration) Option { return Option{field: optionWait, value: d} }
 
 // Lease is how long the grant lasts unless it is released: 1 to 250 s, rounded
 // up to whole seconds; 30 s unless given. See AutoExtend for longer work.
 func Lease(d time.Duration) Option { return Option{field: optionLease, value: d} }
 
-// AutoExtend has the client extend the lease until the ticket is released: the work may
-// take as long as the server's MAX_HOLD allows. See [Ticket.AutoExtend]. If the server
-// extends no lease, the acquire fails with ErrNoExtensions before it is sent.
+// AutoExtend has the client renew the lease until the ticket is released, up to the server's MAX_HOLD, its
+// limit on the total time of a hold. See [Ticket.AutoExtend]. If MAX_HOLD is 0, the acquire fails with
+// ErrNoExtensions before it is sent.
 func AutoExtend() Option { return Option{field: optionExtend} }
 
 // Keep is for work that must be done once in total. If fn of Do returns nil, the key
@@ -59,9 +58,9 @@ func AutoExtend() Option { return Option{field: optionExtend} }
 // of d, 30 s at most.
 func Keep(d time.Duration) Option { return Option{field: optionKeep, value: d} }
 
-// Slots lets up to n clients have the key at a time: the ticket is for one of the keys
-// key/1 to key/n (§6). All clients must give the same n, 1 to 64. While they do not, up to
-// the greatest n have the key. Prefer Limit, unless the server is too old for it.
+// Slots lets up to n clients have the key at a time: the ticket is for one of the keys key/1 to key/n (§6). All
+// clients must give the same n, 1 to 64; if they differ, the greatest n applies. Prefer Limit, unless the
+// server is too old for it.
 func Slots(n int) Option { return Option{field: optionSlots, value: time.Duration(n)} }
 
 // LongWait is Wait for up to 24 h. It also survives a lost connection, a failover and a restart: the
@@ -93,30 +92,30 @@ func NameHolder() Option { return Option{field: optionNameHolder} }
 // only that long. Hold and Lead always do it.
 func ShortFirstLease() Option { return Option{field: optionShortLease} }
 
-// acquireFlags is how a caller waits.
+// acquireFlags select how a caller waits. The last three correspond to the options of the same names.
 type acquireFlags struct {
-	isHold     bool // the call is Hold
-	survives   bool // an indeterminate attempt is followed by another
+	isHold     bool
+	survives   bool // the wait survives a lost connection: an indeterminate attempt is cancelled and repeated
 	mixLimits  bool
 	nameHolder bool
 	shortLease bool
 }
 
-// acquireParams are the inputs of one acquire after §1.
+// acquireParams are the validated options of one acquire, with defaults filled in.
 type acquireParams struct {
 	wait       time.Duration // whole seconds
 	lease      time.Duration // whole seconds, 1..250
-	keep       time.Duration // 0: the key is released after the work
+	keep       time.Duration // 0 means that the key is released after the work
 	autoExtend bool
-	slots      int    // 0: the key itself
-	limit      uint16 // holders at a time
+	slots      int    // 0 without the option Slots
+	limit      uint16 // maximum number of holders, or codec.LimitShared
 	holderName string
 	flags      acquireFlags
 
 	limitGiven bool
 }
 
-// validateParams carries out §1.
+// validateParams applies opts to the defaults, and checks all inputs (§1).
 func validateParams(key string, budget time.Duration, opts []Option, m acquireFlags) (acquireParams, error) {
 	t := acquireParams{wait: defaultWait, lease: defaultLease, limit: 1, flags: m}
 	waitGiven, longest, limited, shared := false, maxWait, false, false
@@ -176,7 +175,7 @@ func validateParams(key string, budget time.Duration, opts []Option, m acquireFl
 	return t.withRoundedDurations(key, budget, longest)
 }
 
-// withRoundedDurations returns the terms with their durations in range and rounded.
+// withRoundedDurations checks the durations and the key, and rounds wait and lease up to whole seconds.
 func (t acquireParams) withRoundedDurations(key string, budget, longestWait time.Duration) (acquireParams, error) {
 	if t.wait < 0 || t.wait > longestWait {
 		return t, &UnsupportedDurationError{Field: "wait", Value: t.wait, Min: 0, Max: longestWait}
@@ -201,8 +200,8 @@ func (t acquireParams) withRoundedDurations(key string, budget, longestWait time
 	return t, checkKey(key)
 }
 
-// checkKey is protocol §2, and no '\r' (§1): a key read from a line that ended
-// in "\r\n" would silently be another key.
+// checkKey enforces protocol §2, and also rejects '\r': a key read from a line that ends in "\r\n" would
+// silently be another key.
 func checkKey(key string) error {
 	reason := ""
 	switch {

@@ -6,32 +6,39 @@ import (
 	"time"
 )
 
-// Two connections have no order between them: a request that was given up on one may still
-// execute after a later request on the other. That is harmless for a release and a renewal. It
-// is not for an acquire that a cancel has overtaken, or for an extension that shortens a lease.
+// A lease extension sets a new expiry, so it can also shorten a lease. If an extension is given up on one
+// connection, that copy may still execute after a later extension on another connection, and cut short the
+// lease that the later one has promised.
+//
+// So the extensions of a hold that may shorten its lease form a chain of extensionSeq entries. An entry is
+// referenced by its call, by each unanswered copy, and by its predecessor. A copy drops its reference when it
+// is answered, or when its connection is known to be closed at the server (channels.go). So an entry is done
+// only when neither its extension nor an earlier one can still execute. Keep and Extend report success only if
+// the entry before theirs was done when they sent. Releases and level 2 renewals never shorten a lease that is
+// still wanted, and need no entry.
 
-// holdID has the keys too: the callers of one client may be strangers, who can state each other's tokens.
+// holdID identifies a hold. It includes the keys, because the callers of one client may not trust each other,
+// and one could name another's token.
 type holdID struct {
 	token uint64
 	keys  string
 }
 
-// extensionSeq is the place of an extension among those of its hold. It is over when no copy of that
-// extension, or of an earlier one, can execute any more.
+// extensionSeq is the position of one extension in the chain of its hold.
 type extensionSeq struct {
 	hold holdID
-	refs int           // its call, its unanswered copies, and the turn before it
-	next *extensionSeq // nil: it is the last
-	done chan struct{}
+	refs int
+	next *extensionSeq // nil for the newest entry
+	done chan struct{} // closed when refs reaches 0
 }
 
-// extensionSeqs has the last turn of each hold. Its lock may be taken under any other.
+// extensionSeqs tracks the newest entry of each hold. Its lock may be taken under any other.
 type extensionSeqs struct {
 	mu   sync.Mutex
 	last map[holdID]*extensionSeq
 }
 
-// begin returns a new turn with one reference, and the turn before it or nil.
+// begin appends an entry with one reference for the caller. It also returns the previous entry, or nil.
 func (all *extensionSeqs) begin(hold holdID) (seq, before *extensionSeq) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -68,8 +75,8 @@ func (all *extensionSeqs) unref(t *extensionSeq) {
 	}
 }
 
-// awaitSeq reports whether t, which may be nil, is over by the deadline. While it waits, the
-// client tries again to fence the connections whose takeover was refused.
+// awaitSeq waits until t, which may be nil, is done, and returns false if the deadline passes first. While it
+// waits, the client retries channel takeovers that a full server has refused (refusal.go).
 func (c *Client) awaitSeq(ctx context.Context, t *extensionSeq, deadline instant) bool {
 	if t == nil || isClosed(t.done) {
 		return true
@@ -96,7 +103,8 @@ func isClosed(done <-chan struct{}) bool {
 	}
 }
 
-// awaitClosed reports whether done is closed before the deadline, the end of ctx and Close.
+// awaitClosed waits until done is closed. It returns false at the deadline, or if ctx is done or the client is
+// closed. With a nil channel, it is an interruptible sleep.
 func (c *Client) awaitClosed(ctx context.Context, done <-chan struct{}, deadline instant) bool {
 	if isClosed(done) {
 		return true

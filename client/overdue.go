@@ -6,20 +6,23 @@ import (
 	"ticketing.example/codec"
 )
 
-// sweepResult is what one sweep has found under the session's lock, and acts on afterwards.
+// sweepResult is what one sweep of a session decides under session.mu; actOn carries it out after unlocking.
+//
+// The timer loop sweeps a session to find requests whose reply is overdue. An overdue acquire is given up as
+// indeterminate, because it must not be sent twice. Other requests are resent on another connection.
+// silenceDetector explains pings, and when a server counts as hung.
 type sweepResult struct {
-	hung        bool // the server has failed: every call leaves the session (§2.12)
-	unconfirmed bool // first attempts are given up for an unanswered ping (§8.4)
-	silent      bool // an answer is overdue: the session gets no more calls (§3.4)
-	dropped     bool // a NAT may have dropped this connection, and the idle ones beside it (§8.4)
-	probes      bool // some are to be sent (§2.11)
+	hung        bool // the server has failed, so all calls leave the session (§2.12)
+	unconfirmed bool // attempts that may never have arrived are given up (isUnconfirmed)
+	silent      bool // a reply is overdue, so the session gets no more calls (§3.4)
+	dropped     bool // a NAT may have dropped this connection, and the client's idle ones too (§8.4)
+	probes      bool // probes are waiting to be sent (probe.go)
 
-	next               instant // no call that stays is overdue before it
+	next               instant // no remaining call is due earlier
 	completed, requeue []*call
 }
 
-// sweep ends the calls that are overdue, has probes sent, and returns when to
-// look again. A session that does not answer in time gets no more calls.
+// sweep handles the session's overdue calls and due probes, and returns when to sweep again.
 func (s *session) sweep(now instant) instant {
 	s.mu.Lock()
 	f := s.checkSilence(now)
@@ -37,18 +40,18 @@ func (s *session) sweep(now instant) instant {
 	return next
 }
 
-// checkSilence finds out whether the server hangs, or first attempts have not reached it.
+// checkSilence starts a sweepResult with what follows from the server's silence.
 func (s *session) checkSilence(now instant) sweepResult {
 	checks := s.silence.silentChecks
 	hung, unconfirmed := s.checkHung(now), 0
 	if s.silence.silentChecks > checks && s.isSuspectLocked() {
 		unconfirmed = s.countUnconfirmed()
-		hung = hung || unconfirmed == s.active // then its successor takes over the channel
+		hung = hung || unconfirmed == s.active // no call would remain, so close s and let the next session take over its channel
 	}
 	return sweepResult{hung: hung, unconfirmed: unconfirmed > 0, silent: hung || unconfirmed > 0, dropped: unconfirmed > 0, next: never}
 }
 
-// sweepAcquires gives up the attempts that can expect no answer, and plans the probes of the others.
+// sweepAcquires gives up the acquires that can expect no reply, and schedules the probes of the others.
 func (s *session) sweepAcquires(f *sweepResult, now instant) {
 	for _, k := range s.acquires {
 		if k.state.Load() != callInFlight {
@@ -63,7 +66,7 @@ func (s *session) sweepAcquires(f *sweepResult, now instant) {
 			f.next = min(f.next, k.overdueAt, s.maybeProbe(k, now))
 			continue
 		case !s.usesPings():
-			f.silent = true // with pings, its cancel finds out
+			f.silent = true // with pings, the cancel of k tests the connection instead
 		case s.checksByPing(k) && s.silence.lastReadAt < k.pingedAt:
 			f.dropped = true
 		}
@@ -77,7 +80,7 @@ func (s *session) postponeAcquire(k *call, now instant) bool {
 	return s.checksByPing(k) && s.keepWaiting(k, now) || k.postponeAfterStall(now)
 }
 
-// sweepReleases resends the overdue requests that may be repeated, and fails those whose time is up.
+// sweepReleases resends the overdue requests other than acquires, and fails those whose deadline has passed.
 func (s *session) sweepReleases(f *sweepResult, now instant) {
 	resendAll := f.hung || s.shouldResendAll(now)
 	for _, first := range s.releases {
@@ -95,7 +98,7 @@ func (s *session) sweepReleases(f *sweepResult, now instant) {
 				s.markQueued(k)
 				f.requeue = append(f.requeue, k)
 			default:
-				f.silent = f.silent || !s.usesPings() && now.sub(k.since) >= resendAfter // it may have been sent at the last moment
+				f.silent = f.silent || !s.usesPings() && now.sub(k.since) >= resendAfter // a request sent just before its deadline proves no silence
 				s.leaveTombstone(k)
 				k.complete(outcomeIndeterminate, errNoAnswer)
 				f.completed = append(f.completed, k)
@@ -105,7 +108,7 @@ func (s *session) sweepReleases(f *sweepResult, now instant) {
 	}
 }
 
-// actOn runs without the session's lock. It withdraws sessions first, so that no call returns to one of them.
+// actOn deactivates sessions before it requeues calls, so that no call returns to one of them.
 func (s *session) actOn(f *sweepResult) {
 	if f.dropped {
 		s.c.closeOtherIdleSessions(s)
@@ -121,13 +124,14 @@ func (s *session) actOn(f *sweepResult) {
 	if f.probes {
 		s.wakeWriter()
 	}
-	s.submitCancels() // and pings
+	s.submitCancels() // also sends pings
 	s.c.requeue(f.requeue)
 	s.c.deliverAll(f.completed)
 }
 
-// shouldResendAll reports whether a request is to be resent for an unanswered ping, and no acquire is in flight. The other
-// requests then go with it, so that the session ends and its successor takes over the channel (§7.7).
+// shouldResendAll reports whether a request is about to be resent after an unanswered ping, and no acquire is
+// in flight. All other requests are then resent too, so that s closes and the next session takes over its
+// channel (§7.7).
 func (s *session) shouldResendAll(now instant) bool {
 	if !s.usesPings() {
 		return false
@@ -147,14 +151,15 @@ func (s *session) shouldResendAll(now instant) bool {
 	return false
 }
 
-// checksByPing reports whether an acquire is given up as soon as a ping is unanswered, like a release. An
-// attempt with wait 0 then has time for another one, if its idle connection was dropped silently (§8.4).
+// checksByPing reports whether the acquire k is given up as soon as a ping is unanswered. That applies to the
+// first attempt of a retrying try-lock, so that time remains for another if the connection was dropped silently
+// (§8.4).
 func (s *session) checksByPing(k *call) bool {
 	return k.immediate && k.flags.survives && !k.isRetry && k.deadline <= k.since.add(immediateTimeout) && s.usesPings() && !s.c.cfg.Supervised
 }
 
-// giveUp settles a flying acquire for its caller and keeps its owner as
-// abandoned, so that a grant which still comes is released.
+// giveUp completes an in-flight acquire as indeterminate, and cancels it. An abandoned copy stays in the table,
+// so that a late grant is released.
 func (s *session) giveUp(k *call, cause error) {
 	s.cancelLocked(k)
 	left := s.c.newCall(kindAcquire, k.id, k.key, k.deadline)
@@ -165,8 +170,8 @@ func (s *session) giveUp(k *call, cause error) {
 	k.complete(outcomeIndeterminate, cause)
 }
 
-// postponeAfterStall puts an overdue acquire off, once, when the keeper is so late that the
-// process must have stood still. It reports whether it did.
+// postponeAfterStall gives an overdue acquire more time, once, if the sweep is so late that this process must
+// have stalled: the reply may be unread in the socket. It reports whether it did.
 func (k *call) postponeAfterStall(now instant) bool {
 	if k.postponed || now.sub(k.overdueAt) < stallThreshold {
 		return false
@@ -175,7 +180,7 @@ func (k *call) postponeAfterStall(now instant) bool {
 	return true
 }
 
-// resendTimeout is how long the server may be silent before k is sent again (§3.4).
+// resendTimeout returns how long the server may be silent before k is resent (§3.4).
 func (s *session) resendTimeout(k *call) time.Duration {
 	timeout := resendAfter
 	if k.seconds > codec.MaxLease && !s.usesPings() {
@@ -186,7 +191,7 @@ func (s *session) resendTimeout(k *call) time.Duration {
 	return timeout << k.resends
 }
 
-// firstOverdue returns when sweep looks at a request that is sent now.
+// firstOverdue returns when a request that is sent now first becomes overdue.
 func (s *session) firstOverdue(k *call, now instant) instant {
 	switch {
 	case s.c.cfg.Supervised:
@@ -197,8 +202,8 @@ func (s *session) firstOverdue(k *call, now instant) instant {
 	return min(k.deadline, now.add(s.resendTimeout(k)))
 }
 
-// keepWaiting puts an overdue request off for as long as the server answers pings. The request
-// waits for a disk then, and a copy on another connection would only wait anew.
+// keepWaiting pings the server and postpones an overdue request, unless the previous ping is unanswered. If the
+// server answers pings, the request is waiting for its disk, and a resend would not help.
 func (s *session) keepWaiting(k *call, now instant) bool {
 	if !s.usesPings() || k.deadline <= now || s.silence.lastReadAt < k.pingedAt {
 		return false
@@ -208,8 +213,8 @@ func (s *session) keepWaiting(k *call, now instant) bool {
 	return true
 }
 
-// leaveTombstone takes k out of the table and leaves a stray in its place. That one takes the answer
-// if it still comes, so that no later request about the token gets it.
+// leaveTombstone replaces k in the table with a tombstone: a record that absorbs the late reply to k, which
+// would otherwise be matched to a later request for the same token.
 func (s *session) leaveTombstone(k *call) {
 	tombstone := s.c.newCall(k.kind, k.id, k.key, k.deadline)
 	tombstone.state.Store(callAbandoned)

@@ -6,24 +6,29 @@ import (
 	"ticketing.example/codec"
 )
 
-// probe is a release with token 0 for a key that attempts wait for. Its answer,
-// always N, proves that none of them had been granted when the probe was sent:
-// the answers for one key keep their order on a connection (§2.11).
+// probe narrows down when a waiting acquire was granted (§2.11).
+//
+// A ticket must not outlast the server's lease, but a grant can be delayed in transit for any length of time.
+// So the client counts the lease from an instant that is certainly before the grant, at first the acquire's
+// send time. After a long wait, that would leave nothing of the lease.
+//
+// So while an acquire waits, the client periodically sends a probe: a release of token 0 for the same key,
+// which the server always answers with "not held". The replies for one key keep their order on a connection. If
+// the probe's reply comes first, the key had not been granted when the probe was sent, and the lease counts
+// from then. A session has at most one probe per key in flight.
 type probe struct {
-	sentAt instant  // 0: not yet
-	owners []uint64 // of the attempts that it is for
+	sentAt instant  // 0 until the probe is sent
+	owners []uint64 // owner IDs of the acquires that share this probe
 }
 
-// probeInterval is how long after a probe the next one is sent. A grant's lease
-// counts from the last one that was answered, so it costs the caller as much.
+// probeInterval returns the time between two probes. A ticket loses up to that much of its lease.
 func (s *session) probeInterval(leaseSeconds uint8) time.Duration {
 	lease := time.Duration(leaseSeconds) * time.Second
 	return min(max(lease/10, time.Duration(s.active)*probeSpacing), lease/3)
 }
 
-// maybeProbe has a probe sent for a flying acquire when it is time, or nearly so:
-// calls that are due at about the same time share a look of the keeper, and those
-// for the same key a probe. It returns when to look again.
+// maybeProbe schedules a probe for an in-flight acquire if one is due or nearly due, so that acquires share
+// sweeps and probes. It returns when k needs the next sweep.
 func (s *session) maybeProbe(k *call, now instant) instant {
 	interval := s.probeInterval(k.firstLease)
 	if k.probeAt > now.add(interval/4) {
@@ -35,7 +40,7 @@ func (s *session) maybeProbe(k *call, now instant) instant {
 		s.probes[k.key] = p
 		s.toProbe = append(s.toProbe, k.key)
 	}
-	if p.sentAt != 0 { // under way for others
+	if p.sentAt != 0 { // a probe is in flight for other acquires
 		k.probeAt = now.add(interval)
 		return k.probeAt
 	}
@@ -61,8 +66,8 @@ func (s *session) encodeProbes(now instant, out []byte) []byte {
 	return out
 }
 
-// matchProbe takes the answer to a probe. It returns when the next one is due,
-// and reports false when there was none.
+// matchProbe handles the reply to a probe, and returns when the next probe is due. ok is false if none was in
+// flight.
 func (s *session) matchProbe(key []byte) (next instant, ok bool) {
 	p := s.probes[string(key)]
 	if p == nil || p.sentAt == 0 {

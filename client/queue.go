@@ -1,17 +1,16 @@
 package client
 
-// queue holds the calls that are certainly unsent, under the client's lock.
-// Releases go first: they free keys. Calls whose caller has left stay until
-// they are taken or make up half of the queue.
+// queue holds the calls that wait for a session's writer. It is guarded by Client.mu. Releases go first,
+// because they free keys. Calls whose caller has left (callDropped) are removed lazily.
 type queue struct {
-	releases     fifo // compensations too
+	releases     fifo // every call that is neither an acquire nor a cancel
 	cancels      fifo
 	acquires     fifo
-	dropped      int     // at most this many entries are callDropped
+	dropped      int     // upper bound on the entries in state callDropped
 	nextDeadline instant // no entry's deadline is earlier; never when empty
 
-	holdCancels bool // they could overtake their acquires (channels.go)
-	urgent      bool // releases may hold an extension, which must not wait to share a Write
+	holdCancels bool // cancels must wait, because they could overtake their acquires (channels.go)
+	urgent      bool // a lease extension may be queued, which must not be delayed for batching
 }
 
 func (q *queue) len() int { return q.releases.len() + q.cancels.len() + q.acquires.len() }
@@ -34,7 +33,7 @@ func (q *queue) push(k *call) {
 	q.urgent = q.urgent || k.kind == kindExtend
 }
 
-// pushFront puts calls that were taken before back, in their order.
+// pushFront returns calls to the front of the queue, in their order.
 func (q *queue) pushFront(calls []*call) {
 	for _, list := range q.fifos() {
 		var own []*call

@@ -9,15 +9,15 @@ import (
 	"ticketing.example/codec"
 )
 
-// inbox collects what one Read brought, so that no goroutine is woken under the
-// session's lock. Its slices are reused.
+// inbox collects the effects of the replies in one Read. The reader applies them after releasing session.mu, so
+// that no goroutine is woken under that lock. The slices are reused.
 type inbox struct {
 	completed    []*call
-	unwanted     []grant // grants of abandoned owners, to be released
-	nextProbe    instant // when the keeper is to look at the session because of a probe
-	leader       string  // the last address that an L named; empty: none
-	negotiated   bool    // the level has become known
-	pingAnswered bool    // a ping was answered
+	unwanted     []grant // grants for abandoned acquires, to be released
+	nextProbe    instant // when the next probe is due (probe.go)
+	leader       string  // the leader's address, if the server has announced one
+	negotiated   bool    // the hellos are answered, so the protocol level is known
+	pingAnswered bool
 }
 
 type grant struct {
@@ -25,15 +25,15 @@ type grant struct {
 	token uint64
 }
 
-// input belongs to the goroutine that reads the session.
+// input is the read state of a session. It belongs to the goroutine that is currently reading (direct.go).
 type input struct {
 	buf  []byte
-	r, w int // buf[r:w] is the beginning of a reply
+	r, w int // buf[r:w] is an incomplete reply
 	box  inbox
-	end  closeReason // what reading has found
+	end  closeReason // set when a reply or a read error closes the session
 }
 
-// read is the reader's loop. It returns why the session ends.
+// read is the reader goroutine's loop: it matches replies to calls. It returns why the session closes.
 func (s *session) read() closeReason {
 	s.input.buf = make([]byte, readBuffer)
 	for s.input.end.kind == endNone {
@@ -46,7 +46,7 @@ func (s *session) read() closeReason {
 	return s.input.end
 }
 
-// readOnce parses the replies of one Read where they lie in the buffer.
+// readOnce does one Read, and handles the complete replies in place.
 func (s *session) readOnce() error {
 	in := &s.input
 	if in.r == in.w {
@@ -70,8 +70,8 @@ func (s *session) readFailed(err error) {
 	}
 }
 
-// handle takes the whole replies at the front of data. It returns how many
-// bytes they are, and why the session ends if it does.
+// handle processes the complete replies at the front of data, which was read at the instant at. It returns
+// their length in bytes, and a close reason if the session must close.
 func (s *session) handle(data []byte, at instant, in *inbox) (used int, end closeReason) {
 	*in = inbox{completed: in.completed[:0], unwanted: in.unwanted[:0], nextProbe: never}
 	var reply codec.Reply2
@@ -99,7 +99,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	responsive := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
 	s.responsive = s.responsive || responsive
 	s.nextDue = min(s.nextDue, in.nextProbe)
-	abandoned := s.abandoned > 0 && s.level.Load() < levelExtended // else they are cancelled
+	abandoned := s.abandoned > 0 && s.level.Load() < levelExtended // with protocol extensions, abandoned acquires are cancelled instead
 	s.mu.Unlock()
 	if in.nextProbe != never {
 		s.c.scheduleSweep(in.nextProbe)
@@ -127,9 +127,8 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	return used, end
 }
 
-// match settles the call that a reply answers. What matches nothing is counted
-// and otherwise ignored: a grant that this client did not ask for may be another
-// client's, and must not be released.
+// match dispatches one reply. A reply that matches no call is counted and ignored: a grant that this client did
+// not request may be another client's, and must not be released.
 func (s *session) match(reply *codec.Reply2, at instant, in *inbox) closeReason {
 	switch reply.Op {
 	case codec.OpGranted, codec.OpTimeout, codec.OpBusy, codec.OpUnavailable, codec.OpUnsupported:
@@ -205,9 +204,8 @@ func (s *session) matchAcquire(reply *codec.Reply2, at instant, in *inbox) close
 	return closeReason{}
 }
 
-// matchRelease settles a release. N in answer to one that was sent before says
-// that the earlier one probably released the key, unless the lease may have ended (§3.4).
-// Extensions are matched like releases.
+// matchRelease completes a release, extension, cancel or inspect. "Not held" for a resent release means that
+// the first copy probably succeeded, unless the lease may have expired (§3.2).
 func (s *session) matchRelease(reply *codec.Reply2, at instant, in *inbox) {
 	k := s.takeRelease(reply)
 	if k == nil {
@@ -263,7 +261,8 @@ func (s *session) moved(leader string) closeReason {
 	return closeReason{kind: endMoved, addr: leader, err: fmt.Errorf("%s: the leader is at %q", s.addr, leader)}
 }
 
-// errorReply is E: what becomes of the unanswered depends on the reason (§2.5).
+// errorReply returns the close reason for an error frame. Some reasons prove that no request was executed
+// (§2.5).
 func (s *session) errorReply(reason string) closeReason {
 	end := closeReason{kind: endProtocol, err: &ServerError{Reason: reason}}
 	switch word, _ := codec.ParseReason(reason); word {
@@ -276,7 +275,7 @@ func (s *session) errorReply(reason string) closeReason {
 	return end
 }
 
-// broken is a Read that failed; inside says that a reply had begun.
+// broken returns the close reason for a failed Read. inside means that a reply was incomplete.
 func (s *session) broken(err error, inside bool) closeReason {
 	s.mu.Lock()
 	writeErr := s.writeErr
@@ -295,7 +294,7 @@ func (s *session) broken(err error, inside bool) closeReason {
 	return closeReason{kind: endBroken, err: err}
 }
 
-// withLimitHint adds the likely cause of a connection that ends before its hellos are answered (§4).
+// withLimitHint adds the likely cause for a connection that closes before its hellos are answered (§4).
 func withLimitHint(err error) error {
 	return fmt.Errorf("%w; the server may have reached MAX_CONNECTIONS, or the user its max_connections", err)
 }

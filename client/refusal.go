@@ -2,11 +2,15 @@ package client
 
 import "slices"
 
-// At a user's max_connections, a server admits a new connection only in place of another one of the same
-// client: its predecessor in the channel, or else a silent one, which it evicts (E12.4). If there is
-// none, it answers the first hello and closes. The client does not learn of an eviction, so it may ask
-// for a connection that it cannot get for as long as callers keep another one open. The refusal tells it to
-// make do with that one.
+// This file handles a server that refuses a connection because the client's user has reached max_connections.
+//
+// At that limit, the server admits a new connection only in place of another one of the same client: the older
+// connection in the same channel (a takeover, see channels.go), or else a silent one, which it evicts (E12.4).
+// If there is neither, it answers only the first of the two hellos, and closes.
+//
+// The client is not told about evictions. It could therefore retry forever to take over a connection that is
+// already gone, or to replace a retired session that callers keep open. So after a refusal it makes do with the
+// session that it has, and stops holding back cancels for the takeover.
 
 // wasRefused reports whether the connection closed after only its first hello was answered.
 func (s *session) wasRefused() bool {
@@ -15,10 +19,10 @@ func (s *session) wasRefused() bool {
 	return s.end.kind == endBroken && s.helloAnswered && !s.isNegotiated()
 }
 
-// isNegotiated reports whether the hellos of s are answered.
+// isNegotiated reports whether both hellos of s are answered.
 func (s *session) isNegotiated() bool { return s.level.Load() != levelUnknown }
 
-// handleRefusal follows the end of a refused session, before sessionEnded.
+// handleRefusal runs when a refused session has closed, before sessionEnded.
 func (c *Client) handleRefusal(refused *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -31,13 +35,14 @@ func (c *Client) handleRefusal(refused *session) {
 	}
 }
 
-// reuseSessionLocked gives calls again to a withdrawn session with addr that is not silent, and reports whether there is one (§3.4).
+// reuseSessionLocked reinstates a session with addr that was retired for another reason than silence, and
+// reports whether it found one (§3.4).
 func (c *Client) reuseSessionLocked(addr string) bool {
 	for s := range c.all {
 		isUsable := s.addr == addr && s.isNegotiated() && s.silentGeneration == 0
 		if isUsable && c.mayReinstateLocked(s) {
 			for other := range c.all {
-				other.silentGeneration = 0 // it would come back beside s, and both would stay
+				other.silentGeneration = 0 // a silent session must not be reinstated beside s, or both would stay open
 			}
 			c.reinstateLocked(s)
 			s.wakeWriter()
@@ -47,11 +52,13 @@ func (c *Client) reuseSessionLocked(addr string) bool {
 	return false
 }
 
-// giveUpTakeoverLocked lets the cancels go that waited for the refused session: the server has no connection
-// left in its channel (§7.7). A later takeover could only evict the session in use, or take another client's place.
+// giveUpTakeoverLocked releases the cancels that waited for the refused session's takeover. The refusal shows
+// that the server has no connection left in that channel (§7.7). Another takeover could only evict the session
+// in use, or take a connection that another client needs.
 //
-// A connection that breaks between the hellos looks like a refusal. A cancel that then overtakes its acquire
-// blocks a key for one lease. A late extension could give a key two holders, so turns go on waiting.
+// But a connection that breaks between the two hellos looks like a refusal. A cancel that then overtakes its
+// acquire only blocks a key for one lease. A late lease extension could give a key two holders, so stale
+// connections with unanswered extensions still need their takeover.
 func (c *Client) giveUpTakeoverLocked(refused *session) {
 	var others, withSeqs []*staleConn
 	for _, u := range c.staleConns {

@@ -5,22 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// Release releases a key whose token was kept elsewhere: in a file, or by
-// another process. It has 5 s in all, reconnects and retries included, and
-// returns nil once the server has said that the token held the key and no
-// longer does.
+// Release releases a key whose token was kept elsewhere: in a file, or by another process. It returns nil once
+// the server confirms that the token held the key. It times out after 5 s, including reconnects and retries.
 //
-// It is sent even when ctx is done already: ctx only ends the waiting for the
-// answer, with ErrIndeterminate. ErrNotHeld is the server's word that the token
-// does not hold the key. Without an answer the result is ErrIndeterminate: the
-// key is free at the end of its lease at the latest.
+// The release is sent even if ctx is done: ctx only stops the wait for the reply. ErrNotHeld means that the
+// token does not hold the key. Without a reply the error is ErrIndeterminate, and the key is free when its
+// lease expires, at the latest.
 func (c *Client) Release(ctx context.Context, key string, token uint64) error {
 	return c.ReleaseSet(ctx, []string{key}, token)
 }
 
-// release sends one release and waits for its answer or the end of ctx. The
-// ticket, if any, learns the outcome in both cases. resent says that a release
-// of this token may have been executed before.
+// release sends one release, and waits until it completes or ctx is done. The ticket t, if any, gets the
+// outcome in both cases. resent means that an earlier release of this token may have been executed.
 func (c *Client) release(ctx context.Context, key string, token uint64, t *Ticket, resent bool) error {
 	k := c.newCall(kindRelease, token, key, c.now().add(releaseTimeout))
 	k.ticket, k.resent = t, resent
@@ -36,7 +32,7 @@ func (c *Client) release(ctx context.Context, key string, token uint64, t *Ticke
 		if k.callerWaits.CompareAndSwap(true, false) {
 			return releaseError(key, ClassIndeterminate, ErrIndeterminate, causeOf(ctx))
 		}
-		c.awaitOutcome(k) // the answer was quicker
+		c.awaitOutcome(k) // the call completed first
 	}
 	if k.outcome == outcomeUnconfirmed {
 		c.log.Warn("ticketing: the release is not confirmed: a reply was lost, or the server lost the lock", "key", key)
@@ -46,7 +42,7 @@ func (c *Client) release(ctx context.Context, key string, token uint64, t *Ticke
 	return err
 }
 
-// releaseResult is what a settled release returns (§3.2).
+// releaseResult converts the outcome of a completed release into its error (§3.2).
 func (k *call) releaseResult() error {
 	switch k.outcome {
 	case outcomeReleased, outcomeUnconfirmed:
@@ -63,22 +59,23 @@ func releaseError(key string, class Class, err, cause error) error {
 	return &CallError{Op: "release", Key: key, Class: class, Err: err, Cause: cause}
 }
 
-// compensations counts the releases of grants that are not handed out (§3.3).
+// compensations counts compensating releases: those that the client sends by itself for grants that no caller
+// will use, such as a grant that arrives after its timeout (§3.3).
 type compensations struct {
 	outstanding atomic.Int64  // queued or unanswered; at most maxCompensations
 	sent        atomic.Uint64 // written at least once
-	dropped     atomic.Uint64 // never written: the queue was full, its time was over, or the client was closed
-	unsent      atomic.Int64  // kept, and never written
+	dropped     atomic.Uint64 // never written: too many were outstanding, they timed out, or the client was closed
+	unsent      atomic.Int64  // outstanding, and not yet written
 }
 
-// compensate queues the release of a grant that is not handed out. When too
-// many are under way it is dropped, visibly, and the lease returns the key.
+// compensate queues a compensating release. If too many are outstanding, it is dropped with a warning, and the
+// lease expires instead.
 func (c *Client) compensate(key string, token uint64) {
 	c.submitCompensation(c.newCall(kindCompensation, token, key, c.now().add(releaseTimeout)))
 }
 
-// maybeResendRelease goes on with a job's unanswered release in the background (§9.3). It stops
-// at the end of the lease, because the token may then be another holder's, in a new cluster.
+// maybeResendRelease keeps resending the unanswered release of Hold or Lead in the background (§9.3). It stops
+// when the lease expires, because a new cluster may then have given the token to another holder.
 func (t *Ticket) maybeResendRelease() {
 	t.mu.Lock()
 	unanswered := t.state == ticketReleaseDoubtful && ClassOf(t.releaseErr) == ClassIndeterminate
@@ -107,7 +104,7 @@ func (c *Client) dropCompensation(key string) {
 	c.log.Warn("ticketing: a lock was not released and is held until its lease expires", "key", key)
 }
 
-// noteSent notes that a compensation is about to be written.
+// noteSent counts the compensating release k as sent, once.
 func (m *compensations) noteSent(k *call) {
 	if !k.countedAsSent {
 		k.countedAsSent = true
@@ -116,7 +113,7 @@ func (m *compensations) noteSent(k *call) {
 	}
 }
 
-// compensationEnded notes that one was answered or given up.
+// compensationEnded updates the counters when k was answered or given up.
 func (c *Client) compensationEnded(k *call) {
 	c.comp.outstanding.Add(-1)
 	if !k.countedAsSent {

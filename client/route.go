@@ -10,34 +10,37 @@ import (
 	"ticketing.example/codec"
 )
 
-// route decides which server is connected to next, and when. It is under the
-// client's lock.
+// route decides which server the client dials next, and after what backoff. It goes round the configured
+// addresses until one answers, and follows redirects to the leader. It is guarded by Client.mu.
+//
+// Several connections can fail for one cause. So each remembers the epoch in which it was opened, and only the
+// first failure of an epoch moves the route on.
 type route struct {
-	addrs           []string // as configured
-	target          string   // where sessions are opened; not of addrs when an M or L named it
-	index           int      // of addrs: the last one tried
-	epoch           int      // counts misses and changes of target: what began in an earlier turn teaches nothing new
-	reinstatedEpoch int      // the turn in which a silent session was last used again: older connections are not needed
-	failures        int      // connections in a row that came to nothing
+	addrs           []string // the configured addresses
+	target          string   // the address to dial; a redirect may name one outside addrs
+	index           int      // position in addrs of the last address tried
+	epoch           int      // grows with each failure and each change of target
+	reinstatedEpoch int      // epoch in which a retired session was last reinstated; older dials are discarded
+	failures        int      // consecutive failed connections
 	full            int      // connections that the target has refused while it served another
-	mismatches      int      // of those, the last ones in a row that only other settings cure
-	redirects       int      // M and L in a row
-	electionRound   int      // the round, from 1, in which it showed that the leader is missing; 0: it has not, since there was service
-	sawBalancer     bool     // a server has redirected to its own address, since there was service
-	confirmed       bool     // a redirect has named the target, or it has answered, since the last miss
-	reason          error    // why the last connection came to nothing; what is under way when none has yet
+	mismatches      int      // consecutive failures from wrong secret or TLS settings, weighted by mismatchWeight
+	redirects       int      // consecutive redirects
+	electionRound   int      // round, from 1, in which the cluster was found to have no leader; 0 if it was not
+	sawBalancer     bool     // a server has redirected to its own address since the backoff was reset
+	confirmed       bool     // since the last failure, a redirect has named the target or it has answered
+	reason          error    // the last failure; before any, the current step of connecting
 	failed          bool     // reason is a failure
-	lastMismatch    error    // the last one since there was service; a server that is down must not hide it
+	lastMismatch    error    // kept until a server answers, so that a server that is down does not hide it
 
-	cancelDial func() // ends the connector's pause or dial; nil before the first
+	cancelDial func() // interrupts the connector's backoff or dial; nil before the first
 
-	onFailure func(addr string, err error) error // may be nil; it returns the failure that counts
+	onFailure func(addr string, err error) error // optional; returns the error to record
 }
 
 func (r *route) init(addrs []string) { r.addrs, r.target = addrs, addrs[0] }
 
-// delay is how long the next connection waits: nothing until every address had
-// its try, then doubling by the round, with the upper half random.
+// delay returns the backoff before the next dial: none until every address was tried, then doubling with each
+// round, with the upper half random.
 func (r *route) delay() time.Duration {
 	round := r.round()
 	if round == 0 {
@@ -53,13 +56,12 @@ func (r *route) delay() time.Duration {
 	return d/2 + rand.N(d/2)
 }
 
-// round counts the rounds without service.
+// round returns how many rounds of the addresses have failed. Each excess redirect counts as a round.
 func (r *route) round() int {
 	return (r.failures+r.full)/len(r.addrs) + max(0, r.redirects-freeRedirects)
 }
 
-// dialFailed notes that a connection begun in that turn came to nothing and moves on
-// to the next address, unless another one of the same turn did so already.
+// dialFailed records a failed connection and moves on to the next address, unless the epoch is over.
 func (r *route) dialFailed(epoch int, err error) {
 	if epoch != r.epoch {
 		return
@@ -86,10 +88,10 @@ func (r *route) dialFailed(epoch int, err error) {
 	r.setTarget(r.addrs[r.index])
 }
 
-// redirect follows an M or L and reports whether that leads anywhere.
+// redirect makes to the target, as the server at from has advised. It returns false if to is unusable.
 func (r *route) redirect(from, to string) bool {
 	if from != r.target {
-		return true // another session's word came first
+		return true // the target has changed already
 	}
 	if to == from || checkAddr(to) != nil {
 		return false
@@ -102,8 +104,8 @@ func (r *route) redirect(from, to string) bool {
 	return true
 }
 
-// handleBalancer follows a redirect to the same address. A load balancer is up, and the next connections
-// may reach the leader, so the first such redirect starts the quick rounds of an election anew.
+// handleBalancer handles a redirect to the same address. That address is a load balancer, whose next connection
+// may reach the leader, so the first such redirect restarts the short backoff of an election.
 func (r *route) handleBalancer() {
 	if !r.sawBalancer {
 		r.sawBalancer, r.electionRound = true, 1+r.round()
@@ -120,7 +122,7 @@ func (r *route) setTarget(addr string) {
 	}
 }
 
-// returnTo notes that a server answers again.
+// returnTo makes addr the target, because its server answers again.
 func (r *route) returnTo(addr string) {
 	if i := slices.Index(r.addrs, addr); i >= 0 {
 		r.index = i
@@ -133,7 +135,7 @@ func (r *route) returnTo(addr string) {
 
 func (r *route) setFailure(err error) { r.reason, r.failed = err, true }
 
-// markResponsive notes that the target answers requests.
+// markResponsive clears all failures, because the target has answered a request.
 func (r *route) markResponsive() {
 	r.resetBackoff()
 	r.mismatches, r.reason, r.failed, r.lastMismatch = 0, nil, false, nil
@@ -150,5 +152,5 @@ func isNoLeader(err error) bool {
 	return ok && server.Reason == codec.ReasonNoLeader.String()
 }
 
-// isMismatched reports whether every server has refused this client for good.
+// isMismatched reports whether every server keeps rejecting the client's secret or TLS settings.
 func (r *route) isMismatched() bool { return r.mismatches >= mismatchRounds*len(r.addrs) }

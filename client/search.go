@@ -11,34 +11,36 @@ import (
 	"ticketing.example/codec"
 )
 
-// leaderSearch looks for the successor of a silent server (§2.13). It is under the client's lock.
+// leaderSearch looks for the new leader while the current server is silent (§2.13). It is guarded by Client.mu.
 //
-// A leader whose host is lost closes no connection, so all its clients search at once, and each
-// question costs a node a TLS handshake. A client cannot tell a node that is busy with those handshakes
-// from a frozen one. If it hangs up on a busy node, it adds to the load; if it waits for a frozen one,
-// it loses time. So it does neither: it leaves the slow connection open, and asks one more address.
+// A leader whose host is lost closes no connection. So the client polls the other addresses: it connects and
+// sends a hello, which only a leader answers; a follower redirects. All clients search at once, and each poll
+// costs a node a TLS handshake. A client cannot tell a node that is busy with those handshakes from a frozen
+// one. Hanging up on a busy node adds to its load, and waiting for a frozen one loses time. So the client
+// leaves the slow connection open, and polls one more address.
 //
-// Each question is a poll. Two parties start polls, and share them: a silent session on which callers
-// wait (pollOthers), and the connector (awaitPoll). An address has one poll at a time, and the poll that
-// finds the leader becomes the next session. A poll sends only the first hello, which takes over no
-// channel, so it harms no session if it arrives late, or at the silent server under another name.
+// Polls are started, and shared, by a silent session on which callers wait (pollOthers) and by the connector
+// (awaitPoll). An address has one poll at a time, and the poll that finds the leader becomes the next session.
+// A poll sends only the first hello, which takes over no channel (channels.go). So it harms no session if it
+// arrives late, or reaches the silent server under another name.
 type leaderSearch struct {
-	silentAddr string           // address of the silent server; empty: there is no search
+	silentAddr string           // empty if no search is running
 	polls      map[string]*poll // in flight, by address
 }
 
-// poll is a connection that asks a server whether it leads. Only a leader answers a hello.
+// poll is a connection that asks one server whether it is the leader.
 type poll struct {
 	addr   string
-	leads  bool // under Client.mu: a redirect or the server itself has said so
+	leads  bool // a redirect or the server itself has said that it leads; guarded by Client.mu
 	cancel context.CancelFunc
 
 	found chan *session // unbuffered; offers the connection to the connector, if the server leads
 	done  chan struct{} // closed when the poll is over, and end is set
-	end   closeReason   // zero if the server leads or the search has ended; only err is set if open has failed
+	end   closeReason   // zero if the server leads or the poll was cancelled; only err is set if connecting failed
 }
 
-// blockingPoll returns the poll to wait for instead of starting another, or nil if there is room.
+// blockingPoll returns the poll to wait for instead of starting another: one that is known to reach the leader,
+// or any if maxPolls are in flight. Otherwise it returns nil.
 func (q *leaderSearch) blockingPoll() (awaited *poll) {
 	for _, p := range q.polls {
 		if p.leads {
@@ -58,7 +60,7 @@ func (c *Client) beginSearchLocked(silent string) {
 	}
 }
 
-// endSearchLocked follows the answer of a leader, or of the silent server.
+// endSearchLocked cancels all polls, because a leader or the silent server has answered.
 func (c *Client) endSearchLocked() {
 	for _, p := range c.search.polls {
 		p.cancel()
@@ -76,7 +78,7 @@ func (c *Client) pollLocked(addr string, leads bool) *poll {
 			c.search.polls = make(map[string]*poll)
 		}
 		c.search.polls[addr] = p
-		if c.phase != phaseClosed { // otherwise everything that waits for it is being canceled
+		if c.phase != phaseClosed { // otherwise all that would wait for the poll is being canceled
 			c.wg.Go(func() { c.runPoll(ctx, p) })
 		}
 	}
@@ -88,7 +90,7 @@ func (c *Client) pollLocked(addr string, leads bool) *poll {
 func (c *Client) runPoll(ctx context.Context, p *poll) {
 	defer p.cancel()
 	limits := c.usualTimeouts()
-	if c.cfg.TLS != nil { // as long as a server allows; the search need not wait for it
+	if c.cfg.TLS != nil { // wait as long as a server allows a handshake; the search goes on meanwhile
 		limits = timeouts{connect: auth.Timeout, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}
 	}
 	s, err := c.open(ctx, p.addr, limits)
@@ -115,7 +117,7 @@ func (c *Client) runPoll(ctx context.Context, p *poll) {
 	close(p.done)
 }
 
-// queryLeadership sends the first hello. It returns why the connection ends, with kind endNone if the server leads.
+// queryLeadership sends the first hello. It returns the zero closeReason if the server leads.
 func (s *session) queryLeadership(ctx context.Context, timeout time.Duration) closeReason {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -124,7 +126,7 @@ func (s *session) queryLeadership(ctx context.Context, timeout time.Duration) cl
 	_, err := s.conn.Write(s.appendHello(nil, ""))
 	for err == nil {
 		err = readReply(s.conn, &reply)
-		if reply.Op != codec.OpLeader && reply.Op != codec.OpKeepAlive { // after L, a follower goes on with M
+		if reply.Op != codec.OpLeader && reply.Op != codec.OpKeepAlive { // a follower announces the leader, and then redirects
 			break
 		}
 	}
@@ -143,7 +145,7 @@ func (s *session) queryLeadership(ctx context.Context, timeout time.Duration) cl
 	return closeReason{}
 }
 
-// readReply reads one byte at a time, so that the session's reader can go on behind the reply.
+// readReply reads one byte at a time, so that later bytes are left for the session's reader.
 func readReply(r io.Reader, reply *codec.Reply2) error {
 	var frame []byte
 	for {
@@ -161,8 +163,9 @@ func readReply(r io.Reader, reply *codec.Reply2) error {
 	}
 }
 
-// offerLeader gives up the sessions that found replaces, and reports whether the connector has taken it.
-// The offer comes after their end, so that found takes over a channel and no further connection has to (§7.7).
+// offerLeader closes the silent sessions that found replaces, and offers found to the connector. It reports
+// whether the connector took it. The offer waits until those sessions have closed, so that found takes over a
+// channel and no further connection is needed for that (§7.7).
 func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool {
 	c.mu.Lock()
 	sessions := c.sessionsLocked()
@@ -187,7 +190,7 @@ func (c *Client) offerLeader(ctx context.Context, p *poll, found *session) bool 
 	}
 	for _, s := range replaced {
 		s.markReplaced()
-		if s.level.Load() == levelExtended { // it has no channel, and is read on for late grants
+		if s.level.Load() == levelExtended { // a level 1 session has no channel, and is still read for late grants
 			continue
 		}
 		select {
@@ -212,8 +215,8 @@ func (c *Client) isDialing(addr string) bool {
 	return c.dialing && c.route.target == addr
 }
 
-// isOtherServerThan reports whether s, whose server has answered a hello, is connected to another server than old is.
-// Each configured address counts as a server of its own. A redirect may name old's server by another name.
+// isOtherServerThan reports whether s and old are connected to different servers. Each configured address
+// counts as a server of its own, but a redirect may name the server of old by another name.
 func (s *session) isOtherServerThan(old *session) bool {
 	isListed := slices.Contains(s.c.cfg.Addrs, s.addr)
 	return s.addr != old.addr && (isListed || fmt.Sprint(s.raw.RemoteAddr()) != fmt.Sprint(old.raw.RemoteAddr()))
@@ -233,7 +236,8 @@ func (c *Client) pollForTargetLocked() *poll {
 	return c.pollLocked(r.target, r.confirmed)
 }
 
-// awaitPoll is the connector's attempt during a search. If it gives up on the address, the poll goes on.
+// awaitPoll takes the place of the connector's dial during a search. If it gives up on the address, the poll
+// goes on.
 func (c *Client) awaitPoll(ctx context.Context, p *poll, epoch int) {
 	for {
 		select {
@@ -258,7 +262,7 @@ func (c *Client) awaitPoll(ctx context.Context, p *poll, epoch int) {
 	}
 }
 
-// pollEnded draws the same conclusions for the route as the end of a new session does.
+// pollEnded updates the route after a failed poll, as after a failed session.
 func (c *Client) pollEnded(p *poll, epoch int) {
 	switch {
 	case p.end.err == nil:
@@ -274,8 +278,7 @@ func (c *Client) pollEnded(p *poll, epoch int) {
 	}
 }
 
-// maybePollOthers asks the other servers whether they lead, for as long as this one is silent while
-// callers wait. A leader whose host has vanished is then left as soon as it has a successor.
+// maybePollOthers starts polling the other servers if s is suspect: silent while callers wait on it.
 func (s *session) maybePollOthers() {
 	s.mu.Lock()
 	begin := len(s.c.cfg.Addrs) > 1 && !s.silence.polling && s.isSuspectLocked()
@@ -286,7 +289,7 @@ func (s *session) maybePollOthers() {
 	}
 }
 
-// pollOthers goes round the addresses behind that of s, as the connector does.
+// pollOthers polls the addresses round robin, starting after that of s, for as long as s is suspect.
 func (s *session) pollOthers() {
 	c := s.c
 	next := slices.Index(c.cfg.Addrs, s.addr) + 1
@@ -306,7 +309,7 @@ func (s *session) pollOthers() {
 		}
 	}
 	c.mu.Lock()
-	if !s.retired.Load() && c.search.silentAddr == s.addr { // it has answered, or its callers have left
+	if !s.retired.Load() && c.search.silentAddr == s.addr { // s has answered, or its callers have left
 		c.endSearchLocked()
 	}
 	c.mu.Unlock()
@@ -315,8 +318,9 @@ func (s *session) pollOthers() {
 	s.mu.Unlock()
 }
 
-// pollAndWait starts a poll and gives it a head start, unless addr is that of s or is being asked.
-// It returns false if there is no room. Then addr stays next, so that slow addresses cannot take every free slot.
+// pollAndWait starts a poll of addr and gives it a head start, unless addr is that of s or is being polled. It
+// returns false if there is no room for another poll. addr then stays next, so that slow addresses cannot
+// starve it.
 func (s *session) pollAndWait(addr string) bool {
 	c := s.c
 	c.mu.Lock()
@@ -332,7 +336,7 @@ func (s *session) pollAndWait(addr string) bool {
 	return true
 }
 
-// successor returns a later session that the client has with another server, or nil.
+// successor returns a newer live session with another server, or nil.
 func (s *session) successor() *session {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()

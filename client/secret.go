@@ -25,18 +25,20 @@ const (
 	rejectedSecretWait = time.Second
 )
 
-// secrets chooses the secret of each connection (§4.1).
+// secrets chooses the secret for each connection, so that it can be rotated while locks are held (§4.1). Each
+// connection rereads the source. After a server has rejected a secret, the next connection tries the next
+// candidate: the variants of the current secret (see parseSecret), then the last secret that was accepted.
 type secrets struct {
-	source func(context.Context) ([]byte, error) // nil: the secret never changes
-	name   string                                // of the source, for messages
+	source func(context.Context) ([]byte, error) // nil if the secret never changes
+	name   string                                // the source's Config field, for messages
 
 	mu       sync.Mutex
-	variants []auth.Secret // of the last secret; empty: the client has none
-	accepted auth.Secret   // by a server, most recently
-	rejects  int           // since the secret has changed or was accepted
-	first    int           // the spelling to begin with
-	reading  chan struct{} // closed when the source has returned; nil: no read is in flight
-	warned   bool          // since the last read that succeeded in time
+	variants []auth.Secret // empty if the client has no secret
+	accepted auth.Secret   // the last secret that a server accepted
+	rejects  int           // rejections since the secret changed or was accepted
+	first    int           // index of the variant to try first
+	reading  chan struct{} // closed when the source returns; nil if no read is in flight
+	warned   bool          // a warning was logged since the last read that succeeded in time
 }
 
 // init reads the first secret.
@@ -98,7 +100,8 @@ func readSecretFile(path string) ([]byte, error) {
 	return data, err
 }
 
-// parseSecret returns the spellings that a server may know of what a source has returned: one or two.
+// parseSecret returns the one or two variants in which a server may know the secret that a source has returned:
+// as parsed, and as an older or embedded server reads the same bytes.
 func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	if err != nil {
 		return nil, err
@@ -117,8 +120,8 @@ func parseSecret(given []byte, err error) ([]auth.Secret, error) {
 	return []auth.Secret{first, other}, nil
 }
 
-// refresh asks the source, and waits briefly for it. A slow read serves a later connection.
-// It runs until the source returns; life, the client's context, asks it to.
+// refresh starts a read of the source, and waits briefly for it. A slow read goes on under life, the client's
+// context, and serves a later connection.
 func (s *secrets) refresh(ctx, life context.Context, log *slog.Logger) {
 	if s.source == nil {
 		return

@@ -12,85 +12,85 @@ import (
 	"ticketing.example/codec"
 )
 
-// session is one connection with its reader and its writer. It begins when the
-// connection is ready for requests, and is over when both goroutines are and
-// everything unanswered has been handed back.
+// session is one connection to a server, with a reader and a writer goroutine, and tables of its calls in
+// flight. It begins after the login. When it closes, every unanswered call is either requeued for another
+// session or failed as indeterminate.
 type session struct {
 	c      *Client
-	conn   net.Conn     // what frames are written to: raw, or TLS over it
+	conn   net.Conn     // carries the frames: raw, or TLS over raw
 	raw    *countedConn // the transport
 	addr   string
-	epoch  int         // of the route, when it was opened
-	secret auth.Secret // that it has proved; nil: none
+	epoch  int         // the route's epoch when the session was opened
+	secret auth.Secret // the secret used to log in, or nil
 
-	channel, generation uint32 // E8
+	channel, generation uint32 // see channels.go
 
-	takeoverOnly bool // under Client.mu: it was opened to take over a channel, and takes no call
+	takeoverOnly bool // opened only to take over a channel, so it takes no calls; guarded by Client.mu
 
-	silentGeneration uint32 // under Client.mu: the last generation when it was withdrawn for silence; 0: it cannot come back
+	silentGeneration uint32 // Client.generation when s was deactivated for silence, or 0; see maybeReinstate; guarded by Client.mu
 
-	wake chan struct{} // capacity 1: there are calls to take
-	stop chan struct{} // closed when the session ends
-	gone chan struct{} // closed when its calls are handed back and its channel is free
+	wake chan struct{} // capacity 1; wakes the writer
+	stop chan struct{} // closed when the session begins to close
+	gone chan struct{} // closed when all calls are handed back and the channel is free
 
-	idle    bool         // under Client.mu: the writer waits to be woken
-	woken   bool         // under Client.mu: it was woken and has not come yet
-	retired atomic.Bool  // set under Client.mu: takes no more calls, ends when no caller waits on it
-	load    atomic.Int32 // about live, for those without the lock
+	idle    bool         // the writer waits to be woken; guarded by Client.mu
+	woken   bool         // the writer was woken and has not run yet; guarded by Client.mu
+	retired atomic.Bool  // takes no new calls, and closes when none is active; set under Client.mu
+	load    atomic.Int32 // approximates active, for readers without mu
 
 	input  input
 	direct directIO
 
-	level        atomic.Int32 // set under mu
-	helloWatched bool         // under Client.mu: helloTimeout runs
+	level        atomic.Int32 // protocol level (hello.go); set under mu
+	helloWatched bool         // the timeout for the hellos is running; guarded by Client.mu
 
 	mu          sync.Mutex
-	acquires    map[uint64]*call  // unanswered, by owner
-	releases    map[uint64]*call  // unanswered, by token; several of one token are chained; extensions too, and cancellations by owner
-	probes      map[string]*probe // by key; to be sent, or unanswered
+	acquires    map[uint64]*call  // unanswered acquires, by owner ID
+	releases    map[uint64]*call  // all other unanswered requests, by call.id; chained through call.next
+	probes      map[string]*probe // unsent or unanswered probes, by key (probe.go)
 	toProbe     []string          // keys whose probe is to be sent
-	active      int               // unanswered calls whose caller waits, and releases
-	abandoned   int               // entries of acquires that are callAbandoned
-	nextDue     instant           // no live call is overdue before it
+	active      int               // number of calls in state callInFlight
+	abandoned   int               // number of acquires in state callAbandoned
+	nextDue     instant           // no active call needs a sweep earlier
 	silence     silenceDetector
-	responsive  bool        // it has answered a request
+	responsive  bool        // the server has answered a request
 	batch       uint64      // number of the last Write
-	failedBatch uint64      // the Write that failed; 0: none
-	unsentFrom  int         // of that Write, frames that begin here or later are certainly unsent
-	writeErr    error       // of that Write
-	end         closeReason // why it ends; kind endNone while it lives
-	lingers     bool        // it was left, and is read until the server closes
-	awaited     bool        // Close waits for its end: a grant may come that is to be released
+	failedBatch uint64      // number of the Write that failed, or 0
+	unsentFrom  int         // frames at this offset of the failed Write, or later, are certainly unsent
+	writeErr    error       // error of the failed Write
+	end         closeReason // kind is endNone while the session is open
+	lingers     bool        // the session is half-closed, and read until the server closes it
+	awaited     bool        // Close waits for this session, because a late grant may need releasing
 	closing     bool        // Close was called: no more acquires are sent
 
-	name          string        // of the last hello; empty: none was sent
-	maxHold       time.Duration // as H says
-	helloAnswered bool          // the first hello was answered with H
-	user          string        // as the second H says
+	name          string        // holder name in the last hello; empty before the first
+	maxHold       time.Duration // the server's MAX_HOLD, from its reply to the first hello
+	helloAnswered bool          // the server has accepted the first hello
+	user          string        // the client's user, from the reply to the second hello
 	negotiatedAt  instant       // when the level became known
-	cancels       []*call       // they wait for the level, or for the end of the session
+	cancels       []*call       // cancels that wait until the level is known, or the session has closed
 	controlFrames []byte        // cancels and pings, for the front of the next Write
-	tombstones    int           // entries of releases that are callAbandoned
+	tombstones    int           // number of entries in releases that were given up (leaveTombstone)
 }
 
-// endKind decides what becomes of a session's unanswered calls.
+// endKind classifies why a session closes, which decides the fate of its unanswered calls.
 type endKind uint8
 
 const (
 	endNone       endKind = iota
 	endBroken             // the connection broke: acquires are indeterminate
-	endProtocol           // the server's bytes make no sense, or E about our frames: indeterminate
-	endMoved              // M: certainly not executed, the leader is at addr
-	endUnexecuted         // E no_leader or not_active: certainly not executed
-	endAuthFailed         // secret or TLS do not match: certainly not executed
-	endNotNeeded          // no caller waits: abandoned or retired
+	endProtocol           // a malformed reply, or an error about our frames: acquires are indeterminate
+	endMoved              // redirect to the leader: nothing was executed
+	endUnexecuted         // the node has no leader or is not active: nothing was executed
+	endAuthFailed         // the server rejected the secret: nothing was executed
+	endNotNeeded          // the client closed the session, on which no call was active
 	endClosed             // Client.Close
 )
 
 type closeReason struct {
 	kind endKind
 	err  error
-	addr string // of endMoved
+	addr string // the leader's address, for endMoved
 }
 
 func newSession(c *Client, addr string, raw *countedConn, conn net.Conn) *session {
@@ -109,24 +109,24 @@ func newSession(c *Client, addr string, raw *countedConn, conn net.Conn) *sessio
 	return s
 }
 
-// run is the session's life, on its reader's goroutine.
+// run is the reader goroutine. It starts the writer, reads until the session closes, and hands back the calls.
 func (s *session) run() {
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		s.write()
-		s.direct.writing.Lock() // a caller's Write has returned, and no other one begins
+		s.direct.writing.Lock() // waits for a direct Write (direct.go), and blocks further ones
 		s.closeWrite()
 	})
 	s.c.maxHoldStale.Store(true)
 	s.kill(s.read())
 	s.c.maxHoldStale.Store(true)
-	writer.Wait() // how far its last Write came decides what was sent
+	writer.Wait() // the result of the last Write decides which calls were sent
 	requeue, completed, stale := s.finish()
 	s.c.addStaleConn(stale)
 	if s.wasRefused() {
 		s.c.handleRefusal(s)
 	}
-	s.submitCancels() // in front of the attempts that the callers make next
+	s.submitCancels() // before delivery, so that the cancels precede the callers' next attempts
 	s.c.deliverAll(completed)
 	s.c.sessionEnded(s, requeue)
 	close(s.gone)
@@ -135,11 +135,9 @@ func (s *session) run() {
 	}
 }
 
-// kill ends the session at once; the first reason counts. It does not wait, and
-// is called without the session's lock.
+// kill closes the session at once, without waiting; an earlier close reason stays. s.mu must not be held.
 //
-// It closes the transport, not the TLS connection: that one's Close may wait for
-// a blocked Write. The server sees the end of the stream.
+// It closes the transport, because closing the TLS connection may wait for a blocked Write.
 func (s *session) kill(end closeReason) {
 	s.mu.Lock()
 	s.endLocked(end)
@@ -147,17 +145,15 @@ func (s *session) kill(end closeReason) {
 	s.raw.Close()
 }
 
-// endLocked makes end the reason why the session ends, and reports whether it
-// is the first. From here on no frame is encoded, so that a decision to end a
-// session on which no caller waits holds. leave or kill follows without the
-// lock.
+// endLocked records the close reason, and reports false if there already is one. No frame is encoded from here
+// on, so a session that was found idle stays idle. Call closeOrLinger or kill after unlocking.
 func (s *session) endLocked(end closeReason) bool {
 	if s.end.kind != endNone {
 		return false
 	}
 	s.end = end
 	if end.kind == endNotNeeded {
-		// At level 2, the next connection settles what is unanswered here (channels.go).
+		// At level 2 there is no need to linger: the next session takes over the channel (channels.go).
 		s.lingers = s.level.Load() != levelOrdered && (s.abandoned > 0 || s.mayShorten())
 		if s.abandoned > 0 {
 			s.delayCloseLocked()
@@ -167,6 +163,7 @@ func (s *session) endLocked(end closeReason) bool {
 	return true
 }
 
+// delayCloseLocked makes Client.Close wait for this session.
 func (s *session) delayCloseLocked() {
 	if !s.awaited {
 		s.awaited = true
@@ -174,10 +171,9 @@ func (s *session) delayCloseLocked() {
 	}
 }
 
-// closeOrLinger ends a session on which no caller waits, after endLocked. If
-// attempts were abandoned on it, a grant may be on its way: then the writer
-// closes its side only, by which the server drops what is still queued, and the
-// reader goes on until the server closes.
+// closeOrLinger closes an idle session after endLocked. If a late reply still matters, such as a grant for an
+// abandoned acquire, the session lingers: the writer half-closes, which makes the server drop its waiters, and
+// the reader goes on until the server closes.
 func (s *session) closeOrLinger() {
 	if !s.lingers {
 		s.raw.Close()
@@ -188,8 +184,8 @@ func (s *session) closeOrLinger() {
 	s.submitCancels()
 }
 
-// lingerTime is how long a session that was left is still read: until the last wait
-// of its abandoned attempts is over at the server, and minLinger at least.
+// lingerTime returns how long a lingering session is read: until its last abandoned acquire has timed out at
+// the server, and at least minLinger.
 func (s *session) lingerTime() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,7 +196,7 @@ func (s *session) lingerTime() time.Duration {
 	return most
 }
 
-// closeWrite closes the sending side of a session that was left.
+// closeWrite half-closes a lingering session.
 func (s *session) closeWrite() {
 	s.mu.Lock()
 	lingers := s.lingers
@@ -218,17 +214,15 @@ func (s *session) closeWrite() {
 	}
 }
 
-// wakeWriter has the writer look for calls and probes.
 func (s *session) wakeWriter() {
 	select {
 	case s.wake <- struct{}{}:
-	default: // it will look anyway
+	default: // a wake-up is already pending
 	}
 }
 
-// finish empties the session's tables. It returns the calls that may be sent
-// again, in the order they were made, those that are settled, and the connection itself if
-// it has to be fenced.
+// finish empties the tables of a closed session. It returns the calls to resend, sorted by id, and the calls
+// that have failed. u is set if requests may still execute at the server, so that the channel needs a takeover.
 func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -238,7 +232,7 @@ func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 	for _, k := range s.acquires {
 		switch {
 		case k.state.Load() == callAbandoned:
-			if !k.cancelled && level == levelOrdered { // its cancel went another way, and may have overtaken it
+			if !k.cancelled && level == levelOrdered { // the cancel was resent elsewhere, and may have overtaken the acquire
 				s.cancelLocked(k)
 			}
 			doubts = true
@@ -263,7 +257,7 @@ func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 			}
 			if k.state.Load() == callAbandoned {
 				s.freeTombstone(k)
-			} else if s.end.kind == endClosed || s.end.kind == endProtocol && k.kind == kindExtend { // the server may have no K any more
+			} else if s.end.kind == endClosed || s.end.kind == endProtocol && k.kind == kindExtend { // the server may no longer accept extensions
 				k.complete(outcomeIndeterminate, s.end.err)
 				completed = append(completed, k)
 			} else {
@@ -290,19 +284,17 @@ func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 	return requeue, completed, nil
 }
 
-// unsent reports whether not one byte of a flying call's frame can have left:
-// the Write that carried it failed in front of it.
+// unsent reports whether an in-flight call is certainly unsent, because its Write failed before its frame.
 func (s *session) unsent(k *call) bool {
 	return k.batch == s.failedBatch && k.frameOffset >= s.unsentFrom
 }
 
-// markQueued makes a flying call a queued one again.
 func (s *session) markQueued(k *call) {
 	k.session.Store(nil)
 	k.state.Store(callQueued)
 }
 
-// addRelease puts k in the table behind others of its token.
+// addRelease appends k to the chain of requests with its id.
 func (s *session) addRelease(k *call) {
 	first := s.releases[k.id]
 	if first == nil {
@@ -315,14 +307,14 @@ func (s *session) addRelease(k *call) {
 	first.next = k
 }
 
-// takeRelease removes the first request that the reply can answer. N answers releases and
-// extensions, in their order.
+// takeRelease removes and returns the oldest request that the reply can answer, or nil. "Not held" answers both
+// releases and extensions.
 func (s *session) takeRelease(reply *codec.Reply2) *call {
 	token, op := reply.Token, reply.Op
 	if op == codec.OpCancelled || op == codec.OpInspected {
 		token = reply.Owner
 	} else if op == codec.OpRefused {
-		op = reply.Request // a request has the letter of its success
+		op = reply.Request // a request has the same op code as its success reply
 	}
 	var before *call
 	for k := s.releases[token]; k != nil; before, k = k, k.next {

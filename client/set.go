@@ -25,7 +25,7 @@ func (c *Client) AcquireSet(ctx context.Context, keys []string, minWorkBudget ti
 	return c.acquire(ctx, set, t, minWorkBudget, c.deadline(t))
 }
 
-// validateKeys is validateParams for one key or an atomic set.
+// validateKeys is validateParams for one key or an atomic set. It also returns the keys in wire format.
 func validateKeys(keys []string, budget time.Duration, opts []Option, m acquireFlags) (set string, t acquireParams, err error) {
 	if set, err = joinSet(keys); err == nil {
 		t, err = validateParams(keys[0], budget, opts, m)
@@ -67,7 +67,7 @@ func (c *Client) ReleaseSet(ctx context.Context, keys []string, token uint64) er
 // Keys returns the sorted keys of a set, or the one key of any other ticket.
 func (t *Ticket) Keys() []string { return strings.Split(t.key, " ") }
 
-// joinSet returns the keys as the protocol carries them.
+// joinSet validates keys, and returns them in wire format: sorted, and separated by spaces.
 func joinSet(keys []string) (string, error) {
 	if len(keys) == 0 || len(keys) > codec.MaxSetKeys {
 		return "", fmt.Errorf("a set has %d keys, must be 1..%d", len(keys), codec.MaxSetKeys)

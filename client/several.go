@@ -24,13 +24,12 @@ func (all Tickets) Get(key string) *Ticket {
 	return nil
 }
 
-// AcquireAll asks for several keys and returns all of them or none. It asks for one after
-// the other in the order of their bytes, so that clients which need the same keys never
-// wait for each other in a circle. The wait and the min work budget are those of all
-// together.
+// AcquireAll acquires several keys, and returns all of them or none. It acquires them one after another in byte
+// order, so that clients which need the same keys never deadlock. The wait and the min work budget apply to the
+// whole call.
 //
-// The lease of the first key runs while the others are waited for: choose a lease that
-// is longer than the wait, or AutoExtend.
+// The lease of the first key runs while the others are awaited: choose a lease that is longer than the wait, or
+// AutoExtend.
 func (c *Client) AcquireAll(ctx context.Context, keys []string, minWorkBudget time.Duration, opts ...Option) (Tickets, error) {
 	sorted := slices.Sorted(slices.Values(keys))
 	if len(sorted) == 0 {
@@ -76,8 +75,8 @@ func (c *Client) DoAll(ctx context.Context, keys []string, minWorkBudget time.Du
 	return c.beginJob(ctx, formDo, all...).run(keepOf(opts), func(ctx context.Context) error { return fn(ctx, all) })
 }
 
-// Release releases the keys, the last one first, and returns what went wrong. It has 5 s
-// for all of them.
+// Release releases the keys in reverse order, and returns their joined errors. All releases share one timeout
+// of 5 s.
 func (all Tickets) Release(ctx context.Context) error {
 	if len(all) == 1 {
 		return all[0].Release(ctx)
@@ -99,7 +98,7 @@ func (all Tickets) Held() bool {
 	return !slices.ContainsFunc(all, func(t *Ticket) bool { return !t.Held() })
 }
 
-// Context returns a context that ends with parent, or with the first lease that ends.
+// Context returns a context that is cancelled with parent, or when the first lease expires.
 func (all Tickets) Context(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancels := parent, []context.CancelFunc{}
 	for _, t := range all {
@@ -128,14 +127,13 @@ func (t *Ticket) releaseInBackground() {
 	t.c.compensate(t.key, t.token)
 }
 
-// acquireSlot acquires one of the keys key/1, key/2 ... key/n (§6). First it looks for one
-// that is free. Then it waits for all of them at once, takes the first, and gives back
-// what else is granted.
+// acquireSlot implements the option Slots: it acquires one of the keys key/1 to key/n (§6). First it tries each
+// without waiting. Then it waits for all at once, takes the first grant, and releases any others.
 func (c *Client) acquireSlot(ctx context.Context, key string, t acquireParams, budget time.Duration, deadline instant) (*Ticket, error) {
 	n, wait := t.slots, t.wait
 	slot := func(i int) string { return key + "/" + strconv.Itoa(i+1) }
 	t.slots, t.wait, t.flags.nameHolder = 0, 0, false
-	var err, refused error // refused is that of a slot which may be free
+	var err, refused error // refused is the error of a slot that may be free
 	for i, first := 0, rand.N(n); i < n; i++ {
 		var ticket *Ticket
 		ticket, err = c.acquire(ctx, slot((first+i)%n), t, budget, deadline)
@@ -149,7 +147,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t acquireParams, b
 	if wait == 0 {
 		return nil, notAllHeld(err, refused)
 	}
-	allWereHeld := refused == nil // then B means a full queue
+	allWereHeld := refused == nil // if so, ErrBusy below only means that a slot's queue is full
 	refused = nil
 	t.wait = wait
 	waiting, stop := context.WithCancel(ctx)
@@ -166,7 +164,7 @@ func (c *Client) acquireSlot(ctx context.Context, key string, t acquireParams, b
 		}()
 	}
 	var taken *Ticket
-	decided := false // by the first grant, or the first slot that may have been granted
+	decided := false // set by the first grant, or the first indeterminate attempt
 	for range n {
 		r := <-results
 		switch {
@@ -194,7 +192,7 @@ func notAllHeld(err, refused error) error {
 	return acquireError(timeout.Key, ClassNotGranted, fmt.Errorf("%w", ErrTimeout), errors.New("another slot may be free: "+other))
 }
 
-// checkSlots is §6.
+// checkSlots validates n, and the longest of the slot keys.
 func checkSlots(key string, n int) error {
 	if n < 1 || n > maxSlots {
 		return fmt.Errorf("%d slots: must be 1 to %d", n, maxSlots)

@@ -6,32 +6,46 @@ import (
 	"ticketing.example/codec"
 )
 
-// silenceDetector finds out that a server hangs: its connection is open, and nothing comes over
-// it any more (§2.12). It is under the session's lock.
+// silenceDetector notices that a session's server has stopped answering. It is guarded by session.mu.
 //
-// It counts looks, not time. This process may have been stopped, and the server's
-// answers lie unread in the socket then: a pause is one look, however long it was, and a
-// look that comes late does not count.
+// A frozen server, a lost host and a NAT that has dropped the connection all look alike: the socket stays open,
+// and nothing arrives. But a healthy server is silent too while acquires wait in its queue, and giving up the
+// connection makes those acquires indeterminate. So while calls are in flight, the timer loop checks once a
+// second whether anything was read, and sends a request that a live server answers at once. That is a ping (a
+// repeated hello) at each check or, for older servers, a probe (probe.go) after five silent checks. Any input
+// resets the count. The client reacts in three degrees:
+//
+//   - Suspect: two silent checks, on a session that uses pings. The client polls the other nodes for a new
+//     leader (search.go). Waiters keep their places, except for attempts that may never have arrived
+//     (isUnconfirmed).
+//   - Deactivated: a request is overdue, such as a release after about 1 s (overdue.go). The release is resent
+//     on another connection, and the session gets no new calls. Its waiters stay, and if the server answers
+//     after all, the session is reinstated (§3.4).
+//   - Hung: ten silent checks, or another node has answered as the leader. All acquires in flight are cancelled
+//     and fail as indeterminate, other requests are resent, and the client moves on (§2.12, §2.13).
+//
+// The detector counts checks instead of elapsed time, and ignores a check that runs late. Otherwise a stall of
+// this process, with replies unread in the socket, would be blamed on the server.
 type silenceDetector struct {
-	checkAt        instant // when to look next; never: no call waits
-	silentChecks   int     // since something was read
-	lastReadAt     instant // when that was
+	checkAt        instant // time of the next check; never if no call is in flight
+	silentChecks   int     // checks since the last input
+	lastReadAt     instant
 	pingedAt       instant // when the last ping was sent
-	pingBatch      uint64  // the last Write before that ping
-	confirmedBatch uint64  // the last Write before a ping that was answered
-	polling        bool    // the other servers are being asked (search.go)
-	replaced       bool    // one of them leads
+	pingBatch      uint64  // number of the last Write before that ping
+	confirmedBatch uint64  // Writes up to this number have reached the server, which answered a later ping
+	polling        bool    // pollOthers is running (search.go)
+	replaced       bool    // another node has answered as the leader
 }
 
-// start begins to look, unless that has begun.
+// start begins the periodic checks, unless they are running.
 func (q *silenceDetector) start(now instant) {
 	if q.checkAt == never {
 		q.checkAt, q.silentChecks = now.add(silenceCheckInterval), 0
 	}
 }
 
-// checkHung looks whether something has come, when it is time to. When it has not for
-// a while, a probe is sent. It reports whether that one was not answered either.
+// checkHung runs the periodic check if it is due, and sends a ping or a probe. It reports whether the server is
+// hung.
 func (s *session) checkHung(now instant) bool {
 	q := &s.silence
 	switch {
@@ -72,7 +86,8 @@ func (s *session) usesPings() bool {
 	return level == levelOrdered || level == levelExtended && s.c.cfg.Supervised
 }
 
-// ping repeats the hello, whose answer waits for neither disk nor quorum. One is in flight at most.
+// ping repeats the hello, whose reply waits for neither disk nor quorum. No further ping is sent until input
+// arrives.
 func (s *session) ping(now instant) {
 	if s.silence.pingedAt <= s.silence.lastReadAt {
 		s.silence.pingedAt, s.silence.pingBatch = now, s.batch
@@ -80,7 +95,8 @@ func (s *session) ping(now instant) {
 	}
 }
 
-// isSuspectLocked reports whether a ping has been unanswered for a whole look while calls wait.
+// isSuspectLocked reports whether a ping has been unanswered for a whole check interval while calls are in
+// flight.
 func (s *session) isSuspectLocked() bool {
 	return s.silence.silentChecks >= 2 && s.usesPings() && s.active > 0 && s.end.kind == endNone
 }
@@ -91,7 +107,7 @@ func (s *session) isSuspect() bool {
 	return s.isSuspectLocked()
 }
 
-// isReplaceable reports whether s is suspect, or about to hand back its channel.
+// isReplaceable reports whether s is suspect, or is closing and about to free its channel.
 func (s *session) isReplaceable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,9 +122,10 @@ func (s *session) markReplaced() {
 	s.c.scheduleSweep(0)
 }
 
-// isUnconfirmed reports whether k is the first attempt of a surviving wait, and not known to have reached the
-// server. On a suspect session it is given up, which leaves time for another if a NAT has dropped the connection (§8.4).
-// A wait that outlasts a hung server stays, unless the connection was idle before: a stall is more likely then.
+// isUnconfirmed reports whether a suspect session gives up the acquire k, to leave time for another attempt in
+// case a NAT has dropped the connection (§8.4). k must be the first attempt of a wait that retries, and no
+// answered ping may have followed it. A wait that is long enough to outlast a hung server stays, unless the
+// connection was idle before k: a busy connection is more likely stalled than dropped.
 func (s *session) isUnconfirmed(k *call) bool {
 	return k.flags.survives && !k.isRetry && k.batch > s.silence.confirmedBatch && k.state.Load() == callInFlight && !s.c.cfg.Supervised &&
 		(k.deadline.sub(k.since) < outlastsHang || k.since.sub(s.silence.lastReadAt) >= silenceCheckInterval)
@@ -123,8 +140,8 @@ func (s *session) countUnconfirmed() (n int) {
 	return n
 }
 
-// closeOtherIdleSessions closes the other sessions that have no call in flight. A NAT that has dropped s may
-// have dropped them too, and a repeated attempt has no time to find that out (§8.4).
+// closeOtherIdleSessions closes the sessions other than s that have no call in flight. A NAT that has dropped s
+// may have dropped them too, and a repeated attempt has no time to find that out (§8.4).
 func (c *Client) closeOtherIdleSessions(s *session) {
 	c.mu.Lock()
 	idle := slices.DeleteFunc(slices.Clone(c.live), func(other *session) bool {
@@ -137,8 +154,9 @@ func (c *Client) closeOtherIdleSessions(s *session) {
 	}
 }
 
-// maybeReinstate gives calls again to a session that was withdrawn for silence and has answered (§3.4). The server may
-// allow no other. A session that has taken its place is withdrawn instead. It reports whether s is in use.
+// maybeReinstate gives calls again to a session that was deactivated for silence and has now answered, and
+// reports whether it did (§3.4). The session that replaced s is retired instead, because the server may allow
+// the client only one connection.
 func (c *Client) maybeReinstate(s *session) bool {
 	c.mu.Lock()
 	if s.silentGeneration == 0 || !c.mayReinstateLocked(s) {
@@ -162,7 +180,7 @@ func (c *Client) maybeReinstate(s *session) bool {
 	return true
 }
 
-// reinstateLocked makes a withdrawn session a live one, and its server the target.
+// reinstateLocked makes a retired session live again, and its server the route's target.
 func (c *Client) reinstateLocked(s *session) {
 	c.route.returnTo(s.addr)
 	c.endSearchLocked()
@@ -171,7 +189,7 @@ func (c *Client) reinstateLocked(s *session) {
 	c.live = append(c.live, s)
 }
 
-// mayReinstateLocked is false if s has ended, another session has its channel, or another server has answered.
+// mayReinstateLocked is false if s is closing, its channel was taken over, or another server has answered.
 func (c *Client) mayReinstateLocked(s *session) bool {
 	select {
 	case <-s.stop:

@@ -2,8 +2,8 @@ package client
 
 import "sync/atomic"
 
-// Stats is a snapshot of a client. Its fields are read one after another while
-// calls go on, so they fit together only when the client is at rest.
+// Stats is a snapshot of a client's counters. They are read one after another, so they are consistent only
+// while the client is idle.
 type Stats struct {
 	InFlight  int // calls that may have been sent and are unanswered, without abandoned ones
 	Queued    int // calls that are certainly unsent
@@ -12,12 +12,12 @@ type Stats struct {
 
 	Connects  uint64 // connections that became sessions, since New
 	Writes    uint64 // calls of Write by sessions
-	Frames    uint64 // requests in them: Frames/Writes is how well they are batched
-	Unmatched uint64 // replies that answered nothing
+	Frames    uint64 // requests written; Frames/Writes is the average batch size
+	Unmatched uint64 // replies that matched no request
 
-	CompensationsQueued  int    // releases of grants that were not handed out, not sent yet (§3.3)
-	CompensationsSent    uint64 // those that were sent, each once
-	CompensationsDropped uint64 // those that never were: the lease returns the key
+	CompensationsQueued  int    // unsent releases of grants that no caller got, such as late ones (§3.3)
+	CompensationsSent    uint64 // such releases that were sent, each counted once
+	CompensationsDropped uint64 // such releases that were never sent, so their leases had to expire
 }
 
 // counters are the parts of Stats that nothing else needs.
@@ -32,8 +32,7 @@ func (c *Client) Unavailable() error {
 	return c.unavailableLocked()
 }
 
-// Stats returns how the client is doing. It is cheap, and may be called after
-// Close.
+// Stats returns the client's counters. It is cheap, and may be called after Close.
 func (c *Client) Stats() Stats {
 	st := Stats{
 		Connects:             c.counts.connects.Load(),

@@ -6,29 +6,29 @@ import (
 	"ticketing.example/auth"
 )
 
-// When a server goes away, all its clients reconnect at once, and with TLS the next server
-// needs seconds for their handshakes. A client that gives up early and tries again only adds
-// to that load. So for a while after such a loss, a client is patient and frugal.
+// When a server is lost, all its clients reconnect at once, and with TLS the next server needs seconds for
+// their handshakes. A client that times out and redials only adds to that load. So for stormDuration after such
+// a loss, the client uses longer timeouts and opens fewer connections (§4.3).
 const (
 	stormDuration = 30 * time.Second
 
-	// stormSessionCalls is how many calls per session justify a further one, which could take the place
-	// of another client's first.
+	// stormSessionCalls is how many calls per session justify another session during a storm. That connection
+	// could displace another client's only one.
 	stormSessionCalls = 8
 
-	// stormResendAfter replaces resendAfter for extensions of at least stormMinLease.
+	// stormResendAfter replaces resendAfter for lease extensions of at least stormMinLease.
 	stormResendAfter = releaseTimeout
 	stormMinLease    = 3 * stormResendAfter
 )
 
-// reconnectStorm is the last loss of a server that had answered.
+// reconnectStorm records the latest loss of a server that had been answering.
 type reconnectStorm struct {
-	lostAddr string // its address
-	silent   bool   // it has closed no connection, so it may be frozen
+	lostAddr string
+	silent   bool // the server closed no connection, so it may be frozen
 	until    instant
 }
 
-// noteSilence begins a crowd, unless the silent server is the one that is busy with the present crowd.
+// noteSilence starts a storm for a silent server, unless the current storm explains its silence.
 func (c *Client) noteSilence(addr string) {
 	if !c.expectsDelay(addr) {
 		c.storm.Store(&reconnectStorm{lostAddr: addr, silent: true, until: c.now().add(stormDuration)})
@@ -49,8 +49,8 @@ func (c *Client) expectsDelay(addr string) bool {
 	return addr != last.lostAddr || len(c.cfg.Addrs) == 1 && !last.silent
 }
 
-// timeoutsFor returns the timeouts of a new connection. After silence, addr may be another name of the
-// frozen server, so it gets more time only if a redirect or an answer has vouched for it.
+// timeoutsFor returns the timeouts for a new connection. After a server has fallen silent, addr may be another
+// name for it, so addr gets more time only if confirmed: a redirect has named it, or it has answered.
 func (c *Client) timeoutsFor(addr string, confirmed bool) timeouts {
 	if c.expectsDelay(addr) && (confirmed || !c.storm.Load().silent) {
 		return timeouts{connect: connectTimeout, tls: auth.Timeout, greeting: auth.Timeout, hello: auth.Timeout}

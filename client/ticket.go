@@ -7,48 +7,49 @@ import (
 	"time"
 )
 
-// Ticket is a grant: its owner may be in the critical section until its Deadline,
-// or until it is released. It is safe for concurrent use.
+// Ticket is a granted lock: its holder may be in the critical section until Deadline, or until it releases the
+// ticket. It is safe for concurrent use.
 type Ticket struct {
 	c            *Client
 	key          string
 	token        uint64
-	limit        uint16 // of the acquire
-	holderName   string // of the acquire; empty: the client's
+	limit        uint16 // the acquire's limit, which extensions repeat
+	holderName   string // empty means the client's name
 	lease        time.Duration
-	margin       time.Duration       // the ticket ends so much earlier than the lease (Hold, Lead)
-	grantedAfter instant             // not later than the grant
-	receivedAt   instant             // not earlier than the grant
+	margin       time.Duration       // how much earlier than the lease the ticket expires (Hold, Lead)
+	grantedAfter instant             // certainly not later than the server's grant
+	receivedAt   instant             // certainly not earlier than the server's grant
 	expiresAt    atomic.Int64        // an instant; extensions change it
-	job          atomic.Pointer[job] // nil: its caller ends it
+	job          atomic.Pointer[job] // the Do, Hold or Lead that releases the ticket; nil after a plain Acquire
 
-	keepMu sync.Mutex // one keep at a time
+	keepMu sync.Mutex // serializes calls of Keep
 
 	mu          sync.Mutex
 	state       ticketState
 	loss        error         // why the lock was lost, or nil. A lost ticket can still be released
-	contexts    *leaseContext // a list of those that are not cancelled
-	releaseDone chan struct{} // made by a Release that finds another in flight; closed when that ends
-	releaseErr  error         // of the last release that ended
+	contexts    *leaseContext // linked list of the ticket's open contexts
+	releaseDone chan struct{} // created by a Release that waits for another; closed when that one completes
+	releaseErr  error         // result of the last completed release
 	wasKept     bool          // a keep may have been executed before the first release
 
 	renews     bool     // the lease is renewed whenever the state is ticketHeld
-	renewer    *renewer // the last one; nil if none has begun
+	renewer    *renewer // the latest renewer, or nil
 	renewalErr error    // why the last renewal failed, or nil
 }
 
-// ticketState is a state of §9. Release leaves each one before ticketReleasing, for good.
+// ticketState is the state of §9.1. The order matters: once a ticket has reached ticketReleasing, it never
+// returns to an earlier state.
 type ticketState uint8
 
 const (
 	ticketHeld            ticketState = iota
-	ticketKeeping                     // a keep is in flight; if it is refused, the state before returns
+	ticketKeeping                     // a Keep is in flight; if it is refused, the previous state returns
 	ticketKept                        // a keep has succeeded
 	ticketKeepDoubtful                // a keep may have been executed
 	ticketReleasing                   // a release is in flight, with or without its caller
 	ticketReleaseDoubtful             // a release has failed, and may have been executed. Release sends another
-	ticketReleased                    // the server said R. Final.
-	ticketNotHeld                     // the server said N. Final.
+	ticketReleased                    // the server has confirmed the release. Final
+	ticketNotHeld                     // the server has answered the release with "not held". Final
 )
 
 func (t *Ticket) is(state ticketState) bool {
@@ -57,19 +58,17 @@ func (t *Ticket) is(state ticketState) bool {
 	return t.state == state
 }
 
-// Key returns the key; of a set, its keys with spaces between them.
+// Key returns the key, or the keys of a set separated by spaces.
 func (t *Ticket) Key() string { return t.key }
 
-// Token returns the fencing token: at least 1, and greater than that of every
-// earlier grant of the server. Give it along with every write that the key
-// protects; the package documentation shows how a store rejects a stale one.
+// Token returns the fencing token: at least 1, and greater than that of every earlier grant of the server. Send
+// it with every write that the key protects; docs/guide/fencing.md shows how a store rejects a stale one.
 func (t *Ticket) Token() uint64 { return t.token }
 
-// Held reports whether the key is certainly this ticket's: no release was called,
-// and the lease has not ended. It is right in the first statement after a pause,
-// also when the process was stopped or the machine suspended.
+// Held reports whether this ticket certainly holds the key: Release was not called, and the lease has not
+// expired. It is correct even right after the process was stopped or the machine suspended.
 func (t *Ticket) Held() bool {
-	t.mu.Lock() // a renewal never revives a lease that was seen to have ended
+	t.mu.Lock() // so that a renewal never revives a lease that was seen as expired
 	defer t.mu.Unlock()
 	return t.state < ticketReleasing && t.inLease()
 }
@@ -85,29 +84,26 @@ func (t *Ticket) inLease() bool { return t.c.exactNow() < t.expiry() }
 
 func (t *Ticket) expiry() instant { return instant(t.expiresAt.Load()) }
 
-// Deadline returns when the lease ends at the earliest: it counts from a moment
-// that was before the grant (§2.11). It carries a monotonic reading: the wall
-// clock may change.
+// Deadline returns the earliest time at which the lease can expire; the lease counts from an instant before the
+// grant (§2.11). The result carries a monotonic clock reading.
 func (t *Ticket) Deadline() time.Time {
 	t.c.noticeSuspension()
 	return t.c.time(t.expiry())
 }
 
-// Context returns a context that ends with parent, or at the lease's deadline
-// with the cause ErrLeaseExpired, whichever is first. Its Err is as exact as
-// Held. Releasing the ticket does not end it; call the CancelFunc when the work
-// is done.
+// Context returns a context that is cancelled with parent, or with the cause ErrLeaseExpired when the lease
+// expires. Its Err is as exact as Held. Releasing the ticket does not cancel it; call the CancelFunc when the
+// work is done.
 func (t *Ticket) Context(parent context.Context) (context.Context, context.CancelFunc) {
 	return newLeaseContext(parent, t)
 }
 
-// Release gives the key back. See Client.Release for ctx, the 5 s and the
-// errors. Once the server has said that the key is released, further calls
-// return nil and send nothing. A call while another is under way waits for that
-// one's result; after a release that got no answer, the next call sends another.
+// Release unlocks the key. See Client.Release for ctx, the timeout and the errors. Once the server has
+// confirmed the release, further calls return nil and send nothing. A concurrent call waits for the result of
+// the release in flight. After a release that got no reply, the next call sends another.
 func (t *Ticket) Release(ctx context.Context) error {
 	if t.job.Load() != nil {
-		_ = t.lost() // the release does not undo a loss that nobody has noticed
+		_ = t.lost() // records an expiry that has gone unnoticed, which the release would hide
 	}
 	t.mu.Lock()
 	resent := t.state == ticketReleaseDoubtful
@@ -129,7 +125,7 @@ func (t *Ticket) ReleaseConfirmed() bool {
 	return t.is(ticketReleased)
 }
 
-// awaitRelease returns the result of the last release, and waits for it if that is under way.
+// awaitRelease returns the result of the last release, and waits for it if it is in flight.
 func (t *Ticket) awaitRelease(ctx context.Context) error {
 	t.mu.Lock()
 	if t.state != ticketReleasing {
@@ -151,8 +147,7 @@ func (t *Ticket) awaitRelease(ctx context.Context) error {
 	}
 }
 
-// completeRelease takes over the outcome of a release, whether its caller is still
-// there or not.
+// completeRelease applies the outcome of the release k to the ticket, whether or not its caller still waits.
 func (t *Ticket) completeRelease(k *call) {
 	err := k.releaseResult()
 	t.mu.Lock()
@@ -163,7 +158,7 @@ func (t *Ticket) completeRelease(k *call) {
 		t.state = ticketReleased
 	case outcomeUnconfirmed:
 		t.state = ticketNotHeld
-	case outcomeNotHeld: // the error of the release tells the work
+	case outcomeNotHeld: // the work learns of this loss from the error of the release
 		if t.state = ticketNotHeld; t.loss == nil {
 			t.loss = ErrNotHeld
 		}
@@ -173,7 +168,7 @@ func (t *Ticket) completeRelease(k *call) {
 	t.signalReleaseDone()
 }
 
-// failRelease notes that a release was not even queued.
+// failRelease records a release that could not be queued.
 func (t *Ticket) failRelease(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -2,13 +2,13 @@ package client
 
 import "time"
 
-// The keeper ends calls that get no answer: one goroutine with one timer for all
-// calls. A call costs it one comparison, because in a healthy client verdicts
-// come before they are overdue: the keeper wakes for the earliest instant it
-// knows, finds that call long gone, and looks for the next.
+// The timer loop handles the timeouts of all calls with one goroutine and one timer. It sleeps until the
+// earliest instant that was scheduled, and then sweeps the queue and all sessions for overdue calls. Nothing is
+// ever unscheduled: usually the reply came long before, and the sweep only finds the next instant. So a call
+// costs one comparison instead of a timer.
 
-// scheduleSweep makes the keeper look at t or earlier. The call must be in the queue
-// or in a session's table already.
+// scheduleSweep makes the timer loop sweep at t or earlier. The call that is due at t must already be in the
+// queue or in a session's table.
 func (c *Client) scheduleSweep(t instant) {
 	if c.lowerNextSweep(t) {
 		select {
@@ -18,7 +18,7 @@ func (c *Client) scheduleSweep(t instant) {
 	}
 }
 
-// lowerNextSweep reports whether t is earlier than what the keeper had planned.
+// lowerNextSweep moves the next sweep forward to t, and reports false if it was due by then anyway.
 func (c *Client) lowerNextSweep(t instant) bool {
 	for {
 		next := c.nextSweep.Load()
@@ -31,7 +31,6 @@ func (c *Client) lowerNextSweep(t instant) bool {
 	}
 }
 
-// runTimerLoop is the keeper's goroutine.
 func (c *Client) runTimerLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -51,15 +50,15 @@ func (c *Client) runTimerLoop() {
 		case <-timer.C:
 		case <-c.timerWake:
 		case <-c.ctx.Done():
-			c.startYoungJobs(never) // their work is still told when the lease expires
+			c.startYoungJobs(never) // running work must still learn when its lease expires
 			return
 		}
 	}
 }
 
-// sweep ends every call that is overdue and plans the next look.
+// sweep handles every overdue call, and schedules the next sweep.
 func (c *Client) sweep(now instant) {
-	c.nextSweep.Store(int64(never)) // before looking: what is watched from here on lowers it again
+	c.nextSweep.Store(int64(never)) // reset first, so that a concurrent scheduleSweep is not lost
 	var expired []*call
 	c.mu.Lock()
 	if c.queue.nextDeadline <= now {
@@ -75,8 +74,7 @@ func (c *Client) sweep(now instant) {
 	c.lowerNextSweep(min(next, c.startYoungJobs(now)))
 }
 
-// expireLocked takes the calls off the queue whose deadline has passed: they
-// are certainly unsent (§2.6). It returns those to deliver.
+// expireLocked fails the queued calls whose deadline has passed (§2.6), and returns them for delivery.
 func (c *Client) expireLocked(now instant) []*call {
 	var expired []*call
 	reason := c.unavailableLocked()
@@ -96,14 +94,12 @@ func (c *Client) expireLocked(now instant) []*call {
 	return expired
 }
 
-// completeUnsent ends a queued call at its deadline. The reason is why there
-// was no session; nil when there was one.
+// completeUnsent fails a queued call at its deadline. reason says why there was no session, or is nil.
 func (c *Client) completeUnsent(k *call, reason error) bool {
 	if k.kind == kindAcquire {
 		return c.completeQueued(k, outcomeUnsent, reason)
 	}
-	// A release without an answer is never certain (§3.2): an earlier session
-	// may have sent it.
+	// Any other request is indeterminate, because an earlier session may have sent it (§3.2).
 	cause := errNoAnswer
 	switch {
 	case reason != nil:

@@ -8,17 +8,17 @@ import (
 	"ticketing.example/codec"
 )
 
-// reservedToken reports whether a release of the token would be a probe or a hello. No grant has it.
+// reservedToken reports whether the protocol uses the token for probes or hellos, so that no grant has it.
 func reservedToken(token uint64) bool {
 	return token == 0 || token == codec.HelloToken || token == codec.Hello2Token
 }
 
-// Extend sets the lease of a token that was kept elsewhere: it expires no earlier than lease
-// after the call began. ErrNotHeld means that the token does not hold the key, or that the
-// hold would exceed the server's MAX_HOLD; then the old lease stands. Without MAX_HOLD the
-// error is ErrNoExtensions.
+// Extend sets the lease of a token that was kept elsewhere, such as in another process: it expires no earlier
+// than lease after the call began. ErrNotHeld means that the token does not hold the key, or that the hold
+// would exceed the server's MAX_HOLD; the old lease then stands. If MAX_HOLD is 0, the error is
+// ErrNoExtensions.
 //
-// The extensions of one token and its keys through one client execute in the order of their calls.
+// Extensions of one token through one client execute in the order of their calls.
 func (c *Client) Extend(ctx context.Context, key string, token uint64, lease time.Duration) error {
 	return c.ExtendSet(ctx, []string{key}, token, lease)
 }
@@ -28,8 +28,8 @@ func (c *Client) ExtendSet(ctx context.Context, keys []string, token uint64, lea
 	return c.ExtendWith(ctx, keys, token, lease)
 }
 
-// ExtendWith is ExtendSet with the options Limit, Shared and Name of the acquire. A single node
-// that has crashed needs them to take the holder back as it was; Limit(1) states an exclusive lock.
+// ExtendWith is ExtendSet with the options Limit, Shared and Name of the original acquire. A single node that
+// has crashed needs them to restore the hold as it was; Limit(1) states an exclusive lock.
 func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, lease time.Duration, opts ...Option) error {
 	set, t, err := validateKeys(keys, 0, opts, acquireFlags{})
 	if !t.limitGiven && len(keys) == 1 {
@@ -60,8 +60,9 @@ func (c *Client) ExtendWith(ctx context.Context, keys []string, token uint64, le
 	}
 }
 
-// setLease sends an extension in its turn. It succeeds only when no copy of it can execute any
-// more, because the holder's next extension may go through another client.
+// setLease sends an extension once no earlier extension of the hold can still execute (order.go). It succeeds
+// only when no resent copy of its own can execute either, because the holder's next extension may go through
+// another client.
 func (c *Client) setLease(ctx context.Context, key string, token uint64, lease time.Duration, t *acquireParams) (r request) {
 	seq, before := c.seqs.begin(holdID{token, key})
 	if !c.awaitSeq(ctx, before, c.now().add(2*storeTimeout)) {
@@ -74,7 +75,7 @@ func (c *Client) setLease(ctx context.Context, key string, token uint64, lease t
 		if r = c.roundTrip(ctx, k); r.cause != errMaxHoldUnknown {
 			break
 		}
-		if _, r.cause = c.MaxHold(ctx); r.cause != nil { // only before the first answer, so nothing was sent
+		if _, r.cause = c.MaxHold(ctx); r.cause != nil { // fails only if MAX_HOLD was never known, so nothing was sent
 			r.outcome = outcomeUnavailable
 			break
 		}

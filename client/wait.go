@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// waiter is one caller's wait for a key or a set. A plain wait is one attempt. A surviving wait,
-// that of Hold, Lead and LongWait, makes as many as its deadline allows (§8.4).
+// waiter is one caller's wait for a key or a key set. A plain wait makes one attempt: one acquire request with
+// its own owner ID. The wait of Hold, Lead and LongWait survives lost connections (flags.survives): an attempt
+// that got no reply is lost, and is cancelled and repeated until the deadline (§8.4).
 type waiter struct {
 	acquireParams
 	c               *Client
@@ -20,10 +21,11 @@ type waiter struct {
 
 	queriedMaxHold   bool
 	isRetry          bool            // an attempt was repeated
-	cancelAcks       []chan struct{} // one for each indeterminate attempt; nil if it cannot be cancelled
-	indeterminateErr error           // of the last such attempt
+	cancelAcks       []chan struct{} // one per lost attempt, closed when its cancel is confirmed; nil if it cannot be cancelled
+	indeterminateErr error           // error of the last lost attempt
 }
 
+// run makes attempts, with exponential backoff, until one succeeds or no further one is allowed.
 func (w *waiter) run(ctx context.Context) (*Ticket, error) {
 	for pause, tried := time.Duration(0), w.start; ; tried = w.c.now() {
 		lost := len(w.cancelAcks)
@@ -56,8 +58,9 @@ func (w *waiter) run(ctx context.Context) (*Ticket, error) {
 	}
 }
 
-// beginLastTry makes a short wait one of 0, if a lost attempt has used up its time. A wait of 0 has more
-// time to replace a connection, and a longer wait must not do worse (§8.4).
+// beginLastTry turns a short wait into a try-lock (wait 0) if a lost attempt has used up its time, and reports
+// whether it did. A try-lock has immediateTimeout to replace a connection, and a longer wait must not do worse
+// (§8.4).
 func (w *waiter) beginLastTry(ctx context.Context, err error) bool {
 	limit := w.start.add(immediateTimeout)
 	unanswered := errors.Is(err, ErrIndeterminate) || errors.Is(err, errNeverSent) || errors.Is(err, ErrUnavailable) && !errors.Is(err, paused{})
@@ -68,26 +71,27 @@ func (w *waiter) beginLastTry(ctx context.Context, err error) bool {
 	return ctx.Err() == nil
 }
 
-// mayRepeat reports whether another attempt is allowed, and may end otherwise.
+// mayRepeat reports whether another attempt is allowed after err, and could succeed.
 func (w *waiter) mayRepeat(ctx context.Context, err error) bool {
-	_, refused := errors.AsType[*ServerError](err) // it does not take our frames
+	_, refused := errors.AsType[*ServerError](err) // the server rejects our frames
 	short, late := errors.AsType[*InsufficientLeaseError](err)
 	switch {
 	case !w.flags.survives, ctx.Err() != nil, refused, errors.Is(err, ErrClosed):
 		return false
 	case late:
 		return w.wait > 0 && (w.flags.isHold || short.Left == 0)
-	case errors.Is(err, ErrBusy): // all waiters return at once
+	case errors.Is(err, ErrBusy): // after a failover, all waiters retry at once and may fill the server briefly
 		return w.isRetry && w.wait > 0
 	case errors.Is(err, ErrHeld):
+		// A server without protocol extensions has timed out the attempt after maxWait.
 		return w.wait > maxWait && w.c.level.Load() == levelBasic
 	case ClassOf(err) != ClassIndeterminate:
 		return false
 	}
-	return w.wait > 0 || w.awaitCancels(ctx, w.deadline) // an attempt that does not queue would meet its own lost grant
+	return w.wait > 0 || w.awaitCancels(ctx, w.deadline) // a try-lock would be blocked by its own lost grant
 }
 
-// awaitCancels reports whether the server confirms in time that no lost attempt holds the key.
+// awaitCancels reports whether the server confirms by the deadline that no lost attempt holds the key.
 func (w *waiter) awaitCancels(ctx context.Context, deadline instant) bool {
 	for _, ack := range w.cancelAcks {
 		if ack == nil || w.c.level.Load() == levelBasic || !w.c.awaitClosed(ctx, ack, deadline) {
@@ -97,12 +101,13 @@ func (w *waiter) awaitCancels(ctx context.Context, deadline instant) bool {
 	return true
 }
 
-// finalError returns the error of the whole wait, given that of its last attempt.
+// finalError returns the error of the whole wait, given that of its last attempt. It is indeterminate if an
+// earlier attempt may hold the key.
 func (w *waiter) finalError(ctx context.Context, err error) error {
 	switch {
 	case ClassOf(err) == ClassIndeterminate:
 	case !w.awaitCancels(ctx, w.c.now().add(diagnosisTimeout)):
-		next := errors.New(strings.TrimPrefix(err.Error(), "ticketing: ")) // without its class
+		next := errors.New(strings.TrimPrefix(err.Error(), "ticketing: ")) // text only, so that its class does not match
 		if ctx.Err() != nil {
 			next = causeOf(ctx)
 		} else if errors.Is(err, ErrClosed) {

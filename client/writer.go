@@ -7,10 +7,9 @@ import (
 	"ticketing.example/codec"
 )
 
-// write is the writer's goroutine: it takes what is queued and sends it, many
-// frames in one Write.
+// write is a session's writer goroutine: it takes calls from the client's queue, and sends many in one Write.
 func (s *session) write() {
-	for woken := true; ; { // for the hello
+	for woken := true; ; { // the first pass sends the hellos, even without calls
 		switch sent, ok := s.flush(woken); {
 		case !ok:
 			<-s.stop
@@ -24,9 +23,8 @@ func (s *session) write() {
 		case <-s.stop:
 			return
 		}
-		woken = true // there are calls to take, or probes
-		// Calls seldom come alone: the goroutines that are ready to run queue
-		// theirs first, and one Write carries them all.
+		woken = true // there may be calls, probes, pings or cancels to send
+		// Yield, so that other runnable callers queue their calls first and one Write carries them all.
 		runtime.Gosched()
 	}
 }
@@ -54,9 +52,9 @@ func (s *session) sendBatch() (ok bool) {
 	return len(d.out) == 0 || s.send(d.out)
 }
 
-// encode moves the calls of batch into the session's tables and appends their
-// frames to out. From here on a byte of them may have left. It reports false,
-// with nothing changed, when the session has ended or a Write has failed.
+// encode moves the calls of batch into the session's tables, and appends their frames to out. From here on they
+// count as possibly sent. It returns false, with nothing changed, if the session is closing or a Write has
+// failed.
 func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	var ended []*call
 	s.mu.Lock()
@@ -65,7 +63,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 		return out, false
 	}
 	s.batch++
-	if s.batch == 1 { // a poll has sent the first hello, and a full server would refuse a repeated one (E12.4)
+	if s.batch == 1 { // appendHello skips a hello that a leader poll has sent; a full server would refuse a repeat (E12.4)
 		out = codec.AppendHello2(s.appendHello(out, ""), s.channel, s.generation)
 	}
 	out, s.controlFrames = append(out, s.controlFrames...), nil
@@ -78,7 +76,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 			continue
 		}
 		left := k.deadline.sub(now)
-		if k.background { // it must not outlast its lease, even if the machine was suspended
+		if k.background { // a background release must not outlast its lease, even across a suspend
 			left = k.deadline.sub(s.c.exactNow())
 		}
 		if left <= 0 || k.extends != nil && !k.extends.unreleased() { // an extension after the release could lock the key again
@@ -99,7 +97,7 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 		}
 		k.session.Store(s) // before the state: a caller that sees callInFlight locks this session
 		if !k.state.CompareAndSwap(callQueued, callInFlight) {
-			s.c.free(k) // its caller has left
+			s.c.free(k) // the caller has dropped the call
 			continue
 		}
 		k.batch, k.frameOffset = s.batch, len(out)
@@ -127,13 +125,13 @@ func (s *session) encode(batch []*call, out []byte) ([]byte, bool) {
 	return out, true
 }
 
-// encodeAcquire carries out §2.3 and §2.4: the frame's wait is what is left of
-// the deadline, or of the caller's context, rounded up, and a wait of 0 stays 0.
-// The verdict is overdue a grace after a healthy server's is due (§2.7).
+// encodeAcquire registers an acquire and appends its frame. The frame's wait is the time left until the call's
+// deadline or its context's, rounded up; a wait of 0 stays 0 (§2.3, §2.4). The reply is overdue replyGrace
+// after a healthy server would have sent it (§2.7).
 func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []byte) []byte {
 	level := s.level.Load()
-	delayed := k.isRetry || k.waitStart < s.negotiatedAt // it belongs ahead of those that began to wait later
-	exact := level == levelOrdered && (delayed || k.flags.survives || k.flags.mixLimits)
+	delayed := k.isRetry || k.waitStart < s.negotiatedAt                                 // the server is told the time already waited, to queue k fairly
+	exact := level == levelOrdered && (delayed || k.flags.survives || k.flags.mixLimits) // use the level 2 frame, which counts milliseconds
 	wait, unit := time.Duration(0), time.Second
 	if exact {
 		unit = time.Millisecond
@@ -175,12 +173,12 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 	return codec.AppendAcquire(out, k.id, uint8(wait/unit), k.firstLease, k.key)
 }
 
-// encodeRelease encodes a call that may be repeated: any but an acquire.
+// encodeRelease registers any call but an acquire, and appends its frame.
 func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	level := s.level.Load()
 	k.since, k.pingedAt, k.overdueAt = now, 0, s.firstOverdue(k, now)
 	s.addRelease(k)
-	if k.renewal && level < levelOrdered && k.seq == nil { // this server lets it shorten the lease
+	if k.renewal && level < levelOrdered && k.seq == nil { // below level 2, a late renewal can shorten the lease (order.go)
 		k.seq, _ = s.c.seqs.begin(holdID{k.id, k.key})
 	}
 	switch {
@@ -189,7 +187,7 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	case k.kind == kindInspect:
 		return codec.AppendInspect(out, k.id, k.key)
 	case k.kind == kindExtend && level >= levelExtended:
-		out = s.appendHello(out, k.holderName) // a server that has crashed learns the holder from it
+		out = s.appendHello(out, k.holderName) // a server that has crashed learns the holder's name from this hello
 		if k.renewal && level == levelOrdered {
 			return codec.AppendRenew(out, k.id, k.seconds, k.limit, k.key)
 		}
@@ -202,9 +200,9 @@ func (s *session) encodeRelease(k *call, now instant, out []byte) []byte {
 	return codec.AppendRelease(out, k.id, k.key)
 }
 
-// send writes one batch. When that fails it notes from where on not one byte
-// can have left (§2.5); the reader then ends the session, once it has read what
-// the server said before.
+// send writes one batch. If that fails, it records from which offset the frames are certainly unsent (§2.5).
+// The connection closes after drainTimeout, so that the reader can first handle what the server has already
+// sent.
 func (s *session) send(out []byte) bool {
 	before := s.raw.written.Load()
 	s.direct.unansweredBytes.Add(int64(len(out)))
@@ -216,8 +214,7 @@ func (s *session) send(out []byte) bool {
 	sentTo := min(max(n, 0), len(out))
 	switch passed := s.raw.written.Load() - before; {
 	case s.conn != s.raw && passed > 0:
-		// Under TLS the transport's bytes are those of records, and n says
-		// nothing of a record that left in part: all of it may have been sent.
+		// Under TLS, n says nothing about a partly written record, so the whole batch may have been sent.
 		sentTo = len(out)
 	case s.conn != s.raw:
 		sentTo = 0

@@ -13,7 +13,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// Conn is one connection of a Server, as its orders and its test see it.
+// Conn is the server's side of one connection. Its reader goroutine parses the client's frames, and carries out
+// one Order of the script for each. Its writer goroutine sends the replies.
 type Conn struct {
 	srv       *Server
 	conn      net.Conn
@@ -22,40 +23,39 @@ type Conn struct {
 	otherwise Order
 	secrets   *auth.Secrets
 	greeting  []byte
-	exact     bool // an order reads part of a frame: never read ahead
+	exact     bool // some order reads only part of a frame, so never read ahead
 
-	in     []byte     // read and not consumed; the reader's
-	parser codec.Wire // the reader's
-	name   string     // of the last hello; the reader's
+	in     []byte     // bytes read and not yet parsed; reader goroutine only
+	parser codec.Wire // reader goroutine only
+	name   string     // holder name in the last hello; reader goroutine only
 
 	extended bool
-	client   [codec.ClientIDSize]byte // of the hello; under the table's lock
+	client   [codec.ClientIDSize]byte // client id from the hello; guarded by table.mu
 
 	level2  bool
 	user    string
-	channel *channel // of the second hello, or nil; set under the table's lock
+	channel *channel // nil before the second hello; set under table.mu
 
 	mu    sync.Mutex
 	out   []output
-	held  [][]byte      // kept back by Hold
-	ended bool          // no more replies are taken; what is queued still goes out
-	cut   bool          // not even that
+	held  [][]byte      // replies delayed by the order Hold
+	ended bool          // no new replies are accepted; queued ones are still sent
+	cut   bool          // queued replies are discarded too
 	wake  chan struct{} // capacity 1: out, ended or cut has changed
-	gone  chan struct{} // closed with ended
-	done  chan struct{} // closed when the connection is over
+	gone  chan struct{} // closed when ended is set
+	done  chan struct{} // closed when the reader has exited
 }
 
-// output is bytes to send, or a mark to close when everything before is sent.
+// output is a frame to send or, if sent is set, a marker for Flush: sent is closed when the writer reaches it.
 type output struct {
 	frame []byte
 	sent  chan struct{}
 }
 
-// ID numbers the server's connections from 1.
+// ID returns the connection's number at its server, from 1.
 func (c *Conn) ID() int { return c.id }
 
-// Send queues bytes for the client, a frame or not. They go out behind what is
-// queued already.
+// Send queues bytes for the client. They need not be a valid frame.
 func (c *Conn) Send(frame []byte) {
 	c.mu.Lock()
 	if !c.ended {
@@ -91,7 +91,7 @@ func (c *Conn) End() {
 func (c *Conn) Cut() {
 	c.mu.Lock()
 	c.cut = true
-	c.conn.Close() // first: else an order that stalls would end, and more be read
+	c.conn.Close() // before endLocked, which would let a stalled order return and read on
 	c.endLocked()
 	c.mu.Unlock()
 	c.signal()
@@ -113,7 +113,7 @@ func (c *Conn) hasEnded() bool {
 	}
 }
 
-// Ended reports whether the connection is over, on either side's account.
+// Ended reports whether either side has closed the connection.
 func (c *Conn) Ended() bool {
 	select {
 	case <-c.done:
@@ -133,8 +133,7 @@ func (c *Conn) signal() {
 	}
 }
 
-// write is the goroutine that sends: a client that does not read never stops
-// the server from reading.
+// write is the writer goroutine. It is separate so that a client that does not read never blocks the reader.
 func (c *Conn) write() {
 	for {
 		c.mu.Lock()
@@ -161,17 +160,17 @@ func (c *Conn) write() {
 	}
 }
 
-// hangUp closes so that the client can read what was sent (protocol §6).
+// hangUp half-closes first, so that the client can still read what was sent (protocol §6).
 func (c *Conn) hangUp() {
 	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		timer := time.AfterFunc(time.Minute, func() { c.conn.Close() })
 		defer timer.Stop()
-		<-c.done // the reader discards until the client's end
+		<-c.done // the reader discards input until the client closes
 	}
 	c.conn.Close()
 }
 
-// read is the goroutine that takes frames and carries out their orders.
+// read is the reader goroutine.
 func (c *Conn) read() {
 	defer func() {
 		c.srv.table.leave(c)
@@ -182,7 +181,7 @@ func (c *Conn) read() {
 		c.discard()
 		return
 	}
-	greeted := c.secrets == nil // and nothing has come yet
+	greeted := c.secrets == nil // true until the first frame, which may still be a response to the greeting
 	c.parser.Dialect = codec.Undecided
 	if greeted {
 		c.parser.Dialect = codec.Standard
@@ -261,7 +260,7 @@ func (c *Conn) frame(op codec.Op, r *codec.Command) Frame {
 	return f
 }
 
-// atHello reads no more of the next frame than it takes to tell whether it is a hello.
+// atHello reports whether the next frame is a hello, and reads no more of it than necessary.
 func (c *Conn) atHello() bool {
 	for i, b := range []byte{byte(codec.OpRelease), byte(codec.HelloToken >> 56)} {
 		if len(c.in) <= i && !c.more(1) || c.in[i] != b {
@@ -299,7 +298,7 @@ func (c *Conn) more(n int) bool {
 // discard reads until the stream ends.
 func (c *Conn) discard() { _, _ = io.Copy(io.Discard, c.conn) }
 
-// shakeHands carries out the server's side of protocol §8.
+// shakeHands sends the greeting, and authenticates the client if the server has secrets (protocol §8).
 func (c *Conn) shakeHands() bool {
 	h := auth.Handshake{}
 	greeting := []byte(auth.OpenGreeting)

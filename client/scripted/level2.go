@@ -6,29 +6,32 @@ import (
 	"ticketing.example/codec"
 )
 
-// Level2 is Extensions with level 2: channels, renewals, refusals and inspect. The honest server
-// records Frame.Waited and Frame.MixLimits without acting on them, and rounds waits up to seconds.
+// Level2 is like Extensions, and adds level 2 of the protocol extensions: channels, renewals, refusals and
+// inspect. The order Honest records Frame.Waited and Frame.MixLimits without acting on them, and rounds waits
+// up to seconds.
 func (s *Server) Level2() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.extended, s.level2 = true, true
 }
 
-// User is named in the second H of connections made from now on.
+// User sets the user name that new connections report in their reply to the second hello.
 func (s *Server) User(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.user = name
 }
 
-// Refuse answers F with this reason.
+// Refuse answers that the request is refused for this reason (frame F).
 func Refuse(why codec.Refusal) Order {
 	return reply(func(f Frame) []byte { return codec.AppendRefused(nil, f.ID, f.Op, why, f.Key) })
 }
 
+// channel identifies a series of connections of one client, in which each replaces the one before.
 type channel struct{ number, generation uint32 }
 
-// hello2 is E7 and E8 of the protocol extensions.
+// hello2 answers the second hello, which asks for level 2 (E7). Of two connections of one client in the same
+// channel, it closes the one with the lower generation (E8).
 func (c *Conn) hello2(text []byte) {
 	number, generation, _ := codec.ParseHello2(text)
 	if c.parser.Level2 = c.parser.Level2 && c.level2; !c.parser.Level2 {
@@ -55,7 +58,7 @@ func (c *Conn) hello2(text []byte) {
 	c.Send(welcome)
 }
 
-// inspect is E11.
+// inspect answers an inspect request with the key's holders and waiters (E11).
 func (t *table) inspect(c *Conn, f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -7,16 +7,16 @@ import (
 	"ticketing.example/codec"
 )
 
-// Order is what a server does with one frame.
+// Order is one step of a script: what the server does with one request frame. The letters in the comments below
+// are the op codes of the reply frames.
 type Order struct {
-	read int // bytes of the frame to read before act; -1: all of it
+	read int // bytes of the frame to read before act; -1 means the whole frame
 	act  func(c *Conn, f Frame, send func(reply []byte))
 }
 
 func whole(act func(*Conn, Frame, func([]byte))) Order { return Order{read: -1, act: act} }
 
-// Func is an order of the test's own. It runs on the connection's reader:
-// while it does, the connection reads nothing.
+// Func is a custom order. It runs on the connection's reader goroutine, so nothing is read meanwhile.
 func Func(act func(c *Conn, f Frame)) Order {
 	return whole(func(c *Conn, f Frame, _ func([]byte)) { act(c, f) })
 }
@@ -52,27 +52,27 @@ func Freed() Order {
 	})
 }
 
-// Grant answers A with this token.
+// Grant grants an acquire with this token (A).
 func Grant(token uint64) Order {
 	return reply(func(f Frame) []byte { return codec.AppendGranted(nil, token, f.ID, f.Key) })
 }
 
-// Timeout answers T.
+// Timeout answers that the wait has timed out (T).
 func Timeout() Order {
 	return reply(func(f Frame) []byte { return codec.AppendTimeout(nil, f.ID, f.Key) })
 }
 
-// Busy answers B.
+// Busy answers that a limit of the server is reached (B).
 func Busy() Order {
 	return reply(func(f Frame) []byte { return codec.AppendBusy(nil, f.ID, f.Key) })
 }
 
-// Unavailable answers U, as a server with extensions does in the pause after a crash.
+// Unavailable answers as a server with protocol extensions does in the pause after a crash (U).
 func Unavailable() Order {
 	return reply(func(f Frame) []byte { return answer(codec.StatusUnavailable, f) })
 }
 
-// Unsupported answers V, as a cluster with an older member does.
+// Unsupported answers as a cluster does if a member is too old for the request (V).
 func Unsupported() Order {
 	return reply(func(f Frame) []byte { return answer(codec.StatusUnsupported, f) })
 }
@@ -82,12 +82,12 @@ func answer(status codec.Status, f Frame) []byte {
 	return encoder.AppendResult(nil, &codec.Result{Status: status, ID: f.ID, Keys: []byte(f.Key)})
 }
 
-// Released answers R.
+// Released confirms a release (R).
 func Released() Order {
 	return reply(func(f Frame) []byte { return codec.AppendReleased(nil, f.ID, f.Key) })
 }
 
-// NotHeld answers N.
+// NotHeld answers that the token does not hold the key (N).
 func NotHeld() Order {
 	return reply(func(f Frame) []byte { return codec.AppendNotHeld(nil, f.ID, f.Key) })
 }
@@ -130,25 +130,24 @@ func Then(orders ...Order) Order {
 	})
 }
 
-// Unasked sends a frame that answers nothing, and then carries out o.
+// Unasked sends an unsolicited frame, and then carries out o.
 func Unasked(frame []byte, o Order) Order { return Then(Raw(frame), o) }
 
-// Moved answers M and closes (protocol §9).
+// Moved redirects the client to addr (M), and closes (protocol §9).
 func Moved(addr string) Order { return Then(Raw(codec.AppendMoved(nil, addr)), End()) }
 
-// Leader sends L, which answers nothing (protocol §9). A node that has lost the
-// lead closes behind it: Then(Leader(addr), End()).
+// Leader announces the leader's address (L), and leaves the request unanswered (protocol §9). A node that has
+// lost leadership then closes: Then(Leader(addr), End()).
 func Leader(addr string) Order { return Raw(codec.AppendLeader(nil, addr)) }
 
-// Error answers E with this reason, one of the eight or not, and closes
-// (protocol §6).
+// Error sends an error frame (E) with this reason, which need not be a valid one, and closes (protocol §6).
 func Error(reason string) Order { return Then(Raw([]byte("E"+reason+"\n")), End()) }
 
 // End closes the connection once every reply so far has gone out.
 func End() Order { return whole(func(c *Conn, _ Frame, _ func([]byte)) { c.End() }) }
 
-// CutBefore closes, when the frame's turn has come, without reading a byte of
-// it. This and the next two let the replies to earlier frames go out first.
+// CutBefore closes without reading a byte of the frame. Like CutInside and CutAfter, it first sends the replies
+// to earlier frames.
 func CutBefore() Order { return CutInside(0) }
 
 // CutInside closes after it has read n bytes of the frame.
@@ -157,13 +156,12 @@ func CutInside(n int) Order { return Order{read: n, act: cut} }
 // CutAfter closes after it has read the frame, without an answer.
 func CutAfter() Order { return Order{read: -1, act: cut} }
 
-// cut lets the replies to earlier frames go out first.
 func cut(c *Conn, _ Frame, _ func([]byte)) {
 	c.Flush()
 	c.Cut()
 }
 
-// CutReply carries out o. Of its reply n bytes go out; then it closes.
+// CutReply carries out o, sends only n bytes of its reply, and closes.
 func CutReply(n int, o Order) Order {
 	return whole(func(c *Conn, f Frame, send func([]byte)) {
 		o.act(c, f, func(frame []byte) {
@@ -177,8 +175,8 @@ func CutReply(n int, o Order) Order {
 // nor closes: the client's Write blocks. The test ends it by Conn.Cut.
 func Stall(n int) Order { return Order{read: n, act: stall} }
 
-// Hang reads the frame and then nothing more, and neither answers nor closes: the
-// process is stopped, or the network is cut.
+// Hang reads the frame and then nothing more, and neither answers nor closes, like a stopped process or a
+// network partition.
 func Hang() Order { return whole(stall) }
 
 func stall(c *Conn, _ Frame, _ func([]byte)) { <-c.gone }

@@ -6,10 +6,9 @@ import (
 	"time"
 )
 
-// duplex is a connection in memory whose sending side can be closed alone, as
-// that of TCP can.
+// duplex is an in-memory connection that supports a half-close, like TCP. It uses one net.Pipe per direction.
 type duplex struct {
-	net.Conn // what is read
+	net.Conn // the incoming direction
 	out      net.Conn
 }
 

@@ -14,29 +14,30 @@ import (
 
 // Frame is one request as it arrived.
 type Frame struct {
-	Conn    int       // which connection, from 1
+	Conn    int       // number of the connection, from 1
 	At      time.Time // when its last byte was read
 	Op      codec.Op
 	Wait    uint8  // seconds; acquire only
 	Lease   uint8  // seconds; acquire only
 	Seconds uint32 // extension only
 	ID      uint64 // owner of an acquire, token of a release or an extension
-	Key     string // of a set, its keys with spaces between them
+	Key     string // the key, or the keys of a set separated by spaces
 
-	// With Server.Extensions. Q and X arrive as OpAcquire and OpExtend.
-	LongWait uint32 // the seconds of Q; its Wait is 255 at most
-	Limit    uint16 // of Q and X
-	Keep     bool   // of X
-	Name     string // of the last hello
+	// Set with Server.Extensions. The extended acquire (Q) and extend (X) frames have Op OpAcquire and
+	// OpExtend.
+	LongWait uint32 // full wait in seconds; Wait is capped at 255
+	Limit    uint16 // maximum number of holders
+	Keep     bool   // the extension marks the key as kept
+	Name     string // holder name in the last hello
 
-	// With Server.Level2. W arrives as OpAcquire.
-	Waited    time.Duration // of W
-	MixLimits bool          // of W
-	Renew     bool          // of X
-	Channel   uint32        // of the connection
+	// Set with Server.Level2. The level 2 acquire frame (W) has Op OpAcquire.
+	Waited    time.Duration // time that the caller waited in earlier attempts
+	MixLimits bool          // the acquire may join semaphore holders with other limits
+	Renew     bool          // the extension must not shorten the lease
+	Channel   uint32        // the connection's channel number
 }
 
-// Server is a scripted server. Make one with New.
+// Server is a fake lock server whose reaction to each frame a test can script with Orders. Create one with New.
 type Server struct {
 	table *table
 
@@ -56,7 +57,7 @@ type Server struct {
 	wg        sync.WaitGroup
 }
 
-// New returns a server that is honest until it gets orders.
+// New returns a server that behaves like a real one (see Honest) until it is given a script.
 func New() *Server {
 	s := &Server{otherwise: Honest()}
 	s.cond.L = &s.mu
@@ -72,8 +73,7 @@ func (s *Server) Script(orders ...Order) {
 	s.scripts = append(s.scripts, orders)
 }
 
-// Otherwise is what every frame without an order of its own gets, on
-// connections made from now on. At first it is Honest.
+// Otherwise sets the order for frames beyond the script, on new connections. The default is Honest.
 func (s *Server) Otherwise(o Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,28 +96,27 @@ func (s *Server) Secret(secrets ...[]byte) error {
 	return nil
 }
 
-// Greeting is sent first on connections made from now on, whatever it is, in
-// place of the greeting of protocol §8.
+// Greeting makes new connections send line, valid or not, instead of the greeting of protocol §8.
 func (s *Server) Greeting(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.greeting = []byte(line)
 }
 
-// Extensions gives connections made from now on the protocol extensions: shared holds, key
-// sets, long waits, names and cancellation. A cancellation is a frame and takes an order. A
-// hello never does, and is not recorded; without this call it is answered as by an older server.
+// Extensions enables the protocol extensions on new connections: shared holds, key sets, long waits, names and
+// cancels. A cancel consumes an order like any frame. A hello consumes none, and is not recorded; without this
+// call it is answered as by an older server.
 func (s *Server) Extensions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.extended = true
 }
 
-// dialOrder is what one call of DialContext gets.
+// dialOrder is the scripted fault for one call of DialContext.
 type dialOrder struct {
-	err  error // fail with it
-	hang bool  // until the context is done
-	full bool  // connect, and close at once
+	err  error // the dial fails with this error
+	hang bool  // the dial blocks until its context is done
+	full bool  // the dial succeeds, and the connection closes at once
 }
 
 // ErrRefused is what RefuseDials fails with.
@@ -126,8 +125,7 @@ var ErrRefused = errors.New("scripted: connection refused")
 // RefuseDials makes the next n calls of DialContext fail.
 func (s *Server) RefuseDials(n int) { s.orderDials(n, dialOrder{err: ErrRefused}) }
 
-// HangDials makes the next n calls of DialContext wait for the end of their
-// context.
+// HangDials makes the next n calls of DialContext block until their context is done.
 func (s *Server) HangDials(n int) { s.orderDials(n, dialOrder{hang: true}) }
 
 // CloseDials makes the next n calls of DialContext get a connection that is closed, as from a
@@ -248,7 +246,7 @@ func (s *Server) Conns() []*Conn {
 	return append([]*Conn(nil), s.conns...)
 }
 
-// Open returns how many connections neither side has ended.
+// Open returns how many connections neither side has closed.
 func (s *Server) Open() int {
 	n := 0
 	for _, c := range s.Conns() {
@@ -259,7 +257,7 @@ func (s *Server) Open() int {
 	return n
 }
 
-// Close ends every connection and waits for the server's goroutines.
+// Close closes every connection and waits for the server's goroutines.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -272,7 +270,6 @@ func (s *Server) Close() {
 	s.table.close()
 }
 
-// record notes a request.
 func (s *Server) record(f Frame) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,27 +9,27 @@ import (
 	"ticketing.example/codec"
 )
 
-// table is the honest server's state: who holds which key, and who waits. It is as simple
-// as it can be: one mutex, one timer per attempt. A key set joins all its queues at once.
+// table is the lock table behind the order Honest, which behaves like a real server. It is as simple as
+// possible: one mutex, and one timer per attempt. A key set joins all its queues at once.
 type table struct {
 	mu     sync.Mutex
 	token  uint64
 	queues map[string][]*attempt // by key: the holders, then the waiters
-	grants map[string]int        // so far, by key
+	grants map[string]int        // number of grants so far, by key
 	closed bool
 
-	maxHold time.Duration // 0: K is no op
+	maxHold time.Duration // 0 means that extend frames are rejected as an unknown op
 }
 
 // attempt is an acquire that waits or holds.
 type attempt struct {
 	Frame
-	conn    *Conn // nil: made by Hold
+	conn    *Conn // nil if created by Server.Hold
 	send    func([]byte)
-	token   uint64 // 0: it waits
+	token   uint64 // 0 while the attempt waits
 	granted time.Time
-	timer   *time.Timer // ends the wait, then the lease
-	ends    time.Time   // when it does
+	timer   *time.Timer // fires when the wait times out or, after the grant, the lease expires
+	ends    time.Time   // when timer fires
 }
 
 func (f Frame) keys() []string { return strings.Split(f.Key, " ") }
@@ -38,7 +38,7 @@ func newTable() *table {
 	return &table{queues: make(map[string][]*attempt), grants: make(map[string]int)}
 }
 
-// acquire is protocol §3.
+// acquire queues an attempt, and grants it at once if possible (protocol §3).
 func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -58,7 +58,7 @@ func (t *table) acquire(c *Conn, f Frame, send func([]byte)) {
 	}
 }
 
-// maybeGrant makes a waiter a holder if its turn has come. The lease starts now (§3.5).
+// maybeGrant grants a's keys if only compatible holders are ahead of it. The lease starts now (§3.5).
 func (t *table) maybeGrant(a *attempt) bool {
 	for _, key := range a.keys() {
 		for i, ahead := range t.queues[key] {
@@ -100,7 +100,7 @@ func (a *attempt) stop() {
 	}
 }
 
-// end times a waiter out, or ends a hold.
+// end removes a waiter with a timeout reply, or a holder without a reply.
 func (t *table) end(a *attempt) {
 	if a.token == 0 {
 		a.send(codec.AppendTimeout(nil, a.ID, a.Key))
@@ -144,7 +144,6 @@ func (t *table) holder(f Frame) *attempt {
 	return t.find(f, func(a *attempt) bool { return a.token != 0 && a.token == f.ID })
 }
 
-// release is protocol §4.
 func (t *table) release(f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -157,7 +156,7 @@ func (t *table) release(f Frame, send func([]byte)) {
 	t.end(a)
 }
 
-// extend is protocol §4.6.
+// extend sets a new lease, within maxHold. Token 0 with 0 seconds queries maxHold (protocol §4.6).
 func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -178,7 +177,7 @@ func (t *table) extend(c *Conn, f Frame, send func([]byte)) {
 	}
 }
 
-// cancel is E6 of the protocol extensions.
+// cancel removes the same client's attempt with the frame's owner ID, whether it waits or holds (E6).
 func (t *table) cancel(c *Conn, f Frame, send func([]byte)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -188,7 +187,7 @@ func (t *table) cancel(c *Conn, f Frame, send func([]byte)) {
 	send(answer(codec.StatusCancelled, f))
 }
 
-// MaxHold is the setting MAX_HOLD of the honest server; 0, as at first: K is no op.
+// MaxHold sets MAX_HOLD, the longest total time of an extended hold. The default, 0, disables lease extensions.
 func (s *Server) MaxHold(d time.Duration) {
 	t := s.table
 	t.mu.Lock()
@@ -202,7 +201,7 @@ func (t *table) maxHoldSeconds() uint64 {
 	return uint64(t.maxHold / time.Second)
 }
 
-// leave removes a connection's waiters, and nothing that it holds (§3.7).
+// leave removes the waiters of a closed connection. Its holds stay (§3.7).
 func (t *table) leave(c *Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -229,7 +228,7 @@ func (t *table) close() {
 	clear(t.queues)
 }
 
-// Held returns the token that holds key at the honest server, the oldest of several; 0: none.
+// Held returns the token that holds key in the lock table, the oldest if there are several, or 0.
 func (s *Server) Held(key string) uint64 {
 	t := s.table
 	t.mu.Lock()
@@ -240,7 +239,7 @@ func (s *Server) Held(key string) uint64 {
 	return 0
 }
 
-// Waiting returns how many attempts wait for key at the honest server.
+// Waiting returns how many attempts wait for key in the lock table.
 func (s *Server) Waiting(key string) (n int) {
 	t := s.table
 	t.mu.Lock()
@@ -253,7 +252,7 @@ func (s *Server) Waiting(key string) (n int) {
 	return n
 }
 
-// Granted returns how often the honest server has granted key.
+// Granted returns how often the order Honest has granted key.
 func (s *Server) Granted(key string) int {
 	t := s.table
 	t.mu.Lock()
@@ -261,7 +260,7 @@ func (s *Server) Granted(key string) int {
 	return t.grants[key]
 }
 
-// Hold has another client hold a free key at the honest server for that long.
+// Hold locks a free key for d, as another client would.
 func (s *Server) Hold(key string, d time.Duration) {
 	t := s.table
 	t.mu.Lock()
