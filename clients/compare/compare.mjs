@@ -43,7 +43,7 @@ async function measure(callers, pair) {
 }
 
 /** Has the processes take turns. They live through all rounds, so that their code stays compiled. */
-async function takeTurns() {
+async function runRounds() {
   const workers = Object.keys(libraries).map((name) => fork(process.argv[1], [locks, redis, seconds, rounds, name]));
   for (const worker of workers) worker.on("exit", (code) => code === 0 || process.exit(1));
   await Promise.all(workers.map((worker) => once(worker, "message")));
@@ -65,5 +65,5 @@ if (library) {
   process.on("disconnect", () => process.exit(0));
   process.send("loaded");
 } else {
-  await takeTurns();
+  await runRounds();
 }

@@ -45,25 +45,25 @@ def start_servers() -> tuple[list[subprocess.Popen[str]], str, str]:
 
 def measure(*addresses: str) -> dict[tuple[str, int], list[dict[str, float]]]:
     """Return all turns by client and callers."""
-    turns: dict[tuple[str, int], list[dict[str, float]]] = {}
+    samples: dict[tuple[str, int], list[dict[str, float]]] = {}
     for program in ([sys.executable, "compare.py"], ["node", "compare.mjs"]):
         command = [*program, *addresses, SECONDS, ROUNDS]
         env = os.environ | {"PYTHONPATH": str(ROOT / "clients" / "python" / "src")}
         done = subprocess.run(command, cwd=HERE, env=env, check=True, stdout=subprocess.PIPE, text=True)
         for line in done.stdout.splitlines():
-            turn = json.loads(line)
-            turns.setdefault((turn["name"], turn["callers"]), []).append(turn)
-    return turns
+            sample = json.loads(line)
+            samples.setdefault((sample["name"], sample["callers"]), []).append(sample)
+    return samples
 
 
-def table(turns: dict[tuple[str, int], list[dict[str, float]]]) -> str:
+def table(samples: dict[tuple[str, int], list[dict[str, float]]]) -> str:
     lines = ["| calls at a time | client | pairs/s | relative to Redis | client CPU of a pair | relative to Redis |", "|---:|---|---:|---:|---:|---:|"]
     for callers in (1, 64):
         for ours, theirs in SUBJECTS:
-            rounds = list(zip(turns[ours, callers], turns[theirs, callers], strict=True))
+            rounds = list(zip(samples[ours, callers], samples[theirs, callers], strict=True))
             ratios = [f"{median(one[what] / other[what] for one, other in rounds):.2f}" for what in ("pairs", "cpu")]
             for name, (faster, cheaper) in ((ours, ratios), (theirs, ["", ""])):
-                pairs, cpu = (median(turn[what] for turn in turns[name, callers]) for what in ("pairs", "cpu"))
+                pairs, cpu = (median(sample[what] for sample in samples[name, callers]) for what in ("pairs", "cpu"))
                 lines.append(f"| {callers} | {name} | {pairs:,.0f} | {faster} | {cpu:.0f} µs | {cheaper} |")
     return "\n".join(lines)
 
@@ -80,8 +80,8 @@ def semaphore(*addresses: str) -> str:
 
 def publish(name: str, result: str) -> None:
     print(result)
-    place = rf"(<!-- {name}:begin -->\n).*(<!-- {name}:end -->)"
-    PAGE.write_text(re.sub(place, lambda match: match[1] + result + match[2], PAGE.read_text(), flags=re.DOTALL))
+    pattern = rf"(<!-- {name}:begin -->\n).*(<!-- {name}:end -->)"
+    PAGE.write_text(re.sub(pattern, lambda match: match[1] + result + match[2], PAGE.read_text(), flags=re.DOTALL))
 
 
 def main() -> None:
