@@ -85,7 +85,7 @@ func (w *waiter) attempt(ctx context.Context) (*Ticket, error) {
 	}
 	first, budget := time.Duration(k.firstLease)*time.Second, w.budget
 	if first < t.lease {
-		budget = 0 // prepare checks it
+		budget = 0 // prepare checks the budget, after extending the lease
 	}
 	ticket, err := c.issueTicket(ctx, k, first, budget)
 	if err != nil || first == t.lease && !t.autoExtend {

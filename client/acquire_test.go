@@ -307,8 +307,8 @@ func TestClient_2_9_TimeoutAndBusyAreFinal(t *testing.T) {
 		wantError(t, res.err, client.ErrTimeout, client.ClassNotGranted)
 		res = r.acquire(r.ctx, "k")
 		wantError(t, res.err, client.ErrBusy, client.ClassNotGranted)
-		// A context that ends at the same moment changes nothing once the
-		// verdict is matched: it is what the caller gets.
+		// A context that is cancelled at the same moment changes nothing: the caller gets the reply that was
+		// matched.
 		for _, want := range []error{client.ErrTimeout, client.ErrBusy} {
 			ctx := &endsWhenAsked{r.ctx, 1}
 			res = r.acquire(ctx, "k")

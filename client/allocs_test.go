@@ -25,7 +25,7 @@ func TestClient_4_AnAcquireAndItsReleaseAllocateATicket(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		if err := ticket.Release(ctx); err != nil && !errors.Is(err, ErrIndeterminate) { // the machine may stand still
+		if err := ticket.Release(ctx); err != nil && !errors.Is(err, ErrIndeterminate) { // the machine may stall
 			t.Error(err)
 		}
 	}

@@ -11,6 +11,9 @@ import (
 	"ticketing.example/internal/invariants"
 )
 
+// A call moves from its caller through the client's queue to a session (one connection), whose reader completes
+// it. This file has the call, its states, and the hand-over of the outcome to the caller.
+
 // callKind is the type of request that a call sends. Every kind but an acquire may be resent.
 type callKind uint8
 

@@ -2,9 +2,11 @@ package client
 
 import "time"
 
-// cancelLocked creates a cancel for an acquire that may have been sent, but whose reply will reach no caller.
-// The cancel makes the server remove the waiter, or release its grant (§7.3). Servers without protocol
-// extensions have no cancels. Call submitCancels after unlocking s.mu.
+// A caller may stop waiting, or a connection may break, after an acquire was sent. The server could then still
+// grant the key, and nobody would release it. So the client follows the acquire with a cancel, which makes the
+// server remove the waiter or release the grant (§7.3). Servers without protocol extensions have no cancels.
+
+// cancelLocked creates the cancel for the acquire k. Call submitCancels after unlocking s.mu.
 func (s *session) cancelLocked(k *call) {
 	if s.level.Load() == levelBasic {
 		return

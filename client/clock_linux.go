@@ -27,7 +27,7 @@ var suspendedTime = func() time.Duration {
 
 func readClock(id uintptr) time.Duration {
 	var now syscall.Timespec
-	// It cannot fail: every Linux that Go runs on has these clocks.
+	// The call cannot fail: every Linux that Go runs on has these clocks.
 	syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, id, uintptr(unsafe.Pointer(&now)), 0)
 	return time.Duration(now.Nano())
 }

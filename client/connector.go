@@ -295,7 +295,7 @@ func (c *Client) updateRouteLocked(addr string, epoch int, end closeReason, resp
 		} else if !r.failed {
 			r.setFailure(end.err)
 		}
-	case endUnexecuted, endAuthFailed: // in a cluster, another node may be the leader by now
+	case endUnexecuted, endAuthFailed: // another node may be the leader by now
 		r.dialFailed(epoch, end.err)
 	case endBroken, endProtocol:
 		if responsive {

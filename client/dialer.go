@@ -32,12 +32,13 @@ type dialer struct {
 
 	// Guarded by Client.mu.
 	lookups map[string]*lookup // latest look-up, by host
-	reached map[string]string  // by host:port, the IP address of the latest connection, until it answers a request
-	failed  map[string]string  // by host:port, the IP address of the latest connection that failed
+	reached map[string]string  // host:port to the IP address of its latest connection, until a request is answered
+	failed  map[string]string  // host:port to the IP address of its latest failed connection
 }
 
+// lookup is one DNS query, in flight or finished.
 type lookup struct {
-	previous dnsAnswer     // what was known before this look-up
+	previous dnsAnswer     // the answer before this look-up
 	done     chan struct{} // closed when found and err are set
 	found    []string
 	err      error
@@ -135,6 +136,8 @@ func startAfter(ips []string, failed string) []string {
 	return append(preferred, others...)
 }
 
+// resolve looks up host. It falls back to the previous answer if the look-up is slow or fails, and mayUse
+// allows.
 func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	l := d.startLookup(host)
 	var stale <-chan time.Time
@@ -157,7 +160,8 @@ func (d *dialer) resolve(ctx context.Context, host string) ([]string, error) {
 	return nil, fmt.Errorf("the DNS look-up failed: %w", l.err)
 }
 
-// mayUse is false after "no such host", unless TLS verifies the server and a lease may still run (§4.2).
+// mayUse reports whether the addresses of a may be dialed. After "no such host" they may belong to another
+// server, so TLS must verify the server, and a lease must still be at stake (§4.2).
 func (d *dialer) mayUse(a dnsAnswer) bool {
 	verified := d.c.cfg.TLS != nil && !d.c.cfg.TLS.InsecureSkipVerify
 	return a.notFound == nil || verified && d.c.now() < instant(d.c.heldUntil.Load())

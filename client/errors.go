@@ -117,7 +117,7 @@ func (paused) Error() string { return "the server is unavailable: paused after a
 
 func (paused) Unwrap() error { return ErrUnavailable }
 
-// notStored is the ErrUnavailable of a lease extension that the server could not persist.
+// notStored is the ErrUnavailable of a lease extension that the server has refused, for its disk or a quota.
 type notStored struct{}
 
 func (notStored) Error() string {
@@ -147,7 +147,7 @@ func (e *CallError) Error() string {
 	switch e.Err {
 	case ErrIndeterminate:
 		b.WriteString("indeterminate")
-	case ErrNotHeld: // nothing was to be granted
+	case ErrNotHeld: // the class "not granted" would mislead for a release
 		b.WriteString(e.Err.Error())
 	default:
 		fmt.Fprintf(&b, "%v (%v)", e.Err, e.Class)

@@ -20,15 +20,15 @@ func (c *Client) ID() [16]byte { return c.id }
 // SetLastOwner makes last the last owner given out.
 func (c *Client) SetLastOwner(last uint64) { c.lastOwner.Store(last) }
 
-// SlowCaller acts as a caller that has its verdict and does not run until run is called.
+// SlowCaller acts as a caller that has its outcome and does not run until run is called.
 func (c *Client) SlowCaller() (run func()) {
 	k := c.newCall(kindAcquire, 1, "slow", never)
 	c.wakeCaller(k)
 	return func() { c.awaitOutcome(k) }
 }
 
-// IssueTicket puts a call with a matched grant before the gate that hands out
-// tickets: sent `age` ago, with `left` until its deadline.
+// IssueTicket calls issueTicket for a grant whose acquire was sent `age` ago, and has `left` until its
+// deadline.
 func (c *Client) IssueTicket(key string, token uint64, age, left, lease, budget time.Duration) (*Ticket, error) {
 	k := c.newCall(kindAcquire, 1, key, c.now().add(left))
 	k.complete(outcomeGranted, nil)

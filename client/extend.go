@@ -71,6 +71,7 @@ func (t *Ticket) pauseRenewalsLocked() {
 	}
 }
 
+// maybeRenewLocked starts a renewer, if renewals are enabled, the ticket is held, and none is running.
 func (t *Ticket) maybeRenewLocked() error {
 	if !t.renews || t.state != ticketHeld || t.loss != nil || t.renewer != nil && t.renewer.ctx.Err() == nil {
 		return nil
@@ -158,12 +159,12 @@ func (t *Ticket) noteRenewal(end, until instant, err error) {
 	if !errors.Is(err, errNoAnswer) || t.renewalErr == nil { // a timeout does not replace a more telling error
 		t.renewalErr = err
 	}
-	if err == nil && t.inLease() { // in any state: a Keep may be waiting for this reply, unless it has changed the expiry
+	if err == nil && t.inLease() { // the state is not checked, because a Keep may be waiting for this reply
 		t.expiresAt.CompareAndSwap(int64(end), int64(max(end, until.add(-t.margin))))
 	}
 	t.mu.Unlock()
 	if err == nil {
-		t.raiseExpiry(until) // in case a late reply has changed the expiry meanwhile
+		t.raiseExpiry(until) // a late reply may have changed the expiry meanwhile
 	}
 }
 

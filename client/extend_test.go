@@ -157,7 +157,7 @@ func TestClient_5_1_MaxHoldIsAskedForOnce(t *testing.T) {
 		wantError(t, r.acquire(r.ctx, "d", client.AutoExtend()).err, client.ErrNoExtensions, client.ClassNotExecuted)
 	})
 	bubble(t, nil, func(r *rig) {
-		r.srv.MaxHold(2 * time.Hour) // of a server that has lost the lead
+		r.srv.MaxHold(2 * time.Hour) // this server has lost leadership
 		r.srv.Otherwise(scripted.Moved("b:1"))
 		r.other.MaxHold(time.Hour)
 		if most, err := r.c.MaxHold(r.ctx); most != time.Hour || err != nil {
@@ -328,7 +328,7 @@ func TestClient_5_3_TheContextEndsInTime(t *testing.T) {
 				return c.then
 			}))
 			ticket := r.must("k", client.AutoExtend())
-			time.Sleep(300 * ms) // so that the context's looks, one each second, do not fall on the end of the lease
+			time.Sleep(300 * ms) // so that the context's polls, one each second, do not coincide with the expiry
 			ctx, cancel := ticket.Context(r.ctx)
 			defer cancel()
 			<-ctx.Done()

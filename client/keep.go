@@ -88,7 +88,7 @@ func (t *Ticket) endKeep(before ticketState, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case t.state != ticketKeeping: // a release has begun
+	case t.state != ticketKeeping: // a release has begun meanwhile
 	case err == nil || before == ticketKept:
 		t.state = ticketKept
 	case class == ClassIndeterminate:

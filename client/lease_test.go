@@ -15,8 +15,7 @@ import (
 	"ticketing.example/codec"
 )
 
-// stalls is a network that stands still for a time: what is on its way to the
-// client arrives afterwards, in order.
+// stalls is a network that stalls for a time: replies in flight arrive afterwards, in order.
 type stalls struct {
 	dial func(context.Context, string, string) (net.Conn, error)
 
@@ -249,8 +248,8 @@ func TestTicketHeld(t *testing.T) {
 	})
 }
 
-// While a machine is suspended, leases go on and the clock of Go stands still. How long that was
-// is the difference of two clocks, which is known to a millisecond.
+// While a machine is suspended, leases keep running and Go's clock stops. The length of the suspend is the
+// difference of two clocks, which is known to a millisecond.
 func TestTicketOfASuspendedMachine(t *testing.T) {
 	bubble(t, nil, func(r *rig) {
 		ticket := r.must("k", client.Lease(10*sec))

@@ -31,6 +31,7 @@ type cancelable struct {
 // cancelledBeforeUse marks a leaseContext that was cancelled before its cancelable was created.
 var cancelledBeforeUse = &cancelable{}
 
+// inner returns the cancelable, and creates it on first use.
 func (l *leaseContext) inner() *cancelable {
 	for {
 		old := l.lazy.Load()
@@ -59,6 +60,7 @@ func (l *leaseContext) register() {
 	l.next, t.contexts = t.contexts, l
 }
 
+// cancel cancels the context, without creating its cancelable, and unregisters it from the ticket.
 func (l *leaseContext) cancel() {
 	if !l.lazy.CompareAndSwap(nil, cancelledBeforeUse) {
 		l.inner().cancel(nil)

@@ -156,6 +156,7 @@ func (c *Client) MaxHold(ctx context.Context) (time.Duration, error) {
 	return 0, fmt.Errorf("the server did not report its MAX_HOLD: %w", err)
 }
 
+// knownMaxHold returns the cached MAX_HOLD, which may be stale.
 func (c *Client) knownMaxHold() (maxHold time.Duration, known bool) {
 	maxHold = time.Duration(c.maxHold.Load())
 	return max(0, maxHold), maxHold != 0

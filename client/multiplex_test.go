@@ -127,7 +127,7 @@ func TestClient_4_AThousandWaitersOnOneSession(t *testing.T) {
 		}
 		r.wantOpen(1)
 		r.wantConns(1)
-		// The abandoned were granted too, in their turn, and gave it back.
+		// The abandoned attempts were granted too, in order, and released.
 		st := r.c.Stats()
 		if st.CompensationsSent != 100 || st.CompensationsDropped != 0 || st.Abandoned != 0 || st.Unmatched != 0 {
 			t.Fatalf("%+v", st)

@@ -48,11 +48,10 @@ func Lease(d time.Duration) Option { return Option{field: optionLease, value: d}
 // ErrNoExtensions before it is sent.
 func AutoExtend() Option { return Option{field: optionExtend} }
 
-// Keep is for work that must be done once in total. If fn of Do returns nil, the key
-// stays locked until d after its grant, see [Ticket.Keep]. If fn fails, the key is
-// released at once, so that another client can try. The lease is at least d, up to
-// 250 s; more needs the server's MAX_HOLD. With Acquire, the option only makes the
-// lease that long: call [Ticket.Keep] after the work.
+// Keep is for a job that must run only once, although several hosts start it. If fn of Do returns nil, the key
+// stays locked until d after its grant, see [Ticket.Keep]. If fn fails, the key is released at once, so that
+// another client can try. The lease is at least d, up to 250 s; more needs the server's MAX_HOLD. With Acquire,
+// the option only makes the lease that long: call [Ticket.Keep] after the work.
 //
 // A caller that waits for d or longer does the work again. So the default wait is a third
 // of d, 30 s at most.

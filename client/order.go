@@ -10,12 +10,12 @@ import (
 // connection, that copy may still execute after a later extension on another connection, and cut short the
 // lease that the later one has promised.
 //
-// So the extensions of a hold that may shorten its lease form a chain of extensionSeq entries. An entry is
-// referenced by its call, by each unanswered copy, and by its predecessor. A copy drops its reference when it
-// is answered, or when its connection is known to be closed at the server (channels.go). So an entry is done
-// only when neither its extension nor an earlier one can still execute. Keep and Extend report success only if
-// the entry before theirs was done when they sent. Releases and level 2 renewals never shorten a lease that is
-// still wanted, and need no entry.
+// So the extensions of a hold form a chain of extensionSeq entries. An entry is referenced by its call, by each
+// unanswered copy, and by its predecessor. A copy drops its reference when it is answered, or when its
+// connection is known to be closed at the server (channels.go; older servers give no such proof, so closing it
+// at the client has to do). An entry is therefore done only when neither its extension nor an earlier one can
+// still execute. Keep and Extend report success only if the entry before theirs was done when they sent.
+// Renewals need no entry if the server has protocol level 2, where they never shorten a lease.
 
 // holdID identifies a hold. It includes the keys, because the callers of one client may not trust each other,
 // and one could name another's token.
@@ -58,6 +58,7 @@ func (all *extensionSeqs) ref(t *extensionSeq) *extensionSeq {
 	return t
 }
 
+// unref drops a reference to t, which may be nil. An entry that becomes done drops its reference to the next.
 func (all *extensionSeqs) unref(t *extensionSeq) {
 	if t == nil {
 		return

@@ -66,7 +66,7 @@ func (s *session) sweepAcquires(f *sweepResult, now instant) {
 			f.next = min(f.next, k.overdueAt, s.maybeProbe(k, now))
 			continue
 		case !s.usesPings():
-			f.silent = true // with pings, the cancel of k tests the connection instead
+			f.silent = true // a session with pings lets the cancel of k test the connection instead
 		case s.checksByPing(k) && s.silence.lastReadAt < k.pingedAt:
 			f.dropped = true
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Calls that a failed connection gives back are queued again in front of the others.
+// The calls of a failed connection are requeued in front of the others.
 func TestQueueTakesCallsBack(t *testing.T) {
 	var q queue
 	calls := []*call{{}, {}, {}, {}, {}}

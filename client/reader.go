@@ -9,6 +9,10 @@ import (
 	"ticketing.example/codec"
 )
 
+// This file is the reading half of a session (one connection). It parses replies, matches each to a call in the
+// session's tables, and hands the completed calls to their callers. A call is abandoned if its caller no longer
+// waits; a grant for it is released at once (compensate).
+
 // inbox collects the effects of the replies in one Read. The reader applies them after releasing session.mu, so
 // that no goroutine is woken under that lock. The slices are reused.
 type inbox struct {
@@ -99,7 +103,7 @@ func (s *session) handle(data []byte, at instant, in *inbox) (used int, end clos
 	responsive := !s.responsive && (len(in.completed)+len(in.unwanted) > 0 || in.pingAnswered)
 	s.responsive = s.responsive || responsive
 	s.nextDue = min(s.nextDue, in.nextProbe)
-	abandoned := s.abandoned > 0 && s.level.Load() < levelExtended // with protocol extensions, abandoned acquires are cancelled instead
+	abandoned := s.abandoned > 0 && s.level.Load() < levelExtended // newer servers get a cancel instead, and the session stays open
 	s.mu.Unlock()
 	if in.nextProbe != never {
 		s.c.scheduleSweep(in.nextProbe)

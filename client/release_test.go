@@ -248,7 +248,7 @@ func TestClient_3_3_CompensationsAreBoundedAndTheDroppedAreVisible(t *testing.T)
 		r.wantOpen(0)
 		r.srv.HangDials(math.MaxInt8)
 		for i := range client.MaxCompensations + 10 {
-			_, err := r.c.IssueTicket(fmt.Sprint("k", i), 7, 0, 0, sec, 0) // late: to be given back
+			_, err := r.c.IssueTicket(fmt.Sprint("k", i), 7, 0, 0, sec, 0) // late, so it is released
 			wantError(t, err, client.ErrIndeterminate, client.ClassIndeterminate)
 		}
 		st := r.c.Stats()
@@ -336,7 +336,7 @@ func TestClient_9_3_ResentReleasesAreBounded(t *testing.T) {
 	}
 }
 
-// Go's clock and timers stand still while the machine is suspended, but the lease goes on.
+// Go's clock and timers stop while the machine is suspended, but the lease keeps running.
 func TestClient_9_3_NoReleaseIsResentAfterASuspensionThatOutlastsTheLease(t *testing.T) {
 	for suspended, wantReleased := range map[time.Duration]bool{10 * sec: true, 30 * sec: false} {
 		withExtensions(t, func(r *rig) {

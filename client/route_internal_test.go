@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// What began in one turn counts once, however many sessions it ends: two that
-// hear the same E must not double the delay or skip an address.
+// Failures of one epoch count once: two sessions that get the same error must not double the delay or skip an
+// address.
 func TestRouteCountsAnEpochOnce(t *testing.T) {
 	var r route
 	r.init([]string{"a:1", "b:1", "c:1"})

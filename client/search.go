@@ -25,7 +25,7 @@ import (
 // arrives late, or reaches the silent server under another name.
 type leaderSearch struct {
 	silentAddr string           // empty if no search is running
-	polls      map[string]*poll // in flight, by address
+	polls      map[string]*poll // the polls in flight, by address
 }
 
 // poll is a connection that asks one server whether it is the leader.

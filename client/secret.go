@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxSecretFile is the server's limit too.
+	// maxSecretFile is the largest secret file, the same as on the server.
 	maxSecretFile = 64 << 10
 	// secretWait is how long a connection waits for the source before it uses the last secret,
 	// and rejectedSecretWait how long if a server has rejected that one.

@@ -48,7 +48,7 @@ type session struct {
 	acquires    map[uint64]*call  // unanswered acquires, by owner ID
 	releases    map[uint64]*call  // all other unanswered requests, by call.id; chained through call.next
 	probes      map[string]*probe // unsent or unanswered probes, by key (probe.go)
-	toProbe     []string          // keys whose probe is to be sent
+	toProbe     []string          // keys whose probe is still to be sent
 	active      int               // number of calls in state callInFlight
 	abandoned   int               // number of acquires in state callAbandoned
 	nextDue     instant           // no active call needs a sweep earlier
@@ -227,6 +227,7 @@ func (s *session) finish() (requeue, completed []*call, u *staleConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unexecuted := s.end.kind == endMoved || s.end.kind == endUnexecuted || s.end.kind == endAuthFailed
+	// doubts is set if an unanswered acquire may have reached the server.
 	level, doubts := s.level.Load(), false
 	var seqs []*extensionSeq
 	for _, k := range s.acquires {

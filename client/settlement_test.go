@@ -11,9 +11,8 @@ import (
 	"ticketing.example/codec"
 )
 
-// The deadline of a call with wait 1 s that is sent 400 ms late is at 1 s; its
-// frame says 1 s, so a healthy server's verdict is due at 1.4 s, and the call
-// waits for it until 1.65 s.
+// The deadline of a call with wait 1 s that is sent 400 ms late is at 1 s; its frame says 1 s, so a healthy
+// server's reply is due at 1.4 s, and the call waits for it until 1.65 s.
 const (
 	lateBy  = 400 * ms
 	dueAt   = 1400 * ms

@@ -416,7 +416,7 @@ func TestClient_6_3_ACandidacyThatIsInVain(t *testing.T) {
 	})
 }
 
-// Many servers have no extensions. The lead then lasts for one lease, without a warning.
+// Many servers do not extend leases. Leadership then lasts for one lease, without a warning.
 func TestClient_6_3_NoExtensionsAreNoWarning(t *testing.T) {
 	var log bytes.Buffer
 	warnings := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))

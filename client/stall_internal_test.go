@@ -12,12 +12,11 @@ import (
 	"ticketing.example/auth"
 )
 
-// When the process stood still past the moment a verdict was due, the verdict
-// may lie unread in the socket: it is looked for before the session is closed,
-// once.
+// If the process has stalled past the moment a reply was due, the reply may lie unread in the socket. The
+// client waits for it once more before it closes the session.
 func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 	for _, tc := range []struct {
-		late time.Duration // of the keeper
+		late time.Duration // how late the timer loop runs
 		kept bool
 	}{{0, false}, {stallThreshold - 1, false}, {stallThreshold, true}, {time.Hour, true}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -69,11 +68,11 @@ func TestClient_2_7_AfterAStallTheSocketIsReadFirst(t *testing.T) {
 	}
 }
 
-// A process that was stopped has not looked. However often that happens, the server is
-// not taken for one that hangs.
+// A process that was stopped has not checked for input. However often that happens, the server does not count
+// as hung.
 func TestClient_2_12_APauseOfTheClientDoesNotCount(t *testing.T) {
 	for _, tc := range []struct {
-		late time.Duration // of each look
+		late time.Duration // how late each check runs
 		kept bool
 	}{{0, false}, {stallThreshold - 1, false}, {stallThreshold, true}, {time.Hour, true}} {
 		s := newSession(&Client{}, "a:1", nil, nil)

@@ -57,8 +57,7 @@ func (d *tlsDials) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	here, there := net.Pipe()
 	go func() {
 		conn := tls.Server(newBuffered(there), d.server)
-		// By one goroutine: time stands still in a bubble where another waits for
-		// the mutex of the handshake.
+		// Only one goroutine does the handshake: a bubble's clock stops while another waits for its mutex.
 		if conn.Handshake() != nil {
 			conn.Close()
 			return

@@ -7,6 +7,10 @@ import (
 	"ticketing.example/codec"
 )
 
+// This file is the writing half of a session (one connection). The frames depend on the server's protocol level
+// (hello.go). Encoding a call also sets when its reply is overdue (overdue.go) and, for a waiting acquire, when
+// the first probe is due (probe.go).
+
 // write is a session's writer goroutine: it takes calls from the client's queue, and sends many in one Write.
 func (s *session) write() {
 	for woken := true; ; { // the first pass sends the hellos, even without calls
@@ -152,7 +156,7 @@ func (s *session) encodeAcquire(k *call, now instant, left time.Duration, out []
 		due = due.add(time.Second) // the most that rounding to seconds would add
 	}
 	k.overdueAt = max(k.deadline, due)
-	if k.immediate { // with Slots, the deadline is that of the whole wait
+	if k.immediate { // a try-lock of the option Slots has the deadline of the whole wait
 		k.overdueAt = min(k.overdueAt, now.add(immediateTimeout))
 	}
 	if s.checksByPing(k) {

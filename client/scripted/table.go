@@ -14,7 +14,7 @@ import (
 type table struct {
 	mu     sync.Mutex
 	token  uint64
-	queues map[string][]*attempt // by key: the holders, then the waiters
+	queues map[string][]*attempt // each key's holders, then its waiters
 	grants map[string]int        // number of grants so far, by key
 	closed bool
 

@@ -1,11 +1,12 @@
-// Measures the TypeScript client next to the mutex of redis-semaphore, on ioredis. run.py runs it, and has the servers.
+// Benchmarks the TypeScript client against the mutex of redis-semaphore, on ioredis. run.py starts the servers and
+// runs this program. A pair is one lock and unlock.
 // Each library has its own process: before Node 24, the client's AsyncLocalStorage slows every promise in its process.
 import { fork } from "node:child_process";
 import { once } from "node:events";
 
 const [locks, redis, seconds, rounds, library] = process.argv.slice(2);
 
-/** Each entry loads a library, and returns its pair. @type {Record<string, () => Promise<(key: string) => Promise<unknown>>>} */
+/** Each entry loads a library, and returns a function that does one pair. @type {Record<string, () => Promise<(key: string) => Promise<unknown>>>} */
 const libraries = {
   "ticketing, Node": async () => {
     const { Client } = await import("../typescript/dist/index.js");
@@ -42,7 +43,7 @@ async function measure(callers, pair) {
   return { name: library, callers, pairs: Math.round((1000 * pairs) / elapsed), cpu: +((user + system) / pairs).toFixed(1) };
 }
 
-/** Has the processes take turns. They live through all rounds, so that their code stays compiled. */
+/** Measures the libraries alternately. Their processes live through all rounds, so that the JIT stays warm. */
 async function runRounds() {
   const workers = Object.keys(libraries).map((name) => fork(process.argv[1], [locks, redis, seconds, rounds, name]));
   for (const worker of workers) worker.on("exit", (code) => code === 0 || process.exit(1));

@@ -1,4 +1,7 @@
-"""Measures the Python clients next to redis-py. run.py runs it, and has the servers."""
+"""Benchmarks the Python clients against redis-py's Lock. run.py starts the servers and runs this program.
+
+A pair is one lock and unlock. Each measurement prints a JSON line with pairs per second and CPU microseconds per pair.
+"""
 
 from __future__ import annotations
 

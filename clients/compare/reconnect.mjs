@@ -1,4 +1,4 @@
-// Runs the TypeScript clients of BenchmarkFailoverOfACrowd. startCrowdProgram in that benchmark describes the steps.
+// Runs the TypeScript clients of BenchmarkReconnectStorm. startClientProgram in that benchmark describes the steps.
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";

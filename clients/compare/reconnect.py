@@ -1,4 +1,4 @@
-"""Runs the Python clients of BenchmarkFailoverOfACrowd. startCrowdProgram in that benchmark describes the steps."""
+"""Runs the Python clients of BenchmarkReconnectStorm. startClientProgram in that benchmark describes the steps."""
 
 import asyncio
 import ssl

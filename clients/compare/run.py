@@ -1,4 +1,4 @@
-"""Compares the clients for Python and TypeScript with redis-py and ioredis, in turns in one run::
+"""Benchmarks the Python and TypeScript clients against redis-py and ioredis, alternating within one run::
 
     make compare-clients [ONLY=clients|semaphore]
 
@@ -22,7 +22,7 @@ ROOT = HERE.parents[1]
 PAGE = ROOT / "docs" / "reference" / "performance.md"
 SECONDS, ROUNDS = os.environ.get("SECONDS_EACH", "0.5"), os.environ.get("ROUNDS", "9")
 
-# What is compared with what.
+# Each Ticketing client, with the Redis library that it is compared with.
 SUBJECTS = [
     ("ticketing, threads", "redis-py's `Lock`, threads"),
     ("ticketing, asyncio", "redis-py's `Lock`, asyncio"),
@@ -44,7 +44,7 @@ def start_servers() -> tuple[list[subprocess.Popen[str]], str, str]:
 
 
 def measure(*addresses: str) -> dict[tuple[str, int], list[dict[str, float]]]:
-    """Return all turns by client and callers."""
+    """Run the benchmark programs, and return their samples by client name and number of callers."""
     samples: dict[tuple[str, int], list[dict[str, float]]] = {}
     for program in ([sys.executable, "compare.py"], ["node", "compare.mjs"]):
         command = [*program, *addresses, SECONDS, ROUNDS]

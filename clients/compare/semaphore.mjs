@@ -1,4 +1,4 @@
-// Measures a semaphore of 32 next to redis-semaphore, and prints the table. run.py has the servers.
+// Benchmarks a semaphore with 32 permits against redis-semaphore, and prints a Markdown table. run.py starts the servers.
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Redis } from "ioredis";

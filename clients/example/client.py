@@ -7,15 +7,15 @@ It uses a connection for each call. docs/guide/write-a-client.md explains it ste
 
 import base64, hashlib, json, math, re, socket, struct, sys, threading, time
 
-HEADS = {b"A": 17, b"T": 9, b"B": 9, b"R": 9, b"N": 9, b"M": 1, b"L": 1, b"E": 1}  # bytes in front of the text
+HEADS = {b"A": 17, b"T": 9, b"B": 9, b"R": 9, b"N": 9, b"M": 1, b"L": 1, b"E": 1}  # reply op: bytes before the text
 
 
 class NotGranted(Exception): result = "not_granted"  # the server said no
-class NotExecuted(Exception): result = "not_executed"  # certainly nothing was done
-class Indeterminate(Exception): result = "indeterminate"  # it may have happened or not
+class NotExecuted(Exception): result = "not_executed"  # the request certainly had no effect
+class Indeterminate(Exception): result = "indeterminate"  # the request may have been executed
 
 
-def clock(): return time.clock_gettime(time.CLOCK_BOOTTIME)  # goes on while the machine is suspended
+def clock(): return time.clock_gettime(time.CLOCK_BOOTTIME)  # keeps running during a suspend
 
 
 class Connection:
@@ -61,10 +61,10 @@ class Client:
         self.addresses, self.secret, self.owner = addresses, secret, 0
 
     def call(self, make_frame, number, key, deadline, repeatable):
-        """Send a request. Return when it was sent, and op and header of the answer with its number."""
+        """Send a request with this owner ID or token (number). Return its send time, and the reply's op and header."""
         addresses, reason = list(self.addresses), "no answer"
         while clock() < deadline and reason != "auth_failed":
-            addresses.append(addresses.pop(0))  # the next time, another one
+            addresses.append(addresses.pop(0))  # round robin
             try:
                 connection = Connection(addresses[-1], self.secret, deadline)
             except OSError as problem:
@@ -73,7 +73,7 @@ class Client:
                 continue
             with connection.socket:
                 try:
-                    sent = clock()  # before it is sent
+                    sent = clock()  # read before sending, so it precedes the grant
                     connection.socket.sendall(make_frame(math.ceil(deadline - sent)))
                     while True:
                         op, header, text = connection.reply()
@@ -82,20 +82,20 @@ class Client:
                         if header[-8:] == number:
                             raise OSError("the answer is for another key")
                         if op == b"M" or text in (b"no_leader", b"not_active", b"auth_failed"):
-                            break  # certainly not executed
+                            break  # a redirect (M) or these errors: certainly not executed
                         if op == b"E":
                             raise OSError(f"the server says {text!r}")
                 except OSError as problem:
                     if repeatable:
                         continue
-                    raise Indeterminate(str(problem))  # a byte may have left: never send it again
+                    raise Indeterminate(str(problem))  # the acquire may have been sent: never resend it
             reason = text.decode()
             if op == b"M":
                 addresses.insert(0, reason)
         raise (Indeterminate if repeatable else NotExecuted)(f"no server has answered: {reason}")
 
     def acquire(self, key, wait, lease, budget):
-        """Return token and end of the lease."""
+        """Return the fencing token and the lease's expiry. budget is the least lease that must be left."""
         name, seconds = key.encode(), math.ceil(lease)
         if not (0 <= wait <= 255 and 0 < lease <= 250 and 0 <= budget <= seconds):
             raise NotExecuted("a duration is out of range")
@@ -108,7 +108,7 @@ class Client:
             owner, name, clock() + (math.ceil(wait) or 5), False)
         if op != b"A":
             raise NotGranted("timeout" if op == b"T" else "busy")
-        token, ends = struct.unpack(">Q", header[:8])[0], sent + seconds  # it was granted later than it was sent
+        token, ends = struct.unpack(">Q", header[:8])[0], sent + seconds  # the grant came after the send
         if token == 0:
             raise Indeterminate("no grant has token 0")
         if ends - clock() <= budget:
@@ -123,7 +123,7 @@ class Client:
 
 
 def report(client, tickets, request):
-    """Carry out a request of the kit."""
+    """Execute one JSON request of the conformance kit, and print the answer."""
     do, ticket = request["do"], tickets.get(request.get("ticket"))
     try:
         if do == "acquire" and "extend" not in request:
@@ -139,7 +139,7 @@ def report(client, tickets, request):
             answer = {"result": "ok" if do in ("open", "close") and "ca" not in request else "unsupported"}
     except (NotGranted, NotExecuted, Indeterminate) as error:
         answer = {"result": error.result, "reason": str(error)}
-    print(json.dumps({"id": request["id"], **answer}) + "\n", end="", flush=True)  # in one piece
+    print(json.dumps({"id": request["id"], **answer}) + "\n", end="", flush=True)  # one write, so threads do not interleave
 
 
 client, tickets = None, {}
