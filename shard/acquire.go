@@ -2,13 +2,16 @@ package shard
 
 import "ticketing.example/lease"
 
-// Acquire carries out §3. It returns the outcome of the attempt, and the token if it
-// was granted. If it was parked, an event of a later command has its outcome. A key set
-// is always Pending.
+// This file grants locks. An attempt is one acquire request. A key's state is an entry (entry.go), which is
+// passed around as its index i and its pointer e. If the key is held, the attempt is parked: it waits in the
+// key's queue (queue.go).
+
+// Acquire handles a request for a lock (§3). It returns the outcome, and the token if the key was granted.
+// Parked means that the attempt waits in the key's queue; an Event of a later command has the final outcome. A
+// key set always returns Pending.
 //
-// Limits are checked in this order: for a new key or share, the admission of keys, then the
-// tokens; for a held key, the limit of its queue, then the admission of waiters.
-// A refused attempt changes nothing.
+// For a new key or shared hold, the budget of keys is checked before the tokens. For a held key, the limit of
+// its queue is checked before the budget of waiters. A refused attempt changes nothing.
 func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
 	s.catchUp(now)
 	if a.Set != nil {
@@ -24,7 +27,8 @@ func (s *Shard) Acquire(now lease.Instant, a *Attempt) (Outcome, uint64) {
 	return Granted, token
 }
 
-// admit grants, parks or refuses an attempt on one key. With a part it reserves the key for a set.
+// admit grants, queues or refuses an attempt on one key. A nonzero part is a key of a set (set.go), which is
+// reserved instead of granted.
 func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint64) {
 	fragment := fragmentOf(a.Hash)
 	t, pos, i, e := s.find(fragment, a.Key)
@@ -32,6 +36,7 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 		t, pos, i, e = s.lookup(now, fragment, a.Key)
 	}
 	if i == 0 {
+		// In the pause after a crash, a key without an entry counts as held by an unknown client (pause.go).
 		paused := now < s.pausedUntil
 		switch {
 		case !paused:
@@ -60,12 +65,12 @@ func (s *Shard) admit(now lease.Instant, a *Attempt, part uint32) (Outcome, uint
 	}
 	o, token := s.grant(now, a, part, i, e, 0)
 	if o != Granted {
-		s.promote(now, i, e) // gives back what was taken
+		s.promote(now, i, e) // releases the permits that were taken
 	}
 	return o, token
 }
 
-// lookup is find, after the key's state has expired if that was due.
+// lookup is like find, but first expires the key's entry if its deadline has passed.
 func (s *Shard) lookup(now lease.Instant, fragment uint32, key []byte) (t *table, pos, i uint32, e *entry) {
 	if t, pos, i, e = s.find(fragment, key); i != 0 && now >= e.deadline {
 		s.expire(now, i, e)
@@ -74,7 +79,7 @@ func (s *Shard) lookup(now lease.Instant, fragment uint32, key []byte) (t *table
 	return t, pos, i, e
 }
 
-// grant makes an attempt a holder of a key that has room for it. since is when it was parked, or 0.
+// grant makes an attempt a holder of a key that has room for it. since is when the attempt was queued, or 0.
 func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, since lease.Instant) (Outcome, uint64) {
 	if part != 0 {
 		s.reserve(part, i, e)
@@ -103,7 +108,7 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 	switch {
 	case s.journal != nil:
 		s.recordGrant(i, e)
-	case e.kind == exclusive && s.readExtra(e).part == 0: // promote watches it, if others wait
+	case e.kind == exclusive && s.readExtra(e).part == 0: // promote schedules the expiry if there are waiters
 		e.deadline = now.Add(lease.Seconds(a.LeaseSeconds))
 	default:
 		s.setDeadline(i, e, now.Add(lease.Seconds(a.LeaseSeconds)))
@@ -111,8 +116,8 @@ func (s *Shard) grant(now lease.Instant, a *Attempt, part, i uint32, e *entry, s
 	return Granted, token
 }
 
-// hold makes a token a holder of the key of e, with a lease that has not started. It returns
-// the entry of the hold: e, or a new share.
+// hold makes token a holder of e's key, without starting the lease. It returns the entry of the hold: e
+// itself, or a new sharedHold.
 func (s *Shard) hold(now lease.Instant, a *Attempt, i uint32, e *entry, token uint64) (uint32, *entry) {
 	if a.Limit > 1 {
 		i, e = s.addSharedHold(now, i, e, a.Limit, token)

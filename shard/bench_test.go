@@ -93,7 +93,7 @@ func BenchmarkPair(b *testing.B) {
 	}
 }
 
-// BenchmarkPipeline is what a connection with 1024 requests under way makes: 12
+// BenchmarkPipeline is what a connection with 1024 requests in flight makes: 12
 // acquires of keys that are anywhere, and as many releases of those of long ago;
 // with and without fetching what they need together.
 func BenchmarkPipeline(b *testing.B) {
@@ -200,7 +200,7 @@ func BenchmarkRefuse(b *testing.B) {
 	}
 }
 
-// BenchmarkSweep is a piece of the sweep over a million keys: of which none has
+// BenchmarkSweep is a batch of the sweep over a million keys: of which none has
 // ended, and of which all have.
 func BenchmarkSweep(b *testing.B) {
 	b.Run("keeps", func(b *testing.B) {

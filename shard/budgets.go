@@ -8,24 +8,25 @@ import (
 	"ticketing.example/lease"
 )
 
-// Constants of §7.
+// The limits on requests in flight (§7).
 const (
-	acquiresInFlight = 4096 // acquires decoded, and neither answered nor parked
-	releasesInFlight = 512  // releases decoded and not answered, in a lane of their own
+	acquiresInFlight = 4096 // acquires that are parsed, and neither answered nor queued
+	releasesInFlight = 512  // releases that are parsed and not answered
 )
 
-// Budgets are the limits of §7 that all shards and loops of a server share.
-// Every field is safe for any number of goroutines.
+// Budgets are the server-wide limits that all shards and loops share (§7). Each counts permits: the caller
+// takes one before it uses the resource, and releases it with Give. Releases have a budget of their own, so
+// that a flood of acquires cannot keep locks from being freed. loop/budgets.go divides Acquires and Releases
+// among users. All fields are safe for concurrent use.
 type Budgets struct {
-	Keys     *Admission // active keys: from grant until the release or expiry is noticed
-	Waiters  *Admission // attempts parked in any queue
-	Acquires *Admission // acquires in flight; taken and given by the loops
-	Releases *Lane      // releases in flight; taken and given by the loops
-	Tokens   *Tokens    // where every grant takes its token
+	Keys     *Admission // active keys: from the grant until the release or expiry is noticed
+	Waiters  *Admission // attempts that wait in any queue
+	Acquires *Admission // acquires in flight; counted by the loops
+	Releases *Lane      // releases, extensions, cancels and inspects in flight; counted by the loops
+	Tokens   *Tokens
 }
 
-// NewBudgets returns the budgets of a server that starts: nothing used, and
-// tokens from 1. Both limits are at least 1.
+// NewBudgets returns unused budgets, with tokens that start at 1. Both limits must be at least 1.
 func NewBudgets(maxKeys, maxTotalWaiters int) *Budgets {
 	return &Budgets{
 		Keys:     NewAdmission(maxKeys),
@@ -36,22 +37,19 @@ func NewBudgets(maxKeys, maxTotalWaiters int) *Budgets {
 	}
 }
 
-// Admission is a limit with hysteresis (§7): it closes when its use reaches
-// 90 % of the limit and opens again when its use falls below 75 %. It also opens
-// when it has been closed for reopenAfter and its use is below 90 %: otherwise a
-// use that stays between the two would keep it closed for ever. While it is
-// closed it admits nothing, so its use never passes the limit.
+// Admission is a limit with hysteresis (§7.1). It closes when its use reaches 90 % of the limit, and Take then
+// fails until the use falls below 75 %. A use that stays between the two would keep it closed forever, so it
+// also admits again after reopenAfter if the use is below 90 %.
 type Admission struct {
 	word     atomic.Uint64 // used<<1 | closed
-	closedAt atomic.Int64  // the instant at which it closed last
+	closedAt atomic.Int64  // the lease.Instant at which it last closed
 	limit    uint64
-	_        [104]byte // a pair of cache lines of its own: shards on all cores write word
+	_        [104]byte // pads to two cache lines against false sharing: all CPUs write word
 }
 
 const admissionClosed = 1
 
-// reopenAfter is how long an admission is closed at most while its use is below
-// 90 %.
+// reopenAfter is the longest that an admission stays closed while its use is below 90 %.
 const reopenAfter = 2 * time.Second
 
 // NewAdmission returns an open admission with nothing used. A limit below 1
@@ -60,8 +58,8 @@ func NewAdmission(limit int) *Admission {
 	return &Admission{limit: uint64(max(limit, 1))}
 }
 
-// Take takes one, or reports false while the admission is closed. The Take
-// that makes the use reach 90 % of the limit closes it behind itself.
+// Take takes a permit, or returns false while the admission is closed. The Take that reaches 90 % of the limit
+// succeeds, and closes the admission.
 func (a *Admission) Take(now lease.Instant) bool {
 	for {
 		old := a.word.Load()
@@ -74,8 +72,8 @@ func (a *Admission) Take(now lease.Instant) bool {
 	}
 }
 
-// TakeAnyway takes one even while the admission is closed, for a key that is held
-// already and only becomes known here.
+// TakeAnyway takes a permit even while the admission is closed. It is for holds that exist already, such as
+// those restored after a restart.
 func (a *Admission) TakeAnyway(now lease.Instant) {
 	for {
 		old := a.word.Load()
@@ -85,7 +83,7 @@ func (a *Admission) TakeAnyway(now lease.Instant) {
 	}
 }
 
-// TakeBelow takes one if fewer than level are taken, even while the admission is closed.
+// TakeBelow takes a permit if fewer than level are in use, even while the admission is closed.
 func (a *Admission) TakeBelow(now lease.Instant, level int) bool {
 	for old := a.word.Load(); int(old>>1) < level; old = a.word.Load() {
 		if a.compareAndSwap(old, old+2, now) {
@@ -95,8 +93,7 @@ func (a *Admission) TakeBelow(now lease.Instant, level int) bool {
 	return false
 }
 
-// compareAndSwap replaces old by next, which is closed if its use is 90 % of the limit. It fails, and
-// changes nothing, if another goroutine was quicker.
+// compareAndSwap replaces the word old by next, and closes the admission if next is at the closing level.
 func (a *Admission) compareAndSwap(old, next uint64, now lease.Instant) bool {
 	full := a.atCloseLevel(next)
 	if full {
@@ -118,8 +115,7 @@ func (a *Admission) admits(word uint64, now lease.Instant) bool {
 		!a.atCloseLevel(word) && now.Sub(lease.Instant(a.closedAt.Load())) >= reopenAfter
 }
 
-// Give gives n back that were taken. The Give that makes the use fall below
-// 75 % of the limit opens the admission.
+// Give releases n permits, and opens the admission if the use falls below 75 % of the limit.
 func (a *Admission) Give(n int) {
 	for {
 		old := a.word.Load()
@@ -136,14 +132,14 @@ func (a *Admission) Give(n int) {
 // Open reports whether the next Take would be admitted.
 func (a *Admission) Open(now lease.Instant) bool { return a.admits(a.word.Load(), now) }
 
-// Used returns how many are taken.
+// Used returns the number of permits in use.
 func (a *Admission) Used() int { return int(a.word.Load() >> 1) }
 
 // Limit returns the hard limit.
 func (a *Admission) Limit() int { return int(a.limit) }
 
-// Lane is a plain limit: it admits up to its limit and has no hysteresis, so
-// that releases wait for room and are never refused (§4.3).
+// Lane is a plain limit without hysteresis. It bounds the releases in flight, which wait for a permit and are
+// never refused (§4.3).
 type Lane struct {
 	used  atomic.Int64
 	limit int64
@@ -153,10 +149,10 @@ type Lane struct {
 // NewLane returns a lane with nothing used. A limit below 1 counts as 1.
 func NewLane(limit int) *Lane { return &Lane{limit: int64(max(limit, 1))} }
 
-// TryTake takes one, or reports false when the limit is reached.
+// TryTake takes a permit, or returns false at the limit.
 func (l *Lane) TryTake() bool { return l.TakeBelow(int(l.limit)) }
 
-// TakeBelow takes one if fewer than level are taken. The level is at most the limit.
+// TakeBelow takes a permit if fewer than level are in use. level must not exceed the limit.
 func (l *Lane) TakeBelow(level int) bool {
 	for {
 		used := l.used.Load()
@@ -169,20 +165,19 @@ func (l *Lane) TakeBelow(level int) bool {
 	}
 }
 
-// Give gives n back that were taken.
+// Give releases n permits.
 func (l *Lane) Give(n int) { l.used.Add(-int64(n)) }
 
-// Used returns how many are taken.
+// Used returns the number of permits in use.
 func (l *Lane) Used() int { return int(l.used.Load()) }
 
-// Limit returns the limit.
+// Limit returns the number of permits.
 func (l *Lane) Limit() int { return int(l.limit) }
 
-// maxToken is where Tokens fails closed (§5): every token fits into a signed number
-// of 64 bits.
+// maxToken is where Tokens stops issuing, so that every token fits an int64 (§5).
 const maxToken = math.MaxInt64 - tokenMargin
 
-// tokenMargin is more than the goroutines that can pass the check of a limit together.
+// tokenMargin exceeds the number of goroutines that can race past the limit check in Next.
 const tokenMargin = 1 << 20
 
 // Tokens issues fencing tokens: each greater than every one before it, over
@@ -193,7 +188,7 @@ type Tokens struct {
 	_     [112]byte // see Admission
 }
 
-// NewTokens returns tokens that go on after last; 0 starts at 1.
+// NewTokens returns a counter whose first token is last+1.
 func NewTokens(last uint64) *Tokens {
 	t := &Tokens{}
 	t.last.Store(last)
@@ -209,7 +204,8 @@ func (t *Tokens) Next() (uint64, bool) {
 	return t.last.Add(1), true
 }
 
-// Reserve limits the tokens: none above upTo is issued until the next Reserve.
+// Reserve limits the tokens to the range that a single node has written to disk: none above upTo is issued
+// until the next Reserve.
 func (t *Tokens) Reserve(upTo uint64) { t.limit.Store(min(maxToken, upTo-min(upTo, tokenMargin))) }
 
 // Left returns how many tokens can be issued before the limit.
@@ -218,8 +214,8 @@ func (t *Tokens) Left() uint64 {
 	return limit - min(last, limit)
 }
 
-// Reset makes the tokens go on after last, which may be below the last issued: a
-// new lead does not know of tokens that were never replicated.
+// Reset makes last+1 the next token. That may lower the counter: a new leader does not know of tokens that
+// were never replicated.
 func (t *Tokens) Reset(last uint64) { t.last.Store(last) }
 
 // Last returns the last token issued; 0 if none was.

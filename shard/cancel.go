@@ -9,8 +9,11 @@ import (
 	"ticketing.example/lease"
 )
 
-// Cancel withdraws the attempt with the keys, the owner and the client id of a: a waiter
-// gets TimedOut, and a grant is released. It reports whether there was such an attempt.
+// Cancel cancels the attempt (acquire request) that has the keys, owner and client id of a (E6): a waiter gets
+// TimedOut, and a grant is released. It reports whether there was such an attempt.
+//
+// An exclusive hold is found through its key's entry. A key can have thousands of waiters and shared holds, so
+// those are found through the hash index Shard.byOwner.
 func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	s.catchUp(now)
 	_, _, g, key := s.lookup(now, fragmentOf(a.Hash), a.Key)
@@ -41,11 +44,12 @@ func (s *Shard) Cancel(now lease.Instant, a *Attempt) bool {
 	return false
 }
 
-// matches reports whether a names an attempt on its first key. st is nil for a single key.
+// matches reports whether a has this owner, client id and key set. st is nil for a single key.
 func (a *Attempt) matches(owner uint64, client replica.Client, st *set) bool {
 	return owner == a.Owner && client.Is(a.Client) && bytes.Equal(st.keyList(), a.Set)
 }
 
+// cancelHold releases the hold e if it was granted to the attempt a.
 func (s *Shard) cancelHold(now lease.Instant, a *Attempt, i uint32, e *entry) bool {
 	if !e.isHold() || e.flags&cancellable == 0 {
 		return false
@@ -58,6 +62,7 @@ func (s *Shard) cancelHold(now lease.Instant, a *Attempt, i uint32, e *entry) bo
 	return true
 }
 
+// cancelWaiter times out waiter j if it is the attempt a and waits for the key with entry g.
 func (s *Shard) cancelWaiter(now lease.Instant, a *Attempt, g, j uint32) bool {
 	w := s.waiters.At(j)
 	switch st := s.setOfPart(w.part); {
@@ -79,15 +84,16 @@ func (s *Shard) allowCancel(i uint32, e *entry) {
 }
 
 const (
-	// waiterBit marks the items of Shard.byOwner that are waiters; the others are shares.
+	// waiterBit marks the items of Shard.byOwner that are waiters; the others are shared holds.
 	waiterBit = 1 << 31
 
-	// maxDuplicateAttempts is how many attempts with one key, client and owner can be cancelled. Without
-	// a bound, a client that always uses the same owner would make searches long.
+	// maxDuplicateAttempts is how many attempts with the same key, client and owner can be cancelled. Without
+	// a bound, a client that always uses the same owner would make probe sequences long.
 	maxDuplicateAttempts = 8
 )
 
-// attemptFragment depends on the key's fragment, whose seed no client knows.
+// attemptFragment returns an attempt's hash for Shard.byOwner. It mixes in the key's hash, whose seed no
+// client knows.
 func attemptFragment(key *entry, owner uint64, client replica.Client) uint32 {
 	var id [16]byte
 	copy(id[:], client)

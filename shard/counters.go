@@ -6,40 +6,39 @@ import (
 	"ticketing.example/internal/histogram"
 )
 
-// Counters count what a shard did since it was made. They are plain fields of
-// the shard's goroutine; copy the struct to publish it.
+// Counters count what a shard has done since it was created. Only the shard's goroutine may access them; copy
+// the struct to publish it.
 //
-// Every Acquire ends in exactly one of Granted, TimedOut, one of the Busy fields and
-// Left. Until then the attempt waits. Parked counts the attempts that waited, however
-// they ended.
+// Every Acquire is finally counted in exactly one of Granted, TimedOut, Left and the Busy fields. Parked
+// counts the attempts that waited, whatever their outcome.
 type Counters struct {
 	Granted  uint64 // attempts granted, at once or by a hand-over
-	TimedOut uint64 // attempts not granted in their wait, wait 0 included
-	Left     uint64 // attempts removed because their session ended
+	TimedOut uint64 // attempts that timed out, including those with wait 0
+	Left     uint64 // attempts removed because their session closed
 	Parked   uint64 // attempts that joined a queue
 
 	BusyQueue   uint64 // attempts refused: the key's queue was full
-	BusyWaiters uint64 // attempts refused: the admission of waiters in all was closed
-	BusyKeys    uint64 // attempts refused: the admission of keys was closed
+	BusyWaiters uint64 // attempts refused: the server-wide limit of waiters was reached
+	BusyKeys    uint64 // attempts refused: the server-wide limit of keys was reached
 	BusyTokens  uint64 // attempts refused: tokens have run out
 	BusyQuota   uint64 // attempts refused: the quota of their prefix was full
 
-	Released    uint64 // releases by the token that held
-	NotHeld     uint64 // releases by any other but 0, which is a probe
-	Extended    uint64 // leases extended by the token that held
+	Released    uint64 // successful releases
+	NotHeld     uint64 // failed releases, except probes (token 0)
+	Extended    uint64 // successful lease extensions
 	NotExtended uint64 // extensions refused
 	Handovers   uint64 // grants to a waiter (part of Granted)
-	Expiries    uint64 // leases that ended without release, counted when noticed
-	Loaded      uint64 // holds of an earlier life or lead, known or not (Pause); not in Granted
-	Abandoned   uint64 // holds forgotten with a lost lead, neither released nor expired here
-	Unknown     uint64 // holds of unknown clients that ended with the pause, or whose holder came back (Pause)
+	Expiries    uint64 // leases that expired, counted when noticed
+	Loaded      uint64 // holds from before a restart or failover, including unknown holders (Pause); not in Granted
+	Abandoned   uint64 // holds dropped on loss of leadership, neither released nor expired here
+	Unknown     uint64 // unknown holders that the end of the pause or a known holder has replaced (Pause)
 
 	WaitNanos histogram.Durations // grants by the time from Acquire to grant, 0 when at once
-	HoldNanos histogram.Durations // ended holds by their length; an expiry counts its full lease
+	HoldNanos histogram.Durations // finished holds by their duration; an expiry counts its full lease
 }
 
-// Add adds the counters of another shard, each field, also those that are added to the type
-// later. It is slow: readers of the numbers call it, not the shards.
+// Add adds the counters of another shard. It uses reflection so that no new field is missed, and is too slow
+// for the request path.
 func (c *Counters) Add(other *Counters) {
 	sum, more := reflect.ValueOf(c).Elem(), reflect.ValueOf(other).Elem()
 	for i := range sum.NumField() {
@@ -54,7 +53,8 @@ func (c *Counters) Add(other *Counters) {
 	}
 }
 
-// count counts the outcome of an attempt, and returns it as its client gets it.
+// count counts an attempt's outcome, and returns the outcome for the client. A client that has not identified
+// itself with a hello gets TimedOut instead of Unavailable.
 func (s *Shard) count(o Outcome, identified bool) Outcome {
 	switch c := &s.counters; o {
 	case Granted:

@@ -1,16 +1,17 @@
-// Package shard decides the locks: which token holds which key, which attempts wait
-// for it, and when leases and waits end.
+// Package shard is the lock state machine: it decides which token holds which key, which attempts (acquire
+// requests) wait for it, and when leases expire and waits time out.
 //
-// A shard owns the keys that hash to it: their leases, their queues and the
-// timers of both. Each command (Acquire, Release, RemoveWaiters, Advance) has the
-// instant at which it happens as an argument. Outcomes for other clients than the
-// caller's are events. A shard never reads a clock, starts no goroutine, takes
-// no lock, logs nothing and knows no socket and no frame. It belongs to one
-// goroutine; shards share only the Budgets and the key sets that span them. Package
-// loop calls it, one shard a loop.
+// A shard owns the keys that hash to it, with their leases, queues and timers. Each command (Acquire, Release,
+// RemoveWaiters, Advance) takes the current instant as an argument. Outcomes for clients other than the caller
+// are returned as events. A shard never reads a clock, starts a goroutine, takes a lock, logs or does I/O. It
+// belongs to one goroutine; shards share only the Budgets and the key sets that span them. Package loop runs
+// one shard per event loop.
 //
-// The life of a key (§3, §4, §10). A key has an entry while a token holds it, and
-// after the end of the lease until the shard notices that end:
+// Citations such as §3.7 refer to docs/reference/protocol.md, and those such as E8 to
+// docs/reference/protocol-extensions.md.
+//
+// The life of a key (§3, §4, §10). A key has an entry from its grant until it is released, or the shard
+// notices that the lease has expired:
 //
 //	        ┌────────────────────── FREE ◀─────────────────────┐
 //	Acquire │                        ▲                         │ hold ends, and every
@@ -22,21 +23,17 @@
 //	        └────────────────────────────────────────────▶  ▲  ▲ ◀────┘
 //	          Acquire with wait ≥ 1: parked              └──┘ Acquire with wait ≥ 1: parked
 //
-// A hold ends by Release with its token, or by expiry: its lease's deadline is
-// reached. With a queue, and in a cluster, a heap notices the expiry (expiries.go).
-// Otherwise the next command on the key does, or the sweep.
+// A hold ends by Release with its token, or by expiry. With a queue, and in a cluster, a heap triggers the
+// expiry (expiries.go). Otherwise the next command on the key does, or the sweep.
 //
-// Timers may fire a tick late, so each command compares deadlines with its own
-// instant: a lease whose deadline is not after now has ended, and a waiter
-// whose deadline is not after now gets TimedOut, never the key. A waiter counts
-// against the limits of §7 until its outcome is out.
+// Timers may fire a tick late, so each command compares deadlines with its own instant: a lease whose deadline
+// is not after now has expired, and such a waiter gets TimedOut, never the key. A waiter counts against the
+// limits of §7 until its outcome is issued.
 //
-// In a cluster a shard keeps a journal of what it decides (journal.go), and a
-// lease starts when its grant is confirmed: until then nothing but a release
-// ends the hold.
+// In a cluster a shard keeps a journal of its decisions (journal.go), and a lease starts only when its grant
+// is committed.
 //
-// Where to read on: acquire.go and release.go are the two main commands, queue.go
-// parks, hands over and removes waiters, table.go finds entries by key, sweep.go does
-// the work of Advance. sharedholds.go adds several holders of one key, and set.go one
-// holder of several keys.
+// Reading order: acquire.go and release.go have the two main commands, entry.go the state of a key, queue.go
+// its waiters, table.go the hash table, and sweep.go the work of Advance. sharedholds.go adds several holders
+// of one key, set.go one holder of several keys, and pause.go the recovery after a crash.
 package shard

@@ -94,7 +94,7 @@ func TestEdges(t *testing.T) {
 	}
 }
 
-// round sets the scene, lets both things happen and looks how it ended.
+// round sets the scene, lets both things happen and checks how it ended.
 func (r *edgeRunner) round(e edge) {
 	r.trace, r.issued, r.winner = r.trace[:0], r.issued[:0], 0
 	r.answer = ""

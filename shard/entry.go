@@ -7,50 +7,52 @@ import (
 	"ticketing.example/lease"
 )
 
-// kind says what an entry stands for.
+// kind says what an entry stands for. The shard has one entry for each active key, and one more for each
+// holder of a semaphore or read lock.
 type kind uint8
 
 const (
-	// vacant: no holder. Outside a command, only the entries kept aside are vacant.
+	// vacant: no holder. Between commands, only the entries in entries.cached are vacant.
 	vacant kind = iota
-	// exclusive: one token holds the key, alone or as the first of a set.
+	// exclusive: one token holds the key, alone or as the first key of a set.
 	exclusive
-	// share: one holder of a shared key. It is found by key and token, and has no queue.
+	// sharedHold: one holder of a semaphore or read lock. It is found by key and token, and has no queue.
 	sharedHold
-	// shared: a key that shares hold. Left with the last of them.
+	// sharedKey: a key that has shared holds, until the last one is gone (sharedholds.go).
 	sharedKey
-	// reserved: a set has the key. Left when the shard of the set says so (set.go).
+	// reserved: a key set has the key, until the set's home shard drops the reservation (set.go).
 	reserved
-	// unknown: a client may hold the key from before a crash. Left when the pause is over,
-	// or when that client extends its lease (pause.go). An unclaimed one then waits for a place in its quota.
+	// unknownHolder: a client may still hold the key from before a crash. The state lasts until the pause is
+	// over or that client extends its lease (pause.go); longer if the key's quota is full.
 	unknownHolder
 )
 
-// flags describe the present hold of an entry.
+// flags describe the current hold of an entry.
 type flags uint8
 
 const (
-	scheduled      flags = 1 << iota // the heap of expiries has the deadline
-	extended                         // the deadline does not follow from leaseSeconds
-	kept                             // the holder has finished, and lets the lease run out
+	scheduled      flags = 1 << iota // the deadline is in the expiry heap
+	extended                         // the lease was extended, so leaseSeconds no longer gives the deadline
+	kept                             // the holder has finished its work, and lets the lease expire
 	stored                           // the state directory lists the hold (stored.go)
-	adoptionBarred                   // unknown: a hold has ended in this pause, so no old token gets the key back
-	cancellable                      // its client and the owner of its attempt are known (cancel.go)
-	restored                         // loaded and not extended since: in a pause, it may have had a successor
-	unclaimed                        // unknown: it has had no holder in this pause, so only its waiters need the entry, and it has no place in Holds of its quota
+	adoptionBarred                   // unknownHolder: no pre-crash token may take the key, as a hold has ended in this pause
+	cancellable                      // the hold's client and owner are known (cancel.go)
+	restored                         // loaded and not extended since; in a pause, the key may have an unknown later holder
+	unclaimed                        // unknownHolder: the key has only had waiters in this pause, and has no permit of its quota's Holds
 )
 
-// entry is a key and its hold. 64 bytes, one cache line.
+// entry is the state of a key, or of one shared hold. It has 64 bytes, one cache line, and no pointers:
+// entries live in a slab that the garbage collector skips, and are referred to by index.
 type entry struct {
-	token        uint64        // releases the hold; 0 if shared or reserved
+	token        uint64        // 0 for sharedKey and reserved
 	granted      lease.Instant // when the lease began; MAX_HOLD counts from it
-	deadline     lease.Instant // when time ends this state; Never while it does not, as before a grant is confirmed
-	fragment     uint32        // of the hash; finds the entry's slot in the table
-	extra        uint32        // 0 as long as the entry has needed none
+	deadline     lease.Instant // when this state expires; Never if it does not, as before a grant is committed
+	fragment     uint32        // 32 bits of the key's hash, which locate the entry's slot in the table
+	extra        uint32        // index in Shard.extras; 0 if the entry has needed none
 	kind         kind
 	flags        flags
 	keyLen       uint8 // 1..128
-	leaseSeconds uint8 // as granted
+	leaseSeconds uint8 // the lease of the grant, before any extension
 	key          [inlineKey]byte
 }
 
@@ -60,31 +62,31 @@ func (e *entry) isHold() bool { return e.kind == exclusive || e.kind == sharedHo
 // isUnclaimed reports whether only the waiters of a paused key need its entry.
 func (e *entry) isUnclaimed() bool { return e.kind == unknownHolder && e.flags&unclaimed != 0 }
 
-// lacksPermit reports whether only a full quota keeps such a key from its waiters.
+// lacksPermit reports whether the pause is over for the key, and only a full quota keeps it from its waiters.
 func (e *entry) lacksPermit() bool { return e.isUnclaimed() && e.deadline == lease.Never }
 
-// extra is what an uncontended exclusive lock does without.
+// extra has the fields of an entry that an uncontended exclusive lock does not need.
 type extra struct {
-	gaveUp     lease.Instant // when a client last gave up on this hold; 0: none has
-	waited     time.Duration // by the present holder
-	shortWaits time.Duration // summed, and not yet reported (notes.go)
+	gaveUp     lease.Instant // when a client last gave up waiting behind this hold; 0 if none has
+	waited     time.Duration // how long the current holder waited
+	shortWaits time.Duration // the sum of short waits that are not yet reported (notes.go)
 
-	head, tail   uint32 // of the queue; 0 if it is empty
-	part         uint32 // in Shard.parts, of the set that has the key; 0: none
-	group        uint32 // share: the entry of its key
-	next, prev   uint32 // share, shared: neighbours in the ring of a key and its shares
-	tallies      uint32 // shared: the first (mixing.go)
+	head, tail   uint32 // the queue, as indexes in Shard.waiters; 0 if it is empty
+	part         uint32 // index in Shard.parts, if a set has the key; else 0
+	group        uint32 // sharedHold: the index of its sharedKey entry
+	next, prev   uint32 // the ring that links a sharedKey and its holds
+	tallies      uint32 // sharedKey: the first tally (mixing.go)
 	waiters      uint16 // length of the queue
-	limit        uint16 // share: holders at most, as it asked; shared: the smallest of those
-	holders      uint16 // shared
-	extraPermits uint16 // places of Budgets.Keys that shares take beyond the key's own
-	inQuotaQueue bool   // listed in Shard.starved
+	limit        uint16 // sharedHold: the holder limit that it asked for; sharedKey: the smallest of those
+	holders      uint16 // sharedKey: the number of holds
+	extraPermits uint16 // sharedKey: permits of Budgets.Keys beyond the key's own
+	inQuotaQueue bool   // the key is in Shard.quotaQueues
 }
 
 // noExtra stands for the extra of an entry that has none. It is never written.
 var noExtra extra
 
-// readExtra returns the extra of an entry for reading.
+// readExtra returns the extra of an entry, which the caller must not modify.
 func (s *Shard) readExtra(e *entry) *extra {
 	if e.extra == 0 {
 		return &noExtra
@@ -92,7 +94,7 @@ func (s *Shard) readExtra(e *entry) *extra {
 	return s.extras.At(e.extra)
 }
 
-// ensureExtra returns the extra of an entry for writing.
+// ensureExtra returns the extra of an entry for writing, and allocates it if necessary.
 func (s *Shard) ensureExtra(e *entry) *extra {
 	if e.extra == 0 {
 		e.extra = s.extras.Alloc()
@@ -100,7 +102,7 @@ func (s *Shard) ensureExtra(e *entry) *extra {
 	return s.extras.At(e.extra)
 }
 
-// add makes a vacant entry; pos of t is the slot for it.
+// add creates a vacant entry in slot pos of t.
 func (s *Shard) add(now lease.Instant, t *table, pos, fragment uint32, key []byte) (uint32, *entry) {
 	if s.index.count == 0 {
 		s.sweepFrom, s.sweepAt = 0, now.Add(sweepInterval)
@@ -112,7 +114,7 @@ func (s *Shard) add(now lease.Instant, t *table, pos, fragment uint32, key []byt
 	return i, e
 }
 
-// remove forgets an entry without holder and waiters; pos of t is its slot.
+// remove deletes an entry that has no holder and no waiters; pos of t is its slot.
 func (s *Shard) remove(t *table, pos, i uint32, e *entry) {
 	if e.extra != 0 {
 		s.extras.Free(e.extra)
@@ -126,20 +128,20 @@ func (s *Shard) remove(t *table, pos, i uint32, e *entry) {
 	}
 }
 
-// entries is the slab of entries, but keeps the entries that were freed last aside
-// for the next keys: a lock taken and released costs the slab nothing.
+// entries is the slab of entries, with a cache of those freed last. So an acquire and its release usually do
+// not touch the slab's allocator.
 type entries struct {
 	slab.Slab[entry]
 	cached  []uint32
 	holders slab.Beside[holder]
 }
 
-// holder is who made an attempt. That of a hold stands beside the entry, because few
-// requests need it. 16 bytes.
+// holder identifies who made an attempt. A hold's holder is stored beside its entry, because few requests need
+// it. 16 bytes.
 type holder struct {
 	owner      uint64
-	connection uint32 // its number; 0: not known
-	client     uint32 // in Shard.clients
+	connection uint32 // the connection's number; 0 if unknown
+	client     uint32 // index in Shard.clients
 }
 
 // take returns a vacant entry without extra; its other fields are the caller's to set.
@@ -153,10 +155,10 @@ func (s *entries) take() (uint32, *entry) {
 	return i, s.At(i)
 }
 
-// maxCachedEntries is as many entries as a read can release, and few enough to pin little memory.
+// maxCachedEntries is as many entries as one socket read can release, and few enough to pin little memory.
 const maxCachedEntries = 256
 
-// put takes back an entry whose queue is empty.
+// put frees an entry whose queue is empty.
 func (s *entries) put(i uint32, e *entry) {
 	if len(s.cached) < maxCachedEntries {
 		s.cached = append(s.cached, i)
@@ -164,7 +166,7 @@ func (s *entries) put(i uint32, e *entry) {
 	} else {
 		s.free(i)
 	}
-	if s.Len() == len(s.cached) && s.Cap() > slab.ChunkItems { // back to the memory of the start
+	if s.Len() == len(s.cached) && s.Cap() > slab.ChunkItems { // only cached entries are left: let the slab shrink
 		for _, i := range s.cached {
 			s.free(i)
 		}

@@ -1,39 +1,36 @@
 package shard
 
-// Event is the outcome of a request that was Parked or Pending. That of a pending
-// acquire may be Parked; then another event follows.
+// Event is the delayed outcome of a request for which the shard returned Parked (queued) or Pending (other
+// shards are involved). A pending acquire may get the event Parked first, and its final outcome later.
 type Event struct {
 	Owner        uint64
-	Token        uint64 // of a grant or an extension; else 0
+	Token        uint64 // set for a grant or an extension
 	Session      Session
-	keyAt        uint32 // where the key or the key set starts in the shard's arena
+	keyAt        uint32 // offset of the key or key set in Shard.arena
 	keyLen       uint16
 	Kind         Outcome
 	Answers      Answers
 	Tag          uint8
-	LeaseSeconds uint8 // that the attempt asked for
+	LeaseSeconds uint8 // the lease that the attempt asked for
 }
 
-// Answers says what an Event answers.
+// Answers says which kind of request an Event answers.
 type Answers uint8
 
 const (
-	AWait       Answers = iota // that was Parked
-	AnAcquire                  // that was Pending
-	AnExtension                // that was Pending
+	AWait       Answers = iota // an attempt that was Parked
+	AnAcquire                  // an acquire that was Pending
+	AnExtension                // an extension that was Pending
 )
 
-// A burst of more events than this gives their memory back when they are
-// cleared.
+// maxRetainedEvents is the largest burst of events whose memory ClearEvents keeps for reuse.
 const maxRetainedEvents = 4096
 
-// Events returns what happened to parked attempts since ClearEvents, in order;
-// tokens rise along it. The slice is the shard's and stays as it is until
-// ClearEvents. Events of later commands are in the next slice.
+// Events returns the events since ClearEvents, in order; the tokens of grants ascend. The slice is valid until
+// ClearEvents, and does not show the events of later commands.
 func (s *Shard) Events() []Event { return s.events }
 
-// EventKey returns the key of an event of Events. The bytes are the shard's and
-// stay as they are until ClearEvents.
+// EventKey returns the key or key set of an event. The bytes are valid until ClearEvents.
 func (s *Shard) EventKey(e *Event) []byte {
 	return s.arena[e.keyAt : e.keyAt+uint32(e.keyLen)]
 }

@@ -2,15 +2,15 @@ package shard
 
 import "ticketing.example/lease"
 
-// expiries is a min-heap of the leases that must expire on time: in a cluster all, on a single
-// node those with waiters, shares, sets and stored holds. The others are left to the next
-// command on their key and to the sweep.
+// expiries is a min-heap of the leases that must expire on time. In a cluster that is every lease; on a single
+// node, only leases with waiters, shared holds, key sets and stored holds. The others expire lazily, at the
+// next command on their key or in the sweep.
 //
-// A release or an extension leaves its item behind. An item counts only while its entry has
-// the same token and deadline, so it never expires a later hold.
+// A release or an extension leaves a stale item in the heap. An item is valid only while its entry has the
+// same token and deadline, so it never expires a later hold.
 type expiries struct {
 	heap []expiry
-	next lease.Instant // of the first item; Never if there is none
+	next lease.Instant // the earliest deadline; Never if the heap is empty
 	live int           // items that the last compaction left
 }
 
@@ -21,8 +21,8 @@ type expiry struct {
 }
 
 const (
-	compactionSlack = 1024    // items beyond twice the live ones that start a compaction
-	expiryBatch     = 512     // items handled in one command: some 100 µs
+	compactionSlack = 1024    // the heap is compacted at twice the live items plus this many
+	expiryBatch     = 512     // items handled in one command: about 100 µs
 	expiryTick      = 1 << 18 // ns; leases that expire within one tick wake the loop once
 )
 
@@ -71,7 +71,7 @@ func (s *Shard) entryOf(item expiry) *entry {
 	return nil
 }
 
-// setDeadline changes the deadline of an entry, and watches it if it must be met on time.
+// setDeadline changes the deadline of an entry, and schedules the expiry if it must happen on time.
 func (s *Shard) setDeadline(i uint32, e *entry, at lease.Instant) {
 	e.deadline = at
 	e.flags &^= scheduled
@@ -84,6 +84,7 @@ func (s *Shard) setDeadline(i uint32, e *entry, at lease.Instant) {
 	}
 }
 
+// scheduleExpiry adds an entry's deadline to the heap, unless it is there already.
 func (s *Shard) scheduleExpiry(i uint32, e *entry) {
 	if e.flags&scheduled != 0 || e.deadline == lease.Never {
 		return
@@ -102,7 +103,7 @@ func (s *Shard) scheduleExpiry(i uint32, e *entry) {
 	x.push(expiry{e.deadline, e.token, i})
 }
 
-// expireDue expires a piece of the leases that are due, and drops stale items up to the next live one.
+// expireDue expires one batch of the leases that are due, and drops stale items up to the next live one.
 func (s *Shard) expireDue(now lease.Instant) {
 	for n := 0; n < expiryBatch && len(s.expiries.heap) > 0; n++ {
 		item := s.expiries.heap[0]

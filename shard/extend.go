@@ -7,32 +7,32 @@ import (
 	"ticketing.example/lease"
 )
 
-// Extension asks for a new end of a lease (§4.6). Its Attempt describes the hold: Key, Hash
-// and Set find it, and the rest matters only after a crash, where a Limit of 0 adopts nothing.
+// Extension is a request to set a new expiry for a lease (§4.6). Key, Hash and Set of the Attempt identify the
+// hold. Its other fields describe the hold in case the shard must adopt it after a crash (pause.go).
 type Extension struct {
 	Attempt
 	Token   uint64
-	Seconds uint32 // the lease expires so much later than now
-	Keep    bool   // show the key as kept
-	Store   bool   // the pause after a crash would not cover this lease (stored.go)
+	Seconds uint32 // the new expiry, relative to now
+	Keep    bool   // the work is done: show the key as kept to operators
+	Store   bool   // write the hold to disk, as the pause after a crash would not cover this lease (stored.go)
 
 	Renew bool // never shorten the lease
-	// Level2: a refusal has its reason, a Limit of 0 comes back after a crash as exclusive, and the
-	// holder can shorten its own kept hold.
+	// Level2 is set for clients at level 2 of the protocol extensions (E9). They are told the reason for a
+	// refusal, and can shorten their own kept hold. After a crash, their hold with Limit 0 (not stated) is
+	// adopted as exclusive; that of other clients is not adopted.
 	Level2     bool
-	Unstorable bool // Store is needed, but the disk fails: refuse
+	Unstorable bool // Store is set but the disk is failing, so the extension is refused
 }
 
-// Extend makes the lease of a token end so many seconds from now, whether that is later
-// or earlier than before. It is false for 0 seconds, if the token does not hold the key,
-// and if the key would be held for longer than Config.MaxHold in all. Then only the events
-// that were due by time have happened.
+// Extend sets a token's lease to expire in the given seconds, which may be earlier than before. It returns
+// false, and leaves the lease unchanged, for 0 seconds, if the token does not hold the key, or if the total
+// hold time would exceed Config.MaxHold.
 func (s *Shard) Extend(now lease.Instant, key []byte, hash, token uint64, seconds uint32) bool {
 	return s.ExtendWith(now, &Extension{Attempt: Attempt{Key: key, Hash: hash, Limit: 1}, Token: token, Seconds: seconds}) == Extended
 }
 
-// ExtendWith is Extend for any kind of hold. It returns Extended or a refusal, which is NotHeld
-// below level 2, or Pending for a key set that comes back after a crash.
+// ExtendWith is Extend for any kind of hold. It returns Extended, a refusal (always NotHeld below level 2), or
+// Pending for a key set that is being adopted after a crash.
 func (s *Shard) ExtendWith(now lease.Instant, x *Extension) Outcome {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, x.Key, x.Hash, x.Set, x.Token)
@@ -70,19 +70,20 @@ func (s *Shard) refuseExtension(x *Extension, why Outcome) Outcome {
 	return NotHeld
 }
 
-// renews reports whether an extension must not shorten a lease. Below level 2, a client cannot
-// say so, and a late copy of its renewal can follow its keep (E5.4).
+// renews reports whether an extension must not shorten the lease. Below level 2 a client cannot set Renew, and
+// a delayed renewal can arrive after its request to keep the key; it must not undo that request (E5.4).
 func (s *Shard) renews(i uint32, e *entry, x *Extension) bool {
 	return x.Renew || !x.Level2 && !x.Keep && e.flags&kept != 0 && x.Client.Is(s.clients.get(s.entries.holders.At(i).client))
 }
 
+// extend applies an accepted extension, and records it for the disk or the replicated log.
 func (s *Shard) extend(now lease.Instant, i uint32, e *entry, x *Extension) {
 	s.counters.Extended++
 	former, deadline, keep, store := e.deadline, now.Add(lease.Seconds(x.Seconds)), x.Keep, x.Store
 	wasKept := e.flags&kept != 0
 	if s.renews(i, e, x) {
-		// A renewal that changes nothing is stored and recorded all the same, so that its answer
-		// waits for the longer extension that it relies on.
+		// A renewal that changes nothing is still stored and recorded, so that its answer waits until the
+		// longer extension that it relies on is durable.
 		store = store || former > deadline && e.flags&stored != 0
 		deadline, keep = max(deadline, former), wasKept
 	}

@@ -6,7 +6,8 @@ import (
 	"ticketing.example/lease"
 )
 
-// Inspection is the state of a key, with the fields of the reply (E11).
+// Inspection is the state of a key as a client's inspect request sees it. Names, LeftMillis, Kept and Own
+// describe the oldest holders, up to maxInspected. E11 defines the fields.
 type Inspection struct {
 	Names                                 []string
 	LeftMillis                            uint64
@@ -17,8 +18,8 @@ type Inspection struct {
 // maxInspected is how many holders an Inspection describes, so that it fits a frame.
 const maxInspected = 16
 
-// Inspect describes the key of a to its client (E11). A grant that is not committed yet counts,
-// because the answer waits behind it. It allocates the list of names.
+// Inspect describes a's key to a's client. It includes uncommitted grants, because the answer is sent only
+// after they commit. It allocates the list of names.
 func (s *Shard) Inspect(now lease.Instant, a *Attempt) Inspection {
 	s.catchUp(now)
 	s.lookup(now, fragmentOf(a.Hash), a.Key)

@@ -8,30 +8,30 @@ import (
 	"ticketing.example/lease"
 )
 
-// journal has the records of a shard's decisions for the replicated log, and the grants
-// that are not known to be committed. On a single node a shard has none.
+// journal collects a shard's decisions as records for the replicated log. It is nil on a single node.
 //
-// The lease of a grant starts when the grant commits. Until then the entry has
-// no deadline, so that time does not end a hold which no other node knows of.
+// A lease starts when its grant commits. Until then the entry has no deadline, so that a hold cannot expire
+// before other nodes know of it.
 type journal struct {
-	records []byte              // since TakeRecords
-	grants  uint64              // recorded in all; a grant's number is this when it was recorded
-	started uint64              // grants numbered up to this are confirmed or abandoned
-	pending queue.Queue[expiry] // the others, in order; stale where the hold has ended
+	records []byte              // encoded records since the last TakeRecords
+	grants  uint64              // grants recorded so far; they are numbered from 1
+	started uint64              // grants up to this number are committed or abandoned
+	pending queue.Queue[expiry] // the later grants, in order; an item is stale if its hold has ended
 	gate    replica.Gate
 }
 
 func (j *journal) isExtended() bool { return j.gate != nil && j.gate.ExtendedRecords() }
 
-// A gate can close while an attempt waits, because a member is downgraded. So it is asked before
-// each grant is decided. What is decided is recorded, whatever the gate says by then.
+// The gate says whether every cluster member can apply the newer kinds of record. It can close while an
+// attempt waits, if a member is downgraded, so it is checked before each grant. A grant that has been decided
+// is recorded whatever the gate says by then.
 
-// forbidsExtended reports whether the gate forbids the grant of a key set or a share now.
+// forbidsExtended reports whether the gate forbids granting a key set or a shared hold now.
 func (j *journal) forbidsExtended() bool {
 	return j != nil && j.gate != nil && !j.gate.ExtendedRecords()
 }
 
-// forbidsMixing reports whether the gate forbids a grant beside another limit now.
+// forbidsMixing reports whether the gate forbids semaphore holders with different limits now.
 func (j *journal) forbidsMixing() bool {
 	if j == nil {
 		return false
@@ -40,14 +40,13 @@ func (j *journal) forbidsMixing() bool {
 	return ok && !gate.MixedLimits()
 }
 
-// maxRetainedRecordBytes is how many bytes of records a burst may leave memory for.
+// maxRetainedRecordBytes is the largest record buffer that is reused.
 const maxRetainedRecordBytes = 1 << 20
 
-// Records returns the records of what was decided since the last
-// TakeRecords, in order. They stay as they are until the next command.
+// Records returns the records since the last TakeRecords, in order. They are valid until the next command.
 func (s *Shard) Records() []byte { return s.journal.records }
 
-// TakeRecords hands the records over. The next ones are written to the memory of next.
+// TakeRecords returns the records and passes their buffer to the caller. Later records go into next.
 func (s *Shard) TakeRecords(next []byte) []byte {
 	records := s.journal.records
 	if cap(next) > maxRetainedRecordBytes {
@@ -57,13 +56,11 @@ func (s *Shard) TakeRecords(next []byte) []byte {
 	return records
 }
 
-// Grants returns how many grants were recorded in all. Their numbers are 1 to
-// this, in order.
+// Grants returns the number of grants recorded so far, which is also the number of the last one.
 func (s *Shard) Grants() uint64 { return s.journal.grants }
 
-// Confirm says at now that the grants numbered up to upTo are committed: the
-// leases of those that still hold start now. What is confirmed stays confirmed;
-// to confirm what was not granted yet is a defect of the caller and panics.
+// Confirm tells the shard that the grants numbered up to upTo are committed, and starts the leases of those
+// still held. It panics if upTo exceeds Grants.
 func (s *Shard) Confirm(now lease.Instant, upTo uint64) {
 	s.catchUp(now)
 	for j := s.journal; j.started < upTo; j.started++ {
@@ -75,9 +72,8 @@ func (s *Shard) Confirm(now lease.Instant, upTo uint64) {
 	}
 }
 
-// Abandon forgets every key, waiter, event and record, because they are another
-// node's to decide now, and gives the budgets back what the shard had taken. The
-// counters and the numbers of grants go on.
+// Abandon drops every key, waiter, event and record when the node loses leadership, and releases the shard's
+// permits. The counters and the numbering of grants continue.
 func (s *Shard) Abandon(now lease.Instant) {
 	keys, waiters := s.Keys(), s.Waiters()
 	extraPermits := 0
@@ -88,7 +84,7 @@ func (s *Shard) Abandon(now lease.Instant) {
 		MaxWaiters: int(s.maxWaiters), Budgets: s.budgets, Loops: len(s.sessions), MaxHold: s.maxHold,
 		Journal: true, Gate: j.gate, Index: s.self, Locator: s.locator, Observer: s.observer,
 	}, now)
-	s.sweepOne = s.sweepEntry // New has bound it to the shard that was copied from
+	s.sweepOne = s.sweepEntry // New has bound it to the temporary shard
 	s.counters, s.quotas = c, quotas
 	s.counters.Abandoned = c.Granted + c.Loaded - c.Released - c.Expiries - c.Unknown
 	s.counters.Left += uint64(waiters)
@@ -97,14 +93,14 @@ func (s *Shard) Abandon(now lease.Instant) {
 	s.budgets.Waiters.Give(waiters)
 }
 
-// recordGrant records that an entry has a new holder, whose lease is not to
-// start before Confirm.
+// recordGrant records that an entry has a new holder. The lease starts in Confirm.
 func (s *Shard) recordGrant(i uint32, e *entry) {
 	j := s.journal
 	j.grants++
 	j.pending.Push(expiry{lease.Never, e.token, i})
 	r := replica.Record{Kind: replica.RecordGrant, Token: e.token, Lease: uint32(e.leaseSeconds), Key: s.keysOf(e), Terms: s.termsOf(i, e)}
-	// For a set or a share, the gate was asked before the decision. A name is just left out.
+	// For a set or a shared hold, the gate was checked before the grant. A client's name is omitted if the
+	// gate is closed.
 	if r.Limit != 0 || len(r.Key) > int(e.keyLen) || r.Client != "" && j.isExtended() {
 		r.Kind = replica.RecordGrantWith
 	}

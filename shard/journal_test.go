@@ -64,7 +64,7 @@ func newLog(counter uint64) *log {
 	return &log{decided: replay{counter, map[string]replica.Held{}}, committed: replay{counter, map[string]replica.Held{}}}
 }
 
-// replayRecords takes the records of a command away from the shard, and looks
+// replayRecords takes the records of a command away from the shard, and checks
 // whether they say exactly which keys have an entry now.
 func (r *runner) replayRecords() {
 	r.Helper()

@@ -6,12 +6,11 @@ import (
 	"ticketing.example/internal/slab"
 )
 
-// inlineKey is how long a key may be to live in its entry. Longer ones live in
-// a block of 64 or 128 bytes.
+// inlineKey is the longest key that is stored in its entry.
 const inlineKey = 28
 
-// keyStore keeps the keys that are too long for their entry. Such an entry has
-// its block's index in the first 4 bytes of its key field.
+// keyStore stores longer keys in blocks of 64 or 128 bytes. The entry then has the block's index in the first
+// 4 bytes of its key field.
 type keyStore struct {
 	middle slab.Slab[[64]byte]
 	long   slab.Slab[[128]byte]
@@ -50,7 +49,7 @@ func (b *keyStore) setKey(e *entry, key []byte) {
 	copy(b.blockOf(e), key)
 }
 
-// dropKey gives back what setKey took.
+// dropKey frees the key's block, if it has one.
 func (b *keyStore) dropKey(e *entry) {
 	if e.keyLen > inlineKey {
 		b.dropBlock(e)

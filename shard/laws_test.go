@@ -105,7 +105,7 @@ func (m *model) queues(s *Shard) {
 	}
 }
 
-// finish looks at the sums that are exact only when every end is noticed.
+// finish checks the sums that are exact only when every end is noticed.
 func (m *model) finish(s *Shard) {
 	m.Helper()
 	for _, k := range m.keys {
@@ -121,7 +121,7 @@ func (m *model) same(what string, got, want uint64) {
 	}
 }
 
-// checkState looks whether everything in a shard is reachable from both sides
+// checkState checks whether everything in a shard is reachable from both sides
 // and nothing else is there, and whether each hold that began has ended or lasts.
 func checkState(f failer, s *Shard) {
 	f.Helper()
@@ -202,7 +202,7 @@ func checkState(f failer, s *Shard) {
 	}
 }
 
-// checkEmpty looks whether an emptied shard is back at its starting memory.
+// checkEmpty checks whether an emptied shard is back at its starting memory.
 func checkEmpty(f failer, s *Shard) {
 	f.Helper()
 	fresh := New(Config{MaxWaiters: 1, Budgets: s.budgets, Loops: 1}, start)

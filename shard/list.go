@@ -10,28 +10,31 @@ import (
 	"ticketing.example/lease"
 )
 
-// ListPiece is how many steps of List take a loop some 100 µs.
+// This file has the read-only queries behind the admin API. A hold is a granted lock; a key has several if it
+// is a semaphore or a read lock.
+
+// ListPiece is a batch size for List and ListWaiters that takes about 100 µs.
 const ListPiece = 2048
 
 // Hold is a key and one of its holders, as operators see them.
 type Hold struct {
-	Key          []byte // the shard's, valid during the call
+	Key          []byte // valid only during the callback
 	Token        uint64
-	Owner        uint64        // 0: not known
-	OwnerLost    bool          // the hold came back after a crash, without its owner
-	Connection   uint32        // the number of the holder's; 0: not known, because the hold is older than the server's life or lead
-	Granted      lease.Instant // for a hold of an unknown client (Pause): 0
+	Owner        uint64        // 0 if unknown
+	OwnerLost    bool          // the hold was adopted after a crash, which lost its owner
+	Connection   uint32        // the number of the holder's connection; 0 if the hold predates a restart or failover
+	Granted      lease.Instant // 0 for an unknown holder (Pause)
 	Deadline     lease.Instant
 	Waiters      int
-	WaitingSince lease.Instant // the first of the queue; 0 if there is none
-	GaveUp       lease.Instant // without a queue: when a client last gave up; 0: none has
+	WaitingSince lease.Instant // when the first waiter arrived; 0 without waiters
+	GaveUp       lease.Instant // without waiters: when a client last gave up waiting; 0 if none has
 
 	Client   replica.Client
 	Set      []byte // all keys, if the key belongs to a set; valid as Key is
-	Limit    int    // of a shared hold; else 0
-	Holders  int    // of a shared key; else 0
+	Limit    int    // the holder limit of a shared hold; else 0
+	Holders  int    // the number of holders of a shared key; else 0
 	Kept     bool
-	Reserved bool // by a set that waits for another key: there is no token, and the times are those of its wait
+	Reserved bool // a set has reserved the key and waits for another; Token is 0, and the times describe that wait
 }
 
 // Waiting is an attempt in a queue as operators see it.
@@ -44,10 +47,9 @@ type Waiting struct {
 	Limit      int // above 1 for a shared hold
 }
 
-// List calls f for the held keys among the next entries, up to steps of them, and returns
-// where to go on: 0 when the end is reached. So a shard of a million keys is read in pieces,
-// with other work between them. A key that is released and taken again meanwhile may come
-// twice, or not at all. A grant that is not committed is left out. A shared key comes once for each holder.
+// List scans up to steps entries, starting at from, and calls f for each hold. It returns the next cursor, or
+// 0 at the end. So a shard with a million keys is read in batches, with other work between them; a key that is
+// released and granted again meanwhile may be reported twice or not at all. Uncommitted grants are omitted.
 func (s *Shard) List(now lease.Instant, from uint32, steps int, f func(*Hold)) (next uint32) {
 	var h Hold
 	return s.entries.Live(from, steps, func(i uint32) {
@@ -58,8 +60,8 @@ func (s *Shard) List(now lease.Instant, from uint32, steps int, f func(*Hold)) (
 	})
 }
 
-// Look returns the oldest hold of a key, if it is held, and calls f for the first of its waiters,
-// up to a number of them.
+// Look returns the oldest hold of a key, if it is held, and calls f for at most the given number of its
+// waiters, in queue order.
 func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f func(*Waiting)) (h Hold, held bool) {
 	if s.Holders(now, key, hash, 1, func(first *Hold) { h, held = *first, true }); !held {
 		return Hold{}, false
@@ -73,7 +75,7 @@ func (s *Shard) Look(now lease.Instant, key []byte, hash uint64, waiters int, f 
 	return h, true
 }
 
-// Holders calls f for the oldest holds of a key, up to a number of them.
+// Holders calls f for the holds of a key, oldest first, and stops after most of them.
 func (s *Shard) Holders(now lease.Instant, key []byte, hash uint64, most int, f func(*Hold)) {
 	_, _, g, group := s.find(fragmentOf(hash), key)
 	if g == 0 {
@@ -90,7 +92,7 @@ func (s *Shard) Holders(now lease.Instant, key []byte, hash uint64, most int, f 
 	}
 }
 
-// holdOf describes an entry, if it is one that operators see.
+// holdOf describes an entry. ok is false unless operators should see it as a running hold.
 func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) {
 	if e.kind == vacant || e.kind == sharedKey {
 		return Hold{}, false
@@ -121,13 +123,12 @@ func (s *Shard) holdOf(now lease.Instant, i uint32, e *entry) (h Hold, ok bool) 
 	return h, now < h.Deadline && h.Deadline != lease.Never
 }
 
-// Awaited calls f for the next waiters, with the number of their connection and their key, as
-// List does for held keys.
+// Awaited scans the waiters as List scans the holds, and calls f with each one's connection number and key.
 func (s *Shard) Awaited(from uint32, steps int, f func(connection uint32, key []byte)) (next uint32) {
 	return s.ListWaiters(from, steps, func(key []byte, w Waiting) { f(w.Connection, key) })
 }
 
-// ListWaiters is Awaited with all that is known of each waiter.
+// ListWaiters is like Awaited, but reports all details of each waiter.
 func (s *Shard) ListWaiters(from uint32, steps int, f func(key []byte, w Waiting)) (next uint32) {
 	return s.waiters.Live(from, steps, func(j uint32) {
 		w := s.waiters.At(j)
@@ -145,8 +146,8 @@ type Queue struct {
 	Waiters int    `json:"waiters"`
 }
 
-// Longest returns up to n of the longest queues, the longest first. It looks at
-// every waiter and allocates: it is for people, not for the hot path.
+// Longest returns the n longest queues, longest first. It scans all waiters and allocates, so it is not for
+// the request path.
 func (s *Shard) Longest(n int) []Queue {
 	var queues []Queue
 	s.waiters.Live(0, math.MaxInt, func(j uint32) {

@@ -129,7 +129,7 @@ func TestGaveUp(t *testing.T) {
 	see("another hold", 0)
 }
 
-// BenchmarkList reads a piece of the list of a million held keys. It must not hold a loop up.
+// BenchmarkList reads a batch of the list of a million held keys. It must not hold a loop up.
 func BenchmarkList(b *testing.B) {
 	s := newBench()
 	s.hold(1_000_000)

@@ -2,35 +2,36 @@ package shard
 
 import "ticketing.example/lease"
 
-// Locator says where keys live. Every shard calls it on its own goroutine.
+// Locator maps keys to shards. Every shard calls it on its own goroutine.
 type Locator interface {
 	// Locate returns the Config.Index of a key's shard, and the key's hash there.
 	Locate(key []byte) (shard int, hash uint64)
 }
 
-// Mail is a message between shards about a key set. The caller carries it, by three rules:
+// Mail is a message between shards about one key of a key set; set.go explains the exchange. Shards do no I/O,
+// so the caller transports mail, and must follow three rules:
 //
 //   - Mail from one shard to another keeps its order.
-//   - It leaves after the records and changes that the sender made before it. Otherwise
-//     the log could grant a key ahead of its release.
-//   - It leaves before the sender's answers, and is received before later requests.
-//     So a client never finds a key reserved by a set whose end it has seen.
+//   - Mail is sent after the records and changes that the sender made before it. Otherwise the log could
+//     grant a key ahead of its release.
+//   - Mail is sent before the sender's answers, and is received before later requests. So a client that has
+//     seen a set released or refused never finds a key still reserved by it.
 type Mail struct {
 	To      int // the Config.Index of the receiver
 	part    *part
 	op      mailOp
-	outcome Outcome // mailOutcome: Granted means reserved
+	outcome Outcome // for mailOutcome; Granted means reserved
 }
 
 type mailOp uint8
 
 const (
-	// From the home of a set to the shard of a key.
-	mailReserve mailOp = iota
-	mailAdopt          // reserve a key that only the pause locks
-	mailLoad           // reserve a key of a restored hold; not answered
-	mailDrop
-	// Back.
+	// From the set's home shard to the shard of a key.
+	mailReserve mailOp = iota // reserve the key, or queue for it
+	mailAdopt                 // reserve a key that only the pause after a crash locks
+	mailLoad                  // reserve a key of a restored hold; not answered
+	mailDrop                  // remove the reservation or the waiter
+	// Replies to the home shard.
 	mailOutcome
 	mailDropped
 )
@@ -69,13 +70,14 @@ func (s *Shard) send(m Mail) {
 	}
 }
 
+// report sends the outcome of a reservation to the set's home shard.
 func (s *Shard) report(p *part, o Outcome) {
 	s.send(Mail{To: p.set.parts[0].shard, part: p, op: mailOutcome, outcome: o})
 }
 
 func (s *Shard) handle(now lease.Instant, m Mail) {
 	p, st := m.part, m.part.set
-	if m.op < mailDrop {
+	if m.op < mailDrop { // the first mail about this part
 		p.ref = s.parts.add(p)
 	}
 	switch m.op {
@@ -83,7 +85,7 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 		a := st.Attempt
 		a.Key, a.Hash, a.Wait = p.key, p.hash, st.Wait-now.Sub(st.since)
 		if st.Wait == 0 {
-			a.Wait = 0 // even if the clock of this shard's turn is behind the home's
+			a.Wait = 0 // even if this shard's now is earlier than the home shard's
 		}
 		if a.Waited > 0 {
 			a.Waited += now.Sub(st.since)
@@ -110,13 +112,14 @@ func (s *Shard) handle(now lease.Instant, m Mail) {
 	}
 }
 
-// reserve gives a vacant key to a part.
+// reserve assigns a vacant key to the part with index ref.
 func (s *Shard) reserve(ref, i uint32, e *entry) {
 	e.kind, e.token, e.flags, e.deadline = reserved, 0, 0, lease.Never
 	s.ensureExtra(e).part = ref
 	(*s.parts.at(ref)).entry = i
 }
 
+// dropPart removes a part's waiter or reservation, and offers the key to the next waiter.
 func (s *Shard) dropPart(now lease.Instant, p *part) {
 	switch {
 	case p.waiter != 0:
@@ -126,7 +129,7 @@ func (s *Shard) dropPart(now lease.Instant, p *part) {
 		s.promote(now, i, s.entries.At(i))
 	case p.entry != 0:
 		e := s.entries.At(p.entry)
-		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the set was refused
+		if s.vacate(now, p.entry, e); now < s.pausedUntil && p.set.adoption != nil && p.set.granted.Load() == 0 { // the adoption was refused
 			if s.quotas != nil {
 				s.releaseQuotaHolds(e, 1)
 			}

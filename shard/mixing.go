@@ -2,14 +2,18 @@ package shard
 
 import "math"
 
-// tally counts the holders of a shared key that have one limit. The tallies of a key are a list
-// by rising limit. There are several only while callers mix limits (E10.5).
+// tally counts the holders of a shared key that asked for the same holder limit. A key's tallies form a linked
+// list in ascending order of limit.
+//
+// Normally a key has one tally, because callers with different limits exclude each other. A semaphore's caller
+// may opt in to mixing limits; it is then admitted while there are fewer holders than the smallest limit, its
+// own included (E10.5).
 type tally struct {
 	next           uint32
 	limit, holders uint16
 }
 
-// isSemaphore is false for an exclusive lock, and for readers, which have the greatest limit.
+// isSemaphore is false for an exclusive lock (limit 0 or 1) and for a read lock (the maximum limit).
 func isSemaphore(limit uint16) bool { return 1 < limit && limit < math.MaxUint16 }
 
 // isBelowLimit reports whether the known holders of a key leave room for one with that limit.
@@ -21,7 +25,7 @@ func (s *Shard) isBelowLimit(e *entry, limit uint16, mix bool) bool {
 	return s.otherLimit(x, limit) == 0 || mix && isSemaphore(limit) && isSemaphore(x.limit)
 }
 
-// otherLimit returns the smallest limit among the holders of a shared key that is not this one, or 0.
+// otherLimit returns the smallest of the holders' limits that differs from limit, or 0.
 func (s *Shard) otherLimit(x *extra, limit uint16) uint16 {
 	for n := x.tallies; n != 0; n = s.tallies.At(n).next {
 		if other := s.tallies.At(n).limit; other != limit {
@@ -31,8 +35,8 @@ func (s *Shard) otherLimit(x *extra, limit uint16) uint16 {
 	return 0
 }
 
-// BlockingLimit returns the limit of semaphore holders that keep an attempt on a semaphore out
-// because it has another one, or 0.
+// BlockingLimit returns the holders' limit if an attempt on a semaphore is blocked because its own limit
+// differs, and otherwise 0.
 func (s *Shard) BlockingLimit(a *Attempt) uint16 {
 	if !isSemaphore(a.Limit) || a.MixLimits {
 		return 0
@@ -43,7 +47,7 @@ func (s *Shard) BlockingLimit(a *Attempt) uint16 {
 	return 0
 }
 
-// tallyLink returns the link to the tally of a limit, or to where it belongs.
+// tallyLink returns the list link that points to the tally of limit, or where that tally would be inserted.
 func (s *Shard) tallyLink(x *extra, limit uint16) *uint32 {
 	link := &x.tallies
 	for *link != 0 && s.tallies.At(*link).limit < limit {

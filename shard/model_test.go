@@ -129,7 +129,7 @@ func (m *model) acquire(now lease.Instant, a *Attempt, got Outcome, token uint64
 		m.timedOut++
 	default:
 		m.busy[got]++
-		if got == BusyTokens { // a key was taken and given back
+		if got == BusyTokens { // a key permit was taken and released
 			m.keysGate.taken(now, m.keysUsed+1, m.maxKeys)
 			m.keysGate.given(m.keysUsed, m.maxKeys)
 		}
@@ -234,7 +234,7 @@ func (m *model) advance(now lease.Instant, events []modelEvent, keys int) {
 	m.giveKeys(m.keysUsed - keys)
 }
 
-// time judges the events of a command and looks whether one is missing. touched
+// time judges the events of a command and checks whether one is missing. touched
 // is the key the command is about: it is dealt with to the nanosecond.
 func (m *model) time(now lease.Instant, events []modelEvent, touched string) {
 	m.Helper()

@@ -9,25 +9,25 @@ import (
 // Ending says how a hold or a wait ended.
 type Ending uint8
 
-// The first four end holds.
+// The first four values apply to holds.
 const (
 	ByRelease Ending = iota
 	ByExpiry
 	ByOperator
-	ByCancel  // by its client, or because the grant never reached it
-	ByTimeout // of a wait
-	// ShortWaits is no single ending: the note sums waits for a key that were each too short for one.
+	ByCancel  // cancelled by the client, or the grant never reached it
+	ByTimeout // a wait timed out
+	// ShortWaits marks a note that sums up a key's waits that were each shorter than notableDuration.
 	ShortWaits
 )
 
-// notableDuration is how long a wait or a hold must last to get a Note however it ends.
+// notableDuration is how long a hold, or the wait for it, must last to get a Note after a normal release.
 const notableDuration = time.Second
 
-// Note describes a hold or a wait that an operator may ask about later. It has no token.
+// Note describes a finished hold or wait for the history that operators can query. It omits the token.
 type Note struct {
 	Keys       []byte // a key or a key set; valid during the call
-	Name       string // of the client; empty if it gave none
-	Connection uint32 // 0: not known
+	Name       string // the client's name; may be empty
+	Connection uint32 // 0 if unknown
 	At         lease.Instant
 	Waited     time.Duration
 	Held       time.Duration // until At
@@ -36,7 +36,7 @@ type Note struct {
 	Ending     Ending
 }
 
-// Observer takes notes on the shard's goroutine. It must not block or call the shard.
+// Observer receives notes on the shard's goroutine. It must not block or call the shard.
 type Observer interface{ Observe(Note) }
 
 func (s *Shard) noteHold(at lease.Instant, i uint32, e *entry, how Ending) {
@@ -59,7 +59,7 @@ func (s *Shard) noteTimeout(w *waiter, e *entry) {
 	}
 }
 
-// noteWait makes a key show whose many waits are all short.
+// noteWait sums up short waits, so that a contended key shows in the history even if no single wait is long.
 func (s *Shard) noteWait(now lease.Instant, e *entry, waited time.Duration) {
 	if s.observer == nil || waited >= notableDuration {
 		return

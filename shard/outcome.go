@@ -7,68 +7,67 @@ import (
 	"ticketing.example/lease"
 )
 
-// Session names a client's connection: a dense slot on its home loop, and a
-// generation that tells the slot's successive users apart. A shard only
-// compares it and uses loop and slot to find the session's waiters.
+// Session identifies a client's connection: the event loop that serves it, a slot in that loop's table, and a
+// generation that distinguishes successive users of the slot.
 type Session struct {
 	Slot uint32
 	Loop uint16 // below Config.Loops
 	Gen  uint16
 }
 
-// Attempt is one acquire (§3). The shard keeps nothing of it but copies.
+// Attempt is one acquire request (§3). The shard does not retain its byte slices.
 type Attempt struct {
 	Key          []byte // 1..128 bytes (§2), checked by the caller
-	Hash         uint64 // of Key; the same function for every command
-	Owner        uint64 // opaque, comes back with the outcome
+	Hash         uint64 // hash of Key; every command must use the same function
+	Owner        uint64 // the client's id for this attempt, returned with the outcome
 	Session      Session
-	Connection   uint32 // the number of its connection, for operators
-	WaitSeconds  uint8  // 0: at once or not at all
+	Connection   uint32 // the connection's number, for operators
+	WaitSeconds  uint8  // if this and Wait are 0, the attempt is a try-lock
 	LeaseSeconds uint8  // 1..250, checked by the caller
 
 	Limit  uint16        // holders that may share the key; 0 and 1: exclusive
-	Wait   time.Duration // in addition to WaitSeconds
+	Wait   time.Duration // added to WaitSeconds
 	Set    []byte        // nil, or 2 to 16 ascending keys with spaces between them; Key is the first
 	Client replica.Client
-	Tag    uint8 // opaque, comes back in events
+	Tag    uint8 // opaque, returned in events
 
-	Waited    time.Duration // by earlier attempts of the same caller: it queues as if it had come so much earlier
+	Waited    time.Duration // how long the caller's earlier attempts waited; this one queues as if it had arrived that much earlier
 	MixLimits bool          // join semaphore holders of any limit
 }
 
 func (a *Attempt) wait() time.Duration { return lease.Seconds(a.WaitSeconds) + a.Wait }
 
-// Outcome is the outcome of a request. Its zero value is none.
+// Outcome is the result of a request. The zero value means undecided.
 type Outcome uint8
 
 const (
-	Granted     Outcome = iota + 1 // holds the key until release or lease end
-	TimedOut                       // the wait ran out, or was 0 and the key was not free
-	Parked                         // waits; the outcome follows as an event
+	Granted     Outcome = iota + 1 // the attempt holds the key
+	TimedOut                       // the wait timed out, or a try-lock found the key held
+	Parked                         // the attempt is queued; the outcome follows as an event
 	BusyQueue                      // refused: the key has MaxWaiters waiters
-	BusyWaiters                    // refused: the admission of waiters in all is closed
-	BusyKeys                       // refused: a new key, and the admission of keys is closed
+	BusyWaiters                    // refused: the server-wide limit of waiters is reached
+	BusyKeys                       // refused: the key is new, and the server-wide limit of keys is reached
 	BusyTokens                     // refused: tokens have run out (§5)
 
-	// Outcomes that a loop gives, not the shard.
+	// Outcomes that package loop mostly sets itself.
 	BusyInFlight // refused: too many acquires are in flight
-	BusyState    // refused: the state for the next start cannot be written
+	BusyState    // refused: the state directory cannot be written
 	Released     // the token held the key and no longer does
-	Extended     // the lease of the token ends when the client has asked for
+	Extended     // the lease has the requested expiry
 	NotHeld      // the token does not hold the key, or its lease is not extended
-	Undone       // not executed, because the node lost the lead
-	MaybeDone    // executed by a leader that lost the lead, and perhaps never committed
+	Undone       // not executed, because the node lost leadership or shuts down
+	MaybeDone    // executed by a leader that then lost leadership, and perhaps never committed
 
-	Pending     // other shards have a say; the first answer follows as an event
-	Unavailable // TimedOut because of the pause after a crash; only for attempts with a Client
+	Pending     // other shards or the disk are involved; the outcome follows
+	Unavailable // timed out because of the pause after a crash; only for attempts with a Client
 
-	// More outcomes that a loop gives.
-	Cancelled   // the attempt, if there was one, is withdrawn
+	// More outcomes that package loop sets.
+	Cancelled   // the attempt, if there was one, is cancelled
 	OtherKeys   // the token holds a named key, but was granted for other keys
-	Unsupported // refused: a member of the cluster could not apply the record; also from the shard
+	Unsupported // refused, by the loop or the shard: a cluster member is too old for the record
 
 	AboveMaxHold // the token holds the key, but the extension is too long
-	NotStored    // the extension needs the state directory, which cannot be written, or a place in a full quota
+	NotStored    // extension refused: the state directory cannot be written, or an adopted hold's quota is full
 	Inspected
 	BusyQuota // refused: the quota of the key's prefix is full
 )

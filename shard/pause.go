@@ -7,24 +7,31 @@ import (
 	"ticketing.example/lease"
 )
 
-// A crash loses the owner of a hold. One that comes back is stored with one of these instead.
+// After a crash, or the recovery of a cluster, clients may hold locks that the server has forgotten. So the
+// server pauses until those leases must have expired: every key without a known holder counts as held by an
+// unknown client. Attempts queue for it, in an entry of kind unknownHolder.
+//
+// A surviving holder must be able to renew its lease meanwhile. So on a single node, an extension with a
+// pre-crash token makes that token the key's holder again. This is called adoption. A key whose pre-crash hold
+// is released stays paused, since a forgotten later holder may exist.
+
+// An adopted hold has one of these values as its owner, because the crash has lost the real one.
 const (
 	lostOwner uint64 = math.MaxUint64 - 1 + iota
-	// lostLimit: the hold counts as exclusive, but may be one of several shares. So another token
-	// does not prove that it has ended, and it does not rule out other holders.
+	// lostLimit: the extension stated no limit, so the hold counts as exclusive but may really be shared. A
+	// later token therefore does not displace it, and it does not rule out other holders.
 	lostLimit
 )
 
-// freedHold has the first key too, because a client can claim any of its own keys with another's token.
+// freedHold identifies a hold that an operator has freed. The token alone is not enough, because a client can
+// claim its own keys with another's token.
 type freedHold struct {
 	token uint64
 	key   string
 }
 
-// Pause makes the shard grant no key before until. It is for the time after a crash:
-// clients may hold locks that the server has forgotten. So each key that is free here
-// counts as held by an unknown client until then: attempts with a wait queue for it. A client
-// with a token below oldTokenBound is taken for the holder when it extends its lease. oldTokenBound is not the token of any client.
+// Pause starts the pause, which lasts until the given instant. Tokens below oldTokenBound count as pre-crash
+// tokens; no client may have oldTokenBound itself.
 func (s *Shard) Pause(until lease.Instant, oldTokenBound uint64) {
 	s.pausedUntil, s.oldTokenBound, s.freed = until, oldTokenBound, map[freedHold]bool{}
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
@@ -34,7 +41,7 @@ func (s *Shard) Pause(until lease.Instant, oldTokenBound uint64) {
 	})
 }
 
-// Resume ends a pause early, and grants the keys that are waited for.
+// Resume ends the pause early, and grants the keys that have waiters.
 func (s *Shard) Resume(now lease.Instant) {
 	s.pausedUntil = now
 	s.entries.Live(0, math.MaxInt, func(i uint32) {
@@ -44,15 +51,16 @@ func (s *Shard) Resume(now lease.Instant) {
 	})
 }
 
-// ResumeKey gives a key that only the pause keeps locked to its first waiter. Without one, it stays locked.
+// ResumeKey ends the pause for one key, by granting it to its first waiter. A key without waiters stays
+// locked.
 func (s *Shard) ResumeKey(now lease.Instant, key []byte, hash uint64) {
 	if _, _, i, e := s.find(fragmentOf(hash), key); i != 0 && e.kind == unknownHolder && s.readExtra(e).waiters != 0 {
 		s.expire(now, i, e)
 	}
 }
 
-// Free releases a hold for an operator. In a pause its keys stay locked, because they may have
-// unknown holders, unless this hold rules those out.
+// Free releases a hold for an operator. In a pause its keys stay locked, because they may have unknown
+// holders, unless it is an exclusive lock on one key that was extended since the crash.
 func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) bool {
 	s.catchUp(now)
 	_, _, i, e := s.findHold(now, key, hash, set, token)
@@ -69,9 +77,9 @@ func (s *Shard) Free(now lease.Instant, key []byte, hash uint64, set []byte, tok
 	return true
 }
 
-// makeUnknown locks a vacant key until the pause is over, under a token that no client has
-// and that an operator can free it with. An exclusive hold that has just ended does not come
-// back, because an extension of it may be an old copy.
+// makeUnknown locks a vacant key until the pause is over. The entry gets a token that no client has, with
+// which an operator can free it. If an exclusive hold has just ended, adoption is barred, because a delayed
+// extension would otherwise revive that hold.
 func (s *Shard) makeUnknown(i uint32, e *entry) {
 	s.counters.Loaded++
 	if e.flags = 0; e.token != 0 {
@@ -81,8 +89,8 @@ func (s *Shard) makeUnknown(i uint32, e *entry) {
 	s.setDeadline(i, e, s.pausedUntil)
 }
 
-// deferForQuota is for a paused key that is to go to its waiters. If its quota has no room, the key stays
-// locked until there is some, and the result is true.
+// deferForQuota is called before a paused key goes to its waiters. If the key's quota is full, it keeps the
+// key locked until there is room, and returns true.
 func (s *Shard) deferForQuota(now lease.Instant, i uint32, e *entry) bool {
 	if s.claimQuota(e) {
 		return false
@@ -102,8 +110,8 @@ func (s *Shard) deferForQuota(now lease.Instant, i uint32, e *entry) bool {
 	return true
 }
 
-// hasReserved reports whether a part, which may be 0, is of a set that has keys already. Such a set must not
-// wait for a place in a quota: waiting sets could have all of them, and then none would return.
+// hasReserved reports whether part (0 for none) belongs to a set that has already reserved other keys. Such a
+// set must not wait for a quota: waiting sets could hold all its permits, and deadlock.
 func (s *Shard) hasReserved(part uint32) bool {
 	if part == 0 {
 		return false
@@ -112,8 +120,8 @@ func (s *Shard) hasReserved(part uint32) bool {
 	return p != &p.set.parts[0]
 }
 
-// maybeForget forgets a paused key that nobody has held or waits for, so that the quota of waiters
-// bounds such keys. The key stays paused, as all are that have no entry.
+// maybeForget removes the entry of a paused key that has had no holder and has no waiters, so that the quota
+// of waiters bounds the number of such entries. A key without an entry is still paused.
 func (s *Shard) maybeForget(i uint32, e *entry) {
 	if e.isUnclaimed() && s.quotas != nil && s.readExtra(e).waiters == 0 {
 		s.counters.Unknown++
@@ -121,7 +129,7 @@ func (s *Shard) maybeForget(i uint32, e *entry) {
 	}
 }
 
-// timeoutOutcome tells a wait that timed out behind a holder from one that only the pause or a quota blocked.
+// timeoutOutcome distinguishes a timeout behind a holder from one that only the pause or a quota caused.
 func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix bool) Outcome {
 	if e.lacksPermit() {
 		return BusyQuota
@@ -132,14 +140,15 @@ func (s *Shard) timeoutOutcome(at lease.Instant, e *entry, limit uint16, mix boo
 	return TimedOut
 }
 
-// mayAdopt is false in a cluster, whose log takes no grant with an old token.
+// mayAdopt reports whether x may adopt its key. It is false in a cluster, whose log rejects grants with old
+// tokens.
 func (s *Shard) mayAdopt(now lease.Instant, x *Extension) bool {
 	return s.journal == nil && now < s.pausedUntil && 0 < x.Token && x.Token < s.oldTokenBound && (x.Limit != 0 || x.Level2) && !s.freed[freedHold{x.Token, string(x.Key)}]
 }
 
-// adopt makes a token of before the crash a holder of its key, and returns its entry with Granted, or the refusal.
-// Of exclusive holders the greatest token wins. Shared ones come back up to their limit. To
-// refuse one is safe, because the pause covers the lease that it has.
+// adopt makes a pre-crash token a holder of its key. It returns the hold's entry and Granted, or a refusal.
+// Among exclusive holders the greatest token wins; shared holds are adopted up to their limit. A refusal is
+// safe, because the pause covers the client's current lease.
 func (s *Shard) adopt(now lease.Instant, x *Extension) (uint32, *entry, Outcome) {
 	_, _, i, e := s.lookup(now, fragmentOf(x.Hash), x.Key)
 	switch {
@@ -173,15 +182,16 @@ func (s *Shard) holdAdopted(now lease.Instant, a *Attempt, i uint32, e *entry, t
 	return i, e
 }
 
-// claimUnknown returns the entry of a key that only the pause locks, for a new holder, with Granted; or the refusal.
+// claimUnknown prepares a key that only the pause locks for an adoption. It returns the entry and Granted, or
+// a refusal.
 func (s *Shard) claimUnknown(now lease.Instant, key []byte, hash uint64) (uint32, *entry, Outcome) {
 	t, pos, i, e := s.lookup(now, fragmentOf(hash), key)
 	switch {
 	case now >= s.pausedUntil || i != 0 && (e.kind != unknownHolder || e.flags&adoptionBarred != 0):
 		return 0, nil, NotHeld
 	case i != 0 && !s.claimQuota(e):
-		return 0, nil, NotStored // as in takeAdoptionPermit
-	case i != 0: // it has its place in the budget
+		return 0, nil, NotStored // the quota is full, so the client should retry
+	case i != 0: // the entry already has its permit
 		s.counters.Unknown++
 		return i, e, Granted
 	}
@@ -199,7 +209,7 @@ func (s *Shard) beginAdoption(now lease.Instant, x *Extension) {
 	s.requestNextKey(now, st, mailAdopt)
 }
 
-// stopAdoption refuses a returning set that its client has released meanwhile.
+// stopAdoption refuses the adoption of a set that its client has released meanwhile.
 func (s *Shard) stopAdoption(key []byte, hash, token uint64) {
 	if _, _, i, e := s.find(fragmentOf(hash), key); i != 0 && e.kind == reserved {
 		if p := *s.parts.at(s.readExtra(e).part); p == &p.set.parts[0] && p.set.adoption != nil && p.set.adoption.Token == token {
@@ -208,7 +218,7 @@ func (s *Shard) stopAdoption(key []byte, hash, token uint64) {
 	}
 }
 
-// adoptSet goes on after a key of a returning set was reserved.
+// adoptSet continues a set's adoption after one key was reserved, and completes it after the last.
 func (s *Shard) adoptSet(now lease.Instant, st *set) {
 	if st.requested < len(st.parts) {
 		s.requestNextKey(now, st, mailAdopt)

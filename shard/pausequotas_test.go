@@ -179,7 +179,7 @@ func TestWaitersOfThePauseAreGrantedAsTheirQuotaHasRoom(t *testing.T) {
 	}
 }
 
-// Two sets fill the quota with their first keys. If both waited for a place for the third, nobody would return one.
+// Two sets fill the quota with their first keys. If both waited for a permit for the third, nobody would return one.
 func TestSetsDoNotWaitForPermitsThatOnlySetsHave(t *testing.T) {
 	for _, setsAskFirst := range []bool{true, false} {
 		s, q := pausedWithQuota(quota.Limits{Holds: 2, Waiters: 5})

@@ -8,31 +8,32 @@ import (
 	"ticketing.example/lease"
 )
 
-// waiter is a parked attempt. It is in its key's queue and, unless it waits for a set, in
-// the list of its session. 80 bytes.
+// waiter is an attempt (an acquire request) in a key's FIFO queue. Unless it belongs to a key set, it is also
+// in its session's list, so that a disconnect can remove it. Both lists are linked by indexes in
+// Shard.waiters. 80 bytes.
 type waiter struct {
 	holder
 	session            Session
-	since              lease.Instant // when it was parked, less Attempt.Waited; rises along a queue
-	deadline           lease.Instant // when its wait times out
-	entry              uint32        // the key it waits for
-	part               uint32        // in Shard.parts, of the set that it reserves the key for; 0: none
+	since              lease.Instant // arrival time minus Attempt.Waited; ascends along a queue
+	deadline           lease.Instant // when the wait times out
+	entry              uint32        // the entry of the awaited key
+	part               uint32        // index in Shard.parts if it waits on behalf of a set; else 0
 	next, prev         uint32        // neighbours in the queue; 0 at its ends
 	sessNext, sessPrev uint32        // neighbours in the list of its session; 0 at its ends
-	timer              lease.Timer   // for deadline
+	timer              lease.Timer   // fires at deadline
 	limit              uint16
-	leaseSeconds       uint8 // of the lease it will get
+	leaseSeconds       uint8
 	tag                uint8
 	mixLimits          bool
 }
 
-// sessionAttempts are what a session waits for in this shard.
+// sessionAttempts has the heads of the lists of a session's waiters and ungranted sets in this shard.
 type sessionAttempts struct {
-	waiters uint32 // the first of a list; 0: none
-	sets    *set   // likewise
+	waiters uint32 // 0 if empty
+	sets    *set
 }
 
-// park puts an attempt into the queue of a held key, if it may wait.
+// park queues an attempt for a held key. It returns Parked, or why the attempt cannot wait.
 func (s *Shard) park(now lease.Instant, a *Attempt, part, i uint32, e *entry) Outcome {
 	x := s.ensureExtra(e)
 	switch {
@@ -85,9 +86,9 @@ func (s *Shard) isFirst(now lease.Instant, a *Attempt, e *entry) bool {
 	return head == 0 || a.Waited > 0 && a.wait() > 0 && now.Add(-a.Waited) < s.waiters.At(head).since
 }
 
-// lastBefore returns the last waiter for entry i that is not younger than since, or 0. It walks
-// from the tail, and with each step samples the slab for a shortcut. That takes about √n steps
-// among n waiters, and needs no index that every other attempt would have to maintain.
+// lastBefore returns the last waiter for entry i that arrived no later than since, or 0. It walks from the
+// tail, and at each step samples a pseudo-random waiter as a shortcut. That takes about √n steps among n
+// waiters, and needs no index that every other attempt would have to maintain.
 func (s *Shard) lastBefore(since lease.Instant, i, tail uint32) uint32 {
 	at := tail
 	for step := uint64(1); at != 0 && s.waiters.At(at).since > since; step++ {
@@ -101,8 +102,8 @@ func (s *Shard) lastBefore(since lease.Instant, i, tail uint32) uint32 {
 	return at
 }
 
-// removeWaiter takes a waiter out of its lists. The waiter behind it may be able to
-// share the key, so the caller promotes.
+// removeWaiter unlinks and frees a waiter. The next waiter may now be able to share the key, so the caller
+// must call promote.
 func (s *Shard) removeWaiter(j uint32, w *waiter, e *entry) {
 	s.wheel.Cancel(w.timer)
 	x := s.ensureExtra(e)
@@ -151,15 +152,14 @@ func (s *Shard) timeOut(j uint32, w *waiter, e *entry) {
 	s.endWait(j, w, e, s.timeoutOutcome(w.deadline, e, w.limit, w.mixLimits), 0)
 }
 
-// RemoveWaiters removes all waiters of a session that ended (§3.7). It makes no
-// events for them and does not change the order of other waiters. Grants of the
-// session stay. A set that is Pending still gets its first answer.
+// RemoveWaiters removes all waiters of a closed session (client connection), without events (§3.7). The
+// session's grants stay. A set that is Pending still gets its first answer.
 func (s *Shard) RemoveWaiters(now lease.Instant, ended Session) { s.leave(now, ended, leftSilently) }
 
 // Dismiss is RemoveWaiters, with the event Undone for each waiter.
 func (s *Shard) Dismiss(now lease.Instant, ended Session) { s.leave(now, ended, dismissed) }
 
-// departure says whether, and how, the session of an attempt has ended.
+// departure says whether an attempt's session has closed, and if so whether the attempt gets an answer.
 type departure uint8
 
 const (
@@ -198,8 +198,8 @@ func (s *Shard) leave(now lease.Instant, ended Session, how departure) {
 	}
 }
 
-// DismissAll makes the event Undone for every set without an outcome, and for the waiters whose
-// tag is wanted. Abandon must follow.
+// DismissAll emits Undone for every set without an outcome, and for each waiter whose tag satisfies wanted.
+// Abandon must follow.
 func (s *Shard) DismissAll(wanted func(tag uint8) bool) {
 	s.waiters.Live(0, math.MaxInt, func(j uint32) {
 		if w := s.waiters.At(j); w.part == 0 && wanted(w.tag) {
@@ -221,8 +221,7 @@ func (s *Shard) attemptsOf(who Session) *sessionAttempts {
 	return &(*slots)[who.Slot]
 }
 
-// joinSession puts a waiter at the front of its session's list. The order of
-// that list means nothing.
+// joinSession adds a waiter to its session's list, which is unordered.
 func (s *Shard) joinSession(j uint32, w *waiter) {
 	of := s.attemptsOf(w.session)
 	w.sessNext = of.waiters
@@ -245,8 +244,8 @@ func (s *Shard) leaveSession(w *waiter) {
 	}
 }
 
-// checkSession checks in debug builds that the list of a slot has no waiter of the
-// slot's former session: RemoveWaiters comes before all commands of the next one.
+// checkSession asserts in debug builds that a slot's list has no waiter of the slot's previous session:
+// RemoveWaiters must precede all commands of the next one.
 func checkSession(w *waiter, want Session) {
 	if invariants.Debug && w.session != want {
 		panic(fmt.Sprintf("shard: a waiter of %+v among those of %+v", w.session, want))

@@ -9,23 +9,28 @@ import (
 	"ticketing.example/lease"
 )
 
-// quotaQueue are the shared keys, and those that the pause has left, whose first waiter lacks only a place in a quota. A place that
-// returns on this shard goes to them before the next command. Other shards send no word of theirs,
-// so the shard polls while it has such keys.
+// quotaQueue lists the keys whose first waiter is blocked only by a full quota, the limit on holds under one
+// key prefix (quotas.go). They are shared keys with room for another holder, and keys whose pause after a
+// crash is over (pause.go).
+//
+// A permit that this shard releases goes to these keys before the next command. Other shards do not announce
+// their releases, so the shard also polls while it has such keys.
 type quotaQueue struct {
-	quota   *quota.Quota        // nil: a reload has replaced it
-	entries queue.Queue[uint32] // oldest first; an item counts only while its extra says starved
+	quota   *quota.Quota        // nil after a reload has replaced the quota
+	entries queue.Queue[uint32] // oldest first; an item is stale unless its entry has inQuotaQueue set
 }
 
 const (
 	quotaPollInterval               = 2 * time.Millisecond
-	immediately       lease.Instant = 1 // before any command
+	immediately       lease.Instant = 1 // a retryAt that is due at the next command
 )
 
+// quotaQueueOf returns the position of q's queue in s.quotaQueues, or -1.
 func (s *Shard) quotaQueueOf(q *quota.Quota) int {
 	return slices.IndexFunc(s.quotaQueues, func(st quotaQueue) bool { return st.quota == q })
 }
 
+// waitForQuota adds a key to the queue of its quota, unless it is there already.
 func (s *Shard) waitForQuota(now lease.Instant, i uint32, e *entry) {
 	x, q := s.ensureExtra(e), s.quotaOf(e)
 	if x.inQuotaQueue {
@@ -53,7 +58,7 @@ func (s *Shard) retryQuotaQueues(now lease.Instant) {
 	}
 }
 
-// retryFirst promotes the oldest key, and reports false if that has to go on waiting.
+// retryFirst offers the oldest key in st to its waiters. It returns false if the quota is still full.
 func (s *Shard) retryFirst(now lease.Instant, st *quotaQueue) bool {
 	i := *st.entries.At(0)
 	if !s.entries.Has(i) || !s.readExtra(s.entries.At(i)).inQuotaQueue {

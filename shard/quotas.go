@@ -7,13 +7,16 @@ import (
 	"ticketing.example/lease"
 )
 
-// Whatever takes a place in Budgets.Keys or Budgets.Waiters also takes one in the quota of its
-// key. The quota comes first, so that a prefix at its limit cannot close an admission for all.
-// The exception is a key that only has waiters in the pause after a crash. It takes its place in the quota
-// with its first holder (claim), so that it keeps no returning hold out.
+// A quota limits the holds and the waiters of all keys with one prefix. Each permit of Budgets.Keys or
+// Budgets.Waiters comes with a permit of the key's quota. The quota is checked first, so that a prefix at its
+// limit cannot close the server-wide admission for all others.
+//
+// The exception is an unclaimed key, one that has had only waiters in the pause after a crash (pause.go). It
+// takes its quota permit with its first holder (claimQuota), so that waiters cannot keep pre-crash holders
+// out.
 
-// SetQuotas moves the shard's keys and waiters to another table, which may be nil. All of them
-// are admitted. It looks at each entry, unless the table is the same.
+// SetQuotas switches to the table t, which may be nil. Existing keys and waiters are counted in it, even
+// beyond its limits. That scans all entries, unless the table is unchanged.
 func (s *Shard) SetQuotas(t *quota.Table) {
 	if t != s.quotas {
 		s.quotas, s.lastQuota = t, nil
@@ -24,7 +27,7 @@ func (s *Shard) SetQuotas(t *quota.Table) {
 	}
 }
 
-// countInQuotas adds all that the shard has to its quotas, or with -1 takes it out.
+// countInQuotas adds the shard's holds and waiters to their quotas (sign 1), or subtracts them (sign -1).
 func (s *Shard) countInQuotas(sign int) {
 	if s.quotas == nil {
 		return
@@ -55,7 +58,7 @@ func (s *Shard) findQuota(key []byte) *quota.Quota {
 	return s.lastQuota
 }
 
-// takeKeyPermit takes the place of an active key, and returns Granted or the refusal.
+// takeKeyPermit takes the permits for an active key, and returns Granted or the refusal.
 func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 	var q *quota.Quota
 	if s.quotas != nil {
@@ -72,8 +75,8 @@ func (s *Shard) takeKeyPermit(now lease.Instant, key []byte) Outcome {
 	return BusyKeys
 }
 
-// takeAdoptionPermit takes the place of an unstored hold that comes back after a crash, and returns
-// Granted or the refusal. It ignores the admission of keys, which waiters may have closed.
+// takeAdoptionPermit is takeKeyPermit for a hold that is adopted after a crash. Waiters may have closed the
+// admission of keys, so it ignores that, up to twice the limit.
 func (s *Shard) takeAdoptionPermit(now lease.Instant, key []byte) Outcome {
 	if s.budgets.Keys.Used() >= 2*s.budgets.Keys.Limit() {
 		return NotHeld
@@ -85,7 +88,7 @@ func (s *Shard) takeAdoptionPermit(now lease.Instant, key []byte) Outcome {
 	return Granted
 }
 
-// claimQuota gives a paused key its place in the quota, unless it has one. It is false if there is no room.
+// claimQuota takes the quota permit of an unclaimed key. It returns false if the quota is full.
 func (s *Shard) claimQuota(e *entry) bool {
 	if e.isUnclaimed() {
 		if q := s.quotaOf(e); q != nil && !q.Holds.Take() {
@@ -96,7 +99,7 @@ func (s *Shard) claimQuota(e *entry) bool {
 	return true
 }
 
-// releaseKeyPermits gives places back, while the entry still has its key.
+// releaseKeyPermits releases n permits for active keys. The entry must still have its key.
 func (s *Shard) releaseKeyPermits(e *entry, n int) {
 	s.budgets.Keys.Give(n)
 	if s.quotas != nil && !e.isUnclaimed() {
@@ -104,7 +107,7 @@ func (s *Shard) releaseKeyPermits(e *entry, n int) {
 	}
 }
 
-// releaseQuotaHolds needs quotas.
+// releaseQuotaHolds releases n permits of the key's quota. s.quotas must not be nil.
 func (s *Shard) releaseQuotaHolds(e *entry, n int) {
 	if q := s.findQuota(s.keys.keyOf(e)); q != nil {
 		if q.Holds.Add(-n); len(s.quotaQueues) != 0 && s.quotaQueueOf(q) >= 0 {
@@ -113,7 +116,7 @@ func (s *Shard) releaseQuotaHolds(e *entry, n int) {
 	}
 }
 
-// takeWaiterPermit takes the place of a waiter, and returns Parked or the refusal.
+// takeWaiterPermit takes the permits for a waiter, and returns Parked or the refusal.
 func (s *Shard) takeWaiterPermit(now lease.Instant, e *entry) Outcome {
 	q := s.quotaOf(e)
 	switch {

@@ -2,14 +2,14 @@ package shard
 
 import "ticketing.example/cluster/replica"
 
-// refs numbers values that contain pointers, so that items of slabs can refer to them.
-// Numbers start at 1. The zero value is ready.
+// refs stores values that contain pointers, so that the items of pointer-free slabs can refer to them by
+// index. Indexes start at 1. The zero value is ready to use.
 type refs[T any] struct {
 	items []T
 	free  []uint32
 }
 
-// maxRetainedRefs is how many values an empty table keeps memory for.
+// maxRetainedRefs is the largest table that keeps its memory when it becomes empty.
 const maxRetainedRefs = 4096
 
 func (r *refs[T]) add(item T) uint32 {
@@ -35,11 +35,11 @@ func (r *refs[T]) remove(n uint32) {
 	}
 }
 
-// clients are the identities that holders and waiters refer to. 0 is the anonymous client.
+// clients has the reference-counted client identities of holders and waiters. Index 0 is the anonymous client.
 type clients struct {
 	refs[clientRef]
-	// recent has, by the first byte of an id, where that client may be already. A miss only
-	// costs a second item, so no map is needed.
+	// recent caches indexes by the first byte of the client id. A miss only costs a duplicate item, so no map
+	// is needed.
 	recent [256]uint32
 }
 

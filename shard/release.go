@@ -7,15 +7,17 @@ import (
 	"ticketing.example/lease"
 )
 
-// Release carries out §4. It returns true if the token held the key and its lease had
-// not ended (R); the first waiter is granted in the same step. Otherwise it returns
-// false (N), and only the events that were due by time have happened.
+// This file ends holds, by release or by expiry, and hands the key over to its waiters. A key's state is an
+// entry (entry.go), which is passed around as its index i and its pointer e. The pause is the time after a
+// crash in which a key may have holders that the server has forgotten (pause.go).
+
+// Release frees a key if token holds it and its lease has not expired, and reports whether it did (§4). The
+// first waiter is granted the key in the same step.
 func (s *Shard) Release(now lease.Instant, key []byte, hash, token uint64) bool {
 	return s.ReleaseSet(now, key, hash, nil, token, ByRelease)
 }
 
-// ReleaseSet is Release for a hold on exactly the keys of set, whose first is key. A nil set
-// is that key alone.
+// ReleaseSet is Release for a hold on exactly the keys of set, whose first is key. A nil set means key alone.
 func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byte, token uint64, how Ending) bool {
 	s.catchUp(now)
 	t, pos, i, e := s.findHold(now, key, hash, set, token)
@@ -23,7 +25,7 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 		if set != nil {
 			s.stopAdoption(key, hash, token)
 		}
-		if token != 0 { // else a probe (§4.5)
+		if token != 0 { // token 0 is a client's probe, not a failure (§4.5)
 			s.counters.NotHeld++
 		}
 		return false
@@ -41,7 +43,7 @@ func (s *Shard) ReleaseSet(now lease.Instant, key []byte, hash uint64, set []byt
 	return true
 }
 
-// findHold is find for the running hold of a token on exactly these keys.
+// findHold is like find, for the unexpired hold that token has on exactly these keys.
 func (s *Shard) findHold(now lease.Instant, key []byte, hash uint64, set []byte, token uint64) (t *table, pos, i uint32, e *entry) {
 	if t, pos, i, e = s.find(fragmentOf(hash), key); i != 0 && e.kind == sharedKey {
 		t, pos, i, e = s.findSharedHold(i, e, token)
@@ -69,7 +71,7 @@ func (s *Shard) Holds(now lease.Instant, key []byte, hash, token uint64) bool {
 	return ok && h.Token == token
 }
 
-// expire acts on the deadline of an entry.
+// expire handles an entry whose deadline has passed.
 func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 	if e.kind == sharedKey { // the pause is over
 		s.setDeadline(i, e, lease.Never)
@@ -83,7 +85,7 @@ func (s *Shard) expire(now lease.Instant, i uint32, e *entry) {
 	s.vacate(now, i, e)
 }
 
-// endHold counts, records and reports the end of a hold. The caller vacates the entry.
+// endHold counts, records and reports the end of a hold. The caller must then call vacate.
 func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	if e.kind == unknownHolder {
 		s.counters.Unknown++
@@ -96,7 +98,7 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	} else {
 		s.counters.Released++
 	}
-	if e.deadline == lease.Never { // its lease never began
+	if e.deadline == lease.Never { // the grant was never committed, so the lease never began
 		e.granted = at
 	}
 	s.counters.HoldNanos.Observe(int64(at.Sub(e.granted)))
@@ -112,7 +114,7 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	if e.kind == sharedHold && e.flags&cancellable != 0 {
 		s.unindexAttempt(s.keyEntry(e), s.entries.holders.At(i), i)
 	}
-	if s.clients.len() != 0 { // else the holder's cache line is not needed
+	if s.clients.len() != 0 { // avoids loading the holder's cache line if no client is known
 		s.clients.release(s.entries.holders.At(i).client)
 	}
 	if st := s.setOf(e); st != nil {
@@ -121,7 +123,7 @@ func (s *Shard) endHold(at lease.Instant, i uint32, e *entry, how Ending) {
 	}
 }
 
-// vacate hands over a key, or a share of one, whose hold has ended.
+// vacate frees the entry of a hold that has ended, and offers the key to its waiters.
 func (s *Shard) vacate(now lease.Instant, i uint32, e *entry) {
 	if e.kind == sharedHold {
 		s.removeSharedHold(now, i, e)
@@ -132,14 +134,14 @@ func (s *Shard) vacate(now lease.Instant, i uint32, e *entry) {
 		x := s.ensureExtra(e)
 		x.part, x.limit, x.gaveUp, x.waited = 0, 0, 0, 0
 	}
-	if now < s.pausedUntil && e.token < s.oldTokenBound { // another client may have a later token
+	if now < s.pausedUntil && e.token < s.oldTokenBound { // a forgotten client may have a later token (pause.go)
 		s.makeUnknown(i, e)
 	}
 	s.promote(now, i, e)
 }
 
-// promote grants a key to the head of its queue for as long as it has room, and forgets
-// the key if it stays vacant.
+// promote grants a key to the waiters at the head of its queue while the key has room for them. It removes the
+// entry if the key stays vacant.
 func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 	x := s.readExtra(e)
 	for x.head != 0 {
@@ -157,7 +159,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 			s.waitForQuota(now, i, e)
 			break
 		}
-		if o == BusyKeys { // it gets the place of the next holder that leaves, or the sweep tries again
+		if o == BusyKeys { // the waiter inherits the permit of the next holder that leaves, or the sweep retries
 			break
 		}
 		if o == Granted && w.part == 0 {
@@ -176,7 +178,7 @@ func (s *Shard) promote(now lease.Instant, i uint32, e *entry) {
 		s.scheduleExpiry(i, e)
 	case e.kind != vacant:
 		s.maybeForget(i, e)
-	case now < s.pausedUntil && s.oldTokenBound != 0: // an operator has freed it: no old token gets it back
+	case now < s.pausedUntil && s.oldTokenBound != 0: // freed by an operator: no pre-crash token may adopt it
 		s.makeUnknown(i, e)
 	default:
 		s.forget(i, e)

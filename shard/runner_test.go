@@ -30,7 +30,7 @@ type runner struct {
 	winner  uint64             // owner of the last attempt that was granted after waiting
 	holders map[uint64]uint64  // by token: the owner that it was granted to
 	trace   []line
-	every   int // of so many commands one is followed by a look at all there is; 0: each
+	every   int // the whole state is checked once per this many commands; 0: after each
 	checks  int
 	log     *log // nil: a shard without a journal
 }
@@ -276,7 +276,7 @@ func (r *runner) resume() {
 	}
 }
 
-// drain lets time end everything, and looks whether the shard is as new. A
+// drain lets time end everything, and checks whether the shard is as new. A
 // grant may be released before it is committed: the empty shard still expects
 // its confirmation.
 func (r *runner) drain() {

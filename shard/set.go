@@ -7,39 +7,44 @@ import (
 	"ticketing.example/lease"
 )
 
-// The shard of a set's first key is its home. The home has the keys reserved one after the
-// other in ascending order, which rules out deadlock. A reservation waits in the key's queue
-// like any attempt, and has no token, lease or record. With the last one, the home turns that
-// of the first key into the hold: one token, one lease, one record. When the hold or the
-// attempt is over, the home has the reservations dropped. mail.go is the side of the keys.
+// A key set is up to 16 keys that are granted together or not at all (E4). The keys may live on different
+// shards, which share no lock. So the shard of the first key, the set's home, coordinates by mail (mail.go).
+//
+// The home asks for one key at a time, in ascending order, which rules out deadlock. The key's shard queues
+// the request like any attempt, and then reserves the key. A reservation blocks other clients, but has no
+// token, lease or log record. When all keys are reserved, the home turns the first key's reservation into the
+// hold. So a set has one token, one lease and one record, and a failover cannot leave half of it.
+//
+// When the hold ends or the attempt fails, the home tells each shard that it has asked to drop its key. The
+// set's memory is reused only after all have confirmed.
 
-// set is an attempt on several keys, and then their hold.
+// set is an attempt on several keys, and after the grant their hold.
 type set struct {
-	// Any shard reads these; they do not change until the set is used again.
+	// Any shard may read these fields; they are constant until the set is reused.
 	Attempt
 	parts    []part
 	since    lease.Instant
-	adoption *Extension // not nil: no acquire, but a holder that comes back after a crash
+	adoption *Extension // non-nil if this is no acquire, but the adoption of a pre-crash hold (pause.go)
 
 	// The hold as the home last published it, for the shards of the other keys.
-	token             atomic.Uint64 // 0: none
+	token             atomic.Uint64 // 0 while the set is not held
 	granted, deadline atomic.Int64
 	kept              atomic.Bool
 
-	// Only the home touches these.
+	// Only the home accesses these fields.
 	state      setState
-	requested  int  // parts that were asked to reserve, and have not confirmed their drop
+	requested  int  // parts that were asked to reserve, and have not confirmed a drop
 	answered   bool // the request has had its first event
 	departure  departure
-	next, prev *set // in the list of its session, while reserving and present
+	next, prev *set // links in the session's list, while the set is reserving and the session is open
 }
 
 type setState uint8
 
 const (
-	reserving setState = iota // left by the last reservation, by a refusal, or with the session
-	holding                   // left when the hold ends
-	dropping                  // left, for the spare sets, when each part has confirmed
+	reserving setState = iota // until the last reservation, a refusal, or the close of the session
+	holding                   // until the hold ends
+	dropping                  // until every part has confirmed its drop
 )
 
 // part is one key of a set.
@@ -49,13 +54,13 @@ type part struct {
 	hash  uint64
 	shard int
 
-	// Only that shard touches these. 0: none.
-	ref    uint32 // in Shard.parts
-	waiter uint32
-	entry  uint32 // reserved
+	// Only the key's shard accesses these indexes. 0 means none.
+	ref    uint32 // the part's index in Shard.parts
+	waiter uint32 // the index in Shard.waiters, while the part is queued
+	entry  uint32 // the index in Shard.entries, once the key is reserved
 }
 
-// maxSpareSets is how many sets a shard keeps for use again: as many as can be in flight.
+// maxSpareSets is how many sets a shard keeps for reuse: as many as can be in flight.
 const maxSpareSets = acquiresInFlight
 
 func (s *Shard) setOf(e *entry) *set { return s.setOfPart(s.readExtra(e).part) }
@@ -67,7 +72,7 @@ func (s *Shard) setOfPart(ref uint32) *set {
 	return (*s.parts.at(ref)).set
 }
 
-// keyList returns the keys of a set, and nil for no set.
+// keyList returns the set's keys, separated by spaces, or nil if st is nil.
 func (st *set) keyList() []byte {
 	if st == nil {
 		return nil
@@ -118,6 +123,7 @@ func (s *Shard) beginSet(now lease.Instant, a *Attempt) {
 	s.requestNextKey(now, st, mailReserve)
 }
 
+// linkSet adds a set to its session's list.
 func (s *Shard) linkSet(st *set) {
 	of := s.attemptsOf(st.Session)
 	if st.next, of.sets = of.sets, st; st.next != nil {
@@ -140,7 +146,8 @@ func (s *Shard) unlinkSet(st *set) {
 	st.next, st.prev = nil, nil
 }
 
-// requestNextKey asks for the next key. The first is asked at once, in the order of the commands (§4.4).
+// requestNextKey asks the next key's shard for a reservation. The first key is handled synchronously, so that
+// requests for it stay in order (§4.4).
 func (s *Shard) requestNextKey(now lease.Instant, st *set, op mailOp) {
 	p := &st.parts[st.requested]
 	if st.requested++; st.requested == 1 {
@@ -150,10 +157,10 @@ func (s *Shard) requestNextKey(now lease.Instant, st *set, op mailOp) {
 	}
 }
 
-// advanceSet takes the outcome of the reservation that a set waits for.
+// advanceSet handles the outcome of the reservation that a set waits for.
 func (s *Shard) advanceSet(now lease.Instant, st *set, o Outcome) {
 	switch {
-	case st.state != reserving: // the drop is on its way
+	case st.state != reserving: // a late reply: the set is being dropped
 	case o == Parked:
 		if !st.answered {
 			s.answerSet(st, s.count(Parked, false), 0)
@@ -192,7 +199,7 @@ func (s *Shard) grantSet(now lease.Instant, st *set) {
 	s.answerSet(st, s.count(Granted, false), token)
 }
 
-// refuseSet ends an attempt that is still reserving, and reports whether it was.
+// refuseSet fails a set with outcome o. It returns false if the set is no longer reserving.
 func (s *Shard) refuseSet(st *set, o Outcome) bool {
 	if st.state != reserving {
 		return false
@@ -209,7 +216,7 @@ func (s *Shard) refuseSet(st *set, o Outcome) bool {
 	return true
 }
 
-// leaveSet ends the attempt of a session that has ended, as soon as it has had its first answer.
+// leaveSet drops the set of a closed session. If the set has had no answer yet, advanceSet finishes the job.
 func (s *Shard) leaveSet(st *set, how departure) {
 	s.unlinkSet(st)
 	if st.departure = how; !st.answered {
@@ -242,7 +249,7 @@ func (s *Shard) dropSet(st *set) {
 	}
 }
 
-// handleDropped takes the last mail about a part. After that of the last part, no shard knows the set.
+// handleDropped counts a part's confirmation. After the last one, no shard refers to the set.
 func (s *Shard) handleDropped(st *set) {
 	if st.requested--; st.requested == 0 && len(s.spareSets) < maxSpareSets {
 		s.spareSets = append(s.spareSets, st)

@@ -15,28 +15,28 @@ const maxQueue = 16384
 
 // Config configures a shard.
 type Config struct {
-	MaxWaiters int           // waiters a key's queue holds (§7), 1..16384
+	MaxWaiters int           // the longest queue of one key (§7), 1..16384
 	Budgets    *Budgets      // shared by all shards of the server
-	Loops      int           // home loops there are; Session.Loop is below it
-	MaxHold    time.Duration // how long a key is held in all, at most, by extensions; 0: there are none
+	Loops      int           // the number of event loops; Session.Loop is below it
+	MaxHold    time.Duration // the longest total hold time that extensions may reach; 0 disables them
 	Journal    bool          // decisions are replicated: record them, and start leases with Confirm
-	Gate       replica.Gate  // says whether names, sets, shares and mixed limits may be recorded; nil: all but names
-	Index      int           // of this shard, as Locator and Mail name it
+	Gate       replica.Gate  // says whether names, sets, shared holds and mixed limits may be recorded; nil allows all but names
+	Index      int           // this shard's number in Locator and Mail
 	Locator    Locator       // needed for key sets, Restore and Revert
 	Observer   Observer      // may be nil
 }
 
-// Shard is one shard. It belongs to one goroutine.
+// Shard is the lock state of the keys that hash to it. It is not safe for concurrent use.
 type Shard struct {
 	wheel       *lease.Wheel // one timer per waiter
 	expiries    expiries
-	index       index
+	index       index // the hash table of entries
 	entries     entries
 	budgets     *Budgets
-	quotas      *quota.Table // nil: none
-	lastQuota   *quota.Quota // that was found last; may be nil
+	quotas      *quota.Table // may be nil
+	lastQuota   *quota.Quota // caches the last lookup; may be nil
 	quotaQueues []quotaQueue
-	retryAt     lease.Instant // when to look at them; Never if there are none
+	retryAt     lease.Instant // when to retry quotaQueues; Never if there are none
 	maxWaiters  uint16
 	maxHold     time.Duration
 	observer    Observer
@@ -44,32 +44,32 @@ type Shard struct {
 	keys        keyStore
 	extras      slab.Slab[extra]
 	tallies     slab.Slab[tally]
-	sharedHolds int // entries of that kind
+	sharedHolds int // the number of sharedHold entries
 	waiters     slab.Slab[waiter]
-	sessions    [][]sessionAttempts // by loop and slot
+	sessions    [][]sessionAttempts // indexed by loop and slot
 	clients     clients
-	byOwner     index // the waiters and shares that can be cancelled
+	byOwner     index // the waiters and shared holds that can be cancelled
 
 	// Key sets.
-	self          int
+	self          int // Config.Index
 	locator       Locator
-	parts         refs[*part] // those with a key of this shard, from the first mail to the drop
+	parts         refs[*part] // the parts whose key is in this shard, from the first mail until the drop
 	spareSets     []*set
-	ownMail, mail []Mail
+	ownMail, mail []Mail // unsent mail, to this shard and to others
 
 	// For the state directory (stored.go).
 	changes       []Change
-	longestLease  uint8
-	awaitedLeases [256]uint32 // waiters, by the seconds of their lease
+	longestLease  uint8       // seconds; see TakeLongestLease
+	awaitedLeases [256]uint32 // the number of waiters, by the seconds of their lease
 
-	pausedUntil   lease.Instant      // no free key is granted before
-	oldTokenBound uint64             // greater than every token issued before the crash that the pause is for
+	pausedUntil   lease.Instant      // the end of the pause after a crash (pause.go)
+	oldTokenBound uint64             // greater than every token issued before that crash
 	freed         map[freedHold]bool // holds that an operator has freed in the pause
 
-	sweepAt   lease.Instant // when the next piece of the sweep is due, while there is a key
-	sweepNow  lease.Instant // of the piece that runs
-	sweepFrom uint32        // where the next piece starts; 0 begins a pass
-	sweepOne  func(i uint32)
+	sweepAt   lease.Instant  // when the sweep's next batch is due
+	sweepNow  lease.Instant  // the instant of the running batch
+	sweepFrom uint32         // the sweep's cursor; 0 begins a pass
+	sweepOne  func(i uint32) // sweepEntry, bound once
 
 	events   []Event
 	arena    []byte // keys of events
@@ -77,8 +77,7 @@ type Shard struct {
 	journal  *journal // nil on a single node
 }
 
-// New returns an empty shard. A Config out of its bounds is a defect of the
-// caller and panics.
+// New returns an empty shard. It panics if cfg is out of range.
 func New(cfg Config, now lease.Instant) *Shard {
 	if cfg.MaxWaiters < 1 || cfg.MaxWaiters > maxQueue || cfg.Loops < 1 || cfg.Budgets == nil {
 		panic(fmt.Sprintf("shard: bad config: %+v", cfg))
@@ -113,16 +112,15 @@ func (s *Shard) Keys() int { return s.index.count - s.sharedHolds }
 // Waiters returns how many attempts are parked.
 func (s *Shard) Waiters() int { return s.waiters.Len() }
 
-// Fetch reads where a search for the key of that hash starts, so that it is near
-// when the search comes. The result has no meaning.
+// Fetch prefetches the table slot for a key's hash into the CPU cache. The result has no meaning.
 func (s *Shard) Fetch(hash uint64) uint64 {
 	fragment := fragmentOf(hash)
 	t := s.index.tableOf(fragment)
 	return t.at(t.home(fragment))
 }
 
-// find returns the index and the entry of a key, or 0 and nil, and its slot: the one that
-// it has or would get. All are valid until the index changes.
+// find returns a key's entry e and its index i, or nil and 0. pos of t is the slot that the key has or would
+// get. The results are valid until the table changes.
 func (s *Shard) find(fragment uint32, key []byte) (t *table, pos, i uint32, e *entry) {
 	t = s.index.tableOf(fragment)
 	for pos = t.home(fragment); ; pos = t.next(pos) {

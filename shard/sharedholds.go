@@ -6,17 +6,19 @@ import (
 	"ticketing.example/lease"
 )
 
-// A semaphore and a read lock are both a shared key with a limit. Each holder is an entry of
-// its own, a share, so leases, extensions and records work as for an exclusive hold.
+// A semaphore and a read lock are both a key with a limit on its holders (E3). The key's entry, of kind
+// sharedKey, has the queue; this file calls it group, and its index g. Each holder has an entry of its own, of
+// kind sharedHold, so leases, extensions and records work as for an exclusive hold. The holds are linked to
+// the key's entry in a ring, and are in the hash table by key and token.
 
-// hasRoom reports whether a key can take one more holder with that limit. During a pause a
-// shared key has none, because it may have holders that are not known.
+// hasRoom reports whether a key can take one more holder with that limit. In the pause after a crash a shared
+// key cannot, because it may have unknown holders.
 func (s *Shard) hasRoom(now lease.Instant, e *entry, limit uint16, mix bool) bool {
 	return e.kind == vacant || now >= s.pausedUntil && s.isBelowLimit(e, limit, mix && !s.journal.forbidsMixing())
 }
 
-// takeHolderPermit takes a place among the active keys for one more holder, unless a holder
-// that has just left has one to pass on. promote gives back what is not needed.
+// takeHolderPermit takes a permit for one more holder, since each counts as an active key. It reuses the
+// permit of a holder that has just left, if there is one; promote releases unused permits.
 func (s *Shard) takeHolderPermit(now lease.Instant, e *entry) Outcome {
 	if x := s.ensureExtra(e); x.holders > x.extraPermits {
 		if o := s.takeKeyPermit(now, s.keys.keyOf(e)); o != Granted {
@@ -29,7 +31,7 @@ func (s *Shard) takeHolderPermit(now lease.Instant, e *entry) Outcome {
 
 func sharedHoldFragment(group *entry, token uint64) uint32 { return group.fragment ^ fragmentOf(token) }
 
-// findSharedHold is find for the share that a token has of the shared key g.
+// findSharedHold is like find, for the hold that token has on the shared key g.
 func (s *Shard) findSharedHold(g uint32, group *entry, token uint64) (t *table, pos, i uint32, e *entry) {
 	fragment := sharedHoldFragment(group, token)
 	t = s.index.tableOf(fragment)
@@ -43,7 +45,7 @@ func (s *Shard) findSharedHold(g uint32, group *entry, token uint64) (t *table, 
 	return t, pos, 0, nil
 }
 
-// addSharedHold adds a share to a key that is shared or vacant.
+// addSharedHold adds a holder to a key that is shared or vacant.
 func (s *Shard) addSharedHold(now lease.Instant, g uint32, group *entry, limit uint16, token uint64) (uint32, *entry) {
 	gx := s.ensureExtra(group)
 	if group.kind != sharedKey {
@@ -64,7 +66,7 @@ func (s *Shard) addSharedHold(now lease.Instant, g uint32, group *entry, limit u
 	return i, e
 }
 
-// removeSharedHold forgets a share whose hold has ended, and passes its place on.
+// removeSharedHold removes a shared hold that has ended, and offers the key to its waiters.
 func (s *Shard) removeSharedHold(now lease.Instant, i uint32, e *entry) {
 	x := *s.readExtra(e)
 	s.ensureExtra(s.entries.At(x.prev)).next = x.next
@@ -80,7 +82,7 @@ func (s *Shard) removeSharedHold(now lease.Instant, i uint32, e *entry) {
 	}
 }
 
-// holdsOf yields the shares of a shared key, oldest first, and any other entry itself.
+// holdsOf yields the holds of a shared key, oldest first. For any other entry it yields the entry itself.
 func (s *Shard) holdsOf(g uint32, e *entry) iter.Seq2[uint32, *entry] {
 	return func(yield func(uint32, *entry) bool) {
 		if e.kind != sharedKey {

@@ -7,30 +7,31 @@ import (
 	"ticketing.example/lease"
 )
 
-// After a crash, a single node pauses until its short leases must have expired. A longer
-// lease is stored with its key instead. The shard reports each change of such a hold.
+// After a crash, a single node grants nothing until all short leases must have expired (pause.go). A lease
+// that this pause would not cover is stored on disk with its key instead. The shard reports each change of
+// such a hold, and the caller writes it.
 
 // Change is the new state of a stored hold. It owns its memory.
 type Change struct {
 	Token    uint64
 	Keys     []byte
 	Terms    replica.Terms
-	Deadline lease.Instant // 0: the hold is not stored any more
-	Former   lease.Instant // the deadline before
-	WasKept  bool
+	Deadline lease.Instant // 0 if the hold is no longer stored
+	Former   lease.Instant // the previous deadline, for Revert
+	WasKept  bool          // the previous kept flag, for Revert
 }
 
 // Changes returns the changes since the last TakeChanges, in order.
 func (s *Shard) Changes() []Change { return s.changes }
 
-// TakeChanges hands the changes over.
+// TakeChanges returns the changes and clears the shard's list.
 func (s *Shard) TakeChanges() []Change {
 	changes := s.changes
 	s.changes = nil
 	return changes
 }
 
-// Revert takes back an extension that could not be stored, unless the hold has changed since.
+// Revert undoes an extension that could not be stored, unless the hold has changed since.
 func (s *Shard) Revert(now lease.Instant, c *Change) {
 	a := s.attemptOn(c.Keys)
 	if _, _, i, e := s.findHold(now, a.Key, a.Hash, a.Set, c.Token); i != 0 && e.deadline == c.Deadline {
@@ -55,8 +56,8 @@ func (s *Shard) unstore(e *entry) {
 	}
 }
 
-// TakeLongestLease returns, in seconds, the longest lease that a waiter asks for, or that has
-// begun since the last call and is not stored.
+// TakeLongestLease returns the longest lease, in seconds, that a waiter asks for, or that has begun since the
+// last call and is not stored. The caller sizes the pause by it.
 func (s *Shard) TakeLongestLease() uint8 {
 	longest := s.longestLease
 	s.longestLease = 0

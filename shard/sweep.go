@@ -6,18 +6,17 @@ import (
 	"ticketing.example/lease"
 )
 
-// The sweep frees the memory of keys whose lease has ended, without a waiter and
-// without a request since.
+// The sweep is a periodic scan of all entries, in batches. It removes expired keys that have no waiter and
+// that no request has touched since.
 const (
-	sweepInterval   = 5 * time.Second  // from the end of a pass to the next (§7)
-	sweepBatchDelay = time.Millisecond // between the pieces of a pass
-	sweepBatch      = 4096             // entries looked at in a piece: some 60 µs
-	sweepFrees      = 512              // entries freed in a piece, about: some 100 µs
-	sweepStep       = sweepBatch / 16  // entries looked at between two looks at sweepFrees
+	sweepInterval   = 5 * time.Second  // the time from the end of a pass to the next (§7)
+	sweepBatchDelay = time.Millisecond // between the batches of a pass
+	sweepBatch      = 4096             // entries scanned in a batch: about 60 µs
+	sweepFrees      = 512              // entries freed in a batch, roughly: about 100 µs
+	sweepStep       = sweepBatch / 16  // entries scanned between two checks of sweepFrees
 )
 
-// Advance does what is due at now: timeouts, hand-overs after expiry, and a
-// piece of the sweep.
+// Advance does the work that is due at now: timeouts, hand-overs after expiry, and a batch of the sweep.
 func (s *Shard) Advance(now lease.Instant) {
 	s.catchUp(now)
 	if s.index.count != 0 && now >= s.sweepAt {
@@ -25,9 +24,8 @@ func (s *Shard) Advance(now lease.Instant) {
 	}
 }
 
-// Next returns the instant at which Advance has work; lease.Never when nothing
-// is held or waiting. The end of a wait, or of a lease with a queue, is less
-// than a tick of the wheel (0.26 ms) before it.
+// Next returns when Advance next has work, or lease.Never if the shard is empty. That is less than one timer
+// tick (0.26 ms) after the deadline of a wait, or of a lease with waiters.
 func (s *Shard) Next() lease.Instant {
 	if s.index.count == 0 {
 		return lease.Never
@@ -35,7 +33,7 @@ func (s *Shard) Next() lease.Instant {
 	return min(s.sweepAt, s.retryAt, s.wheel.Next(), s.expiries.next|(expiryTick-1))
 }
 
-// catchUp begins each command: it lets the waits time out and the leases expire that are due.
+// catchUp runs at the start of each command, and processes the timeouts and expiries that are due.
 func (s *Shard) catchUp(now lease.Instant) {
 	if now >= s.wheel.Next() || now >= s.expiries.next || now >= s.retryAt {
 		s.processDue(now)
@@ -56,7 +54,7 @@ func (s *Shard) processDue(now lease.Instant) {
 	s.Deliver(now)
 }
 
-// sweep does a piece of a pass over all entries.
+// sweep runs one batch of the sweep.
 func (s *Shard) sweep(now lease.Instant) {
 	s.sweepNow = now
 	keep := s.index.count - sweepFrees
@@ -73,8 +71,8 @@ func (s *Shard) sweep(now lease.Instant) {
 	s.sweepAt = now.Add(sweepBatchDelay)
 }
 
-// sweepEntry frees an entry whose lease has expired unwatched, and grants shares that the
-// admission of keys has held back.
+// sweepEntry expires an entry that is overdue and not in the expiry heap. For a shared key, it retries waiters
+// that the server-wide limit of keys has blocked.
 func (s *Shard) sweepEntry(i uint32) {
 	switch e := s.entries.At(i); {
 	case e.kind != vacant && e.flags&scheduled == 0 && s.sweepNow >= e.deadline:

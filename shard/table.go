@@ -1,21 +1,22 @@
 package shard
 
-// A slot of a table is fragment<<32 | index of the entry; 0 is an empty slot.
-// The fragment is 32 bits made of the key's hash. As a share of 2^32 it says where
-// in the table the slot's home is: a search for it starts there and goes on to the
+// This file is the hash table that finds entries by key. It resizes incrementally, so that no request pays for
+// a full rehash.
+//
+// A slot holds fragment<<32 | entry index, or 0 if it is empty. The fragment is 32 bits derived from the key's
+// hash. Read as a fraction of 2^32, it gives the slot's home position, from which a search probes up to the
 // first empty slot. So fragments have the same order in tables of all sizes.
 
 const (
 	segmentBits  = 12
 	segmentSlots = 1 << segmentBits // 32 KiB, an exact size class of the allocator
 
-	// A table with n slots grows by half when ¾ of them are full, so that ½ are, and
-	// shrinks to half when less than 3⁄16 are.
+	// A table grows by half at a load factor of 12/16, and is halved below 3/16.
 	growNum, shrinkNum, loadDen = 12, 3, 16
 
-	// moveSlots is how many slots each insertion or removal moves to the next
-	// table, at the least. A move is over after n/16 of them: too few to fill
-	// the old table (¾ + 1⁄16) or to make the new one due for a change itself.
+	// moveSlots is the least number of slots that each insertion or removal migrates during a resize. So the
+	// resize of n slots takes n/16 operations: too few to fill the old table, or to make the new one due for a
+	// resize.
 	moveSlots = 16
 )
 
@@ -25,16 +26,15 @@ func fragmentOf(hash uint64) uint32 { return uint32(hash) * 0x9e3779b1 }
 
 type segment [segmentSlots]uint64
 
-// noSlots stands for every segment that is not made yet, or not any more. It
-// is never written.
+// noSlots stands for every segment that is not allocated. It is never written.
 var noSlots segment
 
-// table is open addressing with linear probing over slots in segments, so that
-// neither growth nor shrinking ever makes or clears much memory at once.
+// table uses open addressing with linear probing. Its slots are in lazily allocated segments, so that a resize
+// never allocates or clears much memory at once.
 type table struct {
 	segments []*segment
 	slots    uint32
-	spare    *segment // an empty one, to be used before another is made: as garbage it would stay for long; nil: there is none
+	spare    *segment // an empty segment to reuse, since as garbage it would stay for long; may be nil
 }
 
 func newTable(segments int) table {
@@ -49,7 +49,7 @@ func (t *table) home(fragment uint32) uint32 {
 	return uint32(uint64(fragment) * uint64(t.slots) >> 32)
 }
 
-// next returns the position behind pos; behind the last is the first.
+// next returns the position after pos, wrapping around.
 func (t *table) next(pos uint32) uint32 {
 	if pos++; pos == t.slots {
 		return 0
@@ -69,7 +69,7 @@ func (t *table) at(pos uint32) uint64 {
 	return t.segments[pos>>segmentBits][pos%segmentSlots]
 }
 
-// put fills the slot at pos; only put writes to a segment that may not be made.
+// put fills the slot at pos, and allocates its segment if necessary.
 func (t *table) put(pos uint32, slot uint64) {
 	seg := &t.segments[pos>>segmentBits]
 	if *seg == &noSlots {
@@ -89,8 +89,8 @@ func (t *table) insert(slot uint64) {
 	t.put(pos, slot)
 }
 
-// clearSlot empties the slot at hole. Slots behind it that a search would no longer
-// reach, because it ends at an empty slot, move up.
+// clearSlot empties the slot at hole by backward-shift deletion: later slots that a search could no longer
+// reach move up.
 func (t *table) clearSlot(hole uint32) {
 	for pos := t.next(hole); ; pos = t.next(pos) {
 		slot := t.at(pos)
@@ -105,14 +105,13 @@ func (t *table) clearSlot(hole uint32) {
 	t.segments[hole>>segmentBits][hole%segmentSlots] = 0
 }
 
-// index finds entries by the fragment of their key. While it grows or shrinks
-// it has two tables, and the home of a fragment in old decides which one of
-// them has it: nothing is ever looked for twice.
+// index finds entries by the fragment of their key. During a resize it has two tables. A fragment's home
+// position in old decides which of them has it, so a lookup searches only one.
 type index struct {
 	main     table
-	old      table  // has the slots that are not moved to main yet; without segments when all are
-	start    uint32 // the move begins at this slot of old; the one before was empty
-	moved    uint32 // so many slots from start on are moved; the last of them was empty
+	old      table  // the slots not yet moved to main; has no segments outside a resize
+	start    uint32 // the migration begins at this slot of old, which follows an empty one
+	moved    uint32 // the number of slots moved, from start on; the last of them was empty
 	count    int
 	growAt   int // main is due for growth when count reaches it
 	shrinkAt int // main is due for shrinking when count falls below it
@@ -132,7 +131,7 @@ func (x *index) setMain(t table) {
 
 func (x *index) moving() bool { return len(x.old.segments) != 0 }
 
-// tableOf returns the table that has a fragment if any has.
+// tableOf returns the table to search for a fragment.
 func (x *index) tableOf(fragment uint32) *table {
 	if x.moving() && x.old.distance(x.start, x.old.home(fragment)) >= x.moved {
 		return &x.old
@@ -140,8 +139,7 @@ func (x *index) tableOf(fragment uint32) *table {
 	return &x.main
 }
 
-// insert fills the empty slot at pos of t, which a search for it came to.
-// Positions of before are not valid after it.
+// insert fills the empty slot at pos of t, where a search for it ended. It invalidates all positions.
 func (x *index) insert(t *table, pos uint32, slot uint64) {
 	t.put(pos, slot)
 	x.count++
@@ -152,9 +150,8 @@ func (x *index) insert(t *table, pos uint32, slot uint64) {
 	}
 }
 
-// remove empties the slot at pos of t. Positions of before are not valid after
-// it. When the last is removed, main has one segment again and no move is on:
-// each halving is over long before the next is due.
+// remove empties the slot at pos of t, and invalidates all positions. An empty index is back at one segment
+// with no resize in progress, because each halving finishes long before the next is due.
 func (x *index) remove(t *table, pos uint32) {
 	t.clearSlot(pos)
 	x.count--
@@ -165,8 +162,7 @@ func (x *index) remove(t *table, pos uint32) {
 	}
 }
 
-// locate returns where an entry's slot is. It must be there: to go on without
-// it would be to search forever.
+// locate returns the slot of an entry, and panics if the entry is not in the index.
 func (x *index) locate(fragment, entry uint32) (*table, uint32) {
 	t := x.tableOf(fragment)
 	want := uint64(fragment)<<32 | uint64(entry)
@@ -180,21 +176,19 @@ func (x *index) locate(fragment, entry uint32) (*table, uint32) {
 	}
 }
 
-// beginMove makes main the old table, to be emptied into a new one by the
-// insertions and removals to come.
+// beginMove starts a resize: main becomes old, and later insertions and removals migrate its slots.
 func (x *index) beginMove(segments int) {
 	x.old = x.main
 	x.setMain(newTable(segments))
 	x.start, x.moved = 0, 0
-	for x.old.at(x.start) != 0 { // there are many empty ones
+	for x.old.at(x.start) != 0 { // the load factor guarantees an empty slot
 		x.start++
 	}
 	x.start = x.old.next(x.start)
 }
 
-// move moves the next slots of old to main: at least moveSlots, and on to the
-// end of the run of full slots in which those end, because only an empty slot
-// parts what is at home before it from what is at home behind it.
+// move migrates at least moveSlots slots from old to main. It stops only at an empty slot, because no probe
+// sequence crosses one.
 func (x *index) move() {
 	old := &x.old
 	pos := x.start + x.moved

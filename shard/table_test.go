@@ -9,7 +9,7 @@ import (
 	_ "ticketing.example/internal/test/seed" // every run draws the same
 )
 
-// checkIndex looks at every slot of an index: each is in the table that is
+// checkIndex checks every slot of an index: each is in the table that is
 // asked for it, with no empty slot between its home and its place.
 func checkIndex(f failer, x *index) {
 	f.Helper()

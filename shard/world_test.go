@@ -368,7 +368,7 @@ func (w *world) quiesce() {
 	}
 }
 
-// isShortOfPermits reports whether a shard is about to try again for a place in a quota.
+// isShortOfPermits reports whether a shard is about to try again for a permit of a quota.
 func (w *world) isShortOfPermits() bool {
 	return slices.ContainsFunc(w.shards, func(s *Shard) bool { return s.Next() <= w.now.Add(quotaPollInterval) && len(s.quotaQueues) > 0 })
 }
